@@ -6,9 +6,15 @@ import (
 	"runtime/debug"
 )
 
+// release is set by the linker: make build VERSION=v1.2.3.
+var release string
+
 // Version returns the release, or the commit with its date, from which the program was built. It returns "(devel)" if
 // the build did not record it.
 func Version() string {
+	if release != "" {
+		return release
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"

@@ -32,18 +32,6 @@ type child struct {
 	did string // "terminated" or "killed"
 }
 
-// forward sends a signal to the child, or to its process group. Without an own group, the terminal has already sent
-// os.Interrupt to the child.
-func (c *child) forward(s os.Signal) {
-	switch {
-	case s == syscall.SIGTSTP: // Ctrl-Z
-	case c.grouped:
-		syscall.Kill(-c.Process.Pid, s.(syscall.Signal)) // fails if all processes have ended, which is fine
-	case s != os.Interrupt:
-		c.Process.Signal(s)
-	}
-}
-
 // run runs the child while coordctl has the hold, and passes signals on to it. It returns childError when the child has
 // ended, or *endangeredError if it ended the child because of the hold. Without a hold, the child runs until it ends.
 func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
@@ -134,28 +122,3 @@ type endangeredError struct{ why error }
 
 func (e *endangeredError) Error() string { return "lost what was held: " + e.why.Error() }
 func (e *endangeredError) Unwrap() error { return e.why }
-
-// ownGroup makes the command the leader of a new process group. Call it before the command starts.
-func ownGroup(c *exec.Cmd) {
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-}
-
-// passedOn are the signals that coordctl passes on to a command. It also catches Ctrl-Z, but does not pass it on:
-// coordctl must not stop while the command runs.
-var passedOn = []os.Signal{
-	os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP,
-}
-
-// groupPoll is the pause between checks for the end of a group whose last processes are not coordctl's children.
-const groupPoll = 10 * time.Millisecond
-
-// awaitGroup returns when no process of a group remains. The group's leader must have ended and been waited for.
-func awaitGroup(group int) {
-	for {
-		reapGroup(group)
-		if err := syscall.Kill(-group, 0); errors.Is(err, syscall.ESRCH) {
-			return
-		}
-		time.Sleep(groupPoll)
-	}
-}

@@ -118,7 +118,7 @@ func showHeld(ctx context.Context, c *clientv3.Client, p *printer, key string) e
 // list line by line and locks for each line does not lose the rest. runLocked returns when the command itself has
 // ended, even if its child processes still run.
 func runLocked(cmd *cobra.Command, command []string, o runOptions, hold *recipes.Hold) error {
-	c := &child{Cmd: exec.Command(command[0], command[1:]...), margin: killMargin(o.ttlSeconds), yield: o.yield}
+	c := &child{Cmd: newCommand(command), margin: killMargin(o.ttlSeconds), yield: o.yield}
 	if isTerminal(os.Stdin) {
 		c.Stdin = os.Stdin
 	} else {

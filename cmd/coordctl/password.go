@@ -8,7 +8,6 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -79,21 +78,4 @@ func readPassword(in io.Reader) (string, error) {
 func isTerminal(stream any) bool {
 	file, ok := stream.(*os.File)
 	return ok && isatty.IsTerminal(file.Fd())
-}
-
-// hideTyping turns off a terminal's echo, line editing and signals until restore is called. Ctrl-C then arrives as a
-// character, so that it cannot end the process before the terminal is restored.
-func hideTyping(terminal *os.File) (restore func(), err error) {
-	fd := int(terminal.Fd())
-	before, err := unix.IoctlGetTermios(fd, getTermios)
-	if err != nil {
-		return nil, err
-	}
-	hidden := *before
-	hidden.Lflag &^= unix.ECHO | unix.ICANON | unix.ISIG
-	hidden.Iflag |= unix.ICRNL
-	if err := unix.IoctlSetTermios(fd, setTermios, &hidden); err != nil {
-		return nil, err
-	}
-	return func() { unix.IoctlSetTermios(fd, setTermios, before) }, nil
 }

@@ -256,7 +256,7 @@ func (o *runOptions) takeLock(ctx context.Context, held *recipes.Session, option
 // newRunChild prepares the command. It gets no terminal input, because its process group is not in the foreground.
 func newRunChild(cmd *cobra.Command, o runOptions, command []string) *child {
 	c := &child{
-		Cmd: exec.Command(command[0], command[1:]...), whole: true,
+		Cmd: newCommand(command), whole: true,
 		killAfter: o.killAfter, margin: killMargin(o.ttlSeconds), yield: o.yield,
 	}
 	if !isTerminal(os.Stdin) {

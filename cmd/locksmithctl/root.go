@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,9 +73,9 @@ Errors are text on standard error, also with -o json. Standard output is then em
 		newWatchCommand(s), newHistoryCommand(s), newSimulateCommand(s))
 	addGroup(root, "change", "Change state:", newLockCommand(s), newUnlockCommand(s), newSetMaxCommand(s),
 		newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s),
-		newRebootCommand(s), newSendNeedRebootCommand(s))
+		linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
 	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
-	addGroup(root, "services", "Restart and start services one after another:", newRestartCommand(s), newStartSlotCommand(s))
+	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
 	s.completeFlags(root)
 	environment.Spellings(root)
 	return root
@@ -94,6 +95,16 @@ func (s *session) clean(args []string) (err error) {
 		}
 	}
 	return nil
+}
+
+// linuxOnly makes a command that needs systemd fail on other systems.
+func linuxOnly(cmd *cobra.Command) *cobra.Command {
+	if runtime.GOOS != "linux" {
+		cmd.RunE = func(*cobra.Command, []string) error {
+			return &failure{text: "Error: " + cmd.Name() + " works only on Linux.", hint: "Run it on the machine that it is meant for."}
+		}
+	}
+	return cmd
 }
 
 func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime"
 	"strings"
 	"text/tabwriter"
 
@@ -188,6 +189,9 @@ func (s *session) remedy(d *slots.DamagedError) string {
 func machineID(args []string) (id string, own bool, err error) {
 	if len(args) > 0 {
 		return args[0], false, nil
+	}
+	if runtime.GOOS != "linux" {
+		return "", false, errors.New("only Linux machines have an id: name the machine")
 	}
 	id, err = readID("/etc/machine-id")
 	return id, true, err

@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // Advise says what to repair if err does not: the folder that keeps this process from a file, the address on which it
@@ -77,12 +75,14 @@ func denied(path string) string {
 		}
 		return "may not enter " + path
 	}
-	switch {
-	case err != nil: // the file cannot be made
+	if err != nil { // the file cannot be made
 		return "may not write in " + filepath.Dir(path)
-	case unix.Access(path, unix.R_OK) != nil:
+	}
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe without a writer would block
+	if err != nil {
 		return "may not read " + path
 	}
+	file.Close() // nothing was read
 	return "may not write to " + path
 }
 

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/etcdlog"
@@ -40,18 +37,14 @@ func (l Layout) LockForReading() (io.Closer, error) {
 func (l Layout) LockEtcd() (io.Closer, error) { return lockShared(l.Store()) }
 
 func lockShared(path string) (io.Closer, error) {
-	file, err := os.Open(path)
+	lock, err := disk.LockShared(path)
+	if errors.Is(err, disk.ErrLocked) {
+		return nil, ErrRunning
+	}
 	if err != nil {
 		return nil, fmt.Errorf("datadir: lock: %w", err)
 	}
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); err != nil {
-		file.Close() // nothing was read or written
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, ErrRunning
-		}
-		return nil, fmt.Errorf("datadir: lock %s: %w", path, err)
-	}
-	return file, nil
+	return lock, nil
 }
 
 // RefuseEtcd fails with [ErrEtcd] if the log is one of etcd. The error says how to convert

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
+	"runtime"
+	"syscall"
 )
 
 // OS returns the machine's file system. Files are made with mode 0600, directories with 0700.
@@ -57,7 +57,7 @@ func (o osFS) MkdirAll(dir string) error {
 	info, err := os.Stat(dir)
 	if err == nil {
 		if !info.IsDir() {
-			return &fs.PathError{Op: "mkdir", Path: dir, Err: unix.ENOTDIR}
+			return &fs.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR}
 		}
 		return o.syncName(dir)
 	}
@@ -80,7 +80,7 @@ func (o osFS) MkdirAll(dir string) error {
 // else created.
 func (o osFS) syncName(dir string) error {
 	err := o.SyncDir(filepath.Dir(dir))
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EINVAL) {
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) {
 		return nil
 	}
 	return err
@@ -99,6 +99,9 @@ func (osFS) List(dir string) ([]string, error) {
 }
 
 func (osFS) SyncDir(dir string) (err error) {
+	if runtime.GOOS == "windows" {
+		return nil // it cannot sync a directory
+	}
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -112,12 +115,27 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := retryInterrupted(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
+	return locked(f, true)
+}
+
+// LockShared locks an existing file against [FS.Lock], but not against other calls of LockShared. It fails with
+// [ErrLocked] instead of waiting.
+func LockShared(name string) (io.Closer, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return locked(f, false)
+}
+
+// locked returns the file with a lock, or closes it.
+func locked(f *os.File, exclusive bool) (io.Closer, error) {
+	if err := tryLock(f, exclusive); err != nil {
 		closeErr := f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: %s", ErrLocked, name)
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			return nil, fmt.Errorf("%w: %s", ErrLocked, f.Name())
 		}
-		return nil, errors.Join(&fs.PathError{Op: "flock", Path: name, Err: err}, closeErr)
+		return nil, errors.Join(&fs.PathError{Op: "flock", Path: f.Name(), Err: err}, closeErr)
 	}
 	return f, nil
 }
@@ -137,12 +155,4 @@ func (f osFile) Sync() error {
 		return &fs.PathError{Op: "sync", Path: f.Name(), Err: err}
 	}
 	return nil
-}
-
-func retryInterrupted(call func() error) error {
-	for {
-		if err := call(); !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
 }

@@ -8,13 +8,13 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"sync"
 	"time"
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
-	"golang.org/x/sys/unix"
 )
 
 // growthBytes is how much a file may grow while it is open. That much address space is
@@ -147,12 +147,15 @@ func writable(mapBytes int) bbolt.Options {
 
 // openFile opens a file with bbolt. It returns ErrDamaged where bbolt panics.
 func openFile(path string, options bbolt.Options) (db *bbolt.DB, err error) {
+	if runtime.GOOS == "windows" && !options.ReadOnly { // bbolt would make the file as large as its map
+		return nil, errors.New("on Windows, a store can only be read: run this command on Linux or macOS")
+	}
 	var file *os.File
 	defer func() {
 		if p := recover(); p != nil {
 			// bbolt has mapped the file, so closing it does not release the lock.
-			_ = unix.Flock(int(file.Fd()), unix.LOCK_UN) // fails only if there is no lock
-			file.Close()                                 // nothing was written
+			unlock(file)
+			file.Close() // nothing was written
 			db, err = nil, fmt.Errorf("%w: %v", ErrDamaged, p)
 		}
 	}()

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"go.etcd.io/bbolt"
-	"golang.org/x/sys/unix"
 )
 
 // A bbolt file never shrinks, and data that was written into gaps is scattered. A
@@ -139,11 +138,11 @@ func (d *defragmentation) write(changes []Change, bytes int) error {
 	if d.err != nil {
 		return d.err
 	}
-	var disk unix.Statfs_t
-	if err := unix.Statfs(filepath.Dir(d.path), &disk); err != nil {
+	free, err := freeBytes(filepath.Dir(d.path))
+	if err != nil {
 		return fmt.Errorf("free space: %w", err)
 	}
-	if free := disk.Bavail * uint64(disk.Bsize); free < d.reserve+uint64(bytes) {
+	if free < d.reserve+uint64(bytes) {
 		return fmt.Errorf("%w: %d bytes are free, and %d must stay free", ErrNoRoom, free, d.reserve)
 	}
 	d.done += int64(bytes)

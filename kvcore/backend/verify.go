@@ -3,7 +3,6 @@ package backend
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -12,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 )
 
 // bbolt trusts its file: an invalid page number or length crashes the process, at worst in
@@ -49,11 +47,8 @@ func verifyBolt(path string, check func(tally) error) (t tally, err error) {
 		return tally{}, err
 	}
 	defer file.Close() // it was only read
-	// This is bbolt's own lock. Closing the file releases it.
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
-		return tally{}, ErrInUse
-	} else if err != nil {
-		return tally{}, fmt.Errorf("lock: %w", err)
+	if err := lockShared(file); err != nil {
+		return tally{}, err
 	}
 	m, err := newestMeta(file)
 	if err != nil {

@@ -13,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/trigger"
 )
@@ -203,11 +201,6 @@ func (a *Agent) newClaim() {
 	if !strings.HasPrefix(a.config.StateDir, "/var/") || !isInMemory(a.config.StateDir) {
 		a.keepClaim(rand.Text())
 	}
-}
-
-func isInMemory(dir string) bool {
-	var fs unix.Statfs_t
-	return unix.Statfs(dir, &fs) == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC)
 }
 
 // keepClaim saves the claim of a slot durably. The store must not have a claim that the

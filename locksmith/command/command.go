@@ -15,10 +15,7 @@ import (
 	"os/user"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -55,10 +52,9 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(Environment(), o.Env...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return killGroup(cmd.Process.Pid) }
 	cmd.WaitDelay = afterlife
-	if err := cmd.Start(); err != nil {
+	if err := startGroup(cmd); err != nil {
 		return Result{ExitCode: -1}, fmt.Errorf("command: start: %w", err)
 	}
 	awaitExit(cmd.Process.Pid)
@@ -116,20 +112,4 @@ func Environment() []string {
 		}
 	}
 	return env
-}
-
-// awaitExit returns when the child has ended, and does not reap it. Until somebody does,
-// neither its pid nor its group id can be reused.
-func awaitExit(pid int) {
-	for unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
-	}
-}
-
-// killGroup kills all processes of a group. If none is left, it returns
-// os.ErrProcessDone, which exec.Cmd ignores.
-func killGroup(pid int) error {
-	if err := syscall.Kill(-pid, syscall.SIGKILL); err != nil {
-		return os.ErrProcessDone
-	}
-	return nil
 }

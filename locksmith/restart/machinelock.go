@@ -8,9 +8,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // lockInterval is how often lockMachine retries while another process holds the lock.
@@ -21,7 +20,7 @@ const lockInterval = 250 * time.Millisecond
 func lockMachine(ctx context.Context, dir, group string) (*os.File, error) {
 	for {
 		file, err := tryLockMachine(dir, group)
-		if !errors.Is(err, unix.EWOULDBLOCK) {
+		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return file, err
 		}
 		select {
@@ -32,7 +31,7 @@ func lockMachine(ctx context.Context, dir, group string) (*os.File, error) {
 	}
 }
 
-// tryLockMachine returns unix.EWOULDBLOCK if another process holds the lock.
+// tryLockMachine returns syscall.EWOULDBLOCK if another process holds the lock.
 func tryLockMachine(dir, group string) (*os.File, error) {
 	dirErr := os.MkdirAll(dir, 0o755)
 	// Programs that the restart runs do not inherit the lock: Go opens files with
@@ -41,7 +40,7 @@ func tryLockMachine(dir, group string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("restart: %w", cmp.Or(dirErr, err))
 	}
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := tryLock(file); err != nil {
 		return nil, errors.Join(fmt.Errorf("restart: lock %s: %w", file.Name(), err), file.Close())
 	}
 	return file, nil

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
@@ -141,7 +141,7 @@ func (c *Config) foreign(r slots.Record) string {
 // nothing while another restart of the group runs on this machine.
 func Release(ctx context.Context, c Config) (kept string, err error) {
 	lock, err := tryLockMachine(c.LockDir, c.Group.Name())
-	if errors.Is(err, unix.EWOULDBLOCK) {
+	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return "", nil
 	}
 	if err != nil {

@@ -16,7 +16,6 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/dbus"
 	"github.com/godbus/dbus/v5"
-	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/locksmith/bus"
 )
@@ -151,9 +150,7 @@ func (Manager) Uptime(ctx context.Context) (time.Duration, error) {
 	if err := property(ctx, "UserspaceTimestampMonotonic", &started); err != nil {
 		return 0, fmt.Errorf("systemd1: read the boot time: %w", err)
 	}
-	var now unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // every Linux has this clock
-	since := time.Duration(now.Nano()) - time.Duration(started)*time.Microsecond
+	since := monotonic() - time.Duration(started)*time.Microsecond
 	if started == 0 || since < 0 {
 		return 0, errors.New("systemd1: systemd reports no start time")
 	}

@@ -1,0 +1,10 @@
+package restart
+
+import (
+	"os"
+	"syscall"
+)
+
+func tryLock(file *os.File) error {
+	return syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+}
