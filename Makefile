@@ -1,6 +1,6 @@
 # Every target needs Go, git and make alone, but where it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients released play demo test test-long race mutants sim sim-night crash-states fuzz lint gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb clean
+.PHONY: help build peers disks clients released play demo test test-long race mutants sim sim-night crash-states fuzz lint gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -8,6 +8,10 @@ TOOL     := $(GO) tool -modfile=$(CURDIR)/.ci/tools/go.mod
 # The profile of make pgo is for the program: tests and tools would compile everything once more for it.
 export GOFLAGS := -pgo=off $(GOFLAGS)
 BINARIES := coordd coordctl locksmithd locksmithctl
+# The release that --version shows. Without one it shows the commit.
+VERSION  :=
+# Where make build puts the programs, and where make install takes them from.
+BIN      := bin
 # Tests whose dependencies coordd does not have.
 MODULES  := $(addprefix e2e/,databases browser interop forgetfs clients/connect clients/oldgrpc)
 
@@ -15,7 +19,8 @@ help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## four static binaries in bin/
-	CGO_ENABLED=0 $(GO) build -pgo=auto -trimpath -buildvcs=auto -ldflags '-s -w' -o bin/ $(BINARIES:%=./cmd/%)
+	CGO_ENABLED=0 $(GO) build -pgo=auto -trimpath -buildvcs=$(if $(VERSION),false,auto) \
+		-ldflags '-s -w $(VERSION:%=-X github.com/coordd/coordd/cmd/build.release=%)' -o $(BIN)/ $(BINARIES:%=./cmd/%)
 
 peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare with, in e2e/peers/bin/
 	cd e2e/peers && CGO_ENABLED=0 $(GO) build -trimpath -o bin/etcd go.etcd.io/etcd/server/v3
@@ -54,7 +59,7 @@ demo: ## six machines reboot one at a time while a member is killed; under a min
 LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2)
 
 test: build peers disks released ## the tests of each change; under 15 minutes on two cores (some need chromium or root)
-	$(GO) test -count=1 -timeout 15m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$'))
+	$(GO) test -count=1 -timeout 15m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
 	cd e2e/browser && $(GO) test -count=1 -timeout 10m ./...
 
 test-long: build peers disks ## the other tests; twelve minutes (some need PostgreSQL, systemd-nspawn or root)
@@ -64,6 +69,9 @@ test-long: build peers disks ## the other tests; twelve minutes (some need Postg
 	cd e2e/databases && $(GO) test -count=1 -timeout 5m ./...
 	cd e2e/interop && $(GO) test -count=1 -timeout 5m ./...
 	cd e2e/forgetfs && $(GO) test -count=1 -timeout 5m ./...
+
+test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, zip and root)
+	$(GO) test -count=1 -timeout 30m ./e2e/release
 
 race: build peers released ## the packages' tests under the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -count=1 -short -timeout 30m ./...
@@ -140,6 +148,9 @@ PREFIX  ?= /usr/local
 # polkit reads rules below /usr/local only since version 124.
 POLKIT  ?= $(if $(filter /usr,$(PREFIX)),/usr/share,/etc)/polkit-1/rules.d
 
+# The programs write their own man pages and completions. If those in BIN are for another machine, these do it.
+NATIVE  := $(BIN)
+
 to      := $(DESTDIR)$(PREFIX)
 systemd := $(to)/lib/systemd
 # The programs' folder is named in the units.
@@ -149,21 +160,21 @@ keep  = test -e $(2) || install -D -m $(3) $(1) $(2)
 # The program itself writes its completions for bash, zsh and fish.
 describe = install -D -m 644 -t $(to)/share/man/man1 bin/man/$(1).1 && \
 	install -d $(to)/share/bash-completion/completions $(to)/share/zsh/site-functions $(to)/share/fish/vendor_completions.d && \
-	bin/$(1) completion bash > $(to)/share/bash-completion/completions/$(1) && \
-	bin/$(1) completion zsh > $(to)/share/zsh/site-functions/_$(1) && \
-	bin/$(1) completion fish > $(to)/share/fish/vendor_completions.d/$(1).fish
+	$(NATIVE)/$(1) completion bash > $(to)/share/bash-completion/completions/$(1) && \
+	$(NATIVE)/$(1) completion zsh > $(to)/share/zsh/site-functions/_$(1) && \
+	$(NATIVE)/$(1) completion fish > $(to)/share/fish/vendor_completions.d/$(1).fish
 # Links from the README to docs/ work.
 manual = install -D -m 644 -t $(to)/share/doc/$(1) LICENSE $(wildcard *.md) && \
 	install -D -m 644 -t $(to)/share/doc/$(1)/docs $(wildcard docs/*.*)
 
 install: install-coordd install-locksmith ## the programs of make build with units, users, completions, man pages and manual, below DESTDIR and PREFIX (/usr/local)
 
-bin/man/%.1: bin/% deploy/man.sh
+bin/man/%.1: $(NATIVE)/% deploy/man.sh
 	@mkdir -p bin/man
 	deploy/man.sh $< > $@.new && mv $@.new $@
 
 install-coordd: bin/man/coordd.1 bin/man/coordctl.1
-	install -D -m 755 -t $(to)/bin bin/coordd bin/coordctl
+	install -D -m 755 -t $(to)/bin $(BIN)/coordd $(BIN)/coordctl
 	$(call place,deploy/systemd/coordd.service,$(systemd)/system/coordd.service)
 	install -D -m 644 -t $(systemd)/system deploy/systemd/coordd.socket
 	install -D -m 644 -t $(systemd)/system-preset deploy/systemd/90-coordd.preset
@@ -176,7 +187,7 @@ install-coordd: bin/man/coordd.1 bin/man/coordctl.1
 	$(call describe,coordctl)
 
 install-locksmith: bin/man/locksmithd.1 bin/man/locksmithctl.1
-	install -D -m 755 -t $(to)/bin bin/locksmithd bin/locksmithctl
+	install -D -m 755 -t $(to)/bin $(BIN)/locksmithd $(BIN)/locksmithctl
 	$(call place,deploy/systemd/locksmithd.service,$(systemd)/system/locksmithd.service)
 	$(call place,deploy/systemd/lock-restart@.service,$(systemd)/system/lock-restart@.service)
 	$(call place,deploy/systemd/50-start-slot.conf,$(to)/share/doc/locksmith/examples/50-start-slot.conf)
@@ -192,7 +203,14 @@ install-locksmith: bin/man/locksmithd.1 bin/man/locksmithctl.1
 	$(call describe,locksmithctl)
 
 deb: build ## Debian packages coordd and locksmith in bin/, for the architecture of this machine (needs dpkg-deb)
-	deploy/debian/build.sh bin
+	BIN=$(BIN) deploy/debian/build.sh bin
+
+image: ## the container image coordd:VERSION and coordd:latest; GOARCH=arm64 for other machines (needs podman, buildah or docker; ENGINE= chooses)
+	GOOS=linux $(MAKE) --no-print-directory build BIN=bin/image BINARIES='coordd coordctl'
+	deploy/image.sh bin/image $(or $(VERSION),devel)
+
+release: ## archives, packages and images of the last commit in bin/release/, for VERSION=v1.0.0 (needs podman, zip and dpkg-deb)
+	@deploy/release.sh '$(VERSION)' bin/release
 
 clean: ## removes what build and peers made
 	rm -rf bin e2e/peers/bin e2e/clients/node/node_modules

@@ -1,0 +1,93 @@
+#!/bin/sh
+# release.sh VERSION DIRECTORY: all files of a release, from the last commit. See docs/RELEASING.md.
+set -eu
+version=$1 out=$2
+targets='linux-amd64 linux-arm64 darwin-amd64 darwin-arm64 windows-amd64'
+
+fail() {
+	echo "$*" >&2
+	exit 1
+}
+expr "$version" : 'v[0-9]\+\.[0-9]\+\.[0-9]\+\(-[0-9A-Za-z][0-9A-Za-z.]*\)\?$' >/dev/null ||
+	fail "The version is '$version'. Give one such as VERSION=v1.0.0 or VERSION=v1.0.0-rc.1."
+for tool in podman dpkg-deb zip; do
+	command -v $tool >/dev/null || fail "A release needs $tool. On Debian: apt-get install podman zip"
+done
+git diff --quiet HEAD || echo 'Warning: the release does not contain your uncommitted changes.' >&2
+
+# Nothing of this machine may reach the files: its compiler and settings, time, language, umask or paths.
+commit=$(git rev-parse HEAD)
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+export SOURCE_DATE_EPOCH TZ=UTC LC_ALL=C
+export GOTOOLCHAIN=go1.26.8 GOFLAGS=-mod=readonly GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
+unset GOEXPERIMENT MAKEFLAGS TAR_OPTIONS GZIP ZIP ZIPOPT
+umask 022
+
+work=$(mktemp -d)
+podman="podman --root $work/images --runroot $work/run --storage-driver vfs" # the user's images stay as they are
+trap '$podman rmi --all >/dev/null; rm -rf "$work"' EXIT
+trap 'exit 1' INT TERM
+files=$work/files
+mkdir "$work/source" "$files"
+git archive HEAD | tar -x --no-same-permissions -C "$work/source"
+mkdir -p "$out"
+out=$(realpath "$out")
+cd "$work/source"
+
+# pack ARCHIVE DIRECTORY NAME...
+pack() {
+	archive=$1 directory=$2
+	shift 2
+	tar -c -f "$archive" --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -C "$directory" "$@"
+	gzip -n "$archive"
+}
+
+compile() {
+	case $1 in
+	linux-*) programs='coordd coordctl locksmithd locksmithctl' ;;
+	*) programs='coordctl locksmithctl' ;;
+	esac
+	GOOS=${1%-*} GOARCH=${1#*-} make -s build VERSION="$version" BIN="bin/$1" BINARIES="$programs"
+}
+
+archive() {
+	name=coordd-$version-$1
+	mkdir "$work/$name"
+	cp -R bin/"$1"/* LICENSE ./*.md docs deploy "$work/$name"
+	deploy/licenses.sh texts bin/"$1"/* > "$work/$name/THIRD-PARTY"
+	case $1 in
+	windows-*)
+		find "$work/$name" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+		(cd "$work" && find "$name" | sort | zip -q -X -@ "$files/$name.zip")
+		;;
+	*) pack "$files/$name.tar" "$work" "$name" ;;
+	esac
+}
+
+image() {
+	ENGINE=$podman deploy/image.sh "bin/$1" "$version" >/dev/null
+	$podman save --quiet --output "$work/image.tar" "coordd:$version" coordd:latest
+	mkdir "$work/image"
+	tar -x -f "$work/image.tar" -C "$work/image"
+	sed -i 's|"localhost/|"|g' "$work/image/manifest.json" "$work/image/repositories" # docker would keep podman's prefix
+	pack "$files/coordd-$version-image-$1.tar" "$work/image" $(ls "$work/image")
+	rm -rf "$work/image" "$work/image.tar"
+}
+
+for target in $targets; do
+	echo "Compiling for $target. The first time, this takes minutes."
+	compile "$target"
+	archive "$target"
+done
+for target in linux-amd64 linux-arm64; do
+	echo "Making the packages and the image for $target."
+	BIN=bin/$target NATIVE=bin/linux-$(go env GOHOSTARCH) deploy/debian/build.sh "$files" >/dev/null
+	image $target
+done
+deploy/licenses.sh spdx "$version" "$commit" "$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)" bin/*-*/* > "$files/coordd-$version.spdx"
+(cd "$files" && sha256sum -- * > SHA256SUMS)
+
+rm -f "$out"/coordd* "$out"/locksmith*
+mv "$files"/* "$out"
+echo "The release is in $out:"
+ls "$out"
