@@ -39,6 +39,7 @@ type Config struct {
 	InitialClusterState      string        // "new", or "existing" to join the cluster of InitialCluster
 	ForceNewCluster          bool          // start a new cluster of only this member, with its existing data
 	Join                     []string      // peer addresses of any machines of the cluster: it decides what this machine does
+	VoteOnlyIfListed         bool          // stay an observer unless Join has one of InitialAdvertisePeerURLs
 	Zone                     string        // what fails together with this machine, such as a rack; the cluster spreads its voters
 	Observe                  []string      // peer URLs: copy the cluster from there as an observer, which is no member
 	ObserveMaxLag            time.Duration // /readyz fails if an observer's copy is further behind
@@ -239,6 +240,8 @@ func (c *Config) validateWords() error {
 		return fmt.Errorf("%w: --name %q: give a name without '=', ',' or line breaks", ErrConfig, c.Name)
 	case c.InitialClusterState != "new" && c.InitialClusterState != "existing":
 		return fmt.Errorf("%w: --initial-cluster-state %q: give new, or existing to join the cluster of --initial-cluster", ErrConfig, c.InitialClusterState)
+	case c.VoteOnlyIfListed && !c.joins():
+		return fmt.Errorf("%w: --vote-only-if-listed needs --join, which is the list", ErrConfig)
 	case c.Metrics != "basic" && c.Metrics != "extensive":
 		return fmt.Errorf("%w: --metrics %q: give basic or extensive", ErrConfig, c.Metrics)
 	}

@@ -45,7 +45,10 @@ func voidLog(cfg *Config, member uint64, why string) error {
 
 // nodeFailed is called when replication cannot continue.
 func (s *Server) nodeFailed(err error) {
-	if errors.Is(err, raftnode.ErrForgotten) {
+	if errors.Is(err, raftnode.ErrForgotten) && s.cfg.joins() && !s.cfg.observes() {
+		s.log.Warn("the data of this member are older than what it has confirmed; it becomes an observer", "error", err)
+		err = errNewRole
+	} else if errors.Is(err, raftnode.ErrForgotten) {
 		report := damage.Report{Log: damage.Part{State: damage.Damaged, File: s.cfg.layout().Log(), Offset: -1, Problem: err.Error()}}
 		if failed := voidLog(&s.cfg, s.storage.memberID, err.Error()); failed != nil {
 			err = errors.Join(err, failed)

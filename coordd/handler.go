@@ -47,6 +47,7 @@ func (s *Server) handler() (http.Handler, error) {
 		RequestTimeout: requestTimeout(&s.cfg),
 		MaxLag:         s.maxLag(),
 		CaughtUp:       s.ready,
+		AwaitsVote:     s.awaitsVote,
 		ShareOf:        s.clients.rpc.ShareOf,
 		Gateway:        gateway,
 		KeysV2:         s.keysV2(),

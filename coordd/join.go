@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/firststart"
+	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
@@ -41,9 +42,16 @@ const (
 	// announceEvery is how many election timeouts pass between two calls of machines that wait, and of members to the
 	// listed addresses. quietFor is how many a new cluster waits for such calls.
 	announceEvery, quietFor = 2, 10
+	// enoughVoters keep what they acknowledge when a machine is lost.
+	enoughVoters = 3
 )
 
 func (c *Config) joins() bool { return len(c.Join) > 0 }
+
+// mayVote reports whether the cluster may make this machine a member.
+func (c *Config) mayVote() bool {
+	return c.joins() && (!c.VoteOnlyIfListed || shareURL(c.Join, c.InitialAdvertisePeerURLs))
+}
 
 // settle completes the settings of a machine that joins: it finds its own name and address. Then it checks all settings.
 func (c *Config) settle() error {
@@ -73,6 +81,14 @@ func (c *Config) settleJoin() (err error) {
 		if c.Join[i], err = peerURL(address, c.PeerTLS.Enabled()); err != nil {
 			return fmt.Errorf("%w: --join: %w", ErrConfig, err)
 		}
+	}
+	return c.settleURLs()
+}
+
+// settleURLs completes the URLs that the settings lack. If they lack none, the names in Join need not resolve yet.
+func (c *Config) settleURLs() error {
+	if min(len(c.ListenPeerURLs), len(c.InitialAdvertisePeerURLs), len(c.ListenClientURLs), len(c.AdvertiseClientURLs)) > 0 {
+		return nil
 	}
 	own, err := ownAddress(c.Join)
 	if err != nil {
@@ -249,8 +265,12 @@ func (s *Server) startSearch() error {
 	s.peers = grpc.NewServer(append(firststart.ServerOptions(), grpc.WaitForHandlers(true))...)
 	coordpb.RegisterPeerServer(s.peers, search)
 	s.peerHTTP = s.httpServer()
+	s.peerHTTP.Handler = httpapi.Waiting()
 	for _, l := range s.listeners.peers {
 		s.serve(l, s.security.peer, nil, s.peers.Serve, s.peerHTTP.Serve)
+	}
+	for _, l := range s.listeners.metrics {
+		s.serve(l, s.security.client, nil, nil, s.peerHTTP.Serve)
 	}
 	s.running.Go(func() {
 		cluster, err := search.Run(s.ctx)
@@ -296,6 +316,21 @@ func (s *Server) admitted() uint64 {
 	return 0
 }
 
+// awaitsVote reports whether this observer must get a vote before the cluster can lose another machine. That is known only
+// with VoteOnlyIfListed: otherwise any observer may get it.
+func (s *Server) awaitsVote() bool {
+	if !s.cfg.observes() || !s.cfg.VoteOnlyIfListed || !s.cfg.mayVote() {
+		return false
+	}
+	others := 0
+	for _, m := range s.storage.store.Members() {
+		if !m.GetIsLearner() && !shareURL(m.GetPeerUrls(), s.cfg.InitialAdvertisePeerURLs) {
+			others++
+		}
+	}
+	return others < min(enoughVoters, int(s.storage.store.VoterPolicy().GetVoters()))
+}
+
 // changeRole makes the next start take the new role. It needs the whole store on the disk.
 func (s *Server) changeRole() error {
 	layout := s.cfg.layout()
@@ -331,15 +366,14 @@ func (s *Server) announce() {
 // awaitFormed waits until a new cluster has enough voters to keep what it acknowledges when a machine is lost: three, if so
 // many machines are listed.
 func (s *Server) awaitFormed() {
-	const enough = 3
 	store := s.storage.store
-	if len(s.cfg.Join) < enough {
+	if len(s.cfg.Join) < enoughVoters {
 		return
 	}
 	for logged := false; ; logged = true {
 		changed := store.Changed()
 		voters := len(store.ConfState().GetVoters())
-		if voters >= min(enough, int(store.VoterPolicy().GetVoters())) || store.Revision() > 1 {
+		if voters >= min(enoughVoters, int(store.VoterPolicy().GetVoters())) || store.Revision() > 1 {
 			return
 		}
 		if !logged {

@@ -38,6 +38,7 @@ func TestCheckJoin(t *testing.T) {
 func TestMembershipSettingsAreValidated(t *testing.T) {
 	for flag, change := range map[string]func(*Config){
 		"--initial-cluster-state": func(c *Config) { c.InitialClusterState = "old" },
+		"--vote-only-if-listed":   func(c *Config) { c.VoteOnlyIfListed = true },
 		"--max-learners":          func(c *Config) { c.MaxLearners = 0 },
 	} {
 		cfg := Defaults()

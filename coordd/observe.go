@@ -133,7 +133,7 @@ func (s *Server) maxLag() time.Duration {
 func (s *Server) describe(source string) []*coordv1.Observer {
 	return append([]*coordv1.Observer{{
 		Id: s.storage.memberID, Name: s.cfg.Name, ClientUrls: s.advertised(), Source: source, AppliedIndex: s.applied(),
-		MayVote: s.cfg.joins(), PeerUrls: s.cfg.InitialAdvertisePeerURLs, Zone: s.cfg.Zone,
+		MayVote: s.cfg.mayVote(), PeerUrls: s.cfg.InitialAdvertisePeerURLs, Zone: s.cfg.Zone,
 	}}, s.observers.List()...)
 }
 

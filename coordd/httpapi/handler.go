@@ -33,6 +33,7 @@ type Config struct {
 	RequestTimeout time.Duration
 	MaxLag         time.Duration                // /readyz fails if a linearizable read takes longer
 	CaughtUp       <-chan struct{}              // closed when the member has caught up with its cluster and serves clients
+	AwaitsVote     func() bool                  // reports whether an observer is about to become a learner; nil: never
 	ShareOf        func(context.Context) string // returns under which name the limits count a caller; "" is not counted
 	Gateway        http.Handler                 // for /v3/ and /coord.v1/, from NewGateway
 	KeysV2         http.Handler                 // for /v2/; nil: not served

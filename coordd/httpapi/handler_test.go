@@ -199,3 +199,14 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingIsAliveButNotReady(t *testing.T) {
+	for path, want := range map[string]int{
+		"/livez": http.StatusOK, "/readyz": http.StatusServiceUnavailable, "/health": http.StatusServiceUnavailable, "/debug/pprof/": http.StatusNotFound,
+	} {
+		w := httptest.NewRecorder()
+		if Waiting().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil)); w.Code != want {
+			t.Errorf("%s: status %d, want %d", path, w.Code, want)
+		}
+	}
+}

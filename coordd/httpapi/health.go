@@ -20,6 +20,7 @@ var (
 	errLearner     = errors.New("not supported for learner") // etcd's text, which people search for
 	errCorrupt     = errors.New("alarm activated: CORRUPT")
 	errNotCaughtUp = errors.New("this member has not caught up with the cluster yet")
+	errAwaitsVote  = errors.New("the cluster needs the vote of this machine, which is still an observer; see coordctl member plan")
 )
 
 // healthHandler answers health checks. Its metrics have etcd's names.
@@ -56,9 +57,25 @@ func serveHealth(mux *routes.Mux, cfg Config) {
 			if h.Node.Status().Learner {
 				return errLearner
 			}
+			if h.AwaitsVote != nil && h.AwaitsVote() {
+				return errAwaitsVote
+			}
 			return nil
 		}},
 	})
+}
+
+// Waiting returns the health checks of a machine that has no data and waits for its cluster. It is alive, because a restart
+// would not help, but it is not ready.
+func Waiting() http.Handler {
+	mux := new(routes.Mux)
+	mux.Handle("/livez", onlyGet(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok\n") }))
+	for _, path := range []string{"/readyz", "/health"} {
+		mux.Handle(path, onlyGet(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "this machine has no data and waits for its cluster; its log says why", http.StatusServiceUnavailable)
+		}))
+	}
+	return mux
 }
 
 // serve answers load balancers and container probes. With serializable=true it checks only
