@@ -52,11 +52,12 @@ var mayImport = map[string][]string{
 	"locksmith":         {"recipes"},
 	"cmd/build":         {},
 	"cmd/environment":   {"locksmith/setting"},
+	"cmd/tlssecrets":    {},
 	"cmd/logging":       {},
 	"cmd/reach":         {},
 	"cmd/play":          {"recipes", "locksmith/slots", "e2e/cluster", "e2e/ports", "e2e/proxy"}, // it starts members and injects faults, as tests do
 	"cmd/coordd":        {"coordd", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach", "locksmith/fleetlock", "locksmith/rebootlock", "locksmith/setting", "locksmith/slots", "locksmith/webapi"},
-	"cmd/coordctl":      {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/build", "cmd/environment", "cmd/play", "cmd/reach", "proto", "kvcore", "coordd/disk", "coordd/wal", "coordd/snap", "coordd/datadir", "coordd/damage", "coordd/restore"},
+	"cmd/coordctl":      {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/build", "cmd/environment", "cmd/play", "cmd/reach", "cmd/tlssecrets", "proto", "kvcore", "coordd/disk", "coordd/wal", "coordd/snap", "coordd/datadir", "coordd/damage", "coordd/restore"},
 	"cmd/locksmithd":    {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach"},
 	"cmd/locksmithctl":  {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/reach"},
 	"e2e":               {},

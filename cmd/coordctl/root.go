@@ -62,7 +62,7 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 	addGroup(root, groupCoord, "Coordination:",
 		newLockCommand(s), newElectCommand(s), newRunCommand(s), newSemaphoreCommand(s), newBarrierCommand(s), newLatchCommand(s),
 		newLocksCommand(s), newEpochCommand(s))
-	addGroup(root, groupAuth, "Users and roles:", newAuthCommand(s), newUserCommand(s), newRoleCommand(s))
+	addGroup(root, groupAuth, "Users and roles:", newAuthCommand(s), newUserCommand(s), newRoleCommand(s), newTLSSecretsCommand())
 	addGroup(root, groupOther, "Other:",
 		newPlayCommand(), newMakeMirrorCommand(s), newCheckCommand(s), newOptionsCommand(), newCompletionCommand(), newVersionCommand(s))
 	root.SetHelpCommandGroupID(groupOther)

@@ -128,9 +128,10 @@ var notRun = map[string][]string{
 		"coordctl check data", "coordctl convert", "coordctl debug db", "coordctl debug hash", "coordctl debug snap", "coordctl debug wal",
 		"coordctl options", "coordctl snapshot restore", "coordctl snapshot status", "locksmithd config",
 	},
-	"starts its own cluster":           {"coordctl play"},
-	"prints nothing; see cmd/coordctl": {"coordctl make-mirror"},
-	"needs systemd; see e2e/machines":  {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot"},
+	"asks Kubernetes; see e2e/kubernetes": {"coordctl tls-secrets"},
+	"starts its own cluster":              {"coordctl play"},
+	"prints nothing; see cmd/coordctl":    {"coordctl make-mirror"},
+	"needs systemd; see e2e/machines":     {"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot"},
 }
 
 // TestCommandsWithUsers runs every command after authentication was enabled: as a user with a password, and with a

@@ -1,0 +1,63 @@
+// Package tlssecrets creates the certificates of a cluster as Secrets of Kubernetes.
+//
+// Each Secret has the keys tls.crt, tls.key and ca.crt, like those of cert-manager. An authority is stored before it signs
+// anything, and no Secret is ever changed. So a run can be interrupted and repeated.
+package tlssecrets
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// Config says which Secrets to create.
+type Config struct {
+	Prefix    string    // of their names
+	Hosts     []string  // names and addresses at which clients reach members
+	PeerHosts []string  // those at which members reach each other
+	Report    io.Writer // gets a line for each certificate
+}
+
+// Create creates the Secrets that are missing. Members have an authority of their own, so that no client can act as one.
+func Create(ctx context.Context, api *API, c Config) error {
+	server, client := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
+	for _, wanted := range []struct {
+		name, authority string
+		subject
+	}{
+		{"-peer", "-peer-ca", subject{"coordd member", c.PeerHosts, []x509.ExtKeyUsage{server, client}}},
+		{"-server", "-ca", subject{"coordd", c.Hosts, []x509.ExtKeyUsage{server}}},
+		{"-client", "-ca", subject{"root", nil, []x509.ExtKeyUsage{client}}},
+	} {
+		name, authority := c.Prefix+wanted.name, c.Prefix+wanted.authority
+		outcome := "exists"
+		_, err := ensure(ctx, api, name, func() (pair, error) {
+			outcome = "created"
+			issuer, err := ensure(ctx, api, authority, func() (pair, error) { return newAuthority(authority) })
+			if err != nil {
+				return pair{}, err
+			}
+			return issuer.issue(wanted.subject)
+		})
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(c.Report, "Secret %s %s\n", name, outcome)
+	}
+	return nil
+}
+
+// ensure returns the content of a Secret. If the Secret is missing, it stores what create returns.
+func ensure(ctx context.Context, api *API, name string, create func() (pair, error)) (pair, error) {
+	stored, err := api.get(ctx, name)
+	if !errors.Is(err, errMissing) {
+		return stored, err
+	}
+	created, err := create()
+	if err != nil {
+		return pair{}, fmt.Errorf("make the certificate for Secret %s: %w", name, err)
+	}
+	return created, api.create(ctx, name, created)
+}
