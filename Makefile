@@ -55,8 +55,8 @@ demo: ## six machines reboot one at a time while a member is killed; under a min
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo
 
-# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults, attacks, and etcd's v2 API.
-LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2)
+# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults, attacks, etcd's v2 API, and Kubernetes.
+LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2 kubernetes)
 
 test: build peers disks released ## the tests of each change; under 15 minutes on two cores (some need chromium or root)
 	$(GO) test -count=1 -timeout 15m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')

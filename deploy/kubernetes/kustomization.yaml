@@ -1,0 +1,10 @@
+# Three members with TLS and backups: kubectl apply -k deploy/kubernetes. See docs/KUBERNETES.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - certificates.yaml
+  - members.yaml
+images:
+  - name: coordd
+    newName: coordd # where the nodes get the image, such as registry.example.com/coordd
+    newTag: latest

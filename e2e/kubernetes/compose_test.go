@@ -1,0 +1,161 @@
+package kubernetes
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// stopGrace is how long Docker waits after SIGTERM.
+const stopGrace = 10 * time.Second
+
+// service has the fields of a Compose service that the test obeys.
+type service struct {
+	Entrypoint, Command []string
+	Environment         map[string]string
+	Healthcheck         struct{ Test []string }
+	Volumes             []struct{ Source, Target string }
+	Ports               []struct {
+		HostIP string `json:"host_ip"`
+		Target int
+	}
+}
+
+// project runs the services of deploy/compose.yaml.
+type project struct {
+	*site
+	t        *testing.T
+	Services map[string]service
+
+	running sync.Map          // *container by name
+	stops   map[string]func() // by name
+}
+
+func TestCompose(t *testing.T) {
+	t.Parallel()
+	p := readProject(t)
+	all := slices.Sorted(maps.Keys(p.Services))
+	p.up(all...)
+	p.coordctl("coordd-0", "put greeting hello")
+	for name, s := range p.Services {
+		for _, port := range s.Ports {
+			if port.HostIP != "127.0.0.1" {
+				t.Errorf("%s has no TLS, but publishes a port on %q", name, port.HostIP)
+			}
+			await(t, "the published port answers", func() error {
+				_, err := output(p.control, exec.Command(p.dir+"/image/coordctl", "get", "greeting", fmt.Sprintf("--endpoints=%s:%d", p.lookup(name)[0], port.Target)))
+				return err
+			})
+		}
+	}
+
+	p.down(all...)
+	p.up(all...)
+	before := votersIn(p.coordctl("coordd-0", "member list"))
+	p.down("coordd-1")
+	check(t, os.RemoveAll(filepath.Join(p.dir, p.Services["coordd-1"].Volumes[0].Source)))
+	p.up("coordd-1")
+	await(t, "the member that lost its volume has a new vote", func() error {
+		if now := votersIn(p.coordctl("coordd-0", "member list")); len(now) != 3 || now["coordd-1"] == before["coordd-1"] {
+			return fmt.Errorf("the voters are %v", now)
+		}
+		return nil
+	})
+	for _, name := range all {
+		if got := p.coordctl(name, "get greeting --print-value-only"); got != "hello" {
+			t.Errorf("%s has the greeting %q", name, got)
+		}
+	}
+}
+
+// readProject lets Compose check the file and resolve its anchors. That needs no engine.
+func readProject(t *testing.T) *project {
+	config := exec.Command(tool(t, "docker-compose"), "-f", "../../deploy/compose.yaml", "config", "--format=json")
+	p := &project{t: t, stops: map[string]func(){}}
+	p.site = newSite(t, p.lookup)
+	config.Env = []string{"HOME=" + p.dir, "DOCKER_HOST=unix://" + p.dir + "/none"}
+	out, err := output(p.control, config)
+	check(t, err)
+	check(t, json.Unmarshal([]byte(out), p))
+	t.Cleanup(func() { p.down(slices.Collect(maps.Keys(p.stops))...); p.showLogs(t, "*") })
+	return p
+}
+
+func (p *project) lookup(name string) []string {
+	if c, ok := p.running.Load(name); ok {
+		return []string{c.(*container).host.Address}
+	}
+	return nil
+}
+
+// up starts new containers, and waits until they are healthy.
+func (p *project) up(names ...string) {
+	for _, name := range names {
+		p.start(name, p.Services[name])
+	}
+	for _, name := range names {
+		await(p.t, name+" is healthy", func() error {
+			_, err := p.exec(name, p.Services[name].Healthcheck.Test[1:]) // after CMD
+			return err
+		})
+	}
+}
+
+func (p *project) start(name string, s service) {
+	c, err := p.newContainer(name, "")
+	check(p.t, err)
+	for _, v := range s.Volumes { // a new volume gets its owner from the image
+		dir := filepath.Join(p.dir, v.Source)
+		check(p.t, os.MkdirAll(dir, 0o755))
+		check(p.t, os.Chown(dir, imageUser, imageUser))
+		check(p.t, c.mount(dir, v.Target))
+	}
+	for variable, value := range s.Environment {
+		c.env = append(c.env, variable+"="+value)
+	}
+	p.running.Store(name, c)
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := c.run(ctx, stopGrace, slices.Concat(s.Entrypoint, s.Command)); err != nil || ctx.Err() == nil {
+			p.t.Errorf("%s has ended: %v", name, err)
+		}
+	})
+	p.stops[name] = func() {
+		stop()
+		running.Wait()
+		p.running.Delete(name)
+		check(p.t, c.remove())
+	}
+}
+
+// down removes containers, and keeps their volumes.
+func (p *project) down(names ...string) {
+	for _, name := range names {
+		p.stops[name]()
+		delete(p.stops, name)
+	}
+}
+
+func (p *project) exec(name string, argv []string) (string, error) {
+	c, _ := p.running.Load(name)
+	return c.(*container).exec(p.t.Context(), argv...)
+}
+
+// coordctl repeats a command in a container until it succeeds.
+func (p *project) coordctl(name, line string) (out string) {
+	await(p.t, "coordctl "+line+" succeeds", func() (err error) {
+		out, err = p.exec(name, strings.Fields("coordctl "+line))
+		return err
+	})
+	return out
+}

@@ -1,0 +1,150 @@
+package kubernetes
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+)
+
+func TestKubernetes(t *testing.T) {
+	t.Parallel()
+	p := startControlPlane(t)
+	var all sync.WaitGroup // they mostly wait, so they run at the same time on any number of cores
+	for name, test := range map[string]func(*testing.T, *release){
+		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas,
+	} {
+		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, newRelease(t, p, name)) }) })
+	}
+	all.Wait()
+}
+
+func testRestarts(t *testing.T, r *release) {
+	r.held.Store("coordd-2", true)
+	r.apply()
+	await(t, "a pod that waits for the others passes its startup probe", func() error {
+		if p := r.pod("coordd-0"); p == nil || !p.started.Load() {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+	if ready := r.lookup("coordd." + r.namespace + ".svc" + domain); len(ready) > 0 {
+		t.Errorf("there is no cluster yet, but the Service leads to %s", ready)
+	}
+	r.held.Delete("coordd-2")
+	r.run("rollout status statefulset/coordd")
+	_, err := r.coordctl("coordd-0", "put greeting hello")
+	check(t, err)
+	voters, l := r.voters(), r.startLoad()
+	checkCertificates(t, r)
+
+	r.run("rollout restart statefulset/coordd")
+	r.works(l, 3)
+	checkBudget(t, r)
+	r.works(l, 3)
+	r.run("delete pod coordd-0 coordd-1 coordd-2")
+	r.works(l, 3)
+	if now := r.voters(); !maps.Equal(now, voters) {
+		t.Errorf("restarts have changed the voters from %v to %v", voters, now)
+	}
+}
+
+// checkCertificates checks which certificates each port accepts, and that the advertised names work.
+func checkCertificates(t *testing.T, r *release) {
+	await(t, "all members answer at their advertised URLs", func() error {
+		_, err := r.coordctl("coordd-0", "endpoint health --cluster")
+		return err
+	})
+	accepts := func(port string, config *tls.Config) bool {
+		client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DialContext: r.dial, DisableKeepAlives: true}}
+		response, err := client.Get("https://" + r.pod("coordd-0").container.host.Address + ":" + port)
+		return err == nil && response.Body.Close() == nil
+	}
+	for _, port := range []struct{ number, name, server, client string }{
+		{"2379", "coordd", "coordd-server", "coordd-client"},
+		{"2380", "coordd-0.coordd-members", "coordd-peer", "coordd-peer"},
+	} {
+		for _, secret := range []string{"coordd-client", "coordd-peer", "coordd-server"} {
+			config := r.clientTLS(secret, port.server)
+			config.ServerName = port.name
+			if got := accepts(port.number, config); got != (secret == port.client) {
+				t.Errorf("port %s accepts the certificate of %s: %t", port.number, secret, got)
+			}
+			if config.GetClientCertificate = nil; accepts(port.number, config) {
+				t.Errorf("port %s needs no certificate", port.number)
+			}
+		}
+	}
+}
+
+// checkBudget checks that the drain of a node can take one pod, but no second one.
+func checkBudget(t *testing.T, r *release) {
+	evict := func(pod string) error {
+		return r.call(t.Context(), "POST", r.path("pods", pod, "eviction"),
+			fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod), nil)
+	}
+	r.held.Store("coordd-1", true)
+	defer r.held.Delete("coordd-1")
+	await(t, "the budget allows an eviction", func() error { return evict("coordd-1") })
+	if err := evict("coordd-2"); err == nil || !strings.Contains(err.Error(), "disruption budget") {
+		t.Errorf("the eviction of a second pod: %v, want a refusal by the budget", err)
+	}
+	await(t, "the evicted pod has ended", func() error {
+		if r.pod("coordd-1") != nil {
+			return errors.New("it runs")
+		}
+		return nil
+	})
+}
+
+func testVolumes(t *testing.T, r *release) {
+	r.apply()
+	r.awaitReady(3)
+	l, old := r.startLoad(), t.TempDir()+"/old"
+	r.replace("coordd-1", func(volume string) { check(t, exec.Command("cp", "-a", volume, old).Run()) })
+	r.works(l, 3)
+	putBack := func(volume string) {
+		check(t, os.RemoveAll(volume))
+		check(t, exec.Command("cp", "-a", old, volume).Run())
+	}
+	for _, what := range []string{"an old volume of the same member", "the volume of a former member"} {
+		before := r.voters()["coordd-1"]
+		r.replace("coordd-1", putBack)
+		r.awaitReady(3)
+		if r.voters()["coordd-1"] == before {
+			t.Fatalf("with %s, coordd-1 is ready before it has a new vote", what)
+		}
+		r.works(l, 3)
+	}
+}
+
+func testReplicas(t *testing.T, r *release) {
+	r.apply()
+	r.awaitReady(3)
+	l := r.startLoad()
+	r.run("scale statefulset/coordd --replicas=5")
+	r.works(l, 5)
+
+	before := r.voters()["coordd-1"]
+	r.run("delete pvc/data-coordd-1 pod/coordd-1")
+	r.awaitReady(5)
+	if r.voters()["coordd-1"] == before {
+		t.Fatal("with an empty volume, coordd-1 is ready before it has a new vote")
+	}
+	for _, replicas := range []int{3, 2, 0, 4} { // in the end, coordd-3 returns with its old volume
+		r.run(fmt.Sprint("scale statefulset/coordd --replicas=", replicas))
+		if r.awaitReady(replicas); replicas > 0 {
+			r.works(l, replicas)
+		}
+	}
+	r.apply() // as for an upgrade: the Job runs again, and must keep the certificates
+	r.run("wait --for=delete job/coordd-certificates --timeout=-1s")
+	r.run("delete pod coordd-2")
+	r.works(l, 3)
+}

@@ -1,0 +1,71 @@
+// Package kubernetes tests deploy/kubernetes and deploy/compose.yaml.
+//
+// The API server, the controllers and kubectl are the real ones. The test stands in for the rest: the scheduler, the kubelet,
+// DNS and the container runtime. It runs the commands, variables, volumes and probes that the manifests have, in network
+// namespaces. It needs root, and the programs that .ci/run installs in bin/kubernetes.
+package kubernetes
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+const (
+	// patience limits each wait.
+	patience  = 4 * time.Minute
+	pollEvery = 500 * time.Millisecond
+)
+
+// tool returns the path of a program in bin/kubernetes, or else in PATH.
+func tool(t *testing.T, name string) string {
+	t.Helper()
+	path, err := filepath.Abs("../../bin/kubernetes/bin/" + name)
+	check(t, err)
+	if _, err = os.Stat(path); err != nil {
+		path, err = exec.LookPath(name)
+	}
+	needs(t, err)
+	return path
+}
+
+// needs skips the test if something is lacking, except in CI.
+func needs(t *testing.T, lacking error) {
+	t.Helper()
+	if lacking != nil && os.Getenv("CI") != "true" {
+		t.Skip(lacking)
+	}
+	check(t, lacking)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// await waits until condition returns nil. It gives up if the test has failed.
+func await(t *testing.T, what string, condition func() error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	for err := condition(); err != nil; err = condition() {
+		if !pause(ctx, pollEvery) || t.Failed() {
+			t.Fatalf("waiting until %s: %v", what, err)
+		}
+	}
+}
+
+// pause returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,205 @@
+package kubernetes
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+)
+
+// release is deploy/kubernetes in a namespace of its own, which allows only restricted pods.
+type release struct {
+	*node
+}
+
+func newRelease(t *testing.T, p *controlPlane, namespace string) *release {
+	check(t, p.call(t.Context(), "POST", "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q, "labels": {
+		"pod-security.kubernetes.io/enforce": "restricted", "pod-security.kubernetes.io/warn": "restricted"}}}`, namespace), nil))
+	return &release{startNode(t, p, namespace)}
+}
+
+// run runs kubectl with the words of a line.
+func (r *release) run(line string) string {
+	r.t.Helper()
+	r.t.Log("kubectl", line)
+	out, err := r.kubectl(r.t.Context(), r.namespace, strings.Fields(line)...)
+	check(r.t, err)
+	return out
+}
+
+func (r *release) apply() { r.t.Helper(); r.run("apply --validate=strict -k deploy/kubernetes") }
+
+func (r *release) pod(name string) *pod {
+	p, _ := r.running.Load(name)
+	running, _ := p.(*pod)
+	return running
+}
+
+// coordctl is kubectl exec POD -- coordctl.
+func (r *release) coordctl(pod, line string) (string, error) {
+	p := r.pod(pod)
+	if p == nil {
+		return "", fmt.Errorf("pod %s does not run", pod)
+	}
+	return p.container.exec(r.t.Context(), strings.Fields("coordctl "+line)...)
+}
+
+// awaitReady waits until the StatefulSet has so many pods, all of them ready and up to date.
+func (r *release) awaitReady(replicas int) {
+	r.t.Helper()
+	await(r.t, fmt.Sprint(replicas, " pods are ready"), func() error {
+		var set struct {
+			Metadata struct{ Generation int }
+			Status   struct{ ObservedGeneration, Replicas, ReadyReplicas, UpdatedReplicas int }
+		}
+		err := r.call(r.t.Context(), "GET", "/apis/apps/v1/namespaces/"+r.namespace+"/statefulsets/coordd", "", &set)
+		if s := set.Status; s.ObservedGeneration != set.Metadata.Generation || s.Replicas != replicas || s.ReadyReplicas != replicas || s.UpdatedReplicas != replicas {
+			return errors.Join(err, fmt.Errorf("the status is %+v", s))
+		}
+		for i := range replicas { // the status may not know yet of a deleted pod
+			if p := r.pod(fmt.Sprint("coordd-", i)); p == nil || !p.ready.Load() {
+				return fmt.Errorf("coordd-%d is not ready", i)
+			}
+		}
+		return nil
+	})
+}
+
+// replace deletes a pod. It calls change with the directory of its volume before the next pod starts.
+func (r *release) replace(pod string, change func(volume string)) {
+	r.t.Helper()
+	r.held.Store(pod, true)
+	defer r.held.Delete(pod)
+	r.run("delete pod " + pod)
+	volume, err := r.volume(r.t.Context(), "data-"+pod)
+	check(r.t, err)
+	change(volume)
+}
+
+var voterLine = regexp.MustCompile(`(?m)^(\w+), started, ([\w-]+), .*, false$`)
+
+// votersIn returns the IDs of the voters by name, from the output of coordctl member list.
+func votersIn(list string) map[string]string {
+	ids := map[string]string{}
+	for _, m := range voterLine.FindAllStringSubmatch(list, -1) {
+		ids[m[2]] = m[1]
+	}
+	return ids
+}
+
+// voters returns the IDs of the voters by name. It fails unless they are the first three pods.
+func (r *release) voters() map[string]string {
+	r.t.Helper()
+	var list string
+	await(r.t, "coordd-0 lists the members", func() (err error) {
+		list, err = r.coordctl("coordd-0", "member list")
+		return err
+	})
+	ids := votersIn(list)
+	if len(ids) != 3 || ids["coordd-0"] == "" || ids["coordd-1"] == "" || ids["coordd-2"] == "" {
+		r.t.Fatalf("the first three pods should vote, but the members are\n%s", list)
+	}
+	return ids
+}
+
+// clientTLS returns the configuration of a client that has the certificate of a Secret, and trusts the authority of another.
+func (r *release) clientTLS(own, trusted string) *tls.Config {
+	r.t.Helper()
+	files, err := r.secret(r.t.Context(), own)
+	check(r.t, err)
+	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
+	check(r.t, err)
+	files, err = r.secret(r.t.Context(), trusted)
+	check(r.t, err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(files["ca.crt"])
+	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
+}
+
+// load is an application that writes keys through the Service, until the test ends.
+type load struct {
+	mu           sync.Mutex
+	acknowledged []string
+}
+
+func (r *release) startLoad() *load {
+	service := "coordd." + r.namespace + ".svc"
+	dial := func(ctx context.Context, _ string) (net.Conn, error) {
+		addresses := r.lookup(service + domain)
+		if len(addresses) == 0 {
+			return nil, errors.New("no pod is ready")
+		}
+		return r.control.Dial(ctx, addresses[0]+":2379")
+	}
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{"https://" + service + ":2379"}, TLS: r.clientTLS("coordd-client", "coordd-client"),
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)}, Logger: zap.NewNop(),
+	})
+	check(r.t, err)
+	l := new(load)
+	var writing sync.WaitGroup
+	r.t.Cleanup(func() { writing.Wait(); client.Close() })
+	writing.Go(func() {
+		for i := 0; pause(r.t.Context(), pollEvery/5); i++ {
+			key := fmt.Sprint("load/", i)
+			if _, err := client.Put(r.t.Context(), key, ""); err == nil {
+				l.mu.Lock()
+				l.acknowledged = append(l.acknowledged, key)
+				l.mu.Unlock()
+			}
+		}
+	})
+	return l
+}
+
+// awaitWrite waits for a further write, and returns the keys of all.
+func (l *load) awaitWrite(t *testing.T) (keys []string) {
+	t.Helper()
+	known := func() []string {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return slices.Clone(l.acknowledged)
+	}
+	before := len(known())
+	await(t, "the application writes", func() error {
+		if keys = known(); len(keys) == before {
+			return errors.New("no write is acknowledged")
+		}
+		return nil
+	})
+	return keys
+}
+
+// works checks that so many pods become ready, that the application can write, and that each pod has all that it wrote.
+func (r *release) works(l *load, replicas int) {
+	r.t.Helper()
+	r.awaitReady(replicas)
+	r.have(l.awaitWrite(r.t), replicas)
+}
+
+// have checks that each pod has the keys.
+func (r *release) have(keys []string, replicas int) {
+	r.t.Helper()
+	for i := range replicas {
+		var out string
+		await(r.t, "a pod lists its keys", func() (err error) {
+			out, err = r.coordctl(fmt.Sprint("coordd-", i), "get --prefix load/ --keys-only")
+			return err
+		})
+		has := strings.Fields(out)
+		if at := slices.IndexFunc(keys, func(key string) bool { return !slices.Contains(has, key) }); at >= 0 {
+			r.t.Fatalf("coordd-%d lacks the acknowledged key %s", i, keys[at])
+		}
+	}
+}
