@@ -93,6 +93,7 @@ var startsGoroutines = []string{
 	"coordd/grpcserver/server.go",
 	"coordd/grpcserver/task.go",
 	"coordd/httpapi/listener.go",
+	"coordd/join.go",
 	"coordd/keysv2/semaphore.go",
 	"coordd/peer/ask.go",
 	"coordd/peer/feed.go",
