@@ -59,7 +59,7 @@ var rafts = []mutant{
 `, ``}),
 	mutate("raft/foreign-batch", "a member takes another member's entry for its own proposal",
 		test{unitTest, "./coordd/raftnode", "TestMembersApplyTheSame"},
-		edit{"coordd/raftnode/proposer.go", `	if origin != p.origin {
+		edit{"coordd/raftnode/proposer.go", `	if h.Origin != p.origin {
 		return nil
 	}
 `, ``}),

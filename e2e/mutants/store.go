@@ -51,7 +51,7 @@ var stores = []mutant{
 		edit{"kvcore/read.go", `if r.store != nil && r.store.view.Load().compact > r.lowest {`, `if false {`}),
 	mutate("kv/flushed-too-much", "changes that are applied during a flush count as flushed",
 		test{crashTest, "./kvcore", "TestFlushBesideApply"},
-		edit{"kvcore/flush.go", `s.flushed = v.tail.next`, `s.flushed = s.current.tail.next`}),
+		edit{"kvcore/flush.go", `s.flushed, s.journal = v.tail.next, journal`, `s.flushed, s.journal = s.current.tail.next, journal`}),
 	mutate("kv/delta-gap", "a delta lacks its first revision",
 		test{modelTest, "./kvcore", "TestFollowerWithDeltasIsLeader"},
 		edit{"kvcore/delta.go", `revisionKey(h.Revision + 1),`, `revisionKey(h.Revision + 2),`}),
