@@ -1,8 +1,10 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -10,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // These tests check requests that arrive late. Each test holds back a transaction, lets its repetition succeed, and
@@ -327,6 +331,27 @@ func TestNoSpaceMayHaveBeenApplied(t *testing.T) {
 		return rpctypes.ErrGRPCNoSpace
 	})
 	if _, err := m.Lock(t.Context()); !errors.Is(err, rpctypes.ErrNoSpace) {
+		t.Fatal(err)
+	}
+	f.empty(m.path, queueDir)
+}
+
+// A limit of coordd refuses the put of a mark, as a full store does. The keys of the attempt must go nevertheless.
+func TestNoRoomForTheMark(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	m := f.mutex(f.session, "one")
+	full := status.Error(codes.ResourceExhausted, "coordd: the prefix has 1 of at most 1 keys")
+	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+		switch {
+		case isEnqueue(req):
+			return cmp.Or(send(ctx), full)
+		case slices.ContainsFunc(req.Success, func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil }):
+			return full
+		}
+		return send(ctx)
+	})
+	if _, err := m.Lock(t.Context()); status.Code(err) != codes.ResourceExhausted {
 		t.Fatal(err)
 	}
 	f.empty(m.path, queueDir)

@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // removal is entry.remove, or what replaces it.
@@ -22,7 +24,8 @@ func (e *entry) remove(ctx context.Context) (held bool, err error) {
 		if !maybe && refused(err) {
 			e.removing.Store(false)
 		}
-		if errors.Is(err, rpctypes.ErrNoSpace) && e.mark != "" { // no space for the mark, but the lock must not stay held
+		// The store or a limit of its prefix may have no room for the mark, but the lock must not stay held.
+		if e.mark != "" && (errors.Is(err, rpctypes.ErrNoSpace) || status.Code(err) == codes.ResourceExhausted) {
 			_, _ = e.session.client.Txn(ctx).Then(e.deletes()...).Commit()
 		}
 		return false, err
