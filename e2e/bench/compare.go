@@ -58,9 +58,12 @@ func (b *bench) compareOn(ctx context.Context, r rig) error {
 	return nil
 }
 
-// begin starts both sides and loads the keys.
+// begin starts the sides that are measured, and loads the keys.
 func (b *bench) begin(t *trial.T, r rig) {
 	for _, s := range b.sides {
+		if s.name == "etcd" && !slices.ContainsFunc(r.workloads, func(w workload) bool { return w.etcd != never }) {
+			continue
+		}
 		progress("%s: %d member(s), %s keys", s.name, r.members, thousands(r.keys))
 		s.start(t, cluster.Spec{Size: r.members, Plain: !r.secure})
 		leader := slices.Index(s.cluster.Members, s.leader(t))
