@@ -84,6 +84,13 @@ groups:
         annotations:
           summary: The store of {{ $labels.instance }} uses over 90 % of its quota; writes are refused at 100 %
           action: Compact and defragment, or raise --quota-backend-bytes.
+      - alert: CoorddLimitNearlyReached
+        expr: coordd_limit_use_ratio > 0.9 and etcd_server_is_leader == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A prefix uses over 90 % of its limit; it cannot grow beyond 100 %
+          action: coordctl limit shows which. Delete some of its keys, or raise the limit.
       - alert: CoorddFragmented
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_mvcc_db_total_size_in_bytes > 1e8) < 0.5
         for: 1h

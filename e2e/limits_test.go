@@ -1,12 +1,19 @@
 package e2e
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/proto/coordv1"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -49,4 +56,65 @@ func TestLimitsAndReleases(t *testing.T) {
 	if _, err := newClient(t, back.ClientURL).Put(ctx, "team/again", ""); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a put at the member that came back: %v, want ResourceExhausted", err)
 	}
+}
+
+// TestNoUserFillsTheStore lets users with a limit write much more than the quota, in several ways, at all members and with
+// many calls at once. Another user can still write.
+func TestNoUserFillsTheStore(t *testing.T) {
+	t.Parallel()
+	const quota, limit, callers = 32 << 20, 256 << 10, 300
+	ctx := within(t, 5*time.Minute)
+	c := startCluster(t, 3, "--quota-backend-bytes", fmt.Sprint(quota))
+	root := newClient(t, c.Endpoints()...)
+	// user creates a user who may write the keys that begin with the name.
+	user := func(name string) *clientv3.Client {
+		_, errRole := root.RoleAdd(ctx, name)
+		_, errKeys := root.RoleGrantPermission(ctx, name, name, clientv3.GetPrefixRangeEnd(name), clientv3.PermissionType(clientv3.PermReadWrite))
+		_, errUser := root.UserAdd(ctx, name, name)
+		_, errGrant := root.UserGrantRole(ctx, name, name)
+		_, errLimit := coordv1.NewSpaceClient(root.ActiveConnection()).Limit(ctx, &coordv1.LimitRequest{Prefix: []byte(name), MaxBytes: new(int64(limit))})
+		if err := errors.Join(errRole, errKeys, errUser, errGrant, errLimit); err != nil {
+			t.Fatal(err)
+		}
+		return login(t, name, name, c.Endpoints()...)
+	}
+	value := strings.Repeat("v", limit/2)
+	for _, way := range []struct {
+		name string
+		op   func(key string, i int) clientv3.Op
+	}{
+		{"copies", func(key string, _ int) clientv3.Op { return clientv3.OpPut(key, "", clientv3.WithIgnoreValue()) }},
+		{"rewrites", func(key string, _ int) clientv3.Op { return clientv3.OpPut(key, value) }},
+		{"new-keys", func(key string, i int) clientv3.Op { return clientv3.OpPut(fmt.Sprint(key, i), value) }},
+	} {
+		client := user(way.name)
+		if _, err := client.Put(ctx, way.name, value); err != nil {
+			t.Fatalf("%s: the first put: %v", way.name, err)
+		}
+		var all errgroup.Group
+		for caller := range callers {
+			all.Go(func() error {
+				return untilLimited(ctx, func(i int) error { _, err := client.Do(ctx, way.op(way.name, i*callers+caller)); return err })
+			})
+		}
+		if err := all.Wait(); err != nil {
+			t.Fatalf("%s: %v", way.name, err)
+		}
+	}
+	if _, err := user("other").Put(ctx, "other", value); err != nil {
+		t.Errorf("another user: %v", err)
+	}
+}
+
+// untilLimited repeats a write until the limit of a prefix refuses it. A busy member may refuse it meanwhile.
+func untilLimited(ctx context.Context, write func(i int) error) error {
+	for i := 0; ctx.Err() == nil; i++ {
+		switch err := write(i); {
+		case err != nil && strings.Contains(err.Error(), "coordd: the prefix"):
+			return nil
+		case errors.Is(err, rpctypes.ErrNoSpace), errors.Is(err, rpctypes.ErrPermissionDenied):
+			return err
+		}
+	}
+	return ctx.Err()
 }

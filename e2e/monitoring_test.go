@@ -36,8 +36,8 @@ func TestRulesAndDashboard(t *testing.T) {
 	}
 }
 
-// TestVoterAlert checks with promtool when the alert about a lost voter fires.
-func TestVoterAlert(t *testing.T) {
+// TestAlertsFire checks with promtool when the alerts about lost voters and full prefixes fire.
+func TestAlertsFire(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		if os.Getenv("CI") != "" {

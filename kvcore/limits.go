@@ -170,29 +170,28 @@ func (w *writing) raisesEpoch(sizes map[string]int64) bool {
 	return false
 }
 
-// HasLimits reports whether any prefix has a limit.
-func (s *Store) HasLimits() bool { return len(s.view.Load().limits.all) > 0 }
-
-// CheckHistory returns a LimitError if a request has a put below a prefix whose history takes more than the limit of bytes
-// of this prefix.
-func (s *Store) CheckHistory(req proto.Message) error {
+// Charge calls charge for each put in a request to which a limit of bytes applies: with the innermost such limit, and the
+// most bytes that the put can add to the store. Both branches of a transaction count.
+func (s *Store) Charge(req proto.Message, charge func(limit *coordpb.Limit, bytes int64)) {
 	switch r := req.(type) {
 	case *pb.PutRequest:
 		v := s.view.Load()
-		for i := v.limits.around(r.Key); i >= 0; i = v.limits.outer[i] {
-			l := v.limits.all[i]
-			if has := v.index.Usage(PrefixRange(l.Prefix)).History; l.Bytes > 0 && has > l.Bytes {
-				return &LimitError{l.Prefix, "bytes of history until the next compaction", l.Bytes, has}
-			}
+		i := v.limits.around(r.Key)
+		for i >= 0 && v.limits.all[i].Bytes == 0 {
+			i = v.limits.outer[i]
+		}
+		switch {
+		case i < 0:
+		case r.IgnoreValue: // it copies the value, which may grow before
+			charge(v.limits.all[i], min(v.limits.all[i].Bytes, math.MaxInt32))
+		default:
+			charge(v.limits.all[i], index.RecordBytes(len(r.Key), len(r.Value)))
 		}
 	case *pb.TxnRequest:
 		for _, op := range slices.Concat(r.Success, r.Failure) {
-			if err := s.CheckHistory(requestOf(op)); err != nil {
-				return err
-			}
+			s.Charge(requestOf(op), charge)
 		}
 	}
-	return nil
 }
 
 // changesIn returns the puts and deletions of a planned transaction, in order. It removes its part from the plan.

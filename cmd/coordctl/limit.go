@@ -19,8 +19,11 @@ func newLimitCommand(s *session) *cobra.Command {
 		Short: "Show or set what the keys with a prefix may take",
 		Long: `Show or set what the keys with a prefix may take. Without flags, it shows the limits of all prefixes that begin with PREFIX.
 
-All members refuse a write that makes a prefix grow beyond its limit. Deletions and smaller values always pass. Limits of
-longer and shorter prefixes apply as well. coordctl du shows the same sizes. Only role root may set limits.`,
+All members refuse a write that makes a prefix grow beyond its limit. Deletions and smaller values pass. Limits of
+longer and shorter prefixes apply as well. coordctl du shows the same sizes. Only role root may set limits.
+
+While the store is more than half full, --bytes limits the history of the prefix too. If that takes more, all its puts
+are refused until the next compaction.`,
 		Example: `  coordctl limit /teams/a/ --keys 10000 --bytes 100MB
   coordctl limit /teams/a/ --keys 0 --bytes 0   # ends the limit
   coordctl limit`,

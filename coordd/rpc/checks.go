@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/token"
+	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -133,7 +134,10 @@ func (s *Server) hasRoom(o *operation) (wait func() error, err error) {
 	case o.reads:
 		return nil, nil
 	case s.Quota.Allows(o.request):
-		return nil, s.Quota.CheckHistory(o.request)
+		if err = s.Quota.CheckHistory(o.request); errors.Is(err, upkeep.ErrWritesUnderWay) {
+			return func() error { return s.Quota.AwaitWrites(o.ctx) }, nil
+		}
+		return nil, err
 	case !o.current:
 		return nil, errNotCurrent
 	}

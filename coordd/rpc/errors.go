@@ -159,7 +159,7 @@ func wireError(err error) error {
 	}
 	if limit, ok := errors.AsType[*kvcore.LimitError](err); ok {
 		// Not etcd's "database space exceeded": its remedies are for the whole store. Nor Unavailable: clients would repeat it.
-		return status.Error(codes.ResourceExhausted, "coordd: "+limit.Error())
+		return status.Error(codes.ResourceExhausted, "coordd: "+limit.Error()+"; coordctl du shows what fills it, coordctl limit changes its limit")
 	}
 	for _, e := range wireErrors {
 		if errors.Is(err, e.inside) {

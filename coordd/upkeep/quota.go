@@ -23,34 +23,26 @@ const (
 type Quota struct {
 	Member
 	Bytes int64 // negative: no limit
+
+	recent recentWrites
 }
 
 // Allows reports whether the store has room for a request. Requests that take no space
 // always pass. If it returns false, call Raise.
 func (q *Quota) Allows(req proto.Message) bool {
 	cost := kvcore.Cost(req)
-	return cost == 0 || q.allows(cost)
+	return cost == 0 || q.allows(int64(cost))
 }
 
 // allows reports whether this many more bytes fit. Data that are not flushed yet first fill free
 // pages.
-func (q *Quota) allows(bytes int) bool {
+func (q *Quota) allows(bytes int64) bool {
 	if q.Bytes < 0 {
 		return true
 	}
 	total, inUse := q.Store.Size()
 	growth := max(0, int64(q.Store.Unflushed())-(total-inUse))
-	return total+growth+int64(bytes) < q.Bytes
-}
-
-// CheckHistory refuses to write the same keys again and again: while the store is more than half full, the history of a
-// prefix may take no more than its limit of bytes. Only the member that gets a write can decide that. The members compact
-// at different times, so their histories differ.
-func (q *Quota) CheckHistory(req proto.Message) error {
-	if q.Store.HasLimits() && !q.allows(int(q.Bytes/2)) {
-		return q.Store.CheckHistory(req)
-	}
-	return nil
+	return total+growth+bytes < q.Bytes
 }
 
 // Raise raises the alarm for this member and reports whether it is raised. After a

@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -134,6 +135,9 @@ func TestRewritesAreNoWayAroundALimit(t *testing.T) {
 		if _, err := node.apply(again); err != nil {
 			t.Fatal(err)
 		}
+		if err := q.AwaitWrites(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if puts < 20 || puts > 40 {
 		t.Errorf("the key was written %d times, want 20 to 40 for half of the room", puts)
@@ -155,5 +159,42 @@ func TestRewritesAreNoWayAroundALimit(t *testing.T) {
 	}
 	if err := q.CheckHistory(again); err != nil {
 		t.Errorf("after the compaction: %v", err)
+	}
+}
+
+// TestBurstsAreNoWayAroundALimit offers many writes before the first is applied. Most of them must wait.
+func TestBurstsAreNoWayAroundALimit(t *testing.T) {
+	const quota, value = 64 << 20, 100 << 10
+	q, node := newQuota(t, quota)
+	for _, r := range []proto.Message{
+		&coordpb.LimitRequest{Prefix: []byte("teams/"), Bytes: new(int64(20 * value))},
+		&coordpb.LimitRequest{Prefix: []byte("teams/a"), Bytes: new(int64(2 * value))},
+		&coordpb.LimitRequest{Prefix: []byte("teams/b"), Bytes: new(int64(2 * value))},
+		&pb.PutRequest{Key: []byte("teams/b"), Value: make([]byte, value)},
+	} {
+		if _, err := node.apply(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, put := range map[string]*pb.PutRequest{
+		"large values":                      {Key: []byte("teams/a"), Value: make([]byte, value)},
+		"copies of a value that is to come": {Key: []byte("teams/a"), IgnoreValue: true},
+	} {
+		admitted := 0
+		for admitted < quota/value && q.CheckHistory(put) == nil {
+			admitted++
+		}
+		if err := q.CheckHistory(put); admitted < 10 || admitted*value > quota/8 || !errors.Is(err, ErrWritesUnderWay) {
+			t.Errorf("%s: %v after %d writes; want ErrWritesUnderWay after 10 or more, within an eighth of the quota", name, err, admitted)
+		}
+		if err := q.CheckHistory(&pb.PutRequest{Key: []byte("teams/b")}); err != nil {
+			t.Errorf("%s: another team: %v", name, err)
+		}
+		if err := cmp.Or(q.AwaitWrites(t.Context()), q.CheckHistory(put)); err != nil {
+			t.Errorf("%s: after the wait: %v", name, err)
+		}
+	}
+	if got := q.fullestLimit(); got < 0.5 || got > 0.51 {
+		t.Errorf("the fullest prefix uses %.2f of its limit, want half", got)
 	}
 }

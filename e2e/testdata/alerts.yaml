@@ -25,3 +25,20 @@ tests:
               summary: A voter is missing, and no other machine can get its vote
               action: coordctl member plan says why. Repair the machine, or start another one with --join.
       - {eval_time: 21m, alertname: CoorddVoterNotReplaced}
+  # A new cluster has no limits. A prefix is half full from minute 5 on, and nearly full from minute 15 on. Only the leader tells.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_limit_use_ratio{instance="a"}', values: '0x4 0.5x9 0.95x10'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x25'}
+      - {series: 'coordd_limit_use_ratio{instance="b"}', values: '0x4 0.5x9 0.95x10'}
+      - {series: 'etcd_server_is_leader{instance="b"}', values: '0x25'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddLimitNearlyReached}
+      - {eval_time: 14m, alertname: CoorddLimitNearlyReached}
+      - eval_time: 21m
+        alertname: CoorddLimitNearlyReached
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A prefix uses over 90 % of its limit; it cannot grow beyond 100 %
+              action: coordctl limit shows which. Delete some of its keys, or raise the limit.

@@ -1,0 +1,113 @@
+package upkeep
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/singleflight"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// admitters is how many members and observers are assumed to admit as many writes as this one at the same moment.
+const admitters = 8
+
+// ErrWritesUnderWay says that CheckHistory cannot decide yet. Call AwaitWrites, and check again.
+var ErrWritesUnderWay = errors.New("upkeep: earlier writes below the limit may not be applied yet")
+
+// recentWrites has, for each limit, the bytes of admitted writes that the store may not show yet. Without it, a burst of
+// writes would pass CheckHistory before the first of them is applied.
+type recentWrites struct {
+	barrier singleflight.Group // of AwaitWrites
+
+	mu    sync.Mutex
+	bytes map[*coordpb.Limit]int64
+}
+
+// CheckHistory refuses to write the same keys again and again: while the store is more than half full, the history of a
+// prefix may take no more than its limit of bytes. Only the member that gets a write can decide that. The members compact
+// at different times, so their histories differ.
+func (q *Quota) CheckHistory(req proto.Message) (err error) {
+	charged := false
+	q.Store.Charge(req, func(limit *coordpb.Limit, _ int64) {
+		charged, err = true, cmp.Or(err, q.checkHistoryOf(limit))
+	})
+	if charged && err == nil {
+		q.Store.Charge(req, func(limit *coordpb.Limit, bytes int64) { q.recent.add(limit, bytes) })
+	}
+	return err
+}
+
+func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
+	recent := q.recent.add(limit, 0)
+	if q.allows(q.Bytes/2 + admitters*recent) {
+		return nil
+	}
+	usage, _ := q.Store.Usage(limit.Prefix, 0)
+	switch history := usage[0].History; {
+	case history+recent <= limit.Bytes:
+		return nil
+	case history <= limit.Bytes || q.allows(q.Bytes/2):
+		return ErrWritesUnderWay
+	default:
+		return &kvcore.LimitError{Prefix: limit.Prefix, Unit: "bytes of history until the next compaction", Limit: limit.Bytes, Has: history}
+	}
+}
+
+// add changes the bytes of a limit, and returns them.
+func (r *recentWrites) add(limit *coordpb.Limit, bytes int64) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.bytes == nil {
+		r.bytes = map[*coordpb.Limit]int64{}
+	}
+	bytes += r.bytes[limit]
+	if r.bytes[limit] = bytes; bytes == 0 {
+		delete(r.bytes, limit)
+	}
+	return bytes
+}
+
+// AwaitWrites waits until the store shows the writes that CheckHistory has admitted: it proposes an empty transaction
+// behind them. Concurrent callers share one.
+func (q *Quota) AwaitWrites(ctx context.Context) error {
+	r := &q.recent
+	applied := r.barrier.DoChan("", func() (any, error) {
+		r.mu.Lock()
+		before := maps.Clone(r.bytes)
+		r.mu.Unlock()
+		if _, err := q.Node.Propose(context.Background(), &pb.TxnRequest{}); err != nil { // the node has a timeout of its own
+			return nil, err
+		}
+		for limit, bytes := range before {
+			r.add(limit, -bytes)
+		}
+		return nil, nil
+	})
+	select {
+	case result := <-applied:
+		return result.Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// fullestLimit returns the largest part of its limit that a prefix uses.
+func (q *Quota) fullestLimit() (fullest float64) {
+	part := func(used, limit int64) float64 {
+		if limit == 0 {
+			return 0
+		}
+		return float64(used) / float64(limit)
+	}
+	for _, f := range q.Store.Limited(nil) {
+		fullest = max(fullest, part(f.Keys, f.Limit.Keys), part(f.Bytes, f.Limit.Bytes))
+	}
+	return fullest
+}
