@@ -31,7 +31,7 @@ func (p *Playground) do(ctx context.Context, a action) error {
 	defer cancel()
 	switch a.Do {
 	case "add":
-		name, err := p.add(ctx)
+		name, err := p.addVoter(ctx)
 		if err == nil {
 			p.record.tell(act, "You added "+name+". "+clusterOf(len(p.look(time.Now()))))
 		}

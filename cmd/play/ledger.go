@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/fence/fencehttp"
@@ -86,7 +86,7 @@ func (l *ledger) start(tokens bool) error {
 	for _, name := range []string{"w1", "w2", "w3"} {
 		arguments := slices.Concat(l.command[1:], []string{name, l.URL + "ledger"}, l.endpoints())
 		w := &worker{WorkerView{Name: name, State: waits}, exec.Command(l.command[0], arguments...)}
-		w.cmd.SysProcAttr = cluster.Apart()
+		w.cmd.SysProcAttr = local.Apart()
 		if err := w.cmd.Start(); err != nil {
 			return fmt.Errorf("playground: start a worker: %w", err)
 		}

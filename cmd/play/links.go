@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/coordd/coordd/e2e/ports"
 	"github.com/coordd/coordd/e2e/proxy"
 )
 
@@ -33,23 +32,6 @@ var faults = map[fault]proxy.Faults{
 // pair is one direction between two members, by their names.
 type pair struct{ from, to string }
 
-// front is the proxy through which all others reach a member.
-type front struct {
-	address, target string
-	proxy           *proxy.Proxy // nil while the member is not running; guarded by Playground.mu
-}
-
-// newFront returns the URL at which the others reach the member that listens at the given URL.
-func (p *Playground) newFront(listen string) string {
-	taken, err := ports.Take(1)
-	if err != nil {
-		return listen // without a free port, the cluster cannot start either
-	}
-	f := &front{address: fmt.Sprintf("127.0.0.1:%d", taken[0]), target: host(listen)}
-	p.fronts["http://"+f.address] = f
-	return "http://" + f.address
-}
-
 // open accepts connections to a member.
 func (p *Playground) open(n *node) (err error) {
 	p.mu.Lock()
@@ -57,7 +39,7 @@ func (p *Playground) open(n *node) (err error) {
 	if p.ctx.Err() != nil {
 		return errEnds
 	}
-	n.front.proxy, err = proxy.StartAt(n.front.address, n.front.target)
+	n.front, err = proxy.StartAt(host(n.PeerURL), host(n.PeerListen))
 	return err
 }
 
@@ -66,8 +48,8 @@ func (p *Playground) open(n *node) (err error) {
 func (p *Playground) ended(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.front.proxy.Close()
-	n.front.proxy, n.view.Process, n.view.PID = nil, stopped, 0
+	n.front.Close()
+	n.front, n.view.Process, n.view.PID = nil, stopped, 0
 }
 
 // setLink changes the fault of one direction.
@@ -97,8 +79,8 @@ func (p *Playground) healLinks() {
 func (p *Playground) directions(do func(direction pair, caller int, to *proxy.Proxy)) {
 	for _, from := range p.nodes {
 		for _, to := range p.nodes {
-			if from != to && from.view.PID != 0 && to.front.proxy != nil {
-				do(pair{from.Name, to.Name}, from.view.PID, to.front.proxy)
+			if from != to && from.view.PID != 0 && to.front != nil {
+				do(pair{from.Name, to.Name}, from.view.PID, to.front)
 			}
 		}
 	}

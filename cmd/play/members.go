@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -13,7 +14,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/cmd/local"
+	"github.com/coordd/coordd/e2e/ports"
+	"github.com/coordd/coordd/e2e/proxy"
 )
 
 // process is the state of a member's process.
@@ -31,9 +34,8 @@ func (p process) exists() bool { return p == running || p == frozen }
 
 // node is one member with its disk and state.
 type node struct {
-	*cluster.Member
-	disk  *disk // nil: this system cannot slow down disks
-	front *front
+	local.Server
+	disk *disk // nil: this system cannot slow down disks
 
 	acting sync.Mutex // held during an action; allows one at a time
 	// Guarded by acting.
@@ -41,34 +43,56 @@ type node struct {
 	empty bool          // its data were deleted once
 
 	// Guarded by Playground.mu.
-	view MemberView
-	seen sight
+	front *proxy.Proxy // all others reach the member through it; nil while the member is not running
+	view  MemberView
+	seen  sight
 }
 
 // startMembers starts a cluster.
-func (p *Playground) startMembers(c Config) (err error) {
-	p.store, err = cluster.Plan(cluster.Spec{
-		Program: c.Coordd, Size: c.Members, Dir: p.dir.Name(), Plain: true, PeerFront: p.newFront, Flags: []string{"--log-format", "text"},
-		Host: func(name string) (cluster.Host, error) {
-			host := cluster.Host{Do: func(start func() error) error { return start() }}
-			if d, err := newDisk(p.spawn); err == nil {
-				p.disks[name], host.Do = d, d.do
-			}
-			return host, nil
-		},
-	})
-	if err == nil {
-		p.client, err = newClient(p.store.Endpoints()...)
+func (p *Playground) startMembers(size int) (err error) {
+	for range size {
+		n, err := p.newNode()
+		if err != nil {
+			return err
+		}
+		p.nodes = append(p.nodes, n)
 	}
-	if err != nil {
+	if p.client, err = newClient(p.endpoints()...); err != nil {
 		return fmt.Errorf("playground: %w", err)
 	}
-	for _, member := range p.store.Members {
-		if err := p.join(member); err != nil {
+	for _, n := range p.nodes {
+		n.Flags = n.MemberFlags(p.servers(), clusterToken, "new")
+		if err := p.launch(n); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+const clusterToken = "playground"
+
+// newNode returns a member with a new name, its ports and its disk. Its Flags are still missing.
+func (p *Playground) newNode() (*node, error) {
+	at, err := ports.Take(3)
+	if err != nil {
+		return nil, fmt.Errorf("playground: %w", err)
+	}
+	p.named++
+	name := fmt.Sprintf("n%d", p.named)
+	url := func(port int) string { return fmt.Sprintf("http://127.0.0.1:%d", port) }
+	n := &node{
+		Server: local.Server{
+			Name: name, Program: p.coordd, ClientURL: url(at[0]), PeerListen: url(at[1]), PeerURL: url(at[2]),
+			DataDir: filepath.Join(p.dir.Name(), name), LogFile: filepath.Join(p.dir.Name(), name+".log"),
+		},
+		over: make(chan struct{}),
+		view: MemberView{Name: name, URL: url(at[0]), Process: stopped, Disk: -1},
+	}
+	close(n.over)
+	if d, err := newDisk(p.spawn); err == nil {
+		n.disk, n.Launch, n.view.Disk = d, d.do, 0
+	}
+	return n, nil
 }
 
 func newClient(endpoints ...string) (*clientv3.Client, error) {
@@ -92,28 +116,15 @@ func (p *Playground) reach(all view) {
 	}
 }
 
-// join starts a new member and watches its state.
-func (p *Playground) join(member *cluster.Member) error {
-	n := &node{
-		Member: member, disk: p.disks[member.Name], front: p.fronts[member.PeerURL], over: make(chan struct{}),
-		view: MemberView{Name: member.Name, URL: member.ClientURL, Process: stopped},
-	}
-	close(n.over)
-	if n.disk == nil {
-		n.view.Disk = -1
-	}
-	n.acting.Lock()
-	defer n.acting.Unlock()
-	p.mu.Lock()
-	p.nodes = append(p.nodes, n)
-	p.mu.Unlock()
+// launch starts a new member and watches its state.
+func (p *Playground) launch(n *node) error {
 	p.spawn(func() { p.watch(n) })
 	return p.start(n)
 }
 
 // start starts a member that is not running.
 func (p *Playground) start(n *node) error {
-	var flags []string
+	flags := []string{"--log-format", "text"}
 	if n.empty {
 		flags = append(flags, "--rebuild-from-peers") // no effect if the data are complete
 	}
@@ -168,32 +179,45 @@ func (p *Playground) kill(n *node) {
 	<-n.over
 }
 
-// add adds a member to the cluster and starts it.
-func (p *Playground) add(ctx context.Context) (name string, err error) {
+// add starts another member, after admit has prepared the cluster and the member's Flags for it.
+func (p *Playground) add(admit func(*node) error) (name string, err error) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
 	if p.ctx.Err() != nil {
 		return "", errEnds
 	}
+	if len(p.servers()) >= MostMembers {
+		return "", fmt.Errorf("the playground has room for %d members: remove one first", MostMembers)
+	}
+	n, err := p.newNode()
+	if err != nil {
+		return "", err
+	}
+	if err := admit(n); err != nil {
+		p.forget(n)
+		return "", err
+	}
+	n.acting.Lock()
+	defer n.acting.Unlock()
 	p.mu.Lock()
-	if len(p.nodes) >= MostMembers {
-		p.mu.Unlock()
-		return "", fmt.Errorf("the playground has room for %d members", MostMembers)
-	}
-	member, err := p.store.Prepare()
+	p.nodes = append(p.nodes, n)
 	p.mu.Unlock()
-	if err != nil {
-		return "", fmt.Errorf("playground: %w", err)
-	}
-	err = whenHealthy(ctx, func() error {
-		_, err := p.client.MemberAdd(ctx, []string{member.PeerURL})
-		return err
+	return n.Name, p.launch(n)
+}
+
+// addVoter adds a member as an operator does with 'member add'.
+func (p *Playground) addVoter(ctx context.Context) (name string, err error) {
+	return p.add(func(n *node) error {
+		n.Flags = n.MemberFlags(append(p.servers(), &n.Server), clusterToken, "existing")
+		err := whenHealthy(ctx, func() error {
+			_, err := p.client.MemberAdd(ctx, []string{n.PeerURL})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("the cluster accepts no new member: %w", err)
+		}
+		return nil
 	})
-	if err != nil {
-		p.forget(member)
-		return "", fmt.Errorf("the cluster accepts no new member: %w", err)
-	}
-	return member.Name, p.join(member)
 }
 
 // remove removes a member from the cluster permanently.
@@ -217,7 +241,7 @@ func (p *Playground) remove(ctx context.Context, n *node) error {
 		}
 	}
 	p.kill(n)
-	p.forget(n.Member)
+	p.forget(n)
 	return nil
 }
 
@@ -242,22 +266,31 @@ func sleep(ctx context.Context, d time.Duration) {
 }
 
 // forget removes the records of a member whose process has ended or never started.
-func (p *Playground) forget(member *cluster.Member) {
+func (p *Playground) forget(n *node) {
+	if n.disk != nil {
+		n.disk.close()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if d := p.disks[member.Name]; d != nil {
-		d.close()
-		delete(p.disks, member.Name)
+	p.nodes = slices.DeleteFunc(p.nodes, func(other *node) bool { return other == n })
+}
+
+// servers returns all members.
+func (p *Playground) servers() (all []*local.Server) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.nodes {
+		all = append(all, &n.Server)
 	}
-	p.store.Forget(member)
-	p.nodes = slices.DeleteFunc(p.nodes, func(n *node) bool { return n.Member == member })
+	return all
 }
 
 // endpoints returns the client URLs of the members.
-func (p *Playground) endpoints() []string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.store.Endpoints()
+func (p *Playground) endpoints() (urls []string) {
+	for _, s := range p.servers() {
+		urls = append(urls, s.ClientURL)
+	}
+	return urls
 }
 
 // killMembers kills all members, after ctx has ended.
@@ -269,9 +302,9 @@ func (p *Playground) killMembers() {
 		if n.Started() {
 			p.kill(n)
 		}
-	}
-	for _, d := range p.disks {
-		d.close()
+		if n.disk != nil {
+			n.disk.close()
+		}
 	}
 	if p.client != nil {
 		p.client.Close()

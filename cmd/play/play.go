@@ -22,8 +22,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/e2e/cluster"
 )
 
 // MostMembers is the largest cluster of a playground.
@@ -50,13 +48,13 @@ type Playground struct {
 	client   *clientv3.Client
 	ledger   *ledger
 	fleet    *fleet
-	fronts   map[string]*front // by the URL at which the others reach a member
-	changing sync.Mutex        // held during a membership change; allows one at a time
+	coordd   string // path of the server's executable
+
+	changing sync.Mutex // held during a membership change; allows one at a time
+	named    int        // members that ever got a name; guarded by changing
 
 	mu        sync.Mutex // guards the fields below
-	store     *cluster.Cluster
-	nodes     []*node          // in the order in which they were added
-	disks     map[string]*disk // by member name
+	nodes     []*node    // in the order in which they were added
 	faults    map[pair]fault
 	writes    WritesView
 	lastWrite time.Time // time of the last acknowledged write
@@ -67,7 +65,7 @@ var errEnds = errors.New("the playground ends")
 // Start starts the members and serves the page. It does not wait until the members serve clients: the page shows how
 // they elect their first leader.
 func Start(c Config) (_ *Playground, err error) {
-	p := &Playground{record: newRecorder(time.Now()), fronts: map[string]*front{}, disks: map[string]*disk{}, faults: map[pair]fault{}}
+	p := &Playground{record: newRecorder(time.Now()), coordd: c.Coordd, faults: map[pair]fault{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -81,7 +79,7 @@ func Start(c Config) (_ *Playground, err error) {
 		return nil, fmt.Errorf("playground: %w", err)
 	}
 	p.URL = "http://" + p.listener.Addr().String() + "/"
-	if err := p.startMembers(c); err != nil {
+	if err := p.startMembers(c.Members); err != nil {
 		return nil, err
 	}
 	for i := range writerCount {

@@ -1,5 +1,5 @@
 // Package cluster runs real server processes on loopback: coordd, or etcd, which has the same
-// flags. Tests, benchmarks, the demo and the playground use it.
+// flags. Tests, benchmarks and the demo use it.
 package cluster
 
 import (
@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/e2e/ports"
 )
 
@@ -106,7 +107,7 @@ func Plan(spec Spec) (*Cluster, error) {
 		c.Members = append(c.Members, m)
 	}
 	for _, m := range c.Members {
-		m.flags = c.flags(m, "new")
+		m.Flags = c.flags(m, "new")
 	}
 	return c, nil
 }
@@ -119,7 +120,17 @@ func (c *Cluster) Prepare() (*Member, error) {
 		return nil, err
 	}
 	c.Members = append(c.Members, m)
-	m.flags = c.flags(m, "existing")
+	m.Flags = c.flags(m, "existing")
+	return m, nil
+}
+
+// Joiner returns a machine that joins all members with --join, but does not start it. It is not among Members.
+func (c *Cluster) Joiner() (*Member, error) {
+	m, err := c.newMember()
+	if err != nil {
+		return nil, err
+	}
+	m.Flags = slices.Concat(m.JoinFlags(c.servers()), c.spec.certFlags(m.files), c.spec.Flags)
 	return m, nil
 }
 
@@ -134,9 +145,9 @@ func (c *Cluster) Observer(flags ...string) (*Member, error) {
 	for _, m := range c.Members {
 		sources = append(sources, m.PeerURL)
 	}
-	o.flags = slices.Concat([]string{
+	o.Flags = slices.Concat([]string{
 		"--name", o.Name, "--observe", strings.Join(sources, ","),
-		"--listen-client-urls", o.ClientURL, "--advertise-client-urls", o.ClientURL, "--listen-peer-urls", o.peerListen,
+		"--listen-client-urls", o.ClientURL, "--advertise-client-urls", o.ClientURL, "--listen-peer-urls", o.PeerListen,
 	}, c.spec.certFlags(o.files), c.spec.Flags, flags)
 	return o, nil
 }
@@ -151,7 +162,7 @@ func (c *Cluster) Forget(m *Member) {
 func (c *Cluster) newMember() (*Member, error) {
 	c.placed++
 	name := fmt.Sprintf("n%d", c.placed)
-	host := Host{Do: func(start func() error) error { return start() }}
+	var host Host
 	dataDir := filepath.Join(c.spec.Dir, name)
 	at := []int{clientPort, peerPort}
 	var err error
@@ -180,42 +191,32 @@ func (c *Cluster) newMember() (*Member, error) {
 	if c.spec.PeerFront != nil {
 		peerURL = c.spec.PeerFront(peerListen)
 	}
-	return &Member{
-		Name:      name,
-		ClientURL: fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.ClientScheme, "https"), host.Address, at[0]),
-		PeerURL:   peerURL,
-		DataDir:   dataDir,
-		LogFile:   filepath.Join(c.spec.Dir, name+".log"),
-
-		program:    c.spec.Program,
-		host:       host,
-		peerListen: peerListen,
-		files:      files,
-	}, nil
+	return &Member{files: files, Server: local.Server{
+		Name:       name,
+		ClientURL:  fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.ClientScheme, "https"), host.Address, at[0]),
+		PeerListen: peerListen,
+		PeerURL:    peerURL,
+		DataDir:    dataDir,
+		LogFile:    filepath.Join(c.spec.Dir, name+".log"),
+		Program:    c.spec.Program,
+		Launch:     host.Do,
+	}}, nil
 }
 
 func (c *Cluster) flags(m *Member, state string) []string {
+	flags := m.MemberFlags(c.servers(), "e2e", state)
 	if c.spec.Join > 0 {
-		var listed []string
-		for _, other := range c.Members[:c.spec.Join] {
-			listed = append(listed, other.PeerURL)
-		}
-		return slices.Concat([]string{
-			"--join", strings.Join(listed, ","), "--name", m.Name, "--data-dir", m.DataDir,
-			"--listen-client-urls", m.ClientURL, "--listen-peer-urls", m.peerListen,
-		}, c.spec.certFlags(m.files), c.spec.Flags)
+		flags = m.JoinFlags(c.servers()[:c.spec.Join])
 	}
-	var initial []string
-	for _, other := range c.Members {
-		initial = append(initial, other.Name+"="+other.PeerURL)
+	return slices.Concat(flags, c.spec.certFlags(m.files), c.spec.Flags)
+}
+
+func (c *Cluster) servers() []*local.Server {
+	servers := make([]*local.Server, len(c.Members))
+	for i, m := range c.Members {
+		servers[i] = &m.Server
 	}
-	return slices.Concat([]string{
-		"--name", m.Name, "--data-dir", m.DataDir,
-		"--listen-client-urls", m.ClientURL, "--advertise-client-urls", m.ClientURL,
-		"--listen-peer-urls", m.peerListen, "--initial-advertise-peer-urls", m.PeerURL,
-		"--initial-cluster", strings.Join(initial, ","),
-		"--initial-cluster-token", "e2e", "--initial-cluster-state", state,
-	}, c.spec.certFlags(m.files), c.spec.Flags)
+	return servers
 }
 
 // Endpoints returns the members' client URLs.
@@ -272,7 +273,7 @@ func (c *Cluster) Proxy(flags ...string) (*Member, error) {
 		return nil, err
 	}
 	_, address, _ := strings.Cut(p.ClientURL, "://")
-	p.flags = slices.Concat([]string{
+	p.Flags = slices.Concat([]string{
 		"grpc-proxy", "start", "--endpoints", strings.Join(c.Endpoints(), ","), "--listen-addr", address, "--advertise-client-url", p.ClientURL,
 	}, c.spec.proxyFlags(p.files), flags)
 	return p, nil

@@ -1,0 +1,136 @@
+// Package local runs servers as processes on this machine: coordd, or etcd, which has the same flags. The playground and
+// the clusters of the tests build on it.
+package local
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+)
+
+// Server is one server process, which can be stopped and started again.
+type Server struct {
+	Name, ClientURL  string
+	PeerListen       string // the URL at which it listens for other members
+	PeerURL          string // the URL that other members dial
+	DataDir, LogFile string
+
+	Program string   // the executable
+	Flags   []string // of every start
+	// Launch calls the function that starts the process, for example in a network namespace. nil: Start calls it.
+	Launch func(start func() error) error
+
+	process atomic.Pointer[process] // the last one started; nil before the first start
+}
+
+type process struct {
+	cmd    *exec.Cmd
+	output int           // where its output begins in the log
+	exited chan struct{} // closed when the process has ended
+}
+
+// MemberFlags returns the flags of one of these members. state is "new", or "existing" if the others run already.
+func (s *Server) MemberFlags(members []*Server, token, state string) []string {
+	var initial []string
+	for _, m := range members {
+		initial = append(initial, m.Name+"="+m.PeerURL)
+	}
+	return append(s.ownFlags(),
+		"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-token", token, "--initial-cluster-state", state)
+}
+
+// JoinFlags returns the flags of a machine that finds its cluster at the listed ones. The cluster decides whether it votes.
+func (s *Server) JoinFlags(listed []*Server) []string {
+	var urls []string
+	for _, m := range listed {
+		urls = append(urls, m.PeerURL)
+	}
+	return append(s.ownFlags(), "--join", strings.Join(urls, ","))
+}
+
+func (s *Server) ownFlags() []string {
+	return []string{
+		"--name", s.Name, "--data-dir", s.DataDir,
+		"--listen-client-urls", s.ClientURL, "--advertise-client-urls", s.ClientURL,
+		"--listen-peer-urls", s.PeerListen, "--initial-advertise-peer-urls", s.PeerURL,
+	}
+}
+
+// Start starts the server, with additional flags for this start only. The output is appended to LogFile. The server must
+// not be running.
+func (s *Server) Start(flags ...string) error {
+	log, err := os.OpenFile(s.LogFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return fmt.Errorf("log of %s: %w", s.Name, err)
+	}
+	defer log.Close()
+	before, err := log.Stat()
+	if err != nil {
+		return fmt.Errorf("log of %s: %w", s.Name, err)
+	}
+	p := &process{output: int(before.Size()), exited: make(chan struct{})}
+	p.cmd = exec.Command(s.Program, slices.Concat(s.Flags, flags)...)
+	p.cmd.Stdout, p.cmd.Stderr = log, log
+	// The server must not outlive the process that starts it. Ctrl-C must reach only that process, so that it controls the
+	// order in which processes end.
+	p.cmd.SysProcAttr = Apart()
+	if s.Launch != nil {
+		err = s.Launch(p.cmd.Start)
+	} else {
+		err = p.cmd.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("start %s: %w", s.Name, err)
+	}
+	s.process.Store(p)
+	go func() {
+		p.cmd.Wait()
+		close(p.exited)
+	}()
+	return nil
+}
+
+// Output returns what the current process has logged.
+func (s *Server) Output() (string, error) {
+	log, err := os.ReadFile(s.LogFile)
+	if err != nil {
+		return "", fmt.Errorf("log of %s: %w", s.Name, err)
+	}
+	return string(log[min(s.process.Load().output, len(log)):]), nil
+}
+
+// Exited returns a channel that is closed when the current process has ended.
+func (s *Server) Exited() <-chan struct{} { return s.process.Load().exited }
+
+// Kill sends SIGKILL to a running process and waits until it has ended.
+func (s *Server) Kill() { s.end(syscall.SIGKILL) }
+
+// Stop sends SIGTERM to a running process and waits until it has ended.
+func (s *Server) Stop() { s.end(syscall.SIGTERM) }
+
+// Signal sends a signal to a running process.
+func (s *Server) Signal(sig syscall.Signal) {
+	if p := s.process.Load(); p != nil {
+		p.cmd.Process.Signal(sig) // fails only if the process has ended
+	}
+}
+
+func (s *Server) end(sig syscall.Signal) {
+	if p := s.process.Load(); p != nil {
+		p.cmd.Process.Signal(sig) // fails only if the process has ended
+		<-p.exited
+	}
+}
+
+// ExitCode returns the exit code of the ended process; -1 if a signal ended it.
+func (s *Server) ExitCode() int { return s.process.Load().cmd.ProcessState.ExitCode() }
+
+// Started reports whether a process was ever started.
+func (s *Server) Started() bool { return s.process.Load() != nil }
+
+// PID returns the ID of the current process.
+func (s *Server) PID() int { return s.process.Load().cmd.Process.Pid }
