@@ -22,20 +22,21 @@ import (
 )
 
 const (
-	memberCount     = 3
-	machineCount    = 6
-	killAtReboot    = 2 // the leader is killed when this many machines have gone down
-	restartAtReboot = 5 // and started again when this many have
-	counterKey      = "demo/counter"
+	memberCount  = 3
+	machineCount = 6
+	killAtReboot = 1 // the leader is killed for good when this many machines have gone down
+	waitSeconds  = 5 // until a silent voter is replaced
+	counterKey   = "demo/counter"
 )
 
 // demo is the running demonstration.
 type demo struct {
 	*timeline
-	dir, agent string // for all files; the agent's executable
-	store      *cluster.Cluster
-	client     *clientv3.Client
-	writes     []history.Reply // acknowledged; owned by write
+	dir, agent  string // for all files; the agent's executable
+	store       *cluster.Cluster
+	spare, lost *cluster.Member // the machine that may get a vote, and the one that is killed
+	client      *clientv3.Client
+	writes      []history.Reply // acknowledged; owned by write
 }
 
 // run runs the whole demo and returns its result. When it returns, every process that it started has
@@ -49,6 +50,7 @@ func (d *demo) run(t *trial.T, server string) []claim {
 	d.client, err = slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()})
 	t.Check(err)
 	defer d.client.Close()
+	d.startSpare(t)
 	group, err := slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup)
 	t.Check(err)
 	recorder, err := history.Record(t, d.client, "")
@@ -66,16 +68,22 @@ func (d *demo) run(t *trial.T, server string) []claim {
 			return err
 		})
 	}
+	killed := make(chan struct{})
+	shown, showing := errgroup.WithContext(working)
+	shown.Go(func() error { return d.follow(showing, group.HoldersPrefix(), killed) })
+	shown.Go(func() error { return d.followVoters(showing, killed) })
 	tasks.Go(func() error {
 		defer done()
-		return d.follow(working, group.HoldersPrefix())
+		return shown.Wait()
 	})
 	t.Check(tasks.Wait())
+	members, err := d.client.MemberList(t)
+	t.Check(err)
 	last, err := d.client.Put(t, "demo/end", "")
 	t.Check(err)
 	events, err := recorder.Until(last.Header.Revision)
 	t.Check(err)
-	return judge(events, d.writes, group.HoldersPrefix(), down)
+	return append(judge(events, d.writes, group.HoldersPrefix(), down), judgeVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
 // write counts up until ctx ends. It never repeats a failed write, which may be in the store or not.
@@ -100,10 +108,8 @@ func (d *demo) write(ctx context.Context) error {
 	return nil
 }
 
-// follow shows what the machines do until all have rebooted. Meanwhile it kills the leader and starts
-// it again.
-func (d *demo) follow(ctx context.Context, holders string) error {
-	var victim *cluster.Member
+// follow shows what the machines do until all have rebooted. Meanwhile it kills the leader, and closes killed.
+func (d *demo) follow(ctx context.Context, holders string, killed chan<- struct{}) error {
 	down, back := map[string]bool{}, 0
 	for resp := range d.client.Watch(ctx, holders, clientv3.WithPrefix(), clientv3.WithRev(1)) {
 		for _, e := range resp.Events {
@@ -124,23 +130,15 @@ func (d *demo) follow(ctx context.Context, holders string) error {
 				continue
 			}
 			down[id] = true
-			var err error
-			switch len(down) {
-			case killAtReboot:
-				if victim, err = d.store.Leader(ctx, d.client); err != nil {
+			if len(down) == killAtReboot && d.lost == nil {
+				if err := d.loseLeader(ctx); err != nil {
 					return err
 				}
-				d.line(yellow, victim.Name, "%s, the leader", d.paint(red, "killed"))
-				victim.Kill()
-			case restartAtReboot:
-				d.line(yellow, victim.Name, "started again")
-				if err := victim.Start(); err != nil {
-					return err
-				}
+				close(killed)
 			}
 		}
 		if back == machineCount {
-			return victim.AwaitReady(ctx)
+			return nil
 		}
 	}
 	return errors.Join(errors.New("the watch of the machines ended"), context.Cause(ctx))

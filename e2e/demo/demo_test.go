@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/coordd/coordd/e2e/history"
 	"github.com/coordd/coordd/e2e/machines"
 )
@@ -72,6 +74,24 @@ func TestVerdict(t *testing.T) {
 		}
 		if got := strings.Join(wrong, "; "); test.want == "" && got != "" || !strings.Contains(got, test.want) {
 			t.Errorf("%s: judge reports %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+func TestVerdictAboutVoters(t *testing.T) {
+	for members, want := range map[string]string{
+		"n2 n3 n4":    "",
+		"n1 n2 n3":    "n1 is still a member; n4 does not vote",
+		"n1 n2 n3 n4": "n1 is still a member; the voters are n1, n2, n3, n4",
+		"n2 n3 (n4)":  "n4 does not vote; the voters are n2, n3",
+		"n3 n4":       "the voters are n3, n4",
+	} {
+		var list []*pb.Member
+		for name := range strings.FieldsSeq(members) { // a learner is in parentheses
+			list = append(list, &pb.Member{Name: strings.Trim(name, "()"), IsLearner: name[0] == '('})
+		}
+		if got := strings.Join(judgeVoters(list, "n1", "n4").wrong, "; "); got != want {
+			t.Errorf("with the members %s, judgeVoters reports %q, want %q", members, got, want)
 		}
 	}
 }

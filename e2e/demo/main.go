@@ -1,6 +1,7 @@
-// Command demo shows the project in half a minute with real processes: a cluster of three members, and
-// six machines that all want to reboot now, while only one may be down. Meanwhile the cluster's leader
-// is killed. At the end the history of the store shows whether everything was correct.
+// Command demo shows the project in under a minute with real processes: a cluster of three members with a spare
+// machine, and six machines that all want to reboot now, while only one may be down. Meanwhile the cluster's leader is
+// killed for good, and the spare machine gets its vote. At the end the history of the store shows whether everything was
+// correct.
 package main
 
 import (
@@ -19,7 +20,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, 55*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // for a busy machine
 	defer cancel()
 	dir, err := os.MkdirTemp("", "coordd-demo-")
 	if err != nil {

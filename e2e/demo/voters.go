@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// startSpare makes the cluster keep its voters, and starts a machine that can replace one.
+func (d *demo) startSpare(t *trial.T) {
+	policy := &coordv1.KeepRequest{Voters: new(uint32(memberCount)), WaitSeconds: new(uint32(waitSeconds))}
+	_, err := coordv1.NewMembersClient(d.client.ActiveConnection()).Keep(t, policy)
+	t.Check(err)
+	d.line(plain, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
+	d.spare, err = d.store.Joiner()
+	t.Check(err)
+	t.Check(d.spare.Start())
+	t.Cleanup(d.spare.Kill)
+	t.Check(d.spare.AwaitReady(t))
+	d.line(yellow, d.spare.Name, "started with --join: an observer without a vote")
+}
+
+// loseLeader kills the leader and deletes its data.
+func (d *demo) loseLeader(ctx context.Context) (err error) {
+	if d.lost, err = d.store.Leader(ctx, d.client); err != nil {
+		return err
+	}
+	d.line(yellow, d.lost.Name, "%s, the leader: nobody will start it again", d.paint(red, "killed for good"))
+	d.lost.Kill()
+	return os.RemoveAll(d.lost.DataDir)
+}
+
+// followVoters shows the steps of the new leader after the old one was killed, until the spare machine has replaced it.
+func (d *demo) followVoters(ctx context.Context, killed <-chan struct{}) error {
+	select {
+	case <-killed:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for shown := ""; ; {
+		asking, cancel := context.WithTimeout(ctx, 2*time.Second)
+		answer, _ := coordv1.NewMembersClient(d.client.ActiveConnection()).Plan(asking, &coordv1.PlanRequest{}) // fails during the election
+		members, err := d.client.MemberList(asking)
+		cancel()
+		if plan := answer.GetPlan(); plan.GetStep() != "" && plan.GetStep() != shown {
+			shown = plan.GetStep()
+			d.line(yellow, "leader", "%s: %s", shown, plan.GetReason())
+		}
+		if err == nil && len(judgeVoters(members.Members, d.lost.Name, d.spare.Name).wrong) == 0 {
+			d.line(yellow, d.spare.Name, "%s, and no operator did anything", d.paint(green, "votes"))
+			return nil
+		}
+		if err := trial.Pause(ctx, 200*time.Millisecond); err != nil {
+			return fmt.Errorf("%s has not got the vote of %s: %w", d.spare.Name, d.lost.Name, err)
+		}
+	}
+}
+
+// judgeVoters checks that the spare machine has replaced the lost one.
+func judgeVoters(members []*pb.Member, lost, spare string) claim {
+	c := claim{what: fmt.Sprintf("%d members vote again: %s has replaced %s", memberCount, spare, lost)}
+	var voters []string
+	for _, m := range members {
+		if m.Name == lost {
+			c.wrong = append(c.wrong, lost+" is still a member")
+		}
+		if !m.IsLearner {
+			voters = append(voters, m.Name)
+		}
+	}
+	if !slices.Contains(voters, spare) {
+		c.wrong = append(c.wrong, spare+" does not vote")
+	}
+	if len(voters) != memberCount {
+		c.wrong = append(c.wrong, "the voters are "+strings.Join(voters, ", "))
+	}
+	return c
+}
