@@ -14,7 +14,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -83,6 +85,27 @@ type arm struct {
 // experiment runs n trials at once, with locks whose names begin with name.
 type experiment func(t *trial.T, s *stage, name string, n int) outcome
 
+// errTooSlow ends an experiment whose short leases were too short for this machine. It says nothing about the locks.
+var errTooSlow = errors.New("the machine is too slow")
+
+// withShortLeases returns an experiment that waits for leases to expire, so they are short. If the machine is too busy for
+// them, it begins again with longer ones.
+func withShortLeases(run func(t *trial.T, s *stage, name string, n int, ttlSeconds int64) outcome) experiment {
+	return func(t *trial.T, s *stage, name string, n int) (found outcome) {
+		for ttl := int64(shortTTLSeconds); ; ttl *= 2 {
+			err := trial.Run(t, func(t *trial.T) { found = run(t, s, fmt.Sprintf("%s-ttl%d", name, ttl), n, ttl) })
+			if errors.Is(err, errTooSlow) && ttl < longestTTLSeconds {
+				continue
+			}
+			t.Check(err)
+			if ttl > shortTTLSeconds {
+				found.note = cmp.Or(found.note, fmt.Sprintf("repeated with leases of %d s: the machine is busy", ttl))
+			}
+			return found
+		}
+	}
+}
+
 // outcome is the result of an arm's trials.
 type outcome struct {
 	violations int
@@ -96,17 +119,17 @@ func arms(quick bool) []arm {
 		locks = 8
 	}
 	return []arm{
-		{"1 unfenced, cut off past the TTL after Valid", true, locks, overtaking{unchecked: true}.run},
-		{"1 the same, fenced", false, locks, overtaking{advance: true}.run},
-		{"2 a mark that is not raised before the first read", true, locks, overtaking{early: true}.run},
-		{"2 the same, raised", false, locks, overtaking{advance: true, early: true}.run},
+		{"1 unfenced, cut off past the TTL after Valid", true, locks, withShortLeases(overtaking{unchecked: true}.run)},
+		{"1 the same, fenced", false, locks, withShortLeases(overtaking{advance: true}.run)},
+		{"2 a mark that is not raised before the first read", true, locks, withShortLeases(overtaking{early: true}.run)},
+		{"2 the same, raised", false, locks, withShortLeases(overtaking{advance: true, early: true}.run)},
 		{"3 one mark for a whole semaphore", true, locks, writeInOtherOrder(true)},
 		{"3 the same, one for each slot", false, locks, writeInOtherOrder(false)},
 		{"4 an election's token is the candidacy's create revision, with a transfer", true, locks, transfer(true)},
 		{"4 the same, that of the grant", false, locks, transfer(false)},
 		{"5 a backup restored, the epoch as before", true, locks, restore(false)},
 		{"5 the same, the epoch raised", false, locks, restore(true)},
-		{"5 restored under load, the epoch raised", false, min(locks, 20), restoreUnderLoad},
+		{"5 restored under load, the epoch raised", false, min(locks, 20), withShortLeases(restoreUnderLoad)},
 	}
 }
 

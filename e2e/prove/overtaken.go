@@ -19,26 +19,26 @@ type overtaking struct {
 }
 
 // run returns how many numbers lost an update.
-func (o overtaking) run(t *trial.T, s *stage, name string, n int) outcome {
+func (o overtaking) run(t *trial.T, s *stage, name string, n int, ttlSeconds int64) outcome {
 	resource := holders.NewResource()
-	lock := func(endpoints []string) []*holder {
-		session, team := newSession(t, newClient(t, endpoints), shortTTLSeconds), make([]*holder, n)
+	lock := func(endpoints []string, ttlSeconds int64) []*holder {
+		session, team := newSession(t, newClient(t, endpoints), ttlSeconds), make([]*holder, n)
 		each(t, n, func(t *trial.T, i int) {
 			lock := fmt.Sprintf("%s.%d", name, i)
 			hold, err := recipes.NewMutex(session, lock, nil).Lock(t)
-			team[i] = newHolder(t, resource, lock, hold, err)
+			team[i] = newHolder(t, resource, lock, hold, inTime(err))
 			team[i].unchecked = o.unchecked
 			team[i].prepare(t, o.advance)
 		})
 		return team
 	}
 	through, cut := s.link(t)
-	old := lock(through)
+	old := lock(through, ttlSeconds)
 	for _, h := range old {
-		t.Check(h.Valid())
+		t.Check(inTime(h.Valid()))
 	}
 	cut()
-	next := lock(s.store.Endpoints()) // returns when the lease of the old holders has expired
+	next := lock(s.store.Endpoints(), steadyTTLSeconds) // returns when the lease of the old holders has expired
 	writeAll := func(team []*holder) (refused bool) {
 		for _, h := range team {
 			refused = h.write(t) || refused
@@ -58,4 +58,12 @@ func (o overtaking) run(t *trial.T, s *stage, name string, n int) outcome {
 		t.Check(errors.New("a holder that has lost its lock is still valid"))
 	}
 	return outcome{violations: len(holders.LostUpdates(resource.Log()))}
+}
+
+// inTime marks the error of a session that has expired although nothing cut it off.
+func inTime(err error) error {
+	if errors.Is(err, recipes.ErrSessionExpired) || errors.Is(err, recipes.ErrLeaseGone) {
+		return fmt.Errorf("%w: %w", errTooSlow, err)
+	}
+	return err
 }

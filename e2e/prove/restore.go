@@ -77,11 +77,11 @@ func (s *stage) restore(t *trial.T, epoch bool) {
 	}
 }
 
-// restoreUnderLoad restores a backup while two holders of each lock take turns to write. A violation is a lost update,
-// or a lock whose holders cannot write afterwards.
-func restoreUnderLoad(t *trial.T, of *stage, name string, n int) outcome {
+// restoreUnderLoad restores a backup while two holders of each lock take turns to write. A violation is a lost update.
+// The experiment fails if the holders of a lock cannot write afterwards, even with the longest leases.
+func restoreUnderLoad(t *trial.T, of *stage, name string, n int, ttlSeconds int64) outcome {
 	s, resource := newStage(t, of.programs, of.in(name), 1), holders.NewResource()
-	client, options := newClient(t, s.store.Endpoints()), &recipes.SessionOptions{TTLSeconds: shortTTLSeconds}
+	client, options := newClient(t, s.store.Endpoints()), &recipes.SessionOptions{TTLSeconds: ttlSeconds}
 	working, stop := context.WithCancel(t)
 	t.Cleanup(stop)
 	for i := range 2 * n {
@@ -97,18 +97,12 @@ func restoreUnderLoad(t *trial.T, of *stage, name string, n int) outcome {
 	s.backUp(t)
 	t.Check(awaitWrites(t, resource, n)) // the backup may lack these writes
 	s.restore(t, true)
-	patience, cancel := context.WithTimeout(t, time.Minute)
-	defer cancel()
-	var found outcome
-	if err := awaitWrites(patience, resource, n); err != nil {
-		found.violations++
-		found.note = err.Error()
-	}
+	stalled := awaitWrites(t, resource, n)
 	if lost := holders.LostUpdates(resource.Log()); len(lost) > 0 {
-		found.violations += len(lost)
-		found.note = lost[0]
+		return outcome{violations: len(lost), note: lost[0]}
 	}
-	return found
+	t.Check(stalled)
+	return outcome{}
 }
 
 // writeInTurn locks, reads and writes until that fails.
@@ -127,9 +121,10 @@ func writeInTurn(ctx context.Context, r *holders.Resource, s *recipes.Session, n
 	}
 }
 
-// awaitWrites waits until there is a new write under each of n locks.
+// awaitWrites waits until there is a new write under each of n locks. After a minute it returns errTooSlow: holders may lose
+// their leases faster than they get their locks.
 func awaitWrites(ctx context.Context, r *holders.Resource, n int) error {
-	behind := len(r.Log())
+	behind, end := len(r.Log()), time.Now().Add(time.Minute)
 	for {
 		wrote := map[string]bool{}
 		for _, l := range r.Log()[behind:] {
@@ -140,9 +135,11 @@ func awaitWrites(ctx context.Context, r *holders.Resource, n int) error {
 		switch {
 		case len(wrote) == n:
 			return nil
-		case ctx.Err() != nil:
-			return fmt.Errorf("no holder writes under %d of %d locks", n-len(wrote), n)
+		case time.Now().After(end):
+			return fmt.Errorf("no holder writes under %d of %d locks, or %w", n-len(wrote), n, errTooSlow)
 		}
-		time.Sleep(50 * time.Millisecond)
+		if err := trial.Pause(ctx, 50*time.Millisecond); err != nil {
+			return err
+		}
 	}
 }

@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	shortTTLSeconds  = 4  // short, because trials wait for expiry, but long enough for renewals on a busy machine
-	steadyTTLSeconds = 30 // of holders without faults
+	shortTTLSeconds   = 4   // of leases whose expiry trials wait for
+	longestTTLSeconds = 32  // of the same on a busy machine
+	steadyTTLSeconds  = 600 // of holders without faults
 )
 
 // programs are the executables that the arms run.
@@ -84,7 +85,7 @@ func newClient(t *trial.T, endpoints []string) *clientv3.Client {
 
 func newSession(t *trial.T, c *clientv3.Client, ttlSeconds int64) *recipes.Session {
 	s, err := recipes.NewSession(t, c, &recipes.SessionOptions{TTLSeconds: ttlSeconds})
-	t.Check(err)
+	t.Check(inTime(err))
 	return s
 }
 
