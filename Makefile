@@ -50,7 +50,7 @@ play: ## a cluster to play with, and a page that explains it, until Ctrl-C; MEMB
 	@$(MAKE) --no-print-directory build
 	@bin/coordctl play $(MEMBERS:%=--members %)
 
-demo: ## six machines reboot one at a time while a member is killed; under a minute, after compiling
+demo: ## six machines reboot one at a time while the store replaces a killed member; under a minute, after compiling
 	@echo 'Compiling. The first time, this takes minutes.'
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo

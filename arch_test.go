@@ -56,7 +56,7 @@ var mayImport = map[string][]string{
 	"cmd/local":         {},
 	"cmd/logging":       {},
 	"cmd/reach":         {},
-	"cmd/play":          {"recipes", "proto/coordv1", "locksmith/slots", "cmd/local", "e2e/ports", "e2e/proxy"},
+	"cmd/play":          {"recipes", "proto", "locksmith/slots", "cmd/local", "e2e/ports", "e2e/proxy"},
 	"cmd/coordd":        {"coordd", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach", "locksmith/fleetlock", "locksmith/rebootlock", "locksmith/setting", "locksmith/slots", "locksmith/webapi"},
 	"cmd/coordctl":      {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/build", "cmd/environment", "cmd/play", "cmd/reach", "cmd/tlssecrets", "proto", "kvcore", "coordd/disk", "coordd/wal", "coordd/snap", "coordd/datadir", "coordd/damage", "coordd/restore"},
 	"cmd/locksmithd":    {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach"},

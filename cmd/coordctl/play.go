@@ -28,6 +28,8 @@ func newPlayCommand() *cobra.Command {
 		Long: `Start real members of coordd on this machine and open a page in the browser. There you can:
 
   - kill the leader, and watch the others elect another one while clients write
+  - replay an election slowly, message by message
+  - destroy a machine for good, and watch a spare one take its vote
   - freeze, restart, wipe, add and remove members, cut or slow down links and disks
   - pause a worker that holds a lock, and see why fencing tokens matter
   - go back to any moment of the last five minutes

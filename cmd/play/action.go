@@ -20,7 +20,8 @@ type action struct {
 }
 
 const (
-	actionTimeout = 10 * time.Second // for membership changes
+	actionTimeout = 30 * time.Second // for membership changes
+	unhealthyWait = 10 * time.Second // how long a refused membership change is repeated
 	mostDiskDelay = 5000             // milliseconds
 	stopGrace     = 5 * time.Second  // how long a member may take to end after SIGTERM
 )
@@ -33,9 +34,11 @@ func (p *Playground) do(ctx context.Context, a action) error {
 	case "add":
 		name, err := p.addVoter(ctx)
 		if err == nil {
-			p.record.tell(act, "You added "+name+". "+clusterOf(len(p.look(time.Now()))))
+			p.record.tell(act, "You added "+name+". "+p.look(time.Now()).size())
 		}
 		return err
+	case "spare":
+		return p.addSpare(ctx)
 	case "heal":
 		p.healLinks()
 		p.record.tell(act, "You repaired all links.")
@@ -62,10 +65,6 @@ func (p *Playground) do(ctx context.Context, a action) error {
 	return p.doTo(ctx, n, a)
 }
 
-func clusterOf(members int) string {
-	return fmt.Sprintf("The cluster has %d members, and %d of them are a majority.", members, members/2+1)
-}
-
 // doTo executes an action on one member.
 func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 	now, was := p.look(time.Now()), p.processOf(n)
@@ -82,11 +81,13 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 		}
 		n.Signal(syscall.SIGSTOP)
 		p.setProcess(n, frozen)
-		p.record.tell(act, now.lost(n.Name, "You froze "+n.Name+": its process exists and does nothing. The others cannot know whether it is dead or slow, so they wait for a second."))
+		p.record.tell(act, now.lost(n.Name, "You froze "+n.Name+": its process exists and does nothing."+
+			now.ifOthers(" The others cannot know whether it is dead or slow, so they wait for a second.", "")))
 	case "start":
-		return p.resume(n, was)
+		return p.resume(n, was, now)
 	case "restart":
-		p.record.tell(act, "You restart "+n.Name+", as for an upgrade. A leader first hands over to another member.")
+		p.record.tell(act, "You restart "+n.Name+", as for an upgrade. "+
+			now.ifOthers("A leader first hands over to another member.", "It is the only member, so writes wait until it is back."))
 		return p.restart(n)
 	case "wipe":
 		p.record.tell(act, now.lost(n.Name, "You destroyed the disk of "+n.Name+"."))
@@ -100,7 +101,7 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 		if err := p.remove(ctx, n); err != nil {
 			return err
 		}
-		p.record.tell(act, "You removed "+n.Name+". "+clusterOf(len(now)-1))
+		p.record.tell(act, "You removed "+n.Name+". "+p.look(time.Now()).size())
 	case "disk":
 		return p.slowDisk(n, a.Delay, now)
 	case "link":
@@ -112,15 +113,17 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 }
 
 // resume starts a stopped member or continues a frozen one.
-func (p *Playground) resume(n *node, was process) (err error) {
-	text := " starts. It reads its log, and the leader sends what it missed."
+func (p *Playground) resume(n *node, was process, now view) (err error) {
+	text := " starts. It reads its log" + now.ifOthers(", and the leader sends what it missed.", ", which has every acknowledged write.")
 	switch was {
 	case frozen:
 		text = " goes on where it was frozen. It does not know how much time has passed."
 		n.Signal(syscall.SIGCONT)
 		p.setProcess(n, running)
 	case wiped:
-		text = " starts with an empty disk. It has forgotten for whom it voted, so it joins as a new member and gets all data from the others."
+		text = " starts with an empty disk. " + now.ifOthers(
+			"It has forgotten for whom it voted, so it joins as a new machine and gets all data from the others.",
+			"It had the only copy, so all data are lost: this is a new cluster.")
 		err = p.start(n)
 	case stopped:
 		err = p.start(n)

@@ -46,6 +46,7 @@ type FleetView struct {
 	Running  bool          `json:"running"` // some machines still want to reboot
 	Outages  int           `json:"outages"` // how often too few machines were up
 	Machines []MachineView `json:"machines"`
+	Verdict  *Event        `json:"verdict,omitempty"` // what happened to the paused machine
 }
 
 // MachineView is one machine.
@@ -99,12 +100,15 @@ func (m machine) reboot(fences bool) {
 		sleep(m.ctx, drainTime)
 		m.pauseIfAsked(slot)
 		if fences && errors.Is(slot.SetPhase(m.ctx, slots.Rebooting, m.boot, ""), slots.ErrNotHeld) {
-			m.record.tell(good, m.name+" compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
+			m.tell(good, m.name+" compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
 			m.set(wantsSlot)
 			continue
 		}
 		m.set(rebooting)
 		sleep(m.ctx, rebootTime)
+		for m.ctx.Err() == nil && m.look().has(paused) { // so that the paused machine meets this one, however late it wakes up
+			sleep(m.ctx, rebootTime/10)
+		}
 		m.set(hasSlot)
 		// These calls fail only if the slot was freed.
 		slot.SetPhase(m.ctx, slots.Rebooting, m.boot, "")
@@ -140,16 +144,23 @@ func (m machine) pauseIfAsked(slot *slots.Slot) {
 		return
 	}
 	m.set(paused)
-	m.record.tell(act, m.name+" has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
+	m.tell(act, m.name+" has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
 	sleep(m.ctx, pauseBefore)
 	if err := slot.Unlock(m.ctx, "playground", m.name+" does not answer", time.Now()); err != nil {
 		return // the playground ends
 	}
-	m.record.tell(info, "An operator gives up on "+m.name+" and frees its slot. The next machine gets it.")
-	for m.ctx.Err() == nil && m.look().up() == machineCount {
+	m.tell(info, "An operator gives up on "+m.name+" and frees its slot. The next machine gets it.")
+	for m.ctx.Err() == nil && !m.look().has(rebooting) {
 		sleep(m.ctx, rebootTime/10)
 	}
-	m.record.tell(info, "The agent of "+m.name+" wakes up while another machine is down. It still believes that it may reboot.")
+	m.tell(info, "The agent of "+m.name+" wakes up while another machine is down. It still believes that it may reboot.")
+}
+
+// tell records an event about the paused machine.
+func (f *fleet) tell(kind, text string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.view.Verdict = f.record.verdict(kind, text)
 }
 
 // set changes the state of the machine and counts outages of the service.
@@ -168,11 +179,16 @@ func (m machine) set(state string) {
 	}
 	if now := m.view.up(); now < fleetNeeds && before >= fleetNeeds {
 		m.view.Outages++
-		m.record.tell(bad, fmt.Sprintf("%s does not compare the fence and reboots too. Now %d of %d machines are up, and the service needs %d: it is down.", m.name, now, machineCount, fleetNeeds))
+		m.view.Verdict = m.record.verdict(bad, fmt.Sprintf("%s does not compare the fence and reboots too. Now %d of %d machines are up, and the service needs %d: it is down.", m.name, now, machineCount, fleetNeeds))
 	}
 	if !m.view.Running {
 		m.record.tell(good, "All six machines have rebooted.")
 	}
+}
+
+// has reports whether a machine has this state.
+func (v *FleetView) has(state string) bool {
+	return slices.ContainsFunc(v.Machines, func(m MachineView) bool { return m.State == state })
 }
 
 // up returns how many machines are up.

@@ -56,7 +56,8 @@ type LedgerView struct {
 	Total   int          `json:"total"`
 	Booked  int          `json:"booked"` // accepted bookings; the total should equal this
 	Workers []WorkerView `json:"workers"`
-	Entries []EntryView  `json:"entries"` // the latest ones
+	Entries []EntryView  `json:"entries"`           // the latest ones
+	Verdict *Event       `json:"verdict,omitempty"` // what happened to the last paused worker
 }
 
 // WorkerView is one worker.
@@ -165,7 +166,7 @@ func (l *ledger) read(pid string, token fence.Token) (total int, err error) {
 		l.pause = false
 		w.State = paused
 		w.cmd.Process.Signal(syscall.SIGSTOP) // fails only if the process has ended
-		l.record.tell(act, fmt.Sprintf("%s has the lock with token %d, has read the total %d, and is paused now. A long garbage collection or a frozen virtual machine does the same.", w.Name, token.Fields().Revision, l.view.Total))
+		l.view.Verdict = l.record.verdict(act, fmt.Sprintf("%s has the lock with token %d, has read the total %d, and is paused now. A long garbage collection or a frozen virtual machine does the same.", w.Name, token.Fields().Revision, l.view.Total))
 		bookings := l.view.Booked + othersBook
 		l.spawn(func() { l.wake(w, bookings) })
 	}
@@ -185,7 +186,9 @@ func (l *ledger) wake(w *worker, bookings int) {
 			break
 		}
 	}
-	l.record.tell(info, fmt.Sprintf("%s did not renew its lease, so the lock went to others, and they have booked. %s wakes up now, knows nothing of that, and writes.", w.Name, w.Name))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.view.Verdict = l.record.verdict(info, fmt.Sprintf("%s did not renew its lease, so the lock went to other workers, and they have booked. %s wakes up now, knows nothing of that, and writes.", w.Name, w.Name))
 	w.cmd.Process.Signal(syscall.SIGCONT)
 }
 
@@ -206,12 +209,12 @@ func (l *ledger) write(pid string, token fence.Token, total int) error {
 	switch {
 	case err != nil:
 		entry.Verdict = "refused"
-		l.record.tell(good, fmt.Sprintf("The ledger refuses what %s writes: token %d is older than one that it has seen. Nothing is lost.", w.Name, entry.Token))
+		l.view.Verdict = l.record.verdict(good, fmt.Sprintf("The ledger refuses what %s writes: token %d is older than one that it has seen. Nothing is lost.", w.Name, entry.Token))
 	case total <= l.view.Total:
 		entry.Verdict = "damage"
-		l.record.tell(bad, fmt.Sprintf("The ledger does not compare tokens and accepts what %s writes. The total goes from %d to %d: the bookings of others are lost.", w.Name, l.view.Total, total))
+		l.view.Verdict = l.record.verdict(bad, fmt.Sprintf("The ledger does not compare tokens and accepts what %s writes. The total goes from %d to %d: the bookings in between are lost.", w.Name, l.view.Total, total))
 	case wasPaused:
-		l.record.tell(info, w.Name+" wakes up and still has the lock.")
+		l.view.Verdict = l.record.verdict(info, w.Name+" wakes up and still has the lock.")
 	}
 	l.view.Entries = append(slices.Clone(l.view.Entries), entry)
 	l.view.Entries = l.view.Entries[max(0, len(l.view.Entries)-mostEntries):]

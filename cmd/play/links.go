@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/coordd/coordd/e2e/proxy"
 )
 
@@ -32,15 +34,20 @@ var faults = map[fault]proxy.Faults{
 // pair is one direction between two members, by their names.
 type pair struct{ from, to string }
 
-// open accepts connections to a member.
+// open accepts connections to a member, and records the Raft messages on them.
 func (p *Playground) open(n *node) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ctx.Err() != nil {
 		return errEnds
 	}
-	n.front, err = proxy.StartAt(host(n.PeerURL), host(n.PeerListen))
-	return err
+	if n.front, err = proxy.StartAt(host(n.PeerURL), host(n.PeerListen)); err != nil {
+		return err
+	}
+	n.front.Tap(func() func([]byte) {
+		return newTap(func(m *raftpb.Message) { p.traffic.note(n.Name, m) }).read
+	})
+	return nil
 }
 
 // ended records the end of a member's process. The proxy must refuse connections like an ended process, so that the

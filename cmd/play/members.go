@@ -43,9 +43,10 @@ type node struct {
 	empty bool          // its data were deleted once
 
 	// Guarded by Playground.mu.
-	front *proxy.Proxy // all others reach the member through it; nil while the member is not running
-	view  MemberView
-	seen  sight
+	front  *proxy.Proxy // all others reach the member through it; nil while the member is not running
+	view   MemberView
+	seen   sight
+	listed uint64 // ID of the member with its PeerURL; known only while the cluster keeps its voters
 }
 
 // startMembers starts a cluster.
@@ -107,7 +108,7 @@ func newClient(endpoints ...string) (*clientv3.Client, error) {
 func (p *Playground) reach(all view) {
 	var answer []string
 	for _, one := range all {
-		if one.Role != down && one.Role != silent {
+		if one.Role != down && one.Role != silent && one.Role != learner { // a learner refuses most calls
 			answer = append(answer, one.URL)
 		}
 	}
@@ -125,7 +126,13 @@ func (p *Playground) launch(n *node) error {
 // start starts a member that is not running.
 func (p *Playground) start(n *node) error {
 	flags := []string{"--log-format", "text"}
-	if n.empty {
+	others := slices.DeleteFunc(p.servers(), func(s *local.Server) bool { return s == &n.Server })
+	switch {
+	case n.empty && len(others) == 0: // nobody has a copy, so it founds a new cluster
+		n.Flags, n.empty = n.MemberFlags(p.servers(), clusterToken, "new"), false
+	case p.keeps() && len(others) > 0: // the cluster decides what the machine is, with or without data
+		n.Flags, n.empty = n.JoinFlags(others), false
+	case n.empty:
 		flags = append(flags, "--rebuild-from-peers") // no effect if the data are complete
 	}
 	if err := p.open(n); err != nil {
@@ -179,7 +186,7 @@ func (p *Playground) kill(n *node) {
 	<-n.over
 }
 
-// add starts another member, after admit has prepared the cluster and the member's Flags for it.
+// add starts another member, after admit has prepared the cluster for it.
 func (p *Playground) add(admit func(*node) error) (name string, err error) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
@@ -208,6 +215,9 @@ func (p *Playground) add(admit func(*node) error) (name string, err error) {
 // addVoter adds a member as an operator does with 'member add'.
 func (p *Playground) addVoter(ctx context.Context) (name string, err error) {
 	return p.add(func(n *node) error {
+		if p.keeps() {
+			return errors.New("the cluster chooses its voters itself: add a spare machine")
+		}
 		n.Flags = n.MemberFlags(append(p.servers(), &n.Server), clusterToken, "existing")
 		err := whenHealthy(ctx, func() error {
 			_, err := p.client.MemberAdd(ctx, []string{n.PeerURL})
@@ -248,9 +258,9 @@ func (p *Playground) remove(ctx context.Context, n *node) error {
 // whenHealthy repeats a membership change while the cluster refuses it because some member has been connected for only
 // a few seconds.
 func whenHealthy(ctx context.Context, change func() error) error {
-	for {
+	for end := time.Now().Add(unhealthyWait); ; {
 		err := change()
-		if !errors.Is(err, rpctypes.ErrUnhealthy) || ctx.Err() != nil {
+		if !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
 			return err
 		}
 		sleep(ctx, askInterval)

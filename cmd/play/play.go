@@ -6,7 +6,8 @@
 //	members ── proxies ── members   writers   workers and their ledger   machines and their slots
 //
 // Five times per second, the recorder stores everything visible in a [Moment]. It keeps the moments of the last five
-// minutes, so that the page can show the past.
+// minutes, so that the page can show the past. The proxies also read the Raft messages, so that the page can replay
+// each [Election].
 package play
 
 import (
@@ -45,6 +46,7 @@ type Playground struct {
 	listener net.Listener
 	http     *http.Server
 	record   *recorder
+	traffic  *traffic
 	client   *clientv3.Client
 	ledger   *ledger
 	fleet    *fleet
@@ -56,6 +58,7 @@ type Playground struct {
 	mu        sync.Mutex // guards the fields below
 	nodes     []*node    // in the order in which they were added
 	faults    map[pair]fault
+	plan      *PlanView // nil until the cluster keeps its voters
 	writes    WritesView
 	lastWrite time.Time // time of the last acknowledged write
 }
@@ -65,7 +68,8 @@ var errEnds = errors.New("the playground ends")
 // Start starts the members and serves the page. It does not wait until the members serve clients: the page shows how
 // they elect their first leader.
 func Start(c Config) (_ *Playground, err error) {
-	p := &Playground{record: newRecorder(time.Now()), coordd: c.Coordd, faults: map[pair]fault{}}
+	began := time.Now()
+	p := &Playground{record: newRecorder(began), traffic: newTraffic(began), coordd: c.Coordd, faults: map[pair]fault{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {

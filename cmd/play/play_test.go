@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,6 +35,7 @@ type user struct {
 	*Playground
 	moments *bufio.Scanner
 	events  []Event // all events so far
+	giveUp  func()  // ends moments
 }
 
 func startPlayground(t testing.TB, members int) *user {
@@ -60,8 +62,8 @@ func startPlayground(t testing.TB, members int) *user {
 			t.Error(err)
 		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
+	ctx, cancel := context.WithCancel(t.Context())
+	u.giveUp = cancel
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.URL+"moments", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -76,9 +78,13 @@ func startPlayground(t testing.TB, members int) *user {
 	return u
 }
 
+// patience limits the wait for one event. It is long, because machines can be slow.
+const patience = 2 * time.Minute
+
 // await returns the first moment for which wanted returns true.
 func (u *user) await(what string, wanted func(Moment) bool) Moment {
 	u.Helper()
+	defer time.AfterFunc(patience, u.giveUp).Stop()
 	for u.moments.Scan() {
 		data, ok := strings.CutPrefix(u.moments.Text(), "data: ")
 		if !ok {
@@ -116,6 +122,20 @@ func (u *user) do(a action) {
 	u.Helper()
 	if status, text := u.try(a); status != http.StatusNoContent {
 		u.Fatalf("action %+v: status %d %s", a, status, text)
+	}
+}
+
+// insist repeats an action while the playground refuses it with this text: on a busy machine, members answer late.
+func (u *user) insist(a action, refusal string) {
+	u.Helper()
+	for end := time.Now().Add(patience); ; u.await("the next moment", func(Moment) bool { return true }) {
+		status, text := u.try(a)
+		if status == http.StatusNoContent {
+			return
+		}
+		if !strings.Contains(text, refusal) || time.Now().After(end) {
+			u.Fatalf("action %+v: status %d %s", a, status, text)
+		}
 	}
 }
 
@@ -182,14 +202,81 @@ func TestMembers(t *testing.T) {
 	u.await("three members after a restart", healthy(3))
 }
 
+// TestElection checks that the record of an election has the messages that Raft needs, in their order.
+func TestElection(t *testing.T) {
+	t.Parallel()
+	u := startPlayground(t, 3)
+	u.await("the first election", func(m Moment) bool { return m.Election != nil })
+	old := view(u.await("a leader", healthy(3)).Members).leader()
+	u.do(action{Do: "kill", Member: old.Name})
+	e := u.await("the next election", func(m Moment) bool { return m.Election != nil && m.Election.Term > old.Term }).Election
+	missing := []string{"MsgVote", "MsgVoteResp", "MsgApp MsgHeartbeat"}
+	for _, m := range e.Messages {
+		if m.From == "" || m.To == "" || m.From == m.To {
+			t.Errorf("the message %+v is not between two members", m)
+		}
+		if len(missing) > 0 && m.Term == e.Term && !m.Reject && slices.Contains(strings.Fields(missing[0]), m.Type) &&
+			(m.From == e.Leader) != (m.Type == "MsgVoteResp") {
+			missing = missing[1:]
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("the election of %s lacks %q: %+v", e.Leader, missing, e.Messages)
+	}
+}
+
+// TestSpareMachine destroys the leader for good. The spare machine must get its vote, and the destroyed machine must
+// return as an observer.
+func TestSpareMachine(t *testing.T) {
+	t.Parallel()
+	u := startPlayground(t, 3)
+	lost := view(u.await("a leader", healthy(3)).Members).leader().Name
+	has := func(m Moment, name string, s seat, roles ...role) bool {
+		one, _ := view(m.Members).find(name)
+		return one.Seat == s && slices.Contains(roles, one.Role)
+	}
+	u.insist(action{Do: "spare"}, "all members must answer")
+	u.await("an observer and a plan", func(m Moment) bool { return has(m, "n4", spare, observer) && m.Plan.Reason != "" })
+	if status, text := u.try(action{Do: "add"}); status != http.StatusConflict || !strings.Contains(text, "add a spare machine") {
+		t.Errorf("add a voter by hand: status %d %s, want 409 with advice", status, text)
+	}
+	u.do(action{Do: "wipe", Member: lost})
+	u.await("the spare machine as a voter, and writes", func(m Moment) bool {
+		return has(m, "n4", votes, follower, leader) && has(m, lost, spare, down) && m.Writes.Now[acknowledged] > 0
+	})
+	u.awaitText("n4 votes now")
+	u.do(action{Do: "start", Member: lost})
+	u.await("the lost machine as an observer", func(m Moment) bool { return has(m, lost, spare, observer) })
+}
+
+// TestOnlyMember does everything to the only member. It must come back, and the story must not speak of other members.
+func TestOnlyMember(t *testing.T) {
+	t.Parallel()
+	u := startPlayground(t, 1)
+	for _, do := range []string{"freeze", "kill", "wipe"} {
+		u.await("a leader", healthy(1))
+		u.do(action{Do: do, Member: "n1"})
+		u.await("a member that does not run", func(m Moment) bool { return m.Members[0].Process != running })
+		u.do(action{Do: "start", Member: "n1"})
+	}
+	u.await("a leader with an empty disk", healthy(1))
+	u.do(action{Do: "restart", Member: "n1"})
+	u.awaitText("You restart")
+	for _, e := range u.events {
+		if strings.Contains(e.Text, "other") || strings.Contains(e.Text, "majority") || strings.Contains(e.Text, "the leader sends") {
+			t.Errorf("with one member, the story says %q", e.Text)
+		}
+	}
+}
+
 // TestMembership checks that a new member gets all data, and that the leader can be removed.
 func TestMembership(t *testing.T) {
 	t.Parallel()
 	u := startPlayground(t, 3)
 	u.await("a leader", healthy(3))
-	u.do(action{Do: "add"})
+	u.insist(action{Do: "add"}, "unhealthy cluster")
 	first := view(u.await("four members", healthy(4)).Members).leader()
-	u.do(action{Do: "remove", Member: first.Name})
+	u.insist(action{Do: "remove", Member: first.Name}, "unhealthy cluster")
 	u.await("three members without the removed one", func(m Moment) bool {
 		_, shown := view(m.Members).find(first.Name)
 		return !shown && healthy(3)(m)
@@ -228,13 +315,17 @@ func TestLinksAndDisks(t *testing.T) {
 	}
 	u.await("messages", func(m Moment) bool {
 		for _, l := range m.Links {
-			if l.From == leads && l.To == follows && l.Bytes > 0 {
+			if l.From == view(m.Members).leader().Name && l.Bytes > 0 {
 				return true
 			}
 		}
 		return false
 	})
-	u.do(action{Do: "link", Member: leads, To: follows, Fault: cut})
+	for _, m := range now { // on a busy machine, another member may lead by now
+		if m.Name != follows {
+			u.do(action{Do: "link", Member: m.Name, To: follows, Fault: cut})
+		}
+	}
 	u.await("a member that is behind", func(m Moment) bool {
 		behind, _ := view(m.Members).find(follows)
 		return behind.Index+2*farBehind < view(m.Members).newest()
@@ -264,37 +355,22 @@ func TestPausedWorker(t *testing.T) {
 		t.Errorf("pause-worker without workers: status %d %s, want 409", status, text)
 	}
 	for _, c := range []struct {
-		tokens  bool
-		verdict string
-	}{{true, "refused"}, {false, "damage"}} {
+		tokens        bool
+		kind, verdict string
+	}{{true, good, "The ledger refuses"}, {false, bad, "are lost"}} {
 		u.do(action{Do: "work", Tokens: c.tokens})
 		u.do(action{Do: "pause-worker"})
-		u.await("a paused worker", func(m Moment) bool { return m.Ledger.state(paused) })
-		m := u.await("the verdict "+c.verdict, func(m Moment) bool { return m.Ledger.verdict(c.verdict) })
+		u.events = nil
+		u.awaitText("wakes up now")
+		m := u.await("the verdict "+c.verdict, func(m Moment) bool {
+			return m.Ledger != nil && m.Ledger.Verdict != nil && m.Ledger.Verdict.Kind == c.kind && strings.Contains(m.Ledger.Verdict.Text, c.verdict)
+		})
 		if lost := m.Ledger.Booked - m.Ledger.Total; (lost > 0) == c.tokens {
 			t.Errorf("with tokens %t, the ledger lost %d bookings", c.tokens, lost)
 		}
 	}
 	u.do(action{Do: "rest"})
 	u.await("no workers", func(m Moment) bool { return m.Ledger == nil })
-}
-
-func (v *LedgerView) state(state string) bool {
-	for i := range v.Workers {
-		if v.Workers[i].State == state {
-			return true
-		}
-	}
-	return false
-}
-
-func (v *LedgerView) verdict(verdict string) bool {
-	for _, e := range v.Entries {
-		if e.Verdict == verdict {
-			return true
-		}
-	}
-	return false
 }
 
 // TestPausedMachine checks that a machine whose slot was freed stays up. If it does not compare the fence, the service
@@ -310,12 +386,11 @@ func TestPausedMachine(t *testing.T) {
 			if status, text := u.try(action{Do: "reboot"}); status != http.StatusConflict {
 				t.Errorf("a second round of reboots: status %d %s, want 409", status, text)
 			}
-			if fences {
-				u.awaitText("it stays up")
-			}
-			m := u.await("the end of a reboot without a slot", func(m Moment) bool { return m.Fleet.Outages > 0 || fences })
-			if (m.Fleet.Outages == 0) != fences {
-				t.Errorf("the service had %d outages", m.Fleet.Outages)
+			m := u.await("the verdict", func(m Moment) bool {
+				return m.Fleet != nil && m.Fleet.Verdict != nil && (m.Fleet.Verdict.Kind == good || m.Fleet.Verdict.Kind == bad)
+			})
+			if (m.Fleet.Outages == 0) != fences || strings.Contains(m.Fleet.Verdict.Text, "it stays up") != fences {
+				t.Errorf("the service had %d outages, and the verdict is %q", m.Fleet.Outages, m.Fleet.Verdict.Text)
 			}
 		})
 	}

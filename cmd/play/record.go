@@ -16,13 +16,15 @@ const (
 
 // Moment is everything that the page shows at one time, in the JSON form that the page receives.
 type Moment struct {
-	At      int64        `json:"at"` // milliseconds since the start
-	Members []MemberView `json:"members"`
-	Links   []LinkView   `json:"links"`
-	Writes  WritesView   `json:"writes"`
-	Ledger  *LedgerView  `json:"ledger,omitempty"` // nil: no workers run
-	Fleet   *FleetView   `json:"fleet,omitempty"`  // nil: no machines run
-	Events  []Event      `json:"events,omitempty"` // since the last moment
+	At       int64        `json:"at"` // milliseconds since the start
+	Members  []MemberView `json:"members"`
+	Links    []LinkView   `json:"links"`
+	Writes   WritesView   `json:"writes"`
+	Ledger   *LedgerView  `json:"ledger,omitempty"`   // nil: no workers run
+	Fleet    *FleetView   `json:"fleet,omitempty"`    // nil: no machines run
+	Plan     *PlanView    `json:"plan,omitempty"`     // nil: the cluster does not keep its voters
+	Election *Election    `json:"election,omitempty"` // that has ended since the last moment
+	Events   []Event      `json:"events,omitempty"`   // since the last moment
 }
 
 // MemberView is one member.
@@ -32,6 +34,7 @@ type MemberView struct {
 	PID     int      `json:"pid"`
 	Process process  `json:"process"`
 	Role    role     `json:"role"`
+	Seat    seat     `json:"seat,omitempty"`
 	Term    uint64   `json:"term"`
 	Index   uint64   `json:"index"` // of the newest entry that the member knows to be committed
 	Disk    int64    `json:"disk"`  // delay in milliseconds; -1: disks cannot be slowed down
@@ -82,6 +85,12 @@ func (r *recorder) tell(kind, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.events = append(r.events, Event{At: time.Since(r.began).Milliseconds(), Kind: kind, Text: text})
+}
+
+// verdict is like tell, and returns the event for the scene that shows it next to its buttons.
+func (r *recorder) verdict(kind, text string) *Event {
+	r.tell(kind, text)
+	return &Event{Kind: kind, Text: text}
 }
 
 // add sets the time and events of a moment and stores it.
@@ -143,6 +152,7 @@ func (p *Playground) observe() {
 	for ; p.ctx.Err() == nil; sleep(p.ctx, momentInterval) {
 		now := time.Now()
 		m := Moment{Members: p.look(now), Writes: p.lookAtWrites(now), Ledger: p.ledger.look(), Fleet: p.fleet.look()}
+		m.Plan, m.Election = p.lookAtPlan(), p.traffic.election(now)
 		p.reach(m.Members)
 		m.Links, said = p.lookAtLinks(m.Members, said)
 		for _, e := range story.tell(m.Members, m.Writes.Gap) {
@@ -159,7 +169,7 @@ func (p *Playground) look(now time.Time) view {
 	all := make(view, len(p.nodes))
 	for i, n := range p.nodes {
 		all[i] = n.view
-		all[i].Role = n.seen.role(n.view.Process, now)
+		all[i].Role = n.seen.role(n.view, n.listed, now)
 	}
 	return all
 }

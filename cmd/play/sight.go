@@ -26,8 +26,9 @@ const (
 	follower  role = "follower"
 	candidate role = "candidate"
 	learner   role = "learner"
-	alone     role = "alone"  // a follower without a known leader
-	silent    role = "silent" // it runs but does not respond
+	observer  role = "observer" // a machine that is no member
+	alone     role = "alone"    // a follower without a known leader
+	silent    role = "silent"   // it runs but does not respond
 	down      role = "down"
 )
 
@@ -44,14 +45,17 @@ const (
 	logLineBytes = 160
 )
 
-func (s *sight) role(p process, now time.Time) role {
+// role returns the role of a machine. listed is the ID of the member with its address, or 0 if that is unknown.
+func (s *sight) role(m MemberView, listed uint64, now time.Time) role {
 	switch {
-	case !p.exists():
+	case !m.Process.exists():
 		return down
 	case now.Sub(s.at) > silentAfter:
 		return silent
 	case s.leader == s.id:
 		return leader
+	case m.Seat == spare, listed != 0 && listed != s.id: // or the machine runs without the data of its member
+		return observer
 	case s.learner:
 		return learner
 	case s.leader != 0:
@@ -82,6 +86,8 @@ func (p *Playground) watch(n *node) {
 		cancel()
 		if err != nil {
 			conn.ResetConnectBackoff() // a restarted member must become visible at once
+		} else {
+			p.traffic.name(status.Header.MemberId, n.Name)
 		}
 		p.mu.Lock()
 		for _, line := range lines {

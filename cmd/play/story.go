@@ -27,14 +27,37 @@ func (v view) leader() (found MemberView) {
 	return found
 }
 
-// able returns how many members run and how many are a majority.
-func (v view) able() (running_, majority int) {
-	for _, m := range v {
+// voters returns the members that vote.
+func (v view) voters() view {
+	return slices.DeleteFunc(slices.Clone(v), func(m MemberView) bool { return m.Seat != votes })
+}
+
+// able returns how many voters run and how many are a majority.
+func (v view) able() (runs, majority int) {
+	voters := v.voters()
+	for _, m := range voters {
 		if m.Process == running {
-			running_++
+			runs++
 		}
 	}
-	return running_, len(v)/2 + 1
+	return runs, len(voters)/2 + 1
+}
+
+// size says how many members vote.
+func (v view) size() string {
+	voters := len(v.voters())
+	if voters == 1 {
+		return "The cluster has one member, which decides alone."
+	}
+	return fmt.Sprintf("The cluster has %d members, and %d of them are a majority.", voters, voters/2+1)
+}
+
+// ifOthers returns the text for a cluster of several members, or the one for a single member.
+func (v view) ifOthers(several, single string) string {
+	if len(v) == 1 {
+		return single
+	}
+	return several
 }
 
 // newest returns the index of the newest entry that any member knows to be committed.
@@ -48,16 +71,33 @@ func (v view) newest() (index uint64) {
 // lost explains the consequence of the loss of a member; what describes the loss.
 func (v view) lost(name, what string) string {
 	runs, majority := v.able()
-	if gone, _ := v.find(name); gone.Process == running {
+	gone, _ := v.find(name)
+	if gone.Process == running {
 		runs--
 	}
+	voters := len(v.voters())
 	switch {
+	case gone.Seat != votes:
+		return what + " It has no vote, so the majority does not need it."
+	case voters == 1:
+		return what + " It is the only member, so nobody answers until it is back. A cluster of three would go on."
 	case runs < majority:
-		return fmt.Sprintf("%s Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: what a minority decides, the others could contradict. Start a member, and writes go on.", what, runs, len(v))
+		return fmt.Sprintf("%s Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: what a minority decides, the others could contradict. Start a member, and writes go on.", what, runs, voters)
 	case v.leader().Name == name:
 		return what + " It was the leader, and every write goes through the leader. The others must elect another one."
 	}
-	return fmt.Sprintf("%s %d of %d members can answer. That is a majority, so writes go on.", what, runs, len(v))
+	return fmt.Sprintf("%s %d of %d members can answer. That is a majority, so writes go on.", what, runs, voters)
+}
+
+// seated explains the new seat of a machine in a cluster that keeps its voters.
+func (v view) seated(m MemberView) (kind, text string) {
+	switch m.Seat {
+	case learns:
+		return info, "The leader needs another voter, and makes " + m.Name + " a learner: it gets the log, but no vote yet."
+	case spare:
+		return info, "The leader removes " + m.Name + " from the members. If that machine comes back, it is an observer."
+	}
+	return good, m.Name + " votes now, and no operator did that. " + v.size()
 }
 
 // farBehind is how many entries a member must lack before its catching up is worth an event.
@@ -88,6 +128,9 @@ func (s *storyteller) tell(now view, gap int64) (events []Event) {
 		old, known := s.before.find(m.Name)
 		switch {
 		case !known:
+		case m.Seat != old.Seat:
+			kind, text := now.seated(m)
+			say(kind, "%s", text)
 		case m.Role == candidate && old.Role != candidate:
 			say(info, "%s hears no leader. It proposes itself and asks the others for their votes.", m.Name)
 		case old.Role == leader && m.Role == follower:
@@ -110,10 +153,10 @@ func (s *storyteller) tellLeader(now view, say func(kind, format string, args ..
 	}
 	_, majority := now.able()
 	switch {
-	case len(now) == 1:
+	case len(now.voters()) == 1:
 		say(good, "%s is the only member, so it leads.", l.Name)
 	case s.leader == "":
-		say(good, "%s has %d of %d votes, a majority: it is the leader of term %d. Clients write through it, and the others copy its log.", l.Name, majority, len(now), l.Term)
+		say(good, "%s has %d of %d votes, a majority: it is the leader of term %d. Clients write through it, and the others copy its log.", l.Name, majority, len(now.voters()), l.Term)
 	case s.leader == l.Name:
 		say(good, "%s is elected again, for term %d.", l.Name, l.Term)
 	default:
@@ -145,7 +188,7 @@ func (s *storyteller) tellLag(now view, say func(kind, format string, args ...an
 	newest := now.newest()
 	for _, m := range now {
 		switch lag := newest - m.Index; {
-		case m.Role != follower && m.Role != learner:
+		case m.Role != follower && m.Role != learner && m.Role != observer:
 			// An earlier event has explained why this member lags. Report when it has caught up.
 			s.behind[m.Name] = s.behind[m.Name] || lag > farBehind
 		case lag <= farBehind/4 && s.behind[m.Name]:

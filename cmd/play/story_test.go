@@ -1,6 +1,7 @@
 package play
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -47,6 +48,8 @@ func TestStory(t *testing.T) {
 // TestLost checks that the explanation of a loss depends on the remaining members.
 func TestLost(t *testing.T) {
 	three := view{member("a", leader, 2, 9), member("b", follower, 2, 9), member("c", follower, 2, 9)}
+	standby := member("d", observer, 2, 9)
+	standby.Seat = spare
 	two := view{member("a", leader, 2, 9), member("b", follower, 2, 9), member("c", down, 2, 9)}
 	for _, c := range []struct {
 		now        view
@@ -56,7 +59,9 @@ func TestLost(t *testing.T) {
 		{three, "b", "2 of 3 members can answer. That is a majority"},
 		{two, "b", "Only 1 of 3 members can answer"},
 		{two, "c", "2 of 3 members can answer. That is a majority"},
-		{view{member("a", leader, 2, 9)}, "a", "Only 0 of 1 members"},
+		{view{member("a", leader, 2, 9)}, "a", "It is the only member"},
+		{append(slices.Clone(two), standby), "b", "Only 1 of 3 members can answer"},
+		{append(slices.Clone(three), standby), "d", "It has no vote"},
 	} {
 		if got := c.now.lost(c.name, "Gone."); !strings.Contains(got, c.want) {
 			t.Errorf("loss of %s among %d members: %q, want %q", c.name, len(c.now), got, c.want)

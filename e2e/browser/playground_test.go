@@ -2,9 +2,11 @@ package browser
 
 import (
 	"bufio"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -38,8 +40,8 @@ func openPlayground(t *testing.T, members string) *page {
 	return p
 }
 
-// TestPlaygroundLeader kills the leader. The page must show a new leader and further writes. The timeline must lead back
-// to the time before.
+// TestPlaygroundLeader kills the leader. The page must show a new leader and further writes, and replay the election. The
+// timeline must lead back to the time before.
 func TestPlaygroundLeader(t *testing.T) {
 	const leader = `document.querySelector(".node.leader .name")?.textContent`
 	const acknowledged = `Number(document.getElementById("acknowledged").textContent.replaceAll(",", ""))`
@@ -62,6 +64,7 @@ func TestPlaygroundLeader(t *testing.T) {
 	p.await(`(`+leader+` ?? $1) !== $1`, killed)
 	before := eval[int](p, acknowledged)
 	p.await(acknowledged+` > $1`, before+20)
+	replayElection(p, killed)
 
 	const goTo = `{
 		const time = document.getElementById("time");
@@ -74,16 +77,71 @@ func TestPlaygroundLeader(t *testing.T) {
 	p.await(acknowledged+` > $1`, before)
 }
 
+// replayElection goes through the election after a kill. The ring must show a request, a vote and the winner, in this order.
+func replayElection(p *page, killed string) {
+	p.Helper()
+	const offered = `document.getElementById("replay-open")`
+	p.await(`!`+offered+`.hidden && !`+offered+`.innerText.endsWith($1)`, killed)
+	label := eval[string](p, offered+`.innerText`)
+	winner := label[strings.LastIndexByte(label, ' ')+1:]
+	// One script, so that the replay cannot go on by itself in between.
+	steps := eval[string](p, `{
+		const texts = (selector) => [...document.querySelectorAll(selector)].map((e) => e.textContent).join();
+		const next = document.getElementById("replay-next");
+		`+offered+`.click();
+		const steps = [];
+		for (;; next.click()) {
+			steps.push(texts(".letter:first-child") + "; candidates " + texts(".node.candidate .name") + "; leader " + texts(".node.leader .name") + "; down " + texts(".node.stopped .name"));
+			if (next.disabled) break;
+		}
+		steps.join("\n");
+	}`)
+	want := fmt.Sprintf(`(?ms)^vote for me; candidates [^;]*%[1]s.*^yes; .*^I lead; [^;]*; leader %[1]s; down %[2]s$`, winner, killed)
+	if !regexp.MustCompile(want).MatchString(steps) {
+		p.Errorf("the replay of the election of %s shows:\n%s", winner, steps)
+	}
+	p.press("Close")
+	p.await(`!document.querySelector(".letter") && !document.querySelector(".live[inert]")`)
+}
+
+// TestPlaygroundSpare adds a spare machine and destroys the leader. The page must show the next leader's plan. The tests of
+// package play wait for its end.
+func TestPlaygroundSpare(t *testing.T) {
+	t.Parallel()
+	p := openPlayground(t, "3")
+	for added := false; !added; { // on a busy machine, a member may answer too late
+		p.await(`document.querySelectorAll(".node.follower").length === 2 && document.getElementById("problem").hidden`)
+		p.press("Add a spare machine")
+		p.await(`document.querySelector(".node.spare") || !document.getElementById("problem").hidden`)
+		added = eval[bool](p, `document.getElementById("problem").hidden`)
+	}
+	p.await(`document.querySelector(".node.observer")`)
+	p.sees("The cluster keeps 3 voters")
+	p.press("Destroy the leader for good")
+	p.await(`document.querySelector(".node.wiped") && /may return|is lost|learner|is missing/.test(document.getElementById("plan").innerText)`)
+}
+
 // TestPlaygroundFencing pauses a worker for longer than its lease. The ledger must refuse it. Without tokens, the page
-// must show the damage.
+// must show the damage. On a telephone, the verdict must be on the screen together with the button.
 func TestPlaygroundFencing(t *testing.T) {
 	t.Parallel()
 	p := openPlayground(t, "1")
+	p.do(chromedp.EmulateViewport(360, 640))
 	p.await(`document.querySelector(".node.leader")`)
+	if text := p.text("#cluster") + p.text("#story"); strings.Contains(text, "other") || strings.Contains(text, "majority") {
+		t.Errorf("with one member, the page says:\n%s", text)
+	}
 	p.press("Start the workers")
 	p.press("Pause the next lock holder")
-	p.await(`document.querySelector("#ledger tr.refused")`)
+	p.await(`document.querySelector("#ledger tr.refused") && document.querySelector("#ledger .verdict.good")`)
 	p.sees("None is lost.")
+	if !eval[bool](p, `{
+		document.getElementById("pause-worker").scrollIntoView();
+		const verdict = document.getElementById("ledger-verdict").getBoundingClientRect();
+		verdict.height > 0 && verdict.top > 0 && verdict.bottom < document.querySelector("footer").getBoundingClientRect().top && document.documentElement.scrollWidth <= 360;
+	}`) {
+		t.Error("the button and its verdict do not fit on a small screen")
+	}
 	eval[any](p, `document.getElementById("tokens").click()`)
 	p.await(`!document.querySelector("#ledger tr.refused")`)
 	p.press("Pause the next lock holder")

@@ -44,6 +44,7 @@ type Proxy struct {
 	faults  Faults
 	callers map[int]Faults // instead of faults, by the ID of the process that dialed
 	conns   map[*conn]struct{}
+	tap     func() func([]byte) // nil: none
 }
 
 // conn is a connection from a caller and the one to the target.
@@ -51,6 +52,7 @@ type conn struct {
 	down, up net.Conn
 	said     atomic.Int64 // forwarded bytes from the caller
 	caller   func() int   // ID of the process that dialed; 0: it has ended
+	tap      func([]byte) // gets the forwarded bytes from the caller; may be nil
 	lost     bool         // bytes were dropped; guarded by Proxy.mu
 }
 
@@ -91,6 +93,14 @@ func (p *Proxy) Said(pid int) (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// Tap calls open for each new connection. The function that it returns gets the bytes from the caller, in order, just before
+// the target does. It must not keep them.
+func (p *Proxy) Tap(open func() func([]byte)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.tap = open
 }
 
 // Set sets the faults of all present and future connections.
@@ -176,6 +186,9 @@ func (p *Proxy) add(c *conn) {
 		return
 	}
 	p.conns[c] = struct{}{}
+	if p.tap != nil {
+		c.tap = p.tap()
+	}
 	p.tasks.Go(func() { p.pump(c, c.up, c.down, func(f Faults) Mode { return f.Requests }) })
 	p.tasks.Go(func() { p.pump(c, c.down, c.up, func(f Faults) Mode { return f.Replies }) })
 }
@@ -190,6 +203,9 @@ func (p *Proxy) pump(c *conn, to, from net.Conn, direction func(Faults) Mode) {
 			deliver, delay := p.admit(c, direction)
 			if deliver {
 				time.Sleep(delay)
+				if to == c.up && c.tap != nil {
+					c.tap(buf[:n])
+				}
 				written, werr := to.Write(buf[:n])
 				p.carried.Add(int64(written))
 				if to == c.up {

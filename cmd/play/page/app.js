@@ -1,13 +1,14 @@
 // The page receives moments from the playground. It draws the newest one, or an older one that the user has selected.
 
-import { $, set, write, number } from './dom.js';
+import { $, set, write } from './dom.js';
 import { drawRing } from './ring.js';
 import { drawWrites } from './writes.js';
 import { drawMember } from './member.js';
 import { drawLedger, drawFleet } from './scenes.js';
 import { drawGuide } from './guide.js';
 import { drawEvents, drawMarks } from './story.js';
-import { act, leaderOf, termsAfter } from './playground.js';
+import { drawReplay, onReplay } from './replay.js';
+import { act, leaderOf, termsAfter, votersOf } from './playground.js';
 
 const mostMoments = 1500; // as in the server
 const moments = [];
@@ -30,17 +31,15 @@ function draw() {
   const leader = leaderOf(moment);
   member = moment.members.some((m) => m.name === member) ? member : (leader ?? moment.members[0]).name;
 
+  const replayed = drawReplay(moment, moments);
   document.body.classList.toggle('past', selected !== null);
-  for (const part of document.querySelectorAll('.live')) part.inert = selected !== null;
+  for (const part of document.querySelectorAll('.live')) part.inert = Boolean(selected ?? replayed);
   write($('state'), stateOf(moment, leader));
   set($('state'), 'class', leader && moment.writes.since < 1000 ? 'good' : 'bad');
   write($('endpoints'), `export COORDCTL_ENDPOINTS=${moment.members.map((m) => m.url.replace('http://', '')).join(',')}\ncoordctl get --prefix play/`);
-  $('kill-leader').disabled = !moment.ledBy;
-  $('start-all').disabled = moment.members.every((m) => m.process === 'running');
-  $('heal').disabled = moment.links.every((l) => !l.fault);
-  $('add').disabled = moment.members.length >= 7;
 
-  drawRing(moment, member, select, selected === null);
+  drawCluster(moment, replayed);
+  drawRing(replayed ?? moment, member, select, !selected && !replayed);
   drawWrites(moment, past);
   drawMember(moment, member);
   drawLedger(moment.ledger);
@@ -50,10 +49,34 @@ function draw() {
   drawTime(at, now, moment);
 }
 
+/** Draws the text and the buttons around the ring. */
+function drawCluster(moment, replayed) {
+  const { members, plan } = moment;
+  const single = members.length === 1;
+  $('single').hidden = !single;
+  $('several').hidden = $('heal').hidden = single;
+  $('kill-leader').disabled = $('destroy-leader').disabled = !moment.ledBy;
+  $('start-all').disabled = members.every((m) => m.process === 'running');
+  write($('start-all'), single ? 'Start the member' : 'Start all members');
+  $('heal').disabled = moment.links.every((l) => !l.fault);
+  $('add').disabled = $('spare').disabled = members.length >= 7;
+  $('add').hidden = Boolean(plan);
+  $('destroy-leader').hidden = !plan || votersOf(moment).length < 3;
+  $('plan').hidden = !plan || Boolean(replayed);
+  if (plan) write($('plan'), `The cluster keeps ${plan.voters} voters, and replaces one that is silent for ${plan.wait} s. ${nextStep(plan)}`);
+}
+
+function nextStep({ step, reason }) {
+  if (!reason) return 'No leader has a plan yet.';
+  return step ? `The leader’s next step is to ${step}: ${reason}.` : `The leader changes nothing now: ${reason}.`;
+}
+
 function stateOf(moment, leader) {
-  if (moment.writes.total[0] === 0) return 'The members start.';
+  const voters = votersOf(moment).length;
+  if (moment.writes.total[0] === 0) return voters === 1 ? 'The member starts.' : 'The members start.';
   if (moment.writes.since >= 1000) return `No write has succeeded for ${Math.round(moment.writes.since / 1000)} s.`;
-  return leader ? `${leader.name} leads ${number(moment.members.length)} member${moment.members.length > 1 ? 's' : ''}. Writes succeed.` : 'There is no leader.';
+  if (!leader) return 'There is no leader.';
+  return `${leader.name} ${voters === 1 ? 'is the only member' : `leads ${voters} members`}. Writes succeed.`;
 }
 
 function drawTime(at, now, moment) {
@@ -89,6 +112,7 @@ function listen() {
       if (moments.length && moment.number <= moments.at(-1).number) moments.length = 0; // the server sends the history again
       moment.terms = termsAfter(moments.at(-1), moment);
       moment.ledBy = leaderOf(moment)?.name ?? moments.at(-1)?.ledBy;
+      moment.elected = moment.election ?? moments.at(-1)?.elected;
       moments.push(moment);
       if (moments.length > mostMoments) moments.shift();
       drawSoon();
@@ -112,4 +136,7 @@ $('start-all').addEventListener('click', () => {
 });
 $('heal').addEventListener('click', () => act({ do: 'heal' }));
 $('add').addEventListener('click', () => act({ do: 'add' }));
+$('spare').addEventListener('click', () => act({ do: 'spare' }));
+$('destroy-leader').addEventListener('click', () => act({ do: 'wipe', member: moments.at(-1).ledBy }));
+onReplay(draw);
 listen();

@@ -23,6 +23,9 @@ export async function act(action) {
 /** The leader. A disconnected former leader may believe that it still leads, so the newest term counts. */
 export const leaderOf = (moment) => moment.members.filter((m) => m.role === 'leader').sort((a, b) => b.term - a.term)[0];
 
+/** The members that vote. All other machines have a seat: learner or spare. */
+export const votersOf = (moment) => moment.members.filter((m) => !m.seat);
+
 /** The newest entry that any member has. */
 export const newestOf = (moment) => Math.max(0, ...moment.members.map((m) => m.index));
 
@@ -34,4 +37,4 @@ export function termsAfter(before, moment) {
 }
 
 /** The state of a member, in one or two words. */
-export const roleText = (m) => ({ frozen: 'frozen', wiped: 'disk lost', stopped: 'down' })[m.process] ?? { silent: 'no answer', alone: 'no leader' }[m.role] ?? m.role;
+export const roleText = (m) => (m.seat === 'spare' && m.role === 'down' ? 'removed' : null) ?? ({ frozen: 'frozen', wiped: 'disk lost', stopped: 'down' })[m.process] ?? { silent: 'no answer', alone: 'no leader' }[m.role] ?? m.role;

@@ -1,9 +1,10 @@
 // The members in a ring, their links, and the messages on the links.
 
-import { $, svg, set, write, number } from './dom.js';
+import { $, svg, set, write, whenChanged, number } from './dom.js';
 import { act, newestOf, roleText } from './playground.js';
 
-const size = { width: 760, height: 420 }; // of the picture
+const size = { width: 760, height: 420 }; // of the picture; drawRing sets its width
+const narrow = matchMedia('(max-width: 600px)');
 const box = { width: 164, height: 92 }; // of a member
 const margin = 4;
 const cells = 14; // boxes of a log
@@ -11,13 +12,16 @@ const perCell = 10; // entries in each
 const tolerance = 8; // difference between entries of members that were asked at different times
 const calm = matchMedia('(prefers-reduced-motion: reduce)');
 
-const layers = { links: svg('g'), dots: svg('g'), nodes: svg('g') };
+const layers = { links: svg('g'), dots: svg('g'), nodes: svg('g'), letters: svg('g') };
 $('ring').append(...Object.values(layers));
 const nodes = new Map();
 const links = new Map();
 let lastSent = -1; // number of the moment whose messages were drawn
 
 export function drawRing(moment, selected, select, live) {
+  size.width = narrow.matches && moment.members.length <= 5 ? 580 : 760; // a narrower picture has larger text
+  set($('ring'), 'viewBox', `0 0 ${size.width} ${size.height}`);
+  layers.links.classList.toggle('recorded', !live);
   const places = new Map(moment.members.map((m, i) => [m.name, placeOf(i, moment.members.length)]));
   keep(nodes, moment.members, (m) => m.name, (m) => makeNode(m.name, select));
   for (const m of moment.members) drawNode(nodes.get(m.name), m, moment, places.get(m.name), m.name === selected);
@@ -25,6 +29,7 @@ export function drawRing(moment, selected, select, live) {
   for (const l of moment.links) drawLink(links.get(keyOf(l)), l, places);
   if (live && moment.number > lastSent && !calm.matches) for (const l of moment.links) sendDot(l, places);
   lastSent = moment.number;
+  drawLetters(moment.letters ?? [], places);
 }
 
 /** Adds and removes elements. The other elements stay, so that they keep the focus. */
@@ -67,7 +72,7 @@ function drawNode(node, m, moment, place, selected) {
   const newest = newestOf(moment);
   const lag = newest - m.index;
   const text = roleText(m);
-  set(node, 'class', `node ${m.role} ${m.process}`);
+  set(node, 'class', `node ${m.role} ${m.process} ${m.seat ?? ''}`);
   set(node, 'transform', `translate(${place.x.toFixed(1)} ${place.y.toFixed(1)})`);
   set(node, 'aria-pressed', String(selected));
   set(node, 'aria-label', `${m.name}, ${text}, term ${m.term}, ${lag > tolerance ? `${lag} entries behind` : 'all entries'}`);
@@ -117,3 +122,18 @@ function sendDot(l, places) {
   dot.animate([{ transform: `translate(${x1}px,${y1}px)` }, { transform: `translate(${x2}px,${y2}px)` }],
     { duration: l.fault === 'slow' ? 900 : 450 }).finished.finally(() => dot.remove());
 }
+
+/** Moves the messages of a replay from their senders to the edges of their receivers, where they stay. */
+const drawLetters = whenChanged((letters, places) => {
+  layers.letters.replaceChildren(...letters.map((l) => {
+    const [x1, y1, x2, y2] = ends(l, places);
+    const width = 28 + 11 * l.label.length;
+    const inside = Math.min((box.width + width) / 2 / Math.abs(x2 - x1), (box.height / 2 + 20) / Math.abs(y2 - y1), 0.5);
+    const at = (part) => ({ transform: `translate(${x1 + (x2 - x1) * part}px,${y1 + (y2 - y1) * part}px)` });
+    // Answers to one receiver would cover each other, so they stop earlier.
+    const end = letters.some((other) => other !== l && other.to === l.to) ? 0.5 : 1 - inside;
+    const letter = svg('g', { class: `letter ${l.kind}` }, svg('rect', { x: -width / 2, y: -17, width, height: 34, rx: 17 }), svg('text', { y: 7 }, l.label));
+    letter.animate([at(Math.min(inside, 0.2)), at(end)], { duration: calm.matches ? 0 : 1400, easing: 'ease-in-out', fill: 'forwards' });
+    return letter;
+  }));
+});

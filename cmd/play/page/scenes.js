@@ -1,6 +1,6 @@
 // Two scenes in which a paused process continues too late: workers with a lock, and machines with a reboot slot.
 
-import { $, html, whenChanged, number } from './dom.js';
+import { $, html, set, write, whenChanged, number } from './dom.js';
 import { act } from './playground.js';
 
 const workerStates = { waits: 'waits for the lock', works: 'has the lock', paused: 'paused' };
@@ -19,7 +19,15 @@ const drawWorkers = whenChanged((ledger) => {
         html('tr', { class: e.verdict }, html('td', {}, e.worker), html('td', {}, number(e.token)), html('td', {}, number(e.total)), html('td', {}, verdicts[e.verdict]))))));
 });
 
+/** Shows the outcome of a pause below the buttons: on a small screen, the list of events is far away. */
+function drawVerdict(element, event) {
+  element.hidden = !event;
+  set(element, 'class', `verdict ${event?.kind ?? ''}`);
+  write(element, event?.text ?? '');
+}
+
 export function drawLedger(ledger) {
+  drawVerdict($('ledger-verdict'), ledger?.verdict);
   $('work').textContent = ledger ? 'Stop the workers' : 'Start the workers';
   $('work').dataset.do = ledger ? 'rest' : 'work';
   $('pause-worker').disabled = !ledger || ledger.workers.some((w) => w.state === 'paused');
@@ -39,6 +47,7 @@ const drawMachines = whenChanged((fleet) => {
 });
 
 export function drawFleet(fleet) {
+  drawVerdict($('fleet-verdict'), fleet?.verdict);
   for (const id of ['reboot', 'pause-machine']) $(id).disabled = Boolean(fleet?.running);
   drawMachines(fleet);
 }

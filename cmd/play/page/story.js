@@ -14,7 +14,8 @@ const list = whenChanged((events) => {
 export function drawEvents(past) {
   const events = [];
   for (let i = past.length - 1; i >= 0 && events.length < mostEvents; i--) events.push(...(past[i].events ?? []).toReversed());
-  list(events.length ? events : [{ at: 0, kind: 'info', text: 'The members start. They know each other, but none leads yet. Soon one of them asks the others for their votes.' }]);
+  const start = past.at(-1).members.length === 1 ? 'The member starts.' : 'The members start. They know each other, but none leads yet. Soon one of them asks the others for their votes.';
+  list(events.length ? events : [{ at: 0, kind: 'info', text: start }]);
 }
 
 /** Marks the events on the timeline. */
