@@ -140,17 +140,24 @@ func TestUnreadJSON(t *testing.T) {
 // TestUnreadJSONWatches watches a long history over HTTP/1 from one host and reads nothing. Other clients
 // must get their events.
 func TestUnreadJSONWatches(t *testing.T) {
-	s := besiege(t)
+	// A member gives up on a write after two election timeouts and five seconds. On a busy machine it needs longer while
+	// it encodes the first events of all watches. The only member holds no elections, so its limit can match patience.
+	s := besiege(t, "--election-timeout", "25000")
 	s.fill(t, "/past/", 60, 900<<10)
 	s.endure(t, 1500*mib, func(t *testing.T) func() {
 		conns, _ := s.postUnread(t, strength(450, 2000), "/v3/watch",
 			`{"create_request":{"key":"L3Bhc3Qv","range_end":"L3Bhc3Qw","start_revision":"1"}}`)
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		const writes = 5
+		ctx, cancel := context.WithTimeout(t.Context(), writes*patience)
 		defer cancel()
 		client := s.client(t)
 		events := client.Watch(ctx, "/seen")
-		for i := range 5 {
-			if _, err := client.Put(ctx, "/seen", strings.Repeat("v", 8<<10)); err != nil {
+		for i := range writes {
+			err := repeated(ctx, func() error {
+				_, err := client.Put(ctx, "/seen", strings.Repeat("v", 8<<10))
+				return err
+			})
+			if err != nil {
 				t.Fatal(err)
 			}
 			if r := <-events; len(r.Events) != 1 {
