@@ -95,7 +95,7 @@ func (v view) seated(m MemberView) (kind, text string) {
 	case learns:
 		return info, "The leader needs another voter, and makes " + m.Name + " a learner: it gets the log, but no vote yet."
 	case spare:
-		return info, "The leader removes " + m.Name + " from the members. If that machine comes back, it is an observer."
+		return info, "The leader removes " + m.Name + " from the members. When that machine starts again, it is an observer."
 	}
 	return good, m.Name + " votes now, and no operator did that. " + v.size()
 }

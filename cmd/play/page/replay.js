@@ -7,9 +7,12 @@ const stepTime = 3500; // milliseconds
 
 const list = new Intl.ListFormat('en');
 const verb = (names, one, several) => `${list.format(names)} ${names.length === 1 ? one : several}`;
-const unique = (items) => [...new Set(items)];
+const unique = (items) => [...new Set(items)].sort();
 
 const fromLeader = (m) => m.type === 'MsgApp' || m.type === 'MsgHeartbeat';
+
+/** Whether the sender of a request is already a step further: each link has its own delay. */
+const isLate = (m, sender) => sender.term >= m.term && (m.type === 'MsgPreVote' || (m.type === 'MsgVote' && sender.role === 'leader'));
 
 /** What a message means: its label and colour, the role that it proves for its sender, and a text for a step of such messages. */
 function meaningOf(m, election) {
@@ -56,7 +59,7 @@ function sceneOf({ election, steps, step, moments }) {
     if (shown.process !== 'running') return { ...shown, role: shown.process === 'frozen' ? 'silent' : 'down' };
     shown.role = { spare: 'observer', learner: 'learner' }[member.seat] ?? (before.role === 'leader' ? 'leader' : 'follower');
     for (const m of until.filter((m) => m.from === member.name && !member.seat)) {
-      if (m.term === election.term && shown.term === m.term && shown.role === 'leader') continue; // a request that arrived late
+      if (isLate(m, shown)) continue;
       shown.role = meaningOf(m, election).role ?? shown.role;
       if (!m.type.startsWith('MsgPreVote')) shown.term = m.term; // a trial names a term that has not begun
     }
@@ -70,12 +73,15 @@ function sceneOf({ election, steps, step, moments }) {
 /** Explains a step. */
 function textOf({ election, steps, step }, scene) {
   const [first] = steps[step];
+  const to = unique(steps[step].map((m) => m.to));
+  const sender = scene.members.find((m) => m.name === first.from);
+  if (sender && isLate(first, sender)) return `An earlier request of ${first.from} reaches ${list.format(to)} only now.`;
   const agrees = (m) => m.type === first.type && m.term === first.term && m.to === first.to && !m.reject;
   const votes = 1 + unique(steps.slice(0, step + 1).flat().filter(agrees).map((m) => m.from)).length;
   const voters = votersOf(scene).length;
   return meaningOf(first, election).text({
     from: unique(steps[step].map((m) => m.from)),
-    to: unique(steps[step].map((m) => m.to)),
+    to,
     count: `With its own, ${first.to} has ${votes} of ${voters} votes${votes > voters / 2 ? ': a majority' : ''}.`,
   });
 }
