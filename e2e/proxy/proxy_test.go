@@ -190,3 +190,22 @@ func TestClose(t *testing.T) {
 		t.Error("the connection is still open")
 	}
 }
+
+// TestTap checks that a tap gets what a caller says before the target answers, and no reply.
+func TestTap(t *testing.T) {
+	p, _ := start(t)
+	tapped := make(chan byte, 100)
+	p.Tap(func() func([]byte) {
+		return func(data []byte) {
+			for _, b := range data {
+				tapped <- b
+			}
+		}
+	})
+	c := call(t, p)
+	c.say("a\n")
+	c.hear("a\n")
+	if len(tapped) != 2 || <-tapped != 'a' {
+		t.Error("the tap did not get exactly the caller's line")
+	}
+}
