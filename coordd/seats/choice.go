@@ -71,7 +71,7 @@ func (c *choice) heir() (heir *Machine) {
 		switch {
 		case m.Leads:
 			moves = !stays
-		case stays && m.Silent == 0 && (heir == nil || m.Steady > heir.Steady):
+		case stays && m.Current && m.Silent == 0 && (heir == nil || m.Steady > heir.Steady):
 			heir = m
 		}
 	}

@@ -11,7 +11,10 @@
 // So a lost voter leaves just before its successor gets the vote, and a working one just after.
 package seats
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Settings are replicated. The zero value changes nothing.
 type Settings struct {
@@ -38,7 +41,7 @@ type Machine struct {
 	Leads  bool
 	Silent time.Duration // see [Contacts.Silent]
 	Steady time.Duration // see [Contacts.Steady]; 0: the machine does not answer
-	// Current says that a learner has nearly all entries.
+	// Current says that a member has nearly all entries, and that its data are not damaged.
 	Current bool
 	// Rebooting says that the machine holds a reboot slot: it will return.
 	Rebooting bool
@@ -106,8 +109,11 @@ func (c *choice) shrink() Step {
 			out = m
 		}
 	}
-	if c.up < len(c.voters) && out.Steady > 0 {
+	switch {
+	case c.up < len(c.voters) && out.Steady > 0:
 		return Step{Why: "there is one voter too many, but one of them does not answer: which one leaves is not clear yet"}
+	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.Steady < trusted }):
+		return Step{Why: "there is one voter too many, but the leader is new: the one before may still be removing another voter"}
 	}
 	return Step{Remove, out.ID, "there is one voter too many"}
 }

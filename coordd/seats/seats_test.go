@@ -103,6 +103,7 @@ func TestHistories(t *testing.T) {
 		{"not while one is silent", "a:leader b:voter c:voter,silent=1s d:learner e:observer", 5, "wait"},
 		{"unless it is lost", "a:leader b:voter c:voter,silent=31m d:learner e:observer", 5, "remove c"},
 		{"fewer voters are wanted", "a:leader b:voter c:voter d:voter e:voter,silent=11s", 3, "remove e"},
+		{"the leader before may have chosen another one", "a:leader,steady=4s b:voter c:voter d:voter", 3, "wait"},
 		{"one has just fallen silent", "a:leader@1 b:voter@1 c:voter@2 d:voter@3 e:voter@4,silent=1s", 3, "wait"},
 
 		{"the zone of the lost voter comes first", "a:leader@1 b:voter@2 c:voter@3,silent=31m d:observer@1 e:observer@3", 3, "admit e"},
@@ -119,6 +120,7 @@ func TestHistories(t *testing.T) {
 		{"it leaves just after", "a:leader b:voter c:voter,leaving d:voter", 3, "remove c"},
 		{"it leads", "a:leader,leaving b:voter,steady=1h c:voter d:voter,rebooting", 3, "hand over c"},
 		{"the leader reboots", "a:leader,rebooting b:voter c:voter,silent=1s", 3, "hand over b"},
+		{"a voter that lags cannot lead", "a:leader,rebooting b:voter,behind c:voter,steady=1h", 3, "hand over c"},
 		{"nobody else can lead", "a:leader,rebooting", 1, "wait"},
 		{"an operator changes the members", "a:leader b:voter c:voter,silent=31m d:observer", 0, "wait"},
 	} {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/seats"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -89,10 +89,19 @@ func (v *Voters) check(ctx context.Context) {
 	v.candidates.Store(int64(seen.candidates()))
 }
 
-// errDamaged: this voter must not lead.
-var errDamaged = errors.New("upkeep: the data of this member are damaged")
+// errOvertaken: another leader, or an earlier step that got no answer, has changed the members.
+var errOvertaken = errors.New("upkeep: the leader or the members have changed during the check")
 
 func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) error {
+	if step.Do == seats.None {
+		return nil
+	}
+	if err := v.Node.ReadIndex(ctx); err != nil {
+		return err
+	}
+	if !v.Node.Status().IsLeader() || !proto.Equal(v.Store.ConfState(), seen.confState) {
+		return errOvertaken
+	}
 	switch step.Do {
 	case seats.Admit:
 		o := seen.observers[step.ID]
@@ -101,11 +110,6 @@ func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) erro
 		return v.Promote(ctx, step.ID)
 	case seats.Remove:
 		return v.Remove(ctx, step.ID)
-	case seats.HandOver:
-		if v.Store.HasAlarm(pb.AlarmType_CORRUPT, step.ID) {
-			return errDamaged
-		}
-		return v.Node.TransferLeader(ctx, step.ID)
 	}
-	return nil
+	return v.Node.TransferLeader(ctx, step.ID)
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/coordd/coordd/coordd/seats"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -16,6 +19,7 @@ import (
 // sight is the cluster as the leader sees it in one check.
 type sight struct {
 	seats.State
+	confState    *raftpb.ConfState
 	observers    map[uint64]*coordv1.Observer // that were started with --join and are no members
 	members      []*coordv1.PlannedMember
 	unknownSlots []string
@@ -30,9 +34,9 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 	if err != nil {
 		return nil, err
 	}
-	view, members := v.Observe(), v.Store.Members()
+	confState, view, members := v.Store.ConfState(), v.Observe(), v.Store.Members()
 	v.note(ctx, view)
-	seen := &sight{observers: map[uint64]*coordv1.Observer{}}
+	seen := &sight{confState: confState, observers: map[uint64]*coordv1.Observer{}}
 	seen.Settings = seats.Settings{
 		Voters: int(policy.GetVoters()), Wait: time.Duration(policy.GetWaitSeconds()) * time.Second, Paused: policy.GetPaused(),
 	}
@@ -56,7 +60,7 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 		one := seats.Machine{
 			ID: m.Id, Role: seats.Voter, Zone: v.zones[m.Id], Leads: m.Id == v.Node.Status().ID,
 			Silent: v.contacts.Silent(m.Id), Steady: v.contacts.Steady(m.Id),
-			Current:   v.committed > 0 && progress[m.Id].Match >= v.committed,
+			Current:   v.committed > 0 && progress[m.Id].Match >= v.committed && !v.Store.HasAlarm(pb.AlarmType_CORRUPT, m.Id),
 			Rebooting: slots.include(m.Name), Leaving: barred(m.Name),
 		}
 		if m.IsLearner {

@@ -237,7 +237,6 @@ func TestLeaderReboots(t *testing.T) {
 	f.keep(&coordv1.KeepRequest{Voters: new(uint32(3))})
 	f.pass(time.Minute)
 	f.mustApply(t, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: 'b'})
-	f.mustApply(t, slot("b"))
 	f.mustApply(t, slot("a"))
 	f.pass(votersInterval)
 	if leader := f.Status().Leader; leader != 'c' {
