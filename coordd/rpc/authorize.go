@@ -130,7 +130,7 @@ func (s *Server) isOpen() bool {
 // serves refuses what this member must not answer now: unless learners may answer it, or if it depends on data in doubt.
 func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 	switch status := s.Node.Status(); {
-	case status.Learner && !byLearner:
+	case status.Learner && !byLearner && !s.isKept():
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	case status.Leader == 0 && requiresLeader(ctx):
 		return rpctypes.ErrGRPCNoLeader

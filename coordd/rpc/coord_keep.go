@@ -67,9 +67,16 @@ func (s *Server) barRemoved(ctx context.Context, id uint64) error {
 	return nil
 }
 
-// Admit adds an observer as a learner.
+// isKept reports whether the cluster itself has added this member. As a learner, it continues to serve the clients that
+// it had as an observer.
+func (s *Server) isKept() bool {
+	return slices.ContainsFunc(s.Store.Members(), func(m *coordpb.Member) bool { return m.GetId() == s.MemberID && m.GetKept() })
+}
+
+// Admit adds an observer as a learner. There is no limit: the learners of an operator must not prevent that a lost voter is
+// replaced.
 func (s *Server) Admit(ctx context.Context, observer *coordpb.Member) error {
-	_, err := s.add(ctx, observer)
+	_, err := s.add(ctx, &coordpb.MemberAddRequest{Member: observer})
 	return err
 }
 

@@ -87,14 +87,16 @@ func (s *Server) isLearner(id uint64) bool {
 // addMember adds a member that has not started yet. Its id comes from the URLs and the time, as in etcd.
 func (s *Server) addMember(ctx context.Context, urls []string, learner bool) (*pb.MemberAddResponse, error) {
 	id := member.ID(urls, strconv.FormatInt(s.Now().UnixNano(), 10))
-	return s.add(ctx, &coordpb.Member{Id: id, PeerUrls: urls, IsLearner: learner})
+	return s.add(ctx, &coordpb.MemberAddRequest{
+		Member: &coordpb.Member{Id: id, PeerUrls: urls, IsLearner: learner}, MaxLearners: uint32(s.MaxLearners),
+	})
 }
 
-func (s *Server) add(ctx context.Context, m *coordpb.Member) (*pb.MemberAddResponse, error) {
+func (s *Server) add(ctx context.Context, r *coordpb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	if err := s.Quota.RaiseEpoch(ctx); err != nil {
 		return nil, err // the new member would not know that a raise is due
 	}
-	response, err := s.Node.ProposeConfChange(ctx, &coordpb.MemberAddRequest{Member: m, MaxLearners: uint32(s.MaxLearners)})
+	response, err := s.Node.ProposeConfChange(ctx, r)
 	added, _ := response.(*pb.MemberAddResponse)
 	return added, err
 }
