@@ -3,12 +3,11 @@
 // one of them starts it.
 //
 // There must never be two clusters. So the machines found one only if all of them answer, have no data, and see the same
-// machines at their addresses, however each of them spells these. Members of a running cluster call the addresses too:
-// it may run on other machines by now.
+// machines at their addresses, however each of them spells these. The machines of a cluster call the addresses too: it
+// may run on other machines by now. While one of them calls, nobody founds a cluster.
 package firststart
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,9 +48,10 @@ type Search struct {
 	Config
 	process uint64
 
-	mu    sync.Mutex
-	meets []uint64 // the processes at URLs, if all answer
-	told  []string // URLs of members that have called
+	mu     sync.Mutex
+	meets  []uint64  // the processes at URLs, if all answer
+	told   []string  // URLs of the members of a cluster that has called
+	called time.Time // when it last did
 }
 
 // New returns a Search that begins with Run.
@@ -77,7 +77,7 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(r.GetPeerUrls()) > 0 {
-		s.told = r.GetPeerUrls()
+		s.told, s.called = r.GetPeerUrls(), time.Now()
 	}
 	if !r.GetWaits() {
 		return nil, errWaits
@@ -156,13 +156,17 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 	}
 	slices.Sort(meets)
 	meets = slices.Compact(meets)
-	if len(silent) > 0 {
+	s.mu.Lock()
+	told, called := s.told, time.Since(s.called) < s.Quiet
+	if len(silent) > 0 || called {
 		meets = nil
 	}
-	s.mu.Lock()
 	s.meets = meets
 	s.mu.Unlock()
 	switch {
+	case called:
+		return "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
+			". If they are lost, start that machine once with --force-new-cluster"
 	case len(silent) > 0:
 		return "no answer from " + strings.Join(silent, ", ") + ". If one of them will never come, remove it from --join on all machines"
 	case !slices.Contains(meets, s.process):
@@ -175,7 +179,7 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 	}
 	if meets[0] != s.process {
 		first := slices.IndexFunc(listed, func(a peer.Meeting) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
-		return cmp.Or(listed[first].URL, "another machine") + " starts the cluster"
+		return listed[first].URL + " starts the cluster"
 	}
 	return ""
 }

@@ -158,6 +158,27 @@ func TestRunningClusterIsFound(t *testing.T) {
 	}
 }
 
+// TestNobodyFoundsWhileCalled checks that a cluster that calls prevents a new one, also if its members do not answer.
+func TestNobodyFoundsWhileCalled(t *testing.T) {
+	machines, urls := newMachines(t, 3)
+	machines[2].listener.Close()
+	for _, m := range machines[:2] {
+		m.begin(t, urls[:2]...)
+	}
+	machines[0].search.Quiet = time.Hour
+	machines[0].search.Members(t.Context(), &coordpb.MembersRequest{PeerUrls: urls[2:]})
+	machines[1].search.Quiet = 0 // it founds the cluster as soon as it may
+	machines[1].search.BeFirst()
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	results := search(ctx, machines[:2]...)
+	for range 2 {
+		if r := <-results; !errors.Is(r.err, context.DeadlineExceeded) {
+			t.Errorf("%s ended its search with %v, %v", r.by.url, r.running, r.err)
+		}
+	}
+}
+
 // TestTwoClusters checks that a machine does not choose between two clusters.
 func TestTwoClusters(t *testing.T) {
 	machines, urls := newMachines(t, 3)
