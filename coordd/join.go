@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -51,6 +50,11 @@ func (c *Config) joins() bool { return len(c.Join) > 0 }
 // mayVote reports whether the cluster may make this machine a member.
 func (c *Config) mayVote() bool {
 	return c.joins() && (!c.VoteOnlyIfListed || shareURL(c.Join, c.InitialAdvertisePeerURLs))
+}
+
+// othersListed returns the URLs of --join without those of this machine.
+func (c *Config) othersListed() []string {
+	return slices.DeleteFunc(slices.Clone(c.Join), func(url string) bool { return slices.Contains(c.InitialAdvertisePeerURLs, url) })
 }
 
 // settle completes the settings of a machine that joins: it finds its own name and address. Then it checks all settings.
@@ -198,7 +202,9 @@ func takeRole(cfg *Config) (r role, err error) {
 		return r, err
 	}
 	if r.observed != 0 {
-		cfg.Observe = slices.DeleteFunc(slices.Clone(cfg.Join), func(url string) bool { return slices.Contains(cfg.InitialAdvertisePeerURLs, url) })
+		if cfg.Observe = cfg.othersListed(); len(cfg.Observe) == 0 {
+			cfg.Observe = cfg.Join // its copy and the calls of the members name other sources
+		}
 		return r, nil
 	}
 	cfg.InitialClusterState = "existing" // until it has caught up, clients find other members
@@ -233,7 +239,7 @@ func forceCopy(cfg *Config, cluster uint64, peerTLS peer.ClientTLS, log *slog.Lo
 		return nil, err
 	}
 	index, term := s.store.Applied()
-	if err = s.release(); err == nil && index == 0 {
+	if err = errors.Join(s.checkAllGone(peerTLS, s.store.Members()), s.release()); err == nil && index == 0 {
 		err = fmt.Errorf("coordd: %s has no complete copy of the cluster to continue with", cfg.dataDir())
 	}
 	if err == nil {
@@ -306,10 +312,12 @@ func (s *Server) settleIn(running *coordpb.MembersResponse) error {
 }
 
 // admitted returns the ID with which the cluster has made this observer a learner; 0 if it has not. Such a learner has
-// never run: a machine that lost the data of a member must not continue as that member.
+// never run: a machine that lost the data of a member must not continue as that member. A copy may be too old to show that.
+// So the cluster gives a learner the ID of the observer, which only this process has. 'member add' only knows the URLs.
 func (s *Server) admitted() uint64 {
 	for _, m := range s.storage.store.Members() {
-		if m.GetIsLearner() && len(m.GetClientUrls()) == 0 && shareURL(m.GetPeerUrls(), s.cfg.InitialAdvertisePeerURLs) {
+		added := !m.GetKept() && len(m.GetClientUrls()) == 0 && shareURL(m.GetPeerUrls(), s.cfg.InitialAdvertisePeerURLs)
+		if m.GetIsLearner() && (m.GetId() == s.storage.memberID || added) {
 			return m.GetId()
 		}
 	}
@@ -331,8 +339,11 @@ func (s *Server) awaitsVote() bool {
 	return others < min(enoughVoters, int(s.storage.store.VoterPolicy().GetVoters()))
 }
 
-// changeRole makes the next start take the new role. It needs the whole store on the disk.
+// changeRole makes the next start take the new role.
 func (s *Server) changeRole() error {
+	if _, err := s.storage.store.Flush(); err != nil { // no log will have the entries of the store
+		return err
+	}
 	layout := s.cfg.layout()
 	if !s.cfg.observes() {
 		return layout.BecomeObserver(s.storage.fs, s.storage.clusterID)
@@ -345,21 +356,62 @@ func (s *Server) changeRole() error {
 	return layout.BecomeMember(s.storage.fs, datadir.Identity{Cluster: s.storage.clusterID, Member: id}, wal.Position{Index: index, Term: term}, wal.Defaults())
 }
 
-// announce tells the machines at the listed addresses where the cluster is, until Stop. Those without data could found another
-// one, and observers may know only members that have left.
-func (s *Server) announce() {
+// keepInTouch connects the machines that have lost sight of each other, until Stop.
+func (s *Server) keepInTouch() {
 	repeat(s.ctx, announceEvery*s.cfg.ElectionTimeout, func() bool {
-		var known []string
-		for _, m := range s.storage.store.Members() {
-			known = append(known, m.GetPeerUrls()...)
+		alone := s.node.Status().Leader == 0
+		if s.source != nil {
+			alone = s.source.ActiveSince(0).IsZero()
 		}
-		others := slices.DeleteFunc(slices.Clone(s.cfg.Join), func(url string) bool { return slices.Contains(known, url) })
-		if len(others) > 0 {
-			ctx, cancel := context.WithTimeout(s.ctx, time.Second)
-			defer cancel()
-			peer.Meet(ctx, s.security.peer.Client, others, &coordpb.MembersRequest{PeerUrls: known})
+		if alone || s.source == nil { // a fleet has many observers
+			s.announce()
+		}
+		if alone && s.isRemoved() {
+			s.refused()
 		}
 		return false
+	})
+}
+
+// announce tells the machines at the listed addresses where the members are. Those without data could found another
+// cluster, also at the address of a member. The others may know only members that have left.
+func (s *Server) announce() {
+	var members []string
+	listed := s.cfg.othersListed()
+	for _, m := range s.storage.store.Members() {
+		members = append(members, m.GetPeerUrls()...)
+		if s.source == nil && !s.transport.ActiveSince(m.GetId()).IsZero() {
+			listed = slices.DeleteFunc(listed, func(url string) bool { return slices.Contains(m.GetPeerUrls(), url) })
+		}
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, hasRunTimeout)
+	defer cancel()
+	peer.Meet(ctx, s.security.peer.Client, listed, &coordpb.MembersRequest{PeerUrls: members})
+}
+
+// isRemoved asks all known machines whether the cluster has removed the ID of this one while it was away. The members that
+// it knows may be lost by now, or have other IDs.
+func (s *Server) isRemoved() bool {
+	var machines []*coordpb.Member
+	for _, url := range slices.Concat(s.cfg.othersListed(), s.memberURLs()) {
+		machines = append(machines, &coordpb.Member{PeerUrls: []string{url}})
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, hasRunTimeout)
+	defer cancel()
+	return peer.IsRemoved(ctx, s.self, machines)
+}
+
+// memberURLs returns the peer URLs of the other members in the store, and those that another machine has last announced.
+func (s *Server) memberURLs() (urls []string) {
+	if told := s.told.Load(); told != nil {
+		urls = slices.Clone(*told)
+	}
+	for _, m := range s.storage.store.Members() {
+		urls = append(urls, m.GetPeerUrls()...)
+	}
+	slices.Sort(urls)
+	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool {
+		return s.cfg.joins() && slices.Contains(s.cfg.InitialAdvertisePeerURLs, url)
 	})
 }
 

@@ -65,8 +65,7 @@ func (s *Server) awaitRemoval() {
 	s.clients.stop(stopTimeout)
 	for s.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, s.cfg.ElectionTimeout)
-		_, err := peer.HasRun(ctx, s.self, s.storage.store.Members())
-		if errors.Is(err, peer.ErrRemoved) {
+		if peer.IsRemoved(ctx, s.self, s.storage.store.Members()) {
 			s.refused()
 		}
 		<-ctx.Done()

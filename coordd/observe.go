@@ -93,7 +93,7 @@ func openCopy(cfg *Config, peerTLS peer.ClientTLS, log *slog.Logger) (s *storage
 
 func (s *Server) newSource() *peer.Source {
 	return peer.NewSource(peer.SourceConfig{
-		Self: s.self, URLs: s.cfg.Observe, Patience: 2 * s.cfg.ElectionTimeout,
+		Self: s.self, URLs: s.cfg.Observe, Members: s.memberURLs, Patience: 2 * s.cfg.ElectionTimeout,
 		Snapshots: s.storage.snaps, Store: s.storage.store, Observers: s.describe,
 	})
 }

@@ -40,7 +40,7 @@ func TestOwnerOfData(t *testing.T) {
 	} {
 		cfg := created
 		cfg.Name, cfg.InitialAdvertisePeerURLs, cfg.ListenPeerURLs = tc.name, tc.advertise, tc.listen
-		err := s.checkOwner(&cfg)
+		err := s.checkOwner(&cfg, nil)
 		if !tc.isRefused && err != nil {
 			t.Errorf("%s: %v", tc.does, err)
 		}
@@ -64,12 +64,12 @@ func TestCopyAmongEqualNames(t *testing.T) {
 	}
 	s.store.Apply(2, 1, renames)
 	cfg.Name = "localhost"
-	if err := s.checkOwner(&cfg); err != nil {
+	if err := s.checkOwner(&cfg, nil); err != nil {
 		t.Error(err)
 	}
 	cfg.InitialAdvertisePeerURLs = []string{"http://127.0.0.1:1"}
 	cfg.ListenPeerURLs = cfg.InitialAdvertisePeerURLs
-	if err := s.checkOwner(&cfg); err == nil {
+	if err := s.checkOwner(&cfg, nil); err == nil {
 		t.Error("the data of another member with the same name are accepted")
 	}
 }

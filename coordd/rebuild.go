@@ -1,6 +1,7 @@
 package coordd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,12 +47,13 @@ type rebuild struct {
 // If the log is sound, the member keeps its identity and gets the store of another member. If not,
 // the member must not vote again: the cluster removes it and adds a learner in its place, with new
 // data. Start completes the rebuild from a record in the data directory: it promotes the learner
-// and clears a CORRUPT alarm. Damaged data are kept in damaged-<time>.
+// and clears a CORRUPT alarm. A machine with Config.Join becomes an observer instead, and the cluster
+// replaces its member. Damaged data are kept in damaged-<time>.
 //
 // Rebuild fails with [ErrConfig], with [ErrNobody], and if the other members have no quorum without
 // this one. A repeated call continues an interrupted rebuild, also after a crash.
 func Rebuild(ctx context.Context, cfg Config, log *slog.Logger) error {
-	if err := cfg.Validate(); err != nil {
+	if err := cfg.settle(); err != nil {
 		return err
 	}
 	if cfg.ForceNewCluster {
@@ -70,11 +72,14 @@ func Rebuild(ctx context.Context, cfg Config, log *slog.Logger) error {
 }
 
 func (r *rebuild) run(ctx context.Context) (err error) {
+	if observed, err := r.layout.Observes(r.fs); err != nil || observed != 0 {
+		return err // an observer replaces a damaged copy by itself
+	}
 	if r.report, err = damage.Examine(r.layout); err != nil {
 		return fmt.Errorf("coordd: %w", err)
 	}
 	verdict := r.report.Verdict()
-	if verdict == damage.Sound {
+	if verdict == damage.Sound || verdict == damage.NoData && r.cfg.joins() {
 		r.log.Info("the data are not damaged, so there is nothing to rebuild; remove " + damage.RebuildFlag + " from the command line")
 		return nil
 	}
@@ -83,8 +88,11 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if verdict == damage.StoreLost || verdict == damage.Differs {
+	switch {
+	case verdict == damage.StoreLost || verdict == damage.Differs:
 		return r.getStore(ctx, others, verdict == damage.Differs)
+	case r.cfg.joins():
+		return r.becomeObserver(others.ClusterId)
 	}
 	return r.becomeAnother(ctx, others)
 }
@@ -120,6 +128,9 @@ func (r *rebuild) known() ([]*coordpb.Member, error) {
 	all = slices.DeleteFunc(all, func(m *coordpb.Member) bool { // the list may have this member's previous name
 		return m.Name == r.cfg.Name || shareURL(m.PeerUrls, r.cfg.InitialAdvertisePeerURLs)
 	})
+	for _, url := range r.cfg.othersListed() {
+		all = append(all, &coordpb.Member{Name: url, PeerUrls: []string{url}})
+	}
 	if r.report.Contents == nil {
 		return all, nil
 	}
@@ -207,34 +218,33 @@ func (r *rebuild) restartLog(p snap.Position) error {
 	return errors.Join(err, log.Close())
 }
 
+// becomeObserver gives up the data of a member whose cluster keeps its voters.
+func (r *rebuild) becomeObserver(cluster uint64) error {
+	if err := r.giveUp(&datadir.Rebuild{Lost: r.report.Identity.Member, Replaced: true, Why: r.report.Where()}); err != nil {
+		return err
+	}
+	if err := r.layout.BecomeObserver(r.fs, cluster); err != nil {
+		return err
+	}
+	return r.layout.EndRebuild(r.fs)
+}
+
 // becomeAnother lets the cluster replace this member with a new one at the same URLs, and creates
 // the new member's data.
 func (r *rebuild) becomeAnother(ctx context.Context, others *coordpb.MembersResponse) error {
-	plan, err := r.plan(others.Members)
+	plan, lost, err := r.plan(others.Members)
 	if err != nil || plan == nil {
 		return err
 	}
 	if err := r.layout.SaveRebuild(r.fs, plan); err != nil {
 		return err
 	}
-	replaced, err := r.replace(ctx, others, plan)
+	replaced, err := r.replace(ctx, others, lost, plan.PeerURLs)
 	if err != nil {
 		return err
 	}
-	r.log.Info("replaced the lost member with this one", "lost", fmt.Sprintf("%x", plan.Lost), "new", fmt.Sprintf("%x", replaced.Id))
-	plan.LogVoid = true
-	if err := r.layout.SaveRebuild(r.fs, plan); err != nil {
-		return err
-	}
-	// The log goes first: without it, no start takes the directory for a member's data.
-	if err := r.putAside(r.layout.Log(), "*.wal", r.layout.DamagedLog(r.now)); err != nil {
-		return err
-	}
-	if err := r.putAside(r.layout.Snap(), "*", filepath.Join(r.layout.Damaged(r.now), "snap")); err != nil {
-		return err
-	}
-	plan.New = replaced.Id
-	if err := r.layout.SaveRebuild(r.fs, plan); err != nil {
+	r.log.Info("replaced the lost member with this one", "lost", fmt.Sprintf("%x", lost), "new", fmt.Sprintf("%x", replaced.Id))
+	if err := r.giveUp(plan); err != nil {
 		return err
 	}
 	snaps, err := snap.Open(r.fs, r.layout.Snap())
@@ -243,6 +253,18 @@ func (r *rebuild) becomeAnother(ctx context.Context, others *coordpb.MembersResp
 	}
 	cluster := &member.Cluster{ID: others.ClusterId, Self: replaced.Id, Members: replaced.Members}
 	return (&storage{fs: r.fs, snaps: snaps}).createMember(r.layout, cluster, wal.Position{})
+}
+
+// giveUp moves the log and the store aside. After a crash, no start takes the rest for a member's data.
+func (r *rebuild) giveUp(plan *datadir.Rebuild) error {
+	plan.LogVoid = true
+	if err := r.layout.SaveRebuild(r.fs, plan); err != nil {
+		return err
+	}
+	if err := r.putAside(r.layout.Log(), "*.wal", r.layout.DamagedLog(r.now)); err != nil {
+		return err
+	}
+	return r.putAside(r.layout.Snap(), "*", filepath.Join(r.layout.Damaged(r.now), "snap"))
 }
 
 // putAside moves files from one directory to another, durably.
@@ -273,56 +295,41 @@ func (r *rebuild) putAside(from, pattern, to string) error {
 	return nil
 }
 
-// plan finds the member to replace: by the log, else by the record of an earlier rebuild, else by
-// peer URLs or name. It returns nil if that member has never run: it has no data to lose and joins
-// like any new member.
-func (r *rebuild) plan(members []*coordpb.Member) (*datadir.Rebuild, error) {
-	urls, err := member.Normalize(r.cfg.InitialAdvertisePeerURLs)
-	if err != nil {
-		return nil, fmt.Errorf("%w: --initial-advertise-peer-urls: %w", ErrConfig, err)
-	}
-	plan := r.resume()
-	if own := r.report.Identity.Member; own != 0 && own != plan.Lost {
-		if plan.Lost == 0 && memberByID(members, own) == nil {
-			return nil, removedError(r.cfg, own)
-		}
-		plan.Lost, plan.LogVoid = own, false
-	}
-	lost := memberByID(members, plan.Lost)
-	if plan.Lost == 0 {
-		at := indexByURLs(members, urls)
-		if at < 0 {
-			at = slices.IndexFunc(members, func(m *coordpb.Member) bool { return m.Name == r.cfg.Name })
-		}
-		if at < 0 {
-			return nil, fmt.Errorf("coordd: the cluster has no member at %s or with the name %s; its members are %s: check --name and --initial-advertise-peer-urls, or add this member with 'member add'",
-				strings.Join(urls, ","), r.cfg.Name, describe(members))
-		}
-		if lost = members[at]; len(lost.ClientUrls) == 0 {
-			r.log.Info("this member has never run, so there is nothing to rebuild", "member", fmt.Sprintf("%x", lost.Id))
-			return nil, nil
-		}
-	}
-	if lost != nil {
-		plan.Lost, plan.Voter, plan.PeerURLs = lost.Id, plan.Voter || !lost.IsLearner, lost.PeerUrls
+// plan returns the record of the rebuild and the member to replace: that of the log, else the one
+// with the peer URLs or the name. So it also replaces a learner that an interrupted rebuild has
+// added. It returns no plan for a member that has never run: that one joins like any new member.
+func (r *rebuild) plan(members []*coordpb.Member) (plan *datadir.Rebuild, lost uint64, err error) {
+	if plan = r.report.Rebuild; plan == nil || !plan.Replaced {
+		plan = &datadir.Rebuild{Replaced: true, Why: r.report.Where()}
 	}
 	if len(plan.PeerURLs) == 0 {
-		plan.PeerURLs = urls
+		if plan.PeerURLs, err = member.Normalize(r.cfg.InitialAdvertisePeerURLs); err != nil {
+			return nil, 0, fmt.Errorf("%w: --initial-advertise-peer-urls: %w", ErrConfig, err)
+		}
 	}
-	return plan, nil
-}
-
-// resume returns the plan of an earlier rebuild, or an empty one.
-func (r *rebuild) resume() *datadir.Rebuild {
-	before := r.report.Rebuild
-	if before == nil || !before.Replaced {
-		return &datadir.Rebuild{Replaced: true, Why: r.report.Where()}
+	own, first := r.report.Identity.Member, plan.Lost == 0
+	at := indexByURLs(members, plan.PeerURLs)
+	if at < 0 {
+		at = slices.IndexFunc(members, func(m *coordpb.Member) bool { return m.Name == r.cfg.Name })
 	}
-	plan := *before
-	if plan.New != 0 { // the member that the earlier rebuild created is lost too
-		plan.Lost, plan.New, plan.LogVoid, plan.Why = plan.New, 0, true, r.report.Where()
+	found := memberByID(members, own)
+	switch {
+	case found != nil:
+	case first && own != 0:
+		return nil, 0, removedError(r.cfg, own)
+	case first && at < 0:
+		return nil, 0, fmt.Errorf("coordd: the cluster has no member at %s or with the name %s; its members are %s: check --name and --initial-advertise-peer-urls, or add this member with 'member add'",
+			strings.Join(plan.PeerURLs, ","), r.cfg.Name, describe(members))
+	case first && len(members[at].ClientUrls) == 0:
+		r.log.Info("this member has never run, so there is nothing to rebuild", "member", fmt.Sprintf("%x", members[at].Id))
+		return nil, 0, nil
+	case at < 0: // it is removed, and its successor is not added yet
+		return plan, plan.Lost, nil
+	default:
+		found = members[at]
 	}
-	return &plan
+	plan.Lost, plan.Voter, plan.PeerURLs = cmp.Or(own, plan.Lost, found.Id), plan.Voter || !found.IsLearner, found.PeerUrls
+	return plan, found.Id, nil
 }
 
 const (
@@ -334,13 +341,13 @@ const (
 )
 
 // replace asks the others to remove the lost member and to add a learner in its place.
-func (r *rebuild) replace(ctx context.Context, others *coordpb.MembersResponse, plan *datadir.Rebuild) (answer *coordpb.MemberReplaceResponse, err error) {
+func (r *rebuild) replace(ctx context.Context, others *coordpb.MembersResponse, lost uint64, urls []string) (answer *coordpb.MemberReplaceResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
 	asked := slices.DeleteFunc(slices.Clone(others.Members), func(m *coordpb.Member) bool {
-		return m.Id == plan.Lost || slices.Equal(m.PeerUrls, plan.PeerURLs)
+		return m.Id == lost || slices.Equal(m.PeerUrls, urls)
 	})
-	request := &coordpb.MemberReplaceRequest{ClusterId: others.ClusterId, Id: plan.Lost, PeerUrls: plan.PeerURLs}
+	request := &coordpb.MemberReplaceRequest{ClusterId: others.ClusterId, Id: lost, PeerUrls: urls}
 	var said string
 	if repeat(ctx, replaceRetryInterval, func() bool {
 		answer, err = peer.Replace(ctx, r.tls, asked, request)
@@ -355,7 +362,7 @@ func (r *rebuild) replace(ctx context.Context, others *coordpb.MembersResponse, 
 	}) {
 		return answer, err
 	}
-	return nil, fmt.Errorf("coordd: cannot replace member %x: the other members must be connected and have a quorum without it: %s. This data directory is unchanged. %s", plan.Lost, said, otherwise)
+	return nil, fmt.Errorf("coordd: cannot replace member %x: the other members must be connected and have a quorum without it: %s. This data directory is unchanged. %s", lost, said, otherwise)
 }
 
 // memberByID returns nil, whose fields are empty, if there is no such member.

@@ -29,8 +29,8 @@ func (r requests) HasRun(ctx context.Context, _ *coordpb.HasRunRequest) (*coordp
 }
 
 func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
-	if r.server.source != nil && len(q.GetPeerUrls()) > 0 {
-		r.server.source.Tell(q.GetPeerUrls())
+	if urls := q.GetPeerUrls(); len(urls) > 0 {
+		r.server.told.Store(&urls)
 	}
 	return &coordpb.MembersResponse{ClusterId: r.server.storage.clusterID, Members: r.server.storage.store.Members()}, nil
 }

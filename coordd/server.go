@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/coordd/peer"
@@ -55,6 +56,7 @@ type Server struct {
 	clients   *clients
 	tokens    token.Provider
 	others    others
+	told      atomic.Pointer[[]string] // see memberURLs
 
 	ready    chan struct{}
 	failure  context.Context // canceled by failWith
@@ -151,7 +153,7 @@ func (s *Server) start() (err error) {
 	s.running.Go(s.followMembers)
 	s.running.Go(s.warnUnprotected)
 	if s.cfg.joins() {
-		s.running.Go(s.announce)
+		s.running.Go(s.keepInTouch)
 	}
 	if s.cfg.observes() {
 		s.running.Go(s.observe)
@@ -290,7 +292,7 @@ func (s *Server) publishOnce() error {
 	}
 	want := s.record()
 	own := memberByID(s.storage.store.Members(), want.Id)
-	if urls := s.cfg.InitialAdvertisePeerURLs; s.cfg.joins() && !shareURL(own.GetPeerUrls(), urls) { // the machine has a new address
+	if urls := s.cfg.InitialAdvertisePeerURLs; s.cfg.joins() && !shareURL(own.GetPeerUrls(), urls) { // see checkMoved
 		if _, err := s.node.Propose(s.ctx, &pb.MemberUpdateRequest{ID: want.Id, PeerURLs: urls}); err != nil {
 			return err
 		}
@@ -387,7 +389,7 @@ func (s *Server) Alive(ctx context.Context) error {
 
 // completeStore writes the entries applied since the last checkpoint to the store.
 func (s *Server) completeStore() {
-	if s.Err() != nil && !errors.Is(s.Err(), errNewRole) {
+	if s.Err() != nil {
 		return // the disk may have failed; a later successful write must not hide that
 	}
 	if _, err := s.storage.store.Flush(); err != nil {

@@ -65,15 +65,7 @@ func openStorage(cfg *Config, peerTLS peer.ClientTLS) (opened *storage, err erro
 	if exists && cfg.ForceNewCluster {
 		return s, s.force(cfg, peerTLS)
 	}
-	err = s.checkOwner(cfg)
-	if err != nil && cfg.joins() {
-		// Perhaps this is a copy of another machine's disk. It must not vote, but its copy is good.
-		err = errors.Join(s.release(), cfg.layout().BecomeObserver(s.fs, s.clusterID))
-		if err == nil {
-			err = errNewRole
-		}
-	}
-	return s, err
+	return s, s.checkOwner(cfg, peerTLS)
 }
 
 // enter creates and locks the data directory. It refuses an etcd data directory and leaves it

@@ -22,9 +22,6 @@ type Rebuild struct {
 	LogVoid bool `json:"logVoid"`
 	// Voter says that the new member must become a voter.
 	Voter bool `json:"voter"`
-	// New is the member whose data replaced those of Lost; 0 before. If these data are lost too,
-	// New must not come back either: the leader remembers what it acknowledged.
-	New uint64 `json:"new,omitempty"`
 	// Why says what was damaged, as text for the operator.
 	Why string `json:"why"`
 	// PeerURLs are the peer URLs of Lost, and also of the new member.

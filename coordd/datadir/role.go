@@ -22,6 +22,9 @@ func (l Layout) observer() string { return filepath.Join(l.Member(), "observer")
 // new one.
 func (l Layout) Observes(files disk.FS) (cluster uint64, err error) {
 	names, err := files.List(l.Member())
+	if err == nil {
+		err = files.SyncDir(l.Member()) // a process may have ended in a change of the role, which a power cut could undo
+	}
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.Contains(names, filepath.Base(l.observer())) {
 		return 0, nil
 	}

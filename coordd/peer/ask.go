@@ -128,6 +128,17 @@ func HasRun(ctx context.Context, self Self, members []*coordpb.Member) (past Pas
 	return past, nil
 }
 
+// IsRemoved reports whether one of the asked machines knows that self was removed from the cluster.
+func IsRemoved(ctx context.Context, self Self, asked []*coordpb.Member) bool {
+	caller := identity{cluster: self.ClusterID, from: self.MemberID}
+	for a := range askAll(ctx, self.TLS, caller, asked, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
+		if isRemoved(a.err) {
+			return true
+		}
+	}
+	return false
+}
+
 // Replace asks members, one after the other until one succeeds, to remove a lost member and to add
 // a learner in its place. It may be repeated, and returns the same learner until that learner has
 // run. It fails with [ErrNotNow] if no member could do it yet.

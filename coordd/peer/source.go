@@ -36,6 +36,8 @@ const maxDistance = 16
 type SourceConfig struct {
 	Self
 	URLs []string // peer URLs of members or of other observers
+	// Members returns the peer URLs of the members, as far as they are known.
+	Members func() []string
 	// Patience is how long a source may have no leader before the observer tries another one.
 	Patience  time.Duration
 	Snapshots *snap.Dir // gets whole stores as records: see kvcore.Snapshot.All
@@ -52,11 +54,7 @@ type Source struct {
 	passes int           // over all URLs since the last connection; owned by Run
 	newest atomic.Uint64 // the last entry that a source had applied
 	beyond atomic.Uint32 // distance of the source from a member
-	told   atomic.Value  // []string: see Tell
 }
-
-// Tell adds URLs of members, which one of them has told.
-func (s *Source) Tell(urls []string) { s.told.Store(urls) }
 
 // distance returns how many observers are on the way from a member to this server. A member has no Source.
 func (s *Source) distance() uint32 {
@@ -80,8 +78,7 @@ func (s *Source) Newest() uint64 { return s.newest.Load() }
 
 // Run gives a node the entries of one source after the other until ctx ends. It returns ErrOtherHistory if the observer
 // needs a new copy. The order is random, so that many observers share the sources. The leader comes last. If no source
-// answers, Run also tries the members that the copy knows, and those that Tell got: all that the user named may have been
-// replaced.
+// answers, Run also tries the members: all that the user named may have been replaced.
 func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 	var writing sync.WaitGroup
 	writing.Go(s.queue.write)
@@ -91,11 +88,7 @@ func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 	for ; ; s.passes++ {
 		sparing, urls := s.passes%2 == 0, slices.Clone(s.config.URLs)
 		if s.passes > 1 {
-			for _, m := range s.config.Store.Members() {
-				urls = append(urls, m.GetPeerUrls()...)
-			}
-			told, _ := s.told.Load().([]string)
-			urls = append(urls, told...)
+			urls = append(urls, s.config.Members()...)
 		}
 		for _, i := range rand.Perm(len(urls)) {
 			url := urls[i]
