@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/coordd/coordd/coordd/wal"
@@ -174,9 +175,9 @@ func (cfg Config) asObserver() Config {
 }
 
 // raftState returns the configuration that raft uses for the store's cs. An observer is a learner there, because raft
-// accepts a snapshot only on a member. Nobody else sees that.
+// accepts a snapshot only on a member. Nobody else sees that, unless the cluster has admitted the observer.
 func (cfg *Config) raftState(cs *raftpb.ConfState) *raftpb.ConfState {
-	if !cfg.Observer || len(cs.GetVoters()) == 0 {
+	if !cfg.Observer || len(cs.GetVoters()) == 0 || slices.Contains(cs.GetLearners(), cfg.ID) {
 		return cs
 	}
 	own := proto.CloneOf(cs)
