@@ -50,7 +50,7 @@ func (c *client) call(p *process, m *machine, serve func(n taskNode) kvcore.Resu
 	result.Err = errLost
 	answer := func(r kvcore.Result, resume func()) {
 		w.after(w.network.delay(), func() {
-			if w.network.clients[m.id] == 0 {
+			if w.network.clients[m.site] == 0 {
 				result = r
 				resume()
 			}
@@ -59,7 +59,7 @@ func (c *client) call(p *process, m *machine, serve func(n taskNode) kvcore.Resu
 	p.wait(func(resume func()) {
 		w.after(w.config.callTimeout, resume)
 		w.after(w.network.delay(), func() {
-			if w.network.clients[m.id] > 0 {
+			if w.network.clients[m.site] > 0 {
 				return
 			}
 			if m.node == nil {

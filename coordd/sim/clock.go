@@ -17,7 +17,7 @@ const (
 
 // setClock chooses how wrong the clock of a starting process is.
 func (m *machine) setClock() {
-	if m.world.config.wrongClock && m.id == wrongClock {
+	if m.world.config.wrongClock && m.site == wrongClock {
 		m.ahead = oneOf[time.Duration](m.random, -24, -1, 0, 1, 24) * time.Hour
 	}
 }
@@ -28,7 +28,7 @@ func (m *machine) compareClocks(p *process) {
 	for {
 		m.rest(p, clockInterval)
 		for _, other := range m.world.machines {
-			if n := &m.world.network; m.seen.IsLeader() && other != m && n.reaches(m, other) && n.reaches(other, m) {
+			if n := &m.world.network; m.seen.IsLeader() && other != m && other.observing == nil && n.reaches(m, other) && n.reaches(other, m) {
 				m.node.HeardClock(other.id, other.now())
 			}
 		}
@@ -37,7 +37,7 @@ func (m *machine) compareClocks(p *process) {
 
 // rightClocks writes until a clock that was ahead is no longer believed.
 func (w *world) rightClocks() {
-	if !w.config.wrongClock || w.violation != "" {
+	if !w.config.wrongClock || w.fleet != nil || w.violation != "" {
 		return
 	}
 	done := false
@@ -58,7 +58,7 @@ func (w *world) rightClocks() {
 func (t *truth) mostClocksRight() bool {
 	c := &t.world.config
 	left := slices.ContainsFunc(t.world.machines, func(m *machine) bool { return m.left })
-	return !c.wrongClock || c.members >= 3 && !c.membership && !left
+	return !c.wrongClock || c.members >= 3 && !c.membership && !left && t.world.fleet == nil
 }
 
 // compareTimes checks that all members know the same time for each change. If most clocks are right, so are these times.

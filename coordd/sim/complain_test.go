@@ -215,6 +215,31 @@ func found(t *testing.T, seeds uint64, spoil func(w *world)) (violation string) 
 	return ""
 }
 
+// A complete run detects a fleet that gives up the votes of machines that answer.
+func TestLostQuorumsAreFound(t *testing.T) {
+	for seed := uint64(0); seed < 40*fleetEvery; seed += fleetEvery {
+		cryptotest.SetGlobalRandom(t, seed)
+		w := newWorld(Options{Seed: seed, Length: time.Minute})
+		w.chooseFleet()
+		w.fleet.rests, w.config.kinds = true, fleetKinds[:1]
+		c := &client{world: w, id: -2, random: w.stream("planted")}
+		w.after(time.Second, func() {
+			w.spawn(func(p *process) {
+				for len(w.truth.model.Members) > 2 {
+					c.reconfigure(p, c.leader(), &pb.MemberRemoveRequest{ID: c.memberBut(0)})
+				}
+			})
+		})
+		w.play()
+		w.end()
+		if w.counts[quorumsLost] > 0 {
+			t.Logf("seed %d: %s", seed, w.violation)
+			return
+		}
+	}
+	t.Error("no seed has lost its quorum, although only two machines voted")
+}
+
 // A complete run detects two members that restart with empty disks as if they were new.
 func TestLostDisksAreFound(t *testing.T) {
 	if v := found(t, 40, func(w *world) {

@@ -37,7 +37,7 @@ func (t *truth) hasRun(id uint64) bool { return t.model.Members[id].GetLogId() !
 func (m *machine) remembered() bool {
 	n := &m.world.network
 	return slices.ContainsFunc(m.world.machines, func(o *machine) bool {
-		return o != m && o.node != nil && !o.hung && n.cut[[2]uint64{m.id, o.id}]+n.cut[[2]uint64{o.id, m.id}] == 0 &&
+		return o != m && o.node != nil && !o.hung && n.cuts(m.id, o.id)+n.cuts(o.id, m.id) == 0 &&
 			slices.ContainsFunc(o.store.Members(), func(r *coordpb.Member) bool { return r.Id == m.id && r.LogId != 0 })
 	})
 }
@@ -48,10 +48,10 @@ func (m *machine) publish(p *process) {
 	for {
 		known := m.store.Members()
 		at := slices.IndexFunc(known, func(r *coordpb.Member) bool { return r.Id == m.id })
-		if at >= 0 && known[at].LogId == m.logID {
+		name := m.record().Name
+		if at >= 0 && known[at].LogId == m.logID && known[at].Name == name {
 			return
 		}
-		name := memberOf(m.id, false).Name
 		n.propose(&coordpb.MemberPublishRequest{Id: m.id, Name: name, LogId: m.logID})
 		m.rest(p, 100*time.Millisecond)
 	}

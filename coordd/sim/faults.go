@@ -66,12 +66,12 @@ var allKinds = []kind{
 	// A machine cannot send, or cannot receive.
 	{"one way", func(w *world, f fault, m *machine) func() {
 		hears := f.random.IntN(2) == 0
-		return w.network.cutWhere(func(a, b uint64) bool { return hears && a == m.id || !hears && b == m.id })
+		return w.network.cutWhere(func(a, b uint64) bool { return hears && a == m.site || !hears && b == m.site })
 	}},
 	// Only one machine can communicate with both groups.
 	{"bridge", func(w *world, f fault, m *machine) func() {
 		mask := f.random.Uint64()
-		return w.network.cutWhere(func(a, b uint64) bool { return a != m.id && b != m.id && mask>>a&1 != mask>>b&1 })
+		return w.network.cutWhere(func(a, b uint64) bool { return a != m.site && b != m.site && mask>>a&1 != mask>>b&1 })
 	}},
 	{"flap", flap},
 	{"loss", func(w *world, f fault, _ *machine) func() { return set(&w.network.loss, f.random.Float64()*0.3) }},
@@ -82,8 +82,8 @@ var allKinds = []kind{
 	{"duplicates", func(w *world, f fault, _ *machine) func() { return set(&w.network.duplicates, f.random.Float64()*0.3) }},
 	// Clients cannot reach a machine.
 	{"clients cut", func(w *world, _ fault, m *machine) func() {
-		w.network.clients[m.id]++
-		return func() { w.network.clients[m.id]-- }
+		w.network.clients[m.site]++
+		return func() { w.network.clients[m.site]-- }
 	}},
 }
 
@@ -207,6 +207,9 @@ func campaigns(w *world, f fault, _ *machine) func() {
 
 // urge makes a member campaign, like a leader that transfers its leadership.
 func (m *machine) urge() {
+	if m.observing != nil {
+		return
+	}
 	m.after(0, func() {
 		term, leader := m.node.Status().Term, m.id%uint64(len(m.world.machines))+1
 		m.node.Step(context.Background(), &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &leader, To: &m.id, Term: &term})
@@ -312,18 +315,18 @@ func (w *world) leaderOr(r *rand.Rand, other *machine) *machine {
 
 // isolate cuts all connections of a machine.
 func (n *network) isolate(id uint64) (join func()) {
-	return n.cutWhere(func(a, b uint64) bool { return a == id || b == id })
+	return n.cutWhere(func(a, b uint64) bool { return a == id%sites || b == id%sites })
 }
 
-// cutWhere cuts connections in the selected directions, and returns the function that
+// cutWhere cuts connections in the selected directions between sites, and returns the function that
 // restores them.
 func (n *network) cutWhere(where func(from, to uint64) bool) (join func()) {
 	var cut [][2]uint64
 	for _, a := range n.world.hosts() {
 		for _, b := range n.world.hosts() {
-			if a != b && where(a.id, b.id) {
-				cut = append(cut, [2]uint64{a.id, b.id})
-				n.cut[[2]uint64{a.id, b.id}]++
+			if a != b && where(a.site, b.site) {
+				cut = append(cut, [2]uint64{a.site, b.site})
+				n.cut[[2]uint64{a.site, b.site}]++
 			}
 		}
 	}

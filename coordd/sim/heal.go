@@ -83,10 +83,11 @@ func (w *world) checkAlive() {
 	}
 }
 
-// members returns the machines of the present members, without an erased one, and of all observers.
+// members returns the machines of the present members, without an erased one, and of all observers. In a fleet, these are all
+// machines that are left.
 func (w *world) members() (all []*machine) {
 	for _, m := range w.machines {
-		if w.truth.model.Members[m.id] != nil && !m.erased {
+		if w.fleet != nil && !m.left || w.fleet == nil && w.truth.model.Members[m.id] != nil && !m.erased {
 			all = append(all, m)
 		}
 	}

@@ -17,10 +17,14 @@ import (
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
+// sites is more than the number of machines.
+const sites = 16
+
 // machine is a host with a disk and a clock. While it is up, it runs a member.
 type machine struct {
 	world  *world
-	id     uint64
+	site   uint64 // its place in the network
+	id     uint64 // of its member or observer: the site, in a fleet plus a multiple of sites
 	random *rand.Rand
 
 	// These fields survive a process.
@@ -32,6 +36,8 @@ type machine struct {
 	joins     bool                       // added later: it starts without data
 	left      bool                       // it was removed and will not start again
 	erased    bool                       // it has lost the data with which it ran
+	renames   int                        // how often it got another name
+	durable   uint64                     // the last entry that its store has flushed
 	slow      time.Duration              // added to each log write
 	stalled   time.Duration              // the disk writes nothing until then
 	doomed    *rand.Rand                 // chooses where the process ends after it has received a store; nil: it does not end
@@ -49,7 +55,7 @@ type machine struct {
 	applier  *process // task of the node's applier
 	flushing *process // the checkpointer's task while it locks the store
 	flushed  []func() // resume the tasks that wait for the end of the flush
-	refused  bool     // it was removed and knows it
+	refused  bool     // it knows that it was removed, or that it gets another role
 	hung     bool     // the process does not run
 	held     []func() // events to run after the hang
 	tasks    []*process
@@ -69,7 +75,7 @@ type waiter struct {
 
 func newMachine(w *world, id uint64) *machine {
 	m := &machine{
-		world: w, id: id, random: w.stream("machine" + string(rune('0'+id))),
+		world: w, site: id, id: id, random: w.stream("machine" + string(rune('0'+id))),
 		disk: disk.NewMemory(), stores: map[string]backend.Backend{},
 	}
 	m.rate = 1 + w.config.drift*(2*m.random.Float64()-1)
@@ -144,6 +150,9 @@ func (m *machine) start() {
 	} else {
 		m.task(m.followSources)
 	}
+	if m.world.fleet != nil && m.observing == nil {
+		m.task(m.keepVoters)
+	}
 	m.settle()
 }
 
@@ -202,12 +211,13 @@ func (m *machine) tick() {
 		m.node.Tick()
 		m.checkHeard()
 		m.checkMember()
+		m.checkAdmitted()
 		m.tick()
 	})
 }
 
 // checkMember stops a removed member for ever, one election timeout after another member
-// has refused its connection.
+// has refused its connection. In a fleet, it becomes an observer.
 func (m *machine) checkMember() {
 	w := m.world
 	refuses := func(o *machine) bool {
@@ -215,7 +225,11 @@ func (m *machine) checkMember() {
 	}
 	if !m.refused && w.truth.model.Removed[m.id] && slices.ContainsFunc(w.machines, refuses) {
 		m.refused = true
-		m.after(time.Duration(w.config.node.ElectionTicks)*w.config.node.Tick, m.leave)
+		leave := m.leave
+		if w.fleet != nil {
+			leave = m.changeRole
+		}
+		m.after(time.Duration(w.config.node.ElectionTicks)*w.config.node.Tick, leave)
 	}
 }
 

@@ -23,8 +23,8 @@ type network struct {
 	world  *world
 	random *rand.Rand
 
-	cut                      map[[2]uint64]int // number of faults that cut a direction
-	clients                  map[uint64]int    // number of faults that cut clients off from a machine
+	cut                      map[[2]uint64]int // number of faults that cut a direction between two sites
+	clients                  map[uint64]int    // number of faults that cut clients off from a site
 	loss, duplicates, shakes float64           // probability that a message is lost, duplicated or reordered
 	slow                     time.Duration     // added to the delay of each message
 	last                     map[[2]uint64]time.Duration
@@ -33,6 +33,9 @@ type network struct {
 func newNetwork(w *world) network {
 	return network{world: w, random: w.stream("network"), cut: map[[2]uint64]int{}, clients: map[uint64]int{}, last: map[[2]uint64]time.Duration{}}
 }
+
+// cuts returns how many faults cut the direction between the machines with two IDs.
+func (n *network) cuts(from, to uint64) int { return n.cut[[2]uint64{from % sites, to % sites}] }
 
 func (n *network) delay() time.Duration {
 	return time.Duration(n.random.ExpFloat64()*float64(n.world.config.netDelay)) + n.slow
@@ -67,13 +70,13 @@ func (n *network) deliver(m *raftpb.Message) {
 	w, from, to := n.world, m.GetFrom(), m.GetTo()
 	w.after(n.arrival(from, to)-w.now, func() {
 		target := w.machine(to)
-		if n.cut[[2]uint64{from, to}] > 0 || target == nil || target.node == nil {
-			if sender := w.machine(from); sender.node != nil && !sender.hung {
+		if n.cuts(from, to) > 0 || target == nil || target.node == nil {
+			if sender := w.machine(from); sender != nil && sender.node != nil && !sender.hung {
 				sender.do(func() { sender.node.ReportUnreachable(to) })
 			}
 			return
 		}
-		if target.store.RemovedForGood(from) || strangers(w.machine(from), target) {
+		if sender := w.machine(from); target.store.RemovedForGood(from) || sender != nil && strangers(sender, target) {
 			return // the receiver's server rejects it: see machine.checkMember and meet in package coordd
 		}
 		target.after(0, func() {
@@ -93,11 +96,11 @@ func (n *network) deliver(m *raftpb.Message) {
 // ones, unless it has restarted by then or they cannot reach it.
 func (n *network) hangUp(gone *machine) {
 	for _, m := range n.world.machines {
-		if m == gone || gone.observing != nil {
+		if m == gone || gone.observing != nil || m.observing != nil {
 			continue
 		}
 		n.world.after(n.delay(), func() {
-			if gone.node == nil && m.node != nil && n.cut[[2]uint64{gone.id, m.id}]+n.cut[[2]uint64{m.id, gone.id}] == 0 {
+			if gone.node == nil && m.node != nil && n.cuts(gone.id, m.id)+n.cuts(m.id, gone.id) == 0 {
 				m.after(0, func() { m.node.ReportGone(gone.id) })
 			}
 		})
@@ -106,10 +109,14 @@ func (n *network) hangUp(gone *machine) {
 
 // machine returns the machine of a member, or nil if it does not exist.
 func (w *world) machine(id uint64) *machine {
-	if id == 0 || id > uint64(len(w.machines)) {
+	site := id % sites
+	if site == 0 || site > uint64(len(w.machines)) {
 		return nil
 	}
-	return w.machines[id-1]
+	if m := w.machines[site-1]; m.id == id && m.observing == nil {
+		return m
+	}
+	return nil
 }
 
 // link is the raftnode.Transport of a machine.
@@ -172,7 +179,7 @@ func (m *machine) transfer(p *process, msg *raftpb.Message) bool {
 	}
 	msg.Snapshot = sent.snapshot
 	m.rest(p, n.delay())
-	if !n.reaches(m, target) {
+	if !n.reaches(m, w.machine(msg.GetTo())) {
 		return false
 	}
 	answered, ok := false, false
@@ -192,7 +199,7 @@ const storeTimeout = 10 * time.Second
 
 // reaches reports whether the process of one machine can send to that of another.
 func (n *network) reaches(from, to *machine) bool {
-	return to != nil && to.node != nil && !to.hung && from.node != nil && n.cut[[2]uint64{from.id, to.id}] == 0 && !strangers(from, to)
+	return to != nil && to.node != nil && !to.hung && from.node != nil && n.cuts(from.id, to.id) == 0 && !strangers(from, to)
 }
 
 // heldBy returns what the store of a machine, perhaps m itself, holds durably.

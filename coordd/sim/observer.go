@@ -47,13 +47,16 @@ type stream struct {
 func (m *machine) followSources(p *process) {
 	w := m.world
 	for {
-		sources := []*machine{w.observers[m.observing.prefers]}
+		var sources []*machine
+		if w.fleet == nil {
+			sources = append(sources, w.observers[m.observing.prefers])
+		}
 		for _, i := range m.random.Perm(len(w.machines)) {
 			sources = append(sources, w.machines[i])
 		}
 		for _, source := range sources {
 			m.rest(p, w.network.delay())
-			if source.node != nil && source != m {
+			if source.node != nil && source != m && (w.fleet == nil || source.observing == nil) {
 				s := &stream{observer: m, source: source, observing: m.process, serving: source.process}
 				s.follow(p)
 			}
@@ -94,7 +97,7 @@ func (s *stream) over() bool {
 func (s *stream) send(from, to *machine, arrive func()) {
 	n := &to.world.network
 	n.world.after(n.arrival(from.id, to.id)-n.world.now, func() {
-		s.stalled = s.stalled || n.cut[[2]uint64{from.id, to.id}] > 0
+		s.stalled = s.stalled || n.cuts(from.id, to.id) > 0
 		if s.stalled || s.over() {
 			return
 		}

@@ -28,6 +28,11 @@ func (m *machine) open() (err error) {
 	if m.snaps, err = snap.Open(m.disk, snapDir); err != nil {
 		return err
 	}
+	if m.world.fleet != nil {
+		if err := m.takeRole(); err != nil {
+			return err
+		}
+	}
 	var recovered *wal.Recovered
 	var store *kvcore.Store
 	if m.observing != nil {
@@ -65,7 +70,11 @@ func (m *machine) openMember() (*kvcore.Store, *wal.Recovered, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	m.log, m.logID = log, recovered.ID
+	identity, err := datadir.DecodeIdentity(recovered.Metadata)
+	if err != nil {
+		return nil, nil, err
+	}
+	m.id, m.log, m.logID = identity.Member, log, recovered.ID
 	store, err := m.installer().OpenStore(snap.Position(recovered.Snapshot))
 	return store, recovered, err
 }
@@ -92,6 +101,13 @@ func (w *world) founders() (members []*coordpb.Member) {
 
 func memberOf(id uint64, learner bool) *coordpb.Member {
 	return &coordpb.Member{Id: id, Name: fmt.Sprintf("m%d", id), PeerUrls: []string{fmt.Sprintf("http://m%d:2380", id)}, IsLearner: learner}
+}
+
+// record returns what the cluster knows of this machine if it is a member.
+func (m *machine) record() *coordpb.Member {
+	r := memberOf(m.site, false)
+	r.Id, r.Name = m.id, r.Name+strings.Repeat("'", m.renames)
+	return r
 }
 
 // Stores are in memory, but behave like files: commits are durable, and the file itself can
@@ -214,5 +230,8 @@ func (o *observed) Unflushed() int {
 func (o *observed) Flush() (index uint64, err error) {
 	index, err = o.Store.Flush()
 	o.full = false
+	if err == nil {
+		o.machine.durable = index
+	}
 	return index, err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/kvtest"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // truth is the log that the cluster has agreed on, and a simple model of the resulting
@@ -123,6 +124,9 @@ func (t *truth) compare(m *machine, index uint64, got applied) {
 // extend applies a new entry to the model.
 func (t *truth) extend(term uint64, reqs []proto.Message, results []kvcore.Result) {
 	for i, req := range reqs {
+		if _, ok := req.(*coordv1.KeepRequest); ok {
+			continue // the model has no policy for voters
+		}
 		from := len(t.model.Log)
 		want := t.model.Apply(term, req)
 		if err := kvtest.Compare(results[i], want); err != nil {
@@ -136,6 +140,9 @@ func (t *truth) extend(term uint64, reqs []proto.Message, results []kvcore.Resul
 			}
 		}
 		t.endLeases(req, results[i])
+		if f := t.world.fleet; f != nil {
+			f.applied(req)
+		}
 	}
 }
 

@@ -11,6 +11,9 @@
 // to their source is simulated: see stream. Clients, watchers, faults and checks treat them like
 // members, and no observer may apply an entry before some member has.
 //
+// Some seeds run a fleet: a cluster that chooses its voters with the real package seats, while machines are lost for
+// good. It must never lose a quorum that an operator would have kept: see operator.
+//
 // A [Run] has two phases. In the first one, clients work while machines crash, lose power, hang or
 // lose their connections, and while disks fail or slow down. In the second one, all faults have
 // ended, and the cluster must recover within a time limit. Everything follows from [Options]: the
@@ -60,6 +63,7 @@ type Report struct {
 func Run(o Options) *Report {
 	w := newWorld(o)
 	defer w.end()
+	w.chooseFleet()
 	w.play()
 	return w.report()
 }
@@ -71,6 +75,7 @@ type world struct {
 	config    config
 	machines  []*machine // of members, by id, from 1
 	observers []*machine
+	fleet     *fleet // nil: an operator changes the members
 	network   network
 	processes []*process // running processes, and some that have ended
 	truth     *truth
@@ -116,6 +121,9 @@ func (w *world) play() {
 	for i := range w.config.observers {
 		w.observers = append(w.observers, newObserver(w, i))
 	}
+	if w.fleet != nil {
+		w.fleet.begin()
+	}
 	for _, m := range w.hosts() {
 		m.start()
 	}
@@ -131,6 +139,9 @@ func (w *world) play() {
 	w.until(w.config.length, func() bool { return false })
 	w.heal()
 	w.checkAlive()
+	if w.fleet != nil {
+		w.fleet.checkKept()
+	}
 	w.checkEnd()
 }
 
@@ -182,6 +193,9 @@ func (w *world) note(what string, values ...uint64) {
 // report returns the results of the run.
 func (w *world) report() *Report {
 	r := &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Config: w.config.String(), Counts: w.counts}
+	if w.fleet != nil {
+		r.Config += "; " + w.fleet.String()
+	}
 	for _, f := range w.faults {
 		r.Faults = append(r.Faults, f.String())
 	}

@@ -1,0 +1,102 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/upkeep"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// keepVoters runs the task of coordd that changes the members. Simulated calls replace those of package rpc.
+func (m *machine) keepVoters(p *process) {
+	n, f := taskNode{machine: m, process: p}, m.world.fleet
+	voters := &upkeep.Voters{
+		Member: upkeep.Member{
+			Node: n, Store: m.store.Store, Now: m.now, Logger: m.world.config.node.Logger,
+			Sleep: func(_ context.Context, d time.Duration) bool {
+				m.rest(p, d)
+				return !f.rests
+			},
+		},
+		Observe: n.view,
+		Heard:   n.heardByOthers,
+		Add: func(_ context.Context, learner *coordpb.Member) error {
+			return n.reconfigure(&coordpb.MemberAddRequest{Member: learner}).Err
+		},
+		Promote: func(_ context.Context, id uint64) error {
+			f.voting[id] = true
+			return n.reconfigure(&pb.MemberPromoteRequest{ID: id}).Err
+		},
+		Remove: func(_ context.Context, id uint64) error {
+			f.leaving[id] = f.replaces(id)
+			return n.reconfigure(&pb.MemberRemoveRequest{ID: id}).Err
+		},
+	}
+	voters.Run(context.Background())
+}
+
+// answers reports whether a member answers the calls of this machine.
+func (m *machine) answers(id uint64) bool {
+	n, other := &m.world.network, m.world.machine(id)
+	return other == m || n.reaches(m, other) && n.reaches(other, m)
+}
+
+// view asks all members for their state. It waits a second for those that are silent, so the result may be out of date.
+func (n taskNode) view() *coordv1.ObserveMembersResponse {
+	m, w := n.machine, n.machine.world
+	view, took := &coordv1.ObserveMembersResponse{}, w.network.delay()
+	for _, r := range m.store.Members() {
+		one := &coordv1.MemberView{Id: r.Id, Answered: m.answers(r.Id)}
+		view.Members = append(view.Members, one)
+		if !one.Answered {
+			w.fleet.missed(r.Id)
+			took = time.Second
+			continue
+		}
+		source := w.machine(r.Id)
+		one.State = &coordv1.MemberState{Zone: source.zone()}
+		for _, o := range w.machines {
+			if o.follows(source) {
+				r := o.record()
+				view.Observers = append(view.Observers, &coordv1.Observer{Id: r.Id, Name: r.Name, PeerUrls: r.PeerUrls, Zone: o.zone(), MayVote: true})
+			}
+		}
+	}
+	m.rest(n.process, took)
+	return view
+}
+
+// follows reports whether this machine is an observer whose connection to source has not ended.
+func (m *machine) follows(source *machine) bool {
+	o := m.observing
+	return o != nil && o.stream != nil && o.stream.source == source && !o.stream.over()
+}
+
+// heardByOthers returns which of the silent members answer another voter.
+func (n taskNode) heardByOthers(_ context.Context, silent []uint64) map[uint64]bool {
+	m, heard := n.machine, map[uint64]bool{}
+	for _, id := range silent {
+		heard[id] = slices.ContainsFunc(m.store.ConfState().GetVoters(), func(voter uint64) bool {
+			return m.answers(voter) && m.world.machine(voter).answers(id)
+		})
+	}
+	m.rest(n.process, time.Second)
+	return heard
+}
+
+// Progress returns what each member that answers has committed. A real leader knows about as much.
+func (n taskNode) Progress(context.Context) (map[uint64]raftnode.Progress, error) {
+	m, all := n.machine, map[uint64]raftnode.Progress{}
+	for _, r := range m.store.Members() {
+		if m.answers(r.Id) {
+			all[r.Id] = raftnode.Progress{Match: m.world.machine(r.Id).node.Status().Committed, Learner: r.IsLearner}
+		}
+	}
+	return all, nil
+}
