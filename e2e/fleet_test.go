@@ -166,9 +166,13 @@ func TestFleetKeepsItself(t *testing.T) {
 	back := f.machine(lost[0])
 	f.start(back)
 	url := "http://" + back.Address + ":2379"
-	for within(t, time.Minute).Err() == nil {
-		if s, err := f.client.Status(t.Context(), url); err == nil && s.Leader != 0 {
+	for patience := within(t, time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		s, err := f.client.Status(patience, url)
+		if err == nil && s.Leader != 0 {
 			break
+		}
+		if patience.Err() != nil {
+			t.Fatalf("%s has returned and does not serve: %v", back.Name, err)
 		}
 	}
 	if again := f.awaitVoters(); !slices.Equal(slices.Sorted(slices.Values(again)), slices.Sorted(slices.Values(voters))) {

@@ -26,6 +26,11 @@ func faultsFor(o Options) []Fault {
 	if o.Members > 1 {
 		faults = slices.Concat(faults, peerFaults(), splits(o.Members), groupFaults())
 	}
+	if o.Fleet {
+		faults = append(faults, fleetFaults()...)
+	} else if o.Members > 1 {
+		faults = append(faults, Fault{Kind: wiped, Name: wiped, begin: wipe, Alone: true})
+	}
 	if o.Disks {
 		faults = append(faults, diskFaults(o.Members)...)
 	}

@@ -82,7 +82,6 @@ func groupFaults() []Fault {
 		kill(theLeader), kill(aFollower), kill(aQuorum),
 		stop(theLeader), stop(aFollower), stop(aQuorum),
 		simple("move leader", moveLeader),
-		{Kind: wiped, Name: wiped, begin: wipe, Alone: true},
 	}
 }
 

@@ -97,6 +97,19 @@ func TestFaults(t *testing.T) {
 	for range pairsInTest {
 		steps = append(steps, drawn(faults, random, true, testPace))
 	}
+	survive(t, o, steps)
+}
+
+// TestFleet loses the machine of a voter for good, and wipes another one. Nobody helps the cluster.
+func TestFleet(t *testing.T) {
+	t.Parallel()
+	o := options(t, 1, 3)
+	o.Fleet = true
+	survive(t, o, each(fleetFaults(), rand.New(rand.NewPCG(o.Seed, 3)), testPace))
+}
+
+// survive runs steps, and fails the test if a checker finds something or has checked nothing.
+func survive(t *testing.T, o Options, steps []step) {
 	run, err := play(t.Context(), o, slices.Values(steps), t.Output())
 	if err != nil {
 		t.Fatal(err)
@@ -209,7 +222,7 @@ func TestSidesAreApart(t *testing.T) {
 
 func TestRepeatCommand(t *testing.T) {
 	c := Options{Seed: 7, Members: 5, Duration: time.Minute, Only: regexp.MustCompile("^kill")}
-	want := "go run ./e2e/faults -seed 7 -members 5 -duration 1m0s -each=false -change=false -disks=false -run '^kill'"
+	want := "go run ./e2e/faults -seed 7 -members 5 -duration 1m0s -each=false -change=false -disks=false -fleet=false -run '^kill'"
 	if got := c.again(); got != want {
 		t.Errorf("again() = %q, want %q", got, want)
 	}

@@ -41,7 +41,7 @@ type Lab struct {
 	clients   []*clientv3.Client          // of the users
 	watches   watches
 	disks     map[string]*disks.Forgetful // of the initial members, if they can lose unsynced writes
-	first     []*cluster.Member           // the initial members
+	first     []*cluster.Member           // the initial members; in a fleet, all machines
 	observer  *cluster.Member
 	resource  *holders.Resource
 	listener  net.Listener  // of the resource and the notes
@@ -68,8 +68,12 @@ func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 	var err error
 	l.Users, err = l.Net.AddHost(usersHost)
 	t.Check(err)
+	size, listed := l.Members, 0
+	if l.Fleet {
+		size, listed = l.Members+1, l.Members
+	}
 	l.cluster, err = cluster.Plan(cluster.Spec{
-		Program: filepath.Join(l.Bin, "coordd"), Size: l.Members, Dir: l.Dir, DataDir: l.dataDir,
+		Program: filepath.Join(l.Bin, "coordd"), Size: size, Join: listed, Dir: l.Dir, DataDir: l.dataDir,
 		Host: func(name string) (cluster.Host, error) {
 			h, err := l.Net.AddHost(name)
 			if err != nil {
@@ -93,12 +97,15 @@ func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 		l.admins[m.Name], err = l.dial(m)
 		t.Check(err)
 	}
+	if l.Fleet {
+		t.Check(l.keepVoters(t))
+	}
 	return l
 }
 
 // launch starts members and waits until all are ready.
 func (l *Lab) launch(t *trial.T, members ...*cluster.Member) {
-	ctx, cancel := context.WithTimeout(t, time.Minute)
+	ctx, cancel := context.WithTimeout(t, replacement) // a fleet gives its first votes
 	defer cancel()
 	for _, m := range members {
 		t.Check(l.start(m))

@@ -38,6 +38,7 @@ type Options struct {
 	Seed     uint64
 	Members  int
 	Change   bool           // add and remove members continuously
+	Fleet    bool           // the members and a spare machine run with --join, and the cluster keeps its voters
 	Disks    bool           // members have disks that fail and lose power
 	Each     bool           // every fault once, instead of random ones
 	Duration time.Duration  // with random faults
@@ -59,11 +60,16 @@ func main() {
 	flag.DurationVar(&o.Duration, "duration", time.Minute, "duration of a run")
 	flag.IntVar(&o.Members, "members", 3, "members of the cluster")
 	flag.BoolVar(&o.Change, "change", false, "add and remove members continuously")
+	flag.BoolVar(&o.Fleet, "fleet", false, "the cluster keeps its voters, with a spare machine; machines are lost for good")
 	flag.BoolVar(&o.Disks, "disks", false, "members have disks that fail and lose power; needs forgetfs in the folder of -bin")
 	flag.BoolVar(&o.Each, "each", false, "every fault once, instead of random ones")
-	matrix := flag.Bool("matrix", false, "every fault once, and then random ones, on clusters of 1, 3 and 5 members")
+	matrix := flag.Bool("matrix", false, "every fault once, and then random ones, on clusters of 1, 3 and 5 members; then a fleet")
 	hours := flag.Float64("hours", 0, "runs with rising seeds for this many hours")
 	flag.Parse()
+	if o.Fleet && (o.Change || o.Disks || o.Members < 3) {
+		fmt.Fprintln(os.Stderr, "-fleet needs three or more members, and neither -change nor -disks")
+		os.Exit(2)
+	}
 	if o.Seed == 0 {
 		o.Seed = rand.Uint64N(1 << 32)
 	}
@@ -117,6 +123,8 @@ func (o Options) matrix(yield func(Options) bool) {
 			o.Seed++
 		}
 	}
+	o.Members, o.Each, o.Fleet, o.Change = 3, true, true, false
+	yield(o)
 }
 
 // drawn returns random runs with rising seeds, for some time.
@@ -127,6 +135,7 @@ func (o Options) drawn(length time.Duration) iter.Seq[Options] {
 			o.Members = []int{1, 3, 3, 3, 5}[random.IntN(5)]
 			o.Change = o.Members > 1 && random.IntN(3) == 0
 			o.Disks = random.IntN(2) == 0
+			o.Fleet = o.Members > 1 && !o.Change && !o.Disks && random.IntN(2) == 0
 			if !yield(o) {
 				return
 			}
@@ -136,8 +145,8 @@ func (o Options) drawn(length time.Duration) iter.Seq[Options] {
 
 // again returns the command line that repeats the run.
 func (o Options) again() string {
-	return fmt.Sprintf("go run ./e2e/faults -seed %d -members %d -duration %v -each=%t -change=%t -disks=%t -run '%s'",
-		o.Seed, o.Members, o.Duration, o.Each, o.Change, o.Disks, o.Only)
+	return fmt.Sprintf("go run ./e2e/faults -seed %d -members %d -duration %v -each=%t -change=%t -disks=%t -fleet=%t -run '%s'",
+		o.Seed, o.Members, o.Duration, o.Each, o.Change, o.Disks, o.Fleet, o.Only)
 }
 
 // run executes the run in a new folder, which it removes if the run succeeds.
