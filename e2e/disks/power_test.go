@@ -45,15 +45,18 @@ func TestLyingDisksAreFound(t *testing.T) {
 	need(t)
 	t.Parallel()
 	r := forgetfulRig(t, 3)
-	for _, d := range r.disks { // without load: a disk that lies later than the others would keep entries that they lose
+	all := []int{0, 1, 2}
+	// No member runs while only some disks lie. It could keep a committed entry that the others lose, and never be ready again.
+	r.Kill()
+	for _, d := range r.disks {
 		for _, op := range []string{"sync", "syncdir"} {
 			inject(t, d, Fault{Op: op, Lie: true})
 		}
 	}
+	r.start(t, all...)
 	l := startLoad(t, 4, r.Endpoints()...)
 	l.await(t, 100)
 	l.end()
-	all := []int{0, 1, 2}
 	r.cut(t, all, func(_ int, d *Forgetful) error { return d.Cut(KeepNone, 0) })
 	for _, d := range r.disks {
 		clearFaults(t, d)
