@@ -136,15 +136,10 @@ func (f *fleet) checkKept() {
 	if w.violation != "" {
 		return
 	}
-	enough := len(w.members()) >= f.voters
 	kept := func() bool {
-		members := w.truth.model.Members
-		for id, m := range members {
-			if m.IsLearner || enough && w.isLost(id) {
-				return false
-			}
-		}
-		return !enough || len(members) == f.voters
+		members := w.truth.members()
+		return len(w.members()) < f.voters ||
+			len(members) == f.voters && !slices.ContainsFunc(members, func(m *coordpb.Member) bool { return m.IsLearner || w.isLost(m.Id) })
 	}
 	if !w.until(w.now+keepingTime, kept) {
 		w.violate("the fleet does not have its voters %v after all faults ended, but %v: %s", keepingTime, w.truth.members(), w.state())
