@@ -393,7 +393,7 @@ func (s *Server) announce() {
 // it knows may be lost by now, or have other IDs.
 func (s *Server) isRemoved() bool {
 	var machines []*coordpb.Member
-	for _, url := range slices.Concat(s.cfg.othersListed(), s.memberURLs()) {
+	for _, url := range s.knownURLs() {
 		machines = append(machines, &coordpb.Member{PeerUrls: []string{url}})
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, hasRunTimeout)
@@ -401,10 +401,12 @@ func (s *Server) isRemoved() bool {
 	return peer.IsRemoved(ctx, s.self, machines)
 }
 
-// memberURLs returns the peer URLs of the other members in the store, and those that another machine has last announced.
-func (s *Server) memberURLs() (urls []string) {
+// knownURLs returns the peer URLs of other machines: the members in the store, those that somebody has last announced, and
+// those of --join.
+func (s *Server) knownURLs() []string {
+	urls := slices.Clone(s.cfg.Join)
 	if told := s.told.Load(); told != nil {
-		urls = slices.Clone(*told)
+		urls = append(urls, *told...)
 	}
 	for _, m := range s.storage.store.Members() {
 		urls = append(urls, m.GetPeerUrls()...)

@@ -92,10 +92,27 @@ func openCopy(cfg *Config, peerTLS peer.ClientTLS, log *slog.Logger) (s *storage
 }
 
 func (s *Server) newSource() *peer.Source {
+	patience := 2 * s.cfg.ElectionTimeout
+	if s.cfg.joins() { // its clients should not wait longer than those of a member
+		patience = s.cfg.ElectionTimeout
+	}
 	return peer.NewSource(peer.SourceConfig{
-		Self: s.self, URLs: s.cfg.Observe, Members: s.memberURLs, Patience: 2 * s.cfg.ElectionTimeout,
+		Self: s.self, URLs: s.sourceURLs, Others: s.knownURLs, Patience: patience,
 		Snapshots: s.storage.snaps, Store: s.storage.store, Observers: s.describe,
 	})
+}
+
+// sourceURLs returns the sources of --observe. With --join, it prefers the connected members: listed machines may be lost.
+func (s *Server) sourceURLs() (urls []string) {
+	for _, m := range s.storage.store.Members() {
+		if s.cfg.joins() && !s.transport.ActiveSince(m.GetId()).IsZero() {
+			urls = append(urls, m.GetPeerUrls()...)
+		}
+	}
+	if len(urls) == 0 {
+		return s.cfg.Observe
+	}
+	return urls
 }
 
 // observerMetrics returns the metrics of an observer and of the server that feeds it.

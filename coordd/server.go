@@ -56,7 +56,7 @@ type Server struct {
 	clients   *clients
 	tokens    token.Provider
 	others    others
-	told      atomic.Pointer[[]string] // see memberURLs
+	told      atomic.Pointer[[]string] // see knownURLs
 
 	ready    chan struct{}
 	failure  context.Context // canceled by failWith

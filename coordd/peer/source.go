@@ -35,9 +35,9 @@ const maxDistance = 16
 // SourceConfig configures a Source. Every field is required.
 type SourceConfig struct {
 	Self
-	URLs []string // peer URLs of members or of other observers
-	// Members returns the peer URLs of the members, as far as they are known.
-	Members func() []string
+	// URLs returns the peer URLs of the preferred sources: members or other observers. Others returns those to try when none
+	// of them answers.
+	URLs, Others func() []string
 	// Patience is how long a source may have no leader before the observer tries another one.
 	Patience  time.Duration
 	Snapshots *snap.Dir // gets whole stores as records: see kvcore.Snapshot.All
@@ -51,7 +51,7 @@ type SourceConfig struct {
 type Source struct {
 	config SourceConfig
 	queue  *queue
-	passes int           // over all URLs since the last connection; owned by Run
+	lost   string        // URL of the source that was connected last, until another pass begins; owned by Run
 	newest atomic.Uint64 // the last entry that a source had applied
 	beyond atomic.Uint32 // distance of the source from a member
 }
@@ -78,18 +78,19 @@ func (s *Source) Newest() uint64 { return s.newest.Load() }
 
 // Run gives a node the entries of one source after the other until ctx ends. It returns ErrOtherHistory if the observer
 // needs a new copy. The order is random, so that many observers share the sources. The leader comes last. If no source
-// answers, Run also tries the members: all that the user named may have been replaced.
+// answers, Run also tries the others: all that the user named may have been replaced.
 func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 	var writing sync.WaitGroup
 	writing.Go(s.queue.write)
 	defer writing.Wait()
 	defer s.queue.close()
 	logged := map[string]string{} // last logged error by URL
-	for ; ; s.passes++ {
-		sparing, urls := s.passes%2 == 0, slices.Clone(s.config.URLs)
-		if s.passes > 1 {
-			urls = append(urls, s.config.Members()...)
+	for passes := 0; ; passes++ {
+		sparing, urls := passes%2 == 0, slices.Clone(s.config.URLs())
+		if passes > 1 {
+			urls = append(urls, s.config.Others()...)
 		}
+		urls, s.lost = slices.DeleteFunc(urls, func(url string) bool { return url == s.lost }), ""
 		for _, i := range rand.Perm(len(urls)) {
 			url := urls[i]
 			err := s.follow(ctx, node, url, sparing)
@@ -103,8 +104,12 @@ func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 				logged[url] = err.Error()
 				s.config.Logger.Warn("cannot follow the source; trying the next one", "source", url, "error", err)
 			}
+			if s.lost != "" { // the list is old by now
+				passes = -1
+				break
+			}
 		}
-		if sparing {
+		if sparing && passes >= 0 {
 			continue // the leader is left
 		}
 		select {
@@ -230,7 +235,7 @@ func (f *following) compare(r *coordpb.ObserveResponse) error {
 
 // connected lets messages go to this source until it is lost.
 func (f *following) connected() (lost func()) {
-	f.passes = 0
+	f.lost = f.url
 	f.queue.attach(f, time.Now())
 	f.config.Logger.Info("following a source", "source", f.url)
 	return func() {
