@@ -345,6 +345,20 @@ func (r *repaired) lead(t *testing.T, m *cluster.Member) {
 	}
 }
 
+// TestRebuildDuringUpgrade rebuilds an upgraded member without any data from members of the last release.
+func TestRebuildDuringUpgrade(t *testing.T) {
+	t.Parallel()
+	r := &repaired{Cluster: startSpec(t, cluster.Spec{Program: program(t, released), Size: 3, Plain: true})}
+	m := r.Members[2]
+	before := memberID(t, newClient(t, m.ClientURL), m)
+	m.Kill()
+	remove(t, m.DataDir)
+	m.Upgrade(program(t, "bin/coordd"))
+	if r.rebuild(t, m) == before {
+		t.Errorf("the member has lost its log, but still has the ID %x", before)
+	}
+}
+
 // TestTwoLogsOfThreeAreTooMany damages the logs of a majority. Without a quorum, a member must refuse to rebuild.
 func TestTwoLogsOfThreeAreTooMany(t *testing.T) {
 	t.Parallel()
