@@ -65,7 +65,7 @@ var mayImport = map[string][]string{
 	"e2e/bench":         {"proto/coordv1", "recipes", "e2e/cluster", "e2e/ports", "e2e/proxy", "e2e/trial", "e2e/wire"},
 	"e2e/demo":          {"proto/coordv1", "locksmith/slots", "e2e/cluster", "e2e/history", "e2e/machines", "e2e/trial"},
 	"e2e/holders":       {"recipes", "e2e/cluster", "e2e/lincheck"},
-	"e2e/faults":        {"recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/holders", "e2e/lincheck", "e2e/network", "e2e/trial"},
+	"e2e/faults":        {"proto/coordv1", "recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/holders", "e2e/lincheck", "e2e/network", "e2e/trial"},
 	"e2e/prove":         {"recipes", "e2e/cluster", "e2e/holders", "e2e/lincheck", "e2e/proxy", "e2e/trial"},
 }
 
