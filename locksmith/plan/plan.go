@@ -40,6 +40,7 @@ type Machine struct {
 	Since    time.Time     `json:"since,omitzero"`  // of the phase, or else of the state
 	Wanted   string        `json:"wanted,omitempty"`
 	Why      []string      `json:"why,omitempty"`    // why it does not continue, for people
+	Opens    time.Time     `json:"opens,omitzero"`   // when its window opens, if it waits for that
 	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot
 }
 
@@ -169,6 +170,7 @@ func alive(a slots.Status, standing Standing) Machine {
 	return Machine{
 		ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority,
 		Standing: standing, State: a.State, Since: a.Since, Wanted: a.Wanted, Why: slices.Concat(a.Blocked, a.Notes),
+		Opens: a.Opens,
 	}
 }
 

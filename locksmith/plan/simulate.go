@@ -32,26 +32,11 @@ func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, fr
 		m.Since, m.Fence, m.Phase = from, int64(i+1), slots.Waiting
 		s.queue = append(s.queue, &m)
 	}
-	slices.SortStableFunc(s.queue, func(a, b *slots.Record) int { return slots.CompareInQueue(*a, *b) })
-	soak := time.Duration(rules.Group.SoakSeconds) * time.Second
-	moments := []time.Time{from.Add(soak)} // when something may change
-	for _, at := range rules.Standing.Returned {
-		moments = append(moments, at.Add(soak))
-	}
+	slices.SortStableFunc(s.queue, inQueue)
 	rollout := &Rollout{}
-	for {
-		step := Step{After: s.now.Sub(from), Back: s.back(), Goes: s.admit()}
-		step.Down = len(s.down)
-		if len(step.Back)+len(step.Goes) > 0 {
-			rollout.Steps = append(rollout.Steps, step)
-			rollout.Took = step.After
-			moments = append(moments, s.now.Add(soak), s.now.Add(each))
-		}
-		moments = slices.DeleteFunc(moments, func(at time.Time) bool { return !at.After(s.now) })
-		if len(moments) == 0 {
-			break
-		}
-		s.now = slices.MinFunc(moments, time.Time.Compare)
+	for back, goes := range s.steps {
+		rollout.Took = s.now.Sub(from)
+		rollout.Steps = append(rollout.Steps, Step{After: rollout.Took, Back: back, Goes: namesOf(goes), Down: len(s.down)})
 	}
 	turns := s.rules.Turns(s.down, s.now)
 	for _, r := range s.queue {
@@ -61,13 +46,61 @@ func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, fr
 	return rollout
 }
 
-type simulation struct {
-	rules slots.Rules
-	each  time.Duration
-	now   time.Time
-	queue []*slots.Record
-	down  []slots.Record // since PhaseSince
+func namesOf(machines []slots.Record) (names []string) {
+	for _, r := range machines {
+		names = append(names, r.Name())
+	}
+	return names
 }
+
+type simulation struct {
+	rules  slots.Rules
+	each   time.Duration
+	now    time.Time
+	closed []*slots.Record // join the queue at PhaseSince; the earliest is first
+	queue  []*slots.Record
+	down   []slots.Record // since PhaseSince
+	stuck  []slots.Record // hold a slot and never release it
+}
+
+// steps advances the time, and yields at each moment at which machines come back or go down.
+func (s *simulation) steps(yield func(back []string, goes []slots.Record) bool) {
+	soak := time.Duration(s.rules.Group.SoakSeconds) * time.Second
+	var moments []time.Time // when something may change
+	for _, at := range s.rules.Standing.Returned {
+		moments = append(moments, at.Add(soak))
+	}
+	for _, r := range slices.Concat(s.queue, s.closed) {
+		moments = append(moments, r.PhaseSince, r.Since.Add(soak))
+	}
+	for _, r := range s.down {
+		moments = append(moments, r.PhaseSince.Add(s.each))
+	}
+	for {
+		s.open()
+		if back, goes := s.back(), s.admit(); len(back)+len(goes) > 0 {
+			if !yield(back, goes) {
+				return
+			}
+			moments = append(moments, s.now.Add(soak), s.now.Add(s.each))
+		}
+		moments = slices.DeleteFunc(moments, func(at time.Time) bool { return !at.After(s.now) })
+		if len(moments) == 0 {
+			return
+		}
+		s.now = slices.MinFunc(moments, time.Time.Compare)
+	}
+}
+
+// open moves the machines whose window has opened to the queue.
+func (s *simulation) open() {
+	for len(s.closed) > 0 && !s.closed[0].PhaseSince.After(s.now) {
+		at, _ := slices.BinarySearchFunc(s.queue, s.closed[0], inQueue)
+		s.queue, s.closed = slices.Insert(s.queue, at, s.closed[0]), s.closed[1:]
+	}
+}
+
+func inQueue(a, b *slots.Record) int { return slots.CompareInQueue(*a, *b) }
 
 // back ends the reboots whose time is over.
 func (s *simulation) back() (names []string) {
@@ -91,10 +124,11 @@ type kind struct {
 
 // admit grants all slots that can be granted now. In a long queue it asks the rules only
 // once for each kind.
-func (s *simulation) admit() (names []string) {
-	turns := s.rules.Turns(s.down, s.now)
+func (s *simulation) admit() (goes []slots.Record) {
+	holders := slices.Concat(s.down, s.stuck)
+	turns := s.rules.Turns(holders, s.now)
 	isDown := map[string]bool{} // by zone
-	for _, r := range s.down {
+	for _, r := range holders {
 		isDown[r.Zone] = true
 	}
 	refused := map[kind]bool{}
@@ -105,9 +139,8 @@ func (s *simulation) admit() (names []string) {
 			return false
 		}
 		if _, err := turns.Next(r); err == nil {
-			names = append(names, r.Name())
 			r.PhaseSince, isDown[r.Zone] = s.now, true
-			s.down = append(s.down, *r)
+			s.down, goes = append(s.down, *r), append(goes, *r)
 			return true
 		}
 		e, ok := errors.AsType[*slots.RefusedError](turns.Refuses(r))
@@ -117,5 +150,5 @@ func (s *simulation) admit() (names []string) {
 		noOtherZone = noOtherZone || !isOver && e.Kind == slots.RefusedZone && !isDown[r.Zone]
 		return false
 	})
-	return names
+	return goes
 }

@@ -30,6 +30,10 @@ func (h *Handler) plan(ctx context.Context, q *request) (any, error) {
 	return plan.Read(ctx, q.in)
 }
 
+func (h *Handler) turns(ctx context.Context, q *request) (any, error) {
+	return plan.ReadForecast(ctx, q.in, time.Now())
+}
+
 func (h *Handler) explain(ctx context.Context, q *request) (any, error) {
 	if q.Machine == "" {
 		return nil, errNoMachine

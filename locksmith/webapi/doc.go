@@ -11,6 +11,7 @@
 //	POST /locksmith/v1/groups   {}                                                  all groups
 //	POST /locksmith/v1/plan     {"group":"web"}                                     locksmithctl plan
 //	POST /locksmith/v1/watch    {"group":"web"}                                     locksmithctl watch
+//	POST /locksmith/v1/turns    {"group":"web"}                                     when machines get a slot
 //	POST /locksmith/v1/explain  {"group":"web","machine":"web-7"}                   locksmithctl explain
 //	POST /locksmith/v1/history  {"group":"web","lines":50}                          locksmithctl history
 //	POST /locksmith/v1/pause    {"group":"web","reason":"the kernel does not boot"} locksmithctl pause
@@ -62,6 +63,7 @@
 //	          kept: needs a reboot, but its window or a blocker forbids it; settled: needs none
 //	state     what its agent does; missing if the agent does not respond
 //	why       reasons why it does not continue, as sentences: slots, windows, blockers, failed health checks
+//	opens     when its window opens, if it waits for that
 //	record    its slot. "failed" says why the machine was not healthy after the reboot
 //	policy    the limits that were set. Without max, one machine may be down
 //	failures  failed returns in a row. After "breaker" of them, 3 without it, the group pauses
@@ -70,6 +72,11 @@
 // watch returns one plan per line: the present one at once, and a new one after each change. Many
 // changes in a short time give one plan. The stream ends when the client closes it or the member stops;
 // connect again then. If it fails after the first line, its last line is {"error":{"code":14,"message":"…"}}.
+//
+// turns returns when the next machines, at most 1,000, will probably get a slot. each_ns is how long a reboot usually
+// takes; it is missing until one has succeeded. A machine is missing if its turn depends on a person or a blocker:
+//
+//	{"each_ns":240000000000, "turns":[{"id":"77ab", "hostname":"web-8", "at":"2026-03-01T02:14:00Z"}]}
 //
 // explain returns a machine as in a plan, with the newest events about it. standing is "absent" if only the
 // history knows the machine. history returns events, oldest first:

@@ -63,6 +63,7 @@ var routes = map[string]route{
 	"groups":  {"GET, POST", "", (*Handler).groups},
 	"plan":    {"GET, POST", "group", (*Handler).plan},
 	"watch":   {"GET, POST", "group", nil},
+	"turns":   {"GET, POST", "group", (*Handler).turns},
 	"explain": {"GET, POST", "group machine", (*Handler).explain},
 	"history": {"GET, POST", "group cluster lines", (*Handler).history},
 	"pause":   {"POST", "group cluster reason", (*Handler).pause},

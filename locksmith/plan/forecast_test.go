@@ -1,0 +1,66 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+func TestForecast(t *testing.T) {
+	const each = 10 * time.Minute
+	for _, c := range []struct {
+		name   string
+		each   time.Duration
+		change func(*slots.GroupView)
+		want   string
+	}{
+		{"one at a time", each, func(*slots.GroupView) {}, "q1 6m0s, q2 16m0s, early 26m0s, late 2h0m0s"},
+		{"two at a time", each, func(g *slots.GroupView) { g.Policy.Max = at(2) }, "q1 0s, q2 6m0s, early 10m0s, late 2h0m0s"},
+		{"one in each zone", each, func(g *slots.GroupView) {
+			g.Policy.Max, g.Policy.PerZone, g.Queue[1].Zone = at(2), 1, "other"
+		}, "q2 0s, q1 6m0s, early 16m0s, late 2h0m0s"},
+		{"a priority passes the queue", each, func(g *slots.GroupView) { g.Agents[1].Priority = 1 }, "early 6m0s, q1 16m0s, q2 26m0s, late 2h0m0s"},
+		{"a later stage soaks", each, func(g *slots.GroupView) {
+			g.Policy.SoakSeconds, g.Queue[1].Stage = 3600, 1
+		}, "q1 6m0s, early 16m0s, q2 1h26m0s, late 2h0m0s"},
+		{"no reboot has succeeded yet", 0, func(g *slots.GroupView) { g.Policy.Max = at(2) }, "q1 0s"},
+		{"paused", each, func(g *slots.GroupView) { g.Standing.Pause = &slots.Pause{} }, ""},
+		{"the holder has failed", each, func(g *slots.GroupView) { g.Holders[0].Failed = "no network" }, ""},
+		{"the holder is overdue", each, func(g *slots.GroupView) { g.Holders[0].Since = noon.Add(-time.Hour) }, ""},
+	} {
+		g := &slots.GroupView{
+			Holders: []slots.Record{{ID: "h", Group: "web", Since: noon.Add(-4 * time.Minute), PhaseSince: noon}},
+			Queue:   []slots.Record{{ID: "q1", Group: "web", Fence: 1}, {ID: "q2", Group: "web", Fence: 2}},
+			Agents: []slots.Status{
+				{ID: "late", Wanted: "a kernel", Opens: noon.Add(2 * time.Hour)}, {ID: "early", Wanted: "a kernel", Opens: noon.Add(time.Minute)},
+				{ID: "blocked", Wanted: "a kernel"}, {ID: "idle"},
+			},
+		}
+		c.change(g)
+		var turns []string
+		for _, turn := range forecast(&slots.Snapshot{Groups: map[string]*slots.GroupView{"web": g}}, "web", c.each, noon).Turns {
+			turns = append(turns, fmt.Sprint(turn.ID, " ", turn.At.Sub(noon)))
+		}
+		if got := strings.Join(turns, ", "); got != c.want {
+			t.Errorf("%s: the turns are %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestUsualReboot(t *testing.T) {
+	events := []slots.Event{{Kind: slots.Returned, ID: "its grant is forgotten", Time: noon}}
+	if got := usualReboot(events); got != 0 {
+		t.Errorf("without a whole reboot, one takes %v", got)
+	}
+	for end, minutes := range map[slots.Kind][]time.Duration{slots.Returned: {3, 600, 5}, slots.Unlocked: {900, 900}} {
+		for _, n := range minutes {
+			events = append(events, slots.Event{Kind: slots.Granted, ID: "a", Time: noon}, slots.Event{Kind: end, ID: "a", Time: noon.Add(n * time.Minute)})
+		}
+	}
+	if got := usualReboot(events); got != 5*time.Minute {
+		t.Errorf("a reboot takes %v, want the median of the good ones, 5m", got)
+	}
+}
