@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	cdp "github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
@@ -94,6 +95,13 @@ func connect(t *testing.T, c *cluster.Cluster) *clientv3.Client {
 	}
 	t.Cleanup(func() { client.Close() })
 	return client
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func within(t *testing.T, d time.Duration) context.Context {
@@ -276,6 +284,57 @@ func (p *page) fill(name, text string) {
 		input.value = $2;
 		input.dispatchEvent(new Event("input"));
 	}`, name, text)
+}
+
+// submit types into an input and presses Enter.
+func (p *page) submit(name, text string) {
+	p.Helper()
+	p.await(`document.querySelector("[name=" + $1 + "]")`, name)
+	eval[any](p, `{
+		const input = document.querySelector("[name=" + $1 + "]");
+		input.value = $2;
+		input.form.requestSubmit();
+	}`, name, text)
+}
+
+// pressIn clicks on a button in the row of a table whose head begins with a name.
+func (p *page) pressIn(row, text string) {
+	p.Helper()
+	const find = `[...document.querySelectorAll("tr button")].find((e) => e.innerText === $2 && e.closest("tr").querySelector("bdi").innerText === $1)`
+	p.await(find, row, text)
+	eval[any](p, find+`.click()`, row, text)
+}
+
+// confirm presses the button of a question, and waits until the question has closed.
+func (p *page) confirm(action string) {
+	p.Helper()
+	p.press(action)
+	p.await(`![...document.querySelectorAll("dialog button")].some((e) => e.innerText === $1)`, action)
+}
+
+// download presses a button, and returns the path of the file that the browser saves then.
+func (p *page) download(action string) string {
+	p.Helper()
+	events := true
+	if _, err := chromedp.CallBrowser(p.ctx, cdp.SetDownloadBehavior, cdp.SetDownloadBehaviorParams{
+		Behavior: cdp.SetDownloadBehaviorBehaviorAllow, DownloadPath: p.TempDir(), EventsEnabled: &events,
+	}); err != nil {
+		p.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	defer cancel()
+	progress := chromedp.BrowserEvents(ctx, cdp.DownloadProgress)
+	p.press(action)
+	for event, err := range progress {
+		if err != nil {
+			p.Fatalf("the browser did not save the file: %v", err)
+		}
+		if event.State == cdp.DownloadProgressStateCompleted {
+			return event.FilePath
+		}
+	}
+	p.Fatal("the browser did not save the file")
+	return ""
 }
 
 // visit goes to another screen in the same tab.

@@ -19,7 +19,9 @@ func TestConsole(t *testing.T) {
 		name string
 		test func(*testing.T, string, *clientv3.Client)
 	}{
-		{"text", testText}, {"edit", testEdit}, {"place", testPlace}, {"sizes", testSizes}, {"history", testHistory}, {"locks", testLocks}, {"reboots", testReboots}, {"live", testLive}, {"access", testAccess},
+		{"text", testText}, {"edit", testEdit}, {"place", testPlace}, {"sizes", testSizes}, {"history", testHistory},
+		{"restore", testRestore}, {"json", testJSON}, {"search", testSearch}, {"files", testFiles}, {"space", testSpace},
+		{"locks", testLocks}, {"reboots", testReboots}, {"turns", testTurns}, {"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
 	} {
 		t.Run(screen.name, func(t *testing.T) { screen.test(t, member, store) })
 	}
@@ -57,13 +59,14 @@ func testAccess(t *testing.T, member string, store *clientv3.Client) {
 	written := put(t, store, "keyboard/a", "before")
 	p := open(t, member, "#/keys/")
 	p.do(chromedp.EmulateViewport(360, 640))
-	for _, screen := range []string{"cluster/", "keys/text/?view=list", "keys/text/?key=text/large", fmt.Sprintf("keys/?revision=%d&view=changes", written-1), "locks/", "reboots/web", "live/"} {
+	for _, screen := range []string{"cluster/", "keys/text/?view=list", "keys/text/?key=text/large", fmt.Sprintf("keys/?revision=%d&view=changes", written-1), "locks/", "reboots/db", "live/",
+		"space/", "users/", "keys/search/?find=needle"} {
 		p.visit("#/" + screen)
 		p.awaitLoaded()
 		if wide := eval[int](p, `document.documentElement.scrollWidth`); wide > 360 {
 			t.Errorf("%s is %d pixels wide on a phone with 360", screen, wide)
 		}
-		if nameless := eval[[]string](p, `[...document.querySelectorAll("a, button, input, textarea, pre[tabindex], dialog, svg:not([aria-hidden])")]
+		if nameless := eval[[]string](p, `[...document.querySelectorAll("a, button, input, select, textarea, pre[tabindex], dialog, svg:not([aria-hidden])")]
 			.filter((e) => !e.innerText?.trim() && !e.ariaLabel && !e.labels?.length).map((e) => e.outerHTML)`); len(nameless) > 0 {
 			t.Errorf("%s has elements without a name: %q", screen, nameless)
 		}
@@ -91,6 +94,22 @@ func testAccess(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("written 1 time")
 	tabTo("revision")
 	p.sees("Number of a state of the store.")
+}
+
+func testShortcuts(t *testing.T, member string, _ *clientv3.Client) {
+	p := open(t, member, "#/cluster/")
+	p.sees("Connected")
+	p.do(chromedp.KeyEvent("?"))
+	p.sees("Go to Keys")
+	p.confirm("Close")
+	for keys, title := range map[string]string{"gk": "Keys", "gs": "Space", "gl": "Locks", "gr": "Reboots", "gv": "Live", "gu": "Users", "gc": "Cluster"} {
+		p.do(chromedp.KeyEvent(keys))
+		p.await(`document.querySelector("h1")?.innerText === $1`, title)
+	}
+	p.do(chromedp.KeyEvent("gc"), chromedp.KeyEvent("/"))
+	p.await(`document.activeElement.name === "find"`)
+	p.do(chromedp.KeyEvent("gl?" + kb.Enter)) // in a field these are letters
+	p.await(`location.hash.startsWith("#/keys/?find=") && location.hash.endsWith("gl%3f")`)
 }
 
 // hide makes the page believe that its tab is hidden, or shown again.

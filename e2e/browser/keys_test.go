@@ -1,8 +1,11 @@
 package browser
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
 	"strings"
 	"testing"
 
@@ -188,6 +191,185 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 	}
 }
 
+// testRestore writes an old state of one key back, but not over a change that the user has not seen.
+func testRestore(t *testing.T, member string, store *clientv3.Client) {
+	then := put(t, store, "undo/a", "good")
+	if _, err := store.Delete(within(t, patience), "undo/a"); err != nil {
+		t.Fatal(err)
+	}
+	p := open(t, member, fmt.Sprintf("#/keys/undo/?key=undo/a&revision=%d", then))
+	for _, between := range []string{"made again", "changed again"} {
+		p.press("Restore…")
+		put(t, store, "undo/a", between)
+		p.sees("+ " + between) // behind the question
+		p.press("Restore")
+		p.sees("Nothing was written")
+		p.confirm("Cancel")
+	}
+	p.press("Restore…")
+	p.confirm("Restore")
+	if got := contents(t, store, "undo/")["undo/a"]; got != "good" {
+		t.Errorf("the restored value is %q", got)
+	}
+	put(t, store, "undo/b", "by another client")
+	p.sees("by another client") // the list follows the store
+}
+
+func testJSON(t *testing.T, member string, store *clientv3.Client) {
+	put(t, store, "json/a", `{"id":12345678901234567890,"on":[true]}`)
+	p := open(t, member, "#/keys/json/?key=json/a")
+	p.press("Edit")
+	const text = "{\n  \"id\": 12345678901234567890,\n  \"on\": [\n    %s\n  ]\n}"
+	p.await(`document.querySelector("textarea")?.value === $1`, fmt.Sprintf(text, "true"))
+	p.await(`getComputedStyle(document.querySelector("textarea")).fontFamily.endsWith("monospace")`)
+	p.fill("value", fmt.Sprintf(text, "flase"))
+	p.sees("This is not JSON: see line 4.")
+	p.press("Go to it")
+	if got := eval[string](p, `(({value, selectionStart: from, selectionEnd: to}) => value.slice(from, to))(document.activeElement)`); got != "    flase" {
+		t.Errorf("the editor has selected %q", got)
+	}
+	p.fill("value", fmt.Sprintf(text, `"a b"`))
+	p.press("Review the change")
+	p.press("Save")
+	p.sees("Saved.")
+	if got, want := contents(t, store, "json/")["json/a"], `{"id":12345678901234567890,"on":["a b"]}`; got != want {
+		t.Errorf("the page has saved %s, want %s", got, want)
+	}
+
+	// Each character, put at each place of a document: where this browser names a line, the page names the same.
+	// At the end of a text, the page names the last line that is not empty.
+	wrong := eval[[]string](p, `import("./value.js").then(({wrongLine}) => [...$1].flatMap((_, at) => [...$2].flatMap((c) => [0, 1].flatMap((cut) => {
+		const text = $1.slice(0, at) + c + $1.slice(at + cut);
+		try {
+			JSON.parse(text);
+			return wrongLine(text) === 0 ? [] : text;
+		} catch ({message}) {
+			const line = Number(message.match(/line (\d+)/)?.[1]);
+			return (line ? wrongLine(text) === Math.min(line, text.trimEnd().split("\n").length) : wrongLine(text) > 0) ? [] : text;
+		}
+	}))))`, "{\n\"a\": [\n1.5,\n{},\n[]\n],\n\"b\\\"\": {\"c\":\nnull}\n}", "{}[],:\"\\\n x1-")
+	if len(wrong) > 0 {
+		t.Errorf("the page names the wrong line of %q", wrong)
+	}
+}
+
+func testSearch(t *testing.T, member string, store *clientv3.Client) {
+	for key, value := range map[string]string{
+		"search/deep/er/Needle": "in the name", "search/value": "Straße, " + markup + " NEEDLE", "search/binary": "\xffneedle", "search/hay": "hay", "searching": "needle",
+	} {
+		put(t, store, key, value)
+	}
+	p := open(t, member, "#/keys/search/")
+	p.submit("find", "needle")
+	p.sees("Searched 4 of 4 keys")
+	p.await(`[...document.querySelectorAll(".keys tbody tr")].map((row) => row.firstChild.innerText + " " + row.querySelector("mark").innerText).join() ===
+		"binary needle,deep/er/Needle ,value NEEDLE"`)
+	p.press("value")
+	p.sees("written 1 time")
+	p.sees("Found 3.")
+	p.submit("find", "straße")
+	p.sees("Found 1.")
+	p.submit("find", "nowhere")
+	p.sees("No name and no value here contains this.")
+
+	p.visit("#/keys/place/?find=V")
+	p.sees("Stopped after 200 of 250 keys")
+	p.press("Continue")
+	p.sees("Searched 250 of 250 keys")
+	p.sees("Found 250.")
+}
+
+// testFiles exports a folder, and imports it after changes.
+func testFiles(t *testing.T, member string, store *clientv3.Client) {
+	for key, value := range map[string]string{
+		"files/\xff\x00": "\xfe\x00", "files/empty": "", "files/ü": "\ufeff\"\\\r\n", "files/large": strings.Repeat("v", 1<<20),
+	} {
+		put(t, store, key, value)
+	}
+	putMany(t, store, "files/many/", 0, 100)
+	putMany(t, store, "files/many/", 100, 100)
+	want := contents(t, store, "files/")
+	lease, err := store.Grant(within(t, patience), 3600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	put(t, store, "files/leased", "mine", clientv3.WithLease(lease.ID))
+
+	p := open(t, member, "#/keys/files/")
+	p.press("Export…")
+	exported, err := os.ReadFile(p.download("Export"))
+	if err != nil || !json.Valid(exported) || !bytes.Contains(exported, []byte(`{"key":"files/many/0000007","value":"v"}`)) {
+		t.Fatalf("the exported file is %.300q, %v", exported, err)
+	}
+	if _, err := store.Delete(within(t, patience), "files/", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	compare := func(file string) {
+		p.press("Import…")
+		eval[any](p, `{
+			const chosen = new DataTransfer();
+			chosen.items.add(new File([$1], "keys.json"));
+			document.querySelector("[type=file]").files = chosen.files;
+		}`, file)
+		p.press("Compare")
+	}
+	for file, problem := range map[string]string{
+		"{\n\"keys\": [,]}": "see its line 2", "null": `no list "keys"`, `{"keys": [null]}`: "Entry 1",
+		`{"keys": [{"key": "files/a", "value": ""}, {"key": "files/b", "value": 1}]}`:       "Entry 2",
+		`{"keys": [{"key": "files/a", "value_base64": "?"}]}`:                               "Entry 1",
+		`{"keys": [{"key": "files/a", "value": ""}, {"key": "files/a", "value": "again"}]}`: "files/a twice",
+	} {
+		compare(file)
+		p.sees(problem)
+		p.confirm("Cancel")
+	}
+
+	put(t, store, "files/empty", "filled")
+	put(t, store, "files/many/0000007", "v")
+	compare(string(exported))
+	p.sees("202 new, 1 overwritten, 1 the same.")
+	p.sees("Left out: 1 key with a lease.")
+	put(t, store, "files/empty", "unseen")
+	p.press("Import")
+	p.sees("Nothing was written")
+	p.confirm("Cancel")
+	if got := contents(t, store, "files/"); len(got) != 2 || got["files/empty"] != "unseen" {
+		t.Errorf("refused imports have left %d keys, and %q in files/empty", len(got), got["files/empty"])
+	}
+	compare(string(exported))
+	p.confirm("Import")
+	if got := contents(t, store, "files/"); !maps.Equal(got, want) {
+		t.Errorf("the imported keys are %.20q, want %.20q", got, want)
+	}
+}
+
+// testSpace uses the keys of testSizes.
+func testSpace(t *testing.T, member string, store *clientv3.Client) {
+	put(t, store, "sizes/a/b", strings.Repeat("v", 50<<10))
+	p := open(t, member, "#/space/sizes/")
+	p.await(`[...document.querySelectorAll(".sizes tbody tr")].map((row) => row.firstChild.innerText + row.querySelector("meter").ariaLabel).join() ===
+		"large/85 %,a/14 %,small/0 %"`)
+	p.sees("A compaction would free 200 KiB more.")
+	p.press("Set a limit…")
+	p.fill("keys", "3")
+	p.fill("bytes", "a lot")
+	p.press("Set the limit")
+	p.sees("Write the size as a number with a unit")
+	p.fill("bytes", "1.5 MiB")
+	p.confirm("Set the limit")
+	p.sees("3 of 3")
+	p.sees("150 KiB of 1.5 MiB")
+	if _, err := store.Put(within(t, patience), "sizes/more", ""); err == nil {
+		t.Error("the store has accepted a key beyond the limit")
+	}
+	p.press("Change…")
+	p.fill("keys", "0")
+	p.confirm("Set the limit")
+	put(t, store, "sizes/more", "")
+	p.sees("Keys without a folder")
+	p.sees("of 1.5 MiB")
+}
+
 // TestMillionKeys checks that the first screen needs as many requests for a million keys as for a few.
 func TestMillionKeys(t *testing.T) {
 	const keys, batch = 1_000_000, 10_000
@@ -199,22 +381,35 @@ func TestMillionKeys(t *testing.T) {
 	putMany(t, store, "few/", 0, 200)
 	cost := map[string]int{}
 	for _, prefix := range []string{"few/", "many/"} {
-		p := open(t, c.Members[0].ClientURL, "#/keys/"+prefix)
+		p := open(t, c.Members[0].ClientURL, "#/live/")
+		p.awaitCurrent()
+		// The page counts for itself, because it reads the list again after each change of the store, such as a login.
+		eval[any](p, `{
+			let requests = 0;
+			const send = fetch;
+			window.fetch = (url, options) => (requests += url.pathname.startsWith("/v3/kv/"), send(url, options));
+			new MutationObserver(() => window.cost ||= document.querySelectorAll(".preview bdi").length === 100 && requests)
+				.observe(document, {subtree: true, childList: true});
+		}`)
+		p.visit("#/keys/" + prefix)
 		p.await(`document.querySelectorAll(".keys tbody tr").length === 100 && document.querySelectorAll(".preview bdi").length === 100`)
-		p.awaitStreams("/coord.v1/members/observe")
-		cost[prefix] = eval[int](p, `performance.getEntriesByType("resource").filter((e) => e.name.includes("/v3/")).length`)
+		cost[prefix] = eval[int](p, `window.cost`)
 		p.press("Show more")
 		p.await(`document.querySelectorAll(".keys tbody tr").length === 200`)
-		t.Logf("%s: milliseconds until the page showed its keys, and for the keys alone: %s", prefix, eval[string](p, `(() => {
-			const {startTime, responseEnd} = performance.getEntriesByType("resource").find((e) => e.name.endsWith("/v3/kv/range"));
-			return Math.round(responseEnd) + ", " + Math.round(responseEnd - startTime);
-		})()`))
+		t.Logf("%s: milliseconds for the keys of the first screen: %d", prefix, eval[int](p,
+			`Math.round(performance.getEntriesByType("resource").find((e) => e.name.endsWith("/v3/kv/range")).duration)`))
 	}
-	if cost["many/"] != cost["few/"] {
+	if cost["many/"] != cost["few/"] || cost["few/"] == 0 {
 		t.Errorf("the first screens needed the numbers of requests %v, want the same for both", cost)
 	}
 	p := open(t, c.Members[0].ClientURL, "#/keys/")
 	p.sees("1,000,000 keys")
+
+	// The page stops the search as soon as it has shown progress, however slow this test is.
+	p.submit("find", "nowhere")
+	p.await(`document.querySelector("progress")?.value > 0 && ![...document.querySelectorAll("button")].find((e) => e.innerText === "Stop").click()`)
+	p.sees("Stopped after")
+	p.awaitStreams("/coord.v1/members/observe")
 }
 
 // putMany writes n keys with numbers as names.

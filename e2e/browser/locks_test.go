@@ -58,7 +58,8 @@ func testLocks(t *testing.T, member string, _ *clientv3.Client) {
 	awaitLine(t, next, "waiting")
 	p.sees("<b>nightly</b>")
 	p.sees("1 waiting")
-	p.sees("second")
+	p.await(`/web-1.* holds for \d+ \w+\n/.test(document.body.innerText)`)
+	p.await(`/second.* waits for ([2-9]|\d\d+) /.test(document.body.innerText)`) // long enough to be shown later
 
 	p.press("Ask to release…")
 	p.fill("reason", "deployment")
@@ -76,6 +77,7 @@ func testLocks(t *testing.T, member string, _ *clientv3.Client) {
 	}
 	awaitLine(t, next, "granted")
 	p.await(`!document.body.innerText.includes("web-1")`)
+	p.await(`/second.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 
 	request(ctx, t, member, "/coord.v1/barriers/hold", `{"name": "migration"}`).Body.Close()
 	p.press("Open…")

@@ -1,14 +1,13 @@
 package browser
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
+	"strings"
 	"testing"
 
-	cdp "github.com/chromedp/cdproto/browser"
-	"github.com/chromedp/chromedp"
 	"github.com/coordd/coordd/e2e/cluster"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -80,28 +79,72 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 
 // testSnapshot saves a snapshot as a user does, and lets coordctl check it.
 func testSnapshot(t *testing.T, p *page) {
-	events := true
-	if _, err := chromedp.CallBrowser(p.ctx, cdp.SetDownloadBehavior, cdp.SetDownloadBehaviorParams{
-		Behavior: cdp.SetDownloadBehaviorBehaviorAllow, DownloadPath: t.TempDir(), EventsEnabled: &events,
-	}); err != nil {
+	p.press("Save a snapshot…")
+	if out, err := exec.Command(program(t, "coordctl"), "snapshot", "status", p.download("Save")).CombinedOutput(); err != nil {
+		t.Errorf("the snapshot is damaged: %v: %s", err, out)
+	}
+}
+
+// TestChangeMembers replaces a dead member, starts the new one with the flags that the page shows, and removes and adds one.
+func TestChangeMembers(t *testing.T) {
+	c := start(t, 3)
+	p := open(t, c.Members[0].ClientURL, "")
+	dead := c.Members[2]
+	dead.Kill()
+	c.Forget(dead)
+	fresh, err := c.Prepare()
+	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
-	defer cancel()
-	progress := chromedp.BrowserEvents(ctx, cdp.DownloadProgress)
-	p.press("Save a snapshot…")
-	p.press("Save")
-	for event, err := range progress {
-		if err != nil {
-			t.Fatalf("the browser did not save the snapshot: %v", err)
-		}
-		if event.State != cdp.DownloadProgressStateCompleted {
-			continue
-		}
-		if out, err := exec.Command(program(t, "coordctl"), "snapshot", "status", event.FilePath).CombinedOutput(); err != nil {
-			t.Errorf("the snapshot is damaged: %v: %s", err, out)
-		}
-		return
+	p.sees(dead.Name + " does not answer")
+	p.pressIn(c.Members[1].Name, "Remove…")
+	p.fill("sure", c.Members[1].Name)
+	p.press("Remove")
+	p.sees("Start or remove the silent members first.")
+	p.confirm("Cancel")
+	p.pressIn(dead.Name, "Replace…")
+	p.sees("The cluster then has 2 voters. If one more fails, nothing can be written.")
+	p.fill("name", fresh.Name)
+	p.fill("url", "10.0.0.4")
+	p.press("Replace")
+	p.sees("Write the peer URL with its scheme and port")
+	p.fill("url", fresh.PeerURL)
+	p.confirm("Replace")
+	p.sees("Start " + fresh.Name + " now")
+	if err := fresh.Start(strings.Fields(strings.ReplaceAll(p.text("dialog pre"), `\`, ""))...); err != nil {
+		t.Fatal(err)
+	}
+	p.confirm("Close")
+	if err := fresh.AwaitReady(within(t, patience)); err != nil {
+		t.Fatal(err)
+	}
+	p.pressIn(fresh.Name, "Promote…")
+	p.confirm("Promote")
+	p.sees("The cluster works. 1 member may fail")
+
+	p.pressIn(fresh.Name, "Remove…")
+	p.fill("sure", c.Members[1].Name)
+	p.press("Remove")
+	p.sees("Type " + fresh.Name + " if you mean this member.")
+	p.fill("sure", fresh.Name)
+	p.confirm("Remove")
+	c.Forget(fresh)
+	fresh.Kill()
+
+	p.press("Add a member…")
+	p.fill("name", "later")
+	p.fill("url", fresh.PeerURL)
+	p.confirm("Add")
+	list, err := connect(t, c).MemberList(within(t, patience))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]bool{}
+	for _, m := range list.Members {
+		got[m.Name] = m.IsLearner
+	}
+	if want := map[string]bool{c.Members[0].Name: false, c.Members[1].Name: false, "": true}; !maps.Equal(got, want) {
+		t.Errorf("the members, and whether they are learners: %v, want %v", got, want)
 	}
 }
 

@@ -1,41 +1,120 @@
 package browser
 
 import (
+	"syscall"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/cluster"
 )
 
-// screens are the addresses of all screens, with a text that each shows for an empty store.
-var screens = map[string]string{
-	"#/cluster/": "This cluster has one member.",
-	"#/keys/":    "The store is empty.",
-	"#/locks/":   "Nobody holds anything.",
-	"#/reboots/": "No machine takes part yet.",
-	"#/live/":    "Waiting for changes",
+// screens are the addresses of all screens, with what each shows for an empty store, and which permission it names to a
+// user without a role.
+var screens = map[string]struct{ empty, needs string }{
+	"#/cluster/":                      {"This cluster has one member.", ""}, // every user may see it
+	"#/keys/":                         {"The store is empty.", "permission to read all keys"},
+	"#/keys/a/?key=a/b":               {"There is no such key now.", "permission to read the key a/b"},
+	"#/keys/a/?find=word":             {"No name and no value here contains this.", "permission to read the keys that begin with a/"},
+	"#/keys/?revision=1&view=changes": {"Nothing here differs", "permission to read all keys"},
+	"#/space/":                        {"nothing takes room", "permission to read all keys"},
+	"#/locks/":                        {"Nobody holds anything.", "permission to read the keys that begin with /coordd/"},
+	"#/reboots/":                      {"No machine takes part yet.", "permission to read the keys that begin with locksmith/"},
+	"#/live/":                         {"Waiting for changes", "permission to read all keys"},
+	"#/users/":                        {"A user has roles", "It needs the role root."},
 }
 
-// TestStatesOfScreens checks that each screen tells the present from the past: with an empty store, while its member is
-// dead, and when the member is back.
+// TestStatesOfScreens takes each screen through: store empty, member killed, member back, session expired, permission
+// missing, permission granted.
 func TestStatesOfScreens(t *testing.T) {
-	c := startSpec(t, cluster.Spec{Size: 1, NoUsers: true})
-	m := c.Members[0]
+	c := start(t, 1)
+	m, store := c.Members[0], connect(t, c)
+	_, err := store.UserAdd(within(t, patience), "anna", "secret")
+	must(t, err)
+	_, err = store.UserGrantRole(within(t, patience), "anna", "root")
+	must(t, err)
 	pages := map[string]*page{}
-	for address, empty := range screens {
+	for address := range screens {
 		pages[address] = openTab(t, m.ClientURL, address)
-		pages[address].sees(empty)
-		pages[address].sees("Connected")
 	}
+	signIn := func() {
+		t.Helper()
+		for _, p := range pages {
+			p.signIn("anna", "secret")
+		}
+	}
+	areCurrent := func() {
+		t.Helper()
+		for address, p := range pages {
+			p.awaitCurrent()
+			p.sees(screens[address].empty)
+			p.await(`!document.querySelector(".refused")`)
+		}
+	}
+	signIn()
+	areCurrent()
+	for _, address := range eval[[]string](pages["#/keys/"], `[...document.querySelectorAll("header nav a")].map((a) => a.hash)`) {
+		if pages[address] == nil {
+			t.Errorf("this test lacks the screen %s", address)
+		}
+	}
+
 	m.Kill()
-	for _, p := range pages {
-		p.sees("What you see is from")
-		p.await(`!document.querySelector("main :is(.good, .warn, .bad):not(.events *)") && !document.body.innerText.includes("Loading…")`)
-	}
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
 	for address, p := range pages {
-		p.await(`!document.body.innerText.includes("What you see is from")`)
-		p.sees(screens[address])
+		p.awaitOld()
+		p.sees(screens[address].empty)
 	}
+	must(t, m.Start())
+	signIn() // the restart has ended the tokens
+	areCurrent()
+
+	_, err = store.UserChangePassword(within(t, patience), "anna", "secret") // this ends them too
+	must(t, err)
+	for _, p := range pages {
+		p.sees("Your session has ended.")
+		p.awaitOld()
+	}
+	signIn()
+	areCurrent()
+
+	_, err = store.UserRevokeRole(within(t, patience), "anna", "root")
+	must(t, err)
+	for address, p := range pages {
+		if needs := screens[address].needs; needs != "" {
+			p.await(`[...document.querySelectorAll("main .refused")].some((e) => e.innerText.includes($1))`, needs)
+			p.await(`!document.querySelector(".empty") && !document.body.innerText.includes("Loading…")`)
+		}
+	}
+	_, err = store.UserGrantRole(within(t, patience), "anna", "root")
+	must(t, err)
+	areCurrent()
+}
+
+// TestMemberInTrouble checks the two failures that end no stream: the member hangs, or it has lost the others.
+func TestMemberInTrouble(t *testing.T) {
+	c := startSpec(t, cluster.Spec{Size: 2, NoUsers: true})
+	locks, live := openTab(t, c.Members[0].ClientURL, "#/locks/"), openTab(t, c.Members[1].ClientURL, "#/live/")
+	locks.awaitCurrent()
+	live.awaitCurrent()
+	c.Members[1].Signal(syscall.SIGSTOP)
+	locks.sees("This member does not reach a majority.")
+	locks.awaitOld()
+	live.sees("This member does not answer.")
+	live.awaitOld()
+	locks.visit("#/cluster/")
+	locks.sees("Nothing can be written until 1 more member answers.")
+	locks.awaitCurrent()
+	c.Members[1].Signal(syscall.SIGCONT)
+	live.awaitCurrent()
+}
+
+func (p *page) awaitCurrent() {
+	p.Helper()
+	p.await(`document.getElementById("status").innerText === "Connected" && !document.querySelector("[data-old], #age *")`)
+	p.awaitLoaded()
+}
+
+func (p *page) awaitOld() {
+	p.Helper()
+	p.sees("What you see is from")
+	p.await(`document.querySelector("main[data-old]") && !document.querySelector("main :is(.good, .warn, .bad):not(.events *)") &&
+		!document.body.innerText.includes("Loading…")`)
 }

@@ -33,7 +33,7 @@ func TestUsers(t *testing.T) {
 	p.signIn("anna", "wrong")
 	p.sees("authentication failed")
 	p.signIn("anna", "secret of anna")
-	p.sees("permission denied")
+	p.sees("It needs permission to read all keys.")
 	p.press("a/") // the page offers the keys that anna may read
 	p.press("mine")
 	p.sees("for the reader")
@@ -41,15 +41,7 @@ func TestUsers(t *testing.T) {
 	p.fill("value", "changed")
 	p.press("Review the change")
 	p.press("Save")
-	p.await(`document.querySelector(".problem")?.innerText === "permission denied"`)
-
-	for _, screen := range []string{"#/live/b/", "#/reboots/"} {
-		p.visit(screen)
-		p.sees("anna may not see what belongs here: permission denied")
-		p.await(`!document.body.innerText.includes("Loading…")`)
-	}
-	p.visit("#/locks/")
-	p.sees("Perhaps others hold something, but anna may not see it")
+	p.sees("Nothing was written: this needs permission to read and write the key.")
 
 	if left := eval[int](p, `localStorage.length + document.cookie.length`); left != 0 {
 		t.Error("the page stores data outside its tab")
@@ -68,4 +60,72 @@ func TestUsers(t *testing.T) {
 	if !strings.HasPrefix(refused, "3 rpc: invalid request") {
 		t.Errorf("a stream that fails at once has the error %q", refused)
 	}
+}
+
+// TestManageUsers makes users and roles in the page alone, and checks what their clients may do.
+func TestManageUsers(t *testing.T) {
+	c := startSpec(t, cluster.Spec{Size: 1, NoUsers: true, Flags: []string{"--bcrypt-cost", "4"}})
+	p := openTab(t, c.Members[0].ClientURL, "#/users/")
+	mayWrite := func(password, key string, want bool) {
+		t.Helper()
+		config := cluster.Config(c.Endpoints()...)
+		config.Username, config.Password, config.DialTimeout = "anna", password, patience
+		client, err := clientv3.New(config)
+		if err == nil {
+			defer client.Close()
+			_, err = client.Put(within(t, patience), key, "")
+		}
+		if (err == nil) != want {
+			t.Errorf("anna writes %s with the password %s: %v; allowed: %t", key, password, err, want)
+		}
+	}
+	answer := func(action string, fields map[string]string) {
+		t.Helper()
+		for name, text := range fields {
+			p.fill(name, text)
+		}
+		p.confirm(action)
+	}
+	p.press("New role…")
+	answer("Create", map[string]string{"name": markup})
+	p.pressIn(markup, "Permit…")
+	answer("Permit", map[string]string{"kind": "read and write", "key": "/app/"})
+	for name, role := range map[string]string{"root": "root", "anna": markup} {
+		p.press("New user…")
+		p.fill("name", name)
+		p.fill("password", "secret")
+		p.fill("again", "secert")
+		p.press("Create")
+		p.sees("The two passwords differ.")
+		answer("Create", map[string]string{"again": "secret"})
+		p.pressIn(name, "Give a role…")
+		answer("Give the role", map[string]string{"role": role})
+		p.await(`[...document.querySelectorAll("button")].some((e) => e.ariaLabel === $1)`, "Take "+role+" from "+name)
+	}
+	p.press("Turn users on…")
+	p.confirm("Turn them on")
+	p.signIn("root", "secret")
+	p.sees("Every call needs a user.")
+	mayWrite("secret", "/app/a", true)
+	mayWrite("secret", "/apps", false)
+
+	p.pressIn("anna", "New password…")
+	answer("Change the password", map[string]string{"password": "new", "again": "new"})
+	mayWrite("secret", "/app/a", false)
+	mayWrite("new", "/app/a", true)
+	p.press("Take away from " + markup + ": read and write /app/…")
+	p.confirm("Take it away")
+	mayWrite("new", "/app/a", false)
+	p.press("Take " + markup + " from anna")
+	p.confirm("Take it away")
+	p.sees("none")
+	for _, name := range []string{markup, "anna"} {
+		p.pressIn(name, "Delete…")
+		p.confirm("Delete")
+		p.await(`!document.querySelector("main").innerText.includes($1)`, name)
+	}
+	p.press("Turn users off…")
+	p.confirm("Turn them off")
+	p.sees("Users are off")
+	put(t, connect(t, c), "without", "a user")
 }

@@ -4,6 +4,7 @@
 const member = new URL("../", document.baseURI);
 const storageKey = "coordd-session"; // of the tab; it ends with it
 const silenceMillis = 25_000; // a stream that says something every ten seconds is broken then
+const probeMillis = 10_000;
 
 let session = JSON.parse(sessionStorage.getItem(storageKey) ?? "null"); // {name, token}
 let signIn; // asks the user for name and password
@@ -39,7 +40,18 @@ export function signOut() {
 
 // call returns the answer to one request.
 export async function call(path, request = {}, signal) {
-  return (await post(path, request, signal)).json();
+  return (await post(path, request, signal)).json().catch(lost);
+}
+
+// probe returns whether the member is "ready", "alone" without a majority, or "silent". It needs no user.
+export function probe() {
+  return fetch(new URL("readyz/linearizable_read", member), {cache: "no-store", signal: AbortSignal.timeout(probeMillis)})
+    .then(async (response) => (await response.text(), response.status === 503 ? "alone" : "ready")).catch(() => "silent");
+}
+
+// lost explains the error of a connection.
+function lost(error) {
+  throw error.name === "AbortError" ? error : new Refusal(14, "This member does not answer.");
 }
 
 // stream returns the answers to one request, until the loop that reads them ends.
@@ -48,7 +60,7 @@ export async function* stream(path, request, signal) {
   try {
     let rest = "";
     for (;;) {
-      const {done, value} = await reader.read();
+      const {done, value} = await reader.read().catch(lost);
       if (done) return;
       const lines = (rest + value).split("\n");
       rest = lines.pop();
@@ -79,22 +91,20 @@ async function post(path, request, signal) {
 
 // signedIn waits for a user after a call was refused with this session.
 async function signedIn(refused) {
-  if (session !== refused) return; // somebody has signed in since
-  followed?.report(); // the member answers again
-  signingIn ??= signIn().finally(() => signingIn = null);
+  if (session !== refused && !signingIn) return; // somebody has signed in since
+  followed?.report(new Refusal(16, "Not signed in"));
+  signingIn ??= signIn().finally(() => {
+    signingIn = null;
+    reconnect(); // the stream may have the rights of the last session
+  });
   await signingIn;
 }
 
-async function send(path, request, signal) {
+function send(path, request, signal) {
   const headers = {"Content-Type": "application/json"};
   const body = [request].flat().map((part) => JSON.stringify(part)).join("\n"); // a stream may take several
   if (session) headers.Authorization = session.token;
-  try {
-    return await fetch(new URL(path, member), {method: "POST", body, headers, signal});
-  } catch (error) {
-    if (signal?.aborted) throw error;
-    throw new Refusal(14, "This member does not answer.");
-  }
+  return fetch(new URL(path, member), {method: "POST", body, headers, signal}).catch(lost);
 }
 
 async function refusalOf(response) {
@@ -104,7 +114,7 @@ async function refusalOf(response) {
     const {code, message} = answer.error ?? answer; // a stream wraps its error, also the first one
     return new Refusal(code, message);
   } catch {
-    return new Refusal(2, text || response.statusText);
+    return new Refusal(response.status > 501 ? 14 : 2, text || response.statusText); // a proxy may have lost the member
   }
 }
 
@@ -116,12 +126,10 @@ let followed; // what the page follows: one stream at a time
 let connection; // its AbortController while the page is visible
 
 // follow gives all answers to a request to receive, and connects again when the stream breaks. It
-// replaces what was followed before. A hidden page has no stream: report gets true when one begins,
-// and why it ended otherwise.
+// replaces what was followed before. report gets why a stream has ended. A hidden page has no stream.
 export function follow({path, request, receive, report, speaks = false}) {
-  unfollow();
   followed = {path, request, receive, report, speaks};
-  if (!document.hidden) connect(followed);
+  reconnect();
 }
 
 export function unfollow() {
@@ -129,10 +137,12 @@ export function unfollow() {
   connection?.abort();
 }
 
-document.addEventListener("visibilitychange", () => {
+function reconnect() {
   connection?.abort();
   if (!document.hidden && followed) connect(followed);
-});
+}
+
+document.addEventListener("visibilitychange", reconnect);
 
 async function connect(wanted) {
   const own = connection = new AbortController();
@@ -149,7 +159,6 @@ async function connect(wanted) {
           clearTimeout(timer);
           timer = setTimeout(end, silenceMillis);
         }
-        wanted.report(true);
         wanted.receive(answer);
         pause = 250;
       }

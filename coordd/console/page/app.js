@@ -1,23 +1,22 @@
-// The frame around the screens: navigation, connection and login.
+// The frame around the screens: navigation, shortcuts and login.
 
-import {authenticate, call, onSignIn, signOut, unfollow, user} from "./api.js";
+import {authenticate, onSignIn, signOut, user} from "./api.js";
 import {ask} from "./dialog.js";
-import {el, fade, render} from "./dom.js";
-import {clock} from "./format.js";
-import {current, link} from "./route.js";
+import {button, el, render} from "./dom.js";
+import {current, go, link} from "./route.js";
+import {forget} from "./state.js";
 import {explainTerms} from "./terms.js";
 import * as cluster from "./cluster.js";
 import * as keys from "./keys.js";
 import * as live from "./live.js";
 import * as locks from "./locks.js";
 import * as reboots from "./reboots.js";
+import * as space from "./space.js";
+import * as users from "./users.js";
 
-const screens = {cluster, keys, locks, reboots, live};
+const screens = {cluster, keys, space, locks, reboots, live, users};
 const main = document.getElementById("main");
 let shown = ""; // name of the screen
-let close; // ends what it shows
-let answered; // when the screen's stream last said something
-let others; // the members that serve this page too
 
 function show() {
   const route = current();
@@ -26,67 +25,95 @@ function show() {
     return;
   }
   const screen = screens[route.screen];
-  close?.(); // what it still loads is for another address
   if (shown !== route.screen) {
-    unfollow();
-    report();
+    forget();
     main.replaceChildren();
     if (shown) main.focus();
     shown = route.screen;
     document.title = `${screen.title} · ${location.host}`;
   }
   frame();
-  close = screen.show(main, route, report);
+  screen.show(main, route);
 }
 
 function frame() {
   render(document.querySelector("nav"), Object.entries(screens).map(([name, {title}]) =>
     el("a", {href: link(name), "aria-current": name === shown && "page"}, title)));
-  render(document.getElementById("account"), user() && [
-    el("span", {}, user()), el("button", {type: "button", class: "quiet", onclick: leave}, "Sign out")]);
+  render(document.getElementById("account"), user() && [el("span", {}, user()), button("Sign out", leave, "quiet")],
+    button("Shortcuts", listShortcuts, "quiet wide"));
 }
 
-// report tells how the stream of the screen is: true, why it broke, or nothing without one. Without its stream, a screen
-// shows the past, or nothing at all to a user without permission.
-function report(state) {
-  const broken = state instanceof Error;
-  const refused = broken && state.code === 7;
-  answered = broken ? answered : state && new Date();
-  if (state === true && !others) findOthers();
-  main.toggleAttribute("data-old", broken);
-  if (broken) fade(main);
-  render(document.getElementById("age"), refused ? el("p", {class: "empty"}, `${user() ?? "Your user"} may not see what belongs here: ${state.message}. An administrator can grant it to a role of this user.`)
-    : broken && answered && el("p", {class: "summary"}, `What you see is from ${clock(answered)}. It may be different now. `, others?.length > 0 && ["Ask another member: ", others.map(({name, clientURLs}) => [
-      el("a", {href: new URL(`console/${location.hash}`, `${clientURLs[0]}/`).href}, el("bdi", {}, name)), " "])]));
-  render(document.getElementById("status"), state &&
-    el("span", {class: broken ? "bad" : "good"}, broken ? `${state.message} Trying again…` : "Connected"));
-}
-
-async function findOthers() {
-  others = [];
-  const {header, members} = await call("v3/cluster/member/list").catch(() => ({}));
-  others = (members ?? []).filter(({ID, clientURLs}) => ID !== header.member_id && clientURLs?.length > 0);
+// showAnew loads everything again, for another user.
+function showAnew() {
+  shown = "";
+  show();
 }
 
 function leave() {
   signOut();
-  shown = ""; // everything is loaded again, for another user
-  show();
+  showAnew();
 }
 
 onSignIn(async () => {
+  const before = user();
   signOut();
-  await ask({
-    title: "Sign in",
-    text: "This cluster has users. You see and change what your user may.",
-    fields: {name: {label: "User", required: true, autocomplete: "username"}, password: {label: "Password", type: "password", autocomplete: "current-password"}},
-    action: "Sign in",
-    open: false,
-    run: ({name, password}) => authenticate(name, password),
-  });
   frame();
+  const run = ({name, password}) => authenticate(name, password).catch((error) => {
+    if (!/not enabled/.test(error.message)) throw error; // else the cluster needs no users any more
+  });
+  await ask({
+    title: "Sign in", action: "Sign in", open: false, run,
+    text: before ? "Your session has ended. Sign in again to continue where you were." : "This cluster has users. You see and change what your user may.",
+    fields: {
+      name: {label: "User", value: before, required: true, autocomplete: "username"},
+      password: {label: "Password", type: "password", autocomplete: "current-password", autofocus: Boolean(before)},
+    },
+  });
+  if (before && before !== user()) showAnew();
+  else frame();
 });
 
+// useShortcuts handles the keys from now on. Each screen has a letter that leads to it.
+function useShortcuts() {
+  let last; // the key before
+  document.addEventListener("keydown", (event) => {
+    const {key, target} = event;
+    const isTyping = target.matches("textarea, select, input:not([type=range])");
+    if (event.metaKey || event.ctrlKey !== event.altKey || document.querySelector("dialog")) return; // both together are AltGr
+    if (isTyping) {
+      if (key === "Escape") target.blur();
+      return;
+    }
+    const screen = last === "g" && Object.keys(screens).find((name) => screens[name].letter === key);
+    last = key;
+    if (screen) go(link(screen));
+    else if (key === "?") listShortcuts();
+    else if (key === "/") search();
+    else if (key === "Escape" && !document.querySelector("textarea")) document.querySelector(".close")?.click();
+    else return;
+    event.preventDefault();
+  });
+}
+
+function search() {
+  const field = () => document.querySelector("[type=search]");
+  if (field()) {
+    field().select();
+    field().focus();
+    return;
+  }
+  addEventListener("hashchange", () => field()?.focus(), {once: true});
+  go(link("keys"));
+}
+
+function listShortcuts() {
+  const all = [...Object.values(screens).map(({letter, title}) => [`g ${letter}`, `Go to ${title}`]),
+    ["/", "Search"], ["Esc", "Leave a field, or close a key or a machine"], ["?", "Show this list"]];
+  ask({title: "Keyboard shortcuts", text: el("table", {}, el("tbody", {}, all.map(([keys, meaning]) =>
+    el("tr", {}, el("td", {}, el("kbd", {}, keys)), el("td", {}, meaning)))))});
+}
+
 explainTerms();
+useShortcuts();
 addEventListener("hashchange", show);
 show();

@@ -1,16 +1,18 @@
 // The screen Cluster: every member as it sees itself, and what an operator does with members.
 
-import {call, follow, stream} from "./api.js";
+import {call, stream} from "./api.js";
 import {toArray} from "./bytes.js";
-import {chart, keep} from "./chart.js";
-import {ask, say} from "./dialog.js";
-import {el, render} from "./dom.js";
+import {ask, download, say} from "./dialog.js";
+import {button, cell, el, render, svg, table} from "./dom.js";
 import {count, digits, duration, many, size} from "./format.js";
+import {addMember, promote, removeMember, replaceMember} from "./members.js";
+import {begin, listen} from "./state.js";
 import {term} from "./terms.js";
 
 export const title = "Cluster";
+export const letter = "c";
 
-export function show(main, route, report) {
+export function show(main) {
   const loads = []; // {at, requests, latency, elections} of all members together
   let last; // the response before, with its time
 
@@ -21,11 +23,18 @@ export function show(main, route, report) {
     };
     if (last) measure(last, now, loads);
     last = now;
-    render(main, view(now, loads));
+    draw();
   }
 
-  render(main, heading(), el("p", {class: "note loading"}, "Loading…"));
-  follow({path: "coord.v1/members/observe", request: {}, receive, report, speaks: true});
+  function draw() {
+    render(main, el("div", {class: "title"}, el("h1", {}, title), last && actions(last)),
+      el("p", {class: "lead"}, "The members of this cluster each keep a copy of all data. Here every member tells how it sees itself."),
+      observed.view(() => view(last, loads)));
+  }
+
+  begin(draw);
+  const observed = listen({path: "coord.v1/members/observe", receive, speaks: true, alone: true});
+  draw();
 }
 
 // member returns what the page needs of a MemberView.
@@ -65,21 +74,20 @@ function measure(last, now, loads) {
   loads.splice(0, loads.length, ...keep(loads));
 }
 
-function heading(actions) {
-  return [el("div", {class: "title"}, el("h1", {}, title), actions),
-    el("p", {class: "lead"}, "The members of this cluster each keep a copy of all data. Here every member tells how it sees itself.")];
+function actions(cluster) {
+  const revision = Math.max(...cluster.members.map((m) => m.revision));
+  return el("div", {class: "actions"}, button("Add a member…", () => addMember(cluster)),
+    button("Save a snapshot…", () => saveSnapshot(revision)), button("Compact…", () => compact(revision)));
 }
 
-function view({members, asked, observers, policy}, loads) {
+function view(cluster, loads) {
+  const {members, observers, policy} = cluster;
   const leader = leaderOf(members);
   const index = Math.max(...members.map((m) => m.index));
   const newest = (name) => loads.at(-1)?.[name] ?? 0;
   const most = (name) => Math.max(0, ...loads.map((load) => load[name]));
   const points = (name) => loads.map((load) => ({at: load.at, value: load[name]}));
-  const revision = Math.max(...members.map((m) => m.revision));
   return [
-    heading(el("div", {class: "actions"}, el("button", {type: "button", onclick: () => saveSnapshot(revision)}, "Save a snapshot…"),
-      el("button", {type: "button", onclick: () => compact(revision)}, "Compact…"))),
     summary(members),
     policy && upkeep(policy, leaderOf(members)?.plan),
     alarms(members),
@@ -88,23 +96,19 @@ function view({members, asked, observers, policy}, loads) {
       chart("Requests per second", digits(newest("requests")), `at most ${digits(most("requests"))} in the last minutes`, points("requests")),
       chart(term("latency", "Latency"), `${digits(newest("latency"))} ms`, `at most ${digits(most("latency"))} ms in the last minutes`, points("latency")),
       chart(term("elections", "Elections"), count(loads.reduce((sum, load) => sum + load.elections, 0)), "in the last minutes", points("elections"))),
-    el("table", {class: "members cards"},
-      el("thead", {}, el("tr", {}, ["Member", term("leader", "Leader"), term("term", "Term"), term("index", "Index"), term("lag", "Lag"),
-        term("size", "Size"), term("version", "Version"), term("alarm", "Alarms")].map((text) => el("th", {}, text)), el("th", {}, el("span", {class: "unseen"}, "Actions")))),
-      el("tbody", {}, members.map((m) => row(m, {members, asked, leader, index})))),
+    table("members cards", ["Member", term("leader", "Leader"), term("term", "Term"), term("index", "Index"), term("lag", "Lag"),
+      term("size", "Size"), term("version", "Version"), term("alarm", "Alarms"), ""], members.map((m) => row(m, cluster, leader, index))),
     observers.length > 0 && observerTable(observers, index, policy?.barred ?? []),
   ];
 }
 
 // observerTable shows the read replicas, which are no members.
 function observerTable(observers, index, barred) {
-  const cell = (label, ...content) => el("td", {"data-label": label}, el("span", {}, content));
-  return [el("h2", {}, "Observers"), el("p", {class: "note"}, "They serve clients from a copy, and do not vote."), el("table", {class: "members cards"},
-    el("thead", {}, el("tr", {}, ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag")].map((text) => el("th", {}, text)))),
-    el("tbody", {}, observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote}) => el("tr", {},
+  return [el("h2", {}, "Observers"), el("p", {class: "note"}, "They serve clients from a copy, and do not vote."),
+    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote}) => el("tr", {},
       el("th", {scope: "row"}, el("bdi", {}, name), mayVote && el("span", {class: "tag"}, barred.includes(name) ? "must not vote" : "can get a vote"),
         el("div", {class: "note"}, urls[0])),
-      cell("Gets its copy from", source), cell("Index", count(Number(applied))), cell("Lag", count(Math.max(0, index - applied)))))))];
+      cell("Gets its copy from", source), cell("Index", count(Number(applied))), cell("Lag", count(Math.max(0, index - applied))))))];
 }
 
 // leaderOf returns the member that leads by its own account, in the newest term.
@@ -147,16 +151,17 @@ function alarms(members) {
   return [...raised.values()].map(({memberID, alarm}) => {
     const who = members.find(({id}) => id === memberID)?.name ?? memberID;
     return el("p", {class: "summary bad"}, el("strong", {}, `${alarm} on ${who}. `), remedies[alarm] ?? "", " ",
-      el("button", {type: "button", onclick: () => clearAlarm(memberID, alarm, who)}, "Clear the alarm…"));
+      button("Clear the alarm…", () => clearAlarm(memberID, alarm, who)));
   });
 }
 
-function row(m, {members, asked, leader, index}) {
+function row(m, cluster, leader, index) {
+  const {members, asked} = cluster;
   const name = el("th", {scope: "row"}, el("span", {class: m.answered ? "dot good" : "dot bad"}), el("bdi", {}, m.name),
     m.id === asked && el("span", {class: "tag", title: "The member that serves this page"}, "this page"),
     m.learner && el("span", {class: "tag"}, term("learner")), el("div", {class: "note"}, m.url));
-  if (!m.known) return el("tr", {}, name, el("td", {colspan: 8, class: "bad"}, m.error || "It does not answer."));
-  const cell = (label, ...content) => el("td", {"data-label": label}, el("span", {}, content));
+  const buttons = rowActions(m, cluster, leader);
+  if (!m.known) return el("tr", {}, name, el("td", {colspan: 7, class: "bad"}, m.error || "It does not answer."), buttons);
   const sees = members.find(({id}) => id === m.leader)?.name ?? "none";
   const lag = Math.max(0, index - m.applied);
   return el("tr", {class: !m.answered && "stale"}, name,
@@ -165,9 +170,16 @@ function row(m, {members, asked, leader, index}) {
     cell("Size", size(m.size), m.quota > 0 && [el("span", {class: "note"}, ` of ${size(m.quota)}`),
       el("meter", {min: 0, max: m.quota, high: 0.8 * m.quota, value: m.size, "aria-label": "Share of the limit"})]),
     cell("Version", m.version), cell("Alarms", m.alarms.length === 0 ? "none" : el("span", {class: "bad"}, [...new Set(m.alarms.map(({alarm}) => alarm))].join(" "))),
-    el("td", {class: "actions"},
-      m.id !== leader?.id && !m.learner && m.answered && el("button", {type: "button", class: "quiet", onclick: () => moveLeader(m)}, "Make leader…"),
-      m.answered && el("button", {type: "button", class: "quiet", onclick: () => defragment(m)}, "Defragment…")));
+    buttons);
+}
+
+function rowActions(m, cluster, leader) {
+  const mayGo = m.learner || cluster.members.filter(({learner}) => !learner).length > 1;
+  return el("td", {class: "actions"},
+    m.answered && m.id !== leader?.id && (m.learner ? button("Promote…", () => promote(m, cluster), "quiet") : button("Make leader…", () => moveLeader(m), "quiet")),
+    m.answered && button("Defragment…", () => defragment(m), "quiet"),
+    mayGo && m.id !== cluster.asked && button("Replace…", () => replaceMember(m, cluster), "quiet danger"),
+    mayGo && button("Remove…", () => removeMember(m, cluster), "quiet danger"));
 }
 
 const moveLeader = ({id, name}) => ask({
@@ -203,23 +215,43 @@ const clearAlarm = (memberID, alarm, who) => ask({
   run: () => call("v3/maintenance/alarm", {action: "DEACTIVATE", memberID, alarm}),
 });
 
-const saveSnapshot = (revision) => {
-  const progress = el("p", {role: "status"});
-  const ended = new AbortController();
-  return ask({
-    title: "Save a snapshot?", action: "Save", fields: {},
-    text: ["You get a file with all keys, users and permissions of this moment. coordctl snapshot restore makes a cluster from it.", progress],
-    run: async () => {
-      let parts = [];
-      for await (const {blob = "", remaining_bytes: left = 0} of stream("v3/maintenance/snapshot", {}, ended.signal)) {
-        parts.push(toArray(atob(blob)));
-        if (parts.length === 500) parts = [new Blob(parts)]; // the browser may put it on disk
-        progress.textContent = `${size(left)} left`;
+const saveSnapshot = (revision) => ask({
+  title: "Save a snapshot?", action: "Save",
+  text: "You get a file with all keys, users and permissions of this moment. coordctl snapshot restore makes a cluster from it.",
+  run: async (_, signal, progress) => {
+    async function* parts() {
+      for await (const {blob = "", remaining_bytes: left = 0} of stream("v3/maintenance/snapshot", {}, signal)) {
+        progress(`${size(left)} left`);
+        yield toArray(atob(blob));
       }
-      const address = URL.createObjectURL(new Blob(parts));
-      el("a", {href: address, download: `coordd-${revision}.db`}).click();
-      setTimeout(() => URL.revokeObjectURL(address), 60_000);
-      say("The snapshot is complete.");
-    },
-  }).finally(() => ended.abort());
-};
+    }
+    await download(`coordd-${revision}.db`, parts());
+    say("The snapshot is complete.");
+  },
+});
+
+const width = 300; // of a chart
+const height = 48;
+const longest = 180_000; // milliseconds that it shows
+const shortest = 30_000;
+
+// chart draws points, {at, value} with at in milliseconds, below a number and what it means.
+function chart(label, number, note, points) {
+  const now = points.at(-1)?.at ?? 0;
+  const span = Math.max(shortest, now - (points[0]?.at ?? 0));
+  const top = Math.max(...points.map(({value}) => value), 0);
+  const x = (at) => (width * (1 - (now - at) / span)).toFixed(1);
+  const y = (value) => (height - 2 - (top && (height - 6) * value / top)).toFixed(1);
+  const line = points.map(({at, value}) => `${x(at)},${y(value)}`).join(" ");
+  const first = points.length ? x(points[0].at) : width;
+  return el("figure", {class: "chart"},
+    el("figcaption", {}, label, el("strong", {}, number), el("span", {class: "note"}, note)),
+    svg("svg", {viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: "none", "aria-hidden": "true"},
+      svg("polygon", {points: `${first},${height} ${line} ${width},${height}`}), svg("polyline", {points: line})));
+}
+
+// keep returns the points of the last three minutes.
+function keep(points) {
+  const from = (points.at(-1)?.at ?? 0) - longest;
+  return points.filter(({at}) => at >= from);
+}

@@ -13,6 +13,17 @@ export function svg(tag, attributes, ...children) {
   return fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
 }
 
+export const button = (text, onclick, kind) => el("button", {type: "button", class: kind, onclick}, text);
+
+// table has a column for each head. An empty head is that of the actions.
+export function table(kind, heads, rows) {
+  return el("table", {class: kind},
+    el("thead", {}, el("tr", {}, heads.map((head) => el("th", {}, head || el("span", {class: "unseen"}, "Actions"))))), el("tbody", {}, rows));
+}
+
+// cell is a cell of a table whose rows are cards on a narrow screen. There it shows its label.
+export const cell = (label, ...content) => el("td", {"data-label": label}, el("span", {}, content));
+
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes ?? {})) {
     if (typeof value === "function") element[name] = value;
@@ -67,5 +78,5 @@ function update(old, next) {
   }
   for (const handler of handlers) old[handler] = next[handler];
   updateChildren(old, next);
-  if ("value" in next && old.value !== next.value && old !== document.activeElement) old.value = next.value;
+  if (next.hasAttribute("value") && old.value !== next.value && old !== document.activeElement) old.value = next.value;
 }

@@ -31,14 +31,20 @@ export function duration(seconds) {
   return `${Math.round(s / 86400)} days`;
 }
 
-// since returns how long ago a moment of RFC 3339 was.
+// since returns how long ago a moment was: a Date, milliseconds, or a text of RFC 3339.
 export function since(time) {
-  return duration((Date.now() - Date.parse(time)) / 1000);
+  return duration((Date.now() - new Date(time)) / 1000);
 }
 
 // moment returns a time of RFC 3339 in the reader's time zone.
 export function moment(time) {
   return new Date(time).toLocaleString("sv"); // 2026-03-01 02:10:00
+}
+
+// when returns a moment with its distance from now: "2026-03-01 02:10, in 3 h".
+export function when(time) {
+  const seconds = (new Date(time) - Date.now()) / 1000;
+  return seconds < 1 ? "now" : `${moment(time).slice(0, -3)}, in ${duration(seconds)}`;
 }
 
 export function clock(date) {

@@ -2,9 +2,10 @@
 
 import {name} from "./bytes.js";
 import {ask, say} from "./dialog.js";
-import {el} from "./dom.js";
+import {button, el} from "./dom.js";
 import {count, many, moment} from "./format.js";
 import {go} from "./route.js";
+import {empty, load, redraw} from "./state.js";
 import {before, changes, newestRevision, next, oldest, range, restore, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
@@ -16,7 +17,7 @@ let moving; // the timer of a slider that is dragged
 const scope = ({prefix, key}) => key ? {key} : within(prefix);
 
 // slider chooses a revision. Its arrows go to the changes of what is shown.
-export function slider(at, address, signal, draw) {
+export function slider(at, address, signal) {
   const last = newestRevision();
   const shown = at.revision || last;
   const move = (revision) => go(address({revision: revision >= last ? 0 : revision}));
@@ -42,8 +43,8 @@ export function slider(at, address, signal, draw) {
     timeOf(shown, signal).then((millis) => {
       if (millis) dates.set(shown, `, ${moment(millis)}`);
       else dates.delete(shown);
-      if (millis) draw();
-    });
+      if (millis) redraw();
+    }, () => dates.delete(shown));
   }
   return el("div", {class: at.revision ? "history past" : "history"},
     el("button", {type: "button", onclick: step(before), title: "The state before the last change", "aria-label": "Earlier change"}, "‹"),
@@ -54,20 +55,12 @@ export function slider(at, address, signal, draw) {
 }
 
 // differences is the list of keys that differ between the chosen revision and another one, or now.
-export function differences(at, address, signal, draw) {
+export function differences(at, address, signal, needs) {
   const where = within(at.prefix);
-  let found;
-  let problem;
-
-  async function load() {
-    try {
-      const to = at.other || await present(where, signal);
-      found = {to, keys: await changes(where, Math.min(at.revision, to), Math.max(at.revision, to), signal)};
-    } catch (error) {
-      problem = error;
-    }
-    draw();
-  }
+  const differing = load(async () => {
+    const to = at.other || await present(where, signal);
+    return {to, keys: await changes(where, Math.min(at.revision, to), Math.max(at.revision, to), signal)};
+  }, {needs});
 
   const compare = (event) => {
     event.preventDefault();
@@ -75,7 +68,7 @@ export function differences(at, address, signal, draw) {
     go(address(other && other < at.revision ? {revision: other, other: at.revision} : {other})); // the earlier one first
   };
 
-  const writeBack = () => ask({
+  const writeBack = (found) => ask({
     title: `Restore ${many(found.keys.length, "key")}?`, danger: true, action: "Restore",
     text: `They get the values of revision ${count(at.revision)}, all in one step. Keys that did not exist then are deleted. ` +
       "If somebody changes a key here before that, nothing is written.",
@@ -91,16 +84,13 @@ export function differences(at, address, signal, draw) {
       el("span", {}, "Compared with"),
       el("input", {name: "other", type: "number", min: 1, value: at.other || "", placeholder: "now", "aria-label": "Other revision"}),
       el("button", {}, "Compare"),
-      found?.keys.length > 0 && !at.other && el("button", {type: "button", class: "danger", onclick: writeBack}, "Restore all…"));
-    if (problem) return [head, el("p", {class: "problem", role: "alert"}, problem.message)];
-    if (!found) return [head, el("p", {class: "note loading"}, "Loading…")];
-    if (found.keys.length === 0) return [head, el("p", {class: "empty"}, "Nothing here differs between these revisions.")];
-    return [head, el("table", {class: "keys"},
+      differing.value?.keys.length > 0 && !at.other && button("Restore all…", () => writeBack(differing.value), "danger"));
+    return [head, differing.view(({keys}) => keys.length === 0 ? empty("Nothing here differs between these revisions.") : el("table", {class: "keys"},
       el("thead", {}, el("tr", {}, el("th", {}, "Name"), el("th", {}, "Since then"), el("th", {class: "number"}, term("revision", "Changed at")))),
-      el("tbody", {}, found.keys.map((change) => row(change, at, address))))];
+      el("tbody", {}, keys.map((change) => row(change, at, address)))))];
   }
 
-  return {load, view};
+  return {view};
 }
 
 async function present({key}, signal) {

@@ -1,110 +1,89 @@
 // One key: its value, its lease, and changing it.
 
-import {name, toText} from "./bytes.js";
+import {name} from "./bytes.js";
 import {ask, say} from "./dialog.js";
-import {view as difference} from "./diff.js";
-import {el} from "./dom.js";
+import {button, el} from "./dom.js";
 import {count, duration, many, moment} from "./format.js";
 import {go} from "./route.js";
-import {get, history, lease, remove, restore, save} from "./store.js";
+import {empty, load, redraw, toRead} from "./state.js";
+import {get, history, lease, range, remove, restore, saveAll} from "./store.js";
 import {term} from "./terms.js";
-import {flow, panel, parse, plainHex, readable, views} from "./value.js";
+import {difference, editable, flow, panel, parse, readable, wrongLine} from "./value.js";
 
-// detail shows the chosen key. It calls draw when there is something new.
-export function detail(at, address, signal, draw) {
+// detail shows the chosen key. It calls changed after it has written.
+export function detail(at, address, signal, changed) {
   const {key, revision} = at;
-  let loaded = false;
-  let shown; // the key as it was at the revision, or is
-  let other; // the key now, or at the revision to compare with, while an earlier one is shown
-  let problem;
   let valueState = {};
-  let editing; // {text, view, seen, review}
-  let left; // {seconds, granted} of the lease
-  let past; // {changes, more} of the key
+  let editing; // {text, view, lineEnd, seen, review, problem}
+  let pages = 1; // of the history
 
-  async function reload() {
-    try {
-      shown = await get(key, revision, signal);
-      other = revision ? await get(key, at.other, signal) : undefined;
-      problem = null;
-      loaded = true;
-      if (at.edit && !editing) edit();
-      draw();
-      await reloadLease();
-      past = await history(key, 0, signal).catch(() => null); // a member of an earlier release has none
-    } catch (error) {
-      problem = error;
+  // shown is the key as it is, or was at the revision. Then other is the key now, or at the revision to compare with.
+  const state = load(async (old) => {
+    const shown = await get(key, revision, signal);
+    const other = revision ? await get(key, at.other, signal) : undefined;
+    if (at.edit && !old) edit(shown);
+    return {shown, other};
+  }, {needs: () => toRead(name(key), false)});
+
+  const left = load(async () => { // of its lease
+    const id = !revision && (await range({key, keys_only: true}, signal)).keys[0]?.lease;
+    return id && id !== "0" && {...await lease(id, signal), at: Date.now()};
+  }, {everyMillis: 4000});
+
+  const past = load(async (old) => {
+    let all = await history(key, 0, signal);
+    if (old?.pages === pages && old.changes[0]?.revision === all.changes[0]?.revision && pages > 1) return old;
+    for (let n = 1; n < pages && all.more; n++) {
+      const {changes, more} = await history(key, all.changes.at(-1).revision, signal);
+      all = {changes: [...all.changes, ...changes], more};
     }
-    draw();
+    return {...all, pages};
+  });
+
+  function written(news) {
+    say(news);
+    for (const piece of [state, past]) piece.reload();
+    changed();
   }
 
-  async function loadEarlier() {
-    const {changes, more} = await history(key, past.changes.at(-1).revision, signal);
-    past = {changes: [...past.changes, ...changes], more};
-    draw();
-  }
-
-  // reloadLease asks for the remaining time, and asks again when that is over.
-  async function reloadLease() {
-    left = null;
-    if (!shown || shown.lease === "0" || revision) return;
-    const {left: seconds, granted} = await lease(shown.lease, signal);
-    left = {until: Date.now() + seconds * 1000, granted};
-    tick(left);
-  }
-
-  function tick(counted) {
-    if (signal.aborted || counted !== left) return;
-    if (!document.hidden) {
-      if (Date.now() >= left.until) {
-        reload();
-        return;
-      }
-      draw();
-    }
-    setTimeout(tick, 1000, counted);
-  }
-
-  function edit() {
-    const view = !shown || toText(shown.value) !== null && views(shown.value)[0] !== "Hex" ? "Text" : "Hex";
-    editing = {view, seen: shown, text: !shown ? "" : view === "Hex" ? plainHex(shown.value) : toText(shown.value)};
-    draw();
+  function edit(seen) {
+    editing = {...editable(seen?.value ?? ""), seen};
   }
 
   const leave = () => {
     editing = null;
     if (at.edit) go(address({edit: ""}));
-    draw();
+    redraw();
   };
 
   async function write() {
     try {
-      await save(key, parse(editing.text, editing.view), editing.seen);
-      say("Saved.");
+      await saveAll([{key, value: parse(editing), seen: editing.seen}]);
+      written("Saved.");
       leave();
-      reload();
     } catch (error) {
-      editing.problem = error.message;
-      draw();
+      editing.problem = error.code === 7 ? "Nothing was written: this needs permission to read and write the key." : error.message;
+      redraw();
     }
   }
 
-  const deleteKey = () => ask({
+  // These two get the key as the user saw it: it may change while the question is open.
+  const deleteKey = (shown) => ask({
     title: "Delete this key?", text: [el("p", {class: "key"}, el("bdi", {}, name(key))), "The slider still shows it afterwards, until the history is compacted."],
     action: "Delete", danger: true,
     run: async () => {
       await remove(shown);
-      say("Deleted.");
-      reload();
+      written("Deleted.");
     },
   });
 
-  const writeBack = () => ask({
+  const writeBack = (shown, other) => ask({
     title: "Restore this key?", action: "Restore", danger: true,
-    text: shown ? `It gets its value of revision ${count(revision)}, unless somebody changes it before that.`
+    text: [shown ? `It gets its value of revision ${count(revision)}, unless somebody changes it before that.`
       : `It did not exist at revision ${count(revision)}, so it is deleted, unless somebody changes it before that.`,
+    "Programs that watch the key act on this at once."],
     run: async () => {
-      await restore({key}, [{key, old: shown, now: other}], revision, Number.MAX_SAFE_INTEGER - 1);
+      await restore({key}, [{key, old: shown, now: other}], revision, other?.changed ?? 0);
       say("Restored.");
       go(address({revision: 0}));
     },
@@ -114,85 +93,104 @@ export function detail(at, address, signal, draw) {
     return el("section", {class: "panel", "data-key": key, "aria-label": "Chosen key"},
       el("div", {class: "title"}, el("h2", {class: "key"}, el("bdi", {}, name(key))),
         el("a", {class: "close", href: address({key: ""}), "aria-label": "Close this key"}, "×")),
-      problem ? el("p", {class: "problem", role: "alert"}, problem.message) : !loaded ? el("p", {class: "note loading"}, "Loading…")
-        : editing ? editor() : content());
+      state.view(({shown, other}) => editing ? editor(editing, shown, leave, write) : [content(shown, other), changes()]));
   }
 
-  function content() {
-    if (!shown && !revision) {
-      return [el("p", {class: "empty"}, "There is no such key now. If there was one, the arrow ‹ above shows its last value."),
-        el("button", {type: "button", onclick: edit}, "Create it"), past && changes()];
-    }
+  function content(shown, other) {
+    const change = () => {
+      edit(shown);
+      redraw();
+    };
+    if (!shown && !revision) return [empty("There is no such key now. If there was one, its history below shows it."), button("Create it", change)];
     return [
-      shown ? facts() : el("p", {class: "empty"}, "There was no such key at this revision."),
-      revision > 0 && since(),
-      shown && panel(shown.value, valueState, (state) => {
-        valueState = state;
-        draw();
+      shown ? facts(shown) : empty("There was no such key at this revision."),
+      revision > 0 && since(shown, other),
+      shown && panel(shown.value, valueState, (chosen) => {
+        valueState = chosen;
+        redraw();
       }),
-      !revision && el("div", {class: "actions"}, el("button", {type: "button", onclick: edit}, "Edit"),
-        el("button", {type: "button", class: "danger", onclick: deleteKey}, "Delete…")),
-      past && changes(),
+      !revision && el("div", {class: "actions"}, button("Edit", change), button("Delete…", () => deleteKey(shown), "danger")),
     ];
   }
 
-  // changes lists who changed the key, and when. Each line leads to the state after it.
+  // changes lists who changed the key, and when. Each line leads to the state after it, which can be restored.
   function changes() {
-    return el("section", {class: "changes"}, el("h3", {}, "History"),
-      el("table", {}, el("tbody", {}, past.changes.map((change) => el("tr", {class: change.revision === revision && "chosen"},
-        el("td", {}, el("a", {href: address({revision: change.revision})}, change.time ? moment(change.time) : `Revision ${count(change.revision)}`)),
-        el("td", {}, change.user ?? ""),
-        el("td", {}, change.expired ? "deleted: its lease expired" : change.deleted ? "deleted" : change.version === "1" ? "created" : "changed"))))),
-      past.more && el("button", {type: "button", onclick: () => loadEarlier().catch((error) => say(error.message))}, "Earlier changes"));
+    const earlier = () => {
+      pages++;
+      past.reload();
+    };
+    return el("section", {class: "changes"}, el("h3", {}, "History"), past.view(({changes, more}) => [
+      changes.length === 0 ? el("p", {class: "note"}, "No change is known.") : el("table", {}, el("tbody", {}, changes.map((change) =>
+        el("tr", {class: change.revision === revision && "chosen"},
+          el("td", {}, el("a", {href: address({revision: change.revision})}, change.time ? moment(change.time) : `Revision ${count(change.revision)}`)),
+          el("td", {}, el("bdi", {}, change.user)),
+          el("td", {}, change.expired ? "deleted: its lease expired" : change.deleted ? "deleted" : change.version === "1" ? "created" : "changed"))))),
+      more && button("Earlier changes", earlier, "more"),
+      changes.length > 1 && !revision && el("p", {class: "note"}, "Choose a time to see that state, or to restore it.")]));
   }
 
   // since shows what has become of the key after the chosen revision.
-  function since() {
+  function since(shown, other) {
     const until = at.other ? `revision ${count(at.other)}` : "now";
     if (shown?.changed === other?.changed) return el("p", {class: "note"}, `It did not change until ${until}.`);
     return [
       el("div", {class: "title"}, el("h3", {}, `What changed until ${until}`),
-        !at.other && el("button", {type: "button", class: "danger", onclick: writeBack}, "Restore…")),
+        !at.other && button("Restore…", () => writeBack(shown, other), "danger")),
       !other && el("p", {}, "The key was deleted."),
       difference(shown ? readable(shown.value) : "", other ? readable(other.value) : ""),
       shown && el("h3", {}, "Value then"),
     ];
   }
 
-  function facts() {
+  function facts(shown) {
     return el("p", {class: "facts note"},
       el("span", {}, "Changed at ", term("revision"), ` ${count(shown.changed)}`),
       el("span", {}, term("writes", "written"), ` ${many(shown.writes, "time")}`),
-      shown.lease !== "0" && el("span", {}, term("lease"), left
-        ? `: ${duration((left.until - Date.now()) / 1000)} left of ${duration(left.granted)}` : revision ? " then" : ""));
+      shown.lease !== "0" && el("span", {}, term("lease"), revision ? " then" : left.value &&
+        `: ${duration(left.value.left - (Date.now() - left.value.at) / 1000)} left of ${duration(left.value.granted)}`));
   }
 
-  function editor() {
-    const value = parse(editing.text, editing.view);
-    const old = editing.seen ? editing.seen.value : "";
-    const change = (event) => editing.text = event.target.value;
-    const review = (on) => () => {
-      editing = {...editing, review: on, problem: null};
-      draw();
-    };
-    if (!editing.review) {
-      return [
-        shown?.changed !== editing.seen?.changed && el("p", {class: "problem"}, "Somebody has changed the key meanwhile. Cancel to see the new value."),
-        el("label", {}, editing.view === "Hex" ? "New value, two hexadecimal digits for each byte" : "New value",
-          el("textarea", {name: "value", ...flow(editing.text), "data-key": "edit", rows: 14, spellcheck: "false", value: editing.text, oninput: change}, editing.text)),
-        el("div", {class: "actions"}, el("button", {type: "button", onclick: leave}, "Cancel"),
-          el("button", {type: "button", class: "primary", onclick: review(true)}, "Review the change")),
-      ];
-    }
-    const broken = value === null ? "This is not hexadecimal." : views(old)[0] === "JSON" && views(value)[0] !== "JSON" && "The old value was JSON, and the new one is not.";
+  return {view};
+}
+
+// editor changes the text of editing, and shows the difference before it calls write.
+function editor(editing, present, leave, write) {
+  const {text, view, seen} = editing;
+  const review = (on) => () => {
+    Object.assign(editing, {review: on, problem: null});
+    redraw();
+  };
+  const oninput = ({target}) => {
+    editing.text = target.value;
+    redraw();
+  };
+  const line = (view === "JSON" || !seen && /^\s*[[{]/.test(text)) && wrongLine(text);
+  const wrong = line > 0 && `This is not JSON: see line ${line}. `;
+  if (!editing.review) {
     return [
-      el("p", {}, editing.seen ? "This will change:" : "This will be the value:"),
-      value !== null && difference(readable(old), readable(value)),
-      (editing.problem || broken) && el("p", {class: "problem", role: "alert"}, editing.problem || broken),
-      el("div", {class: "actions"}, el("button", {type: "button", onclick: review(false)}, "Back"),
-        value !== null && el("button", {type: "button", class: "primary", onclick: write}, "Save")),
+      el("p", {class: "problem"}, present?.changed !== seen?.changed && "Somebody has changed the key meanwhile. Cancel to see the new value."),
+      el("label", {}, view === "Hex" ? "New value, two hexadecimal digits for each byte" : editing.lineEnd === null ? "New value" : "New value. It is saved in one line, as it was",
+        el("textarea", {name: "value", ...flow(text), "data-key": "edit", rows: 14, spellcheck: "false", value: text, oninput}, text)),
+      el("p", {class: "problem", role: "status"}, wrong && [wrong, button("Go to it", () => select(line), "quiet")]),
+      el("div", {class: "actions"}, button("Cancel", leave), button("Review the change", review(true), "primary")),
     ];
   }
+  const value = parse(editing);
+  const problem = editing.problem || (value === null ? "This is not hexadecimal." : wrong);
+  return [
+    el("p", {}, seen ? "This will change:" : "This will be the value:"),
+    value !== null && difference(readable(seen?.value ?? ""), wrong ? text : readable(value)),
+    problem && el("p", {class: "problem", role: "alert"}, problem),
+    el("div", {class: "actions"}, button("Back", review(false)), value !== null && button(wrong ? "Save anyway" : "Save", write, wrong ? "danger" : "primary")),
+  ];
+}
 
-  return {reload, view};
+// select marks a line of the editor.
+function select(line) {
+  const field = document.querySelector("textarea");
+  const lines = field.value.split("\n");
+  const end = lines.slice(0, line).join("\n").length;
+  field.focus();
+  field.setSelectionRange(end - lines[line - 1].length, end);
+  field.scrollTop = field.scrollHeight * line / lines.length - field.clientHeight / 2;
 }

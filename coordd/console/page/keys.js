@@ -1,109 +1,105 @@
 // The screen Keys: what is in the store, now or at an earlier revision.
 
-import {Refusal, call, follow, user} from "./api.js";
-import {cut, name, typed} from "./bytes.js";
+import {call, user} from "./api.js";
+import {cut, name, toText, typed} from "./bytes.js";
 import {ask} from "./dialog.js";
-import {el, render} from "./dom.js";
+import {button, el, render, table} from "./dom.js";
+import {exportFolder, importFile} from "./files.js";
 import {count, many, size} from "./format.js";
 import * as history from "./history.js";
 import {detail} from "./key.js";
 import {go, link} from "./route.js";
-import {folders, list, previews, sizes, within} from "./store.js";
+import {begin, empty, followChanges, load, redraw, toRead} from "./state.js";
+import {folders, list, previews, range, scan, usage, within} from "./store.js";
 import {term} from "./terms.js";
 
 export const title = "Keys";
+export const letter = "k";
 
 let kept; // the list that was shown last: it stays while a key is opened and closed
 
-// show draws the screen for one address. It loads the keys, and then what is known of them beside.
-export function show(main, {place: prefix, options}, report) {
-  const ended = new AbortController();
-  const {signal} = ended;
-  const at = {prefix, key: options.key, revision: Number(options.revision ?? 0), other: Number(options.other ?? 0),
+// show draws the screen for one address.
+export function show(main, {place: prefix, options}) {
+  const signal = begin(draw);
+  const at = {prefix, key: options.key, revision: Number(options.revision ?? 0), other: Number(options.other ?? 0), find: options.find,
     flat: options.view === "list", differ: options.view === "changes" && options.revision > 0, edit: options.edit === "1"};
   const address = (change) => link("keys", change.prefix ?? prefix, {...options, edit: "", ...change});
-  const load = at.flat ? list : folders;
-  const id = JSON.stringify([prefix, at.flat, at.revision]);
-  const stays = main.childElementCount > 0 && kept?.id === id && !kept.problem; // main is empty for another user
-  const page = kept = stays ? {...kept} : {id, entries: null, next: null, problem: null, values: new Map(), sizes: new Map()};
-
-  // more loads the next page of the list, or all that is shown again.
-  async function more(again = false) {
-    try {
-      const before = again ? [] : page.entries;
-      const entries = [];
-      let next = again ? null : page.next;
-      do {
-        const part = await load({prefix, from: next, revision: at.revision}, signal);
-        entries.push(...part.entries);
-        next = part.next;
-      } while (again && next && entries.length < page.entries?.length);
-      page.entries = [...before, ...entries];
-      page.next = next;
-      draw();
-      await beside(entries);
-    } catch (error) {
-      if (signal.aborted) return;
-      page.entries ??= [];
-      page.problem = error;
-      if (error instanceof Refusal && error.code === 7) page.permitted = await permitted();
-    }
-    draw();
-  }
-
-  // beside loads the sizes of folders, and the beginnings of values.
-  async function beside(entries) {
-    if (entries.some(({folder}) => folder) && !at.revision) page.sizes = await sizes(prefix, signal);
-    draw();
-    for (const keys of runs(entries)) {
-      for await (const {key, value} of previews(keys, at.revision, signal)) page.values.set(key, value);
-    }
-  }
-
-  const one = at.key && detail(at, address, signal, draw);
-  const differences = at.differ && history.differences(at, address, signal, draw);
+  const stays = main.childElementCount > 0; // main is empty for another user
+  const keys = (at.find ? search : at.differ ? history.differences : listing)(at, address, signal, readable(prefix, "keys", signal), stays);
+  const changed = () => keys.reload?.();
+  const one = at.key && detail(at, address, signal, changed);
 
   function draw() {
-    if (signal.aborted) return;
     render(main,
-      el("div", {class: "title"}, el("h1", {}, title), el("button", {type: "button", onclick: create}, "New key…")),
+      el("div", {class: "title"}, el("h1", {}, title), el("div", {class: "actions"},
+        button("Export…", () => exportFolder(at)), button("Import…", () => importFile(changed)), button("New key…", create))),
       el("p", {class: "lead"}, "The data that programs keep in this cluster. A “/” in a name makes a folder."),
-      el("div", {class: "bar"}, crumbs(prefix, address), el("form", {onsubmit: search},
-        el("input", {name: "prefix", "data-key": prefix, placeholder: "Go to keys that begin with…", "aria-label": "Go to keys that begin with",
-          autocomplete: "off", spellcheck: "false"})), choice(at, address)),
-      history.slider(at, address, signal, draw),
-      el("div", {class: at.key ? "split" : ""},
-        el("section", {class: "stack", "aria-label": "Keys"}, at.differ ? differences.view() : table(page, at, address, more)),
-        one && one.view()));
+      el("div", {class: "bar"}, crumbs(prefix, address),
+        field({name: "prefix", "data-key": prefix}, "Go to keys that begin with", (bytes) => go(address({prefix: bytes, key: "", find: ""}))),
+        field({name: "find", type: "search", "data-key": at.find ?? ""}, "Search names and values", find, at.find), choice(at, address)),
+      history.slider(at, address, signal),
+      el("div", {class: at.key ? "split" : ""}, el("section", {class: "stack", "aria-label": "Keys"}, keys.view()), one && one.view()));
   }
 
-  function search(event) {
-    event.preventDefault();
-    go(link("keys", typed(event.target.prefix.value), {...options, key: "", edit: ""}));
+  function find(word) {
+    if (word && word === at.find) keys.again();
+    else go(address({find: word, key: ""}));
   }
 
   function create() {
     return ask({
-      title: "New key", action: "Continue", fields: {key: {label: "Name", value: name(prefix), required: true, spellcheck: "false"}},
+      title: "New key", action: "Continue", fields: {key: {label: "Name", value: name(prefix), required: true}},
       run: ({key}) => go(address({key: typed(key), revision: 0, view: at.flat ? "list" : "", edit: 1})),
     });
   }
 
-  if (at.key && !at.revision) {
-    const request = {create_request: {key: btoa(at.key)}};
-    follow({path: "v3/watch", request, report, receive: ({events = []}) => {
-      if (events.length === 0) return;
-      one.reload();
-      const {type, kv} = events.at(-1);
-      page.values.set(at.key, atob(kv.value ?? ""));
-      if (type === "DELETE" || kv.version === "1") more(true);
-    }});
-  } else follow({path: "coord.v1/members/observe", request: {}, report, receive: () => {}, speaks: true}); // tells whether the member lives
+  followChanges();
   draw();
-  if (at.differ) differences.load();
-  else more(true);
-  one?.reload();
-  return () => ended.abort();
+}
+
+// field is an input that gives its bytes to enter.
+function field(attributes, label, enter, value) {
+  const onsubmit = (event) => {
+    event.preventDefault();
+    enter(typed(event.target[0].value));
+  };
+  return el("form", {class: "field", onsubmit},
+    el("input", {...attributes, value: value && name(value), placeholder: `${label}…`, "aria-label": label, autocomplete: "off", spellcheck: "false"}));
+}
+
+// listing is the list of the keys and folders. It loads their names, and then what is known of them beside.
+function listing(at, address, signal, needs, stays) {
+  const id = JSON.stringify([at.prefix, at.flat, at.revision]);
+  const own = kept = {id, pages: 1, ...stays && kept?.id === id && {pages: kept.pages, page: kept.piece.value}};
+
+  async function read(old, show) {
+    const page = {entries: [], values: new Map(), sizes: new Map()};
+    for (let n = 0; n < own.pages && page.next !== null; n++) {
+      const part = await (at.flat ? list : folders)({prefix: at.prefix, from: page.next, revision: at.revision}, signal);
+      page.entries.push(...part.entries);
+      page.next = part.next;
+    }
+    if (!old) show({...page, values: new Map()});
+    if (page.entries.some(({folder}) => folder) && !at.revision) {
+      page.sizes = new Map((await usage({prefix: at.prefix, depth: 1}, signal)).folders.map((folder) => [folder.prefix, folder]));
+    }
+    const known = new Map(old?.complete && old.entries.map(({key, changed}) => [key, changed]) || []);
+    const isKnown = ({key, changed}) => known.get(key) === changed;
+    for (const {key} of page.entries.filter(isKnown)) page.values.set(key, old?.values.get(key));
+    for (const keys of runs(page.entries.map((entry) => isKnown(entry) ? {} : entry))) {
+      for await (const {key, value} of previews(keys, at.revision, signal)) {
+        page.values.set(key, value.length > 120 ? `${name(cut(value, 120))}… ${size(value.length)}` : name(value));
+      }
+    }
+    return {...page, complete: true};
+  }
+
+  const {view, reload} = own.piece = load(read, {needs, value: own.page});
+  const more = () => {
+    own.pages++;
+    reload();
+  };
+  return {reload, view: () => view((page) => listView(page, at, address, more))};
 }
 
 // runs returns the keys that have no folder between them.
@@ -117,7 +113,7 @@ function runs(entries) {
 }
 
 // crumbs leads to the folders above.
-function crumbs(prefix, address) {
+export function crumbs(prefix, address) {
   const parts = [el("a", {href: address({prefix: "", key: ""})}, "All keys")];
   for (let end = prefix.indexOf("/", 1); end > 0; end = prefix.indexOf("/", end + 1)) {
     const start = prefix.lastIndexOf("/", end - 1) + 1;
@@ -129,22 +125,20 @@ function crumbs(prefix, address) {
   return el("nav", {class: "crumbs", "aria-label": "Folders above"}, parts);
 }
 
-function choice({flat, differ, revision}, address) {
+function choice({flat, differ, revision, find}, address) {
   const views = [["", "Folders", !flat && !differ], ["list", "List", flat], revision > 0 && ["changes", "Changes", differ]];
   return el("div", {class: "choice", role: "group", "aria-label": "Show keys as"}, views.filter(Boolean).map(([view, text, chosen]) =>
-    el("a", {href: address({view}), "aria-current": chosen && "true"}, text)));
+    el("a", {href: address({view, find: ""}), "aria-current": chosen && !find && "true"}, text)));
 }
 
-function table(page, at, address, more) {
-  if (page.problem) return [el("p", {class: "problem", role: "alert"}, page.problem.message), page.permitted];
-  if (!page.entries) return el("p", {class: "note loading"}, "Loading…");
-  if (page.entries.length === 0) return empty(at);
+function listView(page, at, address, more) {
+  if (page.entries.length === 0) return nothing(at);
   return [
     el("table", {class: "keys"},
       el("thead", {}, el("tr", {}, el("th", {}, "Name"), el("th", {}, "Value"),
         el("th", {class: "number wide"}, term("revision", "Changed at")), el("th", {class: "wide"}, term("lease", "Lease")))),
       el("tbody", {}, page.entries.map((entry) => entry.folder ? folderRow(entry, page, at, address) : keyRow(entry, page, at, address)))),
-    page.next && el("button", {type: "button", class: "more", onclick: () => more()}, "Show more"),
+    page.next && button("Show more", more, "more"),
   ];
 }
 
@@ -163,22 +157,99 @@ function keyRow({key, changed, lease}, page, at, address) {
   const value = page.values.get(key);
   return el("tr", {class: key === at.key && "chosen"},
     el("th", {scope: "row"}, el("a", {href: address({key}), "aria-current": key === at.key && "true"}, el("bdi", {}, name(short || key, 100)))),
-    el("td", {class: "preview"}, value !== undefined && el("bdi", {}, value.length > 120 ? `${name(cut(value, 120))}… ${size(value.length)}` : name(value))),
+    el("td", {class: "preview"}, value !== undefined && el("bdi", {}, value)),
     el("td", {class: "number wide"}, count(changed)),
     el("td", {class: "wide"}, lease !== "0" && el("span", {class: "tag"}, "lease")));
 }
 
-function empty({prefix, revision}) {
-  if (revision) return el("p", {class: "empty"}, "There was no key here at this revision. Move the slider to see other moments.");
-  if (prefix) return el("p", {class: "empty"}, "No key begins like this. If there was one before, the slider above still shows it.");
-  return el("div", {class: "empty"}, el("p", {}, "The store is empty. Write a first key:"), el("pre", {}, "coordctl put greeting hello"));
+function nothing({prefix, revision}) {
+  if (revision) return empty("There was no key here at this revision. Move the slider to see other moments.");
+  if (prefix) return empty("No key begins like this. If there was one before, the slider above still shows it.");
+  return empty("The store is empty. Write a first key:", "coordctl put greeting hello");
 }
 
-// permitted lists the keys that the user may read.
-async function permitted() {
-  const {roles = []} = await call("v3/auth/user/get", {name: user()});
-  const answers = await Promise.all(roles.map((role) => call("v3/auth/role/get", {role})));
-  const starts = answers.flatMap(({perm = []}) => perm).filter(({permType}) => permType !== "WRITE").map(({key}) => atob(key ?? ""));
-  if (starts.length === 0) return el("p", {}, "Your user may read no keys. An administrator can grant a role to it.");
-  return el("p", {}, "You may read: ", [...new Set(starts)].map((key) => [el("a", {href: link("keys", key)}, el("bdi", {}, name(key))), " "]));
+// readable returns what a screen needs to show a prefix, with links to the keys that the user may read instead.
+export function readable(prefix, screen, signal) {
+  let starts; // loaded after the first refusal
+  const read = async () => {
+    const {roles = []} = await call("v3/auth/user/get", {name: user()}, signal);
+    const answers = await Promise.all(roles.map((role) => call("v3/auth/role/get", {role}, signal)));
+    return [...new Set(answers.flatMap(({perm = []}) => perm).filter(({permType}) => permType !== "WRITE").map(({key}) => atob(key ?? "")))];
+  };
+  return () => [toRead(name(prefix)), (starts ??= load(read)).view((keys) => keys.length === 0 ? el("p", {}, "Your user may read no keys.")
+    : el("p", {}, "You may read: ", keys.map((key) => [el("a", {href: link(screen, key)}, el("bdi", {}, name(key))), " "])))];
+}
+
+const hitsAtOnce = 200; // the search stops after so many more
+
+let searched; // the last search: it goes on while a key is opened
+
+const textOf = (bytes) => /[\x80-\xff]/.test(bytes) && toText(bytes) || bytes;
+
+// search returns the view of the keys that contain at.find, in capital or small letters. The store has no index
+// of words, so the page reads them all.
+export function search(at, address, signal, needs, stays) {
+  const where = within(at.prefix);
+  const word = textOf(at.find).toLowerCase();
+  const id = JSON.stringify([at.prefix, at.find, at.revision]);
+  const anew = () => ({id, from: where.key, seen: 0, hits: [], most: hitsAtOnce});
+  if (!stays || searched?.id !== id) searched = anew();
+  let stop;
+
+  async function read(_, show) {
+    const found = searched;
+    stop = new AbortController();
+    const ended = AbortSignal.any([signal, stop.signal]);
+    const {count: all, revision} = await range({...where, revision: at.revision, count_only: true}, signal); // it may be refused by now
+    if (!found.revision) Object.assign(found, {all, revision: at.revision || revision});
+    if (found.done || found.stopped) return found;
+    show(found);
+    try {
+      for await (const keys of scan({...where, key: found.from, revision: found.revision}, ended)) {
+        ended.throwIfAborted();
+        if (!keys.every((key) => look(found, key, word))) return found;
+        show(found);
+      }
+      found.done = true;
+    } catch (error) {
+      if (!stop.signal.aborted) throw error;
+    }
+    return found;
+  }
+
+  const piece = load(read, {needs, value: searched.revision && searched});
+  const change = (how) => () => {
+    stop?.abort();
+    how();
+    piece.reload();
+    redraw();
+  };
+  const again = change(() => searched = anew());
+  const controls = ({done, stopped}) => done ? button("Search again", again) : !stopped ? button("Stop", change(() => searched.stopped = true))
+    : button("Continue", change(() => Object.assign(searched, {stopped: false, most: searched.hits.length + hitsAtOnce})));
+
+  return {again, view: () => piece.view((found) => [
+    el("div", {class: "bar"},
+      el("span", {class: "grow"}, `${found.done ? "Searched" : found.stopped ? "Stopped after" : "Searching:"} ${count(found.seen)} of ${many(found.all, "key")}`,
+        ` at revision ${count(found.revision)}. Found ${count(found.hits.length)}.`),
+      !found.done && el("progress", {max: found.all, value: found.seen, "aria-label": "Keys searched"}), controls(found)),
+    found.hits.length === 0 ? found.done && empty("No name and no value here contains this.")
+      : table("keys", ["Name", "Value"], found.hits.map(({key, around}) => el("tr", {class: key === at.key && "chosen"},
+        el("th", {scope: "row"}, el("a", {href: address({key})}, el("bdi", {}, name(key.slice(at.prefix.length) || key, 100)))),
+        el("td", {class: "key"}, el("bdi", {}, around[0], el("mark", {}, around[1]), around[2])))))])};
+}
+
+// look notes whether a key contains the word, and returns whether the search goes on.
+function look(found, {key, value}, word) {
+  const text = textOf(value);
+  const start = text.toLowerCase().indexOf(word);
+  if (start >= 0 || textOf(key).toLowerCase().includes(word)) {
+    const [from, to] = start < 0 ? [0, 0] : [start, start + word.length];
+    const parts = [(from > 20 ? "…" : "") + text.slice(Math.max(0, from - 20), from), text.slice(from, to), text.slice(to, to + 40)];
+    // split and join make a copy: a slice would keep the whole value in memory.
+    found.hits.push({key, around: parts.map((part) => part.split(/[\p{Cc}\p{Cf}]/u).join(" "))});
+  }
+  found.from = key + "\0";
+  found.stopped = ++found.seen < found.all && found.hits.length >= found.most;
+  return !found.stopped;
 }

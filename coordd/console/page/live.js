@@ -1,29 +1,31 @@
 // The screen Live: changes below a prefix as they happen.
 
 import {cut, name, typed} from "./bytes.js";
-import {follow, unfollow} from "./api.js";
-import {el, render} from "./dom.js";
+import {button, el, render} from "./dom.js";
 import {clock, count, size} from "./format.js";
 import {go, link} from "./route.js";
+import {begin, listen, mute, toRead} from "./state.js";
 import {within} from "./store.js";
 import {term} from "./terms.js";
 
 export const title = "Live";
+export const letter = "v";
 
 const mostRows = 300;
 
-export function show(main, {place: prefix}, report) {
+export function show(main, {place: prefix}) {
   const rows = el("tbody");
   let paused = false;
   let seen = 0; // changes since the screen was opened
   let waiting = []; // rows for the next frame
+  let changes; // the stream
 
   function start() {
     const {key, end} = within(prefix);
-    follow({
+    changes = listen({
       path: "v3/watch",
       request: {create_request: {key: btoa(key), range_end: btoa(end)}},
-      report,
+      needs: () => toRead(name(prefix)),
       receive: (answer) => {
         if (answer.created) waiting.push(divider(seen === 0 ? "Waiting for changes" : "Changes before this line may be missing"));
         for (const event of answer.events ?? []) {
@@ -46,10 +48,8 @@ export function show(main, {place: prefix}, report) {
 
   function pause() {
     paused = !paused;
-    if (paused) {
-      unfollow();
-      report();
-    } else start();
+    if (paused) mute();
+    else start();
     draw();
   }
 
@@ -59,24 +59,29 @@ export function show(main, {place: prefix}, report) {
   }
 
   const head = el("div", {class: "stack"});
+  const list = el("div", {class: "scroll"}, el("table", {class: "events"},
+    el("thead", {}, el("tr", {}, el("th", {class: "wide"}, "Time"), el("th", {}, "What"), el("th", {}, "Key"), el("th", {}, "Value"),
+      el("th", {class: "number wide"}, term("revision", "Revision")))),
+    rows));
   function draw() {
+    const instead = changes.view(() => null);
+    list.hidden = Boolean(instead);
     render(head,
       el("h1", {}, title),
       el("p", {class: "lead"}, "Every change of a key, as it happens. Watching costs the cluster little and changes nothing."),
       el("form", {class: "bar", onsubmit: search},
-        el("input", {class: "grow", name: "prefix", value: name(prefix), placeholder: "All keys, or those that begin with…",
+        el("input", {class: "grow", type: "search", name: "prefix", value: name(prefix), placeholder: "All keys, or those that begin with…",
           "aria-label": "Keys that begin with", autocomplete: "off", spellcheck: "false"}),
         el("button", {}, "Watch"),
-        el("button", {type: "button", class: "primary", onclick: pause}, paused ? "Resume" : "Pause"),
-        el("span", {class: "note", role: "status"}, paused ? "Paused. Resume continues with the present." : `${count(seen)} changes seen`)));
+        button(paused ? "Resume" : "Pause", pause, "primary"),
+        el("span", {class: "note", role: "status"}, paused ? "Paused. Resume continues with the present." : `${count(seen)} changes seen`)),
+      instead);
   }
 
-  draw();
-  main.replaceChildren(head, el("div", {class: "scroll"}, el("table", {class: "events"},
-    el("thead", {}, el("tr", {}, el("th", {class: "wide"}, "Time"), el("th", {}, "What"), el("th", {}, "Key"), el("th", {}, "Value"),
-      el("th", {class: "number wide"}, term("revision", "Revision")))),
-    rows)));
+  begin(draw);
   start();
+  draw();
+  main.replaceChildren(head, list);
 }
 
 function divider(text) {

@@ -1,14 +1,17 @@
 // The screen Locks: who holds what, and who waits for it.
 
-import {call, follow, user} from "./api.js";
+import {call, user} from "./api.js";
 import {ask, say} from "./dialog.js";
-import {el, render} from "./dom.js";
-import {count, many, moment, since} from "./format.js";
+import {button, el, render} from "./dom.js";
+import {count, duration, many, moment, since} from "./format.js";
 import {go, link} from "./route.js";
 import {fromText, toText} from "./bytes.js";
+import {begin, empty, listen, load, refused, toRead} from "./state.js";
+import {events, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
 export const title = "Locks";
+export const letter = "l";
 
 const kinds = {
   KIND_LOCK: ["Lock", "one holder at a time, unless they share it"],
@@ -20,11 +23,13 @@ const kinds = {
 const shownAtFirst = 100;
 const waitersAtFirst = 5;
 
-export function show(main, {place, options}, report) {
+export function show(main, {place, options}) {
+  const signal = begin(draw);
   let wanted = toText(place) ?? "";
   const listings = new Map(); // by path
   const open = new Set(); // those whose waiters are all shown
-  let loaded = false;
+  let loaded = false; // all parts of the first list have come
+  let answers = 0;
   let partial = false; // the user may not see all
   let most = shownAtFirst;
 
@@ -37,32 +42,48 @@ export function show(main, {place, options}, report) {
       if (listing.places?.length || listing.limit !== undefined) listings.set(listing.path, listing);
       else listings.delete(listing.path);
     }
-    if (more) return;
-    loaded = true;
-    draw();
+    loaded ||= !more;
+    if (!more) draw();
+    return ++answers;
   }
 
+  const matching = () => [...listings.entries()].filter(([, {kind, name}]) => name.includes(wanted) && (!options.kind || kind === options.kind))
+    .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
+
+  // The times of a holder never change, so the page asks once for each.
+  const times = load(async (known) => {
+    const all = new Map();
+    for (const [, {name, places = []}] of matching().slice(0, most)) {
+      for (const place of places.filter(({state}) => state === "PLACE_STATE_HOLDING")) {
+        all.set(idOf(place), known.get(idOf(place)) ?? await timesOf(place, name, signal));
+      }
+    }
+    return all;
+  }, {value: new Map()});
+
   function draw() {
-    const found = [...listings.entries()].filter(([, {kind, name}]) => name.includes(wanted) && (!options.kind || kind === options.kind))
-      .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
     render(main,
       el("h1", {}, title),
       el("p", {class: "lead"}, "What programs hold, so that others wait. The holder comes first, then those who wait, in the order of their turns."),
       el("div", {class: "bar"}, filter(), choice()),
-      !loaded ? el("p", {class: "note loading"}, "Loading…") : found.length === 0 ? empty(listings.size, partial)
-        : found.slice(0, most).map(([id, listing]) => card(id, listing, open, draw)),
-      partial && found.length > 0 && el("p", {class: "note"}, `There may be others: ${user()} may not read all keys.`),
-      found.length > most && el("button", {type: "button", class: "more", onclick: () => {
+      observed.view(() => loaded && cards(matching())));
+  }
+
+  function cards(found) {
+    if (found.length === 0) return nothing(listings.size, partial);
+    return [found.slice(0, most).map(([id, listing]) => card(id, listing, times.value, open, draw)),
+      partial && el("p", {class: "note"}, `There may be others: ${user()} may not read all keys.`),
+      found.length > most && button(`Show more of ${count(found.length)}`, () => {
         most += shownAtFirst;
-        draw();
-      }}, `Show more of ${count(found.length)}`));
+        times.reload();
+      }, "more")];
   }
 
   function filter() {
     return el("form", {class: "grow", onsubmit: (event) => {
       event.preventDefault();
       go(link("locks", fromText(event.target.name.value), options));
-    }}, el("input", {name: "name", value: wanted, oninput: (event) => {
+    }}, el("input", {type: "search", name: "name", value: wanted, oninput: (event) => {
       wanted = event.target.value;
       draw();
     }, placeholder: "Find a name…", "aria-label": "Find a name", autocomplete: "off", spellcheck: "false"}));
@@ -74,21 +95,19 @@ export function show(main, {place, options}, report) {
       el("a", {href: link("locks", place, {kind}), "aria-current": kind === (options.kind ?? "") && "true"}, kind ? `${kinds[kind][0]}s` : "All")));
   }
 
+  const observed = listen({path: "coord.v1/places/observe", receive, speaks: true});
   draw();
-  follow({path: "coord.v1/places/observe", request: {}, receive, report, speaks: true});
 }
 
-function empty(others, partial) {
-  if (partial) {
-    return el("div", {class: "empty"}, el("p", {}, `Perhaps others hold something, but ${user()} may not see it. Permission to read the lock's keys shows it:`),
-      el("pre", {}, "coordctl role grant-permission ROLE --prefix read /coordd/locks/nightly/"));
-  }
-  if (others > 0) return el("p", {class: "empty"}, "Nobody holds or waits for anything of this name.");
-  return el("div", {class: "empty"}, el("p", {}, "Nobody holds anything. Run a job under a lock, and it appears here:"),
-    el("pre", {}, "coordctl lock nightly -- sleep 60"));
+const idOf = (place) => `${place.key} ${place.create_revision}`;
+
+function nothing(others, partial) {
+  if (partial) return refused([el("p", {}, `Perhaps others hold something, but ${user()} may not see it.`), toRead("/coordd/")]);
+  if (others > 0) return empty("Nobody holds or waits for anything of this name.");
+  return empty("Nobody holds anything. Run a job under a lock, and it appears here:", "coordctl lock nightly -- sleep 60");
 }
 
-function card(id, {kind, name, limit, places = [], place_count: all = 0}, open, redraw) {
+function card(id, {kind, name, limit, places = [], place_count: all = 0}, times, open, redraw) {
   const [label, meaning] = kinds[kind] ?? [kind, ""];
   const holding = places.filter(({state}) => state !== "PLACE_STATE_WAITING");
   const waiting = places.filter(({state}) => state === "PLACE_STATE_WAITING");
@@ -97,21 +116,28 @@ function card(id, {kind, name, limit, places = [], place_count: all = 0}, open, 
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, name)), el("span", {class: "tag", title: meaning}, label),
       limit !== undefined && el("span", {class: "note"}, `${many(limit, "place")} at a time`),
       kind !== "KIND_BARRIER" && el("span", {class: "note"}, Number(all) > holding.length ? `${count(all - holding.length)} waiting` : "nobody waits")),
-    el("ol", {class: "places"}, holding.map((place) => row(place, kind, name)), shown.map((place, i) => row(place, kind, name, i + 1))),
-    waiting.length > shown.length && el("button", {type: "button", class: "quiet", onclick: () => {
+    el("ol", {class: "places"}, holding.map((place) => row(place, kind, name, times.get(idOf(place)))),
+      shown.map((place, i) => row(place, kind, name, {}, i + 1))),
+    waiting.length > shown.length && button(`Show all ${count(waiting.length)} who wait`, () => {
       open.add(id);
       redraw();
-    }}, `Show all ${count(waiting.length)} who wait`));
+    }, "quiet"));
 }
 
-function row(place, kind, name, turn) {
+// howLong tells how long a holder holds and has waited, as far as that is known.
+function howLong(began, {came, got} = {}, waits) {
+  if (!got) return began && el("span", {class: "note", title: moment(began)}, waits ? ` waits for ${since(began)}` : ` came ${since(began)} ago`);
+  return el("span", {class: "note", title: `Since ${moment(got)}`}, ` holds for ${since(got)}`, got - came >= 500 && `, after waiting ${duration((got - came) / 1000)}`);
+}
+
+function row(place, kind, name, times, turn) {
   const {identity, host, reason, value, token, state, shared, weight, since: began, release_asked: asked} = place;
   const delayed = state === "PLACE_STATE_DELAYED";
-  return el("li", {class: turn ? "waits" : "holds", "data-key": `${place.key} ${place.create_revision}`},
+  return el("li", {class: turn ? "waits" : "holds", "data-key": idOf(place)},
     el("span", {class: turn ? "turn" : delayed ? "tag warn" : "tag good"}, turn ?? (delayed ? "gone" : kind === "KIND_ELECTION" ? "leads" : kind === "KIND_BARRIER" ? "closed" : "holds")),
     el("div", {class: "who"},
       el("strong", {}, el("bdi", {}, identity || value || host || "unnamed")), host && identity && host !== identity && [" on ", el("bdi", {}, host)],
-      began && el("span", {class: "note", title: moment(began)}, ` came ${since(began)} ago`),
+      howLong(began, times, turn),
       shared && el("span", {class: "tag"}, "shared"), Number(weight) > 1 && el("span", {class: "tag"}, many(weight, "place")),
       reason && el("div", {}, el("bdi", {}, reason)),
       value && identity && el("div", {class: "note"}, "says: ", el("bdi", {}, value)),
@@ -119,8 +145,8 @@ function row(place, kind, name, turn) {
       asked && el("div", {class: "note"}, "Asked to release by ", el("bdi", {}, asked.identity || asked.host || "somebody"), asked.reason && [": ", el("bdi", {}, asked.reason)]),
       token && el("div", {class: "note token"}, term("token"), " ", el("code", {title: token}, token))),
     !turn && el("div", {class: "actions"},
-      token && el("button", {type: "button", class: "quiet", onclick: () => askToRelease(token, name)}, "Ask to release…"),
-      Number(place.create_revision) > 0 && el("button", {type: "button", class: "quiet danger", onclick: () => takeAway(place, name)}, kind === "KIND_BARRIER" ? "Open…" : "Break…")));
+      token && button("Ask to release…", () => askToRelease(token, name), "quiet"),
+      Number(place.create_revision) > 0 && button(kind === "KIND_BARRIER" ? "Open…" : "Break…", () => takeAway(place, name), "quiet danger")));
 }
 
 const askToRelease = (token, name) => ask({
@@ -142,3 +168,38 @@ const takeAway = ({key, create_revision: revision}, name) => ask({
     say("It has been taken away.");
   },
 });
+
+// timesOf returns when a holder came and when its turn came, in milliseconds. got is 0 if the history does not tell.
+// Nothing is written when a lock passes to the next in its queue, so its turn is a deletion of other keys.
+async function timesOf(place, name, signal) {
+  const key = atob(place.key);
+  const created = Number(place.create_revision);
+  const written = await timeOf(created, signal);
+  // The key of a barrier, and one below h/, is written by the grant itself.
+  if (/\/(h\/[0-9a-f]{32}|closed)$/.test(key)) return {came: Date.parse(place.since), got: written};
+  const queues = [[key.match(/^(.*\/q\/)[rw]\/[0-9a-f]{32}$/s)?.[1], /^[rw]\/[0-9a-f]{32}(\/d)?$/], [`${fromText(name)}/`, /^[0-9a-f]+(-[0-9a-f]{32})?$/]];
+  let turn = 0;
+  for (const [prefix, pattern] of queues.filter(([prefix]) => prefix && written)) { // that of the recipes, and that of etcd
+    turn = Math.max(turn, await turnIn(prefix, pattern, place, signal).catch((error) => {
+      if (error.code === 4 || error.code === 14 || signal.aborted) throw error;
+      return 0; // it is compacted, or the user may not read it
+    }));
+  }
+  return {came: written, got: turn && await timeOf(turn, signal)};
+}
+
+// turnIn returns the revision that deleted the last key ahead of a place in a queue, or the place's own if none was
+// ahead. It returns 0 if the place is not in this queue.
+async function turnIn(prefix, pattern, place, signal) {
+  const created = Number(place.create_revision);
+  const {keys} = await range({...within(prefix), revision: created, keys_only: true, limit: 10_000}, signal);
+  const queue = keys.filter(({key}) => pattern.test(key.slice(prefix.length)));
+  if (!queue.some((key) => key.created === created)) return 0;
+  const excludes = ({key}) => !place.shared || !key.startsWith(`${prefix}r/`);
+  const ahead = new Set(queue.filter((key) => key.created < created && excludes(key)).map(({key}) => key));
+  if (ahead.size === 0) return created;
+  for await (const {key, revision} of events(within(prefix), created, ["NOPUT"], signal)) {
+    if (ahead.delete(key) && ahead.size === 0) return revision;
+  }
+  return 0;
+}

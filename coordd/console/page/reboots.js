@@ -1,14 +1,16 @@
 // The screen Reboots: which machines are down, who is next, and why others wait.
 
-import {call, follow} from "./api.js";
+import {call} from "./api.js";
 import {fromText, toText} from "./bytes.js";
 import {ask, say} from "./dialog.js";
-import {el, render} from "./dom.js";
-import {count, many, moment, since} from "./format.js";
+import {button, cell, el, render, table} from "./dom.js";
+import {duration, many, moment, since, when} from "./format.js";
 import {link} from "./route.js";
+import {begin, empty, listen, load, toRead} from "./state.js";
 import {term} from "./terms.js";
 
 export const title = "Reboots";
+export const letter = "r";
 
 const standings = {
   holds: ["slot", "good", "It has a slot, so it may be down."],
@@ -24,58 +26,43 @@ const events = {
   released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "reboots continue",
 };
 
-export function show(main, {place, options}, report) {
+export function show(main, {place, options: {machine}}) {
   const group = toText(place) || "default";
-  const {machine} = options;
-  const ended = new AbortController();
-  let groups = [];
+  const signal = begin(draw);
+  const needs = () => toRead("locksmith/");
+  const read = (what, request = {}) => call(`locksmith/v1/${what}`, {group, ...request}, signal);
   let plan;
-  let history = [];
-  let explained;
-  let problem;
 
-  const read = (what, request = {}) => call(`locksmith/v1/${what}`, {group, ...request}, ended.signal);
-
-  // receive gets a new plan. What else is shown may have changed with it.
-  async function receive(next) {
+  const planned = listen({path: "locksmith/v1/watch", request: {group}, needs, receive: (next) => {
     plan = next;
     draw();
-    try {
-      [groups, history, explained] = await Promise.all([
-        call("locksmith/v1/groups", {}, ended.signal).then((answer) => answer.groups ?? []),
-        read("history", {lines: 30}),
-        machine && read("explain", {machine: toText(machine)}),
-      ]);
-      problem = null;
-    } catch (error) {
-      problem = error;
-    }
-    draw();
-  }
+    return plan.revision;
+  }});
+  const groups = load(async () => (await call("locksmith/v1/groups", {}, signal)).groups ?? [], {value: []});
+  const history = load(() => read("history", {lines: 30}), {needs, everyMillis: 4000}); // the stream does not notice a lost permission
+  const forecast = load(() => read("turns"), {everyMillis: 30_000}); // a machine that does not return changes it too
+  const explained = machine && load(() => read("explain", {machine: toText(machine)}), {needs});
 
   function draw() {
-    if (ended.signal.aborted) return;
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), plan && actions(group, plan)),
       el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up."),
-      groups.length > 1 && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
-        el("a", {href: link("reboots", fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, g.group),
-          g.holders?.length > 0 && el("span", {class: "note"}, ` ${many(g.holders.length, "slot")} taken`)))),
-      problem && el("p", {class: "problem", role: "alert"}, problem.message),
-      !plan ? el("p", {class: "note loading"}, "Loading…") : !plan.machines?.length && history.length === 0 ? empty() : [
-        summary(plan), damaged(plan),
-        el("div", {class: machine ? "split" : ""}, machines(plan, machine), machine && explained && panel(explained, group)),
-        el("h2", {}, "History"), list(history)]);
+      planned.view(() => [choice(groups.value ?? [], group),
+        !plan.machines?.length && !history.value?.length && !pauseOf(plan) ? history.view(nobody) : [
+          summary(plan), damaged(plan),
+          el("div", {class: machine ? "split" : ""}, machines(plan, machine, forecast), machine && panel(explained, group)),
+          el("h2", {}, "History"), history.view(list)]]));
   }
 
   draw();
-  follow({path: "locksmith/v1/watch", request: {group}, receive, report});
-  return () => ended.abort();
 }
 
-function empty() {
-  return el("div", {class: "empty"}, el("p", {}, "No machine takes part yet. Start the agent on each machine, and it appears here:"),
-    el("pre", {}, "systemctl enable --now locksmithd"));
+const nobody = () => empty("No machine takes part yet. Start the agent on each machine, and it appears here:", "systemctl enable --now locksmithd");
+
+function choice(groups, group) {
+  return groups.some((g) => g.group !== group) && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
+    el("a", {href: link("reboots", fromText(g.group)), "aria-current": g.group === group && "true"}, el("bdi", {}, g.group),
+      g.holders?.length > 0 && el("span", {class: "note"}, ` ${many(g.holders.length, "slot")} taken`))));
 }
 
 const pauseOf = ({standing, cluster}) => standing?.pause ?? cluster?.standing?.pause;
@@ -100,29 +87,37 @@ function damaged({damaged: records = []}) {
   return records.map(({key, why}) => el("p", {class: "problem"}, "A record cannot be read: ", el("code", {}, key), ` ${why}`));
 }
 
-function machines({group, machines: all = []}, chosen) {
-  return el("table", {class: "cards"},
-    el("thead", {}, el("tr", {}, ["Machine", "Now", "Why"].map((text) => el("th", {}, text)), el("th", {}, el("span", {class: "unseen"}, "Actions")))),
-    el("tbody", {}, all.map((m) => {
-      const [text, kind, meaning] = standings[m.standing] ?? [m.standing, "", ""];
-      return el("tr", {class: fromText(m.id) === chosen && "chosen"},
-        el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
-          m.zone && el("div", {class: "note"}, el("bdi", {}, m.zone))),
-        el("td", {"data-label": "Now"}, el("span", {}, el("span", {class: `tag ${kind}`, title: meaning}, text),
-          m.standing === "holds" && ` ${phases[m.phase] ?? m.phase}`,
-          m.since && m.standing !== "settled" && el("span", {class: "note", title: moment(m.since)}, ` for ${since(m.since)}`))),
-        el("td", {"data-label": "Why"}, el("span", {}, m.wanted && el("div", {}, el("bdi", {}, m.wanted)),
-          (m.why ?? []).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
-          m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed)))),
-        el("td", {class: "actions"}, m.standing === "holds" && el("button", {type: "button", class: "quiet danger", onclick: () => unlock(group, m)}, "Unlock…")));
-    })));
+function machines({group, machines: all = []}, chosen, forecast) {
+  const turns = new Map(forecast.value?.turns.map((turn) => [`${turn.id} ${turn.hostname}`, turn.at]));
+  const turnOf = (m) => ["next", "waits", "kept"].includes(m.standing) &&
+    forecast.view(({each_ns: each}) => expected(turns.get(`${m.id} ${m.hostname}`), each));
+  return table("cards", ["Machine", "Now", "Why", term("turn", "Expected turn"), ""], all.map((m) => {
+    const [text, kind, meaning] = standings[m.standing] ?? [m.standing, "", ""];
+    return el("tr", {class: fromText(m.id) === chosen && "chosen"},
+      el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
+        m.zone && el("div", {class: "note"}, el("bdi", {}, m.zone))),
+      cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phases[m.phase] ?? m.phase}`,
+        m.since && m.standing !== "settled" && el("span", {class: "note", title: moment(m.since)}, ` for ${since(m.since)}`)),
+      cell("Why", m.wanted && el("div", {}, el("bdi", {}, m.wanted)), reasons(m).map((why) => el("div", {class: "note"}, el("bdi", {}, why))),
+        m.record?.failed && el("div", {class: "bad"}, el("bdi", {}, m.record.failed))),
+      cell("Expected turn", turnOf(m)),
+      el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m), "quiet danger")));
+  }));
 }
 
-function panel(m, group) {
+const reasons = ({why = [], opens}) => opens ? [...why, `it opens ${when(opens)}`] : why;
+
+function expected(at, nanos) {
+  if (!at) return el("span", {class: "note"}, nanos ? "cannot be foreseen" : "not known yet");
+  return el("span", {title: nanos && `A reboot usually takes ${duration(nanos / 1e9)}.`}, when(at));
+}
+
+function panel(explained, group) {
   return el("section", {class: "panel", "aria-label": "Chosen machine"},
-    el("div", {class: "title"}, el("h2", {}, el("bdi", {}, nameOf(m))), el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
-    el("p", {}, (standings[m.standing] ?? [])[2]), (m.why ?? []).map((why) => el("p", {}, el("bdi", {}, why))),
-    el("h3", {}, "What happened to it"), list(m.history ?? []));
+    el("div", {class: "title"}, el("h2", {}, el("bdi", {}, explained.value ? nameOf(explained.value) : "Machine")),
+      el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
+    explained.view((m) => [el("p", {}, (standings[m.standing] ?? [])[2]), reasons(m).map((why) => el("p", {}, el("bdi", {}, why))),
+      el("h3", {}, "What happened to it"), list(m.history ?? [])]));
 }
 
 function list(history) {
@@ -135,9 +130,9 @@ function list(history) {
 
 function actions(group, plan) {
   return el("div", {class: "actions"},
-    plan.standing?.pause ? el("button", {type: "button", class: "primary", onclick: () => resume(group)}, "Resume…")
-      : el("button", {type: "button", onclick: () => pause(group)}, "Pause…"),
-    el("button", {type: "button", onclick: () => setLimit(group, limitOf(plan))}, "Set the limit…"));
+    plan.standing?.pause ? button("Resume…", () => resume(group), "primary")
+      : button("Pause…", () => pause(group)),
+    button("Set the limit…", () => setLimit(group, limitOf(plan))));
 }
 
 const change = (what, request, done) => async (fields) => {

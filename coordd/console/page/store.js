@@ -44,6 +44,19 @@ export async function range(request, signal) {
   };
 }
 
+// scan returns the keys of a range with their values, in parts of about a megabyte. All are of one revision.
+export async function* scan({key, end, revision}, signal) {
+  for (let limit = 4; ;) {
+    const part = await range({key, end, revision, limit}, signal);
+    yield part.keys;
+    if (!part.more) return;
+    const bytes = part.keys.reduce((sum, {key, value}) => sum + key.length + value.length, 0);
+    limit = Math.min(2 * limit, Math.ceil(limit * 1e6 / bytes), 256); // the next values may be much larger
+    key = part.keys.at(-1).key + "\0";
+    revision ||= part.revision;
+  }
+}
+
 // get returns a key as it was at a revision, 0 for now, and undefined if there was none.
 export async function get(key, revision = 0, signal) {
   return (await range({key, revision}, signal)).keys[0];
@@ -53,7 +66,8 @@ export async function get(key, revision = 0, signal) {
 export async function timeOf(revision, signal) {
   try {
     return Number((await call("coord.v1/history/moment", {revision}, signal)).time_millis ?? 0);
-  } catch {
+  } catch (error) {
+    if (error.code === 14) throw error;
     return 0;
   }
 }
@@ -92,17 +106,17 @@ export async function folders({prefix, from, revision}, signal) {
   return {...page, entries, next};
 }
 
-// sizes returns what the keys with a prefix take now, and what the folders below it take.
-export async function sizes(prefix, signal) {
-  const {folders} = await call("coord.v1/space/getusage", {prefix: btoa(prefix), depth: 1}, signal);
-  const all = folders.map(({prefix = "", keys = 0, bytes = 0, history = 0}) =>
-    [atob(prefix), {keys: Number(keys), bytes: Number(bytes), history: Number(history)}]);
-  return new Map(all);
+// usage returns what the keys with a prefix take now, and then the folders below it, or the prefixes that have a limit.
+export async function usage({prefix, depth, limited}, signal) {
+  const {folders = [], more} = await call("coord.v1/space/getusage", {prefix: btoa(prefix), depth, limited}, signal);
+  return {more, folders: folders.map(({prefix = "", keys = 0, bytes = 0, history = 0, max_keys: maxKeys = 0, max_bytes: maxBytes = 0}) =>
+    ({prefix: atob(prefix), keys: Number(keys), bytes: Number(bytes), history: Number(history), maxKeys: Number(maxKeys), maxBytes: Number(maxBytes)}))};
 }
 
 // events returns what happened in a range after a revision until now, in order. Without puts it returns only
 // the deletions.
-async function* events(where, revision, filters, signal) {
+export async function* events(where, revision, filters, signal) {
+  if (revision >= newest) return; // a watch that begins in the future tells no progress
   const request = {create_request: encoded({...where, start_revision: revision + 1, filters})};
   // The answer to the second request comes when there are no more events.
   for await (const answer of stream("v3/watch", [request, {progress_request: {}}], signal)) {
@@ -192,10 +206,10 @@ async function commit(compare, success) {
   if (!answer.succeeded) throw new Error("Somebody else has changed this meanwhile. Nothing was written. Look at the new state first.");
 }
 
-// save writes a value, if the key is still as it was seen; undefined means that there was none. The key keeps its lease.
-export function save(key, value, seen) {
-  const put = {key: btoa(key), value: btoa(value), ignore_lease: Boolean(seen)};
-  return commit([same({key, changed: seen?.changed ?? 0})], [{request_put: put}]);
+// saveAll writes values, if each key is still as it was seen; undefined means that there was none. Keys keep their leases.
+export function saveAll(changes) {
+  return commit(changes.map(({key, seen}) => same({key, changed: seen?.changed ?? 0})),
+    changes.map(({key, value, seen}) => ({request_put: {key: btoa(key), value: btoa(value), ignore_lease: Boolean(seen)}})));
 }
 
 // remove deletes a key, if it is still as it was seen.

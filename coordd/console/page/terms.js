@@ -4,7 +4,6 @@ import {el} from "./dom.js";
 
 const meanings = {
   leader: "The member that puts all writes in order. The others copy it. If it fails, they elect another one within a second.",
-  follower: "A member that copies the leader. It serves reads, and passes writes on.",
   learner: "A member that receives all data but does not vote yet.",
   term: "Number of the leader's time in office. It rises with each election.",
   index: "How many entries of the common log this member has applied.",
@@ -19,10 +18,9 @@ const meanings = {
   writes: "How often the key has been written since it was created.",
   lease: "The key is deleted unless its owner renews the lease in time.",
   token: "Fencing token: number of this hold. A later holder has a higher one, so a database can refuse late writes.",
-  waiter: "Who gets it next, in this order.",
   group: "Machines that share reboot slots.",
-  slot: "Permission for one machine to be down for a reboot.",
-  limit: "How many machines may be down at once.",
+  turn: "When it will probably get a slot, if reboots take as long as the recent ones and its window stays open. " +
+    "Behind a pause, a blocker or a machine that does not return, nobody can tell.",
 };
 
 // term is a word with its meaning.

@@ -1,0 +1,112 @@
+// Adding, replacing and removing members. A new member begins as a learner, so it cannot cost the cluster its majority.
+
+import {call} from "./api.js";
+import {ask, say} from "./dialog.js";
+import {el} from "./dom.js";
+import {many} from "./format.js";
+import {quoted} from "./state.js";
+
+const newMember = {
+  name: {label: "Name of the new member", required: true, pattern: "[^=,\\s]+", title: "A name has no spaces, commas or equals signs."},
+  url: {label: "Peer URL, at which the other members reach it", required: true, placeholder: "https://10.0.0.4:2380"},
+};
+const joining = "A machine that starts with --join needs none of this: the cluster gives it a vote when one is free.";
+
+// check refuses what would only fail later. members are those that stay.
+function check({name, url}, members) {
+  if (!/^https?:\/\/[^\s/,]+:\d+$/.test(url) || !URL.canParse(url)) throw new Error("Write the peer URL with its scheme and port, such as https://10.0.0.4:2380.");
+  if (members.some((m) => m.name === name)) throw new Error("Another member has this name.");
+}
+
+// change asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone.
+async function change(what, request, signal, progress) {
+  for (let tries = 15; ; tries--) {
+    try {
+      return await call(`v3/cluster/member/${what}`, request, signal);
+    } catch (error) {
+      if (!/unhealthy cluster/.test(error.message)) throw error;
+      if (tries === 0) throw new Error("The cluster refuses this while members are silent. Start or remove them first.");
+    }
+    progress("Waiting until enough members are connected…");
+    await new Promise((resolve) => setTimeout(resolve, 1000));
+  }
+}
+
+async function add({name, url}, signal, progress) {
+  const {member, members} = await change("add", {peerURLs: [url], isLearner: true}, signal, progress);
+  const all = members.flatMap((m) => m.peerURLs.map((peer) => `${m.ID === member.ID ? name : m.name}=${peer}`));
+  const flags = {name, "initial-cluster-state": "existing", "initial-cluster": all.join(), "initial-advertise-peer-urls": url};
+  ask({title: `Start ${name} now`, text: [
+    "Give it an empty data directory, and these flags in addition to its own addresses and certificates:",
+    el("pre", {class: "value", tabindex: 0, "aria-label": "Flags"}, Object.entries(flags).map(([flag, value]) => `--${flag} ${quoted(value)}`).join(" \\\n")),
+    "When its lag is close to 0, press Promote to give it a vote."]});
+}
+
+export const addMember = ({members, policy}) => ask({
+  title: "Add a member?", action: "Add", fields: newMember,
+  text: ["It gets a copy of all data. It has no vote until you promote it, so nothing breaks if it does not start.", policy && joining],
+  run: (fields, signal, progress) => {
+    check(fields, members);
+    return add(fields, signal, progress);
+  },
+});
+
+const spareOf = (voters) => voters.filter(({answered}) => answered).length - Math.floor(voters.length / 2) - 1;
+const votersWithout = (m, {members}) => members.filter((one) => !one.learner && one !== m);
+
+// outlook says what a cluster with these voters survives.
+function outlook(voters) {
+  const spare = spareOf(voters);
+  return el("p", {class: spare > 0 ? "summary" : "summary bad"}, `The cluster then has ${many(voters.length, "voter")}. `,
+    spare > 0 ? `${many(spare, "member")} may fail.` : spare === 0 ? "If one more fails, nothing can be written." : "Too few of them answer, so nothing can be written.");
+}
+
+export const promote = (m, {members}) => ask({
+  title: `Give ${m.name} a vote?`, action: "Promote",
+  text: ["It counts towards the majority from then on. The cluster refuses until it has caught up.", outlook(members.filter((one) => !one.learner || one === m))],
+  run: async (_, signal, progress) => {
+    await change("promote", {ID: m.id}, signal, progress);
+    say(`${m.name} votes.`);
+  },
+});
+
+const risks = (m, cluster) => [
+  `${m.name} stops being a member for good. To use its machine again, delete its data directory and add it as a new member.`,
+  m.id === cluster.asked && "It serves this page, so continue on the page of another member.",
+  !m.learner && outlook(votersWithout(m, cluster)),
+];
+
+// The name of a member that runs must be typed: it is easy to press the button of the wrong row.
+const confirmation = ({name, answered}) => answered && {sure: {label: `It still runs. Type ${name} to confirm`, required: true}};
+
+function confirm({sure}, m, cluster) {
+  if (spareOf(votersWithout(m, cluster)) < 0) throw new Error("Start or remove the silent members first.");
+  if (m.answered && sure !== m.name) throw new Error(`Type ${m.name} if you mean this member.`);
+}
+
+export const removeMember = (m, cluster) => ask({
+  title: `Remove ${m.name}?`, action: "Remove", danger: true, text: risks(m, cluster), fields: {...confirmation(m)},
+  run: async (fields, signal, progress) => {
+    confirm(fields, m, cluster);
+    await change("remove", {ID: m.id}, signal, progress);
+    say(`${m.name} is removed.`);
+  },
+});
+
+// replaceMember removes first: otherwise the cluster would count two members that do not run.
+export function replaceMember(m, cluster) {
+  let isRemoved = false;
+  return ask({
+    title: `Replace ${m.name}?`, action: "Replace", danger: true, fields: {...newMember, ...confirmation(m)},
+    text: [...risks(m, cluster), "The new member votes once you have started and promoted it.", cluster.policy && joining],
+    run: async (fields, signal, progress) => {
+      confirm(fields, m, cluster);
+      check(fields, cluster.members.filter((one) => one !== m));
+      if (!isRemoved) await change("remove", {ID: m.id}, signal, progress);
+      isRemoved = true;
+      await add(fields, signal, progress).catch((error) => {
+        throw new Error(`${m.name} is removed, but the new member is not added yet: ${error.message}`);
+      });
+    },
+  });
+}

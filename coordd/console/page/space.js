@@ -1,0 +1,90 @@
+// The screen Space: what fills the store, and the limits of folders.
+
+import {call} from "./api.js";
+import {name, typed} from "./bytes.js";
+import {ask, say} from "./dialog.js";
+import {button, cell, el, render, table} from "./dom.js";
+import {count, many, size} from "./format.js";
+import {crumbs, readable} from "./keys.js";
+import {link} from "./route.js";
+import {begin, empty, followChanges, load} from "./state.js";
+import {usage} from "./store.js";
+import {term} from "./terms.js";
+
+export const title = "Space";
+export const letter = "s";
+
+const mostRows = 200;
+const total = ({bytes, history}) => bytes + history;
+
+export function show(main, {place: prefix}) {
+  const signal = begin(draw);
+  const needs = readable(prefix, "space", signal);
+  const used = load(() => Promise.all([usage({prefix, depth: 1}, signal), usage({prefix, limited: true}, signal)]), {needs});
+  const change = (folder) => () => setLimit(folder).then(used.reload);
+
+  function draw() {
+    render(main,
+      el("div", {class: "title"}, el("h1", {}, title), button("Set a limit…", change({prefix}))),
+      el("p", {class: "lead"}, "What fills the store, with the largest folder first. A limit keeps one folder from filling it for all."),
+      el("div", {class: "bar"}, crumbs(prefix, (to) => link("space", to.prefix)), el("a", {href: link("keys", prefix)}, "Show these keys")),
+      used.view(([sizes, {folders: limited}]) => [folders(sizes), limited.length > 0 && limits(limited, change)]));
+  }
+
+  followChanges();
+  draw();
+}
+
+function folders({folders: [all, ...below], more}) {
+  if (total(all) === 0) return empty(all.prefix ? "No key begins like this, so it takes no room." : "The store is empty, so nothing takes room.");
+  const shown = below.sort((a, b) => total(b) - total(a)).slice(0, mostRows);
+  const left = (what) => shown.reduce((rest, folder) => rest - folder[what], all[what]);
+  const rest = {keys: left("keys"), bytes: left("bytes"), history: left("history")};
+  const row = (folder, head) => el("tr", {}, el("th", {scope: "row"}, head),
+    cell("Keys", count(folder.keys)), cell("Size", size(folder.bytes)), cell("History", size(folder.history)),
+    cell("Share", bar(total(folder), total(all))));
+  return [
+    el("p", {class: "summary"}, `${many(all.keys, "key takes", "keys take")} ${size(all.bytes)}. `,
+      all.history > 0 && `A compaction would free ${size(all.history)} more. `, more && "There are too many folders to compare them all."),
+    table("cards sizes", ["Folder", "Keys", "Size", term("history", "History"), "Share"], [
+      shown.map((folder) => row(folder, el("a", {class: "key", href: link("space", folder.prefix)}, el("bdi", {}, name(folder.prefix.slice(all.prefix.length), 100))))),
+      total(rest) > 0 && row(rest, el("a", {href: link("keys", all.prefix)}, shown.length < below.length ? "All other keys" : "Keys without a folder"))]),
+  ];
+}
+
+function bar(value, max, high) {
+  const percent = `${Math.floor(100 * value / max)} %`;
+  return el("span", {class: "share"}, el("meter", {max, value, high, "aria-label": percent}), el("span", {}, percent));
+}
+
+function limits(limited, change) {
+  const use = (value, max, text) => max ? [`${text(value)} of ${text(max)}`, bar(value, max, 0.8 * max)] : el("span", {class: "note"}, "no limit");
+  return [el("h2", {}, "Limits"), table("cards", ["Keys that begin with", "Keys", "Size", ""], limited.map((folder) => el("tr", {},
+    el("th", {scope: "row"}, el("a", {class: "key", href: link("space", folder.prefix)}, el("bdi", {}, name(folder.prefix, 100) || "anything"))),
+    cell("Keys", use(folder.keys, folder.maxKeys, count)), cell("Size", use(folder.bytes, folder.maxBytes, size)),
+    el("td", {class: "actions"}, button("Change…", change(folder), "quiet")))))];
+}
+
+const units = {"": 1, b: 1, kb: 1e3, mb: 1e6, gb: 1e9, kib: 2 ** 10, mib: 2 ** 20, gib: 2 ** 30};
+
+function bytesOf(text) {
+  const [, number, unit] = text.toLowerCase().match(/^\s*(\d+(?:\.\d+)?)\s*([kmg]i?b|b|)\s*$/) ?? [];
+  if (!number) throw new Error("Write the size as a number with a unit, such as 100 MB or 2 GiB.");
+  return Math.ceil(number * units[unit]);
+}
+
+const setLimit = ({prefix, maxKeys, maxBytes}) => ask({
+  title: "Limit a folder?", action: "Set the limit", danger: true,
+  text: "Programs get an error for each write that would grow beyond the limit. Deletions and smaller values always pass. " +
+    "0 removes a limit, and an empty field leaves it as it is.",
+  fields: {
+    prefix: {label: "Keys that begin with", value: name(prefix, Infinity)},
+    keys: {label: "Most keys", type: "number", min: 0, placeholder: maxKeys},
+    bytes: {label: "Largest size, such as 100 MB", placeholder: maxBytes && size(maxBytes)},
+  },
+  run: async ({prefix, keys, bytes}) => {
+    if (!keys && !bytes) throw new Error("Give a number of keys, a size, or both.");
+    await call("coord.v1/space/limit", {prefix: btoa(typed(prefix)), max_keys: keys || undefined, max_bytes: bytes ? bytesOf(bytes) : undefined});
+    say("The limit is set.");
+  },
+});

@@ -1,0 +1,200 @@
+// What a screen knows, and how well. Each screen follows one stream, and loads its other pieces again when that stream
+// tells of a change. This file alone decides how a piece looks:
+//
+//   current  its content
+//   old      its content without the colours that judge, below its age and links to the other members
+//   refused  the permission that is missing
+//   empty    what would be here, and how to make it
+
+import {Refusal, call, follow, probe, unfollow, user} from "./api.js";
+import {el, fade, render} from "./dom.js";
+import {clock, since} from "./format.js";
+
+const probeMillis = 5000; // between two questions whether the member still reaches the others
+
+let stream; // of the screen: {path, alone, heard, version, problem}
+let cutOff; // why the last probe has failed
+let confirmed; // when the screen was last known to be current
+let others = []; // the members that serve this page too
+let scope; // of the address that is shown: {ended, pieces, draw}
+
+const isRefused = (problem) => problem?.code === 7;
+const isPassing = (problem) => [4, 8, 14, 16].includes(problem?.code); // too slow, overloaded, unavailable, not signed in
+
+// begin ends what the last address still loads. It returns the signal that ends the new one, which draw shows.
+export function begin(draw) {
+  scope?.ended.abort();
+  scope = {ended: new AbortController(), pieces: new Set(), draw};
+  return scope.ended.signal;
+}
+
+// forget ends the screen.
+export function forget() {
+  begin(() => {});
+  confirmed = null;
+  mute();
+}
+
+// mute ends the stream.
+export function mute() {
+  unfollow();
+  stream = null;
+  judge();
+}
+
+// redraw shows the screen as it is known now.
+export function redraw() {
+  judge();
+  scope.draw();
+}
+
+// listen follows a stream, and returns it as a piece. receive gets each answer. If it returns a version, and that is
+// another one, the pieces are loaded again. alone says that the stream is true even if the member reaches no majority.
+// For needs, see load.
+export function listen({path, request = {}, receive, needs, speaks, alone}) {
+  const own = stream = {path, alone};
+  const report = (problem) => {
+    own.problem = problem;
+    if (isRefused(problem)) own.heard = false;
+    redraw();
+  };
+  follow({path, request, speaks, report, receive: (answer) => {
+    const isNew = !own.heard || own.problem;
+    Object.assign(own, {heard: true, problem: null, version: receive(answer) ?? own.version});
+    if (isNew) findOthers();
+    if (isNew && cutOff) ask();
+    if (isNew) redraw();
+    else judge();
+    refresh();
+  }});
+  return {view: (content) => view(own.heard || undefined, own.problem, needs, content)};
+}
+
+// followChanges is the stream of a screen that only has pieces. Every change of keys, limits or users is a new version.
+export function followChanges() {
+  const path = "coord.v1/members/observe";
+  const applied = ({members = []}) => Math.max(0, ...members.map(({state}) => state?.status?.raftAppliedIndex ?? 0));
+  if (stream?.path !== path) listen({path, receive: applied, speaks: true});
+}
+
+// load returns a piece whose value comes from read. read gets the value so far, and a function that shows a part of
+// the new one. A piece with everyMillis also changes with the time. needs() says which permission read needs.
+export function load(read, {needs, everyMillis = Infinity, value} = {}) {
+  const {ended: {signal}, pieces} = scope;
+  let began; // the last read
+  let version; // of the stream at that time
+  let busy = false; // it reads, or rests after that
+  let hurried = false; // the user has changed something
+  let wake;
+  const show = (part) => {
+    if (signal.aborted) return;
+    Object.assign(piece, {value: part, problem: null});
+    redraw();
+  };
+  const isDue = () => stream?.version !== undefined && !document.hidden && !signal.aborted &&
+    (hurried || version !== stream.version || Date.now() - began > everyMillis);
+
+  async function run() {
+    if (busy) return;
+    for (busy = true; isDue();) {
+      [began, version, hurried] = [Date.now(), stream.version, false];
+      try {
+        show(await read(piece.value, show) ?? null);
+      } catch (error) {
+        if (signal.aborted) return;
+        piece.problem = error;
+        if (isRefused(error)) piece.value = undefined;
+        if (isPassing(error)) version = undefined;
+        redraw();
+      }
+      // A busy store changes all the time. The rest keeps the page from adding much to its load.
+      if (!hurried) await new Promise((resolve) => setTimeout(wake = resolve, Math.min(1000 + 5 * (Date.now() - began), 10_000)));
+    }
+    busy = false;
+  }
+
+  const piece = {
+    value, run,
+    view: (content) => view(piece.value, piece.problem, needs, content),
+    reload() {
+      hurried = true;
+      wake?.();
+      run();
+    },
+  };
+  pieces.add(piece);
+  queueMicrotask(run);
+  return piece;
+}
+
+function refresh() {
+  for (const piece of scope.pieces) piece.run();
+}
+
+function view(value, problem, needs, content) {
+  if (isRefused(problem)) return refused(needs?.() ?? problem.message);
+  if (problem && !isPassing(problem)) return el("p", {class: "problem", role: "alert"}, problem.message);
+  if (value !== undefined) return content(value);
+  return el("p", {class: "note"}, trouble() ? "Nothing is known about this until the member answers." : "Loading…");
+}
+
+// refused says that the user may not see something, and which permission it needs.
+export const refused = (needs) => el("div", {class: "refused", role: "alert"}, el("h2", {}, `${user() ?? "Your user"} may not see this`), needs);
+
+// toRead names the permission to read keys, with the command that grants it. keys is a name as people read it.
+export function toRead(keys, isPrefix = true) {
+  const which = !keys ? "all keys" : isPrefix ? `the keys that begin with ${keys}` : `the key ${keys}`;
+  return hint(`It needs permission to read ${which}. An administrator can grant that on the screen Users, or with:`,
+    `coordctl role grant-permission ROLE ${isPrefix ? "--prefix " : ""}read ${quoted(keys)}`);
+}
+
+// quoted returns a text as one word for a shell.
+export const quoted = (text) => /^[\w/.:,=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+
+const hint = (text, command) => [el("p", {}, text), command && el("pre", {}, command)];
+
+// empty says that there is nothing, and perhaps which command changes that.
+export const empty = (text, command) => el("div", {class: "empty"}, hint(text, command));
+
+// trouble returns why the screen is not current.
+function trouble() {
+  if (!stream) return null;
+  if (stream.problem && !isRefused(stream.problem)) return stream.problem;
+  if (cutOff && !(cutOff.answers && stream.alone)) return cutOff;
+  return [...scope.pieces].map(({problem}) => problem).find(isPassing);
+}
+
+// judge shows around the screen whether it is current.
+function judge() {
+  const why = trouble();
+  const main = document.getElementById("main");
+  const isCurrent = !why && stream?.heard && !stream.problem;
+  if (isCurrent) confirmed = new Date();
+  main.toggleAttribute("data-old", Boolean(why));
+  if (why) fade(main);
+  const there = ({name, url}) => [el("a", {href: `${url}/console/${location.hash}`}, el("bdi", {}, name)), " "];
+  render(document.getElementById("age"), why && el("p", {class: "summary warn"},
+    confirmed ? [`What you see is from ${clock(confirmed)}`, el("span", {"aria-hidden": "true"}, `, ${since(confirmed)} ago`), ". It may be different now. "]
+      : "This member cannot tell how things are. ",
+    why.code !== 16 && others.length > 0 && ["Ask another member: ", others.map(there)]));
+  render(document.getElementById("status"), why ? el("span", {class: "bad"}, why.message, why.code !== 16 && " Trying again…")
+    : isCurrent && el("span", {class: "good"}, "Connected"));
+}
+
+async function findOthers() {
+  const {header, members} = await call("v3/cluster/member/list").catch(() => ({}));
+  others = members?.filter(({ID}) => ID !== header.member_id)
+    .map(({name, clientURLs = []}) => ({name, url: clientURLs.find((url) => /^https?:/.test(url))})).filter(({url}) => url) ?? others;
+}
+
+// ask finds out what no stream tells: that the member hangs, or that it has lost the others and knows only the past.
+async function ask() {
+  if (!stream || document.hidden) return;
+  const state = await probe();
+  cutOff = state === "ready" ? null : Object.assign(
+    new Refusal(14, state === "alone" ? "This member does not reach a majority." : "This member does not answer."), {answers: state === "alone"});
+  redraw(); // also because times on the screen have grown
+  refresh();
+}
+
+setInterval(ask, probeMillis);

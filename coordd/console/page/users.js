@@ -1,0 +1,164 @@
+// The screen Users: who may sign in, and what each role permits.
+
+import {call, signOut, user} from "./api.js";
+import {after, name, typed} from "./bytes.js";
+import {ask, say} from "./dialog.js";
+import {button, cell, el, render, table} from "./dom.js";
+import {begin, empty, followChanges, load} from "./state.js";
+
+export const title = "Users";
+export const letter = "u";
+
+const kinds = {READ: "read", WRITE: "write", READWRITE: "read and write"};
+let all; // the piece with {enabled, revision, users, roles}
+
+export function show(main) {
+  const signal = begin(draw);
+  all = load((known) => read(known, signal), {needs: () => el("p", {}, "It needs the role root. Only that role may see and manage users.")});
+
+  function draw() {
+    render(main,
+      el("div", {class: "title"}, el("h1", {}, title),
+        all.value && el("div", {class: "actions"}, button("New user…", addUser), button("New role…", addRole))),
+      el("p", {class: "lead"}, "A user has roles, and a role permits reading or writing some keys."),
+      all.view(({enabled, users, roles}) => [
+        el("p", {class: enabled ? "summary" : "summary warn"},
+          enabled ? ["Every call needs a user. ", button("Turn users off…", turnOff, "quiet danger")]
+            : ["Users are off: everybody who reaches a member may do everything. ", button("Turn users on…", turnOn, "quiet")]),
+        users.length === 0 ? empty("There are no users. Create the user root first, and give it the role root.")
+          : table("cards", ["User", "Roles", ""], users.map((one) => userRow(one, roles))),
+        roles.length > 0 && [el("h2", {}, "Roles"), table("cards", ["Role", "Permits", ""], roles.map((role) => roleRow(role, users)))]]));
+  }
+
+  followChanges();
+  draw();
+}
+
+async function read(known, signal) {
+  const get = (what, request) => call(`v3/auth/${what}`, request, signal);
+  const {enabled = false, authRevision: revision} = await get("status");
+  if (known && known.revision === revision && known.enabled === enabled) return known;
+  const [{users = []}, {roles = []}] = await Promise.all([get("user/list"), get("role/list")]);
+  return {
+    enabled, revision,
+    users: await Promise.all(users.map(async (name) => ({name, roles: (await get("user/get", {name})).roles ?? []}))),
+    roles: await Promise.all(roles.map(async (role) => ({role, permissions: (await get("role/get", {role})).perm ?? []}))),
+  };
+}
+
+// removable is a text with a button that takes it away.
+const removable = (text, label, onclick) => el("span", {class: "tag removable"}, el("bdi", {}, text),
+  el("button", {type: "button", class: "quiet", "aria-label": label, title: label, onclick}, "×"));
+
+function userRow({name, roles}, allRoles) {
+  const more = [...new Set([...allRoles.map(({role}) => role), "root"])].filter((role) => !roles.includes(role));
+  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, name), name === user() && el("span", {class: "tag"}, "you")),
+    cell("Roles", roles.length === 0 ? "none" : roles.map((role) => removable(role, `Take ${role} from ${name}`, () => revokeRole(name, role)))),
+    el("td", {class: "actions"}, more.length > 0 && button("Give a role…", () => grantRole(name, more), "quiet"),
+      button("New password…", () => setPassword(name), "quiet"), button("Delete…", () => deleteUser(name), "quiet danger")));
+}
+
+function roleRow({role, permissions}, users) {
+  const permission = (one) => removable(describe(one), `Take away from ${role}: ${describe(one)}`, () => revoke(role, one));
+  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, role)),
+    cell("Permits", role === "root" ? "everything" : permissions.length === 0 ? "nothing" : permissions.map(permission)),
+    el("td", {class: "actions"}, role !== "root" && button("Permit…", () => permit(role), "quiet"),
+      button("Delete…", () => deleteRole(role, users.filter(({roles}) => roles.includes(role))), "quiet danger")));
+}
+
+function describe({permType = "READ", key = "", range_end: end = ""}) {
+  const [from, to] = [atob(key), atob(end)];
+  const keys = !to ? name(from) : to === "\0" && from <= "\0" ? "all keys" : to === after(from) ? `${name(from)}…`
+    : `from ${name(from)} ${to === "\0" ? "on" : `until before ${name(to)}`}`;
+  return `${kinds[permType]} ${keys}`;
+}
+
+// change asks a question, and then makes the request that request returns for the answers.
+const change = (what, request, done, question) => ask({...question, run: async (fields) => {
+  await call(`v3/auth/${what}`, request(fields));
+  say(done);
+  all.reload();
+}});
+
+const passwords = {
+  password: {label: "Password", type: "password", autocomplete: "new-password", required: true},
+  again: {label: "The password again", type: "password", autocomplete: "new-password", required: true},
+};
+
+function checked({password, again}) {
+  if (password !== again) throw new Error("The two passwords differ.");
+  return password;
+}
+
+const addUser = () => change("user/add", (fields) => ({name: fields.name, password: checked(fields)}), "The user is created.", {
+  title: "New user", action: "Create", text: "It may do nothing until it gets a role.", fields: {name: {label: "Name", required: true}, ...passwords},
+});
+
+const setPassword = (name) => change("user/changepw", (fields) => ({name, password: checked(fields)}), "The password is changed.", {
+  title: `Change the password of ${name}?`, action: "Change the password", danger: true, fields: passwords,
+  text: "Its sessions end. Programs that use the old password fail until they get the new one.",
+});
+
+const yourself = (name) => name === user() && "This is your own user: you may lose access to this screen.";
+
+const deleteUser = (name) => change("user/delete", () => ({name}), "The user is deleted.", {
+  title: `Delete the user ${name}?`, action: "Delete", danger: true,
+  text: ["Programs that use it fail at once, and lose their locks. Its keys stay.", yourself(name)],
+});
+
+const grantRole = (name, options) => change("user/grant", ({role}) => ({user: name, role}), "The role is given.", {
+  title: `Give ${name} a role?`, action: "Give the role", fields: {role: {label: "Role", options}},
+  text: "The role root may do everything: read and delete all keys, and manage users and members.",
+});
+
+const revokeRole = (name, role) => change("user/revoke", () => ({name, role}), "The role is taken away.", {
+  title: `Take the role ${role} from ${name}?`, action: "Take it away", danger: true,
+  text: ["Programs of this user fail at once where they need this role.", yourself(name)],
+});
+
+const addRole = () => change("role/add", ({name}) => ({name}), "The role is created.", {
+  title: "New role", action: "Create", text: "It permits nothing at first.", fields: {name: {label: "Name", required: true}},
+});
+
+const deleteRole = (role, users) => change("role/delete", () => ({role}), "The role is deleted.", {
+  title: `Delete the role ${role}?`, action: "Delete", danger: true,
+  text: users.length === 0 ? "No user has it." : `These users lose what it permits at once: ${users.map(({name}) => name).join(", ")}.`,
+});
+
+const scopes = ["the keys that begin with this name", "the key with this name", "all keys"];
+
+function permission({kind, scope, key}) {
+  const [isOne, isAll] = [scope === scopes[1], scope === scopes[2]];
+  if (isAll === Boolean(key)) throw new Error("Give a name, or choose all keys and give none.");
+  const from = typed(key);
+  return {permType: Object.keys(kinds).find((type) => kinds[type] === kind), key: btoa(from || "\0"), range_end: isOne ? "" : btoa(after(from))};
+}
+
+const permit = (role) => change("role/grant", (fields) => ({name: role, perm: permission(fields)}), "It is permitted.", {
+  title: `What may ${role} do?`, action: "Permit", text: "This replaces a permission of the role for exactly the same keys.",
+  fields: {kind: {label: "It may", options: Object.values(kinds)}, scope: {label: "Which keys", options: scopes}, key: {label: "Name, such as /app/"}},
+});
+
+const revoke = (role, one) => change("role/revoke", () => ({role, key: one.key, range_end: one.range_end}), "The permission is taken away.", {
+  title: `Take this permission from ${role}?`, action: "Take it away", danger: true,
+  text: `Programs with this role fail at once where they ${describe(one)}`,
+});
+
+const turnOn = () => change("enable", () => {
+  if (!all.value.users.some(({name, roles}) => name === "root" && roles.includes("root"))) throw new Error("Create the user root first, and give it the role root.");
+  return {};
+}, "Users are on.", {
+  title: "Turn users on?", action: "Turn them on", danger: true,
+  text: "Every program without a user fails at once, and loses its locks. Make sure that you know the password of root.",
+});
+
+const turnOff = () => ask({
+  title: "Turn users off?", action: "Turn them off", danger: true,
+  text: "Everybody who reaches a member can then read, change and delete everything. Users and roles stay stored.",
+  run: async () => {
+    await call("v3/auth/disable");
+    signOut();
+    all.reload();
+    dispatchEvent(new Event("hashchange")); // the frame shows the user
+  },
+});
