@@ -12,7 +12,7 @@ engine=${ENGINE:-$(command -v podman || command -v buildah || command -v docker)
 }
 case ${engine%% *} in
 *docker) flags= ;;
-*) flags="--format docker --identity-label=false ${SOURCE_DATE_EPOCH:+--timestamp $SOURCE_DATE_EPOCH}" ;; # OCI's format has no health check
+*) flags="--format docker --layers=false --identity-label=false ${SOURCE_DATE_EPOCH:+--timestamp $SOURCE_DATE_EPOCH}" ;; # OCI's format has no health check
 esac
 architecture=$(go version -m "$programs/coordd" | sed -n 's/.*GOARCH=//p')
 

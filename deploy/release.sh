@@ -8,7 +8,7 @@ fail() {
 	echo "$*" >&2
 	exit 1
 }
-expr "$version" : 'v[0-9]\+\.[0-9]\+\.[0-9]\+\(-[0-9A-Za-z][0-9A-Za-z.]*\)\?$' >/dev/null ||
+echo "$version" | grep -Eqx 'v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z][0-9A-Za-z.]*)?' ||
 	fail "The version is '$version'. Give one such as VERSION=v1.0.0 or VERSION=v1.0.0-rc.1."
 for tool in podman dpkg-deb zip; do
 	command -v $tool >/dev/null || fail "A release needs $tool. On Debian: apt-get install podman zip"
@@ -24,7 +24,7 @@ unset GOEXPERIMENT MAKEFLAGS TAR_OPTIONS GZIP ZIP ZIPOPT
 umask 022
 
 work=$(mktemp -d)
-podman="podman --root $work/images --runroot $work/run --storage-driver vfs" # the user's images stay as they are
+podman="podman --root $work/images --storage-driver vfs" # the user's images stay as they are
 trap '$podman rmi --all >/dev/null; rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
 files=$work/files
@@ -38,8 +38,8 @@ cd "$work/source"
 pack() {
 	archive=$1 directory=$2
 	shift 2
-	tar -c -f "$archive" --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -C "$directory" "$@"
-	gzip -n "$archive"
+	tar -c -f "$archive" --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" \
+		--owner=0 --group=0 --numeric-owner --mode=u+w,go=rX -C "$directory" "$@"
 }
 
 compile() {
@@ -60,18 +60,25 @@ archive() {
 		find "$work/$name" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 		(cd "$work" && find "$name" | sort | zip -q -X -@ "$files/$name.zip")
 		;;
-	*) pack "$files/$name.tar" "$work" "$name" ;;
+	*)
+		pack "$files/$name.tar" "$work" "$name"
+		gzip -n "$files/$name.tar"
+		;;
 	esac
 }
 
+# image TARGET: a file for docker load. It is not compressed, because podman 4.3 cannot load that.
 image() {
 	ENGINE=$podman deploy/image.sh "bin/$1" "$version" >/dev/null
-	$podman save --quiet --output "$work/image.tar" "coordd:$version" coordd:latest
-	mkdir "$work/image"
-	tar -x -f "$work/image.tar" -C "$work/image"
-	sed -i 's|"localhost/|"|g' "$work/image/manifest.json" "$work/image/repositories" # docker would keep podman's prefix
-	pack "$files/coordd-$version-image-$1.tar" "$work/image" $(ls "$work/image")
-	rm -rf "$work/image" "$work/image.tar"
+	id=$($podman image inspect --format '{{.Id}}' "coordd:$version")
+	saved=$work/image-$1
+	mkdir "$saved"
+	$podman save --quiet "coordd:$version" | tar -x -C "$saved"
+	mv "$saved"/*.tar "$saved/layer.tar"
+	# Podman records the random names of its build container, and puts localhost/ before the tags.
+	sed -E 's/"(container|Hostname)":"[0-9a-f]+"/"\1":""/g' "$saved/$id.json" > "$saved/config.json"
+	printf '[{"Config":"config.json","RepoTags":["coordd:%s","coordd:latest"],"Layers":["layer.tar"]}]\n' "$version" > "$saved/manifest.json"
+	pack "$files/coordd-$version-image-$1.tar" "$saved" manifest.json config.json layer.tar
 }
 
 for target in $targets; do
