@@ -93,9 +93,14 @@ func (c *container) mount(volume, path string) error {
 	return nil
 }
 
-// remove returns the volumes. From then on, nothing answers at the container's address.
-func (c *container) remove() error {
+// unplug drops all packets from and to the container.
+func (c *container) unplug() {
 	c.net.Impose(func(from, to *network.Host) network.Link { return network.Link{Cut: from == c.host || to == c.host} })
+}
+
+// remove gives up the address, and returns the volumes.
+func (c *container) remove() error {
+	c.unplug()
 	for path, volume := range c.mounted {
 		if err := os.Rename(path, volume); err != nil {
 			return err

@@ -15,6 +15,9 @@ import (
 	"time"
 )
 
+// restartDelay is the kubelet's pause before it starts a failed container again.
+const restartDelay = 10 * time.Second
+
 // podSpec has the fields of a pod that the node obeys.
 type podSpec struct {
 	ServiceAccountName, RestartPolicy string
@@ -56,6 +59,7 @@ type node struct {
 	namespace string
 	held      sync.Map // names of pods that must not start yet
 	running   sync.Map // *pod by name
+	attached  sync.Map // *pod by the name of a claim that it has
 }
 
 // pod is a pod of one container on the node.
@@ -120,6 +124,7 @@ func (p *pod) live(ctx context.Context) (err error) {
 	// The pod may be gone already, if it was never bound or has ended.
 	defer p.call(p.t.Context(), "DELETE", p.path("pods", name),
 		fmt.Sprintf(`{"gracePeriodSeconds": 0, "preconditions": {"uid": %q}}`, p.Metadata.UID), nil)
+	defer p.attached.Range(func(claim, _ any) bool { p.attached.CompareAndDelete(claim, p); return true })
 	for p.bind(ctx) != nil {
 		if !pause(ctx, pollEvery) {
 			return nil
@@ -150,6 +155,9 @@ func (p *pod) bind(ctx context.Context) (err error) {
 		case v.Secret != nil:
 			_, err = p.secret(ctx, v.Secret.SecretName)
 		case v.PersistentVolumeClaim != nil:
+			if owner, _ := p.attached.LoadOrStore(v.PersistentVolumeClaim.ClaimName, p); owner != p {
+				return errors.New("another pod has its volume")
+			}
 			_, err = p.volume(ctx, v.PersistentVolumeClaim.ClaimName)
 		}
 		if err != nil {
@@ -209,7 +217,7 @@ func (p *pod) serviceAccount(ctx context.Context) (map[string][]byte, error) {
 // commandLine returns the command and the environment of the container, with each $(NAME) replaced.
 func (p *pod) commandLine() (argv, env []string) {
 	spec := p.Spec.Containers[0]
-	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.namespace}
+	fields := map[string]string{"metadata.name": p.Metadata.Name, "metadata.namespace": p.namespace, "metadata.uid": p.Metadata.UID}
 	var pairs []string
 	for _, e := range spec.Env {
 		value := strings.NewReplacer(pairs...).Replace(e.Value) + fields[e.ValueFrom.FieldRef.FieldPath]
@@ -231,7 +239,11 @@ func (p *pod) runContainer(ctx context.Context) error {
 	defer probes.Wait()
 	defer stop()
 	probes.Go(func() { p.runProbes(probing) })
-	err := p.container.run(ctx, time.Duration(p.Spec.TerminationGracePeriodSeconds)*time.Second, argv)
+	grace := time.Duration(p.Spec.TerminationGracePeriodSeconds) * time.Second
+	err := p.container.run(ctx, grace, argv)
+	if err != nil && p.Spec.RestartPolicy == "OnFailure" && pause(ctx, restartDelay) { // a new Role takes effect late
+		err = p.container.run(ctx, grace, argv)
+	}
 	if err == nil && ctx.Err() == nil && p.Spec.RestartPolicy == "Always" {
 		return errors.New("its container has ended")
 	}

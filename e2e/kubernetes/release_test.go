@@ -12,10 +12,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 )
 
 // release is deploy/kubernetes in a namespace of its own, which allows only restricted pods.
@@ -46,13 +48,21 @@ func (r *release) pod(name string) *pod {
 	return running
 }
 
-// coordctl is kubectl exec POD -- coordctl.
-func (r *release) coordctl(pod, line string) (string, error) {
-	p := r.pod(pod)
-	if p == nil {
-		return "", fmt.Errorf("pod %s does not run", pod)
-	}
-	return p.container.exec(r.t.Context(), strings.Fields("coordctl "+line)...)
+// coordctl repeats kubectl exec POD -- coordctl until it succeeds.
+func (r *release) coordctl(pod, line string) (out string) {
+	r.t.Helper()
+	await(r.t, "coordctl succeeds in "+pod, func() (err error) {
+		p := r.pod(pod)
+		if p == nil {
+			return errors.New("the pod does not run")
+		}
+		out, err = p.container.exec(r.t.Context(), strings.Fields("coordctl "+line)...)
+		if err != nil && strings.Contains(err.Error(), "already exists") { // an attempt that timed out has created it
+			return nil
+		}
+		return err
+	})
+	return out
 }
 
 // awaitReady waits until the StatefulSet has so many pods, all of them ready and up to date.
@@ -101,11 +111,7 @@ func votersIn(list string) map[string]string {
 // voters returns the IDs of the voters by name. It fails unless they are the first three pods.
 func (r *release) voters() map[string]string {
 	r.t.Helper()
-	var list string
-	await(r.t, "coordd-0 lists the members", func() (err error) {
-		list, err = r.coordctl("coordd-0", "member list")
-		return err
-	})
+	list := r.coordctl("coordd-0", "member list")
 	ids := votersIn(list)
 	if len(ids) != 3 || ids["coordd-0"] == "" || ids["coordd-1"] == "" || ids["coordd-2"] == "" {
 		r.t.Fatalf("the first three pods should vote, but the members are\n%s", list)
@@ -144,7 +150,10 @@ func (r *release) startLoad() *load {
 	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + service + ":2379"}, TLS: r.clientTLS("coordd-client", "coordd-client"),
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)}, Logger: zap.NewNop(),
+		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial), grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff: backoff.Config{BaseDelay: pollEvery, MaxDelay: pollEvery}, MinConnectTimeout: 5 * time.Second,
+		})},
 	})
 	check(r.t, err)
 	l := new(load)
@@ -192,12 +201,7 @@ func (r *release) works(l *load, replicas int) {
 func (r *release) have(keys []string, replicas int) {
 	r.t.Helper()
 	for i := range replicas {
-		var out string
-		await(r.t, "a pod lists its keys", func() (err error) {
-			out, err = r.coordctl(fmt.Sprint("coordd-", i), "get --prefix load/ --keys-only")
-			return err
-		})
-		has := strings.Fields(out)
+		has := strings.Fields(r.coordctl(fmt.Sprint("coordd-", i), "get --prefix load/ --keys-only"))
 		if at := slices.IndexFunc(keys, func(key string) bool { return !slices.Contains(has, key) }); at >= 0 {
 			r.t.Fatalf("coordd-%d lacks the acknowledged key %s", i, keys[at])
 		}
