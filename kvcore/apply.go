@@ -33,6 +33,9 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 	w := writing{Store: s, left: len(reqs)}
 	results := make([]Result, len(reqs))
 	for i, req := range reqs {
+		if s.atLastRevision() {
+			break
+		}
 		response, err := w.apply(req)
 		if err != nil {
 			response = nil
@@ -47,6 +50,8 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 	s.notify(&t, first.record)
 	return results
 }
+
+func (s *Store) atLastRevision() bool { return s.current.revision == s.options.LastRevision }
 
 func (s *Store) advance(index, term uint64) {
 	if index <= s.current.applied.index {
@@ -317,6 +322,9 @@ func (s *Store) expire(r *coordpb.LeaseExpireRequest) *coordpb.LeaseExpireRespon
 		return response
 	}
 	for i, id := range r.Ids {
+		if s.atLastRevision() {
+			break
+		}
 		if i < len(r.Lives) && !s.leases.Has(lease.ID(id), r.Lives[i]) {
 			continue
 		}

@@ -75,18 +75,19 @@ type Delta struct {
 // Delta returns the data that a store with h lacks. ok is false if only a whole snapshot
 // helps: the store is empty, has another history, or lacks compacted revisions.
 func (s Snapshot) Delta(h Held) (d Delta, ok bool) {
-	var st loaded
-	if err := st.loadCompaction(s.Reader); err != nil || h.Revision < st.compact {
-		return Delta{}, false
-	}
 	if h.Revision <= 0 || h.Revision == math.MaxInt64 || len(h.Digest) == 0 || !bytes.Equal(h.Digest, digest(s.Reader, h.Revision)) {
 		return Delta{}, false
 	}
-	return Delta{
-		Revisions: lastRevision(s.Reader) - h.Revision,
-		reader:    s.Reader,
-		from:      revisionKey(h.Revision + 1),
-	}, true
+	return s.DeltaAfter(h.Revision)
+}
+
+// DeltaAfter is Delta for a store that is known to have the same history up to a revision.
+func (s Snapshot) DeltaAfter(revision int64) (d Delta, ok bool) {
+	var st loaded
+	if err := st.loadCompaction(s.Reader); err != nil || revision < st.compact {
+		return Delta{}, false
+	}
+	return Delta{Revisions: lastRevision(s.Reader) - revision, reader: s.Reader, from: revisionKey(revision + 1)}, true
 }
 
 // All returns the whole snapshot as a delta for an empty store of any backend.

@@ -39,6 +39,10 @@ type Options struct {
 	// IgnoreAlarms applies requests that an alarm would refuse. It is for entries of a log
 	// whose writer had other rules.
 	IgnoreAlarms bool
+
+	// LastRevision, if not 0, makes Apply ignore everything after this revision, even within
+	// an entry. It is for a restore.
+	LastRevision int64
 }
 
 // Defaults returns the options for production.

@@ -133,21 +133,14 @@ func (p *proposals) dueChange(now time.Time, retry time.Duration) *raftpb.ConfCh
 
 // applyChange applies a configuration change to the state machine, unless that rejects it, and then to raft.
 func (n *Node) applyChange(e *raftpb.Entry) error {
-	change, req, b, err := n.decodeChange(e)
+	change, header, result, err := applyChangeTo(n.cfg.StateMachine, e)
 	if err != nil {
 		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
 	}
-	var result kvcore.Result
-	if result.Err = n.cfg.StateMachine.CheckMembership(e.GetIndex(), req); result.Err != nil {
-		n.cfg.StateMachine.Apply(e.GetIndex(), e.GetTerm(), nil)
-	} else {
-		cs, err := changed(n.cfg.StateMachine.ConfState(), change)
-		if err != nil {
-			return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
-		}
+	if result.Err == nil {
+		cs := n.cfg.StateMachine.ConfState()
 		n.cfg.Logger.Info("members changed", "change", change.GetType().String(), "member", fmt.Sprintf("%x", change.GetNodeId()),
 			"voters", fmt.Sprintf("%x", cs.GetVoters()), "learners", fmt.Sprintf("%x", cs.GetLearners()))
-		result.Response = n.cfg.StateMachine.ApplyMembership(e.GetIndex(), e.GetTerm(), req, cs)
 		poke(n.checkpoint) // a new member needs a snapshot whose configuration includes it
 		n.do(func() {      // before raft learns that the entry is applied, and accepts the next change
 			// Raft adopts a snapshot's configuration at once. Do not apply an older change after it: that could turn a
@@ -157,10 +150,27 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 			}
 		})
 	}
-	if b != nil {
+	if b := n.proposals.remove(header); b != nil {
 		n.proposals.outcomes.answer(b.calls, func(int) kvcore.Result { return result })
 	}
 	return nil
+}
+
+// applyChangeTo applies a configuration change to a state machine. The result has an error if that rejects the change.
+func applyChangeTo(sm StateMachine, e *raftpb.Entry) (change *raftpb.ConfChange, header coordpb.Header, result kvcore.Result, err error) {
+	change, req, header, err := decodeChange(e)
+	if err != nil {
+		return nil, header, result, err
+	}
+	if result.Err = sm.CheckMembership(e.GetIndex(), req); result.Err != nil {
+		sm.Apply(e.GetIndex(), e.GetTerm(), nil)
+		return change, header, result, nil
+	}
+	cs, err := changed(sm.ConfState(), change)
+	if err == nil {
+		result.Response = sm.ApplyMembership(e.GetIndex(), e.GetTerm(), req, cs)
+	}
+	return change, header, result, err
 }
 
 // changed returns the configuration after a change, as raft does.
@@ -174,27 +184,25 @@ func changed(cs *raftpb.ConfState, change *raftpb.ConfChange) (*raftpb.ConfState
 	return members.ConfState(), err
 }
 
-// decodeChange returns an entry's change for raft, the request for the state machine, and the batch that waits on this
-// member.
-func (n *Node) decodeChange(e *raftpb.Entry) (change *raftpb.ConfChange, req proto.Message, b *batch, err error) {
+// decodeChange returns an entry's change for raft, the request for the state machine, and the header of its batch.
+func decodeChange(e *raftpb.Entry) (change *raftpb.ConfChange, req proto.Message, header coordpb.Header, err error) {
 	change = new(raftpb.ConfChange)
 	if e.GetType() != raftpb.EntryConfChange {
-		return nil, nil, nil, fmt.Errorf("%s is not used here", e.GetType())
+		return nil, nil, header, fmt.Errorf("%s is not used here", e.GetType())
 	}
 	if err := proto.Unmarshal(e.GetData(), change); err != nil {
-		return nil, nil, nil, err
+		return nil, nil, header, err
 	}
 	reqs, err := coordpb.DecodeBatch(change.GetContext())
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, header, err
 	}
 	if len(reqs) != 1 {
-		return nil, nil, nil, fmt.Errorf("%w: %d requests", errNoChange, len(reqs))
+		return nil, nil, header, fmt.Errorf("%w: %d requests", errNoChange, len(reqs))
 	}
-	header, err := coordpb.BatchHeader(change.GetContext())
-	if err != nil {
-		return nil, nil, nil, err
+	if header, err = coordpb.BatchHeader(change.GetContext()); err != nil {
+		return nil, nil, header, err
 	}
 	change, err = confChange(reqs[0])
-	return change, reqs[0], n.proposals.remove(header), err
+	return change, reqs[0], header, err
 }

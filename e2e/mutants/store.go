@@ -54,7 +54,7 @@ var stores = []mutant{
 		edit{"kvcore/flush.go", `s.flushed, s.journal = v.tail.next, journal`, `s.flushed, s.journal = s.current.tail.next, journal`}),
 	mutate("kv/delta-gap", "a delta lacks its first revision",
 		test{modelTest, "./kvcore", "TestFollowerWithDeltasIsLeader"},
-		edit{"kvcore/delta.go", `revisionKey(h.Revision + 1),`, `revisionKey(h.Revision + 2),`}),
+		edit{"kvcore/delta.go", `from: revisionKey(revision + 1)`, `from: revisionKey(revision + 2)`}),
 	mutate("watch/asleep-beside-the-writer", "a watch does not look for new events before it sleeps",
 		test{unitTest, "./kvcore", "TestFutureCursorAfterRestore"},
 		edit{"kvcore/cursor.go", `	if c.store.view.Load().revision == v.revision {

@@ -24,6 +24,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type FileKind int32
+
+const (
+	FileKind_FILE_KIND_UNSPECIFIED FileKind = 0
+	// FILE_KIND_BASE is the whole store, as etcd's Snapshot sends it.
+	FileKind_FILE_KIND_BASE FileKind = 1
+	// FILE_KIND_LOG is the next Raft entries, each after its length as a varint.
+	FileKind_FILE_KIND_LOG FileKind = 2
+	// FILE_KIND_DELTA replaces entries that the member no longer has: the newer revisions, and all data besides revisions.
+	FileKind_FILE_KIND_DELTA FileKind = 3
+)
+
+// Enum value maps for FileKind.
+var (
+	FileKind_name = map[int32]string{
+		0: "FILE_KIND_UNSPECIFIED",
+		1: "FILE_KIND_BASE",
+		2: "FILE_KIND_LOG",
+		3: "FILE_KIND_DELTA",
+	}
+	FileKind_value = map[string]int32{
+		"FILE_KIND_UNSPECIFIED": 0,
+		"FILE_KIND_BASE":        1,
+		"FILE_KIND_LOG":         2,
+		"FILE_KIND_DELTA":       3,
+	}
+)
+
+func (x FileKind) Enum() *FileKind {
+	p := new(FileKind)
+	*p = x
+	return p
+}
+
+func (x FileKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FileKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordv1_history_proto_enumTypes[0].Descriptor()
+}
+
+func (FileKind) Type() protoreflect.EnumType {
+	return &file_coordv1_history_proto_enumTypes[0]
+}
+
+func (x FileKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FileKind.Descriptor instead.
+func (FileKind) EnumDescriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{0}
+}
+
 type ChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -379,6 +434,237 @@ func (x *MomentResponse) GetTimeMillis() int64 {
 	return 0
 }
 
+type FollowRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// after is where the backup ends. If it is missing, or the member cannot continue there, the first file is a base. That
+	// base must not be combined with earlier files: the cluster may be another one.
+	After *Point `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	// only_base asks for one base and nothing else. FAILED_PRECONDITION means that it would not belong to the history of after.
+	OnlyBase      bool `protobuf:"varint,2,opt,name=only_base,json=onlyBase,proto3" json:"only_base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowRequest) Reset() {
+	*x = FollowRequest{}
+	mi := &file_coordv1_history_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowRequest) ProtoMessage() {}
+
+func (x *FollowRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
+func (*FollowRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FollowRequest) GetAfter() *Point {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *FollowRequest) GetOnlyBase() bool {
+	if x != nil {
+		return x.OnlyBase
+	}
+	return false
+}
+
+type FollowResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// kind is that of the file. A response of another kind replaces a file that has no end yet.
+	Kind FileKind `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.FileKind" json:"kind,omitempty"`
+	Data []byte   `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// end is the state after the file. A member sends one about every half second, also if the file is empty.
+	End *Point `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	// idle_millis, in an empty file, is a time until which the cluster had acknowledged nothing after end.
+	IdleMillis    int64  `protobuf:"varint,4,opt,name=idle_millis,json=idleMillis,proto3" json:"idle_millis,omitempty"`
+	ClusterId     uint64 `protobuf:"varint,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowResponse) Reset() {
+	*x = FollowResponse{}
+	mi := &file_coordv1_history_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowResponse) ProtoMessage() {}
+
+func (x *FollowResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
+func (*FollowResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FollowResponse) GetKind() FileKind {
+	if x != nil {
+		return x.Kind
+	}
+	return FileKind_FILE_KIND_UNSPECIFIED
+}
+
+func (x *FollowResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *FollowResponse) GetEnd() *Point {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *FollowResponse) GetIdleMillis() int64 {
+	if x != nil {
+		return x.IdleMillis
+	}
+	return 0
+}
+
+func (x *FollowResponse) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+// Point identifies the state of a cluster after one log entry.
+type Point struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Index     uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Revision  int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// time_millis is the time of the last entry that has one.
+	TimeMillis int64 `protobuf:"varint,4,opt,name=time_millis,json=timeMillis,proto3" json:"time_millis,omitempty"`
+	// chain is a hash of the effects of all entries. Members remember it only for recent entries.
+	Chain uint64 `protobuf:"fixed64,5,opt,name=chain,proto3" json:"chain,omitempty"`
+	// revision_hash covers the first record of the revision, and its time. Members know it until a compaction; 0: not known.
+	RevisionHash uint64 `protobuf:"fixed64,6,opt,name=revision_hash,json=revisionHash,proto3" json:"revision_hash,omitempty"`
+	// epoch_hash covers the epoch of fencing tokens, which every restore changes.
+	EpochHash     uint64 `protobuf:"fixed64,7,opt,name=epoch_hash,json=epochHash,proto3" json:"epoch_hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Point) Reset() {
+	*x = Point{}
+	mi := &file_coordv1_history_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Point) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Point) ProtoMessage() {}
+
+func (x *Point) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Point.ProtoReflect.Descriptor instead.
+func (*Point) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Point) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *Point) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Point) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Point) GetTimeMillis() int64 {
+	if x != nil {
+		return x.TimeMillis
+	}
+	return 0
+}
+
+func (x *Point) GetChain() uint64 {
+	if x != nil {
+		return x.Chain
+	}
+	return 0
+}
+
+func (x *Point) GetRevisionHash() uint64 {
+	if x != nil {
+		return x.RevisionHash
+	}
+	return 0
+}
+
+func (x *Point) GetEpochHash() uint64 {
+	if x != nil {
+		return x.EpochHash
+	}
+	return 0
+}
+
 var File_coordv1_history_proto protoreflect.FileDescriptor
 
 const file_coordv1_history_proto_rawDesc = "" +
@@ -409,10 +695,38 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\x0eMomentResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtime_millis\x18\x02 \x01(\x03R\n" +
-	"timeMillis2\x86\x01\n" +
+	"timeMillis\"S\n" +
+	"\rFollowRequest\x12%\n" +
+	"\x05after\x18\x01 \x01(\v2\x0f.coord.v1.PointR\x05after\x12\x1b\n" +
+	"\tonly_base\x18\x02 \x01(\bR\bonlyBase\"\xaf\x01\n" +
+	"\x0eFollowResponse\x12&\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x12.coord.v1.FileKindR\x04kind\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12!\n" +
+	"\x03end\x18\x03 \x01(\v2\x0f.coord.v1.PointR\x03end\x12\x1f\n" +
+	"\vidle_millis\x18\x04 \x01(\x03R\n" +
+	"idleMillis\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x05 \x01(\x04R\tclusterId\"\xd3\x01\n" +
+	"\x05Point\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1f\n" +
+	"\vtime_millis\x18\x04 \x01(\x03R\n" +
+	"timeMillis\x12\x14\n" +
+	"\x05chain\x18\x05 \x01(\x06R\x05chain\x12#\n" +
+	"\rrevision_hash\x18\x06 \x01(\x06R\frevisionHash\x12\x1d\n" +
+	"\n" +
+	"epoch_hash\x18\a \x01(\x06R\tepochHash*a\n" +
+	"\bFileKind\x12\x19\n" +
+	"\x15FILE_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eFILE_KIND_BASE\x10\x01\x12\x11\n" +
+	"\rFILE_KIND_LOG\x10\x02\x12\x13\n" +
+	"\x0fFILE_KIND_DELTA\x10\x032\xc5\x01\n" +
 	"\aHistory\x12>\n" +
 	"\aChanges\x12\x18.coord.v1.ChangesRequest\x1a\x19.coord.v1.ChangesResponse\x12;\n" +
-	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponseB(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
+	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponse\x12=\n" +
+	"\x06Follow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse0\x01B(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
 
 var (
 	file_coordv1_history_proto_rawDescOnce sync.Once
@@ -426,25 +740,35 @@ func file_coordv1_history_proto_rawDescGZIP() []byte {
 	return file_coordv1_history_proto_rawDescData
 }
 
-var file_coordv1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_coordv1_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_coordv1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_coordv1_history_proto_goTypes = []any{
-	(*ChangesRequest)(nil),  // 0: coord.v1.ChangesRequest
-	(*ChangesResponse)(nil), // 1: coord.v1.ChangesResponse
-	(*Change)(nil),          // 2: coord.v1.Change
-	(*MomentRequest)(nil),   // 3: coord.v1.MomentRequest
-	(*MomentResponse)(nil),  // 4: coord.v1.MomentResponse
+	(FileKind)(0),           // 0: coord.v1.FileKind
+	(*ChangesRequest)(nil),  // 1: coord.v1.ChangesRequest
+	(*ChangesResponse)(nil), // 2: coord.v1.ChangesResponse
+	(*Change)(nil),          // 3: coord.v1.Change
+	(*MomentRequest)(nil),   // 4: coord.v1.MomentRequest
+	(*MomentResponse)(nil),  // 5: coord.v1.MomentResponse
+	(*FollowRequest)(nil),   // 6: coord.v1.FollowRequest
+	(*FollowResponse)(nil),  // 7: coord.v1.FollowResponse
+	(*Point)(nil),           // 8: coord.v1.Point
 }
 var file_coordv1_history_proto_depIdxs = []int32{
-	2, // 0: coord.v1.ChangesResponse.changes:type_name -> coord.v1.Change
-	0, // 1: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
-	3, // 2: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
-	1, // 3: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
-	4, // 4: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 0: coord.v1.ChangesResponse.changes:type_name -> coord.v1.Change
+	8, // 1: coord.v1.FollowRequest.after:type_name -> coord.v1.Point
+	0, // 2: coord.v1.FollowResponse.kind:type_name -> coord.v1.FileKind
+	8, // 3: coord.v1.FollowResponse.end:type_name -> coord.v1.Point
+	1, // 4: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
+	4, // 5: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
+	6, // 6: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
+	2, // 7: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
+	5, // 8: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
+	7, // 9: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_history_proto_init() }
@@ -461,13 +785,14 @@ func file_coordv1_history_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_history_proto_rawDesc), len(file_coordv1_history_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   5,
+			NumEnums:      1,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_coordv1_history_proto_goTypes,
 		DependencyIndexes: file_coordv1_history_proto_depIdxs,
+		EnumInfos:         file_coordv1_history_proto_enumTypes,
 		MessageInfos:      file_coordv1_history_proto_msgTypes,
 	}.Build()
 	File_coordv1_history_proto = out.File

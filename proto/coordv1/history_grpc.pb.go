@@ -24,6 +24,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	History_Changes_FullMethodName = "/coord.v1.History/Changes"
 	History_Moment_FullMethodName  = "/coord.v1.History/Moment"
+	History_Follow_FullMethodName  = "/coord.v1.History/Follow"
 )
 
 // HistoryClient is the client API for History service.
@@ -37,6 +38,9 @@ type HistoryClient interface {
 	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(ctx context.Context, in *MomentRequest, opts ...grpc.CallOption) (*MomentResponse, error)
+	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
+	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
+	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
 }
 
 type historyClient struct {
@@ -67,6 +71,25 @@ func (c *historyClient) Moment(ctx context.Context, in *MomentRequest, opts ...g
 	return out, nil
 }
 
+func (c *historyClient) Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &History_ServiceDesc.Streams[0], History_Follow_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FollowRequest, FollowResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type History_FollowClient = grpc.ServerStreamingClient[FollowResponse]
+
 // HistoryServer is the server API for History service.
 // All implementations must embed UnimplementedHistoryServer
 // for forward compatibility.
@@ -78,6 +101,9 @@ type HistoryServer interface {
 	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(context.Context, *MomentRequest) (*MomentResponse, error)
+	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
+	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
+	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
 	mustEmbedUnimplementedHistoryServer()
 }
 
@@ -93,6 +119,9 @@ func (UnimplementedHistoryServer) Changes(context.Context, *ChangesRequest) (*Ch
 }
 func (UnimplementedHistoryServer) Moment(context.Context, *MomentRequest) (*MomentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Moment not implemented")
+}
+func (UnimplementedHistoryServer) Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error {
+	return status.Error(codes.Unimplemented, "method Follow not implemented")
 }
 func (UnimplementedHistoryServer) mustEmbedUnimplementedHistoryServer() {}
 func (UnimplementedHistoryServer) testEmbeddedByValue()                 {}
@@ -151,6 +180,17 @@ func _History_Moment_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _History_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FollowRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(HistoryServer).Follow(m, &grpc.GenericServerStream[FollowRequest, FollowResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type History_FollowServer = grpc.ServerStreamingServer[FollowResponse]
+
 // History_ServiceDesc is the grpc.ServiceDesc for History service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -167,6 +207,12 @@ var History_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _History_Moment_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Follow",
+			Handler:       _History_Follow_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "coordv1/history.proto",
 }
