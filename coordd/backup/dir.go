@@ -1,0 +1,194 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// Dir is the directory of a continuous backup, or of one series in it.
+type Dir struct {
+	FS     disk.FS
+	Path   string
+	Unique func() uint64 // returns a number for a file name that no other recorder uses
+}
+
+// OSDir returns a directory of this machine. It may be read-only, except for recording and thinning.
+func OSDir(path string) Dir { return Dir{readingFS{disk.OS()}, path, rand.Uint64} }
+
+// readingFS opens existing files only for reading.
+type readingFS struct{ disk.FS }
+
+type readFile struct{ *os.File }
+
+func (readingFS) Open(name string) (disk.File, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return readFile{f}, nil
+}
+
+func (f readFile) Size() (int64, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), nil
+}
+
+type kind = coordv1.FileKind
+
+const (
+	kindBase  = coordv1.FileKind_FILE_KIND_BASE
+	kindLog   = coordv1.FileKind_FILE_KIND_LOG
+	kindDelta = coordv1.FileKind_FILE_KIND_DELTA
+)
+
+// These never change.
+var (
+	extensions = []string{kindBase: "db", kindLog: "log", kindDelta: "delta"}
+	seriesName = regexp.MustCompile(`^(\d{4,9})-[0-9a-f]+$`)
+	fileName   = regexp.MustCompile(`^(\d{16})-(\d{16})-r(\d{1,19})-([0-9T.]+Z)\.(db|log|delta)$`)
+	partName   = regexp.MustCompile(`^[0-9a-f]{16}\.part$`)
+)
+
+const nameTime = "20060102T150405.000Z"
+
+// file is what the name of a file says.
+type file struct {
+	dir      string
+	kind     kind
+	from, to uint64 // entries; equal in a base
+	revision int64  // after entry to
+	millis   int64
+}
+
+func fileOf(dir string, of kind, from uint64, end *coordv1.Point) file {
+	return file{dir, of, from, end.GetIndex(), end.GetRevision(), end.GetTimeMillis()}
+}
+
+func (f file) path() string {
+	return filepath.Join(f.dir, fmt.Sprintf("%016d-%016d-r%d-%s.%s", f.from, f.to, f.revision, f.time().Format(nameTime), extensions[f.kind]))
+}
+
+func (f file) time() time.Time { return time.UnixMilli(f.millis).UTC() }
+
+// parseName returns false for a name that path does not make.
+func parseName(dir, name string) (file, bool) {
+	m := fileName.FindStringSubmatch(name)
+	if m == nil {
+		return file{}, false
+	}
+	f := file{dir: dir, kind: kind(slices.Index(extensions, m[5]))}
+	f.from, _ = strconv.ParseUint(m[1], 10, 64) // the comparison below finds errors
+	f.to, _ = strconv.ParseUint(m[2], 10, 64)
+	f.revision, _ = strconv.ParseInt(m[3], 10, 64)
+	at, _ := time.Parse(nameTime, m[4])
+	f.millis = at.UnixMilli()
+	return f, f.from <= f.to && filepath.Base(f.path()) == name
+}
+
+// series is the content of a series' directory.
+type series struct {
+	dir    string
+	number int
+	bases  []file   // sorted
+	steps  []file   // logs and deltas, sorted by from
+	parts  []string // names of unfinished files
+	newest file     // the one that reaches furthest, even if it is damaged
+}
+
+// scan lists all series, oldest first.
+func (d Dir) scan() (all []*series, err error) {
+	names, err := d.FS.List(d.Path)
+	if err != nil {
+		return nil, fmt.Errorf("backup: %w", err)
+	}
+	if own := seriesOf(d.Path, names); own.newest.to > 0 {
+		return []*series{own}, nil
+	}
+	for _, name := range names {
+		m := seriesName.FindStringSubmatch(name)
+		if m == nil {
+			continue
+		}
+		dir := filepath.Join(d.Path, name)
+		files, err := d.FS.List(dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // Thin may have deleted it
+			return nil, fmt.Errorf("backup: %w", err)
+		}
+		s := seriesOf(dir, files)
+		s.number, _ = strconv.Atoi(m[1]) // it has at most nine digits
+		all = append(all, s)
+	}
+	slices.SortStableFunc(all, func(a, b *series) int { return cmp.Compare(a.number, b.number) })
+	return all, nil
+}
+
+// seriesOf takes sorted names.
+func seriesOf(dir string, names []string) *series {
+	s := &series{dir: dir}
+	for _, name := range names {
+		f, ok := parseName(dir, name)
+		switch {
+		case partName.MatchString(name):
+			s.parts = append(s.parts, name)
+			continue
+		case !ok:
+			continue
+		case f.kind == kindBase:
+			s.bases = append(s.bases, f)
+		default:
+			s.steps = append(s.steps, f)
+		}
+		if f.to >= s.newest.to {
+			s.newest = f
+		}
+	}
+	if len(s.bases) == 0 && !slices.ContainsFunc(s.steps, func(f file) bool { return f.from < f.to }) {
+		s.newest = file{} // its first base is not finished
+	}
+	return s
+}
+
+// begun returns the series that have or had a base.
+func begun(all []*series) []*series {
+	return slices.DeleteFunc(slices.Clone(all), func(s *series) bool { return s.newest.to == 0 })
+}
+
+// scanBegun is scan for a directory that must have a backup.
+func (d Dir) scanBegun() ([]*series, error) {
+	all, err := d.scan()
+	if all = begun(all); err == nil && len(all) == 0 {
+		err = fmt.Errorf("backup: %s has no continuous backup; `coordctl backup run` makes one", d.Path)
+	}
+	return all, err
+}
+
+// removeParts deletes unfinished files. Errors do not matter: such files only take space.
+func (d Dir) removeParts() {
+	all, _ := d.scan()
+	for _, s := range all {
+		for _, name := range s.parts {
+			_ = d.FS.Remove(filepath.Join(s.dir, name))
+		}
+	}
+}
+
+// forget makes the series ignore a file.
+func (s *series) forget(f file) {
+	same := func(other file) bool { return other == f }
+	s.bases, s.steps = slices.DeleteFunc(s.bases, same), slices.DeleteFunc(s.steps, same)
+}

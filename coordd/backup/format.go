@@ -1,0 +1,219 @@
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"path/filepath"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// The package comment has the format.
+const (
+	magic        = "coorddb1"
+	headerBytes  = int64(len(magic)) + 16
+	mostEndBytes = 1 << 10
+)
+
+// ErrDamaged says that a file differs from what was saved, or does not fit the others.
+var ErrDamaged = errors.New("damaged")
+
+// errVanished is no reason to give up: each Run deletes unfinished files when it starts.
+var errVanished = errors.New("another process has deleted an unfinished file")
+
+func (f file) damaged(format string, args ...any) error {
+	return fmt.Errorf("%s is %w: %s", f.path(), ErrDamaged, fmt.Sprintf(format, args...))
+}
+
+// part is an unfinished file.
+type part struct {
+	fs    disk.FS
+	dir   string
+	kind  kind
+	from  uint64
+	path  string
+	file  disk.File
+	bytes int64
+	sum   hash.Hash
+}
+
+// begin creates a file that continues after an entry with a chain.
+func (d Dir) begin(dir string, of kind, from, chain uint64) (p *part, err error) {
+	p = &part{fs: d.FS, dir: dir, kind: of, from: from, sum: sha256.New(), path: filepath.Join(dir, fmt.Sprintf("%016x.part", d.Unique()))}
+	if p.file, err = d.FS.Create(p.path); err != nil {
+		return nil, err
+	}
+	if of != kindBase {
+		if _, err := p.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), from), chain)); err != nil {
+			p.discard()
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+func (p *part) Write(data []byte) (int, error) {
+	n, err := p.file.WriteAt(data, p.bytes)
+	p.bytes += int64(n)
+	if p.kind != kindBase {
+		p.sum.Write(data[:n])
+	}
+	return n, err
+}
+
+func (p *part) discard() {
+	_ = p.file.Close() // errors do not matter: the file only takes space, until the next Run
+	_ = p.fs.Remove(p.path)
+}
+
+// finish makes the file durable under its name. After an error, the file is gone or complete.
+func (p *part) finish(end *coordv1.Point) (f file, err error) {
+	if f = fileOf(p.dir, p.kind, p.from, end); p.kind == kindBase {
+		f.from = f.to
+		err = checkSum(f, p.file, p.bytes)
+	} else {
+		err = p.writeEnd(end)
+	}
+	if err == nil {
+		err = p.file.Sync()
+	}
+	if err == nil {
+		err = p.file.Close()
+	}
+	if err == nil {
+		if err = p.fs.Rename(p.path, f.path()); errors.Is(err, fs.ErrNotExist) {
+			err = errVanished
+		}
+	}
+	if err != nil {
+		p.discard()
+		return f, err
+	}
+	return f, p.fs.SyncDir(p.dir)
+}
+
+func (p *part) writeEnd(end *coordv1.Point) error {
+	data, err := proto.Marshal(end)
+	if err == nil {
+		_, err = p.Write(binary.BigEndian.AppendUint32(data, uint32(len(data))))
+	}
+	if err == nil {
+		_, err = p.Write(p.sum.Sum(nil))
+	}
+	return err
+}
+
+// checkSum compares a file with the checksum at its end.
+func checkSum(f file, r io.ReaderAt, size int64) error {
+	if size < sha256.Size {
+		return f.damaged("it has only %d bytes", size)
+	}
+	sum, want := sha256.New(), make([]byte, sha256.Size)
+	if _, err := io.Copy(sum, io.NewSectionReader(r, 0, size-sha256.Size)); err != nil {
+		return err
+	}
+	if _, err := r.ReadAt(want, size-sha256.Size); err != nil {
+		return err
+	}
+	if !bytes.Equal(sum.Sum(nil), want) {
+		return f.damaged("its checksum is wrong")
+	}
+	return nil
+}
+
+// content is what a file with a correct checksum has. A base has only a body.
+type content struct {
+	file
+	chain uint64 // at entry from
+	body  *io.SectionReader
+	end   *coordv1.Point
+}
+
+// read checks a file, and calls use with its content unless use is nil.
+func (d Dir) read(f file, use func(content) error) error {
+	r, err := d.FS.Open(f.path())
+	if err != nil {
+		return err
+	}
+	defer r.Close() // it was only read
+	size, err := r.Size()
+	if err == nil {
+		err = checkSum(f, r, size)
+	}
+	if err != nil {
+		return err
+	}
+	c := content{file: f, body: io.NewSectionReader(r, 0, size-sha256.Size)}
+	if f.kind != kindBase {
+		err = c.unwrap()
+	}
+	if err != nil || use == nil {
+		return err
+	}
+	return use(c)
+}
+
+// unwrap takes the header and the end from the body, and compares them with the name.
+func (c *content) unwrap() error {
+	header, length := make([]byte, headerBytes), make([]byte, 4)
+	if _, err := c.body.ReadAt(header, 0); err != nil || !bytes.HasPrefix(header, []byte(magic)) {
+		return c.damaged("it does not begin with %q; if a later release wrote it, use that", magic)
+	}
+	if _, err := c.body.ReadAt(length, c.body.Size()-4); err != nil {
+		return err
+	}
+	endBytes := int64(binary.BigEndian.Uint32(length))
+	bodyBytes := c.body.Size() - headerBytes - endBytes - 4
+	if endBytes > mostEndBytes || bodyBytes < 0 {
+		return c.damaged("its end has %d bytes", endBytes)
+	}
+	end := make([]byte, endBytes)
+	if _, err := c.body.ReadAt(end, headerBytes+bodyBytes); err != nil {
+		return err
+	}
+	c.end = new(coordv1.Point)
+	if err := proto.Unmarshal(end, c.end); err != nil {
+		return c.damaged("%v", err)
+	}
+	if named := fileOf(c.dir, c.kind, binary.BigEndian.Uint64(header[len(magic):]), c.end); named != c.file {
+		return c.damaged("it has the content of %s", filepath.Base(named.path()))
+	}
+	c.chain, c.body = binary.BigEndian.Uint64(header[len(magic)+8:]), io.NewSectionReader(c.body, headerBytes, bodyBytes)
+	return nil
+}
+
+// entries calls use with the entries of a log after an index, until use fails. The log must have exactly those of its name.
+func (c content) entries(after uint64, use func(*raftpb.Entry) error) error {
+	r, format := bufio.NewReader(c.body), protodelim.UnmarshalOptions{MaxSize: c.body.Size() + 1}
+	for index := c.from + 1; index <= c.to; index++ {
+		e := new(raftpb.Entry)
+		if err := format.UnmarshalFrom(r, e); err != nil {
+			return c.damaged("entry %d: %v", index, err)
+		}
+		if e.GetIndex() != index {
+			return c.damaged("it has entry %d instead of %d", e.GetIndex(), index)
+		}
+		if index <= after {
+			continue
+		}
+		if err := use(e); err != nil {
+			return err
+		}
+	}
+	if _, err := r.Peek(1); err == nil {
+		return c.damaged("it goes on after entry %d", c.to)
+	}
+	return nil
+}

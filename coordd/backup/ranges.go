@@ -1,0 +1,212 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+)
+
+// ErrNoMoment says that a backup does not have a moment, or has it twice.
+var ErrNoMoment = errors.New("backup: cannot restore")
+
+// TimeFormat shows a time as exactly as a backup knows it.
+const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
+
+// Moment is what to restore: the state at a time, or right after a revision was written. The zero value is the end of the
+// newest series.
+type Moment struct {
+	Time     time.Time
+	Revision int64
+}
+
+func (m Moment) String() string {
+	switch {
+	case m.Revision != 0:
+		return fmt.Sprintf("revision %d", m.Revision)
+	case !m.Time.IsZero():
+		return m.Time.UTC().Format(TimeFormat)
+	}
+	return "the newest state"
+}
+
+// path is a base, and the logs and deltas that continue it.
+type path []file
+
+func (p path) last() file { return p[len(p)-1] }
+
+// follow returns the longest path from a base. Of overlapping files it takes logs, since a delta is a gap.
+func (s *series) follow(base file) path {
+	p, begun := path{base}, 0
+	var candidates []file
+	for {
+		at := p.last().to
+		for ; begun < len(s.steps) && s.steps[begun].from <= at; begun++ {
+			candidates = append(candidates, s.steps[begun])
+		}
+		if candidates = slices.DeleteFunc(candidates, func(f file) bool { return f.to <= at }); len(candidates) == 0 {
+			return p
+		}
+		best := candidates[0]
+		for _, f := range candidates {
+			if f.kind == best.kind && f.to > best.to || f.kind == kindLog && best.kind == kindDelta {
+				best = f
+			}
+		}
+		p = append(p, best)
+	}
+}
+
+// paths returns the path from the first base, and from each base that no earlier path reaches.
+func (s *series) paths() (all []path) {
+	for _, base := range s.bases {
+		if len(all) == 0 || base.to > all[len(all)-1].last().to {
+			all = append(all, s.follow(base))
+		}
+	}
+	return all
+}
+
+// stepsFrom returns the logs and deltas that begin after an entry or later.
+func (s *series) stepsFrom(index uint64) []file {
+	return s.steps[sort.Search(len(s.steps), func(i int) bool { return s.steps[i].from >= index }):]
+}
+
+// Range is a part of a series in which every moment can be restored.
+type Range struct {
+	Series        string    `json:"series"` // name of its directory
+	FirstRevision int64     `json:"first_revision"`
+	LastRevision  int64     `json:"last_revision"`
+	FirstTime     time.Time `json:"first_time"`
+	LastTime      time.Time `json:"last_time"`
+
+	series *series
+	path   path // ends with the range
+	first  int  // the file in path after which the range begins
+}
+
+func (r Range) String() string {
+	return fmt.Sprintf("revisions %d to %d, from %s to %s, in series %s",
+		r.FirstRevision, r.LastRevision, r.FirstTime.Format(TimeFormat), r.LastTime.Format(TimeFormat), r.Series)
+}
+
+// List returns what can be restored, oldest first. It reads only the names of the files.
+func (d Dir) List() ([]Range, error) {
+	all, err := d.scanBegun()
+	return rangesOf(all), err
+}
+
+func rangesOf(all []*series) (ranges []Range) {
+	for _, s := range all {
+		for _, p := range s.paths() {
+			first := 0
+			for i := 1; i <= len(p); i++ {
+				if i == len(p) || p[i].kind == kindDelta {
+					ranges, first = append(ranges, s.rangeOf(p[:i], first)), i
+				}
+			}
+		}
+	}
+	return ranges
+}
+
+func (s *series) rangeOf(p path, first int) Range {
+	last := p.last()
+	for _, f := range s.stepsFrom(last.to) {
+		if f.from > last.to {
+			break
+		}
+		if f.to == last.to {
+			last.millis = max(last.millis, f.millis)
+		}
+	}
+	return Range{
+		Series: filepath.Base(s.dir), FirstRevision: p[first].revision, LastRevision: last.revision,
+		FirstTime: p[first].time(), LastTime: last.time(), series: s, path: p, first: first,
+	}
+}
+
+// plan is how to restore a moment: apply all files of whole, and then partly up to the moment, if there is such a file.
+type plan struct {
+	series *series
+	whole  path
+	partly []file
+}
+
+// plan returns false if the range does not have the moment. It searches from the end: a wrong clock may have been ahead.
+func (r Range) plan(m Moment) (plan, bool) {
+	i := len(r.path) - 1
+	switch {
+	case m.Revision != 0:
+		if m.Revision < r.FirstRevision || m.Revision > r.LastRevision {
+			return plan{}, false
+		}
+		for i > r.first && r.path[i].revision >= m.Revision {
+			i--
+		}
+	case !m.Time.IsZero():
+		for i >= r.first && r.path[i].millis > m.Time.UnixMilli() {
+			i--
+		}
+		if i < r.first || i == len(r.path)-1 && m.Time.UnixMilli() > r.LastTime.UnixMilli() {
+			return plan{}, false
+		}
+	case r.path[i].to != r.series.newest.to:
+		return plan{}, false
+	}
+	p := plan{series: r.series, whole: r.path[:i+1]}
+	if i+1 < len(r.path) && r.path[i].revision != m.Revision {
+		p.partly = r.path[i+1 : i+2]
+	}
+	for _, base := range r.series.bases { // a later base saves work
+		if base.to > p.whole[0].to && base.to <= r.path[i].to {
+			p.whole = append(path{base}, p.whole[sort.Search(len(p.whole), func(i int) bool { return p.whole[i].to > base.to }):]...)
+		}
+	}
+	return p, true
+}
+
+// planOf returns the plan for a moment. Its error names what can be restored instead.
+func planOf(all []*series, m Moment) (plan, error) {
+	var found []plan // one for each series
+	ranges := rangesOf(all)
+	for _, r := range ranges {
+		p, ok := r.plan(m)
+		switch {
+		case !ok || m == Moment{} && r.series != all[len(all)-1]:
+		case len(found) == 0 || found[len(found)-1].series != r.series:
+			found = append(found, p)
+		case m.Revision == 0:
+			found[len(found)-1] = p
+		}
+	}
+	why := "the backup does not have it"
+	switch {
+	case len(found) == 1:
+		return found[0], nil
+	case len(found) > 1:
+		why = "several series have it; give the directory of one, such as " + found[len(found)-1].series.dir
+	case m == Moment{}:
+		why = "files before " + all[len(all)-1].newest.path() + " are missing or damaged"
+	}
+	return plan{}, fmt.Errorf("%w %s: %s. %s", ErrNoMoment, m, why, describe(ranges))
+}
+
+// describe names the newest ranges.
+func describe(ranges []Range) string {
+	const most = 10
+	if len(ranges) == 0 {
+		return "Nothing can be restored"
+	}
+	lines := []string{"These moments can be restored:"}
+	if len(ranges) > most {
+		lines = append(lines, fmt.Sprintf("%d earlier ranges, which `coordctl backup list` shows", len(ranges)-most))
+	}
+	for _, r := range ranges[max(len(ranges)-most, 0):] {
+		lines = append(lines, r.String())
+	}
+	return strings.Join(lines, "\n  ")
+}

@@ -1,0 +1,198 @@
+package backup
+
+import (
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// A restore applies the logs since a base. So a new base is due after baseInterval, or when the logs are larger than the
+// last base and than fewBytes.
+const (
+	baseInterval = 24 * time.Hour
+	fewBytes     = 64 << 20
+)
+
+// Recorder writes the responses to one call of Follow into a directory. After an error, only Close may be called.
+type Recorder struct {
+	dir      Dir
+	log      *slog.Logger
+	onlyBase bool
+	series   string         // directory; "" before the first base
+	next     int            // number of the next series
+	at       *coordv1.Point // where the series ends
+	idle     int64          // nothing has changed after at until this time; 0: a file says as much
+	part     *part
+
+	base      file  // the newest one
+	baseBytes int64 // of base
+	logBytes  int64 // that this recorder has written since
+}
+
+// Record prepares to continue the newest series, after its last file that can be restored. It creates a missing directory.
+func (d Dir) Record(log *slog.Logger) (*Recorder, error) {
+	if err := d.FS.MkdirAll(d.Path); err != nil {
+		return nil, fmt.Errorf("backup: %w", err)
+	}
+	all, err := d.scan()
+	if err != nil {
+		return nil, err
+	}
+	r := &Recorder{dir: d, log: log, next: 1}
+	if all = begun(all); len(all) == 0 {
+		return r, nil
+	}
+	s := all[len(all)-1]
+	if s.dir == d.Path {
+		return nil, fmt.Errorf("backup: %s is one series of a backup; give the directory above it", d.Path)
+	}
+	r.next = s.number + 1
+	for len(s.bases) > 0 && r.at == nil {
+		r.resume(s)
+	}
+	if r.at == nil {
+		return r, nil
+	}
+	r.series, r.base = s.dir, s.bases[len(s.bases)-1]
+	if f, err := d.FS.Open(r.base.path()); err == nil { // the size only decides when the next base is due
+		r.baseBytes, _ = f.Size()
+		_ = f.Close()
+	}
+	return r, nil
+}
+
+// resume reads where the series ends. If it cannot, it makes the series forget its last file.
+func (r *Recorder) resume(s *series) {
+	paths := s.paths()
+	last := paths[len(paths)-1].last()
+	i := slices.IndexFunc(s.steps, func(f file) bool { return f.to == last.to })
+	if i < 0 { // a base that is ahead of the logs
+		s.forget(last)
+		return
+	}
+	if err := r.dir.read(s.steps[i], func(c content) error { r.at = c.end; return nil }); err != nil {
+		r.log.Warn("continuing before a file that cannot be read", "error", err)
+		s.forget(s.steps[i])
+	}
+}
+
+// Request returns the request whose responses the recorder expects.
+func (r *Recorder) Request() *coordv1.FollowRequest {
+	return &coordv1.FollowRequest{After: r.at, OnlyBase: r.onlyBase}
+}
+
+// ForBase returns another recorder, which adds one base to the series. It may run concurrently.
+func (r *Recorder) ForBase() *Recorder {
+	return &Recorder{dir: r.dir, log: r.log, onlyBase: true, series: r.series, at: r.at}
+}
+
+// baseDue reports whether the series needs a new base.
+func (r *Recorder) baseDue() bool {
+	old := r.at.GetIndex() > r.base.to && r.at.GetTimeMillis()-r.base.millis > baseInterval.Milliseconds()
+	return r.at != nil && (old || r.logBytes > max(r.baseBytes, fewBytes))
+}
+
+// Add takes the next response. If that ends a file, the file is durable on return.
+func (r *Recorder) Add(m *coordv1.FollowResponse) error {
+	if err := r.add(m); err != nil {
+		return fmt.Errorf("backup: %w", err)
+	}
+	return nil
+}
+
+func (r *Recorder) add(m *coordv1.FollowResponse) (err error) {
+	if r.part == nil && m.GetKind() == kindLog && m.GetEnd() != nil && len(m.GetData()) == 0 {
+		r.idle = max(r.idle, m.GetIdleMillis())
+		return nil
+	}
+	if r.part == nil || r.part.kind != m.GetKind() {
+		if err := r.begin(m); err != nil {
+			return err
+		}
+	}
+	if _, err := r.part.Write(m.GetData()); err != nil || m.GetEnd() == nil {
+		return err
+	}
+	p := r.part
+	r.part, r.idle = nil, 0
+	if p.kind == kindBase {
+		return r.finishBase(p, m.GetEnd())
+	}
+	if _, err := p.finish(m.GetEnd()); err != nil {
+		return err
+	}
+	if p.kind == kindDelta {
+		r.log.Warn("closed a gap; the moments within it cannot be restored", "from-revision", r.at.GetRevision(), "to-revision", m.GetEnd().GetRevision())
+	}
+	r.at, r.logBytes = m.GetEnd(), r.logBytes+p.bytes
+	return nil
+}
+
+// begin begins the file of a response.
+func (r *Recorder) begin(m *coordv1.FollowResponse) (err error) {
+	if r.part != nil || m.GetKind() != kindLog { // a gap follows
+		if err := r.Close(); err != nil {
+			return err
+		}
+	}
+	switch of := m.GetKind(); {
+	case of == kindBase && !r.onlyBase:
+		if r.at != nil {
+			r.log.Warn("beginning a new series: the cluster was restored or replaced, or has compacted what the backup lacks")
+		}
+		r.series, r.at = filepath.Join(r.dir.Path, fmt.Sprintf("%04d-%x", r.next, m.GetClusterId())), nil
+		if err := r.dir.FS.MkdirAll(r.series); err != nil {
+			return err
+		}
+	case of != kindBase && (of != kindLog && of != kindDelta || r.at == nil):
+		return fmt.Errorf("the member sent an unexpected file of kind %v", of)
+	}
+	r.part, err = r.dir.begin(r.series, m.GetKind(), r.at.GetIndex(), r.at.GetChain())
+	return err
+}
+
+func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
+	if !r.onlyBase {
+		r.at = end
+		if err := r.writeEmptyLog(end.GetTimeMillis()); err != nil { // a restart reads it instead of the base
+			p.discard()
+			return err
+		}
+	}
+	base, err := p.finish(end)
+	if err == nil {
+		r.base, r.baseBytes, r.logBytes = base, p.bytes, 0
+		r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.bytes)
+	}
+	return err
+}
+
+// writeEmptyLog notes that nothing has changed until a time.
+func (r *Recorder) writeEmptyLog(millis int64) error {
+	p, err := r.dir.begin(r.series, kindLog, r.at.GetIndex(), r.at.GetChain())
+	if err != nil {
+		return err
+	}
+	end := proto.CloneOf(r.at)
+	end.TimeMillis = millis
+	_, err = p.finish(end)
+	return err
+}
+
+// Close deletes an unfinished file, and notes until when the backup is complete.
+func (r *Recorder) Close() (err error) {
+	if r.part != nil {
+		r.part.discard()
+	}
+	if r.idle > r.at.GetTimeMillis() {
+		err = r.writeEmptyLog(r.idle)
+	}
+	r.part, r.idle = nil, 0
+	return err
+}

@@ -1,0 +1,136 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// server serves Follow from a member, which writes for each file. Its endpoints are named by how they behave.
+type server struct {
+	mu     sync.Mutex
+	member *member
+	step   time.Duration // by which the member's time advances for each file
+}
+
+type connection struct {
+	coordv1.HistoryClient
+	grpc.ClientStream
+	*server
+	ctx      context.Context
+	endpoint string
+	request  *coordv1.FollowRequest
+	feed     *Feed
+	unread   []*coordv1.FollowResponse
+}
+
+func (s *server) config(d Dir, endpoints ...string) Config {
+	return Config{
+		Dir: d, Endpoints: endpoints, Patience: 5 * time.Second, Logger: quiet,
+		Connect: func(ctx context.Context, endpoint string) (coordv1.HistoryClient, error) {
+			return &connection{server: s, ctx: ctx, endpoint: endpoint}, nil
+		},
+	}
+}
+
+func (c *connection) Follow(_ context.Context, r *coordv1.FollowRequest, _ ...grpc.CallOption) (coordv1.History_FollowClient, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.request, c.feed = r, c.member.feed(func(m *coordv1.FollowResponse) error {
+		c.unread = append(c.unread, m)
+		return nil
+	})
+	return c, c.feed.Start(r)
+}
+
+func (c *connection) Recv() (*coordv1.FollowResponse, error) {
+	switch c.endpoint {
+	case "silent":
+		<-c.ctx.Done()
+		return nil, c.ctx.Err()
+	case "down":
+		return nil, status.Error(codes.Unavailable, "down")
+	case "denies":
+		return nil, status.Error(codes.PermissionDenied, "denied")
+	}
+	if len(c.unread) == 0 {
+		if c.request.GetOnlyBase() {
+			return nil, io.EOF
+		}
+		if time.Sleep(time.Second / 2); c.ctx.Err() != nil {
+			return nil, c.ctx.Err()
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.member.now = c.member.now.Add(c.step)
+		c.member.put("k")
+		check(c.feed.EndFile(c.member.confirm))
+	}
+	m := c.unread[0]
+	c.unread = c.unread[1:]
+	return m, nil
+}
+
+func runFor(t *testing.T, d time.Duration, cfg Config) error {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	defer cancel()
+	return Run(ctx, cfg)
+}
+
+// TestRun checks that Run passes members that do not work, saves a base each day, deletes what a crash has left, and thins
+// out if it is asked to.
+func TestRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := &server{member: newMember(t, 1), step: 5 * time.Hour}, Dir{disk.NewMemory(), "backup", rand.Uint64}
+		crashed := s.member.record(d)
+		s.member.put("k")
+		check(crashed.feed.Continue())
+		time.Sleep(time.Until(s.member.now.Add(1000 * time.Hour)))
+		cfg := s.config(d, "down", "denies", "silent", "works")
+		check(runFor(t, 15*time.Second, cfg))
+		days := int(s.member.now.Sub(must(d.List())[0].FirstTime) / (25 * time.Hour))
+		if got := must(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(got.parts) > 0 {
+			t.Errorf("after %d days, the bases are %v and the unfinished files %v", days, got.bases, got.parts)
+		}
+		cfg.Keep, s.step = time.Hour, 0
+		check(runFor(t, 15*time.Second, cfg))
+		if bases := must(d.scan())[0].bases; len(bases) != 1 {
+			t.Errorf("after thinning, the bases are %v", bases)
+		}
+		check(s.member.restored(d, Moment{}))
+		checkSound(t, d)
+	})
+}
+
+func TestRunEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := &server{member: newMember(t, 1)}, newDir()
+		if err := runFor(t, time.Hour, s.config(d, "down", "denies")); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("without the permission: %v", err)
+		}
+		if err := runFor(t, time.Hour, s.config(d, "down")); err != nil {
+			t.Errorf("Run did not wait for its cluster: %v", err)
+		}
+		full := errors.New("the disk is full")
+		d.FS.(*disk.Memory).SetFault(disk.FailNth(5, full, func(op disk.Op) bool { return op.Kind == disk.Write }))
+		if err := runFor(t, time.Hour, s.config(d, "works")); !errors.Is(err, full) {
+			t.Errorf("with a full disk: %v", err)
+		}
+		if slices.ContainsFunc(must(d.scan()), func(s *series) bool { return len(s.parts) > 0 }) {
+			t.Error("an unfinished file is left")
+		}
+	})
+}

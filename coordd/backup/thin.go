@@ -1,0 +1,191 @@
+package backup
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protodelim"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// Thinned counts what Thin did.
+type Thinned struct {
+	Deleted int `json:"deleted"` // files that were too old
+	Joined  int `json:"joined"`  // logs that are now part of a larger one
+}
+
+// Thin deletes what no moment of the last keep needs, but never the newest state. It joins the logs of each hour that ended
+// more than an hour ago. It reads a file before it relies on it, and may be interrupted at any moment.
+func (d Dir) Thin(now time.Time, keep time.Duration) (Thinned, error) {
+	all, err := d.scanBegun()
+	if err != nil {
+		return Thinned{}, err
+	}
+	t := &thinning{Dir: d, oldest: now.Add(-keep), joinBefore: now.Add(-time.Hour).Truncate(time.Hour)}
+	newest := all[len(all)-1]
+	for _, s := range all {
+		if s != newest && !slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs) {
+			err = errors.Join(err, t.deleteSeries(s, newest))
+		} else {
+			err = errors.Join(err, t.deleteBeginning(s), t.joinHours(s))
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("backup: thin: %w", err)
+	}
+	return t.Thinned, err
+}
+
+type thinning struct {
+	Dir
+	Thinned
+	oldest     time.Time // moment that must remain
+	joinBefore time.Time
+}
+
+func (t *thinning) needs(f file) bool { return f.time().After(t.oldest) }
+
+// remove deletes files of a series durably, and counts them.
+func (t *thinning) remove(s *series, files []file, count *int) error {
+	if len(files) == 0 {
+		return nil
+	}
+	gone := map[file]bool{}
+	for _, f := range files {
+		if err := t.FS.Remove(f.path()); err != nil && !errors.Is(err, fs.ErrNotExist) { // another Thin may run
+			return err
+		}
+		gone[f] = true
+	}
+	*count += len(files)
+	isGone := func(f file) bool { return gone[f] }
+	s.bases, s.steps = slices.DeleteFunc(s.bases, isGone), slices.DeleteFunc(s.steps, isGone)
+	return t.FS.SyncDir(s.dir)
+}
+
+// deleteBefore deletes the files that end before an entry. Bases go first: without its logs, a base would look like a gap.
+func (t *thinning) deleteBefore(s *series, index uint64) error {
+	for _, files := range [][]file{s.bases, s.steps} {
+		old := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.to >= index })
+		if err := t.remove(s, old, &t.Deleted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *thinning) deleteSeries(s, newest *series) error {
+	if len(newest.bases) == 0 {
+		return fmt.Errorf("%s has no base", newest.dir)
+	}
+	if err := t.read(newest.bases[len(newest.bases)-1], nil); err != nil {
+		return err
+	}
+	if err := t.deleteBefore(s, s.newest.to+1); err != nil {
+		return err
+	}
+	_ = t.FS.Remove(s.dir) // it fails if the directory has files of others
+	return nil
+}
+
+// deleteBeginning deletes everything before the last base that is old enough, and that the logs have reached.
+func (t *thinning) deleteBeginning(s *series) error {
+	for i, base := range slices.Backward(s.bases) {
+		if t.needs(base) || !slices.ContainsFunc(s.steps, func(f file) bool { return f.from <= base.to && f.to >= base.to }) {
+			continue
+		}
+		if i == 0 && !slices.ContainsFunc(s.steps, func(f file) bool { return f.to < base.to }) {
+			return nil
+		}
+		if err := t.read(base, nil); err != nil {
+			return err
+		}
+		return t.deleteBefore(s, base.to)
+	}
+	return nil
+}
+
+func (t *thinning) joinHours(s *series) (err error) {
+	for _, p := range s.paths() {
+		for p = p[1:]; len(p) > 0; {
+			hour := p[0].time().Truncate(time.Hour)
+			n := slices.IndexFunc(p, func(f file) bool { return f.kind != kindLog || !f.time().Truncate(time.Hour).Equal(hour) })
+			if n < 0 {
+				n = len(p)
+			}
+			if n > 0 && hour.Before(t.joinBefore) {
+				err = errors.Join(err, t.join(s, p[:n]))
+			}
+			p = p[max(n, 1):]
+		}
+	}
+	return err
+}
+
+// join replaces consecutive logs, and all others within them, with one.
+func (t *thinning) join(s *series, logs path) (err error) {
+	joined := logs.last()
+	joined.from = logs[0].from
+	var within []file
+	for _, f := range s.stepsFrom(joined.from) {
+		if f.from >= joined.to {
+			break
+		}
+		if f.to <= joined.to && f.to > joined.from && f != joined {
+			within = append(within, f)
+		}
+	}
+	switch {
+	case len(within) == 0:
+		return nil
+	case len(logs) == 1: // an earlier Thin was interrupted
+		err = t.read(joined, nil)
+	default:
+		err = t.writeJoined(logs)
+	}
+	if err != nil {
+		return err
+	}
+	return t.remove(s, within, &t.Joined)
+}
+
+func (t *thinning) writeJoined(logs path) error {
+	var p *part
+	err := t.read(logs[0], func(c content) (err error) {
+		p, err = t.begin(c.dir, kindLog, c.from, c.chain)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w, end := bufio.NewWriterSize(p, 1<<20), &coordv1.Point{}
+	for _, f := range logs {
+		err := t.read(f, func(c content) error {
+			if c.from == end.GetIndex() && c.chain != end.GetChain() {
+				return c.damaged("it does not continue the files before it")
+			}
+			after := end.GetIndex()
+			end = c.end
+			return c.entries(after, func(e *raftpb.Entry) error {
+				_, err := protodelim.MarshalTo(w, e)
+				return err
+			})
+		})
+		if err != nil {
+			p.discard()
+			return err
+		}
+	}
+	if err := w.Flush(); err != nil {
+		p.discard()
+		return err
+	}
+	_, err = p.finish(end)
+	return err
+}
