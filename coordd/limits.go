@@ -14,6 +14,7 @@ import (
 //	streams, waiting calls  limits().Calls                         gets a part of the reserve: see clientconn.Limit
 //	watches                 limits().Watches                       the same
 //	locks and waits         limits().Acquisitions                  the same
+//	continuous backups      limits().Backups                       the same
 //	leases                  limits().Leases                        the same
 //	JSON requests           httpapi.JSONCalls, JSONBytes           the same
 //	requests for metrics    httpapi's scrapes                      the same
@@ -32,6 +33,8 @@ const (
 	unsentBytes = 256 << 20
 	// maxAcquisitions limits coord.v1 calls that wait or hold.
 	maxAcquisitions = 10_000
+	// maxBackups limits the streams of continuous backups. A backup has a second one while it saves a base.
+	maxBackups = 16
 	// maxLeases and leaseShare limit leases: by their memory, and by the part of the quota that they may fill.
 	maxLeases  = 1_000_000
 	leaseShare = 8
@@ -50,6 +53,7 @@ func limits(cfg *Config) rpc.Limits {
 	return rpc.Limits{
 		Calls:        clientconn.Limit{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},
 		Acquisitions: clientconn.Limit{All: maxAcquisitions},
+		Backups:      clientconn.Limit{All: maxBackups},
 		Watches:      clientconn.Limit{Each: cfg.MaxWatchesPerUser, All: usersPerMember * cfg.MaxWatchesPerUser},
 		Leases:       clientconn.Limit{All: leases},
 	}

@@ -22,6 +22,7 @@ func TestManualHasTheLimits(t *testing.T) {
 		"streams and waiting calls":          {l.Calls.Each, l.Calls.All},
 		"watches":                            {l.Watches.Each, l.Watches.All},
 		"`coord.v1` calls that wait or hold": {l.Acquisitions.All, l.Acquisitions.All},
+		"continuous backups":                 {l.Backups.All},
 		"leases":                             {l.Leases.All},
 		"JSON requests at a time":            {httpapi.JSONCallsOfUser, httpapi.JSONCalls},
 		"unread responses":                   {unsentBytes >> 20, httpapi.JSONBytes >> 20},

@@ -10,6 +10,7 @@ import (
 type Limits struct {
 	Calls        clientconn.Limit // streams and other calls that may wait, except reads and writes of keys
 	Acquisitions clientconn.Limit // of those: coord.v1 calls that wait or hold. Each takes about 110 KB, because its session and watches run in this process
+	Backups      clientconn.Limit // of those: continuous backups. Each may keep a snapshot open, and log entries in memory
 	Watches      clientconn.Limit
 	Leases       clientconn.Limit // that this member has granted since its start
 }

@@ -129,6 +129,7 @@ type Server struct {
 	connWatches *clientconn.Shares[*clientconn.Address] // watches by connection
 	long        sync.Map                                // of *func(): see onChange
 	lasting     *clientconn.Shares[string]              // coord.v1 calls that wait or hold, by user
+	backups     *clientconn.Shares[string]              // by user
 	grants      *grants                                 // leases by user
 	members     view[*coordv1.ObserveMembersResponse]
 
@@ -142,6 +143,7 @@ func New(cfg Config) *Server {
 	s := &Server{
 		Config: cfg, health: health.NewServer(), checks: allChecks(),
 		lasting:     clientconn.NewShares[string](cfg.Limits.Acquisitions),
+		backups:     clientconn.NewShares[string](cfg.Limits.Backups),
 		calls:       clientconn.NewShares[string](cfg.Limits.Calls),
 		watches:     clientconn.NewShares[string](cfg.Limits.Watches),
 		connWatches: clientconn.NewShares[*clientconn.Address](clientconn.Limit{Each: cfg.MaxWatches}),

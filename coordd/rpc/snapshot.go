@@ -39,7 +39,7 @@ func (s *etcdServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreaming
 	if err := s.permitHere(ctx, r); err != nil { // the users must not be older than the sent data
 		return err
 	}
-	w := &snapshotWriter{stream: stream, sum: sha256.New(), left: file.Bytes, busy: s.admits.busy, began: time.Now()}
+	w := &snapshotWriter{stream: stream, sum: sha256.New(), left: file.Bytes, pacer: s.newPacer()}
 	s.Logger.Info("sending a snapshot", "index", file.Index, "bytes", w.left)
 	chunks := bufio.NewWriterSize(w, snapshotChunkBytes) // it joins small writes
 	if _, err := file.WriteTo(chunks); err != nil {
@@ -93,10 +93,7 @@ type snapshotWriter struct {
 	stream grpc.ServerStreamingServer[pb.SnapshotResponse]
 	sum    hash.Hash
 	left   int64 // bytes not sent yet
-
-	busy  func() bool // requests for keys are under way
-	began time.Time   // start of the current stint
-	stint int         // bytes sent in the current stint
+	pacer
 }
 
 func (w *snapshotWriter) Write(b []byte) (written int, err error) {
@@ -113,18 +110,28 @@ func (w *snapshotWriter) Write(b []byte) (written int, err error) {
 			return written, err
 		}
 		written += len(chunk)
-		if w.stint += len(chunk); w.stint >= stintBytes {
-			w.rest()
-		}
+		w.sent(w.stream.Context(), len(chunk))
 	}
 	return written, nil
 }
 
-// rest ends a stint. While requests for keys are under way, it pauses four times as long as the stint took: the load
-// of a snapshot on disk and processor must not increase their latency.
-func (w *snapshotWriter) rest() {
-	if took := time.Since(w.began); took < slowStint && w.busy() {
-		_ = pause(w.stream.Context(), 4*took) // the next Write returns the error
+// pacer slows down the sending of a store.
+type pacer struct {
+	busy  func() bool // requests for keys are under way
+	began time.Time   // start of the current stint
+	stint int         // bytes sent in the current stint
+}
+
+func (s *Server) newPacer() pacer { return pacer{busy: s.admits.busy, began: time.Now()} }
+
+// sent counts bytes. After a stint, while requests for keys are under way, it pauses four times as long as the stint
+// took: the load of a snapshot on disk and processor must not increase their latency.
+func (p *pacer) sent(ctx context.Context, bytes int) {
+	if p.stint += bytes; p.stint < stintBytes {
+		return
 	}
-	w.began, w.stint = time.Now(), 0
+	if took := time.Since(p.began); took < slowStint && p.busy() {
+		_ = pause(ctx, 4*took) // the next Send returns the error
+	}
+	p.began, p.stint = time.Now(), 0
 }

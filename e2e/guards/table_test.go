@@ -112,6 +112,7 @@ var table = []row{
 		keysOfLocks.failing("deleted")},
 	{"coord.v1.History/Changes", `{"key": </a/x>}`, keysOfA},
 	{"coord.v1.History/Moment", `{"revision": 1}`, anyUser.failing("not known")},
+	{"coord.v1.History/Follow", `{}`, roleRoot},
 	{"coord.v1.Members/Observe", `{}`, anyUser},
 	{"coord.v1.Members/Defragment", `{"member_id": 5}`, roleRoot.failing("member not found")},
 	{"coord.v1.Members/MoveLeader", `{"target_id": 5}`, roleRoot.failing("bad leader transferee")},
