@@ -25,7 +25,7 @@ const (
 	exitInvalidInput  = 3   // a transaction script that cannot be parsed
 	exitBadFeature    = 4   // a known flag with an unsupported value
 	exitInterrupted   = 5   // the server canceled a watch
-	exitDamaged       = 6   // only in coordctl: check data found damage
+	exitDamaged       = 6   // only in coordctl: check data or backup verify found damage
 	exitBadArguments  = 128 // wrong number or form of arguments, or flags that exclude each other
 )
 

@@ -58,7 +58,8 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 		newDuCommand(s), newLimitCommand(s))
 	addGroup(root, groupCluster, "Cluster:",
 		newEndpointCommand(s), newMemberCommand(s), newMoveLeaderCommand(s), newAlarmCommand(s),
-		newDefragCommand(s), newDowngradeCommand(s), newSnapshotCommand(s), newConvertCommand(s), newDebugCommand(s))
+		newDefragCommand(s), newDowngradeCommand(s), newSnapshotCommand(s), newBackupCommand(s), newConvertCommand(s),
+		newDebugCommand(s))
 	addGroup(root, groupCoord, "Coordination:",
 		newLockCommand(s), newElectCommand(s), newRunCommand(s), newSemaphoreCommand(s), newBarrierCommand(s), newLatchCommand(s),
 		newLocksCommand(s), newEpochCommand(s))

@@ -25,7 +25,8 @@ func newSnapshotCommand(s *session) *cobra.Command {
 		Use:   "snapshot <command>",
 		Short: "Save, check and restore backups",
 		Long: `Save, check and restore backups. A backup contains the keys with their history, the leases, users and roles. coordd and
-etcd have the same format: coordctl snapshot restore reads backups of etcd, and etcdutl those of coordd.`,
+etcd have the same format: coordctl snapshot restore reads backups of etcd, and etcdutl those of coordd.
+coordctl backup keeps a continuous backup.`,
 		Example: `  coordctl --endpoints 10.0.0.1:2379 snapshot save backup.db
   coordctl snapshot status backup.db -w table
   coordctl snapshot restore backup.db --data-dir /var/lib/coordd`,
@@ -82,14 +83,18 @@ func newSnapshotRestoreCommand() *cobra.Command {
 		cfg           restore.Config
 		markCompacted bool
 		mapBytes      uint64
+		moment        momentFlags
 	)
 	cmd := &cobra.Command{
 		Annotations: map[string]string{offline: "yes"},
-		Use:         "restore <filename> --data-dir DIR",
+		Use:         "restore <filename or directory> --data-dir DIR",
 		Short:       "Create a data directory from a backup",
 		Long: `Create the data directory of one member of a new cluster from a backup of coordd or of etcd 3.5 to 3.7. Start coordd with
 the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
 --initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other.
+
+From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the state right
+after the revision --rev. Several members need the same moment: give them a revision, or a date with a time zone.
 
 Clients of the old cluster may have seen later revisions than the backup has. To prevent revisions from going back, give
 --bump-revision more than the number of missing revisions, and --mark-compacted to end old watches. The new cluster raises
@@ -97,6 +102,7 @@ the epoch of fencing tokens, see coordctl epoch.
 
 To move a stopped etcd cluster to coordd, use coordctl convert.`,
 		Example: `  coordctl snapshot restore backup.db --data-dir /var/lib/coordd
+  coordctl snapshot restore /var/lib/coordd-backup --at '10 minutes ago' --data-dir /var/lib/coordd
   coordctl snapshot restore backup.db --data-dir /var/lib/coordd --name a --initial-cluster-token restored \
     --initial-advertise-peer-urls http://10.0.0.1:2380 \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
@@ -113,6 +119,9 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 			if cfg.InitialCluster == "" {
 				cfg.InitialCluster = cfg.Name + "=" + strings.Join(cfg.InitialAdvertisePeerURLs, ","+cfg.Name+"=")
 			}
+			if info, err := os.Stat(cfg.Snapshot); moment.given(cmd) || err == nil && info.IsDir() {
+				return moment.restore(cmd, cfg)
+			}
 			stop := showElapsed(cmd.ErrOrStderr(), "Restoring "+cfg.Snapshot)
 			err := restore.Restore(cfg)
 			stop()
@@ -124,6 +133,7 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 		},
 	}
 	fs := cmd.Flags()
+	moment.bind(fs)
 	fs.StringVar(&cfg.Name, "name", "default", "the member's name")
 	fs.StringVar(&cfg.DataDir, "data-dir", "", "directory to create; it must be empty or missing (default NAME.coordd)")
 	fs.StringVar(&cfg.WALDir, "wal-dir", "", "directory to create for the log (default: in --data-dir)")

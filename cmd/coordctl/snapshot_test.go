@@ -26,8 +26,8 @@ func inProcess(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), errs.String()
 }
 
-// backup is a backup that etcd 3.7.3 has written.
-func backup(t *testing.T) []byte {
+// etcdBackup is a backup that etcd 3.7.3 has written.
+func etcdBackup(t *testing.T) []byte {
 	t.Helper()
 	packed, err := os.Open("../../coordd/restore/testdata/etcd-3.7.3.db.gz")
 	if err != nil {
@@ -48,7 +48,7 @@ func backup(t *testing.T) []byte {
 func backupFile(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "backup.db")
-	if err := os.WriteFile(path, backup(t), 0o600); err != nil {
+	if err := os.WriteFile(path, etcdBackup(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return path
@@ -92,7 +92,7 @@ func (s *snapshotServer) start(t *testing.T) string {
 }
 
 func TestSnapshotSave(t *testing.T) {
-	data := backup(t)
+	data := etcdBackup(t)
 	endpoint := (&snapshotServer{data: data}).start(t)
 	path := filepath.Join(t.TempDir(), "saved.db")
 	if err := errors.Join(os.WriteFile(path+".part", nil, 0o600), os.Chmod(path+".part", 0o644)); err != nil {
@@ -116,7 +116,7 @@ func TestSnapshotSave(t *testing.T) {
 // TestSnapshotSaveFails checks that an incomplete or wrong snapshot never gets the final name, and that an existing
 // file with that name remains.
 func TestSnapshotSaveFails(t *testing.T) {
-	data := backup(t)
+	data := etcdBackup(t)
 	wrong := bytes.Clone(data)
 	wrong[len(wrong)-1] ^= 1
 	for _, tc := range []struct {
@@ -154,7 +154,7 @@ func TestSnapshotSaveFails(t *testing.T) {
 
 // TestSnapshotSaveIntoAPipe checks that a pipe is not replaced by a file, and that its reader gets the backup.
 func TestSnapshotSaveIntoAPipe(t *testing.T) {
-	data := backup(t)
+	data := etcdBackup(t)
 	server := &snapshotServer{data: data}
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -178,7 +178,7 @@ func TestSnapshotSaveIntoAPipe(t *testing.T) {
 
 // TestSnapshotSaveThroughALink checks that a symbolic link is not replaced.
 func TestSnapshotSaveThroughALink(t *testing.T) {
-	data := backup(t)
+	data := etcdBackup(t)
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "saved.db"), filepath.Join(dir, "newest.db")
 	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Symlink(file, link)); err != nil {
@@ -193,7 +193,7 @@ func TestSnapshotSaveThroughALink(t *testing.T) {
 }
 
 func TestSnapshotSaveForEtcd(t *testing.T) {
-	endpoint := (&snapshotServer{data: backup(t)}).start(t)
+	endpoint := (&snapshotServer{data: etcdBackup(t)}).start(t)
 	path := filepath.Join(t.TempDir(), "saved.db")
 	save := func(path, release string) (code int, stdout, stderr string) {
 		return inProcess(t, "--endpoints", endpoint, "snapshot", "save", "--for-etcd", release, path)

@@ -20,6 +20,7 @@ import (
 // patientCommands wait for events, for their turn or for input, so they also wait for a cluster that does not run yet.
 var patientCommands = []string{
 	"watch", "lease keep-alive", "make-mirror", "run", "lock", "elect", "semaphore acquire", "barrier wait", "barrier enter", "latch wait",
+	"backup run",
 }
 
 // failEarly wraps the commands below root. They fail soon if no server listens at any endpoint, except patient commands

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/member"
@@ -48,13 +49,37 @@ type Config struct {
 // [ErrNoChecksum], [ErrChecksum], [ErrRunning], [kvcore.ErrBumpTooLarge], or an error of
 // [member.Bootstrap] or [backend.AdoptBolt].
 func Restore(cfg Config) error {
+	return restore(cfg, func(store string) error { return copyStore(cfg.Snapshot, store, cfg.SkipHashCheck) })
+}
+
+// Restored tells what [Moment] has restored.
+type Restored struct {
+	Revision int64
+	Avoided  []error // files that cannot be read, but that others have replaced
+}
+
+// Moment is [Restore] for a moment of the continuous backup in the directory cfg.Snapshot. It needs about as much memory as
+// a member. It also fails with [backup.ErrNoMoment] and [backup.ErrDamaged].
+func Moment(cfg Config, m backup.Moment) (r Restored, err error) {
+	err = restore(cfg, func(path string) error {
+		store, avoided, err := backup.OSDir(cfg.Snapshot).Restore(m, backup.BoltAt(path))
+		if err != nil {
+			return err
+		}
+		r = Restored{store.Revision(), avoided}
+		return store.Close()
+	})
+	return r, err
+}
+
+func restore(cfg Config, makeStore func(path string) error) error {
 	cluster, err := member.Bootstrap(cfg.Config)
 	if err != nil {
 		return err
 	}
 	layout := datadir.Layout{Data: cfg.DataDir, WAL: cfg.WALDir}
 	return create(layout, datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, func(store string) error {
-		if err := copyStore(cfg.Snapshot, store, cfg.SkipHashCheck); err != nil {
+		if err := makeStore(store); err != nil {
 			return err
 		}
 		return rebase(store, cfg, cluster)

@@ -109,6 +109,7 @@ var commands = []command{
 	{"root", "coordctl member plan", outcome{}},
 	{"root", "coordctl member remove $id", outcome{}},
 	{"root", "coordctl snapshot save backup.db", outcome{}},
+	{"root", "coordctl backup run backups", outcome{runs: "saved a base"}},
 	{"root", "coordctl endpoint hashkv --cluster", outcome{}},
 	{"root", "coordctl defrag --cluster", outcome{}},
 	{"root", "coordctl alarm disarm", outcome{}},
@@ -125,6 +126,7 @@ var commands = []command{
 // notRun has the commands without a row, by the reason.
 var notRun = map[string][]string{
 	"asks no cluster": {
+		"coordctl backup list", "coordctl backup thin", "coordctl backup verify",
 		"coordctl check data", "coordctl convert", "coordctl debug db", "coordctl debug hash", "coordctl debug snap", "coordctl debug wal",
 		"coordctl options", "coordctl snapshot restore", "coordctl snapshot status", "locksmithd config",
 	},
