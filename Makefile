@@ -176,6 +176,7 @@ bin/man/%.1: $(NATIVE)/% deploy/man.sh
 install-coordd: bin/man/coordd.1 bin/man/coordctl.1
 	install -D -m 755 -t $(to)/bin $(BIN)/coordd $(BIN)/coordctl
 	$(call place,deploy/systemd/coordd.service,$(systemd)/system/coordd.service)
+	$(call place,deploy/systemd/coordd-backup.service,$(systemd)/system/coordd-backup.service)
 	install -D -m 644 -t $(systemd)/system deploy/systemd/coordd.socket
 	install -D -m 644 -t $(systemd)/system-preset deploy/systemd/90-coordd.preset
 	install -D -m 644 deploy/systemd/coordd-sysusers.conf $(to)/lib/sysusers.d/coordd.conf
@@ -183,6 +184,7 @@ install-coordd: bin/man/coordd.1 bin/man/coordctl.1
 	$(call manual,coordd)
 	install -D -m 644 -t $(to)/share/doc/coordd/examples deploy/coordd.yaml
 	$(call keep,deploy/systemd/coordd.env,$(DESTDIR)/etc/coordd/coordd.env,640)
+	$(call keep,deploy/systemd/backup.env,$(DESTDIR)/etc/coordd/backup.env,640)
 	$(call describe,coordd)
 	$(call describe,coordctl)
 

@@ -35,6 +35,8 @@ func TestInstall(t *testing.T) {
 	command(t, "make", "install", "DESTDIR="+root)
 	for file, want := range map[string]string{
 		"usr/local/lib/systemd/system/coordd.service":          "\nExecStart=/usr/local/bin/coordd\n",
+		"usr/local/lib/systemd/system/coordd-backup.service":   "\nExecStart=/usr/local/bin/coordctl backup run ",
+		"etc/coordd/backup.env":                                "COORDCTL_ENDPOINTS",
 		"usr/local/lib/systemd/system/coordd.socket":           "ListenStream",
 		"usr/local/lib/systemd/system/locksmithd.service":      "\nExecStart=/usr/local/bin/locksmithd\n",
 		"usr/local/lib/systemd/system/lock-restart@.service":   "\nExecStart=/usr/local/bin/locksmithctl restart %i\n",

@@ -198,8 +198,8 @@ func TestUnitsAreValid(t *testing.T) {
 		}
 	}
 	checkUnits(t, arguments...)
-	if len(services) != 3 {
-		t.Errorf("the services are %q, want three", services)
+	if len(services) != 4 {
+		t.Errorf("the services are %q, want four", services)
 	}
 	for _, service := range services {
 		threshold := "25"
