@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -37,7 +38,7 @@ import (
 // leader. From the trace, the test builds the disk states that a crash could leave at each moment,
 // and opens each as coordd does. The member must have everything that it had acknowledged and
 // nothing that it had not begun to save, and its store must equal that of a twin that never
-// crashed.
+// crashed. The member also feeds a continuous backup, which must restore what it had saved.
 var (
 	crashStates = flag.Int("crash-states", 2000, "how many crash states of real system calls to try")
 	crashSeed   = flag.Uint64("crash-seed", 1, "seed of the workload, and of the changes that survive a crash")
@@ -85,7 +86,16 @@ func hardStateAt(index uint64) *raftpb.HardState {
 
 func termAt(index uint64) uint64 { return 1 + index/20 }
 
+// timeAt returns the time of an entry. Some have none, as those of an earlier release.
+func timeAt(index uint64) int64 {
+	if index%17 == 0 {
+		return 0
+	}
+	return int64(index) * 1000
+}
+
 func (l *crashLog) apply(s *kvcore.Store, index uint64) {
+	s.SetTime(timeAt(index))
 	s.Apply(index, termAt(index), []proto.Message{l.commands[index]})
 }
 
@@ -99,6 +109,17 @@ func logical(s *kvcore.Store) (string, error) {
 		l, _ := s.Leases().Lookup(id)
 		fmt.Fprintf(&out, "lease %+v %q\n", l, slices.Sorted(slices.Values(s.Leases().Keys(id))))
 	}
+	for revision := max(s.CompactRevision(), 1); revision <= s.Revision(); revision++ {
+		millis, err := s.TimeOf(revision)
+		fmt.Fprintf(&out, "revision %d at %d %v\n", revision, millis, err)
+	}
+	all, errKeys := s.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true})
+	for _, kv := range all.GetKvs() {
+		changes, _, err := s.History(kv.Key, 0, crashEntries, 1<<20)
+		for _, c := range changes {
+			fmt.Fprintf(&out, "key %q: revision %d at %d by %q %t %v\n", kv.Key, c.KV.ModRevision, c.TimeMillis, c.User, c.Expired, err)
+		}
+	}
 	users := s.Auth()
 	fmt.Fprintf(&out, "auth %t %d\n", users.Enabled(), users.Revision())
 	for _, name := range users.Users() {
@@ -110,7 +131,7 @@ func logical(s *kvcore.Store) (string, error) {
 		permissions, _ := users.Permissions(name)
 		fmt.Fprintf(&out, "role %q %v\n", name, permissions)
 	}
-	return out.String(), err
+	return out.String(), errors.Join(err, errKeys)
 }
 
 // bootstrapped returns a store with the first write of a member.
@@ -149,6 +170,7 @@ type workload struct {
 	marks  *os.File
 	member *storage
 	leader *kvcore.Store
+	saving crashBackup
 	cutOff bool // the leader's messages do not reach the member
 }
 
@@ -236,6 +258,9 @@ func (w *workload) step(index uint64) error {
 	}
 	w.log.apply(w.member.store, index)
 	w.member.store.CompactStep(5)
+	if err := w.backUp(index); err != nil {
+		return err
+	}
 	if index == 75 {
 		if err := w.member.store.Defragment(context.Background(), func(int64, int64) {}); err != nil {
 			return err
@@ -439,6 +464,8 @@ func traceWorkload(t *testing.T) (ops []sysop, root string) {
 type moment struct {
 	left        *frozen
 	begun, done uint64
+	saved       uint64 // last entry of the backup
+	saving      bool   // the last system call concerns the backup
 	what        string
 	call, kept  string // the last system call; which unsynced changes survive, roughly
 }
@@ -449,7 +476,7 @@ type moment struct {
 func moments(ops []sysop, root string, wanted int, visit func(m moment) bool) error {
 	d := newCrashDisk(root)
 	random := 3 + wanted/len(ops)
-	var begun, done uint64
+	var begun, done, saved uint64
 	rng := rand.New(rand.NewPCG(*crashSeed, 9))
 	for i, op := range ops {
 		if err := d.do(op); err != nil {
@@ -458,15 +485,19 @@ func moments(ops []sysop, root string, wanted int, visit func(m moment) bool) er
 		if op.name == "mark" {
 			n, err := fmt.Sscanf(op.path, "begun %d", &begun)
 			if n == 0 {
-				_, err = fmt.Sscanf(op.path, "done %d", &done)
+				n, err = fmt.Sscanf(op.path, "done %d", &done)
+			}
+			if n == 0 {
+				_, err = fmt.Sscanf(op.path, "saved %d", &saved)
 			}
 			if err != nil {
 				return err
 			}
 		}
+		saving := strings.HasPrefix(op.path, backupIn(root).Path) || strings.HasPrefix(op.path, "saved")
 		say := func(f fate, kept, which string) bool {
 			what := fmt.Sprintf("operation %d, %s %s: %s%s", i, op.name, op.path, kept, which)
-			return visit(moment{d.nodes[0].crash(f), begun, done, what, op.name, kept})
+			return visit(moment{d.nodes[0].crash(f), begun, done, saved, saving, what, op.name, kept})
 		}
 		if !say(keepNone, "no unsynced change survives", "") {
 			return nil
@@ -525,7 +556,7 @@ func tryAll(t *testing.T, ops []sysop, root string, wanted int) (tried map[[2]st
 		workers.Go(func() {
 			dir := filepath.Join(scratch, fmt.Sprint(worker))
 			for m := range states {
-				err := errors.Join(m.left.writeTo(dir), j.judge(dir, m.begun, m.done), os.RemoveAll(dir))
+				err := errors.Join(m.left.writeTo(dir), j.judge(dir, m.begun, m.done), j.judgeBackup(dir, m), os.RemoveAll(dir))
 				if err != nil {
 					violations.Add(1)
 					mu.Lock()
@@ -566,9 +597,9 @@ func memoryDir(t *testing.T) string {
 
 func TestCrashStates(t *testing.T) {
 	ops, root := traceWorkload(t)
-	parts := []string{"db.partial", "db.defrag", "receive-1.tmp", ".snap.db", "0000000000000004.tmp"}
+	parts := []string{"db.partial", "db.defrag", "receive-1.tmp", ".snap.db", "0000000000000004.tmp", "Z.db", "Z.log"}
 	if *crashSeed == 1 {
-		parts = append(parts, ".delta")
+		parts = append(parts, ".delta", "Z.delta")
 	}
 	for _, part := range parts {
 		if !slices.ContainsFunc(ops, func(op sysop) bool { return strings.HasSuffix(op.path, part) || strings.HasSuffix(op.to, part) }) {
@@ -626,6 +657,8 @@ func TestCrashStatesComplain(t *testing.T) {
 		"no sync of the store":             func(op sysop) bool { return strings.HasSuffix(op.path, "snap/db") },
 		"no sync of the store's copy":      func(op sysop) bool { return strings.HasSuffix(op.path, "db.defrag") },
 		"no sync of received stores":       func(op sysop) bool { return strings.Contains(op.path, "receive-") },
+		"no sync of the backup's files":    func(op sysop) bool { return strings.HasSuffix(op.path, ".part") },
+		"no sync of the backup's series":   func(op sysop) bool { return strings.HasSuffix(op.path, "/0001-1") },
 		"no sync of the store's directory": func(op sysop) bool { return strings.HasSuffix(op.path, "/snap") },
 	} {
 		t.Run(what, func(t *testing.T) {

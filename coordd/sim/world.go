@@ -134,6 +134,7 @@ func (w *world) play() {
 	for range w.config.watchers {
 		newWatcher(w)
 	}
+	saver := newSaver(w)
 	w.faults = newFaults(w)
 	w.schedule()
 	w.until(w.config.length, func() bool { return false })
@@ -143,6 +144,7 @@ func (w *world) play() {
 		w.fleet.checkKept()
 	}
 	w.checkEnd()
+	saver.checkEnd()
 }
 
 // until runs events until there is a violation, enough returns true, or the time is reached.

@@ -1,0 +1,191 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/kvcore/kvtest"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// saver keeps a continuous backup from one machine after another, on a disk that loses power. It only reads from the
+// machines, so a run is the same without it.
+type saver struct {
+	world  *world
+	random *rand.Rand
+	disk   *disk.Memory
+	dir    backup.Dir
+	pace   time.Duration
+	saved  *coordv1.Point // end of the last durable file
+}
+
+var (
+	errSaverPower = errors.New("sim: the backup has no power")
+	errSourceGone = errors.New("sim: the source of the backup is gone")
+)
+
+func newSaver(w *world) *saver {
+	s := &saver{world: w, random: w.stream("saver"), disk: disk.NewMemory()}
+	s.dir = backup.Dir{FS: s.disk, Path: "backup", Unique: s.random.Uint64}
+	s.pace = between(s.random, 500*time.Millisecond, 10*time.Second)
+	w.spawn(func(p *process) {
+		for {
+			p.sleep(between(s.random, 0, s.pace))
+			if !w.healed && s.random.IntN(3) == 0 {
+				s.disk.SetFault(s.powerFor(s.random.IntN(100)))
+			}
+			if err := s.follow(p); err != nil && !errors.Is(err, errSaverPower) && !errors.Is(err, errSourceGone) && !errors.Is(err, backup.ErrCannotContinue) {
+				w.violate("the backup fails: %v", err)
+			}
+			s.disk.Crash(s.random.Uint64())
+			if ranges, _ := s.dir.List(); s.saved != nil && (len(ranges) == 0 || ranges[len(ranges)-1].LastRevision < s.saved.GetRevision()) {
+				w.violate("the backup had saved revision %d, but has only %v", s.saved.GetRevision(), ranges)
+			}
+		}
+	})
+	return s
+}
+
+// powerFor returns a fault that lets some operations succeed.
+func (s *saver) powerFor(operations int) func(disk.Op) error {
+	return func(disk.Op) error {
+		if operations--; operations < 0 {
+			return errSaverPower
+		}
+		return nil
+	}
+}
+
+// follow records some files from a machine that has applied everything, as one has after a read index.
+func (s *saver) follow(p *process) error {
+	w := s.world
+	current := slices.DeleteFunc(running(w.hosts()), func(m *machine) bool {
+		index, _ := m.store.Applied()
+		return index != w.truth.last() || m.store.EpochDue()
+	})
+	if len(current) == 0 {
+		return nil
+	}
+	m := oneOf(s.random, current...)
+	process := m.process
+	recorder, err := s.dir.Record(w.config.node.Logger)
+	if err != nil {
+		return err
+	}
+	feed := s.feed(p, m, recorder)
+	err = feed.Start(recorder.Request())
+	for steps := s.random.IntN(40); err == nil && steps > 0; steps-- {
+		if p.sleep(between(s.random, 0, s.pace)); m.process != process {
+			return nil
+		}
+		switch s.random.IntN(20) {
+		case 0:
+			base := recorder.ForBase()
+			err = s.feed(p, m, base).Start(base.Request())
+		case 1, 2, 3, 4, 5:
+			err = feed.Continue()
+		default:
+			err = feed.EndFile(func() (int64, error) { return 0, nil })
+		}
+	}
+	return err
+}
+
+func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {
+	w, process, store, request := s.world, m.process, m.store.Store, to.Request()
+	return &backup.Feed{
+		Cluster: 1, Store: store, Entries: m.node.Entries,
+		Snapshot: func() (kvcore.Snapshot, error) {
+			for applied, _ := store.Applied(); m.process == process; p.sleep(100 * time.Millisecond) {
+				if m.flushing != nil {
+					continue
+				}
+				snapshot, err := store.Snapshot()
+				if err != nil || snapshot.Index >= applied {
+					return snapshot, err
+				}
+				snapshot.Close()
+			}
+			return kvcore.Snapshot{}, errSourceGone
+		},
+		Send: func(r *coordv1.FollowResponse) error {
+			if err := to.Add(r); err != nil || r.GetEnd() == nil {
+				return err
+			}
+			w.counts["backups of "+r.GetKind().String()]++
+			after, isBase := request.GetAfter(), r.GetKind() == coordv1.FileKind_FILE_KIND_BASE
+			if isBase && !request.GetOnlyBase() && after.GetRevision() >= max(store.CompactRevision(), 2) && after.GetEpochHash() == r.GetEnd().GetEpochHash() {
+				w.violate("%d sends a base to a backup that it can continue after revision %d", m.id, after.GetRevision())
+			}
+			if !request.GetOnlyBase() {
+				s.saved = r.GetEnd()
+			}
+			return nil
+		},
+	}
+}
+
+// checkEnd waits until the backup has everything. It compares the newest state and some earlier ones with the model.
+func (s *saver) checkEnd() {
+	w := s.world
+	s.pace = 100 * time.Millisecond
+	if !w.until(w.now+recoveryTime, func() bool { return s.saved.GetIndex() == w.truth.last() }) {
+		w.violate("the backup ends at entry %d, not %d", s.saved.GetIndex(), w.truth.last())
+		return
+	}
+	s.disk.SetFault(nil)
+	ranges, problems, err := s.dir.Verify(backend.RestoreMemory)
+	if err := errors.Join(append(problems, err)...); err != nil {
+		w.violate("the backup: %v", err)
+		return
+	}
+	err = s.checkMoment(s.dir, backup.Moment{})
+	for range 2 {
+		r := oneOf(s.random, ranges...)
+		series := backup.Dir{FS: s.disk, Path: s.dir.Path + "/" + r.Series}
+		err = errors.Join(err, s.checkMoment(series, backup.Moment{Revision: r.FirstRevision + s.random.Int64N(r.LastRevision-r.FirstRevision+1)}))
+	}
+	if err != nil {
+		w.violate("the backup: %v", err)
+	}
+}
+
+func (s *saver) checkMoment(dir backup.Dir, at backup.Moment) error {
+	store, _, err := dir.Restore(at, backend.RestoreMemory)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	model := s.world.truth.model
+	if at.Revision == 0 {
+		if err := kvtest.CompareState(store, model); err != nil {
+			return err
+		}
+		at.Revision = model.Revision
+	}
+	want := map[string]*mvccpb.KeyValue{}
+	for _, c := range model.Log {
+		if key := string(c.KV.Key); c.KV.ModRevision > at.Revision {
+			break
+		} else if want[key] = c.KV; c.Tombstone {
+			delete(want, key)
+		}
+	}
+	got, err := store.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	differs := func(kv *mvccpb.KeyValue) bool { return !proto.Equal(kv, want[string(kv.Key)]) }
+	if err == nil && (store.Revision() != at.Revision || len(got.Kvs) != len(want) || slices.ContainsFunc(got.Kvs, differs)) {
+		err = errors.New(at.String() + " is restored with other keys")
+	}
+	return err
+}
