@@ -537,9 +537,9 @@ func waysToCrash(outstanding []int, random int, rng *rand.Rand) (ways []wayToCra
 	return ways
 }
 
-// tryAll judges about as many random crash states as wanted, and stops after ten failures. It
+// tryAll judges about as many random crash states as wanted, and stops after enough failures. It
 // returns how many were tried, by last call and surviving changes, and the failures.
-func tryAll(t *testing.T, ops []sysop, root string, wanted int) (tried map[[2]string]int, failed []error) {
+func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (tried map[[2]string]int, failed []error) {
 	t.Helper()
 	tried = map[[2]string]int{}
 	chosen, total := 0, 0
@@ -573,7 +573,7 @@ func tryAll(t *testing.T, ops []sysop, root string, wanted int) (tried map[[2]st
 			tried[[2]string{m.call, m.kept}]++
 			states <- m
 		}
-		return violations.Load() < 10
+		return violations.Load() < enough
 	})
 	close(states)
 	workers.Wait()
@@ -606,7 +606,7 @@ func TestCrashStates(t *testing.T) {
 			t.Errorf("the workload does not use a file %s", part)
 		}
 	}
-	tried, failed := tryAll(t, ops, root, *crashStates)
+	tried, failed := tryAll(t, ops, root, *crashStates, 10)
 	for _, err := range failed {
 		t.Error(err)
 	}
@@ -668,11 +668,13 @@ func TestCrashStatesComplain(t *testing.T) {
 			if len(left) == len(ops) {
 				t.Fatal("the trace has no such sync")
 			}
-			if _, failed := tryAll(t, left, root, 1500); len(failed) == 0 {
-				t.Error("the checks find no violation although syncs are missing")
-			} else {
-				t.Log(failed[0])
+			for _, wanted := range []int{1500, 10_000} { // some syncs matter in only a few states
+				if _, failed := tryAll(t, left, root, wanted, 1); len(failed) > 0 {
+					t.Log(failed[0])
+					return
+				}
 			}
+			t.Error("the checks find no violation although syncs are missing")
 		})
 	}
 }
