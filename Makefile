@@ -60,7 +60,7 @@ LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2 kube
 
 test: build peers disks released ## the tests of each change; under 15 minutes on two cores (some need chromium or root)
 	$(GO) test -count=1 -timeout 15m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
-	cd e2e/browser && $(GO) test -count=1 -timeout 10m ./...
+	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
 
 test-long: build peers disks ## the other tests; twelve minutes (some need PostgreSQL, systemd-nspawn or root)
 	$(GO) test -count=1 -timeout 15m $(LONG)

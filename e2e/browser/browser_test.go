@@ -297,12 +297,11 @@ func (p *page) submit(name, text string) {
 	}`, name, text)
 }
 
-// pressIn clicks on a button in the row of a table whose head begins with a name.
-func (p *page) pressIn(row, text string) {
+// pressIn clicks on a button in the row of a table that has this name, at a moment at which the page shows all texts.
+func (p *page) pressIn(row, button string, texts ...string) {
 	p.Helper()
-	const find = `[...document.querySelectorAll("tr button")].find((e) => e.innerText === $2 && e.closest("tr").querySelector("bdi").innerText === $1)`
-	p.await(find, row, text)
-	eval[any](p, find+`.click()`, row, text)
+	p.await(`($3 ?? []).every((text) => document.body.innerText.includes(text)) && [...document.querySelectorAll("tr button")]
+		.some((e) => e.innerText === $2 && e.closest("tr").querySelector("bdi").innerText === $1 && !e.click())`, row, button, texts)
 }
 
 // confirm presses the button of a question, and waits until the question has closed.

@@ -106,7 +106,9 @@ func testShortcuts(t *testing.T, member string, _ *clientv3.Client) {
 		p.do(chromedp.KeyEvent(keys))
 		p.await(`document.querySelector("h1")?.innerText === $1`, title)
 	}
-	p.do(chromedp.KeyEvent("gc"), chromedp.KeyEvent("/"))
+	p.do(chromedp.KeyEvent("gc"))
+	p.sees("Requests per second")
+	p.do(chromedp.KeyEvent("/"))
 	p.await(`document.activeElement.name === "find"`)
 	p.do(chromedp.KeyEvent("gl?" + kb.Enter)) // in a field these are letters
 	p.await(`location.hash.startsWith("#/keys/?find=") && location.hash.endsWith("gl%3f")`)

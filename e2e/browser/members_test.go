@@ -96,13 +96,13 @@ func TestChangeMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.sees(dead.Name + " does not answer")
-	p.pressIn(c.Members[1].Name, "Remove…")
+	onlyDead := dead.Name + " does not answer. The cluster works"
+	p.pressIn(c.Members[1].Name, "Remove…", onlyDead)
 	p.fill("sure", c.Members[1].Name)
 	p.press("Remove")
 	p.sees("Start or remove the silent members first.")
 	p.confirm("Cancel")
-	p.pressIn(dead.Name, "Replace…")
+	p.pressIn(dead.Name, "Replace…", onlyDead)
 	p.sees("The cluster then has 2 voters. If one more fails, nothing can be written.")
 	p.fill("name", fresh.Name)
 	p.fill("url", "10.0.0.4")
@@ -120,9 +120,8 @@ func TestChangeMembers(t *testing.T) {
 	}
 	p.pressIn(fresh.Name, "Promote…")
 	p.confirm("Promote")
-	p.sees("The cluster works. 1 member may fail")
 
-	p.pressIn(fresh.Name, "Remove…")
+	p.pressIn(fresh.Name, "Remove…", "The cluster works. 1 member may fail")
 	p.fill("sure", c.Members[1].Name)
 	p.press("Remove")
 	p.sees("Type " + fresh.Name + " if you mean this member.")

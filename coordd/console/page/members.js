@@ -18,16 +18,17 @@ function check({name, url}, members) {
   if (members.some((m) => m.name === name)) throw new Error("Another member has this name.");
 }
 
-// change asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone.
+// change asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone,
+// and a promotion until the learner has caught up.
 async function change(what, request, signal, progress) {
   for (let tries = 15; ; tries--) {
     try {
       return await call(`v3/cluster/member/${what}`, request, signal);
     } catch (error) {
-      if (!/unhealthy cluster/.test(error.message)) throw error;
-      if (tries === 0) throw new Error("The cluster refuses this while members are silent. Start or remove them first.");
+      if (!/unhealthy cluster|in sync/.test(error.message)) throw error;
+      if (tries === 0) throw new Error(`The cluster refuses this while a member is silent or behind: ${error.message}.`);
     }
-    progress("Waiting until enough members are connected…");
+    progress("Waiting for the members…");
     await new Promise((resolve) => setTimeout(resolve, 1000));
   }
 }
