@@ -4,6 +4,7 @@ kind: Kustomization
 resources:
   - certificates.yaml
   - members.yaml
+  - backup.yaml
 images:
   - name: coordd
     newName: coordd # where the nodes get the image, such as registry.example.com/coordd

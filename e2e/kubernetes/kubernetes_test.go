@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -18,7 +19,7 @@ func TestKubernetes(t *testing.T) {
 	p := startControlPlane(t)
 	var all sync.WaitGroup // they mostly wait, so they run at the same time on any number of cores
 	for name, test := range map[string]func(*testing.T, *release){
-		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas,
+		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas, "backup": testBackup,
 	} {
 		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, newRelease(t, p, name)) }) })
 	}
@@ -149,4 +150,46 @@ func testReplicas(t *testing.T, r *release) {
 	r.run("wait --for=delete job/coordd-certificates --timeout=-1s")
 	r.run("delete pod coordd-2")
 	r.works(l, 3)
+}
+
+// testBackup loses all volumes of the members, by the steps in the manual.
+func testBackup(t *testing.T, r *release) {
+	r.apply()
+	r.awaitReady(3)
+	for _, line := range []string{"user add root --no-password", "user grant-role root root", "auth enable"} {
+		r.coordctl("coordd-0", line)
+	}
+	l := r.startLoad()
+	r.run("delete pod coordd-backup-0 coordd-0 coordd-1 coordd-2")
+	r.awaitReady(3)
+	keys := l.awaitWrite(t)
+	r.awaitBackup(keys[len(keys)-1])
+
+	before := r.voters()
+	for _, line := range commandsUnder(t, "### Backups") {
+		if pod, command, ok := strings.Cut(strings.TrimPrefix(line, "exec "), " -- coordctl "); ok {
+			r.coordctl(pod, command)
+		} else {
+			r.run(line)
+		}
+	}
+	r.awaitReady(3)
+	if r.voters()["coordd-0"] == before["coordd-0"] {
+		t.Fatal("the old cluster still runs")
+	}
+	r.have(keys, 3)
+	keys = l.awaitWrite(t)
+	r.awaitBackup(keys[len(keys)-1])
+}
+
+// commandsUnder returns the arguments of kubectl in a section of the manual.
+func commandsUnder(t *testing.T, heading string) (lines []string) {
+	page, err := os.ReadFile("../../docs/KUBERNETES.md")
+	check(t, err)
+	_, section, _ := strings.Cut(string(page), heading)
+	section, _, _ = strings.Cut(section, "\n#")
+	for _, m := range regexp.MustCompile(`(?m)^    kubectl (.*)$`).FindAllStringSubmatch(section, -1) {
+		lines = append(lines, m[1])
+	}
+	return lines
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -117,6 +118,30 @@ func (r *release) voters() map[string]string {
 		r.t.Fatalf("the first three pods should vote, but the members are\n%s", list)
 	}
 	return ids
+}
+
+// awaitBackup waits until the backup reaches the revision of a key.
+func (r *release) awaitBackup(key string) {
+	r.t.Helper()
+	var read struct {
+		KVs [1]struct {
+			Revision int64 `json:"mod_revision"`
+		}
+	}
+	check(r.t, json.Unmarshal([]byte(r.coordctl("coordd-0", "get -w json "+key)), &read))
+	await(r.t, "the backup has "+key, func() error {
+		var backup struct {
+			Ranges []struct {
+				LastRevision int64 `json:"last_revision"`
+			}
+		}
+		list := r.coordctl("coordd-backup-0", "backup list -w json /backup/coordd")
+		check(r.t, json.Unmarshal([]byte(list), &backup))
+		if n := len(backup.Ranges); n == 0 || backup.Ranges[n-1].LastRevision < read.KVs[0].Revision {
+			return fmt.Errorf("it has %s, but not revision %d", list, read.KVs[0].Revision)
+		}
+		return nil
+	})
 }
 
 // clientTLS returns the configuration of a client that has the certificate of a Secret, and trusts the authority of another.
