@@ -33,10 +33,17 @@ clients: ## the clients in other languages and the proxies that tests run, from 
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
 	e2e/clients/packages.sh
 
-# The commit whose users were promised that upgrades work.
-RELEASED ?= ba73dfb
+# The first and the last commit whose users were promised that upgrades work.
+FIRST_RELEASED := ba73dfb
+RELEASED       ?= 0dd63a7
 
-released: bin/released/api ## the programs and the Go API of the last release, with which tests compare (needs the git history)
+released: bin/released/api bin/released/first/coordd ## the programs and the Go API of the last release, and coordd of the first, with which tests compare (needs the git history)
+
+bin/released/first/coordd: bin/released/api
+	mkdir -p $(@D)/source
+	git archive $(FIRST_RELEASED) | tar x -C $(@D)/source
+	cd $(@D)/source && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o .. ./cmd/coordd
+	rm -r $(@D)/source
 
 bin/released/api:
 	rm -rf bin/released && mkdir -p bin/released/source

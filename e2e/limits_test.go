@@ -19,7 +19,7 @@ import (
 )
 
 // TestLimitsAndReleases upgrades a cluster from the last release. A limit waits for the last member. After that, no
-// member can go back: it would accept what the others refuse.
+// member can go back until the limit ends: it would accept what the others refuse.
 func TestLimitsAndReleases(t *testing.T) {
 	t.Parallel()
 	ctx := within(t, 5*time.Minute)
@@ -56,6 +56,10 @@ func TestLimitsAndReleases(t *testing.T) {
 	if _, err := newClient(t, back.ClientURL).Put(ctx, "team/again", ""); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a put at the member that came back: %v, want ResourceExhausted", err)
 	}
+
+	mustRun(t, ctx, "bin/coordctl", "--endpoints", back.ClientURL, "limit", "team/", "--keys", "0")
+	restartWith(t, back, released)
+	checkChains(t, c, newClient(t, c.Endpoints()...))
 }
 
 // TestNoUserFillsTheStore lets users with a limit write much more than the quota, in several ways, at all members and with

@@ -123,11 +123,11 @@ func TestMaintainMembersThroughOthers(t *testing.T) {
 	views.await(asked.Name, func(m *coordv1.MemberView) bool { return m.State.Status.Leader == grown.Id })
 }
 
-// TestMembersOfTheLastRelease checks that members of the last release are listed without their state, and that
+// TestMembersOfTheFirstRelease checks that members of the first release are listed without their state, and that
 // requests for them are refused.
-func TestMembersOfTheLastRelease(t *testing.T) {
+func TestMembersOfTheFirstRelease(t *testing.T) {
 	t.Parallel()
-	c := startSpec(t, cluster.Spec{Program: program(t, released), Size: 3})
+	c := startSpec(t, cluster.Spec{Program: program(t, firstReleased), Size: 3})
 	leader, followers := splitLeader(t, c)
 	upgrade(t, followers[0])
 	client := newClient(t, followers[0].ClientURL)

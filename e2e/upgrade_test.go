@@ -14,13 +14,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// released is the program of the last release: 'make released' builds it.
-const released = "bin/released/coordd"
+// The programs of the last release and of the first one: 'make released' builds them.
+const (
+	released      = "bin/released/coordd"
+	firstReleased = "bin/released/first/coordd"
+)
 
-// TestRollingUpgrade upgrades the members of a cluster from the last release, one after the other, while clients
+// TestRollingUpgrade upgrades the members of a cluster from a release, one after the other, while clients
 // write, read and watch. Nothing may be lost, and all members must end with the same store.
 func TestRollingUpgrade(t *testing.T) {
-	o := startOperations(t, program(t, released), 3)
+	t.Run("first", func(t *testing.T) { testRollingUpgrade(t, firstReleased) })
+	t.Run("last", func(t *testing.T) { testRollingUpgrade(t, released) })
+}
+
+func testRollingUpgrade(t *testing.T, release string) {
+	o := startOperations(t, program(t, release), 3)
 	o.during(t, "upgrade", func(t *testing.T) {
 		leader, followers := splitLeader(t, o.cluster)
 		for _, m := range append(followers, leader) {
@@ -42,19 +50,24 @@ func TestRollingUpgrade(t *testing.T) {
 // upgrade restarts a member with the present program.
 func upgrade(t *testing.T, m *cluster.Member) {
 	t.Helper()
+	restartWith(t, m, "bin/coordd")
+}
+
+func restartWith(t *testing.T, m *cluster.Member, path string) {
+	t.Helper()
 	m.Stop()
-	m.Upgrade(program(t, "bin/coordd"))
+	m.Upgrade(program(t, path))
 	startReady(t, m)
 }
 
-// TestRollingUpgradeWithUsers checks that users, tokens and permissions work while members of both releases run.
+// TestRollingUpgradeWithUsers checks that users, tokens and permissions work while members of the first release and new ones run.
 func TestRollingUpgradeWithUsers(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{"simple": nil, "jwt": {"--auth-token", jwtSetting(t)}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := within(t, 2*time.Minute)
-			c := startSpec(t, cluster.Spec{Program: program(t, released), Size: 3, NoUsers: true, Flags: append([]string{"--bcrypt-cost", "4"}, flags...)})
+			c := startSpec(t, cluster.Spec{Program: program(t, firstReleased), Size: 3, NoUsers: true, Flags: append([]string{"--bcrypt-cost", "4"}, flags...)})
 			enableAuth(t, newClient(t, c.Endpoints()...))
 			root := login(t, "root", "r", c.Endpoints()...)
 			steps := 0
@@ -96,5 +109,40 @@ func TestRollingUpgradeWithUsers(t *testing.T) {
 				checkLog(t, m)
 			}
 		})
+	}
+}
+
+// TestHistoryAcrossReleases upgrades a cluster, takes it back to the last release, and upgrades it again. The members always
+// agree. What the new version wrote keeps its time and user. What the release wrote has none: nothing is guessed.
+func TestHistoryAcrossReleases(t *testing.T) {
+	t.Parallel()
+	ctx := within(t, 5*time.Minute)
+	c := startSpec(t, cluster.Spec{Program: program(t, released), Size: 3})
+	put := func(m *cluster.Member, value string) {
+		t.Helper()
+		client := newClient(t, m.ClientURL)
+		await(t, "the put of "+value+" fails", func() bool { _, err := client.Put(ctx, "k", value); return err == nil })
+	}
+	put(c.Members[0], "old")
+	for _, step := range []struct{ path, value string }{{"bin/coordd", "new"}, {released, "old"}, {"bin/coordd", "new"}} {
+		for _, m := range c.Members {
+			put(m, "mixed")
+			restartWith(t, m, step.path)
+		}
+		put(c.Members[0], step.value)
+		checkChains(t, c, newClient(t, c.Endpoints()...))
+	}
+
+	for _, m := range c.Members {
+		got, err := coordv1.NewHistoryClient(newClient(t, m.ClientURL).ActiveConnection()).Changes(ctx, &coordv1.ChangesRequest{Key: []byte("k")})
+		if err != nil || len(got.Changes) < 13 {
+			t.Fatalf("the changes at %s: %v, %v; want 13 or more", m.Name, got, err)
+		}
+		for _, change := range got.Changes {
+			known, unknown := change.TimeMillis > 0 && change.User == "root", change.TimeMillis == 0 && change.User == ""
+			if value := string(change.Value); value == "new" && !known || value == "old" && !unknown || !known && !unknown {
+				t.Errorf("%s has the change %v", m.Name, change)
+			}
+		}
 	}
 }
