@@ -107,7 +107,7 @@ var startsGoroutines = []string{
 	"coordd/raftnode/outcomes.go",
 	"coordd/rpc/auth.go",
 	"coordd/rpc/coord_hold.go",
-	"coordd/rpc/coord_keep.go",
+	"coordd/rpc/coord_voters.go",
 	"coordd/rpc/coord_members.go",
 	"coordd/rpc/etcdlocks.go",
 	"coordd/rpc/keepalive.go",

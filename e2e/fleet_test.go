@@ -149,7 +149,7 @@ func TestFleetKeepsItself(t *testing.T) {
 	t.Parallel()
 	f := startFleet(t, 5)
 	f.awaitVoters()
-	if _, err := coordv1.NewMembersClient(f.client.ActiveConnection()).Keep(t.Context(), &coordv1.KeepRequest{WaitSeconds: new(uint32(5))}); err != nil {
+	if _, err := coordv1.NewVotersClient(f.client.ActiveConnection()).Keep(t.Context(), &coordv1.KeepRequest{WaitSeconds: new(uint32(5))}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, end := context.WithCancel(t.Context())

@@ -35,8 +35,8 @@ func testRollingUpgrade(t *testing.T, release string) {
 			upgrade(t, m)
 			o.log(t, "%s was upgraded", m.Name)
 			// An earlier release would stop at the command, so it waits for the last member.
-			members := coordv1.NewMembersClient(newClient(t, m.ClientURL).ActiveConnection())
-			_, err := members.Keep(within(t, time.Minute), &coordv1.KeepRequest{Voters: new(uint32(3))})
+			voters := coordv1.NewVotersClient(newClient(t, m.ClientURL).ActiveConnection())
+			_, err := voters.Keep(within(t, time.Minute), &coordv1.KeepRequest{Voters: new(uint32(3))})
 			if want := map[bool]codes.Code{true: codes.OK, false: codes.FailedPrecondition}[m == leader]; status.Code(err) != want {
 				t.Errorf("after the upgrade of %s, a policy for voters: %v, want %v", m.Name, err, want)
 			}

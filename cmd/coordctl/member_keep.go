@@ -37,7 +37,7 @@ reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 			}
 			return noArguments(cmd, args)
 		}, func(r request) (policyResult, error) {
-			members := coordv1.NewMembersClient(r.ActiveConnection())
+			client := coordv1.NewVotersClient(r.ActiveConnection())
 			changed := r.cmd.Flags().Changed
 			if changed("voters") {
 				change.Voters = &voters
@@ -49,10 +49,10 @@ reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 				change.Paused = &pause
 			}
 			if proto.Equal(change, &coordv1.KeepRequest{}) {
-				now, err := members.Plan(r.ctx, &coordv1.PlanRequest{})
+				now, err := client.Plan(r.ctx, &coordv1.PlanRequest{})
 				return policyResult{now.GetPolicy()}, onlyCoordd(err)
 			}
-			now, err := members.Keep(r.ctx, change)
+			now, err := client.Keep(r.ctx, change)
 			return policyResult{now.GetPolicy()}, onlyCoordd(err)
 		}),
 	}
@@ -113,7 +113,7 @@ func newMemberPlanCommand(s *session) *cobra.Command {
 'coordctl member keep' sets how many voters there are.`,
 		Example: `  coordctl member plan`,
 		RunE: printing(s, noArguments, func(r request) (planResult, error) {
-			plan, err := coordv1.NewMembersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
+			plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
 			return planResult{plan}, onlyCoordd(err)
 		}),
 	}

@@ -55,7 +55,7 @@ func (p *Playground) keep(ctx context.Context) error {
 	const fewest = 3 // a cluster of one cannot replace its voter
 	voters := uint32(max(len(p.servers())|1, fewest))
 	request := &coordv1.KeepRequest{Voters: &voters, WaitSeconds: new(uint32(keepWaitSeconds))}
-	if _, err := coordv1.NewMembersClient(p.client.ActiveConnection()).Keep(ctx, request); err != nil {
+	if _, err := coordv1.NewVotersClient(p.client.ActiveConnection()).Keep(ctx, request); err != nil {
 		return fmt.Errorf("all members must answer before the first spare machine joins (%s)", status.Convert(err).Message())
 	}
 	p.mu.Lock()
@@ -106,7 +106,7 @@ func (p *Playground) askSeats(ctx context.Context) {
 }
 
 func (p *Playground) askPlan(ctx context.Context) {
-	answer, err := coordv1.NewMembersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
+	answer, err := coordv1.NewVotersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	plan := *p.plan // a recorded moment may contain the old one

@@ -144,7 +144,7 @@ func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 func servedByLearner(req any, method string) bool {
 	switch method {
 	case pb.Maintenance_Status_FullMethodName, pb.Maintenance_Snapshot_FullMethodName, coordv1.Members_Observe_FullMethodName,
-		coordv1.Members_Plan_FullMethodName:
+		coordv1.Voters_Plan_FullMethodName:
 		return true
 	}
 	r, ok := req.(*pb.RangeRequest)
@@ -163,7 +163,7 @@ func servesData(method string) bool {
 }
 
 func isUpkeep(method string) bool {
-	return isOf(method, "etcdserverpb.Maintenance", "coord.v1.Members")
+	return isOf(method, "etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters")
 }
 
 func isHealth(method string) bool { return isOf(method, "grpc.health.v1.Health") }

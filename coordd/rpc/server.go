@@ -209,6 +209,7 @@ func (s *Server) registerServices() {
 		coordv1.RegisterBarriersServer(s.grpc, &coordBarriers{Server: s})
 		coordv1.RegisterTurnsServer(s.grpc, &coordTurns{Server: s})
 		coordv1.RegisterMembersServer(s.grpc, &coordMembers{Server: s})
+		coordv1.RegisterVotersServer(s.grpc, &coordVoters{Server: s})
 		coordv1.RegisterPlacesServer(s.grpc, &coordPlaces{Server: s})
 		coordv1.RegisterSpaceServer(s.grpc, &coordSpace{Server: s})
 		coordv1.RegisterHistoryServer(s.grpc, &coordHistory{Server: s})

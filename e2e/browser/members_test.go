@@ -49,7 +49,7 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 		t.Errorf("after the alarm was cleared, the alarms are %v, %v", alarms, err)
 	}
 
-	request(within(t, patience), t, asked.ClientURL, "/coord.v1/members/keep", `{"voters":3,"bar":["n9"]}`).Body.Close()
+	request(within(t, patience), t, asked.ClientURL, "/coord.v1/voters/keep", `{"voters":3,"bar":["n9"]}`).Body.Close()
 	p.sees("The cluster keeps 3 voters. One that is silent for 30 min loses its vote to another machine. Must not vote: n9.")
 	p.sees("Next step: none, because all voters answer.")
 

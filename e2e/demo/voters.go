@@ -17,7 +17,7 @@ import (
 // startSpare makes the cluster keep its voters, and starts a machine that can replace one.
 func (d *demo) startSpare(t *trial.T) {
 	policy := &coordv1.KeepRequest{Voters: new(uint32(memberCount)), WaitSeconds: new(uint32(waitSeconds))}
-	_, err := coordv1.NewMembersClient(d.client.ActiveConnection()).Keep(t, policy)
+	_, err := coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy)
 	t.Check(err)
 	d.line(plain, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
 	d.spare, err = d.store.Joiner()
@@ -47,7 +47,7 @@ func (d *demo) followVoters(ctx context.Context, killed <-chan struct{}) error {
 	}
 	for shown := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, 2*time.Second)
-		answer, _ := coordv1.NewMembersClient(d.client.ActiveConnection()).Plan(asking, &coordv1.PlanRequest{}) // fails during the election
+		answer, _ := coordv1.NewVotersClient(d.client.ActiveConnection()).Plan(asking, &coordv1.PlanRequest{}) // fails during the election
 		members, err := d.client.MemberList(asking)
 		cancel()
 		if plan := answer.GetPlan(); plan.GetStep() != "" && plan.GetStep() != shown {

@@ -31,9 +31,9 @@ func fleetFaults() []Fault {
 
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
 func (l *Lab) keepVoters(ctx context.Context) error {
-	members := coordv1.NewMembersClient(l.admins[l.first[0].Name].ActiveConnection())
+	voters := coordv1.NewVotersClient(l.admins[l.first[0].Name].ActiveConnection())
 	err := insist(ctx, func(ctx context.Context) error {
-		_, err := members.Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))})
+		_, err := voters.Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))})
 		return err
 	})
 	if err == nil {

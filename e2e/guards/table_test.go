@@ -118,9 +118,9 @@ var table = []row{
 	{"coord.v1.Members/MoveLeader", `{"target_id": 5}`, roleRoot.failing("bad leader transferee")},
 	{"coord.v1.Space/GetUsage", `{"prefix": </a/>, "depth": 2}`, keysOfA},
 	{"coord.v1.Space/GetUsage", `{}`, otherKeys},
-	{"coord.v1.Space/Limit", `{"prefix": </b/>, "max_keys": 1000000}`, roleRoot.failing("does not answer")},
-	{"coord.v1.Members/Keep", `{"voters": 2}`, roleRoot.failing("must be 1, 3, 5 or 7")},
-	{"coord.v1.Members/Plan", `{}`, anyUser},
+	{"coord.v1.Space/Limit", `{"prefix": </b/>, "max_keys": 1000000}`, roleRoot},
+	{"coord.v1.Voters/Keep", `{"voters": 2}`, roleRoot.failing("must be 1, 3, 5 or 7")},
+	{"coord.v1.Voters/Plan", `{}`, anyUser},
 	{"coord.v1.Turns/Enter", `{"txn": {"success": [{"request_put": {"key": </b/q/1>}}]}, "queue": </b/q/>, "key": </b/q/1>}`, keysOfB},
 
 	// Members. $learner has never run.

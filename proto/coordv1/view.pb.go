@@ -1942,13 +1942,14 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\rKIND_ELECTION\x10\x03\x12\x0e\n" +
 	"\n" +
 	"KIND_QUEUE\x10\x04\x12\x10\n" +
-	"\fKIND_BARRIER\x10\x052\xd9\x02\n" +
+	"\fKIND_BARRIER\x10\x052\xeb\x01\n" +
 	"\aMembers\x12N\n" +
 	"\aObserve\x12\x1f.coord.v1.ObserveMembersRequest\x1a .coord.v1.ObserveMembersResponse0\x01\x12G\n" +
 	"\n" +
 	"MoveLeader\x12\x1b.coord.v1.MoveLeaderRequest\x1a\x1c.coord.v1.MoveLeaderResponse\x12G\n" +
 	"\n" +
-	"Defragment\x12\x1b.coord.v1.DefragmentRequest\x1a\x1c.coord.v1.DefragmentResponse\x125\n" +
+	"Defragment\x12\x1b.coord.v1.DefragmentRequest\x1a\x1c.coord.v1.DefragmentResponse2v\n" +
+	"\x06Voters\x125\n" +
 	"\x04Keep\x12\x15.coord.v1.KeepRequest\x1a\x16.coord.v1.KeepResponse\x125\n" +
 	"\x04Plan\x12\x15.coord.v1.PlanRequest\x1a\x16.coord.v1.PlanResponse2\x90\x01\n" +
 	"\x06Places\x12L\n" +
@@ -2025,8 +2026,8 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	1,  // 17: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
 	6,  // 18: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
 	8,  // 19: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	11, // 20: coord.v1.Members.Keep:input_type -> coord.v1.KeepRequest
-	13, // 21: coord.v1.Members.Plan:input_type -> coord.v1.PlanRequest
+	11, // 20: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	13, // 21: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
 	17, // 22: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
 	20, // 23: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
 	22, // 24: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
@@ -2034,8 +2035,8 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	2,  // 26: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
 	7,  // 27: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
 	9,  // 28: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	12, // 29: coord.v1.Members.Keep:output_type -> coord.v1.KeepResponse
-	14, // 30: coord.v1.Members.Plan:output_type -> coord.v1.PlanResponse
+	12, // 29: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	14, // 30: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
 	18, // 31: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
 	21, // 32: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
 	23, // 33: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
@@ -2064,7 +2065,7 @@ func file_coordv1_view_proto_init() {
 			NumEnums:      1,
 			NumMessages:   26,
 			NumExtensions: 0,
-			NumServices:   3,
+			NumServices:   4,
 		},
 		GoTypes:           file_coordv1_view_proto_goTypes,
 		DependencyIndexes: file_coordv1_view_proto_depIdxs,

@@ -29,8 +29,6 @@ const (
 	Members_Observe_FullMethodName    = "/coord.v1.Members/Observe"
 	Members_MoveLeader_FullMethodName = "/coord.v1.Members/MoveLeader"
 	Members_Defragment_FullMethodName = "/coord.v1.Members/Defragment"
-	Members_Keep_FullMethodName       = "/coord.v1.Members/Keep"
-	Members_Plan_FullMethodName       = "/coord.v1.Members/Plan"
 )
 
 // MembersClient is the client API for Members service.
@@ -48,10 +46,6 @@ type MembersClient interface {
 	// Defragment returns the free space of one member's store to the file system, like
 	// Maintenance.Defragment of etcd. It returns when that is done.
 	Defragment(ctx context.Context, in *DefragmentRequest, opts ...grpc.CallOption) (*DefragmentResponse, error)
-	// Keep changes the policy by which the cluster chooses its voters. If users are enabled, only root may do that.
-	Keep(ctx context.Context, in *KeepRequest, opts ...grpc.CallOption) (*KeepResponse, error)
-	// Plan returns the policy and the next step towards it. It requires the permission for Maintenance.Status of etcd.
-	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
 }
 
 type membersClient struct {
@@ -101,26 +95,6 @@ func (c *membersClient) Defragment(ctx context.Context, in *DefragmentRequest, o
 	return out, nil
 }
 
-func (c *membersClient) Keep(ctx context.Context, in *KeepRequest, opts ...grpc.CallOption) (*KeepResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(KeepResponse)
-	err := c.cc.Invoke(ctx, Members_Keep_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *membersClient) Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(PlanResponse)
-	err := c.cc.Invoke(ctx, Members_Plan_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // MembersServer is the server API for Members service.
 // All implementations must embed UnimplementedMembersServer
 // for forward compatibility.
@@ -136,10 +110,6 @@ type MembersServer interface {
 	// Defragment returns the free space of one member's store to the file system, like
 	// Maintenance.Defragment of etcd. It returns when that is done.
 	Defragment(context.Context, *DefragmentRequest) (*DefragmentResponse, error)
-	// Keep changes the policy by which the cluster chooses its voters. If users are enabled, only root may do that.
-	Keep(context.Context, *KeepRequest) (*KeepResponse, error)
-	// Plan returns the policy and the next step towards it. It requires the permission for Maintenance.Status of etcd.
-	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
 	mustEmbedUnimplementedMembersServer()
 }
 
@@ -158,12 +128,6 @@ func (UnimplementedMembersServer) MoveLeader(context.Context, *MoveLeaderRequest
 }
 func (UnimplementedMembersServer) Defragment(context.Context, *DefragmentRequest) (*DefragmentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Defragment not implemented")
-}
-func (UnimplementedMembersServer) Keep(context.Context, *KeepRequest) (*KeepResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Keep not implemented")
-}
-func (UnimplementedMembersServer) Plan(context.Context, *PlanRequest) (*PlanResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Plan not implemented")
 }
 func (UnimplementedMembersServer) mustEmbedUnimplementedMembersServer() {}
 func (UnimplementedMembersServer) testEmbeddedByValue()                 {}
@@ -233,42 +197,6 @@ func _Members_Defragment_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Members_Keep_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(KeepRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(MembersServer).Keep(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Members_Keep_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(MembersServer).Keep(ctx, req.(*KeepRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Members_Plan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PlanRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(MembersServer).Plan(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Members_Plan_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(MembersServer).Plan(ctx, req.(*PlanRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // Members_ServiceDesc is the grpc.ServiceDesc for Members service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -284,14 +212,6 @@ var Members_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Defragment",
 			Handler:    _Members_Defragment_Handler,
 		},
-		{
-			MethodName: "Keep",
-			Handler:    _Members_Keep_Handler,
-		},
-		{
-			MethodName: "Plan",
-			Handler:    _Members_Plan_Handler,
-		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -300,6 +220,154 @@ var Members_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 	},
+	Metadata: "coordv1/view.proto",
+}
+
+const (
+	Voters_Keep_FullMethodName = "/coord.v1.Voters/Keep"
+	Voters_Plan_FullMethodName = "/coord.v1.Voters/Plan"
+)
+
+// VotersClient is the client API for Voters service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Voters lets the cluster choose its voters and replace lost ones.
+type VotersClient interface {
+	// Keep changes the policy by which the cluster chooses its voters. If users are enabled, only root may do that.
+	Keep(ctx context.Context, in *KeepRequest, opts ...grpc.CallOption) (*KeepResponse, error)
+	// Plan returns the policy and the next step towards it. It requires the permission for Maintenance.Status of etcd.
+	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
+}
+
+type votersClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewVotersClient(cc grpc.ClientConnInterface) VotersClient {
+	return &votersClient{cc}
+}
+
+func (c *votersClient) Keep(ctx context.Context, in *KeepRequest, opts ...grpc.CallOption) (*KeepResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeepResponse)
+	err := c.cc.Invoke(ctx, Voters_Keep_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *votersClient) Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanResponse)
+	err := c.cc.Invoke(ctx, Voters_Plan_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// VotersServer is the server API for Voters service.
+// All implementations must embed UnimplementedVotersServer
+// for forward compatibility.
+//
+// Voters lets the cluster choose its voters and replace lost ones.
+type VotersServer interface {
+	// Keep changes the policy by which the cluster chooses its voters. If users are enabled, only root may do that.
+	Keep(context.Context, *KeepRequest) (*KeepResponse, error)
+	// Plan returns the policy and the next step towards it. It requires the permission for Maintenance.Status of etcd.
+	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
+	mustEmbedUnimplementedVotersServer()
+}
+
+// UnimplementedVotersServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedVotersServer struct{}
+
+func (UnimplementedVotersServer) Keep(context.Context, *KeepRequest) (*KeepResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Keep not implemented")
+}
+func (UnimplementedVotersServer) Plan(context.Context, *PlanRequest) (*PlanResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Plan not implemented")
+}
+func (UnimplementedVotersServer) mustEmbedUnimplementedVotersServer() {}
+func (UnimplementedVotersServer) testEmbeddedByValue()                {}
+
+// UnsafeVotersServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to VotersServer will
+// result in compilation errors.
+type UnsafeVotersServer interface {
+	mustEmbedUnimplementedVotersServer()
+}
+
+func RegisterVotersServer(s grpc.ServiceRegistrar, srv VotersServer) {
+	// If the following call panics, it indicates UnimplementedVotersServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Voters_ServiceDesc, srv)
+}
+
+func _Voters_Keep_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeepRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VotersServer).Keep(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Voters_Keep_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VotersServer).Keep(ctx, req.(*KeepRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Voters_Plan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VotersServer).Plan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Voters_Plan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VotersServer).Plan(ctx, req.(*PlanRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Voters_ServiceDesc is the grpc.ServiceDesc for Voters service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Voters_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "coord.v1.Voters",
+	HandlerType: (*VotersServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Keep",
+			Handler:    _Voters_Keep_Handler,
+		},
+		{
+			MethodName: "Plan",
+			Handler:    _Voters_Plan_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
 	Metadata: "coordv1/view.proto",
 }
 

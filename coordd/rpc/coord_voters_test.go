@@ -20,7 +20,7 @@ import (
 func TestKeepPermissions(t *testing.T) {
 	r := newAuthRig(t, nil)
 	root, alice := r.withAlice(t)
-	members := coordv1.NewMembersClient(r.conn)
+	voters := coordv1.NewVotersClient(r.conn)
 	for _, c := range []struct {
 		ctx          context.Context
 		sees, change error
@@ -29,13 +29,13 @@ func TestKeepPermissions(t *testing.T) {
 		{alice, nil, rpctypes.ErrPermissionDenied},
 		{root, nil, nil},
 	} {
-		_, seen := members.Plan(c.ctx, &coordv1.PlanRequest{})
-		_, changed := members.Keep(c.ctx, &coordv1.KeepRequest{Voters: new(uint32(3))})
+		_, seen := voters.Plan(c.ctx, &coordv1.PlanRequest{})
+		_, changed := voters.Keep(c.ctx, &coordv1.KeepRequest{Voters: new(uint32(3))})
 		if !errors.Is(rpctypes.Error(seen), c.sees) || !errors.Is(rpctypes.Error(changed), c.change) {
 			t.Errorf("Plan: %v, Keep: %v; want %v and %v", seen, changed, c.sees, c.change)
 		}
 	}
-	plan, err := members.Plan(alice, &coordv1.PlanRequest{})
+	plan, err := voters.Plan(alice, &coordv1.PlanRequest{})
 	if err != nil || plan.GetPolicy().GetVoters() != 3 {
 		t.Errorf("alice sees %v, %v, want the policy of root", plan, err)
 	}
@@ -52,9 +52,9 @@ func TestKeepWaitsForUpgrade(t *testing.T) {
 	if _, err := r.client.MemberAddAsLearner(t.Context(), []string{"http://127.0.0.1:3"}); err != nil {
 		t.Fatal(err)
 	}
-	members := coordv1.NewMembersClient(r.conn)
+	voters := coordv1.NewVotersClient(r.conn)
 	keep := func() codes.Code {
-		_, err := members.Keep(t.Context(), &coordv1.KeepRequest{Voters: new(uint32(3))})
+		_, err := voters.Keep(t.Context(), &coordv1.KeepRequest{Voters: new(uint32(3))})
 		return status.Code(err)
 	}
 	answers <- status.Error(codes.Unimplemented, "unknown method")

@@ -13,9 +13,15 @@ import (
 // policyFormat is the format that knows the VoterPolicy: see kvcore.Format.
 const policyFormat = 2
 
+// coordVoters implements coord.v1.Voters.
+type coordVoters struct {
+	coordv1.UnimplementedVotersServer
+	*Server
+}
+
 // Keep proposes the change as a command of its own, not within a UserRequest: members of an earlier release would refuse
 // that one and continue, with another policy than the others.
-func (s *coordMembers) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
+func (s *coordVoters) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
 	if _, err := s.prepare(ctx, r, false); err != nil {
 		return nil, err
 	}
@@ -32,7 +38,7 @@ func (s *coordMembers) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coord
 	return kept, err
 }
 
-func (s *coordMembers) Plan(ctx context.Context, _ *coordv1.PlanRequest) (*coordv1.PlanResponse, error) {
+func (s *coordVoters) Plan(ctx context.Context, _ *coordv1.PlanRequest) (*coordv1.PlanResponse, error) {
 	if err := s.permitHere(ctx, &pb.StatusRequest{}); err != nil {
 		return nil, err
 	}
