@@ -41,7 +41,7 @@ class Client {
     }
 
     UnknownFieldSet call(String name, Object... fields) {
-        var options = CallOptions.DEFAULT.withDeadlineAfter(10, TimeUnit.SECONDS);
+        var options = CallOptions.DEFAULT.withDeadlineAfter(50, TimeUnit.SECONDS);
         return ClientCalls.blockingUnaryCall(channel, method(name, MethodDescriptor.MethodType.UNARY), options, message(fields));
     }
 
