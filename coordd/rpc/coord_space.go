@@ -42,8 +42,10 @@ func (s *coordSpace) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coord
 	if err := s.pass(&o); err != nil { // others must not learn what the members run
 		return nil, err
 	}
-	if err := s.requireFormat(2, "limits"); err != nil {
-		return nil, err
+	if len(s.Store.Limited(nil)) == 0 { // later changes work while a member is down
+		if err := s.requireFormat(2, "limits"); err != nil {
+			return nil, err
+		}
 	}
 	_, err := s.commit(&o)
 	return &coordv1.LimitResponse{}, err

@@ -42,6 +42,7 @@ var makeOthers = []step{
 	{"etcdserverpb.Auth/RoleAdd", `{"name": "machines"}`},
 	{"etcdserverpb.Auth/RoleGrantPermission", `{"name": "machines", "perm": {"permType": "READWRITE", "key": <locksmith/>, "range_end": <locksmith0>}}`},
 	{"etcdserverpb.Auth/RoleAdd", `{"name": "spare"}`},
+	{"coord.v1.Space/Limit", `{"prefix": </b/>, "max_keys": 1000000}`}, // the first limit needs all members
 	{"etcdserverpb.Auth/UserAdd", `{"name": "reader", "password": "reader's"}`},
 	{"etcdserverpb.Auth/UserAdd", `{"name": "writer", "password": "writer's"}`},
 	{"etcdserverpb.Auth/UserAdd", `{"name": "machines", "options": {"no_password": true}}`},
