@@ -57,17 +57,17 @@ var mayImport = map[string][]string{
 	"cmd/local":         {},
 	"cmd/logging":       {},
 	"cmd/reach":         {},
-	"cmd/play":          {"recipes", "proto", "locksmith/slots", "cmd/local", "e2e/ports", "e2e/proxy"},
+	"cmd/play":          {"recipes", "proto", "locksmith/slots", "cmd/local"},
 	"cmd/coordd":        {"coordd", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach", "locksmith/fleetlock", "locksmith/rebootlock", "locksmith/setting", "locksmith/slots", "locksmith/webapi"},
 	"cmd/coordctl":      {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/build", "cmd/environment", "cmd/play", "cmd/reach", "cmd/tlssecrets", "proto", "kvcore", "coordd/disk", "coordd/wal", "coordd/snap", "coordd/datadir", "coordd/damage", "coordd/restore", "coordd/backup"},
 	"cmd/locksmithd":    {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach"},
 	"cmd/locksmithctl":  {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/reach"},
 	"e2e":               {"cmd/local"},
-	"e2e/bench":         {"proto/coordv1", "recipes", "e2e/cluster", "e2e/ports", "e2e/proxy", "e2e/trial", "e2e/wire"},
+	"e2e/bench":         {"proto/coordv1", "recipes", "e2e/cluster", "cmd/local/ports", "cmd/local/proxy", "e2e/trial", "e2e/wire"},
 	"e2e/demo":          {"proto/coordv1", "locksmith/slots", "e2e/cluster", "e2e/history", "e2e/machines", "e2e/trial"},
 	"e2e/holders":       {"recipes", "e2e/cluster", "e2e/lincheck"},
 	"e2e/faults":        {"proto/coordv1", "recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/holders", "e2e/lincheck", "e2e/network", "e2e/trial"},
-	"e2e/prove":         {"recipes", "e2e/cluster", "e2e/holders", "e2e/lincheck", "e2e/proxy", "e2e/trial"},
+	"e2e/prove":         {"recipes", "e2e/cluster", "e2e/holders", "e2e/lincheck", "cmd/local/proxy", "e2e/trial"},
 }
 
 // startsGoroutines lists the only files that may start goroutines. The goroutines of kvcore end
@@ -81,6 +81,7 @@ var startsGoroutines = []string{
 	"cmd/coordctl/make_mirror.go",
 	"cmd/coordctl/watch.go",
 	"cmd/coordd/main.go",
+	"cmd/local/proxy/proxy.go",
 	"cmd/local/server.go",
 	"cmd/locksmithd/run.go",
 	"cmd/coordd/gateway.go",
@@ -212,6 +213,20 @@ func TestShippedCodeImportsNoTestSupport(t *testing.T) {
 		for _, path := range p.Imports {
 			if strings.HasPrefix(path, module) && isTestSupport(path) && !isTestSupport(p.ImportPath) {
 				t.Errorf("%s imports %s, which is only for tests", p.ImportPath, path)
+			}
+		}
+	}
+}
+
+// TestShippedCodeImportsNothingFromE2E checks that only tests use e2e, whatever mayImport says.
+func TestShippedCodeImportsNothingFromE2E(t *testing.T) {
+	for _, p := range listPackages(t) {
+		if within(p.ImportPath, module+"e2e") || isTestSupport(p.ImportPath) {
+			continue
+		}
+		for _, path := range p.Imports {
+			if within(path, module+"e2e") {
+				t.Errorf("%s imports %s: move what a program needs out of e2e", p.ImportPath, path)
 			}
 		}
 	}

@@ -22,9 +22,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/ports"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 

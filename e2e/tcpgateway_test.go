@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/ports"
+	"github.com/coordd/coordd/cmd/local/ports"
 )
 
 // TestTCPGateway checks that a client of the gateway keeps working while one of three members is down.

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/e2e/proxy"
+	"github.com/coordd/coordd/cmd/local/proxy"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 

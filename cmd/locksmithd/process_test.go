@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/e2e/ports"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/e2e/proxy"
+	"github.com/coordd/coordd/cmd/local/proxy"
 )
 
 // fault is a fault in one direction of the connection between two members.

@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/coordd/coordd/cmd/local"
-	"github.com/coordd/coordd/e2e/ports"
-	"github.com/coordd/coordd/e2e/proxy"
+	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/cmd/local/proxy"
 )
 
 // process is the state of a member's process.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/e2e/proxy"
+	"github.com/coordd/coordd/cmd/local/proxy"
 )
 
 const (

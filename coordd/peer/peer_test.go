@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/ports"
+	"github.com/coordd/coordd/cmd/local/ports"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"

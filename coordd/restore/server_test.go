@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/restore"
-	"github.com/coordd/coordd/e2e/ports"
 	"github.com/coordd/coordd/recipes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"

@@ -10,8 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/cmd/local/proxy"
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/proxy"
 	"github.com/coordd/coordd/e2e/trial"
 )
 

@@ -13,9 +13,9 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/ports"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )

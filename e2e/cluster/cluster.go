@@ -15,7 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/local"
-	"github.com/coordd/coordd/e2e/ports"
+	"github.com/coordd/coordd/cmd/local/ports"
 )
 
 // Spec describes the cluster to run.

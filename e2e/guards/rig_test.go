@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local/proxy"
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/proxy"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"

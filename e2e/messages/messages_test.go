@@ -12,8 +12,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/e2e/certs"
-	"github.com/coordd/coordd/e2e/ports"
 )
 
 // helpers are programs for the scripts.

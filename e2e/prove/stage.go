@@ -11,10 +11,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/coordd/coordd/cmd/local/proxy"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/holders"
 	"github.com/coordd/coordd/e2e/lincheck"
-	"github.com/coordd/coordd/e2e/proxy"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"

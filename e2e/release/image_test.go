@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/e2e/certs"
-	"github.com/coordd/coordd/e2e/ports"
 )
 
 const image = "coordd:" + version

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/ports"
+	"github.com/coordd/coordd/cmd/local/ports"
 )
 
 const (

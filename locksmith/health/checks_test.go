@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/coordd/coordd/e2e/ports"
+	"github.com/coordd/coordd/cmd/local/ports"
 )
 
 // serve starts a server whose paths behave differently.

@@ -1,4 +1,4 @@
-// Package ports reserves ports on loopback for servers of tests that cannot inherit an open socket, or
+// Package ports reserves ports on loopback for servers that cannot inherit an open socket, or
 // that must return at the same address.
 package ports
 
