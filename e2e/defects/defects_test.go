@@ -1,6 +1,14 @@
 // Package defects reproduces known defects of lock libraries on real servers. Each scenario runs with etcd's own
-// packages, which must show the defect, and with package recipes, which must not. docs/TESTING.md lists the defects by
-// number.
+// packages, which must show the defect, and with package recipes, which must not.
+//
+//	D1  two locks of one session: both have the lock
+//	D2  a failed TryLock deletes the queue entry of another waiter of its session; two sessions get the lock
+//	D3  a candidate whose session ended is elected, besides another one
+//	D4  of two writers, one has no session any more; both write
+//	D5  a barrier opens when its watch is cancelled or compacted
+//	D6  Lock returns an error but holds the lock, after a lost reply or a cancelled call
+//	D7  the lock jobs waits for jobs/nightly
+//	D8  behind a partition, the old holder still believes in the lock when the next one gets it
 package defects
 
 import (

@@ -1,6 +1,9 @@
 // Package disks runs servers on disks that fail: a file system that loses unsynced data, fails, hangs and
 // changes bits ([Forgetful]), and a real ext4 that can lose its power or be full ([Ext4]). Both need root on
-// Linux.
+// Linux:
+//
+//	make build disks
+//	go test ./e2e/disks -run PowerCuts -seed 100 -seeds 5
 package disks
 
 import (

@@ -7,6 +7,12 @@
 // runs one cluster. The seed determines which faults occur, on which members and for how long, one or two at a
 // time. If a checker finds a problem, the command exits with 1, keeps the logs, and prints where they are and
 // how to repeat the run. It needs root for network namespaces.
+//
+//	faults -run 'kill|isolate' -change
+//	faults -fleet
+//
+// select faults, change the members meanwhile, or lose machines of a cluster that keeps its voters. With -disks, members
+// also lose their power. A seed repeats the faults, not their exact timing. Clocks differ only in the simulation.
 package main
 
 import (

@@ -1,6 +1,12 @@
 // Command mutants puts known defects into the code, one at a time, and runs the test that must find each. If a test
 // passes with its defect, the defect survives: the test proves nothing. The source files stay unchanged, because go
 // builds with an overlay.
+//
+//	go run ./e2e/mutants -list
+//	go run ./e2e/mutants -run '^locks/D8'
+//
+// There is one mutant for each kind of defect, some from etcd's history. Add one only for a new kind. If you change a line
+// that a mutant replaces, go test ./e2e/mutants fails: update the mutant.
 package main
 
 import (
