@@ -387,7 +387,7 @@ func (s *Server) Alive(ctx context.Context) error {
 	return s.node.Alive(ctx)
 }
 
-// completeStore writes the entries applied since the last checkpoint to the store.
+// completeStore writes the entries applied since the last flush to the store.
 func (s *Server) completeStore() {
 	if s.Err() != nil {
 		return // the disk may have failed; a later successful write must not hide that

@@ -160,7 +160,7 @@ func (s *Store) checkPut(r *pb.PutRequest) error {
 		}
 	}
 	if r.IgnoreValue || r.IgnoreLease {
-		v := s.snapshot()
+		v := s.currentView()
 		if _, ok := v.index.Get(r.Key, v.revision); !ok {
 			return ErrKeyNotFound
 		}
@@ -237,7 +237,7 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 
 func (s *Store) deleteRange(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	s.counts.Deletes.Add(1)
-	v := s.snapshot()
+	v := s.currentView()
 	found := slices.Collect(v.index.Ascend(r.Key, r.RangeEnd, v.revision))
 	response := &pb.DeleteRangeResponse{Deleted: int64(len(found))}
 	if r.PrevKv && len(found) > 0 {

@@ -146,7 +146,7 @@ func (w *writing) sizesAfter(write []proto.Message) map[string]int64 {
 			}
 			sizes[string(r.Key)] = size
 		case *pb.DeleteRangeRequest:
-			v := w.snapshot()
+			v := w.currentView()
 			for k := range v.index.Ascend(r.Key, r.RangeEnd, v.revision) {
 				sizes[string(k.Key)] = 0
 			}

@@ -33,7 +33,7 @@ type reading struct {
 }
 
 // reading returns a reading for the writer.
-func (s *Store) reading() *reading { return &reading{view: s.snapshot()} }
+func (s *Store) reading() *reading { return &reading{view: s.currentView()} }
 
 func (r *reading) close() {
 	if r.reader != nil {

@@ -153,8 +153,8 @@ func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.tokens.Clear() // skipped log entries may have ended some of them
 }
 
-// snapshot brings current.index up to date and returns current.
-func (s *Store) snapshot() *view {
+// currentView brings current.index up to date and returns current.
+func (s *Store) currentView() *view {
 	if s.stale {
 		s.current.index = s.tree.Snapshot()
 		s.stale = false
@@ -164,7 +164,7 @@ func (s *Store) snapshot() *view {
 
 // publish makes the writer's state visible to readers.
 func (s *Store) publish() {
-	v, before := *s.snapshot(), s.view.Load()
+	v, before := *s.currentView(), s.view.Load()
 	same := before != nil && before.auth == v.auth && before.cluster == v.cluster && before.finished == v.finished
 	if same {
 		v.changed = before.changed

@@ -75,7 +75,7 @@ func (n *Node) applyMessage(m *raftpb.Message) (done bool, err error) {
 	n.feeds.wake()
 	n.reportApplied(m)
 	if n.cfg.StateMachine.Unflushed() > flushBytes {
-		poke(n.checkpoint)
+		poke(n.flushNow)
 	}
 	return true, nil
 }
@@ -165,7 +165,7 @@ func (n *Node) tooMuchUnflushed() bool {
 	if n.cfg.StateMachine.Unflushed() <= maxUnflushedBytes {
 		return false
 	}
-	poke(n.checkpoint)
+	poke(n.flushNow)
 	return true
 }
 

@@ -27,8 +27,8 @@ func TestCompactionWaitsForFlush(t *testing.T) {
 		for range 100 {
 			n.Apply()
 		}
-		if c.removed != flushes+1 || !n.Due().Checkpoint || n.Due().Apply {
-			t.Fatalf("%d records removed after %d flushes; flush due: %t, more to apply: %t", c.removed, flushes, n.Due().Checkpoint, n.Due().Apply)
+		if c.removed != flushes+1 || !n.Due().Flush || n.Due().Apply {
+			t.Fatalf("%d records removed after %d flushes; flush due: %t, more to apply: %t", c.removed, flushes, n.Due().Flush, n.Due().Apply)
 		}
 		<-n.removals
 		flushed := *n.nextFlush.Swap(new(make(chan struct{})))

@@ -40,7 +40,7 @@ func (n *Node) ProposeConfChange(ctx context.Context, req proto.Message) (proto.
 	if err != nil {
 		return nil, err
 	}
-	if err := n.Checkpoint(ctx); err != nil { // also if the change was rejected because it was made before
+	if err := n.AwaitFlush(ctx); err != nil { // also if the change was rejected because it was made before
 		return nil, err
 	}
 	return r.Response, r.Err
@@ -141,8 +141,8 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 		cs := n.cfg.StateMachine.ConfState()
 		n.cfg.Logger.Info("members changed", "change", change.GetType().String(), "member", fmt.Sprintf("%x", change.GetNodeId()),
 			"voters", fmt.Sprintf("%x", cs.GetVoters()), "learners", fmt.Sprintf("%x", cs.GetLearners()))
-		poke(n.checkpoint) // a new member needs a snapshot whose configuration includes it
-		n.do(func() {      // before raft learns that the entry is applied, and accepts the next change
+		poke(n.flushNow) // a new member needs a snapshot whose configuration includes it
+		n.do(func() {    // before raft learns that the entry is applied, and accepts the next change
 			// Raft adopts a snapshot's configuration at once. Do not apply an older change after it: that could turn a
 			// voter into a learner, on this member only.
 			if e.GetIndex() > n.installing.Load() {

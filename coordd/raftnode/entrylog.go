@@ -12,7 +12,7 @@ import (
 
 // entryLog is the stable log that raft reads: a copy in memory of the
 // write-ahead log, from the oldest entry kept for lagging followers. logWriter
-// appends to it, checkpointer compacts it, loop reads it.
+// appends to it, flusher compacts it, loop reads it.
 type entryLog struct {
 	*raft.MemoryStorage
 	snapshot atomic.Pointer[raftpb.Snapshot] // position of the last flush, which a follower would receive

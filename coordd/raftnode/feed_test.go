@@ -69,7 +69,7 @@ func (n *fedNode) work() {
 		n.Loop()
 		n.WriteLog()
 		n.Apply()
-		if due.Checkpoint {
+		if due.Flush {
 			n.Flush()
 		}
 	}

@@ -126,11 +126,11 @@ type Node struct {
 	writer  logWriter
 	applier applier
 
-	wake       chan struct{}                 // pokes loop; capacity 1
-	checkpoint chan struct{}                 // pokes checkpointer; capacity 1
-	removals   chan struct{}                 // wakes checkpointer for compacted records, after its pause; capacity 1
-	nextFlush  atomic.Pointer[chan struct{}] // closed when the next flush to begin is durable; replaced by checkpointer
-	release    atomic.Uint64                 // the log up to this index may be deleted; set by checkpointer, read by logWriter
+	wake      chan struct{}                 // pokes loop; capacity 1
+	flushNow  chan struct{}                 // pokes flusher; capacity 1
+	removals  chan struct{}                 // wakes flusher for compacted records, after its pause; capacity 1
+	nextFlush atomic.Pointer[chan struct{}] // closed when the next flush to begin is durable; replaced by flusher
+	release   atomic.Uint64                 // the log up to this index may be deleted; set by flusher, read by logWriter
 
 	succession succession // owned by loop
 
@@ -171,7 +171,7 @@ func Start(cfg Config) (*Node, error) {
 	n.done.Go(n.loop)
 	n.done.Go(func() { n.work(n.appends.wake, n.writeLog) })
 	n.done.Go(func() { n.work(n.applies.wake, n.apply) })
-	n.done.Go(n.runCheckpoints)
+	n.done.Go(n.runFlushes)
 	return n, nil
 }
 
@@ -222,20 +222,20 @@ func newNode(cfg Config) (*Node, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &Node{
-		cfg:        cfg,
-		raw:        raw,
-		entries:    entries,
-		proposals:  newProposals(),
-		reads:      newReads(),
-		metrics:    newMetrics(),
-		appends:    newQueue(),
-		applies:    newQueue(),
-		applier:    applier{term: appliedTerm},
-		wake:       make(chan struct{}, 1),
-		checkpoint: make(chan struct{}, 1),
-		removals:   make(chan struct{}, 1),
-		stop:       cancel,
-		ctx:        ctx,
+		cfg:       cfg,
+		raw:       raw,
+		entries:   entries,
+		proposals: newProposals(),
+		reads:     newReads(),
+		metrics:   newMetrics(),
+		appends:   newQueue(),
+		applies:   newQueue(),
+		applier:   applier{term: appliedTerm},
+		wake:      make(chan struct{}, 1),
+		flushNow:  make(chan struct{}, 1),
+		removals:  make(chan struct{}, 1),
+		stop:      cancel,
+		ctx:       ctx,
 	}
 	n.proposals.outcomes.now, n.proposals.outcomes.metrics = cfg.Now, &n.metrics
 	n.reads.outcomes = &n.proposals.outcomes

@@ -16,7 +16,7 @@ import (
 type Stepped struct{ *Node }
 
 // Work tells which workers of a Stepped have work.
-type Work struct{ Loop, Log, Apply, Checkpoint bool }
+type Work struct{ Loop, Log, Apply, Flush bool }
 
 // StartStepped is Start for a Stepped. Call Stop at the end.
 func StartStepped(cfg Config) (*Stepped, error) {
@@ -41,10 +41,10 @@ func (s *Stepped) Due() Work {
 		return Work{}
 	}
 	return Work{
-		Loop:       len(s.wake) > 0,
-		Log:        len(s.appends.wake) > 0,
-		Apply:      len(s.applies.wake) > 0,
-		Checkpoint: len(s.checkpoint)+len(s.removals) > 0,
+		Loop:  len(s.wake) > 0,
+		Log:   len(s.appends.wake) > 0,
+		Apply: len(s.applies.wake) > 0,
+		Flush: len(s.flushNow)+len(s.removals) > 0,
 	}
 }
 
@@ -67,8 +67,8 @@ func (s *Stepped) WriteLog() { s.step(s.appends.wake, s.writeLog) }
 // Apply runs the applier on all committed entries.
 func (s *Stepped) Apply() { s.step(s.applies.wake, s.apply) }
 
-// Flush runs the checkpointer. Call it at intervals too, not only when Due reports it.
-func (s *Stepped) Flush() { s.step(s.checkpoint, s.flush) }
+// Flush runs the flusher. Call it at intervals too, not only when Due reports it.
+func (s *Stepped) Flush() { s.step(s.flushNow, s.flush) }
 
 func (s *Stepped) step(wake <-chan struct{}, worker func() error) {
 	select {
@@ -104,7 +104,7 @@ func (s *Stepped) BeginPropose(ctx context.Context, req proto.Message) (Begun, e
 	return Begun{func() (kvcore.Result, bool) { return poll(c.result) }}, s.enqueue(c)
 }
 
-// BeginConfChange is ProposeConfChange without waiting. Its result must not be used before a checkpoint.
+// BeginConfChange is ProposeConfChange without waiting. Its result must not be used before a flush.
 func (s *Stepped) BeginConfChange(req proto.Message) (Begun, error) {
 	c, err := s.beginConfChange(req)
 	return Begun{func() (kvcore.Result, bool) { return poll(c.result) }}, err
@@ -121,9 +121,9 @@ func (s *Stepped) BeginRead() (Begun, error) {
 	}}, err
 }
 
-// BeginCheckpoint is Checkpoint without waiting.
-func (s *Stepped) BeginCheckpoint() (done func() bool) {
-	flushed := s.requestFlush(s.checkpoint)
+// BeginFlush is AwaitFlush without waiting.
+func (s *Stepped) BeginFlush() (done func() bool) {
+	flushed := s.requestFlush(s.flushNow)
 	return func() bool { _, done := poll(flushed); return done }
 }
 

@@ -62,7 +62,7 @@ func (s *coordHistory) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowR
 	return &backup.Feed{
 		Cluster: s.ClusterID, Store: s.Store, Entries: s.Node.Entries,
 		Snapshot: func() (kvcore.Snapshot, error) {
-			if err := s.Node.Checkpoint(ctx); err != nil {
+			if err := s.Node.AwaitFlush(ctx); err != nil {
 				return kvcore.Snapshot{}, err
 			}
 			return s.Store.Snapshot()

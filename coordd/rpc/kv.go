@@ -121,7 +121,7 @@ func (s *Server) awaitCompaction(ctx context.Context, revision int64) error {
 	defer context.AfterFunc(s.stopping, func() { cancel(raftnode.ErrStopped) })()
 	err := s.Store.AwaitCompaction(ctx, revision)
 	if err == nil {
-		err = s.Node.Checkpoint(ctx)
+		err = s.Node.AwaitFlush(ctx)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -266,7 +266,7 @@ func TestSlowSnapshotDoesNotBlockWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.put(t, "a", "b")
-	if err := r.node.Checkpoint(t.Context()); err != nil {
+	if err := r.node.AwaitFlush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "a", "c")

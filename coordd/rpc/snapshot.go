@@ -85,7 +85,7 @@ func (s *etcdServer) catchUp(ctx context.Context) error {
 			s.Logger.Warn("the snapshot may lack the latest writes: this member cannot reach a quorum", "error", err)
 		}
 	}
-	return s.Node.Checkpoint(ctx)
+	return s.Node.AwaitFlush(ctx)
 }
 
 // snapshotWriter sends the written data in chunks. Write blocks while the client is slower.

@@ -93,7 +93,7 @@ func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
 		return kvcore.Result{Err: err}
 	}
 	result := n.wait(context.Background(), begun)
-	n.machine.await(n.process, n.machine.node.BeginCheckpoint())
+	n.machine.await(n.process, n.machine.node.BeginFlush())
 	return result
 }
 

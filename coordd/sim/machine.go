@@ -53,7 +53,7 @@ type machine struct {
 	failure  error // why the node stopped
 	busy     raftnode.Work
 	applier  *process // task of the node's applier
-	flushing *process // the checkpointer's task while it locks the store
+	flushing *process // the flusher's task while it locks the store
 	flushed  []func() // resume the tasks that wait for the end of the flush
 	refused  bool     // it knows that it was removed, or that it gets another role
 	hung     bool     // the process does not run
@@ -142,7 +142,7 @@ func (m *machine) start() {
 	m.world.counts["starts"]++
 	m.tick()
 	m.task(m.apply)
-	m.task(m.checkpoint)
+	m.task(m.runFlusher)
 	if m.observing == nil {
 		m.task(m.expireLeases)
 		m.task(m.compareClocks)
@@ -243,12 +243,12 @@ func (m *machine) apply(p *process) {
 	}
 }
 
-// checkpoint runs the node's checkpointer. Other tasks continue while it commits: see
+// runFlusher runs the node's flusher. Other tasks continue while it commits: see
 // fallible.Commit.
-func (m *machine) checkpoint(p *process) {
+func (m *machine) runFlusher(p *process) {
 	for {
 		next := m.now().Add(raftnode.FlushInterval)
-		m.await(p, func() bool { return m.node.Due().Checkpoint || !m.now().Before(next) })
+		m.await(p, func() bool { return m.node.Due().Flush || !m.now().Before(next) })
 		m.flushing = p
 		m.node.Flush()
 		m.endFlush()

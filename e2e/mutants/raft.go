@@ -53,7 +53,7 @@ var rafts = []mutant{
 	return s.IsLeader() && term == s.Term`, `	return s.IsLeader()`}),
 	mutate("raft/removal-forgotten", "the removal of a member is acknowledged before it is durable",
 		test{unitTest, "./coordd/raftnode", "TestChangeIsDurableWhenAcknowledged"},
-		edit{"coordd/raftnode/changes.go", `	if err := n.Checkpoint(ctx); err != nil { // also if the change was rejected because it was made before
+		edit{"coordd/raftnode/changes.go", `	if err := n.AwaitFlush(ctx); err != nil { // also if the change was rejected because it was made before
 		return nil, err
 	}
 `, ``}),

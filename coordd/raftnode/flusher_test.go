@@ -11,42 +11,42 @@ import (
 	"github.com/coordd/coordd/coordd/raftnode"
 )
 
-// A checkpoint puts everything that was acknowledged before it into the
+// A flush puts everything that was acknowledged before it into the
 // backend.
-func TestCheckpointHoldsWhatWasApplied(t *testing.T) {
+func TestFlushHoldsWhatWasApplied(t *testing.T) {
 	n := newNetwork(t, 1)
 	m := n.leader()
 	for i := range 20 {
 		key := fmt.Sprint(i)
 		mustPut(t, m, key)
-		if err := m.node.Checkpoint(t.Context()); err != nil {
+		if err := m.node.AwaitFlush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		m.machine.mu.Lock()
 		flushed := slices.Clone(m.machine.flushed.keys)
 		m.machine.mu.Unlock()
 		if !slices.Contains(flushed, key) {
-			t.Fatalf("key %s was acknowledged before the checkpoint, which has only %v", key, flushed)
+			t.Fatalf("key %s was acknowledged before the flush, which has only %v", key, flushed)
 		}
 	}
 }
 
-// A compaction removes records without a new entry. So each checkpoint must flush.
-func TestEachCheckpointFlushes(t *testing.T) {
+// A compaction removes records without a new entry. So each AwaitFlush must flush.
+func TestEachWaitFlushes(t *testing.T) {
 	n := newNetwork(t, 1)
 	m := n.leader()
 	for range 3 {
 		m.machine.mu.Lock()
 		before := m.machine.flushes
 		m.machine.mu.Unlock()
-		if err := m.node.Checkpoint(t.Context()); err != nil {
+		if err := m.node.AwaitFlush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		m.machine.mu.Lock()
 		after := m.machine.flushes
 		m.machine.mu.Unlock()
 		if after == before {
-			t.Fatal("Checkpoint returned without a flush")
+			t.Fatal("AwaitFlush returned without a flush")
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestCompactionGoesOn(t *testing.T) {
 	}
 }
 
-func TestCheckpointEndsWithTheNode(t *testing.T) {
+func TestAwaitFlushEndsWithTheNode(t *testing.T) {
 	n := newNetwork(t, 1)
 	m := n.leader()
 	mustPut(t, m, "a")
@@ -76,8 +76,8 @@ func TestCheckpointEndsWithTheNode(t *testing.T) {
 	node := m.node
 	n.stop(m)
 	for _, ctx := range []context.Context{t.Context(), over} {
-		if err := node.Checkpoint(ctx); err != nil && !errors.Is(err, raftnode.ErrStopped) && !errors.Is(err, context.Canceled) {
-			t.Errorf("checkpoint of a stopped node: %v", err)
+		if err := node.AwaitFlush(ctx); err != nil && !errors.Is(err, raftnode.ErrStopped) && !errors.Is(err, context.Canceled) {
+			t.Errorf("AwaitFlush of a stopped node: %v", err)
 		}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// runCheckpoints flushes applied state to the backend and releases log entries that neither a restart nor a
+// runFlushes flushes applied state to the backend and releases log entries that neither a restart nor a
 // lagging follower needs. No reply to a normal request waits for a flush. After each flush, compacted records
 // wait for three times its duration, because consecutive flushes would increase the latency of requests.
-func (n *Node) runCheckpoints() {
+func (n *Node) runFlushes() {
 	ticker := time.NewTicker(FlushInterval)
 	defer ticker.Stop()
 	removals, rested := n.removals, (<-chan time.Time)(nil)
@@ -21,7 +21,7 @@ func (n *Node) runCheckpoints() {
 			removals, rested = n.removals, nil
 			continue
 		case <-ticker.C:
-		case <-n.checkpoint:
+		case <-n.flushNow:
 		case <-removals:
 		}
 		begin := time.Now()
@@ -61,14 +61,14 @@ func (n *Node) flush() error {
 	return nil
 }
 
-// Checkpoint returns after the backend has everything that the state machine did before the call: applied
+// AwaitFlush returns after the backend has everything that the state machine did before the call: applied
 // entries and removals by compaction. It fails with ErrStopped or the context's error.
-func (n *Node) Checkpoint(ctx context.Context) error {
-	_, err := await(ctx, n, n.requestFlush(n.checkpoint))
+func (n *Node) AwaitFlush(ctx context.Context) error {
+	_, err := await(ctx, n, n.requestFlush(n.flushNow))
 	return err
 }
 
-// requestFlush wakes the checkpointer through a channel. The result is closed when a flush that begins after the call
+// requestFlush wakes the flusher through a channel. The result is closed when a flush that begins after the call
 // is durable.
 func (n *Node) requestFlush(wake chan struct{}) (flushed <-chan struct{}) {
 	flushed = *n.nextFlush.Load()
