@@ -18,13 +18,15 @@ architecture=$(go version -m "$programs/coordd" | sed -n 's/.*GOARCH=//p')
 
 context=$(mktemp -d)
 trap 'rm -rf "$context"' EXIT
-mkdir "$context/bin" "$context/doc" "$context/data"
-install -m 755 "$programs/coordd" "$programs/coordctl" "$context/bin"
-ln -s coordd "$context/bin/etcd"
-ln -s coordctl "$context/bin/etcdctl"
-ln -s coordctl "$context/bin/etcdutl"
-install -m 644 "$deploy/../LICENSE" "$context/doc"
-"$deploy/licenses.sh" texts "$programs/coordd" "$programs/coordctl" > "$context/doc/THIRD-PARTY"
+bin=$context/root/usr/local/bin doc=$context/root/usr/local/share/doc/coordd
+mkdir -p "$bin" "$doc" "$context/data"
+mkdir -m 1777 "$context/root/tmp"
+install -m 755 "$programs/coordd" "$programs/coordctl" "$bin"
+ln -s coordd "$bin/etcd"
+ln -s coordctl "$bin/etcdctl"
+ln -s coordctl "$bin/etcdutl"
+install -m 644 "$deploy/../LICENSE" "$doc"
+"$deploy/licenses.sh" texts "$programs/coordd" "$programs/coordctl" > "$doc/THIRD-PARTY"
 cp "$deploy/Containerfile" "$context"
 
 $engine build $flags --platform "linux/$architecture" --build-arg "VERSION=$version" \

@@ -23,6 +23,7 @@ func TestImage(t *testing.T) {
 	t.Run("first use", func(t *testing.T) { testFirstUse(t, p) })
 	t.Run("health check", func(t *testing.T) { testFailingHealthCheck(t, p) })
 	t.Run("names of etcd", func(t *testing.T) { testNamesOfEtcd(t, p) })
+	t.Run("temporary files", func(t *testing.T) { testTemporaryFiles(t, p) })
 	t.Run("kubeadm", func(t *testing.T) { testKubeadm(t, p) })
 }
 
@@ -50,6 +51,13 @@ func testFailingHealthCheck(t *testing.T, p podman) {
 		"--initial-cluster=default=http://127.0.0.1:2380,absent=http://127.0.0.1:2390")
 	out, _ := try("", p.with("healthcheck", "run", "alone")...)
 	contains(t, "the check of a member without a majority", out, "unhealthy")
+}
+
+// testTemporaryFiles runs a command that needs /tmp.
+func testTemporaryFiles(t *testing.T, p podman) {
+	p.start(t, "backup", "--network=none", image)
+	p.run(t, "exec", "--detach", "backup", "coordctl", "backup", "run", "backup")
+	await(t, p.with("exec", "backup", "coordctl", "backup", "verify", "backup")...)
 }
 
 // testNamesOfEtcd backs up and restores with commands and variables that were written for etcd's image.
