@@ -57,9 +57,10 @@ func (m *machine) publish(p *process) {
 	}
 }
 
-// strangers reports whether two members know different logs, and so refuse each other.
+// strangers reports whether two members know different logs, and so refuse each other. That also holds for the last messages
+// of a process that has ended.
 func strangers(a, b *machine) bool {
-	return a.observing == nil && b.observing == nil && a.node != nil && b.node != nil && a.logs().Differ(b.logs()) != 0
+	return a.observing == nil && b.observing == nil && a.store != nil && b.store != nil && a.logs().Differ(b.logs()) != 0
 }
 
 func (m *machine) logs() member.Logs { return member.KnownLogs(m.store.Members(), m.id, m.logID) }
