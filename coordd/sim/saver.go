@@ -108,7 +108,10 @@ func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {
 		Cluster: 1, Store: store, Entries: m.node.Entries,
 		Snapshot: func() (kvcore.Snapshot, error) {
 			for applied, _ := store.Applied(); m.process == process; p.sleep(100 * time.Millisecond) {
-				if m.flushing != nil {
+				if m.flushing != nil { // on a slow disk, one flush follows the other
+					p.wait(func(resume func()) { m.flushed = append(m.flushed, func() { w.after(0, resume) }) })
+				}
+				if m.flushing != nil || m.process != process {
 					continue
 				}
 				snapshot, err := store.Snapshot()
