@@ -29,7 +29,9 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 	s.mu.Lock()
 	first := s.mark()
 	s.advance(index, term)
-	s.current.times.advance(s.millis, s.current.revision+1)
+	if len(reqs) > 0 { // an empty entry has no time, and that of SetTime may be from before a received store
+		s.current.times.advance(s.millis, s.current.revision+1)
+	}
 	w := writing{Store: s, left: len(reqs)}
 	results := make([]Result, len(reqs))
 	for i, req := range reqs {
