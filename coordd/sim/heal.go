@@ -74,7 +74,10 @@ func (w *world) checkAlive() {
 			leases--
 		})
 	}
-	w.until(w.now+recoveryTime, func() bool { return members+leases == 0 })
+	w.until(w.now+recoveryTime, func() bool {
+		w.follow() // an addition may have been in progress when the faults ended
+		return members+leases == 0
+	})
 	if members > 0 {
 		w.violate("%d members do not serve %v after all faults ended: %s", members, recoveryTime, w.state())
 	}
