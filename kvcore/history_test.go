@@ -228,6 +228,22 @@ func (d *dated) journalBytes() (size int) {
 	return size
 }
 
+// TestJournalIsSmall writes each revision in an entry of its own, by users with long names who take turns.
+func TestJournalIsSmall(t *testing.T) {
+	const puts = 10_000
+	for _, users := range []int64{1, 20, 60} {
+		d := openDated(t, backend.NewMemory())
+		for i := range int64(puts) {
+			d.apply(noon+1000*i, as(t, fmt.Sprintf("service-account-%04d", i%users), put("k", "v")))
+		}
+		d.flush()
+		size := float64(d.journalBytes()) / puts
+		if t.Logf("%d users: %.1f bytes for a revision", users, size); size > 16 {
+			t.Errorf("with %d users, a revision takes more than 16 bytes in the journal", users)
+		}
+	}
+}
+
 func TestCompactionKeepsTimesOfLivingKeys(t *testing.T) {
 	d := openDated(t, backend.NewMemory())
 	d.apply(noon, as(t, "ann", put("old", "1")))

@@ -68,11 +68,12 @@ type block struct {
 	data  []byte
 	last  run
 	users []string // in the order of their first run
+	names int      // bytes of users
 }
 
 // A block is complete at one of these limits.
 const (
-	blockBytes = 460 // bbolt splits a page of few large records in the middle
+	blockBytes = 460 // without names. bbolt splits a page of few large records in the middle
 	blockUsers = 64  // each run searches them
 )
 
@@ -103,7 +104,7 @@ func (b *block) append(r run) {
 	}
 	b.data = binary.AppendUvarint(b.data, uint64(firstUser)+uint64(len(b.users)))
 	b.data = append(binary.AppendUvarint(b.data, uint64(len(user))), user...)
-	b.users = append(b.users, user)
+	b.users, b.names = append(b.users, user), b.names+len(user)
 }
 
 // decodeBlock returns a block to which runs can be appended, and its runs.
@@ -125,7 +126,7 @@ func decodeBlock(first int64, data []byte) (b block, runs []run, err error) {
 			if n <= 0 || length > uint64(len(data)-n) {
 				return b, nil, errJournal(first)
 			}
-			b.users = append(b.users, string(data[n:][:length]))
+			b.users, b.names = append(b.users, string(data[n:][:length])), b.names+int(length)
 			data = data[n+int(length):]
 		}
 		b.last = run{b.last.first + int64(revisions), stamp{b.last.millis + millis, author{kind: authorKind(who)}}}
@@ -162,12 +163,17 @@ func blockAt(r *backend.Reader, revision int64) (b block, runs []run, end int64,
 	return b, runs, end, err
 }
 
+// isComplete lets a block with many names grow further, because the next one would repeat them.
+func (b *block) isComplete() bool {
+	return len(b.data)-b.names >= min(max(blockBytes, b.names), 8*blockBytes) || len(b.users) >= blockUsers
+}
+
 // with returns the block that ends with another run. If b is complete, that is a new one, and with passes b to full.
 func (b block) with(r run, full func(block)) block {
 	switch {
 	case b.data != nil && b.last.stamp == r.stamp:
 		return b
-	case len(b.data) >= blockBytes || len(b.users) >= blockUsers:
+	case b.isComplete():
 		full(b)
 		b = newBlock(r.first)
 	case b.data == nil:
