@@ -80,14 +80,20 @@ func (l *link) dial() (net.Conn, error) {
 	return client, nil
 }
 
-// breakAll breaks every connection and drops the data in flight.
+// breakAll breaks every connection and drops the data in flight. It returns when the client has closed its ends. Otherwise
+// its next request could take a broken one, and never reach the server.
 func (l *link) breakAll() {
-	l.set(func() {
-		for _, c := range l.conns {
-			c.in.reset, c.out.reset = true, true
-		}
-		l.conns = nil
-	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	broken := l.conns
+	for _, c := range broken {
+		c.in.reset, c.out.reset = true, true
+	}
+	l.conns = nil
+	l.changed.Broadcast()
+	for slices.ContainsFunc(broken, func(c *conn) bool { return !c.in.gone }) {
+		l.changed.Wait()
+	}
 }
 
 // stream is one direction of a connection. Guarded by network.mu.
