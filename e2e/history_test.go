@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -84,10 +85,27 @@ func (r *recorder) take() []event {
 
 // follow watches a prefix until it has seen all events up to revision last, which must be that of an event under the
 // prefix. If last is 0, it returns nil when ctx ends.
+//
+// A server that has restarted or received a store does not know earlier tokens. After a new connection, etcd's client may
+// show it one, and then ends the watch. Programs must watch again, and so does follow.
 func (r *recorder) follow(ctx context.Context, c *clientv3.Client, prefix string, last int64) error {
+	for {
+		err := r.watch(ctx, c, prefix, last)
+		if err == nil || err.Error() != rpctypes.ErrGRPCInvalidAuthToken.Error() {
+			return err
+		}
+	}
+}
+
+// watch continues after the last recorded event.
+func (r *recorder) watch(ctx context.Context, c *clientv3.Client, prefix string, last int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for resp := range c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(max(r.first, 1))) {
+	next := max(r.first, 1)
+	if seen := r.take(); len(seen) > 0 {
+		next = seen[len(seen)-1].revision + 1
+	}
+	for resp := range c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(next)) {
 		if err := resp.Err(); err != nil {
 			if last == 0 && ctx.Err() != nil {
 				return nil
