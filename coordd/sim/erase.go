@@ -16,7 +16,7 @@ import (
 func erase(w *world, f fault, m *machine) func() {
 	if m.observing == nil {
 		isErased := func(m *machine) bool { return m.erased }
-		if w.config.membership || w.config.members < 3 || slices.ContainsFunc(w.machines, isErased) || !w.truth.hasRun(m.id) {
+		if w.config.membership || w.config.members < 3 || slices.ContainsFunc(w.machines, isErased) || !w.isKnown(m) {
 			return nil
 		}
 		m.erased = true
@@ -29,16 +29,23 @@ func erase(w *world, f fault, m *machine) func() {
 	return join
 }
 
-// hasRun reports whether a member has published its log.
-func (t *truth) hasRun(id uint64) bool { return t.model.Members[id].GetLogId() != 0 }
+// isKnown reports whether all members know the log of one. A member that has never heard of it would take its empty successor
+// for a founder, and the two would be a new cluster.
+func (w *world) isKnown(m *machine) bool {
+	return !slices.ContainsFunc(w.machines, func(o *machine) bool { return o.observing == nil && !o.knows(m) })
+}
+
+// knows reports whether this machine knows the log of a member.
+func (m *machine) knows(other *machine) bool {
+	return m.node != nil && slices.ContainsFunc(m.store.Members(), func(r *coordpb.Member) bool { return r.Id == other.id && r.LogId != 0 })
+}
 
 // remembered reports whether another member can tell this one, which has no data, that it has run before. If nobody
 // can be reached, it starts like a founder.
 func (m *machine) remembered() bool {
 	n := &m.world.network
 	return slices.ContainsFunc(m.world.machines, func(o *machine) bool {
-		return o != m && o.node != nil && !o.hung && n.cuts(m.id, o.id)+n.cuts(o.id, m.id) == 0 &&
-			slices.ContainsFunc(o.store.Members(), func(r *coordpb.Member) bool { return r.Id == m.id && r.LogId != 0 })
+		return o != m && !o.hung && n.cuts(m.id, o.id)+n.cuts(o.id, m.id) == 0 && o.knows(m)
 	})
 }
 
