@@ -36,6 +36,9 @@ const (
 // earlier release has proposed the entry. Only the writer may call it.
 func (s *Store) SetTime(millis int64) { s.millis = millis }
 
+// LastTime returns the time of the last entry, in milliseconds since 1970.
+func (s *Store) LastTime() (millis int64) { return s.view.Load().times.now }
+
 // advance takes the time of the entry whose first revision may be next.
 func (t *timeline) advance(millis, next int64) {
 	switch {

@@ -22,11 +22,16 @@ type clocks struct {
 // later step of the own clock does not matter.
 type agreedTime struct{ own, median time.Time }
 
-// Time returns the cluster's time, as far as this member knows it.
+// Time returns the cluster's time, as far as this member knows it. Until it has compared its clock, that is not before the
+// last entry: the store would believe a clock that stays behind, and date the whole history back.
 func (n *Node) Time() time.Time {
 	now := n.cfg.Now()
 	if at := n.clocks.agreed.Load(); at != nil {
 		return at.median.Add(now.Sub(at.own))
+	}
+	store := n.cfg.StateMachine
+	if last := time.UnixMilli(store.LastTime()); now.Before(last) && len(store.ConfState().GetVoters()) > 1 {
+		return last
 	}
 	return now
 }

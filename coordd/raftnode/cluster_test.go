@@ -51,6 +51,8 @@ func newMachine(voters ...uint64) *machine {
 
 func (m *machine) SetTime(int64) {}
 
+func (m *machine) LastTime() int64 { return 0 }
+
 func (m *machine) Apply(index, term uint64, reqs []proto.Message) []kvcore.Result {
 	if m.before != nil {
 		m.before(index)

@@ -38,6 +38,7 @@ var (
 // same index.
 type StateMachine interface {
 	SetTime(millis int64) // of the next Apply
+	LastTime() (millis int64)
 	Apply(index, term uint64, reqs []proto.Message) []kvcore.Result
 	CheckMembership(index uint64, req proto.Message) error
 	ApplyMembership(index, term uint64, req proto.Message, cs *raftpb.ConfState) proto.Message
