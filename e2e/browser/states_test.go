@@ -57,6 +57,10 @@ func TestStatesOfScreens(t *testing.T) {
 		}
 	}
 
+	// A restart keeps the tokens of the logins that it replays from the log. A snapshot first writes the log to the store.
+	snapshot, err := store.SnapshotWithVersion(within(t, patience))
+	must(t, err)
+	must(t, snapshot.Snapshot.Close())
 	m.Kill()
 	for address, p := range pages {
 		p.awaitOld()
