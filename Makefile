@@ -65,14 +65,14 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 # Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults, attacks, etcd's v2 API, and Kubernetes.
 LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2 kubernetes)
 
-test: build peers disks released ## the tests of each change; under 15 minutes on two cores (some need chromium or root)
+test: build peers disks released ## the tests of each change; under 15 minutes on two cores (some need root)
 	$(GO) test -count=1 -timeout 30m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
-	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
 
-test-long: build peers disks ## the other tests; twelve minutes (some need PostgreSQL, systemd-nspawn or root)
+test-long: build peers disks ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn or root)
 	$(GO) test -count=1 -timeout 30m $(LONG)
 	$(GO) test -count=1 -timeout 15m ./recipes -on-etcd
 	$(GO) test -count=1 -timeout 15m ./locksmith/agent -on-etcd -skip Explore
+	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
 	cd e2e/databases && $(GO) test -count=1 -timeout 15m ./...
 	cd e2e/interop && $(GO) test -count=1 -timeout 15m ./...
 	cd e2e/forgetfs && $(GO) test -count=1 -timeout 15m ./...
