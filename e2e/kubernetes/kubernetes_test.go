@@ -49,9 +49,9 @@ func testRestarts(t *testing.T, r *release) {
 	checkBudget(t, r)
 	r.works(l, 3)
 	r.pod("coordd-0").container.unplug() // its node is lost: it closes no connection
-	r.run("delete pod coordd-0")
+	r.delete("pod coordd-0")
 	r.works(l, 3)
-	r.run("delete pod coordd-0 coordd-1 coordd-2")
+	r.delete("pod coordd-0 coordd-1 coordd-2")
 	r.works(l, 3)
 	if now := r.voters(); !maps.Equal(now, voters) {
 		t.Errorf("restarts have changed the voters from %v to %v", voters, now)
@@ -135,7 +135,7 @@ func testReplicas(t *testing.T, r *release) {
 	r.works(l, 5)
 
 	before := r.voters()["coordd-1"]
-	r.run("delete pvc/data-coordd-1 pod/coordd-1")
+	r.delete("pvc/data-coordd-1 pod/coordd-1")
 	r.awaitReady(5)
 	if r.voters()["coordd-1"] == before {
 		t.Fatal("with an empty volume, coordd-1 is ready before it has a new vote")
@@ -148,7 +148,7 @@ func testReplicas(t *testing.T, r *release) {
 	}
 	r.apply() // as for an upgrade: the Job runs again, and must keep the certificates
 	r.run("wait --for=delete job/coordd-certificates --timeout=-1s")
-	r.run("delete pod coordd-2")
+	r.delete("pod coordd-2")
 	r.works(l, 3)
 }
 
@@ -160,7 +160,7 @@ func testBackup(t *testing.T, r *release) {
 		r.coordctl("coordd-0", line)
 	}
 	l := r.startLoad()
-	r.run("delete pod coordd-backup-0 coordd-0 coordd-1 coordd-2")
+	r.delete("pod coordd-backup-0 coordd-0 coordd-1 coordd-2")
 	r.awaitReady(3)
 	keys := l.awaitWrite(t)
 	r.awaitBackup(keys[len(keys)-1])

@@ -41,6 +41,25 @@ func (r *release) run(line string) string {
 	return out
 }
 
+// delete deletes objects that return with the same name, and waits until the old ones are gone. kubectl's own wait may take
+// the new ones for them, and never end.
+func (r *release) delete(objects string) {
+	r.t.Helper()
+	get := "get " + objects + " --ignore-not-found --output=jsonpath={..metadata.uid}"
+	old := strings.Fields(r.run(get))
+	if len(old) == 0 {
+		r.t.Fatal("there is nothing to delete")
+	}
+	r.run("delete --wait=false " + objects)
+	await(r.t, objects+" are gone", func() error {
+		now, err := r.kubectl(r.t.Context(), r.namespace, strings.Fields(get)...)
+		if slices.ContainsFunc(old, func(uid string) bool { return strings.Contains(now, uid) }) {
+			return errors.New("one is still there")
+		}
+		return err
+	})
+}
+
 func (r *release) apply() { r.t.Helper(); r.run("apply --validate=strict -k deploy/kubernetes") }
 
 func (r *release) pod(name string) *pod {
@@ -92,7 +111,7 @@ func (r *release) replace(pod string, change func(volume string)) {
 	r.t.Helper()
 	r.held.Store(pod, true)
 	defer r.held.Delete(pod)
-	r.run("delete pod " + pod)
+	r.delete("pod " + pod)
 	volume, err := r.volume(r.t.Context(), "data-"+pod)
 	check(r.t, err)
 	change(volume)
