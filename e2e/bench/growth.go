@@ -27,7 +27,7 @@ func growthRigs(s settings) (rigs []rig) {
 			growing("range, %s keys", fewest, n, logarithm(fewest, n), drive(rangeOf(keys, len(value), false))),
 		}})
 	}
-	rigs = append(rigs, spaceRig(4_000_000/s.shrink, value))
+	rigs = append(rigs, spaceRigs(4_000_000/s.shrink, value)...)
 	locks := rig{members: 1}
 	for _, n := range []int{10, 100, 1000, 10_000} {
 		w := growing("lock handoff, %s waiters", 10, n, logarithm(10, n), contest{recipesLocks, n + 1}.measure)
