@@ -74,6 +74,8 @@ type still struct {
 	conf *raftpb.ConfState
 }
 
+func (still) LastTime() int64 { return 0 }
+
 func (s still) Applied() (index, term uint64) { return 1, 1 }
 func (s still) ConfState() *raftpb.ConfState  { return s.conf }
 
