@@ -49,7 +49,7 @@ func (w *world) rightClocks() {
 		}
 		done = true
 	})
-	if !w.until(w.now+3*recoveryTime+4*time.Minute, func() bool { return done }) {
+	if !w.awaitHealed(3*recoveryTime+4*time.Minute, func() bool { return done }) {
 		w.violate("a member does not serve writes after all faults ended: %s", w.state())
 	}
 }

@@ -48,6 +48,15 @@ func (w *world) heal() {
 	}
 }
 
+// awaitHealed waits for a condition after the faults. The addition of a member may be applied at any time after them, so it
+// starts such a member meanwhile.
+func (w *world) awaitHealed(limit time.Duration, done func() bool) bool {
+	return w.until(w.now+limit, func() bool {
+		w.follow()
+		return done()
+	})
+}
+
 // checkAlive checks that each member serves a write or a read, and that each lease can be renewed,
 // within recoveryTime.
 func (w *world) checkAlive() {
@@ -74,10 +83,7 @@ func (w *world) checkAlive() {
 			leases--
 		})
 	}
-	w.until(w.now+recoveryTime, func() bool {
-		w.follow() // an addition may have been in progress when the faults ended
-		return members+leases == 0
-	})
+	w.awaitHealed(recoveryTime, func() bool { return members+leases == 0 })
 	if members > 0 {
 		w.violate("%d members do not serve %v after all faults ended: %s", members, recoveryTime, w.state())
 	}
@@ -121,12 +127,11 @@ func (w *world) checkEnd() {
 	if w.violation != "" {
 		return
 	}
-	w.follow() // an addition may have been in progress when the faults ended
-	if !w.until(w.now+leaseTime, func() bool { return len(w.truth.model.Leases) == 0 }) {
+	if !w.awaitHealed(leaseTime, func() bool { return len(w.truth.model.Leases) == 0 }) {
 		w.violate("%d leases that nobody renews have not ended %v after all faults did", len(w.truth.model.Leases), leaseTime)
 	}
 	w.rightClocks()
-	if !w.until(w.now+recoveryTime, w.settled) {
+	if !w.awaitHealed(recoveryTime, w.settled) {
 		w.violate("not all members and watchers have come to entry %d and revision %d: %s", w.truth.last(), w.truth.model.Revision, w.state())
 	}
 	for _, m := range w.members() {
