@@ -107,7 +107,8 @@ func TestMaintainMembersThroughOthers(t *testing.T) {
 	isLarge := func(m *coordv1.MemberView) bool { return size(m) > 1_000_000 }
 	views.await(leader.Name, isLarge)
 	grown := views.await(other.Name, isLarge)
-	if _, err := root.Compact(ctx, grown.State.Status.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
+	there := login(t, "root", "r", other.ClientURL) // a physical compaction waits only for the member that is asked
+	if _, err := there.Compact(ctx, finalRevision(t, root), clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := members.Defragment(ctx, &coordv1.DefragmentRequest{MemberId: grown.Id}); err != nil {
