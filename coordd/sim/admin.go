@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,20 +12,15 @@ import (
 
 const maxMachines = 8
 
-// newAdmin starts an operator that adds, promotes and removes members, if the seed enables
-// membership changes.
-func newAdmin(w *world) {
-	if !w.config.membership {
-		return
-	}
-	c := &client{world: w, id: -1, random: w.stream("admin")}
-	w.clients = append(w.clients, c)
+// startAdmin starts an operator that adds, promotes and removes members.
+func (w *world) startAdmin() {
+	c := w.newClient(-1, "admin")
 	w.spawn(func(p *process) {
-		for !c.stopped {
-			p.sleep(between(c.random, time.Second, 20*time.Second))
-			if !c.stopped {
-				c.change(p)
+		for {
+			if p.sleep(between(c.random, time.Second, 20*time.Second)); w.healed {
+				return
 			}
+			c.change(p)
 		}
 	})
 }
@@ -87,28 +81,15 @@ func (c *client) reconfigure(p *process, m *machine, req proto.Message) kvcore.R
 	return r
 }
 
-func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
-	begun, err := n.machine.node.BeginConfChange(proto.CloneOf(req))
-	if err != nil {
-		return kvcore.Result{Err: err}
-	}
-	result := n.wait(context.Background(), begun)
-	n.machine.await(n.process, n.machine.node.BeginFlush())
-	return result
-}
-
 // follow starts the machine of an added member.
 func (w *world) follow() {
-	model := w.truth.model
-	if id := uint64(len(w.machines)) + 1; model.Members[id] != nil {
-		m := newMachine(w, id)
-		m.joins = true
-		w.machines = append(w.machines, m)
+	if w.truth.model.Members[uint64(len(w.machines))+1] != nil {
+		m := w.addMachine()
 		w.after(between(m.random, 0, 3*time.Second), m.start)
 	}
 }
 
-// leave stops a machine for ever.
+// leave stops a machine permanently.
 func (m *machine) leave() {
 	m.left = true
 	m.crash()

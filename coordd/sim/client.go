@@ -18,12 +18,11 @@ import (
 
 // client does one operation after another, on any machine, and remembers the answers.
 type client struct {
-	world   *world
-	id      int
-	random  *rand.Rand
-	writes  int     // number of tags used
-	leases  []int64 // granted to this client
-	stopped bool
+	world  *world
+	id     int
+	random *rand.Rand
+	writes int     // number of tags used
+	leases []int64 // granted to this client
 }
 
 // Errors of calls without an answer.
@@ -32,15 +31,19 @@ var (
 	errLost    = errors.New("sim: no answer")
 )
 
-func newClient(w *world, id int) *client {
-	c := &client{world: w, id: id, random: w.stream(fmt.Sprint("client", id))}
+func (w *world) newClient(id int, purpose string) *client {
+	return &client{world: w, id: id, random: w.stream(purpose)}
+}
+
+// startClient starts a client that works until the faults end.
+func (w *world) startClient(id int) {
+	c := w.newClient(id, fmt.Sprint("client", id))
 	w.spawn(func(p *process) {
-		for !c.stopped {
+		for !w.healed {
 			p.sleep(time.Duration(c.random.ExpFloat64() * float64(w.config.think)))
 			oneOf(c.random, w.config.operations...).run(c, p)
 		}
 	})
-	return c
 }
 
 // call lets a machine serve a call and returns the result. It returns errRefused or errLost if no
@@ -67,7 +70,7 @@ func (c *client) call(p *process, m *machine, serve func(n taskNode) kvcore.Resu
 				return
 			}
 			m.after(0, func() {
-				m.task(func(p *process) { answer(serve(taskNode{machine: m, process: p}), resume) })
+				m.task(func(p *process) { answer(serve(m.nodeFor(p)), resume) })
 			})
 		})
 	})
@@ -82,23 +85,11 @@ func (c *client) propose(p *process, req proto.Message) (kvcore.Result, bool) {
 	return r, c.judge(fmt.Sprintf("%T", req), r, floor)
 }
 
-func (n taskNode) propose(req proto.Message) kvcore.Result {
-	response, err := n.Propose(context.Background(), proto.CloneOf(req))
-	return kvcore.Result{Response: response, Err: err}
-}
-
-// Propose is the waiting form of raftnode.Node's method.
-func (n taskNode) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
-	begun, err := n.machine.node.BeginPropose(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	r := n.wait(ctx, begun)
-	return r.Response, r.Err
-}
-
 // anyMachine returns the machine of a member or an observer.
 func (c *client) anyMachine() *machine { return oneOf(c.random, c.world.hosts()...) }
+
+// headed is a response with a header.
+type headed interface{ GetHeader() *pb.ResponseHeader }
 
 // judge counts the outcome of an operation and reports whether it has a response. The response's
 // revision must be at least floor, the newest revision that was acknowledged before the operation
@@ -107,15 +98,12 @@ func (c *client) judge(what string, r kvcore.Result, floor int64) bool {
 	w := c.world
 	outcome := outcomeOf(r.Err)
 	w.counts["operations "+outcome]++
-	if len(w.active) > 0 && outcome == "done" {
-		w.counts["operations done under faults"]++
-	}
 	w.note(what+" "+outcome, uint64(c.id))
-	headed, ok := r.Response.(interface{ GetHeader() *pb.ResponseHeader })
+	response, ok := r.Response.(headed)
 	if r.Err != nil || !ok {
 		return r.Err == nil
 	}
-	rev := headed.GetHeader().GetRevision()
+	rev := response.GetHeader().GetRevision()
 	if rev < floor {
 		w.violate("%s of client %d is of revision %d, but %d was acknowledged before it began", what, c.id, rev, floor)
 	}
@@ -156,7 +144,7 @@ func (c *client) settled(tag string, r kvcore.Result, wrote bool) {
 			w.violate("client %d was told that %s is not written (%v), but it is, at revision %d", c.id, tag, r.Err, rev)
 		}
 	case outcome == "done":
-		if told := r.Response.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision(); !written || rev != told {
+		if told := r.Response.(headed).GetHeader().GetRevision(); !written || rev != told {
 			w.violate("client %d was told that %s is written at revision %d: it is at %d", c.id, tag, told, rev)
 		}
 	}
@@ -178,13 +166,9 @@ func (c *client) read(p *process, req *pb.RangeRequest) {
 		response, err := n.machine.store.Range(context.Background(), req)
 		return kvcore.Result{Response: response, Err: err}
 	})
-	response, _ := r.Response.(*pb.RangeResponse)
-	if response == nil || r.Err != nil {
-		c.judge("range", kvcore.Result{Err: r.Err}, 0)
-		return
+	if c.judge("range", r, floor) {
+		c.compareRange(req, r.Response.(*pb.RangeResponse))
 	}
-	c.judge("range", r, floor)
-	c.compareRange(req, response)
 }
 
 // compareRange compares a response with the model at the response's revision.

@@ -28,7 +28,7 @@ func (m *machine) compareClocks(p *process) {
 	for {
 		m.rest(p, clockInterval)
 		for _, other := range m.world.machines {
-			if n := &m.world.network; m.seen.IsLeader() && other != m && other.observing == nil && n.reaches(m, other) && n.reaches(other, m) {
+			if m.seen.IsLeader() && other != m && other.observing == nil && m.talksTo(other) {
 				m.node.HeardClock(other.id, other.now())
 			}
 		}
@@ -37,11 +37,11 @@ func (m *machine) compareClocks(p *process) {
 
 // rightClocks writes until a clock that was ahead is no longer believed.
 func (w *world) rightClocks() {
-	if !w.config.wrongClock || w.fleet != nil || w.violation != "" {
+	if !w.config.wrongClock || w.fleet != nil {
 		return
 	}
 	done := false
-	c := &client{world: w, id: 3000, random: w.stream("clocks")}
+	c := w.newClient(3000, "clocks")
 	w.spawn(func(p *process) {
 		for range 3 {
 			c.probe(p, w.members()[0], false)

@@ -222,7 +222,7 @@ func TestLostQuorumsAreFound(t *testing.T) {
 		w := newWorld(Options{Seed: seed, Length: time.Minute})
 		w.chooseFleet()
 		w.fleet.rests, w.config.kinds = true, fleetKinds[:1]
-		c := &client{world: w, id: -2, random: w.stream("planted")}
+		c := w.newClient(-2, "planted")
 		w.after(time.Second, func() {
 			w.spawn(func(p *process) {
 				for len(w.truth.model.Members) > 2 {

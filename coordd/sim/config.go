@@ -79,11 +79,7 @@ func newConfig(r *rand.Rand) config {
 // some returns a random, non-empty part of the values.
 func some[T any](r *rand.Rand, all []T) (part []T) {
 	for len(part) == 0 {
-		for _, v := range all {
-			if r.IntN(2) == 0 {
-				part = append(part, v)
-			}
-		}
+		part = where(all, func(T) bool { return r.IntN(2) == 0 })
 	}
 	return part
 }

@@ -21,12 +21,17 @@ func erase(w *world, f fault, m *machine) func() {
 		}
 		m.erased = true
 	}
-	m.crash()
-	m.disk, m.stores = disk.NewMemory(), map[string]backend.Backend{}
-	w.counts["erased"]++
+	m.wipe()
 	join := w.network.isolate(m.id)
 	w.after(f.length/2, m.start)
 	return join
+}
+
+// wipe ends the process and gives the machine an empty disk.
+func (m *machine) wipe() {
+	m.crash()
+	m.disk, m.stores = disk.NewMemory(), map[string]backend.Backend{}
+	m.world.counts["erased"]++
 }
 
 // isKnown reports whether all members know the log of one. A member that has never heard of it would take its empty successor
@@ -37,7 +42,17 @@ func (w *world) isKnown(m *machine) bool {
 
 // knows reports whether this machine knows the log of a member.
 func (m *machine) knows(other *machine) bool {
-	return m.node != nil && slices.ContainsFunc(m.store.Members(), func(r *coordpb.Member) bool { return r.Id == other.id && r.LogId != 0 })
+	return m.node != nil && m.recordOf(other.id).GetLogId() != 0
+}
+
+// recordOf returns what the machine's store says about a member, or nil.
+func (m *machine) recordOf(id uint64) *coordpb.Member {
+	for _, r := range m.store.Members() {
+		if r.Id == id {
+			return r
+		}
+	}
+	return nil
 }
 
 // remembered reports whether another member can tell this one, which has no data, that it has run before. If nobody
@@ -51,15 +66,8 @@ func (m *machine) remembered() bool {
 
 // publish records the log of this process's member, as a starting member does.
 func (m *machine) publish(p *process) {
-	n := taskNode{machine: m, process: p}
-	for {
-		known := m.store.Members()
-		at := slices.IndexFunc(known, func(r *coordpb.Member) bool { return r.Id == m.id })
-		name := m.record().Name
-		if at >= 0 && known[at].LogId == m.logID && known[at].Name == name {
-			return
-		}
-		n.propose(&coordpb.MemberPublishRequest{Id: m.id, Name: name, LogId: m.logID})
+	for name := m.record().Name; m.recordOf(m.id).GetLogId() != m.logID || m.recordOf(m.id).GetName() != name; {
+		m.nodeFor(p).propose(&coordpb.MemberPublishRequest{Id: m.id, Name: name, LogId: m.logID})
 		m.rest(p, 100*time.Millisecond)
 	}
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -29,14 +30,8 @@ var allKinds = []kind{
 	// A machine loses power, or a process is killed, during a disk operation.
 	{"torn write", func(_ *world, f fault, m *machine) func() { m.damage = endedWrite(f.random, true); return nil }},
 	{"killed write", func(_ *world, f fault, m *machine) func() { m.damage = endedWrite(f.random, false); return nil }},
-	{"sync error", func(_ *world, f fault, m *machine) func() {
-		m.damage = failed(f.random, disk.Sync, disk.SyncDir)
-		return nil
-	}},
-	{"write error", func(_ *world, f fault, m *machine) func() {
-		m.damage = failed(f.random, disk.Write, disk.Create, disk.Rename, disk.Truncate)
-		return nil
-	}},
+	{"sync error", failing(disk.Sync, disk.SyncDir)},
+	{"write error", failing(disk.Write, disk.Create, disk.Rename)},
 	// A process is killed, or loses power, while it installs a store.
 	{"installing", func(w *world, f fault, _ *machine) func() {
 		for _, m := range w.hosts() {
@@ -73,7 +68,7 @@ var allKinds = []kind{
 		mask := f.random.Uint64()
 		return w.network.cutWhere(func(a, b uint64) bool { return a != m.site && b != m.site && mask>>a&1 != mask>>b&1 })
 	}},
-	{"flap", flap},
+	{"flap", func(_ *world, f fault, m *machine) func() { return flap(f, m, 0, 2*time.Second, 2*time.Second) }},
 	{"loss", func(w *world, f fault, _ *machine) func() { return set(&w.network.loss, f.random.Float64()*0.3) }},
 	{"slow network", func(w *world, f fault, _ *machine) func() {
 		return set(&w.network.slow, between(f.random, time.Millisecond, time.Second))
@@ -96,55 +91,34 @@ func set[T any](field *T, to T) (reset func()) {
 // fault is one fault for a limited time. It has its own random source, so that it stays
 // the same when other faults are left out.
 type fault struct {
-	number     int
-	kind       kind
-	at, length time.Duration
-	random     *rand.Rand
+	length time.Duration
+	random *rand.Rand
 }
 
-func (f fault) String() string {
-	return fmt.Sprintf("%d: %s at %v for %v", f.number, f.kind, f.at.Round(time.Millisecond), f.length.Round(time.Millisecond))
-}
-
-// newFaults chooses all faults of a run.
-func newFaults(w *world) (all []fault) {
+// scheduleFaults chooses all faults of a run, and schedules those that the options select.
+func (w *world) scheduleFaults() {
 	r := w.stream("faults")
 	for at := between(r, 0, 5*time.Second); at < w.config.length; at += time.Duration(r.ExpFloat64() * float64(w.config.calm)) {
 		length := oneOf(r, between(r, time.Millisecond, time.Second), between(r, time.Second, 20*time.Second))
-		all = append(all, fault{
-			number: len(all), kind: oneOf(r, w.config.kinds...), at: at, length: min(length, w.config.length-at),
-			random: w.stream(fmt.Sprint("fault", len(all))),
+		number, k := len(w.faults), oneOf(r, w.config.kinds...)
+		f := fault{min(length, w.config.length-at), w.stream(fmt.Sprint("fault", number))}
+		w.faults = append(w.faults, fmt.Sprintf("%d: %s at %v for %v", number, k, at.Round(time.Millisecond), f.length.Round(time.Millisecond)))
+		if w.options.Faults != nil && !slices.Contains(w.options.Faults, number) {
+			continue
+		}
+		w.unlessHealed(at-w.now, func() {
+			w.note("fault "+k.name, uint64(number))
+			w.counts["fault "+k.name]++
+			w.unlessHealed(f.length, k.begin(w, f, oneOf(f.random, w.hosts()...)))
 		})
 	}
-	return all
 }
 
-// schedule schedules the selected faults.
-func (w *world) schedule() {
-	for _, f := range w.faults {
-		if w.options.Faults == nil || slices.Contains(w.options.Faults, f.number) {
-			w.after(f.at-w.now, func() { w.begin(f) })
-		}
-	}
-}
-
-func (w *world) begin(f fault) {
-	if w.healed {
-		return
-	}
-	w.note("fault "+f.kind.name, uint64(f.number))
-	w.counts["fault "+f.kind.name]++
-	for other := range w.active {
-		w.counts["pair "+min(other, f.kind.name)+" + "+max(other, f.kind.name)]++
-	}
-	w.active[f.kind.name]++
-	end := f.kind.begin(w, f, oneOf(f.random, w.hosts()...))
-	w.after(f.length, func() {
-		if w.active[f.kind.name]--; w.active[f.kind.name] == 0 {
-			delete(w.active, f.kind.name)
-		}
-		if end != nil && !w.healed {
-			end()
+// unlessHealed runs a function after d, unless it is nil or all faults have ended by then.
+func (w *world) unlessHealed(d time.Duration, run func()) {
+	w.after(d, func() {
+		if run != nil && !w.healed {
+			run()
 		}
 	})
 }
@@ -240,38 +214,16 @@ func forgotten(w *world, f fault, _ *machine) func() {
 	})
 }
 
-// flap repeatedly cuts and restores the links of a machine.
-func flap(w *world, f fault, m *machine) func() {
+// flap repeatedly cuts and restores the links of a machine. Both last at least shortest.
+func flap(f fault, m *machine, shortest, longestCut, longestPause time.Duration) func() {
+	w := m.world
 	return w.repeat(f, func(p *process) time.Duration {
 		join := w.network.isolate(m.id)
-		p.sleep(between(f.random, 0, 2*time.Second))
-		if !w.healed {
+		if p.sleep(between(f.random, shortest, longestCut)); !w.healed {
 			join()
 		}
-		return between(f.random, 0, 2*time.Second)
+		return between(f.random, shortest, longestPause)
 	})
-}
-
-// endedWrite ends a process at one of its next disk operations.
-func endedWrite(r *rand.Rand, powerCut bool) damage {
-	return damage{err: errEnded, after: r.IntN(30), last: true, powerCut: powerCut, match: func(op disk.Op) bool {
-		return op.Kind != disk.Read && op.Kind != disk.List && op.Kind != disk.Size
-	}}
-}
-
-// failed makes one of the next disk operations of these kinds fail.
-func failed(r *rand.Rand, kinds ...disk.Kind) damage {
-	return damage{err: errDisk, after: r.IntN(30), match: func(op disk.Op) bool { return slices.Contains(kinds, op.Kind) }}
-}
-
-// doom is called when a store has been received. If the machine is doomed, its process
-// ends at one of the next disk operations.
-func (m *machine) doom() {
-	if r := m.doomed; r != nil {
-		m.doomed = nil
-		m.damage = endedWrite(r, r.IntN(2) == 0)
-		m.damage.after = r.IntN(10)
-	}
 }
 
 // hang makes a process stop running. The returned function lets it continue.
@@ -288,51 +240,77 @@ func (m *machine) hang() (end func()) {
 // resumeAll lets a hanging process continue with the events that it missed. It gets only
 // one of the missed ticks.
 func (m *machine) resumeAll() {
-	if !m.hung {
-		return
-	}
-	m.hung = false
-	held := m.held
-	m.held = nil
-	for _, run := range held {
+	for _, run := range m.held {
 		m.after(0, run)
 	}
+	m.hung, m.held = false, nil
 }
 
 // leaderOr returns a machine that believes it is the leader, or else another one.
 func (w *world) leaderOr(r *rand.Rand, other *machine) *machine {
-	var leaders []*machine
-	for _, m := range w.machines {
-		if m.node != nil && m.seen.IsLeader() {
-			leaders = append(leaders, m)
-		}
-	}
+	leaders := where(running(w.machines), func(m *machine) bool { return m.seen.IsLeader() })
 	if len(leaders) == 0 {
 		return other
 	}
 	return oneOf(r, leaders...)
 }
 
-// isolate cuts all connections of a machine.
-func (n *network) isolate(id uint64) (join func()) {
-	return n.cutWhere(func(a, b uint64) bool { return a == id%sites || b == id%sites })
+// damage is a fault of the next disk operations. The machine owns it.
+type damage struct {
+	err      error                 // nil: no fault
+	match    func(op disk.Op) bool // selects the operations that can fail
+	after    int                   // number of selected operations before the fault
+	last     bool                  // the process ends there, so all later operations fail too
+	powerCut bool                  // the machine also loses power
+	struck   bool
 }
 
-// cutWhere cuts connections in the selected directions between sites, and returns the function that
-// restores them.
-func (n *network) cutWhere(where func(from, to uint64) bool) (join func()) {
-	var cut [][2]uint64
-	for _, a := range n.world.hosts() {
-		for _, b := range n.world.hosts() {
-			if a != b && where(a.site, b.site) {
-				cut = append(cut, [2]uint64{a.site, b.site})
-				n.cut[[2]uint64{a.site, b.site}]++
-			}
-		}
+var (
+	errDisk  = errors.New("sim: input/output error")
+	errEnded = errors.New("sim: the process has ended")
+)
+
+// strike returns the error for a disk operation, or nil.
+func (d *damage) strike(op disk.Op) error {
+	switch {
+	case d.err == nil:
+		return nil
+	case d.struck && d.last:
+		return d.err
+	case d.struck || !d.match(op):
+		return nil
+	case d.after > 0:
+		d.after--
+		return nil
 	}
-	return func() {
-		for _, c := range cut {
-			n.cut[c]--
-		}
+	d.struck = true
+	return d.err
+}
+
+// excuses reports whether this fault explains that a member stopped with err.
+func (d *damage) excuses(err error) bool { return d.struck && errors.Is(err, d.err) }
+
+// endedWrite ends a process at one of its next disk operations.
+func endedWrite(r *rand.Rand, powerCut bool) damage {
+	return damage{err: errEnded, after: r.IntN(30), last: true, powerCut: powerCut, match: func(op disk.Op) bool {
+		return op.Kind != disk.Read && op.Kind != disk.List && op.Kind != disk.Size
+	}}
+}
+
+// failing returns a fault that makes one of the next disk operations of these kinds fail.
+func failing(kinds ...disk.Kind) func(*world, fault, *machine) func() {
+	return func(_ *world, f fault, m *machine) func() {
+		m.damage = damage{err: errDisk, after: f.random.IntN(30), match: func(op disk.Op) bool { return slices.Contains(kinds, op.Kind) }}
+		return nil
+	}
+}
+
+// doom is called when a store has been received. If the machine is doomed, its process
+// ends at one of the next disk operations.
+func (m *machine) doom() {
+	if r := m.doomed; r != nil {
+		m.doomed = nil
+		m.damage = endedWrite(r, r.IntN(2) == 0)
+		m.damage.after = r.IntN(10)
 	}
 }

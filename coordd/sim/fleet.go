@@ -64,11 +64,9 @@ func (f *fleet) String() string {
 func (f *fleet) begin() {
 	w := f.world
 	for len(w.machines) < f.size {
-		m := newMachine(w, uint64(len(w.machines)+1))
-		m.joins = true
-		w.machines = append(w.machines, m)
+		w.addMachine()
 	}
-	c := &client{world: w, id: -1, random: w.stream("admin")}
+	c := w.newClient(-1, "admin")
 	policy := &coordv1.KeepRequest{Voters: new(uint32(f.voters)), WaitSeconds: new(uint32(f.wait / time.Second))}
 	w.spawn(func(p *process) {
 		for c.call(p, c.leader(), func(n taskNode) kvcore.Result { return n.propose(policy) }).Err != nil {
@@ -100,7 +98,7 @@ func (m *machine) takeRole() error {
 
 // checkAdmitted makes an observer a member when its copy says so.
 func (m *machine) checkAdmitted() {
-	if m.world.fleet != nil && !m.refused && m.observing != nil && slices.ContainsFunc(m.store.Members(), func(r *coordpb.Member) bool { return r.Id == m.id }) {
+	if m.world.fleet != nil && !m.refused && m.observing != nil && m.recordOf(m.id) != nil {
 		m.refused = true
 		m.after(0, m.changeRole)
 	}
@@ -119,7 +117,7 @@ func (m *machine) changeRole() {
 	case m.observing == nil:
 		m.world.counts["members that became observers"]++
 		err = layout.BecomeObserver(m.disk, 1)
-	case slices.ContainsFunc(m.store.Members(), func(r *coordpb.Member) bool { return r.Id == m.id }):
+	case m.recordOf(m.id) != nil:
 		m.world.counts["observers that became members"]++
 		err = layout.BecomeMember(m.disk, datadir.Identity{Cluster: 1, Member: m.id}, wal.Position{Index: index, Term: term}, m.world.config.log)
 	}
@@ -131,9 +129,9 @@ func (m *machine) changeRole() {
 }
 
 // checkKept checks that the wanted number of machines votes in the end, if so many are left.
-func (f *fleet) checkKept() {
-	w := f.world
-	if w.violation != "" {
+func (w *world) checkKept() {
+	f := w.fleet
+	if f == nil {
 		return
 	}
 	kept := func() bool {

@@ -1,18 +1,13 @@
 package sim
 
-import (
-	"time"
-
-	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/kvcore/backend"
-)
+import "time"
 
 // fleetKinds are the faults that only a fleet has. Some last longer than it waits for a voter.
 var fleetKinds = []kind{
 	{"lost for good", func(w *world, f fault, m *machine) func() {
 		w.fleet.strike(f, m, func(m *machine) {
 			if len(w.members()) >= w.fleet.voters {
-				w.counts["machines lost for good"]++
+				w.counts["machines lost permanently"]++
 				m.leave()
 			}
 		})
@@ -20,9 +15,8 @@ var fleetKinds = []kind{
 	}},
 	{"erased", func(w *world, f fault, m *machine) func() {
 		w.fleet.strike(f, m, func(m *machine) {
-			w.counts["erased"]++
-			m.crash()
-			m.disk, m.stores, m.joins, m.id = disk.NewMemory(), map[string]backend.Backend{}, true, m.site+sites*uint64(m.process)
+			m.wipe()
+			m.joins, m.id = true, m.site+sites*uint64(m.process)
 			w.fleet.later(f, m.start)
 		})
 		return nil
@@ -31,14 +25,7 @@ var fleetKinds = []kind{
 	{"away", func(w *world, f fault, m *machine) func() { m.crash(); w.fleet.later(f, m.start); return nil }},
 	{"flapping", func(w *world, f fault, m *machine) func() {
 		f.length = 4 * w.fleet.wait
-		return w.repeat(f, func(p *process) time.Duration {
-			join := w.network.isolate(m.id)
-			p.sleep(between(f.random, time.Second, 20*time.Second))
-			if !w.healed {
-				join()
-			}
-			return between(f.random, time.Second, 10*time.Second)
-		})
+		return flap(f, m, time.Second, 20*time.Second, 10*time.Second)
 	}},
 	{"zone cut off", func(w *world, f fault, m *machine) func() {
 		in := func(site uint64) bool { return w.machines[site-1].zone() == m.zone() }
@@ -49,12 +36,7 @@ var fleetKinds = []kind{
 
 // later ends a fault at some time, often after a silent voter was replaced.
 func (f *fleet) later(one fault, end func()) {
-	w := f.world
-	w.after(between(one.random, 0, 3*f.wait+10*time.Second), func() {
-		if !w.healed {
-			end()
-		}
-	})
+	f.world.unlessHealed(between(one.random, 0, 3*f.wait+10*time.Second), end)
 }
 
 // strike destroys the data of a machine, often the leader's, at the first moment at which an operator's cluster would

@@ -15,15 +15,9 @@ import (
 
 // keepVoters runs the task of coordd that changes the members. Simulated calls replace those of package rpc.
 func (m *machine) keepVoters(p *process) {
-	n, f := taskNode{machine: m, process: p}, m.world.fleet
+	n, f := m.nodeFor(p), m.world.fleet
 	voters := &upkeep.Voters{
-		Member: upkeep.Member{
-			Node: n, Store: m.store.Store, Now: m.now, Logger: m.world.config.node.Logger,
-			Sleep: func(_ context.Context, d time.Duration) bool {
-				m.rest(p, d)
-				return !f.rests
-			},
-		},
+		Member:  n.member(func(context.Context) bool { return !f.rests }),
 		Observe: n.view,
 		Heard:   n.heardByOthers,
 		Add: func(_ context.Context, learner *coordpb.Member) error {
@@ -43,8 +37,7 @@ func (m *machine) keepVoters(p *process) {
 
 // answers reports whether a member answers the calls of this machine.
 func (m *machine) answers(id uint64) bool {
-	n, other := &m.world.network, m.world.machine(id)
-	return other == m || n.reaches(m, other) && n.reaches(other, m)
+	return id == m.id || m.talksTo(m.world.machine(id))
 }
 
 // view asks all members for their state. It waits a second for those that are silent, so the result may be out of date.

@@ -22,14 +22,8 @@ const (
 
 // heal ends all faults and stops the clients.
 func (w *world) heal() {
-	if w.violation != "" {
-		return
-	}
 	w.note("heal")
 	w.healed = true
-	for _, c := range w.clients {
-		c.stopped = true
-	}
 	n := &w.network
 	clear(n.cut)
 	clear(n.clients)
@@ -60,20 +54,17 @@ func (w *world) awaitHealed(limit time.Duration, done func() bool) bool {
 // checkAlive checks that each member serves a write or a read, and that each lease can be renewed,
 // within recoveryTime.
 func (w *world) checkAlive() {
-	if w.violation != "" {
-		return
-	}
 	members, leases := 0, 0 // without an answer
 	for _, m := range w.members() {
 		members++
-		c := &client{world: w, id: 1000 + int(m.id), random: w.stream(fmt.Sprint("prober", m.id))}
+		c := w.newClient(1000+int(m.id), fmt.Sprint("prober", m.id))
 		learner := w.truth.model.Members[m.id].GetIsLearner()
 		w.spawn(func(p *process) {
 			c.probe(p, m, learner)
 			members--
 		})
 	}
-	c := &client{world: w, id: 2000, random: w.stream("keeper")}
+	c := w.newClient(2000, "keeper")
 	for _, id := range slices.Sorted(maps.Keys(w.truth.model.Leases)) {
 		leases++
 		w.spawn(func(p *process) {
@@ -94,13 +85,11 @@ func (w *world) checkAlive() {
 
 // members returns the machines of the present members, without an erased one, and of all observers. In a fleet, these are all
 // machines that are left.
-func (w *world) members() (all []*machine) {
-	for _, m := range w.machines {
-		if w.fleet != nil && !m.left || w.fleet == nil && w.truth.model.Members[m.id] != nil && !m.erased {
-			all = append(all, m)
-		}
+func (w *world) members() []*machine {
+	if w.fleet != nil {
+		return where(w.machines, func(m *machine) bool { return !m.left })
 	}
-	return append(all, w.observers...)
+	return append(where(w.machines, func(m *machine) bool { return w.truth.model.Members[m.id] != nil && !m.erased }), w.observers...)
 }
 
 // probe repeats a write to one member, or a read if the member is a learner, until it succeeds. It
@@ -124,9 +113,6 @@ func (c *client) probe(p *process, m *machine, learner bool) {
 // checkEnd waits until all leases have ended, all members have applied everything, and all watchers
 // have seen it. Then it compares the members' stores with the model.
 func (w *world) checkEnd() {
-	if w.violation != "" {
-		return
-	}
 	if !w.awaitHealed(leaseTime, func() bool { return len(w.truth.model.Leases) == 0 }) {
 		w.violate("%d leases that nobody renews have not ended %v after all faults did", len(w.truth.model.Leases), leaseTime)
 	}
@@ -143,17 +129,8 @@ func (w *world) checkEnd() {
 
 // settled reports whether all members and watchers are up to date.
 func (w *world) settled() bool {
-	for _, m := range w.members() {
-		if m.node == nil || m.node.Status().Applied != w.truth.last() {
-			return false
-		}
-	}
-	for _, c := range w.watchers {
-		if c.next <= w.truth.model.Revision {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(w.members(), func(m *machine) bool { return m.node == nil || m.node.Status().Applied != w.truth.last() }) &&
+		!slices.ContainsFunc(w.watchers, func(c *watcher) bool { return c.next <= w.truth.model.Revision })
 }
 
 // state describes the members and watchers.

@@ -2,11 +2,11 @@ package sim
 
 import (
 	"context"
-	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/raftnode"
@@ -118,8 +118,8 @@ func (m *machine) start() {
 	}
 	m.process++
 	m.setClock()
-	m.refused, m.busy, m.hung, m.held, m.waiting, m.failure = false, raftnode.Work{}, false, nil, nil, nil
-	m.tasks, m.sending, m.seen = nil, map[uint64]bool{}, raftnode.Status{}
+	m.refused, m.busy, m.hung, m.failure = false, raftnode.Work{}, false, nil
+	m.sending, m.seen = map[uint64]bool{}, raftnode.Status{}
 	m.heard = heard{from: map[uint64]int{}}
 	if o := m.observing; o != nil {
 		o.stream = nil
@@ -147,11 +147,11 @@ func (m *machine) start() {
 		m.task(m.expireLeases)
 		m.task(m.compareClocks)
 		m.task(m.publish)
+		if m.world.fleet != nil {
+			m.task(m.keepVoters)
+		}
 	} else {
 		m.task(m.followSources)
-	}
-	if m.world.fleet != nil && m.observing == nil {
-		m.task(m.keepVoters)
 	}
 	m.settle()
 }
@@ -216,12 +216,12 @@ func (m *machine) tick() {
 	})
 }
 
-// checkMember stops a removed member for ever, one election timeout after another member
+// checkMember stops a removed member permanently, one election timeout after another member
 // has refused its connection. In a fleet, it becomes an observer.
 func (m *machine) checkMember() {
 	w := m.world
 	refuses := func(o *machine) bool {
-		return o != m && w.network.reaches(m, o) && w.network.reaches(o, m) && o.store.RemovedForGood(m.id)
+		return o != m && m.talksTo(o) && o.store.RemovedForGood(m.id)
 	}
 	if !m.refused && w.truth.model.Removed[m.id] && slices.ContainsFunc(w.machines, refuses) {
 		m.refused = true
@@ -324,28 +324,22 @@ func (m *machine) observe() {
 	if !status.IsLeader() {
 		return
 	}
-	m.reigns(status.Term)
+	now := reign{m.id, m.process}
+	switch before, ok := m.world.leaders[status.Term]; {
+	case !ok:
+		m.world.leaders[status.Term] = now
+	case before.member != m.id:
+		m.world.violate("members %d and %d both lead term %d", before.member, m.id, status.Term)
+	case before != now:
+		m.world.violate("member %d leads term %d again after a restart", m.id, status.Term)
+	}
 }
 
-// reign identifies the leader of a term: a member and its process.
+// reign identifies the leader of a term: a member and its process. No other process may lead the same term,
+// not even an earlier process of the same member, because raft could not distinguish their entries.
 type reign struct {
 	member  uint64
 	process int
-}
-
-// reigns records that this process leads a term. No other process may lead the same term,
-// not even an earlier process of the same member, because raft could not distinguish their
-// entries.
-func (m *machine) reigns(term uint64) {
-	now := reign{m.id, m.process}
-	switch before, ok := m.world.leaders[term]; {
-	case !ok:
-		m.world.leaders[term] = now
-	case before.member != m.id:
-		m.world.violate("members %d and %d both lead term %d", before.member, m.id, term)
-	case before != now:
-		m.world.violate("member %d leads term %d again after a restart", m.id, term)
-	}
 }
 
 // resume resumes the waiters whose condition holds. Each one continues in a new event.
@@ -362,11 +356,9 @@ func (m *machine) resume() {
 }
 
 // task starts sequential code that ends with the process.
-func (m *machine) task(body func(p *process)) *process {
-	m.tasks = slices.DeleteFunc(m.tasks, func(p *process) bool { return p.ended })
+func (m *machine) task(body func(p *process)) {
 	p := m.world.spawn(body)
-	m.tasks = append(m.tasks, p)
-	return p
+	m.tasks = append(slices.DeleteFunc(m.tasks, func(p *process) bool { return p.ended }), p)
 }
 
 // await makes a task wait for a condition of this process.
@@ -383,13 +375,7 @@ func (m *machine) rest(p *process, d time.Duration) {
 
 // expireLeases runs the expiry of leases while this machine is leader.
 func (m *machine) expireLeases(p *process) {
-	expirer := upkeep.Expirer{Member: upkeep.Member{
-		Node: taskNode{machine: m, process: p}, Store: m.store.Store, Now: m.now, Logger: slog.New(slog.DiscardHandler),
-		Sleep: func(ctx context.Context, d time.Duration) bool {
-			m.rest(p, d)
-			return ctx.Err() == nil
-		},
-	}}
+	expirer := upkeep.Expirer{Member: m.nodeFor(p).member(func(ctx context.Context) bool { return ctx.Err() == nil })}
 	for {
 		m.await(p, func() bool { return m.seen.IsLeader() })
 		ctx, cancel := context.WithCancel(context.Background())
@@ -406,6 +392,17 @@ type taskNode struct {
 	process     *process
 }
 
+func (m *machine) nodeFor(p *process) taskNode { return taskNode{machine: m, process: p} }
+
+// member returns what a background task of package upkeep needs. After each sleep, goesOn tells it whether to continue.
+func (n taskNode) member(goesOn func(context.Context) bool) upkeep.Member {
+	m := n.machine
+	return upkeep.Member{Node: n, Store: m.store.Store, Now: m.now, Logger: m.world.config.node.Logger, Sleep: func(ctx context.Context, d time.Duration) bool {
+		m.rest(n.process, d)
+		return goesOn(ctx)
+	}}
+}
+
 func (n taskNode) Status() raftnode.Status { return n.machine.node.Status() }
 
 func (n taskNode) KnowsAll() bool { return n.machine.node.KnowsAll() }
@@ -414,13 +411,34 @@ func (n taskNode) Lag() raftnode.Lag { return n.machine.node.Lag() }
 
 func (n taskNode) ReadIndex(ctx context.Context) error {
 	begun, err := n.machine.node.BeginRead()
-	if err != nil {
-		return err
-	}
-	return n.wait(ctx, begun).Err
+	return n.wait(ctx, begun, err).Err
 }
 
-func (n taskNode) wait(ctx context.Context, begun raftnode.Begun) (result kvcore.Result) {
+func (n taskNode) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
+	begun, err := n.machine.node.BeginPropose(ctx, req)
+	r := n.wait(ctx, begun, err)
+	return r.Response, r.Err
+}
+
+func (n taskNode) propose(req proto.Message) (r kvcore.Result) {
+	r.Response, r.Err = n.Propose(context.Background(), proto.CloneOf(req))
+	return r
+}
+
+func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
+	begun, err := n.machine.node.BeginConfChange(proto.CloneOf(req))
+	result := n.wait(context.Background(), begun, err)
+	if err == nil {
+		n.machine.await(n.process, n.machine.node.BeginFlush())
+	}
+	return result
+}
+
+// wait returns the result of a request, or the error with which it did not begin.
+func (n taskNode) wait(ctx context.Context, begun raftnode.Begun, err error) (result kvcore.Result) {
+	if err != nil {
+		return kvcore.Result{Err: err}
+	}
 	n.machine.await(n.process, func() (done bool) {
 		if result, done = begun.Done(); !done && ctx.Err() != nil {
 			result, done = kvcore.Result{Err: ctx.Err()}, true
@@ -432,48 +450,16 @@ func (n taskNode) wait(ctx context.Context, begun raftnode.Begun) (result kvcore
 
 // await is rpc.Await for a task.
 func (n taskNode) await(ctx context.Context, done <-chan struct{}) error {
-	n.machine.await(n.process, func() bool {
-		select {
-		case <-done:
-			return true
-		default:
-			return ctx.Err() != nil
-		}
-	})
+	n.machine.await(n.process, func() bool { return poll(done, new(struct{})) || ctx.Err() != nil })
 	return ctx.Err()
 }
 
-// damage is a fault of the next disk operations. The machine owns it.
-type damage struct {
-	err      error                 // nil: no fault
-	match    func(op disk.Op) bool // selects the operations that can fail
-	after    int                   // number of selected operations before the fault
-	last     bool                  // the process ends there, so all later operations fail too
-	powerCut bool                  // the machine also loses power
-	struck   bool
-}
-
-var (
-	errDisk  = errors.New("sim: input/output error")
-	errEnded = errors.New("sim: the process has ended")
-)
-
-// strike returns the error for a disk operation, or nil.
-func (d *damage) strike(op disk.Op) error {
-	switch {
-	case d.err == nil:
-		return nil
-	case d.struck && d.last:
-		return d.err
-	case d.struck || !d.match(op):
-		return nil
-	case d.after > 0:
-		d.after--
-		return nil
+// poll receives from a channel if that needs no waiting.
+func poll[T any](from <-chan T, to *T) (received bool) {
+	select {
+	case *to = <-from:
+		return true
+	default:
+		return false
 	}
-	d.struck = true
-	return d.err
 }
-
-// excuses reports whether this fault explains that a member stopped with err.
-func (d *damage) excuses(err error) bool { return d.struck && errors.Is(err, d.err) }

@@ -84,12 +84,17 @@ func (n *network) deliver(m *raftpb.Message) {
 			if m.GetType() == raftpb.MsgTransferLeader {
 				target.heard.transfers()
 			}
-			w.note("message", from, to, uint64(m.GetType()), m.GetTerm(), m.GetIndex(), m.GetCommit(), uint64(len(m.GetEntries())))
-			if err := target.node.Step(context.Background(), m); err != nil {
-				w.violate("member %d refuses a message: %v", to, err)
-			}
+			target.step("message", from, m)
 		})
 	})
+}
+
+// step passes a message to the node, and notes that in the trace.
+func (m *machine) step(what string, from uint64, msg *raftpb.Message) {
+	m.world.note(what, from, m.id, uint64(msg.GetType()), msg.GetTerm(), msg.GetIndex(), msg.GetCommit(), uint64(len(msg.GetEntries())))
+	if err := m.node.Step(context.Background(), msg); err != nil {
+		m.world.violate("member %d refuses a message: %v", m.id, err)
+	}
 }
 
 // hangUp closes the connections of an ended process. The other machines find that it refuses new
@@ -119,17 +124,19 @@ func (w *world) machine(id uint64) *machine {
 	return nil
 }
 
-// link is the raftnode.Transport of a machine.
+// link is the raftnode.Transport of a machine. An observer sends everything to its source, and loses it without one.
 type link struct{ from *machine }
 
 func (l link) Send(msgs []*raftpb.Message) {
+	n, o := &l.from.world.network, l.from.observing
 	for _, m := range msgs {
-		m = proto.CloneOf(m)
-		if m.GetType() == raftpb.MsgSnap {
+		switch m = proto.CloneOf(m); {
+		case o == nil && m.GetType() == raftpb.MsgSnap:
 			l.from.sendStore(m)
-		} else {
-			n := &l.from.world.network
+		case o == nil:
 			n.carry(m, n.deliver)
+		case o.stream != nil:
+			o.stream.toSource(m)
 		}
 	}
 }
@@ -137,7 +144,8 @@ func (l link) Send(msgs []*raftpb.Message) {
 // ActiveSince returns zero if the member's process has ended. A cut direction still looks
 // connected.
 func (l link) ActiveSince(member uint64) time.Time {
-	if m := l.from.world.machine(member); m == nil || m.node == nil {
+	m, o := l.from.world.machine(member), l.from.observing
+	if o != nil && o.stream == nil || o == nil && (m == nil || m.node == nil) {
 		return time.Time{}
 	}
 	return time.Unix(0, 0)
@@ -200,6 +208,11 @@ const storeTimeout = 10 * time.Second
 // reaches reports whether the process of one machine can send to that of another.
 func (n *network) reaches(from, to *machine) bool {
 	return to != nil && to.node != nil && !to.hung && from.node != nil && n.cuts(from.id, to.id) == 0 && !strangers(from, to)
+}
+
+// talksTo reports whether two machines reach each other.
+func (m *machine) talksTo(other *machine) bool {
+	return m.world.network.reaches(m, other) && m.world.network.reaches(other, m)
 }
 
 // heldBy returns what the store of a machine, perhaps m itself, holds durably.
@@ -279,16 +292,33 @@ func (m *machine) receive(p *process, msg *raftpb.Message, sent *sentStore) (wan
 	m.world.counts["received "+map[snap.Kind]string{snap.Whole: "stores", snap.Delta: "deltas"}[sent.kind]]++
 	m.doom()
 	answer := m.node.BeginSnapshot(msg)
-	m.await(p, func() bool {
-		select {
-		case wanted = <-answer:
-			return true
-		default:
-			return false
-		}
-	})
+	m.await(p, func() bool { return poll(answer, &wanted) })
 	if !wanted {
 		return false, m.snaps.Discard(position)
 	}
 	return true, nil
+}
+
+// isolate cuts all connections of a machine.
+func (n *network) isolate(id uint64) (join func()) {
+	return n.cutWhere(func(a, b uint64) bool { return a == id%sites || b == id%sites })
+}
+
+// cutWhere cuts connections in the selected directions between sites, and returns the function that
+// restores them.
+func (n *network) cutWhere(where func(from, to uint64) bool) (join func()) {
+	var cut [][2]uint64
+	for _, a := range n.world.hosts() {
+		for _, b := range n.world.hosts() {
+			if a != b && where(a.site, b.site) {
+				cut = append(cut, [2]uint64{a.site, b.site})
+				n.cut[[2]uint64{a.site, b.site}]++
+			}
+		}
+	}
+	return func() {
+		for _, c := range cut {
+			n.cut[c]--
+		}
+	}
 }

@@ -113,7 +113,7 @@ func (s *stream) send(from, to *machine, arrive func()) {
 func (s *stream) serve(p *process, at kvcore.Link) {
 	m := s.source
 	if applied, _ := m.store.Applied(); applied < at.Index {
-		if err := (taskNode{machine: m, process: p}).ReadIndex(context.Background()); err != nil {
+		if err := m.nodeFor(p).ReadIndex(context.Background()); err != nil {
 			s.send(m, s.observer, func() { s.closed = true })
 			return
 		}
@@ -132,10 +132,7 @@ func (s *stream) serve(p *process, at kvcore.Link) {
 			s.toObserver(next)
 		}
 		m.await(p, func() bool { return s.over() || len(feed.Wake()) > 0 })
-		select {
-		case <-feed.Wake():
-		default:
-		}
+		poll(feed.Wake(), new(struct{}))
 	}
 }
 
@@ -163,14 +160,7 @@ func (s *stream) toObserver(msg *raftpb.Message) {
 		w.violate("%d sends observer %d a message that it refuses: %v", s.source.id, m.id, msg)
 	}
 	w.network.carry(proto.CloneOf(msg), func(msg *raftpb.Message) {
-		s.send(s.source, m, func() {
-			s.read(func() {
-				w.note("fed", s.source.id, m.id, uint64(msg.GetType()), msg.GetTerm(), msg.GetIndex(), msg.GetCommit(), uint64(len(msg.GetEntries())))
-				if err := m.node.Step(context.Background(), msg); err != nil {
-					w.violate("observer %d refuses a message: %v", m.id, err)
-				}
-			})
-		})
+		s.send(s.source, m, func() { s.read(func() { m.step("fed", s.source.id, msg) }) })
 	})
 }
 
@@ -199,7 +189,7 @@ func (s *stream) answer(msg *raftpb.Message) {
 		return
 	}
 	s.source.task(func(p *process) {
-		if err := (taskNode{machine: s.source, process: p}).ReadIndex(context.Background()); err == nil && !s.over() {
+		if err := s.source.nodeFor(p).ReadIndex(context.Background()); err == nil && !s.over() {
 			s.toObserver(s.feed.Answer(msg))
 		}
 	})
@@ -234,22 +224,4 @@ func (s *stream) getStore(p *process) bool {
 		m.world.violate("observer %d refuses a store that ends at entry %d: %+v", m.id, meta.GetIndex(), m.node.Status())
 	}
 	return wanted && err == nil
-}
-
-// upstream is the raftnode.Transport of an observer. Without a source, it loses the messages.
-type upstream struct{ from *machine }
-
-func (u upstream) Send(msgs []*raftpb.Message) {
-	for _, m := range msgs {
-		if source := u.from.observing.stream; source != nil {
-			source.toSource(proto.CloneOf(m))
-		}
-	}
-}
-
-func (u upstream) ActiveSince(uint64) time.Time {
-	if u.from.observing.stream == nil {
-		return time.Time{}
-	}
-	return time.Unix(0, 0)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore"
 )
@@ -41,10 +42,18 @@ func everything(serializable bool) *pb.RangeRequest {
 
 func (c *client) key() []byte { return fmt.Appendf(nil, "k%02d", c.random.IntN(c.world.config.keys)) }
 
+// write proposes a request that writes a tag, unless it is a transaction whose comparison fails.
+func (c *client) write(p *process, tag string, req proto.Message) {
+	r, wrote := c.propose(p, req)
+	if txn, ok := r.Response.(*pb.TxnResponse); ok && wrote {
+		wrote = txn.Succeeded
+	}
+	c.settled(tag, r, wrote)
+}
+
 func (c *client) put(p *process) {
 	tag := c.tag()
-	r, done := c.propose(p, &pb.PutRequest{Key: c.key(), Value: []byte(tag), PrevKv: c.random.IntN(4) == 0})
-	c.settled(tag, r, done)
+	c.write(p, tag, &pb.PutRequest{Key: c.key(), Value: []byte(tag), PrevKv: c.random.IntN(4) == 0})
 }
 
 func (c *client) putWithLease(p *process) {
@@ -53,8 +62,7 @@ func (c *client) putWithLease(p *process) {
 		return
 	}
 	tag := c.tag()
-	r, done := c.propose(p, &pb.PutRequest{Key: c.key(), Value: []byte(tag), Lease: oneOf(c.random, c.leases...)})
-	c.settled(tag, r, done)
+	c.write(p, tag, &pb.PutRequest{Key: c.key(), Value: []byte(tag), Lease: oneOf(c.random, c.leases...)})
 }
 
 func (c *client) delete(p *process) {
@@ -73,7 +81,7 @@ func (c *client) compareAndPut(p *process) {
 		rev = kv.ModRevision
 	}
 	tag := c.tag()
-	c.txn(p, tag, &pb.TxnRequest{
+	c.write(p, tag, &pb.TxnRequest{
 		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: rev}}},
 		Success: []*pb.RequestOp{putOp(key, tag)},
 		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
@@ -87,16 +95,7 @@ func (c *client) move(p *process) {
 	if c.world.config.keys > 1 {
 		ops = append(ops, putOp([]byte("k01"), tag))
 	}
-	c.txn(p, tag, &pb.TxnRequest{Success: ops})
-}
-
-func (c *client) txn(p *process, tag string, req *pb.TxnRequest) {
-	r, done := c.propose(p, req)
-	wrote := false
-	if response, ok := r.Response.(*pb.TxnResponse); ok && done {
-		wrote = response.Succeeded
-	}
-	c.settled(tag, r, wrote)
+	c.write(p, tag, &pb.TxnRequest{Success: ops})
 }
 
 func putOp(key []byte, value string) *pb.RequestOp {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
@@ -43,7 +42,8 @@ func newSaver(w *world) *saver {
 		for {
 			p.sleep(between(s.random, 0, s.pace))
 			if !w.healed && s.random.IntN(3) == 0 {
-				s.disk.SetFault(s.powerFor(s.random.IntN(100)))
+				cut := damage{err: errSaverPower, after: s.random.IntN(100), last: true, match: func(disk.Op) bool { return true }}
+				s.disk.SetFault(cut.strike)
 			}
 			if err := s.follow(p); err != nil && !errors.Is(err, errSaverPower) && !errors.Is(err, errSourceGone) && !errors.Is(err, backup.ErrCannotContinue) {
 				w.violate("the backup fails: %v", err)
@@ -55,16 +55,6 @@ func newSaver(w *world) *saver {
 		}
 	})
 	return s
-}
-
-// powerFor returns a fault that lets some operations succeed.
-func (s *saver) powerFor(operations int) func(disk.Op) error {
-	return func(disk.Op) error {
-		if operations--; operations < 0 {
-			return errSaverPower
-		}
-		return nil
-	}
 }
 
 // follow records some files from a machine that has applied everything, as one has after a read index.
@@ -185,7 +175,7 @@ func (s *saver) checkMoment(dir backup.Dir, at backup.Moment) error {
 			delete(want, key)
 		}
 	}
-	got, err := store.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	got, err := store.Range(context.Background(), everything(false))
 	differs := func(kv *mvccpb.KeyValue) bool { return !proto.Equal(kv, want[string(kv.Key)]) }
 	if err == nil && (store.Revision() != at.Revision || len(got.Kvs) != len(want) || slices.ContainsFunc(got.Kvs, differs)) {
 		err = errors.New(at.String() + " is restored with other keys")

@@ -213,13 +213,9 @@ func (s *totals) write(t *testing.T, file string) {
 
 // String puts the violations at the end, because a CI log may keep only the last lines.
 func (s totals) String() string {
-	kinds, pairs, line := 0, 0, ""
+	kinds, line := 0, ""
 	for _, what := range slices.Sorted(maps.Keys(s.Counts)) {
-		switch {
-		case strings.HasPrefix(what, "pair "):
-			pairs++
-			continue
-		case strings.HasPrefix(what, "fault "):
+		if strings.HasPrefix(what, "fault ") {
 			kinds++
 		}
 		line += fmt.Sprintf("\n  %8d %s", s.Counts[what], what)
@@ -227,6 +223,6 @@ func (s totals) String() string {
 	for _, v := range s.Violations {
 		line += fmt.Sprintf("\nseed %d: %s\nto repeat: %s", v.Seed, v.Violation, v.Again)
 	}
-	return fmt.Sprintf("%d seeds, %.2f cluster-hours, %d violations, %d kinds of faults, %d pairs of kinds at once%s",
-		s.Seeds, s.ClusterHours, len(s.Violations), kinds, pairs, line)
+	return fmt.Sprintf("%d seeds, %.2f cluster-hours, %d violations, %d kinds of faults%s",
+		s.Seeds, s.ClusterHours, len(s.Violations), kinds, line)
 }

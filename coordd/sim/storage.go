@@ -50,9 +50,6 @@ func (m *machine) open() (err error) {
 	c := m.world.config.node
 	c.ID, c.Observer, c.Log, c.Recovered, c.StateMachine = m.id, m.observing != nil, m.log, recovered, m.store
 	c.Transport, c.Now, c.InstallSnapshot, c.Fatal = link{m}, m.now, m.install, func(err error) { m.failure = err }
-	if m.observing != nil {
-		c.Transport = upstream{m}
-	}
 	m.node, err = raftnode.StartStepped(c)
 	return err
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"hash/fnv"
 	"maps"
 	"slices"
@@ -194,14 +195,10 @@ func (t *truth) compareHash(m *machine, index uint64) {
 // compareStore compares the whole store of a member with the model. The member must have
 // applied everything.
 func (t *truth) compareStore(m *machine) {
-	if err := kvtest.CompareState(m.store.Store, t.model); err != nil {
-		t.world.violate("member %d at the end: %v", m.id, err)
-		return
-	}
-	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
-	got, err := m.store.Range(context.Background(), all)
-	want, _ := t.model.Range(all)
-	if err := kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: want}); err != nil {
+	got, err := m.store.Range(context.Background(), everything(false))
+	want, _ := t.model.Range(everything(false))
+	keys := kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: want})
+	if err := errors.Join(kvtest.CompareState(m.store.Store, t.model), keys); err != nil {
 		t.world.violate("member %d at the end: %v", m.id, err)
 	}
 	t.compareTimes(m)

@@ -11,8 +11,8 @@
 // to their source is simulated: see stream. Clients, watchers, faults and checks treat them like
 // members, and no observer may apply an entry before some member has.
 //
-// Some seeds run a fleet: a cluster that chooses its voters with the real package seats, while machines are lost for
-// good. It must never lose a quorum that an operator would have kept: see operator.
+// Some seeds run a fleet: a cluster that chooses its voters with the real package seats, while machines are lost
+// permanently. It must never lose a quorum that an operator would have kept: see operator.
 //
 // A [Run] has two phases. In the first one, clients work while machines crash, lose power, hang or
 // lose their connections, and while disks fail or slow down. In the second one, all faults have
@@ -54,8 +54,7 @@ type Report struct {
 	Time      time.Duration // simulated time
 	Config    string        // the seed's choices, as readable text
 	Faults    []string      // all faults that the seed chose, by number
-	// Counts has the numbers of operations by outcome, entries, crashes, faults by kind, and pairs of simultaneous
-	// faults.
+	// Counts has the numbers of operations by outcome, entries, crashes, and faults by kind.
 	Counts map[string]int
 }
 
@@ -79,9 +78,8 @@ type world struct {
 	network   network
 	processes []*process // running processes, and some that have ended
 	truth     *truth
-	clients   []*client
 	watchers  []*watcher
-	faults    []fault
+	faults    []string // all that the seed chose
 
 	moment       time.Duration    // time of the last call of checkProgress
 	busy         int              // number of its calls at that time
@@ -92,11 +90,10 @@ type world struct {
 	trace        hash.Hash64
 	scratch      []byte // of note
 	counts       map[string]int
-	active       map[string]int // active faults by kind
 }
 
 func newWorld(o Options) *world {
-	w := &world{options: o, leaders: map[uint64]reign{}, counts: map[string]int{}, active: map[string]int{}, trace: fnv.New64a()}
+	w := &world{options: o, leaders: map[uint64]reign{}, counts: map[string]int{}, trace: fnv.New64a()}
 	w.config = newConfig(w.stream("config"))
 	if o.Length > 0 {
 		w.config.length = o.Length
@@ -115,8 +112,8 @@ func (w *world) stream(purpose string) *rand.Rand {
 
 // play runs both phases.
 func (w *world) play() {
-	for id := range uint64(w.config.members) {
-		w.machines = append(w.machines, newMachine(w, id+1))
+	for range w.config.members {
+		w.addMachine()
 	}
 	for i := range w.config.observers {
 		w.observers = append(w.observers, newObserver(w, i))
@@ -128,23 +125,30 @@ func (w *world) play() {
 		m.start()
 	}
 	for i := range w.config.clients {
-		w.clients = append(w.clients, newClient(w, i))
+		w.startClient(i)
 	}
-	newAdmin(w)
+	if w.config.membership {
+		w.startAdmin()
+	}
 	for range w.config.watchers {
 		newWatcher(w)
 	}
 	saver := newSaver(w)
-	w.faults = newFaults(w)
-	w.schedule()
+	w.scheduleFaults()
 	w.until(w.config.length, func() bool { return false })
-	w.heal()
-	w.checkAlive()
-	if w.fleet != nil {
-		w.fleet.checkKept()
+	for _, phase := range []func(){w.heal, w.checkAlive, w.checkKept, w.checkEnd, saver.checkEnd} {
+		if w.violation == "" {
+			phase()
+		}
 	}
-	w.checkEnd()
-	saver.checkEnd()
+}
+
+// addMachine adds the machine of the next member. Only the founders do not join.
+func (w *world) addMachine() *machine {
+	m := newMachine(w, uint64(len(w.machines)+1))
+	m.joins = len(w.machines) >= w.config.members
+	w.machines = append(w.machines, m)
+	return m
 }
 
 // until runs events until there is a violation, enough returns true, or the time is reached.
@@ -194,12 +198,9 @@ func (w *world) note(what string, values ...uint64) {
 
 // report returns the results of the run.
 func (w *world) report() *Report {
-	r := &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Config: w.config.String(), Counts: w.counts}
+	r := &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Config: w.config.String(), Faults: w.faults, Counts: w.counts}
 	if w.fleet != nil {
 		r.Config += "; " + w.fleet.String()
-	}
-	for _, f := range w.faults {
-		r.Faults = append(r.Faults, f.String())
 	}
 	w.counts["entries"] = len(w.truth.entries)
 	return r
@@ -209,13 +210,13 @@ func (w *world) report() *Report {
 func (w *world) hosts() []*machine { return slices.Concat(w.machines, w.observers) }
 
 // running returns the machines with a running process.
-func running(of []*machine) (up []*machine) {
-	for _, m := range of {
-		if m.node != nil {
-			up = append(up, m)
-		}
-	}
-	return up
+func running(of []*machine) []*machine {
+	return where(of, func(m *machine) bool { return m.node != nil })
+}
+
+// where returns the values for which keep is true.
+func where[T any](all []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !keep(v) })
 }
 
 // between returns a random duration from low to high.
