@@ -26,11 +26,10 @@ var (
 // method is one of the service, such as coordpb.PeerClient.HasRun.
 type method[Q, R any] func(coordpb.PeerClient, context.Context, Q, ...grpc.CallOption) (R, error)
 
-func ask[Q, R any](
-	ctx context.Context, secure ClientTLS, i identity, m *coordpb.Member, call method[Q, R], request Q,
-) (response R, err error) {
-	i.to = m.Id
-	conn, err := dial(secure, i, m.PeerUrls)
+// ask makes one request on a connection of its own. It tells no logs, so no member refuses it because of them.
+func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call method[Q, R], request Q) (response R, err error) {
+	self.Logs = nil
+	conn, err := self.dial(m.Id, m.PeerUrls)
 	if err != nil {
 		return response, err
 	}
@@ -45,16 +44,14 @@ type answer[R any] struct {
 }
 
 // askAll sends a request to all members at once, and yields each answer when it comes.
-func askAll[Q, R any](
-	ctx context.Context, secure ClientTLS, i identity, all []*coordpb.Member, call method[Q, R], request Q,
-) iter.Seq[answer[R]] {
+func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, call method[Q, R], request Q) iter.Seq[answer[R]] {
 	return func(yield func(answer[R]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		answers := make(chan answer[R], len(all))
 		for _, m := range all {
 			go func() {
-				response, err := ask(ctx, secure, i, m, call, request)
+				response, err := ask(ctx, self, m, call, request)
 				answers <- answer[R]{m, response, err}
 			}()
 		}
@@ -70,7 +67,7 @@ func askAll[Q, R any](
 // reject. Without one, it returns accept's last error, or [ErrNoAnswer].
 func Members(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, accept func(*coordpb.MembersResponse) error) (*coordpb.MembersResponse, error) {
 	var unreached, refused error
-	for a := range askAll(ctx, secure, identity{}, asked, coordpb.PeerClient.Members, &coordpb.MembersRequest{}) {
+	for a := range askAll(ctx, Self{TLS: secure}, asked, coordpb.PeerClient.Members, &coordpb.MembersRequest{}) {
 		if a.err != nil {
 			unreached = a.err
 		} else if refused = accept(a.response); refused == nil {
@@ -97,7 +94,7 @@ func Meet(ctx context.Context, secure ClientTLS, urls []string, r *coordpb.Membe
 	for i, url := range urls {
 		asked[i] = &coordpb.Member{PeerUrls: []string{url}}
 	}
-	for a := range askAll(ctx, secure, identity{}, asked, coordpb.PeerClient.Members, r) {
+	for a := range askAll(ctx, Self{TLS: secure}, asked, coordpb.PeerClient.Members, r) {
 		all[slices.Index(asked, a.from)] = Meeting{a.from.PeerUrls[0], a.response, a.err}
 	}
 	return all
@@ -114,8 +111,7 @@ type Past struct {
 // reports that self was removed.
 func HasRun(ctx context.Context, self Self, members []*coordpb.Member) (past Past, err error) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m *coordpb.Member) bool { return m.Id == self.MemberID })
-	caller := identity{cluster: self.ClusterID, from: self.MemberID}
-	for a := range askAll(ctx, self.TLS, caller, others, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
+	for a := range askAll(ctx, self, others, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
 		if isRemoved(a.err) {
 			return past, ErrRemoved
 		}
@@ -130,8 +126,7 @@ func HasRun(ctx context.Context, self Self, members []*coordpb.Member) (past Pas
 
 // IsRemoved reports whether one of the asked machines knows that self was removed from the cluster.
 func IsRemoved(ctx context.Context, self Self, asked []*coordpb.Member) bool {
-	caller := identity{cluster: self.ClusterID, from: self.MemberID}
-	for a := range askAll(ctx, self.TLS, caller, asked, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
+	for a := range askAll(ctx, self, asked, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
 		if isRemoved(a.err) {
 			return true
 		}
@@ -145,7 +140,7 @@ func IsRemoved(ctx context.Context, self Self, asked []*coordpb.Member) bool {
 func Replace(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, r *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
 	err := ErrNoAnswer
 	for _, m := range asked {
-		response, failed := ask(ctx, secure, identity{}, m, coordpb.PeerClient.MemberReplace, r)
+		response, failed := ask(ctx, Self{TLS: secure}, m, coordpb.PeerClient.MemberReplace, r)
 		switch status.Code(failed) {
 		case codes.OK:
 			return response, nil

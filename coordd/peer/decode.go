@@ -131,12 +131,8 @@ func checkEntryCount(data []byte) error {
 	const entriesField = 7 // raftpb.Message.entries
 	count := 0
 	for len(data) > 0 {
-		field, kind, n := protowire.ConsumeTag(data)
+		field, _, n := protowire.ConsumeField(data)
 		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		data = data[n:]
-		if n = protowire.ConsumeFieldValue(field, kind, data); n < 0 {
 			return protowire.ParseError(n)
 		}
 		data = data[n:]

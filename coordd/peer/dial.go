@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"slices"
 	"syscall"
 	"time"
 
@@ -64,20 +65,27 @@ func ConnectionOptions() []grpc.ServerOption {
 	}
 }
 
-// dial returns a connection to the member i.to, at any of its URLs that answers.
-func dial(secure ClientTLS, i identity, urls []string) (*grpc.ClientConn, error) {
-	addresses, err := parseAddresses(urls)
-	if err != nil {
-		return nil, err
+// dial returns a connection to a member, at any of its URLs that answers. An observer does not know whom it calls: it gives
+// raft.None.
+func (s Self) dial(to uint64, urls []string) (*grpc.ClientConn, error) {
+	var addresses []resolver.Address
+	for _, url := range urls {
+		if _, err := member.ParseURL(url); err != nil {
+			return nil, err
+		}
+		addresses = append(addresses, resolver.Address{Addr: url})
+	}
+	if len(urls) == 0 {
+		return nil, errNoURL
 	}
 	// The dialer resolves host names at each attempt. gRPC's own resolver would do so only every 30 seconds.
 	r := manual.NewBuilderWithScheme("member")
 	r.InitialState(resolver.State{Addresses: addresses})
-	return grpc.NewClient("member:///"+hex(i.to),
+	return grpc.NewClient("member:///"+hex(to),
 		grpc.WithResolvers(r),
-		grpc.WithContextDialer(func(ctx context.Context, url string) (net.Conn, error) { return secure.dialURL(ctx, url, "h2") }),
+		grpc.WithContextDialer(func(ctx context.Context, url string) (net.Conn, error) { return s.TLS.dialURL(ctx, url, "h2") }),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer does the handshakes
-		grpc.WithPerRPCCredentials(i),
+		grpc.WithPerRPCCredentials(identity{s.ClusterID, s.MemberID, to, s.Logs}),
 		grpc.WithNoProxy(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -86,19 +94,6 @@ func dial(secure ClientTLS, i identity, urls []string) (*grpc.ClientConn, error)
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout, PermitWithoutStream: true}),
 	)
-}
-
-func parseAddresses(urls []string) (addresses []resolver.Address, err error) {
-	for _, s := range urls {
-		if _, err := member.ParseURL(s); err != nil {
-			return nil, err
-		}
-		addresses = append(addresses, resolver.Address{Addr: s})
-	}
-	if len(addresses) == 0 {
-		err = errNoURL
-	}
-	return addresses, err
 }
 
 // dialURL connects to a member's URL, with a TLS handshake for https:// and unixs://. protocol is the one for ALPN.
@@ -152,31 +147,30 @@ func (t *Transport) Gone(ctx context.Context, id uint64) bool {
 		return false
 	}
 	for range goneAttempts {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(redialDelay):
-		}
-		if refused(ctx, s.urls) {
+		if pause(ctx, redialDelay) && !slices.ContainsFunc(s.urls, func(url string) bool { return !refuses(ctx, url) }) {
 			return true
 		}
 	}
 	return false
 }
 
-func refused(ctx context.Context, urls []string) bool {
-	for _, s := range urls {
-		u, err := url.Parse(s)
-		if err != nil {
-			return false
-		}
-		conn, err := dialPlain(ctx, u)
-		if err == nil {
-			conn.Close()
-		}
-		if !errors.Is(err, syscall.ECONNREFUSED) {
-			return false
-		}
+func refuses(ctx context.Context, s string) bool {
+	u, err := url.Parse(s)
+	if err != nil {
+		return false
 	}
-	return true
+	conn, err := dialPlain(ctx, u)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// pause waits for the given time. It returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }

@@ -43,11 +43,6 @@ type Self struct {
 	StuckAfter time.Duration
 }
 
-// dial returns a connection to a member. An observer does not know whom it calls: it gives raft.None.
-func (s *Self) dial(to uint64, urls []string) (*grpc.ClientConn, error) {
-	return dial(s.TLS, identity{s.ClusterID, s.MemberID, to, s.Logs}, urls)
-}
-
 // identity names the cluster, the caller and the called member. It is the gRPC credentials of a connection.
 type identity struct {
 	cluster, from, to uint64
@@ -60,17 +55,13 @@ func hex(id uint64) string { return strconv.FormatUint(id, 16) }
 func (i identity) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	md := map[string]string{clusterKey: hex(i.cluster), fromKey: hex(i.from), toKey: hex(i.to)}
 	if i.logs != nil {
-		md[logsKey] = encodeLogs(i.logs())
+		var logs []byte
+		for id, log := range i.logs() {
+			logs = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(logs, id), log)
+		}
+		md[logsKey] = string(logs)
 	}
 	return md, nil
-}
-
-func encodeLogs(logs member.Logs) string {
-	var b []byte
-	for id, log := range logs {
-		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, id), log)
-	}
-	return string(b)
 }
 
 // incomingLogs returns the logs that the caller knows.
@@ -148,12 +139,10 @@ func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
 	return i.from, nil
 }
 
-type callerKey struct{}
-
 // Caller returns the member that sent a request to [ServerConfig].Requests.
 func Caller(ctx context.Context) uint64 {
-	id, _ := ctx.Value(callerKey{}).(uint64)
-	return id
+	i, _ := incomingIdentity(ctx) // respond has checked it
+	return i.from
 }
 
 // respond authenticates the sender of a request, and makes every error a gRPC status.
@@ -161,11 +150,9 @@ func respond(ctx context.Context, request any, info *grpc.UnaryServerInfo, handl
 	switch info.FullMethod {
 	case coordpb.Peer_Members_FullMethodName, coordpb.Peer_MemberReplace_FullMethodName: // the sender may not be a member yet
 	default:
-		from, err := info.Server.(*Server).authenticate(ctx)
-		if err != nil {
+		if _, err := info.Server.(*Server).authenticate(ctx); err != nil {
 			return nil, err
 		}
-		ctx = context.WithValue(ctx, callerKey{}, from)
 	}
 	response, err := handle(ctx, request)
 	return response, asStatus(err)

@@ -56,19 +56,15 @@ func newQueue() *queue {
 func (q *queue) put(msgs []*raftpb.Message, id uint64) (dropped bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	queued := false
 	for _, m := range msgs {
 		if m.GetTo() != id && id != raft.None || m.GetType() == raftpb.MsgSnap {
 			continue
 		}
-		if q.putOne(withSize(m)) {
-			queued = true
+		if q.putOne(queued{m, proto.Size(m)}) {
+			q.changed.Signal()
 		} else {
 			dropped = true
 		}
-	}
-	if queued {
-		q.changed.Signal()
 	}
 	return dropped
 }
@@ -184,8 +180,6 @@ type queued struct {
 	size    int
 }
 
-func withSize(m *raftpb.Message) queued { return queued{message: m, size: proto.Size(m)} }
-
 // lane is a first-in, first-out list with its total size.
 type lane struct {
 	waiting []queued
@@ -207,4 +201,16 @@ func (l *lane) pop() queued {
 	l.waiting = l.waiting[1:]
 	l.bytes -= e.size
 	return e
+}
+
+func encode(msgs []*raftpb.Message) *coordpb.MessageBatch {
+	batch := &coordpb.MessageBatch{Messages: make([][]byte, len(msgs))}
+	for i, m := range msgs {
+		data, err := proto.Marshal(m)
+		if err != nil {
+			panic("peer: raft message cannot be encoded: " + err.Error())
+		}
+		batch.Messages[i] = data
+	}
+	return batch
 }

@@ -10,15 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/proto/coordpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
-	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // reopenDelay is the pause before a broken or rejected stream is opened again.
@@ -86,9 +84,13 @@ func (s *sender) send(msgs []*raftpb.Message) {
 			continue
 		}
 		s.running.Go(func() {
-			ok := s.sendSnapshot(m)
+			err := s.sendStore(m)
+			if err != nil {
+				s.log.Warn("cannot send the store to the member", "error", err)
+				pause(s.ctx, snapshotPause)
+			}
 			s.sendingSnapshot.Store(false)
-			s.config.ReportSnapshot(s.id, ok)
+			s.config.ReportSnapshot(s.id, err == nil)
 		})
 	}
 	if s.queue.put(msgs, s.id) {
@@ -134,10 +136,8 @@ func (s *sender) connect() {
 			logged = code
 			s.log.Warn("cannot reach the member; trying again", "urls", s.urls, "error", err)
 		}
-		select {
-		case <-s.ctx.Done():
+		if !pause(s.ctx, reopenDelay) {
 			return
-		case <-time.After(reopenDelay):
 		}
 	}
 }
@@ -166,20 +166,5 @@ func (s *sender) stream() (opened bool, err error) {
 	s.queue.attach(to, time.Now())
 	defer s.queue.detach(to)
 	err = stream.RecvMsg(new(coordpb.MessagesEnd))
-	if err == nil {
-		err = io.EOF
-	}
-	return true, cmp.Or(context.Cause(ctx), err)
-}
-
-func encode(msgs []*raftpb.Message) *coordpb.MessageBatch {
-	batch := &coordpb.MessageBatch{Messages: make([][]byte, len(msgs))}
-	for i, m := range msgs {
-		data, err := proto.Marshal(m)
-		if err != nil {
-			panic("peer: raft message cannot be encoded: " + err.Error())
-		}
-		batch.Messages[i] = data
-	}
-	return batch
+	return true, cmp.Or(context.Cause(ctx), err, io.EOF)
 }

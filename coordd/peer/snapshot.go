@@ -25,19 +25,6 @@ const snapshotPause = time.Second
 
 var errOlder = errors.New("the store is older than the requested snapshot")
 
-// sendSnapshot reports whether the member has received a store.
-func (s *sender) sendSnapshot(m *raftpb.Message) bool {
-	err := s.sendStore(m)
-	if err != nil {
-		s.log.Warn("cannot send the store to the member", "error", err)
-		select {
-		case <-s.ctx.Done():
-		case <-time.After(snapshotPause):
-		}
-	}
-	return err == nil
-}
-
 // sendStore sends the newest store, or only the part that the member lacks. The store may be
 // newer than m requests. It returns nil after the member has the store durably and has passed
 // the message to its raft.
@@ -108,15 +95,12 @@ type snapshotStream = grpc.ClientStreamingServer[coordpb.SnapshotChunk, coordpb.
 
 // InstallSnapshot receives a store, or the part that this member lacks. If this member's own disk causes an
 // error, this member logs it too, because its operator must fix it.
-func (s *Server) InstallSnapshot(stream snapshotStream) error {
-	err := s.installSnapshot(stream)
-	if status.Code(err) == codes.Internal {
-		s.config.Logger.Warn("cannot receive a store from another member", "error", err)
-	}
-	return err
-}
-
-func (s *Server) installSnapshot(stream snapshotStream) error {
+func (s *Server) InstallSnapshot(stream snapshotStream) (err error) {
+	defer func() {
+		if status.Code(err) == codes.Internal {
+			s.config.Logger.Warn("cannot receive a store from another member", "error", err)
+		}
+	}()
 	from, err := s.authenticate(stream.Context())
 	if err != nil {
 		return err

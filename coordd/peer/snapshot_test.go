@@ -58,6 +58,7 @@ func TestSnapshot(t *testing.T) {
 }
 
 func TestSnapshotFailuresAreReported(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("disk gone")
 	good := storeOf([]byte("store"))
 	for _, tc := range []struct {
@@ -78,6 +79,7 @@ func TestSnapshotFailuresAreReported(t *testing.T) {
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
 			r := newReceiver(t)
 			tr := newTransport(t, func(c *peer.Config) { c.OpenSnapshot = tc.open })
 			tr.add(r)
@@ -125,6 +127,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 // A store that raft does not want is deleted. If it is unknown whether raft wants it, the store
 // stays, because the log may begin after it.
 func TestSnapshotThatRaftRefuses(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name    string
 		refuses bool
@@ -135,6 +138,7 @@ func TestSnapshotThatRaftRefuses(t *testing.T) {
 		{"stopped", false, errors.New("stopped")},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
 			r := newReceiver(t)
 			r.stop()
 			r.refuses = tc.refuses
@@ -207,6 +211,7 @@ func TestDelta(t *testing.T) {
 
 // A member that stops receiving a store does not block the sender for ever.
 func TestSnapshotToStuckMember(t *testing.T) {
+	t.Parallel()
 	r := newReceiver(t)
 	r.stop()
 	release := make(chan struct{})

@@ -109,12 +109,8 @@ func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 				break
 			}
 		}
-		if sparing && passes >= 0 {
-			continue // the leader is left
-		}
-		select {
-		case <-time.After(reopenDelay):
-		case <-ctx.Done():
+		if !sparing || passes < 0 { // otherwise the leader is left
+			pause(ctx, reopenDelay)
 		}
 	}
 }

@@ -114,40 +114,33 @@ const (
 	origins
 )
 
+// connect replaces the sender of a member, unless its URLs stay the same.
 func (t *Transport) connect(id uint64, origin int, urls []string) error {
-	old, err := t.replace(id, origin, urls)
-	if err != nil {
-		return fmt.Errorf("peer: add member %x: %w", id, err)
-	}
-	if old != nil {
-		old.stop() // without the lock: it may be reporting to raft, and raft may be in Send
-	}
-	return nil
-}
-
-// replace installs a new sender unless the URLs are unchanged. The caller must stop the old one.
-func (t *Transport) replace(id uint64, origin int, urls []string) (old *sender, err error) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ctx.Err() != nil {
-		return nil, ErrStopped
-	}
+	old := t.peers[id]
 	var known [origins][]string
-	if old = t.peers[id]; old != nil {
+	if old != nil {
 		known = old.known
 	}
 	known[origin] = urls
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(known[:]...))))
-	if old != nil && slices.Equal(old.urls, all) {
-		old.known = known
-		return nil, nil
+	s, err := old, error(nil)
+	if t.ctx.Err() != nil {
+		err = ErrStopped
+	} else if old == nil || !slices.Equal(old.urls, all) {
+		s, err = newSender(t.ctx, &t.config, id, all)
 	}
-	s, err := newSender(t.ctx, &t.config, id, all)
+	if err == nil {
+		s.known, t.peers[id] = known, s
+	}
+	t.mu.Unlock()
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("peer: add member %x: %w", id, err)
 	}
-	s.known, t.peers[id] = known, s
-	return old, nil
+	if old != nil && old != s {
+		old.stop() // without the lock: it may be reporting to raft, and raft may be in Send
+	}
+	return nil
 }
 
 // Peers returns the members that were added or have called.

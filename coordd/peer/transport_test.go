@@ -251,6 +251,7 @@ func TestRequests(t *testing.T) {
 
 // While a member's URLs change, raft may be sending messages and waiting to accept a report.
 func TestAddReplacesURLsWhileReportsWait(t *testing.T) {
+	t.Parallel()
 	r := newReceiver(t)
 	reporting, release := make(chan struct{}), make(chan struct{})
 	tr := newTransport(t, func(c *peer.Config) {
