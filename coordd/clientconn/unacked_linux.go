@@ -1,6 +1,7 @@
 package clientconn
 
 import (
+	"errors"
 	"net"
 	"time"
 
@@ -22,8 +23,5 @@ func BoundUnacked(conn net.Conn, timeout time.Duration) error {
 	err = raw.Control(func(fd uintptr) {
 		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
 	})
-	if err != nil {
-		return err
-	}
-	return failed
+	return errors.Join(err, failed)
 }

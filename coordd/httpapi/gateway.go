@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	gw "go.etcd.io/etcd/api/v3/etcdserverpb/gw"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -64,7 +62,7 @@ func NewGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int, sh
 	if err != nil {
 		return nil, fmt.Errorf("httpapi: gateway: %w", err)
 	}
-	return newJSONBounds(shareOf).bound(boundBody(mux, int64(bodyFactor*maxRequestBytes), maxParts)), nil
+	return boundJSON(boundBody(mux, int64(bodyFactor*maxRequestBytes), maxParts), shareOf), nil
 }
 
 // routeServices serves the methods of a file's services at <base><service>/<method>, like etcd's generated gateway.
@@ -147,38 +145,4 @@ func decode(in runtime.Marshaler, r *http.Request, request proto.Message) error 
 	// net/http notices a client's disconnection only after the body is read.
 	_, err := io.Copy(io.Discard, r.Body)
 	return err
-}
-
-// boundBody rejects bodies of more than limit bytes: at once if the client declares the size, otherwise when the
-// limit is reached. It also serves requests of old etcd clients for /v3beta/.
-func boundBody(next http.Handler, limit int64, maxParts int) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
-			r.URL.Path = "/v3/" + rest
-		}
-		if r.ContentLength > limit {
-			w.Header().Set("Connection", "close") // do not read the body to reach the next request
-			writeStatus(w, http.StatusRequestEntityTooLarge, rpctypes.ErrGRPCRequestTooLarge)
-			return
-		}
-		r.Body = &countedParts{http.MaxBytesReader(w, r.Body, limit), maxParts}
-		next.ServeHTTP(w, r)
-	})
-}
-
-var errTooManyParts = errors.New("too many objects in the request")
-
-// countedParts is a body that fails if it has too many objects. An empty object has three bytes in JSON but needs
-// about a hundred after decoding.
-type countedParts struct {
-	io.ReadCloser
-	left int
-}
-
-func (c *countedParts) Read(p []byte) (int, error) {
-	n, err := c.ReadCloser.Read(p)
-	if c.left -= bytes.Count(p[:n], []byte{'{'}); c.left < 0 {
-		return 0, errTooManyParts
-	}
-	return n, err
 }

@@ -67,14 +67,14 @@ func NewHandler(cfg Config) http.Handler {
 	mux.Handle("/v3beta/", cfg.Gateway)
 	mux.Handle("/coord.v1/", boundUnackedOf(cfg.Gateway))
 	if cfg.KeysV2 != nil {
-		mux.Handle("/v2/", newJSONBounds(cfg.ShareOf).bound(cfg.KeysV2))
+		mux.Handle("/v2/", boundJSON(cfg.KeysV2, cfg.ShareOf))
 	}
 	if cfg.Console != nil {
 		mux.Handle("GET "+console.Path, cfg.Console)
 		mux.Handle("/{$}", console.RedirectBrowsers(http.NotFoundHandler()))
 	}
 	if cfg.Reboots != nil {
-		mux.Handle("/locksmith/", newJSONBounds(cfg.ShareOf).bound(boundBody(cfg.Reboots, rebootsBody, rebootsBody)))
+		mux.Handle("/locksmith/", boundJSON(boundBody(cfg.Reboots, rebootsBody, rebootsBody), cfg.ShareOf))
 	}
 	if cfg.EnablePprof {
 		mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves the named profiles

@@ -1,13 +1,16 @@
 package httpapi
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
@@ -21,6 +24,8 @@ const (
 	// maxUndecided bounds the connections whose protocol is not known yet. Further clients wait in
 	// the kernel's backlog, for example while a whole fleet reconnects.
 	maxUndecided = 1024
+	// acceptRetryInterval is the pause after a temporary error, such as a lack of file descriptors.
+	acceptRetryInterval = 50 * time.Millisecond
 )
 
 // Accepts tells which connections a Splitter accepts.
@@ -47,23 +52,20 @@ func Protocols(grpc, http bool) []string {
 // connections it does the handshake and uses the negotiated protocol. If the client negotiates
 // none, its first bytes decide.
 type Splitter struct {
-	listener net.Listener
-	accepts  Accepts
-	places   *clientconn.Places
-	grpc     *branch
-	http     *branch
-	timeout  time.Duration // handshakeTimeout
-	crowded  time.Duration // crowdedTimeout
-	bound    int           // maxUndecided
-	rejected rejections
+	listener   net.Listener
+	accepts    Accepts
+	places     *clientconn.Places
+	grpc, http chan net.Conn
+	timeout    time.Duration // handshakeTimeout
+	crowded    time.Duration // crowdedTimeout
+	bound      int           // maxUndecided
+	rejected   rejections
 
-	closeOnce sync.Once
-	closed    chan struct{}
-	done      sync.WaitGroup
+	open  context.Context // ends with Close
+	close func() error
 
 	mu        sync.Mutex
-	changed   sync.Cond // a connection left undecided, or ended was set
-	ended     bool
+	changed   sync.Cond   // a connection left undecided
 	undecided []undecided // oldest first
 }
 
@@ -84,40 +86,44 @@ func NewSplitter(l net.Listener, accepts Accepts, places *clientconn.Places, log
 		crowded:  crowdedTimeout,
 		bound:    maxUndecided,
 		rejected: rejections{log: log.With("listener", l.Addr().String())},
-		closed:   make(chan struct{}),
+		grpc:     make(chan net.Conn),
+		http:     make(chan net.Conn),
 	}
 	s.changed.L = &s.mu
-	s.grpc = &branch{splitter: s, conns: make(chan net.Conn)}
-	s.http = &branch{splitter: s, conns: make(chan net.Conn)}
+	open, cancel := context.WithCancel(context.Background())
+	s.open, s.close = open, sync.OnceValue(func() error {
+		cancel()
+		return l.Close()
+	})
 	return s
 }
 
 // GRPC returns the listener of HTTP/2 connections. Closing it closes the Splitter.
-func (s *Splitter) GRPC() net.Listener { return s.grpc }
+func (s *Splitter) GRPC() net.Listener { return branch{s, s.grpc} }
 
 // HTTP returns the listener of all other connections. Closing it closes the Splitter.
-func (s *Splitter) HTTP() net.Listener { return s.http }
+func (s *Splitter) HTTP() net.Listener { return branch{s, s.http} }
 
 // Run accepts connections. It returns nil after Close, or the listener's error. At the end it
 // closes the connections whose protocol is not known yet.
 func (s *Splitter) Run() error {
-	defer s.done.Wait()
+	var routing sync.WaitGroup
+	defer routing.Wait()
 	defer s.Close()
-	for {
-		// The limit protects the log: without a free file descriptor, the process could not continue to write it.
-		// Waiting clients stay in the kernel's backlog.
-		if !s.places.Take(s.closed, s.rejected.full) {
-			return nil
-		}
-		conn, err := s.accept()
+	// The limit protects the log: without a free file descriptor, the process could not continue to write it.
+	// Waiting clients stay in the kernel's backlog.
+	for s.places.Take(s.open.Done(), s.rejected.full) {
+		conn, err := s.listener.Accept()
 		if err != nil {
 			s.places.Free()
-			select {
-			case <-s.closed:
-				return nil
-			default:
+			if s.open.Err() != nil {
+				break
+			}
+			if failure, ok := errors.AsType[temporary](err); !ok || !failure.Temporary() {
 				return err
 			}
+			time.Sleep(acceptRetryInterval)
+			continue
 		}
 		seated, ok := s.places.Seat(conn)
 		if !ok {
@@ -125,53 +131,25 @@ func (s *Splitter) Run() error {
 			seated.Close()
 			continue
 		}
-		if !s.track(seated) {
-			seated.Close()
-			return nil
-		}
-		s.done.Go(func() { s.route(seated) })
+		s.track(seated)
+		routing.Go(func() { s.route(seated) })
 	}
+	return nil
 }
 
-// accept accepts a connection. It retries after temporary errors, such as a lack of file
-// descriptors.
-func (s *Splitter) accept() (net.Conn, error) {
-	for {
-		conn, err := s.listener.Accept()
-		var temporary interface{ Temporary() bool }
-		if err == nil || !errors.As(err, &temporary) || !temporary.Temporary() {
-			return conn, err
-		}
-		select {
-		case <-time.After(acceptRetryInterval):
-		case <-s.closed:
-			return nil, net.ErrClosed
-		}
-	}
+type temporary interface {
+	error
+	Temporary() bool
 }
-
-const acceptRetryInterval = 50 * time.Millisecond
 
 // Close ends Run and both listeners. Accepted connections stay open.
-func (s *Splitter) Close() error {
-	var err error
-	s.closeOnce.Do(func() {
-		close(s.closed)
-		err = s.listener.Close()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.ended = true
-		s.changed.Signal()
-		for _, conn := range s.undecided {
-			conn.Close()
-		}
-	})
-	return err
-}
+func (s *Splitter) Close() error { return s.close() }
 
 // route detects the protocol of a connection and passes it to the right listener.
 func (s *Splitter) route(raw *clientconn.Conn) {
+	keep := context.AfterFunc(s.open, func() { raw.Close() })
 	conn, isHTTP2, err := s.decide(raw)
+	keep()
 	s.untrack(raw)
 	if err == nil {
 		err = raw.SetDeadline(time.Time{})
@@ -187,18 +165,17 @@ func (s *Splitter) route(raw *clientconn.Conn) {
 		_ = clientconn.BoundUnacked(raw, unackedTimeout) // fails only if the connection has ended
 	}
 	select {
-	case to.conns <- conn:
-	case <-s.closed:
+	case to <- conn:
+	case <-s.open.Done():
 		raw.Close()
 	}
 }
 
-// track adds a connection to undecided. If there are too many, it shortens the time of the oldest one and waits. It
-// returns false after the Splitter is closed.
-func (s *Splitter) track(conn net.Conn) bool {
+// track adds a connection to undecided. If there are too many, it shortens the time of the oldest one and waits.
+func (s *Splitter) track(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.undecided) >= s.bound && !s.ended {
+	for len(s.undecided) >= s.bound {
 		oldest := s.undecided[0]
 		_ = oldest.SetDeadline(oldest.since.Add(s.crowded)) // fails only if the connection has ended
 		s.changed.Wait()
@@ -206,7 +183,6 @@ func (s *Splitter) track(conn net.Conn) bool {
 	now := time.Now()
 	_ = conn.SetDeadline(now.Add(s.timeout)) // fails only if the connection has ended
 	s.undecided = append(s.undecided, undecided{conn, now})
-	return !s.ended
 }
 
 func (s *Splitter) untrack(conn net.Conn) {
@@ -264,18 +240,50 @@ func (s *Splitter) handshake(raw net.Conn) (conn net.Conn, isHTTP2 bool, err err
 }
 
 type branch struct {
-	splitter *Splitter
-	conns    chan net.Conn
+	*Splitter
+	conns chan net.Conn
 }
 
-func (b *branch) Accept() (net.Conn, error) {
+func (b branch) Accept() (net.Conn, error) {
 	select {
 	case conn := <-b.conns:
 		return conn, nil
-	case <-b.splitter.closed:
+	case <-b.open.Done():
 		return nil, net.ErrClosed
 	}
 }
 
-func (b *branch) Addr() net.Addr { return b.splitter.listener.Addr() }
-func (b *branch) Close() error   { return b.splitter.Close() }
+func (b branch) Addr() net.Addr { return b.listener.Addr() }
+
+// rejectionInterval is the minimum time between log lines about rejected connections, because anyone
+// who can reach the port can cause any number of them.
+const rejectionInterval = time.Second
+
+// rejections logs connections that were closed before they were served.
+type rejections struct {
+	log   *slog.Logger
+	lines clientconn.Sparse
+}
+
+// report logs a rejected connection. Clients that disconnect or send nothing
+// are logged only at debug level, because port scanners and probes do that.
+func (r *rejections) report(remote net.Addr, err error) {
+	if errors.Is(err, net.ErrClosed) {
+		return // the listener was closed
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, syscall.ECONNRESET) {
+		r.log.Debug("a client connected without sending anything", "remote", remote.String(), "error", err)
+		return
+	}
+	suppressed, ok := r.lines.Turn(time.Now(), rejectionInterval)
+	if !ok {
+		return
+	}
+	r.log.Warn("rejected connection", "remote", remote.String(), "error", err, "not-logged", suppressed)
+}
+
+func (r *rejections) full(places int) {
+	if _, ok := r.lines.Turn(time.Now(), rejectionInterval); ok {
+		r.log.Warn("too many client connections; new ones wait. Raise --max-connections or the limit of open files", "connections", places)
+	}
+}

@@ -140,6 +140,7 @@ func TestGarbageIsRefused(t *testing.T) {
 
 // A silent client does not delay other clients.
 func TestSilentClientsDoNotBlockOthers(t *testing.T) {
+	t.Parallel()
 	const bound = 4
 	address := startSplitter(t, both, time.Hour, bound)
 	for range 2 * bound {

@@ -215,6 +215,7 @@ func TestManyClientsConnectAtOnce(t *testing.T) {
 // TestHalfHandshakesEnd: a client that stops during the handshake is disconnected and does not
 // block others.
 func TestHalfHandshakesEnd(t *testing.T) {
+	t.Parallel()
 	accepts, client := secured(t, Accepts{GRPC: true, HTTP: true})
 	const bound = 4
 	address := startSplitter(t, accepts, 100*time.Millisecond, bound)

@@ -19,14 +19,11 @@ const rebootsBody = 16 << 10
 // Authorization, or else of the client's certificate. Browsers send certificates automatically, so
 // the certificate is ignored for pages that this member did not serve.
 func WithCaller(next http.Handler) http.Handler {
-	certified := withCertificate(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r = r.WithContext(callerOf(r))
-		if isCrossOrigin(r) {
-			next.ServeHTTP(w, r)
-		} else {
-			certified.ServeHTTP(w, r)
+		if r = r.WithContext(callerOf(r)); !isCrossOrigin(r) {
+			r = withCertificate(r)
 		}
+		next.ServeHTTP(w, r)
 	})
 }
 
@@ -46,15 +43,14 @@ const fleetLockBase = "/fleetlock"
 // the redirect of ServeMux would lose the method and body of their requests. It also serves /v1/…,
 // because Zincati uses these paths if the base URL does not end with a slash.
 func withFleetLock(next, fleetLock http.Handler) http.Handler {
-	fleetLock = withCertificate(fleetLock)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
 		below, ok := strings.CutPrefix(path, fleetLockBase)
 		switch {
 		case ok && (below == "" || below[0] == '/'):
-			http.StripPrefix(fleetLockBase, fleetLock).ServeHTTP(w, r)
+			http.StripPrefix(fleetLockBase, fleetLock).ServeHTTP(w, withCertificate(r))
 		case path == "/v1/pre-reboot" || path == "/v1/steady-state":
-			fleetLock.ServeHTTP(w, r)
+			fleetLock.ServeHTTP(w, withCertificate(r))
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -63,12 +59,10 @@ func withFleetLock(next, fleetLock http.Handler) http.Handler {
 
 // withCertificate shows the client to the services in the same form as for a gRPC connection: with its
 // certificate, if it has one.
-func withCertificate(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		shown := &peer.Peer{}
-		if r.TLS != nil {
-			shown.AuthInfo = credentials.TLSInfo{State: *r.TLS}
-		}
-		next.ServeHTTP(w, r.WithContext(peer.NewContext(r.Context(), shown)))
-	})
+func withCertificate(r *http.Request) *http.Request {
+	shown := &peer.Peer{}
+	if r.TLS != nil {
+		shown.AuthInfo = credentials.TLSInfo{State: *r.TLS}
+	}
+	return r.WithContext(peer.NewContext(r.Context(), shown))
 }
