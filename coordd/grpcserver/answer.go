@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"net/http"
+	"sync"
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
@@ -27,16 +28,6 @@ func (call *Call) Flush() {
 	if !call.conn.tasks.run() {
 		call.conn.flush()
 	}
-}
-
-// reply is Answer for a handler that may wait for the client.
-func (call *Call) reply(response any, err error) {
-	message, _ := response.(proto.Message)
-	if !call.answerNow(message, err) {
-		call.answerSlowly(message)
-		return
-	}
-	call.conn.flushSoon()
 }
 
 // answerNow queues the answer. It returns false, and queues nothing, if the client cannot receive the response yet.
@@ -98,28 +89,38 @@ func encodingError(err error) error {
 // answerSlowly sends the response as fast as the client reads.
 func (call *Call) answerSlowly(response proto.Message) {
 	defer call.release()
-	err := call.send(call, response)
-	c := call.conn
-	c.mu.Lock()
+	call.endAndFlush(call.send(call, response))
+}
+
+// endAndFlush ends the call with an error, or with success if err is nil, unless it has ended.
+func (call *Call) endAndFlush(err error) {
+	call.conn.mu.Lock()
 	call.end(http.StatusOK, err)
-	c.mu.Unlock()
-	c.flushSoon()
+	call.conn.mu.Unlock()
+	call.conn.flushSoon()
 }
 
 // send sends a message as fast as the client reads. It stops when ctx ends. The caller must release the message's
-// memory.
+// memory. If the unknown fields of the message are large, send removes them from it and does not copy them.
 func (call *Call) send(ctx context.Context, m proto.Message) error {
-	parts, err := encode(m)
+	var list []byte
+	if fields := m.ProtoReflect(); len(fields.GetUnknown()) >= listBytes {
+		list = fields.GetUnknown()
+		fields.SetUnknown(nil)
+		if cap(list) <= 2*len(list)+listBytes { // otherwise the pool would keep much unused memory
+			defer lists.Put(new(list))
+		}
+	}
+	size := proto.Size(m) + len(list)
+	head, err := sized.MarshalAppend(appendPrefix(make([]byte, 0, prefixBytes+size-len(list)), size), m)
 	if err != nil {
-		return err
+		return encodingError(err)
 	}
-	defer parts.recycle()
-	size := len(parts.head) - prefixBytes + len(parts.list)
 	if call.held == nil {
-		call.hold(size)
+		call.held = call.memory().force(size)
 	}
-	call.conn.server.sent.Add(uint64(size))
-	return call.write(ctx, parts.head, parts.list)
+	call.server.sent.Add(uint64(size))
+	return call.write(ctx, head, list)
 }
 
 // write sends data as fast as the client reads. It stops when ctx ends.
@@ -219,4 +220,25 @@ func (call *Call) finish() {
 	}
 	call.remove()
 	c.closeIfDone()
+}
+
+// listBytes is the size from which unknown fields of a response are sent without a copy.
+const listBytes = 64 << 10
+
+// lists holds buffers for unknown fields of responses. They are not cleared: that takes as long as a new allocation.
+var lists sync.Pool
+
+// Buffer returns a buffer for unknown fields of a response. The server reuses it after sending them. So a response with
+// 64 KiB or more of unknown fields can be sent only once.
+func Buffer(size int) *[]byte {
+	if size < listBytes {
+		b := make([]byte, size)
+		return &b
+	}
+	if b, ok := lists.Get().(*[]byte); ok && cap(*b) >= size {
+		*b = (*b)[:size]
+		return b
+	}
+	b := make([]byte, size, (size/listBytes+1)*listBytes)
+	return &b
 }

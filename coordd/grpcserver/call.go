@@ -5,29 +5,28 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"net/http"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	_ "google.golang.org/grpc/encoding/gzip" // registers gzip, the only compression that etcd accepts
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
-// prefixBytes is the size of the prefix of each message: a compression flag and the length.
-const prefixBytes = 5
-
 // Call is a call under way. It is a context for code that does not wait: Err reports that the client has canceled the
 // call or its deadline has passed, but Done does not. For code that waits, see [Call.Run].
 type Call struct {
 	context.Context // of the connection, with the request's metadata
-	conn            *conn
-	id              uint32
-	method          *method
-	compressor      encoding.Compressor // of the request's messages; nil: none
-	deadline        time.Time           // zero: none
+	Reply
+	conn       *conn
+	id         uint32
+	compressor encoding.Compressor // of the request's messages; nil: none
+	deadline   time.Time           // zero: none
 
 	// Owned by the reader.
 	body   []byte // first part of an incomplete request
@@ -52,7 +51,6 @@ type Call struct {
 
 	canceled atomic.Bool // by the client or the end of the connection; set with conn.mu held
 	stream   *stream     // nil if the client sends exactly one message
-	memory               // of the response
 }
 
 // Deadline returns the client's deadline.
@@ -69,36 +67,25 @@ func (call *Call) Err() error {
 	return call.Context.Err() // this context may end first if the connection fails
 }
 
-// Value also returns the memory of the response.
-func (call *Call) Value(key any) any {
-	if key == (memoryKey{}) {
-		return &call.memory
-	}
-	return call.Context.Value(key)
-}
-
 // Run answers the call with what handler returns. The handler has its own goroutine and may wait. Its context ends with
 // the call.
 func (call *Call) Run(handler func(ctx context.Context) (response any, err error)) {
 	call.run(func() {
 		ctx, done := call.blocking()
 		defer done()
-		call.reply(handler(ctx))
+		response, err := handler(ctx)
+		if message, _ := response.(proto.Message); call.answerNow(message, err) {
+			call.conn.flushSoon()
+		} else {
+			call.answerSlowly(message)
+		}
 	})
-}
-
-// Handle calls the service's method with a decoded request.
-func (call *Call) Handle(ctx context.Context, request any) (any, error) {
-	return call.method.unary(call.method.impl, ctx, func(into any) error {
-		share(into, request)
-		return nil
-	}, nil)
 }
 
 // blocking returns a context for a handler that may wait. The context ends with the call. The caller must call done when
 // the handler returns.
 func (call *Call) blocking() (ctx context.Context, done func()) {
-	return call.cancelable(grpc.NewContextWithServerTransportStream(call, transport{call}))
+	return call.cancelable(grpc.NewContextWithServerTransportStream(call, &call.Reply))
 }
 
 // cancelable returns a child of a context that ends with the call.
@@ -161,6 +148,9 @@ func (call *Call) remove() {
 	}
 }
 
+// prefixBytes is the size of the prefix of each message: a compression flag and the length.
+const prefixBytes = 5
+
 // giveBack widens the client's window by the given bytes, once a quarter of the window has accumulated. If it returns
 // true, the caller must flush.
 func (call *Call) giveBack(bytes int) (queued bool) {
@@ -202,15 +192,15 @@ func (call *Call) receive(data []byte, ended bool) {
 	message, rest, err := call.next(data)
 	switch {
 	case err != nil:
-		call.refuse(200, err)
+		call.refuse(http.StatusOK, err)
 	case message != nil && len(rest) > 0:
-		call.refuse(200, status.Error(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC"))
+		call.refuse(http.StatusOK, status.Error(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC"))
 	case !ended:
 		call.collect(call.body, part)
 	case len(data) == 0:
-		call.refuse(200, status.Error(codes.Internal, "cardinality violation: received no request message from non-client-streaming RPC"))
+		call.refuse(http.StatusOK, status.Error(codes.Internal, "cardinality violation: received no request message from non-client-streaming RPC"))
 	case message == nil:
-		call.refuse(200, errCutOff)
+		call.refuse(http.StatusOK, errCutOff)
 	default:
 		call.serve(message)
 	}
@@ -241,7 +231,7 @@ func (call *Call) next(data []byte) (message, rest []byte, err error) {
 	if len(data) < prefixBytes {
 		return nil, data, nil
 	}
-	size, most := int(binary.BigEndian.Uint32(data[1:])), call.conn.server.MaxRequestBytes
+	size, most := int(binary.BigEndian.Uint32(data[1:])), call.server.MaxRequestBytes
 	switch {
 	case size > most:
 		return nil, nil, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, most)
@@ -262,12 +252,14 @@ func (call *Call) next(data []byte) (message, rest []byte, err error) {
 
 // serve handles a complete request.
 func (call *Call) serve(message []byte) {
-	s := call.conn.server
+	s := call.server
 	if len(call.body) > 0 {
 		call.builds(0)
 	}
-	if call.method.quick != nil {
+	if call.method.unary != nil { // a stream counts each message when its handler receives it
 		s.received.Add(uint64(len(message)))
+	}
+	if call.method.quick != nil {
 		call.method.quick(call, message)
 		return
 	}
@@ -280,24 +272,19 @@ func (call *Call) serve(message []byte) {
 		return
 	}
 	call.Run(func(ctx context.Context) (any, error) {
-		return call.method.unary(call.method.impl, ctx, func(v any) error { return s.decode(message, v) }, s.Unary)
+		return call.method.unary(call.method.impl, ctx, func(v any) error { return s.Decode(message, v.(proto.Message)) }, s.Unary)
 	})
 }
 
-// decode counts and decodes a request.
-func (s *Server) decode(message []byte, v any) error {
-	s.received.Add(uint64(len(message)))
-	return s.Decode(message, v.(proto.Message))
-}
-
-// Decode decodes a request for a [Quick], after Config.Check.
-func (s *Server) Decode(request []byte, into proto.Message) error {
+// Decode decodes a request after Config.Check.
+func (s *Server) Decode(request []byte, into proto.Message) (err error) {
 	if s.Check != nil {
-		if err := s.Check(request, into); err != nil {
-			return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
-		}
+		err = s.Check(request, into)
 	}
-	if err := proto.Unmarshal(request, into); err != nil {
+	if err == nil {
+		err = proto.Unmarshal(request, into)
+	}
+	if err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	return nil
@@ -312,45 +299,18 @@ func (call *Call) refuse(code int, err error) {
 	call.end(code, err)
 }
 
-// transport lets handlers set headers and trailers through package grpc.
-type transport struct{ call *Call }
-
-func (t transport) Method() string { return t.call.method.name }
-
-func (t transport) SetHeader(md metadata.MD) error { return t.call.setHeader(md) }
-
-func (t transport) SendHeader(md metadata.MD) error {
-	if err := t.call.setHeader(md); err != nil {
-		return err
+// decompress returns the content of a compressed message, of at most limit bytes.
+func decompress(compressor encoding.Compressor, message []byte, limit int) ([]byte, error) {
+	r, err := compressor.Decompress(bytes.NewReader(message))
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "grpc: failed to decompress the message: %v", err)
 	}
-	c := t.call.conn
-	c.mu.Lock()
-	t.call.head()
-	c.mu.Unlock()
-	c.flushSoon()
-	return nil
-}
-
-func (t transport) SetTrailer(md metadata.MD) error {
-	t.call.setTrailer(md)
-	return nil
-}
-
-// errHeadersSent is the same error as in grpc-go.
-var errHeadersSent = status.Error(codes.Internal, "transport: SendHeader called multiple times")
-
-func (call *Call) setHeader(md metadata.MD) error {
-	call.conn.mu.Lock()
-	defer call.conn.mu.Unlock()
-	if call.headed || call.ended {
-		return errHeadersSent
+	content, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	switch {
+	case err != nil:
+		return nil, status.Errorf(codes.Internal, "grpc: failed to read decompressed data: %v", err)
+	case len(content) > limit:
+		return nil, status.Errorf(codes.ResourceExhausted, "grpc: received message after decompression larger than max %d", limit)
 	}
-	call.header = metadata.Join(call.header, md)
-	return nil
-}
-
-func (call *Call) setTrailer(md metadata.MD) {
-	call.conn.mu.Lock()
-	defer call.conn.mu.Unlock()
-	call.trailer = metadata.Join(call.trailer, md)
+	return content, nil
 }

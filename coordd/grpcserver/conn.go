@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/coordd/clientconn"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/credentials"
@@ -42,7 +43,7 @@ type conn struct {
 	ctx    context.Context // contains the peer; ends with the connection
 	cancel context.CancelFunc
 	secure *tls.ConnectionState // nil without TLS
-	turn   chan struct{}        // capacity 1; held by the connection's one call that competes for room: see AwaitRoom
+	turn   chan struct{}        // capacity 1; held by the connection's one call that competes for room: see Reply.InTurn
 
 	// Owned by the reader.
 	input    *input
@@ -74,7 +75,7 @@ func newConn(s *Server, socket, secured net.Conn, auth credentials.AuthInfo) *co
 	ctx := peer.NewContext(context.Background(), &peer.Peer{Addr: secured.RemoteAddr(), LocalAddr: secured.LocalAddr(), AuthInfo: auth})
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	c.changed, c.space = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
-	c.output = newOutput(c)
+	c.output = output{sendable: firstWindowBytes, initial: firstWindowBytes, framer: http2.NewFramer(queueWriter{c}, nil)}
 	c.tasks = tasks{mu: &c.mu}
 	c.heads = newHeads(s, c.ctx)
 	c.input = &input{conn: c}
@@ -132,7 +133,7 @@ func (c *conn) greet() error {
 	if err := c.settings(first); err != nil {
 		return err
 	}
-	c.watchSilence()
+	c.watchSilence(c.server.PingInterval)
 	return c.nc.SetDeadline(time.Time{})
 }
 
@@ -338,9 +339,9 @@ func (c *conn) begin(id uint32, h *head, ended bool) error {
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 	}
 	call := &Call{
-		Context: h.ctx, conn: c, id: id, method: h.method, compressor: h.compressor, length: h.length, large: h.large, receivable: windowBytes, received: ended,
+		Context: h.ctx, conn: c, id: id, compressor: h.compressor, length: h.length, large: h.large, receivable: windowBytes, received: ended,
 	}
-	call.memory = memory{room: c.server.room, caller: h.ctx, call: call}
+	call.Reply = Reply{server: c.server, method: h.method, call: call, caller: h.ctx}
 	if h.timed {
 		call.deadline = time.Now().Add(h.timeout)
 	}
@@ -360,7 +361,7 @@ func (c *conn) begin(id uint32, h *head, ended bool) error {
 	switch {
 	case h.plain != nil:
 		call.serveHTTP(h.plain)
-	case !h.method.takesOne():
+	case h.method.IsClientStream:
 		call.serveStream(nil)
 	}
 	if ended {
@@ -376,7 +377,7 @@ func (c *conn) begin(id uint32, h *head, ended bool) error {
 // do not block each other.
 func (c *conn) data(f *http2.DataFrame) error {
 	if c.received += int(f.Length); c.received >= windowBytes/4 {
-		c.giveBack(0, c.received)
+		c.control(func(w *http2.Framer) error { return w.WriteWindowUpdate(0, uint32(c.received)) })
 		c.received = 0
 	}
 	call, err := c.receiving(f.StreamID, int(f.Length), f.StreamEnded())
@@ -390,11 +391,6 @@ func (c *conn) data(f *http2.DataFrame) error {
 	call.giveBack(int(f.Length) - len(data)) // padding
 	call.receive(data, f.StreamEnded())
 	return nil
-}
-
-// giveBack widens the client's window for a stream, or for the connection if id is 0.
-func (c *conn) giveBack(id uint32, bytes int) {
-	c.control(func(f *http2.Framer) error { return f.WriteWindowUpdate(id, uint32(bytes)) })
 }
 
 // reset ends a call after a protocol error.
@@ -443,7 +439,7 @@ func (c *conn) close() {
 
 // cut closes the connection at once. The kernel drops unsent data.
 func (c *conn) cut() {
-	if tcp, ok := below[interface{ SetLinger(seconds int) error }](c.socket); ok {
+	if tcp, ok := clientconn.TCP(c.socket); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection has ended
 	}
 	go c.socket.Close() // waits for the reader, which may be the caller
@@ -479,20 +475,6 @@ func (c *conn) closeIfDone() {
 	if c.final && !c.leaving && len(c.calls) == 0 && !c.writing && len(c.queue) == 0 {
 		c.leaving = true
 		_ = c.nc.SetReadDeadline(time.Now().Add(farewell)) // fails only if the connection has ended
-	}
-}
-
-// below returns the first T among a connection and the connections that it wraps.
-func below[T any](nc net.Conn) (found T, ok bool) {
-	for {
-		if found, ok = nc.(T); ok {
-			return found, true
-		}
-		wrapper, wraps := nc.(interface{ NetConn() net.Conn })
-		if !wraps {
-			return found, false
-		}
-		nc = wrapper.NetConn()
 	}
 }
 

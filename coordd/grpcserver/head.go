@@ -105,10 +105,7 @@ func (h *heads) read(block []byte) error {
 		h.kept = 0
 	}
 	h.fields, h.size = h.fields[:0], 0
-	if _, err := h.decoder.Write(block); err != nil {
-		return http2.ConnectionError(http2.ErrCodeCompression)
-	}
-	if err := h.decoder.Close(); err != nil {
+	if _, err := h.decoder.Write(block); err != nil || h.decoder.Close() != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
 	}
 	return nil
@@ -170,7 +167,8 @@ func wellFormed(fields []hpack.HeaderField) bool {
 }
 
 func wellFormedField(f hpack.HeaderField) bool {
-	return httpguts.ValidHeaderFieldValue(f.Value) && (f.IsPseudo() || validName(f.Name) && !isOfConnection(f))
+	validName := httpguts.ValidHeaderFieldName(f.Name) && f.Name == strings.ToLower(f.Name)
+	return httpguts.ValidHeaderFieldValue(f.Value) && (f.IsPseudo() || validName && !isOfConnection(f))
 }
 
 // contentLength returns the content-length, or a negative number if there is none. ok is false if it is invalid.
@@ -187,15 +185,6 @@ func contentLength(fields []hpack.HeaderField) (length int64, ok bool) {
 		length = int64(n)
 	}
 	return length, true
-}
-
-func validName(name string) bool {
-	for _, r := range name {
-		if !httpguts.IsTokenRune(r) || 'A' <= r && r <= 'Z' {
-			return false
-		}
-	}
-	return name != ""
 }
 
 // isOfConnection reports whether a field is forbidden in HTTP/2 because it is specific to a connection.
@@ -307,6 +296,10 @@ func decodeValue(f hpack.HeaderField) (string, error) {
 	return string(value), err
 }
 
+var timeoutUnits = map[byte]time.Duration{
+	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,
+}
+
 // parseTimeout parses a grpc-timeout: at most eight digits and a unit.
 func parseTimeout(s string) (time.Duration, error) {
 	const maxDigits = 8
@@ -316,21 +309,8 @@ func parseTimeout(s string) (time.Duration, error) {
 	case len(s) > maxDigits+1:
 		return 0, fmt.Errorf("transport: timeout string is too long: %q", s)
 	}
-	unit := time.Duration(0)
-	switch s[len(s)-1] {
-	case 'H':
-		unit = time.Hour
-	case 'M':
-		unit = time.Minute
-	case 'S':
-		unit = time.Second
-	case 'm':
-		unit = time.Millisecond
-	case 'u':
-		unit = time.Microsecond
-	case 'n':
-		unit = time.Nanosecond
-	default:
+	unit, ok := timeoutUnits[s[len(s)-1]]
+	if !ok {
 		return 0, fmt.Errorf("transport: timeout unit is not recognized: %q", s)
 	}
 	n, err := strconv.ParseUint(s[:len(s)-1], 10, 64)

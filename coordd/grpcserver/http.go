@@ -3,7 +3,6 @@ package grpcserver
 import (
 	"bufio"
 	"context"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -245,8 +244,3 @@ func (w *response) end() {
 	c.mu.Unlock()
 	c.flushSoon()
 }
-
-var (
-	_ http.Flusher  = (*response)(nil)
-	_ io.ReadCloser = (*requestBody)(nil)
-)

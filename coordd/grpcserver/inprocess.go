@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -27,36 +28,34 @@ type inProcess struct {
 	stream grpc.StreamServerInterceptor
 }
 
-// serverContext returns the handler's context for a call from ctx.
-func (p inProcess) serverContext(ctx context.Context, m *method) (context.Context, *memory) {
-	ctx = grpc.NewContextWithServerTransportStream(ctx, nobody{m.name})
+// begin starts a call from ctx. The caller must call end when the handler has returned.
+func (p inProcess) begin(ctx context.Context, name string) (handlerEnd, error) {
+	m, err := p.server.find(name)
+	if err != nil {
+		return handlerEnd{}, err
+	}
+	if !p.server.begin(nil) {
+		return handlerEnd{}, errStopped
+	}
 	if md, _ := metadata.FromOutgoingContext(ctx); len(md) > 0 {
 		ctx = metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
 	}
-	room := &memory{room: p.server.room, caller: ctx}
-	return context.WithValue(ctx, memoryKey{}, room), room
+	reply := &Reply{server: p.server, method: m, caller: ctx}
+	return handlerEnd{reply, grpc.NewContextWithServerTransportStream(ctx, reply)}, nil
 }
 
-// nobody discards the headers and trailers of a handler.
-type nobody struct{ method string }
-
-func (n nobody) Method() string             { return n.method }
-func (nobody) SetHeader(metadata.MD) error  { return nil }
-func (nobody) SendHeader(metadata.MD) error { return nil }
-func (nobody) SetTrailer(metadata.MD) error { return nil }
+func (p inProcess) end(h handlerEnd) {
+	h.release()
+	p.server.end(nil)
+}
 
 func (p inProcess) Invoke(ctx context.Context, name string, request, response any, options ...grpc.CallOption) error {
-	m, err := p.server.find(name)
+	h, err := p.begin(ctx, name)
 	if err != nil {
 		return err
 	}
-	if !p.server.begin(nil) {
-		return errStopped
-	}
-	defer p.server.end(nil)
-	ctx, memory := p.serverContext(ctx, m)
-	defer memory.release()
-	answer, err := m.unary(m.impl, ctx, func(v any) error {
+	defer p.end(h)
+	answer, err := h.method.unary(h.method.impl, h.ctx, func(v any) error {
 		share(v, request)
 		return nil
 	}, p.unary)
@@ -101,56 +100,32 @@ func statusOf(err error) *status.Status {
 // statusError converts err to the error that a gRPC client gets.
 func statusError(err error) error { return statusOf(err).Err() }
 
-func (p inProcess) NewStream(ctx context.Context, desc *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	m, err := p.server.find(name)
+func (p inProcess) NewStream(caller context.Context, desc *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	h, err := p.begin(caller, name)
 	if err != nil {
 		return nil, err
 	}
-	if !p.server.begin(nil) {
-		return nil, errStopped
-	}
-	caller := ctx
-	ctx, cancel := context.WithCancel(caller)
-	pipe := &pipe{ctx: ctx, requests: make(chan any), responses: make(chan any), closed: make(chan struct{}), ended: make(chan struct{})}
-	handlerContext, memory := p.serverContext(ctx, m)
-	server := &serverEnd{pipe: pipe, ctx: handlerContext, memory: memory}
+	server := &serverEnd{handlerEnd: h, requests: make(chan any), responses: make(chan any), closed: make(chan struct{})}
+	var end context.CancelCauseFunc
+	server.ctx, end = context.WithCancelCause(h.ctx)
 	go func() {
-		defer p.server.end(nil)
-		defer cancel()
-		defer memory.release()
-		if p.stream == nil {
-			err = m.stream(m.impl, server)
-		} else {
-			err = p.stream(m.impl, server, m.streamInfo, m.stream)
-		}
-		pipe.err = io.EOF
-		if err != nil {
-			pipe.err = statusError(err)
-		}
-		close(pipe.ended)
+		defer p.end(h)
+		err := h.method.serveStream(server, p.stream)
+		end(cmp.Or(statusError(err), io.EOF))
 	}()
-	return &clientEnd{pipe: pipe, caller: caller, sendsOne: !desc.ClientStreams}, nil
+	return &clientEnd{server: server, caller: caller, sendsOne: !desc.ClientStreams}, nil
 }
 
-// pipe is a stream in this process. A sender waits until the other end receives.
-type pipe struct {
-	ctx                 context.Context
-	requests, responses chan any
-	closed              chan struct{} // closed when the client has sent its last message
-	ended               chan struct{} // closed when the handler has returned
-	err                 error         // io.EOF or the stream's error; set before ended is closed
-}
-
-// clientEnd is the caller's end. One goroutine may send while another receives.
+// clientEnd is the caller's end of a stream in this process. One goroutine may send while another receives.
 type clientEnd struct {
-	*pipe
+	server    *serverEnd
 	caller    context.Context
 	sendsOne  bool // SendMsg returns no io.EOF, because generated code gets the error from RecvMsg
 	closeOnce sync.Once
 	first     any // response that Header has received
 }
 
-func (c *clientEnd) Context() context.Context { return c.ctx }
+func (c *clientEnd) Context() context.Context { return c.server.ctx }
 func (c *clientEnd) Trailer() metadata.MD     { return nil }
 
 // Header waits for the first response, because gRPC's headers arrive with it. As with grpc-go, only RecvMsg returns the
@@ -167,16 +142,15 @@ func (c *clientEnd) Header() (metadata.MD, error) {
 }
 
 func (c *clientEnd) CloseSend() error {
-	c.closeOnce.Do(func() { close(c.closed) })
+	c.closeOnce.Do(func() { close(c.server.closed) })
 	return nil
 }
 
 func (c *clientEnd) SendMsg(m any) error {
 	select {
-	case c.requests <- m:
+	case c.server.requests <- m:
 		return nil
-	case <-c.ended:
-	case <-c.ctx.Done():
+	case <-c.server.ctx.Done():
 	}
 	if c.sendsOne {
 		return nil
@@ -197,31 +171,25 @@ func (c *clientEnd) RecvMsg(into any) (err error) {
 
 func (c *clientEnd) next() (any, error) {
 	select {
-	case m := <-c.responses:
+	case m := <-c.server.responses:
 		return m, nil
-	case <-c.ended:
-		return nil, c.err
-	case <-c.caller.Done():
-		return nil, statusError(c.caller.Err())
+	case <-c.server.ctx.Done():
+		return nil, cmp.Or(statusError(c.caller.Err()), context.Cause(c.server.ctx))
 	}
 }
 
-// serverEnd is the handler's end.
+// serverEnd is the handler's end. A sender waits until the other end receives. The context ends when the handler has
+// returned; its cause is io.EOF or the handler's error.
 type serverEnd struct {
-	*pipe
-	ctx    context.Context
-	memory *memory
+	handlerEnd
+	requests, responses chan any
+	closed              chan struct{} // closed when the client has sent its last message
 }
-
-func (s *serverEnd) Context() context.Context     { return s.ctx }
-func (s *serverEnd) SetHeader(metadata.MD) error  { return nil }
-func (s *serverEnd) SendHeader(metadata.MD) error { return nil }
-func (s *serverEnd) SetTrailer(metadata.MD)       {}
 
 // SendMsg counts the memory of a message until the next SendMsg: by then, the caller has forwarded the message.
 func (s *serverEnd) SendMsg(m any) error {
-	s.memory.release()
-	if err := s.memory.take(s.ctx, proto.Size(m.(proto.Message))); err != nil {
+	s.release()
+	if err := s.take(s.ctx, proto.Size(m.(proto.Message))); err != nil {
 		return statusError(err)
 	}
 	select {
@@ -233,12 +201,6 @@ func (s *serverEnd) SendMsg(m any) error {
 }
 
 func (s *serverEnd) RecvMsg(into any) error {
-	select {
-	case m := <-s.requests:
-		share(into, m)
-		return nil
-	default:
-	}
 	select {
 	case m := <-s.requests:
 		share(into, m)

@@ -93,15 +93,12 @@ func TestIdleStreamsCountNoMemory(t *testing.T) {
 func large(ctx context.Context, r *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
 	size := int(r.ResponseSize)
 	response := &grpc_testing.SimpleResponse{Payload: payload(size)}
-	err := Reserve(ctx, size)
+	reply := ReplyOf(ctx)
+	err := reply.Reserve(size)
 	if !errors.Is(err, ErrNoRoom) {
 		return response, err
 	}
-	done, err := AwaitRoom(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return response, errors.Join(Reserve(ctx, size), done())
+	return response, reply.InTurn(ctx, func() error { return reply.Reserve(size) })
 }
 
 // TestUnreadResponses checks that responses wait for memory while clients do not read, until the server disconnects
@@ -168,7 +165,7 @@ func TestBuffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, address := listen(t, testConfig(), scripted{unary: func(ctx context.Context, _ *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
-			if !Encodes(ctx) {
+			if !ReplyOf(ctx).Encodes() {
 				return nil, errors.New("the response is not encoded")
 			}
 			b := Buffer(len(want))

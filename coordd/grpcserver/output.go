@@ -37,23 +37,17 @@ type output struct {
 	framer *http2.Framer // appends to queue
 }
 
-func newOutput(c *conn) output {
-	o := output{sendable: firstWindowBytes, initial: firstWindowBytes}
-	o.framer = http2.NewFramer(queueWriter{c}, nil)
-	return o
-}
-
 // queueWriter appends to a connection's queue.
 type queueWriter struct{ conn *conn }
 
 func (w queueWriter) Write(p []byte) (int, error) {
-	w.conn.room()
+	w.conn.getBuffer()
 	w.conn.queue = append(w.conn.queue, p...)
 	return len(p), nil
 }
 
-// room ensures that the queue has a buffer.
-func (o *output) room() {
+// getBuffer ensures that the queue has a buffer.
+func (o *output) getBuffer() {
 	if o.queue == nil {
 		o.buffer = queues.Get().(*[]byte)
 		o.queue = (*o.buffer)[:0]
@@ -62,7 +56,7 @@ func (o *output) room() {
 
 // frame appends the header of a response frame.
 func (o *output) frame(length int, kind http2.FrameType, flags http2.Flags, id uint32) {
-	o.room()
+	o.getBuffer()
 	o.answers++
 	o.queue = append(o.queue, byte(length>>16), byte(length>>8), byte(length), byte(kind), byte(flags), byte(id>>24), byte(id>>16), byte(id>>8), byte(id))
 }
@@ -175,7 +169,7 @@ func (c *conn) wrote() {
 // write writes data from offset n, and then what is queued meanwhile, as fast as the client reads.
 func (c *conn) write(data []byte, n int, buffer *[]byte) {
 	for {
-		held := c.server.room.hold(len(data)-n, c, "")
+		held := c.server.room.prepare(c, "").force(len(data) - n)
 		err := c.writeAll(data[n:])
 		held.release()
 		if err != nil {

@@ -71,15 +71,12 @@ func (c *conn) heard() {
 	}
 }
 
-// watchSilence starts the periodic check for a silent client.
-func (c *conn) watchSilence() {
-	if c.server.PingInterval <= 0 {
-		return
-	}
+// watchSilence makes checkSilence run after the given time, unless the connection has ended or needs no checks.
+func (c *conn) watchSilence(after time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closed {
-		c.keepalive.timer = time.AfterFunc(c.server.PingInterval, c.checkSilence)
+	if c.server.PingInterval > 0 && !c.closed {
+		c.keepalive.timer = time.AfterFunc(after, c.checkSilence)
 	}
 }
 
@@ -98,9 +95,5 @@ func (c *conn) checkSilence() {
 		c.flush()
 		next = s.PingTimeout
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed {
-		k.timer.Reset(next)
-	}
+	c.watchSilence(next)
 }

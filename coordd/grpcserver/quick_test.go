@@ -29,7 +29,7 @@ func TestQuick(t *testing.T) {
 		response := &grpc_testing.SimpleResponse{Payload: payload(int(r.ResponseSize)), Username: string(r.Payload.GetBody())}
 		switch r.ResponseStatus.GetMessage() {
 		case "later":
-			later <- NewTask(c, func() { c.Answer(response, nil) }).Wake
+			later <- c.NewTask(func() { c.Answer(response, nil) }).Wake
 		case "wait":
 			c.Run(func(ctx context.Context) (any, error) {
 				<-ctx.Done()
@@ -82,7 +82,7 @@ func TestReceiveQuickly(t *testing.T) {
 	var quicks atomic.Int64
 	_, address := listen(t, testConfig(), scripted{duplex: func(s duplex) error {
 		large := make(chan struct{}, 1)
-		ReceiveQuickly(s.Context(), func(message []byte) proto.Message {
+		ReplyOf(s.Context()).ReceiveQuickly(func(message []byte) proto.Message {
 			r := new(grpc_testing.StreamingOutputCallRequest)
 			if err := proto.Unmarshal(message, r); err != nil || r.ResponseStatus != nil {
 				return nil // the handler answers

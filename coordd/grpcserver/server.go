@@ -15,8 +15,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,7 +52,7 @@ type Config struct {
 // Server serves gRPC. Its methods may be called concurrently.
 type Server struct {
 	Config
-	services map[string]grpc.ServiceInfo
+	services []string
 	methods  map[string]*method // by full name
 	room     *room
 	partial  *unfinished
@@ -59,7 +61,7 @@ type Server struct {
 
 	mu        sync.Mutex // guards all below
 	stopped   bool
-	listeners map[net.Listener]struct{}
+	listeners []net.Listener
 	conns     map[*conn]struct{}
 	running   sync.WaitGroup // connections and calls in this process; grows only until stopped
 }
@@ -67,13 +69,11 @@ type Server struct {
 // New returns a server without services. Register all services before Serve and InProcess.
 func New(cfg Config) *Server {
 	return &Server{
-		Config:    cfg,
-		services:  map[string]grpc.ServiceInfo{},
-		methods:   map[string]*method{},
-		room:      newRoom(cfg.MaxUnsent, cfg.ShareOf),
-		partial:   &unfinished{bound: cfg.MaxUnfinished},
-		listeners: map[net.Listener]struct{}{},
-		conns:     map[*conn]struct{}{},
+		Config:  cfg,
+		methods: map[string]*method{},
+		room:    &room{bound: int(cfg.MaxUnsent), clients: map[string]*sharer{}},
+		partial: &unfinished{bound: cfg.MaxUnfinished},
+		conns:   map[*conn]struct{}{},
 	}
 }
 
@@ -105,14 +105,13 @@ func (s *Server) Serve(l net.Listener) error {
 		l.Close()
 		return grpc.ErrServerStopped
 	}
-	s.listeners[l] = struct{}{}
+	s.listeners = append(s.listeners, l)
 	s.mu.Unlock()
 	for {
 		nc, err := l.Accept()
 		if err != nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			delete(s.listeners, l)
 			if s.stopped {
 				return nil
 			}
@@ -168,13 +167,10 @@ func (s *Server) end(c *conn) {
 func (s *Server) Stop(ctx context.Context) {
 	s.mu.Lock()
 	s.stopped = true
-	for l := range s.listeners {
+	for _, l := range s.listeners {
 		l.Close()
 	}
-	conns := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	for _, c := range conns {
 		c.drain()

@@ -1,8 +1,7 @@
 package grpcserver
 
 import (
-	"fmt"
-	"reflect"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -12,40 +11,43 @@ import (
 
 // method is a method of a service, either unary or a stream.
 type method struct {
-	name       string // with the name of its service
-	impl       any
-	unary      grpc.MethodHandler
-	unaryInfo  *grpc.UnaryServerInfo
-	quick      Quick // replaces unary; nil: none
-	stream     grpc.StreamHandler
-	streamInfo *grpc.StreamServerInfo
+	grpc.StreamServerInfo // both sides of a unary method do not stream
+	impl                  any
+	unary                 grpc.MethodHandler
+	quick                 Quick // replaces unary; nil: none
+	stream                grpc.StreamHandler
 }
 
-// takesOne reports whether the client sends exactly one message.
-func (m *method) takesOne() bool { return m.unary != nil || !m.streamInfo.IsClientStream }
-
-// RegisterService implements grpc.ServiceRegistrar for generated code.
-func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	if !reflect.TypeOf(impl).Implements(reflect.TypeOf(desc.HandlerType).Elem()) {
-		panic(fmt.Sprintf("grpcserver: %T does not implement %s", impl, desc.ServiceName))
+// serveStream calls the method of a stream through an interceptor, which may be nil.
+func (m *method) serveStream(stream grpc.ServerStream, interceptor grpc.StreamServerInterceptor) error {
+	if interceptor == nil {
+		return m.stream(m.impl, stream)
 	}
-	info := grpc.ServiceInfo{Metadata: desc.Metadata}
+	return interceptor(m.impl, stream, &m.StreamServerInfo, m.stream)
+}
+
+// RegisterService implements grpc.ServiceRegistrar for generated code, whose signatures check the type of impl.
+func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	add := func(name string, m *method) {
+		m.FullMethod, m.impl = "/"+desc.ServiceName+"/"+name, impl
+		s.methods[m.FullMethod] = m
+	}
 	for _, m := range desc.Methods {
-		name := "/" + desc.ServiceName + "/" + m.MethodName
-		s.methods[name] = &method{name: name, impl: impl, unary: m.Handler, unaryInfo: &grpc.UnaryServerInfo{Server: impl, FullMethod: name}}
-		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.MethodName})
+		add(m.MethodName, &method{unary: m.Handler})
 	}
 	for _, m := range desc.Streams {
-		name := "/" + desc.ServiceName + "/" + m.StreamName
-		s.methods[name] = &method{name: name, impl: impl, stream: m.Handler,
-			streamInfo: &grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}}
-		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams})
+		add(m.StreamName, &method{stream: m.Handler, StreamServerInfo: grpc.StreamServerInfo{IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}})
 	}
-	s.services[desc.ServiceName] = info
+	s.services = append(s.services, desc.ServiceName)
 }
 
-// GetServiceInfo returns the services by name, like the method of grpc.Server.
-func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.services }
+// Methods returns the methods of all services.
+func (s *Server) Methods() (all []grpc.StreamServerInfo) {
+	for _, m := range s.methods {
+		all = append(all, m.StreamServerInfo)
+	}
+	return all
+}
 
 // A Quick starts a unary call. It runs on the goroutine that reads the connection, so it must not wait. It calls
 // [Call.Answer], now or later from a [Task] of the call, or [Call.Run] if it must wait. The request is encoded and valid
@@ -65,7 +67,7 @@ func (s *Server) find(name string) (*method, error) {
 	if !rooted || slash < 0 {
 		return nil, status.Errorf(codes.Unimplemented, "malformed method name: %q", name)
 	}
-	if _, ok := s.services[rest[:slash]]; !ok {
+	if !slices.Contains(s.services, rest[:slash]) {
 		return nil, status.Errorf(codes.Unimplemented, "unknown service %v", rest[:slash])
 	}
 	return nil, status.Errorf(codes.Unimplemented, "unknown method %v for service %v", rest[slash+1:], rest[:slash])

@@ -6,9 +6,7 @@ import (
 	"io"
 	"net/http"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
@@ -18,8 +16,7 @@ const smallBytes = 4 << 10
 
 // stream is the server's end of a call whose handler sends or receives several messages.
 type stream struct {
-	call  *Call
-	ctx   context.Context
+	handlerEnd
 	ready chan struct{} // capacity 1; signals that a message or an error may be ready
 
 	plain  bool // the request has no messages: it is not a gRPC call
@@ -44,7 +41,7 @@ const messageBytes = 64
 func (m inbound) bytes() int { return len(m.data) + messageBytes }
 
 func newStream(call *Call, ctx context.Context) *stream {
-	return &stream{call: call, ctx: ctx, ready: make(chan struct{}, 1)}
+	return &stream{handlerEnd: handlerEnd{&call.Reply, ctx}, ready: make(chan struct{}, 1)}
 }
 
 // serveStream starts the handler of a stream. message is the request if the method takes exactly one.
@@ -52,28 +49,15 @@ func (call *Call) serveStream(message []byte) {
 	s, m := call.conn.server, call.method
 	ctx, done := call.blocking()
 	st := newStream(call, ctx)
-	if m.takesOne() {
+	if !m.IsClientStream {
 		st.messages, st.failed = []inbound{{data: message}}, io.EOF
 	} else {
 		call.stream = st
 	}
 	call.run(func() {
 		defer done()
-		if s.Stream == nil {
-			st.finish(m.stream(m.impl, st))
-		} else {
-			st.finish(s.Stream(m.impl, st, m.streamInfo, m.stream))
-		}
+		call.endAndFlush(m.serveStream(st, s.Stream))
 	})
-}
-
-// finish ends the call, unless it has already failed.
-func (st *stream) finish(err error) {
-	c := st.call.conn
-	c.mu.Lock()
-	st.call.end(http.StatusOK, err)
-	c.mu.Unlock()
-	c.flushSoon()
 }
 
 // fail ends a call after an error of the client, and cancels the handler's context.
@@ -93,10 +77,10 @@ func (st *stream) receive(data []byte, ended bool) {
 	call := st.call
 	if st.plain {
 		if len(data) > 0 {
-			st.add(inbound{bytes.Clone(data), len(data)}, nil)
+			st.add(inbound{bytes.Clone(data), len(data)})
 		}
 		if ended {
-			st.add(inbound{}, io.EOF)
+			st.endInput(io.EOF)
 		}
 		return
 	}
@@ -111,28 +95,27 @@ func (st *stream) receive(data []byte, ended bool) {
 		message, rest, err := call.next(data)
 		if err != nil {
 			call.body, st.broken = nil, true
-			st.add(inbound{}, err)
+			st.endInput(err)
 			return
 		}
 		if message == nil {
 			break
 		}
-		size := len(data) - len(rest)
-		if known > 0 || st.receiveNow(message) {
+		switch size := len(data) - len(rest); {
+		case known > 0:
 			call.giveBack(size - known)
-			size = 0
-		}
-		if known > 0 {
-			st.add(inbound{message, 0}, nil)
-		} else if size > 0 {
-			st.add(inbound{bytes.Clone(message), size}, nil)
+			st.add(inbound{message, 0})
+		case st.receiveNow(message):
+			call.giveBack(size)
+		default:
+			st.add(inbound{bytes.Clone(message), size})
 		}
 		data, known = rest, 0
 	}
 	if ended && len(data) > 0 {
-		st.add(inbound{}, errCutOff)
+		st.endInput(errCutOff)
 	} else if ended {
-		st.add(inbound{}, io.EOF)
+		st.endInput(io.EOF)
 	}
 	if known == 0 {
 		data = bytes.Clone(data) // data is in the reader's buffer, which is reused
@@ -143,19 +126,21 @@ func (st *stream) receive(data []byte, ended bool) {
 	}
 }
 
-// add queues a message or an error for the handler. Only the reader calls it.
-func (st *stream) add(m inbound, failed error) {
+// add queues a message for the handler. Only the reader calls it.
+func (st *stream) add(m inbound) {
 	call := st.call
 	call.unfinished()
-	if failed != nil {
-		st.interrupt(failed)
-		return
-	}
 	call.conn.mu.Lock()
 	st.messages = append(st.messages, m)
 	call.waiting += m.bytes()
 	call.conn.mu.Unlock()
 	st.signal()
+}
+
+// endInput is interrupt for the reader.
+func (st *stream) endInput(err error) {
+	st.call.unfinished()
+	st.interrupt(err)
 }
 
 // interrupt makes the handler get an error after the messages that have arrived.
@@ -176,8 +161,8 @@ func (st *stream) signal() {
 	}
 }
 
-// take returns the next message or an error. It returns neither if nothing is ready.
-func (st *stream) take() (m inbound, err error) {
+// poll returns the next message or an error. It returns neither if nothing is ready.
+func (st *stream) poll() (m inbound, err error) {
 	call := st.call
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()
@@ -201,7 +186,7 @@ func (st *stream) take() (m inbound, err error) {
 // next waits for a message or an error.
 func (st *stream) next() (inbound, error) {
 	for {
-		m, err := st.take()
+		m, err := st.poll()
 		if m.data != nil {
 			if st.call.giveBack(m.credit) {
 				st.call.conn.flushSoon()
@@ -214,7 +199,7 @@ func (st *stream) next() (inbound, error) {
 		select {
 		case <-st.ready:
 		case <-st.ctx.Done():
-			return m, status.FromContextError(st.ctx.Err()).Err()
+			return m, statusError(st.ctx.Err())
 		}
 	}
 }
@@ -222,7 +207,8 @@ func (st *stream) next() (inbound, error) {
 func (st *stream) RecvMsg(into any) error {
 	m, err := st.next()
 	if err == nil {
-		err = st.call.conn.server.decode(m.data, into)
+		st.server.received.Add(uint64(len(m.data)))
+		err = st.server.Decode(m.data, into.(proto.Message))
 	}
 	if err != nil && err != io.EOF && st.ctx.Err() == nil {
 		st.fail(err)
@@ -237,7 +223,7 @@ func (st *stream) SendMsg(m any) error {
 	c.mu.Lock()
 	if call.ended {
 		c.mu.Unlock()
-		return status.FromContextError(context.Canceled).Err()
+		return statusError(context.Canceled)
 	}
 	var err error
 	fits := call.fits(size)
@@ -246,7 +232,7 @@ func (st *stream) SendMsg(m any) error {
 	}
 	c.mu.Unlock()
 	if !fits {
-		call.mayWait()
+		call.MayWait()
 		if err = call.take(st.ctx, size); err == nil {
 			err = call.send(st.ctx, message)
 		}
@@ -259,24 +245,18 @@ func (st *stream) SendMsg(m any) error {
 	return nil
 }
 
-func (st *stream) Context() context.Context        { return st.ctx }
-func (st *stream) SetHeader(md metadata.MD) error  { return transport{st.call}.SetHeader(md) }
-func (st *stream) SendHeader(md metadata.MD) error { return transport{st.call}.SendHeader(md) }
-func (st *stream) SetTrailer(md metadata.MD)       { st.call.setTrailer(md) }
-
 // A QuickReceive answers a message of a stream on the goroutine that reads the connection, so it must not wait. It
 // returns nil to leave the message to the stream's handler. Otherwise, its response must be smaller than 4 KiB.
 type QuickReceive func(message []byte) (response proto.Message)
 
-// ReceiveQuickly passes messages of the stream of ctx to quick if they arrive while its handler waits for one.
-func ReceiveQuickly(ctx context.Context, quick QuickReceive) {
-	m, ok := ctx.Value(memoryKey{}).(*memory)
-	if !ok || m.call == nil || m.call.stream == nil {
-		return // a call in this process
+// ReceiveQuickly passes messages of a stream to quick if they arrive while its handler waits for one. It does nothing for a
+// call in this process.
+func (m *Reply) ReceiveQuickly(quick QuickReceive) {
+	if call := m.call; call != nil && call.stream != nil {
+		call.conn.mu.Lock()
+		defer call.conn.mu.Unlock()
+		call.stream.quick = quick
 	}
-	m.call.conn.mu.Lock()
-	defer m.call.conn.mu.Unlock()
-	m.call.stream.quick = quick
 }
 
 // receiveNow tries to answer a message at once. It returns false if the handler must receive the message.
@@ -315,5 +295,3 @@ func (st *stream) receiveNow(message []byte) bool {
 
 // errLargeResponse says that the response of a [QuickReceive] is too large.
 var errLargeResponse = status.Error(codes.Internal, "the response is too large to be sent at once")
-
-var _ grpc.ServerStream = (*stream)(nil)

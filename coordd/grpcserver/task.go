@@ -1,9 +1,6 @@
 package grpcserver
 
-import (
-	"context"
-	"sync"
-)
+import "sync"
 
 // A Task sends messages of a stream whenever another goroutine wakes it. The tasks of a connection take turns on one
 // goroutine. So an event for many streams wakes few goroutines, and its messages leave in few writes.
@@ -17,12 +14,12 @@ type Task struct {
 	busy  bool // the task is in queue.ready or runs
 }
 
-// NewTask returns a task of the stream of ctx. It may still run after the end of the stream.
-func NewTask(ctx context.Context, run func()) *Task {
-	if m, ok := ctx.Value(memoryKey{}).(*memory); ok && m.call != nil {
-		return &Task{run: run, call: m.call, queue: &m.call.conn.tasks}
+// NewTask returns a task of the call. It may still run after the end of the call.
+func (m *Reply) NewTask(run func()) *Task {
+	if m.call == nil {
+		return &Task{run: run, queue: &tasks{mu: new(sync.Mutex)}}
 	}
-	return &Task{run: run, queue: &tasks{mu: new(sync.Mutex)}}
+	return &Task{run: run, call: m.call, queue: &m.call.conn.tasks}
 }
 
 // Wake makes the task run soon. It does not wait.
@@ -106,18 +103,15 @@ func (q *tasks) after(t *Task) (next *Task) {
 	return next
 }
 
-// MayWait must be called before a task of the stream of ctx waits for anything but SendMsg. It lets another goroutine
-// run the connection's other tasks.
-func MayWait(ctx context.Context) {
-	if m, ok := ctx.Value(memoryKey{}).(*memory); ok && m.call != nil {
-		m.call.mayWait()
+// MayWait must be called before a task of the call waits for anything but SendMsg. It lets another goroutine run the
+// connection's other tasks.
+func (m *Reply) MayWait() {
+	if m.call == nil {
+		return
 	}
-}
-
-func (call *Call) mayWait() {
-	c := call.conn
+	c := m.call.conn
 	c.mu.Lock()
-	leads := c.tasks.active != nil && c.tasks.active.call == call
+	leads := c.tasks.active != nil && c.tasks.active.call == m.call
 	if leads {
 		c.tasks.start()
 	}

@@ -15,7 +15,7 @@ func taskStreams(run func(s duplex) error) (_ scripted, tasks chan *Task) {
 	tasks = make(chan *Task)
 	return scripted{duplex: func(s duplex) error {
 		ctx, end := context.WithCancelCause(s.Context())
-		tasks <- NewTask(ctx, func() {
+		tasks <- ReplyOf(ctx).NewTask(func() {
 			if err := run(s); err != nil {
 				end(err)
 			}
@@ -64,7 +64,7 @@ func TestTasksGoOn(t *testing.T) {
 	var waits atomic.Bool
 	service, tasks := taskStreams(func(s duplex) error {
 		if waits.CompareAndSwap(true, false) {
-			MayWait(s.Context())
+			ReplyOf(s.Context()).MayWait()
 			stuck <- struct{}{}
 			<-release
 		}

@@ -6,88 +6,36 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/coordd/wal"
-	"github.com/coordd/coordd/kvcore"
-	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/coordd/membertest"
+	"github.com/coordd/coordd/proto/coordpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/raft/v3/raftpb"
 )
 
 const self = 0xab
 
-type nowhere struct{}
-
-func (nowhere) Send([]*raftpb.Message)       {}
-func (nowhere) ActiveSince(uint64) time.Time { return time.Time{} }
-
-// startMember runs a member in a cluster with these voters and serves its
-// handlers. The other voters do not exist.
-func startMember(t *testing.T, voters ...uint64) (url string) {
+// startMember runs a member and serves its handlers. The other voters of its cluster do not exist.
+func startMember(t *testing.T, others ...uint64) (url string) {
 	t.Helper()
-	return startAlarmed(t, nil, voters...)
+	return startAlarmed(t, nil, others...)
 }
 
 // startAlarmed is startMember with active alarms.
-func startAlarmed(t *testing.T, alarms []*pb.AlarmMember, voters ...uint64) (url string) {
+func startAlarmed(t *testing.T, alarms []*pb.AlarmMember, others ...uint64) (url string) {
 	t.Helper()
-	store, err := kvcore.Open(backend.NewMemory(), kvcore.Defaults())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := store.Bootstrap(1, 1, &raftpb.ConfState{Voters: voters}, nil); err != nil {
-		t.Fatal(err)
-	}
-	fs, dir, first := disk.OS(), filepath.Join(t.TempDir(), "wal"), wal.Position{Index: 1, Term: 1}
-	log, err := wal.Defaults().Create(fs, dir, nil, first, &raftpb.HardState{Term: &first.Term, Vote: new(uint64), Commit: &first.Index})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := log.Close(); err != nil {
-		t.Fatal(err)
-	}
-	log, recovered, err := wal.Defaults().Open(fs, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, err := raftnode.Start(raftnode.Config{
-		ID: self, Tick: 10 * time.Millisecond, ElectionTicks: 10, RequestTimeout: time.Second,
-		CatchUpBytes: 1 << 20, CatchUpEntries: 1000, Log: log, Recovered: recovered, StateMachine: store, Transport: nowhere{},
-		CompactLimit:    1000,
-		Now:             time.Now,
-		InstallSnapshot: func(*raftpb.SnapshotMetadata) error { panic("the only member of a cluster received a snapshot") },
-		Fatal:           func(err error) { t.Errorf("the member failed: %v", err) },
-		Logger:          slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(voters) == 1 {
-		if err := node.ReadIndex(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	caughtUp := make(chan struct{})
-	close(caughtUp)
+	m := membertest.Start(t, membertest.Config{Self: &coordpb.Member{Id: self}, Others: others, Tick: 10 * time.Millisecond})
+	node, store := m.Node, m.Store
 	server := httptest.NewServer(NewHandler(Config{
 		Node: node, Store: store, Alarms: func() []*pb.AlarmMember { return alarms },
 		ServerVersion: "3.7.3", ClusterVersion: "3.7.0", StorageVersion: "3.7.0",
-		RequestTimeout: 100 * time.Millisecond, MaxLag: 100 * time.Millisecond, CaughtUp: caughtUp, Gateway: http.NotFoundHandler(),
+		RequestTimeout: 100 * time.Millisecond, MaxLag: 100 * time.Millisecond, CaughtUp: m.CaughtUp, Gateway: http.NotFoundHandler(),
 		ShareOf: func(context.Context) string { return "" },
-		Metrics: NewRegistry(node, store, nowhere{}.ActiveSince, "3.7.3"), Logger: slog.New(slog.DiscardHandler),
+		Metrics: NewRegistry(node, store, m.ActiveSince, "3.7.3"), Logger: slog.New(slog.DiscardHandler),
 	}))
-	t.Cleanup(func() {
-		server.Close()
-		node.Stop()
-		log.Close()
-		store.Close()
-	})
+	t.Cleanup(server.Close)
 	return server.URL
 }
 
@@ -106,9 +54,9 @@ func get(t *testing.T, url string) (status int, body string) {
 }
 
 func TestHandlers(t *testing.T) {
-	healthy, leaderless := startMember(t, self), startMember(t, self, 2, 3)
-	full := startAlarmed(t, []*pb.AlarmMember{{MemberID: self, Alarm: pb.AlarmType_NOSPACE}}, self)
-	corrupt := startAlarmed(t, []*pb.AlarmMember{{MemberID: 2, Alarm: pb.AlarmType_CORRUPT}}, self)
+	healthy, leaderless := startMember(t), startMember(t, 2, 3)
+	full := startAlarmed(t, []*pb.AlarmMember{{MemberID: self, Alarm: pb.AlarmType_NOSPACE}})
+	corrupt := startAlarmed(t, []*pb.AlarmMember{{MemberID: 2, Alarm: pb.AlarmType_CORRUPT}})
 	for _, c := range []struct {
 		url    string
 		status int
@@ -145,7 +93,7 @@ func TestHandlers(t *testing.T) {
 }
 
 func TestOnlyGet(t *testing.T) {
-	url := startMember(t, self)
+	url := startMember(t)
 	for _, path := range []string{"/health", "/livez", "/readyz", "/readyz/non_learner", "/version"} {
 		for _, method := range []string{http.MethodHead, http.MethodPost} {
 			request, err := http.NewRequestWithContext(t.Context(), method, url+path, nil)
@@ -165,7 +113,7 @@ func TestOnlyGet(t *testing.T) {
 }
 
 func TestHealthIsCounted(t *testing.T) {
-	url := startMember(t, self, 2, 3)
+	url := startMember(t, 2, 3)
 	get(t, url+"/health")
 	get(t, url+"/health?serializable=true")
 	get(t, url+"/readyz?exclude=serializable_read")
@@ -183,7 +131,7 @@ func TestHealthIsCounted(t *testing.T) {
 }
 
 func TestMetrics(t *testing.T) {
-	_, body := get(t, startMember(t, self)+"/metrics")
+	_, body := get(t, startMember(t)+"/metrics")
 	for _, want := range []string{
 		"etcd_server_has_leader 1\n",
 		"etcd_server_is_leader 1\n",

@@ -67,12 +67,12 @@ func (n *Node) applyMessage(m *raftpb.Message) (done bool, err error) {
 			return false, nil
 		}
 		if err := n.applyEntry(e); err != nil {
-			return false, err
+			return false, fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
 		}
 		n.applied.Store(e.GetIndex())
 		n.reads.release(e.GetIndex())
 	}
-	n.feeds.wake()
+	n.wakeFeeds()
 	n.reportApplied(m)
 	if n.cfg.StateMachine.Unflushed() > flushBytes {
 		poke(n.flushNow)
@@ -105,59 +105,57 @@ func (n *Node) applySnapshot(meta *raftpb.SnapshotMetadata) error {
 	}
 	n.applied.Store(meta.GetIndex())
 	n.reads.release(meta.GetIndex())
-	n.feeds.wake()
+	n.wakeFeeds()
 	poke(n.appends.wake)
 	return nil
 }
 
+// applyEntry applies an entry, and answers its requests if they are from this process.
 func (n *Node) applyEntry(e *raftpb.Entry) error {
 	if e.GetTerm() > n.applier.term {
 		n.applier.term = e.GetTerm()
 		n.proposals.abandon(e.GetTerm())
 	}
-	switch {
-	case e.GetType() != raftpb.EntryNormal:
+	if e.GetType() != raftpb.EntryNormal {
 		return n.applyChange(e)
-	case len(e.GetData()) == 0: // a new leader's first entry
-		n.cfg.StateMachine.Apply(e.GetIndex(), e.GetTerm(), nil)
-		return nil
-	default:
-		return n.applyBatch(e)
 	}
-}
-
-func (n *Node) applyBatch(e *raftpb.Entry) error {
-	header, err := coordpb.BatchHeader(e.GetData())
-	if err != nil {
-		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
-	}
-	b := n.proposals.remove(header)
-	reqs, err := requests(b, e.GetData())
-	if err != nil {
-		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
-	}
+	var b *batch
 	begin := n.cfg.Now()
-	n.cfg.StateMachine.SetTime(header.TimeMillis)
-	results := n.cfg.StateMachine.Apply(e.GetIndex(), e.GetTerm(), reqs)
+	results, err := applyBatch(n.cfg.StateMachine, e, func(h coordpb.Header) *batch {
+		b = n.proposals.remove(h)
+		return b
+	})
 	end := n.cfg.Now()
 	if b != nil {
 		b.applying, b.applied = begin, end
-		n.proposals.outcomes.answer(b.calls, func(i int) kvcore.Result { return results[i] })
+		n.answers.answer(b.requests, func(i int) kvcore.Result { return results[i] })
 	}
-	n.noteApply(e.GetIndex(), len(reqs), end.Sub(begin))
-	return nil
+	if len(results) > 0 {
+		n.noteApply(e.GetIndex(), len(results), end.Sub(begin))
+	}
+	return err
 }
 
-// requests returns an entry's requests. For a batch of this process they are already decoded.
-func requests(b *batch, data []byte) ([]proto.Message, error) {
-	if b == nil {
-		return coordpb.DecodeBatch(data)
+// applyBatch applies a normal entry. If own returns its batch, the requests need not be decoded.
+func applyBatch(sm StateMachine, e *raftpb.Entry, own func(coordpb.Header) *batch) ([]kvcore.Result, error) {
+	if len(e.GetData()) == 0 { // a new leader's first entry
+		return sm.Apply(e.GetIndex(), e.GetTerm(), nil), nil
 	}
-	reqs := make([]proto.Message, len(b.calls))
-	for i, c := range b.calls {
-		reqs[i] = c.req
+	header, err := coordpb.BatchHeader(e.GetData())
+	if err != nil {
+		return nil, err
 	}
-	return reqs, nil
+	var reqs []proto.Message
+	if b := own(header); b != nil {
+		reqs = make([]proto.Message, len(b.requests))
+		for i, r := range b.requests {
+			reqs[i] = r.req
+		}
+	} else if reqs, err = coordpb.DecodeBatch(e.GetData()); err != nil {
+		return nil, err
+	}
+	sm.SetTime(header.TimeMillis)
+	return sm.Apply(e.GetIndex(), e.GetTerm(), reqs), nil
 }
 
 // tooMuchUnflushed bounds how much applied state is not on disk. It requests a flush, which wakes the applier.
@@ -182,5 +180,3 @@ func (n *Node) compact() {
 		poke(n.applies.wake)
 	}
 }
-
-var _ StateMachine = (*kvcore.Store)(nil)

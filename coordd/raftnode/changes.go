@@ -46,12 +46,12 @@ func (n *Node) ProposeConfChange(ctx context.Context, req proto.Message) (proto.
 	return r.Response, r.Err
 }
 
-func (n *Node) beginConfChange(req proto.Message) (*call, error) {
+func (n *Node) beginConfChange(req proto.Message) (*request, error) {
 	change, err := confChange(req)
 	if err != nil {
 		return nil, err
 	}
-	c := &call{req: req, since: n.cfg.Now(), result: make(chan kvcore.Result, 1)}
+	c := &request{req: req, since: n.cfg.Now(), result: make(chan kvcore.Result, 1)}
 	if err := n.proposals.addChange(c, change); err != nil {
 		return nil, err
 	}
@@ -76,8 +76,8 @@ func confChange(req proto.Message) (*raftpb.ConfChange, error) {
 	}
 }
 
-// addChange puts the call into its own batch, which becomes the context of the change.
-func (p *proposals) addChange(c *call, change *raftpb.ConfChange) (err error) {
+// addChange puts the request into its own batch, which becomes the context of the change.
+func (p *proposals) addChange(c *request, change *raftpb.ConfChange) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	waiting := 0
@@ -96,7 +96,7 @@ func (p *proposals) addChange(c *call, change *raftpb.ConfChange) (err error) {
 	if change.Context, err = coordpb.AppendBatch(nil, p.origin, p.sequence, []proto.Message{c.req}); err != nil {
 		return err
 	}
-	b := &batch{sequence: p.sequence, calls: []*call{c}, change: change}
+	b := &batch{sequence: p.sequence, requests: []*request{c}, change: change}
 	p.proposed[b.sequence] = b
 	return nil
 }
@@ -135,11 +135,11 @@ func (p *proposals) dueChange(now time.Time, retry time.Duration) *raftpb.ConfCh
 func (n *Node) applyChange(e *raftpb.Entry) error {
 	change, header, result, err := applyChangeTo(n.cfg.StateMachine, e)
 	if err != nil {
-		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
+		return err
 	}
 	if result.Err == nil {
 		cs := n.cfg.StateMachine.ConfState()
-		n.cfg.Logger.Info("members changed", "change", change.GetType().String(), "member", fmt.Sprintf("%x", change.GetNodeId()),
+		n.cfg.Logger.Info("members changed", "change", change.GetType().String(), "member", hex(change.GetNodeId()),
 			"voters", fmt.Sprintf("%x", cs.GetVoters()), "learners", fmt.Sprintf("%x", cs.GetLearners()))
 		poke(n.flushNow) // a new member needs a snapshot whose configuration includes it
 		n.do(func() {    // before raft learns that the entry is applied, and accepts the next change
@@ -151,7 +151,7 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 		})
 	}
 	if b := n.proposals.remove(header); b != nil {
-		n.proposals.outcomes.answer(b.calls, func(int) kvcore.Result { return result })
+		n.answers.answer(b.requests, func(int) kvcore.Result { return result })
 	}
 	return nil
 }

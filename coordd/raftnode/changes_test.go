@@ -231,6 +231,7 @@ func TestLeaderRemovesItself(t *testing.T) {
 // A member was disconnected while it was removed. After it reconnects, it does not disturb the
 // others, and can neither read nor write.
 func TestMemberRemovedWhileCutOff(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 3)
 	leader := n.leader()
 	gone := n.members[leader.id%3+1]

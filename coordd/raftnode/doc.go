@@ -8,7 +8,7 @@
 //	logWriter    the write-ahead log: one write and one fdatasync for all
 //	             waiting appends; then raft can read the entries
 //	applier      the state machine: committed entries in order; answers callers
-//	flusher flushes applied state to the backend and releases old log entries
+//	flusher      flushes applied state to the backend and releases old log entries
 //
 // Each worker is a function that does all pending work, never blocks, and wakes
 // another worker when that one has work. [Start] runs each worker on a

@@ -38,10 +38,7 @@ func newEntryLog(cfg Config) (*entryLog, error) {
 	if err := l.append(cfg.Recovered.Entries); err != nil {
 		return nil, err
 	}
-	last, err := l.LastIndex()
-	if err != nil {
-		return nil, fmt.Errorf("raftnode: last log index: %w", err)
-	}
+	last := start.Index + uint64(len(l.sizes))
 	if last < applied {
 		return nil, fmt.Errorf("raftnode: the log ends at entry %d but the store has applied entry %d: the log lacks acknowledged entries", last, applied)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,17 +28,9 @@ type Feed struct {
 	wake     chan struct{} // capacity 1
 }
 
-// feeds are the open feeds of a node.
-type feeds struct {
-	mu  sync.Mutex
-	all map[*Feed]struct{}
-}
-
-func (f *feeds) wake() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for feed := range f.all {
-		poke(feed.wake)
+func (n *Node) wakeFeeds() {
+	for feed := range n.feeds.Range {
+		poke(feed.(*Feed).wake)
 	}
 }
 
@@ -47,21 +38,12 @@ func (f *feeds) wake() {
 // such index, give 0: the first message then asks it to get this node's store.
 func (n *Node) Feed(observer, applied uint64) *Feed {
 	f := &Feed{node: n, observer: observer, next: applied + 1, wake: make(chan struct{}, 1)}
-	n.feeds.mu.Lock()
-	defer n.feeds.mu.Unlock()
-	if n.feeds.all == nil {
-		n.feeds.all = map[*Feed]struct{}{}
-	}
-	n.feeds.all[f] = struct{}{}
+	n.feeds.Store(f, nil)
 	return f
 }
 
 // Close ends the feed.
-func (f *Feed) Close() {
-	f.node.feeds.mu.Lock()
-	defer f.node.feeds.mu.Unlock()
-	delete(f.node.feeds.all, f)
-}
+func (f *Feed) Close() { f.node.feeds.Delete(f) }
 
 // Wake returns a channel that gets a value when Next may have another message.
 func (f *Feed) Wake() <-chan struct{} { return f.wake }
@@ -159,18 +141,18 @@ func (f *Feed) Answer(m *raftpb.Message) *raftpb.Message {
 	return answer
 }
 
-// noLog is an observer's log. An observer does not vote, so raft needs nothing of it after a restart: the store says
+// NoLog keeps nothing. It is an observer's log: an observer does not vote, so raft needs nothing of it after a restart: the store says
 // which entry comes next.
-type noLog struct{}
+type NoLog struct{}
 
-func (noLog) Save(*raftpb.HardState, []*raftpb.Entry, bool) error { return nil }
-func (noLog) SaveSnapshot(wal.Position) error                     { return nil }
-func (noLog) Release(uint64) error                                { return nil }
-func (noLog) Collectors() []prometheus.Collector                  { return nil }
+func (NoLog) Save(*raftpb.HardState, []*raftpb.Entry, bool) error { return nil }
+func (NoLog) SaveSnapshot(wal.Position) error                     { return nil }
+func (NoLog) Release(uint64) error                                { return nil }
+func (NoLog) Collectors() []prometheus.Collector                  { return nil }
 
 func (cfg Config) asObserver() Config {
 	index, term := cfg.StateMachine.Applied()
-	cfg.Log, cfg.Recovered = noLog{}, &wal.Recovered{Snapshot: wal.Position{Index: index, Term: term}}
+	cfg.Log, cfg.Recovered = NoLog{}, &wal.Recovered{Snapshot: wal.Position{Index: index, Term: term}}
 	return cfg
 }
 

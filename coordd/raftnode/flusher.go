@@ -34,10 +34,7 @@ func (n *Node) runFlushes() {
 }
 
 func (n *Node) flush() error {
-	select {
-	case <-n.removals: // this flush includes them
-	default:
-	}
+	poll(n.removals) // this flush includes them
 	idle := n.cfg.StateMachine.Unflushed() == 0
 	begin := n.cfg.Now()
 	flushed := *n.nextFlush.Swap(new(make(chan struct{})))

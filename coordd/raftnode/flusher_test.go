@@ -53,6 +53,7 @@ func TestEachWaitFlushes(t *testing.T) {
 
 // A compaction continues without writes.
 func TestCompactionGoesOn(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 1)
 	m := n.leader()
 	compacted := make(chan struct{})

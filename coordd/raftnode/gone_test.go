@@ -17,8 +17,8 @@ func TestAbandonedRequestsAreNotProposed(t *testing.T) {
 		cancel()
 		return ctx
 	}()
-	add := func(ctx context.Context) *call {
-		c := &call{ctx: ctx, command: make([]byte, 100), since: time.Now(), result: make(chan kvcore.Result, 1)}
+	add := func(ctx context.Context) *request {
+		c := &request{ctx: ctx, command: make([]byte, 100), since: time.Now(), result: make(chan kvcore.Result, 1)}
 		if err := p.add(c); err != nil {
 			t.Fatal(err)
 		}
@@ -26,10 +26,10 @@ func TestAbandonedRequestsAreNotProposed(t *testing.T) {
 	}
 	first, kept, last := add(gone), add(staying), add(gone)
 	b, _ := p.next(1, time.Now(), time.Now())
-	if b == nil || len(b.calls) != 1 || b.calls[0] != kept {
+	if b == nil || len(b.requests) != 1 || b.requests[0] != kept {
 		t.Fatalf("proposed %v, want only the request whose caller waits", b)
 	}
-	for _, c := range []*call{first, last} {
+	for _, c := range []*request{first, last} {
 		if r := <-c.result; !errors.Is(r.Err, context.Canceled) {
 			t.Errorf("an abandoned request ended with %v, want context.Canceled", r.Err)
 		}

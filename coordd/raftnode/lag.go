@@ -59,10 +59,3 @@ func (n *Node) noteLag(now time.Time) {
 func (n *Node) Lag() Lag {
 	return Lag{Behind: n.lag.behind.Load(), Lost: time.Duration(n.lag.lost.Load())}
 }
-
-func (l *lag) metric() float64 {
-	if l.behind.Load() {
-		return 1
-	}
-	return 0
-}

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"math"
 	"runtime"
 	"time"
@@ -170,7 +169,7 @@ func (n *Node) publishStatus() (changed bool) {
 		return false
 	}
 	clear(n.metrics.heartbeats) // these heartbeats will get no answer
-	n.cfg.Logger.Info("raft state", "state", basic.RaftState.String(), "term", now.Term, "leader", fmt.Sprintf("%x", now.Leader))
+	n.cfg.Logger.Info("raft state", "state", basic.RaftState.String(), "term", now.Term, "leader", hex(now.Leader))
 	close(*n.changed.Swap(new(make(chan struct{}))))
 	return true
 }

@@ -65,7 +65,12 @@ func (n *Node) Collectors() []prometheus.Collector {
 	leaderChanges := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "etcd_server_leader_changes_seen_total",
 		Help: "Times this member saw another leader, the first one too."}, func() float64 { return float64(n.Status().LeaderChanges) })
 	behind := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_apply_behind",
-		Help: "Whether something has been committed for longer than a second and is not applied: 1 or 0."}, n.lag.metric)
+		Help: "Whether something has been committed for longer than a second and is not applied: 1 or 0."}, func() float64 {
+		if n.Lag().Behind {
+			return 1
+		}
+		return 0
+	})
 	return append(n.cfg.Log.Collectors(), pending, behind, leaderChanges, m.proposalsFailed, m.readsFailed, m.readsSlow, m.appliesSlow,
 		m.heartbeatsLate, m.apply, m.flush, m.installing, m.roundTrip, m.sentBytes, m.receivedBytes)
 }
@@ -75,7 +80,7 @@ func (p *proposals) pending() int {
 	defer p.mu.Unlock()
 	n := len(p.waiting)
 	for _, b := range p.proposed {
-		n += len(b.calls)
+		n += len(b.requests)
 	}
 	return n
 }
@@ -99,10 +104,8 @@ func (n *Node) send(msgs []*raftpb.Message) {
 // beat records when heartbeats are sent. It skips a member whose last heartbeat is unanswered.
 func (m *metrics) beat(msgs []*raftpb.Message, now time.Time) {
 	for _, msg := range msgs {
-		if msg.GetType() == raftpb.MsgHeartbeat {
-			if _, ok := m.heartbeats[msg.GetTo()]; !ok {
-				m.heartbeats[msg.GetTo()] = now
-			}
+		if msg.GetType() == raftpb.MsgHeartbeat && m.heartbeats[msg.GetTo()].IsZero() {
+			m.heartbeats[msg.GetTo()] = now
 		}
 	}
 }

@@ -116,7 +116,8 @@ type Node struct {
 	inbox     inbox
 	proposals proposals
 	reads     reads
-	feeds     feeds
+	answers   *answers
+	feeds     sync.Map // has the open Feeds as keys
 	clocks    clocks
 	appends   *queue // to logWriter
 	applies   *queue // to applier
@@ -238,8 +239,8 @@ func newNode(cfg Config) (*Node, error) {
 		stop:      cancel,
 		ctx:       ctx,
 	}
-	n.proposals.outcomes.now, n.proposals.outcomes.metrics = cfg.Now, &n.metrics
-	n.reads.outcomes = &n.proposals.outcomes
+	n.answers = &answers{now: cfg.Now, metrics: &n.metrics}
+	n.proposals.answers, n.reads.answers = n.answers, n.answers
 	n.nextFlush.Store(new(make(chan struct{})))
 	n.changed.Store(new(make(chan struct{})))
 	n.applied.Store(applied)
@@ -362,5 +363,15 @@ func poke(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// poll receives from a channel without waiting.
+func poll[T any](c <-chan T) (v T, received bool) {
+	select {
+	case v = <-c:
+		return v, true
+	default:
+		return v, false
 	}
 }

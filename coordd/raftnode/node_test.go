@@ -68,6 +68,7 @@ func TestReadIndexSeesWhatWasAcknowledged(t *testing.T) {
 }
 
 func TestCutOffLeaderNeitherReadsNorWrites(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 3)
 	old := n.leader()
 	mustPut(t, old, "before")
@@ -192,6 +193,7 @@ func TestStopWhileSnapshotIsInstalled(t *testing.T) {
 // A member may campaign while it applies many entries. It must still have the
 // entries that raft searches, even after a flush.
 func TestCampaignWhileApplying(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 3)
 	leader := n.leader()
 	m := n.members[leader.id%3+1]

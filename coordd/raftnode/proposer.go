@@ -23,26 +23,11 @@ const (
 	maxWaitingBytes = 64 << 20
 )
 
-// call is one request until it has its outcome.
-type call struct {
-	ctx     context.Context // the caller's context
-	req     proto.Message   // nil: the caller waits for a read index
-	command []byte          // encoded req
-	since   time.Time
-	batch   *batch // batch of its last proposal
-
-	// The outcome goes once to result or waiter. After that, the call does not change.
-	result   chan kvcore.Result // capacity 1
-	waiter   Waiter             // if set, it gets the outcome instead of result
-	times    Times              // for the waiter
-	answered bool               // guarded by proposals.mu or reads.mu while the call is there
-}
-
-// batch is a group of calls that share one raft entry.
+// batch is a group of requests that share one raft entry.
 type batch struct {
 	sequence uint64
 	term     uint64 // term of the proposal, unless it is a change
-	calls    []*call
+	requests []*request
 
 	change                      *raftpb.ConfChange // proposed again until it is applied; nil for normal requests
 	proposed, applying, applied time.Time          // the last one of each step; zero until then
@@ -51,16 +36,15 @@ type batch struct {
 // proposals are this member's waiting and proposed requests. Many waiting requests share one entry:
 // see gather.
 type proposals struct {
-	origin uint64 // random number that identifies this process in its entries
+	origin  uint64 // random number that identifies this process in its entries
+	answers *answers
 
 	mu           sync.Mutex
-	waiting      []*call // bound: maxWaiting
-	waitingBytes int     // bound: maxWaitingBytes
-	sequence     uint64  // number of the last batch
+	waiting      []*request // bound: maxWaiting
+	waitingBytes int        // bound: maxWaitingBytes
+	sequence     uint64     // number of the last batch
 	proposed     map[uint64]*batch
 	closed       error
-
-	outcomes outcomes
 }
 
 func newProposals() proposals {
@@ -79,19 +63,21 @@ func randomNumber() uint64 {
 // context's error, or the state machine's error. After ErrTimeout, ErrLeaderChanged, ErrStopped and
 // the context's error, the request may still be applied.
 func (n *Node) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
-	c := &call{ctx: ctx, req: req, result: make(chan kvcore.Result, 1)}
+	return n.ProposeTimed(ctx, req, new(Times))
+}
+
+// ProposeTimed is Propose, and adds the times of the request to times.
+func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Times) (proto.Message, error) {
+	c := &request{ctx: ctx, req: req, result: make(chan kvcore.Result, 1)}
 	if err := n.enqueue(c); err != nil {
 		return nil, err
 	}
 	select {
 	case r := <-c.result:
-		timesOf(ctx).note(c, n.cfg.Now())
-		if c.failed() {
-			n.metrics.proposalsFailed.Inc()
-		}
+		n.answers.note(c, r.Err, times)
 		return r.Response, r.Err
 	case <-ctx.Done():
-		timesOf(ctx).Unsettled += n.cfg.Now().Sub(c.since)
+		times.Unsettled += n.cfg.Now().Sub(c.since)
 		n.metrics.proposalsFailed.Inc()
 		return nil, ctx.Err()
 	}
@@ -100,10 +86,10 @@ func (n *Node) Propose(ctx context.Context, req proto.Message) (proto.Message, e
 // ProposeThen is Propose without waiting. If ctx ends, the waiter gets the error within a tick. If ProposeThen
 // fails, the waiter gets no call.
 func (n *Node) ProposeThen(ctx context.Context, req proto.Message, w Waiter) error {
-	return n.enqueue(&call{ctx: ctx, req: req, waiter: w})
+	return n.enqueue(&request{ctx: ctx, req: req, waiter: w})
 }
 
-func (n *Node) enqueue(c *call) (err error) {
+func (n *Node) enqueue(c *request) (err error) {
 	if c.command, err = coordpb.EncodeCommand(c.req); err != nil {
 		return err
 	}
@@ -115,10 +101,7 @@ func (n *Node) enqueue(c *call) (err error) {
 	return nil
 }
 
-// failed reports whether this member has not applied the request.
-func (c *call) failed() bool { return c.batch == nil || c.batch.applied.IsZero() }
-
-func (p *proposals) add(c *call) error {
+func (p *proposals) add(c *request) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -162,7 +145,7 @@ func (n *Node) proposeWaiting() {
 	}
 }
 
-// next makes a batch of the oldest waiting calls: at most maxMessageBytes, or a single larger call.
+// next makes a batch of the oldest waiting requests: at most maxMessageBytes, or a single larger request.
 // It returns the batch, marked as proposed in term, and its entry's data with the cluster's time.
 func (p *proposals) next(term uint64, now, cluster time.Time) (*batch, []byte) {
 	p.mu.Lock()
@@ -177,45 +160,45 @@ func (p *proposals) next(term uint64, now, cluster time.Time) (*batch, []byte) {
 		count++
 	}
 	p.sequence++
-	b := &batch{sequence: p.sequence, term: term, calls: p.waiting[:count:count], proposed: now}
+	b := &batch{sequence: p.sequence, term: term, requests: p.waiting[:count:count], proposed: now}
 	p.waiting = p.waiting[count:]
 	p.waitingBytes -= size
 	p.proposed[b.sequence] = b
 
 	const headerBytes = 29
 	data := coordpb.AppendHeader(make([]byte, 0, headerBytes+size), p.origin, b.sequence, cluster.UnixMilli())
-	for _, c := range b.calls {
+	for _, c := range b.requests {
 		c.batch = b
 		data = append(data, c.command...)
 	}
 	return b, data
 }
 
-// drop rejects waiting calls whose context has ended, and those from before deadline for a reason. They are in no log,
+// drop rejects waiting requests whose context has ended, and those from before deadline for a reason. They are in no log,
 // so they will never be applied.
 func (p *proposals) drop(deadline time.Time, reason error) {
-	p.waiting = slices.DeleteFunc(p.waiting, func(c *call) bool {
+	p.waiting = slices.DeleteFunc(p.waiting, func(c *request) bool {
 		err := c.ctx.Err()
 		if err == nil && c.since.Before(deadline) {
 			err = reason
 		}
 		if err != nil {
 			p.waitingBytes -= len(c.command)
-			p.outcomes.answerAll([]*call{c}, err)
+			p.answers.answerAll([]*request{c}, err)
 		}
 		return err != nil
 	})
 }
 
-// requeue returns a batch that raft rejected to the front of the waiting calls.
+// requeue returns a batch that raft rejected to the front of the waiting requests.
 func (p *proposals) requeue(b *batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.proposed, b.sequence)
-	for _, c := range b.calls {
+	for _, c := range b.requests {
 		p.waitingBytes += len(c.command)
 	}
-	p.waiting = append(b.calls, p.waiting...)
+	p.waiting = append(b.requests, p.waiting...)
 }
 
 // remove removes and returns a proposed batch of this process, or returns nil.
@@ -248,9 +231,9 @@ func (p *proposals) expire(deadline time.Time, reason error) {
 	defer p.mu.Unlock()
 	p.drop(deadline, reason)
 	p.end(func(b *batch) error {
-		p.outcomes.rejectCanceled(b.calls)
-		switch { // keep the batch until its newest call expires
-		case !b.calls[len(b.calls)-1].since.Before(deadline):
+		p.answers.rejectCanceled(b.requests)
+		switch { // keep the batch until its newest request expires
+		case !b.requests[len(b.requests)-1].since.Before(deadline):
 			return nil
 		case b.proposed.IsZero():
 			return reason
@@ -264,7 +247,7 @@ func (p *proposals) end(reason func(*batch) error) {
 	for sequence, b := range p.proposed {
 		if err := reason(b); err != nil {
 			delete(p.proposed, sequence)
-			p.outcomes.answerAll(b.calls, err)
+			p.answers.answerAll(b.requests, err)
 		}
 	}
 }
@@ -289,7 +272,7 @@ func (p *proposals) fail(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = err
-	p.outcomes.answerAll(p.waiting, err)
+	p.answers.answerAll(p.waiting, err)
 	p.waiting = nil
 	p.end(func(*batch) error { return err })
 }

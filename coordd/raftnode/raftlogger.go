@@ -3,15 +3,11 @@ package raftnode
 import (
 	"fmt"
 	"log/slog"
-
-	"go.etcd.io/raft/v3"
 )
 
 // raftLogger passes raft's log to slog. Raft's info messages become debug
 // messages, because operators do not need them.
 type raftLogger struct{ log *slog.Logger }
-
-var _ raft.Logger = raftLogger{}
 
 func (l raftLogger) Debug(v ...any)              { l.log.Debug(fmt.Sprint(v...)) }
 func (l raftLogger) Debugf(f string, v ...any)   { l.log.Debug(fmt.Sprintf(f, v...)) }

@@ -22,7 +22,7 @@ type readRound struct {
 	index   uint64        // the read index, once known
 	done    chan struct{} // closed when err is set
 	err     error
-	waiters []*call // readers without a waiting goroutine
+	waiters []*request // readers without a waiting goroutine
 }
 
 // reads are this member's read rounds, oldest first: some may wait until their read index is applied, one for raft's
@@ -32,7 +32,7 @@ type reads struct {
 	rounds []*readRound
 	closed error
 
-	outcomes *outcomes // for the waiters
+	answers *answers // for the waiters
 
 	id  uint64 // of the last round sent to raft; starts at random, so that no answer to an earlier process fits; owned by loop
 	age int    // ticks since the last request to raft; owned by loop
@@ -44,32 +44,25 @@ func newReads() reads { return reads{id: randomNumber()} }
 // leader it also proves that the member was still the leader at some moment after the call began. It fails with
 // ErrTimeout, ErrNoLeader, ErrStopped or the context's error.
 func (n *Node) ReadIndex(ctx context.Context) error {
-	begin := n.cfg.Now()
-	err := n.readIndex(ctx)
-	timesOf(ctx).ReadIndex += n.cfg.Now().Sub(begin)
+	round, err := n.joinRound()
+	if round != nil {
+		select {
+		case <-round.done:
+			err = round.err
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
 	if err != nil {
 		n.metrics.readsFailed.Inc()
 	}
 	return err
 }
 
-func (n *Node) readIndex(ctx context.Context) error {
-	round, err := n.joinRound()
-	if err != nil {
-		return err
-	}
-	select {
-	case <-round.done:
-		return round.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // ReadIndexThen is ReadIndex without waiting. If ctx ends, the waiter gets the error within a tick. If ReadIndexThen
 // fails, the waiter gets no call.
 func (n *Node) ReadIndexThen(ctx context.Context, w Waiter) error {
-	c := &call{ctx: ctx, since: n.cfg.Now(), waiter: w}
+	c := &request{ctx: ctx, since: n.cfg.Now(), waiter: w}
 	_, first, err := n.reads.join(c.since, c)
 	if first {
 		poke(n.wake)
@@ -77,17 +70,10 @@ func (n *Node) ReadIndexThen(ctx context.Context, w Waiter) error {
 	return err
 }
 
-// answered is a completed round.
-var answered = func() *readRound {
-	r := &readRound{done: make(chan struct{})}
-	close(r.done)
-	return r
-}()
-
-// joinRound adds a reader to the round that collects readers, or returns a completed round if KnowsAll.
+// joinRound adds a reader to the round that collects readers, or returns no round if KnowsAll.
 func (n *Node) joinRound() (*readRound, error) {
 	if n.KnowsAll() {
-		return answered, nil
+		return nil, nil
 	}
 	round, first, err := n.reads.join(n.cfg.Now())
 	if first {
@@ -97,7 +83,7 @@ func (n *Node) joinRound() (*readRound, error) {
 }
 
 // join adds a reader to the round that collects readers. first says that the reader has started it.
-func (r *reads) join(now time.Time, waiter ...*call) (round *readRound, first bool, err error) {
+func (r *reads) join(now time.Time, waiter ...*request) (round *readRound, first bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed != nil {
@@ -187,7 +173,7 @@ func (r *reads) end(err error, ended func(*readRound) bool) {
 		}
 		round.err = err
 		close(round.done)
-		r.outcomes.answerAll(round.waiters, err)
+		r.answers.answerAll(round.waiters, err)
 		return true
 	})
 }
@@ -197,7 +183,7 @@ func (r *reads) rejectCanceled() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, round := range r.rounds {
-		r.outcomes.rejectCanceled(round.waiters)
+		r.answers.rejectCanceled(round.waiters)
 	}
 }
 

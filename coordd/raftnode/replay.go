@@ -20,17 +20,10 @@ func (n *Node) Entries(after, upTo uint64) (entries []*raftpb.Entry, ok bool) {
 
 // Replay applies a committed entry to a state machine that belongs to no node, with the effect that it has on members.
 func Replay(sm StateMachine, e *raftpb.Entry) (err error) {
-	switch {
-	case e.GetType() != raftpb.EntryNormal:
+	if e.GetType() == raftpb.EntryNormal {
+		_, err = applyBatch(sm, e, func(coordpb.Header) *batch { return nil })
+	} else {
 		_, _, _, err = applyChangeTo(sm, e)
-	case len(e.GetData()) == 0: // a new leader's first entry
-		sm.Apply(e.GetIndex(), e.GetTerm(), nil)
-	default:
-		reqs, failed := coordpb.DecodeBatch(e.GetData())
-		if err = failed; err == nil {
-			sm.SetTime(TimeOf(e))
-			sm.Apply(e.GetIndex(), e.GetTerm(), reqs)
-		}
 	}
 	if err != nil {
 		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)

@@ -71,10 +71,7 @@ func (s *Stepped) Apply() { s.step(s.applies.wake, s.apply) }
 func (s *Stepped) Flush() { s.step(s.flushNow, s.flush) }
 
 func (s *Stepped) step(wake <-chan struct{}, worker func() error) {
-	select {
-	case <-wake:
-	default:
-	}
+	poll(wake)
 	if s.ctx.Err() != nil {
 		return
 	}
@@ -88,19 +85,9 @@ type Begun struct {
 	Done func() (r kvcore.Result, done bool)
 }
 
-// poll receives from a channel without waiting.
-func poll[T any](c <-chan T) (v T, received bool) {
-	select {
-	case v = <-c:
-		return v, true
-	default:
-		return v, false
-	}
-}
-
 // BeginPropose is Propose without waiting.
 func (s *Stepped) BeginPropose(ctx context.Context, req proto.Message) (Begun, error) {
-	c := &call{ctx: ctx, req: req, result: make(chan kvcore.Result, 1)}
+	c := &request{ctx: ctx, req: req, result: make(chan kvcore.Result, 1)}
 	return Begun{func() (kvcore.Result, bool) { return poll(c.result) }}, s.enqueue(c)
 }
 
@@ -114,6 +101,9 @@ func (s *Stepped) BeginConfChange(req proto.Message) (Begun, error) {
 func (s *Stepped) BeginRead() (Begun, error) {
 	round, err := s.joinRound()
 	return Begun{func() (r kvcore.Result, done bool) {
+		if round == nil {
+			return r, true
+		}
 		if _, done = poll(round.done); done {
 			r.Err = round.err
 		}

@@ -5,25 +5,24 @@ import (
 
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 func TestTimesSayWhereARequestWas(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t, 3)
 	leader := n.leader()
-	ctx, times := raftnode.Timed(t.Context())
-	if _, err := put(ctx, leader, "k"); err != nil {
+	times, put := new(raftnode.Times), &pb.PutRequest{Key: []byte("k")}
+	if _, err := leader.node.ProposeTimed(t.Context(), put, times); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.node.ReadIndex(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if times.Queue <= 0 || times.Replicate <= 0 || times.Apply <= 0 || times.ReadIndex <= 0 || times.Unsettled != 0 {
-		t.Errorf("wrong times of a put and a read: %+v", *times)
+	if times.Queue <= 0 || times.Replicate <= 0 || times.Apply <= 0 || times.ReadIndex != 0 || times.Unsettled != 0 {
+		t.Errorf("wrong times of a put: %+v", *times)
 	}
 
 	n.setCut(leader.id, true)
-	ctx, times = raftnode.Timed(t.Context())
-	if _, err := put(ctx, leader, "lost"); err == nil {
+	times = new(raftnode.Times)
+	if _, err := leader.node.ProposeTimed(t.Context(), put, times); err == nil {
 		t.Fatal("a put at a disconnected leader succeeded")
 	}
 	if times.Apply != 0 || times.Queue+times.Replicate <= 0 {

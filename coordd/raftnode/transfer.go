@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
 )
 
 // TransferLeader transfers leadership to a voter and returns when this member sees the new leader.
@@ -26,7 +28,7 @@ func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	if from == to {
 		return nil
 	}
-	n.cfg.Logger.Info("transferring leadership", "from", fmt.Sprintf("%x", from), "to", fmt.Sprintf("%x", to))
+	n.cfg.Logger.Info("transferring leadership", "from", hex(from), "to", hex(to))
 	n.do(func() { n.raw.TransferLeader(to) })
 	for {
 		if _, err := await(ctx, n, changed); err != nil {
@@ -41,4 +43,42 @@ func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 			return errors.Join(ErrTransferFailed, ErrLeaderChanged)
 		}
 	}
+}
+
+// Progress is the leader's knowledge about a member's log.
+type Progress struct {
+	Match   uint64 // last entry that is known to be durable on the member
+	Learner bool
+}
+
+// Progress returns the progress of all members, including this one. It fails with ErrNotLeader on a
+// follower, with ErrStopped or the context's error.
+func (n *Node) Progress(ctx context.Context) (map[uint64]Progress, error) {
+	answer := make(chan map[uint64]Progress, 1)
+	n.do(func() {
+		all := map[uint64]Progress{}
+		if n.raw.BasicStatus().RaftState == raft.StateLeader {
+			n.raw.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+				all[id] = Progress{Match: p.Match, Learner: p.IsLearner}
+			})
+		}
+		answer <- all
+	})
+	all, err := await(ctx, n, answer)
+	if err == nil && len(all) == 0 {
+		return nil, ErrNotLeader
+	}
+	return all, err
+}
+
+// Successor returns the voter that is to take over from a leader: of those that mayLead, the one with the longest log. It
+// asks mayLead in that order, and returns 0 if there is none.
+func Successor(all map[uint64]Progress, leader uint64, mayLead func(id uint64) bool) uint64 {
+	longest := func(a, b uint64) int { return cmp.Or(cmp.Compare(all[b].Match, all[a].Match), cmp.Compare(a, b)) }
+	for _, id := range slices.SortedFunc(maps.Keys(all), longest) {
+		if id != leader && !all[id].Learner && mayLead(id) {
+			return id
+		}
+	}
+	return 0
 }

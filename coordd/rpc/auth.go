@@ -17,7 +17,7 @@ import (
 
 // Authenticate checks a password and returns a token that every member accepts.
 func (s *etcdServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	if err := s.Node.ReadIndex(ctx); err != nil {
+	if err := s.readIndex(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.RequestTimeout, raftnode.ErrTimeout)
@@ -30,9 +30,9 @@ func (s *etcdServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		}
 		if err == nil && s.Tokens.Replicated() {
 			hash := token.Hash(text)
-			_, err = s.Node.Propose(ctx, &coordpb.TokenAssignRequest{
+			_, err = s.Node.ProposeTimed(ctx, &coordpb.TokenAssignRequest{
 				User: r.GetName(), TokenSha256: hash[:], AuthRevision: table.Revision(),
-			})
+			}, timesOf(ctx))
 		}
 		switch {
 		case errors.Is(err, auth.ErrOldRevision):

@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/coordd/token"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -32,20 +30,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
-
-// simpleTokens returns the default token provider of a member.
-func simpleTokens(t testing.TB, store *kvcore.Store) token.Provider {
-	t.Helper()
-	options, err := token.Parse("simple")
-	if err != nil {
-		t.Fatal(err)
-	}
-	provider, err := options.Open(store.Tokens(), time.Minute, time.Now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return provider
-}
 
 // newAuthRig returns a rig with authentication enabled and the user root with password r.
 func newAuthRig(t *testing.T, change func(*Config)) *rig {

@@ -65,7 +65,6 @@ func (s *sentChunks) Send(r *pb.RangeStreamResponse) error {
 func TestRangeStreamEndsAfterRevocation(t *testing.T) {
 	r := newAuthRig(t, nil)
 	root, alice := r.withAlice(t)
-	table := r.store.Auth()
 	if _, err := r.client.UserRevokeRole(root, "alice", "role"); err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +78,7 @@ func TestRangeStreamEndsAfterRevocation(t *testing.T) {
 	}{{alice, auth.ErrDenied, 0}, {root, nil, 1}} {
 		md, _ := metadata.FromOutgoingContext(c.caller)
 		s := &sentChunks{ctx: metadata.NewIncomingContext(t.Context(), md)}
-		err := (&etcdServer{Server: r.server}).sendChunks(&pb.RangeRequest{Key: []byte("mine/a")}, table, s)
+		err := (&etcdServer{Server: r.server}).sendChunks(&pb.RangeRequest{Key: []byte("mine/a")}, s)
 		if !errors.Is(err, c.err) || len(s.sent) != c.sent {
 			t.Errorf("sendChunks returned %v after %d chunks; want %v, %d", err, len(s.sent), c.err, c.sent)
 		}

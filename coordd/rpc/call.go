@@ -2,59 +2,68 @@ package rpc
 
 import (
 	"context"
-	"errors"
+	"time"
 
-	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
 // All unary calls take the same steps:
 //
 //  1. The gate admits the call or refuses it: gate.go.
-//  2. This member may answer now, and the caller may ask: check, identity.go, authorize.go.
-//  3. The service takes the request through the checks, and proposes or reads: checks.go, kv.go.
-//  4. The client gets the answer, and the call is counted: respond, end.
+//  2. This member may answer now, and the caller may ask: accept, identity.go.
+//  3. The service takes the request through the checks, and proposes or reads: checks.go.
+//  4. The client gets the answer, and the call is counted: end.
 //
 // Most calls concern a single key, and wait only for the cluster. They take the steps without a goroutine: quick.go.
 
-// call is an admitted unary call, and the context of its handler. A context of [Server.as] is a call without a method:
-// it only says who makes the calls inside it.
-type call struct {
-	context.Context
+// unaryCall is a unary call from its admission to its answer.
+type unaryCall struct {
 	place
 	server  *Server
 	method  *method
-	request any
-	handler grpc.UnaryHandler // the service's method
-	login   *login            // nil: the metadata and the connection identify the caller, or an outer call
-	reading kvcore.ReadOptions
+	request proto.Message
+	times   raftnode.Times // for the log of slow requests
 }
 
-type callKey struct{}
+// scope is the only value that this package adds to contexts. It cannot be an argument: it must pass the generated
+// handlers of gRPC, etcd's client and the handlers of net/http.
+type scope struct {
+	login *login     // nil: the metadata and the connection identify the caller
+	call  *unaryCall // nil within streams and long calls, whose requests may run in parallel
+}
 
-func (c *call) Value(key any) any {
-	if key == (callKey{}) {
-		return c
+type scopeKey struct{}
+
+func (sc scope) in(ctx context.Context) context.Context {
+	return context.WithValue(ctx, scopeKey{}, sc)
+}
+
+func scopeOf(ctx context.Context) scope {
+	sc, _ := ctx.Value(scopeKey{}).(scope)
+	return sc
+}
+
+// timesOf returns where a handler adds the time that it waits for the cluster.
+func timesOf(ctx context.Context) *raftnode.Times {
+	if c := scopeOf(ctx).call; c != nil {
+		return &c.times
 	}
-	return c.Context.Value(key)
+	return new(raftnode.Times)
 }
 
-// callOf returns the innermost call that a context belongs to, or nil. The next one is callOf(c.Context).
-func callOf(ctx context.Context) *call {
-	c, _ := ctx.Value(callKey{}).(*call)
-	return c
-}
-
-// readOptionsOf returns the options for reads of the innermost call.
-func readOptionsOf(ctx context.Context) kvcore.ReadOptions {
-	if c := callOf(ctx); c != nil {
-		return c.reading
-	}
-	return kvcore.ReadOptions{}
+// readIndex is Node.ReadIndex for a handler.
+func (s *Server) readIndex(ctx context.Context) error {
+	begin := time.Now()
+	defer func() { timesOf(ctx).ReadIndex += time.Since(begin) }()
+	return s.Node.ReadIndex(ctx)
 }
 
 // unary is the interceptor of all calls that have a goroutine from the start.
@@ -63,49 +72,64 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err != nil {
 		return nil, err
 	}
-	c := &call{Context: ctx, place: in, server: s, method: s.methods[info.FullMethod], request: req, handler: handler}
-	c.begin()
-	return c.answer()
+	c := &unaryCall{place: in, server: s, method: s.methods[info.FullMethod], request: req.(proto.Message)}
+	prefix := s.namespaceOf(c.method)
+	c.request = prefix.add(c.request)
+	c.begin(ctx)
+	response, err := c.answer(ctx, handler)
+	if c.end(ctx, err); err != nil {
+		return nil, err
+	}
+	return prefix.remove(response.(proto.Message)), nil
 }
 
-// answer takes a call that may wait through the steps after its admission.
-func (c *call) answer() (any, error) {
-	var times *raftnode.Times
-	c.Context, times = raftnode.Timed(c.Context)
-	response, err := c.checked()
-	c.end(err, times)
-	return response, err
-}
-
-// checked calls the handler after check. Its errors are in wire form. Handlers may return a response with an error: the
-// client gets only the error.
-func (c *call) checked() (any, error) {
-	leave, err := c.server.check(c, c.request, c.method.name)
+// answer calls the handler if the call is accepted. Its errors are in wire form. Handlers may return a response with an
+// error: the client gets only the error.
+func (c *unaryCall) answer(ctx context.Context, handler grpc.UnaryHandler) (any, error) {
+	ctx = scope{scopeOf(ctx).login, c}.in(ctx)
+	leave, err := c.server.accept(ctx, c.method, c.request)
 	if err != nil {
 		return nil, wireError(err)
 	}
 	defer leave()
-	response, err := c.respond()
-	if err != nil {
-		return nil, wireErrorOf(c.method.name, err)
-	}
-	return response, nil
+	response, err := handler(ctx, c.request)
+	return response, wireErrorOf(c.method.name, err)
 }
 
-// check refuses a call that this member may not answer now, or its caller may not make. It counts a call that may last
-// long, such as a stream or a wait for a lock, until leave is called. For a stream, req is nil: its request is not read
-// yet.
-func (s *Server) check(ctx context.Context, req any, method string) (leave func(), err error) {
-	if !isHealth(method) {
+func (c *unaryCall) begin(ctx context.Context) {
+	c.method.started.Add(1)
+	c.method.received.Add(1)
+	c.server.clients.count(ctx, "unary")
+}
+
+// end counts a call that ended, and logs it if it was slow.
+func (c *unaryCall) end(ctx context.Context, err error) {
+	c.leave(ctx.Err() == nil)
+	s, m := c.server, c.method
+	took := s.admits.now().Sub(c.since)
+	m.end(err, took)
+	if err == nil {
+		m.sent.Add(1)
+	}
+	if s.SlowRequest > 0 && took >= s.SlowRequest && !m.waits {
+		c.logSlow(err, took)
+	}
+}
+
+// accept refuses a call that this member may not answer now, or its caller may not make. It counts a call that may last
+// long, such as a stream or a wait for a lock, until leave is called. For a stream, the request is nil: it is not read yet.
+func (s *Server) accept(ctx context.Context, m *method, request proto.Message) (leave func(), err error) {
+	if !m.health {
 		if err := s.awaitOpening(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.serves(ctx, servedByLearner(req, method), servesData(method)); err != nil {
+	r, _ := request.(*pb.RangeRequest)
+	if err := s.serves(ctx, m.byLearner || r.GetSerializable(), m.data); err != nil {
 		return nil, err
 	}
 	whose := ""
-	switch req.(type) {
+	switch request.(type) {
 	case *pb.RangeRequest, *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest: // admission limits them
 	default:
 		whose = s.ShareOf(ctx)
@@ -114,112 +138,86 @@ func (s *Server) check(ctx context.Context, req any, method string) (leave func(
 		return nil, raftnode.ErrTooManyRequests
 	}
 	leave = func() { s.calls.GiveBack(whose, 1) }
-	if err = s.permitCall(ctx, req, method); err != nil {
-		leave()
+	if m.admin {
+		if _, err = s.prepare(ctx, request, !needsNewestUsers(request)); err != nil {
+			leave()
+		}
 	}
 	return leave, err
 }
 
-func (c *call) begin() {
-	c.method.started.Add(1)
-	c.method.received.Add(1)
-	c.server.clients.count(c, "unary")
+// needsNewestUsers reports whether a request is a change whose permission is not checked again when it is applied. So the
+// newest users of the cluster must decide: this member may lag. MemberAdd and MemberRemove see to that themselves.
+func needsNewestUsers(request proto.Message) bool {
+	switch r := request.(type) {
+	case *pb.MemberUpdateRequest, *pb.MemberPromoteRequest:
+		return true
+	case *pb.AlarmRequest:
+		return r.GetAction() != pb.AlarmRequest_GET
+	}
+	return false
 }
 
-// end counts a call that ended, and logs it if it was slow.
-func (c *call) end(err error, times *raftnode.Times) {
-	c.leave(c.Err() == nil)
-	s, m := c.server, c.method
-	took := s.admits.now().Sub(c.since)
-	m.end(err, took)
-	if err == nil {
-		m.sent.Add(1)
-	}
-	if s.SlowRequest > 0 && took >= s.SlowRequest && !waitsByDesign(m.name) {
-		s.slow.log(s.Logger, m.name, c.request, err, took, times)
-	}
-}
+// errNotCaughtUp has a code after which clients try another member.
+var errNotCaughtUp = status.Error(codes.Unavailable, "coordd: this member has not caught up with the cluster yet")
 
-// smallBytes is the size from which responses are counted.
-const smallBytes = 4 << 10
-
-// respond calls the handler. The response to a read reserves memory until the client has received it. If no memory is
-// free, because clients have not read earlier responses, the call waits for memory and then runs the handler again. A
-// waiting call holds no place in the gate, but counts toward its user's share.
-func (c *call) respond() (any, error) {
-	if !isRead(c.request) {
-		return c.handler(c, c.request)
+// awaitOpening waits until this member may answer. Before it has caught up, it may not know a change of users that
+// excludes the caller. A joining member refuses calls until then, because other members can answer. All others let
+// calls wait. If there is no leader for some election timeouts, a member that has served before answers from its own
+// state, with the users that it knows.
+func (s *Server) awaitOpening(ctx context.Context) error {
+	if s.isOpen() {
+		return nil
 	}
-	response, err := c.inRoom()
-	if !errors.Is(err, grpcserver.ErrNoRoom) {
-		return response, err
+	if s.Joins {
+		return errNotCaughtUp
 	}
-	whose, calls := c.server.ShareOf(c), c.server.calls
-	if !calls.Take(whose, 1) {
-		return nil, raftnode.ErrTooManyRequests
-	}
-	defer calls.GiveBack(whose, 1)
-	c.leave(false)
-	done, err := grpcserver.AwaitRoom(c)
-	if err != nil {
-		return nil, err
-	}
-	response, err = c.inRoom()
-	return response, errors.Join(err, done())
-}
-
-// inRoom calls the handler for a read and reserves memory for the response. A read of many keys reserves memory while
-// it reads, and produces encoded responses for gRPC clients.
-func (c *call) inRoom() (any, error) {
-	reserved := 0
-	if readsMany(c.request) {
-		c.reading.Budget = kvcore.NewBudget(func(bytes int) error {
-			reserved += bytes
-			return grpcserver.Reserve(c, bytes)
-		})
-		if grpcserver.Encodes(c) && c.server.Namespace == "" { // only decoded keys can lose the prefix
-			c.reading.Buffer = grpcserver.Buffer
+	timeout := time.After(s.RequestTimeout)
+	for !s.isOpen() {
+		select {
+		case <-s.CaughtUp:
+		case <-time.After(s.ElectionTimeout): // look again whether there is a leader
+		case <-timeout:
+			return errNotCaughtUp
+		case <-s.stopping.Done():
+			return raftnode.ErrStopped
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-	}
-	response, err := c.handler(c, c.request)
-	if err != nil {
-		return nil, err
-	}
-	return response, reserve(c, response, reserved)
-}
-
-// reserve reserves the memory for the response to the call of ctx that is not reserved yet.
-func reserve(ctx context.Context, response any, reserved int) error {
-	if size := sizeOf(response); size >= smallBytes && size > reserved {
-		return grpcserver.Reserve(ctx, size-reserved)
 	}
 	return nil
 }
 
-// sizeOf returns the size of a response, or 0 for a response with one small key, the most frequent kind.
-func sizeOf(response any) int {
-	if r, ok := response.(*pb.RangeResponse); ok && len(r.Kvs) == 1 && len(r.Kvs[0].Key)+len(r.Kvs[0].Value) < smallBytes/2 {
-		return 0
-	}
-	return proto.Size(response.(proto.Message))
-}
-
-// isRead reports whether the request can be handled again.
-func isRead(req any) bool {
-	_, ok := req.(*pb.RangeRequest)
-	return ok || readsMany(req)
-}
-
-// readsMany reports whether the request is a read that may need much memory. Reads in a transaction that writes are
-// not bounded: they run when the log is applied.
-func readsMany(req any) bool {
-	switch r := req.(type) {
-	case *pb.RangeRequest:
-		return len(r.RangeEnd) > 0 && !r.CountOnly
-	case *pb.TxnRequest:
-		return kvcore.IsReadOnly(r)
-	case *pb.LeaseLeasesRequest:
+// isOpen reports whether this member may answer: see awaitOpening. It reads the channel only until the member has caught
+// up, because every call checks.
+func (s *Server) isOpen() bool {
+	if s.open.Load() {
 		return true
 	}
-	return false
+	select {
+	case <-s.CaughtUp:
+		s.open.Store(true)
+		return true
+	default:
+		return s.HasServed && !s.Joins && s.leaderless.Load()
+	}
+}
+
+// serves refuses what this member must not answer now: unless learners may answer it, or if it depends on data in doubt. A
+// learner that the cluster itself has added continues to serve the clients that it had as an observer.
+func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
+	switch status := s.Node.Status(); {
+	case status.Learner && !byLearner && !s.record(s.MemberID).GetKept():
+		return rpctypes.ErrGRPCNotSupportedForLearner
+	case status.Leader == 0 && requiresLeader(ctx):
+		return rpctypes.ErrGRPCNoLeader
+	case data && s.Store.Corrupt(s.MemberID):
+		return kvcore.ErrCorrupt
+	}
+	return nil
+}
+
+func requiresLeader(ctx context.Context) bool {
+	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
+	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }

@@ -57,7 +57,7 @@ func (s *Server) pass(o *operation) error {
 		wait, err := s.examine(o)
 		switch {
 		case errors.Is(err, errNotCurrent):
-			err = s.Node.ReadIndex(o.ctx)
+			err = s.readIndex(o.ctx)
 			o.current = true
 		case wait != nil:
 			err = wait()
@@ -68,6 +68,60 @@ func (s *Server) pass(o *operation) error {
 			return err
 		}
 	}
+}
+
+// commit takes a write through the checks and replicates it.
+func (s *Server) commit(o *operation) (response proto.Message, err error) {
+	for {
+		if err := s.pass(o); err != nil {
+			return nil, err
+		}
+		command, err := o.command()
+		if err != nil {
+			return nil, err
+		}
+		response, err = s.Node.ProposeTimed(o.ctx, command, timesOf(o.ctx))
+		if !s.isOutdated(o, err) {
+			return response, err
+		}
+	}
+}
+
+type headed interface {
+	proto.Message
+	GetHeader() *pb.ResponseHeader
+}
+
+// propose commits a write and completes the header of the response. A refused write has changed nothing.
+func propose[R headed](ctx context.Context, s *Server, r proto.Message) (response R, err error) {
+	m, err := s.commit(&operation{ctx: ctx, request: r})
+	if err != nil {
+		return response, err
+	}
+	response = m.(R)
+	s.fill(response.GetHeader())
+	return response, nil
+}
+
+// prepare takes a request that changes no data through the checks. Unless it is serializable, this member has then applied
+// every write that was acknowledged before. prepare returns the users and roles that decided about the permission.
+func (s *Server) prepare(ctx context.Context, r proto.Message, serializable bool) (*auth.Table, error) {
+	o := operation{ctx: ctx, request: r, reads: true, serializable: serializable, users: s.Store.Auth()}
+	err := s.pass(&o)
+	return o.users, err
+}
+
+// read calls read if the caller may make the request. If users or roles change meanwhile, it checks the permission
+// again: data must not be newer than the permission to read them.
+func (s *Server) read(ctx context.Context, r proto.Message, serializable bool, read func() error) error {
+	table, err := s.prepare(ctx, r, serializable)
+	if err != nil {
+		return err
+	}
+	if err = read(); err == nil && s.Store.Auth() != table {
+		_, _, err = s.authorize(ctx, r)
+	}
+	return err
 }
 
 // isOutdated reports whether a write was refused because users changed after the checks. The caller may still have the
@@ -100,7 +154,7 @@ func (s *Server) isServed(o *operation) (wait func() error, err error) {
 		return func() error { return s.awaitOpening(o.ctx) }, nil
 	}
 	_, ofKey := o.request.(*pb.RangeRequest)
-	return nil, s.serves(o.ctx, o.serializable, ofKey || kvcore.IsChange(o.request)) // see check for other reads
+	return nil, s.serves(o.ctx, o.serializable, ofKey || kvcore.IsChange(o.request)) // see accept for other reads
 }
 
 func (s *Server) isValid(o *operation) (wait func() error, err error) {
@@ -120,7 +174,7 @@ func (s *Server) isCurrent(o *operation) (wait func() error, err error) {
 
 // isPermitted refuses a write only if this member knows the newest users: they may have given the caller the permission.
 func (s *Server) isPermitted(o *operation) (wait func() error, err error) {
-	o.by, o.users, err = s.permit(o.ctx, o.request)
+	o.by, o.users, err = s.authorize(o.ctx, o.request)
 	if !o.current && (errors.Is(err, token.ErrUnknown) || !o.reads && isRefusal(err)) {
 		return nil, errNotCurrent
 	}

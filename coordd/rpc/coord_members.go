@@ -36,7 +36,7 @@ func (s *coordMembers) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.Ser
 	var shownAt time.Time
 	for {
 		now, next, _ := s.members.look(s.askMembers)
-		if err := s.permitHere(ctx, &pb.StatusRequest{}); err != nil {
+		if _, _, err := s.authorize(ctx, &pb.StatusRequest{}); err != nil {
 			return err
 		}
 		if now != shown || time.Since(shownAt) >= viewSilence {
@@ -98,6 +98,9 @@ func (s *Server) askMember(ctx context.Context, view *coordv1.MemberView) {
 	}
 }
 
+// The formats that know a command: see kvcore.Format.
+const limitsFormat, policyFormat = 2, 2
+
 // requireFormat fails unless every member knows the format. A member of an earlier release stops at a command that it
 // does not know. what is the subject of the error, such as "limits".
 func (s *Server) requireFormat(format uint32, what string) error {
@@ -140,7 +143,7 @@ func (s *coordMembers) Defragment(ctx context.Context, r *coordv1.DefragmentRequ
 	switch id := r.GetMemberId(); {
 	case id == s.MemberID:
 		err = s.DefragmentForPeer(ctx, request)
-	case slices.ContainsFunc(s.Store.Members(), func(m *coordpb.Member) bool { return m.GetId() == id }):
+	case s.record(id) != nil:
 		_, err = s.Member(id).Defragment(ctx, request)
 	default:
 		err = kvcore.ErrMemberNotFound
@@ -169,57 +172,46 @@ func (s *Server) vouch(ctx context.Context, r proto.Message) (*coordpb.Caller, e
 	return &coordpb.Caller{User: o.by.User, AuthRevision: o.by.Revision}, err
 }
 
-// permitVouched is permit for a caller whose identity another member has checked.
-func (s *Server) permitVouched(c *coordpb.Caller, r proto.Message) error {
+// handleVouched calls a handler for a caller whose identity another member has checked, if the caller may make the request.
+// Its errors are in the form that clients get.
+func handleVouched[Q proto.Message, R any](ctx context.Context, s *Server, c *coordpb.Caller, handle func(context.Context, Q) (R, error), r Q) error {
 	table := s.Store.Auth()
 	if table.Enabled() && c.GetUser() != "" && c.GetAuthRevision() < table.Revision() {
-		return auth.ErrOldRevision
+		return wireError(auth.ErrOldRevision)
 	}
-	return s.Store.Permit(table, auth.Identity{User: c.GetUser(), Revision: c.GetAuthRevision()}, r)
-}
-
-// MoveLeaderForPeer transfers the leadership for a client of another member. It runs on the leader. Its errors, like
-// those of DefragmentForPeer, are in the form that clients get.
-func (s *Server) MoveLeaderForPeer(ctx context.Context, r *coordpb.MoveLeaderRequest) error {
-	request := &pb.MoveLeaderRequest{TargetID: r.GetTargetId()}
-	err := s.permitVouched(r.GetCaller(), request)
+	err := s.Store.Permit(table, auth.Identity{User: c.GetUser(), Revision: c.GetAuthRevision()}, r)
 	if err == nil {
-		_, err = s.etcd.MoveLeader(ctx, request)
+		_, err = handle(ctx, r)
 	}
 	return wireError(err)
+}
+
+// MoveLeaderForPeer transfers the leadership for a client of another member. It runs on the leader.
+func (s *Server) MoveLeaderForPeer(ctx context.Context, r *coordpb.MoveLeaderRequest) error {
+	return handleVouched(ctx, s, r.GetCaller(), s.etcd.MoveLeader, &pb.MoveLeaderRequest{TargetID: r.GetTargetId()})
 }
 
 // DefragmentForPeer defragments this member's store for a client of another member.
 func (s *Server) DefragmentForPeer(ctx context.Context, r *coordpb.DefragmentRequest) error {
-	request := &pb.DefragmentRequest{}
-	err := s.permitVouched(r.GetCaller(), request)
-	if err == nil {
-		_, err = s.etcd.Defragment(ctx, request)
-	}
-	return wireError(err)
+	return handleVouched(ctx, s, r.GetCaller(), s.etcd.Defragment, &pb.DefragmentRequest{})
 }
 
-// State returns this member's own view of its state.
+// State returns this member's own view of its state. Its requests are the unary calls that have ended, without those that
+// wait for other clients or maintain members.
 func (s *Server) State() *coordv1.MemberState {
-	requests, took := s.methods.answered()
-	return &coordv1.MemberState{
-		Status: s.status(), Alarms: s.Store.Alarms(),
-		Requests: requests, RequestSeconds: took.Seconds(), LeaderChanges: s.Node.Status().LeaderChanges,
+	state := &coordv1.MemberState{
+		Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges,
 		Observers: s.Observers(), Unprotected: s.Unprotected(), Format: kvcore.Format, Zone: s.Zone, Plan: s.VoterPlan(),
 	}
-}
-
-// answered returns how many unary calls have ended, and their total time. It leaves out calls that wait by design and
-// the maintenance of members.
-func (all methods) answered() (calls uint64, took time.Duration) {
-	for name, m := range all {
-		if m.kind != "unary" || waitsByDesign(name) || isUpkeep(name) {
-			continue
+	var took time.Duration
+	for _, m := range s.methods {
+		if m.kind == "unary" && !m.waits && !m.upkeep {
+			state.Requests += m.ended()
+			took += time.Duration(m.nanoseconds.Load())
 		}
-		calls += m.ended()
-		took += time.Duration(m.nanoseconds.Load())
 	}
-	return calls, took
+	state.RequestSeconds = took.Seconds()
+	return state
 }
 
 // pause returns nil after the given time, or the cause if ctx ends first.

@@ -46,6 +46,7 @@ func awaitMember(
 
 // TestObserveMembers checks that an observer gets each member's state and its changes.
 func TestObserveMembers(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	stream := r.observeMembers(t, t.Context())
 	first := awaitMember(t, stream, testMember, func(*coordv1.MemberView) bool { return true })
@@ -74,6 +75,7 @@ func (s silent) State(context.Context, *coordpb.StateRequest, ...grpc.CallOption
 // TestObserveMembersThatDoNotAnswer checks that a member is shown even if it does not answer or does not know the
 // request.
 func TestObserveMembersThatDoNotAnswer(t *testing.T) {
+	t.Parallel()
 	answers := make(chan error, 2)
 	r := newRig(t, func(c *Config) {
 		c.MaxLearners = 1

@@ -43,7 +43,7 @@ func (s *coordSpace) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coord
 		return nil, err
 	}
 	if len(s.Store.Limited(nil)) == 0 { // later changes work while a member is down
-		if err := s.requireFormat(2, "limits"); err != nil {
+		if err := s.requireFormat(limitsFormat, "limits"); err != nil {
 			return nil, err
 		}
 	}

@@ -266,6 +266,7 @@ func TestCoordHoldOutlivesItsStream(t *testing.T) {
 // TestCoordRenewsTheSession checks that even a session with a short TTL is renewed while its stream is open, and that
 // the caller is told.
 func TestCoordRenewsTheSession(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	a := r.acquire(t, t.Context(), &coordv1.LockRequest{Name: "l", TtlSeconds: 2})
 	held := a.granted()
@@ -308,6 +309,7 @@ func TestCoordReportsReleaseRequests(t *testing.T) {
 
 // TestCoordPermissions checks that a call always has exactly the permissions of its caller.
 func TestCoordPermissions(t *testing.T) {
+	t.Parallel()
 	r := newAuthRig(t, nil)
 	root, alice := r.withAlice(t)
 	grant := func(from, to string, kind clientv3.PermissionType) {

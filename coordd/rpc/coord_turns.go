@@ -63,9 +63,7 @@ func (s *coordTurns) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *pb
 			return seen.Header
 		}
 		if !waits {
-			for c := callOf(ctx); c != nil; c = callOf(c.Context) {
-				c.leave(true) // the gate ignores the wait for other clients
-			}
+			scopeOf(ctx).call.leave(true) // the gate ignores the wait for other clients
 			leave, ok := s.acquires(ctx)
 			if !ok {
 				return nil

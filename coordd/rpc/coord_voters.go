@@ -10,9 +10,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// policyFormat is the format that knows the VoterPolicy: see kvcore.Format.
-const policyFormat = 2
-
 // coordVoters implements coord.v1.Voters.
 type coordVoters struct {
 	coordv1.UnimplementedVotersServer
@@ -33,13 +30,13 @@ func (s *coordVoters) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv
 			return nil, err
 		}
 	}
-	response, err := s.Node.Propose(ctx, r)
+	response, err := s.Node.ProposeTimed(ctx, r, timesOf(ctx))
 	kept, _ := response.(*coordv1.KeepResponse)
 	return kept, err
 }
 
 func (s *coordVoters) Plan(ctx context.Context, _ *coordv1.PlanRequest) (*coordv1.PlanResponse, error) {
-	if err := s.permitHere(ctx, &pb.StatusRequest{}); err != nil {
+	if _, _, err := s.authorize(ctx, &pb.StatusRequest{}); err != nil {
 		return nil, err
 	}
 	now := s.Members()
@@ -61,22 +58,12 @@ func (s *coordVoters) Plan(ctx context.Context, _ *coordv1.PlanRequest) (*coordv
 // barRemoved keeps the machine of a member that a client removes from voting again, unless it does not answer: the
 // cluster would give it back its vote.
 func (s *Server) barRemoved(ctx context.Context, id uint64) error {
-	if s.Store.VoterPolicy() == nil || id != s.MemberID && s.ActiveSince(id).IsZero() {
+	name := s.record(id).GetName() // a member that has never started has none
+	if s.Store.VoterPolicy() == nil || name == "" || id != s.MemberID && s.ActiveSince(id).IsZero() {
 		return nil
 	}
-	for _, m := range s.Store.Members() {
-		if m.GetId() == id && m.GetName() != "" { // a member that has never started has no name
-			_, err := s.Node.Propose(ctx, &coordv1.KeepRequest{Bar: []string{m.GetName()}})
-			return err
-		}
-	}
-	return nil
-}
-
-// isKept reports whether the cluster itself has added this member. As a learner, it continues to serve the clients that
-// it had as an observer.
-func (s *Server) isKept() bool {
-	return slices.ContainsFunc(s.Store.Members(), func(m *coordpb.Member) bool { return m.GetId() == s.MemberID && m.GetKept() })
+	_, err := s.Node.ProposeTimed(ctx, &coordv1.KeepRequest{Bar: []string{name}}, timesOf(ctx))
+	return err
 }
 
 // Admit adds an observer as a learner. There is no limit: the learners of an operator must not prevent that a lost voter is

@@ -96,7 +96,7 @@ var wireErrors = []struct{ inside, wire error }{
 var (
 	errTooManyStreams = status.Error(codes.ResourceExhausted, "rpc: this client has too many open acquisitions on this member")
 	errTooManyLeases  = status.Error(codes.ResourceExhausted, "rpc: this client has too many leases from this member; revoke those that it does not need")
-	errTooManyPlaces  = errors.New("rpc: too many holders and waiters to show them all; list single names instead")
+	errTooManyPlaces  = status.Error(codes.ResourceExhausted, "rpc: too many holders and waiters to show them all; list single names instead")
 )
 
 // invalid returns the error of a coord.v1 request that is itself wrong.
@@ -113,7 +113,6 @@ var coordErrors = []struct {
 	{recipes.ErrInvalidName, codes.InvalidArgument},
 	{recipes.ErrWrongToken, codes.InvalidArgument},
 	{fence.ErrMalformed, codes.InvalidArgument},
-	{errTooManyPlaces, codes.ResourceExhausted},
 	{recipes.ErrLocked, codes.AlreadyExists},
 	{recipes.ErrAttemptTaken, codes.AlreadyExists},
 	{recipes.ErrWeightExceedsLimit, codes.FailedPrecondition},

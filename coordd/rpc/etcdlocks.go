@@ -144,7 +144,7 @@ func (s *etcdServer) Observe(r *v3electionpb.LeaderRequest, stream v3electionpb.
 // session calls f with a recipes session that uses the caller's lease and identity. The caller keeps the lease alive.
 // f's context also ends when the server stops.
 func (s *Server) session(ctx context.Context, lease int64, f func(context.Context, *recipes.Session) error) error {
-	ctx, cancel := context.WithCancelCause(s.LongCall(raftnode.Untimed(ctx))) // recipes make requests in parallel
+	ctx, cancel := context.WithCancelCause(s.LongCall(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(s.stopping, func() { cancel(raftnode.ErrStopped) })()
 	client, _ := s.clientFor(ctx)

@@ -4,17 +4,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/token"
 	"github.com/coordd/coordd/kvcore/auth"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // gatewayHeader marks calls from an HTTP gateway. The certificate of such a connection belongs to the gateway, not to
@@ -34,10 +37,11 @@ func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, erro
 	if !table.Enabled() {
 		return auth.Identity{}, table, nil
 	}
-	l := loginOf(ctx)
+	l := scopeOf(ctx).login
 	switch {
 	case l == nil:
-		return s.identifyCaller(ctx)
+		id, err := s.identifyCaller(ctx, table)
+		return id, table, err
 	case l.ended(table):
 		return auth.Identity{}, table, errLoginEnded
 	case !l.named || l.err != nil:
@@ -53,22 +57,19 @@ func (s *Server) User(ctx context.Context) (string, error) {
 	return id.User, wireError(err)
 }
 
-// identifyCaller is identify without the context's login.
-func (s *Server) identifyCaller(ctx context.Context) (id auth.Identity, table *auth.Table, err error) {
-	table = s.Store.Auth()
-	text, ok := tokenOf(ctx)
-	if !ok {
-		name, ok := commonName(ctx)
-		if !ok || !s.ClientCertAuth {
-			return auth.Identity{}, table, nil
+// identifyCaller is identify without the context's login, while users are enabled.
+func (s *Server) identifyCaller(ctx context.Context, table *auth.Table) (auth.Identity, error) {
+	if text, ok := tokenOf(ctx); ok {
+		user, err := s.Tokens.Identify(text, table)
+		if err != nil {
+			return auth.Identity{}, err
 		}
-		return auth.Identity{User: name, Revision: table.Revision()}, table, nil
+		return auth.Identity{User: user, Revision: table.Revision()}, nil
 	}
-	user, err := s.Tokens.Identify(text, table)
-	if err != nil {
-		return auth.Identity{}, table, err
+	if name, ok := commonName(ctx); ok && s.ClientCertAuth {
+		return auth.Identity{User: name, Revision: table.Revision()}, nil
 	}
-	return auth.Identity{User: user, Revision: table.Revision()}, table, nil
+	return auth.Identity{}, nil
 }
 
 // tokenOf returns the token in a call's metadata. gRPC clients and HTTP gateways use different fields.
@@ -109,40 +110,20 @@ type login struct {
 	revision uint64 // of the users for which the calls are permitted; 0: the current one
 }
 
-// as returns a context whose calls have an identity.
-func (s *Server) as(ctx context.Context, l *login) context.Context {
-	return &call{Context: ctx, server: s, login: l}
-}
-
-// loginOf returns the identity of a context of as, or nil.
-func loginOf(ctx context.Context) *login {
-	for c := callOf(ctx); c != nil; c = callOf(c.Context) {
-		if c.login != nil {
-			return c.login
-		}
-	}
-	return nil
-}
-
 // LongCall returns a context that keeps the caller's identity for a long call.
 func (s *Server) LongCall(ctx context.Context) context.Context {
-	if loginOf(ctx) != nil {
-		return ctx
+	if l := scopeOf(ctx).login; l != nil {
+		return scope{login: l}.in(ctx)
 	}
-	table := s.Store.Auth()
-	l := &login{enabled: table.Enabled()}
-	if l.enabled {
-		var id auth.Identity
-		id, table, l.err = s.identifyCaller(ctx)
-		if errors.Is(l.err, token.ErrUnknown) {
-			if l.err = s.Node.ReadIndex(ctx); l.err == nil {
-				id, table, l.err = s.identifyCaller(ctx)
-			}
+	id, table, err := s.identify(ctx)
+	if errors.Is(err, token.ErrUnknown) {
+		if err = s.Node.ReadIndex(ctx); err == nil {
+			id, table, err = s.identify(ctx)
 		}
-		l.named, l.user = id != auth.Identity{}, id.User
-		l.password, _ = table.Login(l.user)
 	}
-	return s.as(ctx, l)
+	l := &login{enabled: table.Enabled(), named: id != auth.Identity{}, user: id.User, err: err}
+	l.password, _ = table.Login(l.user)
+	return scope{login: l}.in(ctx)
 }
 
 // LogIn is LongCall for a caller who proves a user name with its password. An empty password proves nothing: earlier
@@ -172,7 +153,7 @@ func (s *Server) LogIn(ctx context.Context, user, password string) (context.Cont
 	}
 	l := &login{enabled: table.Enabled(), named: true, user: user}
 	l.password, _ = table.Login(user)
-	return s.as(ctx, l), nil
+	return scope{login: l}.in(ctx), nil
 }
 
 // ended reports whether the caller must log in again. It is false for a deleted user: the user's next request is
@@ -203,4 +184,26 @@ func originOf(ctx context.Context) string {
 		return clientconn.Origin(strings.TrimSpace(list[strings.LastIndexByte(list, ',')+1:]))
 	}
 	return ""
+}
+
+// authorize checks whether the caller may make a request, by the users and roles that this member knows. It returns the
+// caller's identity and those users and roles. It does not wait, and fails with token.ErrUnknown as identify does.
+func (s *Server) authorize(ctx context.Context, r proto.Message) (auth.Identity, *auth.Table, error) {
+	if _, ok := r.(*pb.AuthStatusRequest); ok {
+		if _, shown := tokenOf(ctx); !shown {
+			return auth.Identity{}, s.Store.Auth(), nil
+		}
+	}
+	id, table, err := s.identify(ctx)
+	if err == nil {
+		err = s.Store.Permit(table, id, r)
+	}
+	return id, table, err
+}
+
+// isRefusal reports whether an error says that the caller has no permission. After other errors, the permission is
+// unknown.
+func isRefusal(err error) bool {
+	refusals := []error{auth.ErrDenied, auth.ErrInvalidToken, auth.ErrOldRevision, auth.ErrUserEmpty, auth.ErrUserNotFound}
+	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }

@@ -57,7 +57,7 @@ func (s *etcdServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error 
 		}
 	}()
 	method := s.methods[pb.Lease_LeaseKeepAlive_FullMethodName]
-	grpcserver.ReceiveQuickly(ctx, func(message []byte) proto.Message {
+	grpcserver.ReplyOf(ctx).ReceiveQuickly(func(message []byte) proto.Message {
 		if waits.Load() > 0 {
 			return nil
 		}
@@ -89,7 +89,7 @@ func (s *etcdServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error 
 }
 
 func (s *etcdServer) keepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
-	if err := s.permitHere(ctx, r); err != nil {
+	if _, _, err := s.authorize(ctx, r); err != nil {
 		return nil, err
 	}
 	id := r.GetID()
@@ -117,7 +117,10 @@ func (s *etcdServer) keepAliveNow(ctx context.Context, message []byte) proto.Mes
 		return nil
 	}
 	leases := s.LeaderLeases()
-	if _, shortened, _ := leases.Table.Shortened(lease.ID(r.GetID())); shortened || s.permitHere(ctx, r) != nil {
+	if _, shortened, _ := leases.Table.Shortened(lease.ID(r.GetID())); shortened {
+		return nil
+	}
+	if _, _, err := s.authorize(ctx, r); err != nil {
 		return nil
 	}
 	response := &pb.LeaseKeepAliveResponse{Header: s.header(s.Store.Revision()), ID: r.GetID()}

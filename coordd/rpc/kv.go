@@ -5,10 +5,11 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
+	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/kvcore"
-	"github.com/coordd/coordd/kvcore/auth"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -23,80 +24,100 @@ func (s *etcdServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) 
 	return propose[*pb.DeleteRangeResponse](ctx, s.Server, r)
 }
 
-type headed interface {
-	proto.Message
-	GetHeader() *pb.ResponseHeader
+func (s *etcdServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return query(ctx, s.Server, r, r.GetSerializable(), func(options kvcore.ReadOptions) (*pb.RangeResponse, error) {
+		return s.readRange(ctx, r, options)
+	})
 }
 
-// propose commits a write and completes the header of the response. A refused write has changed nothing.
-func propose[R headed](ctx context.Context, s *Server, r proto.Message) (response R, err error) {
-	m, err := s.commit(&operation{ctx: ctx, request: r})
+func (s *Server) readRange(ctx context.Context, r *pb.RangeRequest, options kvcore.ReadOptions) (*pb.RangeResponse, error) {
+	begin := time.Now()
+	response, err := s.Store.RangeWith(ctx, r, options)
+	s.rangeTimes[err == nil].Observe(time.Since(begin).Seconds())
 	if err != nil {
-		return response, err
+		return nil, err
 	}
-	response = m.(R)
-	s.fill(response.GetHeader())
+	s.fill(response.Header)
 	return response, nil
 }
 
-// commit takes a write through the checks and replicates it.
-func (s *Server) commit(o *operation) (response proto.Message, err error) {
-	for {
-		if err := s.pass(o); err != nil {
-			return nil, err
-		}
-		command, err := o.command()
-		if err != nil {
-			return nil, err
-		}
-		response, err = s.Node.Propose(o.ctx, command)
-		if !s.isOutdated(o, err) {
-			return response, err
-		}
-	}
-}
-
-func (s *etcdServer) Range(ctx context.Context, r *pb.RangeRequest) (response *pb.RangeResponse, err error) {
-	err = s.read(ctx, r, r.GetSerializable(), func() (err error) {
-		response, err = s.readRange(ctx, r, readOptionsOf(ctx))
-		return err
-	})
-	return response, err
-}
-
-func (s *etcdServer) Txn(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
+func (s *etcdServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if !kvcore.IsReadOnly(r) {
 		return propose[*pb.TxnResponse](ctx, s.Server, r)
 	}
-	err = s.read(ctx, r, isSerializable(r), func() (err error) {
-		if response, err = s.Store.Txn(ctx, r, readOptionsOf(ctx)); err == nil {
+	return query(ctx, s.Server, r, isSerializable(r), func(options kvcore.ReadOptions) (*pb.TxnResponse, error) {
+		response, err := s.Store.Txn(ctx, r, options)
+		if err == nil {
 			s.fill(response.Header)
 		}
-		return err
+		return response, err
 	})
+}
+
+// query is Server.read for a response that may be large. That reserves memory until the client has received it. If no
+// memory is free, because clients have not read earlier responses, the call waits for memory and then reads again. A
+// waiting call holds no place in the gate, but counts toward its user's share. Reads in a transaction that writes are not
+// bounded: they run when the log is applied.
+func query[R proto.Message](ctx context.Context, s *Server, r proto.Message, serializable bool, read func(kvcore.ReadOptions) (R, error)) (response R, err error) {
+	attempt := func(options kvcore.ReadOptions) (proto.Message, error) {
+		err := s.read(ctx, r, serializable, func() (err error) {
+			response, err = read(options)
+			return err
+		})
+		return response, err
+	}
+	c := scopeOf(ctx).call
+	if c == nil || c.request != r { // a handler reads for itself, and no client gets the response
+		_, err = attempt(kvcore.ReadOptions{})
+		return response, err
+	}
+	reply := grpcserver.ReplyOf(ctx)
+	if err = c.inRoom(reply, attempt); !errors.Is(err, grpcserver.ErrNoRoom) {
+		return response, err
+	}
+	whose := s.ShareOf(ctx)
+	if !s.calls.Take(whose, 1) {
+		return response, raftnode.ErrTooManyRequests
+	}
+	defer s.calls.GiveBack(whose, 1)
+	c.leave(false)
+	err = reply.InTurn(ctx, func() error { return c.inRoom(reply, attempt) })
 	return response, err
 }
 
-// read calls read if the caller may make the request. If users or roles change meanwhile, it checks the permission
-// again: data must not be newer than the permission to read them.
-func (s *Server) read(ctx context.Context, r proto.Message, serializable bool, read func() error) error {
-	table, err := s.prepare(ctx, r, serializable)
+// inRoom reads, and reserves memory for the response. A read of many keys reserves memory while it reads, and produces
+// an encoded response for a gRPC client.
+func (c *unaryCall) inRoom(reply *grpcserver.Reply, read func(kvcore.ReadOptions) (proto.Message, error)) error {
+	var options kvcore.ReadOptions
+	reserved := 0
+	if r, ok := c.request.(*pb.RangeRequest); !ok || len(r.RangeEnd) > 0 && !r.CountOnly {
+		options.Budget = kvcore.NewBudget(func(bytes int) error {
+			reserved += bytes
+			return reply.Reserve(bytes)
+		})
+		if reply.Encodes() && c.server.Namespace == "" { // only decoded keys can lose the prefix
+			options.Buffer = grpcserver.Buffer
+		}
+	}
+	response, err := read(options)
 	if err != nil {
 		return err
 	}
-	if err := read(); err != nil {
-		return err
-	}
-	_, err = s.permitAgain(ctx, r, table)
-	return err
+	return reserve(reply, response, reserved)
 }
 
-// prepare takes a request that changes no data through the checks. Unless it is serializable, this member has then applied
-// every write that was acknowledged before. prepare returns the users and roles that decided about the permission.
-func (s *Server) prepare(ctx context.Context, r proto.Message, serializable bool) (*auth.Table, error) {
-	o := operation{ctx: ctx, request: r, reads: true, serializable: serializable, users: s.Store.Auth()}
-	err := s.pass(&o)
-	return o.users, err
+// smallBytes is the size from which responses are counted.
+const smallBytes = 4 << 10
+
+// reserve reserves the memory for a response that is not reserved yet.
+func reserve(reply *grpcserver.Reply, response proto.Message, reserved int) error {
+	if r, ok := response.(*pb.RangeResponse); ok && len(r.Kvs) == 1 && len(r.Kvs[0].Key)+len(r.Kvs[0].Value) < smallBytes/2 {
+		return nil // the most frequent kind is not measured
+	}
+	if size := proto.Size(response); size >= smallBytes && size > reserved {
+		return reply.Reserve(size - reserved)
+	}
+	return nil
 }
 
 // isSerializable reports whether all operations of a transaction are serializable ranges. A transaction with compares
@@ -136,17 +157,15 @@ func (s *etcdServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamSer
 	case r.GetMinModRevision() != 0, r.GetMaxModRevision() != 0, r.GetMinCreateRevision() != 0, r.GetMaxCreateRevision() != 0:
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
-	table, err := s.prepare(stream.Context(), r, r.GetSerializable())
-	if err != nil {
+	if _, err := s.prepare(stream.Context(), r, r.GetSerializable()); err != nil {
 		return err
 	}
-	return s.sendChunks(r, table, stream)
+	return s.sendChunks(r, stream)
 }
 
-// sendChunks answers with as many messages as necessary, all at the revision of the first. The caller has checked the
-// request with table. If users or roles change, sendChunks checks it again. Only the last message has header, more
-// and count.
-func (s *etcdServer) sendChunks(r *pb.RangeRequest, table *auth.Table, stream pb.KV_RangeStreamServer) error {
+// sendChunks answers with as many messages as necessary, all at the revision of the first. Only the last message has
+// header, more and count.
+func (s *etcdServer) sendChunks(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
 	left := r.GetLimit()
 	if left <= 0 {
 		left = math.MaxInt64
@@ -160,16 +179,18 @@ func (s *etcdServer) sendChunks(r *pb.RangeRequest, table *auth.Table, stream pb
 	ctx := stream.Context()
 	for {
 		chunk.Limit = min(keys, left)
-		options.Budget = s.chunkBudget(keys)
+		if options.Budget = nil; keys > 1 {
+			options.Budget = budgetOf(2*s.MaxRequestBytes, errLargeChunk)
+		}
 		response, err := s.readRange(ctx, chunk, options)
 		if errors.Is(err, errLargeChunk) {
 			keys = (keys + 3) / 4 // values are larger than in the chunks before
 			continue
 		}
-		if err != nil {
-			return err
+		if err == nil {
+			_, _, err = s.authorize(ctx, r) // data must not be newer than the permission to read them
 		}
-		if table, err = s.permitAgain(ctx, r, table); err != nil {
+		if err != nil {
 			return err
 		}
 		if header == nil {
@@ -200,15 +221,11 @@ func (s *etcdServer) sendChunks(r *pb.RangeRequest, table *auth.Table, stream pb
 
 var errLargeChunk = errors.New("rpc: large chunk")
 
-// chunkBudget bounds the memory of a chunk, unless the chunk has one key.
-func (s *etcdServer) chunkBudget(keys int64) *kvcore.Budget {
-	if keys == 1 {
-		return nil
-	}
-	left := 2 * s.MaxRequestBytes
+// budgetOf returns a budget that fails with an error when more than the given bytes are spent.
+func budgetOf(left int, exceeded error) *kvcore.Budget {
 	return kvcore.NewBudget(func(bytes int) error {
 		if left -= bytes; left < 0 {
-			return errLargeChunk
+			return exceeded
 		}
 		return nil
 	})

@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/grpcserver"
-	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -148,27 +149,26 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 	reads := r.server.admits.reads
 	read := func(during func()) error {
 		why := grpcserver.ErrNoRoom
-		c := &call{Context: fromHost(t.Context(), "10.0.0.1"), server: r.server, request: &pb.RangeRequest{RangeEnd: []byte{0}}}
-		c.handler = func(context.Context, any) (any, error) {
-			if !errors.Is(why, grpcserver.ErrNoRoom) {
-				during()
-			}
-			defer func() { why = errors.New("enough") }()
-			return nil, why
+		handler := func(ctx context.Context, req any) (any, error) {
+			return query(ctx, r.server, req.(proto.Message), true, func(kvcore.ReadOptions) (*pb.RangeResponse, error) {
+				if !errors.Is(why, grpcserver.ErrNoRoom) {
+					during()
+				}
+				defer func() { why = errors.New("enough") }()
+				return nil, why
+			})
 		}
-		var err error
-		if c.place, err = r.server.admits.enter(c, pb.KV_Range_FullMethodName); err != nil {
-			t.Fatal(err)
-		}
-		defer c.leave(true)
-		_, err = c.respond()
+		conn := r.server.grpc.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+			return r.server.unary(ctx, req, info, handler)
+		}, nil)
+		_, err := pb.NewKVClient(conn).Range(fromHost(t.Context(), "10.0.0.1"), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		return err
 	}
 	read(func() {
 		if n := reads.underWay.Load(); n != 0 {
 			t.Errorf("the gate counts %d reads after one has waited for memory, want 0", n)
 		}
-		if err := read(func() {}); !errors.Is(err, raftnode.ErrTooManyRequests) {
+		if err := read(func() {}); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Errorf("a read above the user's limit returned %v", err)
 		}
 	})

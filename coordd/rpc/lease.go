@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/lease"
 	"github.com/coordd/coordd/proto/coordpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -225,15 +226,12 @@ func (s *etcdServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveR
 }
 
 func (s *etcdServer) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	response := &pb.LeaseLeasesResponse{}
-	return response, s.read(ctx, r, false, func() error {
-		response.Header = s.header(s.Store.Revision())
-		ids := s.Store.Leases().List()
-		if err := readOptionsOf(ctx).Budget.Spend(len(ids) * leaseStatusBytes); err != nil {
-			return err
+	return query(ctx, s.Server, r, false, func(options kvcore.ReadOptions) (*pb.LeaseLeasesResponse, error) {
+		header, ids := s.header(s.Store.Revision()), s.Store.Leases().List()
+		if err := options.Budget.Spend(len(ids) * leaseStatusBytes); err != nil {
+			return nil, err
 		}
-		response.Leases = statuses(ids)
-		return nil
+		return &pb.LeaseLeasesResponse{Header: header, Leases: statuses(ids)}, nil
 	})
 }
 

@@ -87,6 +87,7 @@ func TestLeaseTimeToLive(t *testing.T) {
 }
 
 func TestLeaseExpires(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *Config) { c.MinLeaseTTLSeconds = 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -139,6 +140,7 @@ func TestRenewalNeedsTheCurrentTerm(t *testing.T) {
 // TestRenewalClearsTheCheckpoint checks that a renewal is answered only when the next leader would also give the
 // lease its full TTL.
 func TestRenewalClearsTheCheckpoint(t *testing.T) {
+	t.Parallel()
 	var passed atomic.Int64 // seconds
 	now := func() time.Time { return time.Now().Add(time.Duration(passed.Load()) * time.Second) }
 	r := newRig(t, func(c *Config) { c.Now = now })

@@ -159,6 +159,7 @@ func useTokens(t *testing.T, c *Config, setting string, now func() time.Time) {
 // TestStreamsOutliveTheirToken checks that locks and watches continue after the token that started them has
 // expired.
 func TestStreamsOutliveTheirToken(t *testing.T) {
+	t.Parallel()
 	var later atomic.Int64 // nanoseconds by which the tokens' clock is ahead
 	r := newAuthRig(t, func(c *Config) {
 		useTokens(t, c, "jwt,sign-method=HS256,priv-key=", func() time.Time { return time.Now().Add(time.Duration(later.Load())) })

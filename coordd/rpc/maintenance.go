@@ -72,7 +72,7 @@ func (s *etcdServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRe
 	if r.GetAction() != pb.AlarmRequest_GET {
 		return propose[*pb.AlarmResponse](ctx, s.Server, r)
 	}
-	if err := s.Node.ReadIndex(ctx); err != nil {
+	if err := s.readIndex(ctx); err != nil {
 		return nil, err
 	}
 	response := &pb.AlarmResponse{Header: s.header(s.Store.Revision())}

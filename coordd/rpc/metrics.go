@@ -3,16 +3,14 @@ package rpc
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"path"
+	"slices"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
 	"github.com/coordd/coordd/coordd/clientconn"
-	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/proto/v3lockpb"
@@ -26,11 +24,20 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// method counts the calls of one RPC. A call looks it up once and only increments counters. Names and labels are used
-// when metrics are collected.
+// method is one RPC: how the server treats its calls, and their counts. A call looks it up once.
 type method struct {
-	name           string // with its service
-	service, kind  string // for labels of metrics
+	name          string // with its service
+	service, kind string // for labels of metrics
+
+	health    bool // it is answered in every state of the member, to everybody
+	admin     bool // accept checks the permission; all other services do that themselves
+	upkeep    bool // it maintains members
+	byLearner bool // a learner may answer, as in etcd
+	waits     bool // it may wait for other clients
+	// data says that its answers depend on keys and leases. A member serves no data while a CORRUPT alarm names it or names
+	// no member. It still serves what an operator needs to examine and repair it.
+	data bool
+
 	started        atomic.Uint64
 	received, sent atomic.Uint64
 	handled        [codes.Unauthenticated + 1]atomic.Uint64 // by status code
@@ -38,28 +45,37 @@ type method struct {
 	seconds        prometheus.Observer                      // nil unless extensive
 }
 
-// methods maps full names to the methods of a server. The map is immutable once the server serves.
-type methods map[string]*method
-
 // kinds names methods by whether the client and the server stream.
 var kinds = map[[2]bool]string{
 	{false, false}: "unary", {true, false}: "client_stream", {false, true}: "server_stream", {true, true}: "bidi_stream",
 }
 
-// newMethods returns the methods of services. seconds is nil unless the time of calls is measured.
-func newMethods(services map[string]grpc.ServiceInfo, seconds *prometheus.HistogramVec) methods {
-	all := methods{}
-	for service, info := range services {
-		for _, i := range info.Methods {
-			m := &method{name: path.Join("/", service, i.Name), service: service}
-			m.kind = kinds[[2]bool{i.IsClientStream, i.IsServerStream}]
-			if seconds != nil {
-				m.seconds = seconds.WithLabelValues(m.kind, service, i.Name)
-			}
-			all[m.name] = m
+// listMethods fills in the methods of the registered services.
+func (s *Server) listMethods() {
+	s.methods = map[string]*method{}
+	s.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "grpc_server_handling_seconds", Help: "Time that calls took on the server.", Buckets: prometheus.DefBuckets,
+	}, []string{"grpc_type", "grpc_service", "grpc_method"})
+	for _, info := range s.grpc.Methods() {
+		m := newMethod(info)
+		if s.methods[m.name] = m; s.Extensive {
+			m.seconds = s.seconds.WithLabelValues(m.kind, m.service, path.Base(m.name))
 		}
 	}
-	return all
+}
+
+func newMethod(info grpc.StreamServerInfo) *method {
+	m := &method{name: info.FullMethod, service: path.Dir(info.FullMethod[1:]), kind: kinds[[2]bool{info.IsClientStream, info.IsServerStream}]}
+	isOneOf := func(names ...string) bool { return slices.Contains(names, m.service) || slices.Contains(names, m.name) }
+	m.health = isOneOf("grpc.health.v1.Health")
+	m.admin = isOneOf("etcdserverpb.Cluster", "etcdserverpb.Maintenance")
+	m.upkeep = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters")
+	m.data = !m.health && !m.admin && !m.upkeep && !isOneOf("etcdserverpb.Auth")
+	m.byLearner = isOneOf(pb.Maintenance_Status_FullMethodName, pb.Maintenance_Snapshot_FullMethodName,
+		coordv1.Members_Observe_FullMethodName, coordv1.Voters_Plan_FullMethodName)
+	m.waits = isOneOf(v3lockpb.Lock_Lock_FullMethodName, v3electionpb.Election_Campaign_FullMethodName,
+		coordv1.Barriers_Wait_FullMethodName, coordv1.Turns_Enter_FullMethodName)
+	return m
 }
 
 func (m *method) end(err error, took time.Duration) {
@@ -83,22 +99,8 @@ func newRangeTimes() *prometheus.HistogramVec {
 	}, []string{"success"})
 }
 
-func (s *Server) readRange(ctx context.Context, r *pb.RangeRequest, options kvcore.ReadOptions) (*pb.RangeResponse, error) {
-	begin := time.Now()
-	response, err := s.Store.RangeWith(ctx, r, options)
-	s.rangeTimes[err == nil].Observe(time.Since(begin).Seconds())
-	if err != nil {
-		return nil, err
-	}
-	s.fill(response.Header)
-	return response, nil
-}
-
 // Collectors returns the server's metrics.
 func (s *Server) Collectors() []prometheus.Collector {
-	if s.seconds == nil {
-		return []prometheus.Collector{s, s.ranges}
-	}
 	return []prometheus.Collector{s, s.ranges, s.seconds}
 }
 
@@ -218,22 +220,14 @@ type slowLog struct {
 	lines clientconn.Sparse
 }
 
-// waitsByDesign reports whether calls of a method may wait for other clients.
-func waitsByDesign(method string) bool {
-	return method == v3lockpb.Lock_Lock_FullMethodName || method == v3electionpb.Election_Campaign_FullMethodName ||
-		method == coordv1.Barriers_Wait_FullMethodName || method == coordv1.Turns_Enter_FullMethodName
-}
-
-func (l *slowLog) log(log *slog.Logger, method string, req any, err error, took time.Duration, t *raftnode.Times) {
+func (c *unaryCall) logSlow(err error, took time.Duration) {
+	l, t := &c.server.slow, c.times
 	l.count.Add(1)
 	skipped, ok := l.lines.Turn(time.Now(), slowLogInterval)
 	if !ok {
 		return
 	}
-	attrs := []any{"method", method, "took", took, "request", summary(req)}
-	if m, ok := req.(proto.Message); ok {
-		attrs = append(attrs, "bytes", proto.Size(m))
-	}
+	attrs := []any{"method", c.method.name, "took", took, "request", summary(c.request), "bytes", proto.Size(c.request)}
 	rest := took
 	for _, part := range []struct {
 		name string
@@ -253,11 +247,11 @@ func (l *slowLog) log(log *slog.Logger, method string, req any, err error, took 
 	if skipped > 0 {
 		attrs = append(attrs, "more_not_shown", skipped)
 	}
-	log.Warn("slow request", attrs...)
+	c.server.Logger.Warn("slow request", attrs...)
 }
 
 // summary describes a request by its keys, without values and passwords.
-func summary(req any) string {
+func summary(req proto.Message) string {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
 		return fmt.Sprintf("%s limit %d", keys(r.GetKey(), r.GetRangeEnd()), r.GetLimit())

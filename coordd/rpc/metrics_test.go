@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
@@ -17,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 )
 
 // slowRig logs every unary call as slow.
@@ -99,7 +99,7 @@ func TestSlowRequestsLogTheirPhases(t *testing.T) {
 }
 
 func TestPasswordsAreNotLogged(t *testing.T) {
-	for _, r := range []any{
+	for _, r := range []proto.Message{
 		&pb.AuthenticateRequest{Name: "root", Password: "secret"},
 		&pb.AuthUserAddRequest{Name: "user", Password: "secret", HashedPassword: "secret"},
 		&pb.AuthUserChangePasswordRequest{Name: "user", Password: "secret", HashedPassword: "secret"},
@@ -135,21 +135,6 @@ func TestVersionsOfClientsAreBounded(t *testing.T) {
 	if len(series) != maxVersions+1 || counts["unknown unary"] != 2 || counts["3.0 stream"] != 1 || counts["unknown stream"] != maxVersions+1 {
 		t.Errorf("the version labels have %d series: %v", len(series), counts)
 	}
-}
-
-func TestSlowRequestsAreNotAllLogged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var l clientconn.Sparse
-		for i := range 1000 {
-			if _, ok := l.Turn(time.Now(), slowLogInterval); ok != (i == 0) {
-				t.Fatalf("request %d at the same time: logged %t", i, ok)
-			}
-		}
-		time.Sleep(slowLogInterval)
-		if skipped, ok := l.Turn(time.Now(), slowLogInterval); !ok || skipped != 999 {
-			t.Errorf("after the interval: logged %t, with %d skipped; want 999", ok, skipped)
-		}
-	})
 }
 
 func TestMethodsAreCounted(t *testing.T) {

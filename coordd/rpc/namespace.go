@@ -2,65 +2,43 @@ package rpc
 
 import (
 	"bytes"
-	"context"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // namespace is a prefix that the server adds to the keys in requests and removes from the keys in responses. It covers
-// the services of servesData. Other services name whole keys, as behind etcd's gRPC proxy: permissions of roles,
+// the methods of method.data. Other services name whole keys, as behind etcd's gRPC proxy: permissions of roles,
 // backups and hashes.
 type namespace string
 
-// unary returns an interceptor that converts messages around next.
-func (n namespace) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		if !servesData(info.FullMethod) {
-			return next(ctx, req, info, handler)
-		}
-		response, err := next(ctx, n.request(reflected(req)).Interface(), info, handler)
-		if err != nil {
-			return nil, err
-		}
-		return n.response(reflected(response)).Interface(), nil
+func (s *Server) namespaceOf(m *method) namespace {
+	if !m.data {
+		return ""
 	}
+	return namespace(s.Namespace)
 }
 
-func (n namespace) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
-	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		if servesData(info.FullMethod) {
-			stream = namespaceStream{stream, n}
-		}
-		return next(srv, stream, info, handler)
+// add returns a client's message with whole keys.
+func (n namespace) add(m proto.Message) proto.Message {
+	if n == "" {
+		return m
 	}
+	return n.request(m.ProtoReflect()).Interface()
 }
 
-type namespaceStream struct {
-	grpc.ServerStream
-	namespace namespace
-}
-
-func (s namespaceStream) RecvMsg(m any) error {
-	received := reflected(m).New()
-	if err := s.ServerStream.RecvMsg(received.Interface()); err != nil {
-		return err
+// remove returns a server's message as clients see it.
+func (n namespace) remove(m proto.Message) proto.Message {
+	if n == "" {
+		return m
 	}
-	proto.Reset(m.(proto.Message))
-	copyFields(reflected(m), s.namespace.request(received), func(m protoreflect.Message) protoreflect.Message { return m })
-	return nil
+	return n.response(m.ProtoReflect()).Interface()
 }
 
-func (s namespaceStream) SendMsg(m any) error {
-	return s.ServerStream.SendMsg(s.namespace.response(reflected(m)).Interface())
-}
-
-func reflected(m any) protoreflect.Message { return m.(proto.Message).ProtoReflect() }
-
-// copyFields copies the fields of a message, and the messages in it with part. It shares all other contents.
-func copyFields(to, from protoreflect.Message, part func(protoreflect.Message) protoreflect.Message) {
+// copyOf copies the fields of a message, and the messages in it with part. It shares all other contents.
+func copyOf(from protoreflect.Message, part func(protoreflect.Message) protoreflect.Message) protoreflect.Message {
+	to := from.New()
 	from.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
 		case field.Message() == nil:
@@ -75,23 +53,23 @@ func copyFields(to, from protoreflect.Message, part func(protoreflect.Message) p
 		}
 		return true
 	})
+	return to
 }
 
 // request returns a copy of a client's message with the prefix before every key, range end and name of a lock or
 // election. Empty keys stay empty, so that the service refuses them; only in a watch they mean the first key.
 func (n namespace) request(m protoreflect.Message) protoreflect.Message {
-	to := m.New()
-	copyFields(to, m, n.request)
+	to := copyOf(m, n.request)
 	fields := m.Descriptor().Fields()
 	if f := fields.ByName("name"); f != nil {
-		to.Set(f, n.add(m.Get(f).Bytes()))
+		to.Set(f, n.prefixed(m.Get(f).Bytes()))
 	}
 	if f := fields.ByName("key"); f != nil {
 		switch key := m.Get(f).Bytes(); {
 		case len(key) > 0:
-			to.Set(f, n.add(key))
+			to.Set(f, n.prefixed(key))
 		case m.Descriptor().Name() == "WatchCreateRequest":
-			to.Set(f, n.add([]byte{0}))
+			to.Set(f, n.prefixed([]byte{0}))
 		}
 	}
 	if f := fields.ByName("range_end"); f != nil {
@@ -99,20 +77,19 @@ func (n namespace) request(m protoreflect.Message) protoreflect.Message {
 		case len(end) == 1 && end[0] == 0: // all keys from the first one on
 			to.Set(f, protoreflect.ValueOfBytes([]byte(clientv3.GetPrefixRangeEnd(string(n)))))
 		case len(end) > 0:
-			to.Set(f, n.add(end))
+			to.Set(f, n.prefixed(end))
 		}
 	}
 	return to
 }
 
-func (n namespace) add(key []byte) protoreflect.Value {
+func (n namespace) prefixed(key []byte) protoreflect.Value {
 	return protoreflect.ValueOfBytes(append([]byte(n), key...))
 }
 
 // response returns a copy of a server's message without the prefix. It omits keys of a lease that do not have it.
 func (n namespace) response(m protoreflect.Message) protoreflect.Message {
-	to := m.New()
-	copyFields(to, m, n.response)
+	to := copyOf(m, n.response)
 	fields := m.Descriptor().Fields()
 	for _, name := range []protoreflect.Name{"key", "name"} {
 		if f := fields.ByName(name); f != nil {

@@ -35,27 +35,26 @@ func (s *Server) beginQuickly() {
 				client.Answer(nil, err)
 				return
 			}
-			c := &quickCall{call: call{Context: client, place: in, server: s, method: m, request: r}, client: client}
-			c.begin()
-			c.start(r)
+			c := &quickCall{unaryCall: unaryCall{place: in, server: s, method: m, request: r}, client: client}
+			c.begin(client)
+			c.start()
 		})
 	}
 }
 
 // quickCall is a call that no goroutine waits for. Only one goroutine at a time takes it further.
 type quickCall struct {
-	call
+	unaryCall
 	client  *grpcserver.Call
 	asked   operation
 	outcome kvcore.Result // of the last wait for the cluster
-	times   raftnode.Times
 }
 
 // start answers a read of one key, or proposes a write. Other reads may take long.
-func (c *quickCall) start(r proto.Message) {
-	c.asked = operation{ctx: c, request: r}
+func (c *quickCall) start() {
+	c.asked = operation{ctx: c.client, request: c.request}
 	long := false
-	switch r := r.(type) {
+	switch r := c.request.(type) {
 	case *pb.RangeRequest:
 		c.asked.reads, c.asked.serializable = true, r.Serializable
 		long = len(r.RangeEnd) > 0 || c.server.cold.isCold(c.since)
@@ -72,9 +71,21 @@ func (c *quickCall) start(r proto.Message) {
 // wait answers the call in a goroutine.
 func (c *quickCall) wait() {
 	c.client.Run(func(ctx context.Context) (any, error) {
-		c.Context, c.handler = ctx, c.client.Handle
-		return c.answer()
+		response, err := c.answer(ctx, c.handle)
+		c.end(ctx, err)
+		return response, err
 	})
+}
+
+// handle is the handler of the four methods.
+func (c *quickCall) handle(ctx context.Context, _ any) (any, error) {
+	switch r := c.request.(type) {
+	case *pb.RangeRequest:
+		return c.server.etcd.Range(ctx, r)
+	case *pb.TxnRequest:
+		return c.server.etcd.Txn(ctx, r)
+	}
+	return propose[headed](ctx, c.server, c.request)
 }
 
 // proceed takes the call as far as possible without waiting. If it needs the cluster, it continues after Answer.
@@ -87,7 +98,7 @@ func (c *quickCall) proceed() {
 		c.proceed()
 		return
 	case errors.Is(err, errNotCurrent):
-		err = s.Node.ReadIndexThen(c, c)
+		err = s.Node.ReadIndexThen(c.client, c)
 	case wait != nil:
 		c.wait()
 		return
@@ -95,7 +106,7 @@ func (c *quickCall) proceed() {
 	case !c.asked.reads:
 		var command proto.Message
 		if command, err = c.asked.command(); err == nil {
-			err = s.Node.ProposeThen(c, command, c)
+			err = s.Node.ProposeThen(c.client, command, c)
 		}
 	default:
 		c.read()
@@ -114,7 +125,7 @@ func (c *quickCall) Answer(r kvcore.Result, times *raftnode.Times) {
 		c.proceedAfter()
 		return
 	}
-	grpcserver.NewTask(c.client, c.proceedAfter).Queue()
+	c.client.NewTask(c.proceedAfter).Queue()
 }
 
 func (c *quickCall) Flush() { c.client.Flush() }
@@ -142,9 +153,9 @@ func (c *quickCall) read() {
 		c.wait()
 		return
 	}
-	response, err := s.readRange(c, c.request.(*pb.RangeRequest), kvcore.ReadOptions{})
+	response, err := s.readRange(c.client, c.request.(*pb.RangeRequest), kvcore.ReadOptions{})
 	if err == nil {
-		err = reserve(c, response, 0)
+		err = reserve(&c.client.Reply, response, 0)
 	}
 	s.cold.note(began, s.admits.now())
 	switch {
@@ -159,7 +170,7 @@ func (c *quickCall) read() {
 
 func (c *quickCall) finish(response proto.Message, err error) {
 	err = wireError(err)
-	c.end(err, &c.times)
+	c.end(c.client, err)
 	c.client.Answer(response, err)
 }
 

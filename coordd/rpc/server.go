@@ -23,7 +23,6 @@ import (
 	"github.com/coordd/coordd/proto/v3lockpb"
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
@@ -111,11 +110,11 @@ type Server struct {
 	Config
 	grpc        *grpcserver.Server
 	etcd        *etcdServer
-	methods     methods
+	methods     map[string]*method // by full name; immutable
 	clients     *clientVersions
 	ranges      *prometheus.HistogramVec
 	rangeTimes  map[bool]prometheus.Observer // of ranges, by success
-	seconds     *prometheus.HistogramVec     // of calls; nil unless extensive
+	seconds     *prometheus.HistogramVec     // of calls; empty unless extensive
 	slow        slowLog
 	health      *health.Server
 	leaderless  atomic.Bool // there has been no leader for leaderPatience
@@ -153,24 +152,15 @@ func New(cfg Config) *Server {
 	s.admits = newAdmission(func() bool { return cfg.Node.Lag().Behind }, time.Now, s.gateShareOf)
 	s.rangeTimes = map[bool]prometheus.Observer{true: s.ranges.WithLabelValues("true"), false: s.ranges.WithLabelValues("false")}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	unary, stream := grpc.UnaryServerInterceptor(s.unary), grpc.StreamServerInterceptor(s.stream)
-	if cfg.Namespace != "" {
-		unary, stream = namespace(cfg.Namespace).unary(unary), namespace(cfg.Namespace).stream(stream)
-	}
 	s.grpc = grpcserver.New(grpcserver.Config{
-		Unary: unary, Stream: stream, Check: s.checkParts, ShareOf: s.ShareOf, Credentials: cfg.Credentials,
+		Unary: s.unary, Stream: s.stream, Check: s.checkParts, ShareOf: s.ShareOf, Credentials: cfg.Credentials,
 		MaxRequestBytes: cfg.MaxRequestBytes + overheadBytes, MaxHeaderBytes: headerBytes, MaxStreams: cfg.MaxConcurrentStreams,
 		MaxUnfinished: cfg.UnfinishedBytes, MaxUnsent: cfg.UnsentBytes,
 		PingInterval: cfg.PingInterval, PingTimeout: cfg.PingTimeout, MinPingInterval: cfg.MinPingInterval, Logger: cfg.Logger,
 	})
 	s.etcd = &etcdServer{Server: s}
 	s.registerServices()
-	if cfg.Extensive {
-		s.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "grpc_server_handling_seconds", Help: "Time that calls took on the server.", Buckets: prometheus.DefBuckets,
-		}, []string{"grpc_type", "grpc_service", "grpc_method"})
-	}
-	s.methods = newMethods(s.grpc.GetServiceInfo(), s.seconds)
+	s.listMethods()
 	if cfg.Namespace == "" {
 		s.beginQuickly()
 	}

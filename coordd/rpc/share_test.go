@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // hostConn is a connection from an address.
@@ -66,13 +67,12 @@ func TestShareOfACall(t *testing.T) {
 // TestCallsOfOneUser checks that the limit applies to each user separately. Without users, each host counts as one.
 func TestCallsOfOneUser(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Limits.Calls.Each = 2 })
-	call := func(ip string, req any, during func()) error {
-		c := &call{Context: fromHost(t.Context(), ip), server: r.server, method: &method{name: "/etcdserverpb.Some/Method"}, request: req}
-		c.handler = func(context.Context, any) (any, error) {
+	call := func(ip string, req proto.Message, during func()) error {
+		c := &unaryCall{server: r.server, method: &method{name: "/etcdserverpb.Some/Method"}, request: req}
+		_, err := c.answer(fromHost(t.Context(), ip), func(context.Context, any) (any, error) {
 			during()
 			return &pb.RangeResponse{}, nil
-		}
-		_, err := c.checked()
+		})
 		return err
 	}
 	nothing := func() {}

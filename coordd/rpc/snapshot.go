@@ -36,7 +36,7 @@ func (s *etcdServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreaming
 		return err
 	}
 	defer file.Close()
-	if err := s.permitHere(ctx, r); err != nil { // the users must not be older than the sent data
+	if _, _, err := s.authorize(ctx, r); err != nil { // the users must not be older than the sent data
 		return err
 	}
 	w := &snapshotWriter{stream: stream, sum: sha256.New(), left: file.Bytes, pacer: s.newPacer()}

@@ -3,12 +3,12 @@ package rpc
 import (
 	"context"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/kvcore"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 // leaderPatience is how many election timeouts a stream that requires a leader continues without one: reconnecting
@@ -21,19 +21,19 @@ func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServ
 	m.started.Add(1)
 	s.clients.count(stream.Context(), "stream")
 	begin := time.Now()
-	err := wireErrorOf(m.name, s.checkedStream(srv, countingStream{stream, m}, m.name, handler))
+	err := wireErrorOf(m.name, s.checkedStream(srv, stream, m, handler))
 	m.end(err, time.Since(begin))
 	return err
 }
 
-// checkedStream calls handler after check. It ends the stream when there is an endReason.
-func (s *Server) checkedStream(srv any, stream grpc.ServerStream, method string, handler grpc.StreamHandler) error {
-	leave, err := s.check(stream.Context(), nil, method)
+// checkedStream calls handler if the stream is accepted. It ends the stream when there is an endReason.
+func (s *Server) checkedStream(srv any, stream grpc.ServerStream, m *method, handler grpc.StreamHandler) error {
+	leave, err := s.accept(stream.Context(), m, nil)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	if strings.HasPrefix(method, "/coord.v1.") {
+	if strings.HasPrefix(m.name, "/coord.v1.") {
 		leave, ok := s.acquires(stream.Context())
 		if !ok {
 			return errTooManyStreams
@@ -43,64 +43,70 @@ func (s *Server) checkedStream(srv any, stream grpc.ServerStream, method string,
 	ctx, cancel := context.WithCancelCause(s.LongCall(stream.Context()))
 	defer cancel(nil)
 	look := func() {
-		if why := s.endReason(ctx, method); why != nil {
+		if why := s.endReason(ctx, m); why != nil {
 			cancel(why)
 		}
 	}
 	defer s.onChange(look)()
 	look() // something may have changed since the check
-	err = handler(srv, endingStream{stream, ctx})
+	err = handler(srv, &servedStream{stream, ctx, m, s.namespaceOf(m)})
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-// endReason returns why a stream must end now, or nil. Services outside permittedFirst check each message themselves.
-func (s *Server) endReason(ctx context.Context, method string) error {
-	l := loginOf(ctx)
+// endReason returns why a stream must end now, or nil. Handlers that are not method.admin check each message themselves.
+func (s *Server) endReason(ctx context.Context, m *method) error {
+	l := scopeOf(ctx).login
 	switch {
 	case s.stopping.Err() != nil:
 		return raftnode.ErrStopped
 	case s.leaderless.Load() && requiresLeader(ctx):
 		return raftnode.ErrNoLeader
-	case servesData(method) && s.Store.Corrupt(s.MemberID):
+	case m.data && s.Store.Corrupt(s.MemberID):
 		return kvcore.ErrCorrupt
-	case isHealth(method):
+	case m.health:
 		return nil
 	case l.ended(s.Store.Auth()):
 		return errLoginEnded
-	case permittedFirst(method) && l.user != "":
-		return s.permitHere(ctx, nil)
+	case m.admin && l.user != "":
+		_, _, err := s.authorize(ctx, nil)
+		return err
 	}
 	return nil
 }
 
-// endingStream is a stream with its own context, which may end before the connection's.
-type endingStream struct {
+// servedStream is a stream as its handler sees it: with a context that may end before the connection's, and with whole
+// keys. It counts the messages.
+type servedStream struct {
 	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s endingStream) Context() context.Context { return s.ctx }
-
-type countingStream struct {
-	grpc.ServerStream
+	ctx    context.Context
 	method *method
+	prefix namespace
 }
 
-func (s countingStream) SendMsg(m any) error {
-	return counted(&s.method.sent, s.ServerStream.SendMsg(m))
-}
-func (s countingStream) RecvMsg(m any) error {
-	return counted(&s.method.received, s.ServerStream.RecvMsg(m))
-}
+func (s *servedStream) Context() context.Context { return s.ctx }
 
-func counted(messages *atomic.Uint64, err error) error {
+func (s *servedStream) SendMsg(m any) error {
+	err := s.ServerStream.SendMsg(s.prefix.remove(m.(proto.Message)))
 	if err == nil {
-		messages.Add(1)
+		s.method.sent.Add(1)
 	}
 	return err
+}
+
+func (s *servedStream) RecvMsg(into any) error {
+	if err := s.ServerStream.RecvMsg(into); err != nil {
+		return err
+	}
+	s.method.received.Add(1)
+	if m := into.(proto.Message); s.prefix != "" {
+		whole := s.prefix.add(m)
+		proto.Reset(m)
+		proto.Merge(m, whole)
+	}
+	return nil
 }
 
 // onChange calls changed after each change that may concern a long call: of the leader, of alarms, and of users, roles

@@ -32,8 +32,9 @@ func (s *etcdServer) Watch(stream pb.Watch_WatchServer) error {
 	ctx, failed := context.WithCancelCause(stream.Context())
 	defer failed(nil)
 	ws := newWatchStream(ctx, s.Server, stream.Send)
-	ws.user, ws.client = s.ShareOf(ctx), clientOf(ctx)
-	ws.poke = grpcserver.NewTask(ctx, func() {
+	reply := grpcserver.ReplyOf(ctx)
+	ws.user, ws.client, ws.mayWait = s.ShareOf(ctx), clientOf(ctx), reply.MayWait
+	ws.poke = reply.NewTask(func() {
 		if ctx.Err() != nil {
 			return
 		}
@@ -89,7 +90,7 @@ type watcher struct {
 
 // newWatchStream returns a stream that still needs poke and forget. The caller must call end.
 func newWatchStream(ctx context.Context, s *Server, send func(*pb.WatchResponse) error) *watchStream {
-	return &watchStream{Server: s, ctx: ctx, send: send, mayWait: func() { grpcserver.MayWait(ctx) }, watchers: map[int64]*watcher{}}
+	return &watchStream{Server: s, ctx: ctx, send: send, mayWait: func() {}, watchers: map[int64]*watcher{}}
 }
 
 // inTurn runs f with turn held. An error of f ends the stream. After the end, inTurn does not run f and returns that
@@ -187,7 +188,7 @@ func (ws *watchStream) takeReady(list []*watcher) []*watcher {
 
 // serveReady lets some of the ready watchers send.
 func (ws *watchStream) serveReady() error {
-	if err := ws.permitWatchers(); err != nil {
+	if err := ws.cancelForbidden(); err != nil {
 		return err
 	}
 	for _, w := range ws.takeReady(make([]*watcher, 0, turnWatchers)) {
@@ -214,7 +215,7 @@ func (ws *watchStream) serve(w *watcher) error {
 	if err != nil {
 		return err
 	}
-	if err := ws.permitWatchers(); err != nil || ws.watchers[w.id] != w {
+	if err := ws.cancelForbidden(); err != nil || ws.watchers[w.id] != w {
 		return err // the events may be newer than the permission to read them
 	}
 	if more {
@@ -244,15 +245,15 @@ func (ws *watchStream) sendEvents(w *watcher, r *pb.WatchResponse) error {
 	return nil
 }
 
-// permitWatchers cancels watchers that their user may not have after a change of users, roles or permissions.
-func (ws *watchStream) permitWatchers() error {
+// cancelForbidden cancels watchers that their user may not have after a change of users, roles or permissions.
+func (ws *watchStream) cancelForbidden() error {
 	table := ws.Store.Auth()
 	if table == ws.permitted {
 		return nil
 	}
 	for _, w := range ws.watchers {
 		key, end := w.cursor.Range()
-		_, _, err := ws.permit(ws.ctx, &pb.WatchCreateRequest{Key: key, RangeEnd: end})
+		_, _, err := ws.authorize(ws.ctx, &pb.WatchCreateRequest{Key: key, RangeEnd: end})
 		if isRefusal(err) {
 			ws.remove(w)
 			err = ws.send(&pb.WatchResponse{Header: ws.header(ws.Store.Revision()), WatchId: w.id, Canceled: true, CancelReason: wireError(err).Error()})

@@ -27,7 +27,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 	if r.GetStartRevision() < 0 {
 		return ws.refuse(rpctypes.ErrCompacted.Error())
 	}
-	switch _, _, err := ws.permit(ws.ctx, r); {
+	switch _, _, err := ws.authorize(ws.ctx, r); {
 	case isRefusal(err):
 		return ws.refuse(wireError(err).Error())
 	case err != nil:

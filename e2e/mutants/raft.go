@@ -77,16 +77,16 @@ var rafts = []mutant{
 	mutate("sim/votes-twice", "a member forgets its vote in a restart", simulation,
 		edit{"coordd/raftnode/entrylog.go", `			hs.Term, hs.Vote = stored.Term, stored.Vote`, `			hs.Term = stored.Term`}),
 	mutate("sim/lost-is-done", "a proposal that was lost with its leader is reported as successful", simulation,
-		edit{"coordd/raftnode/proposer.go", `			p.outcomes.answerAll(b.calls, err)`, `			if err == ErrLeaderChanged {
+		edit{"coordd/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
 				err = nil
 			}
-			p.outcomes.answerAll(b.calls, err)`}),
+			p.answers.answerAll(b.requests, err)`}),
 	mutate("sim/proposed-again", "a proposal is repeated after a change of leader, and may be applied twice", simulation,
-		edit{"coordd/raftnode/proposer.go", `			p.outcomes.answerAll(b.calls, err)`, `			if err == ErrLeaderChanged {
-				p.waiting = append(p.waiting, b.calls...)
+		edit{"coordd/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
+				p.waiting = append(p.waiting, b.requests...)
 				continue
 			}
-			p.outcomes.answerAll(b.calls, err)`}),
+			p.answers.answerAll(b.requests, err)`}),
 	mutate("sim/lease-read", "a leader answers reads by its clock, without a quorum (#20418)", simulation,
 		edit{"coordd/raftnode/node.go", `		StepDownOnRemoval:         true,
 `, `		StepDownOnRemoval:         true,

@@ -59,7 +59,7 @@ func (s *Server) Listen(tb testing.TB) (endpoint string) {
 	if err != nil {
 		tb.Fatalf("coordtest: listen: %v", err)
 	}
-	s.running.Go(func() { s.serveOn(l) })
+	s.member.ServeOn(l)
 	return "http://" + l.Addr().String()
 }
 

@@ -8,15 +8,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/v3lockpb"
+	"github.com/coordd/coordd/recipes/coordtest"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/coordd/coordd/proto/v3lockpb"
-	"github.com/coordd/coordd/recipes/coordtest"
 )
 
 func TestUnusedServer(t *testing.T) {
@@ -358,5 +358,13 @@ func TestProgramsWithTheirOwnClients(t *testing.T) {
 	c := s.NewClient(t)
 	if _, err := c.Get(t.Context(), "k"); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestPlanOfVoters asks for the state of the member, which needs parts that the other services do not.
+func TestPlanOfVoters(t *testing.T) {
+	c := coordtest.Start(t).NewClient(t)
+	if _, err := coordv1.NewVotersClient(c.ActiveConnection()).Plan(t.Context(), &coordv1.PlanRequest{}); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -34,6 +34,12 @@ func (n *network) set(change func()) {
 	n.changed.Broadcast()
 }
 
+func (n *network) isPaused() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.paused
+}
+
 // Accept, Close and Addr implement net.Listener for the server.
 func (n *network) Accept() (net.Conn, error) {
 	n.mu.Lock()
@@ -188,12 +194,11 @@ func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 // SetDeadline is SetReadDeadline.
 func (c *conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-func (c *conn) LocalAddr() net.Addr { return addr{c.link} }
+func (c *conn) LocalAddr() net.Addr { return addr{} }
 
-func (c *conn) RemoteAddr() net.Addr { return addr{c.link} }
+func (c *conn) RemoteAddr() net.Addr { return addr{} }
 
-// addr tells the server which link a connection belongs to.
-type addr struct{ *link }
+type addr struct{}
 
 func (addr) Network() string { return "coordtest" }
 

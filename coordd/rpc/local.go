@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 
-	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -29,12 +30,12 @@ func (s *Server) Conn() grpc.ClientConnInterface {
 // server.
 func (s *Server) InProcess(user string, onlyProven bool) *clientv3.Client {
 	conn := s.grpc.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		c := &call{Context: ctx, server: s, method: s.methods[info.FullMethod], request: req, handler: handler}
 		_, outside := peer.FromContext(ctx)
 		if _, proven := commonName(ctx); user != "" && (proven || !outside || !onlyProven) {
-			c.login = &login{named: true, user: user, member: true}
+			ctx = scope{login: &login{named: true, user: user, member: true}}.in(ctx)
 		}
-		return c.checked()
+		c := &unaryCall{server: s, method: s.methods[info.FullMethod], request: req.(proto.Message)}
+		return c.answer(ctx, handler)
 	}, nil)
 	c := clientv3.NewCtxClient(s.stopping)
 	c.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), c)
@@ -59,7 +60,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 				return wireError(err)
 			}
 		}
-		err := do(s.as(ctx, &login{named: true, user: auth.Root, member: true, revision: table.Revision()}))
+		err := do(scope{login: &login{named: true, user: auth.Root, member: true, revision: table.Revision()}}.in(ctx))
 		refused := errors.Is(rpctypes.Error(err), rpctypes.ErrAuthOldRevision) || errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty)
 		if !refused || s.Store.Auth() == table {
 			return err
@@ -70,8 +71,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 // clientFor returns a client of this member's own services for recipes that work on behalf of a client's call. Its
 // requests have the permissions of the call's caller. It has no lease service: use the second result.
 func (s *Server) clientFor(ctx context.Context) (*clientv3.Client, pb.LeaseClient) {
-	call := context.WithoutCancel(ctx)
-	as := func(ctx context.Context) context.Context { return callerContext{raftnode.Untimed(ctx), call} }
+	as := asCaller(ctx)
 	conn := s.grpc.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		if ctx = as(ctx); !isRead(req) {
 			// A write waits for its outcome even if the caller has gone: the outcome must be known to undo the write.
@@ -80,24 +80,37 @@ func (s *Server) clientFor(ctx context.Context) (*clientv3.Client, pb.LeaseClien
 		response, err := handler(ctx, req)
 		return response, wireError(err)
 	}, func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		return wireError(handler(srv, endingStream{stream, as(stream.Context())}))
+		uncounted := new(method)
+		return wireError(handler(srv, &servedStream{ServerStream: stream, ctx: as(stream.Context()), method: uncounted}))
 	})
-	client := clientv3.NewCtxClient(call)
+	client := clientv3.NewCtxClient(context.WithoutCancel(ctx))
 	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
 	client.Watcher = clientv3.NewWatchFromWatchClient(localWatch{s, as}, client)
 	return client, pb.NewLeaseClient(conn)
 }
 
-type callerContext struct {
-	context.Context
-	call context.Context
+// asCaller returns a function that gives another context all that identifies the caller of ctx.
+func asCaller(ctx context.Context) func(context.Context) context.Context {
+	md, _ := metadata.FromIncomingContext(ctx)
+	from, outside := peer.FromContext(ctx)
+	long := scope{login: scopeOf(ctx).login}
+	return func(other context.Context) context.Context {
+		if outside {
+			other = peer.NewContext(other, from)
+		}
+		return long.in(metadata.NewIncomingContext(other, md))
+	}
 }
 
-func (c callerContext) Value(key any) any {
-	if v := c.Context.Value(key); v != nil {
-		return v
+// isRead reports whether a request of recipes changes nothing.
+func isRead(req any) bool {
+	switch r := req.(type) {
+	case *pb.RangeRequest, *pb.LeaseLeasesRequest:
+		return true
+	case *pb.TxnRequest:
+		return kvcore.IsReadOnly(r)
 	}
-	return c.call.Value(key)
+	return false
 }
 
 // localWatch is a client of the Watch service in this process, with a caller's identity. Its streams have no

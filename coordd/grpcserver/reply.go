@@ -1,0 +1,178 @@
+package grpcserver
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// Reply is a handler's way back to its client, over a connection or in this process: the headers of the response, its
+// memory, and the tasks that send it. The handler uses the memory first, and then the goroutine that answers.
+type Reply struct {
+	server *Server
+	method *method
+	call   *Call           // nil for a call in this process
+	caller context.Context // for Config.ShareOf
+	client string          // what that returned; "" until it is needed
+	held   *held
+}
+
+// ReplyOf returns the Reply for the context of a handler. It is the context's grpc.ServerTransportStream.
+func ReplyOf(ctx context.Context) *Reply { return grpc.ServerTransportStreamFromContext(ctx).(*Reply) }
+
+// Method returns the full name of the called method.
+func (m *Reply) Method() string { return m.method.FullMethod }
+
+// errHeadersSent is the same error as in grpc-go.
+var errHeadersSent = status.Error(codes.Internal, "transport: SendHeader called multiple times")
+
+// SetHeader adds headers. A caller in this process gets neither headers nor trailers.
+func (m *Reply) SetHeader(md metadata.MD) error { return m.addHeader(md, false) }
+
+// SendHeader adds headers and sends all.
+func (m *Reply) SendHeader(md metadata.MD) error { return m.addHeader(md, true) }
+
+func (m *Reply) addHeader(md metadata.MD, send bool) error {
+	call := m.call
+	if call == nil {
+		return nil
+	}
+	if send {
+		defer call.conn.flushSoon()
+	}
+	call.conn.mu.Lock()
+	defer call.conn.mu.Unlock()
+	if call.headed || call.ended {
+		return errHeadersSent
+	}
+	if call.header = metadata.Join(call.header, md); send {
+		call.head()
+	}
+	return nil
+}
+
+// SetTrailer adds trailers.
+func (m *Reply) SetTrailer(md metadata.MD) error {
+	if call := m.call; call != nil {
+		call.conn.mu.Lock()
+		defer call.conn.mu.Unlock()
+		call.trailer = metadata.Join(call.trailer, md)
+	}
+	return nil
+}
+
+// handlerEnd is what every grpc.ServerStream has beside its messages.
+type handlerEnd struct {
+	*Reply
+	ctx context.Context
+}
+
+func (h handlerEnd) Context() context.Context  { return h.ctx }
+func (h handlerEnd) SetTrailer(md metadata.MD) { _ = h.Reply.SetTrailer(md) }
+
+// Encodes reports whether the response will be encoded. If so, the handler may add encoded fields to it as unknown
+// fields, which saves decoding them: see [Buffer].
+func (m *Reply) Encodes() bool { return m.call != nil }
+
+// memory returns the memory of the response. It may not be counted yet.
+func (m *Reply) memory() *held {
+	if m.held != nil {
+		return m.held
+	}
+	if m.client == "" && m.server.ShareOf != nil {
+		m.client = m.server.ShareOf(m.caller)
+	}
+	m.client = cmp.Or(m.client, "local")
+	if m.call == nil {
+		return m.server.room.prepare(nil, m.client)
+	}
+	return m.server.room.prepare(m.call.conn, m.client)
+}
+
+// take waits for room for a message of a stream. Small messages need none.
+func (m *Reply) take(ctx context.Context, bytes int) error {
+	if bytes < smallBytes || m.held != nil {
+		return nil
+	}
+	r, h := m.server.room, m.memory()
+	return r.await(ctx, func() bool {
+		if r.taken < r.bound || r.admits(h.whose, bytes) {
+			m.held = h.grow(bytes)
+		}
+		return m.held != nil
+	})
+}
+
+func (m *Reply) release() {
+	if m.held != nil {
+		m.held.release()
+		m.held = nil
+	}
+}
+
+// Reserve counts memory for a part of the response to a unary call, until the client has the response. It does not
+// wait: if there is no room, it returns ErrNoRoom.
+func (m *Reply) Reserve(bytes int) error {
+	r, h := m.server.room, m.memory()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.exceeds != m && !r.admits(h.whose, bytes) {
+		return ErrNoRoom
+	}
+	m.held = h.grow(bytes)
+	return nil
+}
+
+// InTurn releases what the call has reserved, waits for the call's turn, and calls respond. Within that, Reserve may
+// exceed the bound. The turn ends when the memory is within the bound again. Only one call per connection competes with
+// other connections, and only one of a client with other clients, so that many calls do not delay the others.
+func (m *Reply) InTurn(ctx context.Context, respond func() error) error {
+	m.release()
+	r, whose := m.server.room, m.memory().whose
+	waits := func(calls int) *sharer {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.count(whose, 0, calls)
+	}
+	own := waits(1)
+	defer waits(-1)
+	turns := []chan struct{}{own.turn}
+	if m.call != nil {
+		turns = []chan struct{}{m.call.conn.turn, own.turn}
+	}
+	for _, turn := range turns {
+		select {
+		case turn <- struct{}{}:
+			defer func() { <-turn }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return m.exceed(ctx, own, respond)
+}
+
+// exceed lets the call compete with those of other clients. own is the record of its client.
+func (m *Reply) exceed(ctx context.Context, own *sharer, respond func() error) error {
+	r := m.server.room
+	if err := r.await(ctx, func() bool {
+		if r.exceeds == nil && (r.taken < r.bound || own.taken == 0) {
+			r.exceeds = m
+		}
+		return r.exceeds == m
+	}); err != nil {
+		return err
+	}
+	failed := respond()
+	// Other clients do not delay a client's only response.
+	only := func() bool { return own.taken == 0 || m.held != nil && own.taken == m.held.bytes }
+	err := r.await(ctx, func() bool { return r.taken <= r.bound*3/2 || only() && r.taken == own.taken })
+	r.mu.Lock()
+	r.exceeds = nil
+	r.wake()
+	r.mu.Unlock()
+	return cmp.Or(failed, err, r.await(ctx, func() bool { return r.taken <= r.bound || only() }))
+}

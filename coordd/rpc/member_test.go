@@ -1,0 +1,19 @@
+package rpc_test
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/coordd/membertest"
+	"github.com/coordd/coordd/coordd/rpc"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+func init() {
+	rpc.StartMember = func(t testing.TB, self *coordpb.Member, others []uint64, change func(*rpc.Config), l net.Listener) *rpc.Server {
+		m := membertest.Start(t, membertest.Config{Self: self, Others: others, Tick: 10 * time.Millisecond, Change: change})
+		m.ServeOn(l)
+		return m.Server
+	}
+}
