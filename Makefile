@@ -97,7 +97,7 @@ CRASH_STATES ?= 50000
 CRASH_SEED   ?= 1
 
 crash-states: ## CRASH_STATES crash states of real system calls, and every damage to each byte of log, store, backup and delta; some minutes (needs strace)
-	$(GO) test -count=1 -v -timeout 2h ./coordd -run '^TestCrashStates$$' -crash-states $(CRASH_STATES) -crash-seed $(CRASH_SEED)
+	$(GO) test -count=1 -v -timeout 2h ./coordd/storage -run '^TestCrashStates$$' -crash-states $(CRASH_STATES) -crash-seed $(CRASH_SEED)
 	$(GO) test -count=1 -v -timeout 2h ./kvcore -run '^TestEveryByte' -every-damage
 	$(GO) test -count=1 -v -timeout 2h ./coordd/wal -run '^TestEveryByte' -every-damage
 	$(GO) test -count=1 -v -timeout 2h ./coordd/restore -run '^TestEveryByte' -every-damage

@@ -4,79 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/kvcore/lease"
 )
-
-// startThree starts three members that compare their chains often.
-func startThree(t *testing.T) (servers []*Server) {
-	t.Helper()
-	var urls, initial []string
-	for i := range 3 {
-		urls = append(urls, freeURL(t))
-		initial = append(initial, fmt.Sprintf("%c=%s", 'a'+i, urls[i]))
-	}
-	t.Cleanup(func() {
-		for _, s := range servers {
-			s.Stop()
-		}
-	})
-	for i := range 3 {
-		cfg := Defaults()
-		cfg.Name, cfg.DataDir = string(rune('a'+i)), t.TempDir()
-		cfg.ListenClientURLs = []string{"http://127.0.0.1:0"}
-		cfg.AdvertiseClientURLs = cfg.ListenClientURLs
-		cfg.ListenPeerURLs = urls[i : i+1]
-		cfg.InitialAdvertisePeerURLs = cfg.ListenPeerURLs
-		cfg.InitialCluster = strings.Join(initial, ",")
-		cfg.ChainCheckTime = 100 * time.Millisecond
-		s, err := Start(cfg, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})))
-		if err != nil {
-			t.Fatal(err)
-		}
-		servers = append(servers, s)
-	}
-	for _, s := range servers {
-		select {
-		case <-s.Ready():
-		case <-time.After(time.Minute):
-			t.Fatal("a member is not ready after a minute")
-		}
-	}
-	return servers
-}
-
-// leaderOf returns the member that leads.
-func leaderOf(t *testing.T, servers []*Server) (leader *Server, others []*Server) {
-	t.Helper()
-	for deadline := time.After(time.Minute); leader == nil; {
-		others = nil
-		changed := servers[0].node.Changed()
-		for _, s := range servers {
-			if s.node.Status().IsLeader() {
-				leader = s
-			} else {
-				others = append(others, s)
-			}
-		}
-		if leader == nil {
-			select {
-			case <-changed:
-			case <-deadline:
-				t.Fatal("the cluster has no leader after a minute")
-			}
-		}
-	}
-	return leader, others
-}
 
 // TestMemberThatMisappliesStopsServing has one member apply an entry differently from the others.
 // The member must be found, whether it leads or not, and must stop serving. The others must
@@ -88,16 +24,16 @@ func TestMemberThatMisappliesStopsServing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			servers := startThree(t)
+			servers := startTrio(t).servers[:]
 			leader, followers := leaderOf(t, servers)
 			bad := pick(leader, followers)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			// Only this member has the lease in memory, so only here the put succeeds.
-			if err := bad.storage.store.Leases().Grant(lease.Lease{ID: 99, TTLSeconds: 3600}); err != nil {
+			if err := bad.storage.Store.Leases().Grant(lease.Lease{ID: 99, TTLSeconds: 3600}); err != nil {
 				t.Fatal(err)
 			}
-			_, err := leader.node.Propose(ctx, &etcdserverpb.PutRequest{Key: []byte("misapplied"), Lease: 99})
+			_, err := leader.replica.Node.Propose(ctx, &pb.PutRequest{Key: []byte("misapplied"), Lease: 99})
 			if (err == nil) != (bad == leader) {
 				t.Fatalf("the put returned %v at the leader, but should succeed only at the bad member", err)
 			}
@@ -124,18 +60,18 @@ func TestMemberThatMisappliesStopsServing(t *testing.T) {
 func awaitCorrupt(ctx context.Context, t *testing.T, s, bad *Server) {
 	t.Helper()
 	for {
-		changed := s.storage.store.Changed()
-		if s.damaged(bad.storage.memberID) {
+		changed := s.storage.Store.Changed()
+		if s.storage.Store.HasAlarm(pb.AlarmType_CORRUPT, bad.storage.MemberID) {
 			break
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			t.Fatalf("alarms %v, want one for member %x", s.storage.store.Alarms(), bad.storage.memberID)
+			t.Fatalf("alarms %v, want one for member %x", s.storage.Store.Alarms(), bad.storage.MemberID)
 		}
 	}
-	if alarms := s.storage.store.Alarms(); len(alarms) != 1 {
-		t.Errorf("alarms %v, want one for member %x", alarms, bad.storage.memberID)
+	if alarms := s.storage.Store.Alarms(); len(alarms) != 1 {
+		t.Errorf("alarms %v, want one for member %x", alarms, bad.storage.MemberID)
 	}
 }
 
@@ -163,20 +99,12 @@ func checkServes(ctx context.Context, t *testing.T, s *Server) {
 	}
 }
 
-func connectTo(t *testing.T, s *Server) *clientv3.Client {
-	t.Helper()
-	client, err := clientv3.New(clientv3.Config{Endpoints: s.ClientURLs()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { client.Close() })
-	return client
-}
-
 // TestSoundMembersAgree runs work of every kind and restarts a member. No member may get an alarm,
 // and all chains must be equal at the last applied entry.
 func TestSoundMembersAgree(t *testing.T) {
-	servers := startThree(t)
+	t.Parallel()
+	c := startTrio(t)
+	servers := c.servers[:]
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	client := connectTo(t, servers[0])
@@ -201,18 +129,15 @@ func TestSoundMembersAgree(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var err error
-	servers[2].Stop()
-	if servers[2], err = Start(servers[2].cfg, servers[2].log); err != nil {
-		t.Fatal(err)
-	}
+	c.stop(2)
+	c.start(t, 2)
 	if _, err := client.Put(ctx, "last", ""); err != nil {
 		t.Fatal(err)
 	}
-	index, _ := servers[0].storage.store.Applied()
+	index, _ := servers[0].storage.Store.Applied()
 	for agreed := false; !agreed; { // poll: no event reports the agreement
 		for _, s := range servers {
-			agreed = agreed || s.comparer.Agreed() >= index
+			agreed = agreed || s.replica.Comparer.Agreed() >= index
 		}
 		select {
 		case <-ctx.Done():
@@ -220,7 +145,7 @@ func TestSoundMembersAgree(t *testing.T) {
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	if alarms := servers[0].storage.store.Alarms(); len(alarms) > 0 {
+	if alarms := servers[0].storage.Store.Alarms(); len(alarms) > 0 {
 		t.Errorf("alarms %v, want none", alarms)
 	}
 }

@@ -3,31 +3,25 @@ package coordd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"math"
-	"net"
 	"net/http"
 	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/httpapi"
+	"github.com/coordd/coordd/coordd/replica"
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/tlsconfig"
-	"google.golang.org/grpc"
+	"github.com/coordd/coordd/coordd/token"
 )
 
 const (
 	// clusterVersion is the lowest etcd release whose API all members speak.
 	clusterVersion = "3.7.0"
-	// headerTimeout limits how long an HTTP client may take to send the request header.
-	headerTimeout = 10 * time.Second
-	// headerBytes limits the size of an HTTP request header.
-	headerBytes = 64 << 10
-	// idleTimeout is how long an idle HTTP connection stays open.
-	idleTimeout = 5 * time.Minute
+	// stopTimeout limits how long running requests may delay Stop.
+	stopTimeout = 2 * time.Second
 	// reservedFiles is the number of file descriptors kept from clients, for the log, the store and
 	// the other members. It is etcd's number.
 	reservedFiles = 150
@@ -41,130 +35,109 @@ const (
 )
 
 // clients serves gRPC and HTTP on the client ports, and health checks and metrics on the metrics
-// ports.
+// ports. Package rpc documents what they get before the member is ready.
 type clients struct {
+	cfg     *Config
+	replica *replica.Replica
+
 	rpc       *rpc.Server
 	http      *http.Server
 	probes    *http.Server
 	splitters []*httpapi.Splitter
 }
 
-// serveClients starts to serve clients. Package rpc documents what they get before the member is
-// ready.
-func (s *Server) serveClients() error {
-	hasServed, joins, err := s.history()
+// serveClients starts to serve clients. Long requests of the v2 API end with ctx.
+func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports) (*clients, error) {
+	places, err := clientPlaces(cfg)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	s.clients = &clients{rpc: s.newRPC(hasServed, joins), http: s.httpServer(), probes: s.httpServer()}
-	handler, err := s.handler()
+	c := &clients{cfg: cfg, replica: r}
+	if c.rpc, err = c.newRPC(); err != nil {
+		return nil, err
+	}
+	handler, err := c.handler(ctx, p.security.collectors())
 	if err != nil {
-		return err
+		c.rpc.Stop(0)
+		return nil, err
 	}
-	origins, unusable := httpapi.ParseOrigins(s.cfg.CORS)
+	origins, unusable := httpapi.ParseOrigins(cfg.CORS)
 	if len(unusable) > 0 {
-		s.log.Warn("ignoring --cors values that match no origin: give scheme, host and port, such as https://console.example.com:8443", "values", unusable)
+		r.Logger.Warn("ignoring --cors values that match no origin: give scheme, host and port, such as https://console.example.com:8443", "values", unusable)
 	}
-	s.clients.http.Handler = httpapi.GuardOrigin(handler, origins, s.cfg.HostWhitelist)
-	if len(s.cfg.ListenClientHTTPURLs) == 0 {
-		s.clients.rpc.HandleHTTP(s.clients.http.Handler)
+	c.http = httpServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), r.Logger)
+	c.probes = httpServer(httpapi.ProbesOnly(handler), r.Logger)
+	if len(cfg.ListenClientHTTPURLs) == 0 {
+		c.rpc.HandleHTTP(c.http.Handler)
 	}
-	s.clients.probes.Handler = httpapi.ProbesOnly(handler)
-	places, err := clientPlaces(&s.cfg)
-	if err != nil {
-		return err
+	for _, l := range p.clients {
+		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, c.rpc.Serve, c.http.Serve))
 	}
-	for _, l := range s.listeners.clients {
-		splitter := s.serve(l, s.security.client, places, s.clients.rpc.Serve, s.clients.http.Serve)
-		s.clients.splitters = append(s.clients.splitters, splitter)
+	for _, l := range p.metrics {
+		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, nil, c.probes.Serve))
 	}
-	for _, l := range s.listeners.metrics {
-		splitter := s.serve(l, s.security.client, places, nil, s.clients.probes.Serve)
-		s.clients.splitters = append(s.clients.splitters, splitter)
-	}
-	return nil
+	return c, nil
 }
 
-// newRPC returns the gRPC server for clients. history documents the parameters.
-func (s *Server) newRPC(hasServed, joins bool) *rpc.Server {
+// newRPC returns the gRPC server for clients.
+func (c *clients) newRPC() (*rpc.Server, error) {
+	hasServed, joins, err := c.replica.History()
+	if err != nil {
+		return nil, err
+	}
+	options, _ := token.Parse(c.cfg.AuthToken) // Validate has parsed them
+	tokens, err := options.Open(c.replica.Store.Tokens(), c.cfg.AuthTokenTTL, time.Now)
+	if err != nil {
+		return nil, fmt.Errorf("%w: --auth-token: %w", ErrConfig, err)
+	}
 	var memberStore func(context.Context, uint64) (rpc.StoreFile, error)
-	if s.storage.inMemory {
-		memberStore = s.memberStore
+	if c.replica.InMemory {
+		memberStore = c.replica.MemberStore
 	}
 	return rpc.New(rpc.Config{
 		MemberStore:          memberStore,
-		Namespace:            s.cfg.Namespace,
-		ProxyURL:             s.cfg.ProxyURL,
-		Node:                 s.node,
-		Store:                s.storage.store,
-		ClusterID:            s.storage.clusterID,
-		MemberID:             s.storage.memberID,
-		MaxRequestBytes:      s.cfg.MaxRequestBytes,
-		MaxTxnOps:            s.cfg.MaxTxnOps,
-		MaxConcurrentStreams: s.cfg.MaxConcurrentStreams,
-		MaxWatches:           s.cfg.MaxWatchesPerConnection,
-		Limits:               limits(&s.cfg),
-		ElectionTimeout:      s.cfg.ElectionTimeout,
-		RequestTimeout:       requestTimeout(&s.cfg),
-		ProgressInterval:     progressInterval(&s.cfg),
-		MinLeaseTTLSeconds:   minLeaseTTLSeconds(s.cfg.ElectionTimeout),
-		Tokens:               s.tokens,
-		BcryptCost:           s.cfg.BcryptCost,
-		ClientCertAuth:       s.cfg.ClientTLS.ClientCertAuth,
+		Namespace:            c.cfg.Namespace,
+		ProxyURL:             c.cfg.ProxyURL,
+		Node:                 c.replica.Node,
+		Store:                c.replica.Store,
+		ClusterID:            c.replica.ClusterID,
+		MemberID:             c.replica.MemberID,
+		MaxRequestBytes:      c.cfg.MaxRequestBytes,
+		MaxTxnOps:            c.cfg.MaxTxnOps,
+		MaxConcurrentStreams: c.cfg.MaxConcurrentStreams,
+		MaxWatches:           c.cfg.MaxWatchesPerConnection,
+		Limits:               limits(c.cfg),
+		ElectionTimeout:      c.cfg.ElectionTimeout,
+		RequestTimeout:       c.cfg.requestTimeout(),
+		ProgressInterval:     progressInterval(c.cfg),
+		MinLeaseTTLSeconds:   minLeaseTTLSeconds(c.cfg.ElectionTimeout),
+		Tokens:               tokens,
+		BcryptCost:           c.cfg.BcryptCost,
+		ClientCertAuth:       c.cfg.ClientTLS.ClientCertAuth,
 		Now:                  time.Now,
-		CaughtUp:             s.ready,
+		CaughtUp:             c.replica.Ready(),
 		HasServed:            hasServed,
 		Joins:                joins,
-		Member:               s.transport.Member,
-		StrictReconfigCheck:  s.cfg.StrictReconfigCheck,
-		MaxLearners:          s.cfg.MaxLearners,
-		ActiveSince:          s.transport.ActiveSince,
-		Observers:            s.observers.List,
-		SlowRequest:          s.cfg.WarningUnaryRequestDuration,
-		Extensive:            s.cfg.Metrics == "extensive",
-		Quota:                s.quota,
-		Unprotected:          s.unprotected,
-		VoterPlan:            s.voters.Plan,
-		Zone:                 s.cfg.Zone,
-		Defragment:           s.storage.defragment,
+		Member:               c.replica.Transport.Member,
+		StrictReconfigCheck:  c.cfg.StrictReconfigCheck,
+		MaxLearners:          c.cfg.MaxLearners,
+		ActiveSince:          c.replica.Transport.ActiveSince,
+		Observers:            c.replica.Observers.List,
+		SlowRequest:          c.cfg.WarningUnaryRequestDuration,
+		Extensive:            c.cfg.Metrics == "extensive",
+		Quota:                c.replica.Quota,
+		Unprotected:          c.unprotected,
+		VoterPlan:            c.replica.Voters.Plan,
+		Zone:                 c.cfg.Zone,
+		Defragment:           c.replica.Defragment,
 		Credentials:          tlsconfig.Handshaken(),
 		UnfinishedBytes:      unfinishedBytes,
 		UnsentBytes:          unsentBytes,
-		PingInterval:         cmp.Or(s.cfg.GRPCKeepAliveInterval, pingInterval),
-		PingTimeout:          cmp.Or(s.cfg.GRPCKeepAliveTimeout, pingTimeout),
-		MinPingInterval:      cmp.Or(s.cfg.GRPCKeepAliveMinTime, minPingInterval),
-		Logger:               s.log,
-	})
-}
-
-func (s *Server) httpServer() *http.Server {
-	return &http.Server{
-		ReadHeaderTimeout: headerTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    headerBytes,
-		ConnContext:       httpapi.WithConn,
-		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // errors that clients cause
-	}
-}
-
-// serve accepts a listener's connections with the protocols of its URLs and the certificates of
-// source. The functions serve the connections of one protocol each; nil if the listener does not have it.
-func (s *Server) serve(
-	l *listener, source *tlsconfig.Source, places *clientconn.Places, grpc, http func(net.Listener) error,
-) *httpapi.Splitter {
-	accepts := httpapi.Accepts{Clear: l.clear, GRPC: l.grpc, HTTP: l.http}
-	if l.secure {
-		accepts.TLS = source.Server(httpapi.Protocols(l.grpc, l.http)...)
-	}
-	splitter := httpapi.NewSplitter(l, accepts, places, s.log)
-	s.run(splitter.Run)
-	if grpc != nil {
-		s.run(func() error { return grpc(splitter.GRPC()) })
-	}
-	if http != nil {
-		s.run(func() error { return http(splitter.HTTP()) })
-	}
-	return splitter
+		PingInterval:         cmp.Or(c.cfg.GRPCKeepAliveInterval, pingInterval),
+		PingTimeout:          cmp.Or(c.cfg.GRPCKeepAliveTimeout, pingTimeout),
+		MinPingInterval:      cmp.Or(c.cfg.GRPCKeepAliveMinTime, minPingInterval),
+		Logger:               c.replica.Logger,
+	}), nil
 }
 
 // clientPlaces returns one place for each client connection that the settings and the file
@@ -198,27 +171,15 @@ func minLeaseTTLSeconds(electionTimeout time.Duration) int64 {
 	return int64(math.Ceil(1.5 * electionTimeout.Seconds()))
 }
 
-// run serves a listener in a goroutine. If serve fails, the member fails.
-func (s *Server) run(serve func() error) {
-	s.running.Go(func() {
-		err := serve()
-		ended := errors.Is(err, net.ErrClosed) || errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped)
-		if err == nil || s.ctx.Err() != nil || ended {
-			return
-		}
-		s.failWith(err)
-	})
-}
-
-// stop ends streams, waits up to grace for running gRPC calls and up to grace for HTTP requests,
-// and closes the connections. It may be called again.
-func (c *clients) stop(grace time.Duration) {
+// stop ends streams, waits for running gRPC calls and then for HTTP requests, and
+// closes the connections. It may be called again.
+func (c *clients) stop() {
 	for _, splitter := range c.splitters {
 		splitter.Close() // its listener may be closed already
 	}
-	c.rpc.Stop(grace)
+	c.rpc.Stop(stopTimeout)
 	// HTTP clients must still receive the results of the calls that just ended.
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	for _, server := range []*http.Server{c.http, c.probes} {
 		if server.Shutdown(ctx) != nil {

@@ -2,26 +2,21 @@ package coordd
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/coordd/datadir"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/coordd/coordd/coordd/keysv2"
 	"github.com/coordd/coordd/coordd/tlsconfig"
 	"github.com/coordd/coordd/coordd/token"
 	"github.com/coordd/coordd/coordd/upkeep"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/crypto/bcrypt"
 )
-
-// ErrConfig reports an invalid setting. The error text names it and says what to write instead.
-var ErrConfig = errors.New("coordd: invalid setting")
 
 // Config holds the settings of one member. The names are etcd's.
 type Config struct {
@@ -188,40 +183,6 @@ func Defaults() Config {
 	}
 }
 
-// dataDir returns DataDir or its default.
-func (c *Config) dataDir() string {
-	if c.DataDir == "" {
-		return c.Name + ".coordd"
-	}
-	return c.DataDir
-}
-
-func (c *Config) layout() datadir.Layout { return datadir.Layout{Data: c.dataDir(), WAL: c.WALDir} }
-
-// adviseAccess adds to an error about a missing permission whose files the member needs. Often root has started it once.
-func (c *Config) adviseAccess(err error) error {
-	if !errors.Is(err, fs.ErrPermission) {
-		return err
-	}
-	dirs := "--data-dir " + c.dataDir()
-	if c.WALDir != "" {
-		dirs += " and --wal-dir " + c.WALDir
-	}
-	return fmt.Errorf("%w; all files in %s must belong to the user of coordd", err, dirs)
-}
-
-// initialCluster returns InitialCluster or its default, this member alone.
-func (c *Config) initialCluster() string {
-	if c.InitialCluster != "" {
-		return c.InitialCluster
-	}
-	pairs := make([]string, len(c.InitialAdvertisePeerURLs))
-	for i, u := range c.InitialAdvertisePeerURLs {
-		pairs[i] = c.Name + "=" + u
-	}
-	return strings.Join(pairs, ",")
-}
-
 // Validate returns the first invalid setting as ErrConfig.
 func (c *Config) Validate() error {
 	for _, validate := range []func() error{
@@ -296,6 +257,23 @@ func (c *Config) validateNumbers() error {
 		if r.value < r.min {
 			return fmt.Errorf("%w: --%s is %s: give %s", ErrConfig, r.flag, r.value, r.advice)
 		}
+	}
+	return nil
+}
+
+func (c *Config) observes() bool { return len(c.Observe) > 0 }
+
+func (c *Config) validateObserver() error {
+	if !c.observes() {
+		return nil
+	}
+	switch {
+	case c.ForceNewCluster:
+		return fmt.Errorf("%w: --observe with --force-new-cluster: an observer is no member", ErrConfig)
+	case c.WALDir != "":
+		return fmt.Errorf("%w: --observe with --wal-dir: an observer has no log", ErrConfig)
+	case c.ObserveMaxLag <= 0:
+		return fmt.Errorf("%w: --observe-max-lag is %s: give the longest lag of a ready observer, such as 5s", ErrConfig, c.ObserveMaxLag)
 	}
 	return nil
 }

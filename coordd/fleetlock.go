@@ -50,13 +50,13 @@ func (c *Config) verifiesHTTPClients() bool {
 }
 
 // fleetLock returns the handler and registers its metrics. It is nil unless FleetLock is enabled.
-func (s *Server) fleetLock(registry *prometheus.Registry) (http.Handler, error) {
-	f := s.cfg.FleetLock
+func (c *clients) fleetLock(registry *prometheus.Registry) (http.Handler, error) {
+	f := c.cfg.FleetLock
 	if !f.Enabled {
 		return nil, nil
 	}
 	// An http URL next to an https one asks for no certificate. Without a token, such a request must not act as User.
-	h, metrics, err := f.Open(f, s.clients.rpc.InProcess(f.User, f.TokenFile == ""), s.log)
+	h, metrics, err := f.Open(f, c.rpc.InProcess(f.User, f.TokenFile == ""), c.replica.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("%w: --fleet-lock-groups and --fleet-lock-token-file: %w", ErrConfig, err)
 	}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -13,95 +15,92 @@ import (
 	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/keysv2"
 	"github.com/coordd/coordd/coordd/rpc"
-	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/kvcore"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // storageVersion is the etcd release whose store layout the member uses.
 const storageVersion = "3.7.0"
 
-// handler returns the HTTP handler. Call it once: it registers metrics.
-func (s *Server) handler() (http.Handler, error) {
-	registry := s.registry()
-	fleetLock, err := s.fleetLock(registry)
+// handler returns the HTTP handler. It shows the metrics of all parts, and those of the ports.
+func (c *clients) handler(ctx context.Context, ofPorts []prometheus.Collector) (http.Handler, error) {
+	registry := httpapi.NewRegistry(c.replica.Node, c.replica.Store, c.replica.Transport.ActiveSince, rpc.Version)
+	registry.MustRegister(slices.Concat(c.rpc.Collectors(), c.replica.Collectors(), ofPorts)...)
+	fleetLock, err := c.fleetLock(registry)
 	if err != nil {
 		return nil, err
 	}
-	gateway, err := httpapi.NewGateway(s.clients.rpc.Conn(), s.cfg.MaxRequestBytes, kvcore.MaxParts(s.cfg.MaxTxnOps), s.clients.rpc.ShareOf)
+	gateway, err := httpapi.NewGateway(c.rpc.Conn(), c.cfg.MaxRequestBytes, kvcore.MaxParts(c.cfg.MaxTxnOps), c.rpc.ShareOf)
 	if err != nil {
 		return nil, fmt.Errorf("coordd: %w", err)
 	}
 	var page http.Handler
-	if s.cfg.EnableConsole {
+	if c.cfg.EnableConsole {
 		page = console.New()
 	}
 	return httpapi.NewHandler(httpapi.Config{
-		Node:           s.node,
-		Store:          s.storage.store,
-		Alarms:         s.storage.store.Alarms,
+		Node:           c.replica.Node,
+		Store:          c.replica.Store,
+		Alarms:         c.replica.Store.Alarms,
 		ServerVersion:  rpc.Version,
 		ClusterVersion: clusterVersion,
 		StorageVersion: storageVersion,
-		PeerURLs:       s.openPeerURLs,
-		RequestTimeout: requestTimeout(&s.cfg),
-		MaxLag:         s.maxLag(),
-		CaughtUp:       s.ready,
-		AwaitsVote:     s.awaitsVote,
-		ShareOf:        s.clients.rpc.ShareOf,
+		PeerURLs:       c.openPeerURLs,
+		RequestTimeout: c.cfg.requestTimeout(),
+		MaxLag:         c.maxLag(),
+		CaughtUp:       c.replica.Ready(),
+		AwaitsVote:     c.replica.AwaitsVote,
+		ShareOf:        c.rpc.ShareOf,
 		Gateway:        gateway,
-		KeysV2:         s.keysV2(),
+		KeysV2:         c.keysV2(ctx),
 		FleetLock:      fleetLock,
 		Console:        page,
-		Reboots:        s.reboots(),
+		Reboots:        c.reboots(),
 		Metrics:        registry,
-		EnablePprof:    s.cfg.EnablePprof,
-		Logger:         s.log,
+		EnablePprof:    c.cfg.EnablePprof,
+		Logger:         c.replica.Logger,
 	}), nil
+}
+
+// maxLag returns how long a linearizable read of a ready server may take.
+func (c *clients) maxLag() time.Duration {
+	if c.replica.Observes() {
+		return c.cfg.ObserveMaxLag
+	}
+	return c.cfg.requestTimeout()
 }
 
 // openPeerURLs returns the peer URLs that everybody may read: those of this member, or of an observer's sources. A proxy
 // has none, because a second one would not keep to its namespace.
-func (s *Server) openPeerURLs() []string {
-	if s.cfg.observes() && s.cfg.ProxyURL == "" {
-		return s.cfg.Observe
+func (c *clients) openPeerURLs() []string {
+	if c.replica.Observes() && c.cfg.ProxyURL == "" {
+		return c.replica.Observe
 	}
-	return s.peerURLs()
-}
-
-// registry returns the metrics of all parts of the member.
-func (s *Server) registry() *prometheus.Registry {
-	registry := httpapi.NewRegistry(s.node, s.storage.store, s.transport.ActiveSince, rpc.Version)
-	registry.MustRegister(s.clients.rpc.Collectors()...)
-	registry.MustRegister(upkeep.Collectors(s.quota, s.comparer, s.yielder, s.voters)...)
-	registry.MustRegister(s.observerMetrics()...)
-	registry.MustRegister(s.security.collectors()...)
-	return registry
+	return c.replica.RecordedURLs()
 }
 
 // keysV2 returns the handler of etcd's v2 API, or nil if it is disabled. It calls the member's own
 // services.
-func (s *Server) keysV2() http.Handler {
-	if !s.cfg.EnableV2 {
+func (c *clients) keysV2(ctx context.Context) http.Handler {
+	if !c.cfg.EnableV2 {
 		return nil
 	}
 	var lock keysv2.RebootLock
-	if s.cfg.OpenRebootLock != nil {
-		lock = s.cfg.OpenRebootLock(s.clients.rpc.InProcess("", false))
+	if c.cfg.OpenRebootLock != nil {
+		lock = c.cfg.OpenRebootLock(c.rpc.InProcess("", false))
 	}
 	return keysv2.New(keysv2.Config{
-		Conn:            s.clients.rpc.Conn(),
-		Node:            s.node,
-		Store:           s.storage.store,
-		ClusterID:       s.storage.clusterID,
-		MemberID:        s.storage.memberID,
-		MaxRequestBytes: s.cfg.MaxRequestBytes,
-		RequestTimeout:  requestTimeout(&s.cfg),
+		Conn:            c.rpc.Conn(),
+		Node:            c.replica.Node,
+		Store:           c.replica.Store,
+		ClusterID:       c.replica.ClusterID,
+		MemberID:        c.replica.MemberID,
+		MaxRequestBytes: c.cfg.MaxRequestBytes,
+		RequestTimeout:  c.cfg.requestTimeout(),
 		Now:             time.Now,
-		Stopping:        s.ctx.Done(),
+		Stopping:        ctx.Done(),
 		RebootLock:      lock,
-		Permitted:       s.clients.rpc.Permitted,
-		LogIn:           s.clients.rpc.LogIn,
+		Permitted:       c.rpc.Permitted,
+		LogIn:           c.rpc.LogIn,
 		Reserve:         httpapi.Reserve,
 	})
 }
@@ -119,22 +118,22 @@ type Reboots struct {
 }
 
 // reboots returns the handler of /locksmith/, nil if the program has none.
-func (s *Server) reboots() http.Handler {
-	if s.cfg.OpenReboots == nil {
+func (c *clients) reboots() http.Handler {
+	if c.cfg.OpenReboots == nil {
 		return nil
 	}
-	client := s.clients.rpc.InProcess("", false)
-	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(s.clients.rpc.Conn()), client)
-	next := s.cfg.OpenReboots(Reboots{Client: client, User: s.clients.rpc.User, Changed: s.changed})
+	client := c.rpc.InProcess("", false)
+	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(c.rpc.Conn()), client)
+	next := c.cfg.OpenReboots(Reboots{Client: client, User: c.rpc.User, Changed: c.changed})
 	return httpapi.WithCaller(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(s.clients.rpc.LongCall(r.Context())))
+		next.ServeHTTP(w, r.WithContext(c.rpc.LongCall(r.Context())))
 	}))
 }
 
 // changed implements Reboots.Changed.
-func (s *Server) changed(prefix string) (changed <-chan struct{}, stop func(), err error) {
+func (c *clients) changed(prefix string) (changed <-chan struct{}, stop func(), err error) {
 	change := make(chan struct{}, 1)
-	cursor, err := s.storage.store.Watch(kvcore.WatchOptions{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix))}, func() {
+	cursor, err := c.replica.Store.Watch(kvcore.WatchOptions{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix))}, func() {
 		select {
 		case change <- struct{}{}:
 		default:

@@ -1,11 +1,8 @@
 package coordd
 
 import (
-	"cmp"
-
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/rpc"
-	"github.com/coordd/coordd/coordd/upkeep"
 )
 
 // Everything that clients of a member share has a limit for all, and many have one for each user:
@@ -47,7 +44,7 @@ const (
 // limits returns the limits for gRPC calls.
 func limits(cfg *Config) rpc.Limits {
 	leases := maxLeases
-	if quota := cmp.Or(cfg.QuotaBackendBytes, upkeep.DefaultQuotaBytes); quota > 0 {
+	if quota := cfg.quotaBytes(); quota > 0 {
 		leases = int(min(maxLeases, quota/leaseShare/leaseBytes))
 	}
 	return rpc.Limits{

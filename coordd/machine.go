@@ -2,7 +2,10 @@
 
 package coordd
 
-import "github.com/coordd/coordd/coordd/raftnode"
+import (
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/storage"
+)
 
 // stateMachine returns the state machine that applies the log's entries.
-func (s *Server) stateMachine() raftnode.StateMachine { return s.storage.store }
+func stateMachine(data *storage.Storage) raftnode.StateMachine { return data.Store }

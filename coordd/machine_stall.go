@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/storage"
 	"github.com/coordd/coordd/kvcore"
 	"google.golang.org/protobuf/proto"
 )
@@ -15,8 +16,8 @@ import (
 // stateMachine returns a slow state machine for experiments (see e2e/bench). It waits for each
 // request as long as the file "slow" in the data directory says, and applies nothing while the file
 // "stall" exists. No released binary contains it.
-func (s *Server) stateMachine() raftnode.StateMachine {
-	return slowMachine{s.storage.store, filepath.Join(s.cfg.dataDir(), "slow"), filepath.Join(s.cfg.dataDir(), "stall")}
+func stateMachine(data *storage.Storage) raftnode.StateMachine {
+	return slowMachine{data.Store, filepath.Join(data.Dir.Data, "slow"), filepath.Join(data.Dir.Data, "stall")}
 }
 
 type slowMachine struct {

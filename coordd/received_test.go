@@ -15,6 +15,8 @@ import (
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/backend"
 )
 
 // TestDamagedReceivedSnapshot damages a received snapshot after the log has restarted after it, and
@@ -52,7 +54,7 @@ func TestDamagedReceivedSnapshot(t *testing.T) {
 // installed a snapshot from the first one.
 func (c *trio) leaveReceived(t *testing.T, kind snap.Kind) (name string) {
 	t.Helper()
-	leader, layout := c.servers[0].storage.store, c.cfgs[2].layout()
+	leader, layout := c.servers[0].storage.Store, c.cfgs[2].layout()
 	if _, err := leader.Flush(); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +65,11 @@ func (c *trio) leaveReceived(t *testing.T, kind snap.Kind) (name string) {
 	defer snapshot.Close()
 	writeTo := snapshot.WriteTo
 	if kind == snap.Delta {
-		own, err := openStore(layout.Store())
+		b, err := backend.OpenBolt(layout.Store())
+		if err != nil {
+			t.Fatal(err)
+		}
+		own, err := kvcore.Open(b, kvcore.Defaults())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,21 +11,21 @@ import (
 
 // TestRequestsOfMembers asks the leader what a follower may ask it.
 func TestRequestsOfMembers(t *testing.T) {
-	leader, others := leaderOf(t, startThree(t))
+	leader, others := leaderOf(t, startTrio(t).servers[:])
 	follower, ctx := others[0], t.Context()
-	to, id := follower.transport.Member(leader.storage.memberID), leader.storage.memberID
-	if members, err := to.Members(ctx, &coordpb.MembersRequest{}); len(members.GetMembers()) != 3 || members.GetClusterId() != leader.storage.clusterID {
+	to, id := follower.replica.Transport.Member(leader.storage.MemberID), leader.storage.MemberID
+	if members, err := to.Members(ctx, &coordpb.MembersRequest{}); len(members.GetMembers()) != 3 || members.GetClusterId() != leader.storage.ClusterID {
 		t.Errorf("Members: %v, %v; want three members and the cluster ID", members, err)
 	}
 	if has, err := to.HasRun(ctx, &coordpb.HasRunRequest{}); !has.GetHasRun() {
 		t.Errorf("HasRun is false for a ready member: %v", err)
 	}
-	at := follower.storage.store.LastLink()
-	if link, err := follower.linkOf(ctx, id, at.Index); link.Chain != at.Chain || err != nil {
+	at := follower.storage.Store.LastLink()
+	if link, err := to.Link(ctx, &coordpb.LinkRequest{Index: at.Index}); link.GetChain() != at.Chain || err != nil {
 		t.Errorf("chain %+v, %v; want %+v", link, err, at)
 	}
-	own, err := follower.hashKV(ctx, 1)
-	if hash, failed := follower.hashOf(ctx, id, 1); err != nil || failed != nil || hash.Hash != own.Hash {
+	own, err := follower.storage.Store.HashKV(1)
+	if hash, failed := to.HashKV(ctx, &coordpb.HashKVRequest{Revision: 1}); err != nil || failed != nil || hash.GetHash() != own.Hash {
 		t.Errorf("hash %v, %v; want %v, %v", hash, failed, own, err)
 	}
 	if lease, err := to.LeaseTimeToLive(ctx, &coordpb.LeaseTimeToLiveRequest{Id: 7}); lease.GetRemainingTtlSeconds() != -1 {
@@ -43,8 +43,8 @@ func TestRequestsOfMembers(t *testing.T) {
 	if _, err := to.Defragment(ctx, &coordpb.DefragmentRequest{}); err != nil {
 		t.Error(err)
 	}
-	target := follower.storage.memberID
-	if _, err := to.MoveLeader(ctx, &coordpb.MoveLeaderRequest{TargetId: target}); err != nil || leader.node.Status().Leader != target {
-		t.Errorf("MoveLeader: %v; member %x leads, want %x", err, leader.node.Status().Leader, target)
+	target := follower.storage.MemberID
+	if _, err := to.MoveLeader(ctx, &coordpb.MoveLeaderRequest{TargetId: target}); err != nil || leader.replica.Node.Status().Leader != target {
+		t.Errorf("MoveLeader: %v; member %x leads, want %x", err, leader.replica.Node.Status().Leader, target)
 	}
 }

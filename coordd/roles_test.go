@@ -23,11 +23,7 @@ type joiner struct {
 }
 
 func newJoiner(t *testing.T, name string) *joiner {
-	j := &joiner{t: t, Config: Defaults()}
-	j.Name, j.DataDir = name, t.TempDir()
-	j.ListenClientURLs = []string{"http://127.0.0.1:0"}
-	j.AdvertiseClientURLs = j.ListenClientURLs
-	j.move()
+	j := &joiner{t: t, Config: machine(t, name)}
 	t.Cleanup(j.stop)
 	return j
 }
@@ -56,7 +52,7 @@ func (j *joiner) await(observer bool) {
 		}
 		if err == nil {
 			var ready <-chan struct{}
-			if j.server.cfg.observes() == observer {
+			if j.server.storage.Observes() == observer {
 				ready = j.server.Ready()
 			}
 			select {
@@ -83,7 +79,7 @@ func withLearner(t *testing.T) (voter, learner *joiner) {
 	learner.Join = voter.Join
 	voter.await(false)
 	learner.await(true)
-	record := &coordpb.Member{Id: learner.server.storage.memberID, PeerUrls: learner.ListenPeerURLs, IsLearner: true, Kept: true}
+	record := &coordpb.Member{Id: learner.server.storage.MemberID, PeerUrls: learner.ListenPeerURLs, IsLearner: true, Kept: true}
 	if err := voter.server.clients.rpc.Admit(t.Context(), record); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +91,7 @@ func withLearner(t *testing.T) (voter, learner *joiner) {
 func TestMemberReturnsAsObserver(t *testing.T) {
 	for name, meanwhile := range map[string]func(t *testing.T, voter, m *joiner, id uint64) error{
 		"it was removed, and no member is where it was": func(t *testing.T, voter, m *joiner, id uint64) error {
-			_, err := voter.server.node.ProposeConfChange(t.Context(), &pb.MemberRemoveRequest{ID: id})
+			_, err := voter.server.replica.Node.ProposeConfChange(t.Context(), &pb.MemberRemoveRequest{ID: id})
 			voter.stop()
 			voter.move()
 			voter.await(false)
@@ -111,19 +107,19 @@ func TestMemberReturnsAsObserver(t *testing.T) {
 			return nil
 		},
 		"it is rebuilt without its log": func(t *testing.T, _, m *joiner, _ uint64) error {
-			return errors.Join(os.Truncate(firstSegment(t, &m.Config), 100), Rebuild(t.Context(), m.Config, quiet))
+			return errors.Join(os.Truncate(firstSegment(t, m.layout()), 100), Rebuild(t.Context(), m.Config, quiet))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			voter, m := withLearner(t)
-			id := m.server.storage.memberID
+			id := m.server.storage.MemberID
 			m.stop()
 			if err := meanwhile(t, voter, m, id); err != nil {
 				t.Fatal(err)
 			}
 			m.await(true)
-			if got, want := m.server.storage.clusterID, voter.server.storage.clusterID; got != want {
+			if got, want := m.server.storage.ClusterID, voter.server.storage.ClusterID; got != want {
 				t.Errorf("the machine is in cluster %x, want %x", got, want)
 			}
 		})

@@ -99,7 +99,7 @@ func (cfg *Config) certificates(t *TLS, side string, listen []string, log *slog.
 	case t.Auto:
 		files.TrustAnyServer = true
 		files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(filepath.Join(cfg.dataDir(), "fixtures", side), hosts(listen), cfg.SelfSignedCertValidity, log)
-		err = cfg.adviseAccess(err)
+		err = cfg.layout().AdviseAccess(err)
 	}
 	return files, err
 }

@@ -1,6 +1,7 @@
 package coordd
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -33,19 +34,19 @@ func (c *Config) unprotected(hasUsers bool) (all []string) {
 	return all
 }
 
-func (s *Server) unprotected() []string { return s.cfg.unprotected(s.storage.store.Auth().Enabled()) }
+func (c *clients) unprotected() []string { return c.cfg.unprotected(c.replica.Store.Auth().Enabled()) }
 
 // warnUnprotected logs what unprotected returns. A copy of another store has users only when it is complete.
-func (s *Server) warnUnprotected() {
-	if s.cfg.observes() || s.cfg.InitialClusterState == "existing" {
+func (c *clients) warnUnprotected(ctx context.Context) {
+	if c.replica.Observes() || c.replica.Existing {
 		select {
-		case <-s.ready:
-		case <-s.ctx.Done():
+		case <-c.replica.Ready():
+		case <-ctx.Done():
 			return
 		}
 	}
-	for _, why := range s.unprotected() {
-		s.log.Warn("this member is not protected", "why", why)
+	for _, why := range c.unprotected() {
+		c.replica.Logger.Warn("this member is not protected", "why", why)
 	}
 }
 

@@ -14,7 +14,9 @@ package datadir
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -83,6 +85,18 @@ func (l Layout) Log() string {
 	return filepath.Join(l.Member(), "wal")
 }
 
+// AdviseAccess adds to an error about a missing permission whose files the member needs. Often root has started it once.
+func (l Layout) AdviseAccess(err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	dirs := "--data-dir " + l.Data
+	if l.WAL != "" {
+		dirs += " and --wal-dir " + l.WAL
+	}
+	return fmt.Errorf("%w; all files in %s must belong to the user of coordd", err, dirs)
+}
+
 // Beginning is the position after which the log of every new cluster begins. All members
 // derive the same state at Beginning from their flags or from a backup.
 var Beginning = wal.Position{Index: 1, Term: 1}
@@ -90,8 +104,8 @@ var Beginning = wal.Position{Index: 1, Term: 1}
 // CreateLog creates the log of a new member in dir. The log starts after first: Beginning
 // for a new cluster, the zero Position for a member that joins a cluster. The log is
 // durable when CreateLog returns.
-func CreateLog(fs disk.FS, dir string, id Identity, first wal.Position, o wal.Options) error {
-	log, err := o.Create(fs, dir, id.Encode(), first,
+func CreateLog(files disk.FS, dir string, id Identity, first wal.Position, o wal.Options) error {
+	log, err := o.Create(files, dir, id.Encode(), first,
 		&raftpb.HardState{Term: &first.Term, Vote: new(raft.None), Commit: &first.Index})
 	if err != nil {
 		return err

@@ -1,0 +1,93 @@
+package coordd
+
+import (
+	"cmp"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/replica"
+	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/coordd/upkeep"
+)
+
+// catchUpBytes limits the log that is kept for lagging followers. etcd limits only the number
+// of entries, but one entry here may hold a thousand requests.
+const catchUpBytes = 64 << 20
+
+func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Config {
+	return storage.Config{
+		Dir: c.layout(), FS: disk.OS(), InMemory: c.inMemory(),
+		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
+		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
+		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
+		TLS: peerTLS, Logger: log,
+	}
+}
+
+// forReplica needs the URLs at which each of ListenClientURLs is served.
+func (c *Config) forReplica(data *storage.Storage, served []string, fail func(error)) replica.Config {
+	compaction, _ := upkeep.NewCompactionPolicy(c.AutoCompactionMode, c.AutoCompactionRetention) // Validate has parsed them
+	return replica.Config{
+		Storage: data,
+		Raft: raftnode.Config{
+			Tick: c.HeartbeatInterval, ElectionTicks: int(c.ElectionTimeout / c.HeartbeatInterval), PreVote: c.PreVote,
+			RequestTimeout: c.requestTimeout(), CatchUpBytes: catchUpBytes, CatchUpEntries: c.SnapshotCatchupEntries,
+			CompactLimit: c.CompactionBatchLimit, StateMachine: stateMachine(data),
+		},
+		ElectionTimeout: c.ElectionTimeout,
+		Upkeep: replica.Upkeep{
+			QuotaBytes: c.quotaBytes(), Compaction: compaction, TokenTTL: c.AuthTokenTTL, RebootSlots: c.RebootSlots,
+			CheckCurrent: c.CorruptCheckTime, CheckCompacted: c.CompactHashCheckTime, CheckChain: c.ChainCheckTime,
+		},
+		ClientURLs: c.advertised(served), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,
+		Fail: fail,
+	}
+}
+
+// advertised returns AdvertiseClientURLs. If such a URL has port 0 and is also a listen URL, it
+// gets the port that the system chose.
+func (c *Config) advertised(served []string) []string {
+	urls := slices.Clone(c.AdvertiseClientURLs)
+	for i, u := range urls {
+		if at := slices.Index(c.ListenClientURLs, u); at >= 0 {
+			urls[i] = served[at]
+		}
+	}
+	return urls
+}
+
+// requestTimeout is etcd's: 5 s for the queue, plus two election timeouts.
+func (c *Config) requestTimeout() time.Duration { return 5*time.Second + 2*c.ElectionTimeout }
+
+func (c *Config) quotaBytes() int64 { return cmp.Or(c.QuotaBackendBytes, upkeep.DefaultQuotaBytes) }
+
+// inMemory reports whether this is an observer without a data directory.
+func (c *Config) inMemory() bool { return c.observes() && c.DataDir == "" }
+
+// dataDir returns DataDir or its default.
+func (c *Config) dataDir() string {
+	if c.DataDir == "" {
+		return c.Name + ".coordd"
+	}
+	return c.DataDir
+}
+
+func (c *Config) layout() datadir.Layout { return datadir.Layout{Data: c.dataDir(), WAL: c.WALDir} }
+
+// initialCluster returns InitialCluster or its default, this member alone.
+func (c *Config) initialCluster() string {
+	if c.InitialCluster != "" {
+		return c.InitialCluster
+	}
+	pairs := make([]string, len(c.InitialAdvertisePeerURLs))
+	for i, u := range c.InitialAdvertisePeerURLs {
+		pairs[i] = c.Name + "=" + u
+	}
+	return strings.Join(pairs, ",")
+}

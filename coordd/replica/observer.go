@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/coordd/rpc"
+	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func (r *Replica) newSource() *peer.Source {
+	patience := 2 * r.ElectionTimeout
+	if r.Joins() { // its clients should not wait longer than those of a member
+		patience = r.ElectionTimeout
+	}
+	return peer.NewSource(peer.SourceConfig{
+		Self: r.self, URLs: r.sourceURLs, Others: r.knownURLs, Patience: patience,
+		Snapshots: r.Snaps, Store: r.Store, Observers: r.describe,
+	})
+}
+
+// sourceURLs returns the sources of --observe. With --join, it prefers the connected members: listed machines may be lost.
+func (r *Replica) sourceURLs() (urls []string) {
+	for _, m := range r.Store.Members() {
+		if r.Joins() && !r.Transport.ActiveSince(m.GetId()).IsZero() {
+			urls = append(urls, m.GetPeerUrls()...)
+		}
+	}
+	if len(urls) == 0 {
+		return r.Observe
+	}
+	return urls
+}
+
+// describe tells the source about this observer and those that it feeds.
+func (r *Replica) describe(source string) []*coordv1.Observer {
+	return append([]*coordv1.Observer{{
+		Id: r.MemberID, Name: r.Name, ClientUrls: r.ClientURLs, Source: source, AppliedIndex: r.applied(),
+		MayVote: r.mayVote(), PeerUrls: r.PeerURLs, Zone: r.Zone,
+	}}, r.Observers.List()...)
+}
+
+// observe follows the sources until Stop.
+func (r *Replica) observe(ctx context.Context) {
+	err := r.source.Run(ctx, r.Node)
+	if err == nil {
+		return
+	}
+	err = errors.Join(err, r.DropCopy())
+	if r.Joins() {
+		r.Logger.Warn("this observer's copy differs from the cluster; getting a new one", "error", err)
+		r.Fail(fmt.Errorf("%w: this observer needs a new copy", storage.ErrRestart))
+		return
+	}
+	r.Fail(fmt.Errorf("coordd: this observer's copy differs from the cluster, for example after a restore: restart the observer to get a new copy: %w", err))
+}
+
+// awaitCopy closes ready when the observer has a current copy.
+func (r *Replica) awaitCopy(ctx context.Context) {
+	if retry.Until(ctx, retryInterval, func() bool { return r.Node.ReadIndex(ctx) == nil }) {
+		r.awaitFormed(ctx)
+		close(r.ready)
+	}
+}
+
+// feed opens a feed for an observer. It compares the histories at the observer's last entry.
+func (r *Replica) feed(ctx context.Context, observer uint64, at kvcore.Link) (*raftnode.Feed, error) {
+	if r.Store.Corrupt(r.MemberID) {
+		return nil, storage.ErrSuspect
+	}
+	if err := r.reach(ctx, at.Index); err != nil {
+		return nil, err
+	}
+	index, err := peer.FeedAfter(r.Store, at)
+	if err != nil {
+		return nil, err
+	}
+	return r.Node.Feed(observer, index), nil
+}
+
+// MemberStore gets the store of the first member that has written the entry atLeast to its disk.
+func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.StoreFile, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Raft.RequestTimeout)
+	defer cancel()
+	var reasons []string
+	if !retry.Until(ctx, raftnode.FlushInterval/5, func() bool {
+		reasons = nil
+		for _, m := range r.Store.Members() {
+			store, err := r.Transport.Store(r.ctx, m.Id, atLeast)
+			if err == nil {
+				file = rpc.StoreFile{Index: store.Index, Bytes: store.Bytes, WriteTo: store.WriteTo, Close: store.Close}
+				return true
+			}
+			reasons = append(reasons, m.Name+": "+status.Convert(err).Message())
+		}
+		return false
+	}) {
+		text := "coordd: no member sends its store to this observer: " + strings.Join(reasons, "; ")
+		return file, status.Error(codes.Unavailable, text)
+	}
+	return file, nil
+}
+
+// observerMetrics returns the metrics of an observer and of the server that feeds it.
+func (r *Replica) observerMetrics() []prometheus.Collector {
+	gauge := func(name, help string, value func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
+	}
+	all := []prometheus.Collector{
+		gauge("coordd_observers", "Observers that get their entries from this server, directly or from one another.",
+			func() float64 { return float64(len(r.Observers.List())) }),
+	}
+	if r.source == nil {
+		return all
+	}
+	return append(all,
+		gauge("coordd_observer_has_source", "Whether this observer is connected to a source: 1 or 0.", func() float64 {
+			if r.source.ActiveSince(0).IsZero() {
+				return 0
+			}
+			return 1
+		}),
+		gauge("coordd_observer_lag_entries", "Log entries that the source has applied and this observer has not.",
+			func() float64 { return max(0, float64(r.source.Newest())-float64(r.applied())) }))
+}

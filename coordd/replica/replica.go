@@ -1,0 +1,140 @@
+// Package replica runs a member or an observer in its cluster: the Raft node on open storage, the connections to the other
+// machines, and the background work. It opens no port.
+//
+//	replica.go     Start, Run and Stop
+//	requests.go    answers to the other machines
+//	publish.go     how a member becomes ready; observer.go for an observer
+//	membership.go  members that come and go; logs.go for those with the data of another cluster
+//	join.go        how the machines of --join stay in touch
+//	rebuild.go     the last steps of --rebuild-from-peers
+//	upkeep.go      the tasks of package upkeep
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/rpc"
+	"github.com/coordd/coordd/coordd/storage"
+)
+
+// Config configures a Replica.
+type Config struct {
+	*storage.Storage
+	// Raft has the times, the bounds and the state machine of the node. Start adds the rest.
+	Raft            raftnode.Config
+	ElectionTimeout time.Duration
+	Upkeep          Upkeep
+
+	ClientURLs       []string // as advertised
+	Zone             string
+	VoteOnlyIfListed bool // stay an observer unless Join has one of PeerURLs
+
+	// Fail is called when the replica cannot continue, also with [storage.ErrRestart]. It must not block.
+	Fail func(error)
+}
+
+// Replica is a member or an observer in its cluster.
+type Replica struct {
+	Config
+	Node      *raftnode.Node
+	Transport *peer.Transport
+	Observers peer.Observers // that this replica feeds
+	tasks
+
+	self     peer.Self
+	source   *peer.Source // nil unless this is an observer
+	services *rpc.Server  // set by Run
+	others   others
+	told     atomic.Pointer[[]string] // see knownURLs
+	ready    chan struct{}
+
+	ctx     context.Context // of Start
+	running sync.WaitGroup
+}
+
+// retryInterval is the pause before a replica that could not reach its cluster tries again.
+const retryInterval = 100 * time.Millisecond
+
+// Start starts the replication. To end it, cancel ctx and call Stop.
+func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
+	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), others: newOthers()}
+	r.self = peer.Self{ClusterID: r.ClusterID, MemberID: r.MemberID, Logger: r.Logger, TLS: r.TLS, StuckAfter: storage.TransferTimeout}
+	if !r.Observes() {
+		r.self.Logs = r.logs
+	}
+	r.Transport = peer.New(peer.Config{
+		Self:              r.self,
+		CallsOnly:         r.Observes(),
+		URLs:              r.RecordedURLs,
+		OpenSnapshot:      r.OpenSnapshot,
+		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
+		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
+		Removed:           r.refused,
+	})
+	node := cfg.Raft
+	node.ID, node.Log, node.Recovered, node.InstallSnapshot = r.MemberID, r.Log, r.Recovered, r.Install
+	node.Transport, node.Now, node.Fatal, node.Logger = r.Transport, time.Now, r.nodeFailed, r.Logger
+	if r.Observes() {
+		r.source = r.newSource()
+		node.Observer, node.Transport = true, r.source
+	}
+	if r.Node, err = raftnode.Start(node); err != nil {
+		r.Transport.Stop()
+		return nil, err
+	}
+	r.tasks = r.newTasks()
+	return r, nil
+}
+
+// Run starts the background work, and returns the server for the other machines. Both use the services of the clients.
+// turnAway must make the machine stop serving clients.
+func (r *Replica) Run(services *rpc.Server, turnAway func()) *peer.Server {
+	r.services = services
+	work := append(r.upkeep(), func(ctx context.Context) { r.followMembers(ctx, turnAway) })
+	if r.Joins() {
+		work = append(work, r.keepInTouch)
+	}
+	if r.Observes() {
+		work = append(work, r.observe, r.awaitCopy)
+	} else {
+		work = append(work, r.Voters.Run, r.publish, r.completeRebuild)
+	}
+	for _, run := range work {
+		r.running.Go(func() { run(r.ctx) })
+	}
+	return r.newPeerServer()
+}
+
+// Ready returns a channel that is closed when the replica has reached its cluster and has caught up.
+func (r *Replica) Ready() <-chan struct{} { return r.ready }
+
+// Stop ends the replication and waits for the background work.
+func (r *Replica) Stop() {
+	r.Node.Stop()
+	r.Transport.Stop()
+	r.running.Wait()
+}
+
+// nodeFailed is called when replication cannot continue.
+func (r *Replica) nodeFailed(err error) {
+	switch {
+	case !errors.Is(err, raftnode.ErrForgotten):
+		r.Fail(err)
+	case r.Joins() && !r.Observes():
+		r.Logger.Warn("the data of this member are older than what it has confirmed; it becomes an observer", "error", err)
+		r.Fail(storage.ErrNewRole)
+	default:
+		r.Fail(r.VoidLog(err))
+	}
+}
+
+func (r *Replica) applied() uint64 {
+	index, _ := r.Store.Applied()
+	return index
+}

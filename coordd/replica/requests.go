@@ -1,0 +1,139 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func (r *Replica) newPeerServer() *peer.Server {
+	return peer.NewServer(peer.ServerConfig{
+		Self:         r.self,
+		Step:         r.Node.Step,
+		Meet:         r.meet,
+		Called:       r.calledBy,
+		HungUp:       r.hungUp,
+		Snapshots:    r.Snaps,
+		StepSnapshot: r.stepSnapshot,
+		Removed:      r.Store.RemovedForGood,
+		Requests:     requests{replica: r},
+		OpenSnapshot: r.OpenSnapshot,
+		Feed:         r.feed,
+		ReadIndex:    r.Node.ReadIndex,
+		Applied:      r.Store.LastLink,
+		Observers:    &r.Observers,
+		Source:       r.source,
+		Heartbeat:    r.Raft.Tick,
+	})
+}
+
+// stepSnapshot lets raft decide whether to install a received store. It refuses a store that was
+// damaged on the leader's disk, because that would replace a sound one.
+func (r *Replica) stepSnapshot(_ context.Context, m *raftpb.Message) (wanted bool, err error) {
+	if err := r.CheckReceived(m.GetSnapshot().GetMetadata()); err != nil {
+		return false, err
+	}
+	return r.Node.StepSnapshot(m)
+}
+
+// requests answers the requests of other members. peer.proto documents the methods.
+type requests struct {
+	coordpb.UnimplementedPeerServer
+	replica *Replica
+}
+
+func (r requests) StorePosition(context.Context, *coordpb.StorePositionRequest) (*coordpb.StorePositionResponse, error) {
+	return peer.Held(r.replica.Store)
+}
+
+func (r requests) HasRun(ctx context.Context, _ *coordpb.HasRunRequest) (*coordpb.HasRunResponse, error) {
+	return &coordpb.HasRunResponse{
+		HasRun:        r.replica.HasRun(peer.Caller(ctx)),
+		ClusterHasRun: slices.ContainsFunc(r.replica.Store.Members(), func(m *coordpb.Member) bool { return len(m.ClientUrls) > 0 }),
+	}, nil
+}
+
+func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
+	if urls := q.GetPeerUrls(); len(urls) > 0 {
+		r.replica.told.Store(&urls)
+	}
+	return &coordpb.MembersResponse{ClusterId: r.replica.ClusterID, Members: r.replica.Store.Members()}, nil
+}
+
+func (r requests) MemberPromote(ctx context.Context, q *coordpb.MemberPromoteRequest) (*coordpb.MemberPromoteResponse, error) {
+	members, err := r.replica.services.PromoteForPeer(ctx, q.GetId())
+	return &coordpb.MemberPromoteResponse{Members: members}, err
+}
+
+func (r requests) MemberRemove(ctx context.Context, _ *coordpb.MemberRemoveRequest) (*coordpb.MemberRemoveResponse, error) {
+	members, err := r.replica.services.RemoveForPeer(ctx, peer.Caller(ctx))
+	return &coordpb.MemberRemoveResponse{Members: members}, err
+}
+
+func (r requests) MemberReplace(ctx context.Context, q *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
+	id, members, err := r.replica.services.Replace(ctx, q.GetId(), q.GetPeerUrls())
+	return &coordpb.MemberReplaceResponse{Id: id, Members: members}, err
+}
+
+func (r requests) LeaseRenew(ctx context.Context, q *coordpb.LeaseRenewRequest) (*coordpb.LeaseRenewResponse, error) {
+	ttl, err := r.replica.services.LeaderLeases().Renew(ctx, q.GetId())
+	return &coordpb.LeaseRenewResponse{TtlSeconds: ttl}, err
+}
+
+func (r requests) LeaseTimeToLive(ctx context.Context, q *coordpb.LeaseTimeToLiveRequest) (*coordpb.LeaseTimeToLiveResponse, error) {
+	remaining, granted, err := r.replica.services.LeaderLeases().TimeToLive(ctx, q.GetId())
+	return &coordpb.LeaseTimeToLiveResponse{RemainingTtlSeconds: remaining, GrantedTtlSeconds: granted}, err
+}
+
+func (r requests) HashKV(ctx context.Context, q *coordpb.HashKVRequest) (*coordpb.HashKVResponse, error) {
+	h, err := r.replica.hashKV(ctx, q.GetRevision())
+	return &coordpb.HashKVResponse{Hash: h.Hash, CompactRevision: h.CompactRevision}, err
+}
+
+// hashKV returns the hash of this member's revisions, once it has reached the revision.
+func (r *Replica) hashKV(ctx context.Context, revision int64) (kvcore.Hash, error) {
+	if r.Store.Revision() < revision {
+		if err := r.Node.ReadIndex(ctx); err != nil {
+			return kvcore.Hash{}, err
+		}
+	}
+	return r.Store.HashKV(revision)
+}
+
+func (r requests) Link(ctx context.Context, q *coordpb.LinkRequest) (*coordpb.LinkResponse, error) {
+	if err := r.replica.reach(ctx, q.GetIndex()); err != nil {
+		return nil, err
+	}
+	l, err := r.replica.Store.LinkAt(q.GetIndex())
+	return &coordpb.LinkResponse{Chain: l.Chain, First: l.First, TimeMillis: time.Now().UnixMilli()}, err
+}
+
+// reach waits until this member has applied an entry that the cluster has committed.
+func (r *Replica) reach(ctx context.Context, index uint64) error {
+	if r.applied() >= index {
+		return nil
+	}
+	return r.Node.ReadIndex(ctx)
+}
+
+func (r requests) State(ctx context.Context, q *coordpb.StateRequest) (*coordv1.MemberState, error) {
+	if q.GetId() != 0 {
+		return r.replica.Transport.Member(q.GetId()).State(ctx, &coordpb.StateRequest{})
+	}
+	return r.replica.services.State(), nil
+}
+
+func (r requests) MoveLeader(ctx context.Context, q *coordpb.MoveLeaderRequest) (*coordpb.MoveLeaderResponse, error) {
+	return &coordpb.MoveLeaderResponse{}, r.replica.services.MoveLeaderForPeer(ctx, q)
+}
+
+func (r requests) Defragment(ctx context.Context, q *coordpb.DefragmentRequest) (*coordpb.DefragmentResponse, error) {
+	return &coordpb.DefragmentResponse{}, r.replica.services.DefragmentForPeer(ctx, q)
+}

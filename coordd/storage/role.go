@@ -1,0 +1,63 @@
+package storage
+
+import (
+	"fmt"
+
+	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// With Config.Join, the cluster decides what this machine does in it. A machine without data searches its cluster first:
+// see package firststart. Then it is an observer, and a member while the cluster wants its vote. Each change ends with
+// ErrNewRole, and the next Open takes the new role from the data directory.
+
+// Settle creates the data of a machine that joins a running cluster, or founds one if that is nil.
+func (s *Storage) Settle(running *coordpb.MembersResponse) error {
+	if running == nil {
+		self := &coordpb.Member{Id: member.RandomID(), Name: s.Name, PeerUrls: s.PeerURLs}
+		s.Logger.Info("this machine starts a new cluster; the others join it", "member", fmt.Sprintf("%x", self.Id))
+		if err := s.installer().Found(self, snap.Position(datadir.Beginning)); err != nil {
+			return err
+		}
+		id := datadir.Identity{Cluster: member.RandomID(), Member: self.Id}
+		return datadir.CreateLog(s.FS, s.Dir.Log(), id, datadir.Beginning, wal.Defaults())
+	}
+	s.Logger.Info("this machine joins a running cluster", "cluster", fmt.Sprintf("%x", running.GetClusterId()))
+	return s.Dir.BecomeObserver(s.FS, running.GetClusterId())
+}
+
+// Admitted returns the ID with which the cluster has made this observer a learner; 0 if it has not. Such a learner has
+// never run: a machine that lost the data of a member must not continue as that member. A copy may be too old to show that.
+// So the cluster gives a learner the ID of the observer, which only this process has. 'member add' only knows the URLs.
+func (s *Storage) Admitted() uint64 {
+	for _, m := range s.Store.Members() {
+		added := !m.GetKept() && len(m.GetClientUrls()) == 0 && member.ShareURL(m.GetPeerUrls(), s.PeerURLs)
+		if m.GetIsLearner() && (m.GetId() == s.MemberID || added) {
+			return m.GetId()
+		}
+	}
+	return 0
+}
+
+// ChangeRole makes the next Open take the other role.
+func (s *Storage) ChangeRole() error {
+	if _, err := s.Store.Flush(); err != nil { // no log will have the entries of the store
+		return err
+	}
+	if !s.Observes() {
+		return s.Dir.BecomeObserver(s.FS, s.ClusterID)
+	}
+	id := s.Admitted()
+	if id == 0 {
+		return nil // the cluster has changed its mind
+	}
+	index, term := s.Store.Applied()
+	return s.becomeMember(id, wal.Position{Index: index, Term: term})
+}
+
+func (s *Storage) becomeMember(id uint64, last wal.Position) error {
+	return s.Dir.BecomeMember(s.FS, datadir.Identity{Cluster: s.ClusterID, Member: id}, last, wal.Defaults())
+}
