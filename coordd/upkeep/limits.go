@@ -45,7 +45,7 @@ func (q *Quota) CheckHistory(req proto.Message) (err error) {
 }
 
 func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
-	recent := q.recent.add(limit, 0)
+	recent := q.recent.of(limit)
 	if q.allows(q.Bytes/2 + admitters*recent) {
 		return nil
 	}
@@ -60,18 +60,21 @@ func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 	}
 }
 
-// add changes the bytes of a limit, and returns them.
-func (r *recentWrites) add(limit *coordpb.Limit, bytes int64) int64 {
+func (r *recentWrites) of(limit *coordpb.Limit) (bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.bytes[limit]
+}
+
+func (r *recentWrites) add(limit *coordpb.Limit, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bytes == nil {
 		r.bytes = map[*coordpb.Limit]int64{}
 	}
-	bytes += r.bytes[limit]
-	if r.bytes[limit] = bytes; bytes == 0 {
+	if r.bytes[limit] += bytes; r.bytes[limit] == 0 {
 		delete(r.bytes, limit)
 	}
-	return bytes
 }
 
 // AwaitWrites waits until the store shows the writes that CheckHistory has admitted: it proposes an empty transaction
