@@ -1,12 +1,9 @@
 package upkeep
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -97,22 +94,19 @@ func (y *Yielder) successor(ctx context.Context, since uint64) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	voters := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(id uint64) bool {
-		return id == status.ID || all[id].Learner || !y.MayLead(id)
-	})
-	slices.SortStableFunc(voters, func(a, b uint64) int { return cmp.Compare(all[b].Match, all[a].Match) })
-	for _, id := range voters {
-		if err := y.ask(ctx, id, status.Committed); err != nil {
-			y.Logger.Debug("not transferring leadership to this member", "member", fmt.Sprintf("%x", id), "index", status.Committed, "error", err)
-			continue
-		}
-		return id, nil
+	to := raftnode.Successor(all, status.ID, func(id uint64) bool { return y.MayLead(id) && y.hasApplied(ctx, id, status.Committed) })
+	if to == 0 {
+		return 0, errNobody
 	}
-	return 0, errNobody
+	return to, nil
 }
 
-func (y *Yielder) ask(ctx context.Context, member, index uint64) error {
+func (y *Yielder) hasApplied(ctx context.Context, member, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, y.Interval)
 	defer cancel()
-	return y.Applied(ctx, member, index)
+	err := y.Applied(ctx, member, index)
+	if err != nil {
+		y.Logger.Debug("not transferring leadership to this member", "member", fmt.Sprintf("%x", member), "index", index, "error", err)
+	}
+	return err == nil
 }
