@@ -59,7 +59,7 @@ func (s *session) complete(most int, list func(snapshot *slots.Snapshot, begun s
 		defer stop()
 		cmd.SetContext(ctx)
 		_ = s.ask(cmd, args, "completing", func(ctx context.Context, c *call) error { // after an error there are no suggestions
-			snapshot, err := c.group.Fleet.Snapshot(ctx)
+			snapshot, err := c.group.Snapshot(ctx)
 			if err == nil {
 				found = list(snapshot, begun)
 			}

@@ -25,19 +25,19 @@ The machine keeps this slot until 'unlock', so others cannot use it.`,
   locksmithctl lock 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1`,
 		Args: cobra.MaximumNArgs(1),
 	}, "locking", func(ctx context.Context, c *call) error {
-		id, own, err := machineID(c.args)
+		id, err := machineID(c.args)
 		if err != nil {
 			return err
 		}
 		record := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + operator(), Since: time.Now().UTC()}
-		if own {
+		if len(c.args) == 0 {
 			record.Hostname, _ = os.Hostname() // only for people: it may be empty
 		}
 		if err := located(ctx, c.group, &record); err != nil {
 			return err
 		}
 		if s.dryRun {
-			return c.wouldLock(ctx, c.group, record)
+			return c.wouldLock(ctx, record)
 		}
 		slot, err := c.group.Acquire(ctx, record)
 		if err != nil {
@@ -47,13 +47,13 @@ The machine keeps this slot until 'unlock', so others cannot use it.`,
 	})
 }
 
-func (c *call) wouldLock(ctx context.Context, g *slots.Group, want slots.Record) error {
-	if slot, err := g.Find(ctx, want.ID); err == nil {
+func (c *call) wouldLock(ctx context.Context, want slots.Record) error {
+	if slot, err := c.group.Find(ctx, want.ID); err == nil {
 		return c.say(slot.Record, "%s already holds a slot.\n", want.ID)
 	} else if !errors.Is(err, slots.ErrNotHeld) {
 		return err
 	}
-	if err := g.WouldGrant(ctx, want); err != nil {
+	if err := c.group.WouldGrant(ctx, want); err != nil {
 		return err
 	}
 	return c.say(want, "%s would get a slot.\n", want.ID)
@@ -75,7 +75,7 @@ and the --reason.
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: s.completeMachines(func(m *plan.Machine) bool { return m.Holder != nil }),
 	}, "unlocking", func(ctx context.Context, c *call) error {
-		id, _, err := machineID(c.args)
+		id, err := machineID(c.args)
 		if err != nil {
 			return err
 		}

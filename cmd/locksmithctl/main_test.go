@@ -67,6 +67,7 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("LOCKSMITHCTL_ENDPOINT", endpoint)
 			env.Setenv("LOCKSMITHCTL_GROUP", filepath.Base(env.WorkDir))
+			env.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+env.WorkDir+"/no-bus")
 			env.Setenv("ENDPOINT", endpoint)
 			env.Setenv("NOBODY", nobody)
 			env.Setenv("ESCAPE", "over\x1b[2Jthe\nedge")

@@ -6,17 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/locksmith/agent"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/locksmith/login1"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/locksmith/trigger"
 )
 
 func newRebootCommand(s *session) *cobra.Command {
@@ -55,39 +54,27 @@ type reboot struct {
 	*call
 	want   slots.Record
 	held   bool // the machine already has a slot
-	logind login1.Conn
+	logind bus.Logind
 }
 
 // prepare checks whether the machine can get a slot, and changes nothing.
 func (r *reboot) prepare(ctx context.Context, reason string) error {
-	id, _, err := machineID(nil)
-	if err != nil {
-		return err
-	}
-	boot, err := bootID()
-	if err != nil {
-		return err
-	}
-	r.want = slots.Record{
-		ID: id, BootID: boot, TakenBy: slots.TakenByAgent, Since: time.Now().UTC(),
-		Reason: "locksmithctl reboot by " + operator(),
-	}
+	r.want = slots.Record{TakenBy: slots.TakenByAgent, Since: time.Now().UTC(), Reason: "locksmithctl reboot by " + operator()}
 	if reason != "" {
 		r.want.Reason += ": " + reason
 	}
-	r.want.Hostname, _ = os.Hostname() // only for people: it may be empty
+	if err := thisMachine(&r.want); err != nil {
+		return err
+	}
 	if err := located(ctx, r.group, &r.want); err != nil {
 		return err
 	}
-	slot, err := r.group.Find(ctx, id)
-	if errors.Is(err, slots.ErrNotHeld) {
-		if r.dryRun {
-			return r.group.WouldGrant(ctx, r.want)
-		}
-		return nil
+	slot, err := r.group.Find(ctx, r.want.ID)
+	if errors.Is(err, slots.ErrNotHeld) && r.dryRun {
+		return r.group.WouldGrant(ctx, r.want)
 	}
 	if err != nil {
-		return err
+		return slots.UnlessEnded(err)
 	}
 	r.held = true
 	switch has := &slot.Record; {
@@ -123,10 +110,8 @@ func (r *reboot) run(ctx context.Context) error {
 	if err != nil {
 		return r.explain("rebooting", err)
 	}
-	for _, i := range held {
-		if i.BlocksShutdown() {
-			return &failure{text: fmt.Sprintf("Error rebooting: %s blocks it: %s", line.Printable(i.Who), line.Printable(i.Why))}
-		}
+	if len(held) > 0 {
+		return &failure{text: fmt.Sprintf("Error rebooting: %s blocks it: %s", line.Printable(held[0].Who), line.Printable(held[0].Why))}
 	}
 	if r.dryRun {
 		return r.say(r.want, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", r.want.ID)
@@ -139,8 +124,8 @@ func (r *reboot) run(ctx context.Context) error {
 	if err := agent.RememberBoot(r.stateDir, r.want.BootID); err != nil && !errors.Is(err, fs.ErrPermission) { // the host name usually suffices
 		fmt.Fprintf(r.cmd.ErrOrStderr(), "Warning: after a change of its name, the machine will not recognize its slot: %v\n", err)
 	}
-	err = r.logind.Reboot(ctx, login1.DefaultTimeout, false)
-	if errors.Is(err, login1.ErrUncertain) {
+	err = r.logind.Reboot(ctx, bus.RebootTimeout, false)
+	if errors.Is(err, bus.ErrUncertain) {
 		return &failure{text: "Error rebooting: " + err.Error(),
 			hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: locksmithctl unlock"}
 	}
@@ -197,7 +182,7 @@ agent received the signal. It needs root.`,
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), s.client.Timeout)
 			defer cancel()
-			if err := trigger.SendNeedReboot(ctx); err != nil {
+			if err := host.SendNeedReboot(ctx); err != nil {
 				return &failure{text: "Error sending need-reboot: " + err.Error()}
 			}
 			return c.say(map[string]bool{"sent": true}, "")

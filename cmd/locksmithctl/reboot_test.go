@@ -14,16 +14,16 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/locksmith/agent"
+	"github.com/coordd/coordd/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/bus/bustest"
-	"github.com/coordd/coordd/locksmith/login1"
-	"github.com/coordd/coordd/locksmith/login1/login1test"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // rebooting is this machine with a fake logind and a store.
 type rebooting struct {
 	*testing.T
-	logind  *login1test.Logind
+	logind  *bustest.Logind
 	session *session
 	store   *clientv3.Client
 	group   *slots.Group
@@ -31,13 +31,13 @@ type rebooting struct {
 }
 
 func newRebooting(t *testing.T) *rebooting {
-	id, _, err := machineID(nil)
+	id, err := machineID(nil)
 	if err != nil {
 		t.Skip(err) // a container without one
 	}
-	r := &rebooting{T: t, logind: login1test.Start(t), id: id, session: &session{
+	r := &rebooting{T: t, logind: bustest.StartLogind(t), id: id, session: &session{
 		client: slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}, Timeout: 10 * time.Second},
-		output: "text", euid: func() int { return 0 }, stateDir: t.TempDir() + "/state",
+		output: "text", euid: func() int { return 0 }, stateDir: host.StateDir(t.TempDir() + "/state"),
 	}}
 	client, err := slots.NewClient(r.session.client)
 	if err != nil {
@@ -87,7 +87,7 @@ func (r *rebooting) holders() []slots.Record {
 
 func TestReboot(t *testing.T) {
 	r := newRebooting(t)
-	boot, err := bootID()
+	boot, err := readID("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,15 +157,15 @@ func TestRebootNotAsked(t *testing.T) {
 	if out, err := r.run(); err != nil || !strings.Contains(out, "Would take a slot") {
 		t.Errorf("the dry run wrote %q, %v", out, err)
 	}
-	r.logind.Set(func(s *login1test.State) {
-		s.Inhibitors = []login1.Inhibitor{login1.Inhibitor{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
+	r.logind.Set(func(s *bustest.State) {
+		s.Inhibitors = []bus.Inhibitor{bus.Inhibitor{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
 	})
 	_, err = r.run()
 	r.says(err, "Error rebooting: backup blocks it: is writing")
 	r.session.dryRun = false
 	_, err = r.run()
 	r.says(err, "Error rebooting: backup blocks it: is writing")
-	r.logind.Set(func(s *login1test.State) { s.Inhibitors = nil })
+	r.logind.Set(func(s *bustest.State) { s.Inhibitors = nil })
 	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: "other"}); err != nil {
 		t.Fatal(err)
 	}

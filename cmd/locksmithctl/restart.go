@@ -14,10 +14,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/agent"
-	"github.com/coordd/coordd/locksmith/blocker"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/locksmith/systemd1"
 )
 
 // exitNotAcquired is also the exit code of coordctl's commands that wait.
@@ -65,8 +66,19 @@ Exit codes:
 			case c.Deadline <= c.StableFor:
 				return fmt.Errorf("--deadline %v must be above --stable-for %v", c.Deadline, c.StableFor)
 			}
-			c.Unit, c.Check = systemd1.UnitName(args[0]), strings.Fields(check)
-			return restartFailure(c.Unit, s.restart(cmd, c, release))
+			c.Unit, c.Check = bus.UnitName(args[0]), strings.Fields(check)
+			err := s.restart(cmd, &c, release)
+			if err == nil {
+				return nil
+			}
+			f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error()}
+			if errors.Is(err, restart.ErrKept) {
+				f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
+			}
+			if errors.Is(err, restart.ErrNoSlot) {
+				f.code = exitNotAcquired
+			}
+			return f
 		},
 	}
 	f := cmd.Flags()
@@ -81,58 +93,35 @@ Exit codes:
 }
 
 // restart restarts the unit of c, or cleans up after a killed restart.
-func (s *session) restart(cmd *cobra.Command, c restart.Config, release bool) error {
+func (s *session) restart(cmd *cobra.Command, c *restart.Config, release bool) error {
 	c.Report = func(line string) { // for systemctl first, so that a reader of the output finds the same text there
 		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
 		fmt.Fprintln(cmd.ErrOrStderr(), line)
 	}
 	return s.withClient(func(client *clientv3.Client) (err error) {
-		c.Client, c.LockDir = client, cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), "/run/locksmith") // systemd sets it
+		c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), "/run/locksmith") // systemd sets it
 		if c.Group, err = slots.NewGroup(client, slots.DefaultPrefix, cmp.Or(s.group, restart.GroupOf(c.Unit))); err != nil {
 			return err
 		}
-		if c.ID, _, err = machineID(nil); err != nil {
+		if err := thisMachine(&c.Record); err != nil {
 			return err
 		}
-		if c.BootID, err = bootID(); err != nil {
-			return err
-		}
-		c.Hostname, _ = os.Hostname() // it may be empty
 		c.Boots = agent.Boots(s.stateDir)
 		short, cancel := context.WithTimeout(cmd.Context(), s.client.Timeout)
 		defer cancel()
 		if release && !s.dryRun { // with a short timeout, because it runs when a unit has ended
-			kept, err := restart.Release(short, c)
-			if kept != "" {
-				return &restart.KeptError{Group: c.Group.Name(), ID: c.ID, Because: errors.New(kept)}
-			}
-			return err
+			return restart.Release(short, *c)
 		}
-		usual := map[string]string{"coordd.service": blocker.MemberAuto, "etcd.service": blocker.MemberAuto}[c.Unit]
-		if c.Member, err = blocker.Member(short, client, cmp.Or(c.Member, usual, blocker.MemberNone)); err != nil {
+		usual := map[string]string{"coordd.service": config.MemberAuto, "etcd.service": config.MemberAuto}[c.Unit]
+		if c.Member, err = host.Member(short, client, cmp.Or(c.Member, usual, config.MemberNone)); err != nil {
 			return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 		}
 		if s.dryRun {
-			asked := &call{session: s, cmd: cmd}
-			return asked.wouldLock(short, c.Group, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
+			return (&call{s, cmd, nil, c.Group}).wouldLock(short, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
 		}
 		extendTimeout(c.Wait + c.Deadline)
-		return restart.Run(cmd.Context(), c, systemd1.Manager{})
+		return restart.Run(cmd.Context(), *c, bus.Systemd{})
 	})
-}
-
-func restartFailure(unit string, err error) error {
-	if err == nil {
-		return nil
-	}
-	f := &failure{text: "Error restarting " + unit + ": " + strings.TrimPrefix(err.Error(), "restart: ")}
-	if kept, ok := errors.AsType[*restart.KeptError](err); ok {
-		f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", kept.Group, kept.ID)
-	}
-	if _, ok := errors.AsType[*restart.NotItsTurnError](err); ok {
-		f.code = exitNotAcquired
-	}
-	return f
 }
 
 // extendTimeout tells systemd, if it started this command for a unit, that the command has

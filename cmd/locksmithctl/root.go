@@ -15,13 +15,13 @@ import (
 
 	"github.com/coordd/coordd/cmd/build"
 	"github.com/coordd/coordd/cmd/environment"
-	"github.com/coordd/coordd/locksmith/agent"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 func newRootCommand(environ []string) *cobra.Command {
-	s := &session{euid: os.Geteuid, stateDir: agent.DefaultStateDir}
+	s := &session{euid: os.Geteuid, stateDir: host.DefaultStateDir}
 	root := &cobra.Command{
 		Use:   "locksmithctl",
 		Short: "Show and change the reboot slots of a group of machines",

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -17,11 +16,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/net/netutil"
 
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/fleetlock"
-	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const (
@@ -72,7 +71,7 @@ Certificate, key and tokens can be replaced without a restart.`,
 				level = slog.LevelDebug
 			}
 			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
-			return s.explain("serving", d.serve(cmd.Context(), log))
+			return s.explain("serving", s.withClient(func(client *clientv3.Client) error { return d.serve(cmd.Context(), client, log) }))
 		},
 	}
 	f := cmd.Flags()
@@ -87,14 +86,9 @@ Certificate, key and tokens can be replaced without a restart.`,
 }
 
 // serve answers requests until ctx ends, and then finishes the current ones.
-func (d *service) serve(ctx context.Context, log *slog.Logger) error {
-	client, err := slots.NewClient(d.client)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
+func (d *service) serve(ctx context.Context, client *clientv3.Client, log *slog.Logger) error {
 	if len(d.groups) == 0 {
-		d.groups = []string{cmp.Or(d.group, slots.DefaultGroup)}
+		d.groups = []string{d.groupName()}
 	}
 	handler, err := fleetlock.New(fleetlock.Config{
 		Client: client, Groups: d.groups, TokenFile: d.tokenFile, Timeout: d.client.Timeout, Logger: log,

@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -31,7 +32,7 @@ type session struct {
 	debug  bool
 	euid   func() int // effective user id of this process
 
-	stateDir string // of the agent on this machine
+	stateDir host.StateDir // of the agent on this machine
 }
 
 func (s *session) groupName() string { return cmp.Or(s.group, slots.DefaultGroup) }
@@ -185,39 +186,39 @@ func (s *session) remedy(d *slots.DamagedError) string {
 	return fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", d.Key)
 }
 
-// machineID returns the first argument or, without one, the id of this machine.
-func machineID(args []string) (id string, own bool, err error) {
-	if len(args) > 0 {
-		return args[0], false, nil
-	}
-	if runtime.GOOS != "linux" {
-		return "", false, errors.New("only Linux machines have an id: name the machine")
-	}
-	id, err = readID("/etc/machine-id")
-	return id, true, err
-}
-
-func bootID() (string, error) { return readID("/proc/sys/kernel/random/boot_id") }
-
-func readID(file string) (string, error) {
-	b, err := os.ReadFile(file)
-	var id string
-	if err == nil {
-		id, err = setting.Clean(string(b))
-	}
-	if err == nil && id == "" {
-		err = errors.New("it is empty")
-	}
-	if err != nil {
-		return "", fmt.Errorf("read the id in %s: %w", file, err)
-	}
-	return id, nil
-}
-
 // scope returns the group or, with --cluster, all groups. name is its name for people.
 func (c *call) scope(cluster bool) (what *slots.Scope, name string) {
 	if cluster {
-		return &c.group.Fleet.Scope, "the cluster"
+		return c.group.Fleet, "the cluster"
 	}
 	return &c.group.Scope, "group " + c.group.Name()
+}
+
+// machineID returns the first argument or, without one, the id of this machine.
+func machineID(args []string) (string, error) {
+	if len(args) > 0 {
+		return args[0], nil
+	}
+	if runtime.GOOS != "linux" {
+		return "", errors.New("only Linux machines have an id: name the machine")
+	}
+	return readID("/etc/machine-id")
+}
+
+// thisMachine sets the id, the boot id and the host name, which is only for people and may be empty.
+func thisMachine(r *slots.Record) (err error) {
+	r.Hostname, _ = os.Hostname()
+	if r.ID, err = machineID(nil); err == nil {
+		r.BootID, err = readID("/proc/sys/kernel/random/boot_id")
+	}
+	return err
+}
+
+func readID(file string) (string, error) {
+	b, err := os.ReadFile(file)
+	id, hidden := setting.Clean(string(b))
+	if err = cmp.Or(err, hidden); err != nil || id == "" {
+		return "", fmt.Errorf("read the id in %s: %w", file, cmp.Or(err, errors.New("it is empty")))
+	}
+	return id, nil
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,23 +68,21 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 
 func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.Rules, machines []slots.Record, err error) {
 	if fleetFile != "" {
-		machines, err := readFleet(cmd.InOrStdin(), fleetFile, s.groupName())
-		return &slots.Rules{}, machines, err
+		if machines, err = readFleet(cmd.InOrStdin(), fleetFile, s.groupName()); err != nil {
+			return nil, nil, &failure{text: "Error reading the fleet: " + err.Error()}
+		}
+		return &slots.Rules{}, machines, nil
 	}
 	err = s.ask(cmd, nil, "simulating", func(ctx context.Context, c *call) error {
-		snapshot, err := c.group.Fleet.Snapshot(ctx)
+		snapshot, err := c.group.Snapshot(ctx)
 		if err != nil {
 			return err
 		}
-		rules = snapshot.Rules(s.groupName())
-		if g := snapshot.Groups[s.groupName()]; g != nil {
-			known := map[string]bool{}
-			for _, a := range g.Agents {
-				if known[a.ID] { // machines that were cloned with their id share a place in the queue
-					continue
-				}
-				known[a.ID] = true
-				machines = append(machines, slots.Record{ID: a.ID, Group: a.Group, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Member: a.Member})
+		rules = snapshot.Rules(s.groupName()) // adds the group if it has no keys
+		known := map[string]bool{}            // machines that were cloned with their id share a place in the queue
+		for _, a := range snapshot.Groups[s.groupName()].Agents {
+			if !known[a.ID] {
+				known[a.ID], machines = true, append(machines, a.Record())
 			}
 		}
 		return nil
@@ -91,66 +90,53 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 	return rules, machines, err
 }
 
-func readFleet(stdin io.Reader, name, group string) ([]slots.Record, error) {
-	in := stdin
+func readFleet(in io.Reader, name, group string) ([]slots.Record, error) {
 	if name != "-" {
 		f, err := os.Open(name)
 		if err != nil {
-			return nil, &failure{text: "Error reading the fleet: " + err.Error()}
+			return nil, err
 		}
 		defer f.Close()
 		in = f
 	}
-	b, err := io.ReadAll(io.LimitReader(in, maxFleetBytes+1))
-	if err == nil && len(b) > maxFleetBytes {
-		err = fmt.Errorf("it is larger than %d bytes", maxFleetBytes)
-	}
-	var machines []slots.Record
-	if err == nil {
-		machines, err = parseFleet(b)
-	}
-	if err == nil && len(machines) > maxFleetMachines {
-		err = fmt.Errorf("%d machines are too many, at most %d are allowed", len(machines), maxFleetMachines)
-	}
-	if err == nil && len(machines) == 0 {
-		err = errors.New("it lists no machines; write a line such as this one for each: - {id: a1, zone: a}")
-	}
-	known := map[string]bool{}
-	for i := 0; err == nil && i < len(machines); i++ {
-		machines[i].Group = group
-		if err = cleanRecord(&machines[i]); err == nil {
-			err = machines[i].Check()
-		}
-		if err == nil && known[machines[i].ID] {
-			err = fmt.Errorf("machine %q occurs twice", machines[i].ID)
-		}
-		known[machines[i].ID] = true
-	}
+	machines, err := parseFleet(in, group)
 	if err != nil {
-		return nil, &failure{text: fmt.Sprintf("Error reading the fleet: %s: %v", name, err)}
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return machines, nil
 }
 
-// cleanRecord removes characters that nobody sees from the names in a record.
-func cleanRecord(r *slots.Record) (err error) {
-	for _, name := range []*string{&r.ID, &r.Hostname, &r.Zone, &r.Member} {
-		if *name, err = setting.Clean(*name); err != nil {
-			return fmt.Errorf("%q: %w", *name, err)
-		}
-	}
-	return nil
-}
-
 // parseFleet reads YAML or JSON. yaml.v3 keeps texts as they are written: a rack 1.10 is
 // not 1.1, and a rack no is not false.
-func parseFleet(text []byte) (machines []slots.Record, err error) {
+func parseFleet(in io.Reader, group string) (machines []slots.Record, err error) {
+	text, err := io.ReadAll(io.LimitReader(in, maxFleetBytes+1))
+	if err != nil || len(text) > maxFleetBytes {
+		return nil, cmp.Or(err, fmt.Errorf("it is larger than %d bytes", maxFleetBytes))
+	}
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
-	if err = d.Decode(&machines); errors.Is(err, io.EOF) { // an empty file
-		return nil, nil
+	switch err := d.Decode(&machines); {
+	case err != nil && !errors.Is(err, io.EOF):
+		return nil, err
+	case len(machines) > maxFleetMachines:
+		return nil, fmt.Errorf("%d machines are too many, at most %d are allowed", len(machines), maxFleetMachines)
+	case len(machines) == 0:
+		return nil, errors.New("it lists no machines; write a line such as this one for each: - {id: a1, zone: a}")
 	}
-	return machines, err
+	known := map[string]bool{}
+	for i := range machines {
+		r := &machines[i]
+		for _, name := range []*string{&r.ID, &r.Hostname, &r.Zone, &r.Member} {
+			if *name, err = setting.Clean(*name); err != nil {
+				return nil, fmt.Errorf("%q: %w", *name, err)
+			}
+		}
+		if err := r.Check(); err != nil || known[r.ID] {
+			return nil, cmp.Or(err, fmt.Errorf("machine %q occurs twice", r.ID))
+		}
+		known[r.ID], r.Group = true, group
+	}
+	return machines, nil
 }
 
 func printRollout(w io.Writer, r *plan.Rollout, machines int) {

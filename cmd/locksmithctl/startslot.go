@@ -1,19 +1,27 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/startslot"
 	"github.com/coordd/coordd/recipes"
 )
+
+// A start slot is one of a semaphore of package recipes. It has a lease, so that the slot of a crashed start expires.
+// The process that takes a slot and the one that releases it share no data: the ids of lease and attempt come from
+// the invocation id that systemd gives each start of a unit. So both steps can be repeated.
 
 func newStartSlotCommand(s *session) *cobra.Command {
 	cmd := &cobra.Command{
@@ -33,7 +41,7 @@ restart units one after another and check each, use lock-restart@.service.`,
 }
 
 func newStartSlotAcquireCommand(s *session) *cobra.Command {
-	c := startslot.Config{}
+	var o recipes.SemaphoreOptions
 	var ttl, wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "acquire NAME",
@@ -44,24 +52,23 @@ NotifyAccess=exec or all. Exit code 124: no slot within --wait.`,
 		Example: `  locksmithctl start-slot acquire java --limit 3 --ttl 2m`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.Name, c.TTLSeconds, c.Invocation = args[0], int64(ttl/time.Second), os.Getenv("INVOCATION_ID")
 			switch {
-			case c.TTLSeconds < 1 || c.TTLSeconds > recipes.MaxTTLSeconds:
+			case ttl < time.Second || ttl/time.Second > recipes.MaxTTLSeconds:
 				return fmt.Errorf("--ttl %v is not within 1s to %v", ttl, recipes.MaxTTLSeconds*time.Second)
-			case c.Limit < 0 || c.Limit > recipes.MaxLimit:
-				return fmt.Errorf("--limit %d is not within 1 to %d", c.Limit, recipes.MaxLimit)
+			case o.Limit < 0 || o.Limit > recipes.MaxLimit:
+				return fmt.Errorf("--limit %d is not within 1 to %d", o.Limit, recipes.MaxLimit)
 			case wait <= 0:
 				return fmt.Errorf("--wait %v must be above 0", wait)
 			}
 			hostname, _ := os.Hostname() // only for people: it may be empty
-			c.Reason = "start on " + hostname
+			o.Reason, o.Attempt = "start on "+hostname, os.Getenv("INVOCATION_ID")
 			extendTimeout(wait)
 			return s.startSlot(cmd, "acquiring", wait, func(ctx context.Context, client *clientv3.Client) error {
-				return startslot.Acquire(ctx, client, c)
+				return acquireStart(ctx, client, args[0], ttl, o)
 			})
 		},
 	}
-	cmd.Flags().Int64Var(&c.Limit, "limit", 0, "how many units may start at once; used if NAME has no limit yet")
+	cmd.Flags().Int64Var(&o.Limit, "limit", 0, "how many units may start at once; used if NAME has no limit yet")
 	cmd.Flags().DurationVar(&ttl, "ttl", 5*time.Minute, "how long an unreleased slot lasts; longer than a start")
 	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "longest wait for a slot")
 	return cmd
@@ -74,7 +81,7 @@ func newStartSlotReleaseCommand(s *session) *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return s.startSlot(cmd, "releasing", s.client.Timeout, func(ctx context.Context, client *clientv3.Client) error {
-				return startslot.Release(ctx, client, os.Getenv("INVOCATION_ID"))
+				return releaseStart(ctx, client, os.Getenv("INVOCATION_ID"))
 			})
 		},
 	}
@@ -90,7 +97,7 @@ func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duratio
 	if err == nil {
 		return nil
 	}
-	f := &failure{text: "Error " + doing + " a start slot: " + strings.TrimPrefix(err.Error(), "startslot: ")}
+	f := &failure{text: "Error " + doing + " a start slot: " + err.Error()}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		f.code = exitNotAcquired
 	}
@@ -98,4 +105,54 @@ func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duratio
 		f.hint = "Use --limit, or run: coordctl semaphore limit NAME N"
 	}
 	return f
+}
+
+func leaseOf(invocation string) (clientv3.LeaseID, error) {
+	b, err := hex.DecodeString(invocation)
+	if err != nil || len(b) != 16 {
+		return 0, fmt.Errorf("invocation id %q does not have 32 hexadecimal digits", invocation)
+	}
+	id := clientv3.LeaseID(binary.BigEndian.Uint64(b) & math.MaxInt64)
+	if id == clientv3.NoLease {
+		return 0, fmt.Errorf("invocation id %q cannot name a lease", invocation)
+	}
+	return id, nil
+}
+
+// acquireStart waits for a slot until ctx ends. o.Attempt is the invocation id. The slot lasts until
+// releaseStart, or for ttl. After an error no slot is held.
+func acquireStart(ctx context.Context, client *clientv3.Client, name string, ttl time.Duration, o recipes.SemaphoreOptions) error {
+	id, err := leaseOf(o.Attempt)
+	if err != nil {
+		return err
+	}
+	lease := &pb.LeaseGrantRequest{ID: int64(id), TTL: int64(ttl / time.Second)}
+	_, err = clientv3.RetryLeaseClient(client).LeaseGrant(ctx, lease)
+	if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) { // of an earlier attempt for the same start
+		return fmt.Errorf("grant lease: %w", cmp.Or(ctx.Err(), err))
+	}
+	session, err := recipes.ResumeSession(ctx, client, id, &recipes.SessionOptions{TTLSeconds: lease.TTL})
+	if err != nil {
+		return err
+	}
+	if _, err := recipes.NewSemaphore(session, name, &o).Acquire(ctx, 1); err != nil {
+		return errors.Join(err, session.Close())
+	}
+	session.Detach()
+	if _, err := client.KeepAliveOnce(ctx, id); err != nil { // the TTL counts from now, and not from the last renewal
+		return errors.Join(fmt.Errorf("%s: renew: %w", name, err), releaseStart(context.WithoutCancel(ctx), client, o.Attempt))
+	}
+	return nil
+}
+
+// releaseStart releases the slot of an invocation, if there is one.
+func releaseStart(ctx context.Context, client *clientv3.Client, invocation string) error {
+	id, err := leaseOf(invocation)
+	if err != nil {
+		return err
+	}
+	if _, err := client.Revoke(ctx, id); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		return fmt.Errorf("release: %w", err)
+	}
+	return nil
 }

@@ -5,12 +5,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
-	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/locksmith/plan"
 )
 
@@ -36,9 +35,7 @@ change.`,
 }
 
 func (c *call) watch(ctx context.Context, interval time.Duration) error {
-	out := c.cmd.OutOrStdout()
-	file, ok := out.(*os.File)
-	inPlace := ok && isatty.IsTerminal(file.Fd()) && !c.json()
+	inPlace := logging.IsTerminal(c.cmd.OutOrStdout()) && !c.json()
 	look := time.NewTicker(interval)
 	defer look.Stop()
 	var shown [sha256.Size]byte

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/locksmith/agent"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -78,24 +78,23 @@ func (p *parts) check(ctx context.Context, out io.Writer, c *config.Config) {
 	if len(blocks) == 0 {
 		say("blocked", "no")
 	}
-	if p.Users.Block {
+	if c.Blockers.Users.Block {
 		sessions, err := p.host.Sessions(ctx)
 		for _, s := range sessions {
-			if s.IsUser() {
-				say("logged in", "%s since %s", s.User, s.Since.Format(time.RFC3339))
-			}
+			say("logged in", "%s since %s", s.User, s.Since.Format(time.RFC3339))
 		}
 		if err != nil {
 			say("logged in", "no answer, so it blocks: %v", err)
 		}
 	}
-	if kind, at, err := p.host.Scheduled(ctx); err == nil && agent.DescribeShutdown(kind, at) != "" {
-		say("scheduled", "%s", agent.DescribeShutdown(kind, at))
+	if note, _ := p.host.OtherShutdown(ctx); note != "" {
+		say("scheduled", "%s", note)
 	}
 	for _, note := range p.Notes {
 		say("others", "%s", note)
 	}
-	say("health", "%s", cmp.Or(p.host.Health(ctx).Why(), "all checks pass"))
+	_, failed := p.host.Health(ctx)
+	say("health", "%v", cmp.Or(failed, errors.New("all checks pass")))
 	for _, missing := range missingPrograms(c) {
 		say("missing", "%s", missing)
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/locksmith/blocker"
 	"github.com/coordd/coordd/locksmith/config"
 )
 
@@ -76,17 +75,17 @@ func TestQuorumWithoutASlot(t *testing.T) {
 	c.Defaults()
 	c.Strategy, c.Machine.ID, c.Store.Endpoints = config.StrategyReboot, "m1", []string{coorddtest.Start(t)}
 	for _, quorum := range []bool{true, false} {
-		c.Blockers = blocker.Config{Quorum: quorum, Timeout: time.Minute}
+		c.Blockers = config.Blockers{Quorum: quorum, Timeout: time.Minute}
 		p, err := newParts(&c, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
 		why := p.host.Blocks(t.Context())
-		if quorum != (len(why) == 1 && strings.Contains(why[0].Why, "no quorum")) || quorum != (p.Client != nil) || p.Group != nil {
-			t.Errorf("quorum %t: blocked by %v; client %v, group %v", quorum, why, p.Client, p.Group)
+		if quorum != (len(why) == 1 && strings.Contains(why[0].Why, "no quorum")) || quorum != (p.host.Store != nil) || p.Group != nil {
+			t.Errorf("quorum %t: blocked by %v; client %v, group %v", quorum, why, p.host.Store, p.Group)
 		}
-		if p.Client != nil {
-			p.Client.Close()
+		if p.host.Store != nil {
+			p.host.Store.Close()
 		}
 	}
 }

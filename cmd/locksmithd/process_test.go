@@ -77,7 +77,7 @@ func start(t *testing.T, env []string, args ...string) *process {
 		"--set=health.boot_complete=false", "--set=health.stable_for=0s",
 	}, args...)
 	p := &process{T: t, cmd: exec.CommandContext(ctx, os.Args[0], args...), stderr: &lockedBuffer{}}
-	p.cmd.Env = append([]string{asProgram + "=1", "PATH=" + os.Getenv("PATH")}, env...)
+	p.cmd.Env = append([]string{asProgram + "=1", "PATH=" + os.Getenv("PATH"), "DBUS_SYSTEM_BUS_ADDRESS=unix:path=" + dir + "/no-bus"}, env...)
 	p.cmd.Stderr = p.stderr
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -212,6 +212,11 @@ func TestProcessDoesNotStart(t *testing.T) {
 	if err := os.WriteFile(file, []byte("poll: 5s\nblockers:\n  users: {grace: soon}\nhealth:\n  deadine: 1m\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
 	for name, test := range map[string]struct {
 		args []string
 		want []string
@@ -221,7 +226,7 @@ func TestProcessDoesNotStart(t *testing.T) {
 		"a missing reboot command":     {[]string{"--reboot-command=/nowhere/reboot"}, []string{"reboot.command", "/nowhere/reboot"}},
 		"no trigger":                   {[]string{"--sentinel-file="}, []string{"triggers"}},
 		"an invalid stage":             {[]string{"--set=machine.stage=100"}, []string{"machine.stage: 100 must be from 0 to 99"}},
-		"a port that cannot be opened": {[]string{"--set=metrics.listen=192.0.2.1:1"}, []string{"metrics.listen"}},
+		"a port that cannot be opened": {[]string{"--set=metrics.listen=" + taken.Addr().String()}, []string{"metrics.listen"}},
 		"an unknown flag":              {[]string{"--sentinel"}, []string{"unknown flag: --sentinel; see locksmithd --help"}},
 		"an unknown log format":        {[]string{"--log-format=xml"}, []string{`--log-format: "xml"`}},
 	} {

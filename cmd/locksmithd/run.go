@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -19,7 +18,7 @@ import (
 	"github.com/coordd/coordd/cmd/build"
 	"github.com/coordd/coordd/locksmith/agent"
 	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/coordinator"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
@@ -38,22 +37,22 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	supervisor := newSupervisor()
+	supervisor, registry := newSupervisor(), prometheus.NewRegistry()
+	p.Metrics, p.Tell = agent.NewMetrics(registry), supervisor.tell
 	if c.Triggers.UpdateEngine {
-		// This file names the program that reboots the machine for update_engine.
-		file, err := coordinator.Claim(coordinator.Path, string(c.Strategy))
-		switch {
-		case errors.Is(err, coordinator.ErrTaken):
+		switch file, err := claimCoordinator(coordinatorFile); {
+		case errors.Is(err, errTaken):
 			return err
 		case err != nil: // the agent is more important than the greeting at login
 			p.Log.Warn("cannot write the coordinator file for update_engine", "error", err)
 		default:
 			defer file.Close()
-			supervisor.coordinator = file
+			p.Tell = func(s slots.Status, within time.Duration) {
+				supervisor.tell(s, within)
+				_ = tellCoordinator(file, c.Strategy, s.State) // if the file system in memory is full, a later call writes the state
+			}
 		}
 	}
-	registry := prometheus.NewRegistry()
-	p.Metrics, p.Tell = agent.NewMetrics(registry), supervisor.tell
 	stop, err := serve(c.Metrics.Listen, registry, supervisor)
 	if err != nil {
 		return err
@@ -61,7 +60,7 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	defer stop()
 	var listening sync.WaitGroup
 	defer listening.Wait()
-	listening.Go(func() { p.host.Triggers.Run(ctx) })
+	listening.Go(func() { p.host.Listen(ctx) })
 
 	for _, warning := range slices.Concat(missingPrograms(c), p.Notes) {
 		p.Log.Warn(warning)
@@ -79,7 +78,7 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 // parts are a host and the configuration of its agent.
 type parts struct {
 	agent.Config
-	host *agent.Host
+	host *host.Host
 }
 
 // newParts finds errors at the start that would otherwise appear only after the machine
@@ -94,20 +93,12 @@ func newParts(c *config.Config, log *slog.Logger) (*parts, error) {
 		return nil, err
 	}
 	log = log.With("machine", id, "group", m.Group)
-	host, err := agent.NewHost(c, client, log)
-	if err != nil {
-		return nil, err
-	}
-	host.StateDir = os.Getenv("STATE_DIRECTORY") // the unit sets it
+	h, err := host.New(c, client, host.StateDir(os.Getenv("STATE_DIRECTORY")), log) // the unit sets it
 	return &parts{agent.Config{
-		Client: client, Group: group, Machine: host, Schedule: schedule,
-		Health: c.Health, Users: c.Blockers.Users,
+		Settings: c, Group: group, Machine: h, Schedule: schedule, StateDir: h.StateDir, Log: log, Changed: h.Changed,
 		Self:    slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
-		Version: build.Version(), Reason: c.Reboot.Reason, Notes: agent.OtherRebooters("/"), Boots: agent.Boots(agent.DefaultStateDir),
-		Poll: c.Poll, BackOff: c.Reboot.BackOff, Longest: longest(c),
-		Log: log, Changed: host.Triggers.Changed(),
-		StateDir: host.StateDir,
-	}, host}, nil
+		Version: build.Version(), Notes: host.OtherRebooters("/"), Boots: agent.Boots(host.DefaultStateDir),
+	}, h}, err
 }
 
 // openStore returns no client if nothing asks the store, and no group if the machine
@@ -130,24 +121,10 @@ func openStore(c *config.Config) (client *clientv3.Client, group *slots.Group, e
 // missingPrograms lists configured programs that do not exist. They do not stop the
 // agent, because an agent that does not run reports nothing about its machine.
 func missingPrograms(c *config.Config) (missing []string) {
-	for _, s := range []struct {
-		setting  string
-		programs [][]string
-	}{
-		{"blockers.commands", c.Blockers.Commands}, {"hooks.before", c.Hooks.Before}, {"hooks.after", c.Hooks.After}, {"health.exec", c.Health.Exec},
-	} {
-		for i, argv := range s.programs {
-			if _, err := exec.LookPath(argv[0]); err != nil {
-				missing = append(missing, fmt.Sprintf("%s[%d]: %v", s.setting, i, err))
-			}
+	for name, argv := range c.Programs {
+		if _, err := exec.LookPath(argv[0]); err != nil {
+			missing = append(missing, name+": "+err.Error())
 		}
 	}
 	return missing
-}
-
-// longest returns how long one call of the host may take: all hooks of one side, or logind,
-// which uses the timeout twice.
-func longest(c *config.Config) time.Duration {
-	programs := time.Duration(max(len(c.Hooks.Before), len(c.Hooks.After))) * c.Hooks.Timeout
-	return max(programs, 2*c.Reboot.Timeout) + time.Minute
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"github.com/coordd/coordd/locksmith/coordinator"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -16,8 +15,7 @@ import (
 // supervisor informs the service manager and clients of /healthz. Its data come from the
 // agent's own loop, so both notice an agent that hangs.
 type supervisor struct {
-	watchdog    time.Duration     // of the unit; 0: none
-	coordinator *coordinator.File // gets the state too; nil: update_engine is not used
+	watchdog time.Duration // of the unit; 0: none
 
 	mu     sync.Mutex
 	status slots.Status
@@ -55,9 +53,6 @@ func (s *supervisor) tell(status slots.Status, within time.Duration) {
 	}
 	if len(lines) > 0 {
 		notify(lines...)
-	}
-	if s.coordinator != nil {
-		_ = s.coordinator.Tell(status.State) // if the file system in memory is full, a later call writes the state
 	}
 }
 

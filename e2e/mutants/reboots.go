@@ -18,18 +18,14 @@ var reboots = []mutant{
 		test{unitTest, "./locksmith/slots", "TestTurn"},
 		edit{"locksmith/slots/rules.go", `		if h.Member != "" && !isSame {`, `		if h.Member == "" && !isSame {`}),
 	mutate("agent/slot-not-looked-at", "the machine reboots although an operator has just released its slot", agentModel,
-		edit{"locksmith/agent/reboot.go", `	if a.slot != nil {
-		err := a.inStore(ctx, func(ctx context.Context) error {
-			_, err := a.slot.Verify(ctx)`, `	if false {
-		err := a.inStore(ctx, func(ctx context.Context) error {
-			_, err := a.slot.Verify(ctx)`}),
+		edit{"locksmith/agent/reboot.go", `		_, err := a.slot.Verify(ctx)`, `		var err error`}),
 	mutate("agent/restart-is-return", "a restart of the agent counts as a reboot of the machine",
 		test{unitTest, "./locksmith/agent", "TestCompare"},
 		edit{"locksmith/agent/compare.go", `	case isBack, !sameBoot:`, `	case isBack, !sameBoot, r.Phase == slots.Rebooting:`}),
 	mutate("agent/uncertain-is-no", "the agent releases the slot although the machine may be shutting down", agentModel,
-		edit{"locksmith/agent/reboot.go", `	case errors.Is(err, login1.ErrUncertain):`, `	case false && errors.Is(err, login1.ErrUncertain):`}),
+		edit{"locksmith/agent/reboot.go", `	case errors.Is(err, bus.ErrUncertain):`, `	case false && errors.Is(err, bus.ErrUncertain):`}),
 	mutate("agent/sick-is-well", "the agent releases the slot before the health checks pass", agentModel,
-		edit{"locksmith/agent/return.go", `	case v.State == health.Healthy:`, `	case v.State != health.Failed:`}),
+		edit{"locksmith/agent/return.go", `	case verdict == Idle:`, `	case verdict != Failed:`}),
 	mutate("agent-rules/foreign-slot-released", "the agent releases a slot that an operator holds",
 		test{unitTest, "./locksmith/agent", "TestRules"},
 		edit{"locksmith/agent/compare.go", `	byAgent := r.TakenBy == slots.TakenByAgent`, `	byAgent := true`}),

@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/locksmith/blocker"
-	"github.com/coordd/coordd/locksmith/health"
-	"github.com/coordd/coordd/locksmith/hooks"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes"
@@ -24,30 +23,45 @@ const (
 	lookTimeout  = 5 * time.Minute  // of one check of the machine: all triggers in sequence, or blockers, sessions or health checks
 )
 
+// Machine is what an agent needs from its machine: a [host.Host] or a simulation. All calls
+// end soon after ctx does.
+type Machine interface {
+	BootID(ctx context.Context) (string, error)        // differs after every boot and every soft reboot
+	Uptime(ctx context.Context) (time.Duration, error) // since the current boot began
+	Member(ctx context.Context) (string, error)        // name in the store's cluster, "" if the machine is not a member
+
+	Wanted(ctx context.Context) (requests []host.Request, err error) // for a reboot; they are valid even with an error
+	Blocks(ctx context.Context) []host.Reason                        // what forbids a reboot now
+
+	Sessions(ctx context.Context) ([]bus.Session, error)      // of logged-in users
+	Warn(ctx context.Context, why string, at time.Time) error // tells logged-in users when the machine reboots
+	Unwarn(ctx context.Context, at time.Time) error           // cancels the warning of a reboot at that time
+
+	Hooks(ctx context.Context, side string, variables map[string]string) error // runs the programs before or after a reboot
+	Health(ctx context.Context) (instances string, failed error)               // runs the checks once
+
+	// Reboot requests the reboot. nil means that the machine goes down,
+	// [bus.ErrUncertain] that it may, and any other error that it does not.
+	Reboot(ctx context.Context) error
+	GoingDown(ctx context.Context) (bool, error)                // whether a shutdown is in progress
+	OtherShutdown(ctx context.Context) (note string, err error) // that another program has scheduled
+}
+
 // Config describes an agent and its machine.
 type Config struct {
-	Client   *clientv3.Client // of the store; required with Group
-	Group    *slots.Group     // nil: the machine reboots without a slot
+	Settings *config.Config
+	Group    *slots.Group // nil: the machine reboots without a slot
 	Machine  Machine
 	Schedule *window.Schedule
-	Health   health.Config // criteria for the checks of Machine
-	Users    blocker.Users
+	StateDir host.StateDir
+	Log      *slog.Logger
+	Metrics  *Metrics
 
 	Self    slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
-	Reason  string       // for people, replaces the reasons of the triggers; "": those
 	Notes   []string     // for people, in every status
 	Version string       // of the program, for people
 	Boots   []string     // earlier boot ids of the machine that other programs have saved
 
-	Poll    time.Duration // between two checks of the machine
-	BackOff time.Duration // pause after a failed attempt
-	Longest time.Duration // limit for all hooks before a reboot, for all hooks after it, and for the call that reboots
-	Log     *slog.Logger
-	Metrics *Metrics
-
-	// StateDir, if not empty, is a directory that survives reboots and that only this
-	// agent uses.
-	StateDir string
 	// Changed, if not nil, signals that Machine.Wanted may have a new answer.
 	Changed <-chan struct{}
 	// Tell, if not nil, gets the status before each step and each pause. Unless the agent
@@ -57,7 +71,7 @@ type Config struct {
 
 // Agent is the state machine of one machine. Only one goroutine may use it.
 type Agent struct {
-	config Config
+	Config
 	state  State
 	since  time.Time // when the state was entered
 	bootID string    // of the current boot; set in Starting
@@ -69,16 +83,13 @@ type Agent struct {
 	opens       time.Time // when the closed window opens
 	why         []string  // what keeps the agent in its state
 	fault       string    // why the last step failed; "": it did not fail
-	doubts      string    // trigger errors of the last check, if other triggers requested a reboot
 
 	member   string    // name of the store's member on this machine, "" if there is none
 	memberAt time.Time // when the store last confirmed member
 
-	session *recipes.Session // its lease holds the status and the place in the queue; nil: none
-	waiter  slots.Waiter     // the machine in the queue
-	claim   string           // of the last slot that the agent requested, see slots.Record; "": none
-	told    slots.Status     // status that the store has under that lease
-	mute    bool             // the log already says that the status cannot be reported
+	waiter slots.Waiter      // has the status and the place in the queue
+	claim  string            // of the last slot that the agent requested, see slots.Record; "": none
+	warned map[string]string // the last error by the message of its warning
 
 	memory    memory    // see memory.go
 	compared  time.Time // when the agent last compared the machine with the store
@@ -91,21 +102,25 @@ type Agent struct {
 	until   time.Time   // in Asked and BackingOff: end of the state
 	failure error       // in Asked and GivingUp: why the attempt failed
 	retreat State       // in GivingUp: the next state
-	watch   *health.Watch
-	returns bool // in Verifying and Failed: the machine has rebooted
+	watch   watch       // in Verifying and Failed
+	returns bool        // in Verifying and Failed: the machine has rebooted
 }
 
 type attempt struct {
-	grace   *blocker.Grace
+	grace   grace
 	drained bool // programs before the reboot have run
 	looked  bool // in Rebooting: the last check found nothing against the reboot
 	leaving bool // in Gone: logind has confirmed the shutdown
 }
 
+// sessionTTL is how long after the last contact with the store an agent counts as alive
+// and keeps its place in the queue.
+const sessionTTL = 60 // seconds
+
 // New returns an agent in state Starting.
 func New(c Config) *Agent {
-	a := &Agent{config: c}
-	a.waiter = slots.Waiter{Group: c.Group, Foreign: a.foreignInQueue}
+	a := &Agent{Config: c, warned: map[string]string{}}
+	a.waiter = slots.Waiter{Group: c.Group, Foreign: a.foreignInQueue, Options: &recipes.SessionOptions{TTLSeconds: sessionTTL, Identity: c.Self.ID}}
 	return a
 }
 
@@ -134,10 +149,8 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		}
 	}
 	switch a.state {
-	case Idle, Closed, Blocked:
+	case Idle, Closed, Blocked, Queued:
 		return a.wait(ctx, now)
-	case Queued:
-		return a.queue(ctx, now)
 	case Holding:
 		return a.hold(ctx, now)
 	case Draining:
@@ -161,13 +174,20 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 // longest returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) longest() time.Duration {
-	const looks, talks = 2, 14 // per step, at most: see reconcile and queue
+	const looks, talks = 2, 14 // per step, at most: see reconcile and wait
 	d := looks*lookTimeout + talks*storeTimeout
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:
-		d += a.config.Longest
+		d += a.longestCall()
 	}
 	return d
+}
+
+// longestCall is the limit for all hooks of one side, and for logind, which uses its timeout twice.
+func (a *Agent) longestCall() time.Duration {
+	hooks := &a.Settings.Hooks
+	programs := time.Duration(max(len(hooks.Before), len(hooks.After))) * hooks.Timeout
+	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
 }
 
 // become changes the state. why tells people what the machine waits for in the new state.
@@ -185,46 +205,65 @@ func (a *Agent) become(next State, now time.Time, why ...string) {
 	if len(why) > 0 {
 		args = append(args, "why", strings.Join(why, "; "))
 	}
-	a.config.Log.Info(next.String(), args...)
-	a.config.Metrics.became(a.state, next, a.slot != nil)
+	a.Log.Info(next.String(), args...)
+	a.Metrics.became(a.state, next, a.slot != nil)
 	a.state, a.since, a.why = next, now, why
 }
 
 // waits records what keeps the agent in its state, and logs it when it changes.
 func (a *Agent) waits(why ...string) {
 	if !slices.Equal(why, a.why) {
-		a.config.Log.Info("waits", "state", a.state.String(), "why", strings.Join(why, "; "))
+		a.Log.Info("waits", "state", a.state.String(), "why", strings.Join(why, "; "))
 	}
 	a.why = why
 }
 
+// warn logs an error after which the agent continues. It logs a lasting one only once; nil ends it.
+func (a *Agent) warn(message string, err error) {
+	if err != nil && err.Error() != a.warned[message] {
+		a.Log.Warn(message, "error", err)
+	}
+	a.warned[message] = fmt.Sprint(err)
+}
+
 // inStore runs one exchange with the store. Without a group it does nothing.
 func (a *Agent) inStore(ctx context.Context, talk func(ctx context.Context) error) error {
-	if a.config.Group == nil {
+	if a.Group == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	err := talk(ctx)
 	if err == nil || errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued) {
-		a.config.Metrics.heard.SetToCurrentTime()
+		a.Metrics.heard.SetToCurrentTime()
 	}
 	return err
 }
 
-// record writes a phase of this grant under the current boot id.
-func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) error {
+// onSlot is inStore for the machine's slot. Without a slot it does nothing.
+func (a *Agent) onSlot(ctx context.Context, talk func(ctx context.Context) error) error {
 	if a.slot == nil {
 		return nil
 	}
-	return a.inStore(ctx, func(ctx context.Context) error { return a.slot.SetPhase(ctx, phase, a.bootID, note) })
+	return a.inStore(ctx, talk)
 }
 
-func (a *Agent) toHooks() hooks.Reboot {
-	self := &a.config.Self
-	r := hooks.Reboot{MachineID: self.ID, Hostname: self.Hostname, Zone: self.Zone, Reason: a.wanted, BootID: a.bootID, Rebooted: a.memory.Drained != a.bootID}
-	if a.slot != nil {
-		r.Group, r.Fence = a.config.Group.Name(), a.slot.Fence()
+// record writes a phase of this grant under the current boot id.
+func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) error {
+	return a.onSlot(ctx, func(ctx context.Context) error { return a.slot.SetPhase(ctx, phase, a.bootID, note) })
+}
+
+// runHooks runs the programs of one side, "before" or "after" the reboot.
+func (a *Agent) runHooks(ctx context.Context, side string) error {
+	variables := map[string]string{
+		"MACHINE_ID": a.Self.ID, "HOSTNAME": a.Self.Hostname, "ZONE": a.Self.Zone, "REASON": a.wanted, "BOOT_ID": a.bootID,
+		"REBOOTED": strconv.FormatBool(a.memory.Drained != a.bootID), // the machine has been down since the programs before ran
+		"GROUP":    "", "FENCE": "0",
 	}
-	return r
+	if a.slot != nil {
+		variables["GROUP"], variables["FENCE"] = a.Group.Name(), strconv.FormatInt(a.slot.Fence(), 10)
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.longestCall())
+	defer cancel()
+	return a.Machine.Hooks(ctx, side, variables)
 }

@@ -19,12 +19,10 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/locksmith/blocker"
-	"github.com/coordd/coordd/locksmith/health"
-	"github.com/coordd/coordd/locksmith/hooks"
-	"github.com/coordd/coordd/locksmith/login1"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/locksmith/trigger"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
@@ -38,19 +36,20 @@ type simulated struct {
 	uptime    time.Duration
 	uptimeErr error
 	wantErr   error
-	blocks    []blocker.Reason
-	sessions  []login1.Session
+	blocks    []host.Reason
+	sessions  []bus.Session
 	sick      string // why the health checks fail
 	before    error
 	after     error
 	refuse    error  // returned by Reboot
 	down      bool   // a shutdown is in progress
-	scheduled string // the kind of a shutdown that another program has scheduled
+	scheduled string // the note about a shutdown that another program has scheduled
 
-	onWanted func() // called by Wanted
-	did      func(call string)
-	calls    []string // with an effect
-	reboots  int      // calls of Reboot
+	onWanted  func() // called by Wanted
+	did       func(call string)
+	calls     []string          // with an effect
+	variables map[string]string // of the last hooks
+	reboots   int               // calls of Reboot
 }
 
 func (m *simulated) do(call string) {
@@ -64,21 +63,19 @@ func (m *simulated) bootID() string                                { return fmt.
 func (m *simulated) BootID(context.Context) (string, error)        { return m.bootID(), nil }
 func (m *simulated) Uptime(context.Context) (time.Duration, error) { return m.uptime, m.uptimeErr }
 func (m *simulated) Member(context.Context) (string, error)        { return m.member, nil }
-func (m *simulated) Blocks(context.Context) []blocker.Reason       { return m.blocks }
-func (m *simulated) Wanted(context.Context) (requests []trigger.Request, err error) {
+func (m *simulated) Blocks(context.Context) []host.Reason          { return m.blocks }
+func (m *simulated) Wanted(context.Context) (requests []host.Request, err error) {
 	if m.onWanted != nil {
 		m.onWanted()
 	}
 	for _, why := range m.wanted {
-		requests = append(requests, trigger.Request{Why: why, Made: m.made})
+		requests = append(requests, host.Request{Why: why, Made: m.made})
 	}
 	return requests, m.wantErr
 }
-func (m *simulated) Scheduled(context.Context) (kind string, at time.Time, err error) {
-	return m.scheduled, noon.Add(time.Hour), nil
-}
-func (m *simulated) GoingDown(context.Context) (bool, error) { return m.down, nil }
-func (m *simulated) Sessions(context.Context) ([]login1.Session, error) {
+func (m *simulated) OtherShutdown(context.Context) (string, error) { return m.scheduled, nil }
+func (m *simulated) GoingDown(context.Context) (bool, error)       { return m.down, nil }
+func (m *simulated) Sessions(context.Context) ([]bus.Session, error) {
 	return m.sessions, nil
 }
 func (m *simulated) Warn(_ context.Context, why string, at time.Time) error {
@@ -86,19 +83,19 @@ func (m *simulated) Warn(_ context.Context, why string, at time.Time) error {
 	return nil
 }
 func (m *simulated) Unwarn(context.Context, time.Time) error { m.do("unwarn"); return nil }
-func (m *simulated) Before(_ context.Context, r hooks.Reboot) error {
-	m.do("before")
-	return m.before
-}
-func (m *simulated) After(_ context.Context, r hooks.Reboot) error {
-	m.do(fmt.Sprintf("after rebooted=%t", r.Rebooted))
+func (m *simulated) Hooks(_ context.Context, side string, variables map[string]string) error {
+	if m.variables = variables; side == "before" {
+		m.do(side)
+		return m.before
+	}
+	m.do(side + " rebooted=" + variables["REBOOTED"])
 	return m.after
 }
-func (m *simulated) Health(context.Context) health.Report {
+func (m *simulated) Health(context.Context) (string, error) {
 	if m.sick != "" {
-		return health.Report{{Name: "check", Error: m.sick}}
+		return "", errors.New("check: " + m.sick)
 	}
-	return nil
+	return "", nil
 }
 func (m *simulated) Reboot(context.Context) error {
 	m.reboots++
@@ -115,8 +112,8 @@ type world struct {
 	group    *slots.Group // nil: none
 	machine  *simulated
 	windows  window.Config
-	health   health.Config
-	users    blocker.Users
+	health   config.Health
+	users    config.Users
 	state    string // directory, as in Config
 	hostname string // "": one
 	reason   string // for people, as in Config
@@ -132,17 +129,20 @@ func (w *world) restart() {
 	if err != nil {
 		w.Fatal(err)
 	}
+	settings := &config.Config{
+		Health: w.health, Blockers: config.Blockers{Users: w.users}, Poll: time.Second, Reboot: config.Reboot{BackOff: time.Minute, Reason: w.reason},
+	}
 	w.agent = New(Config{
-		Client: w.client, Group: w.group, Machine: w.machine, Schedule: schedule, Health: w.health, Users: w.users,
-		Self: slots.Record{ID: "m1", Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"}, Poll: time.Second, BackOff: time.Minute, Longest: time.Minute, Reason: w.reason,
-		Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()), StateDir: w.state,
+		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule,
+		Self: slots.Record{ID: "m1", Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
+		Log:  slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()), StateDir: host.StateDir(w.state),
 	})
 }
 
 // kill ends the agent like a crash: the agent does not tell the store.
 func (w *world) kill() {
-	if w.agent != nil && w.agent.session != nil {
-		w.agent.session.Detach()
+	if w.agent != nil {
+		w.agent.waiter.Detach()
 	}
 }
 

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -80,41 +79,36 @@ func compare(h *here, r *slots.Record) (do answer, why string) {
 
 func (a *Agent) here() *here {
 	return &here{
-		state: a.state, hostname: a.config.Self.Hostname, bootID: a.bootID,
-		boots: slices.Concat(a.memory.Boots, a.config.Boots), claims: append(slices.Clone(a.memory.Claims), a.claim), drained: a.isDrained(),
+		state: a.state, hostname: a.Self.Hostname, bootID: a.bootID,
+		boots: slices.Concat(a.memory.Boots, a.Boots), claims: append(slices.Clone(a.memory.Claims), a.claim), drained: a.isDrained(),
 	}
 }
 
-// find reads the slot of this machine and compares. If the machine's group has none, it looks
-// for a slot that the agent took in another group.
-func (a *Agent) find(ctx context.Context) (slot *slots.Slot, do answer, why string, err error) {
-	h := a.here()
+// find reads the slots with this machine's id and compares. If its group has none of its own, a slot
+// counts that the agent took in another group.
+func (a *Agent) find(ctx context.Context) (own *slots.Slot, do answer, why string, err error) {
+	var found []*slots.Slot
 	err = a.inStore(ctx, func(ctx context.Context) error {
-		slot, err = a.config.Group.Find(ctx, a.config.Self.ID)
+		found, err = a.Group.FindAll(ctx, a.Self.ID)
 		return err
 	})
-	if err == nil {
-		if do, why = compare(h, &slot.Record); do == resume || do == comeBack {
-			return slot, do, why, nil
-		}
-	} else if !errors.Is(err, slots.ErrNotHeld) {
+	if err != nil {
 		return nil, carryOn, "", err
 	}
-	err = a.inStore(ctx, func(ctx context.Context) error {
-		slot, err = a.config.Group.FindElsewhere(ctx, a.config.Self.ID, func(r slots.Record) bool {
-			other, _ := compare(h, &r)
-			return r.TakenBy == slots.TakenByAgent && r.Hostname != "" && (other == resume || other == comeBack)
-		})
-		return err
-	})
-	switch {
-	case err == nil:
-		do, why = compare(h, &slot.Record)
-		return slot, do, why, nil
-	case !errors.Is(err, slots.ErrNotHeld):
-		return nil, carryOn, "", err
-	case why == "":
-		do, why = compare(h, nil)
+	a.foreign = ""
+	do, why = compare(a.here(), nil)
+	for _, slot := range found {
+		r := &slot.Record
+		isInGroup := r.Group == a.Group.Name()
+		switch answer, because := compare(a.here(), r); {
+		case (answer == resume || answer == comeBack) && (isInGroup || r.TakenBy == slots.TakenByAgent && r.Hostname != ""):
+			return slot, answer, because, nil
+		case isInGroup:
+			do, why = answer, because
+		}
+	}
+	if do == leave {
+		a.foreign = why
 	}
 	return nil, do, why, nil
 }
@@ -131,20 +125,16 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	}
 	a.compared = now
 	a.lookForShutdown(ctx)
-	if a.config.Group == nil {
+	if a.Group == nil {
 		return false, nil
 	}
 	slot, do, why, err := a.find(ctx)
 	if err != nil {
-		a.config.Log.Warn("cannot compare the machine with the store", "error", err)
+		a.Log.Warn("cannot compare the machine with the store", "error", err)
 		return false, ctx.Err()
 	}
-	a.foreign = ""
 	switch do {
-	case carryOn:
-		return false, nil
-	case leave:
-		a.foreign = why
+	case carryOn, leave:
 		return false, nil
 	case resume:
 		switch a.state {
@@ -175,10 +165,17 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 
 // releaseOld releases a slot that a restored store has brought back.
 func (a *Agent) releaseOld(ctx context.Context, slot *slots.Slot, now time.Time) error {
-	a.config.Log.Info("releases an old slot; the store was restored", "fence", slot.Fence())
-	err := a.inStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) })
-	if errors.Is(err, slots.ErrNotHeld) {
-		return nil
+	a.Log.Info("releases an old slot; the store was restored", "fence", slot.Fence())
+	return slots.UnlessEnded(a.inStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) }))
+}
+
+// foreignInQueue returns why the agent must not use a slot that was granted to its
+// machine id while it waits, or "".
+func (a *Agent) foreignInQueue(r slots.Record) string {
+	do, why := compare(a.here(), &r)
+	if do == resume {
+		return ""
 	}
-	return err
+	a.compared = time.Time{} // the next step acts on the answer
+	return why
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/blocker"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -201,7 +201,7 @@ func TestRestoredSlotWhileBackingOff(t *testing.T) {
 	withState(t, func(w *world) {
 		w.steps(Idle, Queued, Holding)
 		backup := w.agent.slot.Record
-		w.machine.blocks = []blocker.Reason{{Blocker: "inhibitors", Why: "a backup runs"}}
+		w.machine.blocks = []host.Reason{{Blocker: "inhibitors", Why: "a backup runs"}}
 		w.steps(GivingUp, BackingOff)
 		w.restore(backup)
 		w.now = w.now.Add(comparePoll)
@@ -256,7 +256,7 @@ func TestRenamedMachine(t *testing.T) {
 			}
 			w.now = w.now.Add(comparePoll)
 			w.steps(Idle) // the reboot is in progress
-			if notes := w.agent.notes(); len(notes) != 1 || !strings.Contains(notes[0], "locksmithctl reboot") {
+			if notes := w.agent.status().Notes; len(notes) != 1 || !strings.Contains(notes[0], "locksmithctl reboot") {
 				t.Errorf("the notes are %q, want who has the slot", notes)
 			}
 			if err := slot.SetPhase(t.Context(), slots.Rebooting, "boot-0", ""); err != nil {
@@ -329,7 +329,7 @@ func TestClockWasAhead(t *testing.T) {
 		if _, _, err := w.group.ChangePolicy(t.Context(), func(p *slots.Policy) { p.SoakSeconds = 60 }); err != nil {
 			t.Fatal(err)
 		}
-		w.agent.config.Self.Stage = 1
+		w.agent.Self.Stage = 1
 		w.now = noon.AddDate(10, 0, 0)
 		w.steps(Idle, Queued, Queued)
 		w.now = noon
@@ -342,9 +342,9 @@ func TestClockWasAhead(t *testing.T) {
 // TestScheduledShutdown: another program has scheduled one, which needs no slot.
 func TestScheduledShutdown(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.machine.wanted, w.machine.scheduled = nil, "reboot"
+		w.machine.wanted, w.machine.scheduled = nil, "a shutdown at one"
 		w.steps(Idle)
-		if notes := w.agent.status().Notes; len(notes) != 1 || !strings.Contains(notes[0], "(reboot) of this machine at 2020-01-01T13:00:00Z") {
+		if notes := w.agent.status().Notes; len(notes) != 1 || !strings.Contains(notes[0], "a shutdown at one") {
 			t.Errorf("the notes are %q, want the scheduled reboot", notes)
 		}
 		w.machine.scheduled, w.now = "", w.now.Add(comparePoll)

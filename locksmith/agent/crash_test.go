@@ -11,8 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/blocker"
-	"github.com/coordd/coordd/locksmith/login1"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
@@ -78,15 +78,15 @@ type scenario struct {
 var scenarios = []scenario{
 	{name: "a reboot", reboots: true},
 	{name: "users are warned", reboots: true, prepare: func(w *world) {
-		w.users = blocker.Users{Block: true, Grace: 5 * time.Second}
-		w.machine.sessions = []login1.Session{alice("1")}
+		w.users = config.Users{Block: true, Grace: 5 * time.Second}
+		w.machine.sessions = []bus.Session{alice("1")}
 	}},
 	{name: "logind refuses once", reboots: true, prepare: func(w *world) { w.machine.refuse = errRefused }, perturb: func(w *world, step int) {
 		if w.agent.State() == BackingOff {
 			w.machine.refuse = nil
 		}
 	}},
-	{name: "the answer is uncertain", reboots: true, prepare: func(w *world) { w.machine.refuse, w.machine.down = login1.ErrUncertain, true }},
+	{name: "the answer is uncertain", reboots: true, prepare: func(w *world) { w.machine.refuse, w.machine.down = bus.ErrUncertain, true }},
 	{name: "the request ends right before the reboot", perturb: func(w *world, step int) {
 		if w.agent.State() == Rebooting {
 			w.machine.wanted = nil

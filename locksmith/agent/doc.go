@@ -38,5 +38,5 @@
 //     the record says that the machine reboots.
 //   - The agent may crash between any two writes: the next agent continues.
 //
-// [Machine] is the interface to the machine. Package slots stores the slots.
+// [Machine] is the interface to the machine, package host. Package slots stores the slots.
 package agent

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/blocker"
-	"github.com/coordd/coordd/locksmith/health"
-	"github.com/coordd/coordd/locksmith/login1"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes/coordtest"
@@ -92,7 +92,7 @@ var inputs = [...]struct {
 		if e.machine.blocks != nil {
 			e.machine.blocks = nil
 		} else {
-			e.machine.blocks = []blocker.Reason{{Blocker: "inhibitors", Why: "apt"}}
+			e.machine.blocks = []host.Reason{{Blocker: "inhibitors", Why: "apt"}}
 		}
 		return true
 	}},
@@ -110,7 +110,7 @@ var inputs = [...]struct {
 		case e.machine.refuse == nil:
 			e.machine.refuse = errRefused
 		case errors.Is(e.machine.refuse, errRefused):
-			e.machine.refuse = login1.ErrUncertain
+			e.machine.refuse = bus.ErrUncertain
 		default:
 			e.machine.refuse = nil
 		}
@@ -232,7 +232,7 @@ func (e *explorer) checkAction(call string) {
 		case e.machine.blocks != nil:
 			e.addViolation("the agent asked logind for a reboot that a blocker forbids")
 		}
-		e.going = e.machine.refuse == nil || errors.Is(e.machine.refuse, login1.ErrUncertain)
+		e.going = e.machine.refuse == nil || errors.Is(e.machine.refuse, bus.ErrUncertain)
 		e.machine.down = e.going
 	}
 }
@@ -250,9 +250,9 @@ func (e *explorer) record() (r slots.Record, held bool) {
 }
 
 func (e *explorer) schedule() {
-	e.agent.config.Schedule = e.open
+	e.agent.Schedule = e.open
 	if e.closed {
-		e.agent.config.Schedule = e.shut
+		e.agent.Schedule = e.shut
 	}
 }
 
@@ -295,7 +295,7 @@ func play(base *world, open, shut *window.Schedule, run int, sequence []int) (e 
 	}
 	e = &explorer{open: open, shut: shut, world: &world{
 		T: base.T, client: base.client, group: group, now: noon, machine: &simulated{wanted: []string{"a new kernel"}},
-		health: health.Config{Deadline: 2 * time.Second}, state: filepath.Join(base.state, fmt.Sprint(run)),
+		health: config.Health{Deadline: 2 * time.Second}, state: filepath.Join(base.state, fmt.Sprint(run)),
 	}}
 	if err := os.Mkdir(e.state, 0o700); err != nil {
 		base.Fatal(err)
@@ -392,7 +392,7 @@ func TestExplorerReportsViolations(t *testing.T) {
 			{steps(4), func(e *explorer) { e.checkAction("reboot") }, "not in the record"},
 			{steps(5), func(e *explorer) { e.machine.wanted = nil; e.checkAction("reboot") }, "without a request"},
 			{steps(5), func(e *explorer) { e.closed = true; e.checkAction("reboot") }, "outside the window"},
-			{steps(5), func(e *explorer) { e.machine.blocks = []blocker.Reason{{}}; e.checkAction("reboot") }, "a blocker forbids"},
+			{steps(5), func(e *explorer) { e.machine.blocks = []host.Reason{{}}; e.checkAction("reboot") }, "a blocker forbids"},
 			{steps(6), func(e *explorer) {
 				e.going = true
 				e.release(e.agent.slot)

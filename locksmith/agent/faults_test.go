@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/blocker"
-	"github.com/coordd/coordd/locksmith/login1"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -52,7 +52,7 @@ func TestFaultIsShown(t *testing.T) {
 func TestFaultIsLoggedOnce(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var out bytes.Buffer
-		w.agent.config.Log = slog.New(slog.NewTextHandler(&out, nil))
+		w.agent.Log = slog.New(slog.NewTextHandler(&out, nil))
 		w.machine.wanted = nil
 		asked, ctx := 0, t.Context()
 		ctx, cancel := context.WithCancel(ctx)
@@ -77,7 +77,7 @@ func TestFaultIsLoggedOnce(t *testing.T) {
 func TestBrokenTriggerIsLogged(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var out bytes.Buffer
-		w.agent.config.Log = slog.New(slog.NewTextHandler(&out, nil))
+		w.agent.Log = slog.New(slog.NewTextHandler(&out, nil))
 		w.machine.wantErr = errors.New("needrestart is broken")
 		w.steps(Idle, Queued, Holding, Draining)
 		if n := strings.Count(out.String(), "needrestart is broken"); n != 1 {
@@ -110,18 +110,17 @@ func TestPartOfTheRequestRemains(t *testing.T) {
 // blockers, however long that takes.
 func TestWarningAfterASlowCheck(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.users = blocker.Users{Block: true, Grace: time.Minute}
+		w.users = config.Users{Block: true, Grace: time.Minute}
 		w.restart()
-		w.machine.sessions = []login1.Session{{ID: "1", User: "ann", Class: "user"}}
+		w.machine.sessions = []bus.Session{{ID: "1", User: "ann", Class: "user"}}
 		w.steps(Idle, Queued, Holding)
 		const long = time.Second
 		w.machine.onWanted = func() { time.Sleep(long) } // simulates a slow blocker
 		w.steps(Holding)
-		if w.agent.grace.Until().IsZero() {
+		if w.agent.grace.until.IsZero() {
 			t.Fatal("the agent did not warn the user")
 		}
-		notice := w.agent.grace.Observe(w.now, w.machine.sessions)
-		if left := notice.Until.Sub(w.now); left < time.Minute+long {
+		if left := w.agent.grace.until.Sub(w.now); left < time.Minute+long {
 			t.Errorf("the reboot is %v after the start of a check that took %v; users need a minute more", left, long)
 		}
 	})
@@ -130,7 +129,7 @@ func TestWarningAfterASlowCheck(t *testing.T) {
 // TestLongestAllowsEachStep: every call in a step may take its full timeout, and the
 // watchdog must allow for that.
 func TestLongestAllowsEachStep(t *testing.T) {
-	a := &Agent{config: Config{Longest: time.Hour}}
+	a := New(Config{Settings: &config.Config{Hooks: config.Hooks{After: [][]string{{"undrain"}}, Timeout: time.Hour}}})
 	for state, want := range map[State]time.Duration{
 		Holding:   2*lookTimeout + 4*storeTimeout, // the check, the users; phase, member, lease and status
 		Queued:    2*lookTimeout + 8*storeTimeout, // the check, the member; find, lease, enter, acquire, leave or count, member, lease and status

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -73,7 +74,7 @@ func TestClaimOfACopiedDisk(t *testing.T) {
 		w.steps(Idle, Queued, Holding)
 		copied := t.TempDir()
 		claim := w.phases(slots.Held).Holders[0].Claim
-		if err := writeDurably(copied+"/"+claimFile, claim); err != nil || claim == "" {
+		if err := host.StateDir(copied).Write(claimFile, claim); err != nil || claim == "" {
 			t.Fatalf("claim %q: %v", claim, err)
 		}
 		w.machine.wanted = nil
@@ -111,14 +112,6 @@ func TestClaimOfALateGrant(t *testing.T) {
 		w.steps(Verifying, Idle)
 		w.phases()
 	})
-}
-
-func TestIsInMemory(t *testing.T) {
-	for dir, want := range map[string]bool{"/dev/shm": true, "/var/tmp": false, "/proc": false, "/no/such": false} {
-		if got := isInMemory(dir); got != want {
-			t.Errorf("isInMemory(%s) = %t", dir, got)
-		}
-	}
 }
 
 // TestStateDirectoryFails: the machine takes its slot even if it cannot save a claim.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/health"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -14,15 +13,15 @@ import (
 func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	looking, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	if a.bootID, err = a.config.Machine.BootID(looking); err != nil {
+	if a.bootID, err = a.Machine.BootID(looking); err != nil {
 		return err
 	}
 	isNew := a.recallMachine()
 	a.recall()
 	a.compared = now
 	a.lookForShutdown(looking)
-	if a.config.Group == nil {
-		if a.config.StateDir == "" && !a.isDrained() {
+	if a.Group == nil {
+		if a.StateDir == "" && !a.isDrained() {
 			a.setDrained(unknownBoot)
 		}
 		a.judgeHealth(looking, Verifying, now, "without a slot there is no record of the last reboot")
@@ -35,10 +34,12 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	if err != nil {
 		return err
 	}
-	a.foreign = ""
 	switch do {
-	case resume:
-		a.resume(now, slot, why)
+	case resume: // where the last agent was in this boot
+		r := &slot.Record
+		a.slot, a.wanted, a.wantedSince = slot, r.Reason, r.Since
+		a.keepClaim(r.Claim)
+		a.begin(map[slots.Phase]State{slots.Held: Holding, slots.Draining: Draining, slots.Rebooting: Rebooting}[r.Phase], now, why)
 	case comeBack:
 		if !a.isDrained() && isNew { // also after a reboot by another program
 			a.setDrained(unknownBoot)
@@ -47,22 +48,11 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	case undrain:
 		return a.verifyReturn(looking, now, nil, why)
 	case leave:
-		a.foreign = why
 		a.become(Idle, now, why)
 	case carryOn:
 		a.become(Idle, now)
 	}
 	return nil
-}
-
-// resume continues where the last agent was in this boot.
-func (a *Agent) resume(now time.Time, slot *slots.Slot, why string) {
-	a.slot = slot
-	r := &slot.Record
-	a.keepClaim(r.Claim)
-	a.wanted, a.wantedSince = r.Reason, r.Since
-	at := map[slots.Phase]State{slots.Held: Holding, slots.Draining: Draining, slots.Rebooting: Rebooting}[r.Phase]
-	a.begin(at, now, why)
 }
 
 // verifyReturn begins to verify the machine. slot is nil if somebody else has released it.
@@ -92,74 +82,70 @@ func (a *Agent) judgeHealth(ctx context.Context, next State, now time.Time, why 
 	var uptime time.Duration
 	if a.state == Starting {
 		var err error
-		if uptime, err = a.config.Machine.Uptime(ctx); err != nil {
-			a.config.Log.Warn("cannot find out when the machine booted; health.deadline counts from now", "error", err)
-		}
+		uptime, err = a.Machine.Uptime(ctx)
+		a.warn("cannot find out when the machine booted; health.deadline counts from now", err)
 	}
 	if a.returns = a.isDrained() && a.memory.Drained != a.bootID; a.returns {
-		a.config.Metrics.wants(false) // the reboot has completed the request
+		a.Metrics.wants(false) // the reboot has completed the request
 	}
-	a.watch = health.NewWatch(&a.config.Health, now.Add(-uptime))
+	a.watch = watch{booted: now.Add(-uptime)}
 	a.become(next, now, why)
 }
+
+const healthPoll = 2 * time.Second // between two checks of a machine that is not healthy yet
 
 // verify is the step of Verifying and of Failed: one check of the machine's health.
 func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error) {
 	err := a.record(ctx, slots.Verifying, "")
 	if errors.Is(err, slots.ErrNotHeld) {
-		a.config.Log.Info("somebody has released the slot; the machine is verified without it")
+		a.Log.Info("somebody has released the slot; the machine is verified without it")
 		a.slot = nil
 	} else if err != nil {
 		return 0, err
 	}
 	a.reviewMeanwhile(ctx, now)
-	v, err := a.judge(ctx, now)
+	verdict, why, err := a.judge(ctx, now)
 	switch {
 	case err != nil:
 		return 0, err
-	case v.State == health.Healthy:
+	case verdict == Idle:
 		return 0, a.release(ctx, now)
-	case v.State == health.Failed && a.state == Verifying:
-		return 0, a.fail(ctx, now, v.Why)
-	case v.Passing.IsZero():
-		a.waits(v.Why)
+	case verdict == Failed && a.state == Verifying:
+		return 0, a.fail(ctx, now, why)
+	case a.watch.passing.IsZero():
+		a.waits(why)
 	default: // without the elapsed time, which would change at every check
-		a.waits(fmt.Sprintf("all checks pass; they must pass for %v", a.config.Health.StableFor))
+		a.waits(fmt.Sprintf("all checks pass; they must pass for %v", a.Settings.Health.StableFor))
 	}
 	if a.state == Failed {
-		return a.config.Poll, nil
+		return a.Settings.Poll, nil
 	}
-	return min(health.Interval, a.config.Poll), nil
+	return min(healthPoll, a.Settings.Poll), nil
 }
 
 // judge checks the health once. On a healthy machine it runs the programs after the
 // reboot. If they fail, the machine is not healthy.
-func (a *Agent) judge(ctx context.Context, now time.Time) (health.Verdict, error) {
+func (a *Agent) judge(ctx context.Context, now time.Time) (verdict State, why string, err error) {
 	looking, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	report := a.config.Machine.Health(looking)
+	instances, failed := a.Machine.Health(looking)
 	if ctx.Err() != nil {
-		return health.Verdict{}, ctx.Err()
+		return 0, "", ctx.Err()
 	}
-	v := a.watch.Observe(now, report)
-	if v.State != health.Healthy {
-		return v, nil
+	if verdict, why = a.watch.observe(&a.Settings.Health, now, instances, failed); verdict == Idle {
+		if err := a.runAfter(ctx); err != nil {
+			verdict, why = a.watch.observe(&a.Settings.Health, now, instances, fmt.Errorf("hooks after the reboot: %w", err))
+		}
 	}
-	if err := a.runAfter(ctx); err != nil {
-		v = a.watch.Observe(now, health.Report{{Name: "hooks after the reboot", Error: err.Error()}})
-	}
-	return v, ctx.Err()
+	return verdict, why, ctx.Err()
 }
 
 func (a *Agent) fail(ctx context.Context, now time.Time, why string) error {
-	if a.slot != nil {
-		err := a.inStore(ctx, func(ctx context.Context) error { return a.slot.Fail(ctx, why, now) })
-		if err != nil && !errors.Is(err, slots.ErrNotHeld) {
-			return err
-		}
+	if err := a.onSlot(ctx, func(ctx context.Context) error { return a.slot.Fail(ctx, why, now) }); slots.UnlessEnded(err) != nil {
+		return err
 	}
 	if a.slot != nil || a.returns {
-		a.config.Metrics.reboots.WithLabelValues("failed").Inc()
+		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
 	a.become(Failed, now, why)
 	return nil
@@ -171,9 +157,9 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	err := a.inStore(ctx, func(ctx context.Context) error {
 		switch {
 		case a.slot == nil && a.returns:
-			back := a.config.Self
+			back := a.Self
 			back.BootID = a.bootID
-			return a.config.Group.ReturnWithoutSlot(ctx, back, now)
+			return a.Group.ReturnWithoutSlot(ctx, back, now)
 		case a.slot == nil:
 			return nil
 		case a.state == Failed:
@@ -181,15 +167,15 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		}
 		return a.slot.ReleaseReturned(ctx, now)
 	})
-	if err != nil && !errors.Is(err, slots.ErrNotHeld) {
+	if slots.UnlessEnded(err) != nil {
 		return err
 	}
 	why := "the machine is healthy"
 	if a.slot != nil || a.returns {
 		why = "the machine is back and healthy"
-		a.config.Metrics.reboots.WithLabelValues("returned").Inc()
+		a.Metrics.reboots.WithLabelValues("returned").Inc()
 	}
-	a.slot, a.watch, a.wanted = nil, nil, ""
+	a.slot, a.wanted = nil, ""
 	a.become(Idle, now, why)
 	return nil
 }

@@ -3,17 +3,19 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/blocker"
-	"github.com/coordd/coordd/locksmith/login1"
+	"github.com/coordd/coordd/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )
 
-var inhibited = []blocker.Reason{{Blocker: "inhibitor", Why: "apt (pid 4) blocks shutdown"}}
+var inhibited = []host.Reason{{Blocker: "inhibitor", Why: "apt (pid 4) blocks shutdown"}}
 
 // rules are the promises to an operator, by name.
 var rules = map[string]func(*world){
@@ -34,6 +36,7 @@ var rules = map[string]func(*world){
 	"keeps the slot while the programs after the reboot fail":           undrainFails,
 	"runs the programs after the reboot when its shutdown is cancelled": shutdownCancelled,
 	"warns logged-in users and gives them time":                         warns,
+	"ignores logged-in users if they do not block":                      usersDoNotBlock,
 	"waits for logged-in users without a limit":                         usersWithoutLimit,
 	"continues from holding after a restart":                            restartWhileHolding,
 	"continues from draining after a restart":                           restartWhileDraining,
@@ -85,9 +88,15 @@ func reboots(w *world) {
 	if r := w.phases(slots.Back).Holders[0]; r.BootID != "boot-1" {
 		w.Errorf("the record is %+v, want the new boot id", r)
 	}
+	fence := fmt.Sprint(w.agent.slot.Fence())
 	w.steps(Idle)
 	w.phases()
 	w.history(slots.Returned, "")
+	if want := (map[string]string{
+		"GROUP": "web", "MACHINE_ID": "m1", "HOSTNAME": "one", "ZONE": "rack-1", "REASON": "", "BOOT_ID": "boot-1", "FENCE": fence, "REBOOTED": "true",
+	}); !maps.Equal(w.machine.variables, want) {
+		w.Errorf("the hooks got %v, want %v", w.machine.variables, want)
+	}
 	if want := []string{"before", "reboot", "after rebooted=true"}; !slices.Equal(w.machine.calls, want) {
 		w.Errorf("the calls were %q, want %q", w.machine.calls, want)
 	}
@@ -237,7 +246,7 @@ func beforeFails(w *world) {
 }
 
 func uncertain(w *world) {
-	w.machine.refuse = fmt.Errorf("the bus is gone: %w", login1.ErrUncertain)
+	w.machine.refuse = fmt.Errorf("the bus is gone: %w", bus.ErrUncertain)
 	w.toLastMoment()
 	w.steps(Rebooting, Asked, Asked)
 	w.phases(slots.Rebooting)
@@ -280,13 +289,13 @@ func shutdownCancelled(w *world) {
 	}
 }
 
-func alice(id string) login1.Session {
-	return login1.Session{ID: id, User: "alice", Class: "user", State: "active"}
+func alice(id string) bus.Session {
+	return bus.Session{ID: id, User: "alice", Class: "user", State: "active"}
 }
 
 func warns(w *world) {
-	w.users = blocker.Users{Block: true, Grace: time.Minute}
-	w.machine.sessions = []login1.Session{alice("1")}
+	w.users = config.Users{Block: true, Grace: time.Minute}
+	w.machine.sessions = []bus.Session{alice("1")}
 	w.restart()
 	w.steps(Idle, Queued, Holding)
 	if len(w.machine.calls) != 0 {
@@ -308,11 +317,17 @@ func warns(w *world) {
 	w.steps(Draining)
 }
 
+func usersDoNotBlock(w *world) {
+	w.users, w.machine.sessions = config.Users{Grace: time.Minute}, []bus.Session{alice("1")}
+	w.restart()
+	w.goesDown()
+}
+
 func usersWithoutLimit(w *world) {
-	w.users = blocker.Users{Block: true}
+	w.users = config.Users{Block: true}
 	w.restart()
 	w.toLastMoment()
-	w.machine.sessions = []login1.Session{alice("1")}
+	w.machine.sessions = []bus.Session{alice("1")}
 	w.staysUp(BackingOff, "alice")
 }
 
@@ -503,7 +518,7 @@ func clonedID(w *world) {
 func lostLease(w *world) {
 	w.take("m0", "locksmithd")
 	w.steps(Idle, Queued, Queued)
-	if _, err := w.client.Revoke(w.Context(), w.agent.session.Lease()); err != nil {
+	if _, err := w.client.Revoke(w.Context(), w.agent.waiter.Session.Lease()); err != nil {
 		w.Fatal(err)
 	}
 	w.waiting(0)
@@ -542,7 +557,7 @@ func unansweredGrant(w *world) {
 
 func unansweredGrantLate(w *world) {
 	w.toUnansweredGrant()
-	w.agent.dropSession() // its lease has ended
+	w.agent.waiter.Detach() // its lease has ended
 	w.machine.blocks = inhibited
 	w.steps(Blocked)
 	w.phases()

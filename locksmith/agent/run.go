@@ -27,13 +27,16 @@ func (a *Agent) Run(ctx context.Context) {
 		a.tell(a.longest())
 		was, fault := a.state, a.fault
 		idle, err := a.Step(ctx, time.Now())
-		if ctx.Err() == nil {
-			a.tryReport(ctx)
+		if ctx.Err() != nil {
+			break
 		}
-		if err != nil && ctx.Err() == nil {
-			a.config.Metrics.failures.Inc()
+		if err := a.report(ctx, time.Now()); ctx.Err() == nil { // the status is only for people, so nothing waits for it
+			a.warn("cannot report the status to the store", err)
+		}
+		if err != nil {
+			a.Metrics.failures.Inc()
 			if a.fault != fault { // log a lasting fault only once; the status shows it
-				a.config.Log.Warn("step failed, retrying", "state", was.String(), "in", retry, "error", err)
+				a.Log.Warn("step failed, retrying", "state", was.String(), "in", retry, "error", err)
 			}
 			a.sleep(ctx, retry, nil)
 			retry = min(2*retry, longestRetry)
@@ -52,22 +55,9 @@ func (a *Agent) Run(ctx context.Context) {
 	a.tell(slack)
 }
 
-// tryReport writes the status to the store. The status is only for people, so nothing
-// waits for it, and repeated failures are logged once.
-func (a *Agent) tryReport(ctx context.Context) {
-	err := a.report(ctx, time.Now())
-	if ctx.Err() != nil {
-		return
-	}
-	if err != nil && !a.mute {
-		a.config.Log.Warn("cannot report the status to the store", "error", err)
-	}
-	a.mute = err != nil
-}
-
 func (a *Agent) tell(within time.Duration) {
-	if a.config.Tell != nil {
-		a.config.Tell(a.status(), within+slack)
+	if a.Tell != nil {
+		a.Tell(a.status(), within+slack)
 	}
 }
 
@@ -76,13 +66,13 @@ func (a *Agent) sleep(ctx context.Context, d time.Duration, group <-chan struct{
 	if d <= 0 {
 		return
 	}
-	d = min(d, max(a.config.Poll, longestRetry)) // report the status also during a wait of hours
+	d = min(d, max(a.Settings.Poll, longestRetry)) // report the status also during a wait of hours
 	a.tell(d)
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	case <-group:
-	case <-a.config.Changed:
+	case <-a.Changed:
 	}
 }
 
@@ -93,9 +83,9 @@ func (a *Agent) follow(ctx context.Context) (changed <-chan struct{}, stop func(
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for ctx.Err() == nil {
-			for _, err := range a.config.Group.Watch(ctx) {
+			for _, err := range a.Group.Watch(ctx) {
 				if err != nil {
-					a.config.Log.Warn("cannot watch the group", "error", err)
+					a.Log.Warn("cannot watch the group", "error", err)
 					break
 				}
 				select {
@@ -112,6 +102,28 @@ func (a *Agent) follow(ctx context.Context) (changed <-chan struct{}, stop func(
 	return signal, func() {
 		cancel()
 		watching.Wait()
-		a.config.Metrics.waiting.Set(0)
+		a.Metrics.waiting.Set(0)
 	}
+}
+
+func (a *Agent) leaveQueue(ctx context.Context) error {
+	return a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Leave(ctx, a.Self) })
+}
+
+// byeTimeout limits the last requests of an agent that ends.
+const byeTimeout = time.Second
+
+// end cleans up in the store. If the machine goes down, its status remains until the
+// lease ends. If only the agent ends, the machine leaves the queue at once.
+func (a *Agent) end() {
+	if a.waiter.Session == nil || a.state == Gone {
+		a.waiter.Detach()
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), byeTimeout)
+	defer cancel()
+	if a.state == Queued {
+		a.warn("cannot leave the queue; the place ends with its lease", a.leaveQueue(ctx))
+	}
+	a.warn("cannot revoke the lease; it will expire", a.waiter.Session.Close())
 }

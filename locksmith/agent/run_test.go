@@ -16,7 +16,7 @@ import (
 func (w *world) run() (states <-chan string, end func()) {
 	heard := make(chan string, 1000)
 	was := ""
-	w.agent.config.Tell = func(s slots.Status, within time.Duration) {
+	w.agent.Tell = func(s slots.Status, within time.Duration) {
 		if within <= 0 {
 			w.Errorf("the agent promises its next report within %v, want more than 0", within)
 		}
@@ -57,7 +57,7 @@ func (w *world) awaitQueued() {
 // check.
 func TestRunWakesForASlot(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.agent.config.Poll = time.Hour
+		w.agent.Settings.Poll = time.Hour
 		other := w.take("m0", "locksmithd")
 		states, end := w.run()
 		defer end()
@@ -78,7 +78,7 @@ func TestRunWakesForASlot(t *testing.T) {
 // its status.
 func TestRunEndsInQueue(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.agent.config.Poll = time.Hour
+		w.agent.Settings.Poll = time.Hour
 		w.take("m0", "locksmithd")
 		states, end := w.run()
 		w.await(states, Queued)
@@ -102,7 +102,7 @@ func TestRunEndsInQueue(t *testing.T) {
 func TestRunWakes(t *testing.T) {
 	inWorld(t, func(w *world) {
 		changed, asked := make(chan struct{}, 1), make(chan struct{}, 100)
-		w.agent.config.Poll, w.agent.config.Changed = time.Hour, changed
+		w.agent.Settings.Poll, w.agent.Changed = time.Hour, changed
 		w.machine.wanted = nil
 		w.machine.onWanted = func() { asked <- struct{}{} }
 		states, end := w.run()

@@ -78,7 +78,7 @@ func TestTransitions(t *testing.T) {
 			t.Errorf("no transition leads to %s", State(s))
 		}
 	}
-	a := &Agent{config: Config{Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry())}}
+	a := &Agent{Config: Config{Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry())}}
 	defer func() {
 		if recover() == nil {
 			t.Error("the agent changed from starting to gone, which the table forbids")

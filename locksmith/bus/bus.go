@@ -1,4 +1,5 @@
-// Package bus calls services on the system's D-Bus message bus.
+// Package bus calls services on the system's D-Bus message bus, above all [Logind] and [Systemd]. The names are those
+// of org.freedesktop.login1(5) and org.freedesktop.systemd1(5) in systemd 252. Comments mark those of later versions.
 //
 // Each question opens a new connection, which takes about a millisecond. So a restart of the
 // bus does no harm. Only a listener for signals keeps its connection.
@@ -24,8 +25,8 @@ func Connect(ctx context.Context, options ...dbus.ConnOption) (*dbus.Conn, error
 	return conn, nil
 }
 
-// GetProperty is the method that reads a property of an interface.
-const GetProperty = "org.freedesktop.DBus.Properties.Get"
+// getProperty is the method that reads a property of an interface.
+const getProperty = "org.freedesktop.DBus.Properties.Get"
 
 // Names of errors that the bus itself returns.
 const (
@@ -51,14 +52,25 @@ func Call(ctx context.Context, object dbus.BusObject, method string, args []any,
 	return Answer(ctx, method, object.CallWithContext(ctx, method, 0, args...), results...)
 }
 
-// Ask is Call over a new connection.
-func Ask(ctx context.Context, service string, path dbus.ObjectPath, method string, args []any, results ...any) error {
+// object is an interface of an object of a service.
+type object struct {
+	service string
+	path    dbus.ObjectPath
+	iface   string
+}
+
+// ask is Call over a new connection.
+func (o object) ask(ctx context.Context, method string, args []any, results ...any) error {
 	conn, err := Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	return Call(ctx, conn.Object(service, path), method, args, results...)
+	return Call(ctx, conn.Object(o.service, o.path), method, args, results...)
+}
+
+func (o object) property(ctx context.Context, name string, value any) error {
+	return o.ask(ctx, getProperty, []any{o.iface, name}, value)
 }
 
 // Answer stores the reply to a call that has ended, like Call.
@@ -80,30 +92,20 @@ func Answer(ctx context.Context, method string, call *dbus.Call, results ...any)
 	return nil
 }
 
-// Properties returns the properties of all interfaces of an object, and stores some of
+// properties returns the properties of all interfaces of an object, and stores some of
 // them in values, by name. If one of these is missing, that is an error.
-func Properties(ctx context.Context, service string, path dbus.ObjectPath, values map[string]any) (all map[string]dbus.Variant, err error) {
-	err = Ask(ctx, service, path, "org.freedesktop.DBus.Properties.GetAll", []any{""}, &all)
-	if err != nil {
+func (o object) properties(ctx context.Context, values map[string]any) (all map[string]dbus.Variant, err error) {
+	if err := o.ask(ctx, "org.freedesktop.DBus.Properties.GetAll", []any{""}, &all); err != nil {
 		return nil, err
 	}
 	for name, value := range values {
-		err = errors.Join(err, Property(all, name, value))
+		if v, ok := all[name]; !ok {
+			return nil, fmt.Errorf("bus: there is no property %s", name)
+		} else if err := v.Store(value); err != nil {
+			return nil, fmt.Errorf("bus: read property %s: %w", name, err)
+		}
 	}
-	return all, err
-}
-
-// Property stores the value of one of a service's properties. A missing property is an
-// error.
-func Property(all map[string]dbus.Variant, name string, value any) error {
-	v, ok := all[name]
-	if !ok {
-		return fmt.Errorf("bus: there is no property %s", name)
-	}
-	if err := v.Store(value); err != nil {
-		return fmt.Errorf("bus: read property %s: %w", name, err)
-	}
-	return nil
+	return all, nil
 }
 
 // ErrEnded says that the connection has ended: the bus was stopped, or has disconnected

@@ -153,20 +153,3 @@ func TestSilentBus(t *testing.T) {
 		t.Fatal("Connect did not return after its deadline")
 	}
 }
-
-// TestProperty: another version of a service may lack a property, or use
-// another type.
-func TestProperty(t *testing.T) {
-	all := map[string]dbus.Variant{"State": dbus.MakeVariant("active")}
-	var text string
-	var number uint32
-	if err := bus.Property(all, "State", &text); err != nil || text != "active" {
-		t.Errorf("State is %q, %v, want active", text, err)
-	}
-	if err := bus.Property(all, "Class", &text); err == nil || !strings.Contains(err.Error(), "Class") {
-		t.Errorf("Property returned %v for a missing property", err)
-	}
-	if err := bus.Property(all, "State", &number); err == nil || !strings.Contains(err.Error(), "State") {
-		t.Errorf("Property decoded text into a number: %v", err)
-	}
-}

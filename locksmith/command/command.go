@@ -16,8 +16,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/coordd/coordd/locksmith/setting"
 )
 
 // afterlife is how long Run waits for output from processes that have left the process
@@ -50,7 +48,7 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	lines := &lineWriter{line: o.Line}
 	stdout, stderr := capture{lines: lines}, capture{lines: lines}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env = append(Environment(), o.Env...)
+	cmd.Env = append(environment(), o.Env...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.Cancel = func() error { return killGroup(cmd.Process.Pid) }
 	cmd.WaitDelay = afterlife
@@ -87,17 +85,10 @@ func Validate(argv []string) error {
 	return nil
 }
 
-// ValidateAll adds what is wrong with the argument vectors of a setting.
-func ValidateAll(f *setting.Faults, name string, programs [][]string) {
-	for i, argv := range programs {
-		f.Add(fmt.Sprintf("%s[%d]", name, i), Validate(argv))
-	}
-}
-
-// Environment returns the environment for programs: that of this process, without variables
+// environment returns the environment for programs: that of this process, without variables
 // that are only for this process and may include a password. It adds HOME if needed, because
 // systemd sets it only for services with User=, and kubectl, ssh and git need it.
-func Environment() []string {
+func environment() []string {
 	env := slices.DeleteFunc(os.Environ(), func(s string) bool {
 		key, _, _ := strings.Cut(s, "=")
 		return strings.HasPrefix(key, "LOCKSMITHD_") || slices.Contains([]string{"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"}, key)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,7 +29,7 @@ type decoder struct {
 	start, length variable          // of CoreOS's window; zero: not set
 
 	place func(*yaml.Node) string // in the current source: a file, a variable or a flag
-	adds  bool                    // the next list is appended to the setting
+	grows string                  // the list to which a repeated flag appends
 
 	errs   []error
 	unread []string // settings whose value could not be read
@@ -36,12 +37,6 @@ type decoder struct {
 
 func (d *decoder) fail(place, format string, args ...any) {
 	d.errs = append(d.errs, fmt.Errorf("%s: %w", place, fmt.Errorf(format, args...)))
-}
-
-// unreadable reports the value n of a setting.
-func (d *decoder) unreadable(n *yaml.Node, setting, format string, args ...any) {
-	d.unread = append(d.unread, setting)
-	d.fail(d.place(n), "%s: %s", setting, fmt.Sprintf(format, args...))
 }
 
 func (d *decoder) file(name string, data []byte) {
@@ -61,7 +56,7 @@ func (d *decoder) file(name string, data []byte) {
 	case top.Kind != yaml.MappingNode:
 		d.fail(d.place(top), "%w", cmp.Or(setting.Hidden(top.Value), errors.New("expected settings such as poll: 5s")))
 	default:
-		d.block("", top, reflect.ValueOf(&d.Config).Elem())
+		d.value("", top, reflect.ValueOf(&d.Config).Elem())
 	}
 }
 
@@ -125,158 +120,153 @@ func plain(n *yaml.Node) error {
 	return nil
 }
 
-// value writes n into v, the value of the setting.
-func (d *decoder) value(setting string, n *yaml.Node, v reflect.Value) {
+// value writes n into v, the value of a setting. The library's own decoding would not do: it reads 010 as 8, y as
+// true and a missing value as none, and its errors name types of Go and no setting.
+func (d *decoder) value(name string, n *yaml.Node, v reflect.Value) {
+	var err error
 	switch {
 	case v.Kind() == reflect.Struct:
-		d.block(setting, n, v)
-		return
+		err = d.block(name, n, v)
 	case isNull(n): // ambiguous: a list might be meant to be empty
-		d.unreadable(n, setting, "it has no value; write [] for an empty list and \"\" for an empty text")
-		return
+		err = errors.New(`it has no value; write [] for an empty list and "" for an empty text`)
 	case v.Kind() == reflect.Slice:
-		d.list(setting, n, v)
-		return
-	}
-	text, hidden := typed(setting, n.Value, v.Type())
-	read := reflect.New(v.Type()).Elem()
-	switch ok, want := readScalar(read, text); {
-	case n.Kind == yaml.ScalarNode && hidden != nil:
-		d.unreadable(n, setting, "%v", hidden)
-	case n.Kind != yaml.ScalarNode:
-		d.unreadable(n, setting, "expected %s, not a list or a block", want)
-	case !ok:
-		d.unreadable(n, setting, "%q is not %s", text, want)
+		err = d.list(name, n, v)
 	default:
-		v.Set(read)
-		d.places[setting] = d.place(n)
+		err = scalar(name, n, v)
+	}
+	if err != nil {
+		d.unreadable(n, name, err)
+	} else if v.Kind() != reflect.Struct {
+		d.places[name] = d.place(n)
 	}
 }
 
-// typed returns what a person meant by a value, or an error that names a hidden character in it.
-func typed(name, text string, t reflect.Type) (string, error) {
-	isArgument := strings.HasSuffix(name, "]") && !strings.HasSuffix(name, "[0]") && isCommand(name)
-	switch {
-	case t == reflect.TypeFor[Secret]():
-		return setting.Exact(text)
-	case isArgument, name == "blockers.users.message", strings.HasSuffix(name, ".contains"): // can have several lines
-		return strings.TrimFunc(text, func(r rune) bool { return r > unicode.MaxASCII && setting.Hidden(string(r)) != nil }), nil
-	}
-	return setting.Clean(text)
-}
-
-// isCommand reports whether a setting is a part of a program with its arguments.
-func isCommand(name string) bool {
-	return slices.ContainsFunc([]string{"hooks.", "health.exec[", "blockers.commands[", "triggers.sentinel_command[", "reboot.command["},
-		func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+func (d *decoder) unreadable(n *yaml.Node, name string, err error) {
+	d.unread = append(d.unread, name)
+	d.fail(d.place(n), "%s: %w", name, err)
 }
 
 // block writes each setting of a block. A block whose settings are all
 // commented out changes nothing.
-func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) {
+func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) error {
 	if n.Kind != yaml.MappingNode && !isNull(n) {
-		d.unreadable(n, name, "%v", cmp.Or(setting.Hidden(n.Value), errors.New("expected a block of settings")))
-		return
+		return cmp.Or(setting.Hidden(n.Value), errors.New("expected a block of settings"))
 	}
+	keys, values := fields(v)
 	seen := map[string]int{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		key := n.Content[i]
+	for pair := range slices.Chunk(n.Content, 2) {
+		key := pair[0]
 		inner := strings.TrimPrefix(name+"."+key.Value, ".")
-		f := field(v, key.Value)
-		hidden := setting.Hidden(key.Value)
-		switch line, twice := seen[key.Value]; {
+		switch i, hidden := slices.Index(keys, key.Value), setting.Hidden(key.Value); {
 		case hidden != nil:
-			d.unreadable(key, strings.TrimPrefix(name+"."+strconv.Quote(key.Value), "."), "%v", hidden)
-		case twice:
-			d.unreadable(key, inner, "it is set twice; the first is in line %d", line)
-		case !f.IsValid() || key.Kind != yaml.ScalarNode:
-			d.unreadable(key, inner, "there is no such setting; valid here: %s", strings.Join(keys(v), ", "))
+			d.unreadable(key, strings.TrimPrefix(name+"."+strconv.Quote(key.Value), "."), hidden)
+		case seen[key.Value] != 0:
+			d.unreadable(key, inner, fmt.Errorf("it is set twice; the first is in line %d", seen[key.Value]))
+		case i < 0:
+			d.unreadable(key, inner, fmt.Errorf("there is no such setting; valid here: %s", strings.Join(keys, ", ")))
 		default:
-			d.value(inner, n.Content[i+1], f)
-			if d.places[inner] != "" {
+			if d.value(inner, pair[1], values[i]); d.places[inner] != "" {
 				d.places[inner] = d.place(key) // use the key, because a list begins below it
 			}
 		}
 		seen[key.Value] = cmp.Or(seen[key.Value], key.Line)
 	}
+	return nil
 }
 
 // list replaces the current list, unless a repeated flag appends to it.
-func (d *decoder) list(setting string, n *yaml.Node, v reflect.Value) {
+func (d *decoder) list(name string, n *yaml.Node, v reflect.Value) error {
 	if n.Kind != yaml.SequenceNode {
-		d.unreadable(n, setting, "expected a list such as [one, two]")
-		return
+		return errors.New("expected a list such as [one, two]")
 	}
-	before := 0
-	if d.adds {
-		before, d.adds = v.Len(), false
-	} else {
-		maps.DeleteFunc(d.places, func(place, _ string) bool { return strings.HasPrefix(place, setting+"[") })
+	if name != d.grows {
+		v.SetZero()
+		d.forgetElements(name)
 	}
-	list := reflect.MakeSlice(v.Type(), before+len(n.Content), before+len(n.Content))
-	reflect.Copy(list, v.Slice(0, before))
-	for i, element := range n.Content {
-		inner := fmt.Sprintf("%s[%d]", setting, before+i)
-		if isNull(element) {
-			d.unreadable(element, inner, "it has no value")
-			continue
+	for _, element := range n.Content {
+		inner := fmt.Sprintf("%s[%d]", name, v.Len())
+		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
+		if d.places[inner] = d.place(element); isNull(element) {
+			d.unreadable(element, inner, errors.New("it has no value"))
+		} else {
+			d.value(inner, element, v.Index(v.Len()-1))
 		}
-		d.places[inner] = d.place(element)
-		d.value(inner, element, list.Index(before+i))
 	}
-	v.Set(list)
-	d.places[setting] = d.place(n)
+	return nil
 }
 
-// readScalar parses a text into v. want describes the values that v can have.
-func readScalar(v reflect.Value, text string) (ok bool, want string) {
-	var err error
-	switch to := v.Addr().Interface().(type) {
-	case *time.Duration:
-		*to, err = time.ParseDuration(text)
-		return err == nil, "a duration such as 30s or 1h30m"
-	case *int:
-		*to, err = strconv.Atoi(text)
-		return err == nil, "a whole number"
-	case *bool:
-		text = strings.ToLower(text)
-		*to = slices.Contains([]string{"true", "yes", "on"}, text)
-		return *to || slices.Contains([]string{"false", "no", "off"}, text), "true or false"
+func (d *decoder) forgetElements(list string) {
+	maps.DeleteFunc(d.places, func(name, _ string) bool { return strings.HasPrefix(name, list+"[") })
+}
+
+var booleans = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
+
+// scalar parses n into v, or leaves v as it is.
+func scalar(name string, n *yaml.Node, v reflect.Value) error {
+	text, hidden := typed(name, n.Value)
+	read, want, ok := any(text), "a text", true
+	switch v.Interface().(type) {
+	case time.Duration:
+		d, err := time.ParseDuration(text)
+		read, want, ok = d, "a duration such as 30s or 1h30m", err == nil
+	case int:
+		i, err := strconv.Atoi(text)
+		read, want, ok = i, "a whole number", err == nil
+	case bool:
+		b, known := booleans[strings.ToLower(text)]
+		read, want, ok = b, "true or false", known
 	}
-	v.SetString(text)
-	return true, "a text"
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		return fmt.Errorf("expected %s, not a list or a block", want)
+	case hidden != nil:
+		return hidden
+	case !ok:
+		return fmt.Errorf("%q is not %s", text, want)
+	}
+	v.Set(reflect.ValueOf(read).Convert(v.Type()))
+	return nil
+}
+
+// freeText matches the settings that can have several lines: two texts, and the arguments of programs.
+var freeText = regexp.MustCompile(`^blockers\.users\.message$|\.contains$|(command|\])\[[1-9]\d*\]$`)
+
+// typed returns what a person meant by a value, or an error that names a hidden character in it.
+func typed(name, text string) (string, error) {
+	switch {
+	case name == "store.password":
+		return setting.Exact(text)
+	case freeText.MatchString(name):
+		return strings.TrimFunc(text, func(r rune) bool { return r > unicode.MaxASCII && setting.Hidden(string(r)) != nil }), nil
+	}
+	return setting.Clean(text)
+}
+
+// fields returns the keys of a block, and their values.
+func fields(block reflect.Value) (keys []string, values []reflect.Value) {
+	for _, f := range reflect.VisibleFields(block.Type()) {
+		if !f.Anonymous {
+			keys, values = append(keys, f.Tag.Get("yaml")), append(values, block.FieldByIndex(f.Index))
+		}
+	}
+	return keys, values
 }
 
 // Settings returns the names of all settings, in the order of the file. A list
 // is one setting.
-func Settings() []string { return settingsOf(reflect.ValueOf(Config{}), "") }
-
-func settingsOf(block reflect.Value, prefix string) (all []string) {
-	for _, key := range keys(block) {
-		if f := field(block, key); f.Kind() == reflect.Struct {
-			all = append(all, settingsOf(f, prefix+key+".")...)
-		} else {
-			all = append(all, prefix+key)
-		}
-	}
-	return all
+func Settings() []string {
+	names, _ := settingsOf(reflect.ValueOf(Config{}), "")
+	return names
 }
 
-func keys(block reflect.Value) (all []string) {
-	for _, f := range reflect.VisibleFields(block.Type()) {
-		if !f.Anonymous {
-			all = append(all, f.Tag.Get("yaml"))
-		}
+func settingsOf(v reflect.Value, name string) (names []string, values []reflect.Value) {
+	if v.Kind() != reflect.Struct {
+		return []string{name[1:]}, []reflect.Value{v}
 	}
-	return all
-}
-
-// field returns the value of a key in a block. It is not valid if there is no such key.
-func field(block reflect.Value, key string) reflect.Value {
-	for _, f := range reflect.VisibleFields(block.Type()) {
-		if !f.Anonymous && f.Tag.Get("yaml") == key {
-			return block.FieldByIndex(f.Index)
-		}
+	keys, inner := fields(v)
+	for i, key := range keys {
+		n, v := settingsOf(inner[i], name+"."+key)
+		names, values = append(names, n...), append(values, v...)
 	}
-	return reflect.Value{}
+	return names, values
 }

@@ -129,3 +129,22 @@ func readableByOthers(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o004 != 0
 }
+
+// ReadID returns the machine's id: the setting, or the content of the file.
+func (m *Machine) ReadID() (string, error) {
+	if m.ID != "" {
+		return m.ID, nil
+	}
+	b, err := readBounded(m.IDFile, setting.MaxTextBytes+1)
+	if err != nil {
+		return "", fmt.Errorf("config: read this machine's id: %w", err)
+	}
+	id, err := setting.Clean(string(b))
+	if id == "uninitialized" {
+		return "", fmt.Errorf("config: read this machine's id: %s is not initialized yet", m.IDFile) // man machine-id
+	}
+	if err := cmp.Or(err, setting.Name(id)); err != nil {
+		return "", fmt.Errorf("config: read this machine's id: %s: %w", m.IDFile, err)
+	}
+	return id, nil
+}

@@ -147,6 +147,21 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// TestValues: the library alone would read the stage as 8, and refuse the quoted number and the boolean.
+func TestValues(t *testing.T) {
+	c := load(t, Input{Root: tree(t, map[string]string{etc: `
+machine: {stage: 010, priority: "7", zone: 1.10}
+triggers: {needrestart: "True"}
+health:
+  units: [getty@tty1.service, 'dev-disk-by\x2dlabel-data.device']
+  http: [{url: 'https://[::1]:8443/', status: 204, contains: ok, ca_file: /ca.pem}]
+  tcp: ['[::1]:22']
+`})}).Config
+	if m := c.Machine; m.Stage != 10 || m.Priority != 7 || m.Zone != "1.10" || !c.Triggers.Needrestart || c.Health.HTTP[0] != (HTTPCheck{"https://[::1]:8443/", 204, "ok", "/ca.pem"}) {
+		t.Errorf("the configuration is %+v", c)
+	}
+}
+
 // TestLayers: files, update.conf, the environment and the command line; later
 // ones override earlier ones.
 func TestLayers(t *testing.T) {

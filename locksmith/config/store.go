@@ -25,11 +25,6 @@ type Store struct {
 	Timeout      time.Duration `yaml:"timeout"`       // of one request; 100ms to 10m
 }
 
-// Defaults selects a store on this machine.
-func (s *Store) Defaults() {
-	*s = Store{Endpoints: []string{"http://127.0.0.1:2379"}, Prefix: slots.DefaultPrefix, Timeout: 5 * time.Second}
-}
-
 func (s *Store) validate(f *setting.Faults) {
 	f.If(len(s.Endpoints) == 0, "store.endpoints", "it is empty")
 	for i, e := range s.Endpoints {

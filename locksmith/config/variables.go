@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -156,7 +155,7 @@ func (d *decoder) coreOSWindow(chosen map[string]variable) {
 		return
 	}
 	d.Config.Windows = []window.Window{w}
-	maps.DeleteFunc(d.places, func(place, _ string) bool { return strings.HasPrefix(place, "windows[") })
+	d.forgetElements("windows")
 	d.places["windows"] = start.origin
 	d.places["windows[0].length"] = length.origin
 }
@@ -176,7 +175,9 @@ func (d *decoder) checkCoreOSWindow() {
 func (d *decoder) flags(overrides []Override) {
 	given := map[string]bool{}
 	for _, o := range overrides {
-		d.adds = given[o.Setting] && !strings.HasSuffix(o.Setting, "command")
+		if given[o.Setting] && !strings.HasSuffix(o.Setting, "command") {
+			d.grows = o.Setting
+		}
 		d.override(o)
 		given[o.Setting] = true
 	}
@@ -185,15 +186,12 @@ func (d *decoder) flags(overrides []Override) {
 // override applies one setting that is given as text. A list is [YAML], or texts separated by commas; a command is
 // split at spaces, without a shell. Lists of blocks and of commands must be YAML.
 func (d *decoder) override(o Override) {
-	if !slices.Contains(Settings(), o.Setting) {
+	names, values := settingsOf(reflect.ValueOf(&d.Config).Elem(), "")
+	if !slices.Contains(names, o.Setting) {
 		d.fail(o.Origin, "%s: there is no such setting", o.Setting)
 		return
 	}
-	v := reflect.ValueOf(&d.Config).Elem()
-	for name := range strings.SplitSeq(o.Setting, ".") {
-		v = field(v, name)
-	}
-	n := textNode(o.Value)
+	v, n := values[slices.Index(names, o.Setting)], textNode(o.Value)
 	switch isList := v.Kind() == reflect.Slice; {
 	case isList && v.Type().Elem().Kind() == reflect.String && !strings.HasPrefix(strings.TrimSpace(o.Value), "["):
 		texts := strings.Split(o.Value, ",")

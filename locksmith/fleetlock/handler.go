@@ -35,9 +35,9 @@ import (
 const (
 	TakenBy  = "fleetlock" // marks the records of slots that pre-reboot took
 	AnyGroup = "*"         // allows every group in [Config].Groups
-	// DefaultTimeout is how long a request may take. Zincati waits up to 30 minutes for a
+	// defaultTimeout is how long a request may take. Zincati waits up to 30 minutes for a
 	// response, but only 5 minutes after an error. So an early error is better.
-	DefaultTimeout = 5 * time.Second
+	defaultTimeout = 5 * time.Second
 )
 
 var groupName = regexp.MustCompile(`^[a-zA-Z0-9.-]+$`)
@@ -48,40 +48,8 @@ type Config struct {
 	Prefix    string           // of the slots' keys; empty: slots.DefaultPrefix
 	Groups    []string         // that may take slots; empty: slots.DefaultGroup. AnyGroup: all, and clients can create any number of keys
 	TokenFile string           // one token per line; a request must have one of them; empty: no token is needed
-	Timeout   time.Duration    // of one request; 0: DefaultTimeout
+	Timeout   time.Duration    // of one request; 0: defaultTimeout
 	Logger    *slog.Logger     // nil: nothing is logged
-}
-
-// Defaults sets the fields that are empty.
-func (c *Config) Defaults() {
-	c.Prefix = cmp.Or(c.Prefix, slots.DefaultPrefix)
-	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
-	if len(c.Groups) == 0 {
-		c.Groups = []string{slots.DefaultGroup}
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-}
-
-// Validate returns what is wrong with c, or nil. It reads the token file.
-func (c *Config) Validate() error {
-	for _, name := range c.Groups {
-		if name != AnyGroup && !groupName.MatchString(name) {
-			return fmt.Errorf("fleetlock: group %q: FleetLock allows letters, digits, dots and hyphens", name)
-		}
-		if _, err := slots.NewGroup(c.Client, c.Prefix, name); err != nil {
-			return fmt.Errorf("fleetlock: %w", err)
-		}
-	}
-	if c.Timeout < 0 {
-		return fmt.Errorf("fleetlock: a timeout of %v is below 0", c.Timeout)
-	}
-	if c.TokenFile == "" {
-		return nil
-	}
-	_, err := readTokens(c.TokenFile)
-	return err
 }
 
 // Handler serves the protocol at /v1/…. If it is mounted below another path,
@@ -91,17 +59,31 @@ type Handler struct {
 	requests *prometheus.CounterVec // by operation and result
 }
 
-// New returns a handler, or what is wrong with c.
+// New returns a handler, or what is wrong with c. It reads the token file.
 func New(c Config) (*Handler, error) {
-	c.Defaults()
-	if err := c.Validate(); err != nil {
+	c.Prefix, c.Timeout = cmp.Or(c.Prefix, slots.DefaultPrefix), cmp.Or(c.Timeout, defaultTimeout)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if len(c.Groups) == 0 {
+		c.Groups = []string{slots.DefaultGroup}
+	}
+	for _, name := range c.Groups {
+		if name != AnyGroup && !groupName.MatchString(name) {
+			return nil, fmt.Errorf("fleetlock: group %q: FleetLock allows letters, digits, dots and hyphens", name)
+		}
+		if _, err := slots.NewGroup(c.Client, c.Prefix, name); err != nil {
+			return nil, fmt.Errorf("fleetlock: %w", err)
+		}
+	}
+	if c.Timeout < 0 {
+		return nil, fmt.Errorf("fleetlock: a timeout of %v is below 0", c.Timeout)
+	}
+	if _, err := readTokens(c.TokenFile); c.TokenFile != "" && err != nil {
 		return nil, err
 	}
-	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
+	return &Handler{c, prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "locksmith_fleetlock_requests_total",
 		Help: "FleetLock requests by operation and result: ok, or the kind of the error.",
-	}, []string{"operation", "result"})
-	return &Handler{c, requests}, nil
+	}, []string{"operation", "result"})}, nil
 }
 
 type operation func(*Handler, context.Context, *slots.Group, string) error
@@ -182,16 +164,14 @@ func (h *Handler) preReboot(ctx context.Context, g *slots.Group, id string) erro
 func (h *Handler) steadyState(ctx context.Context, g *slots.Group, id string) error {
 	slot, err := g.Find(ctx, id)
 	switch {
-	case errors.Is(err, slots.ErrNotHeld):
-		return nil
 	case err != nil:
-		return err
+		return slots.UnlessEnded(err)
 	case slot.Record.TakenBy != TakenBy:
 		h.Logger.Debug("machine is steady; it keeps its slot, which FleetLock did not take",
 			"group", g.Name(), "id", id, "taken_by", slot.Record.TakenBy)
 		return nil
 	}
-	if err := slot.Release(ctx); err != nil && !errors.Is(err, slots.ErrNotHeld) {
+	if err := slots.UnlessEnded(slot.Release(ctx)); err != nil {
 		return err
 	}
 	h.Logger.Info("machine is steady and has released its slot", "group", g.Name(), "id", id, "fence", slot.Fence())

@@ -67,7 +67,7 @@ func (c slotCollector) Collect(out chan<- prometheus.Metric) {
 	names := slices.Compact(slices.Sorted(slices.Values(c.Groups)))
 	names = slices.DeleteFunc(names, func(name string) bool { return name == AnyGroup })
 	for _, name := range names[:min(len(names), maxShownGroups)] {
-		group, _ := slots.NewGroup(c.Client, c.Prefix, name) // Validate has checked the name
+		group, _ := slots.NewGroup(c.Client, c.Prefix, name) // New has checked the name
 		state, err := group.State(ctx)
 		if err != nil {
 			c.Logger.Debug("cannot read slots for the metrics", "group", name, "error", err)

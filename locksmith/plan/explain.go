@@ -32,11 +32,7 @@ func (e *NameError) Error() string { return e.text }
 // Explain finds a machine by name: its id, its host name, or the beginning of one. The machine may be known only from
 // the history. Explain returns a [*NameError] unless exactly one machine matches.
 func Explain(ctx context.Context, g *slots.Group, name string, now time.Time) (*Explanation, error) {
-	snapshot, err := g.Fleet.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	events, err := g.History(ctx, explained)
+	snapshot, events, err := readWithHistory(ctx, g)
 	if err != nil {
 		return nil, err
 	}
@@ -63,6 +59,13 @@ func Explain(ctx context.Context, g *slots.Group, name string, now time.Time) (*
 	return nil, &NameError{len(found), fmt.Sprintf("%q may be any of %s", name, strings.Join(names, ", "))}
 }
 
+func readWithHistory(ctx context.Context, g *slots.Group) (s *slots.Snapshot, events []slots.Event, err error) {
+	if s, err = g.Snapshot(ctx); err == nil {
+		events, err = g.History(ctx, explained)
+	}
+	return s, events, err
+}
+
 // find returns the machines that a person may mean by name: those with that id or host
 // name, with or without the domain, or, if there are none, those whose id or host name begins with it.
 func find(machines []Machine, name string) (found []Machine) {
@@ -87,7 +90,7 @@ func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, er
 	if !errors.Is(err, slots.ErrNotHeld) {
 		return slot, err
 	}
-	snapshot, err := g.Fleet.Snapshot(ctx) // unlike the group's state, it tolerates records that cannot be read
+	snapshot, err := g.Snapshot(ctx) // unlike the group's state, it tolerates records that cannot be read
 	if err != nil {
 		return nil, err
 	}

@@ -32,11 +32,7 @@ type Turn struct {
 // ones, that a window stays open once it has opened, and that other groups keep the slots that they have. It leaves out
 // the machines whose turn depends on a person or a blocker, such as those behind a pause or a failed machine.
 func ReadForecast(ctx context.Context, g *slots.Group, now time.Time) (*Forecast, error) {
-	snapshot, err := g.Fleet.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	events, err := g.History(ctx, explained)
+	snapshot, events, err := readWithHistory(ctx, g)
 	if err != nil {
 		return nil, err
 	}
@@ -81,10 +77,9 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 func behindWindows(agents []slots.Status, group string) (closed []*slots.Record) {
 	for _, a := range agents {
 		if a.Wanted != "" && !a.Opens.IsZero() {
-			closed = append(closed, &slots.Record{
-				ID: a.ID, Group: group, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Member: a.Member,
-				Since: a.Since, PhaseSince: a.Opens,
-			})
+			r := a.Record()
+			r.Group, r.Since, r.PhaseSince = group, a.Since, a.Opens
+			closed = append(closed, &r)
 		}
 	}
 	slices.SortStableFunc(closed, func(a, b *slots.Record) int { return a.PhaseSince.Compare(b.PhaseSince) })

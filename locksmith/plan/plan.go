@@ -71,7 +71,7 @@ func (p *Plan) Digest() [sha256.Size]byte {
 
 // Read returns the plan of a group as it is in the store now.
 func Read(ctx context.Context, g *slots.Group) (*Plan, error) {
-	s, err := g.Fleet.Snapshot(ctx)
+	s, err := g.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -147,14 +147,11 @@ func holder(r slots.Record, a *slots.Status) Machine {
 func waiting(r slots.Record, a *slots.Status, refused error) Machine {
 	m := of(r, Next)
 	m.Since, m.Wanted = r.Since, r.Reason
-	if a != nil {
-		m.State, m.Since = a.State, a.Since
-	}
 	if refused != nil {
-		m.Standing, m.Why = Waits, []string{Why(refused)}
+		m.Standing, m.Why = Waits, []string{why(refused)}
 	}
 	if a != nil {
-		m.Why = append(m.Why, a.Notes...)
+		m.State, m.Since, m.Why = a.State, a.Since, append(m.Why, a.Notes...)
 	}
 	return m
 }
@@ -167,15 +164,13 @@ func of(r slots.Record, standing Standing) Machine {
 }
 
 func alive(a slots.Status, standing Standing) Machine {
-	return Machine{
-		ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority,
-		Standing: standing, State: a.State, Since: a.Since, Wanted: a.Wanted, Why: slices.Concat(a.Blocked, a.Notes),
-		Opens: a.Opens,
-	}
+	m := of(a.Record(), standing)
+	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
+	return m
 }
 
-// Why describes a refusal to people.
-func Why(refused error) string {
+// why describes a refusal to people.
+func why(refused error) string {
 	if r, ok := errors.AsType[*slots.RefusedError](refused); ok {
 		return r.Why
 	}

@@ -19,12 +19,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
+	"github.com/coordd/coordd/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/locksmith/systemd1"
 )
 
 // takenBy is the value of Record.TakenBy for the slots of this package.
@@ -34,21 +33,20 @@ const takenBy = "locksmithctl restart"
 // release its slot. It is less than a unit's usual stop timeout.
 const storePatience = time.Minute
 
-// Systemd is what a restart needs from the service manager: a [systemd1.Manager], or a
+// Systemd is what a restart needs from the service manager: a [bus.Systemd], or a
 // simulation.
 type Systemd interface {
 	Restart(ctx context.Context, unit string) error
-	Unit(ctx context.Context, unit string) (systemd1.Unit, error)
+	Unit(ctx context.Context, unit string) (bus.Unit, error)
 }
 
 // Config describes one restart of one unit. Only Zone, Member and Check are
 // optional.
 type Config struct {
 	slots.Record                   // the machine: ID, Hostname, Zone, BootID, and Member if the restart takes that member down
-	Client       *clientv3.Client  // of the store
 	Group        *slots.Group      // whose slots are used; GroupOf returns the default
 	Boots        []string          // earlier boot ids of the machine, as far as they are known
-	Unit         string            // full name, see systemd1.UnitName
+	Unit         string            // full name, see bus.UnitName
 	LockDir      string            // directory for lock files, which keep restarts on one machine apart; created if needed
 	Wait         time.Duration     // longest wait for a slot
 	StableFor    time.Duration     // how long the unit must stay active
@@ -60,50 +58,37 @@ type Config struct {
 // GroupOf returns the default group for restarts of a unit, which all machines share.
 func GroupOf(unit string) string { return "unit-" + unit }
 
-// NotItsTurnError says that no slot became free in time. Nothing was restarted.
-type NotItsTurnError struct {
-	Group   string
-	Waited  string // who held the slots, and why; empty if the store did not answer
-	Because error
+var (
+	// ErrNoSlot says that no slot became free in time. Nothing was restarted.
+	ErrNoSlot = errors.New("no slot")
+	// ErrKept says that the unit may not be healthy. The machine keeps its slot.
+	ErrKept = errors.New("keeps its slot")
+)
+
+// noSlot is the error after the end of ctx. waited says who held the slots, and why.
+func (c *Config) noSlot(ctx context.Context, waited string) error {
+	return fmt.Errorf("%w of %s: %w: %s", ErrNoSlot, c.Group.Name(), ctx.Err(), waited)
 }
 
-func (e *NotItsTurnError) Error() string {
-	return fmt.Sprintf("restart: no slot of %s: %v: %s", e.Group, e.Because, cmp.Or(e.Waited, "the store has not answered"))
+func (c *Config) kept(because error) error {
+	return fmt.Errorf("%w; %s %w of %s", because, c.ID, ErrKept, c.Group.Name())
 }
-
-// Unwrap returns why the wait ended: context.DeadlineExceeded or context.Canceled.
-func (e *NotItsTurnError) Unwrap() error { return e.Because }
-
-// KeptError says that the unit may not be healthy. The machine keeps its slot.
-type KeptError struct {
-	Group, ID string
-	Because   error
-}
-
-func (e *KeptError) Error() string {
-	return fmt.Sprintf("restart: %v; %s keeps its slot of %s", e.Because, e.ID, e.Group)
-}
-
-func (e *KeptError) Unwrap() error { return e.Because }
 
 // Run waits for a slot, restarts the unit, watches it, and releases the slot. The error
-// is a [*NotItsTurnError] or a [*KeptError]; after any other error nothing was restarted
+// is [ErrNoSlot] or [ErrKept]; after any other error nothing was restarted
 // and no slot is held. If ctx ends after the restart has begun, the machine keeps its slot.
 func Run(ctx context.Context, c Config, systemd Systemd) error {
 	st, err := systemd.Unit(ctx, c.Unit)
 	if err != nil {
-		return fmt.Errorf("restart: status of %s: %w", c.Unit, err)
+		return fmt.Errorf("status of %s: %w", c.Unit, err)
 	}
 	if st.Load != "loaded" {
-		return fmt.Errorf("restart: cannot restart %s: systemd reports %s", c.Unit, st.Load)
+		return fmt.Errorf("cannot restart %s: systemd reports %s", c.Unit, st.Load)
 	}
 	waiting, cancel := context.WithTimeout(ctx, c.Wait)
 	defer cancel()
-	lock, err := lockMachine(waiting, c.LockDir, c.Group.Name())
+	lock, err := c.lockMachine(waiting)
 	if err != nil {
-		if waiting.Err() != nil {
-			return &NotItsTurnError{c.Group.Name(), "another restart of this group is running on this machine", waiting.Err()}
-		}
 		return err
 	}
 	defer lock.Close()
@@ -124,7 +109,7 @@ func (c *Config) begin(ctx context.Context, slot *slots.Slot, systemd Systemd) e
 	case before.Phase != slots.Held: // an earlier restart kept the slot
 		return c.kept(fmt.Errorf("%w; before that: %s", err, cmp.Or(before.Failed, before.Note)))
 	default:
-		return errors.Join(fmt.Errorf("restart: %w", err), c.giveBack(ctx, slot.Release))
+		return errors.Join(err, c.giveBack(ctx, slot.Release))
 	}
 	if err := c.renew(ctx, systemd); err != nil {
 		return c.keep(ctx, slot, err)
@@ -136,8 +121,6 @@ func (c *Config) begin(ctx context.Context, slot *slots.Slot, systemd Systemd) e
 	c.Report(c.Unit + " is healthy")
 	return nil
 }
-
-func (c *Config) kept(because error) error { return &KeptError{c.Group.Name(), c.ID, because} }
 
 // renew restarts the unit and watches it. nil means that it is healthy.
 func (c *Config) renew(ctx context.Context, systemd Systemd) error {
@@ -160,7 +143,7 @@ func (c *Config) keep(ctx context.Context, slot *slots.Slot, why error) error {
 	defer cancel()
 	err := slot.Fail(ctx, why.Error(), time.Now())
 	if errors.Is(err, slots.ErrNotHeld) {
-		return fmt.Errorf("restart: %w; somebody had released the slot", why)
+		return fmt.Errorf("%w; somebody had released the slot", why)
 	}
 	if err != nil { // the record still says that the restart is in progress, so no other machine continues
 		why = fmt.Errorf("%w (not recorded: %v)", why, err)
@@ -183,10 +166,34 @@ func (c *Config) giveBack(ctx context.Context, release func(context.Context) err
 
 func (c *Config) underWay() string { return "restarts " + c.Unit }
 
-func (c *Config) reason() string { return "restart of " + c.Unit }
-
-// isOurs reports whether a record belongs to a restart of this unit on this machine, and
-// not on a clone with the same id.
-func (c *Config) isOurs(r slots.Record) bool {
-	return r.ID == c.ID && r.TakenBy == takenBy && r.Reason == c.reason() && r.IsOf(c.Hostname, append(c.Boots, c.BootID)...)
+// Release cleans up after a restart whose process was killed. It releases the slot if the
+// restart had not begun. Otherwise the unit may not be healthy: Release keeps the slot,
+// records that, and returns [ErrKept]. It does not report a slot that was kept before, and does
+// nothing while another restart of the group runs on this machine.
+func Release(ctx context.Context, c Config) error {
+	lock, err := c.tryLockMachine()
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if err := c.Group.Leave(ctx, c.want()); err != nil {
+		return err
+	}
+	slot, err := c.Group.Find(ctx, c.ID)
+	switch {
+	case err != nil:
+		return slots.UnlessEnded(err)
+	case !c.isOurs(slot.Record):
+		return nil
+	case slot.Record.Phase == slots.Held:
+		return c.giveBack(ctx, slot.Release)
+	case slot.Record.Failed != "":
+		return nil
+	}
+	why := fmt.Errorf("the restart of %s was killed before the unit was healthy", c.Unit)
+	_ = slot.Fail(ctx, why.Error(), time.Now()) // otherwise the record says that the restart is in progress
+	return c.kept(why)
 }

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/locksmith/systemd1"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -21,13 +21,13 @@ const unit = "web.service"
 // fake is a service manager. Its fields may be changed between calls.
 type fake struct {
 	restart func(context.Context) error
-	after   []systemd1.Unit // what Unit returns after a restart; the last one repeats
+	after   []bus.Unit // what Unit returns after a restart; the last one repeats
 	mu      sync.Mutex
 	looks   int // since the restart
 	began   int // restarts
 }
 
-var well = systemd1.Unit{Load: "loaded", Active: "active", Sub: "running", Result: "success", Invocation: "1"}
+var well = bus.Unit{Load: "loaded", Active: "active", Sub: "running", Result: "success", Invocation: "1"}
 
 func (f *fake) Restart(ctx context.Context, name string) error {
 	f.mu.Lock()
@@ -42,7 +42,7 @@ func (f *fake) Restart(ctx context.Context, name string) error {
 	return f.restart(ctx)
 }
 
-func (f *fake) Unit(context.Context, string) (systemd1.Unit, error) {
+func (f *fake) Unit(context.Context, string) (bus.Unit, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.began == 0 || len(f.after) == 0 {
@@ -69,7 +69,7 @@ func (f *fleet) config(id string) Config {
 	}
 	return Config{
 		Record: slots.Record{ID: id, Hostname: "host-" + id, BootID: "boot"},
-		Client: client, Group: g, Unit: unit, LockDir: f.t.TempDir(), Report: func(string) {},
+		Group:  g, Unit: unit, LockDir: f.t.TempDir(), Report: func(string) {},
 		Wait: time.Hour, StableFor: 10 * time.Second, Deadline: 10 * time.Minute,
 	}
 }
@@ -105,11 +105,11 @@ func (f *fleet) kept(c Config, why string) {
 	}
 }
 
-// isKept asserts that err is a KeptError that contains words.
+// isKept asserts that err is ErrKept that contains words.
 func isKept(t *testing.T, err error, words string) {
 	t.Helper()
-	if kept, ok := errors.AsType[*KeptError](err); !ok || !strings.Contains(kept.Error(), words) {
-		t.Fatalf("the error is %v, want a KeptError with %q", err, words)
+	if !errors.Is(err, ErrKept) || !strings.Contains(err.Error(), words) {
+		t.Fatalf("the error is %v, want ErrKept with %q", err, words)
 	}
 }
 
@@ -226,7 +226,7 @@ func testNextCrashes(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gone.Client, gone.Group = client.Client, g
+	gone.Group = g
 	var running sync.WaitGroup
 	f.wait(gone, &running, func(error) {})
 	f.wait(f.config("next"), &running, func(err error) {
@@ -260,9 +260,8 @@ func testFailureStops(t *testing.T, f *fleet) {
 	next.Report = func(line string) { said = append(said, line) }
 	other := &fake{}
 	err := Run(t.Context(), next, other)
-	late, ok := errors.AsType[*NotItsTurnError](err)
-	if !ok || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(late.Error(), "host-bad holds the slot: restart of web.service: failed") {
-		t.Errorf("Run returned %v, want a NotItsTurnError that names the holder", err)
+	if !errors.Is(err, ErrNoSlot) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "host-bad holds the slot: restart of web.service: failed") {
+		t.Errorf("Run returned %v, want ErrNoSlot that names the holder", err)
 	}
 	if len(said) != 1 || !strings.Contains(said[0], "host-bad holds the slot: restart of web.service: failed") {
 		t.Errorf("the waiting machine reported %q, want one line about the holder", said)
@@ -320,7 +319,7 @@ func testNotStable(t *testing.T, f *fleet) {
 	c := f.config("m")
 	again := well
 	again.Invocation = "2"
-	for words, after := range map[string][]systemd1.Unit{
+	for words, after := range map[string][]bus.Unit{
 		"systemd started it again":               {well, well, again},
 		"failed, signal, status 11":              {well, {Load: "loaded", Active: "failed", Sub: "failed", Result: "signal", ExitStatus: 11}},
 		"activating (auto-restart), exit-code":   {{Load: "loaded", Active: "activating", Sub: "auto-restart", Result: "exit-code"}},
@@ -329,7 +328,7 @@ func testNotStable(t *testing.T, f *fleet) {
 		isKept(t, Run(t.Context(), c, &fake{after: after}), words)
 		f.kept(c, words)
 	}
-	if err := Run(t.Context(), c, &fake{after: []systemd1.Unit{{Load: "loaded", Active: "inactive", Result: "success", OneShot: true}}}); err != nil {
+	if err := Run(t.Context(), c, &fake{after: []bus.Unit{{Load: "loaded", Active: "inactive", Result: "success", OneShot: true}}}); err != nil {
 		t.Errorf("Run returned %v for a oneshot unit that has finished", err)
 	}
 	f.free(c)
@@ -359,8 +358,8 @@ func testInterruptedWaiting(t *testing.T, f *fleet) {
 	ctx, cancel := context.WithCancel(t.Context())
 	c.Report = func(string) { cancel() }
 	err := Run(ctx, c, &fake{})
-	if late, ok := errors.AsType[*NotItsTurnError](err); !ok || !errors.Is(late, context.Canceled) {
-		t.Errorf("Run returned %v, want a NotItsTurnError", err)
+	if !errors.Is(err, ErrNoSlot) || !errors.Is(err, context.Canceled) {
+		t.Errorf("Run returned %v, want ErrNoSlot", err)
 	}
 	f.kept(holder, "bad")
 }
@@ -432,8 +431,8 @@ func testReleaseHeld(t *testing.T, f *fleet) {
 	c := f.config("m")
 	f.hold(c)
 	for range 2 {
-		if kept, err := Release(t.Context(), c); kept != "" || err != nil {
-			t.Errorf("Release returned %q, %v", kept, err)
+		if err := Release(t.Context(), c); err != nil {
+			t.Errorf("Release returned %v", err)
 		}
 		f.free(c)
 	}
@@ -443,15 +442,15 @@ func testReleaseHeld(t *testing.T, f *fleet) {
 func testReleaseWaiting(t *testing.T, f *fleet) {
 	slot := f.hold(f.config("holder"))
 	c := f.config("m")
-	lease, err := c.Client.Grant(t.Context(), 3600)
+	lease, err := f.server.NewClient(t).Grant(t.Context(), 3600)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Group.Enqueue(t.Context(), lease.ID, c.want()); err != nil {
 		t.Fatal(err)
 	}
-	if kept, err := Release(t.Context(), c); kept != "" || err != nil {
-		t.Errorf("Release returned %q, %v", kept, err)
+	if err := Release(t.Context(), c); err != nil {
+		t.Errorf("Release returned %v", err)
 	}
 	if err := slot.Release(t.Context()); err != nil {
 		t.Fatal(err)
@@ -468,12 +467,12 @@ func testReleaseUnderWay(t *testing.T, f *fleet) {
 	if err := f.hold(c).SetPhase(t.Context(), slots.Rebooting, "boot", c.underWay()); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"the restart of web.service was killed before the unit was healthy", ""} {
-		if kept, err := Release(t.Context(), c); kept != want || err != nil {
-			t.Errorf("Release returned %q, %v, want %q", kept, err, want)
-		}
-		f.kept(c, "was killed before")
+	isKept(t, Release(t.Context(), c), "the restart of web.service was killed before the unit was healthy")
+	f.kept(c, "was killed before")
+	if err := Release(t.Context(), c); err != nil {
+		t.Errorf("a second Release returned %v", err)
 	}
+	f.kept(c, "was killed before")
 }
 
 func testReleaseOthers(t *testing.T, f *fleet) {
@@ -482,8 +481,8 @@ func testReleaseOthers(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if kept, err := Release(t.Context(), c); kept != "" || err != nil {
-		t.Errorf("Release returned %q, %v", kept, err)
+	if err := Release(t.Context(), c); err != nil {
+		t.Errorf("Release returned %v", err)
 	}
 	if _, err := slot.Verify(t.Context()); err != nil {
 		t.Errorf("Release ended a slot that an operator took: %v", err)
@@ -492,14 +491,14 @@ func testReleaseOthers(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 	// Release does not touch the slot of a restart that still runs.
-	lock, err := tryLockMachine(c.LockDir, c.Group.Name())
+	lock, err := c.tryLockMachine()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lock.Close()
 	slot = f.hold(c)
-	if kept, err := Release(t.Context(), c); kept != "" || err != nil {
-		t.Errorf("Release returned %q, %v", kept, err)
+	if err := Release(t.Context(), c); err != nil {
+		t.Errorf("Release returned %v", err)
 	}
 	if _, err := slot.Verify(t.Context()); err != nil {
 		t.Errorf("Release ended the slot of a restart that still runs: %v", err)
@@ -517,8 +516,8 @@ func testNotFound(t *testing.T, f *fleet) {
 
 type absent struct{ fake }
 
-func (*absent) Unit(context.Context, string) (systemd1.Unit, error) {
-	return systemd1.Unit{Load: "not-found", Active: "inactive"}, nil
+func (*absent) Unit(context.Context, string) (bus.Unit, error) {
+	return bus.Unit{Load: "not-found", Active: "inactive"}, nil
 }
 
 func testByHand(t *testing.T, f *fleet) {
@@ -560,7 +559,7 @@ func testSlotReleased(t *testing.T, f *fleet) {
 func testSameMachine(t *testing.T, f *fleet) {
 	one, other := f.config("m"), f.config("m")
 	other.LockDir, other.Unit = one.LockDir, "other.service"
-	lock, err := tryLockMachine(one.LockDir, one.Group.Name())
+	lock, err := one.tryLockMachine()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -586,7 +585,7 @@ func testLostAnswers(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Client, c.Group = client.Client, g
+	c.Group = g
 	systemd := &fake{restart: func(context.Context) error { client.DropReplies(2, coordtest.BreakConnection); return nil }}
 	client.DropReplies(3, coordtest.BreakConnection)
 	if err := Run(t.Context(), c, systemd); err != nil {
@@ -605,7 +604,7 @@ func testStoreGone(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Client, c.Group = client.Client, g
+	c.Group = g
 	isKept(t, Run(t.Context(), c, &fake{restart: func(context.Context) error { client.Partition(); return nil }}), "its slot was not released")
 	if r := f.record(f.config("m")); r.Note != c.underWay() {
 		t.Errorf("the record is %+v, want a restart that is under way", r)
@@ -620,10 +619,10 @@ func testStoreSilent(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Client, c.Group = client.Client, g
+	c.Group = g
 	systemd := &fake{}
 	err = Run(t.Context(), c, systemd)
-	if _, ok := errors.AsType[*NotItsTurnError](err); !ok || !strings.Contains(err.Error(), "the store has not answered") || systemd.began != 0 {
-		t.Errorf("Run returned %v after %d restarts, want a NotItsTurnError and 0", err, systemd.began)
+	if !errors.Is(err, ErrNoSlot) || !strings.Contains(err.Error(), "the store has not answered") || systemd.began != 0 {
+		t.Errorf("Run returned %v after %d restarts, want ErrNoSlot and 0", err, systemd.began)
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -12,74 +15,84 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
 )
+
+// lockInterval is how often lockMachine retries while another process holds the lock.
+const lockInterval = 250 * time.Millisecond
+
+// lockMachine prevents other restarts of the group on this machine until the file is closed
+// or the process ends. So an existing record of this machine is that of an ended restart.
+func (c *Config) lockMachine(ctx context.Context) (*os.File, error) {
+	for {
+		if file, err := c.tryLockMachine(); !errors.Is(err, syscall.EWOULDBLOCK) {
+			return file, err
+		}
+		select {
+		case <-time.After(lockInterval):
+		case <-ctx.Done():
+			return nil, c.noSlot(ctx, "another restart of this group is running on this machine")
+		}
+	}
+}
+
+// tryLockMachine returns syscall.EWOULDBLOCK if another process holds the lock.
+func (c *Config) tryLockMachine() (*os.File, error) {
+	dirErr := os.MkdirAll(c.LockDir, 0o755)
+	// Programs that the restart runs do not inherit the lock: Go opens files with O_CLOEXEC.
+	file, err := os.OpenFile(filepath.Join(c.LockDir, "restart-"+url.QueryEscape(c.Group.Name())+".lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, cmp.Or(dirErr, err)
+	}
+	if err := host.TryLock(file); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", file.Name(), err), file.Close())
+	}
+	return file, nil
+}
 
 // lookAgain is how often a waiting machine checks the group even if no slot has changed:
 // a machine ahead may have left the queue.
 const lookAgain = 10 * time.Second
 
-func (c *Config) awaitTurn(ctx context.Context) (*slots.Slot, error) {
-	w := &waiter{Config: c, Waiter: slots.Waiter{Group: c.Group, Foreign: c.foreign}}
-	defer w.leaveQueue()
-	for ctx.Err() == nil {
-		slot, err := w.look(ctx)
-		if slot != nil {
-			return slot, nil
-		}
-		if err != nil && ctx.Err() == nil {
-			return nil, errors.Join(fmt.Errorf("restart: %w", err), w.leave(ctx))
-		}
+// awaitTurn takes a slot when it is the machine's turn, or takes over the slot that an earlier
+// restart of this unit on this machine kept.
+func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
+	w, said := &slots.Waiter{Group: c.Group, Foreign: c.foreign}, ""
+	for slot == nil && err == nil && ctx.Err() == nil {
+		slot, err = c.look(ctx, w, &said)
 	}
-	return nil, errors.Join(&NotItsTurnError{c.Group.Name(), w.said, ctx.Err()}, w.leave(ctx))
-}
-
-type waiter struct {
-	*Config
-	slots.Waiter
-	session *recipes.Session // keeps the place in the queue; nil without one
-	said    string           // what it waits for
+	if slot == nil && ctx.Err() != nil {
+		err = c.noSlot(ctx, cmp.Or(said, "the store has not answered"))
+	}
+	if slot == nil && w.InDoubt { // a failed attempt may have taken a slot; one that an earlier restart kept stays kept
+		err = errors.Join(err, c.giveBack(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.want()) }))
+	}
+	if w.Session != nil {
+		_ = w.Session.Close() // if the store does not answer, the place in the queue ends with its lease
+	}
+	return slot, err
 }
 
 // look tries to take a slot now and after each change, for at most lookAgain. After that
-// time it returns neither a slot nor an error.
-func (w *waiter) look(ctx context.Context) (*slots.Slot, error) {
+// time it returns neither a slot nor an error. said is what the machine waits for.
+func (c *Config) look(ctx context.Context, w *slots.Waiter, said *string) (*slots.Slot, error) {
 	bounded, cancel := context.WithTimeout(ctx, lookAgain)
 	defer cancel()
-	for s, err := range w.Config.Group.Watch(bounded) {
+	for s, err := range c.Group.Watch(bounded) {
 		if err != nil {
 			return nil, err
 		}
-		slot, err := w.take(ctx)
-		if !errors.Is(err, slots.ErrRefused) {
+		slot, err := w.Acquire(ctx, c.want(), time.Now())
+		if !errors.Is(err, slots.ErrRefused) && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return slot, err
 		}
-		if now := whyNot(s, err); now != w.said {
-			w.said = now
-			w.Report("waits: " + now)
+		if now := whyNot(s, err); now != *said {
+			*said = now
+			c.Report("waits: " + now)
 		}
 	}
 	return nil, nil
-}
-
-// take takes a slot if it is the machine's turn, or takes over the slot that an earlier
-// restart of this unit on this machine kept. Otherwise it returns [slots.ErrRefused].
-func (w *waiter) take(ctx context.Context) (*slots.Slot, error) {
-	if w.session == nil || w.session.Valid() != nil {
-		w.leaveQueue()
-		session, err := recipes.NewSession(ctx, w.Client, nil)
-		if err != nil {
-			return nil, err
-		}
-		w.session = session
-	}
-	slot, err := w.Acquire(ctx, w.session.Lease(), w.want(), time.Now())
-	if errors.Is(err, slots.ErrNotQueued) || errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		w.leaveQueue()
-		return nil, slots.ErrRefused
-	}
-	return slot, err
 }
 
 func (c *Config) want() slots.Record {
@@ -88,24 +101,21 @@ func (c *Config) want() slots.Record {
 	return want
 }
 
-// leaveQueue gives up the place. If the store does not answer, the place ends with its
-// lease.
-func (w *waiter) leaveQueue() {
-	if w.session != nil {
-		_ = w.session.Close()
-		w.session = nil
-	}
+func (c *Config) reason() string { return "restart of " + c.Unit }
+
+// isOurs reports whether a record belongs to a restart of this unit on this machine, and
+// not on a clone with the same id.
+func (c *Config) isOurs(r slots.Record) bool {
+	return r.ID == c.ID && r.TakenBy == takenBy && r.Reason == c.reason() && r.IsOf(c.Hostname, append(c.Boots, c.BootID)...)
 }
 
-// leave releases a slot that a failed attempt may have taken. A slot that an earlier
-// restart kept stays kept.
-func (w *waiter) leave(ctx context.Context) error {
-	if !w.InDoubt {
-		return nil
+// foreign returns why a slot with this machine's id does not belong to a restart of this
+// unit, or "".
+func (c *Config) foreign(r slots.Record) string {
+	if c.isOurs(r) {
+		return ""
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storePatience)
-	defer cancel()
-	return w.Leave(ctx, w.want())
+	return describe(r) + "; " + r.HowToRelease()
 }
 
 // whyNot tells people why there is no slot. The state is older than the refusal.
@@ -124,46 +134,4 @@ func whyNot(s *slots.State, err error) string {
 
 func describe(r slots.Record) string {
 	return fmt.Sprintf("%s holds the slot: %s", r.Name(), cmp.Or(r.Failed, r.Note, r.Reason, "taken by hand"))
-}
-
-// foreign returns why a slot with this machine's id does not belong to a restart of this
-// unit, or "".
-func (c *Config) foreign(r slots.Record) string {
-	if c.isOurs(r) {
-		return ""
-	}
-	return describe(r) + "; " + r.HowToRelease()
-}
-
-// Release cleans up after a restart whose process was killed. It releases the slot if the
-// restart had not begun. Otherwise the unit may not be healthy: Release keeps the slot,
-// records that, and returns why. It does not report a slot that was kept before, and does
-// nothing while another restart of the group runs on this machine.
-func Release(ctx context.Context, c Config) (kept string, err error) {
-	lock, err := tryLockMachine(c.LockDir, c.Group.Name())
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	defer lock.Close()
-	if err := c.Group.Leave(ctx, c.want()); err != nil {
-		return "", fmt.Errorf("restart: %w", err)
-	}
-	slot, err := c.Group.Find(ctx, c.ID)
-	switch {
-	case errors.Is(err, slots.ErrNotHeld):
-		return "", nil
-	case err != nil:
-		return "", fmt.Errorf("restart: %w", err)
-	case !c.isOurs(slot.Record):
-		return "", nil
-	case slot.Record.Phase == slots.Held:
-		return "", c.giveBack(ctx, slot.Release)
-	case slot.Record.Failed != "":
-		return "", nil
-	}
-	kept = fmt.Sprintf("the restart of %s was killed before the unit was healthy", c.Unit)
-	return kept, slot.Fail(ctx, kept, time.Now())
 }

@@ -69,8 +69,7 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 		if inTurn && place == 0 {
 			return true, fmt.Errorf("%s: %w", t.what, ErrNotQueued)
 		}
-		v.own = g.witness.look(v.group(g.group), now)
-		if refused := v.refuses(want, now, inTurn); refused != nil {
+		if refused := g.refuses(v, want, now, inTurn); refused != nil {
 			ended, err := g.endDead(ctx, t, v, now)
 			if ended || err != nil {
 				return false, err // read the group again
@@ -88,22 +87,17 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 	return slot, nil
 }
 
-// refuses returns why want gets no slot now. In turn, s has the machines ahead in the queue.
-func (s *Snapshot) refuses(want Record, now time.Time, inTurn bool) error {
-	rules := s.Rules(want.Group)
+// refuses returns why want gets no slot now. In turn, v has the machines ahead in the queue.
+func (g *Group) refuses(v *Snapshot, want Record, now time.Time, inTurn bool) error {
+	own, rules := v.group(g.group), v.Rules(g.group)
+	rules.Standing.Returned = g.witness.look(own, now)
 	if !inTurn {
-		return rules.Refuses(s.Holders(), want)
+		return rules.Refuses(v.Holders(), want)
 	}
-	returned := map[int]time.Time{}
-	for stage, at := range rules.Standing.Returned {
-		returned[stage] = s.at(at)
-	}
-	rules.Standing.Returned = returned
-	ahead := s.group(want.Group).Queue
-	if err := rules.Turn(s.Holders(), ahead, want, now); err != nil || !s.more {
+	if err := rules.Turn(v.Holders(), own.Queue, want, now); err != nil || !v.more {
 		return err
 	}
-	return refuse(RefusedQueue, "more than %d machines are ahead in the queue", len(ahead))
+	return refuse(RefusedQueue, "more than %d machines are ahead in the queue", len(own.Queue))
 }
 
 // asDecided returns the conditions that the policies and standings of v are
@@ -138,7 +132,6 @@ func (g *Group) grants(want Record) []clientv3.Op {
 func (g *Group) endDead(ctx context.Context, t *try, v *Snapshot, now time.Time) (ended bool, err error) {
 	terms := v.terms(g.group)
 	for _, r := range v.group(g.group).Holders {
-		r.PhaseSince = v.at(r.PhaseSince)
 		if !terms.Policy.isDead(r, now) {
 			continue
 		}
@@ -146,9 +139,9 @@ func (g *Group) endDead(ctx context.Context, t *try, v *Snapshot, now time.Time)
 			clientv3.Compare(clientv3.CreateRevision(g.holderKey(r.ID)), "=", r.Fence),
 			clientv3.Compare(clientv3.ModRevision(g.holderKey(r.ID)), "<", v.Revision+1))
 		if terms.Policy.DeadHolder == ReleaseIfAbsent {
-			if alive, err := g.exists(ctx, g.agentKey(r.ID)); err != nil {
+			if agent, err := g.get(ctx, g.agentKey(r.ID)); err != nil {
 				return false, err
-			} else if alive {
+			} else if agent != nil {
 				continue
 			}
 			conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(g.agentKey(r.ID)), "=", 0))

@@ -29,6 +29,11 @@ type Status struct {
 	Version  string    `json:"version,omitempty"` // of the agent
 }
 
+// Record returns the machine as the rules see it.
+func (s *Status) Record() Record {
+	return Record{ID: s.ID, Group: s.Group, Hostname: s.Hostname, Zone: s.Zone, Stage: s.Stage, Priority: s.Priority, Member: s.Member}
+}
+
 // DecodeStatus reads the status that an agent reported.
 func DecodeStatus(kv *mvccpb.KeyValue) (Status, error) {
 	var s Status
@@ -37,7 +42,7 @@ func DecodeStatus(kv *mvccpb.KeyValue) (Status, error) {
 }
 
 func (g *Group) agentKey(id string) string {
-	return g.prefix + "/agents/" + url.QueryEscape(g.group) + "/" + url.QueryEscape(id)
+	return g.prefix + agents + url.QueryEscape(g.group) + "/" + url.QueryEscape(id)
 }
 
 // Report publishes the status of the machine until the lease ends. It returns
@@ -53,18 +58,17 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 	first := g.agentKey(s.ID)
 	second := first + "/" + url.QueryEscape(s.Hostname)
 	return g.retry(ctx, "report status of "+s.ID, func(t *try) (done bool, err error) {
-		there, err := g.fetch(ctx, clientv3.OpGet(first))
+		there, err := g.get(ctx, first)
 		if err != nil {
 			return false, err
 		}
-		key, ops, revision := first, []clientv3.Op{clientv3.OpDelete(second)}, int64(0)
-		for _, kv := range keysOf(there.Responses[0]) {
-			revision = kv.ModRevision
-			if r, err := DecodeStatus(kv); err == nil && r.Hostname != s.Hostname && kv.Lease != int64(lease) {
+		key, ops := first, []clientv3.Op{clientv3.OpDelete(second)}
+		if there != nil {
+			if r, err := DecodeStatus(there); err == nil && r.Hostname != s.Hostname && there.Lease != int64(lease) {
 				key, ops = second, nil
 			}
 		}
-		return t.commit(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(first), "=", revision)},
+		return t.commit(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(first), "=", there.GetModRevision())},
 			append(ops, putJSON(key, s, clientv3.WithLease(lease)))...)
 	})
 }
@@ -74,13 +78,10 @@ func (g *Group) StatusOf(ctx context.Context, id string) (s Status, alive bool, 
 	if err := checkName("machine id", id); err != nil {
 		return Status{}, false, err
 	}
-	resp, err := g.read(ctx, "read status of "+id, clientv3.OpGet(g.agentKey(id)))
-	if err != nil {
+	kvs, err := g.list(ctx, "read status of "+id, clientv3.OpGet(g.agentKey(id)))
+	if len(kvs) == 0 {
 		return s, false, err
 	}
-	for _, kv := range keysOf(resp.Responses[0]) {
-		alive = true
-		s, err = DecodeStatus(kv)
-	}
-	return s, alive, err
+	s, err = DecodeStatus(kvs[0])
+	return s, true, err
 }

@@ -66,3 +66,11 @@ func (e *RefusedError) Error() string {
 func (e *RefusedError) Is(target error) bool {
 	return target == ErrRefused || target == ErrFull && e.Kind == RefusedFull
 }
+
+// UnlessEnded returns err, or nil if it only says that the grant has ended.
+func UnlessEnded(err error) error {
+	if errors.Is(err, ErrNotHeld) {
+		return nil
+	}
+	return err
+}

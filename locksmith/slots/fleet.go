@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,13 +15,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Fleet is all groups below one prefix, which policies call the cluster. It may be used
-// concurrently.
-type Fleet struct{ Scope }
-
-// NewFleet returns the fleet below a prefix of the store behind c.
-func NewFleet(c *clientv3.Client, prefix string) *Fleet {
-	return &Fleet{Scope{client: c, prefix: prefix, base: prefix + termsOfCluster}}
+// NewFleet returns all groups below a prefix together, which policies call the cluster.
+func NewFleet(c *clientv3.Client, prefix string) *Scope {
+	return &Scope{client: c, prefix: prefix, base: prefix + termsOfCluster}
 }
 
 // Snapshot is the whole fleet at one revision of the store.
@@ -32,10 +27,9 @@ type Snapshot struct {
 	Damaged  []*DamagedError       // values that could not be read; they are not in Groups
 	Revision int64
 
-	modified map[string]int64        // revisions of policies, standings and events, by key
-	more     bool                    // a limited read has left out keys
-	counted  int64                   // keys in the range of the last read
-	own      map[time.Time]time.Time // see witness.look; nil: not converted
+	modified map[string]int64 // revisions of policies, standings and events, by key
+	more     bool             // a limited read has left out keys
+	counted  int64            // keys in the range of the last read
 }
 
 // GroupView is a group in a [Snapshot].
@@ -68,7 +62,7 @@ func (s *Snapshot) Rules(group string) *Rules {
 func (s *Snapshot) States() []*State {
 	all := []*State{}
 	for _, name := range slices.Sorted(maps.Keys(s.Groups)) {
-		all = append(all, s.Groups[name].state(name, s.Terms, len(s.Groups[name].Queue), s.Revision))
+		all = append(all, s.state(name))
 	}
 	return all
 }
@@ -79,14 +73,6 @@ func (s *Snapshot) Holders() (all []Record) {
 		all = append(all, s.Groups[name].Holders...)
 	}
 	return all
-}
-
-// changed returns the highest revision of the policies, standings and events that were read.
-func (s *Snapshot) changed() (revision int64) {
-	for _, r := range s.modified {
-		revision = max(revision, r)
-	}
-	return revision
 }
 
 // Parts of the key space. In all but the first, the next part of a key is the name of a
@@ -100,44 +86,41 @@ const (
 	histories      = "/history/"
 )
 
-// Snapshot reads the whole fleet in pages, all at one revision.
-func (f *Fleet) Snapshot(ctx context.Context) (s *Snapshot, err error) {
-	err = f.retry(ctx, "read fleet", func(*try) (done bool, err error) {
-		s, err = f.look(ctx, f.gets()...)
-		for _, part := range []string{termsOfGroups, holders, queues, agents} {
-			if err == nil {
-				err = f.readPart(ctx, f.prefix+part, s)
+const snapshotPage = 1000 // keys
+
+// Snapshot reads the whole fleet, whichever scope s is. It reads in pages, all at one revision.
+func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
+	fleet := NewFleet(s.client, s.prefix)
+	return repeat(ctx, fleet, "read fleet", func(ctx context.Context) (*Snapshot, error) {
+		for {
+			if all, err := fleet.readPages(ctx); !errors.Is(err, rpctypes.ErrCompacted) { // between two pages
+				return all, err
 			}
 		}
-		if errors.Is(err, rpctypes.ErrCompacted) { // the revision was compacted between two pages
-			return false, nil
-		}
-		return err == nil, err
 	})
+}
+
+func (s *Scope) readPages(ctx context.Context) (*Snapshot, error) {
+	all, err := s.look(ctx, s.gets()...)
 	if err != nil {
 		return nil, err
 	}
-	s.sort()
-	return s, nil
-}
-
-const snapshotPage = 1000
-
-func (f *Fleet) readPart(ctx context.Context, from string, s *Snapshot) error {
-	for end := clientv3.GetPrefixRangeEnd(from); ; {
-		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-		page, err := f.client.Get(attempt, from,
-			clientv3.WithRange(end), clientv3.WithLimit(snapshotPage), clientv3.WithRev(s.Revision))
-		cancel()
-		if err != nil {
-			return err
+	for _, part := range []string{termsOfGroups, holders, queues, agents} {
+		for from, end := s.prefix+part, clientv3.GetPrefixRangeEnd(s.prefix+part); ; {
+			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
+			page, err := s.client.Get(attempt, from, clientv3.WithRange(end), clientv3.WithLimit(snapshotPage), clientv3.WithRev(all.Revision))
+			cancel()
+			if err != nil {
+				return nil, err
+			}
+			if all.add(s.prefix, (*pb.RangeResponse)(page)); !page.More {
+				break
+			}
+			from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
 		}
-		s.add(f.prefix, (*pb.RangeResponse)(page))
-		if !page.More {
-			return nil
-		}
-		from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
 	}
+	all.sort()
+	return all, nil
 }
 
 // look reads parts of the fleet at one revision, linearizably. It returns a
@@ -213,7 +196,7 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 
 func (s *Snapshot) group(name string) *GroupView {
 	if s.Groups[name] == nil {
-		s.Groups[name] = &GroupView{Holders: []Record{}, Queue: []Record{}, Agents: []Status{}}
+		s.Groups[name] = &GroupView{Holders: []Record{}}
 	}
 	return s.Groups[name]
 }

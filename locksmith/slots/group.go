@@ -11,7 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Scope has one policy and one standing: it is a group, or all groups together.
+// Scope has one policy and one standing: it is a group, or all groups together. It may be used
+// concurrently.
 type Scope struct {
 	client *clientv3.Client
 	prefix string // of all keys
@@ -109,18 +110,13 @@ func (s *Scope) changeStanding(ctx context.Context, what string, event Event, ch
 		}
 		note := s.note(event)
 		if t.unknown { // a second write would undo later changes by others
-			if noted, err := s.exists(ctx, string(note.KeyBytes())); noted || err != nil {
-				return noted, err
+			if noted, err := s.get(ctx, string(note.KeyBytes())); noted != nil || err != nil {
+				return noted != nil, err
 			}
 		}
 		change(&was.Standing)
 		return t.commit(ctx, unchanged, putJSON(s.standingKey(), was.Standing), note)
 	})
-}
-
-func (s *Scope) exists(ctx context.Context, key string) (bool, error) {
-	resp, err := s.fetch(ctx, clientv3.OpGet(key, clientv3.WithCountOnly()))
-	return err == nil && resp.Responses[0].GetResponseRange().Count > 0, err
 }
 
 const (
@@ -133,7 +129,7 @@ const (
 // Group is a set of machines that share slots. It may be used concurrently.
 type Group struct {
 	Scope
-	Fleet   *Fleet // all groups with the same prefix
+	Fleet   *Scope // all groups with the same prefix
 	witness witness
 }
 
@@ -144,8 +140,11 @@ func NewGroup(c *clientv3.Client, prefix, name string) (*Group, error) {
 	if err := checkName("group", name); err != nil {
 		return nil, err
 	}
-	base := prefix + termsOfGroups + url.QueryEscape(name) + "/"
-	return &Group{Scope: Scope{c, prefix, name, base}, Fleet: NewFleet(c, prefix)}, nil
+	return groupOf(c, prefix, name), nil
+}
+
+func groupOf(c *clientv3.Client, prefix, name string) *Group {
+	return &Group{Scope: Scope{c, prefix, name, prefix + termsOfGroups + url.QueryEscape(name) + "/"}, Fleet: NewFleet(c, prefix)}
 }
 
 func (g *Group) Name() string { return g.group }
@@ -153,7 +152,7 @@ func (g *Group) Name() string { return g.group }
 // HoldersPrefix returns the prefix that only the keys of the group's holders have.
 func (g *Group) HoldersPrefix() string { return g.allHolders() + url.QueryEscape(g.group) + "/" }
 
-func (g *Group) allHolders() string         { return g.prefix + "/slots/holders/" }
+func (g *Group) allHolders() string         { return g.prefix + holders }
 func (g *Group) holderKey(id string) string { return g.HoldersPrefix() + url.QueryEscape(id) }
 
 // view reads what decides on grants: the policies, the standings, and the holders below a
@@ -174,12 +173,12 @@ type State struct {
 	Revision  int64    `json:"revision"`
 }
 
-func (g *GroupView) state(name string, cluster Terms, waiting int, revision int64) *State {
+func (s *Snapshot) state(group string) *State {
+	g := s.group(group)
 	limit := g.Policy.MaxOr(DefaultMax)
 	return &State{
-		Available: max(0, limit-len(g.Holders)), Group: name, Max: limit,
-		Pause:   cmp.Or(g.Standing.Pause, cluster.Standing.Pause),
-		Holders: g.Holders, Waiting: waiting, Revision: revision,
+		Available: max(0, limit-len(g.Holders)), Group: group, Max: limit, Pause: cmp.Or(g.Standing.Pause, s.Standing.Pause),
+		Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision,
 	}
 }
 
@@ -202,7 +201,9 @@ func (g *Group) readState(ctx context.Context) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.group(g.group).state(g.group, s.Terms, int(s.counted), s.Revision), nil
+	state := s.state(g.group)
+	state.Waiting = int(s.counted)
+	return state, nil
 }
 
 // SetMax sets how many slots the group has, from 0 to MaxSlots, and returns the old limit.

@@ -75,12 +75,12 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 	if n <= 0 {
 		return nil, fmt.Errorf("slots: history of %d events: ask for at least 1", n)
 	}
-	resp, err := s.read(ctx, "read history", s.newest(int64(n)))
+	kvs, err := s.list(ctx, "read history", s.newest(int64(n)))
 	if err != nil {
 		return nil, err
 	}
 	events := []Event{}
-	for _, kv := range slices.Backward(keysOf(resp.Responses[0])) {
+	for _, kv := range slices.Backward(kvs) {
 		e := Event{}
 		if err := decodeJSON(kv, &e); err != nil {
 			return nil, err
@@ -99,11 +99,9 @@ func (s *Scope) trim(ctx context.Context) {
 		return
 	}
 	var ops []clientv3.Op
-	surplus := old.Responses[0].GetResponseRange().Count - keptEvents
-	for _, kv := range keysOf(old.Responses[0]) {
-		if int64(len(ops)) < surplus {
-			ops = append(ops, clientv3.OpDelete(string(kv.Key)))
-		}
+	surplus := max(0, old.Responses[0].GetResponseRange().Count-keptEvents)
+	for _, kv := range keysOf(old)[:min(surplus, int64(len(keysOf(old))))] {
+		ops = append(ops, clientv3.OpDelete(string(kv.Key)))
 	}
 	if len(ops) > 0 {
 		_, _ = (&try{client: s.client}).commit(ctx, nil, ops...)

@@ -47,19 +47,19 @@ func TestGrantNeedsCurrentState(t *testing.T) {
 	endpoint := coorddtest.Start(t)
 	want := Record{ID: "a", Zone: "z"}
 	for name, test := range map[string]struct {
-		change func(g *Group, fleet *Fleet) error
+		change func(g *Group, fleet *Scope) error
 		want   error
 	}{
-		"no change":     {func(*Group, *Fleet) error { return nil }, nil},
-		"group paused":  {func(g *Group, _ *Fleet) error { return g.Pause(t.Context(), Pause{Reason: "x"}) }, ErrRefused},
-		"fleet paused":  {func(_ *Group, f *Fleet) error { return f.Pause(t.Context(), Pause{Reason: "x"}) }, ErrRefused},
-		"limit lowered": {func(g *Group, _ *Fleet) error { _, err := g.SetMax(t.Context(), 0); return err }, ErrFull},
-		"cluster's limit lowered": {func(_ *Group, f *Fleet) error {
+		"no change":     {func(*Group, *Scope) error { return nil }, nil},
+		"group paused":  {func(g *Group, _ *Scope) error { return g.Pause(t.Context(), Pause{Reason: "x"}) }, ErrRefused},
+		"fleet paused":  {func(_ *Group, f *Scope) error { return f.Pause(t.Context(), Pause{Reason: "x"}) }, ErrRefused},
+		"limit lowered": {func(g *Group, _ *Scope) error { _, err := g.SetMax(t.Context(), 0); return err }, ErrFull},
+		"cluster's limit lowered": {func(_ *Group, f *Scope) error {
 			_, _, err := f.ChangePolicy(t.Context(), func(p *Policy) { p.Max = at(0) })
 			return err
 		}, ErrRefused},
-		"slot taken":              {func(g *Group, _ *Fleet) error { _, err := g.Acquire(t.Context(), Record{ID: "b"}); return err }, ErrFull},
-		"place in the queue lost": {func(g *Group, _ *Fleet) error { return g.Leave(t.Context(), want) }, ErrNotQueued},
+		"slot taken":              {func(g *Group, _ *Scope) error { _, err := g.Acquire(t.Context(), Record{ID: "b"}); return err }, ErrFull},
+		"place in the queue lost": {func(g *Group, _ *Scope) error { return g.Leave(t.Context(), want) }, ErrNotQueued},
 	} {
 		t.Run(name, func(t *testing.T) {
 			quiet := newGroupAlone(t, newClient(t, endpoint))

@@ -235,7 +235,7 @@ func testClones(t *testing.T, g *Group) {
 	}
 	want := func(want ...string) {
 		t.Helper()
-		s, err := g.Fleet.Snapshot(t.Context())
+		s, err := g.Snapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -383,7 +383,7 @@ func testWrongClocks(t *testing.T, g *Group) {
 func testPause(t *testing.T, g *Group) {
 	fleet := g.Fleet
 	a := enqueue(t, g, Record{ID: "a"})
-	for name, s := range map[string]*Scope{"group": &g.Scope, "cluster": &fleet.Scope} {
+	for name, s := range map[string]*Scope{"group": &g.Scope, "cluster": fleet} {
 		if err := s.Pause(t.Context(), Pause{By: "ann", Reason: "a storm", Since: noon}); err != nil {
 			t.Fatal(err)
 		}

@@ -30,34 +30,31 @@ func (g *Group) Find(ctx context.Context, id string) (*Slot, error) {
 	return &Slot{r, g}, nil
 }
 
-// FindElsewhere returns the slot that a machine holds in another group, or
-// [ErrNotHeld]. Ids are unique only within a group, so isOwn decides which
-// records belong to the machine.
-func (g *Group) FindElsewhere(ctx context.Context, id string, isOwn func(Record) bool) (*Slot, error) {
-	resp, err := g.read(ctx, "find "+id+" in other groups", clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
-	if err != nil {
+// FindAll returns the slots of a machine id in all groups, that of g first. Ids are unique only
+// within a group. A record that cannot be read is an error only in g.
+func (g *Group) FindAll(ctx context.Context, id string) (found []*Slot, err error) {
+	if err := checkName("machine id", id); err != nil {
 		return nil, err
 	}
-	for _, kv := range keysOf(resp.Responses[0]) {
-		r, err := DecodeHolder(kv) // an operator must handle unreadable records
-		if err == nil && r.ID == id && r.Group != g.group && isOwn(r) {
-			group, err := NewGroup(g.client, g.prefix, r.Group)
-			return &Slot{r, group}, err
+	kvs, err := g.list(ctx, "find "+id, clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
+	for _, kv := range kvs {
+		switch r, damage := DecodeHolder(kv); {
+		case string(kv.Key) == g.holderKey(id):
+			found, err = slices.Insert(found, 0, &Slot{r, g}), damage
+		case damage == nil && r.ID == id:
+			found = append(found, &Slot{r, groupOf(g.client, g.prefix, r.Group)})
 		}
 	}
-	return nil, ErrNotHeld
+	return found, err
 }
 
 // readHolder reads one record, linearizably.
 func (g *Group) readHolder(ctx context.Context, id string) (Record, error) {
-	resp, err := g.fetch(ctx, clientv3.OpGet(g.holderKey(id)))
-	if err != nil {
-		return Record{}, err
+	kv, err := g.get(ctx, g.holderKey(id))
+	if kv == nil {
+		return Record{}, cmp.Or(err, ErrNotHeld)
 	}
-	for _, kv := range keysOf(resp.Responses[0]) {
-		return DecodeHolder(kv)
-	}
-	return Record{}, ErrNotHeld
+	return DecodeHolder(kv)
 }
 
 // Fence returns the revision of this grant. Later grants have higher fences.

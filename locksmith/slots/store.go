@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -91,8 +90,22 @@ func (s *Scope) fetch(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnRes
 	return s.client.Txn(ctx).Then(ops...).Commit()
 }
 
-func (s *Scope) read(ctx context.Context, what string, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	return repeat(ctx, s, what, func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.fetch(ctx, ops...) })
+// get reads one key, linearizably. It returns nil if there is none.
+func (s *Scope) get(ctx context.Context, key string) (*mvccpb.KeyValue, error) {
+	resp, err := s.fetch(ctx, clientv3.OpGet(key))
+	if err != nil || len(keysOf(resp)) == 0 {
+		return nil, err
+	}
+	return keysOf(resp)[0], nil
+}
+
+// list returns the keys that op finds. It retries.
+func (s *Scope) list(ctx context.Context, what string, op clientv3.Op) ([]*mvccpb.KeyValue, error) {
+	resp, err := repeat(ctx, s, what, func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.fetch(ctx, op) })
+	if err != nil {
+		return nil, err
+	}
+	return keysOf(resp), nil
 }
 
 // repeat is retry for a function that only reads.
@@ -104,7 +117,7 @@ func repeat[T any](ctx context.Context, s *Scope, what string, read func(context
 	return value, err
 }
 
-func keysOf(answer *pb.ResponseOp) []*mvccpb.KeyValue { return answer.GetResponseRange().Kvs }
+func keysOf(r *clientv3.TxnResponse) []*mvccpb.KeyValue { return r.Responses[0].GetResponseRange().Kvs }
 
 func putJSON(key string, value any, opts ...clientv3.OpOption) clientv3.Op {
 	b, err := json.Marshal(value)

@@ -15,36 +15,29 @@ type witness struct {
 	own    map[time.Time]time.Time // by the date in the store
 }
 
-// look converts the dates of a group that decide on grants.
-func (w *witness) look(g *GroupView, now time.Time) map[time.Time]time.Time {
+// look converts the dates of a group that decide on grants. It changes those of the holders in
+// place, and returns those of the returns, because the standing may be written back.
+func (w *witness) look(g *GroupView, now time.Time) (returned map[int]time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	own := map[time.Time]time.Time{}
-	convert := func(said time.Time) {
-		said = said.UTC()
-		at, known := w.own[said]
+	convert := func(said time.Time) time.Time {
+		at, known := w.own[said.UTC()]
 		if !known {
-			at = said
-			if at.Before(w.looked) || at.After(now) {
+			if at = said; at.Before(w.looked) || at.After(now) {
 				at = now
 			}
 		}
-		own[said] = at
+		own[said.UTC()] = at
+		return at
 	}
-	for _, at := range g.Standing.Returned {
-		convert(at)
+	returned = map[int]time.Time{}
+	for stage, at := range g.Standing.Returned {
+		returned[stage] = convert(at)
 	}
 	for i := range g.Holders {
-		convert(g.Holders[i].PhaseSince)
+		g.Holders[i].PhaseSince = convert(g.Holders[i].PhaseSince)
 	}
 	w.own, w.looked = own, now
-	return own
-}
-
-// at returns the time of a date by this machine's clock, if that is known.
-func (s *Snapshot) at(said time.Time) time.Time {
-	if own, known := s.own[said.UTC()]; known {
-		return own
-	}
-	return said
+	return returned
 }

@@ -19,7 +19,7 @@ type Groups struct {
 }
 
 func (h *Handler) groups(ctx context.Context, q *request) (any, error) {
-	s, err := q.in.Fleet.Snapshot(ctx)
+	s, err := q.in.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}

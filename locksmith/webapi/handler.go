@@ -112,7 +112,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if q.of = &q.in.Scope; q.Cluster {
-		q.of = &q.in.Fleet.Scope
+		q.of = q.in.Fleet
 	}
 	if route.answer == nil {
 		return h.watch(r.Context(), w, q)

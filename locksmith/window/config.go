@@ -41,18 +41,6 @@ type Blackout struct {
 	Reason string `yaml:"reason"` // for people; one line
 }
 
-// Defaults allows a reboot at any time. If a window is set, reboots must start
-// at least five minutes before its end.
-func (c *Config) Defaults() {
-	*c = Config{Windows: []Window{}, Blackouts: []Blackout{}, ExpectedDuration: 5 * time.Minute}
-}
-
-// Validate returns all errors in c, joined, or nil.
-func (c *Config) Validate() error {
-	_, err := New(*c, "", time.UTC)
-	return err
-}
-
 // New returns the schedule of one machine. local is the zone of windows and
 // blackouts that name none. The error joins one error for each wrong setting.
 func New(c Config, machineID string, local *time.Location) (*Schedule, error) {

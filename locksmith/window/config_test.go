@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-func TestDefaults(t *testing.T) {
+func TestWithoutWindows(t *testing.T) {
 	var c Config
-	c.Defaults()
-	if err := c.Validate(); err != nil {
+	if _, err := New(c, "", time.UTC); err != nil {
 		t.Error(err)
 	}
 	if v := schedule(t, c).At(time.Unix(0, 0), time.Time{}); !v.Open {
@@ -68,7 +67,7 @@ func TestValidate(t *testing.T) {
 		{"blackouts[0].reason: ", blackout(Blackout{From: "2026-12-20", To: "2026-12-21", Reason: strings.Repeat("x", 257)})},
 		{"blackouts[0].zone: ", blackout(Blackout{From: "2026-12-20", To: "2026-12-21", Zone: "Nowhere"})},
 	} {
-		err := test.config.Validate()
+		_, err := New(test.config, "", time.UTC)
 		if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.HasPrefix(err.Error(), test.want)) {
 			t.Errorf("%+v: %v, want an error that begins with %q", test.config, err, test.want)
 		}
@@ -77,7 +76,7 @@ func TestValidate(t *testing.T) {
 
 func TestValidateNamesAll(t *testing.T) {
 	c := Config{Jitter: -1, Windows: []Window{{Start: "x"}}, Blackouts: []Blackout{{}}}
-	err := c.Validate()
+	_, err := New(c, "", time.UTC)
 	for _, setting := range []string{"jitter: ", "windows[0].start: ", "windows[0].length: ", "blackouts[0].from: ", "blackouts[0].to: "} {
 		if err == nil || !strings.Contains(err.Error(), setting) {
 			t.Errorf("Validate returned %v, want an error about %q", err, setting)

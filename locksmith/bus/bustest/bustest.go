@@ -1,4 +1,4 @@
-// Package bustest gives a test a private message bus in place of the system bus.
+// Package bustest gives a test a private message bus in place of the system bus, and a fake logind on it.
 package bustest
 
 import (
@@ -53,18 +53,11 @@ func Start(t testing.TB) *Bus {
 		t.Skipf("%v (apt-get install dbus-daemon)", err)
 	}
 	dir, err := os.MkdirTemp("", "bus") // the name of a socket must be short
-	if err != nil {
-		t.Fatal(err)
-	}
+	b, socket := &Bus{t: t, config: filepath.Join(dir, "bus.conf")}, filepath.Join(dir, "socket")
+	b.check(err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil { // other users may connect
-		t.Fatal(err)
-	}
-	socket := filepath.Join(dir, "socket")
-	b := &Bus{t: t, config: filepath.Join(dir, "bus.conf")}
-	if err := os.WriteFile(b.config, fmt.Appendf(nil, configuration, socket), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	b.check(os.Chmod(dir, 0o755)) // other users may connect
+	b.check(os.WriteFile(b.config, fmt.Appendf(nil, configuration, socket), 0o600))
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
 	b.Start()
 	t.Cleanup(b.Stop)
@@ -81,12 +74,8 @@ func (b *Bus) Start() {
 	var complaints bytes.Buffer
 	b.daemon.Stderr = &complaints
 	out, err := b.daemon.StdoutPipe()
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	if err := b.daemon.Start(); err != nil {
-		b.t.Fatal(err)
-	}
+	b.check(err)
+	b.check(b.daemon.Start())
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		b.daemon.Wait()
 		b.daemon = nil
@@ -109,9 +98,7 @@ func (b *Bus) Stop() {
 func (b *Bus) Connect() *dbus.Conn {
 	b.t.Helper()
 	conn, err := dbus.ConnectSystemBus()
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	b.check(err)
 	b.t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -121,12 +108,17 @@ func (b *Bus) Connect() *dbus.Conn {
 func (b *Bus) Serve(name string, path dbus.ObjectPath, iface string, v any) *dbus.Conn {
 	b.t.Helper()
 	conn := b.Connect()
-	if err := conn.Export(v, path, iface); err != nil {
-		b.t.Fatal(err)
-	}
+	b.check(conn.Export(v, path, iface))
 	reply, err := conn.RequestName(name, dbus.NameFlagDoNotQueue)
 	if err != nil || reply != dbus.RequestNameReplyPrimaryOwner {
 		b.t.Fatalf("own %s: %v, %v", name, reply, err)
 	}
 	return conn
+}
+
+func (b *Bus) check(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
 }

@@ -1,0 +1,80 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// memberPoll is how often the agent asks the store which member runs here. Operators who
+// take a slot for this machine rely on the member in its status, and members come and go.
+const memberPoll = time.Minute
+
+// findMember does not use inStore: with machine.store_member it may ask nobody.
+func (a *Agent) findMember(ctx context.Context, now time.Time, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	member, err := a.Machine.Member(ctx)
+	if err == nil {
+		a.member, a.memberAt = member, now
+	}
+	return err
+}
+
+// lookForShutdown notices when another program has scheduled a shutdown, which needs no slot.
+func (a *Agent) lookForShutdown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	note, err := a.Machine.OtherShutdown(ctx)
+	if err != nil || note == a.scheduled {
+		return // without logind nobody schedules one
+	}
+	if a.scheduled = note; note != "" {
+		a.Log.Warn(note)
+	}
+}
+
+func (a *Agent) status() slots.Status {
+	s := slots.Status{
+		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
+		Member: a.member, BootID: a.bootID,
+		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version,
+		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled), func(note string) bool { return note == "" }),
+	}
+	if a.state != Idle {
+		s.Blocked = slices.Clone(a.why)
+	}
+	if a.fault != "" {
+		s.Blocked = append(s.Blocked, "a step failed and is retried: "+a.fault)
+	}
+	if a.state == Closed {
+		s.Opens = a.opens.UTC()
+	}
+	return s
+}
+
+// report writes the status to the store if it has changed. If the store cannot tell which
+// member runs here, report writes everything else and returns the error.
+func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
+	if now.Sub(a.memberAt) >= memberPoll {
+		err = a.findMember(ctx, now, storeTimeout)
+	}
+	if s := a.status(); !a.waiter.HasReported(s) {
+		err = errors.Join(err, a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Report(ctx, s) }))
+	}
+	return err
+}
+
+// countQueue updates a metric and nothing else, so it ignores errors.
+func (a *Agent) countQueue(ctx context.Context) {
+	_ = a.inStore(ctx, func(ctx context.Context) error {
+		s, err := a.Group.State(ctx)
+		if err == nil {
+			a.Metrics.waiting.Set(float64(s.Waiting))
+		}
+		return err
+	})
+}

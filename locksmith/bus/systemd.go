@@ -1,0 +1,148 @@
+package bus
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	systemd "github.com/coreos/go-systemd/v22/dbus"
+	"github.com/godbus/dbus/v5"
+)
+
+const systemd1 = "org.freedesktop.systemd1"
+
+var manager = object{systemd1, "/org/freedesktop/systemd1", systemd1 + ".Manager"}
+
+// Systemd is the service manager. Its methods may be called concurrently.
+type Systemd struct{}
+
+// Unit is the state of a unit, in systemd's terms.
+type Unit struct {
+	Load       string // loaded, not-found, masked, bad-setting, error
+	Active     string // active, reloading, inactive, failed, activating, deactivating
+	Sub        string // of the unit's type: running, exited, auto-restart, …
+	Invocation string // differs after every start; empty for units that never ran
+	WantedBy   []string
+	RequiredBy []string
+
+	// Not all types of units have the following fields.
+
+	Result     string // success, exit-code, signal, timeout, …
+	ExitStatus int32  // of a main process that has ended: exit code or signal
+	OneShot    bool   // Type=oneshot
+}
+
+func (u Unit) String() string {
+	said := []string{u.Active}
+	if u.Sub != "" && u.Sub != u.Active {
+		said[0] += " (" + u.Sub + ")"
+	}
+	if u.Result != "" && u.Result != "success" {
+		said = append(said, u.Result)
+	}
+	if u.ExitStatus != 0 {
+		said = append(said, fmt.Sprintf("status %d", u.ExitStatus))
+	}
+	return strings.Join(said, ", ")
+}
+
+// Unit reads the state of a unit; systemd loads it if needed. Load says whether it exists.
+func (Systemd) Unit(ctx context.Context, name string) (u Unit, err error) {
+	var at dbus.ObjectPath
+	if err := manager.ask(ctx, manager.iface+".LoadUnit", []any{name}, &at); err != nil {
+		return Unit{}, err
+	}
+	var id []byte // empty for some units
+	all, err := object{service: systemd1, path: at}.properties(ctx, map[string]any{
+		"LoadState": &u.Load, "ActiveState": &u.Active, "SubState": &u.Sub, "InvocationID": &id,
+		"WantedBy": &u.WantedBy, "RequiredBy": &u.RequiredBy,
+	})
+	u.Invocation = hex.EncodeToString(id)
+	u.Result, _ = all["Result"].Value().(string)
+	u.ExitStatus, _ = all["ExecMainStatus"].Value().(int32)
+	u.OneShot = all["Type"].Value() == "oneshot"
+	return u, err
+}
+
+// jobInterval is the time between two checks of a job.
+const jobInterval = 250 * time.Millisecond
+
+// Restart restarts a unit, or starts it if it does not run, and waits for the end of that
+// job. After an error the state of the unit is unknown.
+func (m Systemd) Restart(ctx context.Context, unit string) error {
+	before, err := m.Unit(ctx, unit)
+	job := object{service: systemd1, iface: systemd1 + ".Job"}
+	if err == nil {
+		err = manager.ask(ctx, manager.iface+".RestartUnit", []any{unit, "replace"}, &job.path)
+	}
+	for err == nil {
+		if err = job.property(ctx, "State", new(string)); err == nil {
+			select {
+			case <-time.After(jobInterval):
+			case <-ctx.Done():
+				err = fmt.Errorf("the job did not finish: %w", ctx.Err())
+			}
+		}
+	}
+	if !IsRefused(err, UnknownObject) {
+		return fmt.Errorf("restart of %s: %w", unit, err)
+	}
+	after, err := m.Unit(ctx, unit)
+	switch {
+	case err != nil:
+		return fmt.Errorf("restart of %s: %w", unit, err)
+	case after.Invocation == before.Invocation:
+		return fmt.Errorf("restart of %s: systemd did not start it; the unit is %s", unit, after)
+	case after.Active == "failed":
+		return fmt.Errorf("restart of %s: failed; the unit is %s", unit, after)
+	}
+	return nil
+}
+
+// State returns the state of the whole system: running, starting, degraded, …
+func (Systemd) State(ctx context.Context) (state string, err error) {
+	err = manager.property(ctx, "SystemState", &state)
+	return state, err
+}
+
+// Failed returns the names of the units that have failed.
+func (Systemd) Failed(ctx context.Context) (names []string, err error) {
+	var units []systemd.UnitStatus
+	err = manager.ask(ctx, manager.iface+".ListUnitsFiltered", []any{[]string{"failed"}}, &units)
+	for _, u := range units {
+		names = append(names, u.Name)
+	}
+	return names, err
+}
+
+// SoftReboots returns the number of soft reboots since the boot. It is -1 if there is no
+// service manager, or one that does not count them: systemd before 256.
+func (Systemd) SoftReboots(ctx context.Context) (int64, error) {
+	var count uint32
+	err := manager.property(ctx, "SoftRebootsCount", &count)
+	if IsRefused(err, "org.freedesktop.DBus.Error.UnknownProperty", UnknownMethod, UnknownObject, InvalidArgs, NoService) {
+		return -1, nil
+	}
+	return int64(count), err
+}
+
+// Started returns when the service manager started, by the monotonic clock. In a container that is the
+// start of the container; the kernel would report the boot of the host.
+func (Systemd) Started(ctx context.Context) (time.Duration, error) {
+	var micros uint64
+	err := manager.property(ctx, "UserspaceTimestampMonotonic", &micros)
+	return time.Duration(micros) * time.Microsecond, err
+}
+
+var unitTypes = []string{".service", ".socket", ".target", ".device", ".mount", ".automount", ".swap", ".timer", ".path", ".slice", ".scope"}
+
+// UnitName returns the full name of a unit: nginx is nginx.service.
+func UnitName(name string) string {
+	if slices.ContainsFunc(unitTypes, func(t string) bool { return strings.HasSuffix(name, t) }) {
+		return name
+	}
+	return name + ".service"
+}

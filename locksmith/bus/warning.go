@@ -1,0 +1,71 @@
+package bus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+)
+
+// ErrScheduled says that another shutdown is scheduled.
+var ErrScheduled = errors.New("another shutdown is scheduled")
+
+// Warn asks logind to tell all logged-in users when the machine will reboot, and why. logind tells them at once if the
+// reboot is less than 15 minutes ahead.
+//
+// logind only announces scheduled shutdowns. So Warn schedules one as a dry run, and cancels it at once: a restarted
+// logind would remember the shutdown, but not that it was a dry run, and would execute it.
+//
+// If another shutdown is scheduled, Warn changes nothing and returns ErrScheduled.
+func (l Logind) Warn(ctx context.Context, why string, at time.Time) error {
+	return l.announce(ctx, why, at, true)
+}
+
+// Unwarn tells all logged-in users that the reboot at that time is cancelled. If another shutdown is scheduled, it
+// tells them nothing.
+func (l Logind) Unwarn(ctx context.Context, at time.Time) error {
+	if err := l.announce(ctx, "", at, false); !errors.Is(err, ErrScheduled) {
+		return err
+	}
+	return nil
+}
+
+// announce schedules a dry run and cancels it. With isOn logind announces the schedule, otherwise the cancellation.
+func (l Logind) announce(ctx context.Context, text string, at time.Time, isOn bool) error {
+	kind, scheduled, err := l.Scheduled(ctx)
+	if err != nil {
+		return err
+	}
+	if kind != "" && scheduled.UnixMicro() != at.UnixMicro() { // otherwise an earlier attempt could not cancel its dry run
+		return fmt.Errorf("logind: %w: %s at %s", ErrScheduled, kind, scheduled.UTC().Format(time.DateTime+"Z"))
+	}
+	// The wall message lasts until logind is restarted.
+	setWall := func(ctx context.Context, enable bool) error { return l.ask(ctx, "SetWallMessage", []any{text, enable}) }
+	if err := setWall(ctx, isOn); err != nil {
+		return err
+	}
+	err = l.ask(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), questionTimeout) // even if the caller's ctx has ended
+	defer cancel()
+	return errors.Join(err,
+		setWall(ctx, !isOn),
+		l.ask(ctx, "CancelScheduledShutdown", nil, new(bool)),
+		setWall(ctx, true)) // for later shutdowns
+}
+
+// Scheduled returns the shutdown that shutdown(8) or Warn has scheduled: its kind (reboot, poweroff, halt, …) and its
+// time, or "" if there is none. A request for a reboot ends any scheduled shutdown.
+func (l Logind) Scheduled(ctx context.Context) (kind string, at time.Time, err error) {
+	var scheduled struct { // (st)
+		Kind string
+		At   uint64 // µs since 1970
+	}
+	if err := logind.property(ctx, "ScheduledShutdown", &scheduled); err != nil {
+		return "", time.Time{}, err
+	}
+	if scheduled.Kind == "" || scheduled.At == 0 || scheduled.At == math.MaxUint64 { // after a cancelled reboot, logind keeps the kind
+		return "", time.Time{}, nil
+	}
+	return scheduled.Kind, time.UnixMicro(int64(scheduled.At)), nil
+}

@@ -1,0 +1,91 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+// needrestart asks needrestart(1) only about the kernel: restarts of services fix
+// everything else that it reports.
+type needrestart struct {
+	log   *slog.Logger
+	last  kernel    // the last answer; empty at first
+	since time.Time // when that answer was requested
+}
+
+// freshness is how long an answer is reused. A run reads every kernel image of the
+// machine, and the agent checks every few seconds.
+const freshness = time.Minute
+
+// Wanted returns what needrestart reported, at most a minute ago. If needrestart does not
+// know the expected kernel, there is neither a request nor an error. In a container, where
+// it reports nothing about the kernel, there is an error.
+func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
+	if n.last.status != "" && time.Since(n.since) < freshness {
+		return Request{Why: n.last.why()}, nil
+	}
+	asked := time.Now()
+	r, err := run(ctx, []string{"needrestart", "-b", "-k"}) // batch mode, which restarts nothing; only the kernel
+	if err := cmp.Or(err, r.ExitError()); err != nil {
+		return Request{}, err
+	}
+	k, err := parseKernel(r.Stdout)
+	if err != nil {
+		return Request{}, err
+	}
+	if k.status == kernelUnknown && n.last.status != kernelUnknown { // log it once
+		n.log.Warn("needrestart does not know the expected kernel", "running", k.running)
+	}
+	n.last, n.since = k, asked
+	return Request{Why: k.why()}, nil
+}
+
+// Values of NEEDRESTART-KSTA, from needrestart's README.batch.md.
+const (
+	kernelUnknown      = "0"
+	kernelCurrent      = "1"
+	kernelRebuilt      = "2" // another build of the same version is installed
+	kernelOtherVersion = "3"
+)
+
+type kernel struct {
+	status, running, expected string
+}
+
+func parseKernel(out string) (kernel, error) {
+	values := map[string]string{}
+	for line := range strings.Lines(out) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		value = strings.TrimSpace(value)
+		if before := values[key]; key == "NEEDRESTART-KSTA" && before != "" && before != value {
+			return kernel{}, errors.New("NEEDRESTART-KSTA has two values")
+		}
+		values[key] = value
+	}
+	k := kernel{values["NEEDRESTART-KSTA"], values["NEEDRESTART-KCUR"], values["NEEDRESTART-KEXP"]}
+	switch k.status {
+	case kernelUnknown, kernelCurrent, kernelRebuilt, kernelOtherVersion:
+		return k, nil
+	case "":
+		return kernel{}, errors.New("its output has no NEEDRESTART-KSTA")
+	}
+	return kernel{}, fmt.Errorf("NEEDRESTART-KSTA is %s", line.Of(fmt.Sprintf("%q", k.status), maxWhy))
+}
+
+// why returns why this kernel needs a reboot, or "".
+func (k kernel) why() string {
+	switch k.status {
+	case kernelRebuilt:
+		return line.Of(fmt.Sprintf("kernel %s is running, a newer build is installed", k.running), maxWhy)
+	case kernelOtherVersion:
+		return line.Of(fmt.Sprintf("kernel %s is running, %s is installed", k.running, k.expected), maxWhy)
+	}
+	return ""
+}

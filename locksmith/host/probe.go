@@ -1,0 +1,44 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// probe is one blocker or health check, with its answer.
+type probe struct {
+	name string
+	ask  func(context.Context) (found []string, err error)
+
+	found []string
+	err   error
+}
+
+type probes []probe
+
+func (all *probes) add(name string, ask func(context.Context) ([]string, error)) {
+	*all = append(*all, probe{name: name, ask: ask})
+}
+
+// run asks the probes, several at once, and each for at most timeout.
+func (all probes) run(ctx context.Context, atOnce int, timeout time.Duration) {
+	var asking errgroup.Group
+	asking.SetLimit(atOnce)
+	for i := range all {
+		asking.Go(func() error {
+			ctx, cancel := within(ctx, timeout)
+			defer cancel()
+			all[i].found, all[i].err = all[i].ask(ctx)
+			return nil
+		})
+	}
+	asking.Wait()
+}
+
+// within is context.WithTimeout with a cause that names the timeout.
+func within(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w after %v", context.DeadlineExceeded, timeout))
+}

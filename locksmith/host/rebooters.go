@@ -1,0 +1,55 @@
+package host
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// rebooter is a program that installs updates and can then reboot the machine.
+type rebooter struct {
+	name    string
+	files   string         // pattern of its files; the last value in them counts
+	setting *regexp.Regexp // finds the value in a line
+	reboots string         // values with which it reboots, separated by blanks
+	instead string         // the line that prevents it
+}
+
+// OtherRebooters returns, for people, which other programs are set to reboot the machine after updates. They need no slot,
+// and schedule the reboot only shortly before it. root replaces /, for tests.
+func OtherRebooters(root string) (notes []string) {
+	for _, r := range []rebooter{
+		{"unattended-upgrades", "etc/apt/apt.conf.d/*", regexp.MustCompile(`^\s*(?:Unattended-Upgrade::)?Automatic-Reboot\s+"?(\w+)`),
+			"true yes on 1 with enable", `Unattended-Upgrade::Automatic-Reboot "false";`},
+		{"dnf-automatic", "etc/dnf/automatic.conf", regexp.MustCompile(`^\s*reboot\s*=\s*(\S+)`), "when-needed when-changed", "reboot = never"},
+	} {
+		if place := r.find(root); place != "" {
+			notes = append(notes, fmt.Sprintf("%s may reboot this machine without a slot: write %s in %s", r.name, r.instead, place))
+		}
+	}
+	return notes
+}
+
+// find returns where a program is told to reboot the machine, or "".
+func (r *rebooter) find(root string) (place string) {
+	files, _ := filepath.Glob(filepath.Join(root, r.files)) // the pattern is valid
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			continue // the agent works without the note
+		}
+		for i, line := range strings.Split(string(text), "\n") {
+			value := r.setting.FindStringSubmatch(line)
+			switch {
+			case value == nil:
+			case strings.Contains(" "+r.reboots+" ", " "+strings.ToLower(value[1])+" "):
+				place = fmt.Sprintf("%s:%d", file, i+1)
+			default:
+				place = ""
+			}
+		}
+	}
+	return place
+}

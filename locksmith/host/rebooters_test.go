@@ -1,0 +1,38 @@
+package host
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestOtherRebooters(t *testing.T) {
+	const apt, dnf = "etc/apt/apt.conf.d/", "etc/dnf/automatic.conf"
+	for _, test := range []struct {
+		files map[string]string
+		want  string // "": nobody
+	}{
+		{nil, ""},
+		{map[string]string{apt + "50unattended-upgrades": "//Unattended-Upgrade::Automatic-Reboot \"true\";\nUnattended-Upgrade::Automatic-Reboot-Time \"02:00\";\n"}, ""},
+		{map[string]string{apt + "50unattended-upgrades": "// when\nUnattended-Upgrade::Automatic-Reboot \"true\";\n"}, "unattended-upgrades may reboot this machine without a slot: write Unattended-Upgrade::Automatic-Reboot \"false\"; in " + apt + "50unattended-upgrades:2"},
+		{map[string]string{apt + "50": "Unattended-Upgrade {\n  Automatic-Reboot \"1\";\n};\n"}, apt + "50:2"},
+		{map[string]string{apt + "50": "Unattended-Upgrade::Automatic-Reboot \"true\";\n", apt + "60": "Unattended-Upgrade::Automatic-Reboot \"false\";\n"}, ""},
+		{map[string]string{dnf: "[commands]\n# reboot = when-changed\nreboot = never\n"}, ""},
+		{map[string]string{dnf: "[commands]\nreboot = when-needed\n"}, "dnf-automatic may reboot this machine without a slot: write reboot = never in " + dnf + ":2"},
+	} {
+		root := t.TempDir()
+		for name, text := range test.files {
+			if err := os.MkdirAll(filepath.Join(root, filepath.Dir(name)), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got := strings.ReplaceAll(strings.Join(OtherRebooters(root), "\n"), root+"/", "")
+		if test.want == "" && got != "" || !strings.HasSuffix(got, test.want) {
+			t.Errorf("%q: OtherRebooters returned %q, want %q", test.files, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package host
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/fetch"
+)
+
+// StateDir is a directory that survives reboots and that only one agent uses. "" is none: it has no
+// files, and keeps nothing.
+type StateDir string
+
+// DefaultStateDir is that of locksmithd.service. Other programs look there for the machine's boots.
+const DefaultStateDir StateDir = "/var/lib/locksmith"
+
+const maxStateFile = 1 << 20 // bytes
+
+// Path returns the path of a file. Without a directory it is "", which names no file.
+func (d StateDir) Path(name string) string {
+	if d == "" {
+		return ""
+	}
+	return filepath.Join(string(d), name)
+}
+
+// Read returns the content of a file, and when it was written.
+func (d StateDir) Read(name string) ([]byte, time.Time, error) {
+	return fetch.File(d.Path(name), maxStateFile)
+}
+
+// IsDurable reports whether files last beyond the next boot. A machine that boots over the network
+// has /var in memory.
+func (d StateDir) IsDurable() bool {
+	return d != "" && !(strings.HasPrefix(string(d), "/var/") && isInMemory(string(d)))
+}
+
+// Write replaces a file. After a crash it has the old content or the new one.
+func (d StateDir) Write(name, content string) error {
+	if d == "" {
+		return nil
+	}
+	f, err := os.OpenFile(d.Path(name)+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(content)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), d.Path(name)); err != nil {
+		return err
+	}
+	dir, err := os.Open(string(d)) // contains the name, so it needs a sync too
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

@@ -1,0 +1,16 @@
+//go:build !linux
+
+package host
+
+import (
+	"errors"
+	"os"
+	"time"
+)
+
+func isInMemory(string) bool { return false }
+
+func monotonic() time.Duration { return 0 }
+
+// TryLock works only on Linux.
+func TryLock(*os.File) error { return errors.ErrUnsupported }

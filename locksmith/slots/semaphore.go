@@ -1,0 +1,169 @@
+package slots
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// Semaphores presents the slots of each group as the semaphore that the locksmith of CoreOS and
+// Flatcar keeps in a node of etcd's v2 API. It translates each swap of that value into its meaning:
+// a slot taken, a slot released, or a new limit. So the machines of both programs share the same
+// slots and rules. The group "" is DefaultGroup. The methods may be called concurrently.
+type Semaphores struct {
+	Client *clientv3.Client // only its KV is used
+}
+
+const (
+	// SemaphoreKeys is the prefix of all keys whose changes may change a semaphore.
+	SemaphoreKeys = DefaultPrefix + "/slots/"
+	// takenByV2 marks the slots that were taken through the v2 API, and the history of those released through it.
+	takenByV2   = "locksmith-v2"
+	mostSwapped = 60 // holders that one swap adds and removes: an etcd transaction has room for 128 operations
+)
+
+type semaphore struct {
+	Free    int      `json:"semaphore"` // negative: the limit was lowered below the number of holders
+	Max     int      `json:"max"`
+	Holders []string `json:"holders"` // machine ids in byte order, each once
+}
+
+// Read returns the value of a group's semaphore and the index of its last change. A paused group
+// has no free slots.
+func (s Semaphores) Read(ctx context.Context, group string) (value string, index int64, err error) {
+	g, err := NewGroup(s.Client, DefaultPrefix, cmp.Or(group, DefaultGroup))
+	if err != nil {
+		return "", 0, err
+	}
+	v, index, err := g.readIndexed(ctx, g.HoldersPrefix())
+	if err != nil {
+		return "", 0, err
+	}
+	state := v.state(g.group)
+	shown := semaphore{Free: state.Available, Max: state.Max, Holders: []string{}}
+	if state.Pause != nil {
+		shown.Free = 0
+	}
+	for _, r := range state.Holders {
+		shown.Holders = append(shown.Holders, r.ID)
+	}
+	b, err := json.Marshal(shown)
+	return string(b), index, err
+}
+
+// readIndexed reads a view, and the revision of the last change to the group's holders, policy or
+// standing, or to the terms of the cluster; 1 if there was none. The transaction that adds or removes
+// a holder also writes to the history.
+func (g *Group) readIndexed(ctx context.Context, holders string) (v *Snapshot, index int64, err error) {
+	v, err = repeat(ctx, &g.Scope, "look for changes", func(ctx context.Context) (*Snapshot, error) {
+		return g.view(ctx, holders, g.newest(1, clientv3.WithKeysOnly()))
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	return v, slices.Max(slices.AppendSeq([]int64{1}, maps.Values(v.modified))), nil
+}
+
+// Groups returns the groups whose semaphores differ from a new one or cannot be read.
+func (s Semaphores) Groups(ctx context.Context) (groups []string, err error) {
+	fleet, err := NewFleet(s.Client, DefaultPrefix).Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range fleet.States() {
+		if len(g.Holders) > 0 || g.Max != DefaultMax || fleet.Stops(g.Group) != nil {
+			groups = append(groups, g.Group)
+		}
+	}
+	if i := slices.Index(groups, DefaultGroup); i >= 0 {
+		groups[i] = ""
+	}
+	return groups, nil
+}
+
+// Swap changes a group to a value, completely or not at all, if its semaphore has not changed since
+// an index; 0 allows any changes. It returns the new index, or else a refusal: the value is invalid,
+// the semaphore has changed, or a slot is not granted. After an error the swap may have taken place.
+func (s Semaphores) Swap(ctx context.Context, group string, index int64, value string) (changed int64, refusal string, err error) {
+	to, invalid := parseSemaphore(value)
+	g, unnamed := NewGroup(s.Client, DefaultPrefix, cmp.Or(group, DefaultGroup))
+	if err := cmp.Or(invalid, unnamed, (&Policy{Max: &to.Max}).Validate()); err != nil {
+		return 0, err.Error(), nil
+	}
+	for {
+		v, changed, err := g.readIndexed(ctx, g.allHolders())
+		if err != nil {
+			return 0, "", err
+		}
+		if index != 0 && index != changed {
+			return 0, fmt.Sprintf("[%d != %d]", index, changed), nil
+		}
+		ops, refused := g.swap(v, to, time.Now())
+		if refused != nil {
+			return 0, refused.Error(), nil
+		}
+		if len(ops) == 0 {
+			return changed, "", nil
+		}
+		conditions := append(g.asDecided(v), clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
+		t := &try{client: g.client}
+		if done, err := t.commit(ctx, conditions, ops...); done || err != nil {
+			g.trim(ctx)
+			return t.wrote, "", err
+		}
+	}
+}
+
+func parseSemaphore(value string) (s semaphore, err error) {
+	if err := json.Unmarshal([]byte(value), &s); err != nil {
+		return s, fmt.Errorf("the value is not a semaphore: %w", err)
+	}
+	for i, id := range s.Holders {
+		if slices.Contains(s.Holders[:i], id) {
+			return s, fmt.Errorf("%q already holds a slot", id)
+		}
+	}
+	return s, nil
+}
+
+// swap returns the writes that change the group from v. Machines that stay keep their records. New
+// holders get their slots by the rules of [Group.Acquire].
+func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.Op, refused error) {
+	own, rules := v.group(g.group), v.Rules(g.group)
+	rules.Group.Max = &to.Max
+	if to.Free < 0 {
+		rules.Group.Max = new(max(to.Max, len(to.Holders)))
+	}
+	var down []Record
+	for _, r := range v.Holders() {
+		if r.Group != g.group || slices.Contains(to.Holders, r.ID) {
+			down = append(down, r)
+			continue
+		}
+		ops = append(ops, clientv3.OpDelete(g.holderKey(r.ID)), g.noteOf(r, Unlocked, takenByV2, "released through the v2 API", now))
+	}
+	for _, id := range to.Holders {
+		if _, holds := HolderOf(own.Holders, id); holds {
+			continue
+		}
+		want := Record{ID: id, Group: g.group, TakenBy: takenByV2, Reason: "taken through the v2 API", Phase: Held, Since: now.UTC(), PhaseSince: now.UTC()}
+		if err := cmp.Or(want.Check(), rules.Refuses(down, want)); err != nil {
+			return nil, err
+		}
+		down, ops = append(down, want), append(ops, g.grants(want)...)
+	}
+	if len(ops) > 2*mostSwapped {
+		return nil, refuse(RefusedQueue, "%d slots change at once, at most %d may", len(ops)/2, mostSwapped)
+	}
+	if policy := own.Policy; to.Max != policy.MaxOr(DefaultMax) {
+		policy.Max = &to.Max
+		ops = append(ops, putJSON(g.policyKey(), policy))
+	}
+	return ops, nil
+}
