@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/coordd/coordd/proto/coordv1"
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
@@ -163,146 +161,13 @@ type Decoded struct {
 
 // DecodeCommand returns the request in a command. It may alias the command's bytes.
 func DecodeCommand(command *Command) (proto.Message, error) {
-	req := newRequest(command.GetKind())
-	if req == nil {
+	newRequest := requests[command.GetKind()]
+	if newRequest == nil {
 		return nil, fmt.Errorf("%w: command of kind %d", ErrMalformed, command.GetKind())
 	}
+	req := newRequest()
 	if err := proto.Unmarshal(command.GetRequest(), req); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrMalformed, command.GetKind(), err)
 	}
 	return req, nil
-}
-
-func kindOf(req proto.Message) Kind {
-	switch req.(type) {
-	case *etcdserverpb.PutRequest:
-		return Kind_KIND_PUT
-	case *etcdserverpb.DeleteRangeRequest:
-		return Kind_KIND_DELETE_RANGE
-	case *etcdserverpb.TxnRequest:
-		return Kind_KIND_TXN
-	case *etcdserverpb.CompactionRequest:
-		return Kind_KIND_COMPACTION
-	case *etcdserverpb.LeaseGrantRequest:
-		return Kind_KIND_LEASE_GRANT
-	case *etcdserverpb.LeaseRevokeRequest:
-		return Kind_KIND_LEASE_REVOKE
-	case *LeaseExpireRequest:
-		return Kind_KIND_LEASE_EXPIRE
-	case *LeaseCheckpointRequest:
-		return Kind_KIND_LEASE_CHECKPOINT
-	case *etcdserverpb.AlarmRequest:
-		return Kind_KIND_ALARM
-	case *UserRequest, *Decoded:
-		return Kind_KIND_USER_REQUEST
-	case *EpochRaiseRequest:
-		return Kind_KIND_EPOCH_RAISE
-	case *coordv1.KeepRequest:
-		return Kind_KIND_KEEP
-	case *LimitRequest:
-		return Kind_KIND_LIMIT
-	case *MemberPublishRequest:
-		return Kind_KIND_MEMBER_PUBLISH
-	case *etcdserverpb.MemberUpdateRequest:
-		return Kind_KIND_MEMBER_UPDATE
-	case *MemberAddRequest:
-		return Kind_KIND_MEMBER_ADD
-	case *etcdserverpb.MemberRemoveRequest:
-		return Kind_KIND_MEMBER_REMOVE
-	case *etcdserverpb.MemberPromoteRequest:
-		return Kind_KIND_MEMBER_PROMOTE
-	case *etcdserverpb.AuthEnableRequest:
-		return Kind_KIND_AUTH_ENABLE
-	case *etcdserverpb.AuthDisableRequest:
-		return Kind_KIND_AUTH_DISABLE
-	case *etcdserverpb.AuthUserAddRequest:
-		return Kind_KIND_AUTH_USER_ADD
-	case *etcdserverpb.AuthUserDeleteRequest:
-		return Kind_KIND_AUTH_USER_DELETE
-	case *etcdserverpb.AuthUserChangePasswordRequest:
-		return Kind_KIND_AUTH_USER_CHANGE_PASSWORD
-	case *etcdserverpb.AuthUserGrantRoleRequest:
-		return Kind_KIND_AUTH_USER_GRANT_ROLE
-	case *etcdserverpb.AuthUserRevokeRoleRequest:
-		return Kind_KIND_AUTH_USER_REVOKE_ROLE
-	case *etcdserverpb.AuthRoleAddRequest:
-		return Kind_KIND_AUTH_ROLE_ADD
-	case *etcdserverpb.AuthRoleDeleteRequest:
-		return Kind_KIND_AUTH_ROLE_DELETE
-	case *etcdserverpb.AuthRoleGrantPermissionRequest:
-		return Kind_KIND_AUTH_ROLE_GRANT_PERMISSION
-	case *etcdserverpb.AuthRoleRevokePermissionRequest:
-		return Kind_KIND_AUTH_ROLE_REVOKE_PERMISSION
-	case *TokenAssignRequest:
-		return Kind_KIND_AUTH_TOKEN_ASSIGN
-	default:
-		return Kind_KIND_UNSPECIFIED
-	}
-}
-
-func newRequest(kind Kind) proto.Message {
-	switch kind {
-	case Kind_KIND_PUT:
-		return new(etcdserverpb.PutRequest)
-	case Kind_KIND_DELETE_RANGE:
-		return new(etcdserverpb.DeleteRangeRequest)
-	case Kind_KIND_TXN:
-		return new(etcdserverpb.TxnRequest)
-	case Kind_KIND_COMPACTION:
-		return new(etcdserverpb.CompactionRequest)
-	case Kind_KIND_LEASE_GRANT:
-		return new(etcdserverpb.LeaseGrantRequest)
-	case Kind_KIND_LEASE_REVOKE:
-		return new(etcdserverpb.LeaseRevokeRequest)
-	case Kind_KIND_LEASE_EXPIRE:
-		return new(LeaseExpireRequest)
-	case Kind_KIND_LEASE_CHECKPOINT:
-		return new(LeaseCheckpointRequest)
-	case Kind_KIND_ALARM:
-		return new(etcdserverpb.AlarmRequest)
-	case Kind_KIND_USER_REQUEST:
-		return new(UserRequest)
-	case Kind_KIND_EPOCH_RAISE:
-		return new(EpochRaiseRequest)
-	case Kind_KIND_KEEP:
-		return new(coordv1.KeepRequest)
-	case Kind_KIND_LIMIT:
-		return new(LimitRequest)
-	case Kind_KIND_MEMBER_PUBLISH:
-		return new(MemberPublishRequest)
-	case Kind_KIND_MEMBER_UPDATE:
-		return new(etcdserverpb.MemberUpdateRequest)
-	case Kind_KIND_MEMBER_ADD:
-		return new(MemberAddRequest)
-	case Kind_KIND_MEMBER_REMOVE:
-		return new(etcdserverpb.MemberRemoveRequest)
-	case Kind_KIND_MEMBER_PROMOTE:
-		return new(etcdserverpb.MemberPromoteRequest)
-	case Kind_KIND_AUTH_ENABLE:
-		return new(etcdserverpb.AuthEnableRequest)
-	case Kind_KIND_AUTH_DISABLE:
-		return new(etcdserverpb.AuthDisableRequest)
-	case Kind_KIND_AUTH_USER_ADD:
-		return new(etcdserverpb.AuthUserAddRequest)
-	case Kind_KIND_AUTH_USER_DELETE:
-		return new(etcdserverpb.AuthUserDeleteRequest)
-	case Kind_KIND_AUTH_USER_CHANGE_PASSWORD:
-		return new(etcdserverpb.AuthUserChangePasswordRequest)
-	case Kind_KIND_AUTH_USER_GRANT_ROLE:
-		return new(etcdserverpb.AuthUserGrantRoleRequest)
-	case Kind_KIND_AUTH_USER_REVOKE_ROLE:
-		return new(etcdserverpb.AuthUserRevokeRoleRequest)
-	case Kind_KIND_AUTH_ROLE_ADD:
-		return new(etcdserverpb.AuthRoleAddRequest)
-	case Kind_KIND_AUTH_ROLE_DELETE:
-		return new(etcdserverpb.AuthRoleDeleteRequest)
-	case Kind_KIND_AUTH_ROLE_GRANT_PERMISSION:
-		return new(etcdserverpb.AuthRoleGrantPermissionRequest)
-	case Kind_KIND_AUTH_ROLE_REVOKE_PERMISSION:
-		return new(etcdserverpb.AuthRoleRevokePermissionRequest)
-	case Kind_KIND_AUTH_TOKEN_ASSIGN:
-		return new(TokenAssignRequest)
-	default:
-		return nil
-	}
 }
