@@ -4,13 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
-	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
@@ -21,8 +23,15 @@ import (
 type Users struct {
 	Enabled  bool
 	Revision uint64
-	Users    map[string]*authpb.User
+	Users    map[string]User
 	Roles    map[string][]*authpb.Permission
+}
+
+// User is a user of a Model. Its roles are sorted, and replaced, never changed.
+type User struct {
+	Password   string
+	NoPassword bool
+	Roles      []string
 }
 
 // admit unwraps a user's request and returns an error if the user may not make it.
@@ -42,16 +51,17 @@ func (m *Model) admit(req proto.Message) (proto.Message, error) {
 	if !m.Users.Enabled {
 		return req, nil
 	}
+	known := when(id == auth.Identity{}, auth.ErrUserEmpty)
 	switch r := req.(type) {
 	case *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest:
 		return req, m.mayAccess(id, req)
 	case *pb.LeaseGrantRequest:
-		return req, known(id)
+		return req, known
 	case *pb.LeaseRevokeRequest:
-		return req, cmp.Or(known(id), m.mayLease(id, r.ID))
+		return req, cmp.Or(known, m.mayLease(id, r.ID))
 	case *pb.AlarmRequest:
 		if ok && r.Action == pb.AlarmRequest_GET {
-			return req, known(id)
+			return req, known
 		}
 	case *pb.CompactionRequest, *coordpb.EpochRaiseRequest, *coordpb.LeaseExpireRequest, *coordpb.LeaseCheckpointRequest,
 		*coordpb.MemberPublishRequest, *coordpb.MemberAddRequest,
@@ -65,73 +75,40 @@ func (m *Model) admit(req proto.Message) (proto.Message, error) {
 	return req, m.mayAll(id)
 }
 
-func known(id auth.Identity) error {
-	if id == (auth.Identity{}) {
-		return auth.ErrUserEmpty
-	}
-	return nil
-}
-
 func (m *Model) mayAll(id auth.Identity) error {
-	u := m.Users.Users[id.User]
-	switch {
-	case id.User == "":
-		return auth.ErrUserEmpty
-	case u == nil:
-		return auth.ErrUserNotFound
-	case !slices.Contains(u.Roles, "root"):
-		return auth.ErrDenied
-	}
-	return nil
+	u, exists := m.Users.Users[id.User]
+	return cmp.Or(when(id.User == "", auth.ErrUserEmpty), when(!exists, auth.ErrUserNotFound), when(!slices.Contains(u.Roles, "root"), auth.ErrDenied))
 }
 
 // may checks whether the user's permissions together cover the range from key to end.
 func (m *Model) may(id auth.Identity, write bool, key, end []byte) error {
-	switch {
-	case id.Revision == 0:
-		return auth.ErrUserEmpty
-	case id.Revision < m.Users.Revision:
-		return auth.ErrOldRevision
-	case m.mayAll(id) == nil:
-		return nil
-	}
-	at := string(key)
-	for extended := true; extended; {
-		extended = false
-		for _, role := range m.Users.Users[id.User].GetRoles() {
-			for _, p := range m.Users.Roles[role] {
-				permitted := p.PermType == authpb.Permission_READWRITE || write == (p.PermType == authpb.Permission_WRITE)
-				if !permitted || !Within(at, p.Key, p.RangeEnd) {
-					continue
-				}
-				switch {
-				case len(p.RangeEnd) == 0:
-					at = string(p.Key) + "\x00"
-				case string(p.RangeEnd) == "\x00":
-					return nil
-				default:
-					at = string(p.RangeEnd)
-				}
-				extended = true
-				if string(end) != "\x00" && at >= string(end) {
-					return nil
-				}
+	var granted []*authpb.Permission
+	for _, role := range m.Users.Users[id.User].Roles {
+		for _, p := range m.Users.Roles[role] {
+			if p.PermType == authpb.Permission_READWRITE || write == (p.PermType == authpb.Permission_WRITE) {
+				granted = append(granted, p)
 			}
 		}
 	}
-	return auth.ErrDenied
-}
-
-func (m *Model) mayLease(id auth.Identity, lease int64) error {
-	if m.mayAll(id) == nil {
-		return nil
-	}
-	for _, key := range m.LeaseKeys(lease) {
-		if err := m.may(id, true, []byte(key), nil); err != nil {
-			return err
+	// If a key of the range is not covered, the first such key is the start of the range or the end of a permission.
+	candidates := []string{string(key)}
+	for _, p := range granted {
+		if after := cmp.Or(string(p.RangeEnd), string(p.Key)+"\x00"); within(after, key, end) {
+			candidates = append(candidates, after)
 		}
 	}
-	return nil
+	gap := slices.ContainsFunc(candidates, func(key string) bool {
+		return !slices.ContainsFunc(granted, func(p *authpb.Permission) bool { return within(key, p.Key, p.RangeEnd) })
+	})
+	return cmp.Or(when(id.Revision == 0, auth.ErrUserEmpty), when(id.Revision < m.Users.Revision, auth.ErrOldRevision),
+		when(gap && m.mayAll(id) != nil, auth.ErrDenied))
+}
+
+func (m *Model) mayLease(id auth.Identity, lease int64) (err error) {
+	for _, key := range m.leaseKeys(lease) {
+		err = cmp.Or(err, m.may(id, true, []byte(key), nil))
+	}
+	return when(m.mayAll(id) != nil, err)
 }
 
 // mayAccess checks the permissions for all keys that a request may read or write.
@@ -140,18 +117,9 @@ func (m *Model) mayAccess(id auth.Identity, req proto.Message) (err error) {
 	case *pb.RangeRequest:
 		return m.may(id, false, r.Key, r.RangeEnd)
 	case *pb.PutRequest:
-		err = m.may(id, true, r.Key, nil)
-		if r.Lease != 0 {
-			err = cmp.Or(err, m.mayLease(id, r.Lease))
-		}
-		if r.PrevKv {
-			err = cmp.Or(err, m.may(id, false, r.Key, nil))
-		}
+		return cmp.Or(m.may(id, true, r.Key, nil), when(r.Lease != 0, m.mayLease(id, r.Lease)), when(r.PrevKv, m.may(id, false, r.Key, nil)))
 	case *pb.DeleteRangeRequest:
-		err = m.may(id, true, r.Key, r.RangeEnd)
-		if r.PrevKv {
-			err = cmp.Or(err, m.may(id, false, r.Key, r.RangeEnd))
-		}
+		return cmp.Or(m.may(id, true, r.Key, r.RangeEnd), when(r.PrevKv, m.may(id, false, r.Key, r.RangeEnd)))
 	case *pb.TxnRequest:
 		for _, c := range r.Compare {
 			err = cmp.Or(err, m.may(id, false, c.Key, c.RangeEnd))
@@ -163,296 +131,132 @@ func (m *Model) mayAccess(id auth.Identity, req proto.Message) (err error) {
 	return err
 }
 
-// changeUsers applies a command of the Auth service.
-func (m *Model) changeUsers(req proto.Message) (response proto.Message, err error) {
-	before := m.Users.Revision
-	m.Users.Revision++
+// changeUsers applies a command of the Auth service. Apply undoes it if it fails.
+func (m *Model) changeUsers(req proto.Message) (_ proto.Message, err error) {
+	u := &m.Users
+	u.Users, u.Roles = maps.Clone(u.Users), maps.Clone(u.Roles)
 	switch r := req.(type) {
 	case *pb.AuthEnableRequest:
-		m.Users.Revision = before
-		response, err = &pb.AuthEnableResponse{Header: m.header()}, m.enable()
+		root, exists := u.Users["root"]
+		err = cmp.Or(when(!exists, auth.ErrNoRootUser), when(!slices.Contains(root.Roles, "root"), auth.ErrNoRootRole))
+		u.Enabled = true
 	case *pb.AuthDisableRequest:
-		if !m.Users.Enabled {
-			m.Users.Revision = before
+		if u.Enabled {
+			u.Revision++
 		}
-		m.Users.Enabled = false
-		response = &pb.AuthDisableResponse{Header: m.header()}
+		u.Enabled = false
 	case *pb.AuthUserAddRequest:
-		response, err = &pb.AuthUserAddResponse{Header: m.header()}, m.addUser(r)
+		_, exists := u.Users[r.Name]
+		u.Users[r.Name] = User{NoPassword: r.Options.GetNoPassword()}
+		err = cmp.Or(when(r.Name == "", auth.ErrUserEmpty), when(exists, auth.ErrUserExists), u.setPassword(r.Name, r.HashedPassword))
 	case *pb.AuthUserDeleteRequest:
-		response, err = &pb.AuthUserDeleteResponse{Header: m.header()}, m.deleteUser(r.Name)
+		err = cmp.Or(u.protect(r.Name), u.findUser(r.Name))
+		delete(u.Users, r.Name)
+		u.Revision++
 	case *pb.AuthUserChangePasswordRequest:
-		response, err = &pb.AuthUserChangePasswordResponse{Header: m.header()}, m.changePassword(r)
+		err = cmp.Or(u.findUser(r.Name), u.setPassword(r.Name, r.HashedPassword))
 	case *pb.AuthUserGrantRoleRequest:
-		if slices.Contains(m.Users.Users[r.User].GetRoles(), r.Role) {
-			m.Users.Revision = before
+		err = cmp.Or(u.findUser(r.User), when(r.Role != "root", u.findRole(r.Role)))
+		if u.setRole(r.User, r.Role, true) {
+			u.Revision++
 		}
-		response, err = &pb.AuthUserGrantRoleResponse{Header: m.header()}, m.grantRole(r.User, r.Role)
 	case *pb.AuthUserRevokeRoleRequest:
-		response, err = &pb.AuthUserRevokeRoleResponse{Header: m.header()}, m.revokeRole(r.Name, r.Role)
-	case *pb.AuthRoleAddRequest:
-		response, err = &pb.AuthRoleAddResponse{Header: m.header()}, m.addRole(r.Name)
-	case *pb.AuthRoleDeleteRequest:
-		response, err = &pb.AuthRoleDeleteResponse{Header: m.header()}, m.deleteRole(r.Role)
-	case *pb.AuthRoleGrantPermissionRequest:
-		response, err = &pb.AuthRoleGrantPermissionResponse{Header: m.header()}, m.grantPermission(r.Name, r.Perm)
-	case *pb.AuthRoleRevokePermissionRequest:
-		response, err = &pb.AuthRoleRevokePermissionResponse{Header: m.header()}, m.revokePermission(r)
+		err = cmp.Or(when(r.Role == "root", u.protect(r.Name)), u.findUser(r.Name))
+		err = cmp.Or(err, when(!u.setRole(r.Name, r.Role, false), auth.ErrRoleNotGranted))
+		u.Revision++
 	default:
-		return nil, kvcore.ErrMalformed
+		err = u.changeRoles(req)
+		u.Revision++
 	}
-	return response, err
+	if err != nil {
+		return nil, err
+	}
+	return m.responseTo(req)
 }
 
-func (m *Model) enable() error {
-	u := m.Users.Users["root"]
-	switch {
-	case m.Users.Enabled:
-		return nil
-	case u == nil:
-		return auth.ErrNoRootUser
-	case !slices.Contains(u.Roles, "root"):
-		return auth.ErrNoRootRole
+func (u *Users) changeRoles(req proto.Message) (err error) {
+	switch r := req.(type) {
+	case *pb.AuthRoleAddRequest:
+		err = cmp.Or(when(r.Name == "", auth.ErrRoleEmpty), when(u.findRole(r.Name) == nil, auth.ErrRoleExists))
+		u.Roles[r.Name] = nil
+	case *pb.AuthRoleDeleteRequest:
+		err = cmp.Or(u.protect(r.Role), u.findRole(r.Role))
+		delete(u.Roles, r.Role)
+		for name := range u.Users {
+			u.setRole(name, r.Role, false)
+		}
+	case *pb.AuthRoleGrantPermissionRequest:
+		key, end := r.Perm.GetKey(), r.Perm.GetRangeEnd()
+		isRange := len(key) > 0 && within(string(key), key, end)
+		err = cmp.Or(when(r.Perm == nil, auth.ErrPermissionNotGiven), when(!isRange, auth.ErrInvalidManagement), u.findRole(r.Name))
+		all := slices.Clone(u.Roles[r.Name])
+		if i := slices.IndexFunc(all, hasRange(key, end)); i >= 0 {
+			all[i] = r.Perm
+		} else {
+			all = append(all, r.Perm)
+		}
+		slices.SortStableFunc(all, func(a, b *authpb.Permission) int { return bytes.Compare(a.GetKey(), b.GetKey()) })
+		u.Roles[r.Name] = all
+	case *pb.AuthRoleRevokePermissionRequest:
+		left := slices.DeleteFunc(slices.Clone(u.Roles[r.Role]), hasRange(r.Key, r.RangeEnd))
+		err = cmp.Or(u.findRole(r.Role), when(len(left) == len(u.Roles[r.Role]), auth.ErrPermissionNotGranted))
+		u.Roles[r.Role] = left
+	default:
+		err = kvcore.ErrMalformed
 	}
-	m.Users.Enabled = true
-	return nil
+	return err
 }
 
-func (m *Model) addUser(r *pb.AuthUserAddRequest) error {
-	password, err := base64.StdEncoding.DecodeString(r.HashedPassword)
-	switch {
-	case r.Name == "":
-		return auth.ErrUserEmpty
-	case m.Users.Users[r.Name] != nil:
-		return auth.ErrUserExists
-	case r.Options.GetNoPassword():
-		password = nil
-	case err != nil:
-		return auth.ErrNoPasswordUser
-	}
-	m.Users.Users[r.Name] = &authpb.User{Name: []byte(r.Name), Password: password, Options: r.Options}
-	return nil
+// protect refuses to remove the user or the role root while they are needed.
+func (u *Users) protect(name string) error {
+	return when(u.Enabled && name == "root", auth.ErrInvalidManagement)
 }
 
-func (m *Model) deleteUser(name string) error {
-	if m.Users.Enabled && name == "root" {
-		return auth.ErrInvalidManagement
-	}
-	if m.Users.Users[name] == nil {
-		return auth.ErrUserNotFound
-	}
-	delete(m.Users.Users, name)
-	return nil
+func (u *Users) findUser(name string) error {
+	_, exists := u.Users[name]
+	return when(!exists, auth.ErrUserNotFound)
 }
 
-func (m *Model) changePassword(r *pb.AuthUserChangePasswordRequest) error {
-	u := m.Users.Users[r.Name]
-	password, err := base64.StdEncoding.DecodeString(r.HashedPassword)
-	switch {
-	case u == nil:
-		return auth.ErrUserNotFound
-	case u.Options.GetNoPassword():
-		return nil
-	case err != nil:
-		return auth.ErrNoPasswordUser
-	}
-	u.Password = password
-	return nil
+func (u *Users) findRole(name string) error {
+	_, exists := u.Roles[name]
+	return when(!exists, auth.ErrRoleNotFound)
 }
 
-func (m *Model) grantRole(user, role string) error {
-	u := m.Users.Users[user]
-	_, exists := m.Users.Roles[role]
-	switch {
-	case u == nil:
-		return auth.ErrUserNotFound
-	case !exists && role != "root":
-		return auth.ErrRoleNotFound
-	case !slices.Contains(u.Roles, role):
-		u.Roles = append(u.Roles, role)
-		slices.Sort(u.Roles)
-	}
-	return nil
+func (u *Users) setPassword(name, hashed string) error {
+	user := u.Users[name]
+	password, err := base64.StdEncoding.DecodeString(hashed)
+	user.Password = string(password)
+	u.Users[name] = user
+	u.Revision++
+	return when(err != nil && !user.NoPassword, auth.ErrNoPasswordUser)
 }
 
-func (m *Model) revokeRole(user, role string) error {
-	u := m.Users.Users[user]
-	switch {
-	case m.Users.Enabled && user == "root" && role == "root":
-		return auth.ErrInvalidManagement
-	case u == nil:
-		return auth.ErrUserNotFound
-	case !slices.Contains(u.Roles, role):
-		return auth.ErrRoleNotGranted
+// setRole grants or revokes a role, and reports whether that is a change.
+func (u *Users) setRole(name, role string, granted bool) bool {
+	user := u.Users[name]
+	had := slices.Contains(user.Roles, role)
+	user.Roles = slices.DeleteFunc(slices.Clone(user.Roles), func(r string) bool { return r == role })
+	if granted {
+		user.Roles = append(user.Roles, role)
+		slices.Sort(user.Roles)
 	}
-	u.Roles = slices.DeleteFunc(u.Roles, func(r string) bool { return r == role })
-	return nil
+	u.Users[name] = user
+	return had != granted
 }
 
-func (m *Model) addRole(name string) error {
-	if name == "" {
-		return auth.ErrRoleEmpty
-	}
-	if _, exists := m.Users.Roles[name]; exists {
-		return auth.ErrRoleExists
-	}
-	m.Users.Roles[name] = nil
-	return nil
-}
-
-func (m *Model) deleteRole(name string) error {
-	if m.Users.Enabled && name == "root" {
-		return auth.ErrInvalidManagement
-	}
-	if _, exists := m.Users.Roles[name]; !exists {
-		return auth.ErrRoleNotFound
-	}
-	delete(m.Users.Roles, name)
-	for _, u := range m.Users.Users {
-		u.Roles = slices.DeleteFunc(u.Roles, func(r string) bool { return r == name })
-	}
-	return nil
-}
-
-func (m *Model) grantPermission(name string, p *authpb.Permission) error {
-	all, exists := m.Users.Roles[name]
-	switch {
-	case p == nil:
-		return auth.ErrPermissionNotGiven
-	case len(p.Key) == 0 || len(p.RangeEnd) > 0 && string(p.RangeEnd) != "\x00" && bytes.Compare(p.Key, p.RangeEnd) >= 0:
-		return auth.ErrInvalidManagement
-	case !exists:
-		return auth.ErrRoleNotFound
-	}
-	if i := slices.IndexFunc(all, isRange(p.Key, p.RangeEnd)); i >= 0 {
-		all[i] = p
-		return nil
-	}
-	all = append(all, p)
-	slices.SortStableFunc(all, func(a, b *authpb.Permission) int { return bytes.Compare(a.Key, b.Key) })
-	m.Users.Roles[name] = all
-	return nil
-}
-
-func (m *Model) revokePermission(r *pb.AuthRoleRevokePermissionRequest) error {
-	all, exists := m.Users.Roles[r.Role]
-	i := slices.IndexFunc(all, isRange(r.Key, r.RangeEnd))
-	switch {
-	case !exists:
-		return auth.ErrRoleNotFound
-	case i < 0:
-		return auth.ErrPermissionNotGranted
-	}
-	m.Users.Roles[r.Role] = slices.Delete(all, i, i+1)
-	return nil
-}
-
-// isRange returns a function that finds the permission for exactly this range.
-func isRange(key, end []byte) func(*authpb.Permission) bool {
+// hasRange returns a function that finds the permission for exactly this range.
+func hasRange(key, end []byte) func(*authpb.Permission) bool {
 	return func(p *authpb.Permission) bool { return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, end) }
 }
 
-// onBehalf makes most commands requests of a user, or few while authentication is disabled.
-func (g *Generator) onBehalf(req proto.Message) proto.Message {
-	switch req.(type) {
-	case *coordpb.LeaseExpireRequest, *coordpb.MemberPublishRequest:
-		return req
-	}
-	if g.IntN(20) < 18 != g.Model.Users.Enabled {
-		return req
-	}
-	user, revision := "root", g.Model.Users.Revision
-	if g.IntN(3) == 0 {
-		user = g.userName()
-	}
-	if g.IntN(20) == 0 {
-		revision--
-	}
-	if r, ok := req.(*coordpb.LimitRequest); ok {
-		r.User, r.AuthRevision = user, revision
-		return r
-	}
-	wrapped, err := coordpb.OnBehalf(user, revision, req)
+// responseTo returns the response to a request that has only a header.
+func (m *Model) responseTo(req proto.Message) (proto.Message, error) {
+	name := strings.TrimSuffix(string(proto.MessageName(req)), "Request") + "Response"
+	kind, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))
 	if err != nil {
-		panic(fmt.Sprintf("kvtest: %v", err))
+		return nil, err
 	}
-	return wrapped
-}
-
-func (g *Generator) userName() string { return []string{"root", "root", "u", "v", ""}[g.IntN(5)] }
-func (g *Generator) roleName() string { return []string{"root", "root", "r", "s", ""}[g.IntN(5)] }
-
-func (g *Generator) hashedPassword() string {
-	if g.IntN(10) == 0 {
-		return "no base64"
-	}
-	return base64.StdEncoding.EncodeToString(g.value())
-}
-
-// userCommand draws a change of users.
-func (g *Generator) userCommand() proto.Message {
-	switch n := g.IntN(22); {
-	case n < 2:
-		return &pb.AuthEnableRequest{}
-	case n < 3:
-		return &pb.AuthDisableRequest{}
-	case n < 6:
-		return &pb.AuthUserAddRequest{
-			Name: g.userName(), HashedPassword: g.hashedPassword(), Options: &authpb.UserAddOptions{NoPassword: g.IntN(4) == 0},
-		}
-	case n < 7:
-		return &pb.AuthUserDeleteRequest{Name: g.userName()}
-	case n < 8:
-		return &pb.AuthUserChangePasswordRequest{Name: g.userName(), HashedPassword: g.hashedPassword()}
-	case n < 12:
-		return &pb.AuthUserGrantRoleRequest{User: g.userName(), Role: g.roleName()}
-	case n < 13:
-		return &pb.AuthUserRevokeRoleRequest{Name: g.userName(), Role: g.roleName()}
-	case n < 15:
-		return &pb.AuthRoleAddRequest{Name: g.roleName()}
-	case n < 16:
-		return &pb.AuthRoleDeleteRequest{Role: g.roleName()}
-	}
-	key := g.key()
-	end := g.end(key)
-	if g.IntN(3) == 0 {
-		role := g.roleName()
-		if all := g.Model.Users.Roles[role]; len(all) > 0 && g.IntN(4) > 0 {
-			p := all[g.IntN(len(all))]
-			key, end = p.Key, p.RangeEnd
-		}
-		return &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}
-	}
-	return &pb.AuthRoleGrantPermissionRequest{Name: g.roleName(), Perm: &authpb.Permission{
-		PermType: authpb.Permission_Type(g.IntN(3)), Key: key, RangeEnd: end,
-	}}
-}
-
-// compareUsers returns an error if the users and roles of the store and the model differ.
-func compareUsers(s *kvcore.Store, m *Model) error {
-	got, want := s.Auth(), &m.Users
-	if got.Enabled() != want.Enabled || got.Revision() != want.Revision {
-		return fmt.Errorf("authentication on %t, revision %d; want %t, %d", got.Enabled(), got.Revision(), want.Enabled, want.Revision)
-	}
-	if users := slices.Sorted(maps.Keys(want.Users)); !slices.Equal(got.Users(), users) {
-		return fmt.Errorf("users %q, want %q", got.Users(), users)
-	}
-	for name, u := range want.Users {
-		if roles, err := got.RolesOf(name); err != nil || !slices.Equal(roles, u.Roles) {
-			return fmt.Errorf("user %q has roles %q, %v; want %q", name, roles, err, u.Roles)
-		}
-		if hash, err := got.PasswordHash(name); err == nil && !bytes.Equal(hash, u.Password) {
-			return fmt.Errorf("user %q has password %x, want %x", name, hash, u.Password)
-		}
-	}
-	if roles := slices.Sorted(maps.Keys(want.Roles)); !slices.Equal(got.Roles(), roles) {
-		return fmt.Errorf("roles %q, want %q", got.Roles(), roles)
-	}
-	for name, permissions := range want.Roles {
-		same := func(a, b *authpb.Permission) bool { return proto.Equal(a, b) }
-		if p, err := got.Permissions(name); name != "root" && (err != nil || !slices.EqualFunc(p, permissions, same)) {
-			return fmt.Errorf("role %q has permissions %v, %v; want %v", name, p, err, permissions)
-		}
-	}
-	return nil
+	response := kind.New()
+	response.Set(kind.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(m.header().ProtoReflect()))
+	return response.Interface(), nil
 }

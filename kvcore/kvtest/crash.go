@@ -8,23 +8,13 @@ import (
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
-// CrashMemory is the Crasher for a store with a backend in memory.
+// CrashMemory closes a store with a backend in memory, and returns that backend as of the last flush.
 func CrashMemory(s *kvcore.Store) (backend.Backend, error) {
 	b, err := copyMemory(s)
 	if err != nil {
 		return nil, err
 	}
 	return b, s.Close()
-}
-
-// CrashBolt returns the Crasher for a store with the bolt file at path.
-func CrashBolt(path string) Crasher {
-	return func(s *kvcore.Store) (backend.Backend, error) {
-		if err := s.Close(); err != nil {
-			return nil, err
-		}
-		return backend.OpenBolt(path)
-	}
 }
 
 func copyMemory(s *kvcore.Store) (backend.Backend, error) {

@@ -1,9 +1,13 @@
 package kvtest
 
 import (
+	"encoding/base64"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
@@ -234,4 +238,124 @@ func (g *Generator) Watch() kvcore.WatchOptions {
 		o.StartRevision = g.revision()
 	}
 	return o
+}
+
+// onBehalf makes most commands requests of a user, or few while authentication is disabled.
+func (g *Generator) onBehalf(req proto.Message) proto.Message {
+	switch req.(type) {
+	case *coordpb.LeaseExpireRequest, *coordpb.MemberPublishRequest:
+		return req
+	}
+	if g.IntN(20) < 18 != g.Model.Users.Enabled {
+		return req
+	}
+	user, revision := "root", g.Model.Users.Revision
+	if g.IntN(3) == 0 {
+		user = g.userName()
+	}
+	if g.IntN(20) == 0 {
+		revision--
+	}
+	if r, ok := req.(*coordpb.LimitRequest); ok {
+		r.User, r.AuthRevision = user, revision
+		return r
+	}
+	wrapped, err := coordpb.OnBehalf(user, revision, req)
+	if err != nil {
+		panic(fmt.Sprintf("kvtest: %v", err))
+	}
+	return wrapped
+}
+
+func (g *Generator) userName() string { return []string{"root", "root", "u", "v", ""}[g.IntN(5)] }
+
+func (g *Generator) roleName() string { return []string{"root", "root", "r", "s", ""}[g.IntN(5)] }
+
+func (g *Generator) hashedPassword() string {
+	if g.IntN(10) == 0 {
+		return "no base64"
+	}
+	return base64.StdEncoding.EncodeToString(g.value())
+}
+
+// userCommand draws a change of users.
+func (g *Generator) userCommand() proto.Message {
+	switch n := g.IntN(22); {
+	case n < 2:
+		return &pb.AuthEnableRequest{}
+	case n < 3:
+		return &pb.AuthDisableRequest{}
+	case n < 6:
+		return &pb.AuthUserAddRequest{
+			Name: g.userName(), HashedPassword: g.hashedPassword(), Options: &authpb.UserAddOptions{NoPassword: g.IntN(4) == 0},
+		}
+	case n < 7:
+		return &pb.AuthUserDeleteRequest{Name: g.userName()}
+	case n < 8:
+		return &pb.AuthUserChangePasswordRequest{Name: g.userName(), HashedPassword: g.hashedPassword()}
+	case n < 12:
+		return &pb.AuthUserGrantRoleRequest{User: g.userName(), Role: g.roleName()}
+	case n < 13:
+		return &pb.AuthUserRevokeRoleRequest{Name: g.userName(), Role: g.roleName()}
+	case n < 15:
+		return &pb.AuthRoleAddRequest{Name: g.roleName()}
+	case n < 16:
+		return &pb.AuthRoleDeleteRequest{Role: g.roleName()}
+	}
+	key := g.key()
+	end := g.end(key)
+	if g.IntN(3) == 0 {
+		role := g.roleName()
+		if all := g.Model.Users.Roles[role]; len(all) > 0 && g.IntN(4) > 0 {
+			p := all[g.IntN(len(all))]
+			key, end = p.Key, p.RangeEnd
+		}
+		return &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}
+	}
+	return &pb.AuthRoleGrantPermissionRequest{Name: g.roleName(), Perm: &authpb.Permission{
+		PermType: authpb.Permission_Type(g.IntN(3)), Key: key, RangeEnd: end,
+	}}
+}
+
+// Change draws a change of the Raft configuration. It must be the only request in its entry.
+func (g *Generator) Change() proto.Message {
+	switch n := g.IntN(10); {
+	case n < 5:
+		id := 1 + g.Uint64N(60)
+		if gone := slices.Sorted(maps.Keys(g.Model.Removed)); len(gone) > 0 && g.IntN(4) == 0 {
+			id = gone[g.IntN(len(gone))]
+		}
+		return &coordpb.MemberAddRequest{MaxLearners: uint32(g.IntN(3)), Member: &coordpb.Member{
+			Id: id, PeerUrls: g.peerURLs(), IsLearner: g.IntN(2) == 0,
+		}}
+	case n < 7:
+		return &pb.MemberRemoveRequest{ID: g.member()}
+	default:
+		return &pb.MemberPromoteRequest{ID: g.member()}
+	}
+}
+
+// member draws a member ID, mostly that of an existing member.
+func (g *Generator) member() uint64 {
+	ids := slices.Sorted(maps.Keys(g.Model.Members))
+	if len(ids) == 0 || g.IntN(5) == 0 {
+		return 1 + g.Uint64N(60)
+	}
+	return ids[g.IntN(len(ids))]
+}
+
+func (g *Generator) peerURLs() []string {
+	return []string{fmt.Sprint("http://localhost:", 1+g.IntN(8))}
+}
+
+// alarm draws an alarm request. It mostly lifts active alarms, which block other commands.
+func (g *Generator) alarm() *pb.AlarmRequest {
+	r := &pb.AlarmRequest{
+		Action: pb.AlarmRequest_AlarmAction(g.IntN(3)), MemberID: g.Uint64N(3), Alarm: pb.AlarmType(g.IntN(3)),
+	}
+	if all := g.Model.sortedAlarms(); len(all) > 0 && g.IntN(3) > 0 {
+		a := all[g.IntN(len(all))]
+		r.Action, r.MemberID, r.Alarm = pb.AlarmRequest_DEACTIVATE, a.Member, a.Kind
+	}
+	return r
 }

@@ -49,7 +49,7 @@ func NewModel() *Model {
 	return &Model{
 		Now: map[string]*mvccpb.KeyValue{}, Leases: map[int64]int64{}, Left: map[int64]int64{}, Members: map[uint64]*coordpb.Member{},
 		Removed: map[uint64]bool{}, Alarms: map[Alarm]bool{}, Limits: map[string]index.Usage{},
-		Users:    Users{Revision: 1, Users: map[string]*authpb.User{}, Roles: map[string][]*authpb.Permission{}},
+		Users:    Users{Revision: 1, Users: map[string]User{}, Roles: map[string][]*authpb.Permission{}},
 		Revision: 1, Compact: -1,
 	}
 }
@@ -61,18 +61,23 @@ func (m *Model) clone() *Model {
 	return &c
 }
 
-// Apply applies one command of an entry of the given term.
+// when returns err if a condition is true. In cmp.Or, such calls list why a request is refused, in the order of the checks.
+func when(condition bool, err error) error {
+	if condition {
+		return err
+	}
+	return nil
+}
+
+// Apply applies one command of an entry of the given term. It undoes a command that fails.
 func (m *Model) Apply(term uint64, req proto.Message) kvcore.Result {
+	req, err := m.admit(req)
+	if err := cmp.Or(err, m.checkAlarms(req)); err != nil {
+		return kvcore.Result{Err: err}
+	}
 	before := m.clone()
 	m.changed = false
-	req, err := m.admit(req)
-	if err != nil {
-		return kvcore.Result{Err: err}
-	}
-	if err := m.checkAlarms(req); err != nil {
-		return kvcore.Result{Err: err}
-	}
-	response, err := m.apply(term, req)
+	response, err := m.apply(term, before, req)
 	if err == nil && m.exceeds(before, req) {
 		err = kvcore.ErrLimit
 	}
@@ -83,39 +88,27 @@ func (m *Model) Apply(term uint64, req proto.Message) kvcore.Result {
 	return kvcore.Result{Response: response}
 }
 
-func (m *Model) apply(term uint64, req proto.Message) (proto.Message, error) {
+func (m *Model) apply(term uint64, before *Model, req proto.Message) (proto.Message, error) {
 	switch r := req.(type) {
 	case *pb.PutRequest:
-		return m.put(m, r)
+		return m.put(before, r)
 	case *pb.DeleteRangeRequest:
 		return m.deleteRange(r)
 	case *pb.TxnRequest:
-		response, err := m.txn(m.clone(), r)
-		if err != nil {
-			return nil, err
-		}
-		response.Header.Revision = m.Revision
-		return response, nil
+		response, err := m.txn(before, r)
+		response.Header = m.header()
+		return response, err
 	case *pb.CompactionRequest:
-		if r.Revision <= m.Compact {
-			return nil, kvcore.ErrCompacted
-		}
-		if r.Revision > m.Revision {
-			return nil, kvcore.ErrFutureRevision
-		}
 		m.Compact = r.Revision
-		return &pb.CompactionResponse{Header: m.header()}, nil
+		err := cmp.Or(when(r.Revision <= before.Compact, kvcore.ErrCompacted), when(r.Revision > m.Revision, kvcore.ErrFutureRevision))
+		return &pb.CompactionResponse{Header: m.header()}, err
 	case *pb.LeaseGrantRequest:
-		if _, ok := m.Leases[r.ID]; ok {
-			return nil, kvcore.ErrLeaseExists
-		}
+		_, exists := m.Leases[r.ID]
 		m.Leases[r.ID] = r.TTL
-		return &pb.LeaseGrantResponse{Header: m.header(), ID: r.ID, TTL: r.TTL}, nil
+		return &pb.LeaseGrantResponse{Header: m.header(), ID: r.ID, TTL: r.TTL}, when(exists, kvcore.ErrLeaseExists)
 	case *pb.LeaseRevokeRequest:
-		if !m.revoke(r.ID) {
-			return nil, kvcore.ErrLeaseNotFound
-		}
-		return &pb.LeaseRevokeResponse{Header: m.header()}, nil
+		err := when(!m.revoke(r.ID), kvcore.ErrLeaseNotFound)
+		return &pb.LeaseRevokeResponse{Header: m.header()}, err
 	case *coordpb.LeaseCheckpointRequest:
 		for _, c := range r.Checkpoints {
 			ttl, ok := m.Leases[c.Id]
@@ -141,7 +134,7 @@ func (m *Model) apply(term uint64, req proto.Message) (proto.Message, error) {
 		if m.Now[kvcore.EpochKey].GetModRevision() != r.ModRevision {
 			return &coordpb.EpochRaiseResponse{}, nil
 		}
-		_, err := m.put(m, &pb.PutRequest{Key: []byte(kvcore.EpochKey), Value: fmt.Append(nil, r.Epoch)})
+		_, err := m.put(before, &pb.PutRequest{Key: []byte(kvcore.EpochKey), Value: fmt.Append(nil, r.Epoch)})
 		return &coordpb.EpochRaiseResponse{}, err
 	case *pb.AlarmRequest:
 		return m.alarm(r)
@@ -207,15 +200,6 @@ func (m *Model) change(c Change) {
 
 // put checks the request against the state before the transaction.
 func (m *Model) put(before *Model, r *pb.PutRequest) (*pb.PutResponse, error) {
-	if len(r.Key) == 0 {
-		return nil, kvcore.ErrEmptyKey
-	}
-	if _, ok := before.Leases[r.Lease]; r.Lease != 0 && !ok {
-		return nil, kvcore.ErrLeaseNotFound
-	}
-	if before.Now[string(r.Key)] == nil && (r.IgnoreLease || r.IgnoreValue) {
-		return nil, kvcore.ErrKeyNotFound
-	}
 	old := m.Now[string(r.Key)]
 	kv := &mvccpb.KeyValue{Key: r.Key, Value: r.Value, Lease: r.Lease}
 	if r.IgnoreValue {
@@ -234,25 +218,22 @@ func (m *Model) put(before *Model, r *pb.PutRequest) (*pb.PutResponse, error) {
 	if r.PrevKv {
 		response.PrevKv = old
 	}
-	return response, nil
+	_, leased := before.Leases[r.Lease]
+	return response, cmp.Or(when(len(r.Key) == 0, kvcore.ErrEmptyKey), when(r.Lease != 0 && !leased, kvcore.ErrLeaseNotFound),
+		when(before.Now[string(r.Key)] == nil && (r.IgnoreLease || r.IgnoreValue), kvcore.ErrKeyNotFound))
 }
 
 func (m *Model) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	if len(r.Key) == 0 {
-		return nil, kvcore.ErrEmptyKey
-	}
 	response := &pb.DeleteRangeResponse{}
-	for _, key := range slices.Sorted(maps.Keys(m.Now)) {
-		if Within(key, r.Key, r.RangeEnd) {
-			response.Deleted++
-			if r.PrevKv {
-				response.PrevKvs = append(response.PrevKvs, m.Now[key])
-			}
-			m.delete(key)
+	for _, kv := range inRange(m.Now, r.Key, r.RangeEnd) {
+		response.Deleted++
+		if r.PrevKv {
+			response.PrevKvs = append(response.PrevKvs, kv)
 		}
+		m.delete(string(kv.Key))
 	}
 	response.Header = m.header()
-	return response, nil
+	return response, when(len(r.Key) == 0, kvcore.ErrEmptyKey)
 }
 
 func (m *Model) delete(key string) {
@@ -264,7 +245,7 @@ func (m *Model) revoke(id int64) bool {
 	if _, ok := m.Leases[id]; !ok {
 		return false
 	}
-	for _, key := range m.LeaseKeys(id) {
+	for _, key := range m.leaseKeys(id) {
 		m.delete(key)
 	}
 	delete(m.Leases, id)
@@ -272,8 +253,8 @@ func (m *Model) revoke(id int64) bool {
 	return true
 }
 
-// LeaseKeys returns the keys attached to a lease, sorted.
-func (m *Model) LeaseKeys(id int64) (keys []string) {
+// leaseKeys returns the keys attached to a lease, sorted.
+func (m *Model) leaseKeys(id int64) (keys []string) {
 	for _, key := range slices.Sorted(maps.Keys(m.Now)) {
 		if m.Now[key].Lease == id {
 			keys = append(keys, key)
@@ -315,7 +296,7 @@ func (m *Model) txn(before *Model, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 			answer.Response = &nested
 		}
 		if err != nil {
-			return nil, err
+			return response, err
 		}
 		response.Responses = append(response.Responses, answer)
 	}
@@ -332,39 +313,39 @@ func requestOf(op *pb.RequestOp) (req proto.Message) {
 }
 
 func (m *Model) compare(c *pb.Compare) bool {
-	found := false
-	for key, kv := range m.Now {
-		if Within(key, c.Key, c.RangeEnd) {
-			found = true
-			if !compareOne(c, kv) {
-				return false
-			}
+	kvs := inRange(m.Now, c.Key, c.RangeEnd)
+	if len(kvs) == 0 && c.Target == pb.Compare_VALUE {
+		return false
+	} else if len(kvs) == 0 {
+		kvs = append(kvs, &mvccpb.KeyValue{})
+	}
+	return !slices.ContainsFunc(kvs, func(kv *mvccpb.KeyValue) bool {
+		order := map[pb.Compare_CompareTarget]int{
+			pb.Compare_VALUE:   bytes.Compare(kv.Value, c.GetValue()),
+			pb.Compare_VERSION: cmp.Compare(kv.Version, c.GetVersion()),
+			pb.Compare_CREATE:  cmp.Compare(kv.CreateRevision, c.GetCreateRevision()),
+			pb.Compare_MOD:     cmp.Compare(kv.ModRevision, c.GetModRevision()),
+			pb.Compare_LEASE:   cmp.Compare(kv.Lease, c.GetLease()),
+		}[c.Target]
+		return !map[pb.Compare_CompareResult]bool{
+			pb.Compare_EQUAL: order == 0, pb.Compare_NOT_EQUAL: order != 0, pb.Compare_GREATER: order > 0, pb.Compare_LESS: order < 0,
+		}[c.Result]
+	})
+}
+
+// inRange returns the records in the range of a request, in key order.
+func inRange(live map[string]*mvccpb.KeyValue, from, end []byte) (kvs []*mvccpb.KeyValue) {
+	for key, kv := range live {
+		if within(key, from, end) {
+			kvs = append(kvs, kv)
 		}
 	}
-	return found || c.Target != pb.Compare_VALUE && compareOne(c, &mvccpb.KeyValue{})
+	slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+	return kvs
 }
 
-func compareOne(c *pb.Compare, kv *mvccpb.KeyValue) bool {
-	var a, b int64
-	switch c.Target {
-	case pb.Compare_VALUE:
-		a = int64(bytes.Compare(kv.Value, c.GetValue()))
-	case pb.Compare_VERSION:
-		a, b = kv.Version, c.GetVersion()
-	case pb.Compare_CREATE:
-		a, b = kv.CreateRevision, c.GetCreateRevision()
-	case pb.Compare_MOD:
-		a, b = kv.ModRevision, c.GetModRevision()
-	case pb.Compare_LEASE:
-		a, b = kv.Lease, c.GetLease()
-	}
-	return map[pb.Compare_CompareResult]bool{
-		pb.Compare_EQUAL: a == b, pb.Compare_NOT_EQUAL: a != b, pb.Compare_GREATER: a > b, pb.Compare_LESS: a < b,
-	}[c.Result]
-}
-
-// Within reports whether a key is in the range of a request, from its key to its range end.
-func Within(key string, from, end []byte) bool {
+// within reports whether a key is in the range of a request, from its key to its range end.
+func within(key string, from, end []byte) bool {
 	switch string(end) {
 	case "":
 		return key == string(from)
@@ -418,13 +399,7 @@ func (m *Model) lastDeletion() int64 {
 
 // readable returns an error if a revision cannot be read; 0 is the current one.
 func (m *Model) readable(rev int64) error {
-	switch {
-	case rev > m.Revision:
-		return kvcore.ErrFutureRevision
-	case rev > 0 && rev < m.Compact:
-		return kvcore.ErrCompacted
-	}
-	return nil
+	return cmp.Or(when(rev > m.Revision, kvcore.ErrFutureRevision), when(rev > 0 && rev < m.Compact, kvcore.ErrCompacted))
 }
 
 // Range answers a range request.
@@ -432,20 +407,12 @@ func (m *Model) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if err := m.readable(r.Revision); err != nil {
 		return nil, err
 	}
-	live := m.at(r.Revision)
-	response := &pb.RangeResponse{Header: m.header()}
-	var all []*mvccpb.KeyValue
-	for _, key := range slices.Sorted(maps.Keys(live)) {
-		if Within(key, r.Key, r.RangeEnd) {
-			all = append(all, live[key])
-		}
-	}
-	response.Count = int64(len(all))
+	all := inRange(m.at(r.Revision), r.Key, r.RangeEnd)
+	response := &pb.RangeResponse{Header: m.header(), Count: int64(len(all))}
 	if r.CountOnly {
 		return response, nil
 	}
-	filtered := min(r.MinModRevision, r.MaxModRevision, r.MinCreateRevision, r.MaxCreateRevision) != 0 ||
-		max(r.MinModRevision, r.MaxModRevision, r.MinCreateRevision, r.MaxCreateRevision) != 0
+	filtered := cmp.Or(r.MinModRevision, r.MaxModRevision, r.MinCreateRevision, r.MaxCreateRevision) != 0
 	// Like etcd, sort only the beginning of the range with a sort target but no order.
 	early := r.SortOrder == pb.RangeRequest_NONE && !filtered
 	if early && r.Limit > 0 && int64(len(all)) > r.Limit {
@@ -477,17 +444,13 @@ func (m *Model) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 }
 
 func order(target pb.RangeRequest_SortTarget, a, b *mvccpb.KeyValue) int {
-	switch target {
-	case pb.RangeRequest_VERSION:
-		return cmp.Compare(a.Version, b.Version)
-	case pb.RangeRequest_CREATE:
-		return cmp.Compare(a.CreateRevision, b.CreateRevision)
-	case pb.RangeRequest_MOD:
-		return cmp.Compare(a.ModRevision, b.ModRevision)
-	case pb.RangeRequest_VALUE:
-		return bytes.Compare(a.Value, b.Value)
-	}
-	return bytes.Compare(a.Key, b.Key)
+	return [...]int{
+		pb.RangeRequest_KEY:     bytes.Compare(a.Key, b.Key),
+		pb.RangeRequest_VERSION: cmp.Compare(a.Version, b.Version),
+		pb.RangeRequest_CREATE:  cmp.Compare(a.CreateRevision, b.CreateRevision),
+		pb.RangeRequest_MOD:     cmp.Compare(a.ModRevision, b.ModRevision),
+		pb.RangeRequest_VALUE:   bytes.Compare(a.Value, b.Value),
+	}[target]
 }
 
 // Events returns the events of a watch for the revisions from first to last. It omits
@@ -495,7 +458,7 @@ func order(target pb.RangeRequest_SortTarget, a, b *mvccpb.KeyValue) int {
 func (m *Model) Events(o kvcore.WatchOptions, first, last int64) (events []*mvccpb.Event) {
 	for _, c := range m.Log {
 		rev := c.KV.ModRevision
-		if rev < first || rev > last || !Within(string(c.KV.Key), o.Key, o.RangeEnd) ||
+		if rev < first || rev > last || !within(string(c.KV.Key), o.Key, o.RangeEnd) ||
 			c.Tombstone && o.NoDelete || !c.Tombstone && o.NoPut {
 			continue
 		}

@@ -9,7 +9,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/kvtest"
 )
 
@@ -19,19 +18,11 @@ func TestStoreIsModel(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
-			b, crash := backend.NewMemory(), kvtest.Crasher(kvtest.CrashMemory)
+			path := ""
 			if seed%4 == 0 {
-				path := filepath.Join(t.TempDir(), "db")
-				crash = kvtest.CrashBolt(path)
-				var err error
-				if b, err = backend.OpenBolt(path); err != nil {
-					t.Fatal(err)
-				}
+				path = filepath.Join(t.TempDir(), "db")
 			}
-			r, err := kvtest.NewRun(seed, b, crash)
-			if err != nil {
-				t.Fatal(err)
-			}
+			r := kvtest.NewRun(seed, path)
 			if err := r.Commands(commands); err != nil {
 				t.Errorf("seed %d: %v", seed, err)
 			}
@@ -88,7 +79,7 @@ func TestComparisonComplains(t *testing.T) {
 	}
 	t.Run("user that the store does not have", func(t *testing.T) {
 		r := newRun(t)
-		r.Model.Users.Users["stranger"] = &authpb.User{Name: []byte("stranger")}
+		r.Model.Users.Users["stranger"] = kvtest.User{}
 		if err := r.Commands(200); err == nil {
 			t.Error("Commands did not report the difference")
 		}
@@ -115,10 +106,7 @@ func TestComparisonComplains(t *testing.T) {
 }
 
 func newRun(t *testing.T) *kvtest.Run {
-	r, err := kvtest.NewRun(1, backend.NewMemory(), kvtest.CrashMemory)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := kvtest.NewRun(1, "")
 	t.Cleanup(func() { r.Close() })
 	return r
 }
