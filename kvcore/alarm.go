@@ -46,10 +46,10 @@ func (s *Store) applyAlarm(r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	case r.Action == pb.AlarmRequest_DEACTIVATE:
 		c := s.nextCluster()
 		c.alarms = slices.DeleteFunc(slices.Clone(c.alarms), func(o *pb.AlarmMember) bool { return compareAlarms(a, o) == 0 })
-		s.queue(backend.Alarm, alarmKey(a), nil)
+		s.queue(backend.Alarm, marshal(a), nil)
 	case !active:
 		s.nextCluster().raise(a)
-		s.queue(backend.Alarm, alarmKey(a), []byte{})
+		s.queue(backend.Alarm, marshal(a), []byte{})
 	}
 	response.Alarms = []*pb.AlarmMember{a}
 	return response, nil
@@ -120,15 +120,7 @@ func costOf(ops []*pb.RequestOp) (bytes int) {
 	return bytes
 }
 
-// alarmKey encodes a whole alarm as a backend key, as etcd does.
-func alarmKey(a *pb.AlarmMember) []byte {
-	key, err := proto.MarshalOptions{Deterministic: true}.Marshal(a)
-	if err != nil {
-		panic(fmt.Sprintf("kvcore: encode alarm %v: %v", a, err))
-	}
-	return key
-}
-
+// loadAlarms reads bucket alarm, where each key is a whole alarm, as in etcd.
 func (st *loaded) loadAlarms(r *backend.Reader) error {
 	for k := range r.Ascend(backend.Alarm, nil, nil) {
 		a := new(pb.AlarmMember)

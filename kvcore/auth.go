@@ -28,7 +28,7 @@ func (s *Store) Permit(table *auth.Table, id auth.Identity, req proto.Message) e
 
 // admit unwraps a user's request and rejects it if the user may not make it. With
 // authentication, only requests that members propose themselves need no user.
-func (w *writing) admit(req proto.Message) (proto.Message, error) {
+func (s *Store) admit(req proto.Message) (proto.Message, error) {
 	var id auth.Identity
 	switch r := req.(type) {
 	case *coordpb.Decoded:
@@ -42,12 +42,12 @@ func (w *writing) admit(req proto.Message) (proto.Message, error) {
 	case *coordpb.LimitRequest:
 		id = auth.Identity{User: r.User, Revision: r.AuthRevision}
 	default:
-		if !w.current.auth.Enabled() || isOwn(req) {
+		if !s.current.auth.Enabled() || isOwn(req) {
 			return req, nil
 		}
 	}
-	w.author.user = id.User
-	return req, w.Permit(w.current.auth, id, req)
+	s.author.user = id.User
+	return req, s.Permit(s.current.auth, id, req)
 }
 
 // isOwn reports whether members make such requests without a user.
@@ -63,28 +63,28 @@ func isOwn(req proto.Message) bool {
 }
 
 // applyAuth applies a change of users, roles or permissions.
-func (w *writing) applyAuth(req proto.Message) (proto.Message, error) {
-	table, response, err := w.current.auth.Apply(req, w.header(), w.queue)
+func (s *Store) applyAuth(req proto.Message) (proto.Message, error) {
+	table, response, err := s.current.auth.Apply(req, s.header(), s.queue)
 	if err != nil {
 		return nil, err
 	}
 	// End tokens before readers can see the new auth revision.
 	switch r := req.(type) {
 	case *pb.AuthDisableRequest:
-		w.tokens.Clear()
+		s.tokens.Clear()
 	case *pb.AuthUserDeleteRequest:
-		w.tokens.Drop(r.Name)
+		s.tokens.Drop(r.Name)
 	case *pb.AuthUserChangePasswordRequest:
-		w.tokens.Drop(r.Name)
+		s.tokens.Drop(r.Name)
 	}
-	w.current.auth = table
+	s.current.auth = table
 	return response, nil
 }
 
 // assignToken stores a token. It fails if users or roles have changed since the password
 // check, because the password may have changed.
-func (w *writing) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssignResponse, error) {
-	table := w.current.auth
+func (s *Store) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssignResponse, error) {
+	table := s.current.auth
 	switch _, err := table.PasswordHash(r.User); {
 	case err != nil:
 		return nil, err
@@ -93,7 +93,7 @@ func (w *writing) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssi
 	case len(r.TokenSha256) != len(auth.TokenHash{}):
 		return nil, fmt.Errorf("%w: hash of %d bytes", ErrMalformed, len(r.TokenSha256))
 	}
-	w.tokens.Assign(auth.TokenHash(r.TokenSha256), r.User)
+	s.tokens.Assign(auth.TokenHash(r.TokenSha256), r.User)
 	return &coordpb.TokenAssignResponse{}, nil
 }
 
@@ -118,7 +118,7 @@ func (p *permission) check(req proto.Message) error {
 	case *pb.WatchCreateRequest:
 		return p.read(r.Key, r.RangeEnd)
 	case *pb.StatusRequest, *pb.MemberListRequest:
-		return p.table.PermitKnown(p.id)
+		return p.table.CheckKnown(p.id)
 	case *pb.LeaseGrantRequest:
 		return p.grant(r.ID)
 	case *pb.LeaseRevokeRequest:
@@ -127,14 +127,14 @@ func (p *permission) check(req proto.Message) error {
 		return p.lease(r.ID, authpb.Permission_WRITE)
 	case *pb.LeaseTimeToLiveRequest:
 		if !r.Keys {
-			return p.table.PermitKnown(p.id)
+			return p.table.CheckKnown(p.id)
 		}
 		return p.lease(r.ID, authpb.Permission_READ)
 	case *pb.LeaseLeasesRequest:
 		return p.allLeases()
 	case *pb.AlarmRequest:
 		if r.Action == pb.AlarmRequest_GET {
-			return p.table.PermitKnown(p.id)
+			return p.table.CheckKnown(p.id)
 		}
 	case *pb.AuthStatusRequest:
 		return nil
@@ -147,7 +147,7 @@ func (p *permission) check(req proto.Message) error {
 			return nil
 		}
 	}
-	return p.table.PermitAdmin(p.id)
+	return p.table.CheckAdmin(p.id)
 }
 
 func (p *permission) read(key, rangeEnd []byte) error {
@@ -161,18 +161,14 @@ func (p *permission) write(key, rangeEnd []byte) error {
 // put allows a user to attach a key to a lease only if the user may write all keys of the
 // lease. Otherwise the user could not revoke it.
 func (p *permission) put(r *pb.PutRequest) error {
-	if err := p.write(r.Key, nil); err != nil {
-		return err
+	err := p.write(r.Key, nil)
+	if err == nil && r.Lease != 0 {
+		err = p.lease(r.Lease, authpb.Permission_WRITE)
 	}
-	if r.Lease != 0 {
-		if err := p.attached(r.Lease, authpb.Permission_WRITE); err != nil {
-			return err
-		}
+	if err == nil && r.PrevKv {
+		err = p.read(r.Key, nil)
 	}
-	if r.PrevKv {
-		return p.read(r.Key, nil)
-	}
-	return nil
+	return err
 }
 
 func (p *permission) deleteRange(r *pb.DeleteRangeRequest) error {
@@ -205,34 +201,15 @@ func (p *permission) txn(r *pb.TxnRequest) error {
 // new lease, so the user must be allowed to write them. If the lease exists, grant fails later.
 func (p *permission) grant(id int64) error {
 	if p.leases.Has(lease.ID(id), 0) {
-		return p.table.PermitKnown(p.id)
+		return p.table.CheckKnown(p.id)
 	}
 	return p.lease(id, authpb.Permission_WRITE)
 }
 
 // lease requires a user with this permission for all keys of the lease.
 func (p *permission) lease(id int64, kind authpb.Permission_Type) error {
-	if err := p.table.PermitKnown(p.id); err != nil {
+	if err := p.table.CheckKnown(p.id); err != nil || p.table.CheckAdmin(p.id) == nil {
 		return err
-	}
-	return p.attached(id, kind)
-}
-
-func (p *permission) allLeases() error {
-	if err := p.table.PermitKnown(p.id); err != nil {
-		return err
-	}
-	for _, id := range p.leases.List() {
-		if err := p.attached(int64(id), authpb.Permission_READ); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (p *permission) attached(id int64, kind authpb.Permission_Type) error {
-	if p.table.PermitAdmin(p.id) == nil {
-		return nil
 	}
 	for _, key := range p.leases.Keys(lease.ID(id)) {
 		if err := p.table.Permit(p.id, kind, []byte(key), nil); err != nil {
@@ -240,4 +217,13 @@ func (p *permission) attached(id int64, kind authpb.Permission_Type) error {
 		}
 	}
 	return nil
+}
+
+func (p *permission) allLeases() error {
+	for _, id := range p.leases.List() {
+		if err := p.lease(int64(id), authpb.Permission_READ); err != nil {
+			return err
+		}
+	}
+	return p.table.CheckKnown(p.id)
 }

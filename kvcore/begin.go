@@ -19,15 +19,15 @@ var forcedKey = []byte("coorddForced")
 // Bootstrap writes the first state of a new cluster: its members and configuration at the
 // given log position. The state is durable when Bootstrap returns.
 func (s *Store) Bootstrap(term uint64, index uint64, cs *raftpb.ConfState, members []*coordpb.Member) error {
-	return s.bootstrap(term, index, cs, members, nil)
+	return s.beginCluster(term, index, cs, members, nil)
 }
 
-func (s *Store) bootstrap(term, index uint64, cs *raftpb.ConfState, members []*coordpb.Member, policy *coordv1.VoterPolicy) error {
+func (s *Store) beginCluster(term, index uint64, cs *raftpb.ConfState, members []*coordpb.Member, policy *coordv1.VoterPolicy) error {
 	if applied, _ := s.Applied(); applied != 0 || s.ConfState() != nil {
 		return errors.New("kvcore: bootstrap: the store is not new")
 	}
-	return s.begin(func() {
-		s.advance(index, term)
+	return s.commitOutsideLog(func() {
+		s.beginEntry(index, term)
 		s.setConfState(cs)
 		s.putMembers(members)
 		if policy != nil {
@@ -43,7 +43,7 @@ func (s *Store) Join(members []*coordpb.Member) error {
 	if applied, _ := s.Applied(); applied != 0 || len(s.Members()) > 0 {
 		return errors.New("kvcore: join: the store is not new")
 	}
-	return s.begin(func() { s.putMembers(members) })
+	return s.commitOutsideLog(func() { s.putMembers(members) })
 }
 
 // Force makes self the only member, a voter, and marks all others as removed, in one
@@ -51,7 +51,7 @@ func (s *Store) Join(members []*coordpb.Member) error {
 // changes up to last came from the old cluster and are rejected when applied. Force also
 // makes the epoch due: without some acknowledged writes, revisions may have gone back.
 func (s *Store) Force(self *coordpb.Member, last uint64) error {
-	return s.begin(func() {
+	return s.commitOutsideLog(func() {
 		for _, m := range s.Members() {
 			if m.Id != self.Id {
 				s.removeMember(m.Id)
@@ -71,8 +71,8 @@ func (s *Store) Force(self *coordpb.Member, last uint64) error {
 	})
 }
 
-// begin applies changes outside of the log, and makes them durable.
-func (s *Store) begin(apply func()) error {
+// commitOutsideLog applies changes that no entry has, and makes them durable.
+func (s *Store) commitOutsideLog(apply func()) error {
 	s.mu.Lock()
 	apply()
 	s.publish()

@@ -47,22 +47,22 @@ const chainBegin chain = 0x636f6f7264640001
 // decide otherwise than the other members.
 var chainKey = []byte("coorddChain")
 
-// link is the kind of one input to the chain.
-type link uint64
+// inputKind is the kind of one input to the chain.
+type inputKind uint64
 
 const (
-	linkEntry link = iota + 1
-	linkRecord
-	linkChange
-	linkRefusal
-	linkTxn
-	linkRange
-	linkKey
-	linkValue
+	inputEntry inputKind = iota + 1
+	inputRecord
+	inputChange
+	inputRefusal
+	inputTxn
+	inputRange
+	inputKey
+	inputValue
 )
 
 // and returns the chain after hashing three more words.
-func (c chain) and(kind link, x, y, z uint64) chain {
+func (c chain) and(kind inputKind, x, y, z uint64) chain {
 	var words [40]byte
 	binary.LittleEndian.PutUint64(words[0:], uint64(c))
 	binary.LittleEndian.PutUint64(words[8:], uint64(kind))
@@ -72,31 +72,29 @@ func (c chain) and(kind link, x, y, z uint64) chain {
 	return chain(xxhash.Sum64(words[:]))
 }
 
-// mark is where the effects of an entry begin.
-type mark struct {
+// effects is where the effects of an entry begin.
+type effects struct {
 	record uint64 // sequence number in the tail
 	change int    // within pending
 }
 
-func (s *Store) mark() mark { return mark{s.current.tail.next, len(s.pending)} }
-
-// link adds an applied entry to the chain: what was written since m, and the results.
-func (s *Store) link(m mark, results []Result) {
+// extendChain adds an applied entry to the chain: its effects, and the results.
+func (s *Store) extendChain(first effects, results []Result) {
 	p := &s.current.applied
 	if p.chain == 0 {
 		return
 	}
-	c := p.chain.and(linkEntry, p.index, p.term, uint64(len(results)))
-	for i := m.record; i < s.current.tail.next; i++ {
+	c := p.chain.and(inputEntry, p.index, p.term, uint64(len(results)))
+	for i := first.record; i < s.current.tail.next; i++ {
 		e := s.current.tail.at(i)
-		c = c.and(linkRecord, uint64(e.rev.Main), uint64(e.rev.Sub)<<1|bit(e.tombstone), xxhash.Sum64(e.data))
+		c = c.and(inputRecord, uint64(e.rev.Main), uint64(e.rev.Sub)<<1|bit(e.tombstone), xxhash.Sum64(e.data))
 	}
-	for _, changed := range s.pending[m.change:] {
-		c = c.and(linkChange, uint64(changed.Bucket)<<1|bit(changed.Value == nil), xxhash.Sum64(changed.Key), xxhash.Sum64(linkedValue(changed)))
+	for _, changed := range s.pending[first.change:] {
+		c = c.and(inputChange, uint64(changed.Bucket)<<1|bit(changed.Value == nil), xxhash.Sum64(changed.Key), xxhash.Sum64(chainedValue(changed)))
 	}
 	for i, r := range results {
 		if r.Err != nil {
-			c = c.and(linkRefusal, uint64(i), refusal(r.Err), 0)
+			c = c.and(inputRefusal, uint64(i), refusal(r.Err), 0)
 			continue
 		}
 		switch response := r.Response.(type) {
@@ -109,12 +107,12 @@ func (s *Store) link(m mark, results []Result) {
 		}
 	}
 	p.chain = c
-	s.links.add(p.index, c)
+	s.recentChain.add(p.index, c)
 }
 
-// linkedValue returns the part of the value that the chain includes. It omits what not all releases write: the life
+// chainedValue returns the part of the value that the chain includes. It omits what not all releases write: the life
 // (the grant index) of a lease, and the log ID of a member.
-func linkedValue(c backend.Change) []byte {
+func chainedValue(c backend.Change) []byte {
 	switch {
 	case c.Value == nil:
 		return nil
@@ -135,12 +133,12 @@ func bit(b bool) uint64 {
 
 // andTxn adds which branch a transaction took, and what it read.
 func (c chain) andTxn(t *pb.TxnResponse) chain {
-	c = c.and(linkTxn, bit(t.Succeeded), uint64(len(t.Responses)), 0)
+	c = c.and(inputTxn, bit(t.Succeeded), uint64(len(t.Responses)), 0)
 	for _, op := range t.Responses {
 		switch r := op.Response.(type) {
 		case *pb.ResponseOp_ResponseRange:
 			found := r.ResponseRange
-			c = c.and(linkRange, uint64(found.Count), bit(found.More), uint64(len(found.Kvs))).andKeys(found.Kvs)
+			c = c.and(inputRange, uint64(found.Count), bit(found.More), uint64(len(found.Kvs))).andKeys(found.Kvs)
 		case *pb.ResponseOp_ResponsePut:
 			c = c.andKey(r.ResponsePut.PrevKv)
 		case *pb.ResponseOp_ResponseDeleteRange:
@@ -164,8 +162,8 @@ func (c chain) andKey(kv *mvccpb.KeyValue) chain {
 	if kv == nil {
 		return c
 	}
-	c = c.and(linkKey, xxhash.Sum64(kv.Key), uint64(kv.CreateRevision), uint64(kv.ModRevision))
-	return c.and(linkValue, xxhash.Sum64(kv.Value), uint64(kv.Version), uint64(kv.Lease))
+	c = c.and(inputKey, xxhash.Sum64(kv.Key), uint64(kv.CreateRevision), uint64(kv.ModRevision))
+	return c.and(inputValue, xxhash.Sum64(kv.Value), uint64(kv.Version), uint64(kv.Lease))
 }
 
 // refusals numbers the errors of requests. Only append to it: the chain has these numbers.
@@ -200,14 +198,14 @@ type Link struct {
 func (s *Store) LinkAt(index uint64) (Link, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.links.at(index)
+	return s.recentChain.at(index)
 }
 
 // LastLink returns the chain at the last applied entry, or a zero Link if the store has no chain yet.
 func (s *Store) LastLink() Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	last, _ := s.links.at(s.current.applied.index)
+	last, _ := s.recentChain.at(s.current.applied.index)
 	return last
 }
 
@@ -215,15 +213,15 @@ func (s *Store) LastLink() Link {
 // compare members while one lags, and to find the entry where they began to differ.
 const maxLinks = 64 << 10
 
-// links are the newest values of the chain. They take 512 KiB at most.
-type links struct {
+// chainRing has the newest values of the chain. They take 512 KiB at most.
+type chainRing struct {
 	values      []chain // of consecutive entries, a ring once it is full
 	begun, next uint64  // index of the first entry stored in values[0]; index after the newest entry
 }
 
-func (l *links) add(index uint64, c chain) {
+func (l *chainRing) add(index uint64, c chain) {
 	if index != l.next {
-		*l = links{values: l.values[:0], begun: index, next: index}
+		*l = chainRing{values: l.values[:0], begun: index, next: index}
 	}
 	if len(l.values) < maxLinks {
 		l.values = append(l.values, c)
@@ -233,9 +231,9 @@ func (l *links) add(index uint64, c chain) {
 	l.next++
 }
 
-func (l *links) first() uint64 { return l.next - uint64(len(l.values)) }
+func (l *chainRing) first() uint64 { return l.next - uint64(len(l.values)) }
 
-func (l *links) at(index uint64) (Link, error) {
+func (l *chainRing) at(index uint64) (Link, error) {
 	if index < l.first() || index >= l.next {
 		return Link{}, ErrNoLink
 	}

@@ -18,32 +18,30 @@ const (
 	mostPieces = 128
 )
 
-// compaction is the physical part of a compaction: it removes the history before target
-// from the index and the backend in steps. The index finds obsolete records in key order.
+// compaction is the physical part of a compaction: it removes the history before the compact
+// revision from the index and the backend in steps. The index finds obsolete records in key order.
 // They are removed in revision order, as the backend stores them, so that each step
-// writes few pages and rarely the same page again. A new target restarts the search.
+// writes few pages and rarely the same page again. A new compaction restarts the search.
 type compaction struct {
-	target    int64
-	running   bool
 	searching bool
-	from      []byte    // where the search continues; nil at the start and when it is complete
-	found     []erasure // to be removed; sorted by revision after the search
-	piece     int       // minimum number of records to remove per step
+	from      []byte     // where the search continues; nil at the start and when it is complete
+	found     []recordID // to be removed; sorted by revision after the search
+	piece     int        // minimum number of records to remove per step
 
-	// kept are tombstones at the target revision itself. The index has dropped them, but
+	// kept are tombstones at the compact revision itself. The index has dropped them, but
 	// a watch from that revision must still see them. The next compaction deletes them.
-	kept []erasure
+	kept []recordID
 }
 
-// erasure names a record to be deleted.
-type erasure struct {
+// recordID is what the backend stores a record under.
+type recordID struct {
 	rev       index.Revision
 	tombstone bool
 }
 
-// compact applies a compaction: revisions below the given one are unreadable at once.
+// applyCompaction applies a compaction: revisions below the given one are unreadable at once.
 // CompactStep removes their records later.
-func (s *Store) compact(r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+func (s *Store) applyCompaction(r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	switch {
 	case r.Revision <= s.current.compact:
 		return nil, ErrCompacted
@@ -52,7 +50,7 @@ func (s *Store) compact(r *pb.CompactionRequest) (*pb.CompactionResponse, error)
 	}
 	s.current.compact = r.Revision
 	c := &s.compaction
-	c.target, c.running, c.searching, c.from = r.Revision, true, true, nil
+	c.searching, c.from = true, nil
 	c.found, c.kept = append(c.found, c.kept...), nil
 	s.queue(backend.Meta, scheduledCompactKey, revisionKey(r.Revision))
 	return &pb.CompactionResponse{Header: s.header()}, nil
@@ -67,7 +65,7 @@ func (s *Store) CompactStep(limit int) (removed int, more bool) {
 	defer s.mu.Unlock()
 	c := &s.compaction
 	switch limit = max(limit, 1); {
-	case !c.running:
+	case s.current.finished == s.current.compact:
 		return 0, false
 	case c.searching:
 		s.searchObsolete(limit)
@@ -82,14 +80,14 @@ func (s *Store) CompactStep(limit int) (removed int, more bool) {
 	if !c.searching && len(c.found) == 0 {
 		s.endRemoval()
 	}
-	return removed, c.running
+	return removed, s.current.finished < s.current.compact
 }
 
 // searchObsolete finds more obsolete records in the index.
 func (s *Store) searchObsolete(limit int) {
 	c := &s.compaction
-	c.from = s.tree.Compact(c.target, c.from, limit, func(rev index.Revision, tombstone bool) {
-		if e := (erasure{rev, tombstone}); rev.Main == c.target {
+	c.from = s.tree.Compact(s.current.compact, c.from, limit, func(rev index.Revision, tombstone bool) {
+		if e := (recordID{rev, tombstone}); rev.Main == s.current.compact {
 			c.kept = append(c.kept, e)
 		} else {
 			c.found = append(c.found, e)
@@ -100,7 +98,7 @@ func (s *Store) searchObsolete(limit int) {
 	if c.from == nil || len(c.found) >= mostFound {
 		c.searching = false
 		c.piece = len(c.found) / mostPieces
-		slices.SortFunc(c.found, func(a, b erasure) int { return a.rev.Compare(b.rev) })
+		slices.SortFunc(c.found, func(a, b recordID) int { return a.rev.Compare(b.rev) })
 	}
 }
 
@@ -112,9 +110,8 @@ func (s *Store) endRemoval() {
 		c.searching = true
 		return
 	}
-	c.running = false
-	s.queue(backend.Meta, finishedCompactKey, revisionKey(c.target))
-	s.current.finished = c.target
+	s.queue(backend.Meta, finishedCompactKey, revisionKey(s.current.compact))
+	s.current.finished = s.current.compact
 	s.publish()
 }
 

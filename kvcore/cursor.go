@@ -32,7 +32,7 @@ type WatchOptions struct {
 // from the tail or the backend. One goroutine at a time may use it.
 type Cursor struct {
 	store *Store
-	id    uint64 // distinguishes cursors of ranges with one start
+	id    uint64 // distinguishes ranges with one start; for a single key, the place in its list. Guarded by registry.mu
 	key   string
 	end   string // as in a range request: empty for a single key
 	start int64  // WatchOptions.StartRevision; 0: the revision after the current one
@@ -42,9 +42,6 @@ type Cursor struct {
 
 	prevKV, noPut, noDelete bool
 	closed                  bool // guarded by mu
-
-	// Other cursors of the same single key, in a list; guarded by registry.mu.
-	previous, following *Cursor
 
 	// wake is 0 while the cursor is caught up. Otherwise it is the first revision that
 	// may have new events: all earlier ones were returned or do not match. The writer
@@ -286,19 +283,15 @@ func (sc *scan) stored() error {
 		return err
 	}
 	for k, v := range sc.reader.Ascend(backend.Key, revisionKey(sc.from), revisionKey(sc.tail.floor)) {
-		rev, tombstone, err := ParseRevision(k)
-		if err != nil {
+		var r storedRecord
+		if err := r.parse(k, v); err != nil {
 			return err
 		}
-		if sc.full(rev.Main, scanBackend) {
+		if sc.full(r.rev.Main, scanBackend) {
 			return nil
 		}
-		var kv mvccpb.KeyValue
-		if err := decodeKeyValue(&kv, v); err != nil {
-			return fmt.Errorf("revision %d.%d: %w", rev.Main, rev.Sub, err)
-		}
-		if sc.wants(tombstone) && sc.matches(kv.Key) {
-			if err := sc.add(rev, tombstone, v, nil); err != nil {
+		if sc.wants(r.tombstone) && sc.matches(r.kv.Key) {
+			if err := sc.add(r.rev, r.tombstone, v, nil); err != nil {
 				return err
 			}
 		}
@@ -320,8 +313,8 @@ func (sc *scan) add(rev index.Revision, tombstone bool, data []byte, e *entry) (
 		return err
 	}
 	size := len(data)
-	if sc.prevKV {
-		prev, err := sc.before(event.Kv.Key, rev.Main-1)
+	if sc.prevKV && rev.Main > sc.compact {
+		prev, err := sc.get(event.Kv.Key, rev.Main-1)
 		if err != nil {
 			return err
 		}
@@ -352,20 +345,4 @@ func newEvent(rev index.Revision, tombstone bool, data []byte) (*mvccpb.Event, e
 		p.kv.ModRevision = rev.Main
 	}
 	return &p.event, nil
-}
-
-// before returns the key as of a revision, or nil if it did not exist or that is compacted.
-func (sc *scan) before(key []byte, at int64) (*mvccpb.KeyValue, error) {
-	if at < sc.compact {
-		return nil, nil
-	}
-	k, ok := sc.index.Get(key, at)
-	if !ok {
-		return nil, nil
-	}
-	kv := new(mvccpb.KeyValue)
-	if err := sc.load(kv, k.Modified, false); err != nil {
-		return nil, err
-	}
-	return kv, nil
 }

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore"
@@ -117,17 +118,17 @@ func readAll(t testing.TB, path string) []byte {
 	return data
 }
 
-// contentOf returns all keys and values of a backend as text.
+// contentOf returns all keys and values of a backend, each after its length. Formatting them would take most of the time.
 func contentOf(b backend.Backend) string {
-	var out strings.Builder
+	var out []byte
 	r := b.Reader()
 	defer r.Release()
 	for bucket := range backend.Buckets {
 		for k, v := range r.Ascend(bucket, nil, nil) {
-			fmt.Fprintf(&out, "%v %q %q\n", bucket, k, v)
+			out = protowire.AppendBytes(protowire.AppendBytes(append(out, byte(bucket)), k), v)
 		}
 	}
-	return out.String()
+	return string(out)
 }
 
 // damager opens a file many times, each time with different bytes at one place.
@@ -374,6 +375,6 @@ func refuseDelta(t *testing.T, at int, delta []byte) {
 	b := backend.NewMemory()
 	defer b.Close()
 	if err := kvcore.MergeDelta(b, bytes.NewReader(delta)); !errors.Is(err, backend.ErrDamaged) || contentOf(b) != "" {
-		t.Fatalf("delta damaged at offset %d: %v; the store has %.200s", at, err, contentOf(b))
+		t.Fatalf("delta damaged at offset %d: %v; the store has %.200q", at, err, contentOf(b))
 	}
 }

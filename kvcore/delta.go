@@ -34,7 +34,7 @@ type Held struct {
 // Held returns what the snapshot holds.
 func (s Snapshot) Held() Held {
 	last := lastRevision(s.Reader)
-	return Held{Revision: last, Digest: digest(s.Reader, last)}
+	return Held{Revision: last, Digest: revisionDigest(s.Reader, last)}
 }
 
 // lastRevision returns the highest main revision in bucket key, 0 if it is empty.
@@ -50,7 +50,7 @@ func lastRevision(r *backend.Reader) int64 {
 // revisionKey returns the backend key where the records of a main revision begin.
 func revisionKey(rev int64) []byte { return appendRevision(nil, index.Revision{Main: rev}, false) }
 
-func digest(r *backend.Reader, rev int64) []byte {
+func revisionDigest(r *backend.Reader, rev int64) []byte {
 	sum, some := sha256.New(), false
 	for k, v := range r.Ascend(backend.Key, revisionKey(rev), revisionKey(rev+1)) {
 		some = true
@@ -75,7 +75,7 @@ type Delta struct {
 // Delta returns the data that a store with h lacks. ok is false if only a whole snapshot
 // helps: the store is empty, has another history, or lacks compacted revisions.
 func (s Snapshot) Delta(h Held) (d Delta, ok bool) {
-	if h.Revision <= 0 || h.Revision == math.MaxInt64 || len(h.Digest) == 0 || !bytes.Equal(h.Digest, digest(s.Reader, h.Revision)) {
+	if h.Revision <= 0 || h.Revision == math.MaxInt64 || len(h.Digest) == 0 || !bytes.Equal(h.Digest, revisionDigest(s.Reader, h.Revision)) {
 		return Delta{}, false
 	}
 	return s.DeltaAfter(h.Revision)

@@ -109,16 +109,16 @@ func (e *epochKeys) below(v *view) [][]byte {
 }
 
 // raiseEpoch does nothing if EpochKey has changed since the request was made.
-func (w *writing) raiseEpoch(r *coordpb.EpochRaiseRequest) *coordpb.EpochRaiseResponse {
-	if w.get([]byte(EpochKey)).GetModRevision() != r.ModRevision {
+func (s *Store) raiseEpoch(r *coordpb.EpochRaiseRequest) *coordpb.EpochRaiseResponse {
+	if s.get([]byte(EpochKey)).GetModRevision() != r.ModRevision {
 		return &coordpb.EpochRaiseResponse{}
 	}
 	put := &pb.PutRequest{Key: []byte(EpochKey), Value: strconv.AppendUint(nil, r.Epoch, 10)}
-	_ = w.checkLimits(put) // it counts, but no limit applies
-	w.put(put)
-	if due := w.current.cluster.epochDue; due != 0 && w.current.applied.index > due {
-		w.nextCluster().epochDue = 0
-		w.queue(backend.Meta, epochDueKey, nil)
+	_ = s.checkLimits(put) // it counts, but no limit applies
+	s.put(put)
+	if due := s.current.cluster.epochDue; due != 0 && s.current.applied.index > due {
+		s.nextCluster().epochDue = 0
+		s.queue(backend.Meta, epochDueKey, nil)
 	}
 	return &coordpb.EpochRaiseResponse{}
 }

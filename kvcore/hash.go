@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"cmp"
 	"hash/crc32"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -23,22 +24,14 @@ type Hash struct {
 // have flushed or physically compacted different parts. The checksum is CRC32C over the
 // bucket's name and the records with their keys, as in etcd.
 func (s *Store) HashKV(rev int64) (Hash, error) {
-	var h Hash
-	err := s.read(rev, ReadOptions{}, func(r *reading) error {
-		at := rev
-		switch {
-		case at > r.revision:
-			return ErrFutureRevision
-		case at == 0:
-			at = r.revision
-		case at > 0 && at < r.compact:
-			return ErrCompacted
+	return read(s, rev, ReadOptions{}, func(r *reading) (Hash, error) {
+		at := cmp.Or(rev, r.revision)
+		if err := r.checkRevision(at); err != nil && at > 0 {
+			return Hash{}, err
 		}
 		sum, err := r.sum(at)
-		h = Hash{Hash: sum, HashRevision: at, CompactRevision: r.compact, Revision: r.revision}
-		return err
+		return Hash{Hash: sum, HashRevision: at, CompactRevision: r.compact, Revision: r.revision}, err
 	})
-	return h, err
 }
 
 func (r *reading) sum(at int64) (uint32, error) {
@@ -51,13 +44,18 @@ func (r *reading) sum(at int64) (uint32, error) {
 	}
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	sum.Write([]byte(backend.Key.String()))
-	add := func(rev index.Revision, tombstone bool, k, v []byte) error {
+	add := func(k, v []byte) error {
+		rev, _, err := ParseRevision(k)
+		if err != nil {
+			return err
+		}
 		if rev.Main <= r.compact {
-			if tombstone {
-				return nil
-			}
-			if current, err := r.isCurrent(rev, v, at); err != nil || !current {
+			var kv mvccpb.KeyValue
+			if err := decodeKeyValue(&kv, v); err != nil {
 				return err
+			}
+			if visible, ok := r.index.Get(kv.Key, at); !ok || visible.Modified != rev {
+				return nil
 			}
 		}
 		sum.Write(k)
@@ -66,33 +64,16 @@ func (r *reading) sum(at int64) (uint32, error) {
 	}
 	end := min(max(at+1, 0), r.tail.floor)
 	for k, v := range r.reader.Ascend(backend.Key, nil, revisionKey(end)) {
-		rev, tombstone, err := ParseRevision(k)
-		if err == nil {
-			err = add(rev, tombstone, k, v)
-		}
-		if err != nil {
+		if err := add(k, v); err != nil {
 			return 0, err
 		}
 	}
 	var key [tombstoneBytes]byte
-	for i := r.tail.search(index.Revision{Main: end}); i < r.tail.next; i++ {
+	for i := r.tail.search(index.Revision{Main: end}); i < r.tail.next && r.tail.at(i).rev.Main <= at; i++ {
 		e := r.tail.at(i)
-		if e.rev.Main > at {
-			break
-		}
-		if err := add(e.rev, e.tombstone, appendRevision(key[:0], e.rev, e.tombstone), e.data); err != nil {
+		if err := add(appendRevision(key[:0], e.rev, e.tombstone), e.data); err != nil {
 			return 0, err
 		}
 	}
 	return sum.Sum32(), nil
-}
-
-// isCurrent reports whether the record at rev is that of its key at main revision at.
-func (r *reading) isCurrent(rev index.Revision, record []byte, at int64) (bool, error) {
-	var kv mvccpb.KeyValue
-	if err := decodeKeyValue(&kv, record); err != nil {
-		return false, err
-	}
-	now, ok := r.index.Get(kv.Key, at)
-	return ok && now.Modified == rev, nil
 }

@@ -25,73 +25,58 @@ type Change struct {
 // History returns the changes of a key, newest first: those before a revision, or all if that is 0. It stops after more
 // than a number of changes, or of bytes in values. Compactions remove all changes before the value that was current then.
 func (s *Store) History(key []byte, before int64, changes, valueBytes int) (all []Change, more bool, err error) {
-	err = s.read(0, ReadOptions{}, func(r *reading) error {
-		r.lowest, all, more = r.compact, nil, false
-		type version struct {
-			rev     index.Revision
-			deleted bool
-		}
-		var found []version
+	more, err = readHistory(s, func(r *reading) (more bool, err error) {
+		var found []recordID
 		for rev, deleted := range r.index.History(key, 0) {
 			if rev.Main <= r.compact {
 				found = found[:0]
 			}
 			if (before <= 0 || rev.Main < before) && !(deleted && rev.Main <= r.compact) {
-				found = append(found, version{rev, deleted})
+				found = append(found, recordID{rev, deleted})
 			}
 		}
+		all = nil
 		left := valueBytes
 		for _, v := range slices.Backward(found) {
-			if more = len(all) == changes || left < 0; more {
-				break
+			if len(all) == changes || left < 0 {
+				return true, nil
 			}
-			c := Change{Deleted: v.deleted, KV: &mvccpb.KeyValue{Key: key, ModRevision: v.rev.Main}}
-			if !v.deleted {
+			c := Change{Deleted: v.tombstone, KV: &mvccpb.KeyValue{Key: key, ModRevision: v.rev.Main}}
+			if !c.Deleted {
 				if err := r.load(c.KV, v.rev, false); err != nil {
-					return err
+					return false, err
 				}
 			}
 			written, err := r.written(v.rev.Main)
 			if err != nil {
-				return err
+				return false, err
 			}
 			if written.author.kind != unknown {
 				c.TimeMillis, c.User, c.Expired = written.millis, written.author.user, written.author.kind == expiry
 			}
 			all, left = append(all, c), left-len(c.KV.Value)
 		}
-		return nil
+		return false, nil
 	})
 	return all, more, err
 }
 
 // RevisionAt returns the revision that was current at a time, in milliseconds since 1970. It fails with ErrCompacted if
 // that revision cannot be read any more, and with ErrNoTime.
-func (s *Store) RevisionAt(millis int64) (revision int64, err error) {
-	err = s.read(0, ReadOptions{}, func(r *reading) error {
-		r.lowest = r.compact
+func (s *Store) RevisionAt(millis int64) (int64, error) {
+	return readHistory(s, func(r *reading) (revision int64, failed error) {
 		first := max(r.compact, 1)
-		var failed error
 		later := sort.Search(int(r.revision-first)+1, func(i int) bool {
 			written, err := r.written(first + int64(i))
 			failed = errors.Join(failed, err)
 			return written.millis > millis
 		})
-		if failed != nil {
-			return failed
+		if revision = first + int64(later) - 1; failed != nil || revision == 1 && first == 1 { // the empty store has no time
+			return revision, failed
 		}
-		if revision = first + int64(later) - 1; revision < r.compact {
-			return ErrCompacted
-		}
-		if revision == 1 { // the empty store, before the first change
-			return nil
-		}
-		if written, err := r.written(revision); err != nil || written.author.kind == unknown {
-			return errors.Join(err, ErrNoTime)
-		}
-		return nil
+		_, err := r.timeOf(revision)
+		return revision, err
 	})
-	return revision, err
 }
 
 // written returns when and by whom a revision was written.
@@ -126,20 +111,16 @@ func (r *reading) stampOf(revision int64) (stamp, error) {
 // TimeOf returns when a revision was written, in milliseconds since 1970. It fails with ErrCompacted, ErrFutureRevision
 // or ErrNoTime.
 func (s *Store) TimeOf(revision int64) (millis int64, err error) {
-	err = s.read(0, ReadOptions{}, func(r *reading) error {
-		r.lowest = r.compact
-		switch {
-		case revision < r.compact:
-			return ErrCompacted
-		case revision > r.revision:
-			return ErrFutureRevision
-		}
-		written, err := r.written(revision)
-		if err == nil && written.author.kind == unknown {
-			err = ErrNoTime
-		}
-		millis = written.millis
-		return err
-	})
-	return millis, err
+	return readHistory(s, func(r *reading) (int64, error) { return r.timeOf(revision) })
+}
+
+func (r *reading) timeOf(revision int64) (millis int64, err error) {
+	if err := r.checkRevision(revision); err != nil {
+		return 0, err
+	}
+	written, err := r.written(revision)
+	if err == nil && written.author.kind == unknown {
+		err = ErrNoTime
+	}
+	return written.millis, err
 }

@@ -2,11 +2,14 @@ package kvcore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
 	"sort"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/index"
@@ -25,7 +28,7 @@ import (
 
 // stamp is when and by whom a record was written.
 type stamp struct {
-	millis int64 // before the limits of the timeline
+	millis int64 // before the ceilings of the timeline
 	author author
 }
 
@@ -93,41 +96,32 @@ func (b *block) append(r run) {
 	b.data = binary.AppendVarint(b.data, r.millis-b.last.millis)
 	b.last = r
 	user := r.author.user
-	if user == "" {
+	switch i := slices.Index(b.users, user); {
+	case user == "":
 		b.data = append(b.data, byte(r.author.kind))
-		return
-	}
-	i := slices.Index(b.users, user)
-	if i >= 0 {
+	case i >= 0:
 		b.data = binary.AppendUvarint(b.data, uint64(firstUser)+uint64(i))
-		return
+	default:
+		b.data = binary.AppendUvarint(b.data, uint64(firstUser)+uint64(len(b.users)))
+		b.data = protowire.AppendString(b.data, user)
+		b.users, b.names = append(b.users, user), b.names+len(user)
 	}
-	b.data = binary.AppendUvarint(b.data, uint64(firstUser)+uint64(len(b.users)))
-	b.data = append(binary.AppendUvarint(b.data, uint64(len(user))), user...)
-	b.users, b.names = append(b.users, user), b.names+len(user)
 }
 
 // decodeBlock returns a block to which runs can be appended, and its runs.
 func decodeBlock(first int64, data []byte) (b block, runs []run, err error) {
 	b = newBlock(first)
 	b.data = slices.Clone(data)
-	for len(data) > 0 {
-		revisions, n := binary.Uvarint(data)
-		data = data[max(n, 0):]
-		millis, m := binary.Varint(data)
-		data = data[max(m, 0):]
-		who, k := binary.Uvarint(data)
-		data = data[max(k, 0):]
-		if n <= 0 || m <= 0 || k <= 0 || who > uint64(firstUser)+uint64(len(b.users)) {
-			return b, nil, errJournal(first)
+	for in := bytes.NewBuffer(data); in.Len() > 0; {
+		revisions, errRevisions := binary.ReadUvarint(in)
+		millis, errMillis := binary.ReadVarint(in)
+		who, errWho := binary.ReadUvarint(in)
+		if name, n := protowire.ConsumeBytes(in.Bytes()); who == uint64(firstUser)+uint64(len(b.users)) && n > 0 {
+			b.users, b.names = append(b.users, string(name)), b.names+len(name)
+			in.Next(n)
 		}
-		if who == uint64(firstUser)+uint64(len(b.users)) {
-			length, n := binary.Uvarint(data)
-			if n <= 0 || length > uint64(len(data)-n) {
-				return b, nil, errJournal(first)
-			}
-			b.users, b.names = append(b.users, string(data[n:][:length])), b.names+int(length)
-			data = data[n+int(length):]
+		if cmp.Or(errRevisions, errMillis, errWho) != nil || who >= uint64(firstUser)+uint64(len(b.users)) {
+			return b, nil, fmt.Errorf("%w: the journal from revision %d", backend.ErrDamaged, first)
 		}
 		b.last = run{b.last.first + int64(revisions), stamp{b.last.millis + millis, author{kind: authorKind(who)}}}
 		if who >= uint64(firstUser) {
@@ -136,10 +130,6 @@ func decodeBlock(first int64, data []byte) (b block, runs []run, err error) {
 		runs = append(runs, b.last)
 	}
 	return b, runs, nil
-}
-
-func errJournal(revision int64) error {
-	return fmt.Errorf("%w: the journal from revision %d", backend.ErrDamaged, revision)
 }
 
 // blockAt returns the block with a revision, and the revision after the block. It returns no runs if there is none.
@@ -214,7 +204,7 @@ func (v *view) writeJournal(b *backend.Batch, last block, first uint64) block {
 
 // thinJournal removes the runs that lose all their records with some obsolete ones, which are sorted by revision. It does
 // not touch the last block, which a Flush may be extending.
-func (s *Store) thinJournal(obsolete []erasure) error {
+func (s *Store) thinJournal(obsolete []recordID) error {
 	r := s.reading()
 	defer r.close()
 	for len(obsolete) > 0 {
@@ -245,10 +235,10 @@ func (s *Store) thinJournal(obsolete []erasure) error {
 }
 
 // keepsRecord reports whether there is a record from one revision up to another that is not obsolete.
-func keepsRecord(r *backend.Reader, from, to int64, obsolete []erasure) bool {
+func keepsRecord(r *backend.Reader, from, to int64, obsolete []recordID) bool {
 	for k := range r.Ascend(backend.Key, revisionKey(from), revisionKey(to)) {
 		rev, _, err := ParseRevision(k)
-		_, found := slices.BinarySearchFunc(obsolete, rev, func(e erasure, rev index.Revision) int { return e.rev.Compare(rev) })
+		_, found := slices.BinarySearchFunc(obsolete, rev, func(e recordID, rev index.Revision) int { return e.rev.Compare(rev) })
 		if err != nil || !found {
 			return true
 		}
@@ -273,16 +263,15 @@ func (s *Store) keepJournal(to backend.Backend) error {
 		return err
 	}
 	b := to.Begin(0, 0)
-	for _, from := range []*backend.Reader{theirs, own} {
-		for _, bucket := range []backend.Bucket{backend.Cluster, backend.Meta} {
-			for k, v := range from.Ascend(bucket, nil, nil) {
-				switch {
-				case !isJournal(bucket, k):
-				case from == theirs:
-					b.Delete(bucket, k)
-				default:
-					b.Put(bucket, k, v)
-				}
+	for _, bucket := range []backend.Bucket{backend.Cluster, backend.Meta} {
+		for k := range theirs.Ascend(bucket, nil, nil) {
+			if isJournal(bucket, k) {
+				b.Delete(bucket, k)
+			}
+		}
+		for k, v := range own.Ascend(bucket, nil, nil) {
+			if isJournal(bucket, k) {
+				b.Put(bucket, k, v)
 			}
 		}
 	}

@@ -73,8 +73,8 @@ func (e *LimitError) Unwrap() error { return ErrLimit }
 //
 // The sizes in the index are not read for each put. The writer knows how much each prefix can grow at least, and
 // measures again when that is used up.
-func (w *writing) checkLimits(write ...proto.Message) error {
-	l, fits := w.current.limits, true
+func (s *Store) checkLimits(write ...proto.Message) error {
+	l, fits := s.current.limits, true
 	if len(l.all) == 0 {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (w *writing) checkLimits(write ...proto.Message) error {
 			continue
 		}
 		for i := l.around(put.Key); i >= 0; i = l.outer[i] {
-			room := &w.room[i]
+			room := &s.room[i]
 			room.Keys--
 			room.Bytes -= index.RecordBytes(len(put.Key), len(put.Value))
 			fits = fits && room.Keys >= 0 && room.Bytes >= 0
@@ -93,26 +93,26 @@ func (w *writing) checkLimits(write ...proto.Message) error {
 	if fits {
 		return nil
 	}
-	return w.measure(w.sizesAfter(write))
+	return s.measure(s.sizesAfter(write))
 }
 
 // measure is checkLimits without estimates, for a write after which keys take these sizes. It updates the room of the
 // prefixes.
-func (w *writing) measure(sizes map[string]int64) error {
-	if w.raisesEpoch(sizes) {
+func (s *Store) measure(sizes map[string]int64) error {
+	if s.raisesEpoch(sizes) {
 		return nil
 	}
-	l := w.current.limits
+	l := s.current.limits
 	growth := map[int]index.Usage{}
 	for key, after := range sizes {
-		before := w.tree.Size([]byte(key))
+		before := s.tree.Size([]byte(key))
 		for i := l.around([]byte(key)); i >= 0; i = l.outer[i] {
 			g := growth[i]
 			growth[i] = index.Usage{Keys: g.Keys + int64(bit(after > 0)) - int64(bit(before > 0)), Bytes: g.Bytes + after - before}
 		}
 	}
 	for _, i := range slices.Sorted(maps.Keys(growth)) {
-		limit, grows, has := l.all[i], growth[i], w.tree.Usage(PrefixRange(l.all[i].Prefix))
+		limit, grows, has := l.all[i], growth[i], s.tree.Usage(PrefixRange(l.all[i].Prefix))
 		room := roomIn(limit, has)
 		switch {
 		case grows.Keys > max(0, room.Keys):
@@ -121,7 +121,7 @@ func (w *writing) measure(sizes map[string]int64) error {
 			return &LimitError{limit.Prefix, "bytes", limit.Bytes, has.Bytes}
 		}
 		// Another limit may still refuse the write, so what shrinks does not count.
-		w.room[i] = index.Usage{Keys: room.Keys - max(0, grows.Keys), Bytes: room.Bytes - max(0, grows.Bytes)}
+		s.room[i] = index.Usage{Keys: room.Keys - max(0, grows.Keys), Bytes: room.Bytes - max(0, grows.Bytes)}
 	}
 	return nil
 }
@@ -132,21 +132,21 @@ func roomIn(l *coordpb.Limit, has index.Usage) index.Usage {
 }
 
 // sizesAfter returns what the keys that a write changes take after it, 0 for deleted ones.
-func (w *writing) sizesAfter(write []proto.Message) map[string]int64 {
+func (s *Store) sizesAfter(write []proto.Message) map[string]int64 {
 	sizes := map[string]int64{}
 	for _, op := range write {
 		switch r := op.(type) {
 		case *pb.PutRequest:
 			size, changed := sizes[string(r.Key)]
 			if !changed {
-				size = w.tree.Size(r.Key)
+				size = s.tree.Size(r.Key)
 			}
 			if !r.IgnoreValue || size == 0 {
 				size = index.RecordBytes(len(r.Key), len(r.Value))
 			}
 			sizes[string(r.Key)] = size
 		case *pb.DeleteRangeRequest:
-			v := w.currentView()
+			v := s.currentView()
 			for k := range v.index.Ascend(r.Key, r.RangeEnd, v.revision) {
 				sizes[string(k.Key)] = 0
 			}
@@ -162,10 +162,10 @@ func (w *writing) sizesAfter(write []proto.Message) map[string]int64 {
 
 // raisesEpoch reports whether a write only raises the epoch of a namespace: see NextEpochs. That must always succeed,
 // because no other write is possible before.
-func (w *writing) raisesEpoch(sizes map[string]int64) bool {
+func (s *Store) raisesEpoch(sizes map[string]int64) bool {
 	for key, after := range sizes {
 		const longest = len("18446744073709551615")
-		return len(sizes) == 1 && strings.HasSuffix(key, EpochKey) && w.tree.Size([]byte(key)) > 0 && after <= index.RecordBytes(len(key), longest)
+		return len(sizes) == 1 && strings.HasSuffix(key, EpochKey) && s.tree.Size([]byte(key)) > 0 && after <= index.RecordBytes(len(key), longest)
 	}
 	return false
 }
@@ -194,16 +194,14 @@ func (s *Store) Charge(req proto.Message, charge func(limit *coordpb.Limit, byte
 	}
 }
 
-// changesIn returns the puts and deletions of a planned transaction, in order. It removes its part from the plan.
-func changesIn(t *pb.TxnRequest, taken *[]bool) (write []proto.Message) {
-	ops := branch(t, (*taken)[0])
-	*taken = (*taken)[1:]
-	for _, op := range ops {
+// changesIn returns the puts and deletions of a transaction with this plan, in order.
+func changesIn(t *pb.TxnRequest, plan *pb.TxnResponse) (write []proto.Message) {
+	for i, op := range branch(t, plan) {
 		switch r := requestOf(op).(type) {
 		case *pb.PutRequest, *pb.DeleteRangeRequest:
 			write = append(write, r)
 		case *pb.TxnRequest:
-			write = append(write, changesIn(r, taken)...)
+			write = append(write, changesIn(r, plan.Responses[i].GetResponseTxn())...)
 		}
 	}
 	return write
@@ -232,10 +230,7 @@ func (s *Store) setLimit(r *coordpb.LimitRequest) (*coordpb.LimitResponse, error
 	if len(all) > maxLimits {
 		return nil, ErrTooManyLimits
 	}
-	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(&coordpb.Limits{Limits: all})
-	if err != nil {
-		panic(fmt.Sprintf("kvcore: encode limits: %v", err))
-	}
+	value := marshal(&coordpb.Limits{Limits: all})
 	if len(all) == 0 {
 		value = nil
 	}

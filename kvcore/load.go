@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore/auth"
@@ -25,12 +24,12 @@ var (
 
 // loaded is the state read from a backend.
 type loaded struct {
-	view      // without index, tail and backend
-	tree      *index.Tree
-	journal   block
-	scheduled int64 // revision of the last scheduled physical compaction
-	leases    []lease.Lease
-	attached  map[string]lease.ID
+	view     // without index, tail and backend
+	tree     *index.Tree
+	journal  block
+	outdated []backend.Change // versions that Open writes
+	leases   []lease.Lease
+	attached map[string]lease.ID
 }
 
 func load(b backend.Backend) (*loaded, error) {
@@ -43,7 +42,7 @@ func load(b backend.Backend) (*loaded, error) {
 	st.applied.index, st.applied.term = r.Applied()
 	for _, step := range []func(*backend.Reader) error{
 		st.loadLimits, st.loadCompaction, st.loadKeys, st.loadLeases, st.loadMembers, st.loadPolicy, st.loadMeta, st.loadChain, st.loadAuth,
-		st.loadAlarms, st.loadJournal,
+		st.loadAlarms, st.loadJournal, st.loadVersions,
 	} {
 		if err := step(r); err != nil {
 			return nil, fmt.Errorf("kvcore: load: %w", err)
@@ -56,7 +55,7 @@ func (st *loaded) loadCompaction(r *backend.Reader) error {
 	for _, m := range []struct {
 		key []byte
 		rev *int64
-	}{{scheduledCompactKey, &st.scheduled}, {finishedCompactKey, &st.finished}} {
+	}{{scheduledCompactKey, &st.compact}, {finishedCompactKey, &st.finished}} {
 		*m.rev = -1
 		if v := r.Get(backend.Meta, m.key); v != nil {
 			rev, _, err := ParseRevision(v)
@@ -66,18 +65,7 @@ func (st *loaded) loadCompaction(r *backend.Reader) error {
 			*m.rev = rev.Main
 		}
 	}
-	st.compact = max(st.scheduled, st.finished)
-	return nil
-}
-
-func (st *loaded) loadLeases(r *backend.Reader) error {
-	for _, v := range r.Ascend(backend.Lease, nil, nil) {
-		l, err := ParseLease(v)
-		if err != nil {
-			return err
-		}
-		st.leases = append(st.leases, l)
-	}
+	st.compact = max(st.compact, st.finished)
 	return nil
 }
 
@@ -124,55 +112,6 @@ func loadConfState(r *backend.Reader) (*raftpb.ConfState, error) {
 		return nil, fmt.Errorf("confState: %w", err)
 	}
 	return cs, nil
-}
-
-// Field numbers of etcd's leasepb.Lease, which skips our extension fieldLeaseLife.
-const (
-	fieldLeaseID           protowire.Number = 1
-	fieldLeaseTTL          protowire.Number = 2
-	fieldLeaseRemainingTTL protowire.Number = 3
-	fieldLeaseLife         protowire.Number = 15 // fixed64
-)
-
-// lifeBytes is the encoded size of a lease's life, the last field of its record.
-const lifeBytes = 1 + 8
-
-func leaseKey(id lease.ID) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
-
-func encodeLease(l lease.Lease) []byte {
-	value := appendInt(appendInt([]byte{}, fieldLeaseID, int64(l.ID)), fieldLeaseTTL, l.TTLSeconds)
-	value = appendInt(value, fieldLeaseRemainingTTL, l.RemainingSeconds)
-	value = protowire.AppendTag(value, fieldLeaseLife, protowire.Fixed64Type)
-	return protowire.AppendFixed64(value, l.Life)
-}
-
-// ParseLease parses a value of bucket lease.
-func ParseLease(data []byte) (l lease.Lease, err error) {
-	for b := data; len(b) > 0; {
-		field, kind, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return l, fmt.Errorf("lease %x: %w", data, protowire.ParseError(n))
-		}
-		_, _, tag := protowire.ConsumeTag(b)
-		switch kind {
-		case protowire.Fixed64Type:
-			if v, _ := protowire.ConsumeFixed64(b[tag:]); field == fieldLeaseLife {
-				l.Life = v
-			}
-		case protowire.VarintType:
-			v, _ := protowire.ConsumeVarint(b[tag:])
-			switch field {
-			case fieldLeaseID:
-				l.ID = lease.ID(v)
-			case fieldLeaseTTL:
-				l.TTLSeconds = int64(v)
-			case fieldLeaseRemainingTTL:
-				l.RemainingSeconds = int64(v)
-			}
-		}
-		b = b[n:]
-	}
-	return l, nil
 }
 
 // Contents is what Inspect finds in a backend.

@@ -1,11 +1,9 @@
 package kvcore
 
 import (
-	"fmt"
 	"runtime"
 	"sync/atomic"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/kvcore/backend"
@@ -89,32 +87,14 @@ type attachment struct {
 }
 
 func (l *keyLoader) load(k, v []byte) error {
-	rev, tombstone, err := ParseRevision(k)
-	if err != nil {
+	var r storedRecord
+	if err := r.parse(k, v); err != nil {
 		return err
 	}
-	var kv mvccpb.KeyValue
-	if err := decodeStored(&kv, v, tombstone); err != nil {
-		return fmt.Errorf("revision %v: %w", rev, err)
-	}
-	l.keys.Add(kv.Key, len(kv.Value), rev, kv.CreateRevision, kv.Version, tombstone)
-	l.revision = max(l.revision, rev.Main)
-	if kv.Lease != 0 && !tombstone {
-		l.leased[string(kv.Key)] = attachment{rev, lease.ID(kv.Lease)}
+	l.keys.Add(r.kv.Key, len(r.kv.Value), r.rev, r.kv.CreateRevision, r.kv.Version, r.tombstone)
+	l.revision = max(l.revision, r.rev.Main)
+	if r.kv.Lease != 0 && !r.tombstone {
+		l.leased[string(r.kv.Key)] = attachment{r.rev, lease.ID(r.kv.Lease)}
 	}
 	return nil
-}
-
-// decodeStored decodes a record that another program may have written. A record without a
-// key is damage, and would crash every member that applies a change of it.
-func decodeStored(kv *mvccpb.KeyValue, v []byte, tombstone bool) error {
-	if len(v) == 0 && !tombstone {
-		kv.Version = 1 // written by a restore with BumpRevision; hashes must include it
-		return nil
-	}
-	err := decodeKeyValue(kv, v)
-	if err == nil && len(kv.Key) == 0 {
-		err = fmt.Errorf("%w: a record without a key", backend.ErrDamaged)
-	}
-	return err
 }

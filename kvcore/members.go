@@ -66,13 +66,16 @@ func (c *cluster) Removed(id uint64) bool {
 	return removed
 }
 
-// RemovedForGood reports whether a member was removed, and no crash can undo that.
-func (s *Store) RemovedForGood(id uint64) bool {
+// RemovedPermanently reports whether a member was removed, and no crash can undo that.
+func (s *Store) RemovedPermanently(id uint64) bool {
 	v := s.view.Load()
 	index, removed := v.cluster.removed[id]
 	durable, _ := v.backend.Applied()
 	return removed && index <= durable
 }
+
+// RemovedForGood is the former name of RemovedPermanently.
+func (s *Store) RemovedForGood(id uint64) bool { return s.RemovedPermanently(id) }
 
 // CheckMembership returns why a change of the Raft configuration cannot be applied, or
 // nil if it can: ErrMemberExists, ErrMemberNotFound, ErrMemberRemoved, ErrPeerURLExists,
@@ -161,16 +164,15 @@ func (c *cluster) existing(id uint64) (*coordpb.Member, error) {
 func (s *Store) ApplyMembership(index, term uint64, req proto.Message, cs *raftpb.ConfState) proto.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first := s.mark()
-	s.advance(index, term)
+	first := s.beginEntry(index, term)
 	s.setConfState(cs)
-	response := s.applyMembership(req)
-	s.link(first, nil)
+	response := s.changeMembers(req)
+	s.extendChain(first, nil)
 	s.publish()
 	return response
 }
 
-func (s *Store) applyMembership(req proto.Message) proto.Message {
+func (s *Store) changeMembers(req proto.Message) proto.Message {
 	switch r := req.(type) {
 	case *coordpb.MemberAddRequest:
 		s.putMember(proto.CloneOf(r.Member))

@@ -127,22 +127,22 @@ func TestForceReadmits(t *testing.T) {
 	}
 }
 
-// TestRemovedForGoodIsOnDisk checks that RemovedForGood is true only after the removal is
+// TestRemovedPermanentlyIsOnDisk checks that RemovedPermanently is true only after the removal is
 // flushed.
-func TestRemovedForGoodIsOnDisk(t *testing.T) {
+func TestRemovedPermanentlyIsOnDisk(t *testing.T) {
 	s := threeMembers(t)
 	s.ApplyMembership(2, 1, &pb.MemberRemoveRequest{ID: 2}, &raftpb.ConfState{Voters: []uint64{1}, Learners: []uint64{3}})
-	if !s.Removed(2) || s.RemovedForGood(2) {
-		t.Errorf("before a flush: Removed = %v, RemovedForGood = %v, want true, false", s.Removed(2), s.RemovedForGood(2))
+	if !s.Removed(2) || s.RemovedPermanently(2) {
+		t.Errorf("before a flush: Removed = %v, RemovedPermanently = %v, want true, false", s.Removed(2), s.RemovedPermanently(2))
 	}
 	if _, err := s.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if !s.RemovedForGood(2) || s.RemovedForGood(1) {
-		t.Errorf("after a flush: RemovedForGood of 2: %v, of 1: %v, want true, false", s.RemovedForGood(2), s.RemovedForGood(1))
+	if !s.RemovedPermanently(2) || s.RemovedPermanently(1) {
+		t.Errorf("after a flush: RemovedPermanently of 2: %v, of 1: %v, want true, false", s.RemovedPermanently(2), s.RemovedPermanently(1))
 	}
-	if s = reopen(t, s); !s.RemovedForGood(2) {
-		t.Error("RemovedForGood is false after a restart")
+	if s = reopen(t, s); !s.RemovedPermanently(2) {
+		t.Error("RemovedPermanently is false after a restart")
 	}
 }
 

@@ -19,13 +19,13 @@ func FuzzParts(f *testing.F) {
 	}
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		left := parts(len(data))
-		if err := left.take(data, 0); err != nil {
-			t.Fatalf("%d bytes were counted as more parts: %v", len(data), err)
+		parts := countParts(data, 0)
+		if parts > len(data) {
+			t.Fatalf("%d bytes were counted as %d parts", len(data), parts)
 		}
 		r := new(pb.TxnRequest)
-		if proto.Unmarshal(data, r) == nil && len(r.Compare)+len(r.Success)+len(r.Failure) > len(data)-int(left) {
-			t.Errorf("decoded %d compares, %d success and %d failure operations, but only %d parts were counted", len(r.Compare), len(r.Success), len(r.Failure), len(data)-int(left))
+		if proto.Unmarshal(data, r) == nil && len(r.Compare)+len(r.Success)+len(r.Failure) > parts {
+			t.Errorf("decoded %d compares, %d success and %d failure operations, but only %d parts were counted", len(r.Compare), len(r.Success), len(r.Failure), parts)
 		}
 	})
 }

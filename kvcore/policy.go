@@ -28,7 +28,7 @@ func (s *Store) VoterPolicy() *coordv1.VoterPolicy { return s.view.Load().cluste
 // Found is Bootstrap for the founder of a cluster that chooses its voters. Its first state has only this member, and
 // the policy of 3 voters and 30 minutes.
 func (s *Store) Found(term, index uint64, founder *coordpb.Member) error {
-	return s.bootstrap(term, index, &raftpb.ConfState{Voters: []uint64{founder.Id}}, []*coordpb.Member{founder},
+	return s.beginCluster(term, index, &raftpb.ConfState{Voters: []uint64{founder.Id}}, []*coordpb.Member{founder},
 		&coordv1.VoterPolicy{Voters: foundersVoters, WaitSeconds: defaultWaitSeconds})
 }
 
@@ -86,11 +86,7 @@ func (c *cluster) changedPolicy(r *coordv1.KeepRequest) (*coordv1.VoterPolicy, e
 }
 
 func (s *Store) setPolicy(p *coordv1.VoterPolicy) {
-	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(p)
-	if err != nil {
-		panic(fmt.Sprintf("kvcore: encode policy %v: %v", p, err))
-	}
-	s.queue(backend.Cluster, policyKey, value)
+	s.queue(backend.Cluster, policyKey, marshal(p))
 	s.nextCluster().policy = p
 }
 

@@ -21,16 +21,9 @@ func (s *Store) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeRespo
 }
 
 // RangeWith is Range with options.
-func (s *Store) RangeWith(ctx context.Context, req *pb.RangeRequest, options ReadOptions) (response *pb.RangeResponse, err error) {
+func (s *Store) RangeWith(ctx context.Context, req *pb.RangeRequest, options ReadOptions) (*pb.RangeResponse, error) {
 	s.counts.Ranges.Add(1)
-	err = s.read(req.Revision, options, func(r *reading) (err error) {
-		response, err = r.rangeKeys(ctx, req)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
+	return read(s, req.Revision, options, func(r *reading) (*pb.RangeResponse, error) { return r.rangeKeys(ctx, req) })
 }
 
 // rangeReply holds the response to a range of one key in one allocation.
@@ -43,20 +36,17 @@ type rangeReply struct {
 
 func (r *reading) rangeKeys(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
 	at := req.Revision
-	switch {
-	case at > r.revision:
-		return nil, ErrFutureRevision
-	case at <= 0:
+	if at <= 0 {
 		at = r.revision
 	}
-	if at < r.compact {
-		return nil, ErrCompacted
+	err := r.checkRevision(at)
+	if err != nil {
+		return nil, err
 	}
 	reply := &rangeReply{}
 	response := &reply.response
 	response.Header = &reply.header
 	response.Header.Revision = r.revision
-	var err error
 	switch {
 	case len(req.RangeEnd) == 0:
 		err = r.rangeOne(req, at, reply)
@@ -119,12 +109,9 @@ func (r *reading) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64,
 		return err
 	}
 	response.Count = count
-	limit := int64(math.MaxInt64)
-	if req.Limit > 0 {
-		limit = req.Limit
-	}
-	if response.More = int64(len(keys)) > limit; !response.More {
-		limit = int64(len(keys))
+	limit := int64(len(keys))
+	if req.Limit > 0 && req.Limit < limit {
+		limit, response.More = req.Limit, true
 	}
 	if req.SortTarget == pb.RangeRequest_VALUE {
 		kvs, err := r.loadAll(keys, false)

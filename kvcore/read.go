@@ -96,6 +96,16 @@ func (r *reading) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) e
 	return nil
 }
 
+// get returns the record of a key as of a revision, or nil if the key did not exist.
+func (r *reading) get(key []byte, at int64) (*mvccpb.KeyValue, error) {
+	k, ok := r.index.Get(key, at)
+	if !ok {
+		return nil, nil
+	}
+	kv := new(mvccpb.KeyValue)
+	return kv, r.load(kv, k.Modified, false)
+}
+
 // loadAll loads the record of each key.
 func (r *reading) loadAll(keys []index.Key, keysOnly bool) ([]*mvccpb.KeyValue, error) {
 	if err := r.options.Budget.Spend(len(keys) * recordBytes); err != nil {
@@ -144,21 +154,41 @@ func (r *reading) encodeAll(keys []index.Key, response *pb.RangeResponse) error 
 	return nil
 }
 
-// read calls f with a reading of the newest view, again for each errStale from f.
-func (s *Store) read(lowest int64, options ReadOptions, f func(r *reading) error) error {
+// read returns what f reads from the newest view, and calls f again after errStale. lowest is the lowest revision that f
+// reads; 0 or less is the current one.
+func read[T any](s *Store, lowest int64, options ReadOptions, f func(r *reading) (T, error)) (T, error) {
 	for {
 		v := s.view.Load()
 		r := reading{view: v, store: s, lowest: lowest, options: options}
 		if lowest <= 0 {
 			r.lowest = v.revision
 		}
-		err := f(&r)
+		found, err := f(&r)
 		r.close()
 		if !errors.Is(err, errStale) {
-			return err
+			return found, err
 		}
 		if s.view.Load() == v {
-			return ErrClosed
+			return found, ErrClosed
 		}
 	}
+}
+
+// readHistory is read for all revisions that are not compacted.
+func readHistory[T any](s *Store, f func(r *reading) (T, error)) (T, error) {
+	return read(s, 0, ReadOptions{}, func(r *reading) (T, error) {
+		r.lowest = r.compact
+		return f(r)
+	})
+}
+
+// checkRevision returns why a revision cannot be read.
+func (v *view) checkRevision(revision int64) error {
+	switch {
+	case revision > v.revision:
+		return ErrFutureRevision
+	case revision < v.compact:
+		return ErrCompacted
+	}
+	return nil
 }

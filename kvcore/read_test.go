@@ -34,7 +34,7 @@ func TestCompactionOvertakesReader(t *testing.T) {
 			flush(t, s)
 			req := &pb.RangeRequest{Key: []byte("k"), Revision: c.revision}
 			tries := 0
-			err = s.read(req.Revision, ReadOptions{}, func(r *reading) error {
+			_, err = read(s, req.Revision, ReadOptions{}, func(r *reading) (*pb.RangeResponse, error) {
 				if tries++; tries == 1 {
 					s.Apply(2, 1, append([]proto.Message{key}, puts...))
 					s.Apply(3, 1, []proto.Message{&pb.CompactionRequest{Revision: s.Revision()}})
@@ -46,7 +46,7 @@ func TestCompactionOvertakesReader(t *testing.T) {
 				if err == nil && response.Kvs[0].Version != 2 {
 					t.Errorf("got %v, want version 2", response)
 				}
-				return err
+				return response, err
 			})
 			if !errors.Is(err, c.want) || tries != 2 {
 				t.Errorf("got %v after %d tries, want %v", err, tries, c.want)

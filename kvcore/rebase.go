@@ -1,12 +1,12 @@
 package kvcore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/kvcore/backend"
@@ -35,19 +35,26 @@ type Origin struct {
 // one. It keeps keys with their history, leases, limits, users, roles and alarms. Log position,
 // configuration and members come from o, and the epoch becomes due. Rebase first reads
 // every record, and fails if one cannot be read. It then writes all changes in one batch.
-func Rebase(b backend.Backend, o Origin) error {
+func Rebase(b backend.Backend, o Origin) (err error) {
+	defer func() {
+		if err != nil && !errors.Is(err, ErrBumpTooLarge) {
+			err = fmt.Errorf("kvcore: rebase: %w", err)
+		}
+	}()
 	r := b.Reader()
 	if r == nil {
-		return fmt.Errorf("kvcore: rebase: %w", backend.ErrClosed)
+		return backend.ErrClosed
 	}
 	defer r.Release()
-	newest, err := newestRevision(r)
-	if err != nil {
-		return fmt.Errorf("kvcore: rebase: %w", err)
+	var st loaded
+	newest, errRecords := checkRecords(r)
+	format, errFormat := formatOf(r)
+	times, known, errTimes := loadTimes(r)
+	if err := cmp.Or(st.loadCompaction(r), st.loadLeases(r), errRecords, errFormat, errTimes); err != nil {
+		return err
 	}
-	format, err := formatOf(r)
-	if err != nil {
-		return fmt.Errorf("kvcore: rebase: %w", err)
+	if o.BumpRevision > uint64(math.MaxInt64-1-newest) {
+		return fmt.Errorf("%w: %d and %d", ErrBumpTooLarge, newest, o.BumpRevision)
 	}
 	batch := b.Begin(o.Index, o.Term)
 	for _, bucket := range []backend.Bucket{backend.Members, backend.MembersRemoved} {
@@ -60,63 +67,34 @@ func Rebase(b backend.Backend, o Origin) error {
 	}
 	batch.Put(backend.Meta, confStateKey, encodeConfState(o.ConfState))
 	for _, v := range versions {
-		batch.Put(v.bucket, v.key, []byte(StorageVersion))
+		batch.Add(v)
 	}
 	batch.Delete(backend.Cluster, downgradeKey)
 	batch.Delete(backend.Meta, forcedKey) // it refers to the old log
 	batch.Put(backend.Meta, epochDueKey, binary.BigEndian.AppendUint64(nil, o.Index))
 	batch.Put(backend.Meta, chainKey, encodeChain(position{o.Index, o.Term, chainBegin}, format))
-	times, known, err := loadTimes(r)
-	if err != nil {
-		return fmt.Errorf("kvcore: rebase: %w", err)
-	}
 	complete := o.Index
 	if known < newest {
 		complete = 0
 	}
 	batch.Put(backend.Meta, timesKey, times.encode(complete, min(known, newest)))
 	if o.BumpRevision > 0 {
-		if err := bump(batch, newest, o.BumpRevision); err != nil {
-			return err
-		}
+		// As etcdutl does: an empty record at the new revision, and a compaction that is scheduled but not finished.
+		bumped := revisionKey(newest + int64(o.BumpRevision))
+		batch.Put(backend.Key, bumped, nil)
+		batch.Put(backend.Meta, scheduledCompactKey, bumped)
 	}
-	if err := b.Commit(batch); err != nil {
-		return fmt.Errorf("kvcore: rebase: %w", err)
-	}
-	return nil
+	return b.Commit(batch)
 }
 
-// bump raises the revision as etcdutl does: with an empty record at the new revision, and
-// a compaction that is scheduled but not finished.
-func bump(b *backend.Batch, newest int64, by uint64) error {
-	if by > uint64(math.MaxInt64-1-newest) {
-		return fmt.Errorf("%w: %d and %d", ErrBumpTooLarge, newest, by)
-	}
-	rev := revisionKey(newest + int64(by))
-	b.Put(backend.Key, rev, nil)
-	b.Put(backend.Meta, scheduledCompactKey, rev)
-	return nil
-}
-
-// newestRevision returns the main revision of the last record, or 0 if there is none. It
-// fails if a record, a lease or a compaction mark cannot be decoded.
-func newestRevision(r *backend.Reader) (newest int64, err error) {
-	var st loaded
-	if err := st.loadCompaction(r); err != nil {
-		return 0, err
-	}
-	if err := st.loadLeases(r); err != nil {
-		return 0, err
-	}
+// checkRecords decodes every record. It returns the main revision of the last one, or 0 if there is none.
+func checkRecords(r *backend.Reader) (newest int64, err error) {
 	for k, v := range r.Ascend(backend.Key, nil, nil) {
-		rev, tombstone, err := ParseRevision(k)
-		if err == nil {
-			err = decodeStored(new(mvccpb.KeyValue), v, tombstone)
-		}
-		if err != nil {
+		var record storedRecord
+		if err := record.parse(k, v); err != nil {
 			return 0, err
 		}
-		newest = rev.Main
+		newest = record.rev.Main
 	}
 	return newest, nil
 }

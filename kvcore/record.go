@@ -7,7 +7,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/index"
 )
 
@@ -120,10 +122,14 @@ func decodeKeyValue(kv *mvccpb.KeyValue, data []byte) error {
 			kv.Key, n = protowire.ConsumeBytes(b)
 		case kind == protowire.BytesType && field == fieldValue:
 			kv.Value, n = protowire.ConsumeBytes(b)
-		case kind == protowire.VarintType:
-			var v uint64
-			v, n = protowire.ConsumeVarint(b)
-			setInt(kv, field, int64(v))
+		case kind == protowire.VarintType && field == fieldCreateRevision:
+			kv.CreateRevision, n = consumeInt(b)
+		case kind == protowire.VarintType && field == fieldModRevision:
+			kv.ModRevision, n = consumeInt(b)
+		case kind == protowire.VarintType && field == fieldVersion:
+			kv.Version, n = consumeInt(b)
+		case kind == protowire.VarintType && field == fieldLease:
+			kv.Lease, n = consumeInt(b)
 		default:
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}
@@ -136,29 +142,46 @@ func decodeKeyValue(kv *mvccpb.KeyValue, data []byte) error {
 	return nil
 }
 
-func setInt(kv *mvccpb.KeyValue, field protowire.Number, v int64) {
-	switch field {
-	case fieldCreateRevision:
-		kv.CreateRevision = v
-	case fieldModRevision:
-		kv.ModRevision = v
-	case fieldVersion:
-		kv.Version = v
-	case fieldLease:
-		kv.Lease = v
-	}
+func consumeInt(b []byte) (int64, int) {
+	v, n := protowire.ConsumeVarint(b)
+	return int64(v), n
 }
 
 func badRecord(data []byte, n int) error {
 	return fmt.Errorf("kvcore: decode record of %d bytes: %w", len(data), protowire.ParseError(n))
 }
 
-// recordKey returns the key, an alias, of a record that this store has encoded.
-func recordKey(data []byte) []byte {
-	_, _, n := protowire.ConsumeTag(data)
-	key, m := protowire.ConsumeBytes(data[n:])
-	if m < 0 {
-		panic(fmt.Sprintf("kvcore: record %x has no key", data))
+// storedRecord is a record of the backend. Its bytes are valid until the reader is released.
+type storedRecord struct {
+	rev       index.Revision
+	tombstone bool
+	kv        mvccpb.KeyValue
+}
+
+// parse decodes a key and a value of bucket key, which another program may have written. A record without a
+// key is damage, and would crash every member that applies a change of it.
+func (r *storedRecord) parse(k, v []byte) (err error) {
+	if r.rev, r.tombstone, err = ParseRevision(k); err != nil {
+		return err
 	}
-	return slices.Clip(key)
+	if len(v) == 0 && !r.tombstone {
+		r.kv.Version = 1 // written by a restore with BumpRevision; hashes must include it
+		return nil
+	}
+	if err = decodeKeyValue(&r.kv, v); err == nil && len(r.kv.Key) == 0 {
+		err = fmt.Errorf("%w: a record without a key", backend.ErrDamaged)
+	}
+	if err != nil {
+		return fmt.Errorf("revision %v: %w", r.rev, err)
+	}
+	return nil
+}
+
+// marshal encodes a message with the same bytes on every member.
+func marshal(m proto.Message) []byte {
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		panic(fmt.Sprintf("kvcore: encode %v: %v", m, err))
+	}
+	return data
 }

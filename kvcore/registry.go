@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -10,7 +11,7 @@ type registry struct {
 	count atomic.Int64 // number of cursors, read without mu
 
 	mu     sync.Mutex
-	keys   map[string]*Cursor // the first of the single-key cursors of each key
+	keys   map[string][]*Cursor // the cursors of single keys
 	ranges *interval[*Cursor]
 	lastID uint64
 }
@@ -25,10 +26,8 @@ func (g *registry) add(c *Cursor) {
 		g.ranges = g.ranges.with(c.key, c.end, c.id, c)
 		return
 	}
-	if c.following = g.keys[c.key]; c.following != nil {
-		c.following.previous = c
-	}
-	g.keys[c.key] = c
+	c.id = uint64(len(g.keys[c.key]))
+	g.keys[c.key] = append(g.keys[c.key], c)
 }
 
 func (g *registry) remove(c *Cursor) {
@@ -39,15 +38,10 @@ func (g *registry) remove(c *Cursor) {
 		g.ranges = g.ranges.without(c.key, c.id)
 		return
 	}
-	if c.following != nil {
-		c.following.previous = c.previous
-	}
-	switch {
-	case c.previous != nil:
-		c.previous.following = c.following
-	case c.following != nil:
-		g.keys[c.key] = c.following
-	default:
+	same := g.keys[c.key]
+	last := len(same) - 1
+	same[c.id], same[last].id = same[last], c.id
+	if g.keys[c.key] = slices.Delete(same, last, last+1); last == 0 {
 		delete(g.keys, c.key)
 	}
 }
@@ -63,7 +57,7 @@ func (g *registry) wake(t *tail, first uint64) (woken []*Cursor) {
 				woken = append(woken, c)
 			}
 		}
-		for c := g.keys[string(e.key)]; c != nil; c = c.following {
+		for _, c := range g.keys[string(e.key)] {
 			mark(c)
 		}
 		g.ranges.stab(e.key, mark)
@@ -80,8 +74,8 @@ func (g *registry) wakeAll(rev int64) {
 		}
 	}
 	g.mu.Lock()
-	for _, c := range g.keys {
-		for ; c != nil; c = c.following {
+	for _, same := range g.keys {
+		for _, c := range same {
 			mark(c)
 		}
 	}
@@ -95,13 +89,14 @@ func (g *registry) wakeAll(rev int64) {
 // notify tells cursors about the entries from first on. Publish the entries first: then a
 // cursor that has just found nothing new is still notified.
 func (s *Store) notify(t *tail, first uint64) {
+	if first == t.next {
+		return
+	}
 	var woken []*Cursor
-	if s.watchers.count.Load() > 0 && first < t.next {
+	if s.watchers.count.Load() > 0 {
 		woken = s.watchers.wake(t, first)
 	}
-	if first < t.next {
-		s.notified.Store(t.at(t.next - 1).rev.Main)
-	}
+	s.notified.Store(t.at(t.next - 1).rev.Main)
 	for _, c := range woken {
 		c.ready()
 	}

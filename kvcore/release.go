@@ -1,7 +1,9 @@
 package kvcore
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -41,26 +43,15 @@ var (
 	clusterVersionKey = []byte("clusterVersion")
 )
 
-var versions = []struct {
-	bucket backend.Bucket
-	key    []byte
-}{
-	{backend.Meta, storageVersionKey},
-	{backend.Cluster, clusterVersionKey},
+var versions = []backend.Change{
+	{Bucket: backend.Meta, Key: storageVersionKey, Value: []byte(StorageVersion)},
+	{Bucket: backend.Cluster, Key: clusterVersionKey, Value: []byte(StorageVersion)},
 }
 
-// markVersion queues the version keys that are missing or different in the backend.
-func (s *Store) markVersion(b backend.Backend) {
-	r := b.Reader()
-	if r == nil {
-		return
-	}
-	defer r.Release()
-	for _, v := range versions {
-		if string(r.Get(v.bucket, v.key)) != StorageVersion {
-			s.queue(v.bucket, v.key, []byte(StorageVersion))
-		}
-	}
+// loadVersions finds the versions that are missing or different in the backend.
+func (st *loaded) loadVersions(r *backend.Reader) error {
+	st.outdated = slices.DeleteFunc(slices.Clone(versions), func(v backend.Change) bool { return bytes.Equal(r.Get(v.Bucket, v.Key), v.Value) })
+	return nil
 }
 
 // ReleaseOf returns the etcd release that a cluster had when it wrote the backend, or "" if

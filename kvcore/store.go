@@ -73,22 +73,24 @@ type Store struct {
 
 	// mu serializes the writer and the start and end of Flush. It is not held while the
 	// backend commits. It guards everything below.
-	mu         sync.Mutex
-	tree       *index.Tree
-	current    view           // the writer's state; its index may lag behind tree
-	stale      bool           // current.index lags behind tree
-	txn        index.Revision // revision of the next change
-	room       []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
-	arena      arena
-	millis     int64            // see SetTime; owned by the writer
-	author     author           // of the current request
-	stamp      *stamp           // of the last record
-	pending    []backend.Change // for the next Flush, in addition to the tail
-	flushed    uint64           // sequence number up to which the tail is in the backend
-	recent     int              // bytes of the tail that are flushed
-	links      links
-	compaction compaction
-	closed     bool
+	mu          sync.Mutex
+	tree        *index.Tree
+	current     view           // the writer's state; its index may lag behind tree
+	stale       bool           // current.index lags behind tree
+	txn         index.Revision // revision of the next change
+	room        []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
+	arena       arena
+	left        int              // requests of the entry without a response, including the current one
+	replies     []putReply       // preallocated for them
+	millis      int64            // see SetTime; owned by the writer
+	author      author           // of the current request
+	stamp       *stamp           // of the last record
+	pending     []backend.Change // for the next Flush, in addition to the tail
+	flushed     uint64           // sequence number up to which the tail is in the backend
+	recent      int              // bytes of the tail that are flushed
+	recentChain chainRing
+	compaction  compaction
+	closed      bool
 }
 
 // view is the state of the store at one moment. It never changes after it is published.
@@ -128,9 +130,11 @@ func Open(b backend.Backend, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{options: o, leases: lease.NewTable()}
-	s.watchers.keys = map[string]*Cursor{}
+	s.watchers.keys = map[string][]*Cursor{}
 	s.adopt(st, b)
-	s.markVersion(b)
+	for _, c := range st.outdated {
+		s.queue(c.Bucket, c.Key, c.Value)
+	}
 	s.publish()
 	s.notified.Store(s.current.revision)
 	return s, nil
@@ -142,13 +146,12 @@ func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.current.tail, s.current.backend = tail{floor: st.revision + 1}, b
 	s.useLimits(st.limits)
 	s.stale = true
-	s.pending, s.flushed, s.recent, s.links = nil, 0, 0, links{}
+	s.pending, s.flushed, s.recent, s.recentChain = nil, 0, 0, chainRing{}
 	if st.applied.chain != 0 {
-		s.links.add(st.applied.index, st.applied.chain)
+		s.recentChain.add(st.applied.index, st.applied.chain)
 	}
 	s.unflushed.Store(0)
-	due := st.scheduled > st.finished
-	s.compaction = compaction{target: st.scheduled, running: due, searching: due}
+	s.compaction = compaction{searching: st.compact > st.finished}
 	s.leases.Reset(st.leases, st.attached)
 	s.tokens.Clear() // skipped log entries may have ended some of them
 }

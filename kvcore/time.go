@@ -16,20 +16,20 @@ import (
 // after patience, the clocks before were ahead: from then on, every earlier revision counts as written at this time at
 // the latest.
 type timeline struct {
-	now    int64 // time of the last entry
-	behind int64 // first time of a clock that is behind now; 0: it is not
-	limits []limit
+	now      int64 // time of the last entry
+	behind   int64 // first time of a clock that is behind now; 0: it is not
+	ceilings []ceiling
 }
 
-// limit says that the revisions before one were written at a time at the latest. Limits are sorted by both fields, and
+// ceiling says that the revisions before one were written at a time at the latest. Ceilings are sorted by both fields, and
 // replaced, never changed.
-type limit struct{ before, millis int64 }
+type ceiling struct{ before, millis int64 }
 
 const (
 	// patience is how many milliseconds a clock must advance while it is behind until it is believed.
 	patience = 60_000
-	// mostLimits bounds the number of wrong clocks that are remembered.
-	mostLimits = 64
+	// mostCeilings bounds the number of wrong clocks that are remembered.
+	mostCeilings = 64
 )
 
 // SetTime sets the time of the entries to be applied next, in milliseconds since 1970. 0 means that it is not known: an
@@ -49,15 +49,15 @@ func (t *timeline) advance(millis, next int64) {
 		t.behind = millis
 	case millis-t.behind > patience:
 		t.now, t.behind = millis, 0
-		t.limits = slices.DeleteFunc(slices.Clone(t.limits), func(l limit) bool { return l.millis >= millis })
-		t.limits = append(t.limits, limit{next, millis})
-		t.limits = t.limits[max(len(t.limits)-mostLimits, 0):]
+		t.ceilings = slices.DeleteFunc(slices.Clone(t.ceilings), func(l ceiling) bool { return l.millis >= millis })
+		t.ceilings = append(t.ceilings, ceiling{next, millis})
+		t.ceilings = t.ceilings[max(len(t.ceilings)-mostCeilings, 0):]
 	}
 }
 
 // of returns the time of a revision that was written with a time.
 func (t *timeline) of(revision, millis int64) int64 {
-	for _, l := range t.limits { // the first one that applies is the lowest
+	for _, l := range t.ceilings { // the first one that applies is the lowest
 		if revision < l.before {
 			return min(millis, l.millis)
 		}
@@ -74,7 +74,7 @@ func (t *timeline) encode(index uint64, revision int64) []byte {
 	for _, v := range []int64{revision, t.now, t.behind} {
 		value = binary.BigEndian.AppendUint64(value, uint64(v))
 	}
-	for _, l := range t.limits {
+	for _, l := range t.ceilings {
 		value = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(value, uint64(l.before)), uint64(l.millis))
 	}
 	return value
@@ -92,7 +92,7 @@ func loadTimes(r *backend.Reader) (t timeline, known int64, err error) {
 	number := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
 	known, t.now, t.behind = number(1), number(2), number(3)
 	for i := 4; i < len(value)/8; i += 2 {
-		t.limits = append(t.limits, limit{number(i), number(i + 1)})
+		t.ceilings = append(t.ceilings, ceiling{number(i), number(i + 1)})
 	}
 	if index, _ := r.Applied(); uint64(number(0)) == index {
 		known = math.MaxInt64

@@ -41,31 +41,25 @@ func requestOf(op *pb.RequestOp) proto.Message {
 }
 
 // Txn executes a read-only transaction on the current state.
-func (s *Store) Txn(ctx context.Context, req *pb.TxnRequest, options ReadOptions) (response *pb.TxnResponse, err error) {
+func (s *Store) Txn(ctx context.Context, req *pb.TxnRequest, options ReadOptions) (*pb.TxnResponse, error) {
 	if !IsReadOnly(req) {
 		return nil, fmt.Errorf("%w: transaction is not read-only", ErrMalformed)
 	}
 	s.counts.Txns.Add(1)
-	err = s.read(lowestRevision(req), options, func(r *reading) error {
-		taken, err := s.plan(r, req, nil)
+	return read(s, lowestRevision(req), options, func(r *reading) (*pb.TxnResponse, error) {
+		response, err := s.plan(r, req)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		var ops []*pb.RequestOp
-		response, ops = newTxnResponse(req, taken[0])
-		s.counts.Ranges.Add(uint64(len(ops)))
+		s.counts.Ranges.Add(uint64(len(response.Responses)))
 		response.Header.Revision = r.revision
-		for i, op := range ops {
+		for i, op := range branch(req, response) {
 			if response.Responses[i], err = r.rangeOp(ctx, op.GetRequestRange()); err != nil {
-				return err
+				return nil, err
 			}
 		}
-		return nil
+		return response, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
 }
 
 // lowestRevision returns the lowest past revision that a transaction may read, or 0.
@@ -80,33 +74,29 @@ func lowestRevision(req *pb.TxnRequest) (lowest int64) {
 	return lowest
 }
 
-// plan appends to taken whether the transaction takes its success branch, and then the same
-// for the nested transactions of that branch. All comparisons use the state before the
-// transaction. plan fails if an operation would fail, so that transactions are atomic.
-func (s *Store) plan(r *reading, t *pb.TxnRequest, taken []bool) ([]bool, error) {
-	succeeded := true
-	for _, c := range t.Compare {
-		ok, err := r.holds(c)
-		if err != nil {
+// plan returns a response that says which branch the transaction takes. Of its operations, only the nested transactions have
+// a response yet: their own plan. All comparisons use the state before the transaction. plan fails if an operation would
+// fail, so that transactions are atomic.
+func (s *Store) plan(r *reading, t *pb.TxnRequest) (_ *pb.TxnResponse, err error) {
+	plan := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: true}
+	for i := 0; plan.Succeeded && i < len(t.Compare); i++ {
+		if plan.Succeeded, err = r.holds(t.Compare[i]); err != nil {
 			return nil, err
 		}
-		if !ok {
-			succeeded = false
-			break
-		}
 	}
-	taken = append(taken, succeeded)
-	for _, op := range branch(t, succeeded) {
-		var err error
+	plan.Responses = make([]*pb.ResponseOp, len(branch(t, plan)))
+	for i, op := range branch(t, plan) {
 		switch req := requestOf(op).(type) {
 		case *pb.RangeRequest:
-			err = r.checkRange(req)
+			err = r.checkRevision(cmp.Or(req.Revision, r.revision))
 		case *pb.PutRequest:
 			err = s.checkPut(req)
 		case *pb.DeleteRangeRequest:
 			err = checkDelete(req)
 		case *pb.TxnRequest:
-			taken, err = s.plan(r, req, taken)
+			nested := new(pb.ResponseOp_ResponseTxn)
+			nested.ResponseTxn, err = s.plan(r, req)
+			plan.Responses[i] = &pb.ResponseOp{Response: nested}
 		default:
 			err = fmt.Errorf("%w: empty operation", ErrMalformed)
 		}
@@ -114,20 +104,14 @@ func (s *Store) plan(r *reading, t *pb.TxnRequest, taken []bool) ([]bool, error)
 			return nil, err
 		}
 	}
-	return taken, nil
+	return plan, nil
 }
 
-func branch(t *pb.TxnRequest, succeeded bool) []*pb.RequestOp {
-	if succeeded {
+func branch(t *pb.TxnRequest, plan *pb.TxnResponse) []*pb.RequestOp {
+	if plan.Succeeded {
 		return t.Success
 	}
 	return t.Failure
-}
-
-// newTxnResponse returns a response to fill, and the operations that must be executed.
-func newTxnResponse(t *pb.TxnRequest, succeeded bool) (*pb.TxnResponse, []*pb.RequestOp) {
-	ops := branch(t, succeeded)
-	return &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: succeeded, Responses: make([]*pb.ResponseOp, len(ops))}, ops
 }
 
 // holds reports whether a comparison is true for every key in its range. An empty range
@@ -189,17 +173,6 @@ func compareResult(c *pb.Compare, order int) bool {
 	}
 }
 
-// checkRange returns why a range cannot be read from the state before its transaction.
-func (r *reading) checkRange(req *pb.RangeRequest) error {
-	switch {
-	case req.Revision > r.revision:
-		return ErrFutureRevision
-	case req.Revision != 0 && req.Revision < r.compact:
-		return ErrCompacted
-	}
-	return nil
-}
-
 func (r *reading) rangeOp(ctx context.Context, req *pb.RangeRequest) (*pb.ResponseOp, error) {
 	response, err := r.rangeKeys(ctx, req)
 	if err != nil {
@@ -208,44 +181,40 @@ func (r *reading) rangeOp(ctx context.Context, req *pb.RangeRequest) (*pb.Respon
 	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: response}}, nil
 }
 
-func (w *writing) applyTxn(req *pb.TxnRequest) (*pb.TxnResponse, error) {
-	w.counts.Txns.Add(1)
-	r := w.reading()
-	taken, err := w.plan(r, req, nil)
+func (s *Store) applyTxn(req *pb.TxnRequest) (*pb.TxnResponse, error) {
+	s.counts.Txns.Add(1)
+	r := s.reading()
+	response, err := s.plan(r, req)
 	r.close()
-	if err == nil && len(w.current.limits.all) > 0 {
-		plan := taken
-		err = w.checkLimits(changesIn(req, &plan)...)
+	if err == nil && len(s.current.limits.all) > 0 {
+		err = s.checkLimits(changesIn(req, response)...)
 	}
 	if err != nil {
 		return nil, err
 	}
-	response := w.execute(req, &taken)
-	response.Header.Revision = w.current.revision
+	s.execute(req, response)
+	response.Header.Revision = s.current.revision
 	return response, nil
 }
 
-// execute applies a planned transaction, and removes its part from the plan. As in etcd, the
+// execute applies a transaction, and completes its plan to the response. As in etcd, the
 // header of a nested response stays empty.
-func (w *writing) execute(t *pb.TxnRequest, taken *[]bool) *pb.TxnResponse {
-	response, ops := newTxnResponse(t, (*taken)[0])
-	*taken = (*taken)[1:]
-	for i, op := range ops {
+func (s *Store) execute(t *pb.TxnRequest, response *pb.TxnResponse) {
+	for i, op := range branch(t, response) {
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			w.counts.Ranges.Add(1)
-			r := w.reading()
+			s.counts.Ranges.Add(1)
+			r := s.reading()
 			answer, err := r.rangeOp(context.Background(), op.RequestRange)
 			r.close()
 			must(err)
 			response.Responses[i] = answer
 		case *pb.RequestOp_RequestPut:
-			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: w.put(op.RequestPut)}}
+			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: s.put(op.RequestPut)}}
 		case *pb.RequestOp_RequestDeleteRange:
-			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: w.deleteRange(op.RequestDeleteRange)}}
+			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: s.deleteRange(op.RequestDeleteRange)}}
 		case *pb.RequestOp_RequestTxn:
-			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: w.execute(op.RequestTxn, taken)}}
+			s.execute(op.RequestTxn, response.Responses[i].GetResponseTxn())
 		}
 	}
-	return response
 }

@@ -14,50 +14,38 @@ import (
 // lists counts; a nested transaction may use what its parents leave of the limit.
 // Requests of other types are valid.
 func Validate(req proto.Message, maxTxnOps int) error {
-	err := validate(req, maxTxnOps)
+	err := validateOp(req, maxTxnOps)
 	if t, ok := req.(*pb.TxnRequest); ok && err == nil {
-		if _, err = changesOf(t.Success); err == nil {
-			_, err = changesOf(t.Failure)
+		if _, err = writeSetOf(t.Success); err == nil {
+			_, err = writeSetOf(t.Failure)
 		}
 	}
 	return err
 }
 
-// validate is Validate without the check for keys that a transaction changes twice.
-func validate(req proto.Message, maxOps int) error {
+// validateOp is Validate without the check for keys that a transaction changes twice.
+func validateOp(req proto.Message, maxOps int) error {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
-		return validateRange(r)
+		if len(r.GetKey()) == 0 {
+			return ErrEmptyKey
+		}
+		if pb.RangeRequest_SortOrder_name[int32(r.SortOrder)] == "" || pb.RangeRequest_SortTarget_name[int32(r.SortTarget)] == "" {
+			return ErrInvalidSort
+		}
 	case *pb.PutRequest:
-		return validatePut(r)
+		switch {
+		case len(r.GetKey()) == 0:
+			return ErrEmptyKey
+		case r.IgnoreValue && len(r.Value) != 0:
+			return ErrValueProvided
+		case r.IgnoreLease && r.Lease != 0:
+			return ErrLeaseProvided
+		}
 	case *pb.DeleteRangeRequest:
 		return checkDelete(r)
 	case *pb.TxnRequest:
 		return validateTxn(r, maxOps)
-	}
-	return nil
-}
-
-func validateRange(r *pb.RangeRequest) error {
-	if len(r.GetKey()) == 0 {
-		return ErrEmptyKey
-	}
-	_, order := pb.RangeRequest_SortOrder_name[int32(r.SortOrder)]
-	_, target := pb.RangeRequest_SortTarget_name[int32(r.SortTarget)]
-	if !order || !target {
-		return ErrInvalidSort
-	}
-	return nil
-}
-
-func validatePut(r *pb.PutRequest) error {
-	switch {
-	case len(r.GetKey()) == 0:
-		return ErrEmptyKey
-	case r.IgnoreValue && len(r.Value) != 0:
-		return ErrValueProvided
-	case r.IgnoreLease && r.Lease != 0:
-		return ErrLeaseProvided
 	}
 	return nil
 }
@@ -81,7 +69,7 @@ func validateTxn(r *pb.TxnRequest, maxOps int) error {
 			if req == nil { // etcd returns this error for an empty operation
 				return fmt.Errorf("%w: empty operation", ErrKeyNotFound)
 			}
-			if err := validate(req, maxOps-n); err != nil {
+			if err := validateOp(req, maxOps-n); err != nil {
 				return err
 			}
 		}
@@ -89,14 +77,14 @@ func validateTxn(r *pb.TxnRequest, maxOps int) error {
 	return nil
 }
 
-// changes are the keys that a branch and its nested transactions put and delete.
-type changes struct {
-	puts    map[string]struct{}
+// writeSet has the keys that a branch and its nested transactions put and delete.
+type writeSet struct {
+	puts    map[string]bool
 	deletes []*pb.DeleteRangeRequest
 	deleted *interval[struct{}] // ranges of deletes that have an upper bound
 }
 
-func (c *changes) addDelete(d *pb.DeleteRangeRequest) {
+func (c *writeSet) addDelete(d *pb.DeleteRangeRequest) {
 	c.deletes = append(c.deletes, d)
 	end := string(d.RangeEnd)
 	if end == "" {
@@ -109,11 +97,11 @@ func (c *changes) addDelete(d *pb.DeleteRangeRequest) {
 	}
 }
 
-// changesOf collects the changes of a list of operations. It returns ErrDuplicateKey if a
+// writeSetOf collects the changes of a list of operations. It returns ErrDuplicateKey if a
 // key is put and another operation also changes it. Two branches of a nested transaction
 // may put the same key, since only one is executed. Deleting a key twice is allowed.
-func changesOf(ops []*pb.RequestOp) (*changes, error) {
-	all := &changes{puts: map[string]struct{}{}}
+func writeSetOf(ops []*pb.RequestOp) (*writeSet, error) {
+	all := &writeSet{puts: map[string]bool{}}
 	for _, op := range ops {
 		if d := op.GetRequestDeleteRange(); d != nil {
 			all.addDelete(d)
@@ -128,33 +116,27 @@ func changesOf(ops []*pb.RequestOp) (*changes, error) {
 	}
 	for _, op := range ops {
 		if put := op.GetRequestPut(); put != nil {
-			if err := all.addPut(string(put.Key)); err != nil {
-				return nil, err
+			key := string(put.Key)
+			if all.puts[key] || all.deletesKey(key) {
+				return nil, ErrDuplicateKey
 			}
+			all.puts[key] = true
 		}
 	}
 	return all, nil
 }
 
-func (c *changes) addPut(key string) error {
-	if _, twice := c.puts[key]; twice || c.deletesKey(key) {
-		return ErrDuplicateKey
-	}
-	c.puts[key] = struct{}{}
-	return nil
-}
-
-func (c *changes) deletesKey(key string) (found bool) {
+func (c *writeSet) deletesKey(key string) (found bool) {
 	c.deleted.stab([]byte(key), func(struct{}) { found = true })
 	return found
 }
 
-func (c *changes) addNested(t *pb.TxnRequest) error {
-	nested, err := changesOf(t.Success)
+func (c *writeSet) addNested(t *pb.TxnRequest) error {
+	nested, err := writeSetOf(t.Success)
 	if err != nil {
 		return err
 	}
-	failure, err := changesOf(t.Failure)
+	failure, err := writeSetOf(t.Failure)
 	if err != nil {
 		return err
 	}
@@ -164,7 +146,7 @@ func (c *changes) addNested(t *pb.TxnRequest) error {
 		few, many = many, few
 	}
 	for key := range few {
-		if _, twice := many[key]; twice {
+		if many[key] {
 			return ErrDuplicateKey
 		}
 	}
@@ -181,7 +163,7 @@ func (c *changes) addNested(t *pb.TxnRequest) error {
 
 // join adds the changes of o, which must not be used afterwards. It copies the smaller
 // set into the larger one, because transactions may nest deeply.
-func (c *changes) join(o *changes) {
+func (c *writeSet) join(o *writeSet) {
 	if len(c.puts) < len(o.puts) {
 		c.puts, o.puts = o.puts, c.puts
 	}

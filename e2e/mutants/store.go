@@ -9,11 +9,11 @@ var stores = []mutant{
 `, ``}),
 	mutate("kv/revision-reused", "after the last tombstone is compacted, a restart reuses revisions (#17780)", storeModel,
 		edit{"kvcore/load_keys.go", `st.revision = max(1, st.compact)`, `st.revision = 1`},
-		edit{"kvcore/compact.go", `rev.Main == c.target {`, `false {`}),
+		edit{"kvcore/compact.go", `rev.Main == s.current.compact {`, `false {`}),
 	mutate("kv/tombstone-of-the-compaction", "compaction removes a deletion at its own revision, and a watch from there misses it (#18089)", storeModel,
-		edit{"kvcore/compact.go", `rev.Main == c.target {`, `false {`}),
+		edit{"kvcore/compact.go", `rev.Main == s.current.compact {`, `false {`}),
 	mutate("kv/expire-in-another-term", "a deposed leader's proposal expires a lease that the new leader renewed", storeModel,
-		edit{"kvcore/apply.go", `if r.Term != s.current.applied.term {`, `if false {`}),
+		edit{"kvcore/leases.go", `if r.Term != s.current.applied.term {`, `if false {`}),
 	mutate("kv/removed-member-returns", "the ID of a removed member can be added again", storeModel,
 		edit{"kvcore/members.go", `	if c.Removed(one.GetId()) {
 		return ErrMemberRemoved

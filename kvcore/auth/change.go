@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
@@ -114,18 +115,8 @@ func (c *change) addUser(r *pb.AuthUserAddRequest) error {
 	case c.user(r.Name) != nil:
 		return ErrUserExists
 	}
-	record := &authpb.User{Name: []byte(r.Name), Options: r.Options}
-	if record.Options == nil {
-		record.Options = &authpb.UserAddOptions{}
-	}
-	if !record.Options.NoPassword {
-		var err error
-		if record.Password, err = decodePassword(r.HashedPassword); err != nil {
-			return err
-		}
-	}
-	c.putUser(record)
-	return nil
+	record := &authpb.User{Name: []byte(r.Name), Options: cmp.Or(r.Options, &authpb.UserAddOptions{})}
+	return c.setPassword(record, r.HashedPassword)
 }
 
 func (c *change) deleteUser(name string) error {
@@ -145,25 +136,18 @@ func (c *change) changePassword(r *pb.AuthUserChangePasswordRequest) error {
 	if u == nil {
 		return ErrUserNotFound
 	}
-	record := proto.CloneOf(u.User)
-	record.Password = nil
-	if !record.Options.GetNoPassword() {
-		var err error
-		if record.Password, err = decodePassword(r.HashedPassword); err != nil {
-			return err
-		}
+	return c.setPassword(proto.CloneOf(u.User), r.HashedPassword)
+}
+
+// setPassword stores a user with the bcrypt hash of a request. An empty hash matches no password.
+func (c *change) setPassword(record *authpb.User, hashed string) (err error) {
+	if record.Options.GetNoPassword() {
+		record.Password = nil
+	} else if record.Password, err = base64.StdEncoding.DecodeString(hashed); err != nil {
+		return ErrNoPasswordUser // as in etcd
 	}
 	c.putUser(record)
 	return nil
-}
-
-// decodePassword returns the bcrypt hash in a request. An empty hash matches no password.
-func decodePassword(hashed string) ([]byte, error) {
-	hash, err := base64.StdEncoding.DecodeString(hashed)
-	if err != nil {
-		return nil, ErrNoPasswordUser // as in etcd
-	}
-	return hash, nil
 }
 
 func (c *change) grantRole(user, role string) error {

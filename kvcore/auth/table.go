@@ -126,9 +126,9 @@ func (t *Table) Permit(id Identity, kind authpb.Permission_Type, key, rangeEnd [
 	return nil
 }
 
-// PermitAdmin checks whether a user may do what requires role root. It fails with
+// CheckAdmin checks whether a user may do what requires role root. It fails with
 // ErrUserEmpty, ErrUserNotFound or ErrDenied.
-func (t *Table) PermitAdmin(id Identity) error {
+func (t *Table) CheckAdmin(id Identity) error {
 	switch {
 	case !t.enabled:
 		return nil
@@ -145,8 +145,8 @@ func (t *Table) PermitAdmin(id Identity) error {
 	return nil
 }
 
-// PermitKnown allows every identified user. It fails with ErrUserEmpty.
-func (t *Table) PermitKnown(id Identity) error {
+// CheckKnown allows every identified user. It fails with ErrUserEmpty.
+func (t *Table) CheckKnown(id Identity) error {
 	if t.enabled && id == (Identity{}) {
 		return ErrUserEmpty
 	}

@@ -107,7 +107,7 @@ func TestRecordsMatchEtcd(t *testing.T) {
 	if !again.Enabled() || again.Revision() != table.Revision() || !slices.Equal(again.Users(), table.Users()) || !slices.Equal(again.Roles(), table.Roles()) {
 		t.Errorf("the loaded table is %+v, want %+v", again, table)
 	}
-	if err := again.PermitAdmin(Identity{"root", 6}); err != nil {
+	if err := again.CheckAdmin(Identity{"root", 6}); err != nil {
 		t.Error(err)
 	}
 }

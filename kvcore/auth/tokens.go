@@ -62,10 +62,10 @@ func (t *Tokens) surplus() *list.Element {
 func (t *Tokens) Expire(now time.Time, ttl time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.expire(now, ttl)
+	t.dropExpired(now, ttl)
 }
 
-func (t *Tokens) expire(now time.Time, ttl time.Duration) {
+func (t *Tokens) dropExpired(now time.Time, ttl time.Duration) {
 	for e := t.order.Back(); e != nil && e.Value.(*token).deadline.IsZero(); e = e.Prev() {
 		e.Value.(*token).deadline = now.Add(ttl)
 	}
@@ -78,7 +78,7 @@ func (t *Tokens) expire(now time.Time, ttl time.Duration) {
 func (t *Tokens) Use(hash TokenHash, now time.Time, ttl time.Duration) (user string, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.expire(now, ttl)
+	t.dropExpired(now, ttl)
 	e := t.byHash[hash]
 	if e == nil {
 		return "", false

@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -36,32 +37,19 @@ type bolt struct {
 	growth  int    // see growthBytes
 	reserve uint64 // see reserveBytes
 
-	// Commit, Retire and each step of a defragmentation hold commit. It guards what follows.
-	commit  sync.Mutex
+	// readers.commit guards what follows. Each step of a defragmentation holds it too.
 	digest  digest           // of all records
 	file    *boltFile        // the current one
 	copying *defragmentation // nil unless one runs
 	failed  error            // why further commits are refused
 }
 
-// boltFile is an open bbolt file. The backend holds a reference while this is its current
-// file, and each reader holds one. The last release closes the file.
+// boltFile is an open bbolt file. It is closed when its last state ends. The backend's newest reader keeps the current
+// file open.
 type boltFile struct {
-	db   *bbolt.DB
-	refs refs
-	err  error // of closing the file
-}
-
-func newBoltFile(db *bbolt.DB) *boltFile {
-	f := &boltFile{db: db}
-	f.refs.n.Store(1)
-	return f
-}
-
-func (f *boltFile) release() {
-	if f.refs.release() {
-		f.err = f.db.Close()
-	}
+	db     *bbolt.DB
+	states atomic.Int64
+	err    error // of closing the file
 }
 
 // OpenBolt opens the store in the file at path. It creates a missing file, with its
@@ -74,8 +62,7 @@ func (f *boltFile) release() {
 func OpenBolt(path string) (Backend, error) { return openBolt(path, growthBytes) }
 
 func openBolt(path string, growth int) (*bolt, error) {
-	err := createBolt(path)
-	if err != nil {
+	if err := createBolt(path); err != nil {
 		return nil, fmt.Errorf("backend: create %s: %w", path, err)
 	}
 	return openVerified(path, growth, tally.compareOurs)
@@ -110,7 +97,7 @@ func openVerified(path string, growth int, check func(tally) error) (b *bolt, er
 	if err != nil {
 		return nil, err
 	}
-	b = &bolt{path: path, growth: growth, reserve: reserveBytes, file: newBoltFile(db), digest: found.digest}
+	b = &bolt{path: path, growth: growth, reserve: reserveBytes, file: &boltFile{db: db}, digest: found.digest}
 	if growth > 0 {
 		err = b.prepare(found)
 	}
@@ -277,71 +264,46 @@ func (b *bolt) Commit(batch *Batch) (err error) {
 
 // write applies the changes in a transaction, and to the digest unless d is nil.
 func write(tx *bbolt.Tx, changes []Change, d *digest) error {
-	var open [Buckets]*writing
+	var open [Buckets]struct {
+		*bbolt.Bucket
+		seed uint64
+		last []byte // no key is above it; nil if the bucket was empty
+	}
 	for _, c := range changes {
-		w := open[c.Bucket]
-		if w == nil {
-			w = startWriting(tx, c.Bucket)
-			open[c.Bucket] = w
+		b := &open[c.Bucket]
+		if b.Bucket == nil {
+			name := []byte(c.Bucket.String())
+			b.Bucket, b.seed = tx.Bucket(name), seedOf(name)
+			if c.Bucket == Key {
+				b.FillPercent = fillPercent
+			}
+			last, _ := b.Cursor().Last()
+			b.last = bytes.Clone(last)
+		}
+		var old []byte
+		if bytes.Compare(c.Key, b.last) > 0 { // a new revision needs no lookup
+			b.last = c.Key
+		} else {
+			old = b.Get(c.Key)
 		}
 		if d != nil {
-			d.change(w.seed, c.Key, w.get(c.Key), c.Value)
+			d.change(b.seed, c.Key, old, c.Value)
 		}
-		if err := w.apply(c); err != nil {
+		var err error
+		if c.Value == nil {
+			err = b.Delete(c.Key)
+		} else {
+			err = b.Put(c.Key, c.Value)
+		}
+		if err != nil {
 			return fmt.Errorf("bucket %v: %w", c.Bucket, err)
 		}
 	}
 	return nil
 }
 
-// writing is a bucket that a transaction changes.
-type writing struct {
-	*bbolt.Bucket
-	seed uint64
-	last []byte // no key is above it; nil if the bucket was empty
-}
-
-func startWriting(tx *bbolt.Tx, bucket Bucket) *writing {
-	name := []byte(bucket.String())
-	w := &writing{Bucket: tx.Bucket(name), seed: seedOf(name)}
-	if bucket == Key {
-		w.FillPercent = fillPercent
-	}
-	last, _ := w.Cursor().Last()
-	w.last = bytes.Clone(last)
-	return w
-}
-
-// get returns the value of a key, or nil. A new revision, above all others, needs no lookup.
-func (w *writing) get(key []byte) []byte {
-	if bytes.Compare(key, w.last) > 0 {
-		return nil
-	}
-	return w.Get(key)
-}
-
-func (w *writing) apply(c Change) error {
-	if c.Value == nil {
-		return w.Delete(c.Key)
-	}
-	if bytes.Compare(c.Key, w.last) > 0 {
-		w.last = c.Key
-	}
-	return w.Put(c.Key, c.Value)
-}
-
-func (b *bolt) Retire() {
-	b.commit.Lock()
-	defer b.commit.Unlock()
-	if b.retire() {
-		b.file.release()
-	}
-}
-
 func (b *bolt) Close() error {
-	b.Retire()
-	b.unfinished.Wait()
-	if b.file.err != nil {
+	if b.readers.Close(); b.file.err != nil {
 		return fmt.Errorf("backend: close %s: %w", b.path, b.file.err)
 	}
 	return nil
@@ -376,7 +338,7 @@ func newBoltState(file *boltFile) (*boltState, error) {
 	if err != nil {
 		return nil, err
 	}
-	file.refs.acquire()
+	file.states.Add(1)
 	s := &boltState{file: file, tx: tx}
 	for bucket := range Buckets {
 		if open := tx.Bucket([]byte(bucket.String())); open != nil {
@@ -432,5 +394,7 @@ func (s *boltState) end() {
 	if err := s.tx.Rollback(); err != nil {
 		panic(fmt.Sprintf("backend: read transaction of %s ended before its last release: %v", s.file.db.Path(), err))
 	}
-	s.file.release()
+	if s.file.states.Add(-1) == 0 {
+		s.file.err = s.file.db.Close()
+	}
 }

@@ -79,7 +79,7 @@ func TestMissingBuckets(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mustClose(t, b)
-	if got := contentOf(b); got != "key \"a\"=\"v\"\n" {
+	if got := contentOf(b); got != "key 1:a=1:v\n" {
 		t.Errorf("content %s", got)
 	}
 	batch := b.Begin(1, 1)

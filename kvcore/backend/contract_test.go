@@ -89,12 +89,12 @@ func dump(t *testing.T, b Backend) []byte {
 	return buf.Bytes()
 }
 
-// content lists all records of a reader, one line each.
+// content lists all records of a reader, one line each. It does not quote them, which would take most of a test's time.
 func content(r *Reader) string {
 	var out bytes.Buffer
 	for bucket := range Buckets {
 		for k, v := range r.Ascend(bucket, nil, nil) {
-			fmt.Fprintf(&out, "%v %q=%q\n", bucket, k, v)
+			fmt.Fprintf(&out, "%v %d:%s=%d:%s\n", bucket, len(k), k, len(v), v)
 		}
 	}
 	return out.String()

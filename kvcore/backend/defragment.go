@@ -157,11 +157,9 @@ func (d *defragmentation) replace() (complete bool, err error) {
 	if err := os.Rename(d.path+defragSuffix, d.path); err != nil {
 		return false, err
 	}
-	old := d.file
-	d.file, d.copying = newBoltFile(d.copy), nil
+	d.file, d.copying = &boltFile{db: d.copy}, nil
 	// If the rename is not durable, a crash brings back the old file, without any later
 	// commit. So later commits must fail.
 	d.failed = errors.Join(syncDir(filepath.Dir(d.path)), d.publish())
-	old.release()
 	return true, d.failed
 }

@@ -3,6 +3,7 @@ package backend
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -24,14 +25,16 @@ const (
 	recordBytes = 1 + 4 + 4               // of a record besides its key and value
 )
 
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 // WriteDelta writes the records of bucket Key from the given key on, then all other
 // buckets, Meta last. It returns the number of bytes written.
 func WriteDelta(w io.Writer, c Content, from []byte) (written int64, err error) {
-	out, sum := bufio.NewWriter(w), uint32(0)
+	out, sum := bufio.NewWriter(w), crc32.New(castagnoli)
 	write := func(b []byte) {
 		n, failed := out.Write(b)
 		written, err = written+int64(n), failed
-		sum = crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), b)
+		sum.Write(b)
 	}
 	write([]byte(deltaMagic))
 	var head []byte
@@ -48,7 +51,7 @@ func WriteDelta(w io.Writer, c Content, from []byte) (written int64, err error) 
 		from = nil
 	}
 	write([]byte{endOfDelta})
-	write(binary.BigEndian.AppendUint32(nil, sum))
+	write(sum.Sum(nil))
 	if err := out.Flush(); err != nil { // or an earlier error, which out keeps
 		return written, fmt.Errorf("backend: write delta: %w", err)
 	}
@@ -59,83 +62,66 @@ func WriteDelta(w io.Writer, c Content, from []byte) (written int64, err error) 
 // may keep the bytes. Only the result of ReadDelta tells whether r holds exactly one delta:
 // otherwise it is ErrDamaged. ReadDelta wraps an error of record.
 func ReadDelta(r io.Reader, record func(bucket Bucket, key, value []byte) error) error {
-	if err := (&deltaReader{r: bufio.NewReader(r)}).read(record); err != nil {
+	err := readRecords(bufio.NewReader(r), record)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = fmt.Errorf("%w: it ends early", ErrDamaged)
+	}
+	if err != nil {
 		return fmt.Errorf("backend: read delta: %w", err)
 	}
 	return nil
 }
 
-// deltaReader keeps the first error. It updates the CRC of the bytes that it reads.
-type deltaReader struct {
-	r   *bufio.Reader
-	sum uint32
-	err error
-}
-
-func (d *deltaReader) read(record func(bucket Bucket, key, value []byte) error) error {
-	if magic := d.bytes(uint32(len(deltaMagic))); d.err == nil && string(magic) != deltaMagic {
-		return fmt.Errorf("%w: starts with %q", ErrDamaged, magic)
+func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) error) error {
+	sum := crc32.New(castagnoli)
+	in, head := io.TeeReader(r, sum), make([]byte, recordBytes)
+	if magic, err := readBytes(in, uint32(len(deltaMagic))); err != nil || string(magic) != deltaMagic {
+		return cmp.Or(err, fmt.Errorf("%w: starts with %q", ErrDamaged, magic))
 	}
 	for {
-		bucket := d.bytes(1)
-		switch {
-		case d.err != nil:
-			return d.err
-		case bucket[0] == endOfDelta:
-			return d.end()
-		case Bucket(bucket[0]) >= Buckets:
-			return fmt.Errorf("%w: bucket %d", ErrDamaged, bucket[0])
+		switch _, err := io.ReadFull(in, head[:1]); {
+		case err != nil:
+			return err
+		case head[0] == endOfDelta:
+			return checkEnd(r, sum.Sum(nil))
+		case Bucket(head[0]) >= Buckets:
+			return fmt.Errorf("%w: bucket %d", ErrDamaged, head[0])
 		}
-		keyBytes, valueBytes := d.number(), d.number()
-		key, value := d.bytes(keyBytes), d.bytes(valueBytes)
-		if d.err != nil {
-			return d.err
+		if _, err := io.ReadFull(in, head[1:]); err != nil {
+			return err
 		}
-		if err := record(Bucket(bucket[0]), key, value); err != nil {
+		key, errKey := readBytes(in, binary.BigEndian.Uint32(head[1:]))
+		value, errValue := readBytes(in, binary.BigEndian.Uint32(head[5:]))
+		if err := cmp.Or(errKey, errValue); err != nil {
+			return err
+		}
+		if err := record(Bucket(head[0]), key, value); err != nil {
 			return err
 		}
 	}
 }
 
-func (d *deltaReader) number() uint32 {
-	if b := d.bytes(4); d.err == nil {
-		return binary.BigEndian.Uint32(b)
-	}
-	return 0
-}
-
-// bytes reads n bytes. It allocates a large result as data arrives, because n may be wrong.
-func (d *deltaReader) bytes(n uint32) (b []byte) {
-	if d.err != nil {
-		return nil
-	}
+// readBytes reads n bytes. It allocates a large result as data arrives, because n may be wrong.
+func readBytes(r io.Reader, n uint32) ([]byte, error) {
 	if n < 64<<10 {
-		b = make([]byte, n)
-		_, d.err = io.ReadFull(d.r, b)
-	} else {
-		var buf bytes.Buffer
-		_, d.err = io.CopyN(&buf, d.r, int64(n))
-		b = buf.Bytes()
+		b := make([]byte, n)
+		_, err := io.ReadFull(r, b)
+		return b, err
 	}
-	if errors.Is(d.err, io.EOF) || errors.Is(d.err, io.ErrUnexpectedEOF) {
-		d.err = fmt.Errorf("%w: it ends early", ErrDamaged)
-	}
-	d.sum = crc32.Update(d.sum, crc32.MakeTable(crc32.Castagnoli), b)
-	return b
+	var b bytes.Buffer
+	_, err := io.CopyN(&b, r, int64(n))
+	return b.Bytes(), err
 }
 
-// end verifies the CRC after the last record, and that the data end there.
-func (d *deltaReader) end() error {
-	want := d.sum
-	got := d.number()
-	if d.err != nil {
-		return d.err
-	}
-	if got != want {
-		return fmt.Errorf("%w: checksum %08x, content has %08x", ErrDamaged, got, want)
-	}
-	if _, err := d.r.ReadByte(); !errors.Is(err, io.EOF) {
+// checkEnd verifies that only the checksum is left.
+func checkEnd(r *bufio.Reader, sum []byte) error {
+	switch rest, err := r.Peek(len(sum) + 1); {
+	case err == nil:
 		return fmt.Errorf("%w: goes on after its end", ErrDamaged)
+	case len(rest) < len(sum) || !errors.Is(err, io.EOF):
+		return err
+	case !bytes.Equal(rest, sum):
+		return fmt.Errorf("%w: checksum %x, content has %x", ErrDamaged, rest, sum)
 	}
 	return nil
 }

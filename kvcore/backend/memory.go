@@ -6,16 +6,12 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"sync"
 
 	"github.com/tidwall/btree"
 )
 
 // memory is a store in memory, for tests and simulations. Only WriteTo makes it durable.
-type memory struct {
-	readers
-	commit sync.Mutex // held by Commit and Retire
-}
+type memory struct{ readers }
 
 // memoryState shares most of its tree with older states. A Change in the tree is a record.
 type memoryState struct {
@@ -86,18 +82,6 @@ func (m *memory) Defragment(ctx context.Context, progress func(done, total int64
 	}
 	progress(total, total)
 	return ctx.Err()
-}
-
-func (m *memory) Retire() {
-	m.commit.Lock()
-	defer m.commit.Unlock()
-	m.retire()
-}
-
-func (m *memory) Close() error {
-	m.Retire()
-	m.unfinished.Wait()
-	return nil
 }
 
 func (s *memoryState) Get(bucket Bucket, key []byte) []byte {

@@ -8,32 +8,6 @@ import (
 	"sync/atomic"
 )
 
-// refs counts the holders of a reader or a file. The backend holds its newest reader, and
-// each caller of Reader holds the one that it got. A count of zero is final.
-type refs struct{ n atomic.Int64 }
-
-// acquire adds a holder. It returns false if the last holder has released.
-func (r *refs) acquire() bool {
-	for {
-		n := r.n.Load()
-		if n == 0 {
-			return false
-		}
-		if r.n.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-}
-
-// release removes a holder and reports whether it was the last.
-func (r *refs) release() bool {
-	n := r.n.Add(-1)
-	if n < 0 {
-		panic(fmt.Sprintf("backend: reader released too often: %d holders", n))
-	}
-	return n == 0
-}
-
 // Content is the content of a store after one commit. Do not modify the bytes that it returns.
 type Content interface {
 	// Get returns the value of key, nil if absent. The value of a present key is never nil.
@@ -56,7 +30,7 @@ type Content interface {
 // concurrent use. Its bytes stay valid until Release.
 type Reader struct {
 	Content
-	refs         refs
+	holders      atomic.Int64 // the backend while this is its newest reader, and each caller of Reader. Zero is final
 	unfinished   *sync.WaitGroup
 	index, term  uint64
 	total, inUse int64 // bytes of the store
@@ -67,7 +41,10 @@ func (r *Reader) Applied() (index, term uint64) { return r.index, r.term }
 
 // Release ends the use of the Reader. The last Release of an outdated one frees resources.
 func (r *Reader) Release() {
-	if r.refs.release() {
+	switch n := r.holders.Add(-1); {
+	case n < 0:
+		panic(fmt.Sprintf("backend: reader released too often: %d holders", n))
+	case n == 0:
 		r.end()
 		r.unfinished.Done()
 	}
@@ -75,6 +52,7 @@ func (r *Reader) Release() {
 
 // readers implements the methods that all backends share.
 type readers struct {
+	commit     sync.Mutex             // held by Commit and Retire
 	newest     atomic.Pointer[Reader] // nil once closed
 	unfinished sync.WaitGroup         // readers not yet released
 }
@@ -84,7 +62,7 @@ func (r *readers) Begin(index, term uint64) *Batch { return &Batch{index: index,
 // show makes c the content that Reader returns.
 func (r *readers) show(c Content, total, inUse int64) {
 	next := &Reader{Content: c, unfinished: &r.unfinished, total: total, inUse: inUse}
-	next.refs.n.Store(1)
+	next.holders.Store(1)
 	next.index, next.term = decodeUint64(c.Get(Meta, IndexKey)), decodeUint64(c.Get(Meta, termKey))
 	r.unfinished.Add(1)
 	if last := r.newest.Swap(next); last != nil {
@@ -92,13 +70,18 @@ func (r *readers) show(c Content, total, inUse int64) {
 	}
 }
 
-// retire reports whether it was the first call.
-func (r *readers) retire() bool {
-	last := r.newest.Swap(nil)
-	if last != nil {
+func (r *readers) Retire() {
+	r.commit.Lock()
+	defer r.commit.Unlock()
+	if last := r.newest.Swap(nil); last != nil {
 		last.Release()
 	}
-	return last != nil
+}
+
+func (r *readers) Close() error {
+	r.Retire()
+	r.unfinished.Wait()
+	return nil
 }
 
 func (r *readers) Reader() *Reader {
@@ -107,7 +90,7 @@ func (r *readers) Reader() *Reader {
 		if newest == nil {
 			return nil
 		}
-		if newest.refs.acquire() {
+		if n := newest.holders.Load(); n > 0 && newest.holders.CompareAndSwap(n, n+1) {
 			return newest
 		}
 	}

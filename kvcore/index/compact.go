@@ -101,7 +101,7 @@ func (t *Tree) join(parent *node, i int) bool {
 
 // nextStale returns the first key at or after from that may have something to compact.
 func (n *node) nextStale(from []byte) (it item, ok bool) {
-	first, last := n.slots(bounds{from: from})
+	first, last := n.slots(span{from: from})
 	if n.leaf() {
 		for i := first; i < last; i++ {
 			if it := n.items.at(i); it.summary().stale > 0 {

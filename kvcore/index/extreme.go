@@ -42,19 +42,17 @@ func (s Snapshot) Extreme(key, end []byte, q ExtremeQuery) (Key, bool) {
 		k, ok := s.Get(key, s.newest)
 		return k, ok && q.Admit(k)
 	}
-	e := s.search(key, end, extreme{query: q})
+	e := s.explore(key, end, search{query: q})
 	return e.best.now(), e.found
 }
 
 // Any reports whether a live key of [key, end) is within the query's bounds.
 func (s Snapshot) Any(key, end []byte, q ExtremeQuery) bool {
-	return s.search(key, end, extreme{query: q, any: true}).found
+	return s.explore(key, end, search{query: q, any: true}).found
 }
 
-func (s Snapshot) search(key, end []byte, e extreme) extreme {
-	if s.top.node != nil {
-		e.node(s.top.node, boundsOf(key, end))
-	}
+func (s Snapshot) explore(key, end []byte, e search) search {
+	e.node(s.top.node, spanOf(key, end))
 	return e
 }
 
@@ -72,8 +70,8 @@ func (q *ExtremeQuery) rank(s *summary) int64 {
 	}
 }
 
-// extreme is the state of a search.
-type extreme struct {
+// search is the state of a search.
+type search struct {
 	query ExtremeQuery
 	any   bool // stop at the first match
 	found bool
@@ -82,7 +80,7 @@ type extreme struct {
 	nodes int   // read so far: the cost of the search
 }
 
-func (e *extreme) node(n *node, b bounds) {
+func (e *search) node(n *node, b span) {
 	e.nodes++
 	first, last := n.slots(b)
 	if n.leaf() {
@@ -112,7 +110,7 @@ func (e *extreme) node(n *node, b bounds) {
 }
 
 // offer makes a key the best one if it satisfies the query and is better than the others.
-func (e *extreme) offer(it item) {
+func (e *search) offer(it item) {
 	s := it.summary()
 	if s.live == 0 || !e.query.overlap(s.minCreate, s.maxCreate, s.minModify, s.maxModify) {
 		return

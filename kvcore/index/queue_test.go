@@ -92,7 +92,7 @@ func TestQueueIsNotWalked(t *testing.T) {
 				{"before the middle", ExtremeQuery{Largest: true, Bounds: Bounds{MaxCreate: middle}}, -1, true},
 				{"after the middle", ExtremeQuery{Bounds: Bounds{MinCreate: middle}}, -1, true},
 			} {
-				e := s.search(queueStart, queueEnd, extreme{query: c.query})
+				e := s.explore(queueStart, queueEnd, search{query: c.query})
 				got := int64(0)
 				if e.found {
 					got = e.best.created
@@ -133,7 +133,7 @@ func depth(n *node) int {
 // queue.
 func TestAnyStopsAtTheFirst(t *testing.T) {
 	s := queue(50_000, false).Snapshot()
-	e := s.search(queueStart, queueEnd, extreme{query: ExtremeQuery{Bounds: Bounds{MaxCreate: s.newest / 2}}, any: true})
+	e := s.explore(queueStart, queueEnd, search{query: ExtremeQuery{Bounds: Bounds{MaxCreate: s.newest / 2}}, any: true})
 	if !e.found || e.nodes > depth(s.top.node) {
 		t.Errorf("found %t after %d nodes, want a key after one path", e.found, e.nodes)
 	}

@@ -3,7 +3,7 @@ package index
 import "iter"
 
 // Snapshot is the tree at one moment. It never changes, and any number of goroutines may
-// read it. The zero Snapshot is an empty tree.
+// read it.
 //
 // Its methods read the state at a main revision, which must not be below the compacted
 // revision. For a revision above the newest one they return the newest state.
@@ -14,9 +14,6 @@ type Snapshot struct {
 
 // Get returns the state of key at main revision at, if it was live then.
 func (s Snapshot) Get(key []byte, at int64) (Key, bool) {
-	if s.top.node == nil {
-		return Key{}, false
-	}
 	if it, ok := s.top.node.find(key); ok {
 		return it.at(at)
 	}
@@ -27,9 +24,6 @@ func (s Snapshot) Get(key []byte, at int64) (Key, bool) {
 // and which of them are deletions.
 func (s Snapshot) History(key []byte, from int64) iter.Seq2[Revision, bool] {
 	return func(yield func(rev Revision, tombstone bool) bool) {
-		if s.top.node == nil {
-			return
-		}
 		it, ok := s.top.node.find(key)
 		if !ok || it.main < from {
 			return
@@ -51,8 +45,8 @@ func (s Snapshot) Ascend(key, end []byte, at int64) iter.Seq[Key] {
 			if k, ok := s.Get(key, at); ok {
 				yield(k)
 			}
-		} else if s.top.node != nil {
-			s.top.node.ascend(boundsOf(key, end), at, at >= s.newest, yield)
+		} else {
+			s.top.node.ascend(spanOf(key, end), at, at >= s.newest, yield)
 		}
 	}
 }
@@ -67,25 +61,22 @@ func (s Snapshot) Count(key, end []byte, at int64) int64 {
 		}
 		return count
 	}
-	if s.top.node == nil {
-		return 0
-	}
-	return s.top.node.count(boundsOf(key, end), s.top.live)
+	return s.top.node.count(spanOf(key, end), s.top.live)
 }
 
-// bounds is the range [from, to) of keys; nil means no bound. Below the root, a bound is
+// span is the range [from, to) of keys; nil means no bound. Below the root, a bound is
 // dropped if all keys of the node satisfy it.
-type bounds struct{ from, to []byte }
+type span struct{ from, to []byte }
 
-func boundsOf(key, end []byte) bounds {
+func spanOf(key, end []byte) span {
 	if len(end) == 1 && end[0] == 0 {
 		end = nil
 	}
-	return bounds{key, end}
+	return span{key, end}
 }
 
 // slots returns the slots [first, last) of n that may hold keys of the range.
-func (n *node) slots(b bounds) (first, last int) {
+func (n *node) slots(b span) (first, last int) {
 	last = n.size()
 	if b.from != nil && b.to != nil && string(b.from) >= string(b.to) {
 		return 0, 0
@@ -109,7 +100,7 @@ func (n *node) slots(b bounds) (first, last int) {
 }
 
 // within returns the bounds that remain to be checked in slot i of [first, last).
-func (b bounds) within(i, first, last int) bounds {
+func (b span) within(i, first, last int) span {
 	if i != first {
 		b.from = nil
 	}
@@ -120,7 +111,7 @@ func (b bounds) within(i, first, last int) bounds {
 }
 
 // count returns the number of live keys in the range. The whole node has live of them.
-func (n *node) count(b bounds, live int64) int64 {
+func (n *node) count(b span, live int64) int64 {
 	if b.from == nil && b.to == nil || live == 0 {
 		return live
 	}
@@ -142,7 +133,7 @@ func (n *node) count(b bounds, live int64) int64 {
 
 // ascend visits the range as of main revision at. If that is current, it skips nodes without
 // live keys. It returns false if visit did.
-func (n *node) ascend(b bounds, at int64, current bool, visit func(Key) bool) bool {
+func (n *node) ascend(b span, at int64, current bool, visit func(Key) bool) bool {
 	first, last := n.slots(b)
 	if n.leaf() {
 		for i := first; i < last; i++ {

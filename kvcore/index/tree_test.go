@@ -249,19 +249,18 @@ func TestRangeBounds(t *testing.T) {
 }
 
 func TestEmpty(t *testing.T) {
-	for name, s := range map[string]Snapshot{"zero": {}, "new": New().Snapshot()} {
-		if _, ok := s.Get([]byte("a"), 1); ok {
-			t.Errorf("%s: Get found a key", name)
-		}
-		for k := range s.Ascend(nil, []byte{0}, 1) {
-			t.Errorf("%s: Ascend visited %v", name, k)
-		}
-		if n := s.Count(nil, []byte{0}, 1); n != 0 || s.top.live != 0 {
-			t.Errorf("%s: Count = %d, live = %d", name, n, s.top.live)
-		}
-		if _, ok := s.Extreme(nil, []byte{0}, ExtremeQuery{}); ok {
-			t.Errorf("%s: Extreme found a key", name)
-		}
+	s := New().Snapshot()
+	if _, ok := s.Get([]byte("a"), 1); ok {
+		t.Error("Get found a key")
+	}
+	for k := range s.Ascend(nil, []byte{0}, 1) {
+		t.Errorf("Ascend visited %v", k)
+	}
+	if n := s.Count(nil, []byte{0}, 1); n != 0 || s.top.live != 0 {
+		t.Errorf("Count = %d, live = %d", n, s.top.live)
+	}
+	if _, ok := s.Extreme(nil, []byte{0}, ExtremeQuery{}); ok {
+		t.Error("Extreme found a key")
 	}
 	if next := New().Compact(5, nil, 1, func(Revision, bool) {}); next != nil {
 		t.Errorf("Compact of an empty tree returned %q, want nil", next)

@@ -16,14 +16,11 @@ func RecordBytes(key, value int) int64 { return int64(64 + key + value) }
 // Usage returns what the keys of [key, end) take now. The end {0} means all keys from key on. It
 // takes logarithmic time.
 func (s Snapshot) Usage(key, end []byte) Usage {
-	if s.top.node == nil {
-		return Usage{}
-	}
-	return s.top.usage(boundsOf(key, end))
+	return s.top.usage(spanOf(key, end))
 }
 
 // Usage is Snapshot.Usage for the writer.
-func (t *Tree) Usage(key, end []byte) Usage { return t.top.usage(boundsOf(key, end)) }
+func (t *Tree) Usage(key, end []byte) Usage { return t.top.usage(spanOf(key, end)) }
 
 // Size returns what the newest revision of a key takes, or 0 if the key is not live.
 func (t *Tree) Size(key []byte) int64 {
@@ -34,10 +31,7 @@ func (t *Tree) Size(key []byte) int64 {
 // NextDeep returns the first key of [key, end) with more than so many slashes, or nil. It also
 // finds deleted keys that have a history. It skips subtrees without such keys.
 func (s Snapshot) NextDeep(key, end []byte, slashes int) []byte {
-	if s.top.node == nil {
-		return nil
-	}
-	return s.top.node.nextDeep(boundsOf(key, end), slashes)
+	return s.top.node.nextDeep(spanOf(key, end), slashes)
 }
 
 // sizes aggregates the keys of a subtree.
@@ -81,7 +75,7 @@ func (n *node) measure() {
 	}
 }
 
-func (k *kid) usage(b bounds) (all Usage) {
+func (k *kid) usage(b span) (all Usage) {
 	n := k.node
 	if b.from == nil && b.to == nil {
 		return Usage{k.live, n.bytes, n.history}
@@ -100,7 +94,7 @@ func (k *kid) usage(b bounds) (all Usage) {
 	return all
 }
 
-func (n *node) nextDeep(b bounds, slashes int) []byte {
+func (n *node) nextDeep(b span, slashes int) []byte {
 	if n.slashes <= slashes {
 		return nil
 	}

@@ -159,10 +159,10 @@ func (c *cluster) revoke() {
 func (c *cluster) attach() {
 	key, id := string(rune('a'+c.IntN(6))), c.id()
 	if c.IntN(3) == 0 || c.ttls[id] == 0 {
-		c.apply(&proposal{apply: func(t *lease.Table) { t.Detach([]byte(key)) }, model: func() { delete(c.keys, key) }})
+		c.apply(&proposal{apply: func(t *lease.Table) { t.Attach(0, []byte(key)) }, model: func() { delete(c.keys, key) }})
 		return
 	}
-	c.apply(&proposal{apply: func(t *lease.Table) { _ = t.Attach(id, []byte(key)) }, model: func() { c.keys[key] = id }})
+	c.apply(&proposal{apply: func(t *lease.Table) { t.Attach(id, []byte(key)) }, model: func() { c.keys[key] = id }})
 }
 
 // look does what coordd does on a leader: it ends due leases and proposes checkpoints

@@ -8,7 +8,6 @@
 package lease
 
 import (
-	"cmp"
 	"container/heap"
 	"errors"
 	"maps"
@@ -152,19 +151,17 @@ func (t *Table) Revoke(id ID) (keys []string, ok bool) {
 	return keys, true
 }
 
-// Attach attaches a key to a lease and detaches it from its previous one. It returns
-// ErrNotFound if there is no such lease.
-func (t *Table) Attach(id ID, key []byte) error {
+// Attach attaches a key to a lease, or to none if id is 0, and detaches it from its previous one. If the lease is missing,
+// nothing changes: in a restored store, a put with ignore_lease may keep a key attached to such a lease.
+func (t *Table) Attach(id ID, key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.leases[id] == nil {
-		return ErrNotFound
+	switch {
+	case id == 0:
+		t.detach(string(key))
+	case t.leases[id] != nil && t.keys[string(key)] != id:
+		t.attach(id, string(key))
 	}
-	if old, ok := t.keys[string(key)]; ok && old == id {
-		return nil
-	}
-	t.attach(id, string(key))
-	return nil
 }
 
 func (t *Table) attach(id ID, key string) {
@@ -174,13 +171,6 @@ func (t *Table) attach(id ID, key string) {
 	}
 	t.keysOf[id][key] = struct{}{}
 	t.keys[key] = id
-}
-
-// Detach detaches a key from its lease, if any.
-func (t *Table) Detach(key []byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.detach(string(key))
 }
 
 func (t *Table) detach(key string) {
@@ -230,5 +220,5 @@ func (t *Table) Len() int {
 func (t *Table) List() []ID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(t.leases), cmp.Compare[ID])
+	return slices.Sorted(maps.Keys(t.leases))
 }
