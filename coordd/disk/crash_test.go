@@ -101,21 +101,6 @@ func TestCrashMayLeaveAnIntermediateState(t *testing.T) {
 	wantOutcomes(t, got, "a", "b", "c")
 }
 
-func TestCrashAndLength(t *testing.T) {
-	got := outcomes(t,
-		func(t *testing.T, m *Memory) {
-			f := durableFile(t, m, "/f", "ab")
-			must(t, f.Truncate(1))
-			must(t, f.Truncate(0))
-		},
-		func(t *testing.T, m *Memory) string { return string(content(t, open(t, m, "/f"))) })
-	for _, want := range []string{"ab", "a", ""} {
-		if got[want] == 0 {
-			t.Errorf("no crash leaves %q", want)
-		}
-	}
-}
-
 func TestCrashAndNames(t *testing.T) {
 	for _, c := range []struct {
 		what string
@@ -143,7 +128,7 @@ func TestCrashKillsHandlesAndLocks(t *testing.T) {
 	m.Crash(1)
 	_, writeErr := f.WriteAt([]byte("2"), 0)
 	_, readErr := f.ReadAt(make([]byte, 1), 0)
-	for _, err := range []error{writeErr, readErr, f.Sync(), f.Truncate(0), f.Close()} {
+	for _, err := range []error{writeErr, readErr, f.Sync(), f.Close()} {
 		if !errors.Is(err, ErrCrashed) {
 			t.Errorf("an operation on a file from before the crash: %v, want ErrCrashed", err)
 		}

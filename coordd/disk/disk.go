@@ -61,8 +61,6 @@ type File interface {
 	io.Closer
 	// Size returns the file's length in bytes.
 	Size() (int64, error)
-	// Truncate sets the file's length in bytes; a grown part reads as zeros.
-	Truncate(size int64) error
 	// Sync makes the file's content and length durable (fdatasync). Only SyncDir makes its name
 	// durable.
 	Sync() error
@@ -84,7 +82,6 @@ const (
 	Read     Kind = "read"
 	Write    Kind = "write"
 	Size     Kind = "size"
-	Truncate Kind = "truncate"
 	Sync     Kind = "sync"
 	Close    Kind = "close"
 )

@@ -60,13 +60,10 @@ func contractFiles(t *testing.T, f FS, dir string) {
 	write(t, file, "hello", 3)
 	wantSize(t, file, 8)
 	wantContent(t, file, "\x00\x00\x00hello")
-	must(t, file.Truncate(5))
-	must(t, file.Truncate(7))
-	wantContent(t, file, "\x00\x00\x00he\x00\x00")
-	if n, err := file.ReadAt(make([]byte, 4), 5); n != 2 || err != io.EOF {
+	if n, err := file.ReadAt(make([]byte, 4), 6); n != 2 || err != io.EOF {
 		t.Errorf("read over the end: %d, %v; want 2, EOF", n, err)
 	}
-	if n, err := file.ReadAt(make([]byte, 1), 7); n != 0 || err != io.EOF {
+	if n, err := file.ReadAt(make([]byte, 1), 8); n != 0 || err != io.EOF {
 		t.Errorf("read at the end: %d, %v; want 0, EOF", n, err)
 	}
 	must(t, file.Sync())
@@ -75,9 +72,9 @@ func contractFiles(t *testing.T, f FS, dir string) {
 		t.Errorf("write after close: %v", err)
 	}
 	again := open(t, f, name)
-	wantContent(t, again, "\x00\x00\x00he\x00\x00")
+	wantContent(t, again, "\x00\x00\x00hello")
 	write(t, again, "w", 0)
-	wantContent(t, again, "w\x00\x00he\x00\x00")
+	wantContent(t, again, "w\x00\x00hello")
 	must(t, again.Close())
 }
 

@@ -8,16 +8,17 @@ import (
 // inode is a file's content, or a directory. Guarded by Memory.mu.
 type inode struct {
 	dir      bool
+	locked   bool
 	volatile bool   // it keeps nothing for a crash
 	data     []byte // what readers see
 	durable  []byte // what survives any crash
 	edits    []edit // the changes from durable to data, oldest first
 }
 
-// edit is a change of a file's content or length.
+// edit is a write to a file.
 type edit struct {
 	at    int64
-	data  []byte // nil: the file gets the length at
+	data  []byte
 	state editState
 }
 
@@ -38,11 +39,8 @@ func (n *inode) write(e edit) {
 }
 
 func (e edit) apply(content []byte) []byte {
-	end := e.at + int64(len(e.data))
-	if more := end - int64(len(content)); more > 0 {
+	if more := int(e.at) + len(e.data) - len(content); more > 0 {
 		content = append(content, make([]byte, more)...)
-	} else if e.data == nil {
-		content = content[:end]
 	}
 	copy(content[e.at:], e.data)
 	return content
@@ -73,12 +71,11 @@ func (n *inode) crash(rng *rand.Rand) {
 			n.durable = e.tear(n.durable, rng)
 		}
 	}
-	n.data, n.edits = bytes.Clone(n.durable), nil
+	n.data, n.edits, n.locked = bytes.Clone(n.durable), nil, false
 }
 
 // tear applies a part of an edit: it keeps each sector completely, in part or not at all.
 func (e edit) tear(content []byte, rng *rand.Rand) []byte {
-	content = edit{at: e.at, data: e.data[:0]}.apply(content)
 	for len(e.data) > 0 {
 		sector := e.data[:min(SectorSize-e.at%SectorSize, int64(len(e.data)))]
 		from, to := 0, len(sector)

@@ -15,7 +15,7 @@ import (
 // Memory is a simulated file system that can lose power. With one exception, a crash may do
 // everything that the contract of this package allows:
 //
-//   - Un-synced writes: a crash keeps each write or truncation completely or not at all, or any sectors of
+//   - Un-synced writes: a crash keeps each write completely or not at all, or any sectors of
 //     [SectorSize] bytes and parts of sectors. So an earlier write may be lost and a later one survive.
 //   - Un-synced names: each creation, rename and removal survives completely or not at all. If two share a
 //     name, the later one survives only if the earlier one does. Others survive in any combination; a
@@ -32,25 +32,17 @@ type Memory struct {
 	current    map[string]*inode // what running programs see
 	durable    map[string]*inode // what survives any crash
 	unsynced   []change          // the changes from durable to current, oldest first
-	locks      map[string]*memoryLock
 	fault      func(Op) error
 	volatile   bool // see NewVolatile
 }
 
-// change is one un-synced change of names: a nil inode removes the name.
-type change struct {
-	names  [2]string // the second is empty unless it is a rename
-	inodes [2]*inode
-}
+// change is one un-synced change of a name, or of two in a rename. A nil inode removes the name.
+type change map[string]*inode
 
 // NewMemory returns an empty file system with the directories "/" and ".".
 func NewMemory() *Memory {
-	m := &Memory{
-		current: map[string]*inode{"/": {dir: true}, ".": {dir: true}},
-		locks:   make(map[string]*memoryLock),
-	}
-	m.durable = maps.Clone(m.current)
-	return m
+	names := map[string]*inode{"/": {dir: true}, ".": {dir: true}}
+	return &Memory{current: names, durable: maps.Clone(names)}
 }
 
 // NewVolatile returns an empty file system that keeps nothing for a crash, so it needs less memory.
@@ -128,37 +120,37 @@ func (m *Memory) find(key string, dir bool) (*inode, error) {
 }
 
 // Create is FS.Create.
-func (m *Memory) Create(name string) (file File, err error) {
-	err = m.do(Create, name, func(key string) error {
-		if m.current[key] != nil {
-			return fs.ErrExist
-		}
-		node, err := m.makeFile(key)
-		file = m.handle(key, node)
-		return err
-	})
-	return file, err
-}
-
-func (m *Memory) makeFile(key string) (*inode, error) {
-	if _, err := m.find(path.Dir(key), true); err != nil {
-		return nil, err
-	}
-	node := &inode{volatile: m.volatile}
-	m.change(change{names: [2]string{key}, inodes: [2]*inode{node}})
-	return node, nil
-}
-
-func (m *Memory) handle(key string, node *inode) *memoryFile {
-	return &memoryFile{fs: m, name: key, node: node, generation: m.generation}
-}
+func (m *Memory) Create(name string) (File, error) { return m.open(Create, name) }
 
 // Open is FS.Open.
-func (m *Memory) Open(name string) (file File, err error) {
-	err = m.do(Open, name, func(key string) error {
+func (m *Memory) Open(name string) (File, error) { return m.open(Open, name) }
+
+// Lock is FS.Lock.
+func (m *Memory) Lock(name string) (io.Closer, error) { return m.open(Lock, name) }
+
+// open returns a handle for Create, Open or Lock.
+func (m *Memory) open(kind Kind, name string) (file File, err error) {
+	err = m.do(kind, name, func(key string) error {
+		switch exists := m.current[key] != nil; {
+		case exists && kind == Create:
+			return fs.ErrExist
+		case !exists && kind != Open:
+			if _, err := m.find(path.Dir(key), true); err != nil {
+				return err
+			}
+			m.change(change{key: {volatile: m.volatile}})
+		}
 		node, err := m.find(key, false)
-		file = m.handle(key, node)
-		return err
+		switch {
+		case err != nil:
+			return err
+		case kind == Lock && node.locked:
+			return ErrLocked
+		case kind == Lock:
+			node.locked = true
+		}
+		file = &memoryFile{fs: m, name: key, node: node, generation: m.generation, locks: kind == Lock}
+		return nil
 	})
 	return file, err
 }
@@ -172,7 +164,7 @@ func (m *Memory) Remove(name string) error {
 		case len(m.children(key)) > 0:
 			return syscall.ENOTEMPTY
 		}
-		m.change(change{names: [2]string{key}})
+		m.change(change{key: nil})
 		return nil
 	})
 }
@@ -192,7 +184,7 @@ func (m *Memory) Rename(oldName, newName string) error {
 			return fs.ErrExist
 		}
 		if from != to {
-			m.change(change{names: [2]string{from, to}, inodes: [2]*inode{nil, node}})
+			m.change(change{from: nil, to: node})
 		}
 		return nil
 	})
@@ -206,7 +198,7 @@ func (m *Memory) mkdirAll(key string) error {
 		if err := m.mkdirAll(path.Dir(key)); err != nil {
 			return err
 		}
-		m.change(change{names: [2]string{key}, inodes: [2]*inode{{dir: true}}})
+		m.change(change{key: {dir: true}})
 	}
 	m.syncDir(path.Dir(key))
 	_, err := m.find(key, true)
@@ -243,54 +235,15 @@ func (m *Memory) SyncDir(dir string) error {
 	})
 }
 
-// Lock is FS.Lock.
-func (m *Memory) Lock(name string) (io.Closer, error) {
-	l := &memoryLock{fs: m, key: path.Clean(name)}
-	return l, m.do(Lock, name, func(key string) (err error) {
-		if m.locks[key] != nil {
-			return ErrLocked
-		}
-		if m.current[key] == nil {
-			_, err = m.makeFile(key)
-		} else {
-			_, err = m.find(key, false)
-		}
-		if err == nil {
-			m.locks[key] = l
-		}
-		return err
-	})
-}
-
-type memoryLock struct {
-	fs  *Memory
-	key string
-}
-
-// Close releases the lock. After a crash it does nothing, because the lock ended with its
-// process.
-func (l *memoryLock) Close() error {
-	l.fs.mu.Lock()
-	defer l.fs.mu.Unlock()
-	if l.fs.locks[l.key] == l {
-		delete(l.fs.locks, l.key)
-	}
-	return nil
-}
-
 func (m *Memory) change(c change) {
 	c.apply(m.current)
 	m.unsynced = append(m.unsynced, c)
 }
 
 func (c change) apply(names map[string]*inode) {
-	for i, name := range c.names {
-		switch {
-		case name == "":
-		case c.inodes[i] == nil:
+	for name, node := range c {
+		if names[name] = node; node == nil {
 			delete(names, name)
-		default:
-			names[name] = c.inodes[i]
 		}
 	}
 }
@@ -298,11 +251,8 @@ func (c change) apply(names map[string]*inode) {
 // needs reports whether c can survive a crash only if earlier does: they share a name, or c
 // removes or creates a directory in which earlier changed a name.
 func (c change) needs(earlier change) bool {
-	for _, name := range c.names {
-		if name == "" {
-			continue
-		}
-		for _, other := range earlier.names {
+	for name := range c {
+		for other := range earlier {
 			if other == name || strings.HasPrefix(other, name+"/") {
 				return true
 			}
@@ -313,25 +263,22 @@ func (c change) needs(earlier change) bool {
 
 // syncDir makes all un-synced changes in dir durable, and the changes that they need.
 func (m *Memory) syncDir(dir string) {
-	keep := make([]bool, len(m.unsynced))
-	for i := len(m.unsynced) - 1; i >= 0; i-- {
-		c := m.unsynced[i]
-		keep[i] = keep[i] || path.Dir(c.names[0]) == dir || c.names[1] != "" && path.Dir(c.names[1]) == dir
-		if !keep[i] {
-			continue
+	var kept, rest []change // newest first
+	for _, c := range slices.Backward(m.unsynced) {
+		keep := slices.ContainsFunc(kept, func(later change) bool { return later.needs(c) })
+		for name := range c {
+			keep = keep || path.Dir(name) == dir
 		}
-		for j := range i {
-			keep[j] = keep[j] || c.needs(m.unsynced[j])
-		}
-	}
-	var rest []change
-	for i, c := range m.unsynced {
-		if keep[i] {
-			c.apply(m.durable)
+		if keep {
+			kept = append(kept, c)
 		} else {
 			rest = append(rest, c)
 		}
 	}
+	for _, c := range slices.Backward(kept) {
+		c.apply(m.durable)
+	}
+	slices.Reverse(rest)
 	m.unsynced = rest
 }
 
@@ -344,7 +291,6 @@ func (m *Memory) Crash(seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0x9e3779b97f4a7c15))
 	m.generation++
 	m.fault = nil
-	clear(m.locks)
 	m.crashNames(rng)
 	for _, name := range slices.Sorted(maps.Keys(m.durable)) {
 		if node := m.durable[name]; !node.dir {

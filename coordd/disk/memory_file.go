@@ -12,6 +12,7 @@ type memoryFile struct {
 	node       *inode
 	generation int
 	closed     bool
+	locks      bool // it holds the lock of node
 }
 
 // do runs an operation if the handle is valid. The operation gets the injected error, because a failed write or sync still
@@ -60,15 +61,6 @@ func (f *memoryFile) Size() (size int64, err error) {
 	return size, err
 }
 
-func (f *memoryFile) Truncate(size int64) error {
-	return f.do(Truncate, func(injected error) error {
-		if injected == nil {
-			f.node.write(edit{at: size})
-		}
-		return injected
-	})
-}
-
 func (f *memoryFile) Sync() error {
 	return f.do(Sync, func(injected error) error {
 		if injected != nil {
@@ -82,7 +74,7 @@ func (f *memoryFile) Sync() error {
 
 func (f *memoryFile) Close() error {
 	return f.do(Close, func(injected error) error {
-		f.closed = true
+		f.closed, f.node.locked = true, f.node.locked && !f.locks
 		return injected
 	})
 }

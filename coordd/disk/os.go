@@ -12,7 +12,10 @@ import (
 )
 
 // OS returns the machine's file system. Files are made with mode 0600, directories with 0700.
-func OS() FS { return osFS{} }
+func OS() FS { return osFS{os.O_RDWR} }
+
+// OSReading is OS, except that it opens existing files only for reading. So it needs no permission to change them.
+func OSReading() FS { return osFS{os.O_RDONLY} }
 
 // Dir returns a directory for reading. It is [os.DirFS] with errors that name the whole path.
 func Dir(path string) fs.FS { return dir(path) }
@@ -30,14 +33,14 @@ func (d dir) Open(name string) (fs.File, error) {
 	return f, nil
 }
 
-type osFS struct{}
+type osFS struct{ openFlag int }
 
 func (osFS) Create(name string) (File, error) {
 	return openOS(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
 }
 
-func (osFS) Open(name string) (File, error) {
-	return openOS(name, os.O_RDWR)
+func (o osFS) Open(name string) (File, error) {
+	return openOS(name, o.openFlag)
 }
 
 func openOS(name string, flag int) (File, error) {
@@ -110,34 +113,26 @@ func (osFS) SyncDir(dir string) (err error) {
 	return d.Sync()
 }
 
-func (osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	return locked(f, true)
-}
+func (osFS) Lock(name string) (io.Closer, error) { return openLocked(name, os.O_RDWR|os.O_CREATE) }
 
 // LockShared locks an existing file against [FS.Lock], but not against other calls of LockShared. It fails with
 // [ErrLocked] instead of waiting.
-func LockShared(name string) (io.Closer, error) {
-	f, err := os.Open(name)
+func LockShared(name string) (io.Closer, error) { return openLocked(name, os.O_RDONLY) }
+
+// openLocked opens a file with a lock. The lock is exclusive if the file is opened for writing.
+func openLocked(name string, flag int) (io.Closer, error) {
+	f, err := os.OpenFile(name, flag, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	return locked(f, false)
-}
-
-// locked returns the file with a lock, or closes it.
-func locked(f *os.File, exclusive bool) (io.Closer, error) {
-	if err := tryLock(f, exclusive); err != nil {
-		closeErr := f.Close()
-		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: %s", ErrLocked, f.Name())
-		}
-		return nil, errors.Join(&fs.PathError{Op: "flock", Path: f.Name(), Err: err}, closeErr)
+	if err = tryLock(f, flag != os.O_RDONLY); err == nil {
+		return f, nil
 	}
-	return f, nil
+	f.Close() // nothing was written
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil, fmt.Errorf("%w: %s", ErrLocked, name)
+	}
+	return nil, &fs.PathError{Op: "flock", Path: name, Err: err}
 }
 
 type osFile struct{ *os.File }

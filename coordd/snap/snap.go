@@ -23,17 +23,16 @@ import (
 	"io/fs"
 	"path"
 	"slices"
-	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/disk"
-	"go.etcd.io/raft/v3/raftpb"
 )
 
 const (
-	storeName      = "db"
-	receivedSuffix = ".snap.db"
-	deltaSuffix    = ".delta"
-	partialSuffix  = ".tmp"
+	storeName     = "db"
+	partialFormat = "receive-%d.tmp"
 )
 
 // Kind is the content of a received file.
@@ -46,7 +45,7 @@ const (
 	Delta
 )
 
-var suffixes = [...]string{Whole: receivedSuffix, Delta: deltaSuffix}
+var suffixes = [...]string{Whole: ".snap.db", Delta: ".delta"}
 
 // ErrNotReceived says that there is no complete received snapshot of the position.
 var ErrNotReceived = errors.New("snap: no received snapshot of this position")
@@ -61,25 +60,33 @@ func (p Position) String() string { return fmt.Sprintf("term %d index %d", p.Ter
 
 // Dir is the directory. It is safe for concurrent use.
 type Dir struct {
-	fs  disk.FS
-	dir string
-
-	mu       sync.Mutex
-	received int             // numbers the temporary files
-	open     map[string]bool // temporary files with a Receiver
+	fs       disk.FS
+	dir      string
+	earlier  []string     // the names that Open has found
+	received atomic.Int64 // numbers the temporary files
 }
 
 // Open creates the directory if it is missing, and does not change its content. It makes
 // all names in it durable, because an earlier process may have been killed before it did
 // so.
 func Open(fs disk.FS, dir string) (*Dir, error) {
-	if err := fs.MkdirAll(dir); err != nil {
-		return nil, fmt.Errorf("snap: make directory %s: %w", dir, err)
+	err := fs.MkdirAll(dir)
+	if err == nil {
+		err = fs.SyncDir(dir)
 	}
-	if err := fs.SyncDir(dir); err != nil {
-		return nil, fmt.Errorf("snap: sync directory %s: %w", dir, err)
+	if err != nil {
+		return nil, wrap(err)
 	}
-	return &Dir{fs: fs, dir: dir, open: map[string]bool{}}, nil
+	earlier, err := fs.List(dir)
+	return &Dir{fs: fs, dir: dir, earlier: earlier}, wrap(err)
+}
+
+// wrap adds only the package to an error of the disk, which names operation and file itself.
+func wrap(err error) error {
+	if err != nil {
+		return fmt.Errorf("snap: %w", err)
+	}
+	return nil
 }
 
 // Store returns the path of the member's store.
@@ -95,11 +102,8 @@ func (d *Dir) HasStore() (bool, error) {
 // there are both kinds, either can be installed.
 func (d *Dir) Pending(p Position) (Kind, error) {
 	names, err := d.list()
-	if err != nil {
-		return None, err
-	}
 	_, kind := Find(names, p)
-	return kind, nil
+	return kind, err
 }
 
 // PendingDelta returns the position of a received delta, or zero if there is none.
@@ -132,46 +136,24 @@ func (d *Dir) Received(p Position) string { return path.Join(d.dir, receivedName
 // return. Install fails with [ErrNotReceived] if there is no such store. A process that has
 // the old store open keeps the old file.
 func (d *Dir) Install(p Position) error {
-	name := receivedName(p, Whole)
-	err := d.fs.Rename(path.Join(d.dir, name), d.Store())
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %s in %s", ErrNotReceived, p, d.dir)
+	err := d.fs.Rename(d.Received(p), d.Store())
+	if err == nil {
+		err = d.fs.SyncDir(d.dir)
 	}
-	if err != nil {
-		return fmt.Errorf("snap: install %s: %w", name, err)
-	}
-	if err := d.fs.SyncDir(d.dir); err != nil {
-		return fmt.Errorf("snap: sync directory %s: %w", d.dir, err)
-	}
-	return d.finish(p)
+	return d.finish(p, wrap(err))
 }
 
 // Merge calls merge with the received delta of p, and then removes the delta. It fails with
 // [ErrNotReceived] if there is none.
 func (d *Dir) Merge(p Position, merge func(delta io.ReadSeeker) error) error {
-	err := d.read(receivedName(p, Delta), merge)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %s in %s", ErrNotReceived, p, d.dir)
-	}
-	if err != nil {
-		return err
-	}
-	return d.finish(p)
+	return d.finish(p, d.read(receivedName(p, Delta), merge))
 }
 
 // ReadStore calls read with the file at [Dir.Store].
 func (d *Dir) ReadStore(read func(io.ReadSeeker) error) error { return d.read(storeName, read) }
 
 func (d *Dir) read(name string, read func(io.ReadSeeker) error) error {
-	file, err := d.fs.Open(path.Join(d.dir, name))
-	if err != nil {
-		return fmt.Errorf("snap: read %s: %w", name, err)
-	}
-	size, err := file.Size()
-	if err == nil {
-		err = read(io.NewSectionReader(file, 0, size))
-	}
-	if err := errors.Join(err, file.Close()); err != nil {
+	if err := disk.ReadFile(d.fs, path.Join(d.dir, name), func(r *io.SectionReader) error { return read(r) }); err != nil {
 		return fmt.Errorf("snap: read %s: %w", name, err)
 	}
 	return nil
@@ -182,9 +164,14 @@ func (d *Dir) RemoveStore() error {
 	return d.removeIf(func(name string) bool { return name == storeName })
 }
 
-// finish removes the received snapshots that are useless once p is installed: those of p,
-// including a merged delta, and those of earlier positions.
-func (d *Dir) finish(p Position) error {
+// finish takes the result of installing p. After a success, it removes the received snapshots that are useless now: those
+// of p, including a merged delta, and those of earlier positions.
+func (d *Dir) finish(p Position, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %s in %s", ErrNotReceived, p, d.dir)
+	} else if err != nil {
+		return err
+	}
 	return d.removeIf(func(name string) bool {
 		other, ok := ParseReceived(name)
 		return ok && other.Index <= p.Index
@@ -195,8 +182,7 @@ func (d *Dir) finish(p Position) error {
 // there is none.
 func (d *Dir) Discard(p Position) error {
 	return d.removeIf(func(name string) bool {
-		other, ok := ParseReceived(name)
-		return ok && other == p
+		return name == receivedName(p, Whole) || name == receivedName(p, Delta)
 	})
 }
 
@@ -205,40 +191,20 @@ func (d *Dir) Discard(p Position) error {
 // now, and files with other names.
 func (d *Dir) Clean() error {
 	return d.removeIf(func(name string) bool {
-		if IsPartial(name) {
-			return !d.open[name]
-		}
-		_, ok := ParseReceived(name)
-		return ok
+		_, received := ParseReceived(name)
+		return received || IsPartial(name) && slices.Contains(d.earlier, name)
 	})
 }
 
 // removeIf removes the files that match. A removal need not be durable: a file
 // that comes back after a crash is as useless as before.
 func (d *Dir) removeIf(match func(name string) bool) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	names, err := d.list()
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if !match(name) {
-			continue
-		}
-		if err := d.fs.Remove(path.Join(d.dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("snap: remove %s: %w", name, err)
-		}
-	}
-	return nil
+	return wrap(disk.RemoveIf(d.fs, d.dir, match))
 }
 
 func (d *Dir) list() ([]string, error) {
 	names, err := d.fs.List(d.dir)
-	if err != nil {
-		return nil, fmt.Errorf("snap: list %s: %w", d.dir, err)
-	}
-	return names, nil
+	return names, wrap(err)
 }
 
 func receivedName(p Position, kind Kind) string {
@@ -255,11 +221,11 @@ func ParseReceived(name string) (p Position, ok bool) {
 	return Position{}, false
 }
 
-func partialName(number int) string { return fmt.Sprintf("receive-%d%s", number, partialSuffix) }
+func partialName(number int64) string { return fmt.Sprintf(partialFormat, number) }
 
 // IsPartial reports whether name is that of a file that is being received.
 func IsPartial(name string) bool {
-	var number int
-	_, err := fmt.Sscanf(name, "receive-%d"+partialSuffix, &number)
+	var number int64
+	_, err := fmt.Sscanf(name, partialFormat, &number)
 	return err == nil && partialName(number) == name
 }

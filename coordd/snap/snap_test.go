@@ -143,11 +143,11 @@ func TestReceiverRefuses(t *testing.T) {
 		if err := r.Commit(position, snap.Whole, tc.sum); !errors.Is(err, tc.want) {
 			t.Errorf("%q with the sum %x gives %v, want %v", tc.content, tc.sum, err, tc.want)
 		}
-		if _, err := r.Write([]byte("more")); !errors.Is(err, snap.ErrFinished) {
-			t.Errorf("Write after Commit: %v, want ErrFinished", err)
+		if _, err := r.Write([]byte("more")); err == nil {
+			t.Error("Write after Commit succeeded")
 		}
-		if err := r.Commit(position, snap.Whole, sum[:]); !errors.Is(err, snap.ErrFinished) {
-			t.Errorf("a second Commit: %v, want ErrFinished", err)
+		if err := r.Commit(position, snap.Whole, sum[:]); err == nil {
+			t.Error("a second Commit succeeded")
 		}
 	}
 	if got := names(t, fs); len(got) > 0 {
@@ -172,8 +172,9 @@ func TestAbort(t *testing.T) {
 
 func TestCleanAndDiscard(t *testing.T) {
 	fs := disk.NewMemory()
-	d := open(t, fs)
+	open(t, fs)
 	write(t, fs, "receive-1.tmp", []byte("left"))
+	d := open(t, fs)
 	for _, foreign := range []string{"db", "notes.tmp", "1-2.snap.db"} {
 		write(t, fs, foreign, []byte("x"))
 	}
