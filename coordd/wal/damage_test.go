@@ -32,7 +32,7 @@ func newSample(t testing.TB) *sample {
 	}
 	s.endsAt = l.end
 	for _, info := range l.segments {
-		s.names = append(s.names, info.name)
+		s.names = append(s.names, info.Name)
 	}
 	must(t, l.Close())
 	s.whole = recovered(hardOf(1, 1, i-1), Position{}, entries(1, i, 1))
@@ -56,13 +56,14 @@ func readFile(t testing.TB, m *disk.Memory, name string) []byte {
 
 func writeFile(t testing.TB, m *disk.Memory, name string, b []byte) {
 	t.Helper()
-	f, err := m.Open(name)
+	must(t, m.Remove(name))
+	f, err := m.Create(name)
 	must(t, err)
-	must(t, f.Truncate(int64(len(b))))
 	_, err = f.WriteAt(b, 0)
 	must(t, err)
 	must(t, f.Sync())
 	must(t, f.Close())
+	must(t, m.SyncDir(path.Dir(name)))
 }
 
 // TestEveryByteDamaged flips a bit of each byte of every segment.

@@ -184,56 +184,63 @@ func (f framing) parse(b []byte, offset int64, number uint64, chain uint32) (fra
 
 func pad[T int | int64](n T) T { return (n + alignment - 1) &^ (alignment - 1) }
 
-// record is one record, decoded; data is part of the payload it was read from.
-type record struct {
-	kind      recordKind
-	entryType uint8
-	a, b      uint64 // term and index, or term and vote
-	data      []byte
-}
-
-func appendRecord(dst []byte, r record) []byte {
-	dst = append(dst, byte(r.kind), r.entryType, 0, 0)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(r.data)))
-	dst = binary.LittleEndian.AppendUint64(dst, r.a)
-	dst = binary.LittleEndian.AppendUint64(dst, r.b)
-	return append(dst, r.data...)
+// appendRecord appends a record. a and b are term and index, or term and vote.
+func appendRecord(dst []byte, kind recordKind, entryType uint8, a, b uint64, data []byte) []byte {
+	dst = append(dst, byte(kind), entryType, 0, 0)
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(data)))
+	dst = binary.LittleEndian.AppendUint64(dst, a)
+	dst = binary.LittleEndian.AppendUint64(dst, b)
+	return append(dst, data...)
 }
 
 func appendEntry(dst []byte, e *raftpb.Entry) []byte {
-	return appendRecord(dst, record{entryRecord, uint8(e.GetType()), e.GetTerm(), e.GetIndex(), e.GetData()})
+	return appendRecord(dst, entryRecord, uint8(e.GetType()), e.GetTerm(), e.GetIndex(), e.GetData())
 }
 
 func appendState(dst []byte, s hardState) []byte {
 	var commit [8]byte
 	binary.LittleEndian.PutUint64(commit[:], s.Commit)
-	return appendRecord(dst, record{kind: stateRecord, a: s.Term, b: s.Vote, data: commit[:]})
+	return appendRecord(dst, stateRecord, 0, s.Term, s.Vote, commit[:])
 }
 
 func appendSnapshot(dst []byte, p Position) []byte {
-	return appendRecord(dst, record{kind: snapshotRecord, a: p.Term, b: p.Index})
+	return appendRecord(dst, snapshotRecord, 0, p.Term, p.Index, nil)
 }
 
-// nextRecord returns the first record of payload, and the rest of payload.
-func nextRecord(payload []byte) (r record, rest []byte, err error) {
+// nextRecord returns the first record of payload without its place, and the rest of payload. An entry's data are part of payload.
+func nextRecord(payload []byte) (r Record, rest []byte, err error) {
 	if len(payload) < recordHeader {
-		return record{}, nil, fmt.Errorf("record: %d bytes left, want at least %d", len(payload), recordHeader)
+		return r, nil, fmt.Errorf("record: %d bytes left, want at least %d", len(payload), recordHeader)
 	}
 	le := binary.LittleEndian
-	length := le.Uint32(payload[4:])
-	rest = payload[recordHeader:]
-	if uint64(length) > uint64(len(rest)) {
-		return record{}, nil, fmt.Errorf("record: %d bytes of data, %d left in the frame", length, len(rest))
-	}
-	r = record{
-		kind:      recordKind(payload[0]),
-		entryType: payload[1],
-		a:         le.Uint64(payload[8:]),
-		b:         le.Uint64(payload[16:]),
-		data:      rest[:length:length],
-	}
-	if le.Uint16(payload[2:]) != 0 {
-		return record{}, nil, errors.New("record: reserved bytes are not zero")
+	kind, length, a, b := recordKind(payload[0]), le.Uint32(payload[4:]), le.Uint64(payload[8:]), le.Uint64(payload[16:])
+	switch rest = payload[recordHeader:]; {
+	case uint64(length) > uint64(len(rest)):
+		return r, nil, fmt.Errorf("record: %d bytes of data, %d left in the frame", length, len(rest))
+	case le.Uint16(payload[2:]) != 0:
+		return r, nil, errors.New("record: reserved bytes are not zero")
+	case kind == entryRecord:
+		r.Entry = newEntry(raftpb.EntryType(payload[1]), a, b, rest[:length:length])
+	case kind == stateRecord && length == 8:
+		r.HardState = hardState{Term: a, Vote: b, Commit: le.Uint64(rest)}.message()
+	case kind == snapshotRecord:
+		r.Snapshot = &Position{Term: a, Index: b}
+	default:
+		return r, nil, fmt.Errorf("record: kind %d with %d bytes of data", kind, length)
 	}
 	return r, rest[length:], nil
+}
+
+func newEntry(kind raftpb.EntryType, term, index uint64, data []byte) *raftpb.Entry {
+	// One allocation holds the message and the values that its fields point to.
+	e := &struct {
+		raftpb.Entry
+		term, index uint64
+		kind        raftpb.EntryType
+	}{term: term, index: index, kind: kind}
+	e.Term, e.Index, e.Type = &e.term, &e.index, &e.kind
+	if len(data) > 0 {
+		e.Data = data
+	}
+	return &e.Entry
 }

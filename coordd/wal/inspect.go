@@ -1,8 +1,6 @@
 package wal
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"io/fs"
 
@@ -16,19 +14,9 @@ type Record struct {
 	Offset  int64  // of its frame in the file, in bytes
 	Frame   uint64 // number of the frame
 
-	Entry     *raftpb.Entry // its data is valid only during the visit
+	Entry     *raftpb.Entry
 	HardState *raftpb.HardState
 	Snapshot  *Position // the log restarts after it
-}
-
-// Segment is one file of a log.
-type Segment struct {
-	Name     string
-	Size     int64  // bytes
-	End      int64  // offset after its last whole frame
-	First    uint64 // number of its first frame
-	Frames   uint64 // whole ones
-	Sequence uint64
 }
 
 // Inspection is what Inspect has found. After an error it covers the part before the
@@ -48,61 +36,22 @@ type Inspection struct {
 // The Inspection is never nil. No process may write to the log meanwhile. Inspect holds one
 // segment in memory at a time.
 func Inspect(dir fs.FS, visit func(Record)) (*Inspection, error) {
-	r := &reader{log: &Log{}}
-	report := &Inspection{}
-	err := r.inspect(dir, report, visit)
-	if h := r.log.header; h != nil {
-		report.Metadata = bytes.Clone(h.metadata)
-		report.HardState, report.Snapshot, report.Last = r.hard.message(), r.base, r.last()
-	}
-	return report, err
-}
-
-func (r *reader) inspect(dir fs.FS, report *Inspection, visit func(Record)) error {
 	entries, err := fs.ReadDir(dir, ".")
 	if err != nil {
-		return fmt.Errorf("wal: list segments: %w", err)
+		return &Inspection{}, fmt.Errorf("wal: list segments: %w", err)
 	}
-	all := make([]string, len(entries))
-	for i, e := range entries {
-		all[i] = e.Name()
+	var all []string
+	for _, e := range entries {
+		all = append(all, e.Name())
 	}
+	r := &reader{log: &Log{}, visit: visit}
 	names, err := segmentNames(all, "")
-	if err != nil {
-		return err
+	if err == nil {
+		err = r.replay(names, func(name string) ([]byte, error) { return fs.ReadFile(dir, name) })
 	}
-	l := r.log
-	r.visit = func(rec record) { visit(newRecord(l, rec)) }
-	var data []byte
-	for _, name := range names {
-		if data, err = fs.ReadFile(dir, name); err != nil {
-			return fmt.Errorf("wal: read segment: %w", err)
-		}
-		err := r.content(nil, name, data)
-		if l.name == name { // its header was valid
-			report.Segments = append(report.Segments, Segment{
-				Name: name, Size: l.header.Size, End: l.end, First: l.header.Number,
-				Frames: l.number - l.header.Number, Sequence: l.header.Sequence,
-			})
-		}
-		if err != nil {
-			return err
-		}
+	report := &Inspection{Segments: r.log.segments, HardState: r.hard.message(), Snapshot: r.base, Last: r.last, TornBytes: r.torn}
+	if r.log.header != nil {
+		report.Metadata = r.log.header.metadata
 	}
-	report.TornBytes, err = r.tail(data)
-	return err
-}
-
-// newRecord describes rec, a record of the frame that l is at.
-func newRecord(l *Log, rec record) Record {
-	at := Record{Segment: l.name, Offset: l.end, Frame: l.number}
-	switch rec.kind {
-	case entryRecord:
-		at.Entry = newEntry(rec)
-	case stateRecord:
-		at.HardState = hardState{Term: rec.a, Vote: rec.b, Commit: binary.LittleEndian.Uint64(rec.data)}.message()
-	case snapshotRecord:
-		at.Snapshot = &Position{Index: rec.b, Term: rec.a}
-	}
-	return at
+	return report, err
 }

@@ -2,26 +2,145 @@ package wal
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
+	"io/fs"
+	"path"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
 
+// Damage is an [ErrCorrupt] with the place of the damage.
+type Damage struct {
+	File   string // path of the file; from Inspect its name
+	Offset int64  // bytes
+	What   string
+}
+
+func (d *Damage) Error() string {
+	return fmt.Sprintf("%v: %s: offset %d: %s", ErrCorrupt, d.File, d.Offset, d.What)
+}
+
+// Unwrap makes d match ErrCorrupt.
+func (d *Damage) Unwrap() error { return ErrCorrupt }
+
+func corrupt(name string, offset int64, format string, args ...any) error {
+	return &Damage{File: name, Offset: offset, What: fmt.Sprintf(format, args...)}
+}
+
+// segmentNames returns the paths of the segments among all, the sorted file names of dir. It fails if there is none or if
+// one between them is missing.
+func segmentNames(all []string, dir string) ([]string, error) {
+	var names []string
+	var previous uint64
+	for _, name := range all {
+		if !isSegment(name) {
+			continue
+		}
+		sequence, _, ok := parseSegmentName(name)
+		if !ok {
+			return nil, corrupt(path.Join(dir, name), 0, "not a segment's name")
+		}
+		if len(names) > 0 && sequence != previous+1 {
+			return nil, corrupt(path.Join(dir, name), 0, "sequence %d follows %d", sequence, previous)
+		}
+		previous = sequence
+		names = append(names, path.Join(dir, name))
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("wal: no segment in %s: %w", dir, fs.ErrNotExist)
+	}
+	return names, nil
+}
+
+// reader replays segments in order into log, and collects what Open and Inspect report.
+type reader struct {
+	state
+	log *Log
+	// rebased is true if the log's first segment or a snapshot record has set base. Otherwise base
+	// is the last entry before the oldest segment, and entries of a new leader in that segment may
+	// replace it.
+	rebased bool
+	entries []*raftpb.Entry // only without visit
+	visit   func(Record)    // set only by Inspect
+	torn    int64           // bytes
+	newest  int64           // where the last whole frame of the last segment begins; log.end if it has none
+	stopped error           // why there is no whole frame at log.end
+}
+
+// replay replays all segments. read may return the same buffer each time.
+func (r *reader) replay(names []string, read func(name string) ([]byte, error)) (err error) {
+	var data []byte
+	for _, name := range names {
+		if data, err = read(name); err != nil {
+			return fmt.Errorf("wal: read segment %s: %w", name, err)
+		}
+		h, err := decodeHeader(data)
+		if err != nil {
+			return corrupt(name, 0, "%v", err)
+		}
+		if err := r.begin(h, name, int64(len(data))); err != nil {
+			return err
+		}
+		r.log.use(name, h)
+		if err := r.frames(data); err != nil {
+			return err
+		}
+	}
+	return r.tail(data)
+}
+
+// begin checks that the segment continues the segments read so far.
+func (r *reader) begin(h *header, name string, size int64) error {
+	l := r.log
+	sequence, first, _ := parseSegmentName(path.Base(name))
+	switch {
+	case h.Sequence != sequence || h.Before.Index+1 != first:
+		return corrupt(name, 0, "the header is of %s", segmentName(h.Sequence, h.Before.Index+1))
+	case h.Size != size:
+		return corrupt(name, 0, "%d bytes long, %d in the header", size, h.Size)
+	}
+	if l.header == nil {
+		r.state, r.rebased = state{h.State, h.Before, h.Before}, h.PreviousEnd == 0
+		l.number, l.chain = h.Number, h.Chain
+		return nil
+	}
+	switch {
+	case h.Salt != l.header.Salt:
+		return corrupt(name, 0, "of another log than the segment before")
+	case h.PreviousEnd != l.end || h.Number != l.number || h.Chain != l.chain:
+		return corrupt(l.name, l.end, "frame %d: %v; but %s goes on from offset %d with frame %d",
+			l.number, r.stopped, path.Base(name), h.PreviousEnd, h.Number)
+	case h.Before != r.last || h.State != r.hard || !bytes.Equal(h.metadata, l.header.metadata):
+		return corrupt(name, 0, "the header does not agree with the segments before")
+	}
+	return nil
+}
+
 // frames replays the whole frames of the active segment, and sets the log's end behind them.
 // It fails only if a whole frame has invalid content.
-func (r *reader) frames(data []byte, name string) error {
+func (r *reader) frames(data []byte) error {
 	l := r.log
 	r.newest = l.end
 	for {
+		l.active().End = l.end
 		f, err := l.framing.parse(data[l.end:], l.end, l.number, l.chain)
 		if err != nil {
 			r.stopped = err
 			return nil
 		}
 		// Entries refer to this copy, because data is reused for the next segment.
-		if err := r.records(bytes.Clone(f.payload)); err != nil {
-			return corrupt(name, l.end, "frame %d: %v", l.number, err)
+		for payload := bytes.Clone(f.payload); len(payload) > 0; {
+			var rec Record
+			if rec, payload, err = nextRecord(payload); err == nil {
+				err = r.apply(rec)
+			}
+			if err != nil {
+				return corrupt(l.name, l.end, "frame %d: %v", l.number, err)
+			}
+			if r.visit != nil {
+				rec.Segment, rec.Offset, rec.Frame = l.name, l.end, l.number
+				r.visit(rec)
+			}
 		}
 		r.newest = l.end
 		l.end += f.size
@@ -30,125 +149,49 @@ func (r *reader) frames(data []byte, name string) error {
 	}
 }
 
-func (r *reader) records(payload []byte) error {
-	for len(payload) > 0 {
-		rec, rest, err := nextRecord(payload)
-		if err != nil {
-			return err
-		}
-		kept := rec
-		if r.visit != nil && rec.kind == entryRecord {
-			kept.data = nil
-		}
-		if err := r.record(kept); err != nil {
-			return err
-		}
-		if r.visit != nil {
-			r.visit(rec)
-		}
-		payload = rest
-	}
-	return nil
-}
-
-func (r *reader) record(rec record) error {
-	switch rec.kind {
-	case entryRecord:
-		return r.entry(rec)
-	case stateRecord:
-		if len(rec.data) != 8 {
-			return fmt.Errorf("record: hard state with %d bytes of data", len(rec.data))
-		}
-		r.hard = hardState{Term: rec.a, Vote: rec.b, Commit: binary.LittleEndian.Uint64(rec.data)}
-	case snapshotRecord:
-		r.base, r.rebased = Position{Index: rec.b, Term: rec.a}, true
-		r.entries = nil
-		for i := range r.log.segments {
-			s := &r.log.segments[i]
-			s.last = min(s.last, r.base.Index)
-		}
+func (r *reader) apply(rec Record) error {
+	switch {
+	case rec.Entry != nil:
+		return r.entry(rec.Entry)
+	case rec.HardState != nil:
+		r.hard = stateOf(rec.HardState)
 	default:
-		return fmt.Errorf("record: kind %d", rec.kind)
+		r.base, r.last, r.rebased, r.entries = *rec.Snapshot, *rec.Snapshot, true, nil
+		r.log.voidAfter(r.base.Index)
 	}
 	return nil
 }
 
 // entry adds an entry. It replaces all entries from its index on.
-func (r *reader) entry(rec record) error {
-	index := rec.b
-	last := r.last().Index
+func (r *reader) entry(e *raftpb.Entry) error {
+	p := Position{Index: e.GetIndex(), Term: e.GetTerm()}
 	switch {
-	case index > last+1 || index == 0:
-		return fmt.Errorf("record: entry %d after %d", index, last)
-	case index > r.base.Index:
-		keep := index - r.base.Index - 1
+	case p.Index > r.last.Index+1 || p.Index == 0:
+		return fmt.Errorf("record: entry %d after %d", p.Index, r.last.Index)
+	case p.Index <= r.base.Index && r.rebased:
+		return fmt.Errorf("record: entry %d on a log that starts after %d", p.Index, r.base.Index)
+	case p.Index <= r.base.Index:
+		r.base, r.entries = p, nil
+	case r.visit == nil:
+		keep := p.Index - r.base.Index - 1
 		clear(r.entries[keep:])
-		r.entries = append(r.entries[:keep], newEntry(rec))
-	case r.rebased:
-		return fmt.Errorf("record: entry %d on a log that starts after %d", index, r.base.Index)
-	default:
-		r.base, r.entries = Position{Index: index, Term: rec.a}, nil
+		r.entries = append(r.entries[:keep], e)
 	}
-	active := &r.log.segments[len(r.log.segments)-1]
-	active.last = max(active.last, index)
+	r.last, r.log.active().last = p, max(r.log.active().last, p.Index)
 	return nil
 }
 
-func newEntry(rec record) *raftpb.Entry {
-	// One allocation holds the message and the values that its fields point to.
-	e := &struct {
-		raftpb.Entry
-		term, index uint64
-		kind        raftpb.EntryType
-	}{term: rec.a, index: rec.b, kind: raftpb.EntryType(rec.entryType)}
-	e.Term, e.Index, e.Type = &e.term, &e.index, &e.kind
-	if len(rec.data) > 0 {
-		e.Data = rec.data
-	}
-	return &e.Entry
-}
-
-// tail returns the length of the data after the whole frames of the last segment. That data is a
+// tail measures the data after the whole frames of the last segment. That data is a
 // torn write, unless it has a later frame header: this proves that the missing frame was durable
 // once, and tail returns ErrCorrupt.
-func (r *reader) tail(data []byte) (dirty int64, err error) {
+func (r *reader) tail(data []byte) error {
 	l := r.log
 	rest := data[l.end:]
-	dirty = int64(len(bytes.TrimRight(rest, "\x00")))
+	dirty := int64(len(bytes.TrimRight(rest, "\x00")))
 	for at := int64(alignment); at < dirty; at += alignment {
 		if l.framing.isHeader(rest[at:], l.end+at) {
-			return 0, corrupt(l.name, l.end, "frame %d: %v; a frame at offset %d was written after it", l.number, r.stopped, l.end+at)
+			return corrupt(l.name, l.end, "frame %d: %v; a frame at offset %d was written after it", l.number, r.stopped, l.end+at)
 		}
-	}
-	return dirty, nil
-}
-
-// syncEnd makes the end of the last segment durable. The data there may be only in the page
-// cache: the process before may have ended between a write and its sync, or because the
-// sync failed. A later sync does not repair a failed one. So syncEnd writes the last whole
-// frame again, and zeroes a torn one.
-func (r *reader) syncEnd(data []byte) error {
-	l := r.log
-	dirty, err := r.tail(data)
-	if err != nil {
-		return err
-	}
-	if dirty > 0 && l.options.Repairing != nil {
-		if err := l.options.Repairing(); err != nil {
-			return err
-		}
-	}
-	if _, err := l.file.WriteAt(data[r.newest:l.end], r.newest); err != nil {
-		return fmt.Errorf("wal: sync the end of %s: %w", l.name, err)
-	}
-	zeros := make([]byte, min(zeroChunk, dirty))
-	for off := int64(0); off < dirty; off += zeroChunk {
-		if _, err := l.file.WriteAt(zeros[:min(zeroChunk, dirty-off)], l.end+off); err != nil {
-			return fmt.Errorf("wal: repair %s: %w", l.name, err)
-		}
-	}
-	if err := l.file.Sync(); err != nil {
-		return fmt.Errorf("wal: sync the end of %s: %w", l.name, err)
 	}
 	r.torn = dirty
 	return nil

@@ -39,42 +39,37 @@ var errStopped = errors.New("wal: stopped")
 type prepared struct {
 	file disk.File
 	name string // path
-	size int64  // bytes
 	err  error
 }
 
 // prepare creates a segment of zeros. It fails with errStopped once stop is closed.
-func prepare(fs disk.FS, dir string, sequence uint64, size int64, stop <-chan struct{}) prepared {
-	name := path.Join(dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt))
-	file, err := fs.Create(name)
+func (l *Log) prepare(sequence uint64, stop <-chan struct{}) prepared {
+	name := path.Join(l.dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt))
+	file, err := l.fs.Create(name)
 	if err != nil {
 		return prepared{err: fmt.Errorf("wal: prepare segment: %w", err)}
 	}
 	p := prepared{file: file, name: name}
-	if err := p.extend(size, stop); err != nil {
-		return prepared{err: errors.Join(err, p.discard(fs))}
+	if err := fillZeros(file, 0, l.options.SegmentSize, stop); err != nil {
+		return prepared{err: errors.Join(fmt.Errorf("wal: prepare segment: %w", err), p.discard(l.fs))}
 	}
 	return p
 }
 
-// extend fills p with zeros up to size and makes them durable.
-func (p *prepared) extend(size int64, stop <-chan struct{}) error {
-	zeros := make([]byte, min(zeroChunk, size-p.size))
-	for off := p.size; off < size; off += zeroChunk {
+// fillZeros writes zeros between two offsets and syncs the file. It fails with errStopped once stop is closed.
+func fillZeros(file disk.File, from, to int64, stop <-chan struct{}) error {
+	zeros := make([]byte, min(zeroChunk, to-from))
+	for off := from; off < to; off += zeroChunk {
 		select {
 		case <-stop:
 			return errStopped
 		default:
 		}
-		if _, err := p.file.WriteAt(zeros[:min(zeroChunk, size-off)], off); err != nil {
-			return fmt.Errorf("wal: prepare segment %s: %w", p.name, err)
+		if _, err := file.WriteAt(zeros[:min(zeroChunk, to-off)], off); err != nil {
+			return err
 		}
 	}
-	if err := p.file.Sync(); err != nil {
-		return fmt.Errorf("wal: prepare segment %s: %w", p.name, err)
-	}
-	p.size = size
-	return nil
+	return file.Sync()
 }
 
 func (p *prepared) discard(fs disk.FS) error {
@@ -89,7 +84,7 @@ func (l *Log) prepareNext() {
 	}
 	next, sequence := make(chan prepared, 1), l.header.Sequence+1
 	l.next = next
-	go func() { next <- prepare(l.fs, l.dir, sequence, l.options.SegmentSize, l.stopped) }()
+	go func() { next <- l.prepare(sequence, l.stopped) }()
 }
 
 // discardNext deletes a prepared segment that was not used.
@@ -114,73 +109,55 @@ func (l *Log) roll(frameSize int64) error {
 		made, l.next = <-l.next, nil
 	}
 	if made.err != nil { // nobody prepared it, or that failed: a full disk may have room again
-		made = prepare(l.fs, l.dir, sequence, l.options.SegmentSize, nil)
+		made = l.prepare(sequence, nil)
 	}
 	if made.err != nil {
 		return made.err
 	}
-	if need := headerSize + frameSize; need > made.size {
-		if err := made.extend(need, nil); err != nil {
-			return errors.Join(err, made.file.Close())
-		}
-	}
 	h := &header{metadata: l.header.metadata, fixedHeader: fixedHeader{
 		Salt:        l.header.Salt,
 		Sequence:    sequence,
-		Size:        made.size,
+		Size:        max(l.options.SegmentSize, headerSize+frameSize),
 		PreviousEnd: l.end,
 		Number:      l.number,
 		Before:      l.written.last,
 		State:       l.written.hard,
 		Chain:       l.chain,
 	}}
+	name := path.Join(l.dir, segmentName(h.Sequence, h.Before.Index+1))
+	if err := l.activate(made, h, name); err != nil {
+		return errors.Join(fmt.Errorf("wal: begin segment %s: %w", name, err), made.file.Close())
+	}
 	old := l.file
-	if err := l.activate(made, h); err != nil {
-		return errors.Join(err, made.file.Close())
+	l.file = made.file
+	l.use(name, h)
+	if old == nil { // in Create
+		return nil
 	}
-	if err := old.Close(); err != nil {
-		return fmt.Errorf("wal: close segment: %w", err)
-	}
-	return nil
+	return old.Close()
 }
 
-// activate writes the header of a prepared segment and then renames it, both durably. The log appends to it
-// from then on.
-func (l *Log) activate(p prepared, h *header) error {
-	name := path.Join(l.dir, segmentName(h.Sequence, h.Before.Index+1))
+// activate gives a prepared segment its size, then its header, and then its name, each durably.
+func (l *Log) activate(p prepared, h *header, name string) error {
+	if h.Size > l.options.SegmentSize {
+		if err := fillZeros(p.file, l.options.SegmentSize, h.Size, nil); err != nil {
+			return err
+		}
+	}
 	if _, err := p.file.WriteAt(h.encode(), 0); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", name, err)
+		return err
 	}
 	if err := p.file.Sync(); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", name, err)
+		return err
 	}
 	if err := l.fs.Rename(p.name, name); err != nil {
-		return fmt.Errorf("wal: begin segment: %w", err)
+		return err
 	}
-	if err := l.fs.SyncDir(l.dir); err != nil {
-		return fmt.Errorf("wal: begin segment %s: %w", name, err)
-	}
-	l.use(p.file, name, h)
-	l.segments = append(l.segments, segmentInfo{name: name, last: h.Before.Index})
-	return nil
+	return l.fs.SyncDir(l.dir)
 }
 
 // use makes an empty segment the active one.
-func (l *Log) use(file disk.File, name string, h *header) {
-	l.file, l.name, l.header = file, name, h
-	l.framing = newFraming(h.Salt, h.Sequence)
-	l.end = headerSize
-}
-
-// removeUnfinished deletes the segments among names that an earlier process did not finish.
-func removeUnfinished(fs disk.FS, dir string, names []string) error {
-	for _, name := range names {
-		if path.Ext(name) != unfinishedExt {
-			continue
-		}
-		if err := fs.Remove(path.Join(dir, name)); err != nil {
-			return fmt.Errorf("wal: remove unfinished segment: %w", err)
-		}
-	}
-	return nil
+func (l *Log) use(name string, h *header) {
+	l.name, l.header, l.framing, l.end = name, h, newFraming(h.Salt, h.Sequence), headerSize
+	l.segments = append(l.segments, Segment{Name: name, last: h.Before.Index})
 }

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -11,8 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/disk"
 )
 
 var (
@@ -56,7 +58,7 @@ type Log struct {
 	end      int64         // bytes of the active segment in use
 	number   uint64        // of the next frame
 	chain    uint32        // of the last frame
-	segments []segmentInfo // oldest first, the active one last
+	segments []Segment     // oldest first, the active one last
 	next     chan prepared // gets the next segment; nil unless that was requested
 	// written is the state recorded in the frames on disk. pending is the state after the
 	// next frame.
@@ -71,9 +73,10 @@ type state struct {
 	last Position // of the last entry, base if there is none
 }
 
-// segmentInfo is what Release must know about a segment.
-type segmentInfo struct {
-	name string // path
+// Segment is one file of a log.
+type Segment struct {
+	Name string // path of the file; from Inspect its name
+	End  int64  // offset after its last whole frame, when the log was read
 	last uint64 // no entry in it that is still valid has a higher index
 }
 
@@ -101,48 +104,33 @@ func (o Options) Create(fsys disk.FS, dir string, metadata []byte, snap Position
 	if err := fsys.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("wal: create: %w", err)
 	}
-	names, err := fsys.List(dir)
-	if err != nil {
+	if exists, err := Exists(fsys, dir); err != nil || exists {
+		return nil, cmp.Or(err, fmt.Errorf("wal: create in %s: %w", dir, fs.ErrExist))
+	}
+	if err := disk.RemoveIf(fsys, dir, isUnfinished); err != nil {
 		return nil, fmt.Errorf("wal: create: %w", err)
-	}
-	if slices.ContainsFunc(names, isSegment) {
-		return nil, fmt.Errorf("wal: create in %s: %w", dir, fs.ErrExist)
-	}
-	if err := removeUnfinished(fsys, dir, names); err != nil {
-		return nil, err
 	}
 	var salt [8]byte
 	rand.Read(salt[:])
-	hard := stateOf(hs)
-	hard.Commit = max(hard.Commit, snap.Index)
-	h := &header{metadata: metadata, fixedHeader: fixedHeader{
-		Salt:     binary.LittleEndian.Uint64(salt[:]),
-		Sequence: 1,
-		Size:     o.SegmentSize,
-		Number:   1,
-		Before:   snap,
-		State:    hard,
-	}}
-	s := state{hard: hard, base: snap, last: snap}
-	l := &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics(), stopped: make(chan struct{}),
-		header: h, number: 1, written: s, pending: s}
-	made := prepare(fsys, dir, h.Sequence, h.Size, nil)
-	if made.err != nil {
-		return nil, made.err
-	}
-	if err := l.activate(made, h); err != nil {
-		return nil, errors.Join(err, made.file.Close())
+	l := o.newLog(fsys, dir)
+	l.header = &header{metadata: metadata, fixedHeader: fixedHeader{Salt: binary.LittleEndian.Uint64(salt[:])}}
+	l.written = state{hard: stateOf(hs), base: snap, last: snap}
+	l.written.hard.Commit = max(l.written.hard.Commit, snap.Index)
+	l.pending, l.number = l.written, 1
+	if err := l.roll(0); err != nil {
+		return nil, err
 	}
 	return l, nil
+}
+
+func (o Options) newLog(fsys disk.FS, dir string) *Log {
+	return &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics(), stopped: make(chan struct{})}
 }
 
 // Exists reports whether dir has a log, intact or damaged.
 func Exists(fsys disk.FS, dir string) (bool, error) {
 	names, err := fsys.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("wal: list segments: %w", err)
 	}
 	return slices.ContainsFunc(names, isSegment), nil
@@ -150,25 +138,18 @@ func Exists(fsys disk.FS, dir string) (bool, error) {
 
 // Remove removes the log in dir; it is no error if there is none. After a crash, a part of the log may be left.
 func Remove(fsys disk.FS, dir string) error {
-	names, err := fsys.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, name := range names {
-		if err == nil && (isSegment(name) || path.Ext(name) == unfinishedExt) {
-			err = fsys.Remove(path.Join(dir, name))
-		}
-	}
+	err := disk.RemoveIf(fsys, dir, func(name string) bool { return isSegment(name) || isUnfinished(name) })
 	if err == nil {
 		err = fsys.SyncDir(dir)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wal: remove the log: %w", err)
 	}
 	return nil
 }
 
-func isSegment(name string) bool { return path.Ext(name) == segmentExt }
+func isSegment(name string) bool    { return path.Ext(name) == segmentExt }
+func isUnfinished(name string) bool { return path.Ext(name) == unfinishedExt }
 
 // Save adds entries and a new HardState, unless that is nil or empty. With sync, they and everything
 // saved before are durable when Save returns nil. Without sync, they wait in memory for the next Save
@@ -234,11 +215,18 @@ func (l *Log) SaveSnapshot(p Position) error {
 	if err := l.flush(); err != nil {
 		return err
 	}
-	for i := range l.segments {
-		l.segments[i].last = min(l.segments[i].last, p.Index)
-	}
+	l.voidAfter(p.Index)
 	return nil
 }
+
+// voidAfter notes that a snapshot has replaced all entries, so that no segment is needed beyond its index.
+func (l *Log) voidAfter(index uint64) {
+	for i := range l.segments {
+		l.segments[i].last = min(l.segments[i].last, index)
+	}
+}
+
+func (l *Log) active() *Segment { return &l.segments[len(l.segments)-1] }
 
 // reserve makes room for a frame header at the start of an empty buffer.
 func (l *Log) reserve() {
@@ -260,8 +248,7 @@ func (l *Log) flush() error {
 		l.err = err
 		return err
 	}
-	active := &l.segments[len(l.segments)-1]
-	active.last = max(active.last, l.pending.last.Index)
+	l.active().last = max(l.active().last, l.pending.last.Index)
 	l.written = l.pending
 	l.buf = l.buf[:0]
 	if cap(l.buf) > maxIdleBuffer {
@@ -337,7 +324,7 @@ func (l *Log) releasable(index uint64) (string, error) {
 		return "", l.err
 	}
 	if oldest := l.segments[0]; len(l.segments) > 1 && oldest.last <= index {
-		return oldest.name, nil
+		return oldest.Name, nil
 	}
 	return "", nil
 }
