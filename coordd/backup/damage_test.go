@@ -68,6 +68,35 @@ func TestMissingFile(t *testing.T) {
 	}
 }
 
+// TestTwoFirstBases starts two recorders on an empty directory. The one with the older base ends before its logs reach the
+// other base. Nobody will write that part, so it is not missing.
+func TestTwoFirstBases(t *testing.T) {
+	m, d := newMember(t, 1), newDir()
+	for _, recorder := range []*Recorder{must(d.Record(quiet)), must(d.Record(quiet))} {
+		m.put("k")
+		must(m.start(recorder, nil))
+	}
+	m.record(d).files(1)
+	checkSound(t, d)
+	if ranges := m.checkRanges(d); ranges != 2 {
+		t.Errorf("%d ranges, want one for each base", ranges)
+	}
+}
+
+// TestLogsBeforeALaterBaseAreMissed removes all logs between two bases, the later of which has an idle time.
+func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
+	m, d := newMember(t, 1), newDir()
+	r := m.record(d)
+	r.files(1)
+	lost := must(d.scan())[0].newest
+	r.base()
+	check(r.writeEmptyLog(lost.millis + 1))
+	check(d.FS.Remove(lost.path()))
+	if _, problems, _ := d.Verify(openMemory); len(problems) != 1 {
+		t.Errorf("Verify finds %v, want the missing log", problems)
+	}
+}
+
 // TestDamageIsAvoided checks that a restore uses an older base, and a recorder writes a damaged last log again.
 func TestDamageIsAvoided(t *testing.T) {
 	m, d := newMember(t, 1), newDir()

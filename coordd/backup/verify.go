@@ -16,12 +16,7 @@ func (d Dir) Verify(open Opener) (ranges []Range, problems []error, err error) {
 	}
 	for _, s := range all {
 		problems = append(problems, s.missing()...)
-		for _, f := range slices.Concat(s.bases, s.steps) {
-			if err := d.read(f, nil); err != nil {
-				problems = append(problems, err)
-				s.forget(f)
-			}
-		}
+		problems = append(problems, d.forgetDamaged(s, slices.Concat(s.bases, s.steps))...)
 		for i := 0; i < len(s.bases); {
 			switch f, err := d.tryBase(s, i, open); {
 			case errors.Is(err, ErrDamaged):
@@ -43,11 +38,18 @@ func (s *series) missing() (problems []error) {
 		return []error{fmt.Errorf("%s has no base", s.dir)}
 	}
 	for _, p := range s.paths() {
-		if later := s.stepsFrom(p.last().to + 1); len(later) > 0 {
+		if later := s.stepsFrom(p.last().to + 1); len(later) > 0 && !s.marksFirstBase(later[0]) {
 			problems = append(problems, fmt.Errorf("the files between %s and %s are missing", p.last().path(), filepath.Base(later[0].path())))
 		}
 	}
 	return problems
+}
+
+// marksFirstBase reports whether f is the empty log that a recorder writes with its first base. Recorders that start together
+// each save one, and no log need lead from one to the next. Other empty logs have a later time than their entry.
+func (s *series) marksFirstBase(f file) bool {
+	f.kind = kindBase
+	return slices.Contains(s.bases, f)
 }
 
 // tryBase restores from a base until it has passed the next one. With an error, it returns the file that caused it.
