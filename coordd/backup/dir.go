@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,28 +24,7 @@ type Dir struct {
 }
 
 // OSDir returns a directory of this machine. It may be read-only, except for recording and thinning.
-func OSDir(path string) Dir { return Dir{readingFS{disk.OS()}, path, rand.Uint64} }
-
-// readingFS opens existing files only for reading.
-type readingFS struct{ disk.FS }
-
-type readFile struct{ *os.File }
-
-func (readingFS) Open(name string) (disk.File, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	return readFile{f}, nil
-}
-
-func (f readFile) Size() (int64, error) {
-	info, err := f.Stat()
-	if err != nil {
-		return 0, err
-	}
-	return info.Size(), nil
-}
+func OSDir(path string) Dir { return Dir{disk.OSReading(), path, rand.Uint64} }
 
 type kind = coordv1.FileKind
 
@@ -104,10 +82,10 @@ func parseName(dir, name string) (file, bool) {
 type series struct {
 	dir    string
 	number int
-	bases  []file   // sorted
-	steps  []file   // logs and deltas, sorted by from
-	parts  []string // names of unfinished files
-	newest file     // the one that reaches furthest, even if it is damaged
+	bases  []file        // sorted
+	steps  []file        // logs and deltas, sorted by from
+	sound  map[file]bool // see forgetDamaged
+	newest file          // the one that reaches furthest, even if it is damaged
 }
 
 // scan lists all series, oldest first.
@@ -139,13 +117,10 @@ func (d Dir) scan() (all []*series, err error) {
 
 // seriesOf takes sorted names.
 func seriesOf(dir string, names []string) *series {
-	s := &series{dir: dir}
+	s := &series{dir: dir, sound: map[file]bool{}}
 	for _, name := range names {
 		f, ok := parseName(dir, name)
 		switch {
-		case partName.MatchString(name):
-			s.parts = append(s.parts, name)
-			continue
 		case !ok:
 			continue
 		case f.kind == kindBase:
@@ -181,14 +156,16 @@ func (d Dir) scanBegun() ([]*series, error) {
 func (d Dir) removeParts() {
 	all, _ := d.scan()
 	for _, s := range all {
-		for _, name := range s.parts {
-			_ = d.FS.Remove(filepath.Join(s.dir, name))
-		}
+		_ = disk.RemoveIf(d.FS, s.dir, partName.MatchString)
 	}
 }
 
-// forget makes the series ignore a file.
-func (s *series) forget(f file) {
-	same := func(other file) bool { return other == f }
-	s.bases, s.steps = slices.DeleteFunc(s.bases, same), slices.DeleteFunc(s.steps, same)
+// forget makes the series ignore files.
+func (s *series) forget(files ...file) {
+	gone := map[file]bool{}
+	for _, f := range files {
+		gone[f] = true
+	}
+	isGone := func(f file) bool { return gone[f] }
+	s.bases, s.steps = slices.DeleteFunc(s.bases, isGone), slices.DeleteFunc(s.steps, isGone)
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -39,69 +40,51 @@ func (f file) damaged(format string, args ...any) error {
 
 // part is an unfinished file.
 type part struct {
-	fs    disk.FS
-	dir   string
-	kind  kind
-	from  uint64
-	path  string
-	file  disk.File
-	bytes int64
-	sum   hash.Hash
+	*disk.Draft
+	dir  string
+	kind kind
+	from uint64
+	sum  hash.Hash // of a log or a delta; a base brings its own
 }
 
 // begin creates a file that continues after an entry with a chain.
-func (d Dir) begin(dir string, of kind, from, chain uint64) (p *part, err error) {
-	p = &part{fs: d.FS, dir: dir, kind: of, from: from, sum: sha256.New(), path: filepath.Join(dir, fmt.Sprintf("%016x.part", d.Unique()))}
-	if p.file, err = d.FS.Create(p.path); err != nil {
+func (d Dir) begin(dir string, of kind, from, chain uint64) (*part, error) {
+	draft, err := disk.NewDraft(d.FS, filepath.Join(dir, fmt.Sprintf("%016x.part", d.Unique())))
+	if err != nil {
 		return nil, err
 	}
+	p := &part{draft, dir, of, from, sha256.New()}
 	if of != kindBase {
 		if _, err := p.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), from), chain)); err != nil {
-			p.discard()
-			return nil, err
+			return nil, errors.Join(err, p.Abort())
 		}
 	}
 	return p, nil
 }
 
 func (p *part) Write(data []byte) (int, error) {
-	n, err := p.file.WriteAt(data, p.bytes)
-	p.bytes += int64(n)
 	if p.kind != kindBase {
-		p.sum.Write(data[:n])
+		p.sum.Write(data)
 	}
-	return n, err
-}
-
-func (p *part) discard() {
-	_ = p.file.Close() // errors do not matter: the file only takes space, until the next Run
-	_ = p.fs.Remove(p.path)
+	return p.Draft.Write(data)
 }
 
 // finish makes the file durable under its name. After an error, the file is gone or complete.
 func (p *part) finish(end *coordv1.Point) (f file, err error) {
+	defer p.Abort()
 	if f = fileOf(p.dir, p.kind, p.from, end); p.kind == kindBase {
 		f.from = f.to
-		err = checkSum(f, p.file, p.bytes)
+		err = f.checkSum(io.NewSectionReader(p, 0, p.Written()))
 	} else {
 		err = p.writeEnd(end)
 	}
 	if err == nil {
-		err = p.file.Sync()
+		err = p.Commit(f.path())
 	}
-	if err == nil {
-		err = p.file.Close()
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errVanished
 	}
-	if err == nil {
-		if err = p.fs.Rename(p.path, f.path()); errors.Is(err, fs.ErrNotExist) {
-			err = errVanished
-		}
-	}
-	if err != nil {
-		p.discard()
-		return f, err
-	}
-	return f, p.fs.SyncDir(p.dir)
+	return f, err
 }
 
 func (p *part) writeEnd(end *coordv1.Point) error {
@@ -115,22 +98,20 @@ func (p *part) writeEnd(end *coordv1.Point) error {
 	return err
 }
 
-// checkSum compares a file with the checksum at its end.
-func checkSum(f file, r io.ReaderAt, size int64) error {
-	if size < sha256.Size {
-		return f.damaged("it has only %d bytes", size)
-	}
-	sum, want := sha256.New(), make([]byte, sha256.Size)
-	if _, err := io.Copy(sum, io.NewSectionReader(r, 0, size-sha256.Size)); err != nil {
+// EndsWithSum reports whether a file ends with the SHA-256 of all before, as each file of a backup does.
+func EndsWithSum(r *io.SectionReader) (bool, error) {
+	sum, bodyBytes := sha256.New(), max(r.Size()-sha256.Size, 0)
+	_, errBody := io.Copy(sum, io.NewSectionReader(r, 0, bodyBytes))
+	end, errEnd := io.ReadAll(io.NewSectionReader(r, bodyBytes, sha256.Size))
+	return bytes.Equal(sum.Sum(nil), end), cmp.Or(errBody, errEnd)
+}
+
+// checkSum compares the content of a file with the checksum at its end.
+func (f file) checkSum(r *io.SectionReader) error {
+	if ok, err := EndsWithSum(r); ok || err != nil {
 		return err
 	}
-	if _, err := r.ReadAt(want, size-sha256.Size); err != nil {
-		return err
-	}
-	if !bytes.Equal(sum.Sum(nil), want) {
-		return f.damaged("its checksum is wrong")
-	}
-	return nil
+	return f.damaged("its checksum is wrong")
 }
 
 // content is what a file with a correct checksum has. A base has only a body.
@@ -143,26 +124,32 @@ type content struct {
 
 // read checks a file, and calls use with its content unless use is nil.
 func (d Dir) read(f file, use func(content) error) error {
-	r, err := d.FS.Open(f.path())
-	if err != nil {
-		return err
+	return disk.ReadFile(d.FS, f.path(), func(r *io.SectionReader) error {
+		err := f.checkSum(r)
+		c := content{file: f, body: io.NewSectionReader(r, 0, r.Size()-sha256.Size)}
+		if err == nil && f.kind != kindBase {
+			err = c.unwrap()
+		}
+		if err != nil || use == nil {
+			return err
+		}
+		return use(c)
+	})
+}
+
+// forgetDamaged checks files, makes their series forget those that cannot be read, and returns why.
+func (d Dir) forgetDamaged(s *series, files []file) (problems []error) {
+	for _, f := range files {
+		if s.sound[f] {
+			continue
+		}
+		err := d.read(f, nil)
+		if s.sound[f] = err == nil; err != nil {
+			problems = append(problems, err)
+			s.forget(f)
+		}
 	}
-	defer r.Close() // it was only read
-	size, err := r.Size()
-	if err == nil {
-		err = checkSum(f, r, size)
-	}
-	if err != nil {
-		return err
-	}
-	c := content{file: f, body: io.NewSectionReader(r, 0, size-sha256.Size)}
-	if f.kind != kindBase {
-		err = c.unwrap()
-	}
-	if err != nil || use == nil {
-		return err
-	}
-	return use(c)
+	return problems
 }
 
 // unwrap takes the header and the end from the body, and compares them with the name.

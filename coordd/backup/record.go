@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -60,10 +62,10 @@ func (d Dir) Record(log *slog.Logger) (*Recorder, error) {
 		return r, nil
 	}
 	r.series, r.base = s.dir, s.bases[len(s.bases)-1]
-	if f, err := d.FS.Open(r.base.path()); err == nil { // the size only decides when the next base is due
-		r.baseBytes, _ = f.Size()
-		_ = f.Close()
-	}
+	_ = disk.ReadFile(d.FS, r.base.path(), func(base *io.SectionReader) error { // the size only decides when the next base is due
+		r.baseBytes = base.Size()
+		return nil
+	})
 	return r, nil
 }
 
@@ -130,7 +132,7 @@ func (r *Recorder) add(m *coordv1.FollowResponse) (err error) {
 	if p.kind == kindDelta {
 		r.log.Warn("closed a gap; the moments within it cannot be restored", "from-revision", r.at.GetRevision(), "to-revision", m.GetEnd().GetRevision())
 	}
-	r.at, r.logBytes = m.GetEnd(), r.logBytes+p.bytes
+	r.at, r.logBytes = m.GetEnd(), r.logBytes+p.Written()
 	return nil
 }
 
@@ -158,17 +160,17 @@ func (r *Recorder) begin(m *coordv1.FollowResponse) (err error) {
 }
 
 func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
+	defer p.Abort()
 	if !r.onlyBase {
 		r.at = end
 		if err := r.writeEmptyLog(end.GetTimeMillis()); err != nil { // a restart reads it instead of the base
-			p.discard()
 			return err
 		}
 	}
 	base, err := p.finish(end)
 	if err == nil {
-		r.base, r.baseBytes, r.logBytes = base, p.bytes, 0
-		r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.bytes)
+		r.base, r.baseBytes, r.logBytes = base, p.Written(), 0
+		r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.Written())
 	}
 	return err
 }
@@ -188,7 +190,7 @@ func (r *Recorder) writeEmptyLog(millis int64) error {
 // Close deletes an unfinished file, and notes until when the backup is complete.
 func (r *Recorder) Close() (err error) {
 	if r.part != nil {
-		r.part.discard()
+		r.part.Abort() // an error does not matter: the file only takes space, until the next Run
 	}
 	if r.idle > r.at.GetTimeMillis() {
 		err = r.writeEmptyLog(r.idle)

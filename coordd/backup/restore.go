@@ -48,37 +48,27 @@ func (d Dir) Restore(m Moment, open Opener) (store *kvcore.Store, avoided []erro
 	if err != nil {
 		return nil, nil, err
 	}
-	for sound := map[file]bool{}; ; {
+	for {
 		p, err := planOf(all, m)
 		if err != nil {
 			return nil, nil, errors.Join(append(avoided, err)...)
 		}
-		known := len(avoided)
-		for _, f := range slices.Concat(p.whole, p.partly) {
-			if sound[f] {
-				continue
-			}
-			if err := d.read(f, nil); err != nil {
-				avoided = append(avoided, err)
-				p.series.forget(f)
-				continue
-			}
-			sound[f] = true
+		if damaged := d.forgetDamaged(p.series, slices.Concat(p.whole, p.partly)); len(damaged) > 0 {
+			avoided = append(avoided, damaged...)
+			continue
 		}
-		if len(avoided) == known {
-			store, err := d.replay(p, m, open)
-			return store, avoided, err
-		}
+		store, err := d.replay(p, m, open)
+		return store, avoided, err
 	}
 }
 
 // replay carries out a plan.
 func (d Dir) replay(p plan, m Moment, open Opener) (*kvcore.Store, error) {
 	r := new(replayer)
-	if err := d.read(p.whole[0], func(c content) error { return r.open(c, open, m.Revision) }); err != nil {
+	err := d.read(p.whole[0], func(c content) error { return r.open(c, open, m.Revision) })
+	if err != nil {
 		return nil, err
 	}
-	var err error
 	for _, f := range p.whole[1:] {
 		if err == nil {
 			err = d.read(f, r.apply)

@@ -102,8 +102,8 @@ func TestRun(t *testing.T) {
 		cfg := s.config(d, "down", "denies", "silent", "works")
 		check(runFor(t, 15*time.Second, cfg))
 		days := int(s.member.now.Sub(must(d.List())[0].FirstTime) / (25 * time.Hour))
-		if got := must(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(got.parts) > 0 {
-			t.Errorf("after %d days, the bases are %v and the unfinished files %v", days, got.bases, got.parts)
+		if got := must(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(partsOf(d)) > 0 {
+			t.Errorf("after %d days, the bases are %v and the unfinished files %v", days, got.bases, partsOf(d))
 		}
 		cfg.Keep, s.step = time.Hour, 0
 		check(runFor(t, 15*time.Second, cfg))
@@ -129,8 +129,16 @@ func TestRunEnds(t *testing.T) {
 		if err := runFor(t, time.Hour, s.config(d, "works")); !errors.Is(err, full) {
 			t.Errorf("with a full disk: %v", err)
 		}
-		if slices.ContainsFunc(must(d.scan()), func(s *series) bool { return len(s.parts) > 0 }) {
+		if len(partsOf(d)) > 0 {
 			t.Error("an unfinished file is left")
 		}
 	})
+}
+
+// partsOf returns the names of the unfinished files.
+func partsOf(d Dir) (names []string) {
+	for _, s := range must(d.scan()) {
+		names = append(names, must(d.FS.List(s.dir))...)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !partName.MatchString(name) })
 }

@@ -56,16 +56,13 @@ func (t *thinning) remove(s *series, files []file, count *int) error {
 	if len(files) == 0 {
 		return nil
 	}
-	gone := map[file]bool{}
 	for _, f := range files {
 		if err := t.FS.Remove(f.path()); err != nil && !errors.Is(err, fs.ErrNotExist) { // another Thin may run
 			return err
 		}
-		gone[f] = true
 	}
 	*count += len(files)
-	isGone := func(f file) bool { return gone[f] }
-	s.bases, s.steps = slices.DeleteFunc(s.bases, isGone), slices.DeleteFunc(s.steps, isGone)
+	s.forget(files...)
 	return t.FS.SyncDir(s.dir)
 }
 
@@ -164,6 +161,7 @@ func (t *thinning) writeJoined(logs path) error {
 	if err != nil {
 		return err
 	}
+	defer p.Abort()
 	w, end := bufio.NewWriterSize(p, 1<<20), &coordv1.Point{}
 	for _, f := range logs {
 		err := t.read(f, func(c content) error {
@@ -178,12 +176,10 @@ func (t *thinning) writeJoined(logs path) error {
 			})
 		})
 		if err != nil {
-			p.discard()
 			return err
 		}
 	}
 	if err := w.Flush(); err != nil {
-		p.discard()
 		return err
 	}
 	_, err = p.finish(end)

@@ -15,7 +15,6 @@
 package etcdlog
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -26,8 +25,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // ErrNotWhole says that a log cannot be used: it ends in an interrupted write, is damaged,
@@ -74,19 +74,12 @@ func Is(dir fs.FS) (bool, error) {
 	}
 	defer file.Close() // it was only read
 	// The first record has only type and CRC, each with a tag and a value.
-	start := make([]byte, frameHeader+3)
-	if _, err := io.ReadFull(file, start); err != nil {
-		return false, ignoreEnd(err)
+	start, err := io.ReadAll(io.LimitReader(file, frameHeader+3))
+	if len(start) < frameHeader+3 {
+		return false, err
 	}
 	size, _ := frameSize(start)
 	return size < 16 && string(start[frameHeader:]) == "\x08\x04\x10", nil
-}
-
-func ignoreEnd(err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil
-	}
-	return err
 }
 
 // segments returns the names of the log's files, oldest first; none if dir does not exist.
@@ -159,47 +152,34 @@ func frameSize(header []byte) (record, padding int64) {
 }
 
 func (r *reader) segment(dir fs.FS, name string) error {
-	file, err := dir.Open(name)
+	data, err := fs.ReadFile(dir, name)
 	if err != nil {
 		return fmt.Errorf("etcdlog: %w", err)
 	}
-	defer file.Close() // it was only read
-	info, err := file.Stat()
-	if err != nil {
-		return fmt.Errorf("etcdlog: %w", err)
+	for rest := data; len(rest) > 0; {
+		offset := len(data) - len(rest)
+		if rest, err = r.frame(rest); err != nil {
+			return fmt.Errorf("%w: %s: offset %d: %v", ErrNotWhole, name, offset, err)
+		}
 	}
-	in := bufio.NewReaderSize(file, 64<<10)
-	header := make([]byte, frameHeader)
-	for offset := int64(0); ; {
-		broken := func(what any) error {
-			return fmt.Errorf("%w: %s: offset %d: %v", ErrNotWhole, name, offset, what)
-		}
-		_, err := io.ReadFull(in, header)
-		if errors.Is(err, io.EOF) {
-			return nil
-		} else if ignoreEnd(err) != nil {
-			return fmt.Errorf("etcdlog: read %s: %w", name, err)
-		}
-		size, padding := frameSize(header)
-		switch {
-		case err != nil:
-			return broken("half a record")
-		case size+padding == 0:
-			return nil
-		case (size+padding)%8 != 0:
-			return broken("no record")
-		case size > info.Size()-offset-frameHeader-padding:
-			return broken("a record that goes on behind the file's end")
-		}
-		data := make([]byte, size+padding)
-		if _, err := io.ReadFull(in, data); err != nil {
-			return fmt.Errorf("etcdlog: read %s: %w", name, err)
-		}
-		if err := r.record(data[:size]); err != nil {
-			return broken(err)
-		}
-		offset += frameHeader + size + padding
+	return nil
+}
+
+// frame reads the first frame of data, and returns the frames after it.
+func (r *reader) frame(data []byte) (rest []byte, err error) {
+	if len(data) < frameHeader {
+		return nil, errors.New("half a record")
 	}
+	size, padding := frameSize(data)
+	switch data = data[frameHeader:]; {
+	case size+padding == 0:
+		return nil, nil
+	case (size+padding)%8 != 0:
+		return nil, errors.New("no record")
+	case size+padding > int64(len(data)):
+		return nil, errors.New("a record that goes on behind the file's end")
+	}
+	return data[size+padding:], r.record(data[:size])
 }
 
 // record reads one record into the log.
@@ -221,9 +201,7 @@ func (r *reader) record(b []byte) error {
 	switch kind {
 	case typeMetadata:
 		var m pb.Metadata
-		if err := proto.Unmarshal(data, &m); err != nil {
-			return err
-		}
+		err = proto.Unmarshal(data, &m)
 		r.log.ClusterID, r.log.MemberID = m.GetClusterID(), m.GetNodeID()
 	case typeEntry:
 		e := new(raftpb.Entry)
@@ -241,14 +219,12 @@ func (r *reader) record(b []byte) error {
 		}
 	case typeState:
 		var state raftpb.HardState
-		if err := proto.Unmarshal(data, &state); err != nil {
-			return err
-		}
+		err = proto.Unmarshal(data, &state)
 		r.commit = max(r.commit, state.GetCommit())
 	default:
-		return fmt.Errorf("a record of the unknown type %d", kind)
+		err = fmt.Errorf("a record of the unknown type %d", kind)
 	}
-	return nil
+	return err
 }
 
 // add appends an entry. It replaces all entries from its index on.
@@ -268,26 +244,15 @@ func (l *Log) add(e *raftpb.Entry) error {
 
 // parse reads a record, or the position of a snapshot: both have two numbers and a message.
 func parse(b []byte) (first, second uint64, third []byte, err error) {
-	for len(b) > 0 {
-		field, kind, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return 0, 0, nil, protowire.ParseError(n)
+	err = coordpb.EachField(b, func(f coordpb.Field) {
+		switch f.Number {
+		case 1:
+			first = f.Varint
+		case 2:
+			second = f.Varint
+		case 3:
+			third = f.Bytes
 		}
-		b = b[n:]
-		switch {
-		case field == 1 && kind == protowire.VarintType:
-			first, n = protowire.ConsumeVarint(b)
-		case field == 2 && kind == protowire.VarintType:
-			second, n = protowire.ConsumeVarint(b)
-		case field == 3 && kind == protowire.BytesType:
-			third, n = protowire.ConsumeBytes(b)
-		default:
-			n = protowire.ConsumeFieldValue(field, kind, b)
-		}
-		if n < 0 {
-			return 0, 0, nil, protowire.ParseError(n)
-		}
-		b = b[n:]
-	}
-	return first, second, third, nil
+	})
+	return first, second, third, err
 }

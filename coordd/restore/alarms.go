@@ -9,31 +9,31 @@ import (
 	"github.com/coordd/coordd/kvcore"
 )
 
-// limits are what etcd's alarms change in how it applies requests.
-type limits struct {
+// restrictions are what etcd's alarms change in how it applies requests.
+type restrictions struct {
 	corrupt   bool // no change of keys and leases
 	noSpace   bool // nothing that takes space
 	unchecked bool // no check of users
 }
 
-// startLimits returns the limits of a member that starts while these alarms are active.
-func startLimits(alarms []*pb.AlarmMember) limits {
-	return limits{corrupt: anyOf(alarms, pb.AlarmType_CORRUPT), noSpace: anyOf(alarms, pb.AlarmType_NOSPACE)}
+// startRestrictions returns the restrictions of a member that starts while these alarms are active.
+func startRestrictions(alarms []*pb.AlarmMember) restrictions {
+	return restrictions{corrupt: anyOf(alarms, pb.AlarmType_CORRUPT), noSpace: anyOf(alarms, pb.AlarmType_NOSPACE)}
 }
 
-// next returns the limits after a change of the alarms. etcd 3.5 knows only the last
-// change: the first alarm of a type replaces the limits of the other type and ends all checks
-// of users, and the last one that is disarmed ends all limits.
-func (l limits) next(release kvcore.Release, before, after []*pb.AlarmMember) limits {
+// next returns the restrictions after a change of the alarms. etcd 3.5 knows only the last
+// change: the first alarm of a type replaces the restrictions of the other type and ends all checks
+// of users, and the last one that is disarmed ends all restrictions.
+func (l restrictions) next(release kvcore.Release, before, after []*pb.AlarmMember) restrictions {
 	if release != kvcore.Etcd35 {
-		return startLimits(after)
+		return startRestrictions(after)
 	}
 	for _, kind := range []pb.AlarmType{pb.AlarmType_CORRUPT, pb.AlarmType_NOSPACE} {
 		switch was, is := anyOf(before, kind), anyOf(after, kind); {
 		case is && !was:
-			return limits{corrupt: kind == pb.AlarmType_CORRUPT, noSpace: kind == pb.AlarmType_NOSPACE, unchecked: true}
+			return restrictions{corrupt: kind == pb.AlarmType_CORRUPT, noSpace: kind == pb.AlarmType_NOSPACE, unchecked: true}
 		case was && !is:
-			return limits{}
+			return restrictions{}
 		}
 	}
 	return l
@@ -44,7 +44,7 @@ func anyOf(alarms []*pb.AlarmMember, kind pb.AlarmType) bool {
 }
 
 // refuse reports whether etcd refuses to apply a request.
-func (l limits) refuse(request proto.Message) bool {
+func (l restrictions) refuse(request proto.Message) bool {
 	switch r := request.(type) {
 	case *pb.PutRequest, *pb.LeaseGrantRequest:
 		return l.corrupt || l.noSpace

@@ -143,14 +143,11 @@ func Convert(found []EtcdMember, to string, newest bool) (made []Converted, err 
 	}()
 	fsys, store := disk.OS(), filepath.Join(building, storeName)
 	members, err := convertStore(Newest(found), store)
+	if err == nil {
+		err = checkCompared(found, member.ConfState(members).Voters, newest)
+	}
 	if err != nil {
 		return nil, err
-	}
-	switch voters, compared := compare(found, members); {
-	case voters == 0:
-		return nil, fmt.Errorf("restore: %s knows no member that votes: convert another member's directory", Newest(found).Data)
-	case 2*compared <= voters && !newest:
-		return nil, fmt.Errorf("%w: %d of %d, and another may hold later writes", ErrOtherLogs, compared, voters)
 	}
 	// The cluster's id is random: members from two conversions may have different data, and
 	// different ids make them refuse each other.
@@ -171,13 +168,7 @@ func Convert(found []EtcdMember, to string, newest bool) (made []Converted, err 
 	if err := fsys.SyncDir(building); err != nil {
 		return nil, fmt.Errorf("restore: sync %s: %w", building, err)
 	}
-	if err := fsys.Rename(building, to); err != nil {
-		return nil, fmt.Errorf("restore: %w", err)
-	}
-	if err := fsys.SyncDir(filepath.Dir(to)); err != nil {
-		return nil, fmt.Errorf("restore: sync %s: %w", filepath.Dir(to), err)
-	}
-	return made, nil
+	return made, publish(building, to)
 }
 
 // convertStore creates the first store of a new cluster, from an etcd member's store and
@@ -215,12 +206,7 @@ func convertStore(from EtcdMember, to string) (members []*coordpb.Member, err er
 		return nil, err
 	}
 	members = membersOf(store)
-	return members, kvcore.Rebase(b, kvcore.Origin{
-		Index:     datadir.Beginning.Index,
-		Term:      datadir.Beginning.Term,
-		ConfState: member.ConfState(members),
-		Members:   members,
-	})
+	return members, rebase(b, members, 0)
 }
 
 // liftCorrupt disarms the alarms CORRUPT of other members, because these data replace theirs. It
@@ -240,15 +226,21 @@ func liftCorrupt(store *kvcore.Store, from EtcdMember) error {
 	return nil
 }
 
-// compare counts the voters, and how many of them are in found.
-func compare(found []EtcdMember, members []*coordpb.Member) (voters, compared int) {
-	for _, id := range member.ConfState(members).Voters {
-		voters++
+// checkCompared fails unless found has a majority of the voters, or newest says that this is not needed.
+func checkCompared(found []EtcdMember, voters []uint64, newest bool) error {
+	compared := 0
+	for _, id := range voters {
 		if slices.ContainsFunc(found, func(m EtcdMember) bool { return m.ID == id }) {
 			compared++
 		}
 	}
-	return voters, compared
+	switch {
+	case len(voters) == 0:
+		return fmt.Errorf("restore: %s knows no member that votes: convert another member's directory", Newest(found).Data)
+	case 2*compared <= len(voters) && !newest:
+		return fmt.Errorf("%w: %d of %d, and another may hold later writes", ErrOtherLogs, compared, len(voters))
+	}
+	return nil
 }
 
 // directoryName returns a member's name, or its id if the name is not usable for its

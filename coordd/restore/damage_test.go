@@ -53,9 +53,10 @@ func smallBackup(t *testing.T) []byte {
 	return append(out.Bytes(), sum[:]...)
 }
 
-// TestEveryByteOfABackup damages each byte and each sector of a backup, and truncates the
+// TestEveryByteOfABackup damages bytes and each sector of a backup, and truncates the
 // backup. CheckSum must find each damage and name the file. For some of them, Restore must
-// refuse the backup too.
+// refuse the backup too. Package backup tries the same comparison on every byte, so without
+// -every-damage this test takes only the last sector whole.
 func TestEveryByteOfABackup(t *testing.T) {
 	if testing.Short() {
 		t.Skip("this test is slow")
@@ -75,7 +76,7 @@ func TestEveryByteOfABackup(t *testing.T) {
 		if err := restore.CheckSum(path); !refused(err) {
 			t.Fatalf("%s at offset %d: CheckSum: %v", what, at, err)
 		}
-		if tried++; tried%2000 == 0 {
+		if tried++; tried%2000 == 0 || !*everyDamage && tried%64 == 0 {
 			if err := restore.Restore(config(t, path)); !refused(err) {
 				t.Fatalf("%s at offset %d: Restore: %v", what, at, err)
 			}
@@ -88,6 +89,9 @@ func TestEveryByteOfABackup(t *testing.T) {
 	}
 	defer file.Close()
 	for at, is := range good {
+		if !*everyDamage && at%61 != 0 && at < len(good)-512 {
+			continue
+		}
 		wrong := []byte{is ^ 1<<(at%8), is}
 		if *everyDamage {
 			wrong = []byte{is ^ 1<<(at%8), is ^ 0xff, is ^ 0x55, is}

@@ -26,25 +26,23 @@ import (
 // these data: a request that etcd refuses has no effect here either. Where the patch versions of a
 // release differ, it follows the latest.
 type replayer struct {
-	store       *kvcore.Store // with IgnoreAlarms
-	release     kvcore.Release
-	maxLearners uint32
-	limits      limits
-	refused     []uint64 // learners beyond maxLearners
+	store        *kvcore.Store // with IgnoreAlarms
+	release      kvcore.Release
+	maxLearners  uint32
+	restrictions restrictions
+	refused      []uint64 // learners beyond maxLearners
 }
 
 // newReplayer continues a store that a cluster of this release has written.
 func newReplayer(store *kvcore.Store, release kvcore.Release, maxLearners uint32) *replayer {
-	return &replayer{store: store, release: release, maxLearners: maxLearners, limits: startLimits(store.Alarms())}
+	return &replayer{store: store, release: release, maxLearners: maxLearners, restrictions: startRestrictions(store.Alarms())}
 }
 
 // apply fails if it does not know what etcd would do.
 func (p *replayer) apply(e *raftpb.Entry) error {
-	var (
-		store   = p.store
-		request proto.Message
-		err     error
-	)
+	store := p.store
+	var request proto.Message
+	var err error
 	switch e.GetType() {
 	case raftpb.EntryNormal:
 		request, err = p.translate(e)
@@ -65,7 +63,7 @@ func (p *replayer) apply(e *raftpb.Entry) error {
 	case *pb.AlarmRequest:
 		before := store.Alarms()
 		store.Apply(e.GetIndex(), e.GetTerm(), []proto.Message{request})
-		p.limits = p.limits.next(p.release, before, store.Alarms())
+		p.restrictions = p.restrictions.next(p.release, before, store.Alarms())
 	case *coordpb.MemberAddRequest, *pb.MemberRemoveRequest, *pb.MemberPromoteRequest:
 		if err := store.CheckMembership(e.GetIndex(), request); err != nil {
 			if add, ok := r.(*coordpb.MemberAddRequest); ok && errors.Is(err, kvcore.ErrTooManyLearners) {
@@ -99,25 +97,19 @@ func (p *replayer) checkRefused(request proto.Message) error {
 
 // reconfigure returns the Raft configuration after a membership change.
 func reconfigure(store *kvcore.Store, request proto.Message) *raftpb.ConfState {
-	cs := member.ConfState(membersOf(store))
-	without := func(id uint64) {
-		other := func(one uint64) bool { return one == id }
-		cs.Voters, cs.Learners = slices.DeleteFunc(cs.Voters, other), slices.DeleteFunc(cs.Learners, other)
+	without := func(id uint64) []*coordpb.Member {
+		return slices.DeleteFunc(membersOf(store), func(m *coordpb.Member) bool { return m.Id == id })
 	}
+	var members []*coordpb.Member
 	switch r := request.(type) {
 	case *coordpb.MemberAddRequest:
-		if r.Member.IsLearner {
-			cs.Learners = append(cs.Learners, r.Member.Id)
-		} else {
-			cs.Voters = append(cs.Voters, r.Member.Id)
-		}
+		members = append(membersOf(store), r.Member)
 	case *pb.MemberRemoveRequest:
-		without(r.ID)
+		members = without(r.ID)
 	case *pb.MemberPromoteRequest:
-		without(r.ID)
-		cs.Voters = append(cs.Voters, r.ID)
+		members = append(without(r.ID), &coordpb.Member{Id: r.ID})
 	}
-	return cs
+	return member.ConfState(members)
 }
 
 // membersOf returns the members. If there is a Raft configuration, it decides which members are
@@ -157,7 +149,7 @@ func (p *replayer) translate(e *raftpb.Entry) (proto.Message, error) {
 		}
 		return true
 	})
-	if p.limits.refuse(request) {
+	if p.restrictions.refuse(request) {
 		return nil, nil
 	}
 	users := p.store.Auth()
@@ -191,7 +183,7 @@ func (p *replayer) translate(e *raftpb.Entry) (proto.Message, error) {
 			return nil, errors.New("it holds a password that is not hashed, as those of etcd before 3.5")
 		}
 	}
-	if p.limits.unchecked {
+	if p.restrictions.unchecked {
 		return coordpb.OnBehalf(auth.Root, users.Revision(), request)
 	}
 	return coordpb.OnBehalf(entry.GetHeader().GetUsername(), entry.GetHeader().GetAuthRevision(), request)
@@ -241,26 +233,9 @@ func (p *replayer) translateChange(data []byte) (proto.Message, error) {
 // parseV2 reads a request to etcd's v2 store. Members of etcd 3.5 publish their names with
 // such requests. Only these requests have a field 2, the method.
 func parseV2(data []byte) (path, value string, ok bool) {
-	for len(data) > 0 {
-		field, kind, n := protowire.ConsumeField(data)
-		if n < 0 {
-			return "", "", false
-		}
-		if kind == protowire.BytesType {
-			_, _, tag := protowire.ConsumeTag(data)
-			text, _ := protowire.ConsumeString(data[tag:])
-			switch field {
-			case 2:
-				ok = true
-			case 3:
-				path = text
-			case 4:
-				value = text
-			}
-		}
-		data = data[n:]
-	}
-	return path, value, ok
+	fields := map[protowire.Number][]byte{}
+	err := coordpb.EachField(data, func(f coordpb.Field) { fields[f.Number] = f.Bytes })
+	return string(fields[3]), string(fields[4]), err == nil && fields[2] != nil
 }
 
 // translateV2 returns the command for a request to the v2 store, nil unless the request publishes a

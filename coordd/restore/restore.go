@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 var (
@@ -49,7 +50,7 @@ type Config struct {
 // [ErrNoChecksum], [ErrChecksum], [ErrRunning], [kvcore.ErrBumpTooLarge], or an error of
 // [member.Bootstrap] or [backend.AdoptBolt].
 func Restore(cfg Config) error {
-	return restore(cfg, func(store string) error { return copyStore(cfg.Snapshot, store, cfg.SkipHashCheck) })
+	return restoreFrom(cfg, func(store string) error { return copyStore(cfg.Snapshot, store, cfg.SkipHashCheck) })
 }
 
 // Restored tells what [Moment] has restored.
@@ -61,7 +62,7 @@ type Restored struct {
 // Moment is [Restore] for a moment of the continuous backup in the directory cfg.Snapshot. It needs about as much memory as
 // a member. It also fails with [backup.ErrNoMoment] and [backup.ErrDamaged].
 func Moment(cfg Config, m backup.Moment) (r Restored, err error) {
-	err = restore(cfg, func(path string) error {
+	err = restoreFrom(cfg, func(path string) error {
 		store, avoided, err := backup.OSDir(cfg.Snapshot).Restore(m, backup.BoltAt(path))
 		if err != nil {
 			return err
@@ -72,7 +73,7 @@ func Moment(cfg Config, m backup.Moment) (r Restored, err error) {
 	return r, err
 }
 
-func restore(cfg Config, makeStore func(path string) error) error {
+func restoreFrom(cfg Config, makeStore func(path string) error) error {
 	cluster, err := member.Bootstrap(cfg.Config)
 	if err != nil {
 		return err
@@ -82,8 +83,18 @@ func restore(cfg Config, makeStore func(path string) error) error {
 		if err := makeStore(store); err != nil {
 			return err
 		}
-		return rebase(store, cfg, cluster)
+		b, err := backend.AdoptBolt(store)
+		if err != nil {
+			return fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
+		}
+		return errors.Join(rebase(b, cluster.Members, cfg.BumpRevision), b.Close())
 	})
+}
+
+// rebase makes a store the first state of a cluster with these members.
+func rebase(b backend.Backend, members []*coordpb.Member, bumpRevision uint64) error {
+	at := datadir.Beginning
+	return kvcore.Rebase(b, kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(members), Members: members, BumpRevision: bumpRevision})
 }
 
 // create creates the data directory of a member of a new cluster. makeStore creates the
@@ -107,11 +118,17 @@ func create(layout datadir.Layout, id datadir.Identity, makeStore func(path stri
 	if err := build(fsys, building, id, makeStore); err != nil {
 		return errors.Join(err, os.RemoveAll(building.Member()))
 	}
-	if err := fsys.Rename(building.Member(), layout.Member()); err != nil {
-		return fmt.Errorf("restore: %w", err)
+	return publish(building.Member(), layout.Member())
+}
+
+// publish gives a finished directory its name, durably.
+func publish(building, name string) error {
+	err := os.Rename(building, name)
+	if err == nil {
+		err = disk.OS().SyncDir(filepath.Dir(name))
 	}
-	if err := fsys.SyncDir(layout.Data); err != nil {
-		return fmt.Errorf("restore: sync %s: %w", layout.Data, err)
+	if err != nil {
+		return fmt.Errorf("restore: %w", err)
 	}
 	return nil
 }
@@ -131,20 +148,6 @@ func build(fsys disk.FS, l datadir.Layout, id datadir.Identity, makeStore func(p
 		return err
 	}
 	return datadir.CreateLog(fsys, l.Log(), id, datadir.Beginning, wal.Defaults())
-}
-
-func rebase(store string, cfg Config, cluster *member.Cluster) error {
-	b, err := backend.AdoptBolt(store)
-	if err != nil {
-		return fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
-	}
-	return errors.Join(kvcore.Rebase(b, kvcore.Origin{
-		Index:        datadir.Beginning.Index,
-		Term:         datadir.Beginning.Term,
-		ConfState:    member.ConfState(cluster.Members),
-		Members:      cluster.Members,
-		BumpRevision: cfg.BumpRevision,
-	}), b.Close())
 }
 
 // lostAndFound is in the root of a new ext4 volume.

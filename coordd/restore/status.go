@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"hash/maphash"
-	"io"
 	"os"
 
 	"go.etcd.io/bbolt"
@@ -35,9 +34,14 @@ func Inspect(path string) (Status, error) {
 	} else if !info.Mode().IsRegular() {
 		return Status{}, fmt.Errorf("restore: %s is no regular file: save the backup to one first, since it is read more than once", path)
 	}
-	if err := verify(path); err != nil {
+	if err := CheckSum(path); err != nil && !errors.Is(err, ErrNoChecksum) {
 		return Status{}, err
 	}
+	verified, err := backend.OpenBoltReadOnly(path) // bbolt itself trusts the structure of the file
+	if err != nil {
+		return Status{}, fmt.Errorf("restore: %w", err)
+	}
+	defer verified.Close()
 	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true})
 	if err != nil {
 		return Status{}, fmt.Errorf("restore: open %s: %w", path, err)
@@ -51,32 +55,6 @@ func Inspect(path string) (Status, error) {
 		return Status{}, fmt.Errorf("restore: read %s: %w", path, err)
 	}
 	return status, nil
-}
-
-// CheckSum reads the backup at path and compares it with the checksum at its end. It fails
-// with [ErrNoChecksum] or [ErrChecksum].
-func CheckSum(path string) error {
-	backup, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("restore: open the backup: %w", err)
-	}
-	defer backup.Close() // it was only read
-	if err := copyBackup(io.Discard, backup); err != nil {
-		return fmt.Errorf("%w: %s", err, path)
-	}
-	return nil
-}
-
-// verify checks the checksum, if there is one, and the file's structure.
-func verify(path string) error {
-	if err := CheckSum(path); err != nil && !errors.Is(err, ErrNoChecksum) {
-		return err
-	}
-	b, err := backend.OpenBoltReadOnly(path)
-	if err != nil {
-		return fmt.Errorf("restore: %w", err)
-	}
-	return b.Close()
 }
 
 // count reads all buckets, including unknown ones. It counts live keys by their hash: for a hundred
