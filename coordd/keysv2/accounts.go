@@ -17,27 +17,20 @@ type account struct {
 	Roles []*role `json:"roles,omitempty"`
 }
 
-func (h *Handler) user(ctx context.Context, name string) (*account, error) {
+func (h *Handler) findUser(ctx context.Context, name string) (*account, error) {
 	got, err := h.auth.UserGet(ctx, &pb.AuthUserGetRequest{Name: name})
 	if err != nil {
 		return nil, err
 	}
-	a := &account{Name: name}
-	for _, of := range got.Roles {
-		r, _, err := h.role(ctx, of)
-		if err != nil {
-			return nil, err
-		}
-		a.Roles = append(a.Roles, r)
-	}
-	return a, nil
+	roles, err := h.findRoles(ctx, got.Roles)
+	return &account{name, roles}, err
 }
 
 func (h *Handler) listUsers(ctx context.Context, _ *http.Request) (int, any, error) {
 	list, err := h.auth.UserList(ctx, &pb.AuthUserListRequest{})
 	var accounts []*account
 	for _, name := range list.GetUsers() {
-		a, err := h.user(ctx, name)
+		a, err := h.findUser(ctx, name)
 		if err != nil {
 			return 0, nil, err
 		}
@@ -56,7 +49,7 @@ type accountChange struct {
 }
 
 func (h *Handler) getUser(ctx context.Context, r *http.Request) (int, any, error) {
-	u, err := h.user(ctx, r.PathValue("name"))
+	u, err := h.findUser(ctx, r.PathValue("name"))
 	return http.StatusOK, u, err
 }
 

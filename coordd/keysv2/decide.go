@@ -46,26 +46,26 @@ func decide(q *request, l *look) (*change, error) {
 	switch c.action {
 	case actionCreate:
 		if prev != nil {
-			return nil, fail(codeExists, q.path, l.revision)
+			return nil, fail(codeExists, q.path, l.Revision)
 		}
 	case actionDelete:
 		switch {
 		case !isDir || q.recursive:
 			return c, nil
 		case !q.dir:
-			return nil, fail(codeNotFile, q.path, l.revision)
+			return nil, fail(codeNotFile, q.path, l.Revision)
 		case l.children > 0:
-			return nil, fail(codeNotEmpty, q.path, l.revision)
+			return nil, fail(codeNotEmpty, q.path, l.Revision)
 		}
 		c.empty = directlyBelow(q.path)
 		return c, nil
 	default:
 		if isDir && (c.action != actionUpdate || q.value != "") { // an update may change the TTL of a directory
-			return nil, fail(codeNotFile, q.path, l.revision)
+			return nil, fail(codeNotFile, q.path, l.Revision)
 		}
 	}
 	if c.action == actionCompareAndSwap || c.action == actionCompareAndDelete {
-		if err := compare(q, prev, l.revision); err != nil || c.action == actionCompareAndDelete {
+		if err := compare(q, prev, l.Revision); err != nil || c.action == actionCompareAndDelete {
 			return c, err
 		}
 	}

@@ -3,6 +3,7 @@ package keysv2
 import (
 	"errors"
 	"net/http"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -11,19 +12,17 @@ import (
 
 // Error is the error answer that clients get.
 type Error struct {
-	Code    int    `json:"errorCode"`
-	Message string `json:"message"`
-	Cause   string `json:"cause,omitempty"`
-	Index   int64  `json:"index"` // the store's revision; 0 if the store was not read
-	status  int
+	errorCode
+	Cause string `json:"cause,omitempty"`
+	Index int64  `json:"index"` // the store's revision; 0 if the store was not read
 }
 
 func (e *Error) Error() string { return e.Message + " (" + e.Cause + ")" }
 
 // errorCode is one of etcd's error codes, with its message and HTTP status.
 type errorCode struct {
-	number  int
-	message string
+	Code    int    `json:"errorCode"`
+	Message string `json:"message"`
 	status  int
 }
 
@@ -41,6 +40,7 @@ var (
 	codeIndexNaN          = errorCode{203, "The given index in POST form is not a number", http.StatusBadRequest}
 	codeInvalidField      = errorCode{209, "Invalid field", http.StatusBadRequest}
 	codeInvalidForm       = errorCode{210, "Invalid POST form", http.StatusBadRequest}
+	codeTooLarge          = errorCode{210, "Invalid POST form", http.StatusRequestEntityTooLarge} // etcd accepts values of any size
 	codeRefreshValue      = errorCode{211, "Value provided on refresh", http.StatusBadRequest}
 	codeRefreshTTL        = errorCode{212, "A TTL must be provided on refresh", http.StatusBadRequest}
 	codeRaftInternal      = errorCode{300, "Raft Internal Error", http.StatusInternalServerError}
@@ -48,14 +48,17 @@ var (
 	codeIndexCleared      = errorCode{401, "The event in requested index is outdated and cleared", http.StatusBadRequest}
 )
 
-func fail(code errorCode, cause string, index int64) *Error {
-	return &Error{Code: code.number, Message: code.message, Cause: cause, Index: index, status: code.status}
+func fail(code errorCode, cause string, index int64) *Error { return &Error{code, cause, index} }
+
+// isCode reports whether err is an Error with one of the codes.
+func isCode(err error, known ...errorCode) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && slices.Contains(known, e.errorCode)
 }
 
-// refusal converts an error of the v3 services to the client's error.
-func refusal(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+// errorOf converts an error of the v3 services to the client's error.
+func errorOf(err error) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	text := status.Convert(err).Message()
@@ -63,18 +66,11 @@ func refusal(err error) *Error {
 	case isUnauthorized(err):
 		return fail(codeUnauthorized, "Insufficient credentials", 0)
 	case says(err, rpctypes.ErrGRPCRequestTooLarge):
-		return tooLarge(text)
+		return fail(codeTooLarge, text, 0)
 	case says(err, rpctypes.ErrGRPCNoLeader), says(err, rpctypes.ErrGRPCLeaderChanged):
 		return fail(codeLeaderElect, text, 0)
 	}
 	return fail(codeRaftInternal, text, 0)
-}
-
-// tooLarge returns an error without a code in etcd: etcd accepts values of any size.
-func tooLarge(cause string) *Error {
-	e := fail(codeInvalidForm, cause, 0)
-	e.status = http.StatusRequestEntityTooLarge
-	return e
 }
 
 // isUnauthorized reports whether an error concerns the caller's identity or permissions.

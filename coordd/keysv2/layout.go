@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Root is the prefix of all nodes in the v3 key space. The key Root itself holds the record of the
+// Root is the prefix of all nodes in URLs and in the v3 key space. The key Root itself holds the record of the
 // last write: see record.
 const Root = "/v2/keys"
 

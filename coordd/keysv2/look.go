@@ -11,18 +11,17 @@ import (
 
 // look is the state of a node and of the directories above it at one revision.
 type look struct {
-	revision int64
-	raftTerm uint64
+	*pb.ResponseHeader
 	paths    []string // from the top directory to the node
 	kvs      []*mvccpb.KeyValue
 	children int64  // number of direct children, except for a POST
 	queued   string // last name below the node that POST assigned, if a POST has looked for it
 }
 
-// look reads the state for a request. If linearizable, it first waits until this member has applied
+// lookUp reads the state for a request. If linearizable, it first waits until this member has applied
 // everything that was acknowledged, and for a POST it finds the last in-order node. For that the store
 // must read all nodes of the directory, so only a POST whose first name was too low does it.
-func (h *Handler) look(ctx context.Context, q *request, linearizable bool) (*look, error) {
+func (h *Handler) lookUp(ctx context.Context, q *request, linearizable bool) (*look, error) {
 	l := &look{paths: pathsTo(q.path)}
 	children := directlyBelow(q.path)
 	reads := []*pb.RangeRequest{{Key: []byte(children.from), RangeEnd: []byte(children.to), CountOnly: true}}
@@ -43,16 +42,26 @@ func (h *Handler) look(ctx context.Context, q *request, linearizable bool) (*loo
 	if err != nil {
 		return nil, err
 	}
-	l.revision, l.raftTerm = response.Header.Revision, response.Header.RaftTerm
-	found := make([]*mvccpb.KeyValue, len(reads))
-	for i, answer := range response.Responses {
-		if kvs := answer.GetResponseRange().GetKvs(); len(kvs) > 0 {
-			found[i] = kvs[0]
-		}
+	first := response.Responses[0].GetResponseRange()
+	l.ResponseHeader, l.children, l.queued = response.Header, first.Count, path.Base(string(firstOf(first).GetKey()))
+	for _, answer := range response.Responses[1:] {
+		l.kvs = append(l.kvs, firstOf(answer.GetResponseRange()))
 	}
-	l.children, l.queued = response.Responses[0].GetResponseRange().GetCount(), path.Base(string(found[0].GetKey()))
-	l.kvs = found[1:]
 	return l, nil
+}
+
+// firstOf returns the first key that a range has found, or nil.
+func firstOf(r *pb.RangeResponse) *mvccpb.KeyValue {
+	if len(r.GetKvs()) == 0 {
+		return nil
+	}
+	return r.Kvs[0]
+}
+
+// keyAt returns a key as of a revision, or nil if it did not exist or the store no longer has it.
+func (c *call) keyAt(key string, revision int64) *mvccpb.KeyValue {
+	r, _ := c.cfg.Store.Range(c.caller, &pb.RangeRequest{Key: []byte(key), Revision: revision})
+	return firstOf(r)
 }
 
 // directories returns how many of the first n paths are existing directories. It fails if one of
@@ -63,7 +72,7 @@ func (l *look) directories(n int) (int, error) {
 			return i, nil
 		}
 		if !decode(l.kvs[i]).dir {
-			return i, fail(codeNotDirectory, p, l.revision)
+			return i, fail(codeNotDirectory, p, l.Revision)
 		}
 	}
 	return n, nil
@@ -80,7 +89,7 @@ func (l *look) node() (*stored, error) {
 	case err != nil:
 		return nil, err
 	case i < n-1 || l.kvs[i] == nil:
-		return nil, fail(codeKeyNotFound, l.paths[i], l.revision)
+		return nil, fail(codeKeyNotFound, l.paths[i], l.Revision)
 	}
 	return decode(l.kvs[i]), nil
 }

@@ -78,11 +78,19 @@ func (h *Handler) check(ctx context.Context, needs ...proto.Message) error {
 	return h.cfg.Permitted(ctx, needs, func(context.Context) error { return nil })
 }
 
-// permits is check for data that is left out if the caller has no permission.
-func (h *Handler) permits(ctx context.Context, needs ...proto.Message) (bool, error) {
-	err := h.check(ctx, needs...)
+// mayRead reports whether the caller may read a node. It is for data that is left out otherwise.
+func (c *call) mayRead(p string) (bool, error) {
+	err := c.check(c.caller, reads(only(p)))
 	if says(err, rpctypes.ErrGRPCPermissionDenied) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// asMember checks the request by its path, and then calls do, perhaps more than once. do gets a context with the member's
+// own permissions, which allow everything.
+func (c *call) asMember(do func(member context.Context) error) error {
+	ctx, cancel := context.WithTimeout(c.caller, c.cfg.RequestTimeout) // a watch has no timeout of its own
+	defer cancel()
+	return c.cfg.Permitted(ctx, c.q.needs(), do)
 }

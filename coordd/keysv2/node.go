@@ -59,11 +59,6 @@ func shown(p string, s *stored, now time.Time) *Node {
 	return n
 }
 
-// gone returns the form that events have for a node that was removed at an index.
-func gone(p string, s *stored, index int64) *Node {
-	return &Node{Key: p, Dir: s.dir, ModifiedIndex: index, CreatedIndex: s.created}
-}
-
 // listing adds nodes to the tree below top, which is the directory dir. It leaves out hidden nodes
 // and those whose directory has expired.
 func listing(top *Node, dir string, kvs []*mvccpb.KeyValue, now time.Time) {

@@ -9,8 +9,6 @@ import (
 	"time"
 )
 
-const keysBase = "/v2/keys"
-
 // request is a parsed request for keys.
 type request struct {
 	method string
@@ -56,7 +54,7 @@ func parse(r *http.Request) (*request, error) {
 	case q.refresh && q.ttl == nil:
 		f.fail(codeRefreshTTL, "No TTL value set")
 	}
-	q.path = f.path(strings.TrimPrefix(r.URL.Path, keysBase))
+	q.path = f.path(strings.TrimPrefix(r.URL.Path, Root))
 	q.contents = strings.HasSuffix(r.URL.Path, "/")
 	if f.err != nil {
 		return nil, f.err

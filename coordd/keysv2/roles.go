@@ -35,8 +35,8 @@ const rootRole = "root"
 
 var errRootRole = problem{http.StatusForbidden, "auth: Cannot modify role root: is root role."}
 
-// role returns a role and its v3 permissions under Root.
-func (h *Handler) role(ctx context.Context, name string) (*role, grants, error) {
+// findRole returns a role and its v3 permissions under Root.
+func (h *Handler) findRole(ctx context.Context, name string) (*role, grants, error) {
 	if name == rootRole {
 		all := []string{"/*"}
 		return &role{Name: name, Permissions: permissions{patterns{all, all}}}, nil, h.check(ctx, &pb.AuthRoleGetRequest{Role: name})
@@ -56,19 +56,23 @@ func (h *Handler) listRoles(ctx context.Context, _ *http.Request) (int, any, err
 	}
 	names := append(list.Roles, rootRole)
 	slices.Sort(names)
-	var roles []*role
-	for _, name := range slices.Compact(names) {
-		r, _, err := h.role(ctx, name)
+	roles, err := h.findRoles(ctx, slices.Compact(names))
+	return http.StatusOK, map[string][]*role{"roles": roles}, err
+}
+
+func (h *Handler) findRoles(ctx context.Context, names []string) (roles []*role, err error) {
+	for _, name := range names {
+		r, _, err := h.findRole(ctx, name)
 		if err != nil {
-			return 0, nil, err
+			return nil, err
 		}
 		roles = append(roles, r)
 	}
-	return http.StatusOK, map[string]any{"roles": roles}, nil
+	return roles, nil
 }
 
 func (h *Handler) getRole(ctx context.Context, r *http.Request) (int, any, error) {
-	got, _, err := h.role(ctx, r.PathValue("name"))
+	got, _, err := h.findRole(ctx, r.PathValue("name"))
 	return http.StatusOK, got, err
 }
 
@@ -88,7 +92,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 	case in.Name == rootRole:
 		return 0, nil, errRootRole
 	}
-	had, present, err := h.role(ctx, in.Name)
+	had, present, err := h.findRole(ctx, in.Name)
 	isNew := says(err, rpctypes.ErrGRPCRoleNotFound)
 	switch {
 	case err != nil && (!isNew || updates):
@@ -104,7 +108,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 	if err != nil {
 		return 0, nil, err
 	}
-	return http.StatusOK, role{Name: in.Name, Permissions: permissions{now}}, h.changeRole(ctx, present, now, &in)
+	return http.StatusOK, role{Name: in.Name, Permissions: permissions{now}}, h.regrant(ctx, in.Name, present, now, in.named())
 }
 
 func (h *Handler) addRole(ctx context.Context, in *roleChange) error {
@@ -118,15 +122,6 @@ func (h *Handler) addRole(ctx context.Context, in *roleChange) error {
 		_, _ = h.auth.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: in.Name}) // the first error is the answer
 	}
 	return err
-}
-
-func (h *Handler) changeRole(ctx context.Context, present grants, now patterns, in *roleChange) error {
-	for _, r := range present.outdated() {
-		if err := h.revokeRange(ctx, in.Name, r); err != nil {
-			return err
-		}
-	}
-	return h.regrant(ctx, in.Name, present, now, in.named())
 }
 
 // named returns all patterns in a request.
@@ -167,38 +162,30 @@ func merge(kind string, had, grant, revoke []string) ([]string, error) {
 	return now, nil
 }
 
-// regrant makes the permissions of the named patterns match wanted. It changes no others.
+// regrant makes the permissions of the named patterns match wanted. It removes outdated permissions, and changes no others.
 func (h *Handler) regrant(ctx context.Context, name string, present grants, wanted patterns, named []string) error {
+	ranges, want := present.outdated(), grants{}
 	for _, pattern := range named {
-		want := may{slices.Contains(wanted.Read, pattern), slices.Contains(wanted.Write, pattern)}
 		for _, r := range rangesOf(pattern) {
-			if present[r] == want {
-				continue
-			}
-			if err := h.setRange(ctx, name, r, want); err != nil {
-				return err
-			}
-			present[r] = want
+			ranges, want[r] = append(ranges, r), may{slices.Contains(wanted.Read, pattern), slices.Contains(wanted.Write, pattern)}
 		}
 	}
+	for _, r := range ranges {
+		var err error
+		switch key, end := []byte(r.from), []byte(r.to); want[r] {
+		case present[r]:
+		case may{}:
+			_, err = h.auth.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{Role: name, Key: key, RangeEnd: end})
+		default:
+			perm := &authpb.Permission{PermType: permissionTypes[want[r]], Key: key, RangeEnd: end}
+			_, err = h.auth.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: name, Perm: perm})
+		}
+		if err != nil && !says(err, rpctypes.ErrGRPCPermissionNotGranted) {
+			return err
+		}
+		present[r] = want[r]
+	}
 	return nil
-}
-
-func (h *Handler) setRange(ctx context.Context, name string, r keyRange, want may) error {
-	if want == (may{}) {
-		return h.revokeRange(ctx, name, r)
-	}
-	perm := &authpb.Permission{PermType: permissionTypes[want], Key: []byte(r.from), RangeEnd: []byte(r.to)}
-	_, err := h.auth.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: name, Perm: perm})
-	return err
-}
-
-func (h *Handler) revokeRange(ctx context.Context, name string, r keyRange) error {
-	_, err := h.auth.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{Role: name, Key: []byte(r.from), RangeEnd: []byte(r.to)})
-	if says(err, rpctypes.ErrGRPCPermissionNotGranted) {
-		return nil
-	}
-	return err
 }
 
 func (h *Handler) deleteRole(ctx context.Context, r *http.Request) (int, any, error) {

@@ -48,9 +48,8 @@ func TestEventsOfARevision(t *testing.T) {
 		"record that is not JSON":    {[]*mvccpb.Event{put(Root, `mine`, 7), put(Root+"//a", "v", 7)}, `[{"action":"set","node":{"key":"/a","value":"v","modifiedIndex":7,"createdIndex":7}}]`},
 	} {
 		var events []*Event
-		for _, told := range toldOf(c.changes) {
-			told.before = told.change.PrevKv
-			events = append(events, told.event(time.Unix(0, 0)))
+		for made, change := range recordsOf(c.changes) {
+			events = append(events, made.event(change, time.Unix(0, 0)))
 		}
 		got, err := json.Marshal(events)
 		if err != nil || string(got) != c.want {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,12 +16,14 @@ import (
 // record is stored at Root by each write and tells watchers what it did to which node. A change
 // without a record is an expiry or a write through v3.
 type record struct {
-	Action string `json:"action"` // "": no event
+	Action string `json:"action"` // "": watchers get no event
 	Path   string `json:"key"`
 }
 
-// actionSweep is the action of records that watchers ignore.
-const actionSweep = ""
+func (r record) put() *pb.RequestOp {
+	value, _ := json.Marshal(r) // text cannot fail
+	return putOp(Root, value, 0)
+}
 
 // change is a write that is valid for one look.
 type change struct {
@@ -71,11 +74,10 @@ func (c *change) topmost() string {
 
 // ops returns the store operations of the change.
 func (c *change) ops(lease int64) []*pb.RequestOp {
-	action := c.action
+	ops := []*pb.RequestOp{record{c.action, c.path}.put()}
 	if c.quiet {
-		action = actionSweep
+		ops[0] = record{Path: c.path}.put()
 	}
-	ops := []*pb.RequestOp{recordOp(record{action, c.path})}
 	dir := &stored{dir: true}
 	for _, p := range c.parents {
 		ops = append(ops, putOp(nodeKey(p), dir.encode(), 0))
@@ -83,35 +85,19 @@ func (c *change) ops(lease int64) []*pb.RequestOp {
 	if c.node != nil {
 		return append(ops, putOp(nodeKey(c.path), c.node.encode(), lease))
 	}
-	ops = append(ops, deleteOp(nodeKey(c.path), ""))
+	ops = append(ops, deleteOp(only(c.path)))
 	if c.prev.dir {
-		all := below(c.path)
-		ops = append(ops, deleteOp(all.from, all.to))
+		ops = append(ops, deleteOp(below(c.path)))
 	}
 	return ops
-}
-
-func recordOp(r record) *pb.RequestOp {
-	value, _ := json.Marshal(r) // text cannot fail
-	return putOp(Root, value, 0)
 }
 
 func putOp(key string, value []byte, lease int64) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: value, Lease: lease}}}
 }
 
-func deleteOp(from, to string) *pb.RequestOp {
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte(from), RangeEnd: []byte(to)}}}
-}
-
-// event returns the event of the change at a revision, as watchers get it.
-func (c *change) event(revision int64, now time.Time) *Event {
-	made := &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{ModRevision: revision}}
-	if c.node != nil {
-		made.Type, made.Kv.Value = mvccpb.Event_PUT, c.node.encode()
-	}
-	t := told{path: c.path, action: c.action, change: made, before: c.before}
-	return t.event(now)
+func deleteOp(r keyRange) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte(r.from), RangeEnd: []byte(r.to)}}}
 }
 
 // queueDigits is the number of digits in a name that POST assigns.
@@ -132,161 +118,142 @@ func (l *look) nextName() string {
 	if err != nil { // no such name, or one that POST did not assign
 		last = 0
 	}
-	return queueName(max(l.revision+1, last+1))
+	return queueName(max(l.Revision+1, last+1))
 }
 
-// writer executes one write request.
-type writer struct {
-	*Handler
-	request *request
-	caller  context.Context // for reads and writes with the caller's own permissions
-
-	lease   int64     // for a node with a TTL; 0 until it is granted
-	expires time.Time // set together with lease
-
-	event   *Event // result of the write
-	created bool   // the node did not exist before
+// result is what a write has done.
+type result struct {
+	Event
+	created bool // the node did not exist before
 	header  *pb.ResponseHeader
 }
 
-// write changes a node if the caller has the permission. A rejected request leaves no changes.
-func (h *Handler) write(ctx context.Context, q *request) (*writer, error) {
-	w := &writer{Handler: h, request: q, caller: ctx}
-	err := h.cfg.Permitted(ctx, q.needs(), w.run)
-	if isRefusal(err) {
-		h.revoke(ctx, w.lease)
+// result returns the result of the change at a revision. It has the event that watchers get.
+func (c *change) result(revision int64, header *pb.ResponseHeader, now time.Time) *result {
+	made := &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{ModRevision: revision}, PrevKv: c.before}
+	if c.node != nil {
+		made.Type, made.Kv.Value = mvccpb.Event_PUT, c.node.encode()
 	}
-	return w, err
+	return &result{*record{c.action, c.path}.event(made, now), c.prev == nil, header}
+}
+
+// write changes a node if the caller has the permission. A rejected request leaves no changes.
+func (c *call) write() (done *result, err error) {
+	err = c.asMember(func(member context.Context) (err error) {
+		done, err = c.run(member)
+		return err
+	})
+	if isRefusal(err) {
+		c.revoke(c.lease)
+	}
+	return done, err
 }
 
 // run reads the state, decides on a change and commits it. If the state has changed meanwhile, it
-// decides again. ctx has the member's own permissions, which allow everything.
-func (w *writer) run(ctx context.Context) error {
-	if w.request.path == "/" && w.request.method != http.MethodPost {
-		return fail(codeRootReadOnly, "/", w.cfg.Store.Revision())
+// decides again.
+func (c *call) run(member context.Context) (*result, error) {
+	if c.q.path == "/" && c.q.method != http.MethodPost {
+		return nil, fail(codeRootReadOnly, "/", c.cfg.Store.Revision())
 	}
 	top := "" // the directory that the last try could not create
 	for again := false; ; again = true {
-		l, err := w.look(ctx, w.request, again)
+		l, err := c.lookUp(member, c.q, again)
 		if err == nil && top != "" {
-			err = w.sweep(ctx, l, top)
+			err = c.sweep(member, l, top)
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
-		c, err := w.decide(l)
+		decided, err := decide(c.q, l)
+		if err == nil {
+			err = c.check(c.caller, decided.needs(c.q)...)
+		}
 		switch {
 		case err == nil:
-			if done, err := w.commit(ctx, l, c); done || err != nil {
-				return err
+			if done, err := c.commit(member, l, decided); done != nil || err != nil {
+				return done, err
 			}
-			top = c.topmost()
+			top = decided.topmost()
 		case again: // else this member may lag
-			return err
+			return nil, err
 		}
 	}
 }
 
-// decide returns a change that the caller may make.
-func (w *writer) decide(l *look) (*change, error) {
-	c, err := decide(w.request, l)
+// commit writes a change. It returns nil without an error if the store has changed since the look l.
+func (c *call) commit(member context.Context, l *look, decided *change) (_ *result, err error) {
+	// This is still true when the change is made: the transaction fails if users have changed since.
+	readable := true
+	if decided.prev != nil {
+		readable, err = c.mayRead(decided.path)
+	}
+	if err == nil && c.q.ttl != nil && decided.node != nil {
+		err = c.grant()
+		decided.node.expires = c.expires
+	}
 	if err != nil {
 		return nil, err
 	}
-	return c, w.check(w.caller, c.needs(w.request)...)
-}
-
-// commit writes the change unless the store has changed since the look l, and reports whether it did.
-func (w *writer) commit(ctx context.Context, l *look, c *change) (done bool, err error) {
-	// This is still true when the change is made: the transaction fails if users have changed since.
-	shows := true
-	if c.prev != nil {
-		shows, err = w.permits(w.caller, reads(only(c.path)))
-	}
-	if err == nil {
-		err = w.grant(c)
-	}
-	if err != nil {
-		return false, err
-	}
-	response, err := w.kv.Txn(ctx, c.txn(l, w.lease))
+	response, err := c.kv.Txn(member, decided.txn(l, c.lease))
 	if err != nil || !response.Succeeded {
-		return false, err
+		return nil, err
 	}
-	w.done(c, response.Header, shows)
-	return true, nil
-}
-
-// done stores the result for the caller.
-func (w *writer) done(c *change, header *pb.ResponseHeader, shows bool) {
-	w.event, w.created, w.header = c.event(header.Revision, w.cfg.Now()), c.prev == nil, header
-	if !shows {
-		w.event.PrevNode = nil
-		if w.request.refresh { // the value is the previous one
-			w.event.Node.Value = nil
+	done := decided.result(response.Header.Revision, response.Header, c.cfg.Now())
+	if !readable {
+		done.PrevNode = nil
+		if c.q.refresh { // the value is the previous one
+			done.Node.Value = nil
 		}
 	}
-	if c.prev != nil {
-		w.revoke(w.caller, c.prev.lease) // do not wait for its expiry, which can be years away
+	if decided.prev != nil {
+		c.revoke(decided.prev.lease) // do not wait for its expiry, which can be years away
 	}
+	return done, nil
 }
 
 // grant creates the lease for a node with a TTL, once per request.
-func (w *writer) grant(c *change) error {
-	if w.request.ttl == nil || c.node == nil {
+func (c *call) grant() error {
+	if c.lease != 0 {
 		return nil
 	}
-	if w.lease == 0 {
-		w.expires = w.cfg.Now().Add(*w.request.ttl).UTC()
-		granted, err := w.Handler.lease.LeaseGrant(w.caller, &pb.LeaseGrantRequest{TTL: max(1, int64(*w.request.ttl/time.Second))})
-		if err != nil {
-			return err
-		}
-		w.lease = granted.ID
-	}
-	c.node.expires = w.expires
-	return nil
+	c.expires = c.cfg.Now().Add(*c.q.ttl).UTC()
+	granted, err := c.leases.LeaseGrant(c.caller, &pb.LeaseGrantRequest{TTL: max(1, int64(*c.q.ttl/time.Second))})
+	c.lease = granted.GetID()
+	return err
 }
 
 // revoke ends a lease without a node. If that fails, the lease expires by itself.
-func (h *Handler) revoke(ctx context.Context, lease int64) {
+func (c *call) revoke(lease int64) {
 	if lease != 0 {
-		_, _ = h.lease.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease})
+		_, _ = c.leases.LeaseRevoke(c.caller, &pb.LeaseRevokeRequest{ID: lease})
 	}
 }
 
 // sweep removes the nodes that remain after a directory has expired, unless the directory exists
 // again. They remain because only the directory's own key has the lease.
-func (w *writer) sweep(ctx context.Context, l *look, dir string) error {
-	for i, p := range l.paths {
-		if p == dir && l.kvs[i] != nil && decode(l.kvs[i]).dir {
-			return nil
-		}
+func (c *call) sweep(member context.Context, l *look, dir string) error {
+	if i := slices.Index(l.paths, dir); i >= 0 && holdsDir(l.kvs[i]) {
+		return nil
 	}
 	left := below(dir)
-	found, err := w.kv.Range(ctx, &pb.RangeRequest{Key: []byte(left.from), RangeEnd: []byte(left.to), KeysOnly: true, Serializable: true,
+	found, err := c.kv.Range(member, &pb.RangeRequest{Key: []byte(left.from), RangeEnd: []byte(left.to), KeysOnly: true, Serializable: true,
 		Limit: 1, SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND})
 	if err != nil || len(found.Kvs) == 0 {
 		return err
 	}
+	// Nodes that were written below a directory ended with it. Keys that a v3 client wrote without a directory did not.
 	newest := found.Kvs[0].ModRevision
-	if !w.wasDirectory(ctx, dir, newest) {
-		if err := w.check(w.caller, writes(left)); err != nil {
+	if !holdsDir(c.keyAt(nodeKey(dir), newest)) {
+		if err := c.check(c.caller, writes(left)); err != nil {
 			return err
 		}
 	}
-	_, err = w.kv.Txn(ctx, &pb.TxnRequest{
+	_, err = c.kv.Txn(member, &pb.TxnRequest{
 		Compare: append(l.unchanged(), &pb.Compare{Key: []byte(left.from), RangeEnd: []byte(left.to),
 			Result: pb.Compare_LESS, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: newest + 1}}),
-		Success: []*pb.RequestOp{deleteOp(left.from, left.to), recordOp(record{actionSweep, dir})},
+		Success: []*pb.RequestOp{deleteOp(left), record{Path: dir}.put()},
 	})
 	return err
 }
 
-// wasDirectory reports whether dir was a directory at a revision. Nodes written below it until then
-// ended with the directory. Keys that a v3 client wrote without a directory did not. wasDirectory
-// returns false if a compaction has removed the revision.
-func (w *writer) wasDirectory(ctx context.Context, dir string, revision int64) bool {
-	r, err := w.cfg.Store.Range(ctx, &pb.RangeRequest{Key: []byte(nodeKey(dir)), Revision: revision})
-	return err == nil && len(r.Kvs) > 0 && decode(r.Kvs[0]).dir
-}
+func holdsDir(kv *mvccpb.KeyValue) bool { return kv != nil && decode(kv).dir }
