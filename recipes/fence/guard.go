@@ -50,7 +50,7 @@ func (g *Guard) admit(t Token, f func(*guarded, Mark) error) error {
 	if err := g.scope.Covers(t); err != nil {
 		return err
 	}
-	slot := g.slots[t.slot]
+	slot := g.slots[t.f.Slot]
 	slot.running.Lock()
 	defer slot.running.Unlock()
 	mark, err := slot.mark.Admit(t)

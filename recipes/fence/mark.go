@@ -18,7 +18,7 @@ type StaleError struct {
 // Error names the token and the one that overtook it.
 func (e *StaleError) Error() string {
 	by := e.Mark.all
-	if e.Token.mode == Shared && e.Token.epoch == by.epoch && !notBefore(e.Token, e.Mark.write) {
+	if e.Token.f.Mode == Shared && e.Token.f.Epoch == by.f.Epoch && !notBefore(e.Token, e.Mark.write) {
 		by = e.Mark.write
 	}
 	return fmt.Sprintf("%v: %s, after %s was admitted", ErrStale, e.Token, by)
@@ -41,13 +41,13 @@ type Mark struct {
 func NewMark(write, all Token) (Mark, error) {
 	m := Mark{write: write, all: all}
 	switch {
-	case write.IsZero() && (all.IsZero() || all.mode == Shared):
+	case write.IsZero() && (all.IsZero() || all.f.Mode == Shared):
 		return m, nil
-	case write.mode != Exclusive || all.mode == Exclusive && all != write:
+	case write.f.Mode != Exclusive || all.f.Mode == Exclusive && all != write:
 		return Mark{}, fmt.Errorf("%w: %q is not the last exclusive token up to %q", ErrMalformed, write, all)
 	}
 	c, err := write.Compare(all)
-	if err != nil || write.slot != all.slot || write != all && c >= 0 {
+	if err != nil || write.f.Slot != all.f.Slot || write != all && c >= 0 {
 		return Mark{}, fmt.Errorf("%w: %q and %q do not belong to one mark", ErrMalformed, write, all)
 	}
 	return m, nil
@@ -73,9 +73,9 @@ func (m Mark) Admit(t Token) (Mark, error) {
 		return m, err
 	}
 	switch {
-	case m.IsZero() || t.epoch > m.all.epoch:
+	case m.IsZero() || t.f.Epoch > m.all.f.Epoch:
 		return Mark{}.raised(t), nil
-	case t.epoch < m.all.epoch || !m.passes(t):
+	case t.f.Epoch < m.all.f.Epoch || !m.passes(t):
 		return m, &StaleError{Token: t, Mark: m}
 	}
 	return m.raised(t), nil
@@ -87,18 +87,18 @@ func (m Mark) knows(t Token) error {
 		return fmt.Errorf("%w: no token", ErrIncomparable)
 	case m.IsZero():
 		return nil
-	case t.cluster != m.all.cluster:
-		return fmt.Errorf("%w: cluster %016x, the mark is of %016x", ErrIncomparable, t.cluster, m.all.cluster)
-	case t.resource != m.all.resource || t.slot != m.all.slot:
-		return fmt.Errorf("%w: slot %q of %s, the mark is of slot %q of %s", ErrIncomparable, t.slot, t.resource, m.all.slot, m.all.resource)
+	case t.f.Cluster != m.all.f.Cluster:
+		return fmt.Errorf("%w: cluster %016x, the mark is of %016x", ErrIncomparable, t.f.Cluster, m.all.f.Cluster)
+	case t.f.Resource != m.all.f.Resource || t.f.Slot != m.all.f.Slot:
+		return fmt.Errorf("%w: slot %q of %s, the mark is of slot %q of %s", ErrIncomparable, t.f.Slot, t.f.Resource, m.all.f.Slot, m.all.f.Resource)
 	}
 	return nil
 }
 
 // passes applies the rule of Admit within one epoch.
 func (m Mark) passes(t Token) bool {
-	if t.mode == Shared {
-		tie := t.revision == m.all.revision && t.Attempt() != m.all.Attempt()
+	if t.f.Mode == Shared {
+		tie := t.f.Revision == m.all.f.Revision && t.Attempt() != m.all.Attempt()
 		return notBefore(t, m.write) && !tie
 	}
 	return notBefore(t, m.all)
@@ -107,14 +107,14 @@ func (m Mark) passes(t Token) bool {
 // notBefore reports whether t is the same acquisition as seen, or a later one. A different acquisition with the same
 // revision is neither.
 func notBefore(t, seen Token) bool {
-	return t.revision > seen.revision || t.revision == seen.revision && t.Attempt() == seen.Attempt()
+	return t.f.Revision > seen.f.Revision || t.f.Revision == seen.f.Revision && t.Attempt() == seen.Attempt()
 }
 
 func (m Mark) raised(t Token) Mark {
 	switch {
-	case t.mode == Exclusive:
+	case t.f.Mode == Exclusive:
 		return Mark{write: t, all: t}
-	case t.revision > m.all.revision:
+	case t.f.Revision > m.all.f.Revision:
 		return Mark{write: m.write, all: t}
 	}
 	return m

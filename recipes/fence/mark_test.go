@@ -147,19 +147,19 @@ type naiveMark []Token
 func (n naiveMark) admits(t Token) bool {
 	var highest int64
 	for _, seen := range n {
-		if seen.epoch == t.epoch {
-			highest = max(highest, seen.revision)
+		if seen.f.Epoch == t.f.Epoch {
+			highest = max(highest, seen.f.Revision)
 		}
 	}
 	for _, seen := range n {
-		conflict := seen.mode == Exclusive || t.mode == Exclusive
+		conflict := seen.f.Mode == Exclusive || t.f.Mode == Exclusive
 		switch {
-		case seen.cluster != t.cluster, seen.epoch > t.epoch:
+		case seen.f.Cluster != t.f.Cluster, seen.f.Epoch > t.f.Epoch:
 			return false
-		case seen.epoch < t.epoch:
-		case conflict && seen.revision > t.revision:
+		case seen.f.Epoch < t.f.Epoch:
+		case conflict && seen.f.Revision > t.f.Revision:
 			return false
-		case (conflict || t.revision == highest) && seen.revision == t.revision && seen.Attempt() != t.Attempt():
+		case (conflict || t.f.Revision == highest) && seen.f.Revision == t.f.Revision && seen.Attempt() != t.Attempt():
 			return false
 		}
 	}

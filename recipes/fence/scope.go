@@ -33,10 +33,10 @@ func (s Scope) Covers(t Token) error {
 	switch {
 	case t.IsZero():
 		return fmt.Errorf("%w: no token", ErrIncomparable)
-	case t.resource != s.resource:
-		return fmt.Errorf("%w: the token is for %s, not for %s", ErrIncomparable, t.resource, s.resource)
-	case !slices.Contains(s.slots, t.slot):
-		return fmt.Errorf("%w: %s has no slot %q", ErrIncomparable, s.resource, t.slot)
+	case t.f.Resource != s.resource:
+		return fmt.Errorf("%w: the token is for %s, not for %s", ErrIncomparable, t.f.Resource, s.resource)
+	case !slices.Contains(s.slots, t.f.Slot):
+		return fmt.Errorf("%w: %s has no slot %q", ErrIncomparable, s.resource, t.f.Slot)
 	}
 	return nil
 }

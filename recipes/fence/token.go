@@ -73,8 +73,6 @@ const (
 // String returns the mode's letter.
 func (m Mode) String() string { return string(rune(m)) }
 
-func (m Mode) known() bool { return m == Exclusive || m == Shared }
-
 // Token identifies one acquisition. The zero Token is none. Tokens are values; == is identity of the acquisition.
 //
 // The text form is one line of printable ASCII without spaces:
@@ -85,15 +83,7 @@ func (m Mode) known() bool { return m == Exclusive || m == Shared }
 // is too long (slot 48, resource 90, key 52 bytes) or contains a byte outside [A-Za-z0-9._/%-] becomes "~" and its
 // unpadded base64url SHA-256. So every name gets a token, equal names get equal parts, and the text stays within
 // MaxTextBytes.
-type Token struct {
-	cluster  uint64
-	epoch    uint64
-	mode     Mode
-	revision int64
-	slot     string
-	resource string
-	key      string
-}
+type Token struct{ f Fields } // in canonical form
 
 // Fields are the parts of a Token.
 type Fields struct {
@@ -109,35 +99,26 @@ type Fields struct {
 // New makes a token. It refuses an unknown mode, a revision below 1, and an empty resource.
 func New(f Fields) (Token, error) {
 	switch {
-	case !f.Mode.known():
+	case f.Mode != Exclusive && f.Mode != Shared:
 		return Token{}, fmt.Errorf("fence: unknown mode %q", byte(f.Mode))
 	case f.Revision < 1:
 		return Token{}, fmt.Errorf("fence: revision %d is below 1", f.Revision)
 	case f.Resource == "":
 		return Token{}, errors.New("fence: empty resource")
 	}
-	return Token{
-		cluster:  f.Cluster,
-		epoch:    f.Epoch,
-		mode:     f.Mode,
-		revision: f.Revision,
-		slot:     canonical(f.Slot, maxSlotBytes),
-		resource: canonical(f.Resource, maxResourceBytes),
-		key:      canonical(f.Key, maxKeyBytes),
-	}, nil
+	f.Slot, f.Resource, f.Key = canonical(f.Slot, maxSlotBytes), canonical(f.Resource, maxResourceBytes), canonical(f.Key, maxKeyBytes)
+	return Token{f}, nil
 }
 
 // Fields returns the parts of t in canonical form: digests replace the parts that do not fit the text form.
-func (t Token) Fields() Fields {
-	return Fields{Cluster: t.cluster, Epoch: t.epoch, Mode: t.mode, Resource: t.resource, Revision: t.revision, Slot: t.slot, Key: t.key}
-}
+func (t Token) Fields() Fields { return t.f }
 
 // Revision returns the store revision of the grant. It rises from holder to holder of one resource, cluster and epoch.
-func (t Token) Revision() int64 { return t.revision }
+func (t Token) Revision() int64 { return t.f.Revision }
 
 // Attempt returns what follows the last slash of the key. It names the acquisition: if the mode of an acquisition
 // changes, as when a writer becomes a reader, only the part before that slash changes.
-func (t Token) Attempt() string { return t.key[strings.LastIndexByte(t.key, '/')+1:] }
+func (t Token) Attempt() string { return t.f.Key[strings.LastIndexByte(t.f.Key, '/')+1:] }
 
 // IsZero reports whether t is no token.
 func (t Token) IsZero() bool { return t == Token{} }
@@ -148,14 +129,14 @@ func (t Token) Compare(u Token) (int, error) {
 	switch {
 	case t.IsZero() || u.IsZero():
 		return 0, fmt.Errorf("%w: no token", ErrIncomparable)
-	case t.cluster != u.cluster:
-		return 0, fmt.Errorf("%w: clusters %016x and %016x", ErrIncomparable, t.cluster, u.cluster)
-	case t.epoch != u.epoch:
-		return 0, fmt.Errorf("%w: epochs %d and %d", ErrIncomparable, t.epoch, u.epoch)
-	case t.resource != u.resource:
-		return 0, fmt.Errorf("%w: resources %s and %s", ErrIncomparable, t.resource, u.resource)
+	case t.f.Cluster != u.f.Cluster:
+		return 0, fmt.Errorf("%w: clusters %016x and %016x", ErrIncomparable, t.f.Cluster, u.f.Cluster)
+	case t.f.Epoch != u.f.Epoch:
+		return 0, fmt.Errorf("%w: epochs %d and %d", ErrIncomparable, t.f.Epoch, u.f.Epoch)
+	case t.f.Resource != u.f.Resource:
+		return 0, fmt.Errorf("%w: resources %s and %s", ErrIncomparable, t.f.Resource, u.f.Resource)
 	}
-	return cmp.Compare(t.revision, u.revision), nil
+	return cmp.Compare(t.f.Revision, u.f.Revision), nil
 }
 
 // String returns the text form, "" for the zero Token.
@@ -163,7 +144,7 @@ func (t Token) String() string {
 	if t.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("%s:%016x:%d:%s:%d:%s:%s:%s", textVersion, t.cluster, t.epoch, t.mode, t.revision, t.slot, t.resource, t.key)
+	return fmt.Sprintf("%s:%016x:%d:%s:%d:%s:%s:%s", textVersion, t.f.Cluster, t.f.Epoch, t.f.Mode, t.f.Revision, t.f.Slot, t.f.Resource, t.f.Key)
 }
 
 // MarshalText returns the text form. The zero Token has none, which is an error.
@@ -197,15 +178,10 @@ func Parse(text string) (Token, error) {
 	cluster, errCluster := strconv.ParseUint(parts[1], 16, 64)
 	epoch, errEpoch := strconv.ParseUint(parts[2], 10, 64)
 	revision, errRevision := strconv.ParseInt(parts[4], 10, 64)
-	if err := errors.Join(errCluster, errEpoch, errRevision); err != nil {
-		return Token{}, fmt.Errorf("%w: %q", ErrMalformed, text)
-	}
-	t := Token{
-		cluster: cluster, epoch: epoch, mode: Mode(parts[3][0]), revision: revision,
-		slot: parts[5], resource: parts[6], key: parts[7],
-	}
-	if !t.mode.known() || revision < 1 || t.resource == "" || !isCanonical(t.slot, maxSlotBytes) ||
-		!isCanonical(t.resource, maxResourceBytes) || !isCanonical(t.key, maxKeyBytes) || t.String() != text {
+	t, err := New(Fields{
+		Cluster: cluster, Epoch: epoch, Mode: Mode(parts[3][0]), Revision: revision, Slot: parts[5], Resource: parts[6], Key: parts[7],
+	})
+	if errors.Join(errCluster, errEpoch, errRevision, err) != nil || t.String() != text { // New changes a part that is not canonical
 		return Token{}, fmt.Errorf("%w: %q", ErrMalformed, text)
 	}
 	return t, nil
