@@ -123,6 +123,6 @@ func (r *lockReplay) enter(revision int64, key string, token int64) {
 	}
 }
 
-func list(keys map[string]int64) string {
+func list[V any](keys map[string]V) string {
 	return strings.Join(slices.Sorted(maps.Keys(keys)), ", ")
 }

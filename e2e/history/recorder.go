@@ -16,13 +16,10 @@ const resumePause = 50 * time.Millisecond
 // Recorder records the changes of the store from its start. The record is complete up to Revision,
 // even if members and connections fail. It is safe for concurrent use.
 type Recorder struct {
-	client *clientv3.Client
-	prefix string
 	cancel context.CancelFunc
-	done   chan struct{} // closed when run has returned
 
 	mu       sync.Mutex
-	changed  *sync.Cond // uses mu; signals new events or the end of the recording
+	changed  sync.Cond // uses mu; signals new events or the end of the recording
 	events   []Event
 	revision int64 // events contains all changes up to it
 	err      error // why the recording has ended
@@ -36,61 +33,47 @@ func Record(ctx context.Context, client *clientv3.Client, prefix string) (*Recor
 		return nil, fmt.Errorf("history: read the present revision: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	r := &Recorder{client: client, prefix: prefix, cancel: cancel, done: make(chan struct{}), revision: present.Header.Revision}
-	r.changed = sync.NewCond(&r.mu)
-	go r.run(ctx)
+	r := &Recorder{cancel: cancel, revision: present.Header.Revision}
+	r.changed.L = &r.mu
+	go func() {
+		var err error
+		for err == nil {
+			err = r.follow(ctx, client, prefix)
+		}
+		r.change(func() { r.err = err })
+	}()
 	return r, nil
 }
 
-func (r *Recorder) run(ctx context.Context) {
-	defer close(r.done)
-	for ctx.Err() == nil {
-		if err := r.follow(ctx); err != nil {
-			r.fail(err)
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(resumePause):
-		}
-	}
-	r.fail(context.Cause(ctx))
-}
-
-// follow watches until the watch breaks. It returns only permanent errors.
-func (r *Recorder) follow(ctx context.Context) error {
+// follow watches until the watch breaks, and then pauses. It returns only permanent errors.
+func (r *Recorder) follow(ctx context.Context, client *clientv3.Client, prefix string) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
 	from := r.Revision() + 1
-	for resp := range r.client.Watch(ctx, r.prefix, clientv3.WithPrefix(), clientv3.WithRev(from)) {
+	for resp := range client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(from)) {
 		if resp.CompactRevision != 0 {
 			return fmt.Errorf("history: revisions from %d were compacted at %d", from, resp.CompactRevision)
 		}
-		if resp.Err() == nil && (len(resp.Events) > 0 || resp.IsProgressNotify()) {
-			r.take(resp)
-		}
+		r.change(func() {
+			for _, ev := range resp.Events {
+				r.events, r.revision = append(r.events, EventOf(ev)), max(r.revision, ev.Kv.ModRevision)
+			}
+			if resp.Err() == nil && resp.IsProgressNotify() {
+				r.revision = max(r.revision, resp.Header.Revision)
+			}
+		})
 	}
-	return nil
+	select {
+	case <-ctx.Done():
+	case <-time.After(resumePause):
+	}
+	return context.Cause(ctx)
 }
 
-func (r *Recorder) take(resp clientv3.WatchResponse) {
+func (r *Recorder) change(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, ev := range resp.Events {
-		r.events = append(r.events, EventOf(ev))
-	}
-	known := resp.Header.Revision
-	if n := len(resp.Events); n > 0 {
-		known = resp.Events[n-1].Kv.ModRevision
-	}
-	r.revision = max(r.revision, known)
-	r.changed.Broadcast()
-}
-
-func (r *Recorder) fail(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.err = err
+	f()
 	r.changed.Broadcast()
 }
 
@@ -120,7 +103,4 @@ func (r *Recorder) Until(revision int64) ([]Event, error) {
 }
 
 // Stop ends the recording. Results of earlier calls of Until remain valid.
-func (r *Recorder) Stop() {
-	r.cancel()
-	<-r.done
-}
+func (r *Recorder) Stop() { r.cancel() }

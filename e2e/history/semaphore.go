@@ -2,6 +2,7 @@ package history
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -17,39 +18,25 @@ type Semaphore struct {
 // waiting or holding. It does not check the order: a waiter may pass others that do not answer, and
 // the history does not tell who answers.
 func (s Semaphore) Check(events []Event) []string {
-	var wrong findings
-	l, limit := newLine(s.Path), int64(0)
-	slots := map[string][]int64{} // of the live holders
-	for _, changes := range revisions(events) {
-		for _, ev := range changes {
-			id, holder := attempt(ev.Key, s.Path+"/h/")
-			var err error
-			switch {
-			case ev.Key == s.Path+"/limit" && !ev.Deleted:
-				limit, err = strconv.ParseInt(ev.Value, 10, 64)
-			case holder && ev.Deleted:
-				delete(slots, id)
-			case holder:
-				slots[id], err = slotsOf(ev.Value)
-			}
-			if err != nil {
-				wrong.add(ev.Revision, "%s is %q: %v", ev.Key, ev.Value, err)
+	return checkGrants(events, s.Path, func(id string, holding, store map[string]string) error {
+		limit, err := strconv.Atoi(store[s.Path+"/limit"])
+		if err != nil {
+			return fmt.Errorf("is granted without a limit: %w", err)
+		}
+		granted, err := slotsOf(holding[id])
+		sum := 0
+		for other, value := range holding {
+			held, _ := slotsOf(value) // checked at its own grant
+			sum += len(held)
+			if other != id && slices.ContainsFunc(held, func(slot int64) bool { return slices.Contains(granted, slot) }) {
+				return fmt.Errorf("is granted slots %v, and %s has %v already", granted, other, held)
 			}
 		}
-		for _, id := range l.follow(changes, &wrong) {
-			sum := 0
-			for other, held := range slots {
-				sum += len(held)
-				if other != id && slices.ContainsFunc(held, func(slot int64) bool { return slices.Contains(slots[id], slot) }) {
-					wrong.add(changes[0].Revision, "%s is granted slots %v, and %s has %v already", id, slots[id], other, held)
-				}
-			}
-			if int64(sum) > limit {
-				wrong.add(changes[0].Revision, "%s is granted slots %v, which makes %d of %d", id, slots[id], sum, limit)
-			}
+		if sum > limit {
+			return fmt.Errorf("is granted slots %v, which makes %d of %d", granted, sum, limit)
 		}
-	}
-	return append(wrong, l.left()...)
+		return err
+	})
 }
 
 // slotsOf returns the slots in a holder's value, such as 0, 1, 2 and 7 for "0-2,7".
@@ -83,63 +70,51 @@ type Election struct {
 // Check reports every second leader, and candidates and leaders that never end. As for a semaphore,
 // it does not check the order.
 func (e Election) Check(events []Event) []string {
+	return checkGrants(events, e.Path, func(_ string, holding, _ map[string]string) error {
+		if len(holding) > 1 {
+			return errors.New("leads beside others: " + list(holding))
+		}
+		return nil
+	})
+}
+
+// checkGrants replays the keys below a path. After each revision that puts the key of a holder, it calls check with the
+// holder's attempt, the values of all holders by attempt, and all values by key.
+func checkGrants(events []Event, path string, check func(id string, holding, store map[string]string) error) []string {
 	var wrong findings
-	l := newLine(e.Path)
+	store := map[string]string{}
+	events = slices.DeleteFunc(slices.Clone(events), func(ev Event) bool { return !strings.HasPrefix(ev.Key, path+"/") })
 	for _, changes := range revisions(events) {
-		for _, id := range l.follow(changes, &wrong) {
-			if len(l.holding) > 1 {
-				wrong.add(changes[0].Revision, "%s leads beside others: %s", id, list(l.holding))
+		apply(store, changes)
+		for _, ev := range changes {
+			id, isHolder := attempt(ev.Key, path+"/h/")
+			if !isHolder || ev.Deleted {
+				continue
+			}
+			if _, waits := store[path+"/q/"+id]; waits {
+				wrong.add(ev.Revision, "%s was granted and still waits", id)
+			}
+			if err := check(id, attempts(store, path+"/h/"), store); err != nil {
+				wrong.add(ev.Revision, "%s %v", id, err)
 			}
 		}
 	}
-	return append(wrong, l.left()...)
-}
-
-// line is a queue; a key among the holders grants something to one in it.
-type line struct {
-	path    string
-	waiting map[string]int64 // create revisions by attempt
-	holding map[string]int64
-}
-
-func newLine(path string) *line {
-	return &line{path: path, waiting: map[string]int64{}, holding: map[string]int64{}}
-}
-
-// follow replays the changes of one revision and returns the attempts that got a grant in it.
-func (l *line) follow(changes []Event, wrong *findings) (granted []string) {
-	for _, ev := range changes {
-		if id, ok := attempt(ev.Key, l.path+"/q/"); ok {
-			note(l.waiting, id, ev)
-		}
-		if id, ok := attempt(ev.Key, l.path+"/h/"); ok {
-			if !ev.Deleted && ev.Created == ev.Revision {
-				granted = append(granted, id)
-			}
-			note(l.holding, id, ev)
-		}
+	if waiting := attempts(store, path+"/q/"); len(waiting) > 0 {
+		wrong = append(wrong, "waiting forever: "+list(waiting))
 	}
-	for _, id := range granted {
-		if _, still := l.waiting[id]; still {
-			wrong.add(changes[0].Revision, "%s was granted and still waits", id)
-		}
-	}
-	return granted
-}
-
-func note(keys map[string]int64, id string, ev Event) {
-	if delete(keys, id); !ev.Deleted {
-		keys[id] = ev.Created
-	}
-}
-
-// left reports the attempts that still wait or hold at the end.
-func (l *line) left() (wrong []string) {
-	if len(l.waiting) > 0 {
-		wrong = append(wrong, "waiting forever: "+list(l.waiting))
-	}
-	if len(l.holding) > 0 {
-		wrong = append(wrong, "holding forever: "+list(l.holding))
+	if holding := attempts(store, path+"/h/"); len(holding) > 0 {
+		wrong = append(wrong, "holding forever: "+list(holding))
 	}
 	return wrong
+}
+
+// attempts returns the values of the attempts in a directory, by ID.
+func attempts(store map[string]string, dir string) map[string]string {
+	found := map[string]string{}
+	for key, value := range store {
+		if id, ok := attempt(key, dir); ok {
+			found[id] = value
+		}
+	}
+	return found
 }

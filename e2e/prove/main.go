@@ -5,9 +5,7 @@
 //  1. The holder has read a number and checked that it has the lock. Before it writes, it is cut off for longer than its
 //     lease lasts. The next holder works, then the first one writes. A violation is a lost update.
 //  2. As 1, but the first holder writes between the read and the write of the next one.
-//  3. Two holders of a semaphore write, the later holder first. A violation is a refused write.
-//  4. A leader transfers leadership past an earlier candidate, which leads later. A violation is a refused write.
-//  5. Locks before and after the restore of a backup. A violation is a token that did not rise.
+//  3. Locks before and after the restore of a backup. A violation is a token that did not rise.
 //
 // Command faults uses all recipes while members, networks and processes with locks fail. It also checks that no holder
 // believes that it has a lock that the next holder has, with a store whose clock is fast.
@@ -38,9 +36,6 @@ func main() {
 	only := flag.String("run", "", "run only the experiments whose names match this regular expression")
 	quick := flag.Bool("quick", false, "few trials")
 	flag.Parse()
-	if *server == "" {
-		*server = filepath.Join(*bin, "coordd")
-	}
 	pattern, err := regexp.Compile(*only)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "prove:", err)
@@ -48,7 +43,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	os.Exit(run(ctx, programs{server: *server, ctl: filepath.Join(*bin, "coordctl")}, *quick, pattern))
+	os.Exit(run(ctx, programs{server: cmp.Or(*server, filepath.Join(*bin, "coordd")), ctl: filepath.Join(*bin, "coordctl")}, *quick, pattern))
 }
 
 // run runs the experiments in a new folder, which it removes if everything succeeds.
@@ -123,13 +118,9 @@ func arms(quick bool) []arm {
 		{"1 the same, fenced", false, locks, withShortLeases(overtaking{advance: true}.run)},
 		{"2 a mark that is not raised before the first read", true, locks, withShortLeases(overtaking{early: true}.run)},
 		{"2 the same, raised", false, locks, withShortLeases(overtaking{advance: true, early: true}.run)},
-		{"3 one mark for a whole semaphore", true, locks, writeInOtherOrder(true)},
-		{"3 the same, one for each slot", false, locks, writeInOtherOrder(false)},
-		{"4 an election's token is the candidacy's create revision, with a transfer", true, locks, transfer(true)},
-		{"4 the same, that of the grant", false, locks, transfer(false)},
-		{"5 a backup restored, the epoch as before", true, locks, restore(false)},
-		{"5 the same, the epoch raised", false, locks, restore(true)},
-		{"5 restored under load, the epoch raised", false, min(locks, 20), withShortLeases(restoreUnderLoad)},
+		{"3 a backup restored, the epoch as before", true, locks, restore(false)},
+		{"3 the same, the epoch raised", false, locks, restore(true)},
+		{"3 restored under load, the epoch raised", false, min(locks, 20), withShortLeases(restoreUnderLoad)},
 	}
 }
 

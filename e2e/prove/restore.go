@@ -47,7 +47,7 @@ func (s *stage) lockAndWrite(t *trial.T, r *holders.Resource, n, rounds int) (to
 			name := fmt.Sprint(i)
 			hold, err := recipes.NewMutex(session, name, nil).Lock(t)
 			h := newHolder(t, r, name, hold, err)
-			tokens[i] = h.token
+			tokens[i] = h.Token()
 			if h.write(t) {
 				count.Add(1)
 			}

@@ -17,7 +17,6 @@ import (
 	"github.com/coordd/coordd/e2e/lincheck"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/fence"
 )
 
 const (
@@ -104,23 +103,13 @@ type holder struct {
 	resource  *holders.Resource
 	unchecked bool // the resource does not check the token
 	name      string
-	token     fence.Token
 	read      int64
 }
 
 // newHolder returns the holder for the results of an acquisition.
 func newHolder(t *trial.T, r *holders.Resource, name string, hold *recipes.Hold, err error) *holder {
 	t.Check(err)
-	return &holder{Hold: hold, resource: r, name: name, token: hold.Token()}
-}
-
-// forge changes the token.
-func (h *holder) forge(t *trial.T, change func(*fence.Fields)) {
-	f := h.token.Fields()
-	change(&f)
-	var err error
-	h.token, err = fence.New(f)
-	t.Check(err)
+	return &holder{Hold: hold, resource: r, name: name}
 }
 
 // prepare reads the number that the next write increases. With advance, the read raises the mark.
@@ -137,7 +126,7 @@ func (h *holder) write(t *trial.T) (refused bool) {
 }
 
 func (h *holder) use(t *trial.T, a holders.Access) (answer holders.Answer) {
-	a.Name, a.Token = h.name, h.token.String()
+	a.Name, a.Token = h.name, h.Token().String()
 	t.Check(h.resource.Use(a, &answer))
 	return answer
 }
