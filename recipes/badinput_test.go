@@ -186,6 +186,8 @@ func TestBadLocks(t *testing.T) {
 		w, foreign := f.must(f.rw(f.session, "two").Lock(ctx)), f.must(f.rw(other, "three").Lock(ctx))
 		s := f.must(f.semaphore(f.session, 1).Acquire(ctx, 1))
 		f.unlock(gone)
+		both := NewRWMutex(f.session, f.ownName(), &MutexOptions{BothLayouts: true})
+		twinned := f.must(both.Lock(f.Context()))
 		f.refuse([]refusal{
 			{"a prefix that ends in a slash", fails(NewMutex(f.session, "one", &MutexOptions{Prefix: "/p/"}).Lock), nil},
 			{"a long reason", with(MutexOptions{Reason: strings.Repeat("r", MaxReasonBytes+1)}), nil},
@@ -201,6 +203,7 @@ func TestBadLocks(t *testing.T) {
 				_, err := f.rw(f.session, "three").Downgrade(ctx, foreign)
 				return err
 			}, errNotOfLock},
+			{"Downgrade in both layouts", func(ctx context.Context) error { _, err := both.Downgrade(ctx, twinned); return err }, errBothLayouts},
 			{"TryUpgrade of a writer", func(ctx context.Context) error { _, err := f.rw(f.session, "two").TryUpgrade(ctx, w); return err }, errNotOfLock},
 			{"TryUpgrade of a semaphore's hold", func(ctx context.Context) error { _, err := rw.TryUpgrade(ctx, s); return err }, errNotOfLock},
 			{"TryUpgrade of a released hold", func(ctx context.Context) error { _, err := rw.TryUpgrade(ctx, gone); return err }, ErrUnlocked},

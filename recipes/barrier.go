@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -37,7 +38,6 @@ func (o *BarrierOptions) Validate() error {
 // for concurrent use.
 type Barrier struct {
 	object
-	reason  string
 	options []clientv3.OpOption // of the put that closes it
 }
 
@@ -52,7 +52,7 @@ type barrierHold struct {
 // NewBarrier returns the barrier with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewBarrier(s *Session, name string, o *BarrierOptions) *Barrier {
 	options := withDefaults(o)
-	b := &Barrier{object: newObject(s, "barrier", options.Prefix, name, options.Validate()), reason: options.Reason}
+	b := &Barrier{object: newObject(s, "barrier", options.Prefix, name, options.Reason, options.Validate())}
 	if options.OpensWithSession {
 		b.options = append(b.options, clientv3.WithLease(s.lease))
 	}
@@ -83,8 +83,17 @@ func (b *Barrier) Release(ctx context.Context) error {
 // loss of members for as long as the session lives. An error never means that the barrier is open. Wait writes nothing.
 func (b *Barrier) Wait(ctx context.Context) error {
 	return b.do(ctx, "wait at", func(ctx context.Context) error {
-		cell := b.cell()
-		return b.session.follow(ctx, cell.key, barrierView(cell))
+		key := b.cell().key
+		look := func() (revision int64, open bool, err error) {
+			resp, err := b.session.read(ctx, clientv3.OpGet(key))
+			if err != nil {
+				return 0, false, err
+			}
+			return resp.Header.Revision, len(only(resp, 0).GetValue()) == 0, nil
+		}
+		return b.session.follow(ctx, key, look, func(changes []*clientv3.Event) (open bool, err error) {
+			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
+		})
 	})
 }
 
@@ -97,23 +106,4 @@ func barrierPlace(kv *mvccpb.KeyValue) (p Place, closed bool) {
 	p = Place{Key: string(kv.Key), Revision: kv.CreateRevision, Lease: clientv3.LeaseID(kv.Lease), State: Holding}
 	_ = json.Unmarshal(hold.Holder, &p.Holder)
 	return p, true
-}
-
-// barrierView is done when the barrier is open.
-type barrierView cell
-
-func (g barrierView) look(ctx context.Context) (revision int64, open bool, err error) {
-	resp, err := g.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(g.key)}, nil)
-	if err != nil {
-		return 0, false, err
-	}
-	found := only(resp, 0)
-	return resp.Header.Revision, found == nil || len(found.Value) == 0, nil
-}
-
-func (g barrierView) take(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
-	for _, ev := range changes {
-		open = open || len(ev.Kv.Value) == 0
-	}
-	return open, nil
 }

@@ -18,9 +18,8 @@ type cell struct {
 
 // fill returns the key with its value: the given one, or that of an earlier caller.
 func (s cell) fill(ctx context.Context, value string, opts ...clientv3.OpOption) (*mvccpb.KeyValue, error) {
-	absent := clientv3.Compare(clientv3.CreateRevision(s.key), "=", 0)
 	for {
-		found, err := s.put(ctx, absent, "")
+		found, err := s.put(ctx, absent(s.key), "")
 		if err != nil || len(found.GetValue()) > 0 {
 			return found, err
 		}
@@ -47,27 +46,13 @@ func (s cell) put(
 	return only(resp, len(resp.Responses)-1), nil
 }
 
-// get returns the key, which may have no value, or nil.
-func (s cell) get(ctx context.Context) (*mvccpb.KeyValue, error) {
-	resp, err := s.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(s.key)}, nil)
-	if err != nil {
-		return nil, err
-	}
-	return only(resp, 0), nil
-}
-
 // clear deletes the key that it finds, with or without a value, and performs the operations in with. A fill that is
 // still on its way then finds another revision. A value that was set after clear began stays.
 func (s cell) clear(ctx context.Context, with ...clientv3.Op) error {
-	found, err := s.get(ctx)
+	found, err := s.session.get(ctx, s.key)
 	if err != nil || found == nil {
 		return err
 	}
 	_, err = s.session.transact(ctx, []clientv3.Cmp{unchanged(found)}, append(with, clientv3.OpDelete(s.key)), nil)
 	return err
-}
-
-// unchanged compares that the key has not changed since kv was read.
-func unchanged(kv *mvccpb.KeyValue) clientv3.Cmp {
-	return clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision)
 }

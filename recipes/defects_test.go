@@ -18,6 +18,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// These tests check that the recipes do not have the defects of etcd's packages concurrency and experimental/recipes.
+// Further tests with these names are in the files of the other recipes.
+//
+//	D1  two locks of one session: both have the lock
+//	D2  a failed TryLock or a late Unlock deletes the key of another waiter of its session
+//	D3  a candidate whose session has ended is elected, beside another one
+//	D4  of two writers, one has no session any more; both write
+//	D5  a waiter passes, or leaves its key behind, when its watch is cancelled or compacted
+//	D6  Lock returns an error but holds the lock, after a lost reply or a cancelled call
+//	D7  the lock jobs waits for jobs/nightly
+//	D8  behind a partition, the old holder still believes in the lock when the next one gets it
+
 func TestD1TwoLocksOfOneSessionExcludeEachOther(t *testing.T) {
 	f := newFixture(t)
 	m := f.mutex(f.session, "one")
@@ -84,22 +96,6 @@ func TestD2RecreatedKeyIsNotOwned(t *testing.T) {
 	}
 }
 
-// A waiter must not get the lock if one transaction deletes both its entry and the one ahead.
-func TestD3WaiterWithoutEntryIsNoOwner(t *testing.T) {
-	f := newFixture(t)
-	m := f.mutex(f.session, "one")
-	holder := f.lock(m)
-	waiter := f.lockLater(t.Context(), m)
-	f.awaitQueue(m, 2)
-	if _, err := f.client.Delete(t.Context(), m.path+queueDir, clientv3.WithPrefix()); err != nil {
-		t.Fatal(err)
-	}
-	if o := <-waiter; !errors.Is(o.err, ErrLost) || !errors.Is(o.err, ErrKeyDeleted) {
-		t.Fatalf("Lock returned %v, %v", o.hold, o.err)
-	}
-	<-holder.Context().Done()
-}
-
 func TestD5LostConnectionsAreNeverSuccess(t *testing.T) {
 	f := newFixture(t)
 	proxy := newProxy(t, startServer(t))
@@ -129,36 +125,33 @@ func TestD5LostConnectionsAreNeverSuccess(t *testing.T) {
 }
 
 func TestD5BrokenWatchIsNeverSuccess(t *testing.T) {
-	const broken = 4
-	var created atomic.Int32
-	mended := make(chan struct{})
-	option := grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-		stream, err := streamer(ctx, desc, cc, method, opts...)
-		if err != nil || !strings.HasSuffix(method, "/Watch") {
-			return stream, err
-		}
-		return &cancellingStream{ClientStream: stream, ended: map[int64]bool{}, cancels: func() bool {
-			n := created.Add(1)
-			if n == broken+1 {
-				close(mended)
+	for what, take := range map[string]func(*fixture, *Session) (*Hold, error){
+		"lock": func(f *fixture, s *Session) (*Hold, error) { return f.mutex(s, "one").Lock(f.Context()) },
+		"election": func(f *fixture, s *Session) (*Hold, error) {
+			l, err := f.election(s).Campaign(f.Context(), "v")
+			if err != nil {
+				return nil, err
 			}
-			return n <= broken
-		}}, nil
-	})
-	f := newFixture(t)
-	m := f.mutex(f.session, "one")
-	holder := f.lock(m)
-	other := openSession(t, dial(t, startServer(t), option), 60)
-	waiter := f.lockLater(t.Context(), f.mutex(other, "one"))
-	<-mended
-	select {
-	case o := <-waiter:
-		t.Fatalf("Lock returned %v while the lock was held", o)
-	default:
-	}
-	f.unlock(holder)
-	if o := <-waiter; o.err != nil {
-		t.Fatal(o.err)
+			return l.Hold(), nil
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			f := newFixture(t)
+			holder := f.must(take(f, f.session))
+			option, mended := breakingWatches(4)
+			client := dial(t, startServer(t), option)
+			client.Watcher = withoutEpochs{client.Watcher} // so that only the waiter's watches break
+			other := f.openWatching(client, nil)
+			waiter := f.later(func(context.Context) (*Hold, error) { return take(f, other) })
+			select {
+			case o := <-waiter:
+				t.Fatalf("the waiter got %v while another one held", o)
+			case <-mended:
+			}
+			f.waits(waiter)
+			f.unlock(holder)
+			f.unlock(f.await(waiter))
+		})
 	}
 }
 
@@ -209,26 +202,6 @@ func TestD6CancelledLockLeavesNoOrphan(t *testing.T) {
 		t.Fatalf("the cancelled Lock left keys: %v", keys)
 	}
 	f.empty(m.path, abandonedDir) // the key existed, so its request cannot arrive later
-}
-
-func TestD6JanitorRemovesWhatTheCallerCouldNot(t *testing.T) {
-	var faults faults
-	f := newFixture(t, faults.option())
-	m := f.mutex(f.session, "one")
-	hold := f.lock(m)
-	ctx, cancel := context.WithCancel(t.Context())
-	var refused atomic.Bool
-	faults.set(func(c context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
-		if isRemoval(req) && refused.CompareAndSwap(false, true) {
-			cancel()
-			return lostReply()
-		}
-		return send(c)
-	})
-	if err := hold.Unlock(ctx); !errors.Is(err, context.Canceled) {
-		t.Fatal(err)
-	}
-	f.awaitQueue(m, 0)
 }
 
 func TestD6DelayedEnqueueCannotFollowItsCleanUp(t *testing.T) {
@@ -365,6 +338,7 @@ type alteredStream struct {
 func (s *alteredStream) RecvMsg(m any) error { return s.altered(m, s.ClientStream.RecvMsg(m)) }
 
 func TestD8ValidityCountsFromTheSending(t *testing.T) {
+	t.Parallel()
 	var clock, answers atomic.Int64
 	var once sync.Once
 	second := make(chan struct{})
@@ -414,6 +388,7 @@ func TestD8ValidityCountsFromTheSending(t *testing.T) {
 
 // A partitioned holder must know that its lock has ended before the store grants it to the next.
 func TestD8HolderKnowsBeforeTheNextHolds(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	proxy := newProxy(t, startServer(t))
 	other := openSession(t, dial(t, proxy.endpoint()), 2)

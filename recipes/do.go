@@ -78,10 +78,10 @@ func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []
 
 // checkNested returns ErrAlreadyHeld if an enclosing do holds the lock, in a mode that excludes this one: the caller
 // would wait for itself.
-func (l *lock) checkNested(ctx context.Context, queues []string, mode fence.Mode) error {
+func (l *lock) checkNested(ctx context.Context, mode fence.Mode) error {
 	held, err := l.session.nestedOn(ctx, func(hold *Hold) bool {
 		shared := mode == fence.Shared && hold.mode == fence.Shared
-		return !shared && slices.ContainsFunc(queues, func(queue string) bool { return slices.Contains(hold.entry.queues, queue) })
+		return !shared && hold.lock != nil && l.sharesQueue(hold.lock)
 	})
 	if err == nil && len(held) > 0 {
 		err = ErrAlreadyHeld

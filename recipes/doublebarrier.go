@@ -44,7 +44,6 @@ func (o *DoubleBarrierOptions) Validate() error {
 // round is over.
 type DoubleBarrier struct {
 	object
-	reason  string
 	parties int
 }
 
@@ -52,7 +51,7 @@ type DoubleBarrier struct {
 // number. nil options mean defaults. See NewMutex for names and errors.
 func NewDoubleBarrier(s *Session, name string, parties int, o *DoubleBarrierOptions) *DoubleBarrier {
 	options := withDefaults(o)
-	b := &DoubleBarrier{newObject(s, "double barrier", options.Prefix, name, options.Validate()), options.Reason, parties}
+	b := &DoubleBarrier{newObject(s, "double barrier", options.Prefix, name, options.Reason, options.Validate()), parties}
 	if parties < 1 || parties > MaxParties {
 		b.err = errors.Join(b.err, fmt.Errorf("recipes: %d parties of a double barrier are not within 1 to %d", parties, MaxParties))
 	}
@@ -95,9 +94,7 @@ func (b *DoubleBarrier) enter(ctx context.Context, attempt string) (*Round, erro
 
 // resume continues with a party that entered before the session was resumed, and returns nil if there is none.
 func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
-	resp, err := b.session.transact(ctx, nil, []clientv3.Op{
-		clientv3.OpGet(b.roundKey()), clientv3.OpGet(b.rounds(), clientv3.WithPrefix()),
-	}, nil)
+	resp, err := b.session.read(ctx, clientv3.OpGet(b.roundKey()), clientv3.OpGet(b.rounds(), clientv3.WithPrefix()))
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +121,7 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 // await waits for the outcome of a round that this party entered or found full. It returns nil, nil if the caller must
 // try the next round.
 func (r *Round) await(ctx context.Context) (_ *Round, err error) {
-	err = r.session.follow(ctx, r.dir, r, clientv3.WithPrefix())
+	err = r.awaitOutcome(ctx)
 	if err == nil && r.isIn() && r.outcome != roundReady {
 		_, err = r.exit(ctx)
 	}
@@ -147,7 +144,7 @@ func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 // just ended.
 func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, error) {
 	key, value := b.roundKey(), strconv.Itoa(b.parties)
-	resp, err := b.session.transact(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)},
+	resp, err := b.session.transact(ctx, []clientv3.Cmp{absent(key)},
 		[]clientv3.Op{clientv3.OpPut(key, value)}, []clientv3.Op{clientv3.OpGet(key)})
 	if err != nil {
 		return nil, err
@@ -170,8 +167,7 @@ func (b *DoubleBarrier) rounds() string { return b.path + "/g/" }
 
 // sweep deletes the remaining keys of rounds whose parties all died. The party that creates a round calls it.
 func (b *DoubleBarrier) sweep(ctx context.Context) error {
-	resp, err := b.session.transact(ctx, nil,
-		[]clientv3.Op{clientv3.OpGet(b.rounds(), clientv3.WithPrefix(), clientv3.WithKeysOnly())}, nil)
+	resp, err := b.session.read(ctx, clientv3.OpGet(b.rounds(), clientv3.WithPrefix(), clientv3.WithKeysOnly()))
 	if err != nil {
 		return err
 	}
@@ -179,7 +175,7 @@ func (b *DoubleBarrier) sweep(ctx context.Context) error {
 	for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
 		dir, isOutcome := strings.CutSuffix(string(kv.Key), outcomeKey)
 		if isOutcome && !strings.HasPrefix(previous, dir) { // the keys of parties come before the outcome
-			empty := clientv3.Compare(clientv3.CreateRevision(dir+memberDir), "=", 0).WithPrefix()
+			empty := absent(dir + memberDir).WithPrefix()
 			_, err := b.session.transact(ctx, []clientv3.Cmp{empty}, []clientv3.Op{clientv3.OpDelete(dir, clientv3.WithPrefix())}, nil)
 			if err != nil {
 				return err

@@ -14,6 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // These tests check requests that arrive late. Each test holds back a transaction, lets its repetition succeed, and
@@ -149,6 +151,21 @@ func TestLateLeaderAfterATransfer(t *testing.T) {
 	if now, err := e.Leader(ctx); !errors.Is(err, ErrNoLeader) {
 		t.Errorf("the leader is %v, %v, want none", now.KV, err)
 	}
+}
+
+func TestLateCandidateAfterATransfer(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	e := f.election(f.session)
+	first := f.campaign(e, "first")
+	deliver := f.holdBack(&faults, puts(queueDir))
+	second := f.campaignLater(t.Context(), e, "second")
+	if err := first.Transfer(t.Context(), f.awaitStanding(e, 1)[0].Key); err != nil {
+		t.Fatal(err)
+	}
+	f.resign(f.awaitTerm(second))
+	deliver()
+	f.empty(e.path, queueDir, holdersDir)
 }
 
 func TestLateProclaimAndLateLimit(t *testing.T) {
@@ -522,8 +539,8 @@ func TestWaiterReadsTheKeyAhead(t *testing.T) {
 	f := newFixture(t)
 	m := f.mutex(f.session, "one")
 	held := f.lock(m)
-	e := m.exclusive()
-	ahead, err := e.enqueue(t.Context(), false)
+	e := m.newWaiter(fence.Exclusive)
+	ahead, err := e.enqueue(t.Context(), false, e.commit)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -53,19 +54,18 @@ func (o *ElectionOptions) Validate() error {
 // leader transfers its leadership. An Election holds no state and is safe for concurrent use.
 type Election struct {
 	placement
-	etcdLayout bool
-	leaders    string // prefix of the candidates' keys; the oldest key leads
+	leaders string // prefix of the candidates' keys; the oldest key leads
 }
 
 // NewElection returns the election with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewElection(s *Session, name string, o *ElectionOptions) *Election {
 	options := withDefaults(o)
+	e := &Election{placement: placement{newObject(s, "election", options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	e.leaders = e.path + holdersDir
 	if options.EtcdLayout {
-		p := placement{object: object{s, "election", name, options.Validate()}, resource: name + "/"}
-		return &Election{placement: p, etcdLayout: true, leaders: name + "/"}
+		e.path, e.leaders, e.err = etcdPath(name), etcdPath(name), options.Validate()
 	}
-	p := newPlacement(newObject(s, "election", options.Prefix, name, options.Validate()), options.Reason, options.Attempt)
-	return &Election{placement: p, leaders: p.path + holdersDir}
+	return e
 }
 
 // LeaderState is the leader as of one revision of the store.
@@ -89,16 +89,14 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	if err := errors.Join(e.err, e.session.checkValue(value)); err != nil {
 		return nil, err
 	}
-	if e.etcdLayout {
+	if e.inEtcdLayout() {
 		return e.campaignInEtcdLayout(ctx, value)
 	}
-	p := &petition{
-		arbiter: vacancy{e, value}, placement: e.placement, value: value, about: e.session.holder(e.reason).String(),
-	}
+	p := &petition{placement: &e.placement, arbiter: vacancy{e, value}, value: value, about: e.session.holder(e.reason).String()}
 	if err := p.acquire(ctx, false); err != nil {
 		return nil, err
 	}
-	l := newLeadership(newHold(p.holding, fence.Exclusive, p.holding.revision), p.holding.answer.Load())
+	l := newLeadership(newHold(p.holding, fence.Exclusive, p.holding.revision, nil), p.holding.answer.Load())
 	if p.holding.value != value { // another process began this attempt with another value
 		if err := l.Proclaim(ctx, value); err != nil {
 			p.holding.abandon()
@@ -120,30 +118,29 @@ func (o vacancy) reads() []clientv3.Op {
 
 func (o vacancy) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 	if firstOf(read) != nil {
-		return nil, nil
+		return nil, ErrLocked
 	}
-	vacant := clientv3.Compare(clientv3.CreateRevision(o.leaders).WithPrefix(), "=", 0)
-	return &grant{only: []clientv3.Cmp{vacant}, value: o.value}, nil
+	return &grant{only: []clientv3.Cmp{absent(o.leaders).WithPrefix()}, value: o.value}, nil
 }
 
 func (o vacancy) freed() (from, to string) { return o.leaders, clientv3.GetPrefixRangeEnd(o.leaders) }
 
 func (e *Election) campaignInEtcdLayout(ctx context.Context, value string) (*Leadership, error) {
 	if err := errors.Join(e.session.Valid(), ctx.Err()); err != nil {
-		return nil, fmt.Errorf("recipes: election %s: %w", e.path, err)
+		return nil, e.failed(err)
 	}
-	c := e.session.newEtcdEntry("election", e.path, value)
-	ctx, stop := join(ctx, c.ctx)
+	w, _ := e.waiterInEtcdLayout(value)
+	ctx, stop := join(ctx, w.ctx)
 	defer stop()
-	ahead, err := c.enqueue(ctx, false)
-	entered := c.answer.Load()
-	if err == nil && c.joined != nil && string(c.joined.Value) != value {
-		_, err = c.proclaim(ctx, value)
+	ahead, err := w.enqueue(ctx, false, w.commit)
+	entered := w.answer.Load()
+	if err == nil && w.joined && w.value != value {
+		err = e.Resume(w.key, w.revision).proclaim(ctx, value)
 	}
-	if err := c.settle(ctx, ahead, err); err != nil {
+	if err := w.settle(ctx, ahead, err); err != nil {
 		return nil, err
 	}
-	return newLeadership(newHold(c, fence.Exclusive, c.revision), entered), nil
+	return newLeadership(newHold(w.entry, fence.Exclusive, w.revision, nil), entered), nil
 }
 
 // Run calls RunForever.
@@ -196,10 +193,8 @@ func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leader
 // lease. It does not ask the store: Verify does. A resumed leadership has no Token, and its context does not end when
 // the key is deleted.
 func (e *Election) Resume(key string, revision int64) *Leadership {
-	c := e.session.begin(&entry{what: "election", path: e.path, key: key, revision: revision})
-	if !e.etcdLayout {
-		c.mark = e.path + abandonedDir + c.attempt()
-	}
+	c := e.newEntry(key, "")
+	c.revision = revision
 	return newLeadership(&Hold{ownership: ownership{entry: c}, remove: c.remove}, nil)
 }
 
@@ -221,10 +216,10 @@ func (e *Election) Leader(ctx context.Context) (LeaderState, error) {
 // look reads the leader's key: the oldest key in etcd's layout, otherwise the only one.
 func (e *Election) look(ctx context.Context) (now LeaderState, err error) {
 	opts := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithLimit(1)}
-	if e.etcdLayout {
+	if e.inEtcdLayout() {
 		opts = clientv3.WithFirstCreate()
 	}
-	resp, err := e.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(e.leaders, opts...)}, nil)
+	resp, err := e.session.read(ctx, clientv3.OpGet(e.leaders, opts...))
 	if err != nil {
 		return now, err
 	}
@@ -233,7 +228,7 @@ func (e *Election) look(ctx context.Context) (now LeaderState, err error) {
 
 // Observe yields the current leader and then each change: another leader, another proclaimed value, or no leader. The
 // states come in the order of the store's history. Observe may omit leaders that lasted only briefly, but it always
-// yields the latest state. It continues until the loop ends or a request fails for good, at the latest when ctx ends:
+// yields the latest state. It continues until the loop ends or a request fails permanently, at the latest when ctx ends:
 // then it yields the error and ends.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 	return func(yield func(LeaderState, error) bool) {
@@ -241,46 +236,41 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 			yield(LeaderState{}, e.err)
 			return
 		}
-		for last, looked := (LeaderState{}), false; ; looked = true {
-			now, err := e.look(ctx)
-			if err != nil {
-				yield(LeaderState{}, fmt.Errorf("recipes: observe %s: %w", e.path, err))
-				return
-			}
-			if changed := !looked || !now.same(last); changed && !yield(now, nil) {
-				return
-			}
-			var more bool
-			if last, more = e.follow(ctx, now, yield); !more {
+		var last LeaderState
+		tell := func(now LeaderState) (more bool) {
+			known := last.Header != nil && now.same(last)
+			last = now
+			return known || yield(now, nil)
+		}
+		now, err := e.look(ctx)
+		for ; err == nil; now, err = e.look(ctx) {
+			if !tell(now) || !e.follow(ctx, now, tell) {
 				return
 			}
 		}
+		yield(LeaderState{}, fmt.Errorf("recipes: observe %s: %w", e.path, err))
 	}
 }
 
-// follow yields what the leader of now proclaims until the caller must look again: the leader's key was deleted, a key
-// appeared while there was no leader, or the watch broke. It returns the last state that it yielded. more is false if
-// the caller's loop has ended.
-func (e *Election) follow(ctx context.Context, now LeaderState, yield func(LeaderState, error) bool) (last LeaderState, more bool) {
-	key, opts := e.leaders, []clientv3.OpOption{clientv3.WithRev(now.Header.Revision + 1)}
-	if now.KV != nil {
-		key = string(now.KV.Key)
-	} else {
-		opts = append(opts, clientv3.WithPrefix())
+// follow tells what the leader of now proclaims until the caller must look again: the leader's key was deleted, a key
+// appeared while there was no leader, or the watch broke. It returns false as soon as tell does.
+func (e *Election) follow(ctx context.Context, now LeaderState, tell func(LeaderState) bool) (more bool) {
+	key, to := string(now.KV.GetKey()), ""
+	if now.KV == nil {
+		key, to = e.leaders, clientv3.GetPrefixRangeEnd(e.leaders)
 	}
-	for resp := range e.session.watchFor(ctx, key, opts...) {
+	for resp := range e.session.watchFor(ctx, key, clientv3.WithRange(to), clientv3.WithRev(now.Header.Revision+1)) {
 		for _, event := range resp.Events {
 			if now.KV == nil || event.Type == mvccpb.Event_DELETE {
-				return now, true
+				return true
 			}
-			now = LeaderState{KV: event.Kv, Header: resp.Header}
-			if !yield(now, nil) {
-				return now, false
+			if !tell(LeaderState{KV: event.Kv, Header: resp.Header}) {
+				return false
 			}
 		}
 	}
 	sleep(ctx, rewatchPause)
-	return now, true
+	return true
 }
 
 // Leadership is one term of a leader. It is safe for concurrent use.
@@ -288,6 +278,9 @@ type Leadership struct {
 	*ownership
 	hold   *Hold
 	header atomic.Pointer[pb.ResponseHeader]
+
+	proclaiming sync.Mutex // held during a proclamation; guards modified
+	modified    int64      // mod revision of the key after the last proclamation, 0 before the first
 }
 
 func newLeadership(h *Hold, header *pb.ResponseHeader) *Leadership {
@@ -311,11 +304,9 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	}
 	ctx, stop := join(ctx, e.ctx)
 	defer stop()
-	header, err := e.proclaim(ctx, value)
-	if err != nil {
+	if err := l.proclaim(ctx, value); err != nil {
 		return fmt.Errorf("recipes: proclaim in %s: %w", e.path, err)
 	}
-	l.header.Store(header)
 	return nil
 }
 
@@ -325,7 +316,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 // candidate that is gone, the next candidate in the queue leads.
 func (l *Leadership) Transfer(ctx context.Context, candidate string) error {
 	e := l.entry
-	if e.mark == "" {
+	if e.inEtcdLayout() {
 		return errors.New("recipes: there is no transfer in etcd's layout")
 	}
 	queue := e.path + queueDir
@@ -363,8 +354,8 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 	}
 	lease := clientv3.WithLease(clientv3.LeaseID(candidate.Lease))
 	resp, err := kv.Txn(ctx).
-		If(e.guard(), clientv3.Compare(clientv3.ModRevision(from), "=", candidate.ModRevision)).
-		Then(append(e.deletes(), e.putMark(), clientv3.OpDelete(from, clientv3.WithPrefix()),
+		If(e.guard(), modifiedAt(from, candidate.ModRevision)).
+		Then(append(e.deletes(), e.session.put(e.mark(), ""), clientv3.OpDelete(from, clientv3.WithPrefix()),
 			clientv3.OpPut(to, string(candidate.Value), lease), clientv3.OpPut(to+aboutSuffix, string(about.Value), lease))...).
 		Else(clientv3.OpGet(to), clientv3.OpGet(e.key)).Commit()
 	switch {
@@ -386,20 +377,21 @@ func (l *Leadership) Resign(ctx context.Context) error {
 	return err
 }
 
-// proclaim replaces the value of an entry. Each call compares the mod revision that the previous one left, so that a
+// proclaim replaces the value of the key. Each call compares the mod revision that the previous one left, so that a
 // late duplicate cannot overwrite a newer value. An attached session does not know that revision and tries only once.
-func (e *entry) proclaim(ctx context.Context, value string) (header *pb.ResponseHeader, err error) {
-	e.proclaiming.Lock()
-	defer e.proclaiming.Unlock()
+func (l *Leadership) proclaim(ctx context.Context, value string) error {
+	l.proclaiming.Lock()
+	defer l.proclaiming.Unlock()
+	e := l.entry
 	keep := clientv3.WithLease(e.session.lease)
 	if e.session.lease == clientv3.NoLease {
 		keep = clientv3.WithIgnoreLease()
 	}
-	err = e.session.retry(ctx, func(ctx context.Context) error {
+	err := e.session.retry(ctx, func(ctx context.Context) error {
 		for {
 			conditions := []clientv3.Cmp{e.guard()}
 			if !e.session.attached {
-				conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(e.key), "=", cmp.Or(e.modified, e.revision)))
+				conditions = append(conditions, modifiedAt(e.key, cmp.Or(l.modified, e.revision)))
 			}
 			resp, err := e.session.client.Txn(ctx).If(conditions...).Then(clientv3.OpPut(e.key, value, keep)).
 				Else(clientv3.OpGet(e.key, clientv3.WithKeysOnly())).Commit()
@@ -407,18 +399,19 @@ func (e *entry) proclaim(ctx context.Context, value string) (header *pb.Response
 				return err
 			}
 			if resp.Succeeded {
-				header, e.modified = resp.Header, resp.Header.Revision
+				l.header.Store(resp.Header)
+				l.modified = resp.Header.Revision
 				return nil
 			}
 			found := only(resp, 0)
 			if found == nil || found.CreateRevision != e.revision {
 				return e.lost()
 			}
-			e.modified = found.ModRevision // from an earlier try whose reply was lost
+			l.modified = found.ModRevision // from an earlier try whose reply was lost
 		}
 	})
 	if errors.Is(err, ErrLost) {
 		e.cancel(err)
 	}
-	return header, err
+	return err
 }

@@ -1,21 +1,19 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
-	"fmt"
-	"sync"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/proto/coordv1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // entry is one attempt's key in the store, with its related keys. The key is a place in a queue or a grant. Its create
@@ -32,219 +30,63 @@ import (
 // etcd's layout has no room for a mark, because every key below the name is a contender. There keepRemoving
 // removes an entry in doubt whenever it reappears, until the session ends.
 type entry struct {
-	session   *Session
-	what      string   // kind, for error messages
-	path      string   // of the lock, the semaphore or the election
-	queues    []string // of a lock: see lock.queues
-	line      string   // prefix of the keys that e waits for
-	etcdLine  string   // the same in etcd's queue, "" if e is not in it
-	twin      string   // key in the other layout, or "": see etcdqueue.go
-	twinValue string   // value of twin
-	key       string
-	beside    []string // further keys that are put with key
-	also      []string // removed with key: beside, and keys that the attempt may have got since
-	mark      string   // key of the mark, "" in etcd's layout
-	reusable  bool     // whether the attempt's name may be used again: see attemptNames
-	named     bool     // whether another process may have begun the attempt and left a creation in doubt
-	value     string   // value of key in the store once create has returned
-	about     string   // the Holder as JSON if value is something else, or ""
-	delayed   bool     // whether the session's lock delay applies
-	passes    bool     // whether another client may delete key because it grants the request
+	*object
+	key      string
+	value    string        // of key in the store, once create has returned
+	twin     string        // key in the other layout, or "": see etcdqueue.go
+	also     []string      // removed with key: twin, and other keys that the attempt has or may get
+	named    bool          // whether another process may have begun the attempt and left a creation in doubt
+	reusable bool          // whether the attempt's name may be used again: see placement.newAttempt
+	begun    time.Duration // on the session's clock
 
 	// ctx ends with the session, when another client deletes the key, and at Unlock.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	entering coordv1.TurnsClient // answers the creation of e when e is first; nil: it is answered at once
+	// Owned by the acquisition, unchanged after it.
+	revision   int64       // create revision of key, 0 until known
+	unanswered int         // creations sent whose outcome is unknown
+	creating   *sending    // the last of them, if the caller did not wait for its answer
+	watch      *time.Timer // begins the watch of the entry's own keys: see watchOwn
 
-	instead []clientv3.Op    // reads of create for the case that its conditions do not hold
-	found   []*pb.ResponseOp // latest answers to instead
-
-	// Owned by create, unchanged after it.
-	unanswered int      // transactions sent whose outcome is unknown
-	creating   *sending // the last such transaction, if the caller did not wait for its answer
-	revision   int64    // create revision of key, 0 until known
-	cluster    uint64
-	joined     *mvccpb.KeyValue // attached sessions: existing key that e joined; abandon leaves it
-
-	proclaiming sync.Mutex // held during a proclaim; guards modified
-	modified    int64      // mod revision of key after the last proclaim, 0 before the first
-
-	// answer is the header of the store's latest reply about the entry.
-	answer atomic.Pointer[pb.ResponseHeader]
-
-	// removing says that an earlier removal may have been applied.
-	removing atomic.Bool
-
-	watched sync.Once // starts watchOwn once
-	removal sync.Once // starts keepRemoving once, for removeLater
-
-	// For SessionOptions.Notify:
-	begun   time.Duration // on the session's clock
-	waits   bool          // whether Notify was told that the attempt waits
-	warning error         // Event.Err of the hold
-
-	asked   chan struct{} // closed once asker is set
-	asker   atomic.Pointer[Holder]
-	askOnce sync.Once
+	answer   atomic.Pointer[pb.ResponseHeader] // of the store's latest reply about the entry
+	removing atomic.Bool                       // whether an earlier removal may have been applied
+	asker    atomic.Pointer[Holder]            // who asks for the release
+	asked    chan struct{}                     // closed once asker is set
 }
 
-// Suffixes of the keys below an entry's key.
-const (
-	delaySuffix = "/d" // attached to the lease of the lock delay
-	aboutSuffix = "/m"
-	askSuffix   = "/a" // a request to the owner to release
-)
-
-// newEtcdEntry returns an attempt in the layout of etcd's lock library: <name>/<lease in hexadecimal>. There all
-// attempts of one lease share a key. Here each attempt has its own key. Other programs accept that: they look only at
-// the prefix and the create revision. An attached session uses etcd's exact key, for the clients that it acts for.
-func (s *Session) newEtcdEntry(what, name, value string) *entry {
-	line := name + "/"
-	key := fmt.Sprintf("%s%x", line, int64(s.lease))
-	if !s.attached {
-		key += "-" + newAttemptID()
-	}
-	return s.begin(&entry{what: what, path: line, line: line, key: key, value: value})
-}
-
-func (s *Session) begin(e *entry) *entry {
-	e.session, e.begun = s, s.now()
-	e.asked = make(chan struct{})
-	e.ctx, e.cancel = context.WithCancelCause(s.ctx)
+func (o *object) newEntry(key, value string) *entry {
+	e := &entry{object: o, key: key, value: value, begun: o.session.now(), asked: make(chan struct{})}
+	e.ctx, e.cancel = context.WithCancelCause(o.session.ctx)
 	return e
 }
 
-const attemptBytes = 16
+// attempt returns the attempt's name, the last part of its key.
+func (e *entry) attempt() string { return e.key[strings.LastIndexByte(e.key, '/')+1:] }
 
-// newAttemptID returns a unique name. It begins with the time in milliseconds, so the keys of a queue are roughly in
-// the order of their creation, and a store finds the previous key faster. Nothing depends on it.
-func newAttemptID() string {
-	id := make([]byte, attemptBytes)
-	binary.BigEndian.PutUint64(id, uint64(time.Now().UnixMilli())<<16)
-	rand.Read(id[6:]) // never fails
-	return hex.EncodeToString(id)
-}
-
-// attemptNames are the names of a session's attempts that ended without doubt. Later attempts use them again. etcd keeps
-// every key that ever existed until the next compaction, and a read of a queue passes all of them. So with a new name for
-// each attempt, a lock would become slower each time. That is safe: nothing with the name is on its way any more, except
-// for requests that compare the create revision.
-type attemptNames struct{ free sync.Pool }
-
-func (n *attemptNames) take() string {
-	if name, ok := n.free.Get().(*string); ok {
-		return *name
+// mark returns the key of the mark, "" in etcd's layout.
+func (e *entry) mark() string {
+	if e.inEtcdLayout() {
+		return ""
 	}
-	return newAttemptID()
-}
-
-func (n *attemptNames) giveBack(name string) { n.free.Put(&name) }
-
-// acquire enters the queue and returns when e is first. After an error, e is abandoned.
-func (e *entry) acquire(ctx context.Context, onlyIfFree bool) error {
-	ctx, stop := join(ctx, e.ctx)
-	defer stop()
-	// Notify is to learn that e waits. In a crowd, the others need the room of a request that waits.
-	if !onlyIfFree && e.mark != "" && e.session.options.Notify == nil && len(e.session.requests) < maxRequests/2 {
-		e.entering = e.turns()
-	}
-	ahead, err := e.enqueue(ctx, onlyIfFree)
-	return e.settle(ctx, ahead, err)
-}
-
-// settle waits until e is first. After an error, it abandons e.
-func (e *entry) settle(ctx context.Context, ahead *place, err error) error {
-	if err == nil && ahead != nil {
-		e.notifyWaiting(true)
-		err = e.wait(ctx, ahead)
-	}
-	if err == nil && !e.session.attached {
-		e.beginWatch(e.revision)
-	}
-	if err == nil {
-		err = e.session.Valid()
-	}
-	if err == nil && ctx.Err() != nil {
-		err = context.Cause(ctx) // the caller has given up
-	}
-	if err != nil {
-		e.abandon()
-		return fmt.Errorf("recipes: %s %s: %w", e.what, e.path, err)
-	}
-	return nil
-}
-
-// enqueue enters the queue and returns the entry directly ahead, nil if there is none. With onlyIfFree it enters only
-// an empty queue and returns ErrLocked otherwise.
-func (e *entry) enqueue(ctx context.Context, onlyIfFree bool) (ahead *place, err error) {
-	for {
-		var only []clientv3.Cmp
-		if onlyIfFree {
-			if only, err = e.isFree(ctx); err != nil {
-				return nil, err
-			}
-		}
-		created, err := e.create(ctx, only, e.getAhead(0, etcdPage)...)
-		switch {
-		case err != nil:
-			return nil, err
-		case e.revision != 0:
-			ahead, err := e.aheadAtEntry(ctx, created)
-			if ahead != nil && onlyIfFree {
-				return nil, ErrLocked // the named attempt is already in the queue and waits
-			}
-			return ahead, err
-		case onlyIfFree && e.etcdLine == "":
-			return nil, ErrLocked
-		case onlyIfFree: // another entry came after the read of isFree: try again
-		case e.session.attached && e.twin != "":
-			// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
-			if err := e.session.deleteIf(ctx, e.key, 0, e.twin); err != nil {
-				return nil, err
-			}
-		default:
-			return nil, e.lost()
-		}
-	}
-}
-
-// isFree returns conditions that are true while the queue is empty. The queue of etcd's locks is read first, because its
-// range also has the keys of locks with longer names. If it has an entry that e would wait for, the error is ErrLocked.
-func (e *entry) isFree(ctx context.Context) (only []clientv3.Cmp, err error) {
-	if e.etcdLine == "" {
-		return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(e.line).WithPrefix(), "=", 0)}, nil
-	}
-	ahead, seen, err := e.ahead(ctx)
-	if ahead != nil {
-		err = ErrLocked
-	}
-	for _, line := range []string{e.line, e.etcdLine} {
-		if line != "" {
-			only = append(only, clientv3.Compare(clientv3.CreateRevision(line).WithPrefix(), "<", seen+1))
-		}
-	}
-	return only, err
+	return e.path + abandonedDir + e.attempt()
 }
 
 // guard compares that e's key still has the create revision with which e entered.
-func (e *entry) guard() clientv3.Cmp {
-	return clientv3.Compare(clientv3.CreateRevision(e.key), "=", e.revision)
-}
+func (e *entry) guard() clientv3.Cmp { return createdAt(e.key, e.revision) }
 
-// whole compares that e is still in all its queues.
-func (e *entry) whole() []clientv3.Cmp {
-	if e.twin == "" {
-		return []clientv3.Cmp{e.guard()}
-	}
-	return []clientv3.Cmp{e.guard(), clientv3.Compare(clientv3.CreateRevision(e.twin), "=", e.revision)}
-}
+// inDoubt reports whether a creation may still be applied.
+func (e *entry) inDoubt() bool { return e.unanswered > 0 || e.named }
 
-// read returns the results of ops, from a snapshot in which e still exists. If e does not, the error is a
+// read returns the results of ops, from a snapshot in which e is still in all its queues. If it is not, the error is a
 // *LostError.
-func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (answer *clientv3.TxnResponse, err error) {
-	answer, err = e.session.transact(ctx, e.whole(), ops, nil)
-	if err == nil && !answer.Succeeded {
+func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	whole := []clientv3.Cmp{e.guard()}
+	if e.twin != "" {
+		whole = append(whole, createdAt(e.twin, e.revision))
+	}
+	resp, err := e.session.transact(ctx, whole, ops, nil)
+	if err == nil && !resp.Succeeded {
 		err = e.lost()
 	}
 	if errors.Is(err, ErrLost) {
@@ -253,36 +95,205 @@ func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (answer *clientv3.
 	if err != nil {
 		return nil, err
 	}
-	e.answer.Store(answer.Header)
-	return answer, nil
+	e.answer.Store(resp.Header)
+	return resp, nil
 }
 
-// only returns the first key that the i-th response of a transaction found, or nil.
-func only(resp *clientv3.TxnResponse, i int) *mvccpb.KeyValue { return firstOf(resp.Responses[i:]) }
-
-func firstOf(answers []*pb.ResponseOp) *mvccpb.KeyValue {
-	if len(answers) == 0 || len(answers[0].GetResponseRange().GetKvs()) == 0 {
-		return nil
-	}
-	return answers[0].GetResponseRange().GetKvs()[0]
-}
-
-func placeOf(kv *mvccpb.KeyValue, seen int64) *place {
-	if kv == nil {
-		return nil
-	}
-	return &place{key: string(kv.Key), revision: kv.CreateRevision, seen: seen}
-}
-
-// lost returns the error for an entry that has left the queue: the session's error if the session has ended, else
-// ErrKeyDeleted.
+// lost returns the error for an entry whose key is gone. For a petition in its queue that is no reason to ask for the
+// lease: another client deletes the key when it grants the request.
 func (e *entry) lost() error {
-	check := e.session.checkLease
-	if e.passes {
-		check = e.session.Valid
+	if e.key == e.path+queueDir+e.attempt() {
+		return cmp.Or(e.session.Valid(), e.keyDeleted())
 	}
-	if err := check(); err != nil {
-		return err
+	return e.object.lost()
+}
+
+// reply is the store's answer to a transaction about an entry.
+type reply struct {
+	*clientv3.TxnResponse
+	turn *pb.ResponseHeader // of a revision at which the entry was first in its queue; nil if the store reports none
+}
+
+// committer sends a transaction once: entry.commit, or what waiter.untilTurn returns.
+type committer func(context.Context, transaction) (reply, error)
+
+func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
+	resp, err := t.commit(ctx, e.session.client)
+	return reply{TxnResponse: resp}, err
+}
+
+// create commits t, which puts e's keys, and returns the last reply. It can repeat t until it is answered, because it
+// also compares that the key does not exist. Afterwards e.revision is 0 if the conditions did not hold.
+func (e *entry) create(ctx context.Context, t transaction, commit committer) (last reply, err error) {
+	reads := len(t.otherwise)
+	t = e.onlyIfNew(t)
+	err = e.session.retry(ctx, func(try context.Context) (err error) {
+		e.unanswered++
+		last, err = e.send(ctx, try, t, commit)
+		if err == nil || refused(err) {
+			e.unanswered--
+		}
+		if err != nil {
+			return err
+		}
+		e.answer.Store(last.Header)
+		if last.Succeeded {
+			e.revision = last.Header.Revision
+			return nil
+		}
+		return e.recognise(last.Responses[reads:])
+	})
+	return last, err
+}
+
+// onlyIfNew adds to t the conditions of every creation, and the reads that recognise needs.
+func (e *entry) onlyIfNew(t transaction) transaction {
+	t.only, t.otherwise = append(t.only, absent(e.key)), append(t.otherwise, clientv3.OpGet(e.key))
+	if other := cmp.Or(e.mark(), e.twin); other != "" {
+		t.only, t.otherwise = append(t.only, absent(other)), append(t.otherwise, clientv3.OpGet(other, clientv3.WithKeysOnly()))
 	}
-	return &LostError{What: e.what + " " + e.path, Err: ErrKeyDeleted}
+	if !e.inEtcdLayout() {
+		t.only, t.otherwise = append(t.only, e.session.epoch.unchanged()), append(t.otherwise, clientv3.OpGet(EpochKey))
+	}
+	if e.named { // the attempt may already have another key, as a reader instead of a writer
+		for _, key := range e.also {
+			t.only = append(t.only, absent(key))
+		}
+	}
+	return t
+}
+
+// recognise finds out why a creation changed nothing: the key exists from an earlier try or belongs to another session,
+// the epoch has changed, the attempt was given up, or the conditions did not hold.
+func (e *entry) recognise(read []*pb.ResponseOp) error {
+	found, other := firstOf(read), firstOf(read[1:])
+	if !e.inEtcdLayout() {
+		switch err := e.session.sameEpoch(firstOf(read[2:])); {
+		case err != nil:
+			return err
+		case found == nil && other != nil: // the mark
+			return e.lost()
+		case found != nil && found.Lease != int64(e.session.lease):
+			e.unanswered = 0 // do not remove the other session's key
+			return ErrAttemptTaken
+		}
+	} else if found != nil && other == nil {
+		e.twin, e.also = "", nil // put by a program that knows only etcd's layout
+	}
+	if found != nil {
+		e.revision, e.value = found.CreateRevision, string(found.Value)
+	}
+	return nil
+}
+
+// sending is a transaction that creates an entry. It continues after its caller gives up: a cancelled request may
+// still be applied later, and then only a mark, which lives as long as the session, could keep the entry away.
+type sending struct {
+	end      context.CancelFunc
+	answered chan struct{} // closed once reply and err are set
+	reply    reply
+	err      error
+}
+
+// send commits a transaction that creates e. It waits for the reply until this try or its caller gives up.
+func (e *entry) send(caller, try context.Context, t transaction, commit committer) (reply, error) {
+	if e.session.attached {
+		return commit(try, t)
+	}
+	ctx, end := join(context.WithoutCancel(try), e.session.ctx)
+	c := &sending{answered: make(chan struct{}), end: end}
+	e.session.work(func() {
+		defer close(c.answered)
+		defer end()
+		c.reply, c.err = commit(ctx, t)
+	})
+	select {
+	case <-c.answered:
+	case <-try.Done():
+		if caller.Err() != nil {
+			e.creating = c
+			return reply{}, context.Cause(caller)
+		}
+		end()
+		<-c.answered
+	}
+	return c.reply, c.err
+}
+
+// removal is entry.remove, or what replaces it.
+type removal func(context.Context) (held bool, err error)
+
+// remove deletes e permanently. held reports whether e existed with its revision, or may have. remove can be repeated,
+// also concurrently.
+func (e *entry) remove(ctx context.Context) (held bool, err error) {
+	t := transaction{then: e.ends()}
+	if !e.inDoubt() { // else a late creation may have given the key an unknown revision, and only e uses the name
+		t.only = []clientv3.Cmp{e.guard()}
+	}
+	resp, earlier, err := e.commitRemoval(ctx, t)
+	switch {
+	case err != nil:
+		// The store or a limit of its prefix may have no room for the mark, but the lock must not stay held.
+		if !e.inEtcdLayout() && (errors.Is(err, rpctypes.ErrNoSpace) || status.Code(err) == codes.ResourceExhausted) {
+			_, _ = e.commit(ctx, transaction{then: e.deletes()})
+		}
+		return false, err
+	case !resp.Succeeded: // e's key is gone or has another create revision
+		return earlier, e.removeRest(ctx)
+	case !e.inDoubt():
+		if e.reusable && !earlier {
+			e.session.names.Put(new(e.attempt()))
+		}
+		return true, nil
+	}
+	for _, kv := range resp.Responses[0].GetResponseDeleteRange().GetPrevKvs() {
+		held = held || string(kv.Key) == e.key && kv.CreateRevision == e.revision
+	}
+	return held || earlier, nil
+}
+
+// commitRemoval commits a transaction that removes e if it succeeds. earlier reports whether another such transaction
+// may have been applied.
+func (e *entry) commitRemoval(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, earlier bool, err error) {
+	earlier = e.removing.Swap(true)
+	if resp, err = t.commit(ctx, e.session.client); err == nil {
+		e.answer.Store(resp.Header)
+	}
+	if !earlier && (refused(err) || err == nil && !resp.Succeeded) {
+		e.removing.Store(false)
+	}
+	return resp, earlier, err
+}
+
+// ends returns the deletions and, if a creation is in doubt, the put of the mark.
+func (e *entry) ends() []clientv3.Op {
+	if e.inDoubt() && !e.inEtcdLayout() {
+		return append(e.deletes(), e.session.put(e.mark(), ""))
+	}
+	return e.deletes()
+}
+
+// deletes returns the deletions of all keys of e and of the keys below them. If e is in doubt, the answer has the keys
+// that the first one deleted.
+func (e *entry) deletes() []clientv3.Op {
+	var opts []clientv3.OpOption
+	if e.inDoubt() {
+		opts = append(opts, clientv3.WithPrevKV())
+	}
+	if !e.inEtcdLayout() { // there, keys of other attempts may begin with e.key
+		opts = append(opts, clientv3.WithPrefix())
+	}
+	return append([]clientv3.Op{clientv3.OpDelete(e.key, opts...)}, deletePrefixes(e.also...)...)
+}
+
+// removeRest deletes e's remaining keys when somebody else has deleted its key.
+func (e *entry) removeRest(ctx context.Context) error {
+	rest := e.also
+	if !e.inEtcdLayout() {
+		rest = append(slices.Clip(rest), e.key+"/")
+	} else if len(rest) == 0 || e.session.attached { // all attempts of an attached lease share these keys
+		return nil
+	}
+	_, err := e.commit(ctx, transaction{then: deletePrefixes(rest...)})
+	return err
 }

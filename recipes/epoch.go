@@ -88,7 +88,7 @@ func raiseEpoch(ctx context.Context, kv clientv3.KV, key string) (uint64, error)
 		}
 		epoch := max(old.number+1, uint64(max(time.Now().UnixMicro(), 0)))
 		resp, err := kv.Txn(ctx).
-			If(clientv3.Compare(clientv3.ModRevision(key), "=", old.revision)).
+			If(modifiedAt(key, old.revision)).
 			Then(clientv3.OpPut(key, strconv.FormatUint(epoch, 10))).
 			Commit()
 		if err != nil {
@@ -130,7 +130,7 @@ func (s *Session) readEpoch(ctx context.Context) (err error) {
 func (s *Session) beginEpoch(ctx context.Context) error {
 	unused := clientv3.Compare(clientv3.LeaseValue(commonPrefix).WithPrefix(), "=", clientv3.NoLease)
 	_, err := s.client.Txn(ctx).
-		If(clientv3.Compare(clientv3.CreateRevision(EpochKey), "=", 0), unused).
+		If(absent(EpochKey), unused).
 		Then(clientv3.OpPut(EpochKey, strconv.FormatInt(time.Now().UnixMicro(), 10))).
 		Commit()
 	switch {
@@ -147,7 +147,7 @@ func (s *Session) beginEpoch(ctx context.Context) error {
 // restore another epoch can have the same revision.
 func (e epoch) unchanged() clientv3.Cmp {
 	if e.text == "" {
-		return clientv3.Compare(clientv3.CreateRevision(EpochKey), "=", 0)
+		return absent(EpochKey)
 	}
 	return clientv3.Compare(clientv3.Value(EpochKey), "=", e.text)
 }
@@ -159,4 +159,76 @@ func (s *Session) sameEpoch(found *mvccpb.KeyValue) error {
 	}
 	s.end(ErrEpochChanged)
 	return context.Cause(s.ctx)
+}
+
+// listen watches the epoch. It replaces the watch
+//
+//   - from time to time, to check that the session's stream still answers. A member that is stopped, or whose machine has
+//     failed, breaks no connection, and the client notices it only if it is configured to ping.
+//   - when keepAlive had to open a new stream. All members may have been stopped and a backup restored. The watch that the
+//     client has resumed may then wait for a revision that the restored store reaches much later.
+//
+// The new watch begins before the old one ends, so that the client keeps the stream open.
+func (s *Session) listen() {
+	if s.epoch.denied != nil {
+		return // the session has no key that it surely may watch
+	}
+	end := s.watchEpoch(s.epoch.seen)
+	period := time.NewTicker(min(s.ttl, longestSilence))
+	defer period.Stop()
+	for begun := time.Now(); ; begun = time.Now() {
+		for again := false; !again; {
+			select {
+			case <-s.ctx.Done():
+				return
+			case <-s.reconnected:
+				again = true
+			case <-period.C:
+				again = time.Since(begun) > s.patience()-s.ttl/2 // ticks are not exact
+			}
+		}
+		former := end
+		end = s.watchEpoch(0)
+		former()
+	}
+}
+
+// longestSilence bounds the time between two checks of the stream.
+const longestSilence = time.Minute
+
+// patience returns the time between two checks of the stream. It is shorter while a call waits for events, and while
+// something is held that can be taken away.
+func (s *Session) patience() time.Duration {
+	switch {
+	case s.waiting.Load() > 0:
+		return min(s.ttl, longestSilence)
+	case s.stream.Load().watches.Load() > 1: // one is the epoch's
+		return min(3*s.ttl, longestSilence)
+	}
+	return longestSilence
+}
+
+// watchEpoch ends the session when the epoch changes. It returns once the watch is created or the session has ended;
+// end stops the watch. The first watch starts at the revision at which the epoch was read. Later ones start at the
+// present, with since 0, and read the epoch again.
+func (s *Session) watchEpoch(since int64) (end context.CancelFunc) {
+	ctx, end := context.WithCancel(s.ctx)
+	created, tell := context.WithCancel(ctx)
+	s.spawn(func() {
+		defer tell()
+		for pause := time.Duration(0); sleep(ctx, pause); pause, since = time.Second, 0 {
+			for resp := range s.watch(ctx, EpochKey, clientv3.WithRev(since)) {
+				if resp.Created && !resp.Canceled {
+					tell()
+				}
+				if resp.Created && since == 0 || len(resp.Events) > 0 {
+					if found, err := s.get(ctx, EpochKey); err == nil {
+						_ = s.sameEpoch(found) // a change ends s.ctx
+					}
+				}
+			}
+		}
+	})
+	<-created.Done()
+	return end
 }

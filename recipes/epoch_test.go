@@ -10,8 +10,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
-
-	"github.com/coordd/coordd/recipes/fence"
 )
 
 // ownEpoch returns a part of the store with a separate epoch, because all tests share the store's epoch.
@@ -93,21 +91,6 @@ func TestReadEpochEndsWithItsContext(t *testing.T) {
 	cancel()
 	if _, _, err := ReadEpoch(ctx, f.client); !errors.Is(err, context.Canceled) {
 		t.Errorf("ReadEpoch = %v, want %v", err, context.Canceled)
-	}
-}
-
-// Revisions can go back after a restore. An older token must not pass for a newer one then: their epochs differ.
-func TestTokensOfTwoEpochsDoNotCompare(t *testing.T) {
-	token := func(epoch uint64, revision int64) fence.Token {
-		made, err := fence.New(fence.Fields{Cluster: 1, Epoch: epoch, Mode: fence.Exclusive, Resource: "/coordd/locks/a", Revision: revision})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return made
-	}
-	before, after := token(0, 900), token(1700000000, 31)
-	if order, err := after.Compare(before); !errors.Is(err, fence.ErrIncomparable) {
-		t.Errorf("Compare of tokens of two epochs = %d, %v", order, err)
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // etcd's lock library, its lock service and etcdctl lock queue with the keys <name>/<lease in hexadecimal>. A lock with
@@ -23,11 +25,22 @@ import (
 // readSuffix ends the key of a reader in etcd's layout. Other readers do not wait for it.
 const readSuffix = "-r"
 
-func etcdKey(name string, lease clientv3.LeaseID, attempt string) string {
-	if attempt == leaseAttempt(lease) {
-		return fmt.Sprintf("%s/%x", name, int64(lease))
+// etcdPath returns the path of a name in etcd's layout. It ends in a slash, unlike a path in recipes' own layout.
+func etcdPath(name string) string { return name + "/" }
+
+func (o *object) inEtcdLayout() bool { return strings.HasSuffix(o.path, "/") }
+
+// etcdKey returns the key of an attempt in etcd's layout. In etcd's library all attempts of one lease share a key. Here
+// each attempt has its own. Other programs accept that: they look only at the prefix and the create revision.
+func etcdKey(path string, lease clientv3.LeaseID, attempt string, mode fence.Mode) string {
+	key := fmt.Sprintf("%s%x", path, int64(lease))
+	if attempt != leaseAttempt(lease) {
+		key += "-" + attempt
 	}
-	return fmt.Sprintf("%s/%x-%s", name, int64(lease), attempt)
+	if mode == fence.Shared {
+		key += readSuffix
+	}
+	return key
 }
 
 // leaseAttempt returns the attempt id of a lease that has only one attempt. It begins with 16 zeros, unlike random ids,
@@ -36,31 +49,124 @@ func leaseAttempt(lease clientv3.LeaseID) string {
 	return fmt.Sprintf("%0*x", 2*attemptBytes, int64(lease))
 }
 
+// waiterInEtcdLayout returns an attempt that waits for all older keys below the path, and the attempt's name. An
+// attached session uses etcd's exact key, for the clients that it acts for.
+func (o *object) waiterInEtcdLayout(value string) (w *waiter, attempt string) {
+	s, attempt := o.session, newAttemptID()
+	if s.attached {
+		attempt = leaseAttempt(s.lease)
+	}
+	e := o.newEntry(etcdKey(o.path, s.lease, attempt, fence.Exclusive), value)
+	return &waiter{entry: e, line: prefixLine(o.path), puts: []clientv3.Op{s.put(e.key, value)}}, attempt
+}
+
+func (l *lock) newEtcdWaiter() *waiter {
+	if l.twinPath == "" {
+		w, _ := l.waiterInEtcdLayout(l.reason)
+		w.line = etcdLine{prefix: l.path}
+		return w
+	}
+	w, attempt := l.waiterInEtcdLayout("")
+	w.line = etcdLine{prefix: l.path, own: l.twinPath + queueDir}
+	w.addTwin(l.twinPath+writersDir+attempt, l.holder().String())
+	return w
+}
+
+// addTwin gives w a key in the other layout.
+func (w *waiter) addTwin(key, value string) {
+	w.twin, w.also, w.puts = key, append(w.also, key), append(w.puts, w.session.put(key, value))
+}
+
+// etcdLine is the line of a lock in etcd's queue and, for an entry with a twin, in the queue of recipes too.
+type etcdLine struct{ prefix, own string }
+
 // etcdPage is how many keys of etcd's queue are read first. The same range also has the keys of locks with longer
 // names.
 const etcdPage = 16
 
-// waitsFor reports whether e waits for a key of etcd's queue. It does not wait for a lock with a longer name, as
-// "tree/leaf" for "tree", and a reader does not wait for readers.
-func (e *entry) waitsFor(key string) bool {
-	rest := key[len(e.etcdLine):]
-	reads := strings.HasSuffix(e.line, writersDir)
-	return !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix)) && !e.isOwn(key)
+func (l etcdLine) reads(e *entry) []clientv3.Op {
+	older := max(e.revision-1, 0)
+	return l.page(e, older, older, etcdPage)
 }
 
-// isOwn reports whether the key belongs to e's own attempt, which another process may have begun.
-func (e *entry) isOwn(key string) bool { return e.named && strings.Contains(key, e.attempt()) }
+// page reads the newest keys of etcd's queue up to the create revision from, and the newest key of recipes' queue up to
+// older; 0 means all.
+func (l etcdLine) page(e *entry, from, older, limit int64) []clientv3.Op {
+	ops := []clientv3.Op{clientv3.OpGet(l.prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(limit),
+		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortDescend), clientv3.WithMaxCreateRev(from))}
+	if e.twin != "" {
+		ops = append(ops, clientv3.OpGet(l.own, append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(older))...))
+	}
+	return ops
+}
 
-// inBothLayouts reports whether an entry of recipes' queue was put with a key in etcd's layout.
+// ahead reads further pages if it must. If e is already in the queue, each read confirms that it still is. Otherwise
+// ahead ignores the entries that come after resp: it would not see their keys in etcd's layout.
+func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *place, err error) {
+	read, older := e.read, e.revision-1
+	if e.revision == 0 {
+		read, older = e.session.read, resp.Header.Revision
+	}
+	for from, limit := older, int64(2*etcdPage); ; limit *= 2 {
+		page := resp.Responses[0].GetResponseRange()
+		for _, kv := range page.GetKvs() {
+			if l.waitsFor(string(kv.Key)) && !e.isOwn(kv) {
+				return placeOf(kv, resp), nil
+			}
+		}
+		switch newest := only(resp, 1); {
+		case page.GetMore():
+			from = page.Kvs[len(page.Kvs)-1].CreateRevision // the next key may have the same revision
+		case newest == nil || e.isOwn(newest):
+			return nil, nil
+		case !inBothLayouts(newest):
+			return placeOf(newest, resp), nil
+		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
+			if err := e.session.deleteIf(ctx, createdAt(string(newest.Key), newest.CreateRevision), string(newest.Key)); err != nil {
+				return nil, err
+			}
+		}
+		if resp, err = read(ctx, l.page(e, from, older, limit)...); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// free reads the queues first, because the range of etcd's queue also has the keys of locks with longer names.
+func (l etcdLine) free(ctx context.Context, e *entry) (only []clientv3.Cmp, err error) {
+	resp, err := e.session.read(ctx, l.reads(e)...)
+	if err != nil {
+		return nil, err
+	}
+	ahead, err := l.ahead(ctx, e, resp)
+	if ahead != nil {
+		err = ErrLocked
+	}
+	for _, prefix := range []string{l.own, l.prefix} {
+		if prefix != "" {
+			only = append(only, clientv3.Compare(clientv3.CreateRevision(prefix).WithPrefix(), "<", resp.Header.Revision+1))
+		}
+	}
+	return only, err
+}
+
+// waitsFor reports whether a key of etcd's queue is in the line. A lock does not wait for one with a longer name, as
+// "tree" for "tree/leaf", and a reader does not wait for readers.
+func (l etcdLine) waitsFor(key string) bool {
+	rest, reads := key[len(l.prefix):], strings.HasSuffix(l.own, writersDir)
+	return !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))
+}
+
+// inBothLayouts reports whether kv is an entry of recipes' queue that was put with a key in etcd's layout.
 func inBothLayouts(kv *mvccpb.KeyValue) bool {
 	var h Holder
-	return json.Unmarshal(kv.Value, &h) == nil && h.BothLayouts
+	_, _, _, isEntry := splitKey(string(kv.Key)) // not a key below an entry
+	return isEntry && json.Unmarshal(kv.Value, &h) == nil && h.BothLayouts
 }
 
-// deleteIf deletes an entry of recipes' queue if key has the create revision; 0 means that key does not exist.
-func (s *Session) deleteIf(ctx context.Context, key string, revision int64, entry string) error {
-	still := clientv3.Compare(clientv3.CreateRevision(key), "=", revision)
-	_, err := s.transact(ctx, []clientv3.Cmp{still}, []clientv3.Op{clientv3.OpDelete(entry, clientv3.WithPrefix())}, nil)
+// deleteIf deletes an entry of recipes' queue if a condition holds.
+func (s *Session) deleteIf(ctx context.Context, condition clientv3.Cmp, entry string) error {
+	_, err := s.transact(ctx, []clientv3.Cmp{condition}, deletePrefixes(entry), nil)
 	return err
 }
 
@@ -100,9 +206,9 @@ func twinOf(key string, lease clientv3.LeaseID, h Holder) []clientv3.Op {
 	if !ok || !isLock || err != nil || !h.BothLayouts || lease == clientv3.NoLease {
 		return nil
 	}
-	twin := etcdKey(name, lease, attempt)
+	twin := etcdKey(etcdPath(name), lease, attempt, fence.Exclusive)
 	if attempt == leaseAttempt(lease) {
 		return []clientv3.Op{clientv3.OpDelete(twin)}
 	}
-	return []clientv3.Op{clientv3.OpDelete(twin, clientv3.WithPrefix())} // a reader's key has a suffix
+	return deletePrefixes(twin) // a reader's key has a suffix
 }

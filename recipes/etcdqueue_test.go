@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
@@ -162,6 +163,34 @@ func TestLockBelowAnotherName(t *testing.T) {
 			f.Errorf("TryLock of a held lock with many locks below its name: %v", err)
 		}
 		release()
+	})
+}
+
+// TryLock reads etcd's queue in pages. Another client locks in both layouts between two of them, so the later page has
+// only its key in recipes' queue. That does not mean that its other key was deleted.
+func TestTryLockBetweenPagesLeavesTheHolderAlone(t *testing.T) {
+	onEachStore(t, func(f *fixture) {
+		name := f.ownName()
+		for n := range etcdPage + 1 {
+			f.lock(f.inBoth(f.session, fmt.Sprintf("%s/leaf%d", name, n), false))
+		}
+		var faults faults
+		var holder *Hold
+		m := f.inBoth(openSession(f.T, dial(f.T, f.client.Endpoints()[0], faults.option()), 60), name, false)
+		faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+			err := send(ctx)
+			if len(req.Success) == 2 { // the first page, and not the epoch
+				faults.set(nil)
+				holder = f.lock(f.inBoth(f.session, name, false))
+			}
+			return err
+		})
+		if _, err := m.TryLock(f.Context()); !errors.Is(err, ErrLocked) {
+			f.Fatalf("TryLock of a held lock: %v", err)
+		}
+		if err := holder.Verify(f.Context()); err != nil {
+			f.Errorf("the holder has lost the lock: %v", err)
+		}
 	})
 }
 

@@ -33,7 +33,7 @@ func Break(ctx context.Context, kv clientv3.KV, key string, revision int64, by H
 	if err != nil {
 		return fmt.Errorf("recipes: break %s: %w", key, err)
 	}
-	return evict(ctx, kv, p)
+	return Evict(ctx, kv, p)
 }
 
 // Break takes a place, as from Mutex.Places, away from its holder or waiter, in the name of the session's owner. See the
@@ -71,9 +71,7 @@ func placeAt(ctx context.Context, kv clientv3.KV, key string) (Place, error) {
 // Evict is Break without a word to the holder.
 //
 // Deprecated: use Session.Break, or the function Break without a session.
-func Evict(ctx context.Context, kv clientv3.KV, p Place) error { return evict(ctx, kv, p) }
-
-func evict(ctx context.Context, kv clientv3.KV, p Place) error {
+func Evict(ctx context.Context, kv clientv3.KV, p Place) error {
 	held, err := removePlace(ctx, kv, p, evicted)
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !held {
 		err = ErrKeyDeleted
@@ -100,7 +98,7 @@ func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (hel
 	if ok && p.Lease != clientv3.NoLease { // a late duplicate of the creation must not restore it
 		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, mark, clientv3.WithLease(p.Lease)))
 	}
-	there := clientv3.Compare(clientv3.CreateRevision(p.Key), "=", p.Revision)
+	there := createdAt(p.Key, p.Revision)
 	resp, err := kv.Txn(ctx).If(there).Then(all...).Commit()
 	if errors.Is(err, rpctypes.ErrPermissionDenied) && p.Holder.BothLayouts {
 		// The user may change only this layout and attach nothing to the lease. The holder deletes its other key.
@@ -123,16 +121,12 @@ func splitKey(key string) (path, dir, attempt string, ok bool) {
 
 // deletesOf returns the deletions of a place's key, the keys below it and the keys that end with it: for a lock the key
 // in the other mode, for a queue's item the claim.
-func deletesOf(path, dir, attempt, item string) (ops []clientv3.Op) {
-	keys := []string{path + dir + attempt}
+func deletesOf(path, dir, attempt, item string) []clientv3.Op {
 	switch {
 	case dir == writersDir || dir == readersDir:
-		keys = []string{path + writersDir + attempt, path + readersDir + attempt}
+		return deletePrefixes(path+writersDir+attempt, path+readersDir+attempt)
 	case dir == holdersDir && item != "":
-		keys = append(keys, path+claimsDir+item)
+		return deletePrefixes(path+dir+attempt, path+claimsDir+item)
 	}
-	for _, key := range keys {
-		ops = append(ops, clientv3.OpDelete(key, clientv3.WithPrefix()))
-	}
-	return ops
+	return deletePrefixes(path + dir + attempt)
 }

@@ -1,9 +1,10 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -19,8 +20,8 @@ import (
 type arbiter interface {
 	// reads returns the reads that decide needs, for one snapshot.
 	reads() []clientv3.Op
-	// decide returns what the grant writes, or nil if the request must wait: because too little is free for it, or for one
-	// ahead of it. It may change the next reads and return errReadMore.
+	// decide returns what the grant writes, or ErrLocked if the request must wait: because too little is free for it, or
+	// for one ahead of it. It may change the next reads and return errReadMore.
 	decide(read []*pb.ResponseOp, at turn) (*grant, error)
 	// freed returns the range of keys, without to, in which a change may end the wait.
 	freed() (from, to string)
@@ -30,8 +31,8 @@ type arbiter interface {
 type grant struct {
 	only   []clientv3.Cmp // conditions on which the decision depends
 	puts   []clientv3.Op
-	value  string   // of the holder's key
-	beside []string // further keys of the holder, used by no other attempt
+	value  string // of the holder's key
+	beside string // a further key of the holder, used by no other attempt, or ""
 }
 
 // turn is the place of a request.
@@ -42,33 +43,36 @@ type turn struct {
 
 // petition is a request for a grant.
 type petition struct {
-	arbiter
-	placement
-	value   string // value of the key in the queue
-	about   string
-	delayed bool
+	*placement
+	arbiter arbiter
+	value   string // of the key in the queue
+	about   string // of a candidate: the Holder as JSON. A candidate has no lock delay
 
-	waiting *entry // in the queue
-	holding *entry // among the holders
+	waiting *waiter // in the queue
+	holding *entry  // among the holders
 }
 
 func (p *petition) begin() {
-	attempt, named := p.newAttempt(), p.attempt != ""
-	mark, holder := p.path+abandonedDir+attempt, p.path+holdersDir+attempt
-	p.waiting = p.session.begin(&entry{
-		what: p.what, path: p.path, line: p.path + queueDir, key: p.path + queueDir + attempt, mark: mark, value: p.value, about: p.about,
-		named: named, passes: true,
-		also: []string{holder}, // another client may grant the request while this one gives it up
-	})
-	p.holding = p.session.begin(&entry{
-		what: p.what, path: p.path, key: holder, mark: mark, value: p.value, about: p.about, delayed: p.delayed, named: named, reusable: !named,
-	})
+	attempt := p.newAttempt()
+	p.holding = p.entryIn(holdersDir, attempt, p.value)
+	e := p.entryIn(queueDir, attempt, p.value)
+	e.reusable = false
+	e.also = []string{p.holding.key} // another client may grant the request while this one gives it up
+	p.waiting = &waiter{entry: e, line: prefixLine(p.path + queueDir), only: []clientv3.Cmp{absent(p.holding.key)}, puts: p.puts(e.key, e.value)}
+}
+
+// puts returns the puts of a key without a lock delay.
+func (p *petition) puts(key, value string) []clientv3.Op {
+	if p.about == "" {
+		return []clientv3.Op{p.session.put(key, value)}
+	}
+	return []clientv3.Op{p.session.put(key, value), p.session.put(key+aboutSuffix, p.about)}
 }
 
 // acquire returns when the petition is granted; p.holding is then the grant. After an error, p is abandoned.
 func (p *petition) acquire(ctx context.Context, onlyIfFree bool) (err error) {
 	if err := errors.Join(p.session.epoch.denied, p.session.Valid(), ctx.Err()); err != nil {
-		return fmt.Errorf("recipes: %s %s: %w", p.what, p.path, err)
+		return p.failed(err)
 	}
 	p.begin()
 	ctx, stop := join(ctx, p.session.ctx)
@@ -76,7 +80,7 @@ func (p *petition) acquire(ctx context.Context, onlyIfFree bool) (err error) {
 	if p.attempt != "" { // another process may have got the grant already
 		err = p.findGrant(ctx)
 	}
-	if p.holding.revision == 0 && (err == nil || errors.Is(err, ErrKeyDeleted)) {
+	if !p.granted() && (err == nil || errors.Is(err, ErrKeyDeleted)) {
 		err = p.grantAtOnce(ctx, onlyIfFree)
 	}
 	if errors.Is(err, ErrLocked) && !onlyIfFree {
@@ -88,21 +92,16 @@ func (p *petition) acquire(ctx context.Context, onlyIfFree bool) (err error) {
 	}
 	if err == nil {
 		p.waiting.cancel(ErrUnlocked)
-		p.waiting.waits = false
 		p.holding.unanswered += p.waiting.unanswered // a late request must not restore the place in the queue
-		p.holding.beginWatch(p.holding.revision)
+		p.holding.watchOwn(p.holding.revision, ownWatchPause)
 		err = errors.Join(p.session.Valid(), ctx.Err())
 	}
 	if err != nil {
-		p.abandon()
-		return fmt.Errorf("recipes: %s %s: %w", p.what, p.path, err)
+		p.waiting.giveUp() // first: after this, no other client can grant the request
+		p.holding.abandon()
+		return p.failed(err)
 	}
 	return nil
-}
-
-func (p *petition) abandon() {
-	p.waiting.abandon() // first: after this, no other client can grant the request
-	p.holding.abandon()
 }
 
 // maxLosses is how many races for a grant a caller may lose before it enters the queue. Racing callers delay each
@@ -112,86 +111,82 @@ const maxLosses = 3
 // grantAtOnce gets the grant if the queue is empty and enough is free. Otherwise it returns ErrLocked. A caller that
 // may wait also gets ErrLocked after maxLosses.
 func (p *petition) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
-	nobody := clientv3.Compare(clientv3.CreateRevision(p.path+queueDir).WithPrefix(), "=", 0)
+	nobody := absent(p.path + queueDir).WithPrefix()
 	var read []*pb.ResponseOp
-	for losses := 0; ; {
-		if read == nil {
-			resp, err := p.session.transact(ctx, []clientv3.Cmp{nobody}, p.reads(), nil)
-			if err != nil {
-				return err
-			}
-			if !resp.Succeeded {
-				return ErrLocked
+	for losses := 0; onlyIfFree || losses < maxLosses; {
+		if read == nil || onlyIfFree { // only this read tells whether others wait
+			resp, err := p.session.transact(ctx, []clientv3.Cmp{nobody}, p.arbiter.reads(), nil)
+			if err != nil || !resp.Succeeded {
+				return cmp.Or(err, ErrLocked)
 			}
 			read = resp.Responses
 		}
-		granted, err := p.try(ctx, read, turn{}, nobody)
-		if granted || err != nil && !errors.Is(err, errReadMore) {
-			return err
-		}
+		g, err := p.arbiter.decide(read, turn{})
 		if err == nil {
 			losses++
+			read, err = p.write(ctx, g, nobody)
 		}
-		if losses == maxLosses && !onlyIfFree {
-			return ErrLocked
-		}
-		if read = p.holding.found; onlyIfFree || err != nil {
-			read = nil // read again: for onlyIfFree, whether others wait; for errReadMore, more keys
+		switch {
+		case errors.Is(err, errReadMore):
+			read = nil
+		case err != nil || p.granted():
+			return err
 		}
 	}
+	return ErrLocked
 }
 
-// try decides by what was read and writes the grant. It reports false if something has changed since the read. The
-// error is ErrLocked if the petition must wait, or errReadMore.
-func (p *petition) try(ctx context.Context, read []*pb.ResponseOp, at turn, only clientv3.Cmp, ops ...clientv3.Op) (granted bool, err error) {
-	g, err := p.decide(read, at)
+func (p *petition) granted() bool { return p.holding.revision != 0 }
+
+// write writes a grant. If something has changed since the decision, p is not granted, and read has new answers to the
+// arbiter's reads.
+func (p *petition) write(ctx context.Context, g *grant, only clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
+	h, puts := p.holding, p.session.putDelayed
+	if p.about != "" {
+		puts = p.puts
+	}
+	if h.value = g.value; h.unanswered == 0 { // else an unanswered try may have put the former keys
+		h.also = nil
+	}
+	t := transaction{only: append(g.only, only), then: slices.Concat(g.puts, ops, puts(h.key, h.value)), otherwise: p.arbiter.reads()}
+	if g.beside != "" {
+		h.alsoRemove(g.beside)
+		t.then = append(t.then, puts(g.beside, h.value)...)
+	}
+	last, err := h.create(ctx, t, h.commit)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	if g == nil {
-		return false, ErrLocked
-	}
-	return p.write(ctx, g, only, ops...)
+	return last.Responses, nil
 }
 
-// write writes a grant. It reports false if something has changed since the decision.
-func (p *petition) write(ctx context.Context, g *grant, only clientv3.Cmp, ops ...clientv3.Op) (granted bool, err error) {
-	p.holding.value, p.holding.beside = g.value, g.beside
-	if p.holding.unanswered == 0 {
-		p.holding.also = nil
+// alsoRemove adds a key that is removed with e. Call it only before other goroutines use e.
+func (e *entry) alsoRemove(key string) {
+	if !slices.Contains(e.also, key) {
+		e.also = append(e.also, key)
 	}
-	for _, key := range g.beside { // an unanswered try may have put these keys
-		p.holding.alsoRemove(key)
-	}
-	p.holding.instead = p.reads()
-	_, err = p.holding.create(ctx, append(g.only, only), append(g.puts, ops...)...)
-	return p.holding.revision != 0, err
 }
 
-// leave returns the deletion of the place in the queue, for the grant of a waiter.
-func (p *petition) leave() clientv3.Op {
-	return clientv3.OpDelete(p.waiting.key, clientv3.WithPrefix())
+// writeAsWaiter writes the grant of a request that is in the queue, and deletes its place there.
+func (p *petition) writeAsWaiter(ctx context.Context, g *grant) error {
+	_, err := p.write(ctx, g, p.waiting.guard(), clientv3.OpDelete(p.waiting.key, clientv3.WithPrefix()))
+	return err
 }
 
 // enqueue enters the queue and waits there until p is granted. The error is ErrKeyDeleted if the key has left the queue
 // otherwise.
 func (p *petition) enqueue(ctx context.Context) error {
-	ungranted := clientv3.Compare(clientv3.CreateRevision(p.holding.key), "=", 0)
-	created, err := p.waiting.create(ctx, []clientv3.Cmp{ungranted}, p.waiting.getAhead(0, 1)...)
+	ahead, err := p.waiting.enqueue(ctx, false, p.waiting.commit)
 	if err != nil {
 		return err
 	}
-	if p.waiting.revision == 0 {
-		return p.waiting.lost()
-	}
-	p.waiting.notifyWaiting(true)
+	p.waiting.notifyWaiting()
 	inQueue, stop := join(ctx, p.waiting.ctx)
 	defer stop()
-	ahead, err := p.waiting.aheadAtEntry(inQueue, created)
-	if err == nil && ahead != nil {
+	if ahead != nil {
 		err = p.awaitFirst(inQueue, ctx, ahead)
 	}
-	if err != nil || p.holding.revision != 0 {
+	if err != nil || p.granted() {
 		return err
 	}
 	return p.grantAsFirst(inQueue, ctx)
@@ -211,70 +206,59 @@ func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *place) error 
 	err := p.waiting.wait(ctx, ahead)
 	stop()
 	<-ended
-	if p.holding.revision != 0 {
+	if p.granted() {
 		return nil
 	}
 	return err
 }
 
-// grantAsFirst waits, as the first in the queue, until the request can be granted. The watch starts at the present and
-// a read follows it, as in awaitGone. A grant deletes the place in the queue, which ends ctx, so the requests that
-// grant use callCtx.
+// grantAsFirst waits, as the first in the queue, until the request is granted. A grant deletes the place in the queue,
+// which ends ctx, so the requests that grant use callCtx.
 func (p *petition) grantAsFirst(ctx, callCtx context.Context) error {
-	p.waiting.beginWatch(p.waiting.revision)
-	for {
-		if err := p.review(ctx, callCtx); !errors.Is(err, ErrLocked) {
-			return err
-		}
-		from, to := p.freed()
-		for resp := range p.session.watchFor(ctx, from, clientv3.WithRange(to)) {
-			if !resp.Created && len(resp.Events) == 0 {
-				continue
-			}
-			if err := p.review(ctx, callCtx); !errors.Is(err, ErrLocked) {
-				return err
-			}
-		}
-		if !sleep(ctx, rewatchPause) {
-			return p.session.explain(context.Cause(ctx))
-		}
+	p.waiting.watchOwn(p.waiting.revision, ownWatchPause)
+	look := func() (revision int64, done bool, err error) {
+		revision, err = p.review(ctx, callCtx)
+		return revision, p.granted(), err
 	}
+	if _, done, err := look(); done || err != nil {
+		return err
+	}
+	from, to := p.arbiter.freed()
+	return p.session.follow(ctx, from, look, nil, clientv3.WithRange(to))
 }
 
-// review reads the store and writes the grant if enough is free.
-func (p *petition) review(ctx, callCtx context.Context) error {
-	for {
-		read, err := p.waiting.read(ctx, p.reads()...)
-		if err != nil {
-			return err
+// review reads the store and writes the grant if enough is free. Otherwise it returns the revision that it read.
+func (p *petition) review(ctx, callCtx context.Context) (revision int64, err error) {
+	for !p.granted() && (err == nil || errors.Is(err, errReadMore)) {
+		var read *clientv3.TxnResponse
+		var g *grant
+		if read, err = p.waiting.read(ctx, p.arbiter.reads()...); err != nil {
+			return 0, err
 		}
-		granted, err := p.try(callCtx, read.Responses, turn{revision: p.waiting.revision}, p.waiting.guard(), p.leave())
-		if granted || err != nil && !errors.Is(err, errReadMore) {
-			return err
+		if g, err = p.arbiter.decide(read.Responses, turn{revision: p.waiting.revision}); errors.Is(err, ErrLocked) {
+			return read.Header.Revision, nil
+		}
+		if err == nil {
+			err = p.writeAsWaiter(callCtx, g)
 		}
 	}
+	return 0, err
 }
 
 // findGrant looks for the holder's key, which must have the session's lease and epoch. Without the key, the error is
 // ErrKeyDeleted.
 func (p *petition) findGrant(ctx context.Context) error {
 	h := p.holding
-	resp, err := p.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(h.key), clientv3.OpGet(EpochKey)}, nil)
+	resp, err := p.session.read(ctx, h.onlyIfNew(transaction{}).otherwise...)
 	if err != nil {
 		return err
 	}
-	if err := p.session.sameEpoch(only(resp, 1)); err != nil {
-		return err
-	}
-	found := only(resp, 0)
-	switch {
-	case found == nil:
-		return h.lost()
-	case found.Lease != int64(p.session.lease):
-		h.unanswered, p.waiting.unanswered = 0, 0 // do not remove the other session's keys
-		return ErrAttemptTaken
-	}
-	h.revision, h.value, h.cluster = found.CreateRevision, string(found.Value), resp.Header.ClusterId
 	h.answer.Store(resp.Header)
-	return nil
+	switch err = h.recognise(resp.Responses); {
+	case errors.Is(err, ErrAttemptTaken):
+		p.waiting.unanswered = 0 // do not remove the other session's keys
+	case err == nil && !p.granted():
+		return h.lost()
+	}
+	return err
 }

@@ -81,28 +81,31 @@ type Hold struct {
 	mode    fence.Mode
 	granted int64 // revision of the grant
 	slots   slots // of a semaphore
+	lock    *lock // of a hold that Lock or RLock has returned
 	header  *pb.ResponseHeader
 	remove  removal // called by Unlock, by default entry.remove
 
-	release  sync.Mutex // held during Unlock; guards the next two fields
+	release  sync.Mutex // held during Unlock; guards the rest
 	released bool       // the store has confirmed Unlock, with result
 	result   error
+	removing bool // the session continues the removal in the background
 }
 
-func newHold(e *entry, mode fence.Mode, granted int64) *Hold {
+// newHold returns the hold of an entry that has become the owner. warning is for Notify.
+func newHold(e *entry, mode fence.Mode, granted int64, warning error) *Hold {
 	h := &Hold{ownership: ownership{entry: e}, mode: mode, granted: granted, header: e.answer.Load(), remove: e.remove}
 	h.token = h.slotToken("")
-	h.notify()
+	e.notifyHolding(warning)
 	return h
 }
 
 // newSlotHold returns the hold of a semaphore, with the slots in e's value. Its token is the token of its lowest slot.
-func newSlotHold(e *entry) (*Hold, error) {
+func newSlotHold(e *entry, warning error) (*Hold, error) {
 	taken, err := slotsOf(e.value)
 	if err != nil {
 		return nil, fmt.Errorf("holder %s: %w", e.key, err)
 	}
-	h := newHold(e, fence.Exclusive, e.revision)
+	h := newHold(e, fence.Exclusive, e.revision, warning)
 	h.slots = taken
 	h.token = h.slotToken(strconv.FormatInt(taken[0].first, 10))
 	return h, nil
@@ -129,7 +132,7 @@ func (h *Hold) Tokens() iter.Seq[fence.Token] {
 func (h *Hold) slotToken(slot string) fence.Token {
 	e := h.entry
 	token, err := fence.New(fence.Fields{
-		Cluster: e.cluster, Epoch: e.session.epoch.number, Mode: h.mode, Resource: e.path,
+		Cluster: h.header.GetClusterId(), Epoch: e.session.epoch.number, Mode: h.mode, Resource: e.path,
 		Revision: h.granted, Slot: slot, Key: strings.TrimPrefix(e.key[len(e.path):], "/"),
 	})
 	if err != nil {
@@ -162,8 +165,8 @@ func (h *Hold) end() error {
 func (h *Hold) Unlock(ctx context.Context) error {
 	e := h.entry
 	e.cancel(ErrUnlocked)
-	if e.session.shared != nil {
-		e.session.shared.forget(e)
+	if e.watch != nil {
+		e.watch.Stop() // most holds end before their watch begins, and then no goroutine wakes up for them
 	}
 	h.release.Lock()
 	defer h.release.Unlock()
@@ -181,7 +184,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	case errors.Is(err, ErrLost):
 		h.released, h.result = true, err
 	case err != nil:
-		e.removeLater(h.remove)
+		h.removeLater()
 		return fmt.Errorf("recipes: unlock %s is not confirmed: %w", e.path, err)
 	case held:
 		h.released = true
@@ -189,7 +192,14 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		h.released, h.result = true, e.lost()
 	}
 	if e.mayReturn() {
-		e.removeLater(h.remove)
+		h.removeLater()
 	}
 	return h.result
+}
+
+// removeLater continues the removal in the background. An attached session leaves that to its caller.
+func (h *Hold) removeLater() {
+	if e := h.entry; !e.session.attached && !h.removing {
+		h.removing = e.session.spawn(func() { e.keepRemoving(h.remove, func() {}) })
+	}
 }

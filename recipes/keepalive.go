@@ -19,21 +19,16 @@ import (
 // keepAlive renews the lease every third of its TTL, and sooner after a failure, until the session ends. It begins at
 // once, so that the stream shows from the start when the session loses its connection to the store.
 func (s *Session) keepAlive() {
-	for wait := time.Duration(0); sleep(s.ctx, min(wait, s.remaining())); {
-		if s.expireIfDue() {
-			return
-		}
+	for wait := time.Duration(0); sleep(s.ctx, min(wait, s.remaining())) && s.Valid() == nil; {
 		sent := s.now()
 		ttlSeconds, err := s.renew() // sent is before the first of its requests
 		switch {
 		case errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && ttlSeconds <= 0:
 			s.end(ErrLeaseGone)
-			return
 		case err != nil:
 			wait = min(s.ttl/20, time.Second)
-		case !s.extend(sent, ttlSeconds):
-			return
 		default:
+			s.extend(sent, ttlSeconds)
 			wait = time.Duration(ttlSeconds) * time.Second / 3
 		}
 	}
@@ -136,28 +131,17 @@ func (s *Session) remaining() time.Duration {
 	return max(0, time.Duration(s.deadline.Load())-s.now())
 }
 
-// extend moves the deadline and reports whether the session lives. It ends a session that was invalid even for a
-// moment, because a caller may have acted on that.
-func (s *Session) extend(sent time.Duration, ttlSeconds int64) bool {
+// extend moves the deadline. It ends a session that was invalid even for a moment, because a caller may have acted on that.
+func (s *Session) extend(sent time.Duration, ttlSeconds int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.expireLocked() {
-		return false
-	}
+	s.expireIfDue()
 	s.deadline.Store(int64(s.validUntil(sent, ttlSeconds)))
-	return true
 }
 
-// expireIfDue ends the session if its validity has run out, and reports whether it has ended.
-func (s *Session) expireIfDue() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.expireLocked()
-}
-
-func (s *Session) expireLocked() bool {
-	if !s.ended && s.remaining() == 0 {
-		s.endLocked(ErrSessionExpired)
+// expireIfDue ends the session if its validity has run out. s.mu is held.
+func (s *Session) expireIfDue() {
+	if s.remaining() == 0 {
+		s.end(ErrSessionExpired)
 	}
-	return s.ended
 }

@@ -37,7 +37,7 @@ type Latch struct{ object }
 // NewLatch returns the latch with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewLatch(s *Session, name string, o *LatchOptions) *Latch {
 	options := withDefaults(o)
-	return &Latch{newObject(s, "latch", options.Prefix, name, options.Validate())}
+	return &Latch{newObject(s, "latch", options.Prefix, name, "", options.Validate())}
 }
 
 func (l *Latch) cell() cell { return cell{l.session, l.path + "/count"} }
@@ -74,7 +74,7 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 			return err
 		}
 		resp, err := l.session.transact(ctx,
-			[]clientv3.Cmp{unchanged(now.count), clientv3.Compare(clientv3.CreateRevision(key), "=", 0)},
+			[]clientv3.Cmp{unchanged(now.count), absent(key)},
 			[]clientv3.Op{clientv3.OpPut(key, "")}, []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())})
 		if err == nil && !resp.Succeeded && only(resp, 0) == nil {
 			return ErrNoLatch // the latch was deleted, with all that earlier tries counted
@@ -99,7 +99,12 @@ func (l *Latch) Count(ctx context.Context) (remaining int, err error) {
 // not seen the latch open. Wait writes nothing and receives one event for each operation.
 func (l *Latch) Wait(ctx context.Context) error {
 	return l.do(ctx, "wait for", func(ctx context.Context) error {
-		return l.session.follow(ctx, l.path+"/", &latchView{latch: l}, clientv3.WithPrefix())
+		var now latchState
+		look := func() (revision int64, open bool, err error) {
+			now, err = l.look(ctx)
+			return now.revision, now.remaining == 0, err
+		}
+		return l.session.follow(ctx, l.path+"/", look, now.take, clientv3.WithPrefix())
 	})
 }
 
@@ -143,28 +148,18 @@ func (l *Latch) look(ctx context.Context, along ...clientv3.Op) (now latchState,
 	return now, nil
 }
 
-type latchView struct {
-	latch     *Latch
-	remaining int
-}
-
-func (v *latchView) look(ctx context.Context) (revision int64, open bool, err error) {
-	now, err := v.latch.look(ctx)
-	v.remaining = now.remaining
-	return now.revision, now.remaining == 0, err
-}
-
-func (v *latchView) take(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
+// take applies changes to the state.
+func (now *latchState) take(changes []*clientv3.Event) (open bool, err error) {
 	for _, ev := range changes {
 		switch {
-		case string(ev.Kv.Key) == v.latch.cell().key:
+		case string(ev.Kv.Key) == string(now.count.Key):
 			return false, ErrNoLatch // a count never changes: the latch was deleted
 		case ev.IsCreate():
-			v.remaining--
+			now.remaining--
 		case ev.Type == clientv3.EventTypeDelete:
-			v.remaining++
+			now.remaining++
 		}
-		if v.remaining <= 0 {
+		if now.remaining <= 0 {
 			return true, nil
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,7 +24,7 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 	slices.SortFunc(sorted, func(a, b *Mutex) int {
 		// Another store can have the same path. Namespaces of one cluster have different epochs.
 		x, y := a.session.epoch, b.session.epoch
-		return cmp.Or(cmp.Compare(a.path, b.path), cmp.Compare(x.cluster, y.cluster), cmp.Compare(x.text, y.text))
+		return cmp.Or(cmp.Compare(strings.TrimSuffix(a.path, "/"), strings.TrimSuffix(b.path, "/")), cmp.Compare(x.cluster, y.cluster), cmp.Compare(x.text, y.text))
 	})
 	for i, m := range sorted {
 		if slices.ContainsFunc(sorted[:i], func(other *Mutex) bool { return m.isSame(ctx, other) }) {
@@ -52,7 +53,7 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 // ID, but not the same leases. If the answer is wrong, as for namespaces, the second Lock finds out.
 func (m *Mutex) isSame(ctx context.Context, other *Mutex) bool {
 	s, o := m.session, other.session
-	common := slices.ContainsFunc(m.queues(), func(queue string) bool { return slices.Contains(other.queues(), queue) })
+	common := m.sharesQueue(&other.lock)
 	if !common || s == o || s.translated || o.translated {
 		return common && s == o
 	}

@@ -1,6 +1,11 @@
 package recipes
 
-import "errors"
+import (
+	"context"
+	"errors"
+
+	"github.com/coordd/coordd/recipes/fence"
+)
 
 // DefaultLockPrefix is the default of MutexOptions.Prefix.
 const DefaultLockPrefix = "/coordd/locks"
@@ -17,17 +22,12 @@ type MutexOptions struct {
 	// process: see ResumeSession. After it was given up, the name cannot be used again: the error is ErrKeyDeleted. One
 	// name is one acquisition, so two concurrent Locks with the same name do not exclude each other.
 	Attempt string
-	// EtcdLayout puts the lock's keys where etcd's lock library, its lock service and etcdctl lock put them,
+	// EtcdLayout puts the lock's key where etcd's lock library, its lock service and etcdctl lock put theirs,
 	// <name>/<lease>, so that all of them exclude each other. The name is then the whole path, without prefix or
 	// escaping. The lock "jobs" does not wait for the holder of "jobs/nightly", but etcd's library does. The reason is
 	// the key's value.
 	EtcdLayout bool
-	// BothLayouts makes the lock exclude all that use the name in either layout: other Mutexes of this name without
-	// options, and etcdctl lock, etcd's lock library and its lock service. One transaction puts a key in each layout.
-	// EtcdLayout selects the layout of the hold's Key and Token. The user needs permission for both layouts. With
-	// EtcdLayout, a name that is invalid in recipes' own layout is locked in etcd's layout only, because nobody can
-	// lock it in the other. A hold keeps its mode, so Downgrade and TryUpgrade fail. A lock delay keeps out only those
-	// who lock in recipes' own layout.
+	// BothLayouts puts a second key in the other layout, so that the lock excludes all that use its name in either.
 	BothLayouts bool
 }
 
@@ -57,3 +57,113 @@ type Mutex struct{ lock }
 // NewMutex returns the lock with this name; nil options mean defaults. A name is 1 to MaxNameBytes arbitrary bytes; in
 // etcd's layout every name is valid. The first call on the lock returns the error of an invalid name or option.
 func NewMutex(s *Session, name string, o *MutexOptions) *Mutex { return &Mutex{newLock(s, name, o)} }
+
+// lock is the common part of Mutex and RWMutex. Both are one queue below a name, with separate directories for writers
+// and readers: a writer waits for every earlier entry, a reader only for earlier writers. A writer of an RWMutex also
+// has a key among the readers, so that it keeps its place when it stops writing and continues to read.
+type lock struct {
+	placement
+	hasReaders bool   // of an RWMutex
+	twinPath   string // path of the lock in the other layout, "" if it is in one alone
+}
+
+func newLock(s *Session, name string, o *MutexOptions) lock {
+	options := withDefaults(o)
+	l := lock{placement: placement{newObject(s, "lock", options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	twinPath := etcdPath(name)
+	if options.EtcdLayout {
+		l.path, l.err = etcdPath(name), options.Validate()
+		twinPath, _ = pathOf(DefaultLockPrefix, name) // if the name is invalid there, nobody can lock it there
+	}
+	if options.BothLayouts {
+		l.twinPath = twinPath
+	}
+	return l
+}
+
+// sharesQueue reports whether two locks of one store would exclude each other.
+func (l *lock) sharesQueue(other *lock) bool {
+	return l.path != "" && (l.path == other.path || l.path == other.twinPath) || l.twinPath != "" && l.twinPath == other.path
+}
+
+// Lock waits for the lock, of an RWMutex for writing, until ctx ends. Without contention it takes one commit. It retries
+// transient failures and survives the loss of members and leaders for as long as the session does. When ctx ends, Lock
+// leaves the queue: at once if the store answers, else as soon as it does. The error is a *LostError when the session
+// ended or somebody deleted the key in the queue.
+func (l *lock) Lock(ctx context.Context) (*Hold, error) {
+	return l.acquire(ctx, fence.Exclusive, false)
+}
+
+// TryLock takes the lock if nobody holds it or waits for it. Otherwise it returns ErrLocked and writes nothing.
+func (l *lock) TryLock(ctx context.Context) (*Hold, error) {
+	return l.acquire(ctx, fence.Exclusive, true)
+}
+
+// Do runs f while it holds the lock. The context of f ends with ctx and when ownership ends. Do releases the lock after
+// f has returned, never before, even if ownership was lost meanwhile. The error joins the error of f with the loss of
+// ownership or an unconfirmed release. A nil error from f does not prove that f held the lock to its end: check Do's
+// error.
+func (l *lock) Do(ctx context.Context, f func(context.Context, fence.Token) error) error {
+	return do(ctx, l.Lock, passToken(f))
+}
+
+// WithHold runs f as Do does and passes it the hold, for Hold.Guard. The context of f carries the token, which
+// fencehttp and fencegrpc send.
+func (l *lock) WithHold(ctx context.Context, f func(context.Context, *Hold) error) error {
+	return do(ctx, l.Lock, carryToken(f))
+}
+
+func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*Hold, error) {
+	err := l.err
+	if err == nil && !l.inEtcdLayout() {
+		err = l.session.epoch.denied
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = errors.Join(l.session.Valid(), ctx.Err())
+	if err == nil && !onlyIfFree {
+		err = l.checkNested(ctx, mode)
+	}
+	if err != nil {
+		return nil, l.failed(err)
+	}
+	w := l.newWaiter(mode)
+	if err := w.acquire(ctx, onlyIfFree); err != nil {
+		return nil, err
+	}
+	hold := newHold(w.entry, mode, w.revision, nil)
+	hold.lock = l
+	return hold, nil
+}
+
+// newWaiter names the keys of an attempt, and its line.
+func (l *lock) newWaiter(mode fence.Mode) *waiter {
+	if l.inEtcdLayout() {
+		return l.newEtcdWaiter()
+	}
+	dir, otherDir, lineDir := writersDir, readersDir, queueDir
+	if mode == fence.Shared {
+		dir, otherDir, lineDir = readersDir, writersDir, writersDir
+	}
+	attempt := l.newAttempt()
+	e := l.entryIn(dir, attempt, l.holder().String())
+	w := &waiter{entry: e, line: prefixLine(l.path + lineDir), puts: l.session.putDelayed(e.key, e.value)}
+	if l.hasReaders {
+		e.also = []string{l.path + otherDir + attempt}
+	}
+	if l.hasReaders && mode == fence.Exclusive {
+		w.puts = append(w.puts, l.session.putDelayed(e.also[0], e.value)...)
+	}
+	if l.twinPath != "" {
+		w.line = etcdLine{prefix: l.twinPath, own: l.path + lineDir}
+		w.addTwin(etcdKey(l.twinPath, l.session.lease, attempt, mode), "")
+	}
+	return w
+}
+
+func (l *lock) holder() Holder {
+	h := l.session.holder(l.reason)
+	h.BothLayouts = l.twinPath != ""
+	return h
+}

@@ -1,12 +1,16 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -28,18 +32,26 @@ const (
 	abandonedDir = "/x/"
 )
 
+// Suffixes of the keys below an entry's key.
+const (
+	delaySuffix = "/d" // attached to the lease of the lock delay
+	aboutSuffix = "/m"
+	askSuffix   = "/a" // a request to the owner to release
+)
+
 // object is the common part of all recipes: something with a name.
 type object struct {
 	session *Session
 	what    string // kind, for error messages
 	path    string
+	reason  string
 	err     error // invalid name or options; every call returns it
 }
 
 // newObject returns an object. invalid is the error of its options.
-func newObject(s *Session, what, prefix, name string, invalid error) object {
+func newObject(s *Session, what, prefix, name, reason string, invalid error) object {
 	path, err := pathOf(prefix, name)
-	return object{session: s, what: what, path: path, err: errors.Join(invalid, err)}
+	return object{session: s, what: what, path: path, reason: reason, err: errors.Join(invalid, err)}
 }
 
 // do performs one call, which ends with the session at the latest.
@@ -50,26 +62,31 @@ func (o *object) do(ctx context.Context, verb string, call func(context.Context)
 	return o.session.perform(ctx, verb+" "+o.what+" "+o.path, call)
 }
 
+// failed adds the object to an error.
+func (o *object) failed(err error) error {
+	return fmt.Errorf("recipes: %s %s: %w", o.what, o.path, err)
+}
+
+// lost returns the error for a key of the session that is gone: why the session has ended, if it has.
+func (o *object) lost() error { return cmp.Or(o.session.checkLease(), o.keyDeleted()) }
+
+func (o *object) keyDeleted() error {
+	return &LostError{What: o.what + " " + o.path, Err: ErrKeyDeleted}
+}
+
 // placement is an object with holders and waiters: a lock, a semaphore, an election or a queue.
 type placement struct {
 	object
-	// resource is the path of the entries: path, and in etcd's layout path with a slash at the end.
-	resource string
-	reason   string
-	attempt  string // "" makes a new one for each acquisition
-}
-
-func newPlacement(o object, reason, attempt string) placement {
-	return placement{object: o, resource: o.path, reason: reason, attempt: attempt}
+	attempt string // "" makes a new one for each acquisition
 }
 
 // Resource is the name that fencing tokens have for this resource: pass it to fence.NewGuard and similar functions. It
 // is "" if the name is invalid.
 func (p placement) Resource() string {
-	if p.resource == "" {
+	if p.path == "" {
 		return ""
 	}
-	token, err := fence.New(fence.Fields{Mode: fence.Exclusive, Revision: 1, Resource: p.resource})
+	token, err := fence.New(fence.Fields{Mode: fence.Exclusive, Revision: 1, Resource: p.path})
 	if err != nil {
 		panic("recipes: no token has the resource: " + err.Error())
 	}
@@ -112,11 +129,37 @@ func withDefaults[O any, P interface {
 }
 
 // newAttempt returns the attempt of the options, or else a name that no other attempt has.
-func (p placement) newAttempt() string {
+//
+// A session uses the name of an attempt again that ended without doubt. etcd keeps every key that ever existed until the
+// next compaction, and a read of a queue passes all of them. So with a new name for each attempt, a lock would become
+// slower each time. That is safe: nothing with the name is on its way any more, except for requests that compare the
+// create revision.
+func (p *placement) newAttempt() string {
 	if p.attempt != "" {
 		return p.attempt
 	}
-	return p.session.names.take()
+	if name, ok := p.session.names.Get().(*string); ok {
+		return *name
+	}
+	return newAttemptID()
+}
+
+// entryIn returns the entry of an attempt from newAttempt in a directory.
+func (p *placement) entryIn(dir, attempt, value string) *entry {
+	e := p.newEntry(p.path+dir+attempt, value)
+	e.named, e.reusable = p.attempt != "", p.attempt == ""
+	return e
+}
+
+const attemptBytes = 16
+
+// newAttemptID returns a unique name. It begins with the time in milliseconds, so the keys of a queue are roughly in
+// the order of their creation, and a store finds the previous key faster. Nothing depends on it.
+func newAttemptID() string {
+	id := make([]byte, attemptBytes)
+	binary.BigEndian.PutUint64(id, uint64(time.Now().UnixMilli())<<16)
+	rand.Read(id[6:]) // never fails
+	return hex.EncodeToString(id)
 }
 
 func isAttemptID(s string) bool {

@@ -21,45 +21,36 @@ type Event struct {
 	Err error
 }
 
-func (e *entry) event(state State) Event {
-	name := strings.TrimSuffix(e.path, "/") // in etcd's layout
-	if e.mark != "" {
-		name = nameOf(e.path[strings.LastIndexByte(e.path, '/')+1:])
-	}
-	return Event{State: state, Kind: e.what, Name: name, What: e.what + " " + e.path}
-}
-
-// notifyWaiting reports that an acquisition begins to wait, or gives up.
-func (e *entry) notifyWaiting(waits bool) {
-	notify := e.session.options.Notify
-	if notify == nil || e.waits == waits {
-		return
-	}
-	e.waits = waits
-	event := e.event(Waiting)
-	if !waits {
-		event.State, event.After = Released, e.session.now()-e.begun
-	}
-	notify(event)
-}
-
-// notify reports that the hold begins and, later, how it ended.
-func (h *Hold) notify() {
-	e := h.entry
+// notify tells SessionOptions.Notify a state of e.
+func (e *entry) notify(state State, after time.Duration, err error) {
 	notify := e.session.options.Notify
 	if notify == nil {
 		return
 	}
-	since, begins := e.session.now(), e.event(Holding)
-	begins.After, begins.Err = since-e.begun, e.warning
-	notify(begins)
-	e.waits = false
+	name := strings.TrimSuffix(e.path, "/")
+	if !e.inEtcdLayout() {
+		name = nameOf(e.path[strings.LastIndexByte(e.path, '/')+1:])
+	}
+	notify(Event{State: state, Kind: e.what, Name: name, What: e.what + " " + e.path, After: after, Err: err})
+}
+
+func (w *waiter) notifyWaiting() {
+	w.waits = true
+	w.notify(Waiting, 0, nil)
+}
+
+// notifyHolding reports that e has become the owner and, later, how that ended.
+func (e *entry) notifyHolding(warning error) {
+	if e.session.options.Notify == nil {
+		return
+	}
+	since := e.session.now()
+	e.notify(Holding, since-e.begun, warning)
 	context.AfterFunc(e.ctx, func() {
-		end := e.event(Released)
-		end.After = e.session.now() - since
 		if why := context.Cause(e.ctx); errors.Is(why, ErrLost) && !errors.Is(why, ErrSessionClosed) {
-			end.State, end.Err = Lost, why
+			e.notify(Lost, e.session.now()-since, why)
+		} else {
+			e.notify(Released, e.session.now()-since, nil)
 		}
-		notify(end)
 	})
 }

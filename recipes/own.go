@@ -16,94 +16,105 @@ const shortPast = 1000
 // most this time.
 const ownWatchPause = 5 * time.Millisecond
 
-// longestUnwatched is the same limit for waiters in a long line.
-const longestUnwatched = 5 * time.Second
-
-// watchBeside is for a waiter that watches only p. In a long line, a second watch for each waiter would double the cost
-// of waiting. So the longer the line, the later the watch of e's own key begins. The waiter sees the loss of its place
-// at the latest when p is gone. done cancels a watch that has not begun.
-func (e *entry) watchBeside(p place) (done func()) {
-	if p.line <= shortLine {
-		e.beginWatch(e.revision)
-		return func() {}
+// watchOwn watches the entry's own keys after a pause, unless they are watched already. It ends e.ctx when somebody
+// deletes one. At the revision known, the entry existed and nobody had asked for its release; 0 means unknown.
+func (e *entry) watchOwn(known int64, pause time.Duration) {
+	if e.watch != nil && !e.watch.Stop() {
+		return
 	}
-	late := time.AfterFunc(min(time.Duration(p.line)*ownWatchPause, longestUnwatched), func() { e.beginWatch(0) })
-	return func() { late.Stop() }
-}
-
-// beginWatch starts to watch the entry's own keys. At the revision known, the entry existed and nobody had asked for
-// its release; 0 means unknown.
-func (e *entry) beginWatch(known int64) {
-	e.watched.Do(func() {
-		if e.canShare() {
-			e.session.shared.add(e, known, ownWatchPause)
-			return
-		}
-		e.session.spawn(func() { e.watchOwn(e.key, known) })
+	e.watch = time.AfterFunc(pause, func() {
+		e.watchKey(e.key, known)
 		if e.twin != "" {
-			e.session.spawn(func() { e.watchOwn(e.twin, known) })
+			e.watchKey(e.twin, known)
 		}
 	})
 }
 
-// watchOwn ends e.ctx when somebody deletes one of the entry's keys.
-func (e *entry) watchOwn(key string, known int64) {
-	for pause := ownWatchPause; sleep(e.ctx, pause); pause, known = rewatchPause, 0 {
-		if !e.seenDeleted(key, known) {
-			continue
+// ownWatch is the watch of one of an entry's keys, and of the keys below it in recipes' own layout.
+type ownWatch struct {
+	entry   *entry
+	key, to string
+	known   int64
+	from    int64 // its first revision, after known; 0: it starts at the present, and may have missed something
+}
+
+func (e *entry) watchKey(key string, known int64) {
+	s, w := e.session, &ownWatch{entry: e, key: key, known: known}
+	if key == e.askable() {
+		w.to = clientv3.GetPrefixRangeEnd(key)
+	}
+	if known != 0 && s.onCoordd.Load() && e.answer.Load().GetRevision()-known <= shortPast {
+		w.from = known + 1
+	}
+	switch {
+	case e.ctx.Err() != nil:
+	case s.isDirect() && !e.inEtcdLayout() && e.twin == "":
+		s.shared.add(w)
+	default:
+		s.spawn(w.run)
+	}
+}
+
+// run watches by etcd's client.
+func (w *ownWatch) run() {
+	opts := []clientv3.OpOption{clientv3.WithRange(w.to), clientv3.WithRev(w.from)}
+	if w.to == "" {
+		opts = append(opts, clientv3.WithFilterPut())
+	}
+	for resp := range w.entry.session.watch(w.entry.ctx, w.key, opts...) {
+		if next := w.take(resp); next != nil {
+			next()
 		}
-		if e.isSilent(key) && e.isGone(e.askable()) {
-			return // the other watch ends e.ctx, after it has seen who asked for the release
+	}
+	w.broke()
+}
+
+// broke replaces a watch that has ended. w may be nil.
+func (w *ownWatch) broke() {
+	if w != nil && w.entry.ctx.Err() == nil {
+		time.AfterFunc(rewatchPause, func() { w.entry.watchKey(w.key, 0) })
+	}
+}
+
+// take tells the entry what a response says. It returns the rest of the work, which may send requests, or nil.
+func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
+	e, deleted := w.entry, false
+	for _, event := range resp.Events {
+		switch key := string(event.Kv.Key); {
+		case event.Type == mvccpb.Event_DELETE:
+			deleted = deleted || key == w.key
+		case key == w.key+askSuffix:
+			e.ask(event.Kv)
 		}
+	}
+	missed := resp.Created && w.from == 0 && resp.Header.GetRevision() != w.known
+	switch {
+	case !deleted && !missed:
+		return nil
+	case e.twin != "" && w.key != e.askable():
+		return func() { w.checkEtcdKey(deleted) }
+	case deleted:
+		return func() { e.cancel(e.lost()) }
+	}
+	return e.recheck
+}
+
+// checkEtcdKey ends an entry in both layouts if only its key in etcd's layout is gone. If both keys are gone, the watch
+// of the other one ends it, after it has seen who asked for the release.
+func (w *ownWatch) checkEtcdKey(seenDeleted bool) {
+	e := w.entry
+	resp, err := e.session.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.askable(), clientv3.WithKeysOnly()))
+	if err != nil && seenDeleted || err == nil && only(resp, 0).GetCreateRevision() != e.revision && only(resp, 1) != nil {
 		e.cancel(e.lost())
 	}
 }
 
 // askable returns the entry's key in recipes' own layout, below which others ask for its release, or "" without one.
 func (e *entry) askable() string {
-	if e.mark == "" {
+	if e.inEtcdLayout() {
 		return e.twin
 	}
 	return e.key
-}
-
-// isSilent reports whether others ask for the release below the entry's other key, not below this one.
-func (e *entry) isSilent(key string) bool { return e.twin != "" && key != e.askable() }
-
-func (e *entry) isGone(key string) bool {
-	resp, err := e.session.transact(e.ctx, nil, []clientv3.Op{clientv3.OpGet(key, clientv3.WithCountOnly())}, nil)
-	return err == nil && resp.Responses[0].GetResponseRange().GetCount() == 0
-}
-
-// seenDeleted watches the key and the keys below it, and reports whether the key was deleted; false means that the
-// watch broke. On coordd, the watch starts after known. Otherwise it starts at the present, and a read follows unless
-// nothing has happened since known.
-func (e *entry) seenDeleted(key string, known int64) bool {
-	opts := []clientv3.OpOption{clientv3.WithPrefix()}
-	if e.mark == "" && key == e.key {
-		opts = []clientv3.OpOption{clientv3.WithFilterPut()}
-	}
-	missesNothing := known != 0 && e.session.onCoordd.Load() && e.answer.Load().GetRevision()-known <= shortPast
-	if missesNothing {
-		opts = append(opts, clientv3.WithRev(known+1))
-	}
-	for resp := range e.session.watch(e.ctx, key, opts...) {
-		switch missed := resp.Created && !missesNothing && resp.Header.Revision != known; {
-		case missed && !e.isSilent(key):
-			e.recheck()
-		case missed && e.isGone(key):
-			return true
-		}
-		for _, event := range resp.Events {
-			switch deleted := event.Type == mvccpb.Event_DELETE; {
-			case deleted && string(event.Kv.Key) == key:
-				return true
-			case !deleted && string(event.Kv.Key) == key+askSuffix:
-				e.ask(event.Kv)
-			}
-		}
-	}
-	return false
 }
 
 // recheck ends e.ctx if e is gone, and reads whether somebody has asked to release it.
@@ -112,18 +123,15 @@ func (e *entry) recheck() {
 	if key := e.askable(); key != "" {
 		ops = append(ops, clientv3.OpGet(key+askSuffix))
 	}
-	resp, err := e.read(e.ctx, ops...)
-	if err != nil {
-		return
-	}
-	if asked := only(resp, 0); asked != nil {
-		e.ask(asked)
+	if resp, err := e.read(e.ctx, ops...); err == nil && only(resp, 0) != nil {
+		e.ask(only(resp, 0))
 	}
 }
 
 func (e *entry) ask(kv *mvccpb.KeyValue) {
 	asker := new(Holder)
 	_ = json.Unmarshal(kv.Value, asker) // only for people to read
-	e.asker.Store(asker)
-	e.askOnce.Do(func() { close(e.asked) })
+	if e.asker.Swap(asker) == nil {
+		close(e.asked)
+	}
 }

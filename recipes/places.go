@@ -52,44 +52,33 @@ type Listing struct {
 }
 
 // Places returns the holders and waiters of the lock, in the order of their turns, at one revision.
-func (l *lock) Places(ctx context.Context) ([]Place, error) {
-	if l.etcdLayout && l.err == nil {
-		return nil, errors.New("recipes: there are no places in etcd's layout")
-	}
-	return l.places(ctx, l.etcdName)
-}
+func (l *lock) Places(ctx context.Context) ([]Place, error) { return l.places(ctx, l.twinPath) }
 
-// Places returns the holders and waiters, in the order of their turns, at one revision.
+// Places returns the holders and waiters, or the leader and the candidates, in the order of their turns, at one revision.
 func (p placement) Places(ctx context.Context) ([]Place, error) { return p.places(ctx, "") }
 
-// Places returns the leader and the candidates, in the order of their turns, at one revision.
-func (e *Election) Places(ctx context.Context) ([]Place, error) {
-	if e.etcdLayout && e.err == nil {
-		return nil, errors.New("recipes: there are no places in etcd's layout")
-	}
-	return e.places(ctx, "")
-}
-
-// places reads the holders and waiters. Unless etcdName is "", it also reads those in the queue of etcd's lock of that
-// name.
-func (p placement) places(ctx context.Context, etcdName string) ([]Place, error) {
-	if p.err != nil {
+// places reads the holders and waiters. Unless twinPath is "", it also reads those in that queue of etcd's locks.
+func (p placement) places(ctx context.Context, twinPath string) ([]Place, error) {
+	switch {
+	case p.err != nil:
 		return nil, p.err
+	case p.inEtcdLayout():
+		return nil, errors.New("recipes: there are no places in etcd's layout")
 	}
 	// One range covers the holders and, after them, the queue.
 	ops := []clientv3.Op{clientv3.OpGet(p.path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+queueDir)))}
-	if etcdName != "" {
-		ops = append(ops, clientv3.OpGet(etcdName+"/", clientv3.WithPrefix()))
+	if twinPath != "" {
+		ops = append(ops, clientv3.OpGet(twinPath, clientv3.WithPrefix()))
 	}
-	resp, err := p.session.transact(ctx, nil, ops, nil)
+	resp, err := p.session.read(ctx, ops...)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
 	}
 	var inEtcd []*mvccpb.KeyValue
-	if etcdName != "" {
+	if twinPath != "" {
 		inEtcd = slices.DeleteFunc(resp.Responses[1].GetResponseRange().GetKvs(), func(kv *mvccpb.KeyValue) bool {
 			name, lease, _, ok := splitEtcdKey(string(kv.Key))
-			return !ok || name != etcdName || int64(lease) != kv.Lease
+			return !ok || etcdPath(name) != twinPath || int64(lease) != kv.Lease
 		})
 	}
 	return arrange(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd), nil
@@ -139,7 +128,7 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 		delete(inEtcd, l.Name)
 		for _, kv := range byPath[l.Path] {
 			if string(kv.Key) == l.Path+limitKey {
-				if limit, _, err := parseLimit([]*mvccpb.KeyValue{kv}); err == nil {
+				if limit, err := parseLimit(kv); err == nil {
 					l.Limit = &limit
 				}
 			}
@@ -300,7 +289,7 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 // key is gone.
 func askToRelease(ctx context.Context, kv clientv3.KV, p Place, by Holder) error {
 	resp, err := kv.Txn(ctx).
-		If(clientv3.Compare(clientv3.CreateRevision(p.Key), "=", p.Revision)).
+		If(createdAt(p.Key, p.Revision)).
 		Then(clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))).Commit()
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !resp.Succeeded {
 		return ErrKeyDeleted

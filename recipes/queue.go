@@ -65,19 +65,19 @@ type Queue struct {
 	placement
 	retryDelay time.Duration
 	maxClaims  int64
-	failed     *Queue // nil without maxClaims
+	failedTo   *Queue // nil without maxClaims
 }
 
 // NewQueue returns the queue with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewQueue(s *Session, name string, o *QueueOptions) *Queue {
 	options := withDefaults(o)
-	named := newObject(s, "queue", options.Prefix, name, options.Validate())
-	q := &Queue{placement: newPlacement(named, options.Reason, ""), retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
+	named := newObject(s, "queue", options.Prefix, name, options.Reason, options.Validate())
+	q := &Queue{placement: placement{object: named}, retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
 	if q.maxClaims > 0 {
-		q.failed = NewQueue(s, options.FailedTo, &QueueOptions{Prefix: options.Prefix})
-		q.err = errors.Join(q.err, q.failed.err)
+		q.failedTo = NewQueue(s, options.FailedTo, &QueueOptions{Prefix: options.Prefix})
+		q.err = errors.Join(q.err, q.failedTo.err)
 	}
-	if q.failed != nil && q.failed.path == q.path {
+	if q.failedTo != nil && q.failedTo.path == q.path {
 		q.err = errors.Join(q.err, errors.New("recipes: a queue's FailedTo names the queue itself"))
 	}
 	return q
@@ -103,10 +103,10 @@ var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
 // retries transient failures until ctx ends, and puts the item only once. After ErrInDoubt, and when ctx ends, the item
 // may have been put.
 func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {
-	put := &itemPut{Queue: q, attempt: newAttemptID(), value: string(value)}
-	if err := q.session.checkValue(put.value); err != nil {
+	if err := q.session.checkValue(string(value)); err != nil {
 		return "", err
 	}
+	put := &itemPut{Queue: q, attempt: newAttemptID(), value: string(value)}
 	err = q.do(ctx, "put in", func(ctx context.Context) error { return q.session.retry(ctx, put.try) })
 	if err != nil {
 		return "", err
@@ -119,36 +119,27 @@ type itemPut struct {
 	attempt string
 	value   string
 	item    string
-	// doubt says that a transaction of unknown outcome may have put item. When it was sent, doubted was the mod
-	// revision of lastKey.
-	doubt   bool
-	doubted int64
+	doubted *appending // a transaction of unknown outcome that may have put item, or nil
 }
 
 func (p *itemPut) try(ctx context.Context) error {
 	for {
-		last, revision, err := p.last(ctx)
+		next, err := p.nextItem(ctx, p.attempt, p.value)
 		if err != nil {
 			return err
 		}
-		if p.doubt && revision != p.doubted {
+		if p.doubted != nil && p.doubted.last != next.last {
 			if put, err := p.settle(ctx); put || err != nil {
 				return err
 			}
 		}
-		p.item = fmt.Sprintf("%020d-%s", last+1, p.attempt)
-		resp, err := p.session.client.Txn(ctx).
-			If(clientv3.Compare(clientv3.ModRevision(p.path+lastKey), "=", revision)).
-			Then(clientv3.OpPut(p.path+lastKey, strconv.FormatUint(last+1, 10)), clientv3.OpPut(p.path+itemsDir+p.item, p.value)).
-			Commit()
-		switch {
-		case err != nil:
-			if !refused(err) {
-				p.doubt, p.doubted = true, revision
-			}
+		p.item = next.item
+		resp, err := next.commit(ctx, p.session.client)
+		if err != nil && !refused(err) {
+			p.doubted = next
+		}
+		if err != nil || resp.Succeeded {
 			return err
-		case resp.Succeeded:
-			return nil
 		}
 	}
 }
@@ -164,20 +155,34 @@ func (p *itemPut) settle(ctx context.Context) (put bool, err error) {
 	case len(resp.Kvs) == 0:
 		return false, ErrInDoubt
 	}
-	p.doubt = false
+	p.doubted = nil
 	return string(resp.Kvs[0].Key) == p.path+itemsDir+p.item, nil
 }
 
-// last reads the number of the youngest item and the mod revision of lastKey.
-func (q *Queue) last(ctx context.Context) (number uint64, revision int64, err error) {
+// appending is a transaction that puts an item at the end of a queue, unless another one comes first.
+type appending struct {
+	transaction
+	item string
+	last int64 // the mod revision of lastKey that it compares
+}
+
+// nextItem reads the number of the youngest item, and returns how to put the next one.
+func (q *Queue) nextItem(ctx context.Context, name, value string) (*appending, error) {
 	resp, err := q.session.client.Get(ctx, q.path+lastKey)
-	if err != nil || len(resp.Kvs) == 0 {
-		return 0, 0, err
+	if err != nil {
+		return nil, err
 	}
-	if number, err = strconv.ParseUint(string(resp.Kvs[0].Value), 10, 63); err != nil {
-		return 0, 0, fmt.Errorf("%w: %s is %q", ErrNotQueue, resp.Kvs[0].Key, resp.Kvs[0].Value)
+	a, number := new(appending), uint64(0)
+	for _, kv := range resp.Kvs {
+		if number, err = strconv.ParseUint(string(kv.Value), 10, 63); err != nil {
+			return nil, fmt.Errorf("%w: %s is %q", ErrNotQueue, kv.Key, kv.Value)
+		}
+		a.last = kv.ModRevision
 	}
-	return number, resp.Kvs[0].ModRevision, nil
+	a.item = fmt.Sprintf("%020d-%s", number+1, name)
+	a.only = []clientv3.Cmp{modifiedAt(q.path+lastKey, a.last)}
+	a.then = []clientv3.Op{clientv3.OpPut(q.path+lastKey, strconv.FormatUint(number+1, 10)), clientv3.OpPut(q.path+itemsDir+a.item, value)}
+	return a, nil
 }
 
 // Len counts the items that are not acknowledged.
@@ -185,8 +190,7 @@ func (q *Queue) Len(ctx context.Context) (items int64, err error) {
 	if q.err != nil {
 		return 0, q.err
 	}
-	count := clientv3.OpGet(q.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
-	resp, err := q.session.transact(ctx, nil, []clientv3.Op{count}, nil)
+	resp, err := q.session.read(ctx, clientv3.OpGet(q.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	if err != nil {
 		return 0, err
 	}
@@ -240,18 +244,18 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	}
 	who := q.session.holder(q.reason)
 	claims := &itemArbiter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems}
-	p := &petition{arbiter: claims, placement: q.placement, value: who.String(), delayed: true}
+	p := &petition{placement: &q.placement, arbiter: claims, value: who.String()}
 	if err := p.acquire(ctx, onlyIfThere); err != nil {
 		return nil, err
 	}
 	var granted Holder
 	_ = json.Unmarshal([]byte(p.holding.value), &granted) // only this package writes it, under the attempt's own name
 	p.holding.alsoRemove(claims.claimOf(granted.Item))
-	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision), queue: q, Item: granted.Item, claiming: ctx}
+	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision, nil), queue: q, Item: granted.Item, claiming: ctx}
 	d.token, d.remove = d.slotToken(granted.Item), d.giveBack
 	if err := d.fetch(ctx); err != nil {
-		p.abandon()
-		return nil, fmt.Errorf("recipes: queue %s: %w", q.path, err)
+		p.holding.abandon()
+		return nil, q.failed(err)
 	}
 	q.session.claimed.Store(d, nil)
 	return d, nil
@@ -271,7 +275,7 @@ func (d *Delivery) fetch(ctx context.Context) error {
 	return nil
 }
 
-// Ack removes the item from the queue for good. The claim ends with the call, whatever it returns. A *LostError means
+// Ack removes the item from the queue permanently. The claim ends with the call, whatever it returns. A *LostError means
 // that the claim had ended before, and the item is delivered again. Any other error means that the store did not
 // confirm before ctx ended: the item is delivered again unless the store has removed it.
 func (d *Delivery) Ack(ctx context.Context) error {
@@ -281,16 +285,13 @@ func (d *Delivery) Ack(ctx context.Context) error {
 	e, item := d.entry, d.queue.path+itemsDir+d.Item
 	ctx, stop := join(ctx, e.session.ctx)
 	defer stop()
-	tries := 0
+	ack := transaction{[]clientv3.Cmp{e.guard()}, append(e.ends(), clientv3.OpDelete(item)), []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())}}
 	err := e.session.retry(ctx, func(ctx context.Context) error {
-		tries++
-		resp, err := e.session.client.Txn(ctx).If(e.guard()).
-			Then(append(e.ends(), clientv3.OpDelete(item))...).
-			Else(clientv3.OpGet(item, clientv3.WithKeysOnly())).Commit()
+		resp, earlier, err := e.commitRemoval(ctx, ack)
 		switch {
 		case err != nil || resp.Succeeded:
 			return err
-		case tries > 1 && only(resp, 0) == nil: // removed by an earlier try whose answer was lost, or by another consumer
+		case earlier && only(resp, 0) == nil: // removed by an earlier try whose answer was lost, or by another consumer
 			return nil
 		}
 		return e.lost()
@@ -342,7 +343,7 @@ func (a *itemArbiter) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 		a.limit = int64(len(claimed)) + firstItems
 		return nil, errReadMore
 	}
-	return nil, nil
+	return nil, ErrLocked
 }
 
 // grant claims the item. It also puts the item again with the same value, so that the item's version counts the claims.
@@ -351,12 +352,12 @@ func (a *itemArbiter) grant(item string, kv *mvccpb.KeyValue) *grant {
 	who.Item = item
 	return &grant{
 		only: []clientv3.Cmp{
-			clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision),
-			clientv3.Compare(clientv3.CreateRevision(a.path+claimsDir+item+"/").WithPrefix(), "=", 0),
+			unchanged(kv),
+			absent(a.path + claimsDir + item + "/").WithPrefix(),
 		},
 		puts:   []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())},
 		value:  who.String(),
-		beside: []string{a.claimOf(item)},
+		beside: a.claimOf(item),
 	}
 }
 

@@ -3,8 +3,8 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -48,50 +48,31 @@ func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 	case d.interrupted():
 		name += claimsMark + strconv.FormatInt(claims-1, 10)
 	case to.maxClaims > 0 && claims >= to.maxClaims:
-		to = to.failed
+		to = to.failedTo
 	default:
 		name += claimsMark + strconv.FormatInt(claims, 10)
 		if delay, err = to.delay(ctx); err != nil {
 			return false, err
 		}
 	}
-	defer func() {
-		if err == nil {
-			e.session.claimed.Delete(d)
-		}
-	}()
 	for {
-		last, revision, err := to.last(ctx)
+		next, err := to.nextItem(ctx, name, string(d.Value))
 		if err != nil {
 			return false, err
 		}
-		item := fmt.Sprintf("%020d-%s", last+1, name)
-		puts := []clientv3.Op{
-			clientv3.OpDelete(d.queue.path + itemsDir + d.Item),
-			clientv3.OpPut(to.path+lastKey, strconv.FormatUint(last+1, 10)), clientv3.OpPut(to.path+itemsDir+item, string(d.Value)),
-		}
+		next.only, next.otherwise = append(next.only, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
+		next.then = slices.Concat(e.ends(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
 		if delay != clientv3.NoLease {
-			puts = append(puts, clientv3.OpPut(to.path+claimsDir+item+"/"+newAttemptID(), e.value, clientv3.WithLease(delay)))
+			next.then = append(next.then, clientv3.OpPut(to.path+claimsDir+next.item+"/"+newAttemptID(), e.value, clientv3.WithLease(delay)))
 		}
-		maybe := e.removing.Swap(true)
-		resp, err := e.session.client.Txn(ctx).
-			If(e.guard(), clientv3.Compare(clientv3.ModRevision(to.path+lastKey), "=", revision)).
-			Then(append(e.ends(), puts...)...).
-			Else(clientv3.OpGet(e.key, clientv3.WithKeysOnly())).Commit()
+		resp, earlier, err := e.commitRemoval(ctx, next.transaction)
 		if err != nil {
-			if !maybe && refused(err) {
-				e.removing.Store(false)
-			}
 			return false, err
 		}
-		e.answer.Store(resp.Header)
-		if resp.Succeeded {
-			return true, nil
+		if resp.Succeeded || only(resp, 0).GetCreateRevision() != e.revision { // else another item was put meanwhile
+			e.session.claimed.Delete(d)
+			return resp.Succeeded || earlier, nil
 		}
-		if only(resp, 0).GetCreateRevision() != e.revision {
-			return maybe, nil
-		}
-		e.removing.Store(maybe) // another item was put meanwhile: try again at the new end
 	}
 }
 

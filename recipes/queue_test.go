@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 func (f *fixture) workQueue(s *Session) *Queue {
@@ -189,11 +190,14 @@ func TestBadItem(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx := f.Context()
 		q := NewQueue(f.session, "work", &QueueOptions{
-			Prefix: f.options.Prefix, RetryDelay: time.Second, MaxClaims: 3, FailedTo: "failed",
+			Prefix: f.options.Prefix, RetryDelay: time.Hour, MaxClaims: 3, FailedTo: "failed",
 		})
 		f.put(q, "bad", "1", "2")
 		var claimed []string
-		for range 5 {
+		for n := range 5 {
+			if n >= 3 {
+				f.endRetryDelay(q)
+			}
 			d := f.claim(q)
 			claimed = append(claimed, fmt.Sprint(string(d.Value), d.Claims))
 			if string(d.Value) != "bad" {
@@ -217,6 +221,25 @@ func TestBadItem(t *testing.T) {
 		}
 		f.ack(failed)
 	})
+}
+
+// endRetryDelay checks that a lease of the retry delay withholds the queue's only item, and ends that lease.
+func (f *fixture) endRetryDelay(q *Queue) {
+	f.Helper()
+	if _, err := q.TryClaim(f.Context()); !errors.Is(err, ErrLocked) {
+		f.Fatalf("TryClaim within the retry delay: %v, want ErrLocked", err)
+	}
+	claims, err := f.client.Get(f.Context(), q.path+claimsDir, clientv3.WithPrefix())
+	if err != nil || len(claims.Kvs) != 1 {
+		f.Fatalf("the claims are %v, %v, want one", claims, err)
+	}
+	lease := clientv3.LeaseID(claims.Kvs[0].Lease)
+	if delay, err := f.client.TimeToLive(f.Context(), lease); err != nil || float64(delay.GrantedTTL) != q.retryDelay.Seconds() {
+		f.Fatalf("the lease of the retry delay is %v, %v", delay, err)
+	}
+	if _, err := f.client.Revoke(f.Context(), lease); err != nil {
+		f.Fatal(err)
+	}
 }
 
 // An item whose consumers die also goes to the failed queue.

@@ -48,7 +48,7 @@ func (r *Round) isIn() bool { return r.revision != 0 }
 
 // gathering compares that the round has not ended.
 func (r *Round) gathering() clientv3.Cmp {
-	return clientv3.Compare(clientv3.CreateRevision(r.barrier.roundKey()), "=", r.generation)
+	return createdAt(r.barrier.roundKey(), r.generation)
 }
 
 // notFull compares that fewer than all parties have entered. The key's version is one higher than their number, because
@@ -63,7 +63,7 @@ func (r *Round) enter(ctx context.Context) error {
 	r.sent = true
 	b, round := r.barrier, clientv3.OpGet(r.barrier.roundKey())
 	resp, err := b.session.transact(ctx,
-		[]clientv3.Cmp{r.gathering(), r.notFull(), clientv3.Compare(clientv3.CreateRevision(r.member), "=", 0)},
+		[]clientv3.Cmp{r.gathering(), r.notFull(), absent(r.member)},
 		[]clientv3.Op{
 			round, clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()),
 			clientv3.OpPut(r.barrier.roundKey(), fmt.Sprint(b.parties)),
@@ -98,7 +98,7 @@ type roundState struct {
 func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	var still []clientv3.Cmp
 	if r.isIn() {
-		still = append(still, clientv3.Compare(clientv3.CreateRevision(r.member), "=", r.revision))
+		still = append(still, createdAt(r.member, r.revision))
 	}
 	resp, err := r.session.transact(ctx, still, []clientv3.Op{
 		clientv3.OpGet(r.barrier.roundKey()), clientv3.OpGet(r.dir + outcomeKey),
@@ -108,7 +108,7 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 		return now, err
 	}
 	if !resp.Succeeded {
-		return now, r.lost()
+		return now, r.barrier.lost()
 	}
 	now.revision, now.round = resp.Header.Revision, only(resp, 0)
 	if now.round.GetCreateRevision() != r.generation {
@@ -119,16 +119,13 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	return now, nil
 }
 
-// lost returns the error of a party whose key is gone: why the session ended, if it has.
-func (r *Round) lost() error {
-	if err := r.session.checkLease(); err != nil {
-		return err
-	}
-	return &LostError{What: "double barrier " + r.barrier.path, Err: ErrKeyDeleted}
+// awaitOutcome returns when the round has an outcome, for its parties and for those that wait for the next round.
+func (r *Round) awaitOutcome(ctx context.Context) error {
+	look := func() (int64, bool, error) { return r.look(ctx) }
+	take := func(changes []*clientv3.Event) (bool, error) { return r.take(ctx, changes) }
+	return r.session.follow(ctx, r.dir, look, take, clientv3.WithPrefix())
 }
 
-// look and take make a Round the view that follows its outcome, for its parties and for those that wait for the next
-// round.
 func (r *Round) look(ctx context.Context) (revision int64, done bool, err error) {
 	now, err := r.read(ctx)
 	switch {
@@ -142,7 +139,7 @@ func (r *Round) look(ctx context.Context) (revision int64, done bool, err error)
 	case len(now.members) == r.barrier.parties: // nobody else can enter, so the round begins if all are still in
 		var all []clientv3.Cmp
 		for _, kv := range now.members {
-			all = append(all, clientv3.Compare(clientv3.CreateRevision(string(kv.Key)), "=", kv.CreateRevision))
+			all = append(all, createdAt(string(kv.Key), kv.CreateRevision))
 		}
 		done, err = r.end(ctx, roundReady, all...)
 	}
@@ -158,7 +155,7 @@ func (r *Round) take(ctx context.Context, changes []*clientv3.Event) (done bool,
 			r.outcome = string(ev.Kv.Value)
 			return true, nil
 		case key == r.member && deleted:
-			return false, r.lost()
+			return false, r.barrier.lost()
 		case deleted:
 			died = true
 		}
@@ -200,8 +197,8 @@ func (r *Round) exit(ctx context.Context) (last bool, err error) {
 	members := r.dir + memberDir
 	resp, err := r.session.transact(ctx,
 		[]clientv3.Cmp{
-			clientv3.Compare(clientv3.CreateRevision(members), "=", 0).WithRange(r.member),
-			clientv3.Compare(clientv3.CreateRevision(r.member+"\x00"), "=", 0).WithRange(clientv3.GetPrefixRangeEnd(members)),
+			absent(members).WithRange(r.member),
+			absent(r.member + "\x00").WithRange(clientv3.GetPrefixRangeEnd(members)),
 		},
 		[]clientv3.Op{clientv3.OpDelete(r.dir, clientv3.WithPrefix())}, []clientv3.Op{clientv3.OpDelete(r.member)})
 	return err == nil && resp.Succeeded, err
@@ -243,47 +240,30 @@ func (r *Round) Leave(ctx context.Context) error {
 		if last || err != nil {
 			return err
 		}
-		return r.session.follow(ctx, r.dir, &departure{round: r}, clientv3.WithPrefix(), clientv3.WithFilterPut())
+		return r.awaitDeparture(ctx)
 	})
 }
 
-// departure is the view of a party that has left and waits for the others to leave.
-type departure struct {
-	round  *Round
-	behind int64 // parties that have not left
-}
-
-func (d *departure) look(ctx context.Context) (revision int64, done bool, err error) {
-	r := d.round
-	resp, err := r.session.transact(ctx, nil, []clientv3.Op{
-		clientv3.OpGet(r.dir + outcomeKey), clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()),
-	}, nil)
-	if err != nil {
-		return 0, false, err
-	}
-	d.behind = resp.Responses[1].GetResponseRange().Count
-	if only(resp, 0) == nil {
-		return resp.Header.Revision, true, nil
-	}
-	done, err = d.isLast(ctx)
-	return resp.Header.Revision, done, err
-}
-
-func (d *departure) take(ctx context.Context, changes []*clientv3.Event) (done bool, err error) {
-	for _, ev := range changes {
-		if string(ev.Kv.Key) == d.round.dir+outcomeKey {
-			return true, nil
+// awaitDeparture waits until the other parties have left. It deletes what remains of the round if the last party died
+// instead of leaving.
+func (r *Round) awaitDeparture(ctx context.Context) error {
+	var behind int64 // parties that have not left
+	cleared := false // by the last party
+	look := func() (revision int64, done bool, err error) {
+		resp, err := r.session.read(ctx, clientv3.OpGet(r.dir+outcomeKey), clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
+		if err != nil {
+			return 0, false, err
 		}
-		d.behind--
+		cleared, behind = only(resp, 0) == nil, resp.Responses[1].GetResponseRange().Count
+		return resp.Header.Revision, cleared || behind == 0, nil
 	}
-	return d.isLast(ctx)
-}
-
-// isLast deletes what remains of the round if the last party died instead of leaving.
-func (d *departure) isLast(ctx context.Context) (last bool, err error) {
-	if d.behind > 0 {
-		return false, nil
+	take := func(deleted []*clientv3.Event) (done bool, err error) {
+		cleared, behind = mentions(deleted, r.dir+outcomeKey), behind-int64(len(deleted))
+		return cleared || behind <= 0, nil
 	}
-	_, err = d.round.exit(ctx)
-	return true, err
+	err := r.session.follow(ctx, r.dir, look, take, clientv3.WithPrefix(), clientv3.WithFilterPut())
+	if err == nil && !cleared {
+		_, err = r.exit(ctx)
+	}
+	return err
 }

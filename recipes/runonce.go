@@ -33,14 +33,14 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 	if m.err != nil {
 		return false, m.err
 	}
-	if m.etcdLayout {
+	if m.inEtcdLayout() {
 		return false, errors.New("recipes: there is no RunOnce in etcd's layout")
 	}
-	resp, err := m.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(m.path + ranKey)}, nil)
+	found, err := m.session.get(ctx, m.path+ranKey)
 	if err != nil {
 		return false, fmt.Errorf("recipes: last run of %s: %w", m.path, err)
 	}
-	last, err := parseRan(only(resp, 0))
+	last, err := parseRan(found)
 	if due, err := m.isDue(scheduled, last, err); !due {
 		return false, err
 	}

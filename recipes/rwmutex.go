@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -20,7 +19,7 @@ type RWMutex struct{ lock }
 func NewRWMutex(s *Session, name string, o *MutexOptions) *RWMutex {
 	m := &RWMutex{newLock(s, name, o)}
 	m.hasReaders = true
-	if m.etcdLayout {
+	if m.inEtcdLayout() {
 		m.err = errors.New("recipes: there is no read-write lock in etcd's layout")
 	}
 	return m
@@ -28,12 +27,12 @@ func NewRWMutex(s *Session, name string, o *MutexOptions) *RWMutex {
 
 // RLock acquires the lock for reading. It waits only for writers that came before.
 func (m *RWMutex) RLock(ctx context.Context) (*Hold, error) {
-	return m.acquire(ctx, m.reader, fence.Shared, false)
+	return m.acquire(ctx, fence.Shared, false)
 }
 
 // TryRLock takes the lock for reading if no writer holds it or waits for it, and returns ErrLocked otherwise.
 func (m *RWMutex) TryRLock(ctx context.Context) (*Hold, error) {
-	return m.acquire(ctx, m.reader, fence.Shared, true)
+	return m.acquire(ctx, fence.Shared, true)
 }
 
 // RDo runs f while it holds the lock for reading, as Mutex.Do does.
@@ -44,18 +43,27 @@ func (m *RWMutex) RDo(ctx context.Context, f func(context.Context, fence.Token) 
 // errNotOfLock is the error for a hold of something else, of another session, or in the other mode.
 var errNotOfLock = errors.New("recipes: the hold is not one of this lock and session in the mode it takes")
 
-// gave reports whether h belongs to this lock and session and has its key in the directory of a mode. It is false for a
-// hold in both layouts: that keeps its mode, because its key in etcd's layout contains the mode.
-func (m *RWMutex) gave(h *Hold, mode string) bool {
-	return h.entry.twin == "" && h.entry.session == m.session && strings.HasPrefix(h.entry.key, m.path+mode)
+// errBothLayouts is the error for a change of the mode in both layouts: the key in etcd's layout contains the mode.
+var errBothLayouts = errors.New("recipes: a hold in both layouts cannot change its mode")
+
+// gave returns an error unless h belongs to this lock and session, and has its key in the directory of a mode.
+func (m *RWMutex) gave(h *Hold, mode string) error {
+	switch e := h.entry; {
+	case e.session != m.session || !strings.HasPrefix(e.key, m.path+mode) || len(e.also) == 0:
+		return errNotOfLock
+	case e.twin != "":
+		return errBothLayouts
+	}
+	return nil
 }
 
 // Downgrade turns a hold of this lock for writing into one for reading, in one commit, so that nobody writes in
 // between. Readers that waited only for this writer get the lock. The token keeps its revision. The former hold ends
 // with the call, even if Downgrade fails. After an error the lock is released, at once or as soon as the store answers.
+// Downgrade and TryUpgrade refuse a hold with MutexOptions.BothLayouts.
 func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
-	if !m.gave(h, writersDir) || len(h.entry.also) == 0 {
-		return nil, errNotOfLock
+	if err := m.gave(h, writersDir); err != nil {
+		return nil, err
 	}
 	if err := h.end(); err != nil {
 		return nil, err
@@ -63,9 +71,9 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	w := h.entry
 	leave := []clientv3.Op{clientv3.OpGet(w.also[0]), clientv3.OpDelete(w.key, clientv3.WithPrefix())}
 	if w.inDoubt() { // a late creation must not restore the writer's key while the hold reads
-		leave = append(leave, w.putMark())
+		leave = append(leave, w.session.put(w.mark(), ""))
 	}
-	r := w.turned(writersDir)
+	r := w.turned()
 	ctx, stop := join(ctx, r.ctx)
 	defer stop()
 	resp, err := r.session.transact(ctx, []clientv3.Cmp{w.guard()}, leave, []clientv3.Op{clientv3.OpGet(r.key)})
@@ -82,13 +90,11 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	return changed(w, r, err, fence.Shared, h.granted)
 }
 
-// turned returns an entry for the attempt's other key, the reader's for a writer and the writer's for a reader. That
-// entry waits for line.
-func (e *entry) turned(line string) *entry {
-	return e.session.begin(&entry{
-		what: e.what, path: e.path, line: e.path + line, key: e.also[0], also: []string{e.key}, mark: e.mark, named: e.named, value: e.value,
-		delayed: true, cluster: e.cluster,
-	})
+// turned returns an entry for the attempt's other key, the reader's for a writer and the writer's for a reader.
+func (e *entry) turned() *entry {
+	other := e.newEntry(e.also[0], e.value)
+	other.also, other.named = []string{e.key}, e.named
+	return other
 }
 
 // TryUpgrade turns a hold of this lock for reading into one for writing, in one commit, if nobody else holds the lock or
@@ -96,8 +102,8 @@ func (e *entry) turned(line string) *entry {
 // wait for each other for ever. After success, and after any other error, the former hold is over. After such an error
 // the lock is released, at once or as soon as the store answers.
 func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
-	if !m.gave(h, readersDir) {
-		return nil, errNotOfLock
+	if err := m.gave(h, readersDir); err != nil {
+		return nil, err
 	}
 	h.release.Lock()
 	defer h.release.Unlock()
@@ -105,7 +111,7 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 		return nil, err
 	}
 	r := h.entry
-	w := r.turned(queueDir)
+	w := r.turned()
 	w.unanswered = r.unanswered
 	ctx, stop := join(ctx, r.ctx)
 	defer stop()
@@ -134,8 +140,8 @@ func (e *entry) upgrade(ctx context.Context, w *entry) error {
 		}
 	}
 	resp, err := e.session.client.Txn(ctx).
-		If(e.guard(), e.session.epoch.unchanged(), clientv3.Compare(clientv3.CreateRevision(queue).WithPrefix(), "=", e.revision)).
-		Then(w.putsOf(w.key)...).
+		If(e.guard(), e.session.epoch.unchanged(), createdAt(queue, e.revision).WithPrefix()).
+		Then(e.session.putDelayed(w.key, w.value)...).
 		Else(clientv3.OpGet(e.key), clientv3.OpGet(EpochKey), clientv3.OpGet(w.key)).Commit()
 	if err != nil {
 		return err
@@ -167,11 +173,8 @@ func changed(from, to *entry, err error, mode fence.Mode, granted int64) (*Hold,
 	if err != nil {
 		to.cancel(ErrUnlocked)
 		from.abandon()
-		return nil, fmt.Errorf("recipes: lock %s: %w", from.path, err)
+		return nil, from.failed(err)
 	}
-	to.beginWatch(to.revision)
-	return newHold(to, mode, granted), nil
+	to.watchOwn(to.revision, ownWatchPause)
+	return newHold(to, mode, granted, nil), nil
 }
-
-// attempt returns the attempt's name, the last part of its key.
-func (e *entry) attempt() string { return e.key[strings.LastIndexByte(e.key, '/')+1:] }

@@ -23,8 +23,8 @@ type savedHold struct {
 	Path     string           `json:"path"`
 	Key      string           `json:"key"`
 	Also     []string         `json:"also,omitempty"`
-	Twin     string           `json:"twin,omitempty"` // the key in the other layout
-	Mark     string           `json:"mark,omitempty"`
+	Twin     string           `json:"twin,omitempty"`     // the key in the other layout
+	Mark     string           `json:"mark,omitempty"`     // for earlier releases
 	InDoubt  bool             `json:"in_doubt,omitempty"` // a creation may still be in flight
 	Revision int64            `json:"revision"`
 	Granted  int64            `json:"granted"`
@@ -38,7 +38,7 @@ type savedHold struct {
 func (h *Hold) Save() string {
 	e := h.entry
 	return base64.RawURLEncoding.EncodeToString([]byte(toJSON(savedHold{
-		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.also, Twin: e.twin, Mark: e.mark, InDoubt: e.inDoubt(),
+		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.also, Twin: e.twin, Mark: e.mark(), InDoubt: e.inDoubt(),
 		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.text,
 	})))
 }
@@ -78,17 +78,16 @@ func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
 	if was.Epoch != s.epoch.text {
 		return nil, &LostError{What: was.What + " " + was.Path, Err: ErrEpochChanged}
 	}
-	e := s.begin(&entry{
-		what: was.What, path: was.Path, key: was.Key, also: was.Also, twin: was.Twin, mark: was.Mark, named: was.InDoubt, revision: was.Revision,
-	})
+	e := (&object{session: s, what: was.What, path: was.Path}).newEntry(was.Key, "")
+	e.also, e.twin, e.named, e.revision = was.Also, was.Twin, was.InDoubt, was.Revision
 	found, err := e.read(ctx, clientv3.OpGet(e.key))
 	if err != nil {
 		return nil, err
 	}
-	e.value, e.cluster = string(only(found, 0).Value), found.Header.ClusterId
-	e.beginWatch(e.revision)
+	e.value = string(only(found, 0).Value)
+	e.watchOwn(e.revision, ownWatchPause)
 	if e.what == semaphoreKind {
-		return newSlotHold(e)
+		return newSlotHold(e, nil)
 	}
-	return newHold(e, was.Mode, was.Granted), nil
+	return newHold(e, was.Mode, was.Granted, nil), nil
 }

@@ -64,8 +64,8 @@ type Semaphore struct {
 // NewSemaphore returns the semaphore with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewSemaphore(s *Session, name string, o *SemaphoreOptions) *Semaphore {
 	options := withDefaults(o)
-	named := newObject(s, semaphoreKind, options.Prefix, name, options.Validate())
-	return &Semaphore{newPlacement(named, options.Reason, options.Attempt), options.Limit}
+	named := newObject(s, semaphoreKind, options.Prefix, name, options.Reason, options.Validate())
+	return &Semaphore{placement{named, options.Attempt}, options.Limit}
 }
 
 // Acquire waits for weight, 1 to the limit, until ctx ends. It takes one commit when nobody waits and enough is free,
@@ -99,23 +99,20 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	}
 	nested, err := s.nestedWeight(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("recipes: semaphore %s: %w", s.path, err)
+		return nil, s.failed(err)
 	}
 	who := s.session.holder(s.reason)
 	who.Weight = weight
 	arbiter := &slotArbiter{Semaphore: s, who: who, nested: nested}
-	p := &petition{
-		arbiter: arbiter, placement: s.placement,
-		value: toJSON(slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}), delayed: true,
-	}
+	request := slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}
+	p := &petition{placement: &s.placement, arbiter: arbiter, value: toJSON(request)}
 	if err := p.acquire(ctx, onlyIfFree); err != nil {
 		return nil, err
 	}
-	p.holding.warning = arbiter.differs
-	hold, err := newSlotHold(p.holding)
+	hold, err := newSlotHold(p.holding, arbiter.differs)
 	if err != nil {
-		p.abandon()
-		return nil, fmt.Errorf("recipes: semaphore %s: %w", s.path, err)
+		p.holding.abandon()
+		return nil, s.failed(err)
 	}
 	return hold, nil
 }
@@ -125,12 +122,11 @@ func (s *Semaphore) Limit(ctx context.Context) (limit int64, err error) {
 	if s.err != nil {
 		return 0, s.err
 	}
-	resp, err := s.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(s.path + limitKey)}, nil)
+	found, err := s.session.get(ctx, s.path+limitKey)
 	if err != nil {
-		return 0, fmt.Errorf("recipes: semaphore %s: %w", s.path, err)
+		return 0, s.failed(err)
 	}
-	limit, _, err = parseLimit(resp.Responses[0].GetResponseRange().GetKvs())
-	return limit, err
+	return parseLimit(found)
 }
 
 // SetLimit sets the limit, 0 to MaxLimit. A higher limit admits waiters at once. A lower limit revokes nothing: nobody
@@ -142,13 +138,12 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 	// Replace only the limit that was read, so that a late try cannot overwrite another limit.
 	return s.do(ctx, "limit of", func(ctx context.Context) error {
 		for key := s.path + limitKey; ; {
-			old, err := s.session.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())}, nil)
+			old, err := s.session.get(ctx, key)
 			if err != nil {
 				return err
 			}
-			same := clientv3.Compare(clientv3.ModRevision(key), "=", only(old, 0).GetModRevision())
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
-			resp, err := s.session.transact(ctx, []clientv3.Cmp{same}, []clientv3.Op{put}, nil)
+			resp, err := s.session.transact(ctx, []clientv3.Cmp{modifiedAt(key, old.GetModRevision())}, []clientv3.Op{put}, nil)
 			if err != nil || resp.Succeeded {
 				return err
 			}
@@ -200,9 +195,9 @@ func (a *slotArbiter) freed() (from, to string) {
 }
 
 func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
-	kvs := func(i int) []*mvccpb.KeyValue { return read[i].GetResponseRange().GetKvs() }
-	var g grant
-	limit, limitRevision, err := parseLimit(kvs(0))
+	stored, grants, holders, waiting := firstOf(read), firstOf(read[1:]), read[2].GetResponseRange(), read[3].GetResponseRange()
+	g := grant{only: []clientv3.Cmp{modifiedAt(a.path+limitKey, stored.GetModRevision()), modifiedAt(a.path+grantsKey, grants.GetModRevision())}}
+	limit, err := parseLimit(stored)
 	if errors.Is(err, ErrNoLimit) && a.limit > 0 {
 		limit, err = a.limit, nil
 		g.puts = append(g.puts, clientv3.OpPut(a.path+limitKey, strconv.FormatInt(limit, 10)))
@@ -219,7 +214,7 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 	if a.who.Weight+a.nested > limit {
 		return nil, fmt.Errorf("%w: %d and %d more of %d", ErrAlreadyHeld, a.nested, a.who.Weight, limit)
 	}
-	taken, err := a.taken(kvs(1), read[2].GetResponseRange())
+	taken, err := a.taken(grants, holders)
 	if err != nil {
 		return nil, err
 	}
@@ -227,21 +222,17 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 		a.queue = true
 		return nil, errReadMore
 	}
-	if taken.count()+max(a.who.Weight, heaviest(at.ahead, read[3].GetResponseRange().GetKvs())) > limit {
-		if read[2].GetResponseRange().GetMore() {
+	if taken.count()+max(a.who.Weight, heaviest(at.ahead, waiting.GetKvs())) > limit {
+		if holders.GetMore() {
 			a.allHolders = true
 			return nil, errReadMore
 		}
-		return nil, nil
-	}
-	var grants int64
-	for _, kv := range kvs(1) {
-		grants = kv.ModRevision
+		return nil, ErrLocked
 	}
 	who := a.who
 	taken = who.take(taken)
 	g.value = who.String()
-	switch waiting := read[3].GetResponseRange(); {
+	switch {
 	case a.queue:
 		taken = g.admitOthers(a.path, waiting.GetKvs(), at.revision, taken, limit)
 	case waiting.GetCount() > 1 && taken.count() < limit:
@@ -249,36 +240,30 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 		return nil, errReadMore
 	}
 	g.puts = append(g.puts, clientv3.OpPut(a.path+grantsKey, taken.cover(maxCover).String()))
-	g.only = append(g.only,
-		clientv3.Compare(clientv3.ModRevision(a.path+limitKey), "=", limitRevision),
-		clientv3.Compare(clientv3.ModRevision(a.path+grantsKey), "=", grants),
-	)
 	return &g, nil
 }
 
 // taken returns the slots that the holders have. If not all holders were read, it may include free ones.
-func (a *slotArbiter) taken(grants []*mvccpb.KeyValue, holders *pb.RangeResponse) (slots, error) {
+func (a *slotArbiter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (slots, error) {
 	if !holders.GetMore() {
 		return takenSlots(a.path, holders.GetKvs())
 	}
-	for _, kv := range grants {
-		if taken, err := parseSlots(string(kv.Value)); err == nil {
-			return taken, nil
-		}
+	if taken, err := parseSlots(string(grants.GetValue())); err == nil {
+		return taken, nil
 	}
 	a.allHolders = true
 	return nil, errReadMore
 }
 
-func parseLimit(kvs []*mvccpb.KeyValue) (limit, revision int64, err error) {
-	if len(kvs) == 0 {
-		return 0, 0, ErrNoLimit
+func parseLimit(kv *mvccpb.KeyValue) (int64, error) {
+	if kv == nil {
+		return 0, ErrNoLimit
 	}
-	limit, err = strconv.ParseInt(string(kvs[0].Value), 10, 64)
+	limit, err := strconv.ParseInt(string(kv.Value), 10, 64)
 	if err != nil || limit < 0 || limit > MaxLimit {
-		return 0, 0, fmt.Errorf("recipes: semaphore limit %q in %s is no number from 0 to %d", kvs[0].Value, kvs[0].Key, MaxLimit)
+		return 0, fmt.Errorf("recipes: semaphore limit %q in %s is no number from 0 to %d", kv.Value, kv.Key, MaxLimit)
 	}
-	return limit, kvs[0].ModRevision, nil
+	return limit, nil
 }
 
 // takenSlots returns the slots that the holders have, including slots that only a lock delay still keeps.

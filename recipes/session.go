@@ -47,7 +47,7 @@ type SessionOptions struct {
 	// LockDelay is how long, at least, others are kept out after a session has ended without releasing what it held, up
 	// to MaxLockDelay; by default there is no delay. It is for resources that cannot compare tokens: a holder that was
 	// cut off has this time to finish or stop. It costs a second lease, and waiters in a lock's queue that crash leave
-	// the delay behind too. Elections, and locks in etcd's layout, have no delay.
+	// the delay behind too. Elections have no delay, and keys in etcd's layout have none.
 	LockDelay time.Duration
 	// Notify receives an Event when an acquisition begins to wait, is granted, is lost or is released: for logs and
 	// metrics. The acquisition's goroutine waits for Notify, and several goroutines may call it at a time.
@@ -105,8 +105,8 @@ type Session struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	stream  atomic.Pointer[watchStream] // for new watches
-	shared  *sharedWatch                // nil for an attached session
-	waiting atomic.Int32                // calls that wait for events of a watch
+	shared  *sharedWatch
+	waiting atomic.Int32 // calls that wait for events of a watch
 	// onCoordd says that the store is coordd, as the header of each keepalive stream tells. coordd starts a watch at a past
 	// revision at once, and reports turns. On etcd such a watch waits until the store catches it up, up to 100 ms. So there a
 	// watch starts at the present, and a read follows it. That works on coordd too.
@@ -114,11 +114,10 @@ type Session struct {
 	// deadline is the end of validity, on the clock now. It is written under mu and read without it.
 	deadline atomic.Int64
 
-	mu    sync.Mutex     // guards ended, and additions to tasks
-	ended bool           // afterwards no renewal extends the session and no task starts
-	tasks sync.WaitGroup // keepAlive, listen, watchEpoch, and for each attempt entry.watchOwn, send and the removal
+	mu    sync.Mutex     // orders the end of the session with renewals and with additions to tasks
+	tasks sync.WaitGroup // keepAlive, listen, the watches, and for each attempt its creation and its removal
 
-	names attemptNames
+	names sync.Pool   // of attempts, as *string: see placement.newAttempt
 	next  chan func() // tasks for the idle goroutine of work
 	idle  atomic.Bool // whether there is one
 
@@ -193,17 +192,29 @@ func prepareSession(client *clientv3.Client, o *SessionOptions, now func() time.
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}
-	ttl := time.Duration(options.TTLSeconds) * time.Second
-	s := &Session{client: client, leases: options.Leases, options: options, host: hostname(), ttl: ttl, now: now}
-	s.requests, s.reconnected, s.next = make(chan struct{}, maxRequests), make(chan struct{}, 1), make(chan func())
-	s.shared = &sharedWatch{session: s, changed: make(chan struct{}, 1)}
+	s := blankSession(context.Background(), client, now)
+	s.options, s.leases, s.ttl = options, options.Leases, time.Duration(options.TTLSeconds)*time.Second
 	s.translated = reflect.TypeOf(client.KV) != reflect.TypeOf(clientv3.NewKVFromKVClient(nil, nil))
 	if s.leases == nil {
 		s.leases = clientv3.RetryLeaseClient(client)
 	}
-	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.stream.Store(s.newStream(0))
 	return s, nil
+}
+
+// blankSession returns what all sessions have. The session ends with ctx.
+func blankSession(ctx context.Context, client *clientv3.Client, now func() time.Duration) *Session {
+	s := &Session{client: client, host: hostname(), now: now}
+	s.requests, s.reconnected, s.next = make(chan struct{}, maxRequests), make(chan struct{}, 1), make(chan func())
+	s.shared = &sharedWatch{session: s, added: make(chan *ownWatch)}
+	s.ctx, s.cancel = context.WithCancelCause(ctx)
+	s.stream.Store(newWatchStream(context.WithoutCancel(ctx), 0))
+	return s
+}
+
+// isDirect reports whether the session may call the store's services itself. They do not know keys that the client's KV
+// translates, and a client without a connection is coordd's own.
+func (s *Session) isDirect() bool {
+	return !s.attached && !s.translated && s.client.ActiveConnection() != nil
 }
 
 // grant gets the leases. The lock delay's lease comes second, because its TTL depends on what the store grants to the
@@ -250,11 +261,8 @@ func (s *Session) start() *Session {
 // each request once and leaves the handling of errors to the caller. It acquires in etcd's layout only. There a lease
 // has one place, as in etcd's library: another attempt joins the existing one.
 func AttachSession(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) *Session {
-	s := &Session{client: client, lease: lease, attached: true, host: hostname(), now: func() time.Duration { return 0 }}
-	s.requests = make(chan struct{}, maxRequests)
-	s.epoch.denied = errAttached
-	s.ctx, s.cancel = context.WithCancelCause(ctx)
-	s.stream.Store(s.newStream(0))
+	s := blankSession(ctx, client, func() time.Duration { return 0 })
+	s.lease, s.attached, s.epoch.denied = lease, true, errAttached
 	s.deadline.Store(math.MaxInt64)
 	return s
 }
@@ -268,10 +276,10 @@ var errAttached = errors.New("recipes: an attached session acquires in etcd's la
 func (s *Session) spawn(task func()) (started bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.ended {
+	if started = s.ctx.Err() == nil; started {
 		s.tasks.Go(task)
 	}
-	return !s.ended
+	return started
 }
 
 // work runs a task on another goroutine, as spawn does. One idle goroutine waits for the next task: to start one for each
@@ -311,6 +319,8 @@ func (s *Session) Valid() error {
 	if s.ctx.Err() == nil && int64(s.now()) < s.deadline.Load() {
 		return nil
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.expireIfDue()
 	return context.Cause(s.ctx)
 }
@@ -329,8 +339,7 @@ func (s *Session) Remaining() time.Duration {
 // its TTL. Further calls, and calls after Detach, return the result of the first.
 func (s *Session) Close() error {
 	s.close.Do(func() {
-		s.end(ErrSessionClosed)
-		s.tasks.Wait()
+		s.stop()
 		if s.attached {
 			return
 		}
@@ -344,11 +353,14 @@ func (s *Session) Close() error {
 
 // Detach ends the session in this process. The lease, with everything held, lasts until its TTL ends or ResumeSession
 // takes it over.
-func (s *Session) Detach() {
-	s.close.Do(func() {
-		s.end(ErrSessionClosed)
-		s.tasks.Wait()
-	})
+func (s *Session) Detach() { s.close.Do(s.stop) }
+
+// stop ends the session and waits for its goroutines.
+func (s *Session) stop() {
+	s.mu.Lock()
+	s.end(ErrSessionClosed)
+	s.mu.Unlock()
+	s.tasks.Wait()
 }
 
 func (s *Session) revoke(ctx context.Context, lease clientv3.LeaseID) error {
@@ -364,17 +376,24 @@ func (s *Session) revoke(ctx context.Context, lease clientv3.LeaseID) error {
 
 // end ends the session with the given reason, unless it has already ended.
 func (s *Session) end(why error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.endLocked(why)
-}
-
-func (s *Session) endLocked(why error) {
-	s.ended = true
 	s.cancel(&LostError{What: fmt.Sprintf("session %016x", int64(s.lease)), Err: why})
 }
 
-// retry repeats a request until it is answered, refused for good or finds ownership lost, or until ctx ends. op must be
+// perform runs one call of a recipe, which ends with the session at the latest. what names the call in errors.
+func (s *Session) perform(ctx context.Context, what string, call func(context.Context) error) error {
+	err := errors.Join(s.Valid(), ctx.Err())
+	if err == nil {
+		joined, stop := join(ctx, s.ctx)
+		defer stop()
+		err = call(joined)
+	}
+	if err != nil {
+		return fmt.Errorf("recipes: %s: %w", what, err)
+	}
+	return nil
+}
+
+// retry repeats a request until it is answered, refused permanently or finds ownership lost, or until ctx ends. op must be
 // safe to repeat.
 func (s *Session) retry(ctx context.Context, op func(context.Context) error) error {
 	if s.attached {
@@ -390,10 +409,18 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 		if err == nil || final(err) || verdict(err) {
 			return err
 		}
-		if !sleep(ctx, pause) {
-			return s.explain(context.Cause(ctx))
+		if err := s.pause(ctx, pause); err != nil {
+			return err
 		}
 	}
+}
+
+// pause waits for d. If ctx ends before, it returns why.
+func (s *Session) pause(ctx context.Context, d time.Duration) error {
+	if sleep(ctx, d) {
+		return nil
+	}
+	return s.explain(context.Cause(ctx))
 }
 
 // untilAnswered sends the requests that begin a session. It repeats a request only if nobody answered, for example

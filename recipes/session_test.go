@@ -44,6 +44,7 @@ func TestCloseRevokesAndEndsEverything(t *testing.T) {
 }
 
 func TestRevokedLeaseEndsTheSession(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	s := openSession(t, f.client, 3)
 	if _, err := f.client.Revoke(t.Context(), s.Lease()); err != nil {
@@ -57,6 +58,7 @@ func TestRevokedLeaseEndsTheSession(t *testing.T) {
 
 // A session survives if all connections break for less time than its validity.
 func TestSessionSurvivesBrokenConnections(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t)
 	proxy := newProxy(t, startServer(t))
 	s := openSession(t, dial(t, proxy.endpoint()), 3)
@@ -117,6 +119,7 @@ func TestSessionBeginsBesideASilentMember(t *testing.T) {
 
 // The error says why there is no connection to the store, not only that the deadline passed.
 func TestErrorsSayWhyThereIsNoConnection(t *testing.T) {
+	t.Parallel()
 	proxy := newProxy(t, startServer(t))
 	c := dial(t, proxy.endpoint())
 	s := openSession(t, c, 60)

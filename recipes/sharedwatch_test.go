@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/recipes"
@@ -108,6 +109,55 @@ func (s *silentStream) RecvMsg(m any) error {
 	if err == nil && s.watches.now.Load() {
 		<-s.Context().Done()
 		return s.Context().Err()
+	}
+	return err
+}
+
+// The login of the stream that watches the holds expires, so the store refuses each new watch on it. The session opens
+// another stream, and notices the loss of a later hold.
+func TestLossBehindAnExpiredLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		var logins atomic.Int64 // streams of earlier ones have expired
+		config := server.NewLine().Config()
+		config.DialOptions = append(config.DialOptions, grpc.WithChainStreamInterceptor(func(
+			ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
+			stream, err := streamer(ctx, desc, cc, method, opts...)
+			login := logins.Load()
+			return refusingStream{stream, func() bool { return login < logins.Load() }}, err
+		}))
+		session := openSession(t, dial(t, config), 3)
+		var hold *recipes.Hold
+		for _, name := range []string{"earlier", "later"} {
+			var err error
+			if hold, err = recipes.NewMutex(session, name, nil).Lock(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			logins.Store(1)
+		}
+		time.Sleep(time.Minute)
+		if _, err := server.NewClient(t).Delete(t.Context(), hold.Key()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if err := hold.Valid(); !errors.Is(err, recipes.ErrKeyDeleted) {
+			t.Errorf("after its key was deleted, the hold has the error %v", err)
+		}
+	})
+}
+
+// refusingStream reports new watches as refused once it has expired.
+type refusingStream struct {
+	grpc.ClientStream
+	expired func() bool
+}
+
+func (s refusingStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if resp, ok := m.(*pb.WatchResponse); ok && resp.Created && s.expired() {
+		resp.WatchId, resp.Canceled, resp.CancelReason = -1, true, "invalid auth token"
 	}
 	return err
 }

@@ -82,19 +82,19 @@ func (p *petition) standIn(ctx, callCtx context.Context, others int64) {
 
 // isNothingFree reports whether the request could not be granted even to the first in the queue.
 func (p *petition) isNothingFree(ctx context.Context) bool {
-	read, err := p.waiting.read(ctx, p.reads()...)
+	read, err := p.waiting.read(ctx, p.arbiter.reads()...)
 	if err != nil {
 		return false
 	}
-	g, err := p.decide(read.Responses, turn{revision: p.waiting.revision})
-	return err == nil && g == nil
+	_, err = p.arbiter.decide(read.Responses, turn{revision: p.waiting.revision})
+	return errors.Is(err, ErrLocked)
 }
 
 // watchFree looks for silent waiters whenever something becomes free. It returns the time after which to begin again.
 func (p *petition) watchFree(ctx, callCtx context.Context) (pause time.Duration) {
 	watching, stop := context.WithTimeout(ctx, max(p.session.ttl, standInPatience)) // one ahead may leave without an event
 	defer stop()
-	from, to := p.freed()
+	from, to := p.arbiter.freed()
 	seen := int64(0)
 	for resp := range p.session.watchFor(watching, from, clientv3.WithRange(to)) {
 		if !resp.Created && resp.Header.Revision <= seen {
@@ -112,7 +112,7 @@ func (p *petition) watchFree(ctx, callCtx context.Context) (pause time.Duration)
 func (p *petition) replaceSilent(ctx, callCtx context.Context) (seen int64, pause time.Duration) {
 	next := "" // who could have taken something at the previous look
 	for wait := time.Duration(0); sleep(ctx, wait); {
-		read, err := p.waiting.read(ctx, append(p.reads(), p.waiting.getAllAhead())...)
+		read, err := p.waiting.read(ctx, append(p.arbiter.reads(), p.waiting.getAllAhead())...)
 		if err != nil {
 			return seen, rewatchPause
 		}
@@ -127,23 +127,22 @@ func (p *petition) replaceSilent(ctx, callCtx context.Context) (seen int64, paus
 			return seen, time.Duration(sessions) * farPause
 		}
 		ahead := p.session.awake(queue)
-		g, err := p.decide(read.Responses, turn{p.waiting.revision, ahead})
+		g, err := p.arbiter.decide(read.Responses, turn{p.waiting.revision, ahead})
 		switch {
 		case errors.Is(err, errReadMore):
 			wait = 0
 			continue
-		case err != nil || g == nil:
+		case err != nil:
 			return seen, 0
 		case len(ahead) > 0 && string(ahead[0].Key) != next:
 			next, wait = string(ahead[0].Key), standInPatience+time.Duration(countLeases(ahead))*standInStep
 			continue
 		}
 		p.session.ignore(ahead, seen)
-		granted, err := p.write(callCtx, g, p.waiting.guard(), p.leave())
-		if granted {
+		if err = p.writeAsWaiter(callCtx, g); p.granted() {
 			p.waiting.cancel(ErrUnlocked) // ends the wait
 		}
-		if granted || err != nil {
+		if p.granted() || err != nil {
 			return seen, rewatchPause
 		}
 		wait = 0
@@ -153,7 +152,7 @@ func (p *petition) replaceSilent(ctx, callCtx context.Context) (seen int64, paus
 
 // getAllAhead reads the keys of the waiters ahead of e, the oldest first.
 func (e *entry) getAllAhead() clientv3.Op {
-	return clientv3.OpGet(e.line, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(mostAhead),
+	return clientv3.OpGet(e.path+queueDir, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(mostAhead),
 		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithMaxCreateRev(e.revision-1))
 }
 

@@ -227,7 +227,7 @@ func (c *Claim) leadership(ctx context.Context) (*Leadership, error) {
 	if standing != Current {
 		return nil, &LostError{What: "election " + c.path, Err: ErrKeyDeleted}
 	}
-	e := Election{placement: placement{object: object{session: AttachSession(ctx, c.client, lease), path: c.path}}, leaders: c.path + holdersDir}
+	e := Election{placement: placement{object: object{session: AttachSession(ctx, c.client, lease), what: "election", path: c.path}}}
 	return e.Resume(c.key, c.token.Revision), nil
 }
 

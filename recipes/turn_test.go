@@ -88,5 +88,8 @@ func TestWaiterTakesOneCall(t *testing.T) {
 	if granted := h.Header().GetRevision(); granted <= h.Token().Revision() {
 		t.Errorf("the lock was granted at revision %d, want above the enqueue at %d", granted, h.Token().Revision())
 	}
+	if order, err := held.Token().Compare(h.Token()); err != nil || order >= 0 {
+		t.Errorf("token %s does not follow %s: %v", h.Token(), held.Token(), err)
+	}
 	away.unlock(h)
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -124,25 +122,6 @@ func countHolders(resp *clientv3.GetResponse) (n int64) {
 	return n
 }
 
-// The slot of a holder whose session has ended stays taken for the lock delay.
-func TestSlotsAreDelayed(t *testing.T) {
-	f := newFixture(t)
-	s, err := NewSession(t.Context(), f.client, &SessionOptions{TTLSeconds: 60, LockDelay: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	f.must(f.semaphore(s, 1).Acquire(t.Context(), 1))
-	for i, lease := range []clientv3.LeaseID{s.lease, s.delayLease} {
-		if _, err := f.client.Revoke(t.Context(), lease); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := f.semaphore(f.session, 1).TryAcquire(t.Context(), 1); (i == 0) != errors.Is(err, ErrLocked) {
-			t.Fatalf("TryAcquire after the end of lease %d: %v", i, err)
-		}
-	}
-}
-
 // Somebody deletes the whole queue in one transaction. A waiter that is deleted together with the holder does not get
 // the lock.
 func TestWaiterDeletedWithTheHolderHasLost(t *testing.T) {
@@ -158,37 +137,4 @@ func TestWaiterDeletedWithTheHolderHasLost(t *testing.T) {
 			f.Fatalf("the deleted waiter got %v, %v, want ErrKeyDeleted", o.hold, o.err)
 		}
 	})
-}
-
-// The only entry ahead is deleted. The watch that reports this also proves that the waiter's own key exists, so the
-// waiter reads nothing.
-func TestHandoffToTheOnlyWaiterReadsNothing(t *testing.T) {
-	var reads atomic.Int32
-	var faults faults
-	f := newFixture(t, faults.option())
-	away := newFixture(t)
-	away.options = f.options
-	m := f.mutex(f.session, "one")
-	holder := away.lock(away.mutex(away.session, "one"))
-	e := m.exclusive()
-	ahead, err := e.enqueue(t.Context(), false)
-	if err != nil || ahead.line != 1 {
-		t.Fatalf("the entry ahead is %v, %v", ahead, err)
-	}
-	faults.set(func(ctx context.Context, _ *pb.TxnRequest, send func(context.Context) error) error {
-		reads.Add(1)
-		return send(ctx)
-	})
-	done := make(chan error, 1)
-	go func() { done <- e.wait(t.Context(), ahead) }()
-	away.unlock(holder)
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	// One read, if the release came before the watch began.
-	if n := reads.Load(); n > 1 {
-		t.Errorf("the waiter read the store %d times, want at most 1", n)
-	}
-	faults.set(nil)
-	e.abandon()
 }

@@ -42,6 +42,7 @@ func (f *fixture) withUsers(opts ...grpc.DialOption) *clientv3.Client {
 // A login costs the store a password hash, tens of milliseconds of a core. So a session that only renews does not log
 // in.
 func TestIdleSessionDoesNotLogIn(t *testing.T) {
+	t.Parallel()
 	onEachOwnStore(t, func(f *fixture) {
 		var logins atomic.Int64
 		c := f.withUsers(grpc.WithChainUnaryInterceptor(

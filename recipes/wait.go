@@ -7,13 +7,34 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// rewatchPause is the pause before a new watch after one broke.
-const rewatchPause = 100 * time.Millisecond
+// waiter is an entry on its way through a queue, until it is first.
+type waiter struct {
+	*entry
+	line   line
+	only   []clientv3.Cmp // conditions for entering
+	puts   []clientv3.Op  // of all its keys; one transaction applies them, so the keys have the same create revision
+	joined bool           // an attached session found the key of its lease in the queue
+	waits  bool           // whether Notify was told so
+}
+
+// line is the keys that an entry waits for: a prefixLine or an etcdLine.
+type line interface {
+	// reads returns the reads for ahead.
+	reads(e *entry) []clientv3.Op
+	// ahead returns the entry directly ahead of e, or nil. resp begins with the answers to reads.
+	ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*place, error)
+	// free returns conditions that are true only while e would not wait. The error may be ErrLocked.
+	free(ctx context.Context, e *entry) ([]clientv3.Cmp, error)
+}
 
 // place is another attempt's key in the queue.
 type place struct {
@@ -21,124 +42,126 @@ type place struct {
 	revision int64
 	seen     int64 // a revision at which the key existed
 	line     int64 // number of keys in the queue then, 0 if unknown
-	orphan   bool  // its key in etcd's layout was deleted
 }
 
-// getAhead reads the entries ahead of e: the newest key of recipes' queue, and the newest keys of etcd's queue up to the
-// create revision from (0: all).
-func (e *entry) getAhead(from, limit int64) (ops []clientv3.Op) {
-	if e.etcdLine != "" {
-		ops = append(ops, clientv3.OpGet(e.etcdLine, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(limit),
-			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortDescend), clientv3.WithMaxCreateRev(from)))
-	}
-	if e.line != "" {
-		newest := append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(max(e.revision-1, 0)))
-		if e.etcdLine == "" {
-			newest = append(newest, clientv3.WithKeysOnly()) // only aheadIn with both queues needs the value
-		}
-		ops = append(ops, clientv3.OpGet(e.line, newest...))
-	}
-	return ops
+func placeOf(kv *mvccpb.KeyValue, resp *clientv3.TxnResponse) *place {
+	return &place{key: string(kv.Key), revision: kv.CreateRevision, seen: resp.Header.Revision}
 }
 
-// aheadIn finds the entry that e waits for in the answers to getAhead. If there is none, more is the create revision
-// from which to read further keys, or 0 if there are no more.
-func (e *entry) aheadIn(answers []*pb.ResponseOp, seen int64) (p *place, more int64) {
-	if e.etcdLine != "" {
-		page := answers[0].GetResponseRange()
-		for _, kv := range page.GetKvs() {
-			if e.waitsFor(string(kv.Key)) {
-				return placeOf(kv, seen), 0
+// prefixLine is all older keys with a prefix.
+type prefixLine string
+
+func (l prefixLine) reads(e *entry) []clientv3.Op {
+	newest := append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(max(e.revision-1, 0)), clientv3.WithKeysOnly())
+	return []clientv3.Op{clientv3.OpGet(string(l), newest...)}
+}
+
+func (l prefixLine) ahead(_ context.Context, e *entry, resp *clientv3.TxnResponse) (*place, error) {
+	if newest := only(resp, 0); newest != nil && !e.isOwn(newest) {
+		return placeOf(newest, resp), nil
+	}
+	return nil, nil
+}
+
+func (l prefixLine) free(context.Context, *entry) ([]clientv3.Cmp, error) {
+	return []clientv3.Cmp{absent(string(l)).WithPrefix()}, nil
+}
+
+// isOwn reports whether the key belongs to e's own attempt, which another process may have begun.
+func (e *entry) isOwn(kv *mvccpb.KeyValue) bool {
+	return e.named && strings.Contains(string(kv.Key), e.attempt())
+}
+
+// acquire enters the queue and returns when w is first. After an error, w is abandoned.
+func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
+	ctx, stop := join(ctx, w.ctx)
+	defer stop()
+	commit, s := w.commit, w.session
+	// Notify is to learn that w waits. In a crowd, the others need the room of a request that waits.
+	if !onlyIfFree && w.hasTurns() && s.options.Notify == nil && len(s.requests) < maxRequests/2 {
+		commit = w.untilTurn(s.requestTime() * 3 / 4)
+	}
+	ahead, err := w.enqueue(ctx, onlyIfFree, commit)
+	return w.settle(ctx, ahead, err)
+}
+
+// enqueue enters the queue and returns the entry directly ahead, nil if there is none. With onlyIfFree it enters only
+// an empty queue and returns ErrLocked otherwise.
+func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer) (ahead *place, err error) {
+	_, plain := w.line.(prefixLine)
+	for {
+		t := transaction{only: w.only, then: append(w.line.reads(w.entry), w.puts...)}
+		if onlyIfFree {
+			if t.only, err = w.line.free(ctx, w.entry); err != nil {
+				return nil, err
 			}
 		}
-		if page.GetMore() {
-			return nil, page.Kvs[len(page.Kvs)-1].CreateRevision // the next key may have the same revision
+		switch created, err := w.create(ctx, t, commit); {
+		case err != nil:
+			return nil, err
+		case w.revision != 0:
+			if ahead, err = w.aheadAtEntry(ctx, created); ahead != nil && onlyIfFree {
+				return nil, ErrLocked // the named attempt is already in the queue and waits
+			}
+			return ahead, err
+		case onlyIfFree && plain:
+			return nil, ErrLocked
+		case onlyIfFree: // another entry came after the read of free: try again
+		case w.session.attached && w.twin != "":
+			// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
+			if err := w.session.deleteIf(ctx, absent(w.key), w.twin); err != nil {
+				return nil, err
+			}
+		default:
+			return nil, w.lost()
 		}
-		answers = answers[1:]
 	}
-	newest := firstOf(answers)
-	if newest == nil || e.isOwn(string(newest.Key)) {
-		return nil, 0
-	}
-	p = placeOf(newest, seen)
-	_, _, _, isEntry := splitKey(p.key) // not a key below an entry
-	p.orphan = e.etcdLine != "" && isEntry && inBothLayouts(newest)
-	return p, 0
 }
 
-// aheadAtEntry returns the entry that e waits for when it has entered the queue. It uses what the creation has read, if
-// that is enough.
-func (e *entry) aheadAtEntry(ctx context.Context, created *reply) (*place, error) {
-	if created != nil && created.turn != nil {
-		e.answer.Store(created.turn)
+// aheadAtEntry returns the entry that w waits for when it has entered the queue. It uses what the creation has read.
+func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*place, error) {
+	switch {
+	case !created.Succeeded: // the key was there
+		w.joined = w.session.attached
+		return w.ahead(ctx)
+	case created.turn != nil:
+		w.answer.Store(created.turn)
 		return nil, nil
 	}
-	if created != nil {
-		ahead, more := e.aheadIn(created.Responses, e.revision)
-		if ahead != nil && e.etcdLine == "" {
-			ahead.line = created.Responses[0].GetResponseRange().GetCount() // of all keys, whatever the limit
-		}
-		if more == 0 && (ahead == nil || !ahead.orphan) {
-			return ahead, nil
-		}
+	ahead, err := w.line.ahead(ctx, w.entry, created.TxnResponse)
+	if _, plain := w.line.(prefixLine); plain && ahead != nil {
+		ahead.line = created.Responses[0].GetResponseRange().GetCount() // of all keys, whatever the limit
 	}
-	ahead, _, err := e.ahead(ctx)
 	return ahead, err
 }
 
-// ahead returns the entry that e waits for, and the store's revision at the first read. If e is already in the queue,
-// each read confirms that it still is. If it is not, the error is a *LostError.
-func (e *entry) ahead(ctx context.Context) (p *place, seen int64, err error) {
-	from := max(e.revision-1, 0)
-	for limit := int64(etcdPage); ; limit *= 2 {
-		var resp *clientv3.TxnResponse
-		if ops := e.getAhead(from, limit); e.revision == 0 {
-			resp, err = e.session.transact(ctx, nil, ops, nil)
-		} else {
-			resp, err = e.read(ctx, ops...)
-		}
-		if err != nil {
-			return nil, 0, err
-		}
-		if seen == 0 {
-			seen = resp.Header.Revision
-		}
-		p, more := e.aheadIn(resp.Responses, resp.Header.Revision)
-		switch {
-		case more != 0:
-			from = more
-		case p == nil || !p.orphan:
-			return p, seen, nil
-		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
-			if err := e.session.deleteIf(ctx, p.key, p.revision, p.key); err != nil {
-				return nil, 0, err
-			}
-		}
+// ahead reads which entry w waits for. If w has left the queue, the error is a *LostError.
+func (w *waiter) ahead(ctx context.Context) (*place, error) {
+	resp, err := w.read(ctx, w.line.reads(w.entry)...)
+	if err != nil {
+		return nil, err
 	}
+	return w.line.ahead(ctx, w.entry, resp)
 }
 
-// wait returns nil when e is first in the queue. It watches only the entry directly ahead, so a release wakes one
-// waiter.
-func (e *entry) wait(ctx context.Context, ahead *place) (err error) {
-	if ahead == nil {
-		return nil
+// settle waits until w is first. After an error, it abandons w.
+func (w *waiter) settle(ctx context.Context, ahead *place, err error) error {
+	if err == nil && ahead != nil {
+		w.notifyWaiting()
+		err = w.wait(ctx, ahead)
 	}
-	if turns := e.turns(); turns != nil {
-		if e.awaitTurn(ctx, turns) {
-			return nil
-		}
-		if ahead, _, err = e.ahead(ctx); err != nil {
-			return err
-		}
+	if err == nil && !w.session.attached {
+		w.watchOwn(w.revision, ownWatchPause)
 	}
-	for ahead != nil {
-		gone, err := e.awaitGone(ctx, *ahead)
-		if err != nil || gone && ahead.line == 1 {
-			return err
-		}
-		if ahead, _, err = e.ahead(ctx); err != nil {
-			return err
-		}
+	if err == nil {
+		err = w.session.Valid()
+	}
+	if err == nil {
+		err = context.Cause(ctx) // whether the caller has given up
+	}
+	if err != nil {
+		w.giveUp()
+		return w.failed(err)
 	}
 	return nil
 }
@@ -147,68 +170,115 @@ func (e *entry) wait(ctx context.Context, ahead *place) (err error) {
 // continues with a watch, which costs the store less.
 const longestTurn = time.Minute
 
-// awaitTurn waits until the store reports that e, which is in the queue, is first. It returns false if that takes too
-// long, if the store cannot report it, or if e is gone.
-func (e *entry) awaitTurn(ctx context.Context, turns coordv1.TurnsClient) bool {
-	ctx, cancel := context.WithTimeout(ctx, longestTurn)
-	defer cancel()
-	still := func(txn clientv3.Txn) clientv3.Txn { return txn.If(e.guard()) }
-	told, err := e.enter(ctx, turns, longestTurn*3/4, still)
-	if err != nil || told.turn == nil {
-		return false
+// wait returns nil when w is first in the queue. It watches only the entry directly ahead, so a release wakes one
+// waiter.
+func (w *waiter) wait(ctx context.Context, ahead *place) (err error) {
+	if w.hasTurns() {
+		call, cancel := context.WithTimeout(ctx, longestTurn)
+		told, _ := w.untilTurn(longestTurn*3/4)(call, transaction{only: []clientv3.Cmp{w.guard()}}) // a read follows an error
+		cancel()
+		if told.turn != nil {
+			w.answer.Store(told.turn)
+			return nil
+		}
+		ahead, err = w.ahead(ctx)
 	}
-	e.answer.Store(told.turn)
-	return true
+	for ahead != nil && err == nil {
+		if gone, err := w.awaitGone(ctx, *ahead); err != nil || gone && ahead.line == 1 {
+			return err
+		}
+		ahead, err = w.ahead(ctx)
+	}
+	return err
+}
+
+// hasTurns reports whether the store can answer a transaction at the moment when w is first: coord.v1.Turns. That takes
+// two messages, while a watch takes five more.
+func (w *waiter) hasTurns() bool {
+	_, plain := w.line.(prefixLine)
+	return plain && w.session.onCoordd.Load() && w.session.isDirect()
+}
+
+// untilTurn returns a committer for a waiter that hasTurns. If the transaction succeeds, the answer comes when w is
+// first in its queue, or without a turn after the longest wait.
+func (w *waiter) untilTurn(longest time.Duration) committer {
+	return func(ctx context.Context, t transaction) (reply, error) {
+		var written request
+		client := w.session.client
+		_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
+		answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
+			Txn: written.txn, Queue: []byte(w.line.(prefixLine)), Key: []byte(w.key), WaitMs: uint32(longest.Milliseconds()),
+		}, written.options...)
+		if status.Code(err) == codes.Unimplemented { // the program of this member changes, from or to another one
+			w.session.onCoordd.Store(false)
+			return w.commit(ctx, t)
+		}
+		return reply{(*clientv3.TxnResponse)(answer.GetTxn()), answer.GetTurn()}, clientv3.ContextError(ctx, err)
+	}
+}
+
+// request is a KVClient that only keeps the transaction which it is to send: clientv3 converts its operations in no
+// other way.
+type request struct {
+	pb.KVClient // nil: no other method is called
+	txn         *pb.TxnRequest
+	options     []grpc.CallOption
+}
+
+// Txn keeps the request.
+func (r *request) Txn(_ context.Context, txn *pb.TxnRequest, options ...grpc.CallOption) (*pb.TxnResponse, error) {
+	r.txn, r.options = txn, options
+	return &pb.TxnResponse{}, nil
 }
 
 // awaitGone waits until p was seen deleted or the watch broke. gone reports that p did not exist at a revision at which
-// e did; otherwise the caller must read again.
-func (e *entry) awaitGone(ctx context.Context, p place) (gone bool, err error) {
-	from, to := e.besides(p)
-	if to == nil {
-		defer e.watchBeside(p)()
-	}
-	opts, coordd := append(to, clientv3.WithFilterPut()), e.session.onCoordd.Load()
+// w did; otherwise the caller must read again.
+func (w *waiter) awaitGone(ctx context.Context, p place) (gone bool, err error) {
+	from, to := w.watchRange(p)
+	opts, coordd := []clientv3.OpOption{clientv3.WithRange(to), clientv3.WithFilterPut()}, w.session.onCoordd.Load()
 	if coordd {
 		opts = append(opts, clientv3.WithRev(p.seen+1))
 	}
-	for resp := range e.session.watchFor(ctx, from, opts...) {
-		switch {
-		case resp.Err() != nil:
-		case resp.Created && !coordd && resp.Header.Revision != p.seen: // if equal, p existed when the watch began
-			now, err := e.read(ctx, clientv3.OpGet(p.key, clientv3.WithKeysOnly()))
+	for resp := range w.session.watchFor(ctx, from, opts...) {
+		// If the revisions are equal, p existed when the watch began.
+		if resp.Err() == nil && resp.Created && !coordd && resp.Header.Revision != p.seen {
+			now, err := w.read(ctx, clientv3.OpGet(p.key, clientv3.WithKeysOnly()))
 			if err != nil || only(now, 0).GetCreateRevision() != p.revision {
 				return err == nil, err
 			}
 		}
 		switch { // one response has all events of a transaction
-		case mentions(resp.Events, e.key):
-			err := e.lost()
-			e.cancel(err)
+		case mentions(resp.Events, w.key):
+			err := w.lost()
+			w.cancel(err)
 			return false, err
 		case mentions(resp.Events, p.key):
-			e.answer.Store(resp.Header)
-			return len(to) > 0, nil
+			w.answer.Store(resp.Header)
+			return to != "", nil
 		}
 	}
-	if !sleep(ctx, rewatchPause) {
-		return false, e.session.explain(context.Cause(ctx))
-	}
-	return false, nil
+	return false, w.session.pause(ctx, rewatchPause)
 }
 
-// shortLine bounds how many unrelated keys a waiter watches.
-const shortLine = 32
+const (
+	shortLine        = 32              // bounds how many unrelated keys a waiter watches
+	longestUnwatched = 5 * time.Second // bounds how late a waiter in a longer line watches its own key
+)
 
-// besides returns the range to watch for both p and e, so that their events arrive in order. In recipes' own layout the
-// time begins each attempt's name, so few keys are between the two, and never more than the queue had. If there may be
-// many, or the two keys are in different directories, to is nil and p must be watched alone.
-func (e *entry) besides(p place) (from string, to []clientv3.OpOption) {
-	dir := e.key[:len(e.key)-len(e.attempt())]
-	if e.mark == "" || p.line == 0 || p.line > shortLine || !strings.HasPrefix(p.key, dir) {
-		return p.key, nil
+// watchRange returns the range in which to watch p. If possible, it covers w's key too, so that the events of both
+// arrive in order: the time begins each attempt's name, so few keys are between the two, and never more than the queue
+// had. Otherwise to is "", and w's key gets a watch of its own. In a long line that would double the cost of waiting, so
+// the longer the line, the later it begins. The waiter sees the loss of its place at the latest when p is gone.
+func (w *waiter) watchRange(p place) (from, to string) {
+	switch {
+	case p.line > shortLine:
+		w.watchOwn(0, min(time.Duration(p.line)*ownWatchPause, longestUnwatched))
+	case p.line == 0 || w.inEtcdLayout() || !strings.HasPrefix(p.key, strings.TrimSuffix(w.key, w.attempt())):
+		w.watchOwn(w.revision, ownWatchPause)
+	default:
+		return min(p.key, w.key), max(p.key, w.key) + "\x00"
 	}
-	return min(p.key, e.key), []clientv3.OpOption{clientv3.WithRange(max(p.key, e.key) + "\x00")}
+	return p.key, ""
 }
 
 // mentions reports whether one of the events is about the key.

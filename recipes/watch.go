@@ -12,6 +12,9 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
+// rewatchPause is the pause before a new watch after one broke.
+const rewatchPause = 100 * time.Millisecond
+
 // watch yields the responses of a watch until ctx ends or the watch breaks. The first response says that it was
 // created.
 //
@@ -33,10 +36,7 @@ func (s *Session) watch(ctx context.Context, key string, opts ...clientv3.OpOpti
 		created, refused := false, false
 		for resp := range s.client.Watch(watchCtx, key, opts...) {
 			unanswered()
-			stream.heard.Add(1)
-			if resp.Created {
-				stream.created.Add(1)
-			}
+			stream.hear(resp.Created)
 			created = created || resp.Created && !resp.Canceled
 			refused = !created
 			if !yield(resp) {
@@ -47,56 +47,9 @@ func (s *Session) watch(ctx context.Context, key string, opts ...clientv3.OpOpti
 			}
 		}
 		if refused || stream.ctx.Err() != nil {
-			s.stream.CompareAndSwap(stream, s.newStream(stream.number+1))
+			s.stream.CompareAndSwap(stream, newWatchStream(context.WithoutCancel(s.ctx), stream.number+1))
 		}
 	}
-}
-
-// listen watches the epoch. It replaces the watch
-//
-//   - from time to time, to check that the session's stream still answers. A member that is stopped, or whose machine has
-//     failed, breaks no connection, and the client notices it only if it is configured to ping.
-//   - when keepAlive had to open a new stream. All members may have been stopped and a backup restored. The watch that the
-//     client has resumed may then wait for a revision that the restored store reaches much later.
-//
-// The new watch begins before the old one ends, so that the client keeps the stream open.
-func (s *Session) listen() {
-	if s.epoch.denied != nil {
-		return // the session has no key that it surely may watch
-	}
-	end := s.watchEpoch(s.epoch.seen)
-	period := time.NewTicker(min(s.ttl, longestSilence))
-	defer period.Stop()
-	for begun := time.Now(); ; begun = time.Now() {
-		for again := false; !again; {
-			select {
-			case <-s.ctx.Done():
-				return
-			case <-s.reconnected:
-				again = true
-			case <-period.C:
-				again = time.Since(begun) > s.patience()-s.ttl/2 // ticks are not exact
-			}
-		}
-		former := end
-		end = s.watchEpoch(0)
-		former()
-	}
-}
-
-// longestSilence bounds the time between two checks of the stream.
-const longestSilence = time.Minute
-
-// patience returns the time between two checks of the stream. It is shorter while a call waits for events, and while
-// something is held that can be taken away.
-func (s *Session) patience() time.Duration {
-	switch {
-	case s.waiting.Load() > 0:
-		return min(s.ttl, longestSilence)
-	case s.stream.Load().watches.Load() > 1: // one is the epoch's
-		return min(3*s.ttl, longestSilence)
-	}
-	return longestSilence
 }
 
 // watchFor is watch for calls that wait for its events: it counts them in waiting.
@@ -108,36 +61,43 @@ func (s *Session) watchFor(ctx context.Context, key string, opts ...clientv3.OpO
 	}
 }
 
-// watchEpoch ends the session when the epoch changes. It returns once the watch is created or the session has ended;
-// end stops the watch. The first watch starts at the revision at which the epoch was read. Later ones start at the
-// present, with since 0, and read the epoch again.
-func (s *Session) watchEpoch(since int64) (end context.CancelFunc) {
-	ctx, end := context.WithCancel(s.ctx)
-	created, tell := context.WithCancel(ctx)
-	s.spawn(func() {
-		defer tell()
-		for ; ctx.Err() == nil; since = 0 {
-			s.hearEpoch(ctx, since, tell)
-			sleep(ctx, time.Second)
-		}
-	})
-	<-created.Done()
-	return end
-}
-
-// hearEpoch runs one watch of watchEpoch.
-func (s *Session) hearEpoch(ctx context.Context, since int64, created func()) {
-	for resp := range s.watch(ctx, EpochKey, clientv3.WithRev(since)) {
-		if resp.Created && !resp.Canceled {
-			created()
-		}
-		if resp.Created && since == 0 || len(resp.Events) > 0 {
-			resp, err := s.transact(ctx, nil, []clientv3.Op{clientv3.OpGet(EpochKey)}, nil)
-			if err == nil {
-				_ = s.sameEpoch(only(resp, 0)) // a change ends s.ctx
+// follow waits until a key, or the range that opts select, is as the caller wants it. look reads the store and returns
+// the revision that it read. take applies the changes since then, in order; all changes of one revision come together.
+// Without take, follow looks after each change.
+//
+// The watch starts at the present and the look follows it, because a watch from a past revision waits until the store
+// catches it up: 100 ms on etcd. A watch that is broken or refused says nothing about the keys, so a look follows that too.
+func (s *Session) follow(
+	ctx context.Context, key string, look func() (revision int64, done bool, err error),
+	take func(changes []*clientv3.Event) (done bool, err error), opts ...clientv3.OpOption,
+) (err error) {
+	var looked int64
+	for done := false; err == nil; err = s.pause(ctx, rewatchPause) {
+		for resp := range s.watchFor(ctx, key, opts...) {
+			if news := after(looked, resp.Events); resp.Created || len(news) > 0 && take == nil {
+				looked, done, err = look()
+			} else if len(news) > 0 {
+				done, err = take(news)
+			}
+			if done || err != nil {
+				return err
 			}
 		}
+		if ctx.Err() == nil {
+			looked, done, err = look()
+		}
+		if done || err != nil {
+			return err
+		}
 	}
+	return err
+}
+
+func after(revision int64, events []*clientv3.Event) []*clientv3.Event {
+	for len(events) > 0 && events[0].Kv.ModRevision <= revision {
+		events = events[1:]
+	}
+	return events
 }
 
 // watchStream is a stream that watches share. The client opens one for each distinct metadata of their contexts.
@@ -150,13 +110,21 @@ type watchStream struct {
 	watches atomic.Int32 // open or about to be opened
 }
 
-func (s *Session) newStream(number int) *watchStream {
-	ctx := clientv3.WithRequireLeader(context.WithoutCancel(s.ctx))
+func newWatchStream(ctx context.Context, number int) *watchStream {
+	ctx = clientv3.WithRequireLeader(ctx)
 	if number > 0 {
 		ctx = metadata.AppendToOutgoingContext(ctx, "recipes-stream", strconv.Itoa(number))
 	}
 	ctx, end := context.WithCancel(ctx)
 	return &watchStream{number: number, ctx: ctx, end: end}
+}
+
+// hear counts a response.
+func (w *watchStream) hear(created bool) {
+	w.heard.Add(1)
+	if created {
+		w.created.Add(1)
+	}
 }
 
 // unanswered ends a watch by end if, for a while, neither this watch nor another one of the stream is created. It ends

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -39,36 +38,15 @@ func TestWaiterSurvivesASilentStream(t *testing.T) {
 // The member that serves the session's watches hangs: it sends nothing and breaks no connection. The session still sees
 // what happens, by another stream.
 func TestSilentStreamIsReplaced(t *testing.T) {
-	for what, c := range map[string]struct {
-		watched string // directory of the last watch that is answered
-		see     func(f *fixture, s *Session, silent <-chan struct{})
-	}{
-		"candidate": {holdersDir, func(f *fixture, s *Session, silent <-chan struct{}) {
-			leader := f.campaign(f.election(f.session), "first")
-			next := f.campaignLater(f.Context(), f.election(s), "second")
-			<-silent
-			f.resign(leader)
-			f.resign(f.awaitTerm(next))
-		}},
-		"holder": {writersDir, func(f *fixture, s *Session, silent <-chan struct{}) {
-			h := f.lock(f.mutex(s, "chief"))
-			<-silent
-			if _, err := f.client.Delete(f.Context(), h.Key()); err != nil {
-				f.Fatal(err)
-			}
-			<-h.Context().Done()
-			if err := h.Valid(); !errors.Is(err, ErrKeyDeleted) {
-				f.Errorf("the hold ended with %v", err)
-			}
-		}},
-	} {
-		t.Run(what, func(t *testing.T) {
-			t.Parallel()
-			f := newFixture(t)
-			m := &mute{f.mutex(f.session, "chief").path + c.watched, make(chan struct{})}
-			c.see(f, openSession(t, dial(t, startServer(t), m.option()), 3), m.fallen)
-		})
-	}
+	t.Parallel()
+	f := newFixture(t)
+	e := f.election(f.session)
+	m := &mute{e.path + holdersDir, make(chan struct{})}
+	leader := f.campaign(e, "first")
+	next := f.campaignLater(t.Context(), f.election(openSession(t, dial(t, startServer(t), m.option()), 3)), "second")
+	<-m.fallen
+	f.resign(leader)
+	f.resign(f.awaitTerm(next))
 }
 
 // mute silences the stream of a client's watches as soon as it has created a watch of a key with the prefix.

@@ -1,0 +1,105 @@
+package recipes
+
+import (
+	"context"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// abandonTime bounds how long abandon keeps its caller waiting for the removal. A store that answers removes the entry
+// within this time, and a caller whose deadline has passed does not wait much longer for one that hangs.
+const abandonTime = 100 * time.Millisecond
+
+// giveUp ends an acquisition that has failed. A key that the waiter has only joined stays.
+func (w *waiter) giveUp() {
+	w.cancel(ErrUnlocked)
+	if w.waits {
+		w.notify(Released, w.session.now()-w.begun, nil)
+	}
+	if !w.joined {
+		w.abandon()
+	}
+}
+
+// abandon gives up the attempt and removes its entry. After abandonTime the removal continues in the background. The
+// end of the session removes the entry too, unless the lease belongs to another program.
+func (e *entry) abandon() {
+	e.cancel(ErrUnlocked)
+	if e.unanswered == 0 && e.revision == 0 {
+		return
+	}
+	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTime)
+	defer tell()
+	if e.session.attached {
+		if e.revision != 0 { // else the lease's next attempt joins a remaining key
+			_, _ = e.remove(tried)
+		}
+		return
+	}
+	e.session.spawn(func() {
+		defer tell()
+		if !e.recall() {
+			e.keepRemoving(e.remove, tell)
+		}
+	})
+	select {
+	case <-tried.Done():
+	case <-e.session.ctx.Done():
+	}
+}
+
+// recall removes e if its only creation was applied. Otherwise it waits for the reply to the creation, if one can still
+// come. gone reports that the entry does not exist and cannot come back. recall removes before it waits, because a
+// store that reports turns answers the creation only when e is first.
+func (e *entry) recall() (gone bool) {
+	sent := e.creating
+	if sent != nil {
+		defer sent.end()
+	}
+	if e.unanswered != 1 || e.revision != 0 || e.named {
+		return false
+	}
+	there := clientv3.Compare(clientv3.CreateRevision(e.key), ">", 0)
+	period := e.session.ttl / 3
+	e.reusable = false // a late try would delete a later attempt with the name
+	for waited := time.Duration(0); waited < longestSilence; waited += period {
+		resp, err := e.session.transact(e.session.ctx, []clientv3.Cmp{there}, e.deletes(), nil)
+		if err != nil || resp.Succeeded || sent == nil {
+			return err == nil && resp.Succeeded
+		}
+		select {
+		case <-sent.answered:
+			if sent.err != nil && !refused(sent.err) {
+				return false
+			}
+			e.unanswered = 0
+			if sent.err == nil && sent.reply.Succeeded {
+				e.revision = sent.reply.Header.Revision
+			}
+			return e.revision == 0
+		case <-time.After(period): // the creation may be applied by now
+		case <-e.session.ctx.Done():
+			return false
+		}
+	}
+	return false
+}
+
+// keepRemoving removes e, which would otherwise block the queue as long as the session lives. It repeats that, more and
+// more rarely, until the store confirms or, if e may return, until the session ends. It calls tried after the first try.
+func (e *entry) keepRemoving(remove removal, tried func()) {
+	for pause := rewatchPause; ; pause = min(2*pause, e.session.ttl/3) {
+		err := e.session.try(e.session.ctx, func(ctx context.Context) error {
+			_, err := remove(ctx)
+			return err
+		})
+		tried()
+		if err == nil && !e.mayReturn() || !sleep(e.session.ctx, pause) {
+			return
+		}
+	}
+}
+
+// mayReturn reports whether a creation that is still on its way can restore the key after its removal.
+func (e *entry) mayReturn() bool { return e.unanswered > 0 && e.inEtcdLayout() }

@@ -1,0 +1,90 @@
+package recipes
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// transaction performs then if all conditions in only hold, and otherwise if not.
+type transaction struct {
+	only            []clientv3.Cmp
+	then, otherwise []clientv3.Op
+}
+
+// commit sends t once.
+func (t transaction) commit(ctx context.Context, kv clientv3.KV) (*clientv3.TxnResponse, error) {
+	return kv.Txn(ctx).If(t.only...).Then(t.then...).Else(t.otherwise...).Commit()
+}
+
+// transact commits a transaction that is safe to repeat, until it is answered.
+func (s *Session) transact(ctx context.Context, only []clientv3.Cmp, then, otherwise []clientv3.Op) (resp *clientv3.TxnResponse, err error) {
+	err = s.retry(ctx, func(ctx context.Context) (err error) {
+		resp, err = transaction{only, then, otherwise}.commit(ctx, s.client)
+		return err
+	})
+	return resp, err
+}
+
+// read performs reads in one snapshot.
+func (s *Session) read(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	return s.transact(ctx, nil, reads, nil)
+}
+
+// get reads one key; nil means that it does not exist.
+func (s *Session) get(ctx context.Context, key string) (*mvccpb.KeyValue, error) {
+	resp, err := s.read(ctx, clientv3.OpGet(key))
+	if err != nil {
+		return nil, err
+	}
+	return only(resp, 0), nil
+}
+
+// put returns the put of a key that ends with the session.
+func (s *Session) put(key, value string) clientv3.Op {
+	return clientv3.OpPut(key, value, clientv3.WithLease(s.lease))
+}
+
+// putDelayed is put for a key to which the session's lock delay applies.
+func (s *Session) putDelayed(key, value string) []clientv3.Op {
+	if s.delayLease == clientv3.NoLease {
+		return []clientv3.Op{s.put(key, value)}
+	}
+	return []clientv3.Op{s.put(key, value), clientv3.OpPut(key+delaySuffix, value, clientv3.WithLease(s.delayLease))}
+}
+
+// createdAt compares the create revision of a key.
+func createdAt(key string, revision int64) clientv3.Cmp {
+	return clientv3.Compare(clientv3.CreateRevision(key), "=", revision)
+}
+
+// absent compares that a key does not exist.
+func absent(key string) clientv3.Cmp { return createdAt(key, 0) }
+
+// modifiedAt compares the mod revision of a key; 0 means that the key does not exist.
+func modifiedAt(key string, revision int64) clientv3.Cmp {
+	return clientv3.Compare(clientv3.ModRevision(key), "=", revision)
+}
+
+// unchanged compares that the key has not changed since kv was read.
+func unchanged(kv *mvccpb.KeyValue) clientv3.Cmp { return modifiedAt(string(kv.Key), kv.ModRevision) }
+
+// only returns the first key that the i-th response of a transaction found, or nil.
+func only(resp *clientv3.TxnResponse, i int) *mvccpb.KeyValue { return firstOf(resp.Responses[i:]) }
+
+func firstOf(answers []*pb.ResponseOp) *mvccpb.KeyValue {
+	if len(answers) == 0 || len(answers[0].GetResponseRange().GetKvs()) == 0 {
+		return nil
+	}
+	return answers[0].GetResponseRange().GetKvs()[0]
+}
+
+// deletePrefixes returns the deletions of keys and of the keys below them.
+func deletePrefixes(keys ...string) (ops []clientv3.Op) {
+	for _, key := range keys {
+		ops = append(ops, clientv3.OpDelete(key, clientv3.WithPrefix()))
+	}
+	return ops
+}
