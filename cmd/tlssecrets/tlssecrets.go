@@ -6,10 +6,13 @@ package tlssecrets
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
 // Config says which Secrets to create.
@@ -60,4 +63,45 @@ func ensure(ctx context.Context, api *API, name string, create func() (pair, err
 		return pair{}, fmt.Errorf("make the certificate for Secret %s: %w", name, err)
 	}
 	return created, api.create(ctx, name, created)
+}
+
+// pair is the data of a Secret, as PEM.
+type pair struct {
+	Cert      []byte `json:"tls.crt"`
+	Key       []byte `json:"tls.key"`
+	Authority []byte `json:"ca.crt"`
+}
+
+// subject is whom a certificate is for.
+type subject struct {
+	commonName string
+	hosts      []string
+	usages     []x509.ExtKeyUsage
+}
+
+func newAuthority(name string) (p pair, err error) {
+	authority, err := certs.NewAuthority(name, nil)
+	if err == nil {
+		p.Cert, p.Key, err = certs.Encode(authority.Pair)
+	}
+	p.Authority = p.Cert
+	return p, err
+}
+
+// issue returns a new certificate that the authority p has signed.
+func (p pair) issue(s subject) (issued pair, err error) {
+	issuer, err := tls.X509KeyPair(p.Cert, p.Key)
+	if err != nil {
+		return issued, fmt.Errorf("read its authority: %w", err)
+	}
+	authority := certs.Authority{Cert: issuer.Leaf, Pair: issuer}
+	signed, err := authority.Issue(s.commonName, func(c *x509.Certificate) {
+		c.ExtKeyUsage = s.usages
+		certs.SetHosts(c, s.hosts...)
+	})
+	if err == nil {
+		issued.Cert, issued.Key, err = certs.Encode(signed)
+	}
+	issued.Authority = p.Cert
+	return issued, err
 }

@@ -39,10 +39,8 @@ func (h handshaken) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthIn
 	}, nil
 }
 
-var errServerOnly = errors.New("tlsconfig: these credentials are a server's")
-
 func (handshaken) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errServerOnly
+	return nil, nil, errors.New("tlsconfig: these credentials are a server's")
 }
 
 func (h handshaken) Clone() credentials.TransportCredentials { return h }

@@ -1,20 +1,18 @@
 package tlsconfig
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
 // SelfMade returns the files of a self-signed certificate for hosts, which have the form host:port. It creates the
@@ -31,12 +29,7 @@ func SelfMade(dir string, hosts []string, years uint, log *slog.Logger) (certFil
 	return certFile, keyFile, nil
 }
 
-// makePair writes a key and its certificate. Browsers accept its curve, unlike the one of etcd's SelfCert.
-func makePair(certFile, keyFile string, hosts []string, years uint) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
+func makePair(certFile, keyFile string, addresses []string, years uint) (err error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{Organization: []string{"coordd"}},
 		NotBefore:             time.Now(),
@@ -46,30 +39,16 @@ func makePair(certFile, keyFile string, hosts []string, years uint) error {
 		BasicConstraintsValid: true,
 		IsCA:                  true,
 	}
-	for _, host := range hosts {
-		name, _, err := net.SplitHostPort(host)
-		if err != nil {
+	hosts := make([]string, len(addresses))
+	for i, address := range addresses {
+		if hosts[i], _, err = net.SplitHostPort(address); err != nil {
 			return err
 		}
-		if ip := net.ParseIP(name); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-		} else {
-			template.DNSNames = append(template.DNSNames, name)
-		}
 	}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
+	certs.SetHosts(template, hosts...)
+	pair, err := certs.Sign(template, nil, nil)
+	if err := cmp.Or(err, os.MkdirAll(filepath.Dir(certFile), 0o700)); err != nil {
 		return err
 	}
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(certFile), 0o700); err != nil {
-		return err
-	}
-	return errors.Join(
-		os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600),
-		os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o644),
-	)
+	return certs.WritePair(certFile, keyFile, pair)
 }

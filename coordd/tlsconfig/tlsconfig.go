@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -105,15 +106,6 @@ func CheckFile(name string) error {
 	return &fs.PathError{Op: "read", Path: name, Err: errors.New("it must be a regular file, because it is read again when it is renewed")}
 }
 
-func (c contents) equal(other contents) bool {
-	for name, data := range c {
-		if !bytes.Equal(data, other[name]) {
-			return false
-		}
-	}
-	return true
-}
-
 // material is the parsed content of the files. It is immutable.
 type material struct {
 	read         contents
@@ -201,7 +193,7 @@ func (s *Source) load() *material {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	read, err := s.read()
-	if err == nil && read.equal(s.current.read) {
+	if err == nil && maps.EqualFunc(read, s.current.read, bytes.Equal) {
 		s.reported = ""
 		return s.current
 	}

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/certs"
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 	"github.com/coordd/coordd/e2e/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/local/ports"
-	"github.com/coordd/coordd/e2e/certs"
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
 const image = "coordd:" + version

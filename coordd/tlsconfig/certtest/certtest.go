@@ -2,12 +2,16 @@
 package certtest
 
 import (
+	"crypto/ecdsa"
+	"crypto/rand"
 	"crypto/x509"
+	"math/big"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
-	"github.com/coordd/coordd/e2e/certs"
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
 // Authority signs certificates.
@@ -46,7 +50,12 @@ func (a *Authority) Issue(t testing.TB, dir, file, commonName string, edit func(
 // Revoke writes a revocation list with these certificates to file, as DER.
 func (a *Authority) Revoke(t testing.TB, file string, revoked ...*x509.Certificate) {
 	t.Helper()
-	list, err := a.authority.Revoke(revoked...)
+	template := &x509.RevocationList{Number: big.NewInt(time.Now().UnixNano()), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}
+	for _, cert := range revoked {
+		template.RevokedCertificateEntries = append(template.RevokedCertificateEntries,
+			x509.RevocationListEntry{SerialNumber: cert.SerialNumber, RevocationTime: time.Now()})
+	}
+	list, err := x509.CreateRevocationList(rand.Reader, template, a.authority.Cert, a.authority.Pair.PrivateKey.(*ecdsa.PrivateKey))
 	check(t, err)
 	check(t, os.WriteFile(file, list, 0o600))
 }
