@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -9,26 +8,26 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/reach"
 )
 
-func newCheckCommand(s *session) *cobra.Command {
-	return parent(&cobra.Command{
-		Use:   "check",
-		Short: "Test the performance of a cluster, or check the data of a member for damage",
-		Example: `  coordctl check perf --load m
+func checkCommand() command {
+	return command{
+		use:   "check",
+		short: "Test the performance of a cluster, or check the data of a member for damage",
+		example: `  coordctl check perf --load m
   coordctl check datascale --load s --auto-compact --auto-defrag
   coordctl check data --data-dir /var/lib/coordd`,
-	}, newCheckPerfCommand(s), newCheckDatascaleCommand(s), newCheckDataCommand(s))
+		sub: []command{withFlags(checkPerfCommand), withFlags(checkDatascaleCommand), withFlags(checkDataCommand)},
+	}
 }
 
 // loadNames maps the long names of the loads to the short ones.
@@ -39,105 +38,90 @@ var sizes = map[string]struct{ clients, perSecond, keys int }{
 	"s": {50, 150, 10_000}, "m": {200, 1000, 100_000}, "l": {500, 8000, 1_000_000}, "xl": {1000, 15_000, 3_000_000},
 }
 
-// load is a number of puts by several clients at once, with random keys.
+// load is a number of puts by several clients at once, with random keys below a prefix.
 type load struct {
-	puts, clients        int
-	perSecond            int // rate of the puts; 0: as fast as the clients can
-	keyBytes, valueBytes int
-}
-
-// checkFlags are the flags that both performance checks share.
-type checkFlags struct {
-	load, prefix            string
+	puts                    int
+	clients                 []*clientv3.Client // each has its own connection
+	perSecond               int                // rate of the puts; 0: as fast as the clients can
+	keyBytes, valueBytes    int
+	prefix                  string
 	autoCompact, autoDefrag bool
 }
 
-func (f *checkFlags) bind(cmd *cobra.Command, prefix string) {
-	fs := cmd.Flags()
-	fs.StringVar(&f.load, "load", "s", "size of the load: s(mall), m(edium), l(arge) or xl (xLarge)")
-	fs.StringVar(&f.prefix, "prefix", prefix, "prefix of the keys to write; no such keys may exist")
-	fs.BoolVar(&f.autoCompact, "auto-compact", false, "afterwards compact the history of the whole store")
-	fs.BoolVar(&f.autoDefrag, "auto-defrag", false, "afterwards defragment the endpoints")
-	completeFlag(cmd, "load", "small", "medium", "large", "xLarge")
-}
-
-// checkWith returns the runE of a check that runs with a load, until interrupted. rated says whether the load has a rate.
-func (s *session) checkWith(f *checkFlags, rated bool, check func(context.Context, *cobra.Command, []*clientv3.Client, load) error) runE {
-	return func(cmd *cobra.Command, args []string) error {
-		if err := cmp.Or(s.checkFormat(), noArguments(cmd, args)); err != nil {
-			return err
-		}
-		size, ok := sizes[cmp.Or(loadNames[f.load], f.load)]
+// withLoad adds the flags of a load, and returns the run of a check with it. rated says whether the load has a rate.
+func withLoad(f *pflag.FlagSet, prefix string, rated bool, check func(request, *load) error) func(request) error {
+	l := new(load)
+	name := f.String("load", "s", "size of the load: s(mall), m(edium), l(arge) or xl (xLarge)")
+	f.StringVar(&l.prefix, "prefix", prefix, "prefix of the keys to write; no such keys may exist")
+	f.BoolVar(&l.autoCompact, "auto-compact", false, "afterwards compact the history of the whole store")
+	f.BoolVar(&l.autoDefrag, "auto-defrag", false, "afterwards defragment the endpoints")
+	setChoices(f, "load", "small", "medium", "large", "xLarge")
+	return func(r request) (err error) {
+		size, ok := sizes[cmp.Or(loadNames[*name], *name)]
 		if !ok {
-			return withCode(exitBadFeature, fmt.Errorf("unknown load option %s; use s, m, l or xl", f.load))
+			return withCode(exitBadFeature, fmt.Errorf("unknown load option %s; use s, m, l or xl", *name))
 		}
-		l := load{puts: size.keys, clients: size.clients, keyBytes: 512, valueBytes: 512}
+		l.puts, l.keyBytes, l.valueBytes = size.keys, 512, 512
 		if rated {
-			l = load{puts: 60 * size.perSecond, clients: size.clients, perSecond: size.perSecond, keyBytes: 256, valueBytes: 1024}
+			l.puts, l.perSecond, l.keyBytes, l.valueBytes = 60*size.perSecond, size.perSecond, 256, 1024
 		}
-		ctx, stop := untilInterrupted(cmd.Context())
-		defer stop()
-		var clients []*clientv3.Client // each has its own connection
-		for range l.clients {
-			c, err := s.client(s.endpoints...)
-			if err != nil {
+		defer r.untilInterrupted()()
+		for range size.clients {
+			if r.Client, err = r.client(r.endpoints...); err != nil {
 				return err
 			}
-			defer c.Close()
-			clients = append(clients, c)
+			defer r.Close()
+			l.clients = append(l.clients, r.Client)
 		}
-		if err := s.checkUnused(ctx, clients[0], f.prefix); err != nil {
+		if err := r.timed(l.checkUnused); err != nil {
 			return err
 		}
-		return check(ctx, cmd, clients, l)
+		return check(r, l)
 	}
 }
 
 // checkUnused fails if the prefix already has keys.
-func (s *session) checkUnused(ctx context.Context, c *clientv3.Client, prefix string) error {
-	ctx, cancel := context.WithTimeout(ctx, s.commandTimeout)
-	defer cancel()
-	resp, err := c.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
+func (l *load) checkUnused(r request) error {
+	resp, err := r.Get(r.ctx, l.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
 	if err == nil && len(resp.Kvs) > 0 {
-		err = withCode(exitInvalidInput, fmt.Errorf("prefix %q has keys. Delete with 'coordctl del --prefix %s' first", prefix, prefix))
+		err = withCode(exitInvalidInput, fmt.Errorf("prefix %q has keys. Delete with 'coordctl del --prefix %[1]s' first", l.prefix))
 	}
 	return err
 }
 
-// clean deletes the check's keys, then compacts and defragments if the flags say so. It also works after ctx has ended,
+// clean deletes the load's keys, then compacts and defragments if the flags say so. It also works after an interruption,
 // until the user interrupts it again: each step can take minutes after a large check.
-func (f *checkFlags) clean(ctx context.Context, cmd *cobra.Command, c *clientv3.Client) error {
-	out := cmd.OutOrStdout()
-	ctx, stop := untilInterrupted(context.WithoutCancel(ctx))
-	defer stop()
-	ctx, look := reach.UntilRefused(ctx, c.Endpoints(), reach.Patience) // the check may end because the server did
+func (l *load) clean(r request) error {
+	r.ctx = context.WithoutCancel(r.ctx)
+	defer r.untilInterrupted()()
+	ctx, look := reach.UntilRefused(r.ctx, r.endpoints, reach.Patience) // the check may end because the server did
 	defer look()
-	done := showElapsed(cmd.ErrOrStderr(), "Deleting the keys of the check")
-	deleted, err := c.Delete(ctx, f.prefix, clientv3.WithPrefix())
-	done()
+	stop := r.showElapsed("Deleting the keys of the check")
+	deleted, err := r.Delete(ctx, l.prefix, clientv3.WithPrefix())
+	stop()
 	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(ctx)); ok {
 		err = refused
 	}
 	if err != nil {
 		return fmt.Errorf("delete the keys of the check: %w", err)
 	}
-	if f.autoCompact {
+	if l.autoCompact {
 		rev := deleted.Header.GetRevision()
-		fmt.Fprintf(out, "Compacting with revision %d\n", rev)
-		if _, err := c.Compact(ctx, rev, clientv3.WithCompactPhysical()); err != nil {
+		fmt.Fprintf(r.stdout, "Compacting with revision %d\n", rev)
+		if _, err := r.Compact(ctx, rev, clientv3.WithCompactPhysical()); err != nil {
 			return fmt.Errorf("compact: %w", err)
 		}
-		fmt.Fprintf(out, "Compacted with revision %d\n", rev)
+		fmt.Fprintf(r.stdout, "Compacted with revision %d\n", rev)
 	}
-	if !f.autoDefrag {
+	if !l.autoDefrag {
 		return nil
 	}
-	for _, endpoint := range c.Endpoints() {
-		fmt.Fprintf(out, "Defragmenting %q\n", endpoint)
-		if _, err := c.Defragment(ctx, endpoint); err != nil {
+	for _, endpoint := range r.endpoints {
+		fmt.Fprintf(r.stdout, "Defragmenting %q\n", endpoint)
+		if _, err := r.Defragment(ctx, endpoint); err != nil {
 			return fmt.Errorf("defragment %s: %w", endpoint, err)
 		}
-		fmt.Fprintf(out, "Defragmented %q\n", endpoint)
+		fmt.Fprintf(r.stdout, "Defragmented %q\n", endpoint)
 	}
 	return nil
 }
@@ -149,8 +133,8 @@ type putting struct {
 	errors    map[string]int // number of errors by text
 }
 
-// run puts the load's keys below a prefix, until ctx ends. If it falls behind the rate, it catches up.
-func (l load) run(ctx context.Context, status io.Writer, prefix string, clients []*clientv3.Client) *putting {
+// run puts the load's keys, until ctx ends. If it falls behind the rate, it catches up.
+func (l *load) run(ctx context.Context, status io.Writer) *putting {
 	each, unit := 1, "keys"
 	if l.perSecond > 0 {
 		each, unit = l.perSecond, "seconds"
@@ -158,16 +142,16 @@ func (l load) run(ctx context.Context, status io.Writer, prefix string, clients 
 	step, finish := showProgress(status, l.puts/each, unit)
 	defer finish()
 	p := &putting{errors: make(map[string]int)}
-	keys, value := make(chan string, len(clients)), strings.Repeat("\x00", l.valueBytes)
+	keys, value := make(chan string, len(l.clients)), strings.Repeat("\x00", l.valueBytes)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	defer close(keys)
-	for _, c := range clients {
+	for _, c := range l.clients {
 		workers.Go(func() {
 			for key := range keys {
 				start := time.Now()
 				_, err := c.Put(ctx, key, value)
-				p.record(time.Since(start), err, ctx)
+				p.record(ctx, time.Since(start), err)
 			}
 		})
 	}
@@ -179,7 +163,7 @@ func (l load) run(ctx context.Context, status io.Writer, prefix string, clients 
 		key := make([]byte, l.keyBytes)
 		rand.Read(key)
 		select {
-		case keys <- prefix + string(key):
+		case keys <- l.prefix + string(key):
 		case <-ctx.Done():
 			return p
 		}
@@ -190,7 +174,7 @@ func (l load) run(ctx context.Context, status io.Writer, prefix string, clients 
 	return p
 }
 
-func (p *putting) record(took time.Duration, err error, ctx context.Context) {
+func (p *putting) record(ctx context.Context, took time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -228,12 +212,11 @@ func (p *putting) failures() string {
 	return b.String()
 }
 
-func newCheckPerfCommand(s *session) *cobra.Command {
-	var f checkFlags
-	cmd := &cobra.Command{
-		Use:   "perf",
-		Short: "Check that the cluster sustains a rate of writes for a minute",
-		Long: `Write at a fixed rate for a minute and check the result. Afterwards it deletes the keys.
+func checkPerfCommand(f *pflag.FlagSet) command {
+	return command{
+		use:   "perf",
+		short: "Check that the cluster sustains a rate of writes for a minute",
+		long: `Write at a fixed rate for a minute and check the result. Afterwards it deletes the keys.
 
   load  writes per second  clients
   s                   150       50
@@ -243,26 +226,24 @@ func newCheckPerfCommand(s *session) *cobra.Command {
 
 The check passes if the cluster reaches more than 90 % of the rate, the slowest write takes at most 500 ms, and the standard
 deviation is at most 100 ms.`,
-		Example: `  coordctl check perf --load m --auto-compact`,
-		RunE: s.checkWith(&f, true, func(ctx context.Context, cmd *cobra.Command, clients []*clientv3.Client, l load) error {
+		example: `  coordctl check perf --load m --auto-compact`,
+		formats: allFormats,
+		run: withLoad(f, "/etcdctl-check-perf/", true, func(r request, l *load) error {
 			start := time.Now()
-			measured := l.run(ctx, cmd.ErrOrStderr(), f.prefix, clients)
+			measured := l.run(r.ctx, r.stderr)
 			took := time.Since(start)
-			if err := f.clean(ctx, cmd, clients[0]); err != nil {
-				fmt.Fprintf(cmd.OutOrStdout(), "FAIL: Cleanup failed: ERROR(%v)\n", err)
+			switch err := l.clean(r); {
+			case err != nil:
+				fmt.Fprintf(r.stdout, "FAIL: Cleanup failed: ERROR(%v)\n", err)
 				return errReported
-			}
-			if ctx.Err() != nil {
+			case r.ctx.Err() != nil:
 				return withCode(exitInterrupted, fmt.Errorf("interrupted after %v", took.Round(time.Second)))
-			}
-			if !reportPerf(cmd.OutOrStdout(), measured, float64(l.perSecond), took) {
+			case !reportPerf(r.stdout, measured, float64(l.perSecond), took):
 				return errReported
 			}
 			return nil
 		}),
 	}
-	f.bind(cmd, "/etcdctl-check-perf/")
-	return cmd
 }
 
 // reportPerf writes the verdict and returns whether the check passed.
@@ -293,71 +274,52 @@ func reportPerf(w io.Writer, p *putting, wantPerSecond float64, took time.Durati
 	return passed
 }
 
-func newCheckDatascaleCommand(s *session) *cobra.Command {
-	var f checkFlags
-	cmd := &cobra.Command{
-		Use:   "datascale",
-		Short: "Measure the memory that a member needs for a number of keys",
-		Long: `Write many keys and measure how much memory the first member in --endpoints needs for them. A key and its value have
+func checkDatascaleCommand(f *pflag.FlagSet) command {
+	return command{
+		use:   "datascale",
+		short: "Measure the memory that a member needs for a number of keys",
+		long: `Write many keys and measure how much memory the first member in --endpoints needs for them. A key and its value have
 1 KiB together. Loads: 10,000 keys (s), 100,000 (m), 1 million (l) or 3 million (xl). Afterwards it deletes the keys.`,
-		Example: `  coordctl check datascale --load m --auto-compact --auto-defrag`,
-		RunE: s.checkWith(&f, false, func(ctx context.Context, cmd *cobra.Command, clients []*clientv3.Client, l load) error {
-			before, err := s.residentMemory(ctx)
+		example: `  coordctl check datascale --load m --auto-compact --auto-defrag`,
+		formats: allFormats,
+		run: withLoad(f, "/etcdctl-check-datascale/", false, func(r request, l *load) error {
+			before, err := residentMemory(r)
 			if err != nil {
 				return fmt.Errorf("memory before the check: %w", err)
 			}
-			out := cmd.OutOrStdout()
-			fmt.Fprintf(out, "Start data scale check for work load [%d key-value pairs, 1024 bytes per key-value, %d concurrent clients].\n", l.puts, l.clients)
-			measured := l.run(ctx, cmd.ErrOrStderr(), f.prefix, clients)
-			after, memoryErr := s.residentMemory(ctx)
-			if err := f.clean(ctx, cmd, clients[0]); err != nil {
+			fmt.Fprintf(r.stdout, "Start data scale check for work load [%d key-value pairs, 1024 bytes per key-value, %d concurrent clients].\n", l.puts, len(l.clients))
+			measured := l.run(r.ctx, r.stderr)
+			after, memoryErr := residentMemory(r)
+			switch err := l.clean(r); {
+			case err != nil:
 				return err
-			}
-			switch {
-			case ctx.Err() != nil:
+			case r.ctx.Err() != nil:
 				return withCode(exitInterrupted, errors.New("interrupted"))
 			case memoryErr != nil:
 				return fmt.Errorf("memory after the check: %w", memoryErr)
 			case len(measured.errors) > 0:
-				fmt.Fprint(out, measured.failures())
+				fmt.Fprint(r.stdout, measured.failures())
 				return errReported
 			}
-			fmt.Fprintf(out, "PASS: Approximate system memory used : %.2f MB.\n", (after-before)/(1<<20))
+			fmt.Fprintf(r.stdout, "PASS: Approximate system memory used : %.2f MB.\n", (after-before)/(1<<20))
 			return nil
 		}),
 	}
-	f.bind(cmd, "/etcdctl-check-datascale/")
-	return cmd
 }
 
 // residentMemory returns the resident memory of the first endpoint's process, in bytes.
-func (s *session) residentMemory(ctx context.Context) (float64, error) {
-	secure, err := s.secured.open(&s.secure)
-	if err != nil {
-		return 0, s.secureError(err)
-	}
-	url := s.endpoints[0]
-	if !strings.Contains(url, "://") {
-		url = "http://" + url
-		if secure != nil {
-			url = "https://" + s.endpoints[0]
-		}
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/metrics", nil)
-	if err != nil {
-		return 0, badArguments("endpoint %q: %w", s.endpoints[0], err)
-	}
-	transport := &http.Transport{TLSClientConfig: secure}
-	defer transport.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: transport, Timeout: 30 * time.Second}).Do(request)
+func residentMemory(r request) (float64, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
+	defer cancel()
+	secure, _ := r.tls() // the clients use it already
+	metrics, err := reach.Get(ctx, r.endpoints[0], "/metrics", secure)
 	if err != nil {
 		return 0, err
 	}
-	defer resp.Body.Close()
-	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
-		if value, ok := strings.CutPrefix(lines.Text(), "process_resident_memory_bytes "); ok {
-			return strconv.ParseFloat(value, 64)
+	for line := range strings.Lines(string(metrics)) {
+		if value, ok := strings.CutPrefix(line, "process_resident_memory_bytes "); ok {
+			return strconv.ParseFloat(strings.TrimSpace(value), 64)
 		}
 	}
-	return 0, fmt.Errorf("%s/metrics has no process_resident_memory_bytes", url)
+	return 0, fmt.Errorf("%s/metrics has no process_resident_memory_bytes", r.endpoints[0])
 }

@@ -2,53 +2,45 @@ package main
 
 import (
 	"fmt"
-	"os"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd/damage"
 )
 
-func newCheckDataCommand(s *session) *cobra.Command {
-	var dir directory
-	cmd := &cobra.Command{
-		Annotations: map[string]string{offline: "yes"},
-		Use:         "data",
-		Short:       "Check the data of a stopped member for damage, and show how to repair it",
-		Long: `Read the complete log and store of a stopped member, or a copy of its directory. The report names each damaged file and
+func checkDataCommand(f *pflag.FlagSet) command {
+	dir := bindDataDir(f)
+	bindWALDir(f, dir)
+	return command{
+		use:   "data",
+		short: "Check the data of a stopped member for damage, and show how to repair it",
+		long: `Read the complete log and store of a stopped member, or a copy of its directory. The report names each damaged file and
 offset, the consequence, and how to repair it. This command changes nothing.
 
 Exit codes:
   0  no damage
   1  the data cannot be read
   6  something is damaged or missing, or may be`,
-		Example: `  coordctl check data --data-dir /var/lib/coordd
+		example: `  coordctl check data --data-dir /var/lib/coordd
   coordctl check data --data-dir /var/lib/coordd -w json`,
-		RunE: s.streaming(noArguments, func(out *stream, _ *cobra.Command, _ []string) error {
-			if _, err := os.Stat(dir.Data); err != nil {
-				return fmt.Errorf("no data to check, see --data-dir: %w", err)
-			}
-			lock, err := dir.LockForReading()
+		offline: true,
+		formats: recordFormats,
+		run: func(r request) error {
+			lock, err := lockForReading(dir, dir.Data, "no data to check, see --data-dir")
 			if err != nil {
 				return err
 			}
 			defer lock.Close() // it protected only reads
-			report, err := damage.Examine(dir.Layout)
+			report, err := damage.Examine(*dir)
 			if err != nil {
 				return err
 			}
-			if err := showReport(out, report); err != nil {
-				return err
-			}
-			if report.Verdict() != damage.Sound {
+			if showReport(r, report); report.Verdict() != damage.Sound {
 				return withCode(exitDamaged, errReported)
 			}
 			return nil
-		}),
+		},
 	}
-	dir.bind(cmd)
-	cmd.Flags().StringVar(&dir.WAL, "wal-dir", "", "the log's directory, if it is not in the data directory")
-	return cmd
 }
 
 // checkedData is the JSON form of a report.
@@ -83,7 +75,7 @@ func newCheckedPart(p *damage.Part) checkedPart {
 	return c
 }
 
-func showReport(out *stream, r *damage.Report) error {
+func showReport(out request, r *damage.Report) {
 	shown := checkedData{
 		Whole: r.Verdict() == damage.Sound, Log: newCheckedPart(&r.Log), Store: newCheckedPart(&r.Store),
 		FirstIndex: r.Begin.Index + 1, LastIndex: r.End.Index, TornBytes: r.Torn, Meaning: r.Meaning(), Remedy: r.Remedy(),
@@ -97,9 +89,6 @@ func showReport(out *stream, r *damage.Report) error {
 		shown.AppliedIndex, shown.Revision = r.Contents.Index, r.Contents.Revision
 		storeHolds = fmt.Sprintf(", up to entry %d, revision %d", shown.AppliedIndex, shown.Revision)
 	}
-	if out.json {
-		return out.put(shown, "")
-	}
 	text := partLine("log", &r.Log, logHolds) + "\n" + partLine("store", &r.Store, storeHolds)
 	if r.Torn > 0 && r.Log.State == damage.Whole {
 		text += fmt.Sprintf("\nThe log ends in %d bytes of a write that was interrupted and never acknowledged; coordd cuts them off when it starts.", r.Torn)
@@ -108,7 +97,7 @@ func showReport(out *stream, r *damage.Report) error {
 	if shown.Remedy != "" {
 		text += "\n" + shown.Remedy + "."
 	}
-	return out.put(nil, "%s", text)
+	out.record(shown, "%s", text)
 }
 
 func partLine(name string, p *damage.Part, holds string) string {

@@ -19,9 +19,9 @@ func TestPutAtRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	load := load{puts: 100, perSecond: 100, clients: 4, keyBytes: 256, valueBytes: 1024}
+	load := load{puts: 100, perSecond: 100, clients: []*clientv3.Client{c, c, c, c}, prefix: "check/", keyBytes: 256, valueBytes: 1024}
 	var status strings.Builder
-	measured := load.run(t.Context(), &status, "check/", []*clientv3.Client{c, c, c, c})
+	measured := load.run(t.Context(), &status)
 	resp, err := c.Get(t.Context(), "check/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || resp.Count != 100 || len(measured.latencies) != 100 || len(measured.errors) != 0 {
 		t.Errorf("%d keys and %d latencies (errors %v, %v), want 100 of each", resp.Count, len(measured.latencies), measured.errors, err)
@@ -46,7 +46,7 @@ func TestReportPerf(t *testing.T) {
 		uneven.latencies[i] = 400 * time.Millisecond
 	}
 	failed := even(100, time.Millisecond)
-	failed.record(0, context.DeadlineExceeded, t.Context())
+	failed.record(t.Context(), 0, context.DeadlineExceeded)
 	for name, c := range map[string]struct {
 		p    *putting
 		want string

@@ -32,6 +32,15 @@ type child struct {
 	did string // "terminated" or "killed"
 }
 
+// newChild prepares a command that runs under the hold that o describes.
+func newChild(r request, o *runOptions, command []string) *child {
+	// The margin covers the time that the kernel needs, and late timers.
+	margin := min(max(time.Duration(o.ttlSeconds)*time.Second/20, 100*time.Millisecond), time.Second)
+	c := &child{Cmd: newCommand(command), killAfter: o.killAfter, margin: margin, yield: o.yield}
+	c.Stdout, c.Stderr = r.stdout, r.stderr
+	return c
+}
+
 // run runs the child while coordctl has the hold, and passes signals on to it. It returns childError when the child has
 // ended, or *endangeredError if it ended the child because of the hold. Without a hold, the child runs until it ends.
 func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
@@ -122,3 +131,15 @@ type endangeredError struct{ why error }
 
 func (e *endangeredError) Error() string { return "lost what was held: " + e.why.Error() }
 func (e *endangeredError) Unwrap() error { return e.why }
+
+// childError converts a command's exit status into an exit code.
+func childError(err error) error {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return err
+	}
+	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return withCode(128+int(status.Signal()), err)
+	}
+	return withCode(exit.ExitCode(), err)
+}

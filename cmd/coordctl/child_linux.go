@@ -15,12 +15,3 @@ func dieWithParent(c *exec.Cmd) { c.SysProcAttr.Pdeathsig = syscall.SIGKILL }
 func adoptOrphans() {
 	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // if this fails, awaitGroup polls
 }
-
-// reapGroup waits for those processes of a group that are coordctl's children.
-func reapGroup(group int) {
-	for {
-		if _, err := syscall.Wait4(-group, nil, 0, nil); err != nil && err != syscall.EINTR {
-			return
-		}
-	}
-}

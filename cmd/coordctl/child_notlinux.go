@@ -7,5 +7,3 @@ import "os/exec"
 func dieWithParent(*exec.Cmd) {}
 
 func adoptOrphans() {}
-
-func reapGroup(int) {}

@@ -42,7 +42,9 @@ const groupPoll = 10 * time.Millisecond
 // awaitGroup returns when no process of a group remains. The group's leader must have ended and been waited for.
 func awaitGroup(group int) {
 	for {
-		reapGroup(group)
+		if _, err := syscall.Wait4(-group, nil, 0, nil); err == nil || err == syscall.EINTR {
+			continue // coordctl may have more children in the group
+		}
 		if err := syscall.Kill(-group, 0); errors.Is(err, syscall.ESRCH) {
 			return
 		}

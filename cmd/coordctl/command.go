@@ -1,102 +1,189 @@
 package main
 
 import (
-	"context"
+	"bufio"
+	"cmp"
 	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/connectivity"
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/locksmith/setting"
 )
 
-// runE is what a command does.
-type runE = func(cmd *cobra.Command, args []string) error
+// command describes a command of coordctl. One without ask and run only groups others.
+type command struct {
+	use, short, long, example string
+	sub                       []command
+	flags                     *pflag.FlagSet       // see withFlags
+	edit                      func(*cobra.Command) // sets what few commands need
 
-// showing returns the runE of a command that prints results like the given one. It first checks that these have the
-// format that the user chose, and then the arguments.
-func (s *session) showing(like result, check cobra.PositionalArgs, show func(*printer, *cobra.Command, []string) error) runE {
-	return func(cmd *cobra.Command, args []string) error {
-		p, err := s.printer(cmd, like)
-		if err != nil {
-			return err
+	offline bool // it talks to no server
+	patient bool // it waits for events, for its turn or for input, so also for a cluster that does not run yet
+
+	// These are checked in this order, before the command connects. If a change succeeded but printing failed, the user
+	// might repeat it.
+	formats formats // of --write-out; empty: messageFormats with ask, and run ignores the flag
+	args    arity
+	check   func(request) error
+
+	// ask returns the result to print. Unless the command is offline, it gets a client and the command timeout.
+	ask func(request) (result, error)
+	// run is for commands that connect and print by themselves.
+	run func(request) error
+}
+
+// withFlags returns a command whose definition needs flags. Those of a group belong to all its commands.
+func withFlags(define func(*pflag.FlagSet) command) command {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c := define(flags)
+	c.flags = flags
+	return c
+}
+
+// Annotations of commands and flags.
+const (
+	offline = "offline"
+	choices = "choices"
+)
+
+// setChoices gives a flag fixed values for shell completion.
+func setChoices(f *pflag.FlagSet, name string, values ...string) {
+	f.Lookup(name).Annotations = map[string][]string{choices: values}
+}
+
+// completeChoices registers the values of setChoices.
+func completeChoices(cmd *cobra.Command, flags *pflag.FlagSet) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if values := f.Annotations[choices]; values != nil {
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 		}
-		if err := check(cmd, args); err != nil {
-			return err
-		}
-		return show(p, cmd, args)
+	})
+}
+
+// build returns a command and those below it in the form that cobra needs.
+func (s *session) build(c command) *cobra.Command {
+	cmd := &cobra.Command{Use: c.use, Short: c.short, Long: c.long, Example: c.example}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.execute(s.newRequest(cmd, args)) }
+	flags := cmd.Flags()
+	if c.ask == nil && c.run == nil {
+		flags, cmd.RunE = cmd.PersistentFlags(), showGroup
 	}
+	flags.AddFlagSet(c.flags)
+	completeChoices(cmd, flags)
+	if c.offline {
+		cmd.Annotations = map[string]string{offline: "yes"}
+	}
+	if c.edit != nil {
+		c.edit(cmd)
+	}
+	for _, sub := range c.sub {
+		cmd.AddCommand(s.build(sub))
+	}
+	return cmd
 }
 
-// request is what a command has when it talks to the cluster.
-type request struct {
-	*clientv3.Client
-	*printer
-	ctx  context.Context // ends after the command timeout
-	cmd  *cobra.Command
-	args []string
-}
-
-// asking is showing for a command that talks to the cluster.
-func (s *session) asking(like result, check cobra.PositionalArgs, ask func(request) error) runE {
-	return s.showing(like, check, func(p *printer, cmd *cobra.Command, args []string) error {
-		return s.call(cmd, func(ctx context.Context, c *clientv3.Client) error { return ask(request{c, p, ctx, cmd, args}) })
-	})
-}
-
-// printing is asking for a command that sends one request and prints the answer.
-func printing[R result](s *session, check cobra.PositionalArgs, send func(request) (R, error)) runE {
-	var none R
-	return s.asking(none, check, func(r request) error {
-		answer, err := send(r)
-		if err != nil {
-			return err
-		}
-		return r.print(answer)
-	})
-}
-
-// noArguments returns an error if there are arguments, because the command would ignore them.
-func noArguments(cmd *cobra.Command, args []string) error {
+// showGroup prints the help of a group. An argument is an unknown command.
+func showGroup(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return badArguments("%s takes no arguments, but got %q", cmd.CommandPath(), args)
+		return usageError(cmd, fmt.Errorf("unknown command %q for %q", args[0], cmd.CommandPath()))
+	}
+	return cmd.Help()
+}
+
+// execute runs the command. It fails soon if no server listens at any endpoint, unless the command is patient or has
+// --command-timeout. Its error explains why no response came; a patient command warns.
+func (c command) execute(r request) error {
+	switch {
+	case c.offline:
+		return c.checkAndRun(r)
+	case c.patient:
+		defer time.AfterFunc(r.commandTimeout, r.warnOfObstacle).Stop()
+	case !r.changed("command-timeout"):
+		ctx, stop := reach.UntilRefused(r.ctx, r.endpoints, reach.Patience)
+		defer stop()
+		r.ctx = ctx
+		r.cmd.SetContext(ctx)
+	}
+	return r.explain(c.checkAndRun(r))
+}
+
+func (c command) checkAndRun(r request) error {
+	if c.ask != nil {
+		c.formats = cmp.Or(c.formats, messageFormats)
+	}
+	err := cmp.Or(r.checkFormat(c.formats), c.args.check(r))
+	if err == nil && c.check != nil {
+		err = c.check(r)
+	}
+	switch {
+	case err != nil:
+		return err
+	case c.ask != nil && c.offline:
+		return r.printUnless(c.ask(r))
+	case c.ask != nil:
+		return r.call(func(r request) error { return r.printUnless(c.ask(r)) })
+	case c.formats == recordFormats:
+		buffered := bufio.NewWriter(r.stdout)
+		r.stdout = buffered
+		return cmp.Or(c.run(r), buffered.Flush())
+	}
+	return c.run(r)
+}
+
+// arity says which arguments a command needs. The zero value allows none.
+type arity struct {
+	fewest, most int
+	what         string // such as "a key"
+	filled       bool   // no argument may be empty
+}
+
+func exactly(n int, what string) arity        { return between(n, n, what) }
+func atLeast(n int, what string) arity        { return between(n, math.MaxInt, what) }
+func between(from, to int, what string) arity { return arity{from, to, what, false} }
+func oneFilled(what string) arity             { return arity{1, 1, what, true} }
+
+// anyArguments is for a command that checks its arguments itself.
+var anyArguments = atLeast(0, "")
+
+func (a arity) check(r request) error {
+	name := strings.TrimPrefix(r.cmd.CommandPath(), r.cmd.Root().Name()+" ")
+	switch n := len(r.args); {
+	case n > 0 && a.what == "" && a.most == 0:
+		return badArguments("%s takes no arguments, but got %q", r.cmd.CommandPath(), r.args)
+	case n < a.fewest || n > a.most:
+		return badArguments("%s needs %s; it has %d arguments", name, a.what, n)
+	case a.filled && slices.Contains(r.args, ""):
+		return badArguments("%s needs %s, but its argument is empty", name, a.what)
 	}
 	return nil
 }
 
-// arguments requires a number of arguments. needs is a sentence about the command, such as "lock needs a name".
-func arguments(n int, needs string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		if len(args) != n {
-			return badArguments("%s; it has %d arguments", needs, len(args))
-		}
-		return nil
+// checkRange checks a number that the user gave. what is its flag or name.
+func checkRange(what string, n, from, to int64) error {
+	if n < from || n > to {
+		return badArguments("%s is %d: give %d to %d", what, n, from, to)
 	}
+	return nil
 }
 
-// parent turns c into a command that only groups others. Alone it prints its help; an unknown subcommand is an error.
-func parent(c *cobra.Command, children ...*cobra.Command) *cobra.Command {
-	c.AddCommand(children...)
-	c.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return usageError(cmd, fmt.Errorf("unknown command %q for %q", args[0], cmd.CommandPath()))
+// cleanNames removes hidden characters from the ends of the arguments that name a user, a role, a member or a lock, and
+// refuses them inside. Keys and values stay as they are.
+func cleanNames(cmd *cobra.Command, args []string) error {
+	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
+	first, _, _ := strings.Cut(path, " ")
+	names := map[string]int{"user": 2, "role": 1, "member": 1, "lock": 1, "elect": 1, "semaphore": 1, "barrier": 1, "latch": 1}[first]
+	for i, arg := range args[:min(names, len(args))] {
+		clean, err := setting.Exact(arg)
+		if err != nil {
+			return badArguments("argument %d: %w", i+1, err)
 		}
-		return cmd.Help()
+		args[i] = clean
 	}
-	return c
-}
-
-// beginLong returns the context for an operation that may take minutes in a large store. The client must connect before
-// ctx ends; the operation itself has no deadline, unless --command-timeout sets one. After an error, nothing has begun.
-func beginLong(ctx context.Context, cmd *cobra.Command, c *clientv3.Client) (context.Context, error) {
-	conn := c.ActiveConnection()
-	conn.Connect()
-	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
-		if !conn.WaitForStateChange(ctx, state) {
-			return nil, ctx.Err()
-		}
-	}
-	if cmd.Flags().Changed("command-timeout") {
-		return ctx, nil
-	}
-	return cmd.Context(), nil
+	return nil
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -18,36 +17,31 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-func newCompletionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "completion [bash|zsh|fish|powershell]",
-		Short: "Print a completion script for a shell",
-		Example: `  source <(coordctl completion bash)
+func completionCommand() command {
+	shells := []string{"bash", "zsh", "fish", "powershell"}
+	return command{
+		use:   "completion [bash|zsh|fish|powershell]",
+		short: "Print a completion script for a shell",
+		example: `  source <(coordctl completion bash)
   coordctl completion bash > /etc/bash_completion.d/coordctl
   coordctl completion zsh > "${fpath[1]}/_coordctl"
   coordctl completion fish > ~/.config/fish/completions/coordctl.fish
   coordctl completion powershell | Out-String | Invoke-Expression`,
-		Annotations:           map[string]string{offline: "yes"},
-		DisableFlagsInUseLine: true,
-		ValidArgs:             []string{"bash", "zsh", "fish", "powershell"},
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 || !slices.Contains(cmd.ValidArgs, args[0]) {
-				return fmt.Errorf("%s needs the name of a shell: %s", cmd.CommandPath(), strings.Join(cmd.ValidArgs, ", "))
-			}
-			return nil
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			root, out := cmd.Root(), cmd.OutOrStdout()
-			switch args[0] {
+		edit:    func(cmd *cobra.Command) { cmd.ValidArgs, cmd.DisableFlagsInUseLine = shells, true },
+		offline: true,
+		args:    anyArguments,
+		run: func(r request) error {
+			switch root := r.cmd.Root(); strings.Join(r.args, " ") {
 			case "bash":
-				return root.GenBashCompletionV2(out, true)
+				return root.GenBashCompletionV2(r.stdout, true)
 			case "zsh":
-				return root.GenZshCompletion(out)
+				return root.GenZshCompletion(r.stdout)
 			case "fish":
-				return root.GenFishCompletion(out, true)
-			default:
-				return root.GenPowerShellCompletionWithDesc(out)
+				return root.GenFishCompletion(r.stdout, true)
+			case "powershell":
+				return root.GenPowerShellCompletionWithDesc(r.stdout)
 			}
+			return fmt.Errorf("%s needs the name of a shell: %s", r.cmd.CommandPath(), strings.Join(shells, ", "))
 		},
 	}
 }
@@ -59,58 +53,56 @@ const completionTimeout = time.Second
 const maxKeys = 100
 
 // suggest lists possible values of an argument that begin with begun. A tab separates a value from its description.
-type suggest func(ctx context.Context, c *clientv3.Client, begun string) ([]string, error)
+type suggest func(r request, begun string) ([]string, error)
 
-// completeArguments adds shell completion to the commands whose arguments name something in the cluster.
-func (s *session) completeArguments(root *cobra.Command) {
+// addSuggestions adds shell completion to the commands whose arguments name something in the cluster.
+func (s *session) addSuggestions(root *cobra.Command) {
+	find := func(path string) *cobra.Command {
+		cmd, rest, err := root.Find(strings.Fields(path))
+		if err != nil || len(rest) > 0 {
+			panic("coordctl: completion of the unknown command " + path)
+		}
+		return cmd
+	}
+	barriers, latches, semaphores := below(recipes.DefaultBarrierPrefix), below(recipes.DefaultLatchPrefix), heldAs("semaphore")
 	for path, arguments := range map[string][]suggest{
 		"get": {keys, keys}, "put": {keys}, "del": {keys, keys}, "watch": {keys, keys}, "du": {keys}, "limit": {keys},
 		"lease revoke": {leases}, "lease timetolive": {leases}, "lease keep-alive": {leases},
 		"member remove": {members}, "member update": {members}, "member promote": {members}, "move-leader": {members},
 		"user get": {users}, "user delete": {users}, "user passwd": {users}, "user grant-role": {users, roles}, "user revoke-role": {users, roles},
 		"role get": {roles}, "role delete": {roles},
-		"barrier release": {below(recipes.DefaultBarrierPrefix)}, "barrier wait": {below(recipes.DefaultBarrierPrefix)},
-		"barrier enter":    {below(recipes.DefaultDoubleBarrierPrefix)},
-		"latch count-down": {below(recipes.DefaultLatchPrefix)}, "latch delete": {below(recipes.DefaultLatchPrefix)},
-		"latch count": {below(recipes.DefaultLatchPrefix)}, "latch wait": {below(recipes.DefaultLatchPrefix)},
-		"lock": {heldAs(new("lock"))}, "elect": {heldAs(new("election"))},
-		"semaphore limit": {heldAs(new("semaphore"))}, "semaphore status": {heldAs(new("semaphore"))}, "semaphore acquire": {heldAs(new("semaphore"))},
 		"role grant-permission": {roles, permissions, keys, keys}, "role revoke-permission": {roles, keys, keys},
+		"barrier release": {barriers}, "barrier wait": {barriers}, "barrier enter": {below(recipes.DefaultDoubleBarrierPrefix)},
+		"latch count-down": {latches}, "latch delete": {latches}, "latch count": {latches}, "latch wait": {latches},
+		"semaphore limit": {semaphores}, "semaphore status": {semaphores}, "semaphore acquire": {semaphores},
+		"lock": {heldAs("lock")}, "elect": {heldAs("election")},
+		"locks": {heldAsKind}, "locks ask": {heldAsKind}, "locks break": {heldAsKind},
 	} {
-		cmd, _, err := root.Find(strings.Fields(path))
-		if err != nil || cmd == root {
-			panic(fmt.Sprintf("coordctl: completion of %s: %v", path, err))
-		}
-		cmd.ValidArgsFunction = s.complete(arguments...)
+		find(path).ValidArgsFunction = s.complete(arguments...)
 	}
+	_ = find("run").RegisterFlagCompletionFunc("lock", s.complete(heldByRun)) // the flag exists
 }
 
 // complete completes each argument with its own function, and a flag with the only one. There are no suggestions if the
 // cluster does not respond in time, or requires a password that is not set.
 func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+	return func(cmd *cobra.Command, args []string, begun string) (found []string, directive cobra.ShellCompDirective) {
+		directive = cobra.ShellCompDirectiveNoFileComp
 		cmd.SetErr(io.Discard) // warnings would disturb the command line that the user types
 		if len(args) >= len(arguments) || s.prepare(cmd, os.Environ()) != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+			return nil, directive
 		}
 		if s.user != "" && s.password == "" && !strings.Contains(s.user, ":") {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+			return nil, directive
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
-		defer cancel()
-		ctx, stop := reach.UntilRefused(ctx, s.endpoints, 0)
+		ctx, stop := reach.UntilRefused(cmd.Context(), s.endpoints, 0)
 		defer stop()
 		cmd.SetContext(ctx)
-		s.spec.DialTimeout = min(s.spec.DialTimeout, completionTimeout)
-		var found []string
-		err := s.call(cmd, func(ctx context.Context, c *clientv3.Client) (err error) {
-			found, err = arguments[len(args)](ctx, c, begun)
+		s.spec.DialTimeout, s.commandTimeout = min(s.spec.DialTimeout, completionTimeout), min(s.commandTimeout, completionTimeout)
+		_ = s.newRequest(cmd, args).call(func(r request) (err error) { // the shell cannot show an error
+			found, err = arguments[len(args)](r, begun)
 			return err
 		})
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		directive := cobra.ShellCompDirectiveNoFileComp
 		found = slices.DeleteFunc(found, func(name string) bool { return !strings.HasPrefix(name, begun) })
 		if slices.ContainsFunc(found, func(name string) bool { return strings.HasSuffix(name, "/") }) {
 			directive |= cobra.ShellCompDirectiveNoSpace // more follows, as after a directory name
@@ -121,8 +113,8 @@ func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
 
 // below returns a function that suggests the names with keys below a prefix of recipes.
 func below(prefix string) suggest {
-	return func(ctx context.Context, c *clientv3.Client, _ string) (names []string, err error) {
-		found, err := recipes.List(ctx, c, prefix)
+	return func(r request, _ string) (names []string, err error) {
+		found, err := recipes.List(r.ctx, r.Client, prefix)
 		for _, l := range found {
 			names = append(names, l.Name)
 		}
@@ -131,18 +123,25 @@ func below(prefix string) suggest {
 }
 
 // heldAs returns a function that suggests the names of one kind that have holders or waiters, or of all kinds for "".
-func heldAs(kind *string) suggest {
-	return func(ctx context.Context, c *clientv3.Client, _ string) (names []string, err error) {
-		q := placesQuery{kind: *kind}
-		found, err := q.list(ctx, c)
-		if err != nil {
-			return nil, err
-		}
+func heldAs(kind string) suggest {
+	return func(r request, _ string) (names []string, err error) {
+		found, err := (&placesQuery{kind: kind}).list(r, nil)
 		for _, l := range found.Listings {
 			names = append(names, l.Name)
 		}
-		return printable(names), nil
+		return printable(names), err
 	}
+}
+
+func heldAsKind(r request, begun string) ([]string, error) {
+	return heldAs(r.cmd.Flag("kind").Value.String())(r, begun)
+}
+
+func heldByRun(r request, begun string) ([]string, error) {
+	if r.changed("slots") {
+		return heldAs("semaphore")(r, begun)
+	}
+	return heldAs("lock")(r, begun)
 }
 
 // printable removes names with control characters, which a shell cannot show.
@@ -150,19 +149,16 @@ func printable(names []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return strings.ContainsFunc(name, unicode.IsControl) })
 }
 
-// keys suggests keys like file names: up to the next slash.
-func keys(ctx context.Context, c *clientv3.Client, begun string) (found []string, err error) {
+// keys suggests keys like file names: up to the next slash. With an error, it returns those found before.
+func keys(r request, begun string) (found []string, err error) {
 	from, end := begun, clientv3.GetPrefixRangeEnd(begun)
 	if begun == "" {
 		from, end = "\x00", "\x00" // all keys
 	}
 	for range maxKeys {
-		resp, err := c.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
-		if err != nil && len(found) == 0 {
-			return nil, err
-		}
+		resp, err := r.Get(r.ctx, from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
 		if err != nil || len(resp.Kvs) == 0 {
-			break // suggest the keys found before the error
+			return printable(found), err
 		}
 		key := string(resp.Kvs[0].Key)
 		from = key + "\x00"
@@ -175,16 +171,16 @@ func keys(ctx context.Context, c *clientv3.Client, begun string) (found []string
 	return printable(found), nil
 }
 
-func members(ctx context.Context, c *clientv3.Client, _ string) (found []string, err error) {
-	resp, err := c.MemberList(ctx, clientv3.WithSerializable())
+func members(r request, _ string) (found []string, err error) {
+	resp, err := r.MemberList(r.ctx, clientv3.WithSerializable())
 	for _, m := range (*pb.MemberListResponse)(resp).GetMembers() {
 		found = append(found, fmt.Sprintf("%x\t%s", m.ID, strings.Join(printable([]string{m.Name}), "")))
 	}
 	return found, err
 }
 
-func leases(ctx context.Context, c *clientv3.Client, _ string) (found []string, err error) {
-	resp, err := c.Leases(ctx)
+func leases(r request, _ string) (found []string, err error) {
+	resp, err := r.Leases(r.ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -194,16 +190,16 @@ func leases(ctx context.Context, c *clientv3.Client, _ string) (found []string, 
 	return found, nil
 }
 
-func users(ctx context.Context, c *clientv3.Client, _ string) ([]string, error) {
-	resp, err := c.UserList(ctx)
+func users(r request, _ string) ([]string, error) {
+	resp, err := r.UserList(r.ctx)
 	return printable((*pb.AuthUserListResponse)(resp).GetUsers()), err
 }
 
-func roles(ctx context.Context, c *clientv3.Client, _ string) ([]string, error) {
-	resp, err := c.RoleList(ctx)
+func roles(r request, _ string) ([]string, error) {
+	resp, err := r.RoleList(r.ctx)
 	return printable((*pb.AuthRoleListResponse)(resp).GetRoles()), err
 }
 
-func permissions(context.Context, *clientv3.Client, string) ([]string, error) {
+func permissions(request, string) ([]string, error) {
 	return []string{"read", "write", "readwrite"}, nil
 }

@@ -5,23 +5,21 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/restore"
 )
 
-func newConvertCommand(s *session) *cobra.Command {
-	var (
-		to, walDir string
-		newest     bool
-		learners   uint32
-	)
-	cmd := &cobra.Command{
-		Annotations: map[string]string{offline: "yes"},
-		Use:         "convert ETCD-DATA-DIR… [--to DIR]",
-		Short:       "Create coordd's data directories from those of a stopped etcd cluster",
-		Long: `Create the data directories of a coordd cluster from those of a stopped cluster of etcd 3.5 to 3.7. The new cluster has
+func convertCommand(f *pflag.FlagSet) command {
+	to := f.String("to", "", "directory to create, for the directories of all members; without it, convert writes nothing")
+	walDir := f.String("wal-dir", "", "directory of etcd's log, if it is not in the data directory")
+	learners := f.Uint32("max-learners", 1, "the --max-learners of etcd; it refused members beyond that")
+	newest := f.Bool("newest", false, "confirm that no other member has a newer log")
+	return command{
+		use:   "convert ETCD-DATA-DIR… [--to DIR]",
+		short: "Create coordd's data directories from those of a stopped etcd cluster",
+		long: `Create the data directories of a coordd cluster from those of a stopped cluster of etcd 3.5 to 3.7. The new cluster has
 the same keys, revisions, leases, users, roles, alarms and members. The files of etcd do not change.
 
   1. Stop all members of etcd. If there is only one, continue with step 3.
@@ -36,57 +34,41 @@ directories of a majority as arguments, convert finds the newest log itself, and
 
 If convert refuses an incomplete log, start etcd on it once more and stop it with SIGTERM. All directories must come from
 one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.`,
-		Example: `  coordctl convert /var/lib/etcd                                    # shows the end of the log
+		example: `  coordctl convert /var/lib/etcd                                    # shows the end of the log
   coordctl convert /var/lib/etcd --to /var/lib/coordd-new           # one member
   coordctl convert /var/lib/etcd --to /var/lib/coordd-new --newest  # several members, on the machine with the newest log
   coordctl convert a.etcd b.etcd c.etcd --to new                    # several members, from copies`,
-		RunE: s.streaming(func(cmd *cobra.Command, args []string) error {
-			switch {
-			case len(args) == 0:
-				return badArguments("%s needs the data directory of at least one etcd member", cmd.CommandPath())
-			case walDir != "" && len(args) > 1:
-				return badArguments("--wal-dir works only with one data directory, but there are %d", len(args))
+		offline: true,
+		formats: recordFormats,
+		args:    atLeast(1, "the data directory of at least one etcd member"),
+		run: func(r request) error {
+			if *walDir != "" && len(r.args) > 1 {
+				return badArguments("--wal-dir works only with one data directory, but there are %d", len(r.args))
 			}
-			return nil
-		}, func(out *stream, cmd *cobra.Command, args []string) error {
-			dirs := make([]datadir.Layout, len(args))
-			for i, arg := range args {
-				dirs[i] = datadir.Layout{Data: arg, WAL: walDir}
+			dirs := make([]datadir.Layout, len(r.args))
+			for i, arg := range r.args {
+				dirs[i] = datadir.Layout{Data: arg, WAL: *walDir}
 			}
 			found, locks, err := restore.OpenEtcd(dirs)
 			if err != nil {
 				return err
 			}
 			defer locks.Close() // they protected only reads
-			if to == "" {
-				return showEnds(out, found)
+			if *to == "" {
+				showEnds(r, found)
+				return nil
 			}
 			for i := range found {
-				found[i].MaxLearners = learners
+				found[i].MaxLearners = *learners
 			}
-			stop := showElapsed(cmd.ErrOrStderr(), "Converting "+restore.Newest(found).Data)
-			made, err := restore.Convert(found, to, newest)
-			stop()
-			if errors.Is(err, restore.ErrOtherLogs) {
-				return fmt.Errorf("%w. Run 'coordctl convert' without --to on each machine, then with --to and --newest on the machine with the newest log", err)
-			}
-			if err != nil {
-				return err
-			}
-			return showConverted(out, made)
-		}),
+			return convert(r, found, *to, *newest)
+		},
 	}
-	fs := cmd.Flags()
-	fs.StringVar(&to, "to", "", "directory to create, for the directories of all members; without it, convert writes nothing")
-	fs.StringVar(&walDir, "wal-dir", "", "directory of etcd's log, if it is not in the data directory")
-	fs.Uint32Var(&learners, "max-learners", 1, "the --max-learners of etcd; it refused members beyond that")
-	fs.BoolVar(&newest, "newest", false, "confirm that no other member has a newer log")
-	return cmd
 }
 
-func showEnds(out *stream, members []restore.EtcdMember) error {
+func showEnds(r request, members []restore.EtcdMember) {
 	for _, m := range members {
-		err := out.put(struct {
+		r.record(struct {
 			DataDir   string `json:"dataDir"`
 			ClusterID string `json:"clusterID"`
 			MemberID  string `json:"memberID"`
@@ -94,27 +76,25 @@ func showEnds(out *stream, members []restore.EtcdMember) error {
 			Index     uint64 `json:"index"`
 		}{m.Data, hexID(m.Cluster), hexID(m.ID), m.Last.Term, m.Last.Index},
 			"%s: the log of etcd member %s ends at term %d, entry %d", m.Data, hexID(m.ID), m.Last.Term, m.Last.Index)
-		if err != nil {
-			return err
-		}
 	}
-	return nil
 }
 
-func showConverted(out *stream, made []restore.Converted) error {
+func convert(r request, members []restore.EtcdMember, to string, newest bool) error {
+	defer r.showElapsed("Converting " + restore.Newest(members).Data)()
+	made, err := restore.Convert(members, to, newest)
+	if errors.Is(err, restore.ErrOtherLogs) {
+		return fmt.Errorf("%w. Run 'coordctl convert' without --to on each machine, then with --to and --newest on the machine with the newest log", err)
+	} else if err != nil {
+		return err
+	}
 	for _, m := range made {
-		err := out.put(struct {
+		r.record(struct {
 			DataDir  string   `json:"dataDir"`
 			Name     string   `json:"name"`
 			MemberID string   `json:"memberID"`
 			PeerURLs []string `json:"peerURLs"`
 		}{m.DataDir, m.Name, hexID(m.Id), m.PeerUrls}, "Created %s for member %s at %s", m.DataDir, m.Name, strings.Join(m.PeerUrls, ", "))
-		if err != nil {
-			return err
-		}
 	}
-	if out.json {
-		return nil
-	}
-	return out.put(nil, "Move each directory to the machine of its member. Start coordd there with the flags of etcd, but with this --data-dir and without --wal-dir.")
+	r.record(nil, "Move each directory to the machine of its member. Start coordd there with the flags of etcd, but with this --data-dir and without --wal-dir.")
+	return nil
 }

@@ -1,12 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,99 +17,89 @@ import (
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
-// debugDB holds the flags of debug db.
-type debugDB struct {
-	directory
-	bucket string
-	key    string
-	rev    int64
-	limit  int
-	hex    bool
+// entryFilter selects entries of a bucket. The zero value selects all.
+type entryFilter struct {
+	key   string
+	rev   int64
+	limit int
 }
 
-func newDebugDBCommand(s *session) *cobra.Command {
-	var d debugDB
-	cmd := &cobra.Command{
-		Annotations: map[string]string{offline: "yes"},
-		Use:         "db [FILE]",
-		Short:       "Show the contents of a store or backup",
-		Long: `Show the contents of a backup, or of the store in --data-dir: its position in the log and a list of its buckets.
+func debugDBCommand(f *pflag.FlagSet) command {
+	var filter entryFilter
+	dir := bindDataDir(f)
+	name := f.String("bucket", "", fmt.Sprintf("show the entries of this bucket, one of %v", backend.Names))
+	f.StringVar(&filter.key, "key", "", "show only records of this key, in the bucket key")
+	f.Int64Var(&filter.rev, "rev", 0, "show only records of this revision, in the bucket key; 0 means all")
+	f.IntVar(&filter.limit, "limit", 100, "maximum number of entries to show; 0 means all")
+	return command{
+		use:   "db [FILE]",
+		short: "Show the contents of a store or backup",
+		long: `Show the contents of a backup, or of the store in --data-dir: its position in the log and a list of its buckets.
 
 --bucket shows the entries of one bucket. The bucket key has one record per change of a key, ordered by revision; select
 records with --rev and --key. Values are cut off after 64 bytes, except with --hex or --write-out json.`,
-		Example: `  coordctl debug db backup.db
+		example: `  coordctl debug db backup.db
   coordctl debug db --data-dir /var/lib/coordd --bucket members
   coordctl debug db --key greeting --limit 0    # all that is left of its history
   coordctl debug db --rev 1200 --hex            # what changed at revision 1200`,
-		RunE: s.streaming(d.onlyFile, func(out *stream, _ *cobra.Command, args []string) error {
-			bucket, chosen, err := d.chosen()
+		offline: true,
+		formats: recordFormats,
+		args:    optionalFile,
+		run: func(r request) error {
+			ofKey := filter.key != "" || filter.rev != 0
+			bucket, err := findBucket(*name, ofKey)
 			if err != nil {
 				return err
 			}
-			d.hex = s.hex
-			b, err := openForReading(d.store(args))
+			b, err := openForReading(r, dir)
 			if err != nil {
 				return err
 			}
 			defer b.Close() // it was only read
-			r := b.Reader()
-			defer r.Release()
-			if !chosen {
-				return overview(out, b, r)
+			store := b.Reader()
+			defer store.Release()
+			if *name == "" && !ofKey {
+				overview(r, b, store)
+			} else {
+				filter.list(r, store, bucket, r.hex)
 			}
-			return d.list(out, r, bucket)
-		}),
+			return nil
+		},
 	}
-	d.bind(cmd)
-	fs := cmd.Flags()
-	fs.StringVar(&d.bucket, "bucket", "", fmt.Sprintf("show the entries of this bucket, one of %v", backend.Names))
-	fs.StringVar(&d.key, "key", "", "show only records of this key, in the bucket key")
-	fs.Int64Var(&d.rev, "rev", 0, "show only records of this revision, in the bucket key; 0 means all")
-	fs.IntVar(&d.limit, "limit", 100, "maximum number of entries to show; 0 means all")
-	return cmd
 }
 
-// chosen returns the bucket to list, or false for an overview.
-func (d *debugDB) chosen() (bucket backend.Bucket, ok bool, err error) {
-	ofKey := d.key != "" || d.rev != 0
-	if d.bucket == "" {
-		return backend.Key, ofKey, nil
-	}
+// findBucket returns the bucket with a name; "" is the bucket key. ofKey says that the flags select records of keys.
+func findBucket(name string, ofKey bool) (backend.Bucket, error) {
 	for bucket := range backend.Buckets {
-		if bucket.String() != d.bucket {
-			continue
+		switch {
+		case bucket.String() != cmp.Or(name, backend.Key.String()):
+		case bucket != backend.Key && ofKey:
+			return 0, badArguments("--key and --rev work only with the bucket key, not with %s", bucket)
+		default:
+			return bucket, nil
 		}
-		if bucket != backend.Key && ofKey {
-			return 0, false, badArguments("--key and --rev work only with the bucket key, not with %s", bucket)
-		}
-		return bucket, true, nil
 	}
-	return 0, false, badArguments("there is no bucket %q; use one of %v", d.bucket, backend.Names)
+	return 0, badArguments("there is no bucket %q; use one of %v", name, backend.Names)
 }
 
-func overview(out *stream, b backend.Backend, r *backend.Reader) error {
+func overview(r request, b backend.Backend, store *backend.Reader) {
 	total, inUse := b.Size()
-	index, term := r.Applied()
-	err := out.put(struct {
+	index, term := store.Applied()
+	r.record(struct {
 		Size  int64  `json:"size"`
 		InUse int64  `json:"inUse"`
 		Index uint64 `json:"index"`
 		Term  uint64 `json:"term"`
 	}{total, inUse, index, term}, "file    %s, %s in use; up to entry %d of term %d", humanBytes(total), humanBytes(inUse), index, term)
-	if err != nil {
-		return err
-	}
 	for bucket := range backend.Buckets {
-		u := measure(r, bucket)
+		u := measure(store, bucket)
 		revisions := ""
 		if u.FirstRevision != "" {
 			revisions = fmt.Sprintf(", revisions %s to %s", u.FirstRevision, u.LastRevision)
 		}
-		if err := out.put(u, "bucket  %-16s %10d entries, %s%s", u.Bucket, u.Entries, humanBytes(u.Bytes), revisions); err != nil {
-			return err
-		}
+		r.record(u, "bucket  %-16s %10d entries, %s%s", u.Bucket, u.Entries, humanBytes(u.Bytes), revisions)
 	}
-	return (&debugDB{}).list(out, r, backend.Meta)
+	entryFilter{}.list(r, store, backend.Meta, false)
 }
 
 // bucketUse describes how much a bucket contains.
@@ -156,46 +147,35 @@ type stored struct {
 	Means  string `json:"means,omitempty"`
 }
 
-// list shows the entries of a bucket.
-func (d *debugDB) list(out *stream, r *backend.Reader, bucket backend.Bucket) error {
+// list shows the selected entries of a bucket.
+func (f entryFilter) list(r request, store *backend.Reader, bucket backend.Bucket, hex bool) {
 	shown := 0
-	for k, v := range r.Ascend(bucket, nil, nil) {
-		if bucket == backend.Key && !d.wanted(k, v) {
+	for k, v := range store.Ascend(bucket, nil, nil) {
+		if bucket == backend.Key && !f.selects(k, v) {
 			continue
 		}
-		if d.limit > 0 && shown == d.limit {
-			return out.put(struct {
-				Limit int `json:"limit"`
-			}{d.limit}, "… more than --limit %d", d.limit)
+		if f.limit > 0 && shown == f.limit {
+			r.record(map[string]int{"limit": f.limit}, "… more than --limit %d", f.limit)
+			return
 		}
 		shown++
 		means := explain(bucket, k, v)
 		text := means
-		if d.hex || text == "" {
-			text = fmt.Sprintf("%s = %s", d.show(k), d.show(v))
+		if hex {
+			text = fmt.Sprintf("%x = %x", k, v)
+		} else if text == "" {
+			text = shortened(k) + " = " + shortened(v)
 		}
-		if err := out.put(stored{bucket.String(), k, v, means}, "%-7s %s", bucket, text); err != nil {
-			return err
-		}
+		r.record(stored{bucket.String(), k, v, means}, "%-7s %s", bucket, text)
 	}
-	return nil
 }
 
-func (d *debugDB) wanted(k, v []byte) bool {
-	if d.rev != 0 {
-		if rev, _, err := kvcore.ParseRevision(k); err == nil && rev.Main != d.rev {
-			return false
-		}
+func (f entryFilter) selects(k, v []byte) bool {
+	if rev, _, err := kvcore.ParseRevision(k); f.rev != 0 && err == nil && rev.Main != f.rev {
+		return false
 	}
 	var kv mvccpb.KeyValue
-	return d.key == "" || proto.Unmarshal(v, &kv) == nil && string(kv.Key) == d.key
-}
-
-func (d *debugDB) show(b []byte) string {
-	if d.hex {
-		return fmt.Sprintf("%x", b)
-	}
-	return shortened(b)
+	return f.key == "" || proto.Unmarshal(v, &kv) == nil && string(kv.Key) == f.key
 }
 
 // shortened quotes the first 64 bytes of b.

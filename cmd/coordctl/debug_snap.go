@@ -5,49 +5,43 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
-func newDebugSnapCommand(s *session) *cobra.Command {
-	var dir directory
-	cmd := &cobra.Command{
-		Annotations: map[string]string{offline: "yes"},
-		Use:         "snap",
-		Short:       "Show the store, and the stores received from the leader",
-		Long: `Show the files in member/snap and check the stores for damage. The files are:
+func debugSnapCommand(f *pflag.FlagSet) command {
+	dir := bindDataDir(f)
+	return command{
+		use:   "snap",
+		short: "Show the store, and the stores received from the leader",
+		long: `Show the files in member/snap and check the stores for damage. The files are:
 
   - the current store
   - stores received from the leader, which replace the current one
   - rests of interrupted transfers, which the member deletes when it starts`,
-		Example: `  coordctl debug snap --data-dir /var/lib/coordd`,
-		RunE: s.streaming(noArguments, func(out *stream, _ *cobra.Command, _ []string) error {
-			entries, err := os.ReadDir(dir.Snap())
-			if err != nil {
-				return fmt.Errorf("no store to show, see --data-dir: %w", err)
-			}
-			lock, err := dir.LockForReading()
+		example: `  coordctl debug snap --data-dir /var/lib/coordd`,
+		offline: true,
+		formats: recordFormats,
+		run: func(r request) error {
+			lock, err := lockForReading(dir, dir.Snap(), "no store to show, see --data-dir")
 			if err != nil {
 				return err
 			}
 			defer lock.Close() // it protected only reads
+			entries, err := os.ReadDir(dir.Snap())
 			for _, e := range entries {
 				info, err := e.Info()
 				if err != nil {
 					return err
 				}
-				f := describeFile(filepath.Join(dir.Snap(), e.Name()), info.Size())
-				if err := out.put(f, "%s  %s  %s%s", f.Name, humanBytes(f.Size), f.Is, f.detail()); err != nil {
-					return err
-				}
+				file := describeFile(filepath.Join(dir.Snap(), e.Name()), info.Size())
+				r.record(file, "%s  %s  %s%s", file.Name, humanBytes(file.Size), file.Is, file.detail())
 			}
-			return nil
-		}),
+			return err
+		},
 	}
-	dir.bind(cmd)
-	return cmd
 }
 
 // snapFile is a file in a member's snap directory.

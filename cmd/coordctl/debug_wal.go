@@ -4,10 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/datadir"
@@ -15,48 +14,37 @@ import (
 	"github.com/coordd/coordd/coordd/wal"
 )
 
-func newDebugWALCommand(s *session) *cobra.Command {
-	var (
-		dir      directory
-		from, to uint64
-		full     bool
-	)
-	cmd := &cobra.Command{
-		Annotations: map[string]string{offline: "yes"},
-		Use:         "wal",
-		Short:       "Show the log and check it for damage",
-		Long: `Show the write-ahead log in the order in which it was written: entries with their commands, votes and commit indexes, and
+func debugWALCommand(f *pflag.FlagSet) command {
+	var l logListing
+	dir := bindDataDir(f)
+	bindWALDir(f, dir)
+	f.Uint64Var(&l.from, "from", 0, "first index to show")
+	f.Uint64Var(&l.to, "to", math.MaxUint64, "last index to show")
+	f.BoolVar(&l.full, "full", false, "show all commands of an entry, not only the first eight")
+	return command{
+		use:   "wal",
+		short: "Show the log and check it for damage",
+		long: `Show the write-ahead log in the order in which it was written: entries with their commands, votes and commit indexes, and
 the points where the log restarted after a store was received from the leader.
 
 If an index appears twice, a new leader replaced the entry: the later one counts. If the log is damaged, the command names
 the file and offset, explains the consequence, and ends with exit code 1.`,
-		Example: `  coordctl debug wal --data-dir /var/lib/coordd | less
+		example: `  coordctl debug wal --data-dir /var/lib/coordd | less
   coordctl debug wal --from 1000 --to 1010 --full
   coordctl debug wal -w json | jq 'select(.type == "conf-change")'`,
-		RunE: s.streaming(noArguments, func(out *stream, _ *cobra.Command, _ []string) error {
-			lock, err := dir.LockForReading()
+		offline: true,
+		formats: recordFormats,
+		run: func(r request) error {
+			lock, err := lockForReading(dir, dir.Log(), "no log to show, see --data-dir and --wal-dir")
 			if err != nil {
 				return err
 			}
 			defer lock.Close() // it protected only reads
-			if _, err := os.Stat(dir.Log()); err != nil {
-				return fmt.Errorf("no log to show, see --data-dir and --wal-dir: %w", err)
-			}
-			l := &logListing{out: out, from: from, to: to, full: full}
-			report, err := wal.Inspect(disk.Dir(dir.Log()), l.record)
-			if err := errors.Join(l.err, l.summarize(report)); err != nil {
-				return err
-			}
+			report, err := wal.Inspect(disk.Dir(dir.Log()), func(record wal.Record) { l.show(r, record) })
+			summarizeLog(r, report)
 			return explainDamage(report, err)
-		}),
+		},
 	}
-	dir.bind(cmd)
-	fs := cmd.Flags()
-	fs.StringVar(&dir.WAL, "wal-dir", "", "the log's directory, if it is not in the data directory")
-	fs.Uint64Var(&from, "from", 0, "first index to show")
-	fs.Uint64Var(&to, "to", math.MaxUint64, "last index to show")
-	fs.BoolVar(&full, "full", false, "show all commands of an entry, not only the first eight")
-	return cmd
 }
 
 // logRecord is the JSON form of a record.
@@ -75,14 +63,12 @@ type logRecord struct {
 
 // logListing shows the records of the selected indexes.
 type logListing struct {
-	out      *stream
 	from, to uint64
 	full     bool
 	segment  string // the last one shown
-	err      error  // the first error that put returned
 }
 
-func (l *logListing) record(r wal.Record) {
+func (l *logListing) show(out request, r wal.Record) {
 	shown := logRecord{Segment: r.Segment, Offset: r.Offset, Frame: r.Frame}
 	text := ""
 	switch {
@@ -104,14 +90,11 @@ func (l *logListing) record(r wal.Record) {
 		shown.Type, shown.Index, shown.Term = "snapshot", r.Snapshot.Index, r.Snapshot.Term
 		text = fmt.Sprintf("the log restarts behind entry %d of term %d", shown.Index, shown.Term)
 	}
-	if l.err != nil {
-		return
-	}
-	if !l.out.json && l.segment != r.Segment {
+	if l.segment != r.Segment {
 		l.segment = r.Segment
-		fmt.Fprintf(l.out, "segment %s\n", r.Segment)
+		out.record(nil, "segment %s", r.Segment)
 	}
-	l.err = l.out.put(shown, "  %9d  %-11s %s", r.Offset, shown.Type, text)
+	out.record(shown, "  %9d  %-11s %s", r.Offset, shown.Type, text)
 }
 
 // commandsShown is how many commands of an entry are shown without --full.
@@ -143,9 +126,9 @@ type logSummary struct {
 	TornBytes  int64  `json:"tornBytes"`
 }
 
-func (l *logListing) summarize(r *wal.Inspection) error {
+func summarizeLog(out request, r *wal.Inspection) {
 	if len(r.Segments) == 0 {
-		return nil
+		return
 	}
 	sum := logSummary{
 		Type: "summary", FirstIndex: r.Snapshot.Index + 1, LastIndex: r.Last.Index, LastTerm: r.Last.Term,
@@ -160,14 +143,11 @@ func (l *logListing) summarize(r *wal.Inspection) error {
 	if r.Last.Index > r.Snapshot.Index {
 		holds = fmt.Sprintf("entries %d to %d", sum.FirstIndex, sum.LastIndex)
 	}
-	if err := l.out.put(sum, "log %s: %s in %d segments; term %d, commit %d", owner, holds, sum.Segments, sum.Term, sum.Commit); err != nil {
-		return err
-	}
-	if r.TornBytes > 0 && !l.out.json {
-		return l.out.put(nil, "torn: %d bytes behind offset %d of %s are of a write that was interrupted and never acknowledged; coordd cuts them off when it starts",
+	out.record(sum, "log %s: %s in %d segments; term %d, commit %d", owner, holds, sum.Segments, sum.Term, sum.Commit)
+	if r.TornBytes > 0 {
+		out.record(nil, "torn: %d bytes behind offset %d of %s are of a write that was interrupted and never acknowledged; coordd cuts them off when it starts",
 			r.TornBytes, r.Segments[len(r.Segments)-1].End, r.Segments[len(r.Segments)-1].Name)
 	}
-	return nil
 }
 
 // explainDamage adds the consequence for the member to an error about damage.

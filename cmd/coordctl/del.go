@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -14,72 +13,51 @@ import (
 // second argument as a second key.
 const delGrace = 2 * time.Second
 
-// delFlags are the flags of del, on the command line and in a transaction.
-type delFlags struct {
-	keys   keyRange
-	prevKV bool
-	ranged bool
-}
-
-func (f *delFlags) bind(fs *pflag.FlagSet) {
-	f.keys.bindPrefix(fs)
-	f.keys.bindFromKey(fs)
-	fs.BoolVar(&f.prevKV, "prev-kv", false, "also print the deleted keys and values")
-	fs.BoolVar(&f.ranged, "range", false, "confirm that the second argument is the end of a range, and delete without a pause")
-}
-
-func (f *delFlags) op(args []string) (clientv3.Op, error) {
-	key, opts, err := f.keys.parse("del", args)
-	if err != nil {
-		return clientv3.Op{}, err
+// delOp adds the flags of del, on the command line and in a transaction.
+func delOp(f *pflag.FlagSet) opParser {
+	keys := bindKeyRange(f)
+	prevKV := f.Bool("prev-kv", false, "also print the deleted keys and values")
+	f.Bool("range", false, "confirm that the second argument is the end of a range, and delete without a pause")
+	return func(args []string) (clientv3.Op, error) {
+		key, opts, err := keys.parse("del", args)
+		return clientv3.OpDelete(key, append(opts, optionIf(*prevKV, clientv3.WithPrevKV()))...), err
 	}
-	if f.prevKV {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	return clientv3.OpDelete(key, opts...), nil
 }
 
-func newDelCommand(s *session) *cobra.Command {
-	var f delFlags
+func delCommand(f *pflag.FlagSet) command {
+	parse := delOp(f)
 	var op clientv3.Op
-	cmd := &cobra.Command{
-		Use:   "del <key> [range_end]",
-		Short: "Delete a key or a range of keys",
-		Long: fmt.Sprintf(`Delete a key or a range of keys, and print how many were deleted.
+	return command{
+		use:   "del <key> [range_end]",
+		short: "Delete a key or a range of keys",
+		long: fmt.Sprintf(`Delete a key or a range of keys, and print how many were deleted.
 
 With a range end but without --range, the command waits %v first, so that you can stop it with Ctrl-C.`, delGrace),
-		Example: `  coordctl del greeting
+		example: `  coordctl del greeting
   coordctl del --prefix /services/web/
   coordctl del --range a f                  # the keys from a up to, but not including, f`,
-		RunE: printing(s, func(cmd *cobra.Command, args []string) (err error) {
-			op, err = f.op(args)
-			if err == nil && len(args) == 2 && !f.ranged {
-				fmt.Fprintf(cmd.ErrOrStderr(), "Warning: deleting all keys from %q up to %q in %v; press Ctrl-C to stop. --range skips this pause.\n", args[0], args[1], delGrace)
+		args: anyArguments,
+		check: func(r request) (err error) {
+			op, err = parse(r.args)
+			if confirmed, _ := f.GetBool("range"); err == nil && len(r.args) == 2 && !confirmed {
+				r.notef("Warning: deleting all keys from %q up to %q in %v; press Ctrl-C to stop. --range skips this pause.", r.args[0], r.args[1], delGrace)
 				time.Sleep(delGrace)
 			}
 			return err
-		}, func(r request) (deleteResult, error) {
+		},
+		ask: func(r request) (result, error) {
 			resp, err := r.Do(r.ctx, op)
-			return deleteResult{(*pb.DeleteRangeResponse)(resp.Del())}, clientv3.ContextError(r.ctx, err)
-		}),
-	}
-	f.bind(cmd.Flags())
-	return cmd
-}
-
-type deleteResult struct{ *pb.DeleteRangeResponse }
-
-func (r deleteResult) simple(t *text) {
-	t.linef("%d", r.GetDeleted())
-	for _, kv := range r.GetPrevKvs() {
-		t.pair(kv)
+			return deleteResult((*pb.DeleteRangeResponse)(resp.Del())), err
+		},
 	}
 }
 
-func (r deleteResult) fields(t *text) {
-	t.header(r.GetHeader())
-	t.field("Deleted", r.GetDeleted())
-	for _, kv := range r.GetPrevKvs() {
-		t.keyValue("Prev", kv)
-	}
+func deleteResult(resp *pb.DeleteRangeResponse) result {
+	return reply(resp, func(t *text) {
+		t.linef("%d", resp.GetDeleted())
+		t.field("Deleted", resp.GetDeleted())
+		for _, kv := range resp.GetPrevKvs() {
+			t.previous(kv)
+		}
+	})
 }

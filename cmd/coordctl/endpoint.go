@@ -10,125 +10,159 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dustin/go-humanize"
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/reach"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
-func newEndpointCommand(s *session) *cobra.Command {
-	e := &endpointCommand{session: s}
-	cmd := parent(&cobra.Command{
-		Use:   "endpoint",
-		Short: "Show the health, status and data hash of members",
-		Example: `  coordctl endpoint health --cluster
+func endpointCommand(f *pflag.FlagSet) command {
+	cluster := f.Bool("cluster", false, "ask all members of the cluster, not only those in --endpoints")
+	return command{
+		use:   "endpoint",
+		short: "Show the health, status and data hash of members",
+		example: `  coordctl endpoint health --cluster
   coordctl endpoint status --cluster -w table`,
-	}, e.newHealthCommand(), e.newStatusCommand(), e.newHashKVCommand())
-	cmd.PersistentFlags().BoolVar(&e.cluster, "cluster", false, "ask all members of the cluster, not only those in --endpoints")
-	return cmd
-}
+		sub: []command{withFlags(func(f *pflag.FlagSet) command { return hashKVCommand(f, cluster) }), {
+			use:   "health",
+			short: "Check that each member can answer requests",
+			long: `Check that each member can serve a linearizable read, which needs a majority of the members, and that no alarm is active.
+The exit code is 1 if any member is unhealthy.`,
+			example: `  coordctl endpoint health --cluster`,
+			formats: tableFormats,
+			run:     forTargets(cluster, showHealth),
+		}, {
+			use:   "status",
+			short: "Show each member's version, size, role and progress",
+			long: `Show each member's version, size, role and progress. The table is for people; use json in scripts.
 
-// endpointCommand holds what the commands under endpoint share.
-type endpointCommand struct {
-	*session
-	cluster bool
-}
-
-// targets returns the endpoints to ask.
-func (e *endpointCommand) targets(cmd *cobra.Command) ([]string, error) {
-	if e.cluster {
-		return e.memberEndpoints(cmd)
+Simple output has these columns: endpoint, ID, version, storage version, size of the store, size in use, percentage not in
+use, quota, is leader, is learner, Raft term, Raft index, applied index, errors, target version of a downgrade, downgrade
+enabled.`,
+			example: `  coordctl endpoint status --cluster -w table`,
+			formats: tableFormats,
+			run:     forTargets(cluster, func(r request, targets []string) error { return showStatus(r, targets, *cluster) }),
+		}},
 	}
-	return e.endpoints, nil
 }
 
-// askEach returns the runE of a command that calls ask for one endpoint after the other, and prints what result then
-// returns. If an endpoint fails, it reports on stderr that it could not get what, and continues with the next one.
-func (e *endpointCommand) askEach(
-	like result, what string, ask func(r request, endpoint string) error, result func(*cobra.Command) result,
-) runE {
-	return e.showing(like, noArguments, func(p *printer, cmd *cobra.Command, _ []string) error {
-		targets, err := e.targets(cmd)
-		if err != nil {
-			return err
+// forTargets returns the run of a command for single members: those in --endpoints, or with --cluster all.
+func forTargets(cluster *bool, run func(r request, targets []string) error) func(request) error {
+	return func(r request) error {
+		if !*cluster {
+			return run(r, r.endpoints)
 		}
-		failed := error(nil)
-		for _, endpoint := range targets {
-			err := e.askOne(cmd, endpoint, func(r request) error { return ask(r, endpoint) })
+		var targets []string
+		err := r.call(func(r request) error {
+			resp, err := r.MemberList(r.ctx, clientv3.WithSerializable()) // works without a quorum
 			if err != nil {
-				failed = errReported
-				fmt.Fprintf(cmd.ErrOrStderr(), "Failed to get the %s of endpoint %s (%v)\n", what, endpoint, err)
-				showAdvice(cmd, err)
+				return fmt.Errorf("list the members for --cluster: %w", err)
+			}
+			for _, m := range resp.Members {
+				targets = append(targets, m.GetClientURLs()...)
+			}
+			return nil
+		})
+		if len(targets) == 0 {
+			return cmp.Or(err, errors.New("no member has announced a client address; name them with --endpoints"))
+		}
+		return run(r, targets)
+	}
+}
+
+// askEach calls ask for one endpoint after the other. If an endpoint fails, it reports on stderr that it could not get
+// what, and continues with the next one.
+func (r request) askEach(targets []string, what string, ask func(r request, endpoint string) error) (failed error) {
+	for _, endpoint := range targets {
+		if err := r.askOne(endpoint, func(r request) error { return ask(r, endpoint) }); err != nil {
+			failed = r.reportFailure(err, "Failed to get the %s of endpoint %s", what, endpoint)
+		}
+	}
+	return failed
+}
+
+// reportFailure writes what has failed, the error and its advice. It returns errReported.
+func (r request) reportFailure(err error, format string, args ...any) error {
+	r.notef("%s (%v)", fmt.Sprintf(format, args...), err)
+	if advice := advise(err); advice != "" {
+		r.notef("Hint: %s", advice)
+	}
+	return errReported
+}
+
+// askOne calls ask with a client for one endpoint, within the command timeout.
+func (r request) askOne(endpoint string, ask func(request) error) error {
+	return r.connect([]string{endpoint}, func(r request) error {
+		if !r.changed("command-timeout") {
+			ctx, stop := reach.UntilRefused(r.ctx, []string{endpoint}, reach.Patience)
+			defer stop()
+			r.ctx = ctx
+		}
+		err := r.timed(func(r request) error { return clientv3.ContextError(r.ctx, ask(r)) })
+		if _, refused := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); refused && err != nil {
+			return &reach.RefusedError{Endpoints: []string{endpoint}}
+		}
+		if secure, _ := r.tls(); err != nil && unreachable(err) { // the client uses the same configuration
+			if why := reach.Probe(r.ctx, endpoint, secure); why != nil {
+				return &advisedError{err, fmt.Sprintf("%s: %v", endpoint, why)}
 			}
 		}
-		return cmp.Or(p.print(result(cmd)), failed)
+		return err
 	})
 }
 
-func showAdvice(cmd *cobra.Command, err error) {
-	if advice := advise(err); advice != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), "Hint:", advice)
-	}
+type endpointHealth struct {
+	Endpoint string `json:"endpoint"`
+	Health   bool   `json:"health"`
+	Took     string `json:"took"`
+	Error    string `json:"error,omitempty"`
+	advice   string // for the reader of standard error
 }
 
-// askOne calls ask with a client for one endpoint and a context that ends after the command timeout.
-func (e *endpointCommand) askOne(cmd *cobra.Command, endpoint string, ask func(request) error) error {
-	c, err := e.client(endpoint)
-	if err != nil {
+// showHealth asks all endpoints at once. Simple output has the unhealthy ones on stderr.
+func showHealth(r request, targets []string) error {
+	healths := make([]endpointHealth, len(targets))
+	var asked sync.WaitGroup
+	for i, endpoint := range targets {
+		asked.Go(func() { healths[i] = checkHealth(r, endpoint) })
+	}
+	asked.Wait()
+	err := r.print(result{json: healths, text: func(t *text) {
+		t.table("endpoint", "health", "took", "error")
+		for _, e := range healths {
+			if e.Health {
+				t.linef("%s is healthy: successfully committed proposal: took = %s", e.Endpoint, e.Took)
+			}
+			t.row(e.Endpoint, e.Health, e.Took, e.Error)
+			t.quoted("Endpoint", e.Endpoint)
+			t.field("Health", e.Health)
+			t.field("Took", e.Took)
+			t.field("Error", e.Error)
+			t.gap()
+		}
+	}})
+	unhealthy := slices.DeleteFunc(healths, func(e endpointHealth) bool { return e.Health })
+	if err != nil || len(unhealthy) == 0 {
 		return err
 	}
-	defer c.Close()
-	ctx := cmd.Context()
-	if !cmd.Flags().Changed("command-timeout") {
-		var stop context.CancelFunc
-		ctx, stop = reach.UntilRefused(ctx, []string{endpoint}, reach.Patience)
-		defer stop()
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.commandTimeout)
-	defer cancel()
-	err = clientv3.ContextError(ctx, ask(request{Client: c, ctx: ctx, cmd: cmd}))
-	if _, refused := errors.AsType[*reach.RefusedError](context.Cause(ctx)); refused && err != nil {
-		return &reach.RefusedError{Endpoints: []string{endpoint}}
-	}
-	if cfg, failed := e.config([]string{endpoint}); failed == nil && err != nil && unreachable(err) {
-		if why := reach.Probe(cmd.Context(), endpoint, cfg.TLS); why != nil {
-			return &advisedError{err, fmt.Sprintf("%s: %v", endpoint, why)}
+	var advice []string
+	for _, e := range unhealthy {
+		if e.advice != "" {
+			advice = append(advice, e.advice)
+		}
+		if r.format == "simple" {
+			r.notef("%s is unhealthy: failed to commit proposal: %s", e.Endpoint, e.Error)
 		}
 	}
-	return err
-}
-
-func (e *endpointCommand) newHealthCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "health",
-		Short: "Check that each member can answer requests",
-		Long: `Check that each member can serve a linearizable read, which needs a majority of the members, and that no alarm is active.
-The exit code is 1 if any member is unhealthy.`,
-		Example: `  coordctl endpoint health --cluster`,
-		RunE: e.showing(healthResult{}, noArguments, func(p *printer, cmd *cobra.Command, _ []string) error {
-			targets, err := e.targets(cmd)
-			if err != nil {
-				return err
-			}
-			healths := make(healthResult, len(targets))
-			var asked sync.WaitGroup
-			for i, endpoint := range targets {
-				asked.Go(func() { healths[i] = e.checkHealth(cmd, endpoint) })
-			}
-			asked.Wait()
-			return cmp.Or(p.print(healths), healths.failure(cmd, p.format))
-		}),
-	}
+	return &advisedError{errors.New("unhealthy cluster"), strings.Join(advice, "; ")}
 }
 
 // checkHealth checks one endpoint. It is safe for concurrent use.
-func (e *endpointCommand) checkHealth(cmd *cobra.Command, endpoint string) endpointHealth {
+func checkHealth(r request, endpoint string) endpointHealth {
 	health := endpointHealth{Endpoint: endpoint}
-	err := e.askOne(cmd, endpoint, func(r request) error {
+	err := r.askOne(endpoint, func(r request) error {
 		start := time.Now()
 		// Any key works. Even a denied read needs a quorum.
 		_, err := r.Get(r.ctx, "health")
@@ -156,288 +190,47 @@ func (e *endpointCommand) checkHealth(cmd *cobra.Command, endpoint string) endpo
 	return health
 }
 
-type endpointHealth struct {
-	Endpoint string `json:"endpoint"`
-	Health   bool   `json:"health"`
-	Took     string `json:"took"`
-	Error    string `json:"error,omitempty"`
-	advice   string // for the reader of standard error
-}
-
-type healthResult []endpointHealth
-
-// failure returns an error if an endpoint is unhealthy. For simple output, it also prints the unhealthy endpoints on
-// stderr.
-func (r healthResult) failure(cmd *cobra.Command, format string) error {
-	healthy := true
-	var advice []string
-	for _, e := range r {
-		if e.Health {
-			continue
-		}
-		healthy = false
-		if e.advice != "" {
-			advice = append(advice, e.advice)
-		}
-		if format == "simple" {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s is unhealthy: failed to commit proposal: %s\n", e.Endpoint, e.Error)
-		}
-	}
-	if !healthy {
-		return &advisedError{errors.New("unhealthy cluster"), strings.Join(advice, "; ")}
-	}
-	return nil
-}
-
-func (r healthResult) simple(t *text) {
-	for _, e := range r {
-		if e.Health {
-			t.linef("%s is healthy: successfully committed proposal: took = %s", e.Endpoint, e.Took)
-		}
-	}
-}
-
-func (r healthResult) fields(t *text) {
-	for _, e := range r {
-		t.quoted("Endpoint", e.Endpoint)
-		t.field("Health", e.Health)
-		t.field("Took", e.Took)
-		t.field("Error", e.Error)
-		t.line("")
-	}
-}
-
-func (r healthResult) table(*text) (header []string, rows [][]any) {
-	for _, e := range r {
-		rows = append(rows, []any{e.Endpoint, e.Health, e.Took, e.Error})
-	}
-	return []string{"endpoint", "health", "took", "error"}, rows
-}
-
-func (e *endpointCommand) newHashKVCommand() *cobra.Command {
-	var rev int64
-	var hashes hashResult
-	cmd := &cobra.Command{
-		Use:   "hashkv",
-		Short: "Show a hash of each member's keys and their history",
-		Long: `Show a hash of each member's keys and their history. If two members have different hashes at the same revision, after the
+func hashKVCommand(f *pflag.FlagSet, cluster *bool) command {
+	rev := f.Int64("rev", 0, "last revision to hash; 0 means the current one")
+	return command{
+		use:   "hashkv",
+		short: "Show a hash of each member's keys and their history",
+		long: `Show a hash of each member's keys and their history. If two members have different hashes at the same revision, after the
 same compaction, their data differ.
 
 This can take minutes for a large store and has no time limit unless you set --command-timeout.`,
-		Example: `  coordctl endpoint hashkv --cluster --rev 1200`,
-		RunE: e.askEach(hashes, "hash", func(r request, endpoint string) error {
-			defer showElapsed(r.cmd.ErrOrStderr(), "Hashing the keys of "+endpoint)()
-			ctx, err := beginLong(r.ctx, r.cmd, r.Client)
-			if err != nil {
-				return err
-			}
-			resp, err := r.HashKV(ctx, endpoint, rev)
-			if err == nil {
-				hashes = append(hashes, endpointHash{endpoint, (*pb.HashKVResponse)(resp)})
-			}
-			return err
-		}, func(*cobra.Command) result { return hashes }),
-	}
-	cmd.Flags().Int64Var(&rev, "rev", 0, "last revision to hash; 0 means the current one")
-	return cmd
-}
-
-type endpointHash struct {
-	Endpoint string
-	HashKV   *pb.HashKVResponse
-}
-
-type hashResult []endpointHash
-
-func (r hashResult) simple(t *text) { t.rows(r.table(t)) }
-
-func (r hashResult) fields(t *text) {
-	for _, e := range r {
-		t.header(e.HashKV.GetHeader())
-		t.quoted("Endpoint", e.Endpoint)
-		t.field("Hash", e.HashKV.GetHash())
-		t.field("HashRevision", e.HashKV.GetHashRevision())
-		t.line("")
+		example: `  coordctl endpoint hashkv --cluster --rev 1200`,
+		formats: tableFormats,
+		run:     forTargets(cluster, func(r request, targets []string) error { return showHashes(r, targets, *rev) }),
 	}
 }
 
-func (r hashResult) table(*text) (header []string, rows [][]any) {
-	for _, e := range r {
-		rows = append(rows, []any{e.Endpoint, e.HashKV.GetHash(), e.HashKV.GetHashRevision()})
+func showHashes(r request, targets []string, rev int64) error {
+	type endpointHash struct {
+		Endpoint string
+		HashKV   *pb.HashKVResponse
 	}
-	return []string{"endpoint", "hash", "hash_revision"}, rows
-}
-
-func (e *endpointCommand) newStatusCommand() *cobra.Command {
-	var statuses statusResult
-	var observers []*coordv1.Observer
-	ask := func(r request, endpoint string) error {
-		resp, err := r.Status(r.ctx, endpoint)
-		if err != nil {
+	var hashes []endpointHash
+	failed := r.askEach(targets, "hash", func(r request, endpoint string) error {
+		defer r.showElapsed("Hashing the keys of " + endpoint)()
+		if err := r.beginLong(); err != nil {
 			return err
 		}
-		statuses = append(statuses, endpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)})
-		if e.format == "table" && len(observers) == 0 {
-			observers = observersOf(r.ctx, r.Client)
+		resp, err := r.HashKV(r.ctx, endpoint, rev)
+		if err == nil {
+			hashes = append(hashes, endpointHash{endpoint, (*pb.HashKVResponse)(resp)})
 		}
-		return nil
-	}
-	return &cobra.Command{
-		Use:   "status",
-		Short: "Show each member's version, size, role and progress",
-		Long: `Show each member's version, size, role and progress. The table is for people; use json in scripts.
-
-Simple output has these columns: endpoint, ID, version, storage version, size of the store, size in use, percentage not in
-use, quota, is leader, is learner, Raft term, Raft index, applied index, errors, target version of a downgrade, downgrade
-enabled.`,
-		Example: `  coordctl endpoint status --cluster -w table`,
-		RunE: e.askEach(statuses, "status", ask, func(cmd *cobra.Command) result {
-			for _, o := range observers {
-				asked := slices.ContainsFunc(statuses, func(s endpointStatus) bool { return s.Status.GetHeader().GetMemberId() == o.GetId() })
-				if urls := o.GetClientUrls(); e.cluster && !asked && len(urls) > 0 {
-					// An observer that does not answer is no member that fails.
-					_ = e.askOne(cmd, urls[0], func(r request) error { return ask(r, urls[0]) })
-				}
-			}
-			for i, s := range statuses {
-				for _, o := range observers {
-					if o.GetId() == s.Status.GetHeader().GetMemberId() {
-						statuses[i].source = o.GetSource()
-					}
-				}
-			}
-			return statuses
-		}),
-	}
-}
-
-type endpointStatus struct {
-	Endpoint string
-	Status   *pb.StatusResponse
-	source   string // of an observer; only the table shows it
-}
-
-// observersOf returns the observers that a server knows. etcd and older releases of coordd know none.
-func observersOf(ctx context.Context, c *clientv3.Client) []*coordv1.Observer {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := coordv1.NewMembersClient(c.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
-	if err != nil {
-		return nil
-	}
-	view, err := stream.Recv()
-	if err != nil {
-		return nil
-	}
-	return view.GetObservers()
-}
-
-type statusResult []endpointStatus
-
-func (r statusResult) simple(t *text) {
-	for _, e := range r {
-		s := e.Status
-		id, downgrade := s.GetHeader().GetMemberId(), s.GetDowngradeInfo()
-		t.rows(nil, [][]any{{
-			e.Endpoint, hexID(id), s.GetVersion(), s.GetStorageVersion(),
-			humanBytes(s.GetDbSize()), humanBytes(s.GetDbSizeInUse()), percentFree(s.GetDbSize(), s.GetDbSizeInUse()), humanBytes(s.GetDbSizeQuota()),
-			s.GetLeader() == id, s.GetIsLearner(), s.GetRaftTerm(), s.GetRaftIndex(), s.GetRaftAppliedIndex(),
-			strings.Join(s.GetErrors(), ", "), downgrade.GetTargetVersion(), downgrade.GetEnabled(),
-		}})
-	}
-}
-
-func (r statusResult) fields(t *text) {
-	for _, e := range r {
-		s := e.Status
-		t.header(s.GetHeader())
-		t.quoted("Version", s.GetVersion())
-		t.quoted("StorageVersion", s.GetStorageVersion())
-		t.field("DBSize", s.GetDbSize())
-		t.field("DBSizeInUse", s.GetDbSizeInUse())
-		t.field("DBSizeQuota", s.GetDbSizeQuota())
-		t.field("Leader", s.GetLeader())
-		t.field("IsLearner", s.GetIsLearner())
-		t.field("RaftIndex", s.GetRaftIndex())
-		t.field("RaftAppliedIndex", s.GetRaftAppliedIndex())
-		t.field("Errors", s.GetErrors())
-		t.quoted("Endpoint", e.Endpoint)
-		t.quoted("DowngradeTargetVersion", s.GetDowngradeInfo().GetTargetVersion())
-		t.field("DowngradeEnabled", s.GetDowngradeInfo().GetEnabled())
-		t.line("")
-	}
-}
-
-// table omits columns for which no member reports anything, so that it fits into 120 columns.
-func (r statusResult) table(*text) (header []string, rows [][]any) {
-	rows = make([][]any, len(r))
-	for i, e := range r {
-		rows[i] = []any{e.Endpoint}
-	}
-	header = []string{"endpoint"}
-	for _, column := range []struct {
-		name string
-		cell func(*pb.StatusResponse) any // "" if there is nothing to report; nil: the observer's source
-	}{
-		{"ID", func(s *pb.StatusResponse) any { return hexID(s.GetHeader().GetMemberId()) }},
-		{"version", func(s *pb.StatusResponse) any { return s.GetVersion() }},
-		{"size", func(s *pb.StatusResponse) any { return humanBytes(s.GetDbSize()) }},
-		{"in use", func(s *pb.StatusResponse) any { return humanBytes(s.GetDbSizeInUse()) }},
-		{"quota", func(s *pb.StatusResponse) any { return humanBytes(s.GetDbSizeQuota()) }},
-		{"role", roleOf},
-		{"source", nil},
-		{"term", func(s *pb.StatusResponse) any { return s.GetRaftTerm() }},
-		{"index", func(s *pb.StatusResponse) any { return s.GetRaftIndex() }},
-		{"not applied", notApplied},
-		{"downgrade to", func(s *pb.StatusResponse) any { return s.GetDowngradeInfo().GetTargetVersion() }},
-		{"errors", func(s *pb.StatusResponse) any { return strings.Join(s.GetErrors(), ", ") }},
-	} {
-		cells := make([]any, len(r))
-		for i, e := range r {
-			switch {
-			case column.cell == nil:
-				cells[i] = e.source
-			case column.name == "role" && e.source != "":
-				cells[i] = "observer"
-			default:
-				cells[i] = column.cell(e.Status)
-			}
+		return err
+	})
+	return cmp.Or(r.print(result{json: hashes, text: func(t *text) {
+		t.table("endpoint", "hash", "hash_revision")
+		for _, e := range hashes {
+			t.rowAndLine(e.Endpoint, e.HashKV.GetHash(), e.HashKV.GetHashRevision())
+			t.header(e.HashKV.GetHeader())
+			t.quoted("Endpoint", e.Endpoint)
+			t.field("Hash", e.HashKV.GetHash())
+			t.field("HashRevision", e.HashKV.GetHashRevision())
+			t.gap()
 		}
-		if !slices.ContainsFunc(cells, func(cell any) bool { return cell != "" }) {
-			continue
-		}
-		header = append(header, column.name)
-		for i, cell := range cells {
-			rows[i] = append(rows[i], cell)
-		}
-	}
-	return header, rows
-}
-
-func roleOf(s *pb.StatusResponse) any {
-	switch {
-	case s.GetLeader() == s.GetHeader().GetMemberId():
-		return "leader"
-	case s.GetIsLearner():
-		return "learner"
-	}
-	return "follower"
-}
-
-// notApplied returns the number of log entries that a member has not applied, or "" for none.
-func notApplied(s *pb.StatusResponse) any {
-	if s.GetRaftAppliedIndex() >= s.GetRaftIndex() {
-		return ""
-	}
-	return s.GetRaftIndex() - s.GetRaftAppliedIndex()
-}
-
-func humanBytes(n int64) string { return humanize.Bytes(uint64(max(n, 0))) }
-
-// percentFree rounds the used part down, as etcdctl does. A store of size 0 has nothing free.
-func percentFree(size, inUse int64) string {
-	if size <= 0 {
-		return "0%"
-	}
-	return fmt.Sprintf("%d%%", 100-inUse*100/size)
+	}}), failed)
 }

@@ -30,19 +30,19 @@ func TestStatusTable(t *testing.T) {
 		"alarm":     {func(s *pb.StatusResponse) { s.Errors = []string{"alarm:NOSPACE"} }, []string{"ERRORS", "alarm:NOSPACE"}},
 		"downgrade": {func(s *pb.StatusResponse) { s.DowngradeInfo = &pb.DowngradeInfo{Enabled: true, TargetVersion: "3.6.0"} }, []string{"DOWNGRADE TO", "3.6.0"}},
 	} {
-		var out strings.Builder
-		r := statusResult{status("https://10.100.12.13:2379", 1<<63, healthy), status("https://10.100.12.14:2379", 1<<63+1, c.change)}
-		if err := (&printer{out: &out, format: "table"}).print(r); err != nil {
+		r := []endpointStatus{status("https://10.100.12.13:2379", 1<<63, healthy), status("https://10.100.12.14:2379", 1<<63+1, c.change)}
+		table, err := statusResult(r).encode("table", false)
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range c.want {
-			if !strings.Contains(out.String(), want) {
-				t.Errorf("%s: the table does not contain %q:\n%s", name, want, out.String())
+			if !strings.Contains(string(table), want) {
+				t.Errorf("%s: the table does not contain %q:\n%s", name, want, string(table))
 			}
 		}
-		first, _, _ := strings.Cut(out.String(), "\n")
+		first, _, _ := strings.Cut(string(table), "\n")
 		if width := utf8.RuneCountInString(first); name == "healthy" && width > 120 {
-			t.Errorf("the table has %d columns, want at most 120:\n%s", width, out.String())
+			t.Errorf("the table has %d columns, want at most 120:\n%s", width, string(table))
 		}
 	}
 }

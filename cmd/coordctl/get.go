@@ -1,223 +1,186 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// getFlags are the flags of get, on the command line and in a transaction.
-type getFlags struct {
-	keys                 keyRange
-	consistency          string
-	order, sortBy        string
-	limit, rev           int64
-	keysOnly, countOnly  bool
-	minCreate, maxCreate int64
-	minMod, maxMod       int64
-}
-
-func (f *getFlags) bind(fs *pflag.FlagSet) {
-	f.keys.bindPrefix(fs)
-	f.keys.bindFromKey(fs)
-	fs.StringVar(&f.consistency, "consistency", "l", "l: linearizable, always current; s: serializable, from one member and perhaps stale")
-	fs.StringVar(&f.order, "order", "", "ASCEND or DESCEND")
-	fs.StringVar(&f.sortBy, "sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION")
-	fs.Int64Var(&f.limit, "limit", 0, "maximum number of keys to return; 0 means all")
-	fs.Int64Var(&f.rev, "rev", 0, "read the keys as they were at this revision; 0 means the current one")
-	fs.BoolVar(&f.keysOnly, "keys-only", false, "return keys without their values")
-	fs.BoolVar(&f.countOnly, "count-only", false, "return only the number of keys (with --write-out fields, json or table)")
-	fs.Int64Var(&f.minCreate, "min-create-rev", 0, "leave out keys created before this revision")
-	fs.Int64Var(&f.maxCreate, "max-create-rev", 0, "leave out keys created after this revision")
-	fs.Int64Var(&f.minMod, "min-mod-rev", 0, "leave out keys last modified before this revision")
-	fs.Int64Var(&f.maxMod, "max-mod-rev", 0, "leave out keys last modified after this revision")
-}
-
-// op returns the operation for a transaction.
-func (f *getFlags) op(args []string) (clientv3.Op, error) {
-	key, opts, err := f.options(args)
-	if err != nil {
-		return clientv3.Op{}, err
-	}
-	return clientv3.OpGet(key, opts...), nil
-}
-
-func (f *getFlags) options(args []string) (key string, opts []clientv3.OpOption, err error) {
-	key, opts, err = f.keys.parse("get", args)
-	if err != nil {
-		return "", nil, err
-	}
-	if f.keysOnly && f.countOnly {
-		return "", nil, badArguments("get: use either --keys-only or --count-only")
-	}
-	for _, bound := range []struct {
-		name     string
-		min, max int64
-	}{{"create", f.minCreate, f.maxCreate}, {"mod", f.minMod, f.maxMod}} {
-		if bound.max > 0 && bound.min > bound.max {
-			return "", nil, withCode(exitBadFeature, fmt.Errorf("get: --min-%s-rev %d is above --max-%s-rev %d", bound.name, bound.min, bound.name, bound.max))
+// getOptions adds the flags of get, on the command line and in a transaction.
+func getOptions(f *pflag.FlagSet) func(args []string) (key string, opts []clientv3.OpOption, err error) {
+	keys := bindKeyRange(f)
+	consistency := f.String("consistency", "l", "l: linearizable, always current; s: serializable, from one member and perhaps stale")
+	order := f.String("order", "", "ASCEND or DESCEND")
+	sortBy := f.String("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION")
+	limit := f.Int64("limit", 0, "maximum number of keys to return; 0 means all")
+	rev := f.Int64("rev", 0, "read the keys as they were at this revision; 0 means the current one")
+	keysOnly := f.Bool("keys-only", false, "return keys without their values")
+	countOnly := f.Bool("count-only", false, "return only the number of keys (with --write-out fields, json or table)")
+	minCreate := f.Int64("min-create-rev", 0, "leave out keys created before this revision")
+	maxCreate := f.Int64("max-create-rev", 0, "leave out keys created after this revision")
+	minMod := f.Int64("min-mod-rev", 0, "leave out keys last modified before this revision")
+	maxMod := f.Int64("max-mod-rev", 0, "leave out keys last modified after this revision")
+	return func(args []string) (string, []clientv3.OpOption, error) {
+		key, opts, err := keys.parse("get", args)
+		if err == nil && *keysOnly && *countOnly {
+			err = badArguments("get: use either --keys-only or --count-only")
 		}
+		sort, errSort := parseSort(*sortBy, *order)
+		opts = append(opts, sort, clientv3.WithLimit(*limit), clientv3.WithRev(*rev),
+			clientv3.WithMinCreateRev(*minCreate), clientv3.WithMaxCreateRev(*maxCreate),
+			clientv3.WithMinModRev(*minMod), clientv3.WithMaxModRev(*maxMod),
+			optionIf(*consistency == "s", clientv3.WithSerializable()),
+			optionIf(*keysOnly, clientv3.WithKeysOnly()),
+			optionIf(*countOnly, clientv3.WithCountOnly()))
+		return key, opts, cmp.Or(err, checkBounds("create", *minCreate, *maxCreate), checkBounds("mod", *minMod, *maxMod),
+			checkConsistency(*consistency), errSort)
 	}
-	serializable, err := parseConsistency(f.consistency)
-	if err != nil {
-		return "", nil, err
-	}
-	target, order, err := f.sort()
-	if err != nil {
-		return "", nil, err
-	}
-	opts = append(opts,
-		clientv3.WithSort(target, order), clientv3.WithLimit(f.limit), clientv3.WithRev(f.rev),
-		clientv3.WithMinCreateRev(f.minCreate), clientv3.WithMaxCreateRev(f.maxCreate),
-		clientv3.WithMinModRev(f.minMod), clientv3.WithMaxModRev(f.maxMod))
-	if serializable {
-		opts = append(opts, clientv3.WithSerializable())
-	}
-	if f.keysOnly {
-		opts = append(opts, clientv3.WithKeysOnly())
-	}
-	if f.countOnly {
-		opts = append(opts, clientv3.WithCountOnly())
-	}
-	return key, opts, nil
 }
 
-func (f *getFlags) sort() (clientv3.SortTarget, clientv3.SortOrder, error) {
-	order, ok := map[string]clientv3.SortOrder{
-		"": clientv3.SortNone, "ASCEND": clientv3.SortAscend, "DESCEND": clientv3.SortDescend,
-	}[strings.ToUpper(f.order)]
-	if !ok {
-		return 0, 0, withCode(exitBadFeature, fmt.Errorf("get: --order is ASCEND or DESCEND, not %q", f.order))
+func getOp(f *pflag.FlagSet) opParser {
+	parse := getOptions(f)
+	return func(args []string) (clientv3.Op, error) {
+		key, opts, err := parse(args)
+		return clientv3.OpGet(key, opts...), err
 	}
-	target, ok := map[string]clientv3.SortTarget{
+}
+
+// optionIf returns the option if it is wanted, and otherwise one without effect.
+func optionIf(wanted bool, option clientv3.OpOption) clientv3.OpOption {
+	if !wanted {
+		return func(*clientv3.Op) {}
+	}
+	return option
+}
+
+func checkBounds(name string, lowest, highest int64) error {
+	if highest > 0 && lowest > highest {
+		return withCode(exitBadFeature, fmt.Errorf("get: --min-%s-rev %d is above --max-%s-rev %d", name, lowest, name, highest))
+	}
+	return nil
+}
+
+func parseSort(by, direction string) (clientv3.OpOption, error) {
+	order, isOrder := map[string]clientv3.SortOrder{
+		"": clientv3.SortNone, "ASCEND": clientv3.SortAscend, "DESCEND": clientv3.SortDescend,
+	}[strings.ToUpper(direction)]
+	target, isTarget := map[string]clientv3.SortTarget{
 		"": clientv3.SortByKey, "KEY": clientv3.SortByKey, "CREATE": clientv3.SortByCreateRevision,
 		"MODIFY": clientv3.SortByModRevision, "VALUE": clientv3.SortByValue, "VERSION": clientv3.SortByVersion,
-	}[strings.ToUpper(f.sortBy)]
-	if !ok {
-		return 0, 0, withCode(exitBadFeature, fmt.Errorf("get: --sort-by is CREATE, KEY, MODIFY, VALUE or VERSION, not %q", f.sortBy))
+	}[strings.ToUpper(by)]
+	var err error
+	if !isOrder {
+		err = fmt.Errorf("get: --order is ASCEND or DESCEND, not %q", direction)
+	} else if !isTarget {
+		err = fmt.Errorf("get: --sort-by is CREATE, KEY, MODIFY, VALUE or VERSION, not %q", by)
 	}
-	return target, order, nil
+	return clientv3.WithSort(target, order), withCode(exitBadFeature, err)
 }
 
-// parseConsistency reads a --consistency flag.
-func parseConsistency(s string) (serializable bool, err error) {
-	switch s {
-	case "l":
-		return false, nil
-	case "s":
-		return true, nil
+func checkConsistency(flag string) error {
+	if flag != "l" && flag != "s" {
+		return withCode(exitBadFeature, fmt.Errorf("--consistency is l (linearizable) or s (serializable), not %q", flag))
 	}
-	return false, withCode(exitBadFeature, fmt.Errorf("--consistency is l (linearizable) or s (serializable), not %q", s))
+	return nil
 }
 
-func newGetCommand(s *session) *cobra.Command {
-	var f getFlags
-	var valueOnly, stream bool
-	var key, at string
-	var then time.Time
+func getCommand(f *pflag.FlagSet) command {
+	parse := getOptions(f)
+	stream := f.Bool("stream", false, "receive a large range in parts (needs etcd 3.7 or coordd)")
+	at := f.String("at", "", "read the keys as they were at this time: 10m, '10 minutes ago' or 2026-12-22T10:00")
+	valueOnly := f.Bool("print-value-only", false, "print only the values (with --write-out simple)")
+	setChoices(f, "consistency", "l", "s")
+	setChoices(f, "order", "ASCEND", "DESCEND")
+	setChoices(f, "sort-by", "CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
+	var key string
 	var opts []clientv3.OpOption
-	cmd := &cobra.Command{
-		Use:   "get <key> [range_end]",
-		Short: "Print keys and their values",
-		Example: `  coordctl get greeting
+	var then time.Time
+	return command{
+		use:   "get <key> [range_end]",
+		short: "Print keys and their values",
+		example: `  coordctl get greeting
   coordctl get --prefix /services/ --keys-only
   coordctl get a f                          # the keys from a up to, but not including, f
   coordctl get --prefix /jobs/ --sort-by CREATE --order DESCEND --limit 1
   coordctl get greeting --at '10 minutes ago'`,
-		RunE: s.asking(rangeResult{}, func(_ *cobra.Command, args []string) (err error) {
-			key, opts, err = f.options(args)
-			switch {
+		formats: allFormats,
+		args:    anyArguments,
+		check: func(r request) (err error) {
+			key, opts, err = parse(r.args)
+			switch op := clientv3.OpGet(key, opts...); {
 			case err != nil:
 				return err
-			case f.countOnly && s.format == "simple":
+			case op.IsCountOnly() && r.format == "simple":
 				return badArguments("get: --count-only needs --write-out fields, json or table")
-			case valueOnly && s.format != "simple":
+			case *valueOnly && r.format != "simple":
 				return badArguments("get: --print-value-only works only with --write-out simple")
-			case at != "" && f.rev != 0:
+			case *at != "" && op.Rev() != 0:
 				return badArguments("get: use either --at or --rev")
-			case at != "":
-				then, err = parseMoment(at, time.Now())
+			case *at != "":
+				then, err = parseMoment(*at, time.Now())
 			}
 			return err
-		}, func(r request) error {
+		},
+		ask: func(r request) (result, error) {
 			if !then.IsZero() {
-				revision, err := revisionAt(r.ctx, r.Client, then)
+				revision, err := revisionAt(r, then)
 				if err != nil {
-					return err
+					return result{}, err
 				}
 				opts = append(opts, clientv3.WithRev(revision))
 			}
-			get := clientv3.KV.Get
-			if stream {
-				get = getStream
+			return get(r, key, opts, *stream, *valueOnly)
+		},
+	}
+}
+
+// get reads keys. With stream, the server never holds a large response in memory at once.
+func get(r request, key string, opts []clientv3.OpOption, stream, valueOnly bool) (_ result, err error) {
+	var resp *clientv3.GetResponse
+	if !stream {
+		resp, err = r.Get(r.ctx, key, opts...)
+	} else if parts, failed := r.GetStream(r.ctx, key, opts...); failed != nil {
+		err = failed
+	} else {
+		resp, err = clientv3.GetStreamToGetResponse(parts)
+	}
+	found := rangeResult((*pb.RangeResponse)(resp))
+	switch {
+	case valueOnly:
+		found.text = func(t *text) {
+			for _, kv := range resp.Kvs {
+				t.line(t.bytesOf(kv.GetValue()))
 			}
-			resp, err := get(r, r.ctx, key, opts...)
-			if err != nil {
-				return err
+		}
+	case r.format == "table" && clientv3.OpGet(key, opts...).IsCountOnly():
+		found.text = func(t *text) {
+			t.table("count")
+			t.row(resp.Count)
+		}
+	}
+	return found, err
+}
+
+func rangeResult(resp *pb.RangeResponse) result {
+	return reply(resp, func(t *text) {
+		t.table("key", "value", "create revision", "mod revision", "version", "lease")
+		for _, kv := range resp.GetKvs() {
+			t.pair(kv)
+			t.keyValue("", kv)
+			if t.format == "table" { // there may be millions of keys
+				t.row(t.cell(kv.GetKey()), t.cell(kv.GetValue()),
+					kv.GetCreateRevision(), kv.GetModRevision(), kv.GetVersion(), strconv.FormatInt(kv.GetLease(), 16))
 			}
-			r.valueOnly = valueOnly
-			return r.print(rangeResult{(*pb.RangeResponse)(resp), f.countOnly})
-		}),
-	}
-	f.bind(cmd.Flags())
-	cmd.Flags().BoolVar(&stream, "stream", false, "receive a large range in parts (needs etcd 3.7 or coordd)")
-	cmd.Flags().StringVar(&at, "at", "", "read the keys as they were at this time: 10m, '10 minutes ago' or 2026-12-22T10:00")
-	completeFlag(cmd, "consistency", "l", "s")
-	completeFlag(cmd, "order", "ASCEND", "DESCEND")
-	completeFlag(cmd, "sort-by", "CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
-	cmd.Flags().BoolVar(&valueOnly, "print-value-only", false, "print only the values (with --write-out simple)")
-	return cmd
-}
-
-// getStream is like Get, but uses the streaming call, so that the server never holds a large response in memory at
-// once.
-func getStream(c clientv3.KV, ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	stream, err := c.GetStream(ctx, key, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return clientv3.GetStreamToGetResponse(stream)
-}
-
-type rangeResult struct {
-	*pb.RangeResponse
-	countOnly bool
-}
-
-func (r rangeResult) simple(t *text) {
-	for _, kv := range r.GetKvs() {
-		t.pair(kv)
-	}
-}
-
-func (r rangeResult) fields(t *text) {
-	t.header(r.GetHeader())
-	for _, kv := range r.GetKvs() {
-		t.keyValue("", kv)
-	}
-	t.field("More", r.GetMore())
-	t.field("Count", r.GetCount())
-}
-
-func (r rangeResult) table(t *text) (header []string, rows [][]any) {
-	if r.countOnly {
-		return []string{"count"}, [][]any{{r.GetCount()}}
-	}
-	header = []string{"key", "value", "create revision", "mod revision", "version", "lease"}
-	for _, kv := range r.GetKvs() {
-		rows = append(rows, []any{
-			t.cell(kv.GetKey()), t.cell(kv.GetValue()),
-			kv.GetCreateRevision(), kv.GetModRevision(), kv.GetVersion(), strconv.FormatInt(kv.GetLease(), 16),
-		})
-	}
-	return header, rows
+		}
+		t.field("More", resp.GetMore())
+		t.field("Count", resp.GetCount())
+	})
 }
 
 // keyRange selects the keys for get, del and watch: one key, the keys from one key up to but not including another, all
@@ -231,8 +194,12 @@ func (r *keyRange) bindPrefix(fs *pflag.FlagSet) {
 	fs.BoolVar(&r.prefix, "prefix", false, "select all keys with this prefix; an empty prefix selects all keys")
 }
 
-func (r *keyRange) bindFromKey(fs *pflag.FlagSet) {
-	fs.BoolVar(&r.fromKey, "from-key", false, "select this key and all keys after it, in byte order")
+// bindKeyRange adds both flags of a range.
+func bindKeyRange(f *pflag.FlagSet) *keyRange {
+	r := new(keyRange)
+	r.bindPrefix(f)
+	f.BoolVar(&r.fromKey, "from-key", false, "select this key and all keys after it, in byte order")
+	return r
 }
 
 // parse returns the first key, and the option for the range if there is one.

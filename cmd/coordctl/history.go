@@ -1,14 +1,13 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,44 +15,39 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-func newHistoryCommand(s *session) *cobra.Command {
-	var limit int32
-	cmd := &cobra.Command{
-		Use:   "history <key>",
-		Short: "Print who changed a key, when and how",
-		Long: `Print the changes of a key, newest first: revision, time, user and size, and the lines that changed. Compactions delete
+func historyCommand(f *pflag.FlagSet) command {
+	limit := f.Int32("limit", 20, "maximum number of changes to print")
+	return command{
+		use:   "history <key>",
+		short: "Print who changed a key, when and how",
+		long: `Print the changes of a key, newest first: revision, time, user and size, and the lines that changed. Compactions delete
 old changes, but not the time and user of the value that a key has. A ? is what the server does not know, because an earlier
 release or etcd made the change.`,
-		Example: `  coordctl history /config/limit
+		example: `  coordctl history /config/limit
   coordctl history /config/limit --limit 3 -w json`,
-		RunE: printing(s, arguments(1, "history needs a key"), func(r request) (historyResult, error) {
-			if limit < 1 {
-				return historyResult{}, badArguments("history: --limit must be at least 1")
+		formats: tableFormats,
+		args:    exactly(1, "a key"),
+		ask: func(r request) (result, error) {
+			if *limit < 1 {
+				return result{}, badArguments("history: --limit must be at least 1")
 			}
-			return changesOf(r.ctx, r.Client, r.args[0], int(limit))
-		}),
+			changes, err := changesOf(r, r.args[0], *limit+1) // the last one only for its value
+			return historyResult(changes, int(*limit)), err
+		},
 	}
-	cmd.Flags().Int32Var(&limit, "limit", 20, "maximum number of changes to print")
-	return cmd
 }
 
-// changesOf returns up to limit changes, and the one before them for its value.
-func changesOf(ctx context.Context, c *clientv3.Client, key string, limit int) (found historyResult, err error) {
-	ask := &coordv1.ChangesRequest{Key: []byte(key), Limit: int32(limit) + 1}
-	for more := true; more && len(found.Changes) <= limit; {
-		page, err := coordv1.NewHistoryClient(c.ActiveConnection()).Changes(ctx, ask)
-		if err != nil {
+// changesOf returns the newest changes of a key: at least limit, if it has so many.
+func changesOf(r request, key string, limit int32) (found []*coordv1.Change, err error) {
+	ask := &coordv1.ChangesRequest{Key: []byte(key), Limit: limit}
+	for {
+		page, err := coordv1.NewHistoryClient(r.ActiveConnection()).Changes(r.ctx, ask)
+		found = append(found, page.GetChanges()...)
+		if !page.GetMore() || len(found) >= int(limit) {
 			return found, explainNoHistory(err)
 		}
-		found.Changes = append(found.Changes, page.GetChanges()...)
-		if more = page.GetMore(); more {
-			ask.BeforeRevision = found.Changes[len(found.Changes)-1].GetRevision()
-		}
+		ask.BeforeRevision = found[len(found)-1].GetRevision()
 	}
-	if len(found.Changes) > limit {
-		found.before, found.Changes = found.Changes[limit], found.Changes[:limit]
-	}
-	return found, nil
 }
 
 func explainNoHistory(err error) error {
@@ -63,57 +57,36 @@ func explainNoHistory(err error) error {
 	return err
 }
 
-type historyResult struct {
-	Changes []*coordv1.Change `json:"changes"`
-	before  *coordv1.Change   // the newest one that is not shown
-}
-
-func (r historyResult) simple(t *text) {
-	for i, c := range r.Changes {
-		before := r.before
-		if i+1 < len(r.Changes) {
-			before = r.Changes[i+1]
+func historyResult(changes []*coordv1.Change, limit int) result {
+	shown := changes[:min(limit, len(changes))]
+	return result{json: map[string][]*coordv1.Change{"changes": shown}, text: func(t *text) {
+		t.table("revision", "time", "user", "size", "value")
+		for i, c := range shown {
+			var before []byte
+			if i+1 < len(changes) {
+				before = changes[i+1].GetValue()
+			}
+			t.change(c, before)
 		}
-		t.linef("%d  %s  %s  %s", c.GetRevision(), timeOf(c), authorOf(t, c), sizeOf(c))
-		if !c.GetDeleted() {
-			t.difference(before.GetValue(), c.GetValue())
-		}
-	}
+	}}
 }
 
-func (r historyResult) fields(t *text) {
-	for _, c := range r.Changes {
-		t.field("Revision", c.GetRevision())
-		t.quoted("Time", timeOf(c))
-		t.quoted("User", c.GetUser())
-		t.field("Deleted", c.GetDeleted())
-		t.field("Expired", c.GetExpired())
-		t.quoted("Value", t.bytesOf(c.GetValue()))
+func (t *text) change(c *coordv1.Change, before []byte) {
+	at, author := "?", "?"
+	if c.GetTimeMillis() != 0 {
+		at, author = time.UnixMilli(c.GetTimeMillis()).Format(time.RFC3339), cmp.Or(t.cell([]byte(c.GetUser())), "-")
 	}
-}
-
-func (r historyResult) table(t *text) (header []string, rows [][]any) {
-	for _, c := range r.Changes {
-		rows = append(rows, []any{c.GetRevision(), timeOf(c), authorOf(t, c), sizeOf(c), t.cell(c.GetValue())})
+	t.linef("%d  %s  %s  %s", c.GetRevision(), at, author, sizeOf(c))
+	if !c.GetDeleted() {
+		t.difference(before, c.GetValue())
 	}
-	return []string{"revision", "time", "user", "size", "value"}, rows
-}
-
-func timeOf(c *coordv1.Change) string {
-	if c.GetTimeMillis() == 0 {
-		return "?"
-	}
-	return time.UnixMilli(c.GetTimeMillis()).Format(time.RFC3339)
-}
-
-func authorOf(t *text, c *coordv1.Change) string {
-	switch {
-	case c.GetTimeMillis() == 0:
-		return "?"
-	case c.GetUser() == "":
-		return "-"
-	}
-	return t.cell([]byte(c.GetUser()))
+	t.row(c.GetRevision(), at, author, sizeOf(c), t.cell(c.GetValue()))
+	t.field("Revision", c.GetRevision())
+	t.quoted("Time", at)
+	t.quoted("User", c.GetUser())
+	t.field("Deleted", c.GetDeleted())
+	t.field("Expired", c.GetExpired())
+	t.quoted("Value", t.bytesOf(c.GetValue()))
 }
 
 func sizeOf(c *coordv1.Change) string {
@@ -135,24 +108,19 @@ func (t *text) difference(old, now []byte) {
 	for len(from) > 0 && len(to) > 0 && from[len(from)-1] == to[len(to)-1] {
 		from, to = from[:len(from)-1], to[:len(to)-1]
 	}
-	for _, part := range []struct {
-		sign  string
-		lines []string
-	}{{"-", from}, {"+", to}} {
-		for _, line := range part.lines {
-			t.linef("  %s %s", part.sign, t.cell([]byte(line)))
-		}
+	for _, line := range from {
+		t.linef("  - %s", t.cell([]byte(line)))
+	}
+	for _, line := range to {
+		t.linef("  + %s", t.cell([]byte(line)))
 	}
 }
 
 func linesOf(value []byte) []string {
-	return slices.Collect(func(yield func(string) bool) {
-		for line := range strings.Lines(string(value)) {
-			if !yield(strings.TrimSuffix(line, "\n")) {
-				return
-			}
-		}
-	})
+	if len(value) == 0 {
+		return nil
+	}
+	return strings.Split(strings.TrimSuffix(string(value), "\n"), "\n")
 }
 
 // ago matches "10 minutes ago" and "90s".
@@ -182,87 +150,69 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 }
 
 // revisionAt returns the revision that was current at a time.
-func revisionAt(ctx context.Context, c *clientv3.Client, at time.Time) (int64, error) {
-	then, err := coordv1.NewHistoryClient(c.ActiveConnection()).Moment(ctx,
+func revisionAt(r request, at time.Time) (int64, error) {
+	then, err := coordv1.NewHistoryClient(r.ActiveConnection()).Moment(r.ctx,
 		&coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
 	return then.GetRevision(), explainNoHistory(err)
 }
 
-func newUndoCommand(s *session) *cobra.Command {
-	var to string
+func undoCommand(f *pflag.FlagSet) command {
+	to := f.String("to", "", "the time whose value to restore: 10m, '10 minutes ago' or 2026-12-22T10:00")
 	var at time.Time
-	cmd := &cobra.Command{
-		Use:   "undo <key> --to TIME",
-		Short: "Give a key the value that it had at a time",
-		Long: `Give a key the value that it had at a time, or delete it if it did not exist then. The key gets no lease. If somebody
+	return command{
+		use:   "undo <key> --to TIME",
+		short: "Give a key the value that it had at a time",
+		long: `Give a key the value that it had at a time, or delete it if it did not exist then. The key gets no lease. If somebody
 changes the key meanwhile, nothing is written.`,
-		Example: `  coordctl undo /config/limit --to '10 minutes ago'
+		example: `  coordctl undo /config/limit --to '10 minutes ago'
   coordctl undo /config/limit --to 2026-12-22T10:00`,
-		RunE: s.asking(undoResult{}, func(_ *cobra.Command, args []string) (err error) {
-			if len(args) != 1 || args[0] == "" || to == "" {
+		formats: plainFormats,
+		args:    oneFilled("a key"),
+		check: func(request) (err error) {
+			if *to == "" {
 				return badArguments("undo needs one key, and --to")
 			}
-			at, err = parseMoment(to, time.Now())
+			at, err = parseMoment(*to, time.Now())
 			return err
-		}, func(r request) error {
-			revision, err := revisionAt(r.ctx, r.Client, at)
-			if err != nil {
-				return err
-			}
-			result, err := undo(r, r.args[0], revision)
-			if err != nil {
-				return err
-			}
-			return r.print(result)
-		}),
+		},
+		ask: func(r request) (result, error) { return undo(r, r.args[0], at) },
 	}
-	cmd.Flags().StringVar(&to, "to", "", "the time whose value to restore: 10m, '10 minutes ago' or 2026-12-22T10:00")
-	return cmd
 }
 
-func undo(r request, key string, revision int64) (result undoResult, err error) {
-	then, err := r.Get(r.ctx, key, clientv3.WithRev(revision))
+func undo(r request, key string, at time.Time) (result, error) {
+	from, err := revisionAt(r, at)
 	if err != nil {
-		return result, err
+		return result{}, err
+	}
+	then, err := r.Get(r.ctx, key, clientv3.WithRev(from))
+	if err != nil {
+		return result{}, err
 	}
 	now, err := r.Get(r.ctx, key)
 	if err != nil {
-		return result, err
+		return result{}, err
 	}
 	seen := int64(0)
 	if len(now.Kvs) > 0 {
 		seen = now.Kvs[0].ModRevision
 	}
-	write := clientv3.OpDelete(key)
+	write, did := clientv3.OpDelete(key), "Deleted, as at"
 	if len(then.Kvs) > 0 {
-		write = clientv3.OpPut(key, string(then.Kvs[0].Value))
+		write, did = clientv3.OpPut(key, string(then.Kvs[0].Value)), "Restored from"
 	}
-	done, err := r.Txn(r.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", seen)).Then(write).Commit()
-	if err != nil {
-		return result, err
+	resp, err := r.Txn(r.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", seen)).Then(write).Commit()
+	if err != nil || !resp.Succeeded {
+		return result{}, cmp.Or(err, fmt.Errorf("somebody has changed %q meanwhile; nothing was written", key))
 	}
-	if !done.Succeeded {
-		return result, fmt.Errorf("somebody has changed %q meanwhile; nothing was written", key)
-	}
-	return undoResult{done.Header.GetRevision(), revision, write.IsDelete()}, nil
-}
-
-type undoResult struct {
-	Revision int64 `json:"revision"`
-	From     int64 `json:"from"`
-	Deleted  bool  `json:"deleted"`
-}
-
-func (r undoResult) simple(t *text) {
-	if r.Deleted {
-		t.linef("Deleted, as at revision %d", r.From)
-		return
-	}
-	t.linef("Restored from revision %d", r.From)
-}
-
-func (r undoResult) fields(t *text) {
-	t.field("Revision", r.Revision)
-	t.field("From", r.From)
-	t.field("Deleted", r.Deleted)
+	shown := struct {
+		Revision int64 `json:"revision"`
+		From     int64 `json:"from"`
+		Deleted  bool  `json:"deleted"`
+	}{resp.Header.GetRevision(), from, write.IsDelete()}
+	return result{json: shown, text: func(t *text) {
+		t.linef("%s revision %d", did, from)
+		t.field("Revision", shown.Revision)
+		t.field("From", shown.From)
+		t.field("Deleted", shown.Deleted)
+	}}, nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,33 +10,25 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes"
 )
 
-func kindNames() (names []string) {
-	for _, k := range recipes.Kinds() {
-		names = append(names, k.Name)
-	}
-	return names
-}
-
 // placesQuery selects which holders and waiters to show.
 type placesQuery struct {
 	kind   string // "" means all
 	prefix string // "" means the kind's default
-	names  []string
 }
 
-func newLocksCommand(s *session) *cobra.Command {
-	var q placesQuery
-	var watch bool
-	cmd := &cobra.Command{
-		Use:   "locks [NAME...]",
-		Short: "Show who holds locks, semaphores, elections and queue items, and who waits",
-		Long: `Show who holds locks, semaphores, elections and queue items, and who waits for them, in the order of the queue. With
+func locksCommand(f *pflag.FlagSet) command {
+	q := bindPlacesQuery(f)
+	watch := f.Bool("watch", false, "show the list again after each change, until interrupted")
+	return command{
+		use:   "locks [NAME...]",
+		short: "Show who holds locks, semaphores, elections and queue items, and who waits",
+		long: `Show who holds locks, semaphores, elections and queue items, and who waits for them, in the order of the queue. With
 names, coordctl shows only those. The exit code is 1 if one of them has no holder, waiter or limit.
 
   holding   the client holds it
@@ -46,35 +39,40 @@ The age is the time since the client began to wait, by the clock of its host.
 
 The list includes the locks and elections of etcdctl and etcd's library. Without --kind, it omits what the user may not
 read. With --watch -w json, each list is one line.`,
-		Example: `  coordctl locks
+		example: `  coordctl locks
   coordctl locks nightly-backup -w json
   coordctl locks --kind semaphore --watch
   coordctl locks ask nightly-backup --reason "maintenance at noon"
   coordctl locks break nightly-backup --reason "web1 burnt down"`,
-		RunE: s.showing(new(listings), func(_ *cobra.Command, args []string) error {
-			q.names = args
-			return q.validate()
-		}, func(p *printer, cmd *cobra.Command, _ []string) error {
-			if watch {
-				return s.watchLocks(cmd, p, q)
+		sub:     []command{withFlags(locksAskCommand), withFlags(locksBreakCommand)},
+		formats: tableFormats,
+		args:    anyArguments,
+		check:   q.check,
+		run: func(r request) error {
+			if *watch {
+				return r.follow(q.watch)
 			}
-			return s.locks(cmd, p, q)
-		}),
+			return r.call(q.show)
+		},
 	}
-	q.bind(cmd)
-	cmd.Flags().BoolVar(&watch, "watch", false, "show the list again after each change, until interrupted")
-	cmd.ValidArgsFunction = s.complete(heldAs(&q.kind))
-	cmd.AddCommand(newLocksAskCommand(s), newLocksBreakCommand(s))
-	return cmd
 }
 
-func (q *placesQuery) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&q.kind, "kind", "", "show only one kind: lock, semaphore, election or queue")
-	cmd.Flags().StringVar(&q.prefix, "prefix", "", "prefix of the keys of --kind, if it is not the default")
-	completeFlag(cmd, "kind", kindNames()...)
+func bindPlacesQuery(f *pflag.FlagSet) *placesQuery {
+	q := new(placesQuery)
+	f.StringVar(&q.kind, "kind", "", "show only one kind: lock, semaphore, election or queue")
+	f.StringVar(&q.prefix, "prefix", "", "prefix of the keys of --kind, if it is not the default")
+	setChoices(f, "kind", kindNames()...)
+	return q
 }
 
-func (q *placesQuery) validate() error {
+func kindNames() (names []string) {
+	for _, k := range recipes.Kinds() {
+		names = append(names, k.Name)
+	}
+	return names
+}
+
+func (q *placesQuery) check(request) error {
 	switch {
 	case q.kind != "" && !slices.Contains(kindNames(), q.kind):
 		return badArguments("--kind is %q: give %s", q.kind, strings.Join(kindNames(), ", "))
@@ -86,54 +84,40 @@ func (q *placesQuery) validate() error {
 	return nil
 }
 
-// kinds returns the selected kinds, each with the prefix to search.
-func (q *placesQuery) kinds() (kinds []recipes.Kind) {
+// list reads the places of these names; none: of all. It omits kinds that the user may not read, unless --kind selects one.
+func (q *placesQuery) list(r request, names []string) (listings, error) {
+	var kinds []recipes.Kind
 	for _, k := range recipes.Kinds() {
-		if q.kind != "" && q.kind != k.Name {
-			continue
+		if q.kind == "" || q.kind == k.Name {
+			k.Prefix = cmp.Or(q.prefix, k.Prefix)
+			kinds = append(kinds, k)
 		}
-		if q.prefix != "" {
-			k.Prefix = q.prefix
-		}
-		kinds = append(kinds, k)
 	}
-	return kinds
-}
-
-// list reads the selected places. It omits kinds that the user may not read, unless --kind selects one.
-func (q *placesQuery) list(ctx context.Context, c *clientv3.Client) (*listings, error) {
-	all, err := recipes.ListKinds(ctx, c, q.kinds())
-	if err != nil {
-		return nil, clientv3.ContextError(ctx, err)
-	}
-	found := &listings{Listings: []listing{}, now: time.Now()}
+	all, err := recipes.ListKinds(r.ctx, r.Client, kinds)
+	found := listings{Listings: []listing{}, now: time.Now()}
 	for _, of := range all {
 		found.readable = append(found.readable, of.Kind)
 		for _, l := range of.Listings {
-			if len(q.names) == 0 || slices.Contains(q.names, l.Name) {
+			if len(names) == 0 || slices.Contains(names, l.Name) {
 				found.Listings = append(found.Listings, listing{of.Kind.Name, l})
 			}
 		}
 	}
-	return found, nil
+	return found, clientv3.ContextError(r.ctx, err)
 }
 
-func (s *session) locks(cmd *cobra.Command, p *printer, q placesQuery) error {
-	return s.call(cmd, func(ctx context.Context, c *clientv3.Client) error {
-		found, err := q.list(ctx, c)
-		if err != nil {
-			return err
+// show prints the places of the names in the arguments.
+func (q *placesQuery) show(r request) error {
+	found, err := q.list(r, r.args)
+	if err := r.printUnless(found.result(), err); err != nil {
+		return err
+	}
+	for _, name := range r.args {
+		if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) {
+			return nothingHeld(name)
 		}
-		if err := p.print(found); err != nil {
-			return err
-		}
-		for _, name := range q.names {
-			if !slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }) {
-				return nothingHeld(name)
-			}
-		}
-		return nil
-	})
+	}
+	return nil
 }
 
 // nothingHeld returns the error for a name without holders and waiters.
@@ -151,41 +135,32 @@ const settle = 50 * time.Millisecond
 // name, so no watch covers them.
 const refresh = 2 * time.Second
 
-type locksWatch struct {
-	*printer
-	screen bool // redraw in place on a terminal
-	shown  *listings
-}
-
-// watchLocks shows the list now and after each change, until interrupted.
-func (s *session) watchLocks(cmd *cobra.Command, p *printer, q placesQuery) error {
-	w := &locksWatch{printer: p, screen: isTerminal(p.out) && (p.format == "simple" || p.format == "table")}
-	return s.follow(cmd, func(ctx context.Context, c *clientv3.Client) error {
-		ticker := time.NewTicker(refresh)
-		defer ticker.Stop()
-		var changed chan struct{}
-		for {
-			reading, cancel := context.WithTimeout(ctx, s.commandTimeout)
-			found, err := q.list(reading, c)
-			cancel()
-			if err == nil {
-				err = w.show(found)
-			}
+// watch shows the list now and after each change, until interrupted.
+func (q *placesQuery) watch(r request) error {
+	w := &locksWatch{screen: isTerminal(r.stdout) && (r.format == "simple" || r.format == "table")}
+	var changed chan struct{}
+	for refreshes := time.Tick(refresh); ; {
+		err := r.timed(func(r request) error {
+			found, err := q.list(r, r.args)
 			if err != nil {
-				return s.explainUnreachable(cmd.Context(), err)
+				return err
 			}
-			if changed == nil {
-				changed = watchKinds(ctx, c, found.readable)
-			}
-			select {
-			case <-changed:
-				time.Sleep(settle)
-			case <-ticker.C:
-			case <-ctx.Done():
-				return nil
-			}
+			return w.show(r, found)
+		})
+		if err != nil {
+			return err
 		}
-	})
+		if changed == nil {
+			changed = watchKinds(r.ctx, r.Client, w.shown.readable)
+		}
+		select {
+		case <-changed:
+			time.Sleep(settle)
+		case <-refreshes:
+		case <-r.ctx.Done():
+			return nil
+		}
+	}
 }
 
 // watchKinds returns a channel that has a value after each change of these kinds, and once the watches have begun.
@@ -205,22 +180,24 @@ func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.Kind) c
 	return changed
 }
 
+type locksWatch struct {
+	screen bool // redraw in place on a terminal
+	shown  *listings
+}
+
 // show prints the list if it has changed. On a screen, it always redraws the list, because the ages change.
-func (w *locksWatch) show(found *listings) error {
-	first := w.shown == nil
-	if !w.screen && !first && reflect.DeepEqual(found.Listings, w.shown.Listings) {
-		return nil
-	}
-	w.shown = found
+func (w *locksWatch) show(r request, found listings) error {
 	separator := ""
-	if w.screen {
+	switch {
+	case w.screen:
 		const home, clear = "\x1b[H", "\x1b[2J"
 		separator = home + clear + found.now.Format(time.DateTime) + "\n\n"
-	} else if !first && w.format != "json" {
+	case w.shown != nil && reflect.DeepEqual(found.Listings, w.shown.Listings):
+		return nil
+	case w.shown != nil && r.format != "json":
 		separator = "\n"
 	}
-	if _, err := io.WriteString(w.out, separator); err != nil {
-		return err
-	}
-	return w.print(found)
+	w.shown = &found
+	_, err := io.WriteString(r.stdout, separator)
+	return r.printUnless(found.result(), err)
 }

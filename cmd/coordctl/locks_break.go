@@ -9,45 +9,37 @@ import (
 	"os/user"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/recipes"
 )
 
-func newLocksAskCommand(s *session) *cobra.Command {
-	var q placesQuery
-	var reason string
-	cmd := &cobra.Command{
-		Use:   "ask NAME",
-		Short: "Ask the holders of a lock, semaphore, election or queue item to release it",
-		Long: `Ask the holders of a lock, semaphore, election or queue item to release it. They need not do it: a program gets the
+func locksAskCommand(f *pflag.FlagSet) command {
+	a := newAction(f, "asked", (*recipes.Session).AskToRelease, recipes.Holding)
+	return command{
+		use:   "ask NAME",
+		short: "Ask the holders of a lock, semaphore, election or queue item to release it",
+		long: `Ask the holders of a lock, semaphore, election or queue item to release it. They need not do it: a program gets the
 request from Hold.ReleaseAsked, and coordctl prints it, or releases with --yield. To force a release, use coordctl locks
 break. The exit code is 1 if nobody holds NAME, and 128 if NAME exists in several kinds and --kind is missing.`,
-		Example: `  coordctl locks ask nightly-backup --reason "maintenance at noon"
+		example: `  coordctl locks ask nightly-backup --reason "maintenance at noon"
   coordctl locks ask scheduler --kind election`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return badArguments("ask needs one name, but got %q", args)
-			}
-			return s.act(cmd, q, args[0], &action{verb: "asked", reason: reason, want: heldNow, do: (*recipes.Session).AskToRelease})
-		},
+		formats: plainFormats,
+		args:    exactly(1, "one name"),
+		check:   a.check,
+		run:     a.run,
 	}
-	q.bind(cmd)
-	cmd.Flags().StringVar(&reason, "reason", "", "reason that the holder sees")
-	cmd.ValidArgsFunction = s.complete(heldAs(&q.kind))
-	return cmd
 }
 
-func newLocksBreakCommand(s *session) *cobra.Command {
-	var q placesQuery
-	var reason string
-	var force bool
-	cmd := &cobra.Command{
-		Use:   "break NAME|KEY",
-		Short: "Take a lock, semaphore, election or queue item away from its holders",
-		Long: `Take a lock, semaphore, election or queue item away from its holders. The next client in the queue gets it. This also ends
+func locksBreakCommand(f *pflag.FlagSet) command {
+	a := newAction(f, "broken", (*recipes.Session).Break, recipes.Holding, recipes.Delayed)
+	force := f.Bool("force", false, "do not ask for confirmation")
+	return command{
+		use:   "break NAME|KEY",
+		short: "Take a lock, semaphore, election or queue item away from its holders",
+		long: `Take a lock, semaphore, election or queue item away from its holders. The next client in the queue gets it. This also ends
 a lock delay. With KEY, as coordctl locks -w json shows it, only that holder or waiter is removed.
 
 A running holder notices at once, because its Hold.Context ends; coordctl run kills its command. A holder that is
@@ -56,119 +48,122 @@ such writes. For other resources, make sure that the holder has ended before you
 
 On a terminal, coordctl asks for confirmation; elsewhere it needs --force. The exit code is 1 if nothing was broken, and
 128 if NAME exists in several kinds and --kind is missing.`,
-		Example: `  coordctl locks break nightly-backup --reason "web1 burnt down"
+		example: `  coordctl locks break nightly-backup --reason "web1 burnt down"
   coordctl locks break --kind semaphore builders --reason "stuck" --force
   coordctl locks break /coordd/locks/report/q/w/0123456789abcdef0123456789abcdef --reason "wrong queue" --force`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 || reason == "" {
+		formats: plainFormats,
+		args:    exactly(1, "one name or key, and --reason"),
+		check:   a.check,
+		run: func(r request) error {
+			if a.reason == "" {
 				return badArguments("break needs one name or key, and --reason")
 			}
-			a := &action{verb: "broken", reason: reason, want: takesRoom, do: (*recipes.Session).Break}
-			if !force {
-				a.confirm = func(r *listings) error { return confirmBreak(cmd, r) }
-			}
-			return s.act(cmd, q, args[0], a)
+			a.confirms = !*force
+			return a.run(r)
 		},
 	}
-	q.bind(cmd)
-	cmd.Flags().StringVar(&reason, "reason", "", "reason that the holder sees")
-	cmd.Flags().BoolVar(&force, "force", false, "do not ask for confirmation")
-	cmd.ValidArgsFunction = s.complete(heldAs(&q.kind))
-	return cmd
 }
 
-// action is an operation on places.
+// action is an operation on the places that match a name or key.
 type action struct {
-	verb    string
-	reason  string
-	want    func(recipes.Place) bool // selects the places of a name
-	confirm func(*listings) error    // nil: no confirmation
-	do      func(s *recipes.Session, ctx context.Context, p recipes.Place, reason string) error
+	*placesQuery
+	verb     string
+	do       placeOperation
+	states   []recipes.State // of the places that a name selects
+	reason   string
+	confirms bool // it asks the user first
 }
 
-func heldNow(p recipes.Place) bool   { return p.State == recipes.Holding }
-func takesRoom(p recipes.Place) bool { return p.State != recipes.Waiting }
+type placeOperation = func(s *recipes.Session, ctx context.Context, p recipes.Place, reason string) error
 
-// act applies a to the places that match a name or key. It skips places that have gone in the meantime.
-func (s *session) act(cmd *cobra.Command, q placesQuery, target string, a *action) error {
-	p, err := s.printer(cmd, new(acted))
-	if err == nil {
-		err = q.validate()
-	}
+func newAction(f *pflag.FlagSet, verb string, do placeOperation, states ...recipes.State) *action {
+	a := &action{placesQuery: bindPlacesQuery(f), verb: verb, do: do, states: states}
+	f.StringVar(&a.reason, "reason", "", "reason that the holder sees")
+	return a
+}
+
+func (a *action) check(r request) error {
 	if len(a.reason) > recipes.MaxReasonBytes {
-		err = badArguments("--reason has %d bytes; the maximum is %d", len(a.reason), recipes.MaxReasonBytes)
+		return badArguments("--reason has %d bytes; the maximum is %d", len(a.reason), recipes.MaxReasonBytes)
 	}
-	if err != nil {
-		return err
-	}
-	var found *listings
-	err = s.call(cmd, func(ctx context.Context, c *clientv3.Client) (err error) {
-		if found, err = q.list(ctx, c); err != nil {
+	return a.placesQuery.check(r)
+}
+
+func (a *action) run(r request) error {
+	return r.connect(r.endpoints, func(r request) error {
+		var found listing
+		err := r.timed(func(r request) (err error) {
+			found, err = a.pick(r, r.args[0])
 			return err
+		})
+		if err == nil && a.confirms {
+			err = confirmBreak(r, found)
 		}
-		return found.pick(target, a.want)
-	})
-	if err == nil && a.confirm != nil {
-		err = a.confirm(found)
-	}
-	if err != nil {
-		return err
-	}
-	done := &acted{verb: a.verb}
-	err = s.call(cmd, func(ctx context.Context, c *clientv3.Client) error {
-		as, err := recipes.NewSession(ctx, c, &recipes.SessionOptions{Identity: operator()})
 		if err != nil {
 			return err
 		}
-		defer as.Close() // its lease holds nothing
-		for _, l := range found.Listings {
-			for _, place := range l.Places {
-				if err := a.do(as, ctx, place, a.reason); err == nil {
-					done.Places = append(done.Places, place)
-				} else if !errors.Is(err, recipes.ErrKeyDeleted) {
-					return err
+		return r.timed(func(r request) error {
+			changed, err := a.apply(r, found.Places)
+			return errors.Join(r.print(result{json: map[string][]recipes.Place{a.verb: changed}, text: func(t *text) {
+				for _, p := range changed {
+					t.linef("%s %s %s", a.verb, p.Key, who(t, p.Holder))
+					t.place(p)
 				}
-			}
-		}
-		return nil
+			}}), err)
+		})
 	})
-	if err == nil && len(done.Places) == 0 {
-		err = nothingHeld(target)
-	}
-	return errors.Join(p.print(done), err)
 }
 
-// pick keeps only the places that match a name or key.
-func (r *listings) pick(target string, want func(recipes.Place) bool) error {
+// pick returns the places that match a name or key. They must be of one kind.
+func (a *action) pick(r request, target string) (found listing, err error) {
+	all, err := a.list(r, nil)
 	var kinds []string
-	for i := range r.Listings {
-		l := &r.Listings[i]
+	for _, l := range all.Listings {
 		l.Places = slices.DeleteFunc(l.Places, func(p recipes.Place) bool {
-			return p.Key != target && (l.Name != target || !want(p))
+			return p.Key != target && (l.Name != target || !slices.Contains(a.states, p.State))
 		})
 		if len(l.Places) > 0 {
-			kinds = append(kinds, l.Kind)
+			found, kinds = l, append(kinds, l.Kind)
 		}
 	}
-	r.Listings = slices.DeleteFunc(r.Listings, func(l listing) bool { return len(l.Places) == 0 })
-	switch len(kinds) {
-	case 0:
-		return nothingHeld(target)
-	case 1:
-		return nil
+	switch {
+	case err != nil || len(kinds) == 1:
+		return found, err
+	case len(kinds) == 0:
+		return found, nothingHeld(target)
 	}
-	return badArguments("%q is a %s: choose one with --kind", target, strings.Join(kinds, " and a "))
+	return found, badArguments("%q is a %s: choose one with --kind", target, strings.Join(kinds, " and a "))
+}
+
+// apply returns the places that it has changed. It skips those that have gone in the meantime.
+func (a *action) apply(r request, places []recipes.Place) ([]recipes.Place, error) {
+	changed := []recipes.Place{}
+	as, err := recipes.NewSession(r.ctx, r.Client, &recipes.SessionOptions{Identity: operator()})
+	if err != nil {
+		return changed, err
+	}
+	defer as.Close() // its lease holds nothing
+	for _, place := range places {
+		if err := a.do(as, r.ctx, place, a.reason); err == nil {
+			changed = append(changed, place)
+		} else if !errors.Is(err, recipes.ErrKeyDeleted) {
+			return changed, err
+		}
+	}
+	if len(changed) == 0 {
+		return changed, nothingHeld(r.args[0])
+	}
+	return changed, nil
 }
 
 // confirmBreak shows what will be broken and asks for confirmation on the terminal.
-func confirmBreak(cmd *cobra.Command, r *listings) error {
-	if !isTerminal(cmd.InOrStdin()) {
+func confirmBreak(r request, l listing) error {
+	if !isTerminal(r.cmd.InOrStdin()) {
 		return badArguments("break needs --force without a terminal")
 	}
-	shown := new(text)
-	r.simple(shown)
-	fmt.Fprintf(cmd.ErrOrStderr(), "%sTake this away? [y/N] ", shown)
-	line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	shown, _ := listings{Listings: []listing{l}, now: time.Now()}.result().encode("simple", false) // only other formats fail
+	fmt.Fprintf(r.stderr, "%sTake this away? [y/N] ", shown)
+	line, err := bufio.NewReader(r.cmd.InOrStdin()).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); err != nil || answer != "y" && answer != "yes" {
 		return errors.New("nothing was broken")
 	}
@@ -185,26 +180,4 @@ func operator() string {
 		return who.Username + "@" + host
 	}
 	return host
-}
-
-// acted lists the places to which an action was applied.
-type acted struct {
-	Places []recipes.Place
-	verb   string
-}
-
-func (r *acted) simple(t *text) {
-	for _, p := range r.Places {
-		t.linef("%s %s %s", r.verb, p.Key, who(t, p.Holder))
-	}
-}
-
-func (r *acted) fields(t *text) {
-	for _, p := range r.Places {
-		t.place(p)
-	}
-}
-
-func (r *acted) value(bool) any {
-	return map[string][]recipes.Place{r.verb: append([]recipes.Place{}, r.Places...)}
 }

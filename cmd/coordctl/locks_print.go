@@ -1,11 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/coordd/coordd/recipes"
@@ -24,19 +22,38 @@ type listings struct {
 	readable []recipes.Kind // kinds that the user may read
 }
 
-// simple writes one line per name, and below it one line per holder or waiter.
-func (r *listings) simple(t *text) {
-	var aligned bytes.Buffer
-	columns := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', 0)
-	for _, l := range r.Listings {
-		fmt.Fprintf(columns, "%s %s%s\n", l.Kind, t.cell([]byte(l.Name)), l.usage())
-		for _, p := range l.Places {
-			fmt.Fprintf(columns, "  %s\t%s\t%s\t%s\n", p.State, r.age(p), who(t, p.Holder), strings.Join(r.details(t, l.Kind, p), ", "))
+// result has one line per name in simple output, and below it one line per holder or waiter.
+func (r listings) result() result {
+	return result{json: r, text: func(t *text) {
+		t.table("Kind", "Name", "Limit", "State", "Age", "Who", "Details")
+		for _, l := range r.Listings {
+			t.listing(l, r.now)
 		}
+		t.align(0)
+	}}
+}
+
+func (t *text) listing(l listing, now time.Time) {
+	name, limit := t.cell([]byte(l.Name)), ""
+	t.linef("%s %s%s", l.Kind, name, l.usage())
+	t.quoted("Kind", l.Kind)
+	t.quoted("Name", l.Name)
+	if l.Limit != nil {
+		limit = fmt.Sprint(*l.Limit)
+		t.field("Limit", limit)
 	}
-	columns.Flush()
-	for line := range strings.Lines(aligned.String()) {
-		t.line(strings.TrimRight(line, " \n"))
+	if len(l.Places) == 0 {
+		t.row(l.Kind, name, limit, "free", "", "", "")
+	}
+	for _, p := range l.Places {
+		age := "?" // since the attempt began
+		if !p.Holder.Since.IsZero() {
+			age = ageText(now.Sub(p.Holder.Since))
+		}
+		holder, more := who(t, p.Holder), details(t, l.Kind, p, now)
+		t.linef("  %s\t%s\t%s\t%s", p.State, age, holder, more)
+		t.row(l.Kind, name, limit, p.State, age, holder, more)
+		t.place(p)
 	}
 }
 
@@ -52,14 +69,6 @@ func (l *listing) usage() string {
 		}
 	}
 	return fmt.Sprintf(", %d of %d taken", taken, *l.Limit)
-}
-
-// age returns how long ago an attempt began.
-func (r *listings) age(p recipes.Place) string {
-	if p.Holder.Since.IsZero() {
-		return "?"
-	}
-	return ageText(r.now.Sub(p.Holder.Since))
 }
 
 // ageText rounds a duration to a readable precision.
@@ -88,7 +97,8 @@ func who(t *text, h recipes.Holder) string {
 }
 
 // details returns the remaining information about a place.
-func (r *listings) details(t *text, kind string, p recipes.Place) (parts []string) {
+func details(t *text, kind string, p recipes.Place, now time.Time) string {
+	var parts []string
 	if has := has(t, kind, p); has != "" {
 		parts = append(parts, has)
 	}
@@ -98,10 +108,10 @@ func (r *listings) details(t *text, kind string, p recipes.Place) (parts []strin
 	if p.AskedBy != nil {
 		parts = append(parts, asked(t, *p.AskedBy))
 	}
-	if ahead := p.Holder.Since.Sub(r.now); ahead >= time.Second {
+	if ahead := p.Holder.Since.Sub(now); ahead >= time.Second {
 		parts = append(parts, "its clock is ahead by "+ageText(ahead)+" or more")
 	}
-	return parts
+	return strings.Join(parts, ", ")
 }
 
 // has describes what a place holds or waits for: a shared lock, slots, a proclaimed value or an item.
@@ -128,37 +138,6 @@ func asked(t *text, h recipes.Holder) string {
 		text += ": " + strconv.Quote(h.Reason)
 	}
 	return text
-}
-
-func (r *listings) table(t *text) (header []string, rows [][]any) {
-	for _, l := range r.Listings {
-		limit := any("")
-		if l.Limit != nil {
-			limit = *l.Limit
-		}
-		if len(l.Places) == 0 {
-			rows = append(rows, []any{l.Kind, t.cell([]byte(l.Name)), limit, "free", "", "", ""})
-		}
-		for _, p := range l.Places {
-			rows = append(rows, []any{
-				l.Kind, t.cell([]byte(l.Name)), limit, p.State, r.age(p), who(t, p.Holder), strings.Join(r.details(t, l.Kind, p), ", "),
-			})
-		}
-	}
-	return []string{"Kind", "Name", "Limit", "State", "Age", "Who", "Details"}, rows
-}
-
-func (r *listings) fields(t *text) {
-	for _, l := range r.Listings {
-		t.quoted("Kind", l.Kind)
-		t.quoted("Name", l.Name)
-		if l.Limit != nil {
-			t.field("Limit", *l.Limit)
-		}
-		for _, p := range l.Places {
-			t.place(p)
-		}
-	}
 }
 
 func (t *text) place(p recipes.Place) {

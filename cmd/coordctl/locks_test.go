@@ -143,8 +143,8 @@ func TestAgeText(t *testing.T) {
 // TestLocksOnAScreen checks that the list is redrawn in place on a terminal.
 func TestLocksOnAScreen(t *testing.T) {
 	var out bytes.Buffer
-	w := &locksWatch{printer: &printer{out: &out, format: "simple"}, screen: true}
-	if err := w.show(&listings{now: time.Unix(0, 0)}); err != nil {
+	w := &locksWatch{screen: true}
+	if err := w.show(request{session: &session{format: "simple"}, stdout: &out}, listings{now: time.Unix(0, 0)}); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(out.String(), "\x1b[H\x1b[2J1970-01-01") && !strings.HasPrefix(out.String(), "\x1b[H\x1b[2J1969-12-31") {

@@ -1,60 +1,66 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 )
 
-func newMemberCommand(s *session) *cobra.Command {
-	return parent(&cobra.Command{
-		Use:   "member",
-		Short: "List, add, remove and change members",
-		Example: `  coordctl member list -w table
+func memberCommand() command {
+	return command{
+		use:   "member",
+		short: "List, add, remove and change members",
+		example: `  coordctl member list -w table
   coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
   coordctl member promote 8e9e05c52164694d`,
-	}, newMemberListCommand(s), newMemberAddCommand(s), newMemberUpdateCommand(s), newMemberKeepCommand(s), newMemberPlanCommand(s), &cobra.Command{
-		Use:   "remove <memberID>",
-		Short: "Remove a member permanently",
-		Long: `Remove a member permanently. Its server stops. To use the machine again, delete its data directory and add it as a new member.
+		sub: []command{
+			withFlags(memberListCommand), withFlags(memberAddCommand), withFlags(memberUpdateCommand), withFlags(memberKeepCommand), memberPlanCommand(),
+			{
+				use:   "remove <memberID>",
+				short: "Remove a member permanently",
+				long: `Remove a member permanently. Its server stops. To use the machine again, delete its data directory and add it as a new member.
 
 If the machine was started with --join, it becomes an observer. It gets no vote until 'coordctl member keep --allow NAME'.`,
-		Example: `  coordctl member remove 8e9e05c52164694d`,
-		RunE: printing(s, memberArgument, func(r request) (memberChangedResult, error) {
-			resp, err := r.MemberRemove(r.ctx, r.member())
-			return memberChangedResult{membersResponse{(*pb.MemberRemoveResponse)(resp)}, r.member(), "removed from"}, err
-		}),
-	}, &cobra.Command{
-		Use:     "promote <memberID>",
-		Short:   "Turn a learner into a voting member",
-		Long:    "Turn a learner into a voting member. The cluster refuses until the learner has caught up with the leader.",
-		Example: `  coordctl member promote 8e9e05c52164694d`,
-		RunE: printing(s, memberArgument, func(r request) (memberChangedResult, error) {
-			resp, err := r.MemberPromote(r.ctx, r.member())
-			return memberChangedResult{membersResponse{(*pb.MemberPromoteResponse)(resp)}, r.member(), "promoted in"}, err
-		}),
-	})
+				example: `  coordctl member remove 8e9e05c52164694d`,
+				args:    oneMember,
+				check:   checkMember,
+				ask: func(r request) (result, error) {
+					resp, err := r.MemberRemove(r.ctx, r.member())
+					return memberChanged(r, (*pb.MemberRemoveResponse)(resp), "removed from"), err
+				},
+			}, {
+				use:     "promote <memberID>",
+				short:   "Turn a learner into a voting member",
+				long:    "Turn a learner into a voting member. The cluster refuses until the learner has caught up with the leader.",
+				example: `  coordctl member promote 8e9e05c52164694d`,
+				args:    oneMember,
+				check:   checkMember,
+				ask: func(r request) (result, error) {
+					resp, err := r.MemberPromote(r.ctx, r.member())
+					return memberChanged(r, (*pb.MemberPromoteResponse)(resp), "promoted in"), err
+				},
+			}},
+	}
 }
 
-func memberArgument(cmd *cobra.Command, args []string) error {
-	if err := arguments(1, cmd.CommandPath()+" needs a member ID")(cmd, args); err != nil {
-		return err
-	}
-	if _, err := strconv.ParseUint(args[0], 16, 64); err != nil {
-		return badArguments("bad member ID %q: it must be a hexadecimal number; `coordctl member list` shows the IDs", args[0])
+var oneMember = exactly(1, "a member ID")
+
+func checkMember(r request) error {
+	if _, err := strconv.ParseUint(r.args[0], 16, 64); err != nil {
+		return badArguments("bad member ID %q: it must be a hexadecimal number; `coordctl member list` shows the IDs", r.args[0])
 	}
 	return nil
 }
 
-// member returns the member of a command with memberArgument.
+// member returns the argument of a command with checkMember.
 func (r request) member() uint64 {
 	id, _ := strconv.ParseUint(r.args[0], 16, 64)
 	return id
@@ -72,24 +78,19 @@ func checkPeerURLs(flag string) error {
 	return nil
 }
 
-func newMemberUpdateCommand(s *session) *cobra.Command {
-	var urls string
-	cmd := &cobra.Command{
-		Use:     "update <memberID>",
-		Short:   "Change the peer URLs of a member",
-		Example: `  coordctl member update 8e9e05c52164694d --peer-urls=http://10.0.0.5:2380`,
-		RunE: printing(s, func(cmd *cobra.Command, args []string) error {
-			if err := memberArgument(cmd, args); err != nil {
-				return err
-			}
-			return checkPeerURLs(urls)
-		}, func(r request) (memberChangedResult, error) {
-			resp, err := r.MemberUpdate(r.ctx, r.member(), strings.Split(urls, ","))
-			return memberChangedResult{membersResponse{(*pb.MemberUpdateResponse)(resp)}, r.member(), "updated in"}, err
-		}),
+func memberUpdateCommand(f *pflag.FlagSet) command {
+	urls := f.String("peer-urls", "", "comma-separated list of all peer URLs; it replaces the old one")
+	return command{
+		use:     "update <memberID>",
+		short:   "Change the peer URLs of a member",
+		example: `  coordctl member update 8e9e05c52164694d --peer-urls=http://10.0.0.5:2380`,
+		args:    oneMember,
+		check:   func(r request) error { return cmp.Or(checkMember(r), checkPeerURLs(*urls)) },
+		ask: func(r request) (result, error) {
+			resp, err := r.MemberUpdate(r.ctx, r.member(), strings.Split(*urls, ","))
+			return memberChanged(r, (*pb.MemberUpdateResponse)(resp), "updated in"), err
+		},
 	}
-	cmd.Flags().StringVar(&urls, "peer-urls", "", "comma-separated list of all peer URLs; it replaces the old one")
-	return cmd
 }
 
 // membership is the response to a change of one member.
@@ -98,79 +99,50 @@ type membership interface {
 	GetMembers() []*pb.Member
 }
 
-// membersResponse is the common part of all results about members.
-type membersResponse struct{ membership }
-
-func (r membersResponse) fields(t *text) {
-	t.header(r.GetHeader())
-	for _, m := range r.GetMembers() {
-		t.member(m)
-	}
+// membersResult returns the result of a response about members. write adds what is not a field of these members.
+func membersResult(r request, m response, members []*pb.Member, write func(*text)) result {
+	return result{r.withIDs(m), m, func(t *text) {
+		t.header(m.GetHeader())
+		for _, member := range members {
+			t.member(member)
+		}
+		write(t)
+	}}
 }
 
-func (r membersResponse) value(hexIDs bool) any {
-	if !hexIDs {
-		return r.membership
-	}
-	return withHexIDs{r.membership}
+func memberChanged(r request, m membership, did string) result {
+	return membersResult(r, m, m.GetMembers(), func(t *text) {
+		t.linef("Member %16x %s cluster %16x", r.member(), did, m.GetHeader().GetClusterId())
+	})
 }
 
-type memberChangedResult struct {
-	membersResponse
-	id   uint64
-	done string
-}
-
-func (r memberChangedResult) simple(t *text) {
-	t.linef("Member %16x %s cluster %16x", r.id, r.done, r.GetHeader().GetClusterId())
-}
-
-func newMemberListCommand(s *session) *cobra.Command {
-	var consistency string
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List the cluster's members",
-		Long: `List the cluster's members. Simple output has these columns: ID, status, name, peer URLs, client URLs, is learner.
+func memberListCommand(f *pflag.FlagSet) command {
+	consistency := f.String("consistency", "l", "l: linearizable, always current; s: serializable, from one member and perhaps stale")
+	return command{
+		use:   "list",
+		short: "List the cluster's members",
+		long: `List the cluster's members. Simple output has these columns: ID, status, name, peer URLs, client URLs, is learner.
 
 Without a majority of the members, use --consistency s.`,
-		Example: `  coordctl member list -w table`,
-		RunE: printing(s, func(cmd *cobra.Command, args []string) (err error) {
-			if err = noArguments(cmd, args); err == nil {
-				_, err = parseConsistency(consistency)
-			}
-			return err
-		}, func(r request) (membersResult, error) {
-			var opts []clientv3.OpOption
-			if consistency == "s" {
-				opts = append(opts, clientv3.WithSerializable())
-			}
-			resp, err := r.MemberList(r.ctx, opts...)
-			return membersResult{membersResponse{(*pb.MemberListResponse)(resp)}}, clientv3.ContextError(r.ctx, err)
-		}),
+		example: `  coordctl member list -w table`,
+		formats: allFormats,
+		check:   func(request) error { return checkConsistency(*consistency) },
+		ask: func(r request) (result, error) {
+			resp, err := r.MemberList(r.ctx, optionIf(*consistency == "s", clientv3.WithSerializable()))
+			list := (*pb.MemberListResponse)(resp)
+			return membersResult(r, list, list.GetMembers(), func(t *text) {
+				t.table("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
+				for _, m := range list.GetMembers() {
+					status := "started"
+					if m.GetName() == "" {
+						status = "unstarted"
+					}
+					t.rowAndLine(hexID(m.GetID()), status, m.GetName(),
+						strings.Join(m.GetPeerURLs(), ","), strings.Join(m.GetClientURLs(), ","), m.GetIsLearner())
+				}
+			}), err
+		},
 	}
-	cmd.Flags().StringVar(&consistency, "consistency", "l", "l: linearizable, always current; s: serializable, from one member and perhaps stale")
-	return cmd
-}
-
-type membersResult struct{ membersResponse }
-
-func (r membersResult) simple(t *text) {
-	t.rows(r.table(t))
-}
-
-func (r membersResult) table(*text) (header []string, rows [][]any) {
-	for _, m := range r.GetMembers() {
-		status := "started"
-		if m.GetName() == "" {
-			status = "unstarted"
-		}
-		rows = append(rows, []any{
-			hexID(m.GetID()), status, m.GetName(),
-			strings.Join(m.GetPeerURLs(), ","), strings.Join(m.GetClientURLs(), ","),
-			m.GetIsLearner(),
-		})
-	}
-	return []string{"ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"}, rows
 }
 
 func (t *text) member(m *pb.Member) {
@@ -183,7 +155,15 @@ func (t *text) member(m *pb.Member) {
 		t.quoted("ClientURL", u)
 	}
 	t.field("IsLearner", m.GetIsLearner())
-	t.line("")
+	t.gap()
+}
+
+// withIDs returns the JSON value of a message, with the IDs of members as --hex says.
+func (r request) withIDs(m proto.Message) any {
+	if r.hex {
+		return withHexIDs{m}
+	}
+	return m
 }
 
 // withHexIDs is a response about members with hexadecimal strings as IDs in JSON. Many JSON readers parse numbers as
@@ -201,42 +181,37 @@ func (r withHexIDs) MarshalJSON() ([]byte, error) {
 	}), err
 }
 
-func newMemberAddCommand(s *session) *cobra.Command {
-	var urls string
-	var learner bool
-	cmd := &cobra.Command{
-		Use:   "add <memberName>",
-		Short: "Add a member to the cluster, before you start its server",
-		Long: `Add a member to the cluster, then start its server with the settings that this command prints. coordd and etcd read them
+func memberAddCommand(f *pflag.FlagSet) command {
+	urls := f.String("peer-urls", "", "comma-separated URLs at which other members reach the new one")
+	learner := f.Bool("learner", false, "add the member as a learner, without a vote")
+	return command{
+		use:   "add <memberName>",
+		short: "Add a member to the cluster, before you start its server",
+		long: `Add a member to the cluster, then start its server with the settings that this command prints. coordd and etcd read them
 from the environment; each is also a flag.
 
 Use --learner to add a member safely. A learner receives all data but does not vote until you promote it, so the cluster
 keeps its majority even if the new server does not start.`,
-		Example: `  coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
+		example: `  coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
   coordctl member add n4 --peer-urls=http://10.0.0.4:2380`,
-		RunE: printing(s, func(_ *cobra.Command, args []string) error {
-			if err := checkMemberName(args); err != nil {
-				return err
-			}
-			return checkPeerURLs(urls)
-		}, func(r request) (memberAddedResult, error) {
+		args:  anyArguments,
+		check: func(r request) error { return cmp.Or(checkMemberName(r.args), checkPeerURLs(*urls)) },
+		ask: func(r request) (result, error) {
 			add := r.MemberAdd
-			if learner {
+			if *learner {
 				add = r.MemberAddAsLearner
 			}
-			resp, err := add(r.ctx, strings.Split(urls, ","))
-			for _, m := range (*pb.MemberAddResponse)(resp).GetMembers() {
+			resp, err := add(r.ctx, strings.Split(*urls, ","))
+			added := (*pb.MemberAddResponse)(resp)
+			for _, m := range added.GetMembers() {
 				if m.GetName() == r.args[0] {
-					fmt.Fprintf(r.cmd.ErrOrStderr(), "Warning: the member at %s has the name %[2]s too: start the new one with another --name, and write that instead of %[2]s for its URL in --initial-cluster.\n",
+					r.notef("Warning: the member at %s has the name %[2]s too: start the new one with another --name, and write that instead of %[2]s for its URL in --initial-cluster.",
 						strings.Join(m.GetPeerURLs(), ","), r.args[0])
 				}
 			}
-			return memberAddedResult{(*pb.MemberAddResponse)(resp), r.args[0], urls}, err
-		}),
+			return membersResult(r, added, []*pb.Member{added.GetMember()}, func(t *text) { t.settings(added, r.args[0], *urls) }), err
+		},
 	}
-	cmd.Flags().StringVar(&urls, "peer-urls", "", "comma-separated URLs at which other members reach the new one")
-	cmd.Flags().BoolVar(&learner, "learner", false, "add the member as a learner, without a vote")
-	return cmd
 }
 
 func checkMemberName(args []string) error {
@@ -254,91 +229,58 @@ func checkMemberName(args []string) error {
 	return nil
 }
 
-type memberAddedResult struct {
-	*pb.MemberAddResponse
-	name string
-	urls string // unchanged from --peer-urls
-}
-
-func (r memberAddedResult) simple(t *text) {
+// settings writes what a new member needs to start.
+func (t *text) settings(added *pb.MemberAddResponse, name, urls string) {
 	as := ""
-	if r.GetMember().GetIsLearner() {
+	if added.GetMember().GetIsLearner() {
 		as = "as learner "
 	}
-	t.linef("Member %16x added %sto cluster %16x", r.GetMember().GetID(), as, r.GetHeader().GetClusterId())
+	t.linef("Member %16x added %sto cluster %16x\n", added.GetMember().GetID(), as, added.GetHeader().GetClusterId())
 	var cluster []string
-	for _, m := range r.GetMembers() {
-		name := m.GetName()
-		if m.GetID() == r.GetMember().GetID() {
-			name = r.name
+	for _, m := range added.GetMembers() {
+		named := m.GetName()
+		if m.GetID() == added.GetMember().GetID() {
+			named = name
 		}
 		for _, u := range m.GetPeerURLs() {
-			cluster = append(cluster, fmt.Sprintf("%s=%s", name, u))
+			cluster = append(cluster, named+"="+u)
 		}
 	}
-	t.line("")
-	t.linef("ETCD_NAME=%q", r.name)
+	t.linef("ETCD_NAME=%q", name)
 	t.linef("ETCD_INITIAL_CLUSTER=%q", strings.Join(cluster, ","))
-	t.linef("ETCD_INITIAL_ADVERTISE_PEER_URLS=%q", r.urls)
+	t.linef("ETCD_INITIAL_ADVERTISE_PEER_URLS=%q", urls)
 	t.linef("ETCD_INITIAL_CLUSTER_STATE=%q", "existing")
 }
 
-func (r memberAddedResult) fields(t *text) {
-	t.header(r.GetHeader())
-	t.member(r.GetMember())
-}
-
-func (r memberAddedResult) value(hexIDs bool) any {
-	if !hexIDs {
-		return r.MemberAddResponse
-	}
-	return withHexIDs{r.MemberAddResponse}
-}
-
-func newMoveLeaderCommand(s *session) *cobra.Command {
-	return &cobra.Command{
-		Use:   "move-leader <transferee-member-id>",
-		Short: "Make another member the leader",
-		Long: `Make another member the leader, for example before you stop the machine of the current leader. The current leader must be
+func moveLeaderCommand() command {
+	return command{
+		use:   "move-leader <transferee-member-id>",
+		short: "Make another member the leader",
+		long: `Make another member the leader, for example before you stop the machine of the current leader. The current leader must be
 in --endpoints.`,
-		Example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader 8e9e05c52164694d`,
-		RunE: s.showing(answer{}, memberArgument, func(p *printer, cmd *cobra.Command, args []string) error {
-			ctx, cancel := context.WithTimeout(cmd.Context(), s.commandTimeout)
-			defer cancel()
-			c, leader, err := s.leader(ctx)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			target := request{args: args}.member()
-			resp, err := c.MoveLeader(ctx, target)
-			if err != nil {
-				return err
-			}
-			return p.print(answer{(*pb.MoveLeaderResponse)(resp), fmt.Sprintf("Leadership transferred from %x to %x", leader, target)})
-		}),
+		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader 8e9e05c52164694d`,
+		formats: messageFormats,
+		args:    oneMember,
+		check:   checkMember,
+		run:     func(r request) error { return r.timed(moveLeader) },
 	}
 }
 
-// leader returns a client for the endpoint that is the leader, and the leader's ID. The caller closes the client.
-func (s *session) leader(ctx context.Context) (*clientv3.Client, uint64, error) {
-	var failed error
-	for _, endpoint := range s.endpoints {
-		c, err := s.client(endpoint)
+// moveLeader sends the request to the endpoint that is the leader.
+func moveLeader(r request) error {
+	failed := badArguments("no leader endpoint given at %v: add the leader to --endpoints; `coordctl endpoint status --cluster -w table` shows it", r.endpoints)
+	for _, endpoint := range r.endpoints {
+		c, err := r.client(endpoint)
 		if err != nil {
-			return nil, 0, err
+			return err
 		}
-		status, err := c.Status(ctx, endpoint)
-		if err == nil && status.Header.GetMemberId() == status.Leader {
-			return c, status.Leader, nil
-		}
-		c.Close()
-		if err != nil {
+		defer c.Close()
+		if member, err := c.Status(r.ctx, endpoint); err != nil {
 			failed = fmt.Errorf("ask %s whether it leads: %w", endpoint, err)
+		} else if member.Header.GetMemberId() == member.Leader {
+			resp, err := c.MoveLeader(r.ctx, r.member())
+			return r.printUnless(done((*pb.MoveLeaderResponse)(resp), "Leadership transferred from %x to %x", member.Leader, r.member()), err)
 		}
 	}
-	if failed != nil {
-		return nil, 0, failed
-	}
-	return nil, 0, badArguments("no leader endpoint given at %v: add the leader to --endpoints; `coordctl endpoint status --cluster -w table` shows it", s.endpoints)
+	return failed
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -16,19 +17,30 @@ import (
 // next line.
 func askPassword(cmd *cobra.Command, prompt string) (string, error) {
 	in := cmd.InOrStdin()
-	if isTerminal(in) {
-		fmt.Fprint(cmd.ErrOrStderr(), prompt)
-		defer fmt.Fprintln(cmd.ErrOrStderr())
-		restore, err := hideTyping(in.(*os.File))
-		if err != nil {
-			return "", fmt.Errorf("turn off the terminal's echo: %w", err)
-		}
-		defer restore()
+	if !isTerminal(in) {
+		return readPassword(in, '\n')
 	}
-	return readPassword(in)
+	fmt.Fprint(cmd.ErrOrStderr(), prompt)
+	defer fmt.Fprintln(cmd.ErrOrStderr())
+	// In raw mode, Ctrl-C arrives as a character, so it cannot end the process before the terminal is restored.
+	terminal := int(in.(*os.File).Fd())
+	before, err := term.MakeRaw(terminal)
+	if err != nil {
+		return "", fmt.Errorf("turn off the terminal's echo: %w", err)
+	}
+	defer term.Restore(terminal, before)
+	return readPassword(in, '\r')
 }
 
-func askNewPassword(cmd *cobra.Command, user string) (string, error) {
+// newPassword asks twice for the password of a user, or reads one line of standard input.
+func newPassword(cmd *cobra.Command, user string, interactive bool) (string, error) {
+	if !interactive {
+		password, err := readPassword(cmd.InOrStdin(), '\n')
+		if err != nil {
+			return "", badArguments("password of user %q on standard input: %w", user, err)
+		}
+		return password, nil
+	}
 	password, err := askPassword(cmd, fmt.Sprintf("Password of %s: ", user))
 	if err != nil {
 		return "", badArguments("password of user %q: %w", user, err)
@@ -46,8 +58,8 @@ func askNewPassword(cmd *cobra.Command, user string) (string, error) {
 const maxPassword = 64 << 10
 
 // readPassword reads one line byte by byte, and leaves the rest of the input for the next call. It handles the control
-// characters that a terminal without line editing delivers.
-func readPassword(in io.Reader) (string, error) {
+// characters that a terminal without line editing delivers; enter is what its Enter key sends.
+func readPassword(in io.Reader, enter byte) (string, error) {
 	var line []byte
 	for b := make([]byte, 1); len(line) < maxPassword; {
 		_, err := io.ReadFull(in, b)
@@ -55,7 +67,7 @@ func readPassword(in io.Reader) (string, error) {
 			return "", err
 		}
 		switch c := b[0]; {
-		case err != nil, c == '\n', c == 0x04: // Ctrl-D
+		case err != nil, c == '\n', c == enter, c == 0x04: // Ctrl-D
 			password, err := setting.Exact(string(line))
 			if err == nil && password == "" {
 				err = errors.New("it is empty")

@@ -18,12 +18,12 @@ func TestReadPassword(t *testing.T) {
 
 		"\ufeffsecret\u00a0\r\n": "secret",
 	} {
-		if got, err := readPassword(strings.NewReader(typed)); got != want || err != nil {
+		if got, err := readPassword(strings.NewReader(typed), '\n'); got != want || err != nil {
 			t.Errorf("readPassword(%q) = %q, %v; want %q", typed, got, err, want)
 		}
 	}
 	for _, typed := range []string{"", "\n", "sec\x03ret\n", "sec\u200bret\n", strings.Repeat("x", maxPassword)} {
-		if got, err := readPassword(strings.NewReader(typed)); err == nil {
+		if got, err := readPassword(strings.NewReader(typed), '\n'); err == nil {
 			t.Errorf("readPassword(%.20q) = %q, want an error", typed, got)
 		}
 	}
@@ -33,7 +33,7 @@ func TestReadPassword(t *testing.T) {
 func TestPasswordsAreReadLineByLine(t *testing.T) {
 	in := strings.NewReader("one\ntwo\n")
 	for _, want := range []string{"one", "two"} {
-		if got, err := readPassword(in); got != want || err != nil {
+		if got, err := readPassword(in, '\n'); got != want || err != nil {
 			t.Errorf("readPassword returned %q, %v; want %q", got, err, want)
 		}
 	}

@@ -14,57 +14,53 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/play"
 )
 
 const playWork = "work"
 
-func newPlayCommand() *cobra.Command {
-	members, noBrowser := 3, false
-	cmd := &cobra.Command{
-		Use:   "play",
-		Short: "Start a cluster to play with, and open a page that explains it",
-		Long: `Start real members of coordd on this machine and open a page in the browser. There you can:
+func playCommand(f *pflag.FlagSet) command {
+	members := f.Int("members", 3, "members to start: 1, 3, 5 or 7")
+	noBrowser := f.Bool("no-browser", false, "do not open the page in a browser")
+	setChoices(f, "members", "1", "3", "5", "7")
+	return command{
+		use:   "play",
+		short: "Start a cluster to play with, and open a page that explains it",
+		long: `Start real members of coordd on this machine and open a page in the browser. There you can:
 
   - kill the leader, and watch the others elect another one while clients write
   - replay an election slowly, message by message
-  - destroy a machine for good, and watch a spare one take its vote
+  - destroy a machine permanently, and watch a spare one take its vote
   - freeze, restart, wipe, add and remove members, cut or slow down links and disks
   - pause a worker that holds a lock, and see why fencing tokens matter
   - go back to any moment of the last five minutes
 
 Everything listens on 127.0.0.1 only. Ctrl-C ends it and deletes its data. The page shows the addresses
 of the members, so that coordctl, etcdctl and your own programs can join in.`,
-		Example: `  coordctl play
+		example: `  coordctl play
   coordctl play --members 5
   coordctl play --no-browser                 # only prints the address of the page`,
-		Annotations: map[string]string{offline: "yes"},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := noArguments(cmd, args); err != nil {
-				return err
+		offline: true,
+		run: func(r request) error {
+			if !slices.Contains([]int{1, 3, 5, 7}, *members) {
+				return badArguments("--members is 1, 3, 5 or 7, not %d: an even number tolerates no more failures", *members)
 			}
-			if !slices.Contains([]int{1, 3, 5, 7}, members) {
-				return badArguments("--members is 1, 3, 5 or 7, not %d: an even number tolerates no more failures", members)
-			}
-			return runPlayground(cmd, members, !noBrowser)
+			return runPlayground(r, *members, !*noBrowser)
 		},
+		sub: []command{{
+			use: playWork + " NAME LEDGER ENDPOINT…", short: "Run a worker of the playground", example: "  coordctl play",
+			edit:    func(cmd *cobra.Command) { cmd.Hidden = true },
+			offline: true,
+			args:    atLeast(3, "a name, the URL of the ledger, and endpoints"),
+			run:     func(r request) error { return play.Work(r.ctx, r.args[0], r.args[1], r.args[2:]) },
+		}},
 	}
-	cmd.Flags().IntVar(&members, "members", members, "members to start: 1, 3, 5 or 7")
-	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "do not open the page in a browser")
-	completeFlag(cmd, "members", "1", "3", "5", "7")
-	cmd.AddCommand(&cobra.Command{
-		Use: playWork + " NAME LEDGER ENDPOINT…", Short: "Run a worker of the playground", Example: "  coordctl play",
-		Hidden: true, Args: cobra.MinimumNArgs(3), Annotations: map[string]string{offline: "yes"},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return play.Work(cmd.Context(), args[0], args[1], args[2:])
-		},
-	})
-	return cmd
 }
 
-func runPlayground(cmd *cobra.Command, members int, browse bool) error {
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+func runPlayground(r request, members int, browse bool) error {
+	ctx, stop := signal.NotifyContext(r.ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	self, err := os.Executable()
 	if err != nil {
@@ -78,8 +74,8 @@ func runPlayground(cmd *cobra.Command, members int, browse bool) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(cmd.OutOrStdout(), p.URL)
-	fmt.Fprintln(cmd.ErrOrStderr(), "Open this page in a browser. Ctrl-C ends the playground and deletes its data.")
+	fmt.Fprintln(r.stdout, p.URL)
+	r.notef("Open this page in a browser. Ctrl-C ends the playground and deletes its data.")
 	if browse {
 		openBrowser(p.URL)
 	}

@@ -8,12 +8,12 @@ import (
 )
 
 // showElapsed shows on a terminal how long an operation has been running, until stop. Elsewhere it shows nothing.
-func showElapsed(w io.Writer, what string) (stop func()) {
-	if !isTerminal(w) {
+func (r request) showElapsed(what string) (stop func()) {
+	if !isTerminal(r.stderr) {
 		return func() {}
 	}
 	bar := pb.ProgressBarTemplate(`{{string . "what"}} … {{etime .}}`).New(0)
-	bar.SetWriter(w).Set("what", what).Set(pb.CleanOnFinish, true).Start()
+	bar.SetWriter(r.stderr).Set("what", what).Set(pb.CleanOnFinish, true).Start()
 	return func() { bar.Finish() }
 }
 

@@ -12,14 +12,6 @@ import (
 	"github.com/coordd/coordd/cmd/environment"
 )
 
-const (
-	groupKV      = "kv"
-	groupCluster = "cluster"
-	groupCoord   = "coordination"
-	groupAuth    = "auth"
-	groupOther   = "other"
-)
-
 func newRootCommand() *cobra.Command {
 	s := new(session)
 	root := &cobra.Command{
@@ -51,53 +43,65 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 	root.SetFlagErrorFunc(usageError)
 	root.SetVersionTemplate("coordctl version: {{.Version}}\nAPI version: " + version.APIVersion + "\n")
 	s.bind(root.PersistentFlags())
-	completeFlag(root, "write-out", formats...)
-	addGroup(root, groupKV, "Keys and leases:",
-		newGetCommand(s), newPutCommand(s), newDelCommand(s), newTxnCommand(s),
-		newWatchCommand(s), newHistoryCommand(s), newUndoCommand(s), newLeaseCommand(s), newCompactionCommand(s),
-		newDuCommand(s), newLimitCommand(s))
-	addGroup(root, groupCluster, "Cluster:",
-		newEndpointCommand(s), newMemberCommand(s), newMoveLeaderCommand(s), newAlarmCommand(s),
-		newDefragCommand(s), newDowngradeCommand(s), newSnapshotCommand(s), newBackupCommand(s), newConvertCommand(s),
-		newDebugCommand(s))
-	addGroup(root, groupCoord, "Coordination:",
-		newLockCommand(s), newElectCommand(s), newRunCommand(s), newSemaphoreCommand(s), newBarrierCommand(s), newLatchCommand(s),
-		newLocksCommand(s), newEpochCommand(s))
-	addGroup(root, groupAuth, "Users and roles:", newAuthCommand(s), newUserCommand(s), newRoleCommand(s), newTLSSecretsCommand())
-	addGroup(root, groupOther, "Other:",
-		newPlayCommand(), newMakeMirrorCommand(s), newCheckCommand(s), newOptionsCommand(), newCompletionCommand(), newVersionCommand(s))
-	root.SetHelpCommandGroupID(groupOther)
-	s.completeArguments(root)
+	setChoices(root.PersistentFlags(), "write-out", allFormats.list()...)
+	completeChoices(root, root.PersistentFlags())
+	group := func(id, title string, commands ...command) {
+		root.AddGroup(&cobra.Group{ID: id, Title: title})
+		for _, c := range commands {
+			cmd := s.build(c)
+			cmd.GroupID = id
+			root.AddCommand(cmd)
+		}
+	}
+	group("kv", "Keys and leases:",
+		withFlags(getCommand), withFlags(putCommand), withFlags(delCommand), withFlags(txnCommand), withFlags(watchCommand),
+		withFlags(historyCommand), withFlags(undoCommand), leaseCommand(), withFlags(compactionCommand),
+		withFlags(duCommand), withFlags(limitCommand))
+	group("cluster", "Cluster:",
+		withFlags(endpointCommand), memberCommand(), moveLeaderCommand(), alarmCommand(), withFlags(defragCommand),
+		downgradeCommand(), snapshotCommand(), backupCommand(), withFlags(convertCommand), debugCommand())
+	group("coordination", "Coordination:",
+		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand(),
+		latchCommand(), withFlags(locksCommand), epochCommand())
+	group("auth", "Users and roles:", authCommand(), userCommand(), roleCommand(), withFlags(tlsSecretsCommand))
+	group("other", "Other:",
+		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand(), optionsCommand(), completionCommand(), versionCommand())
+	root.SetHelpCommandGroupID("other")
+	s.addSuggestions(root)
 	environment.Spellings(root)
-	s.failEarly(root)
 	return root
 }
 
-func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: id, Title: title})
-	for _, c := range commands {
-		c.GroupID = id
-		root.AddCommand(c)
-	}
-}
-
-// completeFlag registers fixed values for a flag's shell completion.
-func completeFlag(cmd *cobra.Command, flag string, values ...string) {
-	if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(fmt.Sprintf("coordctl: completion of --%s: %v", flag, err))
-	}
-}
-
-func newOptionsCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:         "options",
-		Short:       "Print the global flags",
-		Example:     `  coordctl options`,
-		Annotations: map[string]string{offline: "yes"},
-		Args:        noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "The following options can be passed to any command:\n\n%s", cmd.Root().PersistentFlags().FlagUsages())
+func optionsCommand() command {
+	return command{
+		use:     "options",
+		short:   "Print the global flags",
+		example: `  coordctl options`,
+		offline: true,
+		run: func(r request) error {
+			_, err := fmt.Fprintf(r.stdout, "The following options can be passed to any command:\n\n%s", r.cmd.Root().PersistentFlags().FlagUsages())
 			return err
+		},
+	}
+}
+
+func versionCommand() command {
+	return command{
+		use:     "version",
+		short:   "Print the version of coordctl and of the API it speaks",
+		example: `  coordctl version`,
+		offline: true,
+		formats: allFormats,
+		ask: func(request) (result, error) {
+			shown := struct {
+				Version    string `json:"version"`
+				APIVersion string `json:"api_version"`
+			}{build.Version(), version.APIVersion}
+			return result{json: shown, text: func(t *text) {
+				t.linef("coordctl version: %s\nAPI version: %s", shown.Version, shown.APIVersion)
+				t.quoted("Version", shown.Version)
+				t.quoted("APIVersion", shown.APIVersion)
+			}}, nil
 		},
 	}
 }

@@ -5,15 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes"
 )
@@ -41,12 +40,17 @@ type runOptions struct {
 	yield      bool
 }
 
-func newRunCommand(s *session) *cobra.Command {
-	var o runOptions
-	cmd := &cobra.Command{
-		Use:   "run --lock NAME [flags] -- command [arg...]",
-		Short: "Run a command under a lock or in a slot of a semaphore",
-		Long: `Run a command under a lock, or with -n in one of several slots. coordctl lock, etcdctl lock, coordd's recipes and etcd's
+func runCommand(f *pflag.FlagSet) command {
+	o := bindRunOptions(f)
+	f.StringVar(&o.lock, "lock", "", "name of the lock, or with -n of the semaphore")
+	f.Int64VarP(&o.limit, "slots", "n", 0, "run in a slot of the semaphore NAME; this is its limit if it has none yet")
+	f.BoolVar(&o.shared, "shared", false, "share the lock with others that share it")
+	f.BoolVar(&o.etcdLayout, "etcd-layout", false, "the command gets the key and the token of etcd's layout")
+	f.DurationVar(&o.oncePer, "once-per", 0, "time between two runs of a schedule; only one of the hosts that start the command runs it")
+	return command{
+		use:   "run --lock NAME [flags] -- command [arg...]",
+		short: "Run a command under a lock or in a slot of a semaphore",
+		long: `Run a command under a lock, or with -n in one of several slots. coordctl lock, etcdctl lock, coordd's recipes and etcd's
 library use the same locks. The command gets these variables:
 
   COORDD_TOKEN          the fencing token, see docs/FENCING.md
@@ -78,133 +82,113 @@ Exit codes:
   127  the command is not found
   1    the cluster refused or did not answer before the command ran, or did not confirm the release
   128  wrong arguments`,
-		Example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
+		example: `  coordctl run --lock nightly-backup -- /usr/local/bin/backup --full
   coordctl run --lock nightly-backup --timeout 0 -- backup   # fails if it runs elsewhere
   coordctl run --lock builders -n 3 --reason "build 4711" -- make
   coordctl run --lock inventory --shared -- report
   coordctl run --lock report --once-per 24h -- report --mail   # on each host, by the same timer`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.validateRun(cmd, args); err != nil {
-				return err
-			}
-			return s.run(cmd, o, args)
-		},
+		edit:    func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
+		patient: true,
+		args:    anyArguments,
+		check:   o.checkRun,
+		run:     func(r request) error { return o.run(r, r.args) },
 	}
-	cmd.Flags().SetInterspersed(false) // flags after the command's name belong to the command
-	cmd.Flags().StringVar(&o.lock, "lock", "", "name of the lock, or with -n of the semaphore")
-	cmd.Flags().Int64VarP(&o.limit, "slots", "n", 0, "run in a slot of the semaphore NAME; this is its limit if it has none yet")
-	cmd.Flags().BoolVar(&o.shared, "shared", false, "share the lock with others that share it")
-	cmd.Flags().BoolVar(&o.etcdLayout, "etcd-layout", false, "the command gets the key and the token of etcd's layout")
-	cmd.Flags().DurationVar(&o.oncePer, "once-per", 0, "time between two runs of a schedule; only one of the hosts that start the command runs it")
-	o.bind(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("lock", func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
-		kind := "lock"
-		if o.limit > 0 {
-			kind = "semaphore"
-		}
-		return s.complete(heldAs(&kind))(cmd, args, begun)
-	}) // the flag exists
-	return cmd
 }
 
-// bind adds the flags that all commands with a hold share.
-func (o *runOptions) bind(cmd *cobra.Command) {
-	fs := cmd.Flags()
-	fs.StringVar(&o.reason, "reason", "", "reason that coordctl locks shows (default the command)")
-	fs.Int64Var(&o.ttlSeconds, "ttl", recipes.DefaultTTLSeconds, "seconds until a crashed holder loses it")
-	fs.DurationVar(&o.killAfter, "kill-after", 0, "time between TERM and KILL if the cluster does not answer (default a tenth of --ttl)")
-	fs.DurationVar(&o.timeout, "timeout", 0, "give up after this time; 0: do not wait (default: wait without limit)")
-	fs.BoolVar(&o.yield, "yield", false, yieldUsage)
+// bindRunOptions adds the flags that all commands with a hold share.
+func bindRunOptions(f *pflag.FlagSet) *runOptions {
+	o := new(runOptions)
+	f.StringVar(&o.reason, "reason", "", "reason that coordctl locks shows (default the command)")
+	f.Int64Var(&o.ttlSeconds, "ttl", recipes.DefaultTTLSeconds, "seconds until a crashed holder loses it")
+	f.DurationVar(&o.killAfter, "kill-after", 0, "time between TERM and KILL if the cluster does not answer (default a tenth of --ttl)")
+	f.DurationVar(&o.timeout, "timeout", 0, "give up after this time; 0: do not wait (default: wait without limit)")
+	f.BoolVar(&o.yield, "yield", false, yieldUsage)
+	return o
 }
 
 // yieldUsage is the help text of --yield for locks and semaphores.
 const yieldUsage = "release it on request, see coordctl locks ask; a command gets TERM"
 
-func (o *runOptions) validateRun(cmd *cobra.Command, args []string) error {
-	switch slots := cmd.Flags().Changed("slots"); {
+func (o *runOptions) checkRun(r request) error {
+	switch slots := r.changed("slots"); {
 	case o.lock == "":
 		return badArguments("run needs --lock NAME")
-	case len(args) == 0:
+	case len(r.args) == 0:
 		return badArguments("run needs a command: coordctl run --lock NAME -- command")
-	case slots && (o.limit < 1 || o.limit > recipes.MaxLimit):
-		return badArguments("-n is %d: give 1 to %d", o.limit, recipes.MaxLimit)
 	case o.shared && slots, o.etcdLayout && (o.shared || slots || o.yield):
 		return badArguments("-n excludes --shared, and --etcd-layout excludes -n, --shared and --yield")
-	case cmd.Flags().Changed("once-per") && o.oncePer < time.Second:
+	case r.changed("once-per") && o.oncePer < time.Second:
 		return badArguments("--once-per is %v: give 1s or more", o.oncePer)
 	case o.oncePer > 0 && (slots || o.shared || o.etcdLayout):
 		return badArguments("--once-per excludes -n, --shared and --etcd-layout")
 	case slots:
 		o.weight = 1
+		return cmp.Or(checkRange("-n", o.limit, 1, recipes.MaxLimit), o.check(r))
 	}
-	return o.validate(cmd)
+	return o.check(r)
 }
 
-// validate checks the flags that bind adds.
-func (o *runOptions) validate(cmd *cobra.Command) error {
+// check checks the flags of bindRunOptions, and sets their defaults.
+func (o *runOptions) check(r request) error {
 	ttl := time.Duration(o.ttlSeconds) * time.Second
-	switch timeout := cmd.Flags().Changed("timeout"); {
-	case timeout && o.timeout < 0:
+	switch err := checkTTL(o.ttlSeconds); {
+	case o.timeout < 0:
 		return badArguments("--timeout is %v: give 0 or more, or leave it out to wait without limit", o.timeout)
-	case !timeout:
-		o.timeout = -1
-	}
-	switch {
-	case o.ttlSeconds < 1 || o.ttlSeconds > recipes.MaxTTLSeconds:
-		return badArguments("--ttl is %d: give 1 to %d seconds", o.ttlSeconds, recipes.MaxTTLSeconds)
+	case err != nil:
+		return err
 	case o.killAfter < 0 || o.killAfter > ttl/2:
 		return badArguments("--kill-after is %v: give at most half of --ttl, %v", o.killAfter, ttl/2)
 	}
-	if !cmd.Flags().Changed("kill-after") {
+	if !r.changed("timeout") {
+		o.timeout = -1
+	}
+	if !r.changed("kill-after") {
 		o.killAfter = ttl / 10
 	}
 	return nil
 }
 
-func (s *session) run(cmd *cobra.Command, o runOptions, command []string) error {
-	c := newRunChild(cmd, o, command)
+func (o *runOptions) run(r request, command []string) error {
+	c := newRunChild(r, o, command)
 	if c.Err != nil {
 		return cannotRun(c.Err) // before anyone waits for the lock
 	}
 	o.reason = cmp.Or(o.reason, command[0])
 	begun := time.Now()
-	return s.holding(cmd, o.ttlSeconds, func(_ *clientv3.Client, held *recipes.Session) error {
-		hold, err := o.acquire(cmd.Context(), cmd.ErrOrStderr(), held)
+	return r.holding(o.ttlSeconds, func(r request, as *recipes.Session) error {
+		hold, err := o.acquire(r, as)
 		if err != nil {
 			return err
 		}
-		if done, err := s.hasRun(cmd.Context(), hold, o.oncePer, begun); done || err != nil {
+		if done, err := o.hasRun(r, hold, begun); done || err != nil {
 			return err
 		}
 		c.Env = append(os.Environ(), "COORDD_TOKEN="+hold.Token().String(), "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(),
 			fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
 		err = c.run(hold, passedOn...)
 		if _, exited := errors.AsType[*exec.ExitError](err); o.oncePer > 0 && (exited || err == nil) {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), s.commandTimeout)
-			defer cancel()
-			if stored := hold.SetLastRun(ctx, begun); err == nil && stored != nil {
-				return stored
-			}
+			r.ctx = context.WithoutCancel(r.ctx)
+			return cmp.Or(err, r.timed(func(r request) error { return hold.SetLastRun(r.ctx, begun) }))
 		}
 		return cannotRun(err)
 	})
 }
 
 // hasRun reports whether the command already ran for the scheduled time nearest to the start of this process.
-func (s *session) hasRun(ctx context.Context, hold *recipes.Hold, oncePer time.Duration, begun time.Time) (bool, error) {
-	if oncePer == 0 {
+func (o *runOptions) hasRun(r request, hold *recipes.Hold, begun time.Time) (bool, error) {
+	if o.oncePer == 0 {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.commandTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
 	defer cancel()
 	last, err := hold.LastRun(ctx)
-	return last.After(begun.Add(-oncePer / 2)), err
+	return last.After(begun.Add(-o.oncePer / 2)), err
 }
 
 // acquire waits for the lock or semaphore slots that the options name.
-func (o *runOptions) acquire(ctx context.Context, stderr io.Writer, held *recipes.Session) (hold *recipes.Hold, err error) {
-	err = await(ctx, o.timeout, o.lock+" was not free", func(ctx context.Context) (err error) {
-		hold, err = o.take(ctx, stderr, held)
+func (o *runOptions) acquire(r request, as *recipes.Session) (hold *recipes.Hold, err error) {
+	err = r.await(o.timeout, o.lock+" was not free", func(r request) (err error) {
+		hold, err = o.take(r, as)
 		return err
 	})
 	if errors.Is(err, recipes.ErrLocked) {
@@ -215,33 +199,33 @@ func (o *runOptions) acquire(ctx context.Context, stderr io.Writer, held *recipe
 
 // take acquires the semaphore's slots, or the lock in both layouts, so that it excludes all clients that lock this
 // name. A user without the permission for that gets the lock in one layout, and a warning.
-func (o *runOptions) take(ctx context.Context, stderr io.Writer, held *recipes.Session) (*recipes.Hold, error) {
+func (o *runOptions) take(r request, as *recipes.Session) (*recipes.Hold, error) {
 	if o.weight > 0 {
-		semaphore := recipes.NewSemaphore(held, o.lock, &recipes.SemaphoreOptions{Reason: o.reason, Limit: o.limit})
+		semaphore := recipes.NewSemaphore(as, o.lock, &recipes.SemaphoreOptions{Reason: o.reason, Limit: o.limit})
 		if o.timeout == 0 {
-			return semaphore.TryAcquire(ctx, o.weight)
+			return semaphore.TryAcquire(r.ctx, o.weight)
 		}
-		return semaphore.Acquire(ctx, o.weight)
+		return semaphore.Acquire(r.ctx, o.weight)
 	}
 	options := recipes.MutexOptions{Reason: o.reason, EtcdLayout: o.etcdLayout, BothLayouts: true}
-	hold, err := o.takeLock(ctx, held, &options)
+	hold, err := o.takeLock(r.ctx, as, &options)
 	if !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return hold, err
 	}
 	options.BothLayouts = false
-	hold, err = o.takeLock(ctx, held, &options)
+	hold, err = o.takeLock(r.ctx, as, &options)
 	if err == nil {
 		others, keys := "etcdctl lock and etcd's lock library", o.lock+"/"
 		if o.etcdLayout {
 			others, keys = "coordctl run and programs with coordd's recipes", recipes.DefaultLockPrefix+"/"
 		}
-		fmt.Fprintf(stderr, "Warning: this lock does not exclude %s: the user has no permission for the keys %q\n", others, keys)
+		r.notef("Warning: this lock does not exclude %s: the user has no permission for the keys %q", others, keys)
 	}
 	return hold, err
 }
 
-func (o *runOptions) takeLock(ctx context.Context, held *recipes.Session, options *recipes.MutexOptions) (*recipes.Hold, error) {
-	lock, shared := recipes.NewMutex(held, o.lock, options), recipes.NewRWMutex(held, o.lock, options)
+func (o *runOptions) takeLock(ctx context.Context, as *recipes.Session, options *recipes.MutexOptions) (*recipes.Hold, error) {
+	lock, shared := recipes.NewMutex(as, o.lock, options), recipes.NewRWMutex(as, o.lock, options)
 	switch {
 	case o.shared && o.timeout == 0:
 		return shared.TryRLock(ctx)
@@ -254,26 +238,16 @@ func (o *runOptions) takeLock(ctx context.Context, held *recipes.Session, option
 }
 
 // newRunChild prepares the command. It gets no terminal input, because its process group is not in the foreground.
-func newRunChild(cmd *cobra.Command, o runOptions, command []string) *child {
-	c := &child{
-		Cmd: newCommand(command), whole: true,
-		killAfter: o.killAfter, margin: killMargin(o.ttlSeconds), yield: o.yield,
-	}
+func newRunChild(r request, o *runOptions, command []string) *child {
+	c := newChild(r, o, command)
 	if !isTerminal(os.Stdin) {
-		c.Stdin = cmd.InOrStdin()
+		c.Stdin = r.cmd.InOrStdin()
 	}
-	c.Stdout, c.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
-	c.grouped = true
+	c.whole, c.grouped = true, true
 	ownGroup(c.Cmd)
 	dieWithParent(c.Cmd)
 	adoptOrphans()
 	return c
-}
-
-// killMargin returns how long before the end of a hold its command is killed. The margin covers the time that the
-// kernel needs, and late timers.
-func killMargin(ttlSeconds int64) time.Duration {
-	return min(max(time.Duration(ttlSeconds)*time.Second/20, 100*time.Millisecond), time.Second)
 }
 
 func cannotRun(err error) error {

@@ -38,7 +38,7 @@ func TestPipesAreReadOnce(t *testing.T) {
 	s := &session{secure: clientv3.SecureConfig{
 		Cert: piped(t, pair.CertFile), Key: piped(t, pair.KeyFile), Cacert: piped(t, ca.File), InsecureTransport: true,
 	}}
-	s.auth = func() (*clientv3.AuthConfig, error) { return nil, nil }
+	s.readOnce(nil, "")
 	for range 2 {
 		cfg, err := s.config([]string{"https://127.0.0.1:1"})
 		if err != nil {

@@ -1,17 +1,16 @@
 package main
 
 import (
-	"context"
+	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,16 +22,16 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/coordd/coordd/cmd/environment"
+	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
-// session holds the global flags and creates clients and printers from them.
+// session holds the global flags and creates clients from them.
 type session struct {
 	endpoints      []string
 	commandTimeout time.Duration
 	spec           clientv3.ConfigSpec
 	secure         clientv3.SecureConfig
-	secured        secured
 	user           string
 	password       string
 	token          string
@@ -41,8 +40,9 @@ type session struct {
 	hex            bool
 	debug          bool
 
-	// auth returns the user's credentials. It asks for a missing password only once.
+	// Set by readOnce.
 	auth func() (*clientv3.AuthConfig, error)
+	tls  func() (*tls.Config, error) // nil: no TLS
 }
 
 func (s *session) bind(fs *pflag.FlagSet) {
@@ -80,7 +80,7 @@ func (s *session) prepare(cmd *cobra.Command, environ []string) error {
 	if s.debug {
 		showDebug(cmd.ErrOrStderr(), cmd.Root().PersistentFlags())
 	}
-	s.auth = sync.OnceValues(func() (*clientv3.AuthConfig, error) { return s.credentials(cmd, "Password: ") })
+	s.readOnce(cmd, "Password: ")
 	if s.discovery.domain == "" || cmd.Annotations[offline] != "" {
 		return nil
 	}
@@ -92,8 +92,12 @@ func (s *session) prepare(cmd *cobra.Command, environ []string) error {
 	return err
 }
 
-// offline is the annotation of commands that talk to no server.
-const offline = "offline"
+// readOnce lets all connections share the credentials and TLS files that the first one reads: the user types a missing
+// password once, after prompt, and a pipe can be read only once.
+func (s *session) readOnce(cmd *cobra.Command, prompt string) {
+	s.auth = sync.OnceValues(func() (*clientv3.AuthConfig, error) { return s.credentials(cmd, prompt) })
+	s.tls = sync.OnceValues(s.readTLS)
+}
 
 // readEnvironment sets global flags from environ, a list of NAME=value, unless the command line sets them. It warns
 // about a variable that matches no flag, because the user expects an effect.
@@ -132,7 +136,10 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 		return nil, err
 	}
 	c, err := clientv3.New(*cfg)
-	return c, withCode(exitBadConnection, err)
+	if err != nil {
+		return nil, withCode(exitBadConnection, loginError{err})
+	}
+	return c, nil
 }
 
 func (s *session) config(endpoints []string) (*clientv3.Config, error) {
@@ -146,32 +153,42 @@ func (s *session) config(endpoints []string) (*clientv3.Config, error) {
 	// The client logs retries, but the returned error already reports them.
 	log := zap.NewNop()
 	if s.debug {
-		log = debugLogger()
+		encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
+		log = zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
 	}
 	cfg, err := clientv3.NewClientConfig(&spec, log)
 	if err != nil {
 		return nil, err
 	}
-	if cfg.TLS, err = s.secured.open(&s.secure); err != nil {
-		return nil, s.secureError(err)
-	}
 	cfg.Logger = log
-	return cfg, nil
+	cfg.TLS, err = s.tls()
+	return cfg, err
 }
 
-// secureError names the TLS flag whose file caused err.
-func (s *session) secureError(err error) error {
-	if (s.secure.Cert == "") != (s.secure.Key == "") {
-		return badArguments("give both --cert and --key, or neither")
+// readTLS does the same as etcd's client, but reads each file once. An error names the flag whose file caused it.
+func (s *session) readTLS() (_ *tls.Config, err error) {
+	spec := s.secure
+	if spec == (clientv3.SecureConfig{InsecureTransport: true}) {
+		return nil, nil
 	}
+	if (spec.Cert == "") != (spec.Key == "") {
+		return nil, badArguments("give both --cert and --key, or neither")
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: spec.ServerName, InsecureSkipVerify: spec.InsecureSkipVerify}
+	if spec.Cert != "" {
+		config.GetClientCertificate, err = fetch.ClientCertificate(spec.Cert, spec.Key)
+	}
+	if err == nil {
+		config.RootCAs, err = fetch.Authorities(spec.Cacert)
+	}
+	if err == nil {
+		return config, nil
+	}
+	flag := "--cert, --key, --cacert"
 	if unread, ok := errors.AsType[*fs.PathError](err); ok {
-		for flag, file := range map[string]string{"cert": s.secure.Cert, "key": s.secure.Key, "cacert": s.secure.Cacert} {
-			if file == unread.Path {
-				return badArguments("--%s: %w", flag, err)
-			}
-		}
+		flag = cmp.Or(map[string]string{spec.Cert: "--cert", spec.Key: "--key", spec.Cacert: "--cacert"}[unread.Path], flag)
 	}
-	return badArguments("--cert, --key, --cacert: %w", err)
+	return nil, badArguments("%s: %w", flag, err)
 }
 
 // credentials returns what the user logs in with. It shows prompt to ask for a password that no flag gives.
@@ -206,58 +223,6 @@ func (s *session) credentials(cmd *cobra.Command, prompt string) (*clientv3.Auth
 		}
 	}
 	return &clientv3.AuthConfig{Username: name, Password: password}, nil
-}
-
-// call runs f with a client for all endpoints and a context that ends after the command timeout.
-func (s *session) call(cmd *cobra.Command, f func(ctx context.Context, c *clientv3.Client) error) error {
-	c, err := s.client(s.endpoints...)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), s.commandTimeout)
-	defer cancel()
-	// Ignore the error of Close: a broken connection does not matter once the response is here.
-	defer c.Close()
-	return s.explainUnreachable(cmd.Context(), f(ctx, c))
-}
-
-// follow runs f with a client until the user interrupts it, which is its normal end, or until it returns.
-func (s *session) follow(cmd *cobra.Command, f func(ctx context.Context, c *clientv3.Client) error) error {
-	c, err := s.client(s.endpoints...)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	ctx, stop := untilInterrupted(cmd.Context())
-	defer stop()
-	if err := f(ctx, c); ctx.Err() == nil {
-		return err
-	}
-	return nil
-}
-
-// memberEndpoints returns the client addresses of every member of the cluster.
-func (s *session) memberEndpoints(cmd *cobra.Command) (endpoints []string, err error) {
-	err = s.call(cmd, func(ctx context.Context, c *clientv3.Client) error {
-		resp, err := c.MemberList(ctx, clientv3.WithSerializable()) // works without a quorum
-		if err != nil {
-			return fmt.Errorf("list the members for --cluster: %w", err)
-		}
-		for _, m := range resp.Members {
-			endpoints = append(endpoints, m.GetClientURLs()...)
-		}
-		return nil
-	})
-	if err == nil && len(endpoints) == 0 {
-		err = errors.New("no member has announced a client address; name them with --endpoints")
-	}
-	return endpoints, err
-}
-
-// untilInterrupted returns a context that SIGINT or SIGTERM cancels. This is the normal end of commands that run until
-// the user stops them.
-func untilInterrupted(ctx context.Context) (context.Context, context.CancelFunc) {
-	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }
 
 // discovery finds the cluster's members by DNS SRV records, as etcd's clients do.
@@ -303,10 +268,4 @@ func showDebug(w io.Writer, flags *pflag.FlagSet) {
 		fmt.Fprintf(w, "%s=%s\n", "COORDCTL_"+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")), value)
 	})
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(os.Stderr, os.Stderr, os.Stderr, 4))
-}
-
-// debugLogger returns the logger for the client's retries.
-func debugLogger() *zap.Logger {
-	encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
-	return zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
 }

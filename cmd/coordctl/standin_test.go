@@ -127,6 +127,7 @@ func TestLongOperationsHaveNoDeadline(t *testing.T) {
 
 // TestDefragStops checks that defrag stops after a member that may still be busy, and continues after a refusal.
 func TestDefragStops(t *testing.T) {
+	t.Parallel()
 	second := &standIn{}
 	secondEndpoint := second.start(t)
 	for _, c := range []struct {

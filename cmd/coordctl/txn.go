@@ -8,19 +8,18 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func newTxnCommand(s *session) *cobra.Command {
-	var interactive bool
+func txnCommand(f *pflag.FlagSet) command {
+	interactive := f.BoolP("interactive", "i", false, "print a prompt before each block")
 	var script txnScript
-	cmd := &cobra.Command{
-		Use:   "txn",
-		Short: "Run several operations as one transaction",
-		Long: `Read a transaction from standard input and run it. Either all of its operations take effect, or none.
+	return command{
+		use:   "txn",
+		short: "Run several operations as one transaction",
+		long: `Read a transaction from standard input and run it. Either all of its operations take effect, or none.
 
 The input has three blocks. Each ends with an empty line, also the last:
   1. comparisons, one per line:  target("key") operator "value"
@@ -29,7 +28,7 @@ The input has three blocks. Each ends with an empty line, also the last:
   3. operations to run otherwise
 
 Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`,
-		Example: `  coordctl txn <<END
+		example: `  coordctl txn <<END
   mod("greeting") = "0"
 
   put greeting "hello, world"
@@ -37,81 +36,58 @@ Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`
   get greeting
 
   END`,
-		RunE: printing(s, func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return badArguments("txn takes no arguments; the transaction comes from standard input")
-			}
+		args: between(0, 0, "no arguments: the transaction comes from standard input"),
+		check: func(r request) error {
 			prompt := io.Discard
-			if interactive {
-				prompt = cmd.OutOrStdout()
+			if *interactive {
+				prompt = r.stdout
 			}
-			script.in = bufio.NewReader(cmd.InOrStdin())
+			script.in = bufio.NewReader(r.cmd.InOrStdin())
 			return script.read(prompt)
-		}, func(r request) (txnResult, error) {
+		},
+		ask: func(r request) (result, error) {
 			resp, err := r.Txn(r.ctx).If(script.compares...).Then(script.success...).Else(script.failure...).Commit()
-			return txnResult{(*pb.TxnResponse)(resp)}, clientv3.ContextError(r.ctx, err)
-		}),
-	}
-	cmd.Flags().BoolVarP(&interactive, "interactive", "i", false, "print a prompt before each block")
-	return cmd
-}
-
-type txnResult struct{ *pb.TxnResponse }
-
-// txnOpResult is the response to one operation of a transaction, with its name in JSON.
-type txnOpResult struct {
-	result
-	name string
-}
-
-// responses returns the responses to the transaction's operations. txn sends no nested transactions, so it gets none.
-func (r txnResult) responses() (all []txnOpResult) {
-	for _, op := range r.GetResponses() {
-		switch op := op.GetResponse().(type) {
-		case *pb.ResponseOp_ResponseRange:
-			all = append(all, txnOpResult{rangeResult{RangeResponse: op.ResponseRange}, "response_range"})
-		case *pb.ResponseOp_ResponsePut:
-			all = append(all, txnOpResult{putResult{op.ResponsePut}, "response_put"})
-		case *pb.ResponseOp_ResponseDeleteRange:
-			all = append(all, txnOpResult{deleteResult{op.ResponseDeleteRange}, "response_delete_range"})
-		}
-	}
-	return all
-}
-
-func (r txnResult) simple(t *text) {
-	if r.GetSucceeded() {
-		t.line("SUCCESS")
-	} else {
-		t.line("FAILURE")
-	}
-	for _, op := range r.responses() {
-		t.line("")
-		op.simple(t)
+			return txnResult((*pb.TxnResponse)(resp)), err
+		},
 	}
 }
 
-func (r txnResult) fields(t *text) {
-	t.header(r.GetHeader())
-	t.field("Succeeded", r.GetSucceeded())
-	for _, op := range r.responses() {
-		op.fields(t)
-	}
-}
-
-func (r txnResult) value(bool) any {
-	type response struct {
-		Response map[string]any
-	}
-	answer := struct {
+func txnResult(resp *pb.TxnResponse) result {
+	type operation struct{ Response map[string]any }
+	shown := struct {
 		Header    *pb.ResponseHeader `json:"header,omitempty"`
 		Succeeded bool               `json:"succeeded,omitempty"`
-		Responses []response         `json:"responses,omitempty"`
-	}{Header: r.GetHeader(), Succeeded: r.GetSucceeded()}
-	for _, op := range r.responses() {
-		answer.Responses = append(answer.Responses, response{map[string]any{op.name: op.result}})
+		Responses []operation        `json:"responses,omitempty"`
+	}{Header: resp.GetHeader(), Succeeded: resp.GetSucceeded()}
+	for _, op := range resp.GetResponses() {
+		name, one := opResult(op)
+		shown.Responses = append(shown.Responses, operation{map[string]any{name: one.json}})
 	}
-	return answer
+	return result{shown, resp, func(t *text) {
+		t.header(resp.GetHeader())
+		t.field("Succeeded", resp.GetSucceeded())
+		if resp.GetSucceeded() {
+			t.line("SUCCESS")
+		} else {
+			t.line("FAILURE")
+		}
+		for _, op := range resp.GetResponses() {
+			_, one := opResult(op)
+			t.line("")
+			one.text(t)
+		}
+	}}
+}
+
+// opResult returns the result of one operation, and its name in JSON. txn sends no nested transactions, so it gets none.
+func opResult(op *pb.ResponseOp) (name string, _ result) {
+	switch {
+	case op.GetResponsePut() != nil:
+		return "response_put", putResult(op.GetResponsePut())
+	case op.GetResponseDeleteRange() != nil:
+		return "response_delete_range", deleteResult(op.GetResponseDeleteRange())
+	}
+	return "response_range", rangeResult(op.GetResponseRange())
 }
 
 type txnScript struct {
@@ -231,25 +207,37 @@ func compare(target, key, operator, value string) (clientv3.Cmp, error) {
 	return clientv3.Compare(comparison(key), operator, number), nil
 }
 
-func parseOp(line string) (clientv3.Op, error) {
+// opParser returns the operation that the arguments and the parsed flags of get, put or del describe.
+type opParser = func(args []string) (clientv3.Op, error)
+
+func parseOp(line string) (op clientv3.Op, err error) {
 	words, err := splitWords(line)
 	if err != nil {
-		return clientv3.Op{}, err
+		return op, err
 	}
-	f, ok := map[string]interface {
-		bind(*pflag.FlagSet)
-		op(args []string) (clientv3.Op, error)
-	}{"get": new(getFlags), "put": new(putFlags), "del": new(delFlags)}[words[0]]
-	if !ok {
-		return clientv3.Op{}, fmt.Errorf("unknown operation %q; use get, put or del", words[0])
+	var parse opParser
+	f := newLineFlags()
+	switch words[0] {
+	case "get":
+		parse = getOp(f)
+	case "put":
+		parse = putOp(f, func() (string, error) { return "", errors.New("there is none") })
+	case "del":
+		parse = delOp(f)
+	default:
+		return op, fmt.Errorf("unknown operation %q; use get, put or del", words[0])
 	}
-	fs := pflag.NewFlagSet(words[0], pflag.ContinueOnError)
-	fs.Usage = func() {} // the error is sufficient, and --help makes no sense here
-	f.bind(fs)
-	if err := fs.Parse(words[1:]); err != nil {
-		return clientv3.Op{}, err
+	if err := f.Parse(words[1:]); err != nil {
+		return op, err
 	}
-	return f.op(fs.Args())
+	return parse(f.Args())
+}
+
+// newLineFlags returns a flag set for a line of standard input.
+func newLineFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.Usage = func() {} // the error is sufficient, and --help makes no sense here
+	return f
 }
 
 // splitWords splits a non-empty line at white space outside quotes.

@@ -37,22 +37,13 @@ func TestHints(t *testing.T) {
 
 // TestRefusedKeepsExitCode checks exit code 2, by which scripts recognize a failed login or lease request.
 func TestRefusedKeepsExitCode(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]int{
 		"put a b": exitError, "--user u:p put a b": exitBadConnection, "lease timetolive 1": exitBadConnection,
 	} {
 		code, _, stderr := runLine(t, "--endpoints 127.0.0.1:1 "+line)
 		if code != want || !strings.Contains(stderr, "connection refused: no server listens at 127.0.0.1:1\n") {
 			t.Errorf("%s: exit code %d, want %d:\n%s", line, code, want, stderr)
-		}
-	}
-}
-
-// TestPatientCommandsExist fails if a command in patientCommands was renamed.
-func TestPatientCommandsExist(t *testing.T) {
-	root := newRootCommand()
-	for _, path := range patientCommands {
-		if _, ok := find(root, path); !ok {
-			t.Errorf("there is no command %q", path)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/reach"
-	"github.com/coordd/coordd/coordd"
-	"github.com/coordd/coordd/coordd/tlsconfig"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,6 +20,10 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/coordd"
+	"github.com/coordd/coordd/coordd/tlsconfig"
 )
 
 // proxySettings are the settings of 'etcd grpc-proxy start'. The proxy is an observer without a disk.
@@ -243,8 +245,9 @@ func openPeerURLs(ctx context.Context, endpoints []string, secure *tls.Config) (
 	for _, endpoint := range endpoints {
 		ctx, cancel := context.WithTimeout(ctx, findTimeout/time.Duration(len(endpoints)))
 		var own []string
-		failed := reach.Get(ctx, endpoint, "/peer-urls", secure, &own)
+		body, failed := reach.Get(ctx, endpoint, "/peer-urls", secure)
 		cancel()
+		failed = cmp.Or(failed, json.Unmarshal(body, &own))
 		answered = answered || failed == nil
 		urls, err = append(urls, own...), errors.Join(err, failed)
 	}

@@ -3,16 +3,19 @@ package reach
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
 	"strings"
 )
 
-// Get requests a path of an endpoint over HTTP and decodes its JSON into answer. secure is as for Probe.
-func Get(ctx context.Context, endpoint, path string, secure *tls.Config, answer any) error {
+// mostBodyBytes is more than the metrics of a member take.
+const mostBodyBytes = 64 << 20
+
+// Get requests a path of an endpoint over HTTP and returns the body. secure is as for Probe.
+func Get(ctx context.Context, endpoint, path string, secure *tls.Config) ([]byte, error) {
 	to := url.URL{Scheme: "http", Host: addressOf(endpoint), Path: path}
 	if isEncrypted(endpoint, secure) {
 		to.Scheme = "https"
@@ -22,18 +25,18 @@ func Get(ctx context.Context, endpoint, path string, secure *tls.Config, answer 
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, to.String(), nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	transport := &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return dial(ctx, endpoint)
 	}}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", to.String(), response.Status)
+		return nil, fmt.Errorf("%s: %s", to.String(), response.Status)
 	}
-	return json.NewDecoder(response.Body).Decode(answer)
+	return io.ReadAll(io.LimitReader(response.Body, mostBodyBytes))
 }

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/recipes"
+)
+
+// withSession is what a command does with a session of recipes.
+type withSession = func(r request, as *recipes.Session) error
+
+// holding runs f with a lease that is kept alive. After f it revokes the lease, which releases everything f acquired.
+func (r request) holding(ttlSeconds int64, f withSession) error {
+	return r.connect(r.endpoints, func(r request) error {
+		ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
+		defer cancel()
+		as, err := recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: ttlSeconds})
+		if err != nil {
+			return err
+		}
+		return cmp.Or(f(r, as), as.Close())
+	})
+}
+
+func checkTTL(seconds int64) error {
+	if err := checkRange("--ttl", seconds, 1, recipes.MaxTTLSeconds); err != nil {
+		return fmt.Errorf("%w seconds", err)
+	}
+	return nil
+}
+
+// await calls f with a context that ends when the user interrupts coordctl, or after the timeout if it is above 0. If the
+// context ends f, the exit code is exitNotAcquired; late says what has not happened in time.
+func (r request) await(timeout time.Duration, late string, f func(request) error) error {
+	defer r.untilInterrupted()()
+	interrupted := r.ctx
+	if timeout > 0 {
+		ctx, cancel := context.WithTimeout(r.ctx, timeout)
+		defer cancel()
+		r.ctx = ctx
+	}
+	switch err := f(r); {
+	case err == nil || r.ctx.Err() == nil:
+		return err
+	case interrupted.Err() != nil:
+		return withCode(exitNotAcquired, interruptedOr(interrupted, err))
+	}
+	return withCode(exitNotAcquired, fmt.Errorf("%s within %v", late, timeout))
+}
+
+// interruptedOr returns err, or an error about the interruption if ctx has ended.
+func interruptedOr(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return errors.New("interrupted while waiting for its turn")
+	}
+	return err
+}
+
+// held is what coordctl holds without running a command: a *recipes.Hold or a *recipes.Leadership.
+type held interface {
+	Context() context.Context
+	ReleaseAsked() <-chan struct{}
+	Asker() *recipes.Holder
+}
+
+// awaitEnd waits until the request's context ends, which is no error, or the hold ends. It prints who asks for a release;
+// with yield, it then returns.
+func awaitEnd(r request, h held, yield bool) error {
+	for askedFor := h.ReleaseAsked(); ; {
+		select {
+		case <-r.ctx.Done():
+			return nil
+		case <-h.Context().Done():
+			return &endangeredError{whyLost(h)}
+		case <-askedFor:
+			askedFor = nil
+			tellAsked(r.stderr, h.Asker())
+			if yield {
+				return nil
+			}
+		}
+	}
+}
+
+// whyLost returns why the hold has ended, or nil if it has not. A client that breaks a lock first asks for its release,
+// with a reason.
+func whyLost(h held) error {
+	why := context.Cause(h.Context())
+	if asker := h.Asker(); asker != nil && errors.Is(why, recipes.ErrKeyDeleted) {
+		return fmt.Errorf("%w (%s)", why, asked(new(text), *asker))
+	}
+	return why
+}
+
+// tellAsked prints who asks for the release of the hold.
+func tellAsked(stderr io.Writer, asker *recipes.Holder) {
+	fmt.Fprintln(stderr, "coordctl:", asked(new(text), *asker))
+}
+
+// showHeld prints the key of a hold, as etcdctl does.
+func showHeld(r request, key string) error {
+	resp, err := r.Get(r.ctx, key)
+	if err == nil && len(resp.Kvs) == 0 {
+		err = &endangeredError{fmt.Errorf("the key %s is gone", key)}
+	}
+	return r.printUnless(rangeResult((*pb.RangeResponse)(resp)), err)
+}
+
+// holdResult describes a hold: its key in the store, and the fencing token.
+func holdResult(h *recipes.Hold) result {
+	shown := struct {
+		Key      string `json:"key"`
+		Revision int64  `json:"revision"`
+		Token    string `json:"token"`
+	}{h.Key(), h.Token().Revision(), h.Token().String()}
+	return result{json: shown, text: func(t *text) {
+		t.linef("%s\n%s", shown.Key, shown.Token)
+		t.quoted("Key", shown.Key)
+		t.field("Revision", shown.Revision)
+		t.quoted("Token", shown.Token)
+	}}
+}

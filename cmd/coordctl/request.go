@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/connectivity"
+)
+
+// request is one run of a command. Methods that add a client or a time limit pass on a copy.
+type request struct {
+	*session
+	*clientv3.Client // nil outside of connect
+	ctx              context.Context
+	cmd              *cobra.Command
+	args             []string
+	stdout, stderr   io.Writer
+}
+
+func (s *session) newRequest(cmd *cobra.Command, args []string) request {
+	return request{session: s, ctx: cmd.Context(), cmd: cmd, args: args, stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}
+}
+
+// changed reports whether the user has set a flag.
+func (r request) changed(flag string) bool { return r.cmd.Flags().Changed(flag) }
+
+// arg returns an argument, or "" if there are fewer.
+func (r request) arg(i int) string {
+	if i >= len(r.args) {
+		return ""
+	}
+	return r.args[i]
+}
+
+// notef writes a line to standard error.
+func (r request) notef(format string, args ...any) { fmt.Fprintf(r.stderr, format+"\n", args...) }
+
+// connect runs f with a client for the endpoints.
+func (r request) connect(endpoints []string, f func(request) error) (err error) {
+	if r.Client, err = r.client(endpoints...); err != nil {
+		return err
+	}
+	defer r.Close() // a broken connection does not matter once the response is here
+	return f(r)
+}
+
+// timed runs f with a context that ends after the command timeout.
+func (r request) timed(f func(request) error) error {
+	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
+	defer cancel()
+	r.ctx = ctx
+	return f(r)
+}
+
+// call runs f with a client for all endpoints, within the command timeout.
+func (r request) call(f func(request) error) error {
+	return r.connect(r.endpoints, func(r request) error { return r.timed(f) })
+}
+
+// follow runs f with a client until the user interrupts it, which is its normal end, or until it returns.
+func (r request) follow(f func(request) error) error {
+	return r.connect(r.endpoints, func(r request) error {
+		defer r.untilInterrupted()()
+		if err := f(r); r.ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
+}
+
+// untilInterrupted lets SIGINT and SIGTERM cancel the context, until stop.
+func (r *request) untilInterrupted() (stop func()) {
+	r.ctx, stop = signal.NotifyContext(r.ctx, os.Interrupt, syscall.SIGTERM)
+	return stop
+}
+
+// beginLong prepares an operation that may take minutes in a large store. The client must connect within the command
+// timeout; the operation itself has no deadline, unless --command-timeout sets one. After an error, nothing has begun.
+func (r *request) beginLong() error {
+	conn := r.ActiveConnection()
+	conn.Connect()
+	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
+		if !conn.WaitForStateChange(r.ctx, state) {
+			return r.ctx.Err()
+		}
+	}
+	if !r.changed("command-timeout") {
+		r.ctx = r.cmd.Context()
+	}
+	return nil
+}

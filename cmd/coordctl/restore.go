@@ -1,0 +1,126 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/restore"
+)
+
+func snapshotRestoreCommand(f *pflag.FlagSet) command {
+	var cfg restore.Config
+	at := f.String("at", "", "time to restore from a continuous backup: 2026-12-22T10:00:00Z, '10 minutes ago'")
+	revision := f.Int64("rev", 0, "revision to restore from a continuous backup")
+	f.StringVar(&cfg.Name, "name", "default", "the member's name")
+	f.StringVar(&cfg.DataDir, "data-dir", "", "directory to create; it must be empty or missing (default NAME.coordd)")
+	f.StringVar(&cfg.WALDir, "wal-dir", "", "directory to create for the log (default: in --data-dir)")
+	f.StringVar(&cfg.InitialCluster, "initial-cluster", "", "members of the new cluster: name=url,name=url (default: only this member)")
+	f.StringVar(&cfg.InitialClusterToken, "initial-cluster-token", "etcd-cluster", "different tokens give clusters with equal addresses different IDs")
+	f.StringSliceVar(&cfg.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", []string{"http://127.0.0.1:2380"}, "URLs at which other members reach this one")
+	f.BoolVar(&cfg.SkipHashCheck, "skip-hash-check", false, "accept a file with a wrong checksum or without one, such as the store of a stopped member")
+	f.Uint64Var(&cfg.BumpRevision, "bump-revision", 0, "number to add to the revision")
+	markCompacted := f.Bool("mark-compacted", false, "mark all earlier revisions as compacted; requires --bump-revision")
+	f.Uint64("initial-memory-map-size", 0, "accepted for compatibility with etcdutl, without effect")
+	return command{
+		use:   "restore <filename or directory> --data-dir DIR",
+		short: "Create a data directory from a backup",
+		long: `Create the data directory of one member of a new cluster from a backup of coordd or of etcd 3.5 to 3.7. Start coordd with
+the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
+--initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other.
+
+From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the state right
+after the revision --rev. Several members need the same moment: give them a revision, or a date with a time zone.
+
+Clients of the old cluster may have seen later revisions than the backup has. To prevent revisions from going back, give
+--bump-revision more than the number of missing revisions, and --mark-compacted to end old watches. The new cluster raises
+the epoch of fencing tokens, see coordctl epoch.
+
+To move a stopped etcd cluster to coordd, use coordctl convert.`,
+		example: `  coordctl snapshot restore backup.db --data-dir /var/lib/coordd
+  coordctl snapshot restore /var/lib/coordd-backup --at '10 minutes ago' --data-dir /var/lib/coordd
+  coordctl snapshot restore backup.db --data-dir /var/lib/coordd --name a --initial-cluster-token restored \
+    --initial-advertise-peer-urls http://10.0.0.1:2380 \
+    --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+  coordctl snapshot restore backup.db --data-dir /var/lib/coordd --bump-revision 1000000000 --mark-compacted`,
+		offline: true,
+		args:    oneFile,
+		run: func(r request) error {
+			if *markCompacted != (cfg.BumpRevision > 0) {
+				return badArguments("give both --bump-revision and --mark-compacted, or neither")
+			}
+			cfg.Snapshot = r.args[0]
+			cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".coordd")
+			cfg.InitialCluster = cmp.Or(cfg.InitialCluster, cfg.Name+"="+strings.Join(cfg.InitialAdvertisePeerURLs, ","+cfg.Name+"="))
+			if info, err := os.Stat(cfg.Snapshot); r.changed("at") || r.changed("rev") || err == nil && info.IsDir() {
+				return restoreMoment(r, cfg, *at, *revision)
+			}
+			stop := r.showElapsed("Restoring " + cfg.Snapshot)
+			err := restore.Restore(cfg)
+			stop()
+			if err == nil {
+				r.notef("Restored %s to %s, as member %s", cfg.Snapshot, cfg.DataDir, cfg.Name)
+			}
+			return err
+		},
+	}
+}
+
+// restoreMoment restores a moment of a continuous backup.
+func restoreMoment(r request, cfg restore.Config, at string, revision int64) error {
+	m, err := chosenMoment(r, cfg, at, revision)
+	if err != nil {
+		return err
+	}
+	stop := r.showElapsed("Restoring " + cfg.Snapshot)
+	restored, err := restore.Moment(cfg, m)
+	stop()
+	if errors.Is(err, backup.ErrNoMoment) {
+		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends at the last write"}
+	} else if err != nil {
+		return err
+	}
+	for _, why := range restored.Avoided {
+		r.notef("Warning: used other files, because %v", why)
+	}
+	r.notef("Restored revision %d of %s to %s, as member %s", restored.Revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
+	return nil
+}
+
+func chosenMoment(r request, cfg restore.Config, at string, revision int64) (m backup.Moment, err error) {
+	byTime, byRevision := r.changed("at"), r.changed("rev")
+	if byTime {
+		if m.Time, err = parseMoment(at, time.Now()); err != nil {
+			return m, err
+		}
+	}
+	m.Revision = revision
+	switch info, err := os.Stat(cfg.Snapshot); {
+	case err == nil && !info.IsDir():
+		return m, badArguments("--at and --rev need the directory of `coordctl backup run`, but %s is a file", cfg.Snapshot)
+	case byTime && byRevision:
+		return m, badArguments("give --at or --rev, not both")
+	case byRevision && revision < 1 || byTime && m.Time.Unix() < 0:
+		return m, badArguments("--rev must be at least 1, and --at after 1970")
+	case cfg.SkipHashCheck:
+		return m, badArguments("--skip-hash-check works only with a file, such as a base of this directory")
+	case hasOthers(cfg) && !byRevision && (!byTime || isRelative(at)):
+		return m, badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
+	}
+	return m, nil
+}
+
+// hasOthers reports whether the new cluster has more than one member.
+func hasOthers(cfg restore.Config) bool {
+	for member := range strings.SplitSeq(cfg.InitialCluster, ",") {
+		if name, _, _ := strings.Cut(member, "="); strings.TrimSpace(name) != cfg.Name {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+	"strconv"
+	"text/tabwriter"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/pflag"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func duCommand(f *pflag.FlagSet) command {
+	depth := f.Uint32("depth", 1, "levels of folders to show; 0 shows only the sum")
+	return command{
+		use:   "du [PREFIX]",
+		short: "Show what fills the store",
+		long: `Show what the keys with a prefix take in the store, and then the folders below it, the largest first. A folder is what the
+keys up to their next "/" have in common. The answer takes milliseconds, also for millions of keys.
+
+SIZE is what the present keys and values take, with 64 bytes for each key. HISTORY is what earlier values and deleted keys
+take: coordctl compaction frees it.`,
+		example: `  coordctl du
+  coordctl du /registry/ --depth 2`,
+		formats: allFormats,
+		args:    optionalPrefix,
+		ask: func(r request) (result, error) {
+			return usageOf(r, &coordv1.GetUsageRequest{Prefix: []byte(r.arg(0)), Depth: *depth})
+		},
+	}
+}
+
+var optionalPrefix = between(0, 1, "at most one prefix")
+
+func limitCommand(f *pflag.FlagSet) command {
+	var size byteSize
+	keys := f.Int64("keys", 0, "most keys; 0: no limit")
+	f.Var(&size, "bytes", "most bytes, such as 100MB; 0: no limit")
+	return command{
+		use:   "limit [PREFIX]",
+		short: "Show or set what the keys with a prefix may take",
+		long: `Show or set what the keys with a prefix may take. Without flags, it shows the limits of all prefixes that begin with PREFIX.
+
+All members refuse a write that makes a prefix grow beyond its limit. Deletions and smaller values pass. Limits of
+longer and shorter prefixes apply as well. coordctl du shows the same sizes. Only role root may set limits.
+
+While the store is more than half full, --bytes limits the history of the prefix too. If that takes more, all its puts
+are refused until the next compaction.`,
+		example: `  coordctl limit /teams/a/ --keys 10000 --bytes 100MB
+  coordctl limit /teams/a/ --keys 0 --bytes 0   # ends the limit
+  coordctl limit`,
+		formats: allFormats,
+		args:    optionalPrefix,
+		check: func(r request) error {
+			switch {
+			case len(r.args) == 0 && (r.changed("keys") || r.changed("bytes")):
+				return badArguments(`limit needs a prefix; "" limits all keys together`)
+			case *keys < 0:
+				return badArguments("--keys is %d: give a number of keys, or 0 for no limit", *keys)
+			}
+			return nil
+		},
+		ask: func(r request) (result, error) {
+			set := &coordv1.LimitRequest{Prefix: []byte(r.arg(0)), MaxKeys: ifChanged(r, "keys", *keys), MaxBytes: ifChanged(r, "bytes", int64(size))}
+			if set.MaxKeys != nil || set.MaxBytes != nil {
+				if _, err := coordv1.NewSpaceClient(r.ActiveConnection()).Limit(r.ctx, set); err != nil {
+					return result{}, knowsSpace(err)
+				}
+			}
+			return usageOf(r, &coordv1.GetUsageRequest{Prefix: set.Prefix, Limited: true})
+		},
+	}
+}
+
+// ifChanged returns the value for an optional field of a message: nil unless the user has set the flag.
+func ifChanged[T any](r request, flag string, value T) *T {
+	if !r.changed(flag) {
+		return nil
+	}
+	return &value
+}
+
+func usageOf(r request, ask *coordv1.GetUsageRequest) (result, error) {
+	usage, err := coordv1.NewSpaceClient(r.ActiveConnection()).GetUsage(r.ctx, ask)
+	slices.SortStableFunc(usage.GetFolders(), func(a, b *coordv1.Folder) int {
+		return cmp.Compare(b.GetBytes()+b.GetHistory(), a.GetBytes()+a.GetHistory())
+	})
+	return result{usage, usage, func(t *text) {
+		t.table("SIZE", "HISTORY", "KEYS", "PREFIX")
+		t.line("SIZE\tHISTORY\tKEYS\t  PREFIX")
+		for _, f := range usage.GetFolders() {
+			t.folder(f)
+		}
+		t.align(tabwriter.AlignRight)
+		t.field("More", usage.GetMore())
+		if usage.GetMore() {
+			t.line("There are more folders: give a longer prefix or a lower --depth.")
+		}
+	}}, knowsSpace(err)
+}
+
+func (t *text) folder(f *coordv1.Folder) {
+	size, keys := humanBytes(f.GetBytes()), strconv.FormatInt(f.GetKeys(), 10)
+	if most := f.GetMaxBytes(); most > 0 {
+		size += " of " + humanBytes(most)
+	}
+	if most := f.GetMaxKeys(); most > 0 {
+		keys += " of " + strconv.FormatInt(most, 10)
+	}
+	cells := []any{size, humanBytes(f.GetHistory()), keys, cmp.Or(t.cell(f.GetPrefix()), "(all keys)")}
+	t.row(cells...)
+	t.linef("%v\t%v\t%v\t  %v", cells...)
+	t.quoted("Prefix", string(f.GetPrefix()))
+	t.field("Keys", f.GetKeys())
+	t.field("Bytes", f.GetBytes())
+	t.field("History", f.GetHistory())
+	t.field("MaxKeys", f.GetMaxKeys())
+	t.field("MaxBytes", f.GetMaxBytes())
+}
+
+// knowsSpace adds advice if the server has no service Space.
+func knowsSpace(err error) error {
+	if status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	return &advisedError{err, "etcd and earlier releases of coordd do not know this command"}
+}
+
+// byteSize is a flag with a number of bytes, such as 100MB.
+type byteSize int64
+
+func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
+
+func (b *byteSize) Type() string { return "size" }
+
+func (b *byteSize) Set(text string) error {
+	n, err := humanize.ParseBytes(text)
+	if err != nil || n > math.MaxInt64 {
+		return errors.New("give a size such as 100MB, 1GiB or 5000")
+	}
+	*b = byteSize(n)
+	return nil
+}
