@@ -41,66 +41,51 @@ func readConfigFile(path string, flags *pflag.FlagSet) (err error) {
 	if err := decoder.Decode(&settings); err != nil {
 		return fmt.Errorf("--config-file %s: it must contain settings in YAML, such as 'name: default'", path)
 	}
-	isGiven := map[string]bool{}
-	flags.Visit(func(f *pflag.Flag) { isGiven[f.Name] = true })
-	if err := setAll(settings, func(key string) string { return key }, flags, ""); err != nil {
+	if err := setAll(settings, flags, path, ""); err != nil {
 		return fmt.Errorf("--config-file %s: %w", path, err)
 	}
-	flags.Visit(func(f *pflag.Flag) {
-		if !isGiven[f.Name] {
-			environment.SetBy(flags, f.Name, path)
-		}
-	})
 	return nil
 }
 
-// blocks maps the keys of blocks to functions that return the flag of a key in the block. A block in another one has the
-// keys of both.
-func blocks() map[string]func(key string) string {
-	return map[string]func(string) string{
-		"client-transport-security":      func(key string) string { return securityFlag("", "client-", key) },
-		"peer-transport-security":        func(key string) string { return securityFlag("peer-", "peer-", key) },
-		"socket-options":                 func(key string) string { return "socket-" + key },
-		"discovery-config":               discoveryFlag,
-		"discovery-config.client":        discoveryFlag,
-		"discovery-config.client.secure": discoveryFlag,
-		"discovery-config.client.auth":   discoveryFlag,
-	}
+// blocks are the keys that contain further settings. A block in another one has the keys of both.
+var blocks = []string{
+	"client-transport-security", "peer-transport-security", "socket-options",
+	"discovery-config", "discovery-config.client", "discovery-config.client.secure", "discovery-config.client.auth",
 }
 
-// securityFlag returns the flag of a key in a block of TLS settings.
-func securityFlag(prefix, side, key string) string {
-	switch key {
-	case "allowed-cn", "allowed-hostname":
-		return side + "cert-" + key
-	case "crl-file", "skip-client-san-verification":
-		return side + key
-	case "peer-client-cert-auth": // so it is in the sample files of etcd 3.2 and 3.3
+// flagOf returns the flag of a key. block is empty, or ends with a dot.
+func flagOf(block, key string) string {
+	side, _, _ := strings.Cut(block, "-")
+	switch {
+	case block == "":
 		return key
-	default:
-		return prefix + key
+	case side == "discovery" && key == "username":
+		return "discovery-user"
+	case side == "discovery", side == "socket":
+		return side + "-" + key
+	case key == "allowed-cn", key == "allowed-hostname":
+		return side + "-cert-" + key
+	case key == "peer-client-cert-auth": // so it is in the sample files of etcd 3.2 and 3.3
+		return key
+	case key == "crl-file", key == "skip-client-san-verification", side == "peer":
+		return side + "-" + key
 	}
+	return key
 }
 
-func discoveryFlag(key string) string {
-	if key == "username" {
-		key = "user"
-	}
-	return "discovery-" + key
-}
-
-func setAll(settings map[string]any, flagOf func(key string) string, flags *pflag.FlagSet, block string) error {
+// setAll sets the flags of one block of the file at path.
+func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) error {
 	for _, key := range currentFirst(slices.Collect(maps.Keys(settings))) {
 		value := settings[key]
-		if inner := blocks()[block+key]; inner != nil && (value == nil || value == "") {
+		if isBlock := slices.Contains(blocks, block+key); isBlock && (value == nil || value == "") {
 			continue
-		} else if values, ok := value.(map[string]any); ok && inner != nil {
-			if err := setAll(values, inner, flags, block+key+"."); err != nil {
+		} else if values, ok := value.(map[string]any); ok && isBlock {
+			if err := setAll(values, flags, path, block+key+"."); err != nil {
 				return err
 			}
 			continue
 		}
-		f := flags.Lookup(flagOf(key))
+		f := flags.Lookup(flagOf(block, key))
 		if f == nil || slices.Contains([]string{"config-file", "help", "version"}, f.Name) {
 			return fmt.Errorf("%s%s: unknown setting", block, key)
 		}
@@ -109,9 +94,9 @@ func setAll(settings map[string]any, flagOf func(key string) string, flags *pfla
 			continue
 		}
 		if err == nil {
-			err = flags.Set(f.Name, text)
+			err = environment.SetBy(flags, f.Name, text, path)
 		}
-		if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
+		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 			err = invalid.Unwrap() // without the part about the command line
 		}
 		if err != nil {

@@ -8,9 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/coordd/coordd/cmd/environment"
 	"github.com/coordd/coordd/coordd"
-	"github.com/spf13/pflag"
 )
 
 // configure returns the configuration from a file, the environment and flags together.
@@ -20,10 +21,9 @@ func configure(t *testing.T, file string, env []string, args ...string) (coordd.
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg := coordd.Defaults()
+	cfg := settings{Config: coordd.Defaults()}
 	f := pflag.NewFlagSet("coordd", pflag.ContinueOnError)
 	bindFlags(f, &cfg)
-	new(logFlags).bind(f)
 	bindUnserved(f, unservedFlags())
 	if err := f.Parse(args); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,8 @@ func configure(t *testing.T, file string, env []string, args ...string) (coordd.
 	if _, err := environment.Set(f, "COORDD_", env); err != nil {
 		t.Fatal(err)
 	}
-	return cfg, readConfigFile(path, f)
+	err := readConfigFile(path, f)
+	return cfg.Config, err
 }
 
 // TestSampleOfEtcd reads the settings of etcd's sample configuration.

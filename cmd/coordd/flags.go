@@ -16,13 +16,21 @@ type section struct {
 	flags *pflag.FlagSet
 }
 
-// bindFlags binds etcd's flags to cfg and returns them by section. The values in cfg are the defaults.
-func bindFlags(f *pflag.FlagSet, cfg *coordd.Config) []section {
-	var sections []section
+// settings are what the flags of a member set.
+type settings struct {
+	coordd.Config
+	log        logFlags
+	configFile string
+	rebuild    bool
+}
+
+// bindFlags binds the flags to cfg and returns them by section. The values in cfg are the defaults.
+func bindFlags(f *pflag.FlagSet, cfg *settings) (sections []section) {
 	for _, s := range []struct {
 		title string
-		bind  func(*pflag.FlagSet, *coordd.Config)
+		bind  func(*pflag.FlagSet, *settings)
 	}{
+		{"Settings", bindSettings},
 		{"Member", bindMember},
 		{"Cluster", bindCluster},
 		{"Security", bindSecurity},
@@ -33,6 +41,8 @@ func bindFlags(f *pflag.FlagSet, cfg *coordd.Config) []section {
 		{"Monitoring", bindMonitoring},
 		{"Reboots", bindReboots},
 		{"Danger", bindDanger},
+		{"Log", bindLog},
+		{"Repair", bindRepair},
 	} {
 		flags := newFlagSet()
 		s.bind(flags, cfg)
@@ -48,7 +58,11 @@ func newFlagSet() *pflag.FlagSet {
 	return f
 }
 
-func bindMember(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindSettings(f *pflag.FlagSet, cfg *settings) {
+	f.StringVar(&cfg.configFile, "config-file", "", "configuration file in etcd's format; flags and the environment take precedence")
+}
+
+func bindMember(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.Name, "name", cfg.Name, "name of this member, as in --initial-cluster")
 	f.StringVar(&cfg.DataDir, "data-dir", "", "data directory (default \"<name>.coordd\")")
 	f.StringVar(&cfg.WALDir, "wal-dir", "", "directory of the write-ahead log (default: in --data-dir)")
@@ -60,7 +74,7 @@ func bindMember(f *pflag.FlagSet, cfg *coordd.Config) {
 	f.BoolVar(&cfg.EnableV2, "enable-v2", cfg.EnableV2, "serve etcd's v2 API under /v2/ on --listen-client-urls")
 }
 
-func bindCluster(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindCluster(f *pflag.FlagSet, cfg *settings) {
 	f.Var((*list)(&cfg.Join), "join", "addresses of some machines of the cluster, the same on every machine: the cluster starts by itself, chooses its voters, and replaces lost ones")
 	f.BoolVar(&cfg.VoteOnlyIfListed, "vote-only-if-listed", false, "stay an observer unless --join has the --initial-advertise-peer-urls of this machine: the machines that are not listed can go away at any time")
 	f.StringVar(&cfg.Zone, "zone", "", "what fails together with this machine, such as a rack or data center: the voters of --join are spread over the zones")
@@ -74,7 +88,7 @@ func bindCluster(f *pflag.FlagSet, cfg *coordd.Config) {
 	f.IntVar(&cfg.MaxLearners, "max-learners", cfg.MaxLearners, "maximum number of learners in the cluster")
 }
 
-func bindSecurity(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindSecurity(f *pflag.FlagSet, cfg *settings) {
 	bindTLS(f, &cfg.ClientTLS, "", "clients")
 	f.Var((*list)(&cfg.ClientTLS.AllowedHostname), "client-cert-allowed-hostname", "accept only client certificates for one of these host names")
 	f.StringVar(&cfg.ClientTLS.CRLFile, "client-crl-file", "", "revocation list (CRL) for client certificates")
@@ -102,13 +116,13 @@ func bindTLS(f *pflag.FlagSet, t *coordd.TLS, prefix, who string) {
 	f.BoolVar(&t.Auto, prefix+"auto-tls", false, "create a self-signed certificate: it encrypts connections but does not prove who the member is")
 }
 
-func bindUsers(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindUsers(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.AuthToken, "auth-token", cfg.AuthToken, "simple, or jwt with options: jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m")
 	f.Var(count{&cfg.AuthTokenTTL, time.Second}, "auth-token-ttl", "time until an unused simple token expires, in seconds")
 	f.IntVar(&cfg.BcryptCost, "bcrypt-cost", cfg.BcryptCost, "bcrypt cost of new passwords, 4 to 31")
 }
 
-func bindLimits(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindLimits(f *pflag.FlagSet, cfg *settings) {
 	f.IntVar(&cfg.MaxTxnOps, "max-txn-ops", cfg.MaxTxnOps, "maximum number of operations in one branch of a transaction")
 	f.IntVar(&cfg.MaxRequestBytes, "max-request-bytes", cfg.MaxRequestBytes, "maximum size of a request")
 	f.Uint32Var(&cfg.MaxConcurrentStreams, "max-concurrent-streams", cfg.MaxConcurrentStreams, "maximum number of streams per client connection")
@@ -123,7 +137,7 @@ func bindLimits(f *pflag.FlagSet, cfg *coordd.Config) {
 	f.DurationVar(&cfg.WatchProgressNotifyInterval, "watch-progress-notify-interval", cfg.WatchProgressNotifyInterval, "time between progress notifications on an idle watch; at least 100ms, 0: the default")
 }
 
-func bindStore(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindStore(f *pflag.FlagSet, cfg *settings) {
 	f.Int64Var(&cfg.QuotaBackendBytes, "quota-backend-bytes", cfg.QuotaBackendBytes, "maximum size of the store, after which writes are refused; 0: 2 GiB, negative: no limit")
 	f.StringVar(&cfg.AutoCompactionMode, "auto-compaction-mode", cfg.AutoCompactionMode, "periodic or revision")
 	f.StringVar(&cfg.AutoCompactionRetention, "auto-compaction-retention", cfg.AutoCompactionRetention, "history to keep: hours, a duration, or a number of revisions; 0: all")
@@ -133,29 +147,40 @@ func bindStore(f *pflag.FlagSet, cfg *coordd.Config) {
 	f.DurationVar(&cfg.ChainCheckTime, "chain-check-time", cfg.ChainCheckTime, "time between comparisons of the members' hash chains of applied entries; 0: never")
 }
 
-func bindReplication(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindReplication(f *pflag.FlagSet, cfg *settings) {
 	f.Var(count{&cfg.HeartbeatInterval, time.Millisecond}, "heartbeat-interval", "time between heartbeats of the leader, in milliseconds")
 	f.Var(count{&cfg.ElectionTimeout, time.Millisecond}, "election-timeout", "time without a heartbeat until members elect a new leader, in milliseconds")
 	f.BoolVar(&cfg.PreVote, "pre-vote", cfg.PreVote, "hold a test vote before each election, so that a member that reconnects does not interrupt the leader")
 	f.Uint64Var(&cfg.SnapshotCatchupEntries, "snapshot-catchup-entries", cfg.SnapshotCatchupEntries, "log entries to keep for slow members; members further behind receive a snapshot")
 }
 
-func bindMonitoring(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindMonitoring(f *pflag.FlagSet, cfg *settings) {
 	f.Var((*list)(&cfg.ListenMetricsURLs), "listen-metrics-urls", "additional URLs that serve only /metrics and health checks; https uses --cert-file")
 	f.StringVar(&cfg.Metrics, "metrics", cfg.Metrics, "basic, or extensive to add latency histograms of gRPC calls")
 	f.BoolVar(&cfg.EnablePprof, "enable-pprof", false, "serve Go profiles under /debug/pprof/")
 	f.DurationVar(&cfg.WarningUnaryRequestDuration, "warning-unary-request-duration", cfg.WarningUnaryRequestDuration, "log unary requests that take longer")
 }
 
-func bindReboots(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindReboots(f *pflag.FlagSet, cfg *settings) {
 	f.BoolVar(&cfg.FleetLock.Enabled, "fleet-lock", false, "serve FleetLock v1, the protocol of Zincati, under /fleetlock/ on --listen-client-urls")
 	f.Var((*list)(&cfg.FleetLock.Groups), "fleet-lock-groups", "machine groups that may take reboot slots; * means any (default default)")
 	f.StringVar(&cfg.FleetLock.TokenFile, "fleet-lock-token-file", "", "file with one token per line; each machine must send one of them")
 	f.StringVar(&cfg.FleetLock.User, "fleet-lock-user", "", "user whose permissions machines have if authentication is enabled (default: the user of the machine's certificate)")
 }
 
-func bindDanger(f *pflag.FlagSet, cfg *coordd.Config) {
+func bindDanger(f *pflag.FlagSet, cfg *settings) {
 	f.BoolVar(&cfg.ForceNewCluster, "force-new-cluster", false, "start a new cluster of only this member with its data; the other members must never run again")
+}
+
+func bindLog(f *pflag.FlagSet, cfg *settings) {
+	cfg.log = defaultLog()
+	f.StringVar(&cfg.log.level, "log-level", cfg.log.level, "debug, info, warn or error; SIGUSR1 switches to debug and back")
+	f.StringVar(&cfg.log.format, "log-format", cfg.log.format, "json, text (etcd's name console works too), or auto: text on a terminal, else json")
+	f.Var(&cfg.log.outputs, "log-outputs", "stderr, stdout or file names; coordd appends to files")
+}
+
+func bindRepair(f *pflag.FlagSet, cfg *settings) {
+	f.BoolVar(&cfg.rebuild, "rebuild-from-peers", false, "replace damaged or lost data of this member with data from the others, then serve; use it for one start only")
 }
 
 // list is a flag of comma-separated words. If the flag is repeated, the last value counts.

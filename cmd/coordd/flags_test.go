@@ -8,24 +8,24 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/coordd/coordd/cmd/environment"
 	"github.com/coordd/coordd/coordd"
-	"github.com/spf13/pflag"
 )
 
 // parse returns the configuration that flags and environment give.
 func parse(t *testing.T, env []string, args ...string) (coordd.Config, error) {
 	t.Helper()
-	cfg := coordd.Defaults()
+	cfg := settings{Config: coordd.Defaults()}
 	f := pflag.NewFlagSet("coordd", pflag.ContinueOnError)
 	bindFlags(f, &cfg)
-	new(logFlags).bind(f)
 	bindUnserved(f, unservedFlags())
 	if err := f.Parse(doubleDashes(args, f)); err != nil {
-		return cfg, err
+		return cfg.Config, err
 	}
 	_, err := environment.Set(f, "COORDD_", env)
-	return cfg, err
+	return cfg.Config, err
 }
 
 func TestFlagsAsEtcdTakesThem(t *testing.T) {

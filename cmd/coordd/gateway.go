@@ -11,7 +11,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -19,18 +18,24 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
+
+	"github.com/coordd/coordd/cmd/reach"
 )
 
-// gatewaySettings are the settings of 'etcd gateway start'.
-type gatewaySettings struct {
-	listenAddress string
-	endpoints     []string
-	retryDelay    time.Duration
+// gateway forwards each TCP connection to one of the endpoints. Its settings are those of 'etcd gateway start'.
+type gateway struct {
 	discovery
+	listenAddress string
+	addresses     []string // of --endpoints
+	retryDelay    time.Duration
+	log           *slog.Logger
+
+	endpoints []*endpoint
+	mu        sync.Mutex // guards retryAt of the endpoints
 }
 
 func newGatewayCommand(stderr io.Writer) *cobra.Command {
-	var s gatewaySettings
+	var g gateway
 	start := &cobra.Command{
 		Use:   "start [flags]",
 		Short: "Forward TCP connections to the members of a cluster",
@@ -44,80 +49,69 @@ others, and tries it again after --retry-delay.`,
   coordd gateway start --discovery-srv example.com --trusted-ca-file ca.pem`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			logs, err := (&logFlags{level: "info", format: "auto", outputs: list{"stderr"}}).open(stderr)
+			logs, err := defaultLog().open(stderr)
 			if err != nil {
 				return err
 			}
-			return s.run(cmd.Context(), srv.GetClient, logs.Logger)
+			g.log = logs.Logger
+			return g.run(cmd.Context(), srv.GetClient)
 		},
 	}
 	f := start.Flags()
 	f.SortFlags = false
-	f.StringVar(&s.listenAddress, "listen-addr", "127.0.0.1:23790", "address to listen on")
-	f.StringSliceVar(&s.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "client addresses of the members, separated by commas")
-	f.DurationVar(&s.retryDelay, "retry-delay", time.Minute, "time before an endpoint that could not be reached is tried again")
-	s.discovery.bind(f)
-	f.StringVar(&s.caFile, "trusted-ca-file", "", "file of the authorities that sign the certificates of members found by --discovery-srv")
+	f.StringVar(&g.listenAddress, "listen-addr", "127.0.0.1:23790", "address to listen on")
+	f.StringSliceVar(&g.addresses, "endpoints", []string{"127.0.0.1:2379"}, "client addresses of the members, separated by commas")
+	f.DurationVar(&g.retryDelay, "retry-delay", time.Minute, "time before an endpoint that could not be reached is tried again")
+	g.discovery.bind(f)
+	f.StringVar(&g.caFile, "trusted-ca-file", "", "file of the authorities that sign the certificates of members found by --discovery-srv")
 	cmd := &cobra.Command{Use: "gateway", Short: "Forward TCP connections to a cluster (gateway start)", Args: cobra.NoArgs}
 	cmd.AddCommand(start)
 	return cmd
 }
 
 // run forwards connections until ctx ends.
-func (s *gatewaySettings) run(ctx context.Context, ask lookup, log *slog.Logger) error {
-	endpoints, err := s.discover(ask, log)
-	if err != nil {
+func (g *gateway) run(ctx context.Context, ask lookup) error {
+	if err := g.findEndpoints(ask); err != nil {
 		return err
 	}
-	if len(endpoints) == 0 {
-		if endpoints, err = parseEndpoints(s.endpoints); err != nil {
-			return err
-		}
-	}
-	l, err := net.Listen("tcp", s.listenAddress)
+	l, err := net.Listen("tcp", g.listenAddress)
 	if err != nil {
-		return fmt.Errorf("--listen-addr %s: %w", s.listenAddress, err)
+		return fmt.Errorf("--listen-addr %s: %w", g.listenAddress, err)
 	}
 	defer l.Close()
-	names := make([]string, len(endpoints))
-	for i, e := range endpoints {
-		names[i] = e.address
+	var names []string
+	for _, e := range g.endpoints {
 		if isSelf(l.Addr().(*net.TCPAddr), e.address) {
 			return fmt.Errorf("the endpoint %s is the gateway's own address; give the address of a member", e.address)
 		}
+		names = append(names, e.address)
 	}
-	log.Info("ready to proxy client requests", "address", l.Addr().String(), "endpoints", names)
-	notify(log, daemon.SdNotifyReady)
-	p := &tcpProxy{endpoints: endpoints, retryDelay: s.retryDelay, log: log}
-	p.serve(ctx, l)
+	g.log.Info("ready to proxy client requests", "address", l.Addr().String(), "endpoints", names)
+	notify(g.log, daemon.SdNotifyReady)
+	g.serve(ctx, l)
 	return nil
 }
 
-// discover returns the members that DNS names.
-func (s *gatewaySettings) discover(ask lookup, log *slog.Logger) (found []*endpoint, err error) {
-	_, records, err := s.find(ask, log)
+// findEndpoints sets the members that DNS names, or else those of --endpoints: host:port or URLs.
+func (g *gateway) findEndpoints(ask lookup) error {
+	_, records, err := g.find(ask, g.log)
 	for _, r := range records {
-		found = append(found, &endpoint{address: net.JoinHostPort(r.Target, fmt.Sprint(r.Port)), priority: r.Priority, weight: r.Weight})
+		g.endpoints = append(g.endpoints, &endpoint{address: net.JoinHostPort(r.Target, fmt.Sprint(r.Port)), priority: r.Priority, weight: r.Weight})
 	}
-	return found, err
-}
-
-// parseEndpoints accepts host:port and URLs.
-func parseEndpoints(addresses []string) (all []*endpoint, err error) {
-	for _, address := range addresses {
-		hostPort := address
-		if u, err := url.Parse(address); err == nil && u.Host != "" {
-			hostPort = u.Host
-		}
+	if err != nil || len(records) > 0 {
+		return err
+	}
+	for _, address := range g.addresses {
+		hostPort := reach.Address(address)
 		if host, port, err := net.SplitHostPort(hostPort); err != nil || host == "" || port == "" {
-			return nil, fmt.Errorf("--endpoints: %q is not an address: give host:port, such as 10.0.0.1:2379", address)
+			return fmt.Errorf("--endpoints: %q is not an address: give host:port, such as 10.0.0.1:2379", address)
 		}
-		all = append(all, &endpoint{address: hostPort})
+		g.endpoints = append(g.endpoints, &endpoint{address: hostPort})
 	}
-	if len(all) == 0 {
-		return nil, errors.New("--endpoints is empty: give the client addresses of the members")
+	if len(g.endpoints) == 0 {
+		return errors.New("--endpoints is empty: give the client addresses of the members")
 	}
-	return all, nil
+	return nil
 }
 
 // isSelf reports whether connections to address arrive at the listener.
@@ -139,20 +133,11 @@ const (
 type endpoint struct {
 	address          string
 	priority, weight uint16    // of its SRV record
-	retryAt          time.Time // zero unless it failed; guarded by tcpProxy.mu
-}
-
-// tcpProxy forwards each connection to one of the endpoints.
-type tcpProxy struct {
-	endpoints  []*endpoint
-	retryDelay time.Duration
-	log        *slog.Logger
-
-	mu sync.Mutex // guards retryAt of the endpoints
+	retryAt          time.Time // zero unless it failed; guarded by gateway.mu
 }
 
 // serve forwards connections until ctx ends, and then closes them.
-func (p *tcpProxy) serve(ctx context.Context, l net.Listener) {
+func (g *gateway) serve(ctx context.Context, l net.Listener) {
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -160,11 +145,11 @@ func (p *tcpProxy) serve(ctx context.Context, l net.Listener) {
 		client, err := l.Accept()
 		switch {
 		case err == nil:
-			running.Go(func() { p.forward(ctx, client) })
+			running.Go(func() { g.forward(ctx, client) })
 		case errors.Is(err, net.ErrClosed):
 			return
 		default:
-			p.log.Warn("cannot accept a connection", "error", err)
+			g.log.Warn("cannot accept a connection", "error", err)
 			select {
 			case <-time.After(acceptRetryDelay):
 			case <-ctx.Done():
@@ -174,9 +159,9 @@ func (p *tcpProxy) serve(ctx context.Context, l net.Listener) {
 }
 
 // forward copies data in both directions until one side ends the connection.
-func (p *tcpProxy) forward(ctx context.Context, client net.Conn) {
+func (g *gateway) forward(ctx context.Context, client net.Conn) {
 	defer client.Close()
-	member := p.dial(ctx)
+	member := g.dial(ctx)
 	if member == nil {
 		return
 	}
@@ -196,17 +181,14 @@ func (p *tcpProxy) forward(ctx context.Context, client net.Conn) {
 }
 
 // dial returns a connection to the first endpoint that accepts one, or nil.
-func (p *tcpProxy) dial(ctx context.Context) net.Conn {
+func (g *gateway) dial(ctx context.Context) net.Conn {
 	dialer := net.Dialer{Timeout: endpointDialTimeout}
-	for _, e := range p.order(time.Now()) {
+	for _, e := range g.order(time.Now()) {
 		conn, err := dialer.DialContext(ctx, "tcp", e.address)
-		if ctx.Err() != nil {
-			if conn != nil {
-				conn.Close()
-			}
+		if err != nil && ctx.Err() != nil {
 			return nil
 		}
-		p.note(e, err)
+		g.note(e, err)
 		if err == nil {
 			return conn
 		}
@@ -216,11 +198,11 @@ func (p *tcpProxy) dial(ctx context.Context) net.Conn {
 
 // order sorts the endpoints as RFC 2782 does: by priority, and at random by weight within
 // one. Endpoints that failed recently come last.
-func (p *tcpProxy) order(now time.Time) []*endpoint {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (g *gateway) order(now time.Time) []*endpoint {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	rank := map[*endpoint]float64{}
-	for _, e := range p.endpoints {
+	for _, e := range g.endpoints {
 		rank[e] = rand.ExpFloat64() / (float64(e.weight) + 0.01)
 	}
 	class := func(e *endpoint) int {
@@ -235,15 +217,15 @@ func (p *tcpProxy) order(now time.Time) []*endpoint {
 }
 
 // note remembers whether the endpoint could be reached, and logs changes.
-func (p *tcpProxy) note(e *endpoint, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (g *gateway) note(e *endpoint, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	switch failed := !e.retryAt.IsZero(); {
 	case err != nil:
-		e.retryAt = time.Now().Add(p.retryDelay)
-		p.log.Warn("cannot reach the endpoint; using the others", "address", e.address, "retry_delay", p.retryDelay, "error", err)
+		e.retryAt = time.Now().Add(g.retryDelay)
+		g.log.Warn("cannot reach the endpoint; using the others", "address", e.address, "retry_delay", g.retryDelay, "error", err)
 	case failed:
 		e.retryAt = time.Time{}
-		p.log.Info("the endpoint can be reached again", "address", e.address)
+		g.log.Info("the endpoint can be reached again", "address", e.address)
 	}
 }

@@ -52,7 +52,7 @@ func startProxy(t *testing.T, endpoints []*endpoint) (address string, stop func(
 	l := listen(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	p := &tcpProxy{endpoints: endpoints, retryDelay: time.Hour, log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	p := &gateway{endpoints: endpoints, retryDelay: time.Hour, log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	go func() {
 		p.serve(ctx, l)
 		close(done)
@@ -117,7 +117,7 @@ func TestProxyOrder(t *testing.T) {
 	now := time.Unix(1000, 0)
 	backup, failed := &endpoint{address: "backup", priority: 2}, &endpoint{address: "failed", priority: 1, weight: 9, retryAt: now.Add(1)}
 	light, heavy := &endpoint{address: "light", priority: 1, weight: 1}, &endpoint{address: "heavy", priority: 1, weight: 9}
-	p := &tcpProxy{endpoints: []*endpoint{failed, backup, light, heavy}}
+	p := &gateway{endpoints: []*endpoint{failed, backup, light, heavy}}
 	first := map[*endpoint]int{}
 	for range 1000 {
 		sorted := p.order(now)
@@ -139,39 +139,47 @@ func TestGatewayEndpoints(t *testing.T) {
 		Endpoints: []string{"https://a.example:1", "http://b.example:2"},
 		SRVs:      []*net.SRV{{Target: "a.example", Port: 1, Priority: 1, Weight: 2}, {Target: "b.example", Port: 2}},
 	}
-	s := gatewaySettings{discovery: discovery{domain: "example", serviceName: "blue", insecure: true}}
-	found, err := s.discover(func(service, domain, name string) (*srv.SRVClients, error) {
-		if service != "etcd-client" || domain != "example" || name != "blue" {
-			t.Errorf("the gateway looked up %s, %s, %s; want etcd-client, example, blue", service, domain, name)
+	find := func(insecure bool) (found []endpoint) {
+		g := &gateway{
+			discovery: discovery{domain: "example", serviceName: "blue", insecure: insecure},
+			addresses: []string{"https://a:1", "[::1]:2"}, log: slog.New(slog.DiscardHandler),
 		}
-		return records, nil
-	}, slog.New(slog.DiscardHandler))
-	if err != nil || len(found) != 2 || *found[0] != (endpoint{address: "a.example:1", priority: 1, weight: 2}) || found[1].address != "b.example:2" {
-		t.Errorf("the gateway discovered %v, %v", found, err)
+		err := g.findEndpoints(func(service, domain, name string) (*srv.SRVClients, error) {
+			if service != "etcd-client" || domain != "example" || name != "blue" {
+				t.Errorf("the gateway looked up %s, %s, %s; want etcd-client, example, blue", service, domain, name)
+			}
+			return records, nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		for _, e := range g.endpoints {
+			found = append(found, *e)
+		}
+		return found
+	}
+	if found := find(true); !slices.Equal(found, []endpoint{{address: "a.example:1", priority: 1, weight: 2}, {address: "b.example:2"}}) {
+		t.Errorf("the gateway discovered %v", found)
 	}
 	records.Endpoints, records.SRVs = records.Endpoints[1:], records.SRVs[1:]
-	s.insecure = false
-	if found, err := s.discover(func(string, string, string) (*srv.SRVClients, error) { return records, nil }, slog.New(slog.DiscardHandler)); err != nil || len(found) != 0 {
-		t.Errorf("the gateway accepts a member without TLS: %v, %v", found, err)
-	}
-	if given, err := parseEndpoints([]string{"https://a:1", "[::1]:2"}); err != nil || given[0].address != "a:1" || given[1].address != "[::1]:2" {
-		t.Errorf("parseEndpoints = %v, %v", given, err)
+	if found := find(false); !slices.Equal(found, []endpoint{{address: "a:1"}, {address: "[::1]:2"}}) {
+		t.Errorf("the gateway uses %v, want --endpoints instead of a member without TLS", found)
 	}
 }
 
 func TestGatewayRefusesWrongSettings(t *testing.T) {
 	busy := listen(t).Addr().String()
-	for want, s := range map[string]gatewaySettings{
-		"give host:port":        {endpoints: []string{"10.0.0.1"}},
+	for want, s := range map[string]*gateway{
+		"give host:port":        {addresses: []string{"10.0.0.1"}},
 		"--endpoints is":        {},
-		"--listen-addr " + busy: {endpoints: []string{"127.0.0.1:1"}, listenAddress: busy},
-		"own address":           {endpoints: []string{freeAddress(t)}},
+		"--listen-addr " + busy: {addresses: []string{"127.0.0.1:1"}, listenAddress: busy},
+		"own address":           {addresses: []string{freeAddress(t)}},
 		"--discovery-srv x":     {discovery: discovery{domain: "x"}},
 	} {
-		if s.listenAddress == "" && len(s.endpoints) > 0 {
-			s.listenAddress = s.endpoints[0]
+		if s.listenAddress == "" && len(s.addresses) > 0 {
+			s.listenAddress = s.addresses[0]
 		}
-		err := s.run(t.Context(), func(string, string, string) (*srv.SRVClients, error) { return nil, errors.New("no such host") }, slog.New(slog.DiscardHandler))
+		err := s.run(t.Context(), func(string, string, string) (*srv.SRVClients, error) { return nil, errors.New("no such host") })
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", s, err, want)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -28,17 +29,16 @@ import (
 
 // proxySettings are the settings of 'etcd grpc-proxy start'. The proxy is an observer without a disk.
 type proxySettings struct {
-	coordd.Config
+	settings
 	listenAddress string
 	endpoints     []string
 	discovery
 	certDir string
-	log     logFlags
 	debug   bool
 }
 
 func newProxyCommand(stderr io.Writer) *cobra.Command {
-	s := &proxySettings{Config: coordd.Defaults(), log: logFlags{level: "info", format: "auto", outputs: list{"stderr"}}}
+	s := &proxySettings{settings: settings{Config: coordd.Defaults()}}
 	start := &cobra.Command{
 		Use:   "start [flags]",
 		Short: "Serve clients from a copy of the store, so that they do not load the members",
@@ -61,30 +61,7 @@ So it must reach those URLs too, and --cert must be valid there.
   # a program that sees only the keys below team-a/, without that prefix
   coordd grpc-proxy start --namespace team-a/`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if s.debug {
-				s.log.level = "debug"
-			}
-			logs, err := s.log.open(stderr)
-			if err != nil {
-				return err
-			}
-			if names := withoutEffect(cmd.Flags()); len(names) > 0 {
-				logs.Warn("these settings have no effect; coordd accepts them for compatibility with etcd", "settings", names)
-			}
-			cfg, err := s.observer(cmd.Context(), srv.GetClient, logs.Logger)
-			if err != nil {
-				return err
-			}
-			err = serve(cmd.Context(), cfg, cmd.Flags(), logs)
-			if errors.Is(err, coordd.ErrNoSource) {
-				err = fmt.Errorf("no member answers the proxy at %s; if the members are etcd, run 'etcd grpc-proxy start': %w", strings.Join(cfg.Observe, ", "), err)
-			}
-			if err != nil {
-				err = proxyError{err}
-			}
-			return err
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context(), cmd.Flags(), stderr) },
 	}
 	start.Flags().SortFlags = false
 	s.bind(start.Flags())
@@ -92,6 +69,29 @@ So it must reach those URLs too, and --cert must be valid there.
 	cmd := &cobra.Command{Use: "grpc-proxy", Short: "Serve clients from a copy of the store (grpc-proxy start)", Args: cobra.NoArgs}
 	cmd.AddCommand(start)
 	return cmd
+}
+
+// run serves clients until ctx ends.
+func (s *proxySettings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Writer) error {
+	if s.debug {
+		s.log.level = "debug"
+	}
+	logs, err := s.log.open(stderr)
+	if err != nil {
+		return err
+	}
+	warnWithoutEffect(logs, flags)
+	cfg, err := s.observer(ctx, logs.Logger)
+	if err != nil {
+		return err
+	}
+	if err = serve(ctx, cfg, flags, logs); errors.Is(err, coordd.ErrNoSource) {
+		err = fmt.Errorf("no member answers the proxy at %s; if the members are etcd, run 'etcd grpc-proxy start': %w", strings.Join(cfg.Observe, ", "), err)
+	}
+	if err != nil {
+		return proxyError{err}
+	}
+	return nil
 }
 
 func (s *proxySettings) bind(f *pflag.FlagSet) {
@@ -114,7 +114,7 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 	f.BoolVar(&s.debug, "debug", false, "log more")
 	f.IntVar(&s.MaxRequestBytes, "max-send-bytes", s.MaxRequestBytes, "maximum size of a request; the members have their own limit")
 	asForMembers := newFlagSet()
-	bindFlags(asForMembers, &s.Config)
+	bindFlags(asForMembers, &s.settings)
 	for _, name := range []string{
 		"client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
 		"grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout",
@@ -136,9 +136,9 @@ func unservedProxyFlags() []unserved {
 }
 
 // observer returns the settings of the observer that serves the clients.
-func (s *proxySettings) observer(ctx context.Context, ask lookup, log *slog.Logger) (cfg coordd.Config, err error) {
+func (s *proxySettings) observer(ctx context.Context, log *slog.Logger) (cfg coordd.Config, err error) {
 	s.caFile = s.PeerTLS.TrustedCAFile
-	endpoints, _, err := s.find(ask, log)
+	endpoints, _, err := s.find(srv.GetClient, log)
 	if err != nil {
 		return cfg, err
 	}
@@ -204,8 +204,11 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 		return nil, fmt.Errorf("--endpoints: %w", err)
 	}
 	defer client.Close()
-	urls, err = listPeerURLs(ctx, client)
-	if refused := rpctypes.Error(err); errors.Is(refused, rpctypes.ErrUserEmpty) || errors.Is(refused, rpctypes.ErrPermissionDenied) {
+	list, err := client.MemberList(ctx, clientv3.WithSerializable())
+	for _, m := range (*pb.MemberListResponse)(list).GetMembers() {
+		urls = append(urls, m.PeerURLs...)
+	}
+	if errors.Is(err, rpctypes.ErrUserEmpty) || errors.Is(err, rpctypes.ErrPermissionDenied) {
 		urls, err = openPeerURLs(ctx, endpoints, secure)
 	}
 	if err != nil {
@@ -224,18 +227,6 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 		}
 	}
 	return nil, fmt.Errorf("the proxy copies the store from the members' peer URLs, so --cert, --key and --cacert must be valid there: %s: %w", urls[len(urls)-1], refusal)
-}
-
-// listPeerURLs returns the peer URLs of all members.
-func listPeerURLs(ctx context.Context, client *clientv3.Client) (urls []string, err error) {
-	response, err := client.MemberList(ctx, clientv3.WithSerializable())
-	if err != nil {
-		return nil, err
-	}
-	for _, m := range response.Members {
-		urls = append(urls, m.PeerURLs...)
-	}
-	return urls, nil
 }
 
 // openPeerURLs asks each endpoint for its own peer URLs, which needs no user. There the observer learns those of all
@@ -263,13 +254,8 @@ func (s *proxySettings) clientTLS() (*tls.Config, error) {
 	if t.ClientCertFile == "" && t.ClientKeyFile == "" && t.TrustedCAFile == "" && !t.TrustAnyServer {
 		return nil, nil
 	}
-	for _, file := range []string{t.ClientCertFile, t.ClientKeyFile, t.TrustedCAFile} {
-		if file == "" {
-			continue
-		}
-		if err := tlsconfig.CheckFile(file); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(tlsconfig.CheckFile(t.ClientCertFile), tlsconfig.CheckFile(t.ClientKeyFile), tlsconfig.CheckFile(t.TrustedCAFile)); err != nil {
+		return nil, err
 	}
 	config, err := transport.TLSInfo{CertFile: t.ClientCertFile, KeyFile: t.ClientKeyFile, TrustedCAFile: t.TrustedCAFile}.ClientConfig()
 	if err == nil {

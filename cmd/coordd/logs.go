@@ -9,7 +9,6 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
 	"github.com/coordd/coordd/cmd/logging"
@@ -21,15 +20,7 @@ type logFlags struct {
 	outputs       list
 }
 
-func (l *logFlags) bind(f *pflag.FlagSet) section {
-	flags := newFlagSet()
-	flags.StringVar(&l.level, "log-level", "info", "debug, info, warn or error; SIGUSR1 switches to debug and back")
-	flags.StringVar(&l.format, "log-format", "auto", "json, text (etcd's name console works too), or auto: text on a terminal, else json")
-	l.outputs = list{"default"}
-	flags.Var(&l.outputs, "log-outputs", "stderr, stdout or file names; coordd appends to files")
-	f.AddFlagSet(flags)
-	return section{"Log", flags}
-}
+func defaultLog() logFlags { return logFlags{level: "info", format: "auto", outputs: list{"default"}} }
 
 // logs is the program's logger. Its level can change while the program runs.
 type logs struct {
@@ -40,7 +31,7 @@ type logs struct {
 }
 
 // open returns the logger, which writes to stderr by default.
-func (l *logFlags) open(stderr io.Writer) (opened *logs, err error) {
+func (l logFlags) open(stderr io.Writer) (opened *logs, err error) {
 	opened = &logs{level: new(slog.LevelVar)}
 	if opened.configured, err = parseLevel(l.level); err != nil {
 		return nil, err

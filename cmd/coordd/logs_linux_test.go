@@ -17,8 +17,7 @@ import (
 func TestEachOutputGetsItsFormat(t *testing.T) {
 	screen, terminal := terminaltest.Open(t)
 	file := filepath.Join(t.TempDir(), "log")
-	flags := new(logFlags)
-	flags.bind(newFlagSet())
+	flags := defaultLog()
 	flags.outputs = list{"stderr", file}
 	l, err := flags.open(terminal)
 	if err != nil {

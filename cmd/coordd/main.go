@@ -9,10 +9,14 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/grpc/grpclog"
 
 	"github.com/coordd/coordd/cmd/build"
 	"github.com/coordd/coordd/cmd/environment"
@@ -21,10 +25,6 @@ import (
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/webapi"
-	"github.com/coreos/go-systemd/v22/daemon"
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-	"google.golang.org/grpc/grpclog"
 )
 
 func main() {
@@ -54,15 +54,11 @@ func explain(err error, flags *pflag.FlagSet) string {
 }
 
 func newCommand(stderr io.Writer) *cobra.Command {
-	cfg := coordd.Defaults()
+	cfg := &settings{Config: coordd.Defaults()}
 	cfg.FleetLock.Open = openFleetLock
 	cfg.OpenRebootLock = openRebootLock
 	cfg.RebootSlots = rebootSlots()
 	cfg.OpenReboots = func(r coordd.Reboots) http.Handler { return webapi.New(webapi.Config(r)) }
-	var log logFlags
-	var configFile string
-	var rebuild bool
-	var unknown []string // environment variables that match no flag
 	cmd := &cobra.Command{
 		Use:   "coordd [flags]",
 		Short: "A member of a replicated key-value store that speaks the etcd v3 API",
@@ -93,48 +89,38 @@ occurs more than once, the last one counts.`,
 		Args:          noWords,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
-			unknown, err = readSettings(cmd.Flags(), &configFile)
-			if len(cfg.Observe) > 0 && !cmd.Flags().Changed("listen-peer-urls") {
-				cfg.ListenPeerURLs = nil // others copy the store from an observer only if its operator wants that
-			}
-			if len(cfg.Join) > 0 {
-				findOut(cmd.Flags(), &cfg)
-			}
-			return err
-		},
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			logs, err := log.open(stderr)
-			if err != nil {
-				return err
-			}
-			defer logs.close()
-			warnUnused(logs, cmd.Flags(), unknown)
-			if rebuild {
-				notify(logs.Logger, "STATUS=rebuilding from the other members")
-				if err := coordd.Rebuild(cmd.Context(), cfg, logs.Logger); err != nil {
-					return err
-				}
-			}
-			return serve(cmd.Context(), cfg, cmd.Flags(), logs)
-		},
+		RunE:          func(cmd *cobra.Command, _ []string) error { return cfg.run(cmd.Context(), cmd.Flags(), stderr) },
 	}
 	cmd.SetVersionTemplate(fmt.Sprintf("coordd Version: %s\netcd Version: %s\nAPI version: 3.7\n", build.Version(), rpc.Version))
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())
 	})
-	sections := append(bindFlags(cmd.Flags(), &cfg), log.bind(cmd.Flags()))
-	general := newFlagSet()
-	general.StringVar(&configFile, "config-file", "", "configuration file in etcd's format; flags and the environment take precedence")
-	cmd.Flags().AddFlagSet(general)
-	repair := newFlagSet()
-	repair.BoolVar(&rebuild, "rebuild-from-peers", false, "replace damaged or lost data of this member with data from the others, then serve; use it for one start only")
-	cmd.Flags().AddFlagSet(repair)
+	setUsage(cmd, bindFlags(cmd.Flags(), cfg))
 	bindUnserved(cmd.Flags(), unservedFlags())
 	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr))
-	setUsage(cmd, slices.Concat([]section{{"Settings", general}}, sections, []section{{"Repair", repair}}))
 	environment.Spellings(cmd)
 	return cmd
+}
+
+// run completes the settings, and runs the member until ctx ends.
+func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Writer) error {
+	unknown, err := cfg.read(flags)
+	if err != nil {
+		return err
+	}
+	logs, err := cfg.log.open(stderr)
+	if err != nil {
+		return err
+	}
+	defer logs.close()
+	warnUnused(logs, flags, unknown)
+	if cfg.rebuild {
+		notify(logs.Logger, "STATUS=rebuilding from the other members")
+		if err := coordd.Rebuild(ctx, cfg.Config, logs.Logger); err != nil {
+			return err
+		}
+	}
+	return serve(ctx, cfg.Config, flags, logs)
 }
 
 // findOut removes the defaults of what a machine with --join finds out by itself.
@@ -194,13 +180,11 @@ func warnUnused(logs *logs, flags *pflag.FlagSet, unknown []string) {
 	for _, warning := range setting.Unread("/etc/coordd", "coordd.env", isRead, os.Environ()) {
 		logs.Warn(warning)
 	}
-	if names := withoutEffect(flags); len(names) > 0 {
-		logs.Warn("these settings have no effect; coordd accepts them for compatibility with etcd", "settings", names)
-	}
+	warnWithoutEffect(logs, flags)
 }
 
-// readSettings sets flags from the environment and the configuration file. It returns variables that match no flag.
-func readSettings(flags *pflag.FlagSet, configFile *string) (unknown []string, err error) {
+// read sets flags from the environment and the configuration file. It returns variables that match no flag.
+func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 	for _, prefix := range []string{"COORDD_", "ETCD_"} { // the first takes precedence; 'member add' prints etcd's names
 		more, err := environment.Set(flags, prefix, os.Environ())
 		if err != nil {
@@ -208,13 +192,19 @@ func readSettings(flags *pflag.FlagSet, configFile *string) (unknown []string, e
 		}
 		unknown = append(unknown, more...)
 	}
-	if *configFile != "" {
-		if err := readConfigFile(*configFile, flags); err != nil {
+	if cfg.configFile != "" {
+		if err := readConfigFile(cfg.configFile, flags); err != nil {
 			return nil, err
 		}
 	}
 	if flags.Changed("listen-client-urls") && !flags.Changed("advertise-client-urls") && !flags.Changed("join") {
 		return nil, errors.New("--listen-client-urls also requires --advertise-client-urls: the URLs at which clients reach this member")
+	}
+	if len(cfg.Observe) > 0 && !flags.Changed("listen-peer-urls") {
+		cfg.ListenPeerURLs = nil // others copy the store from an observer only if its operator wants that
+	}
+	if len(cfg.Join) > 0 {
+		findOut(flags, &cfg.Config)
 	}
 	return unknown, nil
 }

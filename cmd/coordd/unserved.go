@@ -68,7 +68,7 @@ func bindUnserved(f *pflag.FlagSet, flags []unserved) {
 	f.VisitAll(func(flag *pflag.Flag) { flag.Value = &spelled{flag.Value, flag} })
 	f.SetNormalizeFunc(currentName)
 	for _, u := range flags {
-		flag := f.VarPF(&unservedValue{u}, u.name, "", "")
+		flag := f.VarPF(u, u.name, "", "")
 		flag.Hidden = true
 		if u.isBool {
 			flag.NoOptDefVal = "true"
@@ -88,11 +88,9 @@ func currentName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(name)
 }
 
-type unservedValue struct{ unserved }
-
-func (*unservedValue) String() string { return "" }
-func (*unservedValue) Type() string   { return "etcd" }
-func (v *unservedValue) Set(s string) error {
+func (unserved) String() string { return "" }
+func (unserved) Type() string   { return "etcd" }
+func (v unserved) Set(s string) error {
 	word := yamlWord(s)
 	asksForNothing := word == "" || !v.isBool && word == "false"
 	if asksForNothing || len(v.harmless) == 0 || slices.Contains(v.harmless, word) {
@@ -101,12 +99,15 @@ func (v *unservedValue) Set(s string) error {
 	return fmt.Errorf("not supported: %s", v.why)
 }
 
-// withoutEffect lists the flags that were set but have no effect.
-func withoutEffect(flags *pflag.FlagSet) (names []string) {
+// warnWithoutEffect names the flags that were set but have no effect.
+func warnWithoutEffect(logs *logs, flags *pflag.FlagSet) {
+	var names []string
 	flags.Visit(func(f *pflag.Flag) {
-		if _, ok := f.Value.(*unservedValue); ok {
+		if _, ok := f.Value.(unserved); ok {
 			names = append(names, f.Name)
 		}
 	})
-	return names
+	if len(names) > 0 {
+		logs.Warn("these settings have no effect; coordd accepts them for compatibility with etcd", "settings", names)
+	}
 }

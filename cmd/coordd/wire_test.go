@@ -10,9 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/e2e/wiretest"
-	"github.com/spf13/pflag"
 )
 
 // ofEtcd returns the names of the real etcd's flags.
@@ -60,11 +61,7 @@ func TestFlagsAreEtcds(t *testing.T) {
 // servedFlags lists the flags by section, as --help does.
 func servedFlags(etcds map[string]bool) []string {
 	rows := []string{"| section | flags |", "|---|---|"}
-	cfg, log, general := coordd.Defaults(), new(logFlags), newFlagSet()
-	general.String("config-file", "", "")
-	repair := newFlagSet()
-	repair.Bool("rebuild-from-peers", false, "")
-	for _, s := range append(bindFlags(newFlagSet(), &cfg), log.bind(newFlagSet()), section{"Settings", general}, section{"Repair", repair}) {
+	for _, s := range bindFlags(newFlagSet(), &settings{Config: coordd.Defaults()}) {
 		var names []string
 		s.flags.VisitAll(func(f *pflag.Flag) {
 			name := "`--" + f.Name + "`"

@@ -30,10 +30,9 @@ func Set(flags *pflag.FlagSet, prefix string, environ []string) (unknown []strin
 		if f.Name == "help" || f.Name == "version" || f.Changed || value == "" {
 			continue // container images set COORDD_VERSION
 		}
-		if err := flags.Set(f.Name, value); err != nil {
+		if err := SetBy(flags, f.Name, value, name); err != nil {
 			return nil, fmt.Errorf("environment variable %s: %w", name, err)
 		}
-		SetBy(flags, f.Name, name)
 	}
 	return unknown, nil
 }

@@ -1,6 +1,7 @@
 package environment
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -9,9 +10,9 @@ import (
 // origin is the annotation of a flag that was set elsewhere than on the command line.
 const origin = "origin"
 
-// SetBy records which variable or file has set a flag.
-func SetBy(flags *pflag.FlagSet, name, by string) {
-	_ = flags.SetAnnotation(name, origin, []string{by}) // fails only for a flag that does not exist
+// SetBy sets a flag, and records which variable or file has set it.
+func SetBy(flags *pflag.FlagSet, name, value, by string) error {
+	return cmp.Or(flags.Set(name, value), flags.SetAnnotation(name, origin, []string{by}))
 }
 
 // Origins says which variables and files have set the flags that a text names. It returns "" if all are from the command

@@ -16,7 +16,7 @@ const mostBodyBytes = 64 << 20
 
 // Get requests a path of an endpoint over HTTP and returns the body. secure is as for Probe.
 func Get(ctx context.Context, endpoint, path string, secure *tls.Config) ([]byte, error) {
-	to := url.URL{Scheme: "http", Host: addressOf(endpoint), Path: path}
+	to := url.URL{Scheme: "http", Host: Address(endpoint), Path: path}
 	if isEncrypted(endpoint, secure) {
 		to.Scheme = "https"
 	}

@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// Proxy returns the proxy that the environment names for an endpoint, or nil. A gRPC client uses it for every address,
+// proxyFor returns the proxy that the environment names for an endpoint, or nil. A gRPC client uses it for every address,
 // except on loopback.
-func Proxy(endpoint string) *url.URL {
+func proxyFor(endpoint string) *url.URL {
 	if strings.HasPrefix(endpoint, "unix") {
 		return nil
 	}
-	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: addressOf(endpoint)}})
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: Address(endpoint)}})
 	if err != nil {
 		return nil // the client ignores it, too
 	}

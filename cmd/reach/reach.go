@@ -41,12 +41,12 @@ func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
 			config = new(tls.Config)
 		}
 		if config.ServerName == "" {
-			config.ServerName, _, _ = net.SplitHostPort(addressOf(endpoint)) // the address has a port: dial succeeded
+			config.ServerName, _, _ = net.SplitHostPort(Address(endpoint)) // the address has a port: dial succeeded
 		}
 		config.NextProtos = []string{"h2"}
 		conn = tls.Client(conn, config)
 	}
-	return adviseTLS(greet(conn, addressOf(endpoint)))
+	return adviseTLS(greet(conn, Address(endpoint)))
 }
 
 // Survey probes endpoints. It returns those that answer, and what is wrong with the others.
@@ -68,7 +68,7 @@ func checkForm(endpoint string) error {
 	if isURL && !slices.Contains([]string{"http", "https", "unix", "unixs"}, scheme) {
 		return fmt.Errorf("the scheme %q is unknown: write http:// or https://", scheme)
 	}
-	_, _, err := net.SplitHostPort(addressOf(endpoint))
+	_, _, err := net.SplitHostPort(Address(endpoint))
 	if missing, ok := errors.AsType[*net.AddrError](err); ok && missing.Err == "missing port in address" && !strings.HasPrefix(endpoint, "unix") {
 		return fmt.Errorf("the port is missing: write %s:2379", strings.TrimSuffix(endpoint, "/"))
 	}
@@ -89,14 +89,14 @@ func dial(ctx context.Context, endpoint string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(path, "//"))
 		}
 	}
-	if proxy := Proxy(endpoint); proxy != nil {
-		return dialThrough(ctx, proxy, addressOf(endpoint))
+	if proxy := proxyFor(endpoint); proxy != nil {
+		return dialThrough(ctx, proxy, Address(endpoint))
 	}
-	return new(net.Dialer).DialContext(ctx, "tcp", addressOf(endpoint))
+	return new(net.Dialer).DialContext(ctx, "tcp", Address(endpoint))
 }
 
-// addressOf returns the host and port of an endpoint, which may be a URL.
-func addressOf(endpoint string) string {
+// Address returns the host and port of an endpoint, which may be a URL.
+func Address(endpoint string) string {
 	if u, err := url.Parse(endpoint); err == nil && u.Host != "" {
 		return u.Host
 	}
