@@ -34,7 +34,7 @@ func (p *Playground) do(ctx context.Context, a action) error {
 	case "add":
 		name, err := p.addVoter(ctx)
 		if err == nil {
-			p.record.tell(act, "You added "+name+". "+p.look(time.Now()).size())
+			p.record.tell(act, "You added "+name+". "+p.look().size())
 		}
 		return err
 	case "spare":
@@ -67,18 +67,17 @@ func (p *Playground) do(ctx context.Context, a action) error {
 
 // doTo executes an action on one member.
 func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
-	now, was := p.look(time.Now()), p.processOf(n)
+	now := p.look()
+	member, _ := now.find(n.Name)
+	was := member.Process
+	if a.Do == "kill" && !was.exists() || a.Do == "freeze" && was != running {
+		return fmt.Errorf("%s does not run", n.Name)
+	}
 	switch a.Do {
 	case "kill":
-		if !was.exists() {
-			return fmt.Errorf("%s does not run", n.Name)
-		}
 		p.record.tell(act, now.lost(n.Name, "You killed "+n.Name+"."))
 		p.kill(n)
 	case "freeze":
-		if was != running {
-			return fmt.Errorf("%s does not run", n.Name)
-		}
 		n.Signal(syscall.SIGSTOP)
 		p.setProcess(n, frozen)
 		p.record.tell(act, now.lost(n.Name, "You froze "+n.Name+": its process exists and does nothing."+
@@ -101,7 +100,7 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 		if err := p.remove(ctx, n); err != nil {
 			return err
 		}
-		p.record.tell(act, "You removed "+n.Name+". "+p.look(time.Now()).size())
+		p.record.tell(act, "You removed "+n.Name+". "+p.look().size())
 	case "disk":
 		return p.slowDisk(n, a.Delay, now)
 	case "link":

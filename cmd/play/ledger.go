@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -41,7 +40,9 @@ type ledger struct {
 	workers []*worker
 	guard   *fence.Guard
 	view    LedgerView
-	pause   bool // pause the next worker that reads the total
+	pause   bool    // pause the next worker that reads the total
+	sleeper *worker // the paused one, if any
+	wakeAt  int     // it continues after so many bookings
 }
 
 // worker is a worker process.
@@ -105,7 +106,7 @@ func (l *ledger) close() {
 		w.cmd.Process.Kill() // fails only if the process has ended
 		w.cmd.Wait()
 	}
-	l.workers, l.pause = nil, false
+	l.workers, l.pause, l.sleeper = nil, false, nil
 }
 
 // pauseNext pauses the next worker that gets the lock, until it has lost the lock and other workers have booked.
@@ -124,90 +125,59 @@ func (l *ledger) pauseNext() error {
 
 // ServeHTTP lets the workers read and write the total.
 func (l *ledger) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	token, err := fence.Parse(r.Header.Get(fencehttp.Header))
-	if err != nil {
-		http.Error(w, err.Error(), fencehttp.Status(err))
-		return
-	}
-	if r.Method == http.MethodPost {
-		body, _ := io.ReadAll(io.LimitReader(r.Body, 64)) // a broken body does not parse as a number
-		total, errNumber := strconv.Atoi(string(body))
-		if errNumber != nil {
-			http.Error(w, "the total is a number", http.StatusBadRequest)
-			return
-		}
-		err = l.write(r.FormValue("process"), token, total)
-	} else {
-		var total int
-		if total, err = l.read(r.FormValue("process"), token); err == nil {
-			fmt.Fprint(w, total)
-		}
-	}
-	if err != nil {
+	if err := l.serve(w, r); err != nil {
 		http.Error(w, err.Error(), fencehttp.Status(err))
 	}
 }
 
-// read returns the total to the worker that holds the lock.
-func (l *ledger) read(pid string, token fence.Token) (total int, err error) {
+func (l *ledger) serve(answer io.Writer, r *http.Request) error {
+	token, err := fence.Parse(r.Header.Get(fencehttp.Header))
+	if err != nil {
+		return err
+	}
+	query := r.URL.Query()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	w, err := l.workerLocked(pid)
-	if err != nil {
-		return 0, err
+	i := slices.IndexFunc(l.workers, func(w *worker) bool { return strconv.Itoa(w.PID) == query.Get("process") })
+	if i < 0 { // a request can arrive after its worker was killed
+		return fmt.Errorf("process %q is no worker", query.Get("process"))
 	}
+	total, err := strconv.Atoi(query.Get("total"))
+	if err != nil && r.Method == http.MethodPost {
+		return fmt.Errorf("the total is a number: %w", err)
+	}
+	var refusal error
 	if l.view.Tokens {
-		if err := l.guard.Advance(token); err != nil {
-			return 0, err
-		}
+		refusal = l.guard.Advance(token)
 	}
+	if r.Method == http.MethodPost {
+		l.write(l.workers[i], token, total, refusal != nil)
+	} else if refusal == nil {
+		fmt.Fprint(answer, l.read(l.workers[i], token))
+	}
+	return refusal
+}
+
+// read returns the total to the worker that holds the lock. The caller holds mu.
+func (l *ledger) read(w *worker, token fence.Token) int {
 	w.State = works
 	if l.pause {
 		l.pause = false
 		w.State = paused
 		w.cmd.Process.Signal(syscall.SIGSTOP) // fails only if the process has ended
 		l.view.Verdict = l.record.verdict(act, fmt.Sprintf("%s has the lock with token %d, has read the total %d, and is paused now. A long garbage collection or a frozen virtual machine does the same.", w.Name, token.Fields().Revision, l.view.Total))
-		bookings := l.view.Booked + othersBook
-		l.spawn(func() { l.wake(w, bookings) })
+		l.sleeper, l.wakeAt = w, l.view.Booked+othersBook
 	}
-	return l.view.Total, nil
+	return l.view.Total
 }
 
-// wake continues a paused worker after the given number of bookings.
-func (l *ledger) wake(w *worker, bookings int) {
-	for ; ; sleep(l.ctx, workTime/10) {
-		l.mu.Lock()
-		ended, booked := !slices.Contains(l.workers, w), l.view.Booked
-		l.mu.Unlock()
-		if ended {
-			return
-		}
-		if booked >= bookings {
-			break
-		}
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.view.Verdict = l.record.verdict(info, fmt.Sprintf("%s did not renew its lease, so the lock went to other workers, and they have booked. %s wakes up now, knows nothing of that, and writes.", w.Name, w.Name))
-	w.cmd.Process.Signal(syscall.SIGCONT)
-}
-
-// write sets the total, unless the ledger has already seen a newer token.
-func (l *ledger) write(pid string, token fence.Token, total int) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	w, err := l.workerLocked(pid)
-	if err != nil {
-		return err
-	}
+// write sets the total, unless the ledger has refused the token. The caller holds mu.
+func (l *ledger) write(w *worker, token fence.Token, total int, refused bool) {
 	wasPaused := w.State == paused
 	w.State = waits
 	entry := EntryView{Worker: w.Name, Token: token.Fields().Revision, Total: total, Verdict: "booked"}
-	if l.view.Tokens {
-		err = l.guard.Advance(token)
-	}
 	switch {
-	case err != nil:
+	case refused:
 		entry.Verdict = "refused"
 		l.view.Verdict = l.record.verdict(good, fmt.Sprintf("The ledger refuses what %s writes: token %d is older than one that it has seen. Nothing is lost.", w.Name, entry.Token))
 	case total <= l.view.Total:
@@ -218,22 +188,15 @@ func (l *ledger) write(pid string, token fence.Token, total int) error {
 	}
 	l.view.Entries = append(slices.Clone(l.view.Entries), entry)
 	l.view.Entries = l.view.Entries[max(0, len(l.view.Entries)-mostEntries):]
-	if err == nil {
+	if !refused {
 		l.view.Total = total
 		l.view.Booked++
 	}
-	return err
-}
-
-// workerLocked returns the worker with this process ID. There may be none: a request can arrive after its worker was
-// killed.
-func (l *ledger) workerLocked(pid string) (*worker, error) {
-	for _, w := range l.workers {
-		if strconv.Itoa(w.PID) == pid {
-			return w, nil
-		}
+	if w := l.sleeper; w != nil && l.view.Booked >= l.wakeAt {
+		l.sleeper = nil
+		l.view.Verdict = l.record.verdict(info, fmt.Sprintf("%s did not renew its lease, so the lock went to other workers, and they have booked. %[1]s wakes up now, knows nothing of that, and writes.", w.Name))
+		w.cmd.Process.Signal(syscall.SIGCONT)
 	}
-	return nil, fmt.Errorf("process %q is no worker", pid)
 }
 
 // look returns the current view, or nil while no worker runs.
@@ -282,7 +245,8 @@ func Work(ctx context.Context, name, ledger string, endpoints []string) error {
 // book increases the total by one. ctx carries the fencing token.
 func book(ctx context.Context, ledger string) error {
 	done := time.Now().Add(workTime)
-	text, err := ask(ctx, http.MethodGet, ledger, "")
+	url := ledger + "?process=" + strconv.Itoa(os.Getpid())
+	text, err := ask(ctx, http.MethodGet, url)
 	if err != nil {
 		return err
 	}
@@ -291,23 +255,20 @@ func book(ctx context.Context, ledger string) error {
 		return nil // the ledger refused the token: the lock is lost
 	}
 	time.Sleep(time.Until(done))
-	_, err = ask(ctx, http.MethodPost, ledger, strconv.Itoa(total+1))
+	_, err = ask(ctx, http.MethodPost, url+"&total="+strconv.Itoa(total+1))
 	return err
 }
 
-func ask(ctx context.Context, method, ledger, body string) (answer string, err error) {
-	request, err := http.NewRequestWithContext(ctx, method, ledger+"?process="+strconv.Itoa(os.Getpid()), strings.NewReader(body))
+func ask(ctx context.Context, method, url string) (answer string, err error) {
+	request, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
-		return "", fmt.Errorf("ledger: %w", err)
+		return "", err
 	}
-	response, err := (&http.Client{Transport: &fencehttp.Transport{}}).Do(request)
+	response, err := (&http.Client{Transport: &fencehttp.Transport{}}).Do(request) // its errors name the URL
 	if err != nil {
-		return "", fmt.Errorf("ledger: %w", err)
+		return "", err
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	if err != nil {
-		return "", fmt.Errorf("ledger: %w", err)
-	}
-	return string(text), nil
+	return string(text), err
 }

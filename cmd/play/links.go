@@ -3,6 +3,7 @@ package play
 import (
 	"errors"
 	"fmt"
+	"io"
 	"runtime"
 	"time"
 
@@ -44,9 +45,7 @@ func (p *Playground) open(n *node) (err error) {
 	if n.front, err = proxy.StartAt(host(n.PeerURL), host(n.PeerListen)); err != nil {
 		return err
 	}
-	n.front.Tap(func() func([]byte) {
-		return newTap(func(m *raftpb.Message) { p.traffic.note(n.Name, m) }).read
-	})
+	n.front.Tap(func(conn io.Reader) { tap(conn, func(m *raftpb.Message) { p.traffic.note(n.Name, m) }) })
 	return nil
 }
 

@@ -63,7 +63,8 @@ func (p *Playground) startMembers(size int) (err error) {
 	}
 	for _, n := range p.nodes {
 		n.Flags = n.MemberFlags(p.servers(), clusterToken, "new")
-		if err := p.launch(n); err != nil {
+		p.spawn(func() { p.watch(n) })
+		if err := p.start(n); err != nil {
 			return err
 		}
 	}
@@ -117,12 +118,6 @@ func (p *Playground) reach(all view) {
 	}
 }
 
-// launch starts a new member and watches its state.
-func (p *Playground) launch(n *node) error {
-	p.spawn(func() { p.watch(n) })
-	return p.start(n)
-}
-
 // start starts a member that is not running.
 func (p *Playground) start(n *node) error {
 	flags := []string{"--log-format", "text"}
@@ -151,12 +146,6 @@ func (p *Playground) start(n *node) error {
 		p.ended(n)
 	})
 	return nil
-}
-
-func (p *Playground) processOf(n *node) process {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return n.view.Process
 }
 
 func (p *Playground) setProcess(n *node, to process) {
@@ -209,7 +198,8 @@ func (p *Playground) add(admit func(*node) error) (name string, err error) {
 	p.mu.Lock()
 	p.nodes = append(p.nodes, n)
 	p.mu.Unlock()
-	return n.Name, p.launch(n)
+	p.spawn(func() { p.watch(n) })
+	return n.Name, p.start(n)
 }
 
 // addVoter adds a member as an operator does with 'member add'.

@@ -39,18 +39,17 @@ type Config struct {
 type Playground struct {
 	URL string // of the page
 
-	ctx      context.Context // ends with Stop
-	cancel   context.CancelFunc
-	tasks    sync.WaitGroup
-	dir      *os.File // contains all data
-	listener net.Listener
-	http     *http.Server
-	record   *recorder
-	traffic  *traffic
-	client   *clientv3.Client
-	ledger   *ledger
-	fleet    *fleet
-	coordd   string // path of the server's executable
+	ctx     context.Context // ends with Stop
+	cancel  context.CancelFunc
+	tasks   sync.WaitGroup
+	dir     *os.File // contains all data
+	http    http.Server
+	record  *recorder
+	traffic *traffic
+	client  *clientv3.Client
+	ledger  *ledger
+	fleet   *fleet
+	coordd  string // path of the server's executable
 
 	changing sync.Mutex // held during a membership change; allows one at a time
 	named    int        // members that ever got a name; guarded by changing
@@ -70,19 +69,16 @@ var errEnds = errors.New("the playground ends")
 func Start(c Config) (_ *Playground, err error) {
 	began := time.Now()
 	p := &Playground{record: newRecorder(began), traffic: newTraffic(began), coordd: c.Coordd, faults: map[pair]fault{}}
+	p.ledger = &ledger{Playground: p, command: c.Worker}
+	if p.dir, err = newDir(); err != nil {
+		return nil, err
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.Stop())
 		}
 	}()
-	if p.dir, err = newDir(); err != nil {
-		return nil, err
-	}
-	if p.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-		return nil, fmt.Errorf("playground: %w", err)
-	}
-	p.URL = "http://" + p.listener.Addr().String() + "/"
 	if err := p.startMembers(c.Members); err != nil {
 		return nil, err
 	}
@@ -94,13 +90,17 @@ func Start(c Config) (_ *Playground, err error) {
 		w := &writer{Playground: p, client: client, key: fmt.Sprintf("play/writer-%d", i+1)}
 		p.spawn(func() { w.run(i) })
 	}
-	p.ledger = &ledger{Playground: p, command: c.Worker}
 	if p.fleet, err = newFleet(p); err != nil {
 		return nil, err
 	}
 	p.spawn(p.observe)
-	p.http = &http.Server{Handler: p.handler(), ReadHeaderTimeout: 10 * time.Second}
-	p.spawn(func() { p.http.Serve(p.listener) }) // returns when Stop closes the server
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, fmt.Errorf("playground: %w", err)
+	}
+	p.URL = "http://" + listener.Addr().String() + "/"
+	p.http.Handler, p.http.ReadHeaderTimeout = p.handler(), 10*time.Second
+	p.spawn(func() { p.http.Serve(listener) }) // returns when Stop closes the server
 	return p, nil
 }
 
@@ -110,20 +110,10 @@ func (p *Playground) spawn(f func()) { p.tasks.Go(f) }
 // Stop kills the members and deletes their data.
 func (p *Playground) Stop() error {
 	p.cancel()
-	p.record.close()
-	if p.http != nil {
-		p.http.Close()
-	} else if p.listener != nil {
-		p.listener.Close()
-	}
-	if p.ledger != nil {
-		p.ledger.close()
-	}
+	p.http.Close()
+	p.ledger.close()
 	p.killMembers()
 	p.tasks.Wait()
-	if p.dir == nil {
-		return nil
-	}
 	defer p.dir.Close()
 	if err := os.RemoveAll(p.dir.Name()); err != nil {
 		return fmt.Errorf("playground: remove its data: %w", err)

@@ -225,7 +225,7 @@ func TestElection(t *testing.T) {
 	}
 }
 
-// TestSpareMachine destroys the leader for good. The spare machine must get its vote, and the destroyed machine must
+// TestSpareMachine destroys the leader permanently. The spare machine must get its vote, and the destroyed machine must
 // return as an observer.
 func TestSpareMachine(t *testing.T) {
 	t.Parallel()

@@ -73,7 +73,6 @@ type recorder struct {
 	moments [][]byte      // at most mostMoments
 	first   int           // number of moments[0]
 	changed chan struct{} // closed when there is a new moment
-	ended   bool
 }
 
 func newRecorder(began time.Time) *recorder {
@@ -107,27 +106,22 @@ func (r *recorder) add(m Moment) {
 		r.moments = r.moments[1:]
 		r.first++
 	}
-	r.wakeLocked()
-}
-
-func (r *recorder) wakeLocked() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// after waits until there are moments from number next on, and returns them. It returns none after ctx or the
-// playground has ended.
+// after waits until there are moments from number next on, and returns them. It returns none after ctx has ended.
 func (r *recorder) after(ctx context.Context, next int) (moments [][]byte, first int) {
 	for {
 		r.mu.Lock()
-		changed, ended := r.changed, r.ended
+		changed := r.changed
 		first = max(next, r.first)
 		if next > r.first+len(r.moments) {
 			first = r.first // next comes from an earlier playground at the same address
 		}
 		moments = append(moments, r.moments[first-r.first:]...)
 		r.mu.Unlock()
-		if len(moments) > 0 || ended {
+		if len(moments) > 0 {
 			return moments, first
 		}
 		select {
@@ -138,20 +132,13 @@ func (r *recorder) after(ctx context.Context, next int) (moments [][]byte, first
 	}
 }
 
-func (r *recorder) close() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.ended = true
-	r.wakeLocked()
-}
-
 // observe records a moment at every interval until the playground ends.
 func (p *Playground) observe() {
 	story := storyteller{}
 	said := map[pair]int64{}
 	for ; p.ctx.Err() == nil; sleep(p.ctx, momentInterval) {
 		now := time.Now()
-		m := Moment{Members: p.look(now), Writes: p.lookAtWrites(now), Ledger: p.ledger.look(), Fleet: p.fleet.look()}
+		m := Moment{Members: p.look(), Writes: p.lookAtWrites(now), Ledger: p.ledger.look(), Fleet: p.fleet.look()}
 		m.Plan, m.Election = p.lookAtPlan(), p.traffic.election(now)
 		p.reach(m.Members)
 		m.Links, said = p.lookAtLinks(m.Members, said)
@@ -163,13 +150,13 @@ func (p *Playground) observe() {
 }
 
 // look returns the current state of all members.
-func (p *Playground) look(now time.Time) view {
+func (p *Playground) look() view {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := make(view, len(p.nodes))
 	for i, n := range p.nodes {
 		all[i] = n.view
-		all[i].Role = n.seen.role(n.view, n.listed, now)
+		all[i].Role = n.seen.role(n.view, n.listed)
 	}
 	return all
 }

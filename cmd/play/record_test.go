@@ -1,6 +1,7 @@
 package play
 
 import (
+	"context"
 	"encoding/json"
 	"testing"
 	"time"
@@ -24,9 +25,10 @@ func TestRecorderIsBounded(t *testing.T) {
 	if moments, first = r.after(t.Context(), 1_000_000); len(moments) != mostMoments || first != 10 {
 		t.Errorf("for a number beyond the last moment, the recorder returns %d moments from %d on", len(moments), first)
 	}
-	r.close()
-	if moments, _ = r.after(t.Context(), mostMoments+10); len(moments) != 0 {
-		t.Errorf("the closed recorder returns %d new moments", len(moments))
+	ended, end := context.WithCancel(t.Context())
+	end()
+	if moments, _ = r.after(ended, mostMoments+10); len(moments) != 0 {
+		t.Errorf("after its context has ended, a reader gets %d new moments", len(moments))
 	}
 }
 

@@ -38,9 +38,8 @@ func (p *Playground) handler() http.Handler {
 // guard refuses requests for any host name except the server's own address. Otherwise any web page could act here
 // through a host name that resolves to loopback (DNS rebinding).
 func (p *Playground) guard(next http.Handler) http.Handler {
-	own := p.listener.Addr().String()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Host != own {
+		if "http://"+r.Host+"/" != p.URL {
 			http.Error(w, "the playground is at "+p.URL, http.StatusMisdirectedRequest)
 			return
 		}

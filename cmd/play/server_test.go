@@ -2,7 +2,6 @@ package play
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -10,23 +9,16 @@ import (
 	"time"
 )
 
-// newPage is a playground without members, for tests of its server.
-func newPage(t *testing.T) *Playground {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { listener.Close() })
-	p := &Playground{listener: listener, URL: "http://" + listener.Addr().String() + "/", record: newRecorder(time.Now())}
-	p.ledger = &ledger{}
-	return p
+// newPage is a playground without members and without a listener, for tests of its handler.
+func newPage() *Playground {
+	return &Playground{URL: "http://" + own + "/", record: newRecorder(time.Now()), ledger: &ledger{}}
 }
+
+const own = "127.0.0.1:4711"
 
 // TestOtherPages checks that other web pages in the same browser can neither read the playground nor act in it.
 func TestOtherPages(t *testing.T) {
-	p := newPage(t)
-	own := p.listener.Addr().String()
+	p := newPage()
 	for _, c := range []struct {
 		what, method, path, host string
 		headers                  map[string]string
@@ -57,7 +49,7 @@ func TestOtherPages(t *testing.T) {
 
 // TestPolicy checks that the page runs only its own scripts and loads nothing from elsewhere.
 func TestPolicy(t *testing.T) {
-	p := newPage(t)
+	p := newPage()
 	for _, path := range []string{"/", "/app.js", "/style.css", "/nothing"} {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, p.URL[:len(p.URL)-1]+path, nil)
 		w := httptest.NewRecorder()
@@ -78,7 +70,7 @@ func TestPolicy(t *testing.T) {
 }
 
 func TestWrongActions(t *testing.T) {
-	p := newPage(t)
+	p := newPage()
 	for body, want := range map[string]string{
 		``:                                      "this is no action",
 		`{"do":1}`:                              "this is no action",

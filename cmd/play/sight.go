@@ -46,11 +46,11 @@ const (
 )
 
 // role returns the role of a machine. listed is the ID of the member with its address, or 0 if that is unknown.
-func (s *sight) role(m MemberView, listed uint64, now time.Time) role {
+func (s *sight) role(m MemberView, listed uint64) role {
 	switch {
 	case !m.Process.exists():
 		return down
-	case now.Sub(s.at) > silentAfter:
+	case time.Since(s.at) > silentAfter:
 		return silent
 	case s.leader == s.id:
 		return leader

@@ -89,17 +89,6 @@ func (v view) lost(name, what string) string {
 	return fmt.Sprintf("%s %d of %d members can answer. That is a majority, so writes go on.", what, runs, voters)
 }
 
-// seated explains the new seat of a machine in a cluster that keeps its voters.
-func (v view) seated(m MemberView) (kind, text string) {
-	switch m.Seat {
-	case learns:
-		return info, "The leader needs another voter, and makes " + m.Name + " a learner: it gets the log, but no vote yet."
-	case spare:
-		return info, "The leader removes " + m.Name + " from the members. When that machine starts again, it is an observer."
-	}
-	return good, m.Name + " votes now, and no operator did that. " + v.size()
-}
-
 // farBehind is how many entries a member must lack before its catching up is worth an event.
 const farBehind = 20
 
@@ -114,39 +103,46 @@ type storyteller struct {
 	term   uint64
 	behind map[string]bool // members that lack entries
 
+	told []Event // since the last moment
+
 	gaps    [2 * gapMoments]int64 // of the latest moments, in milliseconds
 	elected int                   // moments until the event about the last election's gap
 }
 
 // tell compares the members with their previous state. gap is the longest time without an acknowledged write that ended
 // since then.
-func (s *storyteller) tell(now view, gap int64) (events []Event) {
-	say := func(kind, format string, args ...any) {
-		events = append(events, Event{Kind: kind, Text: fmt.Sprintf(format, args...)})
-	}
+func (s *storyteller) tell(now view, gap int64) []Event {
+	s.told = nil
 	for _, m := range now {
 		old, known := s.before.find(m.Name)
 		switch {
 		case !known:
+		case m.Seat != old.Seat && m.Seat == learns:
+			s.say(info, "The leader needs another voter, and makes %s a learner: it gets the log, but no vote yet.", m.Name)
+		case m.Seat != old.Seat && m.Seat == spare:
+			s.say(info, "The leader removes %s from the members. When that machine starts again, it is an observer.", m.Name)
 		case m.Seat != old.Seat:
-			kind, text := now.seated(m)
-			say(kind, "%s", text)
+			s.say(good, "%s votes now, and no operator did that. %s", m.Name, now.size())
 		case m.Role == candidate && old.Role != candidate:
-			say(info, "%s hears no leader. It proposes itself and asks the others for their votes.", m.Name)
+			s.say(info, "%s hears no leader. It proposes itself and asks the others for their votes.", m.Name)
 		case old.Role == leader && m.Role == follower:
-			say(info, "%s led term %d. It learns that there is a newer term, and follows.", m.Name, old.Term)
+			s.say(info, "%s led term %d. It learns that there is a newer term, and follows.", m.Name, old.Term)
 		case old.Role == leader && m.Role == alone:
-			say(info, "%s led, but cannot reach a majority. So it steps down: it must not confirm anything alone.", m.Name)
+			s.say(info, "%s led, but cannot reach a majority. So it steps down: it must not confirm anything alone.", m.Name)
 		}
 	}
-	s.tellLeader(now, say)
-	s.tellGap(gap, say)
-	s.tellLag(now, say)
+	s.tellLeader(now)
+	s.tellGap(gap)
+	s.tellLag(now)
 	s.before = now
-	return events
+	return s.told
 }
 
-func (s *storyteller) tellLeader(now view, say func(kind, format string, args ...any)) {
+func (s *storyteller) say(kind, format string, args ...any) {
+	s.told = append(s.told, Event{Kind: kind, Text: fmt.Sprintf(format, args...)})
+}
+
+func (s *storyteller) tellLeader(now view) {
 	l := now.leader()
 	if l.Name == "" || l.Term <= s.term {
 		return
@@ -154,13 +150,13 @@ func (s *storyteller) tellLeader(now view, say func(kind, format string, args ..
 	_, majority := now.able()
 	switch {
 	case len(now.voters()) == 1:
-		say(good, "%s is the only member, so it leads.", l.Name)
+		s.say(good, "%s is the only member, so it leads.", l.Name)
 	case s.leader == "":
-		say(good, "%s has %d of %d votes, a majority: it is the leader of term %d. Clients write through it, and the others copy its log.", l.Name, majority, len(now.voters()), l.Term)
+		s.say(good, "%s has %d of %d votes, a majority: it is the leader of term %d. Clients write through it, and the others copy its log.", l.Name, majority, len(now.voters()), l.Term)
 	case s.leader == l.Name:
-		say(good, "%s is elected again, for term %d.", l.Name, l.Term)
+		s.say(good, "%s is elected again, for term %d.", l.Name, l.Term)
 	default:
-		say(good, "%s has a majority of the votes: it is the leader of term %d. Clients find it by themselves.", l.Name, l.Term)
+		s.say(good, "%s has a majority of the votes: it is the leader of term %d. Clients find it by themselves.", l.Name, l.Term)
 	}
 	if s.leader != "" {
 		s.elected = gapMoments
@@ -169,19 +165,19 @@ func (s *storyteller) tellLeader(now view, say func(kind, format string, args ..
 }
 
 // tellGap describes how long an election prevented writes.
-func (s *storyteller) tellGap(gap int64, say func(kind, format string, args ...any)) {
+func (s *storyteller) tellGap(gap int64) {
 	copy(s.gaps[:], s.gaps[1:])
 	s.gaps[len(s.gaps)-1] = gap
 	if s.elected == 0 {
 		return
 	}
 	if s.elected--; s.elected == 0 {
-		say(info, "Between the two leaders, no write was acknowledged for %.1f s.", float64(slices.Max(s.gaps[:]))/1000)
+		s.say(info, "Between the two leaders, no write was acknowledged for %.1f s.", float64(slices.Max(s.gaps[:]))/1000)
 	}
 }
 
 // tellLag reports members that have caught up with the leader.
-func (s *storyteller) tellLag(now view, say func(kind, format string, args ...any)) {
+func (s *storyteller) tellLag(now view) {
 	if s.behind == nil {
 		s.behind = map[string]bool{}
 	}
@@ -192,7 +188,7 @@ func (s *storyteller) tellLag(now view, say func(kind, format string, args ...an
 			// An earlier event has explained why this member lags. Report when it has caught up.
 			s.behind[m.Name] = s.behind[m.Name] || lag > farBehind
 		case lag <= farBehind/4 && s.behind[m.Name]:
-			say(good, "%s has all entries that it missed. Its log is equal to the leader's again.", m.Name)
+			s.say(good, "%s has all entries that it missed. Its log is equal to the leader's again.", m.Name)
 			s.behind[m.Name] = false
 		}
 	}

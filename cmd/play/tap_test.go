@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"io"
 	"slices"
 	"testing"
 
@@ -58,10 +59,11 @@ func connections(t testing.TB) map[string][]byte {
 
 // tapped returns the terms of the messages that a tap finds if it gets data in pieces of this size.
 func tapped(data []byte, size int) (terms []uint64) {
-	tap := newTap(func(m *raftpb.Message) { terms = append(terms, m.GetTerm()) })
+	var pieces []io.Reader
 	for piece := range slices.Chunk(data, size) {
-		tap.read(piece)
+		pieces = append(pieces, bytes.NewReader(piece))
 	}
+	tap(io.MultiReader(pieces...), func(m *raftpb.Message) { terms = append(terms, m.GetTerm()) })
 	return terms
 }
 

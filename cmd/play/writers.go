@@ -104,10 +104,7 @@ func (w *writer) count(o outcome, answer *clientv3.PutResponse, now time.Time) {
 	if o != acknowledged {
 		return
 	}
-	version := int64(0)
-	if answer.PrevKv != nil {
-		version = answer.PrevKv.Version
-	}
+	version := answer.PrevKv.GetVersion()
 	// A write that counts as lost may still arrive from a member that was frozen. Another client may write to the key.
 	found := int(max(version-w.stored, 0))
 	w.writes.Found += found

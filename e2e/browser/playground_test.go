@@ -117,7 +117,7 @@ func TestPlaygroundSpare(t *testing.T) {
 	}
 	p.await(`document.querySelector(".node.observer")`)
 	p.sees("The cluster keeps 3 voters")
-	p.press("Destroy the leader for good")
+	p.press("Destroy the leader permanently")
 	p.await(`document.querySelector(".node.wiped") && /may return|is lost|learner|is missing/.test(document.getElementById("plan").innerText)`)
 }
 

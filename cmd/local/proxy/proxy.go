@@ -1,11 +1,12 @@
 // Package proxy forwards TCP connections on loopback and injects network faults: silence in one
-// direction or both, lost replies, delay, and resets. It needs no privileges and works for every protocol
+// direction or both, delay, and resets. It needs no privileges and works for every protocol
 // over TCP.
 package proxy
 
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -20,8 +21,6 @@ const (
 	Pass Mode = iota
 	// Hold delays them until the mode is Pass again.
 	Hold
-	// Drop loses them. A connection that has lost bytes is reset when the mode is Pass again.
-	Drop
 )
 
 // Faults are the faults of a connection. The zero value has none.
@@ -35,7 +34,7 @@ type Faults struct {
 type Proxy struct {
 	listener net.Listener
 	target   string
-	tasks    sync.WaitGroup // accept, and two pumps for each connection
+	tasks    sync.WaitGroup // accept, and two pumps and a tap for each connection
 	carried  atomic.Int64
 
 	mu      sync.Mutex
@@ -44,21 +43,23 @@ type Proxy struct {
 	faults  Faults
 	callers map[int]Faults // instead of faults, by the ID of the process that dialed
 	conns   map[*conn]struct{}
-	tap     func() func([]byte) // nil: none
+	tap     func(io.Reader) // nil: none
 }
 
 // conn is a connection from a caller and the one to the target.
 type conn struct {
 	down, up net.Conn
-	said     atomic.Int64 // forwarded bytes from the caller
-	caller   func() int   // ID of the process that dialed; 0: it has ended
-	tap      func([]byte) // gets the forwarded bytes from the caller; may be nil
-	lost     bool         // bytes were dropped; guarded by Proxy.mu
+	said     atomic.Int64   // forwarded bytes from the caller
+	caller   func() int     // ID of the process that dialed; 0: it has ended
+	tap      *io.PipeWriter // gets the forwarded bytes from the caller; may be nil
 }
 
 func (c *conn) close() {
 	c.down.Close()
 	c.up.Close()
+	if c.tap != nil {
+		c.tap.Close()
+	}
 }
 
 // Start listens on a free port of loopback and forwards to target, a host and port. The target may start
@@ -95,12 +96,12 @@ func (p *Proxy) Said(pid int) (bytes int64) {
 	return bytes
 }
 
-// Tap calls open for each new connection. The function that it returns gets the bytes from the caller, in order, just before
-// the target does. It must not keep them.
-func (p *Proxy) Tap(open func() func([]byte)) {
+// Tap calls read for each new connection, with the bytes from the caller. The target gets them only when read has asked
+// for more, or has returned.
+func (p *Proxy) Tap(read func(io.Reader)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.tap = open
+	p.tap = read
 }
 
 // Set sets the faults of all present and future connections.
@@ -108,7 +109,7 @@ func (p *Proxy) Set(f Faults) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.faults = f
-	p.changeLocked()
+	p.changed.Broadcast()
 }
 
 // SetFor sets the faults of the connections that a process dials, until Heal.
@@ -116,7 +117,7 @@ func (p *Proxy) SetFor(pid int, f Faults) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.callers[pid] = f
-	p.changeLocked()
+	p.changed.Broadcast()
 }
 
 // Heal ends all faults.
@@ -125,16 +126,6 @@ func (p *Proxy) Heal() {
 	defer p.mu.Unlock()
 	p.faults = Faults{}
 	clear(p.callers)
-	p.changeLocked()
-}
-
-// changeLocked wakes the pumps, and closes connections that have lost bytes and would pass more.
-func (p *Proxy) changeLocked() {
-	for c := range p.conns {
-		if f := p.faultsOf(c); c.lost && f.Requests != Drop && f.Replies != Drop {
-			c.close()
-		}
-	}
 	p.changed.Broadcast()
 }
 
@@ -186,33 +177,36 @@ func (p *Proxy) add(c *conn) {
 		return
 	}
 	p.conns[c] = struct{}{}
-	if p.tap != nil {
-		c.tap = p.tap()
+	if read := p.tap; read != nil {
+		var tapped *io.PipeReader
+		tapped, c.tap = io.Pipe()
+		p.tasks.Go(func() {
+			defer tapped.Close()
+			read(tapped)
+		})
 	}
-	p.tasks.Go(func() { p.pump(c, c.up, c.down, func(f Faults) Mode { return f.Requests }) })
-	p.tasks.Go(func() { p.pump(c, c.down, c.up, func(f Faults) Mode { return f.Replies }) })
+	p.tasks.Go(func() { p.pump(c, c.up, c.down) })
+	p.tasks.Go(func() { p.pump(c, c.down, c.up) })
 }
 
 // pump forwards one direction until the connection ends.
-func (p *Proxy) pump(c *conn, to, from net.Conn, direction func(Faults) Mode) {
+func (p *Proxy) pump(c *conn, to, from net.Conn) {
 	defer p.forget(c)
-	buf := make([]byte, 32<<10)
+	requests, buf := to == c.up, make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buf)
-		if n > 0 {
-			deliver, delay := p.admit(c, direction)
-			if deliver {
-				time.Sleep(delay)
-				if to == c.up && c.tap != nil {
-					c.tap(buf[:n])
-				}
-				written, werr := to.Write(buf[:n])
-				p.carried.Add(int64(written))
-				if to == c.up {
-					c.said.Add(int64(written))
-				}
-				err = errors.Join(err, werr)
-			}
+		if err != nil {
+			return
+		}
+		time.Sleep(p.admit(c, requests))
+		if requests && c.tap != nil {
+			c.tap.Write(buf[:n]) // fails if the tap has ended
+			c.tap.Write(nil)     // returns when the tap reads again
+		}
+		n, err = to.Write(buf[:n])
+		p.carried.Add(int64(n))
+		if requests {
+			c.said.Add(int64(n))
 		}
 		if err != nil {
 			return
@@ -220,22 +214,16 @@ func (p *Proxy) pump(c *conn, to, from net.Conn, direction func(Faults) Mode) {
 	}
 }
 
-// admit reports whether to deliver bytes. It waits while the mode is Hold.
-func (p *Proxy) admit(c *conn, direction func(Faults) Mode) (deliver bool, delay time.Duration) {
+// admit waits while the mode of a direction is Hold, and returns its delay.
+func (p *Proxy) admit(c *conn, requests bool) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !p.closed {
-		f := p.faultsOf(c)
-		switch direction(f) {
-		case Pass:
-			return !c.lost, f.Delay
-		case Drop:
-			c.lost = true
-			return false, 0
+	for ; !p.closed; p.changed.Wait() {
+		if f := p.faultsOf(c); requests && f.Requests == Pass || !requests && f.Replies == Pass {
+			return f.Delay
 		}
-		p.changed.Wait()
 	}
-	return false, 0
+	return 0
 }
 
 func (p *Proxy) faultsOf(c *conn) Faults {

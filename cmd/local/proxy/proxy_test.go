@@ -110,43 +110,6 @@ func TestHold(t *testing.T) {
 	other.hear("c\n")
 }
 
-// TestDropReplies checks that the request arrives, and that the caller's connection breaks.
-func TestDropReplies(t *testing.T) {
-	p, arrived := start(t)
-	c := call(t, p)
-	c.say("a\n")
-	c.hear("a\n")
-	<-arrived
-	p.Set(Faults{Replies: Drop})
-	c.say("b\n")
-	if got := <-arrived; got != "b\n" {
-		t.Errorf("the server got %q, want b", got)
-	}
-	awaitLost(p)
-	p.Heal()
-	if line, err := c.read.ReadString('\n'); err == nil {
-		t.Errorf("the caller got %q after a reply was lost, want a broken connection", line)
-	}
-	again := call(t, p)
-	again.say("c\n")
-	again.hear("c\n")
-}
-
-// awaitLost returns when a connection has lost bytes.
-func awaitLost(p *Proxy) {
-	for {
-		p.mu.Lock()
-		for c := range p.conns {
-			if c.lost {
-				p.mu.Unlock()
-				return
-			}
-		}
-		p.mu.Unlock()
-		time.Sleep(time.Millisecond)
-	}
-}
-
 func TestReset(t *testing.T) {
 	p, _ := start(t)
 	c := call(t, p)
@@ -195,11 +158,10 @@ func TestClose(t *testing.T) {
 func TestTap(t *testing.T) {
 	p, _ := start(t)
 	tapped := make(chan byte, 100)
-	p.Tap(func() func([]byte) {
-		return func(data []byte) {
-			for _, b := range data {
-				tapped <- b
-			}
+	p.Tap(func(conn io.Reader) {
+		in := bufio.NewReader(conn)
+		for b, err := in.ReadByte(); err == nil; b, err = in.ReadByte() {
+			tapped <- b
 		}
 	})
 	c := call(t, p)
