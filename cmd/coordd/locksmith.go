@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -17,30 +16,26 @@ import (
 	"github.com/coordd/coordd/coordd/keysv2"
 	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/locksmith/fleetlock"
-	"github.com/coordd/coordd/locksmith/rebootlock"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // openRebootLock connects the reboot lock of the v2 API to the slots of locksmith.
 func openRebootLock(client *clientv3.Client) keysv2.RebootLock {
-	lock := rebootlock.Lock{Client: client}
+	lock := slots.Semaphores{Client: client}
 	return keysv2.RebootLock{
 		Read: func(ctx context.Context, group string) (string, int64, error) {
 			value, index, err := lock.Read(ctx, group)
 			return value, index, asStatus(err)
 		},
 		Swap: func(ctx context.Context, group string, index int64, value string) (int64, string, error) {
-			now, err := lock.Swap(ctx, group, index, value)
-			if errors.Is(err, rebootlock.ErrRefused) {
-				return 0, strings.TrimPrefix(err.Error(), rebootlock.ErrRefused.Error()+": "), nil
-			}
-			return now, "", asStatus(err)
+			now, refusal, err := lock.Swap(ctx, group, index, value)
+			return now, refusal, asStatus(err)
 		},
 		Groups: func(ctx context.Context) ([]string, error) {
 			groups, err := lock.Groups(ctx)
 			return groups, asStatus(err)
 		},
-		Keys: rebootlock.Keys,
+		Keys: slots.SemaphoreKeys,
 	}
 }
 
