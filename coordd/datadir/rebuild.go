@@ -50,20 +50,7 @@ func (l Layout) SaveRebuild(files disk.FS, r *Rebuild) error {
 	if err != nil {
 		return fmt.Errorf("datadir: write %s: %w", l.Rebuilding(), err)
 	}
-	return l.save(files, l.Rebuilding(), data)
-}
-
-// replace creates a file, in place of one that is there. Its content is durable, but not its name.
-func replace(files disk.FS, name string, data []byte) error {
-	if err := files.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	file, err := files.Create(name)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteAt(data, 0)
-	return errors.Join(err, file.Sync(), file.Close())
+	return save(files, l.Rebuilding(), data)
 }
 
 // EndRebuild removes the record of a rebuild; it is no error if there is none.

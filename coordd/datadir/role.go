@@ -3,6 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -30,7 +31,10 @@ func (l Layout) Observes(files disk.FS) (cluster uint64, err error) {
 	}
 	data := make([]byte, 16)
 	if err == nil {
-		err = readFull(files, l.observer(), data)
+		err = disk.ReadFile(files, l.observer(), func(r *io.SectionReader) error {
+			_, err := io.ReadFull(r, data)
+			return err
+		})
 	}
 	if err == nil {
 		cluster, err = strconv.ParseUint(string(data), 16, 64)
@@ -41,18 +45,9 @@ func (l Layout) Observes(files disk.FS) (cluster uint64, err error) {
 	return cluster, nil
 }
 
-func readFull(files disk.FS, name string, data []byte) error {
-	file, err := files.Open(name)
-	if err != nil {
-		return err
-	}
-	_, err = file.ReadAt(data, 0)
-	return errors.Join(err, file.Close())
-}
-
 // BecomeObserver makes the store of a member, or a new store, the copy of an observer.
 func (l Layout) BecomeObserver(files disk.FS, cluster uint64) error {
-	if err := l.save(files, l.observer(), fmt.Appendf(nil, "%016x", cluster)); err != nil {
+	if err := save(files, l.observer(), fmt.Appendf(nil, "%016x", cluster)); err != nil {
 		return err
 	}
 	return wal.Remove(files, l.Log())
@@ -71,14 +66,16 @@ func (l Layout) BecomeMember(files disk.FS, id Identity, last wal.Position, o wa
 }
 
 // save makes a file with this content, durably, in place of one that is there. The member's directory must exist.
-func (l Layout) save(files disk.FS, name string, data []byte) error {
+func save(files disk.FS, name string, data []byte) error {
 	partial := name + ".partial"
-	err := replace(files, partial, data)
+	_ = files.Remove(partial) // a crash may have left one; if it stays, NewDraft fails
+	draft, err := disk.NewDraft(files, partial)
 	if err == nil {
-		err = files.Rename(partial, name)
+		defer draft.Abort()
+		_, err = draft.Write(data)
 	}
 	if err == nil {
-		err = files.SyncDir(l.Member())
+		err = draft.Commit(name)
 	}
 	if err != nil {
 		return fmt.Errorf("datadir: write %s: %w", name, err)

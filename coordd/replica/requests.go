@@ -22,7 +22,7 @@ func (r *Replica) newPeerServer() *peer.Server {
 		HungUp:       r.hungUp,
 		Snapshots:    r.Snaps,
 		StepSnapshot: r.stepSnapshot,
-		Removed:      r.Store.RemovedForGood,
+		Removed:      r.Store.RemovedPermanently,
 		Requests:     requests{replica: r},
 		OpenSnapshot: r.OpenSnapshot,
 		Feed:         r.feed,
