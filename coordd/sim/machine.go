@@ -6,14 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/coordd/wal"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
@@ -221,7 +218,7 @@ func (m *machine) tick() {
 func (m *machine) checkMember() {
 	w := m.world
 	refuses := func(o *machine) bool {
-		return o != m && m.talksTo(o) && o.store.RemovedForGood(m.id)
+		return o != m && m.talksTo(o) && o.store.RemovedPermanently(m.id)
 	}
 	if !m.refused && w.truth.model.Removed[m.id] && slices.ContainsFunc(w.machines, refuses) {
 		m.refused = true
@@ -382,84 +379,5 @@ func (m *machine) expireLeases(p *process) {
 		m.stopLead = cancel
 		expirer.Lead(ctx, m.seen.Term)
 		cancel()
-	}
-}
-
-// taskNode is the node for sequential code: its methods wait for results.
-type taskNode struct {
-	upkeep.Node // nil: only the methods below work
-	machine     *machine
-	process     *process
-}
-
-func (m *machine) nodeFor(p *process) taskNode { return taskNode{machine: m, process: p} }
-
-// member returns what a background task of package upkeep needs. After each sleep, goesOn tells it whether to continue.
-func (n taskNode) member(goesOn func(context.Context) bool) upkeep.Member {
-	m := n.machine
-	return upkeep.Member{Node: n, Store: m.store.Store, Now: m.now, Logger: m.world.config.node.Logger, Sleep: func(ctx context.Context, d time.Duration) bool {
-		m.rest(n.process, d)
-		return goesOn(ctx)
-	}}
-}
-
-func (n taskNode) Status() raftnode.Status { return n.machine.node.Status() }
-
-func (n taskNode) KnowsAll() bool { return n.machine.node.KnowsAll() }
-
-func (n taskNode) Lag() raftnode.Lag { return n.machine.node.Lag() }
-
-func (n taskNode) ReadIndex(ctx context.Context) error {
-	begun, err := n.machine.node.BeginRead()
-	return n.wait(ctx, begun, err).Err
-}
-
-func (n taskNode) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
-	begun, err := n.machine.node.BeginPropose(ctx, req)
-	r := n.wait(ctx, begun, err)
-	return r.Response, r.Err
-}
-
-func (n taskNode) propose(req proto.Message) (r kvcore.Result) {
-	r.Response, r.Err = n.Propose(context.Background(), proto.CloneOf(req))
-	return r
-}
-
-func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
-	begun, err := n.machine.node.BeginConfChange(proto.CloneOf(req))
-	result := n.wait(context.Background(), begun, err)
-	if err == nil {
-		n.machine.await(n.process, n.machine.node.BeginFlush())
-	}
-	return result
-}
-
-// wait returns the result of a request, or the error with which it did not begin.
-func (n taskNode) wait(ctx context.Context, begun raftnode.Begun, err error) (result kvcore.Result) {
-	if err != nil {
-		return kvcore.Result{Err: err}
-	}
-	n.machine.await(n.process, func() (done bool) {
-		if result, done = begun.Done(); !done && ctx.Err() != nil {
-			result, done = kvcore.Result{Err: ctx.Err()}, true
-		}
-		return done
-	})
-	return result
-}
-
-// await is rpc.Await for a task.
-func (n taskNode) await(ctx context.Context, done <-chan struct{}) error {
-	n.machine.await(n.process, func() bool { return poll(done, new(struct{})) || ctx.Err() != nil })
-	return ctx.Err()
-}
-
-// poll receives from a channel if that needs no waiting.
-func poll[T any](from <-chan T, to *T) (received bool) {
-	select {
-	case *to = <-from:
-		return true
-	default:
-		return false
 	}
 }

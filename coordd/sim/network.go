@@ -76,7 +76,7 @@ func (n *network) deliver(m *raftpb.Message) {
 			}
 			return
 		}
-		if sender := w.machine(from); target.store.RemovedForGood(from) || sender != nil && strangers(sender, target) {
+		if sender := w.machine(from); target.store.RemovedPermanently(from) || sender != nil && strangers(sender, target) {
 			return // the receiver's server rejects it: see machine.checkMember and meet in package coordd
 		}
 		target.after(0, func() {
