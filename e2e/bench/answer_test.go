@@ -38,12 +38,12 @@ func TestRangesAreChecked(t *testing.T) {
 	kv := func(key []byte, value string) *pb.RangeResponse {
 		return &pb.RangeResponse{Header: header, Count: 1, Kvs: []*mvccpb.KeyValue{{Key: key, Value: []byte(value)}}}
 	}
-	check := rangeOf(10, 4, false).check
-	if err := check(c, encode(t, kv(keyAt(5), "four"))); err != nil {
+	check := rangeOf(10, false).check
+	if err := check(c, encode(t, kv(keyAt(5), string(value)))); err != nil {
 		t.Error(err)
 	}
 	for what, r := range map[string]*pb.RangeResponse{
-		"no key": {Header: header}, "another key": kv(keyAt(6), "four"), "only a count": {Header: header, Count: 1},
+		"no key": {Header: header}, "another key": kv(keyAt(6), string(value)), "only a count": {Header: header, Count: 1},
 	} {
 		if check(c, encode(t, r)) == nil {
 			t.Errorf("check accepts a response with %s", what)
@@ -52,7 +52,7 @@ func TestRangesAreChecked(t *testing.T) {
 }
 
 func TestComparisonsMustHold(t *testing.T) {
-	check := compareAndPutOf(10, nil).check
+	check := compareAndPutOf(10).check
 	if err := check(new(client), encode(t, &pb.TxnResponse{Header: header, Succeeded: true})); err != nil {
 		t.Error(err)
 	}

@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
 )
@@ -20,8 +19,6 @@ const (
 	aConnection = 500
 	// longestHandoff limits the wait for the first handoff; after that, it counts as done.
 	longestHandoff = 10 * time.Second
-	// atOnce limits concurrent requests while contenders enter and leave.
-	atOnce = 100
 )
 
 // contest is a set of contenders that pass one lock on without pauses.
@@ -34,13 +31,7 @@ type contest struct {
 // when all except the lock's holder wait in the queue. Before both steps, measure waits until the
 // server is idle.
 func (c contest) measure(t *trial.T, s *side, d time.Duration) result {
-	var clients []*clientv3.Client
-	for i := range connectionsOf(c.contenders) { // one member each: a login on etcd is valid at other members only later
-		clients = append(clients, s.only(s.cluster.Members[i%len(s.cluster.Members)]).connect(t, 1)...)
-	}
-	field, err := c.enter(t, clients)
-	t.Cleanup(func() { leave(field) })
-	t.Check(err)
+	field, client := c.enter(t, s), s.only(s.Members[0]).client(t)
 	s.rest(t)
 	t.Check(field[0].lock(t))
 	var acquired atomic.Int64
@@ -61,20 +52,37 @@ func (c contest) measure(t *trial.T, s *side, d time.Duration) result {
 	for _, f := range field[1:] {
 		compete(f)
 	}
-	t.Check(awaitKeys(running, clients[0], c.library.queue, c.contenders))
+	awaitKeys(t, client, c.library.queue, c.contenders)
 	s.rest(t)
 	t.Check(field[0].unlock(running))
 	compete(field[0])
-	begin := usageOf(t, s)
+	begin := s.usage(t)
 	before, n := acquired.Load(), int64(0)
 	for n == 0 && time.Since(begin.at) < longestHandoff {
 		t.Pause(d)
 		n = acquired.Load() - before
 	}
-	end := usageOf(t, s)
+	end := s.usage(t)
 	stop()
 	t.Check(g.Wait())
 	return end.since(begin, int(max(n, 1)))
+}
+
+// enter creates the contenders, who leave at the end of the trial. Few get a connection each, and many share them.
+func (c contest) enter(t *trial.T, s *side) []contender {
+	clients, field := make([]*clientv3.Client, c.contenders), make([]contender, c.contenders)
+	if c.contenders > 10 {
+		clients = clients[:max(4, c.contenders/aConnection)]
+	}
+	for i := range clients { // one member each: a login on etcd is valid at other members only later
+		clients[i] = s.only(s.server(i)).client(t)
+	}
+	t.Check(together(len(field), func(i int) (err error) {
+		field[i], err = c.library.enter(t, clients[i%len(clients)])
+		return err
+	}))
+	t.Cleanup(func() { together(len(field), func(i int) error { return field[i].leave() }) })
+	return field
 }
 
 // ownLocks is a contest with the locks that each side recommends: those of etcd's client library on etcd, and recipes on
@@ -85,91 +93,6 @@ func ownLocks(contenders int) measure {
 			return contest{etcdLocks, contenders}.measure(t, s, d)
 		}
 		return contest{recipesLocks, contenders}.measure(t, s, d)
-	}
-}
-
-// rest waits until the members are almost idle. It observes them for a long interval, because a
-// process gets little processor time on a busy machine.
-func (s *side) rest(t *trial.T) {
-	const look, most = 500 * time.Millisecond, 20 * time.Millisecond
-	for {
-		before := usageOf(t, s)
-		t.Pause(look)
-		if usageOf(t, s).cpu-before.cpu <= most {
-			return
-		}
-	}
-}
-
-// enter creates the contenders. After an error, it returns those that it has created.
-func (c contest) enter(ctx context.Context, clients []*clientv3.Client) ([]contender, error) {
-	field := make([]contender, c.contenders)
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(atOnce)
-	for i := range field {
-		g.Go(func() (err error) {
-			field[i], err = c.library.enter(ctx, clients[i%len(clients)])
-			return err
-		})
-	}
-	return field, g.Wait()
-}
-
-func leave(field []contender) {
-	var g errgroup.Group
-	g.SetLimit(atOnce)
-	for _, f := range field {
-		if f.leave != nil {
-			g.Go(f.leave)
-		}
-	}
-	g.Wait()
-}
-
-// connectionsOf returns one connection per contender for few contenders, and shared ones for many.
-func connectionsOf(contenders int) int {
-	if contenders <= 10 {
-		return contenders
-	}
-	return max(4, contenders/aConnection)
-}
-
-// connect returns clients, which are closed at the end of the trial.
-func (s *side) connect(t *trial.T, n int) (clients []*clientv3.Client) {
-	for range n {
-		client := s.dial(t)
-		t.Cleanup(func() { client.Close() })
-		clients = append(clients, client)
-	}
-	return clients
-}
-
-func (s *side) dial(t *trial.T) *clientv3.Client {
-	config := cluster.Config(s.cluster.Endpoints()...)
-	if config.Username != "" {
-		config.Username, config.Password = user, user
-	}
-	client, err := clientv3.New(config)
-	t.Check(err)
-	return client
-}
-
-// awaitKeys waits until at least n keys begin with prefix.
-func awaitKeys(ctx context.Context, client *clientv3.Client, prefix string, n int) error {
-	for {
-		got, err := client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err != nil {
-			return fmt.Errorf("count keys: %w", err)
-		}
-		if got.Count >= int64(n) {
-			return nil
-		}
-		if err := trial.Pause(ctx, 20*time.Millisecond); err != nil {
-			return err
-		}
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -17,18 +16,13 @@ import (
 func writeGap(signal syscall.Signal) measure {
 	return func(t *trial.T, s *side, _ time.Duration) result {
 		leader := s.leader(t)
-		ctx, stop := context.WithCancel(t)
-		defer stop()
 		acknowledged := make(chan time.Time, 10_000) // when each acknowledged write was sent
-		for _, m := range s.cluster.Members {
-			if m != leader {
-				go writeSteadily(ctx, s.only(m).connect(t, 1)[0], acknowledged)
-			}
+		for _, m := range s.followers(t) {
+			go writeSteadily(t, s.only(m).client(t), acknowledged)
 		}
 		gap := longestGap(t, acknowledged, func() { leader.Signal(signal) })
 		leader.Kill()
-		t.Check(leader.Start())
-		t.Check(leader.AwaitReady(t))
+		launch(t, leader)
 		s.leader(t)
 		return result{took: gap.Seconds()}
 	}
@@ -70,29 +64,19 @@ func longestGap(t *trial.T, acknowledged <-chan time.Time, hurt func()) (gap tim
 	}
 }
 
-// leader returns the leader once the members agree on it.
-func (s *side) leader(t *trial.T) *cluster.Member {
-	leader, err := s.cluster.Leader(t, s.connect(t, 1)[0])
-	t.Check(err)
-	return leader
-}
-
 // restart kills the only member and measures how long a new process takes to answer a linearizable
 // read.
 func restart(t *trial.T, s *side, _ time.Duration) result {
-	m := s.cluster.Members[0]
+	m := s.Members[0]
 	m.Kill()
 	begin := time.Now()
-	t.Check(m.Start())
-	t.Check(m.AwaitReady(t))
-	clients := s.connect(t, 1)
-	got, err := clients[0].Get(t, string(keyAt(0)))
+	launch(t, m)
+	got, err := s.client(t).Get(t, string(keyAt(0)))
 	t.Check(err)
 	if len(got.Kvs) != 1 {
 		t.Check(errors.New("a key is missing after a restart"))
 	}
-	r := result{took: time.Since(begin).Seconds()}
+	lasted := time.Since(begin)
 	s.rest(t)
-	r[resident] = residentOf(t, s)
-	return r
+	return result{took: lasted.Seconds(), resident: s.resident(t)}
 }

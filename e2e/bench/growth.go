@@ -9,25 +9,22 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/e2e/wire"
 )
 
 // growthRigs returns the workloads of -growth: the same operations with growing numbers of keys, waiters, versions and
 // users.
-func growthRigs(s settings) (rigs []rig) {
+func growthRigs(shrink int) (rigs []rig) {
 	const fewest = 10_000
-	value := randomValue(valueBytes)
 	for _, n := range []int{fewest, 100_000, 1_000_000, 4_000_000} {
-		keys := n / s.shrink
-		drive := func(op operation) measure { return load{clients: 1000, connections: 100, operation: op}.drive }
+		keys := n / shrink
 		rigs = append(rigs, rig{members: 1, keys: keys, workloads: []workload{
-			growing("put, %s keys", fewest, n, logarithm(fewest, n), drive(putOf(keys, value))),
-			growing("range, %s keys", fewest, n, logarithm(fewest, n), drive(rangeOf(keys, len(value), false))),
+			growing("put, %s keys", fewest, n, logarithm(fewest, n), loop(1000, 100, putOf(keys)).drive),
+			growing("range, %s keys", fewest, n, logarithm(fewest, n), loop(1000, 100, rangeOf(keys, false)).drive),
 		}})
 	}
-	rigs = append(rigs, spaceRigs(4_000_000/s.shrink, value)...)
+	rigs = append(rigs, spaceRigs(4_000_000/shrink)...)
 	locks := rig{members: 1}
 	for _, n := range []int{10, 100, 1000, 10_000} {
 		w := growing("lock handoff, %s waiters", 10, n, logarithm(10, n), contest{recipesLocks, n + 1}.measure)
@@ -38,12 +35,12 @@ func growthRigs(s settings) (rigs []rig) {
 	}
 	others := rig{}
 	for _, n := range []int{10_000, 100_000} {
-		w := growing("new keys beside one with %s versions", 10_000, n, 1.5, besideHistory(n/s.shrink, 200_000/s.shrink))
+		w := growing("new keys beside one with %s versions", 10_000, n, 1.5, besideHistory(n/shrink, 200_000/shrink))
 		w.etcd = once
 		others.workloads = append(others.workloads, w)
 	}
 	for _, n := range []int{1000, 10_000} {
-		w := growing("changes of users and a role among %s users", 1000, n, 1.5, besideUsers(n/s.shrink, 10_000/s.shrink))
+		w := growing("changes of users and a role among %s users", 1000, n, 1.5, besideUsers(n/shrink, 10_000/shrink))
 		w.etcd = never
 		others.workloads = append(others.workloads, w)
 	}
@@ -59,28 +56,22 @@ func growing(name string, fewest, n int, allowed float64, m measure) workload {
 	w := workload{name: fmt.Sprintf(name, thousands(n)), measure: m}
 	if n > fewest {
 		against := fmt.Sprintf(name, thousands(fewest))
-		w.targets = []target{
-			{figure: cpuPerOp, bound: allowed, against: against, own: true},
-			{figure: perSecond, least: true, bound: 1 / allowed, against: against, own: true},
-		}
+		w.targets = []target{atMost(cpuPerOp, allowed).of("coordd", against), atLeast(perSecond, 1/allowed).of("coordd", against)}
 	}
 	return w
 }
 
 // after measures a load on a new cluster on which another load has run.
 func after(prepare, work func() load) measure {
-	return func(t *trial.T, s *side, _ time.Duration) result {
-		defer s.end()
-		s.start(t, cluster.Spec{Size: 1, Plain: true})
+	return fresh(1, func(t *trial.T, s *side, _ time.Duration) result {
 		prepare().exhaust(t, s)
 		s.rest(t)
 		return work().exhaust(t, s)
-	}
+	})
 }
 
 // besideHistory writes new keys next to a key with many versions.
 func besideHistory(versions, keys int) measure {
-	value := randomValue(valueBytes)
 	last := wire.NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("/jobs/last"), Value: value}, nil)
 	return after(
 		func() load { return times(versions, func(int) *wire.Request { return last }) },

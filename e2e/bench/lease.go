@@ -19,31 +19,47 @@ const longTTLSeconds = 600
 // keepAlive is a number of clients that each renew one lease continuously on a separate stream.
 func keepAlive(clients, connections int) measure {
 	return func(t *trial.T, s *side, d time.Duration) result {
-		base := rand.Int64N(1 << 62)
-		grant(t, s, clients, base, func() int64 { return longTTLSeconds })
+		base := grant(t, s, clients, func() int64 { return longTTLSeconds })
 		renewals := make([]*wire.Request, clients)
 		for i := range renewals {
-			renewals[i] = wire.NewRequest(pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: base + int64(i)}, nil)
+			renewals[i] = renewal(base + int64(i))
 		}
-		return load{clients: clients, connections: connections, operation: operation{
-			stream: true, request: func(i int, _ *rand.Rand) *wire.Request { return renewals[i] }, check: renewed,
-		}}.drive(t, s, d)
+		renew := operation{stream: true, request: func(i int) *wire.Request { return renewals[i] }, check: renewedFor(longTTLSeconds)}
+		return loop(clients, connections, renew).drive(t, s, d)
 	}
 }
 
-// renewed checks the answer to a renewal.
-func renewed(_ *client, answer []byte) error {
-	if !endsWith(answer, 3, longTTLSeconds) {
-		return fmt.Errorf("a lease was not renewed: %x", answer)
-	}
-	return nil
+func renewal(lease int64) *wire.Request {
+	return wire.NewRequest(pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: lease}, nil)
 }
 
-// grant creates n leases, whose IDs begin with base.
-func grant(t *trial.T, s *side, n int, base int64, ttlSeconds func() int64) {
+// renewedFor returns the check of the answer to a renewal.
+func renewedFor(ttlSeconds int) func(*client, []byte) error {
+	return func(_ *client, answer []byte) error {
+		if !endsWith(answer, 3, ttlSeconds) {
+			return fmt.Errorf("a lease was not renewed for %d s: %x", ttlSeconds, answer)
+		}
+		return nil
+	}
+}
+
+// grant creates n leases with consecutive IDs, and returns the first one.
+func grant(t *trial.T, s *side, n int, ttlSeconds func() int64) (base int64) {
+	base = rand.Int64N(1 << 62)
 	times(n, func(i int) *wire.Request {
 		lease := &pb.LeaseGrantRequest{ID: base + int64(i), TTL: ttlSeconds()}
 		return wire.NewRequest(pb.Lease_LeaseGrant_FullMethodName, lease, nil)
+	}).exhaust(t, s)
+	return base
+}
+
+// leasedPrefix is the prefix of the keys attached to expiring leases.
+const leasedPrefix = "bench/l/"
+
+// attach puts a key for each of n leases from base on. In etcd's layout, the i-th key holds the lock leasedPrefix + i.
+func attach(t *trial.T, s *side, n int, base int64) {
+	each(n, func(i int) *pb.RequestOp {
+		return putOp(fmt.Appendf(nil, "%s%d/1", leasedPrefix, i), nil, base+int64(i))
 	}).exhaust(t, s)
 }
 
@@ -52,39 +68,34 @@ func grant(t *trial.T, s *side, n int, base int64, ttlSeconds func() int64) {
 func massExpiry(leases int, puts load) measure {
 	return func(t *trial.T, s *side, d time.Duration) result {
 		const lead = 25 * time.Second // to create the leases and to measure the puts before
-		due := time.Now().Add(lead)
-		base := rand.Int64N(1 << 62)
-		grant(t, s, leases, base, func() int64 { return int64(time.Until(due) / time.Second) })
-		attach := func(i int) *pb.RequestOp { return putOp(fmt.Appendf(nil, "%s%d", leasedPrefix, i), nil, base+int64(i)) }
-		each(leases, attach).exhaust(t, s)
+		due, client := time.Now().Add(lead), s.client(t)
+		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
 		quiet := puts.drive(t, s, d)
 		t.Pause(time.Until(due.Add(-1500 * time.Millisecond))) // the first lease expires 1 s before due
+		if n := countKeys(t, client, leasedPrefix); n != leases {
+			t.Check(fmt.Errorf("only %d of %d leases exist shortly before their expiry", n, leases))
+		}
 		var late time.Duration
-		r := puts.driveWhile(t, s, func() {
-			awaitExpiry(t, s, leases)
+		r := puts.disturb(t, s, quiet, func() {
+			for countKeys(t, client, leasedPrefix) > 0 {
+				t.Pause(20 * time.Millisecond)
+			}
 			late = max(0, time.Since(due))
 		})
-		r.compare(quiet)
 		r[took] = late.Seconds()
 		return r
 	}
 }
 
-// leasedPrefix is the prefix of the keys attached to the expiring leases.
-const leasedPrefix = "bench/l/"
+func countKeys(t *trial.T, client *clientv3.Client, prefix string) int {
+	got, err := client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	t.Check(err)
+	return int(got.Count)
+}
 
-// awaitExpiry first checks that all n keys exist, then returns when all are deleted.
-func awaitExpiry(t *trial.T, s *side, n int) {
-	client := s.connect(t, 1)[0]
-	for first := true; ; first = false {
-		got, err := client.Get(t, leasedPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
-		t.Check(err)
-		if first && got.Count != int64(n) {
-			t.Check(fmt.Errorf("only %d of %d leases exist shortly before their expiry", got.Count, n))
-		}
-		if got.Count == 0 {
-			return
-		}
+// awaitKeys waits until at least n keys begin with prefix.
+func awaitKeys(t *trial.T, client *clientv3.Client, prefix string, n int) {
+	for countKeys(t, client, prefix) < n {
 		t.Pause(20 * time.Millisecond)
 	}
 }

@@ -1,13 +1,12 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 
@@ -26,153 +25,107 @@ type load struct {
 	operation
 }
 
+func loop(clients, connections int, op operation) load { return load{clients, connections, 0, op} }
+
+// paced returns a load whose clients send at a fixed rate while the server keeps up.
+func paced(clients int, every time.Duration, op operation) load {
+	return load{clients, clients, every, op}
+}
+
 // client is one of the clients that share a connection.
 type client struct {
 	call     wire.Call
-	started  bool // its stream is open
 	request  *wire.Request
 	key      []byte // of the request
-	refused  bool   // send the request again
 	revision int64  // of its last write
-}
-
-// running is a load in progress.
-type running struct {
-	load
-	group         *errgroup.Group
-	loops         []*loop
-	insists       bool // repeat requests that the server refused without executing them
-	counting, end atomic.Bool
-}
-
-// loop runs the clients of one connection.
-type loop struct {
-	*running
-	conn     *wire.Conn
-	first    int // number of clients[0] among all clients
-	clients  []client
-	unsent   []*client // clients whose request the server did not accept yet
-	underWay int
-	rng      *rand.Rand
 
 	latencies []time.Duration // of the counted requests
 	failures  int
 }
 
-// start connects to the members in turn and starts the clients, until the end of the trial. With all, they count every
+// running is a load in progress.
+type running struct {
+	load
+	all           []client
+	group         errgroup.Group
+	insists       bool // repeat requests that the server refused without executing them
+	counting, end atomic.Bool
+}
+
+// start connects to the members in turn and starts the clients. With all, they count every
 // request from the start; without, counting begins later.
 func (l load) start(t *trial.T, s *side, all bool) *running {
-	r := &running{load: l, group: new(errgroup.Group), insists: all}
+	r := &running{load: l, all: make([]client, l.clients), insists: all}
 	r.counting.Store(all)
-	t.Cleanup(r.close)
-	forget := context.AfterFunc(t, r.close)
-	t.Cleanup(func() { forget() })
-	endpoints := s.cluster.Endpoints()
-	for i := range l.connections {
-		conn, err := s.dialer.Dial(endpoints[i%len(endpoints)])
-		t.Check(err)
-		first, end := i*l.clients/l.connections, (i+1)*l.clients/l.connections
-		r.loops = append(r.loops, &loop{
-			running: r, conn: conn, first: first, clients: make([]client, end-first), rng: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		})
+	conns := make([]*wire.Conn, l.connections)
+	for i := range conns {
+		conns[i] = s.dial(t, i)
 	}
-	for _, loop := range r.loops {
-		r.group.Go(loop.run)
+	for i, conn := range conns {
+		r.group.Go(func() error { return r.run(conn, i*l.clients/l.connections, (i+1)*l.clients/l.connections) })
 	}
 	return r
 }
 
-func (r *running) close() {
-	for _, l := range r.loops {
-		l.conn.Close()
+// run runs the clients from first to before end on a connection, until they have nothing left to do.
+func (r *running) run(conn *wire.Conn, first, end int) error {
+	defer conn.Close()
+	working := 0
+	for i := first; i < end; i++ {
+		r.all[i].call = wire.Call{Number: i, Stream: r.stream}
+		if r.ask(conn, &r.all[i]) {
+			working++
+		}
 	}
-}
-
-// wait waits until the clients have nothing left to do.
-func (r *running) wait() error {
-	defer r.close()
-	return r.group.Wait()
-}
-
-func (l *loop) run() error {
-	for i := range l.clients {
-		l.clients[i].call.Number = i
-		l.ask(&l.clients[i])
-	}
-	for l.underWay+len(l.unsent) > 0 {
-		call, err := l.conn.Next()
+	for working > 0 {
+		call, err := conn.Next()
 		if err != nil {
 			return err
 		}
-		if call != nil {
-			l.underWay--
-			c := &l.clients[call.Number]
-			if err := l.answered(c); err != nil {
-				return err
-			}
-			l.ask(c)
+		c := &r.all[call.Number]
+		if r.insists && call.Ended && call.Status == codes.ResourceExhausted {
+			conn.Send(call, c.request, c.key)
+			continue
 		}
-		waiting := l.unsent
-		l.unsent = nil
-		for _, c := range waiting {
-			l.ask(c)
+		if err := r.answered(c); err != nil {
+			return err
+		}
+		if !r.ask(conn, c) {
+			working--
 		}
 	}
 	return nil
 }
 
 // ask sends a client's next request if there is one.
-func (l *loop) ask(c *client) {
-	if l.every > 0 {
-		time.Sleep(l.every - time.Since(c.call.Begun))
+func (r *running) ask(conn *wire.Conn, c *client) (sent bool) {
+	if r.every > 0 {
+		time.Sleep(r.every - time.Since(c.call.Begun))
 	}
-	if l.end.Load() {
-		return
+	if c.request = r.request(c.call.Number); c.request == nil || r.end.Load() {
+		return false
 	}
-	if !c.refused {
-		if c.request = l.request(l.first+c.call.Number, l.rng); c.request == nil {
-			return
-		}
-		if l.keys > 0 {
-			c.key = keyAt(l.rng.IntN(l.keys))
-		}
+	if r.keys > 0 {
+		c.key = keyAt(rand.IntN(r.keys))
 	}
 	c.call.Begun = time.Now()
-	if c.started {
-		l.conn.SendMore(&c.call, c.request, c.key)
-	} else {
-		c.call.Stream = l.stream
-		if c.refused = !l.conn.Send(&c.call, c.request, c.key); c.refused {
-			l.unsent = append(l.unsent, c)
-			return
-		}
-		c.started = l.stream
-	}
-	l.underWay++
+	conn.Send(&c.call, c.request, c.key)
+	return true
 }
 
-// answered checks and counts a response.
-func (l *loop) answered(c *client) error {
-	took := time.Since(c.call.Begun)
-	if c.refused = l.insists && c.call.Status == codes.ResourceExhausted; c.refused {
+// answered counts and checks a response.
+func (r *running) answered(c *client) error {
+	good := !c.call.Ended || c.call.Status == codes.OK && !r.stream
+	if r.counting.Load() {
+		c.latencies = append(c.latencies, time.Since(c.call.Begun))
+		if !good {
+			c.failures++
+		}
+	}
+	if !good || r.check == nil {
 		return nil
 	}
-	good := !c.call.Ended || c.call.Status == codes.OK && !l.stream
-	if c.call.Ended {
-		c.started = false
-	}
-	if good {
-		if err := l.check(c, c.call.Message); err != nil {
-			return err
-		}
-	}
-	if l.counting.Load() {
-		l.latencies = append(l.latencies, took)
-		if !good {
-			l.failures++
-		}
-	}
-	return nil
+	return r.check(c, c.call.Message)
 }
 
 // drive runs the load for d and measures it.
@@ -184,22 +137,22 @@ func (l load) drive(t *trial.T, s *side, d time.Duration) result {
 func (l load) driveWhile(t *trial.T, s *side, other func()) result {
 	r := l.start(t, s, false)
 	t.Pause(warmUp)
-	begin := usageOf(t, s)
+	begin := s.usage(t)
 	r.counting.Store(true)
 	other()
 	r.counting.Store(false)
-	end := usageOf(t, s)
+	end := s.usage(t)
 	r.end.Store(true)
-	t.Check(r.wait())
+	t.Check(r.group.Wait())
 	return r.result(t, s, begin, end)
 }
 
 // exhaust runs the load until its clients have nothing left to do.
 func (l load) exhaust(t *trial.T, s *side) result {
-	begin := usageOf(t, s)
+	begin := s.usage(t)
 	r := l.start(t, s, true)
-	t.Check(r.wait())
-	found := r.result(t, s, begin, usageOf(t, s))
+	t.Check(r.group.Wait())
+	found := r.result(t, s, begin, s.usage(t))
 	if found[failed] > 0 {
 		t.Check(fmt.Errorf("%.2g %% of the requests failed", found[failed]))
 	}
@@ -210,9 +163,9 @@ func (l load) exhaust(t *trial.T, s *side) result {
 func (r *running) result(t *trial.T, s *side, begin, end usage) result {
 	var all []time.Duration
 	failures := 0
-	for _, l := range r.loops {
-		all = append(all, l.latencies...)
-		failures += l.failures
+	for _, c := range r.all {
+		all = append(all, c.latencies...)
+		failures += c.failures
 	}
 	if len(all) == 0 { // no request was answered: use the whole time as the only latency
 		all = append(all, end.at.Sub(begin.at))
@@ -222,15 +175,39 @@ func (r *running) result(t *trial.T, s *side, begin, end usage) result {
 	}
 	found := end.since(begin, (len(all)-failures)*max(1, r.counts))
 	found[failed] = 100 * float64(failures) / float64(len(all))
-	found[resident] = residentOf(t, s)
+	found[resident] = s.resident(t)
 	found.latencies(all)
 	return found
 }
 
-// latencies adds the percentiles.
-func (r result) latencies(all []time.Duration) {
-	slices.Sort(all)
-	for f, of := range map[figure]float64{p50: 0.5, p99: 0.99, p999: 0.999, longest: 1} {
-		r[f] = all[min(int(of*float64(len(all))), len(all)-1)].Seconds() * 1000
+// fill writes every key once, with many keys per transaction.
+func fill(t *trial.T, s *side, keys int) {
+	if keys > 0 {
+		each(keys, func(k int) *pb.RequestOp { return putOp(keyAt(k), value, 0) }).exhaust(t, s)
 	}
+}
+
+// each is a load that performs op once for each number below n.
+func each(n int, op func(int) *pb.RequestOp) load {
+	const perTxn = 100 // one message fits into HTTP/2's initial window
+	l := times((n+perTxn-1)/perTxn, func(i int) *wire.Request {
+		txn := new(pb.TxnRequest)
+		for k := i * perTxn; k < min((i+1)*perTxn, n); k++ {
+			txn.Success = append(txn.Success, op(k))
+		}
+		return wire.NewRequest(pb.KV_Txn_FullMethodName, txn, nil)
+	})
+	l.counts, l.check = perTxn, rises
+	return l
+}
+
+// times is a load of n requests.
+func times(n int, request func(i int) *wire.Request) load {
+	var next atomic.Int64
+	return loop(100, 100, operation{request: func(int) *wire.Request {
+		if i := int(next.Add(1)) - 1; i < n {
+			return request(i)
+		}
+		return nil
+	}})
 }

@@ -11,8 +11,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"regexp"
@@ -25,86 +27,81 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx); err != nil {
+	if err := try(ctx, run); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-// settings holds the flags.
-type settings struct {
-	pairs    int
-	duration time.Duration
-	run      *regexp.Regexp
-	shrink   int    // divisor for the numbers of keys
-	dir      string // contains all data
+// bench is one comparison of etcd and coordd.
+type bench struct {
+	etcd, coordd side
+	pairs        int
+	duration     time.Duration
+	only         regexp.Regexp // names of workloads
+	shrink       int           // divisor for the numbers of keys
 
-	locks, growth, overload, fanOut bool
-	members                         int // for overload
-	list, check                     bool
-	json, html                      string
+	rows []*row // in the order in which the workloads ran
 }
 
-// valueBytes is the default size of values.
-const valueBytes = 256
-
-func run(ctx context.Context) (err error) {
-	var s settings
-	coordd := flag.String("coordd", "bin/coordd", "the coordd to measure")
-	etcd := flag.String("etcd", cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "the etcd to compare with; or ETCD in the environment")
-	flag.IntVar(&s.pairs, "pairs", 5, "how often each side is measured")
-	flag.DurationVar(&s.duration, "duration", 2*time.Second, "length of one measurement")
-	only := flag.String("run", "", "measure only workloads whose names match this regular expression")
-	flag.IntVar(&s.shrink, "shrink", 1, "divide the numbers of keys and leases by this, to try things out")
-	flag.BoolVar(&s.locks, "locks", false, "measure what is claimed of locks instead")
-	flag.BoolVar(&s.growth, "growth", false, "measure how costs grow instead")
-	flag.BoolVar(&s.fanOut, "fanout", false, "measure many connections and watches, with observers and etcd's gRPC proxies, instead")
-	flag.BoolVar(&s.overload, "overload", false, "measure coordd alone under more load than it can handle instead")
-	flag.IntVar(&s.members, "members", 1, "members of the cluster for -overload")
-	flag.BoolVar(&s.list, "list", false, "print the workloads and their targets, and measure nothing")
-	flag.BoolVar(&s.check, "check", false, "exit 1 if a target is missed")
-	flag.StringVar(&s.json, "json", "", "write all that was measured to this file")
-	flag.StringVar(&s.html, "html", "", "write a page with all that was measured to this file")
+func run(t *trial.T) {
+	b := &bench{etcd: side{name: "etcd"}, coordd: side{name: "coordd"}, only: *regexp.MustCompile("")}
+	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure")
+	flag.StringVar(&b.etcd.program, "etcd", cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "the etcd to compare with; or ETCD in the environment")
+	flag.IntVar(&b.pairs, "pairs", 5, "how often each side is measured")
+	flag.DurationVar(&b.duration, "duration", 2*time.Second, "length of one measurement")
+	flag.TextVar(&b.only, "run", &b.only, "measure only workloads whose names match this regular expression")
+	flag.IntVar(&b.shrink, "shrink", 1, "divide the numbers of keys and leases by this, to try things out")
+	locks := flag.Bool("locks", false, "measure what is claimed of locks instead")
+	growth := flag.Bool("growth", false, "measure how costs grow instead")
+	fanOut := flag.Bool("fanout", false, "measure many connections and watches, with observers and etcd's gRPC proxies, instead")
+	overload := flag.Bool("overload", false, "measure coordd alone under more load than it can handle instead")
+	members := flag.Int("members", 1, "members of the cluster for -overload")
+	onlyList := flag.Bool("list", false, "print the workloads and their targets, and measure nothing")
+	check := flag.Bool("check", false, "exit 1 if a target is missed")
+	jsonFile := flag.String("json", "", "write all that was measured to this file")
+	htmlFile := flag.String("html", "", "write a page with all that was measured to this file")
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
 	flag.Parse()
-	if s.run, err = regexp.Compile(*only); err != nil {
-		return fmt.Errorf("-run: %w", err)
+	began, rigs := time.Now(), append([]rig{production(b.shrink)}, plainRigs(b.shrink)...)
+	switch {
+	case *onlyList:
+		list(slices.Concat(rigs, lockRigs(), fanOutRigs(b.shrink), growthRigs(b.shrink)))
+		return
+	case *pgo != "":
+		b.profile(t, plainRigs(b.shrink)[0], *pgo)
+		return
+	case *locks:
+		rigs = lockRigs()
+	case *fanOut:
+		rigs = fanOutRigs(b.shrink)
+	case *growth:
+		rigs = growthRigs(b.shrink)
+	case *overload:
+		b.coordd.program, rigs = buildSlow(t), []rig{overloadRig(*members)}
 	}
-	if s.list {
-		list(slices.Concat([]rig{production(s)}, rigs(s), lockRigs(), fanOutRigs(s), growthRigs(s)))
+	for _, r := range rigs {
+		t.Check(try(t, func(t *trial.T) { b.compare(t, r) }))
+	}
+	b.addZooKeeper(t)
+	progress("")
+	r := b.report(t, began)
+	t.Check(errors.Join(r.print(os.Stdout), save(*jsonFile, r.writeJSON), save(*htmlFile, r.writePage)))
+	if *check && !r.Good {
+		t.Check(errors.New("a target is missed"))
+	}
+}
+
+// save writes a file, unless the name is empty.
+func save(file string, write func(io.Writer) error) error {
+	if file == "" {
 		return nil
 	}
-	if s.dir, err = os.MkdirTemp("", "coordd-bench-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(s.dir)
-	b := &bench{settings: s, sides: []*side{{name: "etcd", program: *etcd, dir: s.dir}, {name: "coordd", program: *coordd, dir: s.dir}}}
-	defer b.end()
-	if *pgo != "" {
-		return b.profile(ctx, rigs(s)[0], *pgo)
-	}
-	f := newFacts(ctx)
-	switch {
-	case s.locks:
-		err = b.compare(ctx, lockRigs())
-	case s.fanOut:
-		err = b.compare(ctx, fanOutRigs(s))
-	case s.growth:
-		err = b.compare(ctx, growthRigs(s))
-	case s.overload:
-		b.sides = b.sides[1:]
-		if b.sides[0].program, err = buildSlow(ctx, s.dir); err == nil {
-			err = b.compare(ctx, []rig{overloadRig(s.members)})
-		}
-	default:
-		if err = b.compare(ctx, append([]rig{production(s)}, rigs(s)...)); err == nil {
-			err = trial.Run(ctx, b.addZooKeeper)
-		}
-	}
+	out, err := os.Create(file)
 	if err != nil {
 		return err
 	}
-	return b.conclude(os.Stdout, f)
+	return errors.Join(write(out), out.Close())
 }
 
 func list(rigs []rig) {
@@ -119,4 +116,8 @@ func list(rigs []rig) {
 			}
 		}
 	}
+}
+
+func progress(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "\r\033[K"+format, args...)
 }

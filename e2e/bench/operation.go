@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,32 +19,33 @@ type operation struct {
 	keys    int // each request gets one of this many keys; 0: requests stay unchanged
 	counts  int // how much one request counts, for example the keys in a list; 0: 1
 	stream  bool
-	request func(client int, rng *rand.Rand) *wire.Request // returns nil when nothing is left to do
-	check   func(c *client, answer []byte) error
+	request func(client int) *wire.Request       // returns nil when nothing is left to do
+	check   func(c *client, answer []byte) error // nil: any answer is right
 }
 
 // always returns the same request each time.
-func always(method string, m proto.Message) func(int, *rand.Rand) *wire.Request {
+func always(method string, m proto.Message) func(int) *wire.Request {
 	r := wire.NewRequest(method, m, keyAt(0))
-	return func(int, *rand.Rand) *wire.Request { return r }
+	return func(int) *wire.Request { return r }
 }
 
 // keyAt returns a key of 16 bytes.
 func keyAt(i int) []byte { return binary.BigEndian.AppendUint64([]byte("bench/k/"), uint64(i)) }
 
-func randomValue(n int) []byte {
-	value := make([]byte, n)
-	for i := range value {
-		value[i] = byte(rand.Uint32())
-	}
-	return value
-}
+const valueBytes = 256
 
-func putOf(keys int, value []byte) operation {
+// value is what all puts write: random bytes.
+var value = func() []byte {
+	b := make([]byte, valueBytes)
+	rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}()
+
+func putOf(keys int) operation {
 	return operation{keys: keys, request: always(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: keyAt(0), Value: value}), check: rises}
 }
 
-func rangeOf(keys, valueBytes int, serializable bool) operation {
+func rangeOf(keys int, serializable bool) operation {
 	return operation{
 		keys: keys, request: always(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: keyAt(0), Serializable: serializable}),
 		check: func(c *client, answer []byte) error {
@@ -56,13 +58,13 @@ func rangeOf(keys, valueBytes int, serializable bool) operation {
 }
 
 // listOf reads n consecutive keys.
-func listOf(keys, n, valueBytes int) operation {
+func listOf(keys, n int) operation {
 	var lists []*wire.Request
 	for first := 0; first+n <= keys; first += n {
 		lists = append(lists, wire.NewRequest(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: keyAt(first), RangeEnd: keyAt(first + n)}, nil))
 	}
 	return operation{
-		counts: n, request: func(_ int, rng *rand.Rand) *wire.Request { return lists[rng.IntN(len(lists))] },
+		counts: n, request: func(int) *wire.Request { return lists[rand.IntN(len(lists))] },
 		check: func(_ *client, answer []byte) error {
 			if !hasCount(answer, n) || len(answer) < n*valueBytes {
 				return fmt.Errorf("a list of %d keys has %d bytes", n, len(answer))
@@ -86,7 +88,7 @@ func countOf(keys int) operation {
 }
 
 // compareAndPutOf puts a key if it exists, which is always true.
-func compareAndPutOf(keys int, value []byte) operation {
+func compareAndPutOf(keys int) operation {
 	const succeededField = 2
 	txn := &pb.TxnRequest{
 		Compare: []*pb.Compare{{Key: keyAt(0), Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 0}}},
@@ -126,19 +128,23 @@ func rises(c *client, answer []byte) error {
 
 // find returns the bytes after a field's tag, or nil if the message lacks the field.
 func find(message []byte, field protowire.Number) []byte {
-	for len(message) > 0 {
-		number, kind, tag := protowire.ConsumeTag(message)
-		if tag < 0 {
-			return nil
+	for number, rest := range fields(message) {
+		if number == field {
+			return rest
 		}
-		if message = message[tag:]; number == field {
-			return message
-		}
-		size := protowire.ConsumeFieldValue(number, kind, message)
-		if size < 0 {
-			return nil
-		}
-		message = message[size:]
 	}
 	return nil
+}
+
+// fields yields the number of each field of a message, and the bytes after its tag. It costs much less than decoding.
+func fields(message []byte) iter.Seq2[protowire.Number, []byte] {
+	return func(yield func(protowire.Number, []byte) bool) {
+		for {
+			number, _, size := protowire.ConsumeField(message)
+			if size < 0 || !yield(number, message[protowire.SizeTag(number):size]) {
+				return
+			}
+			message = message[size:]
+		}
+	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -18,24 +17,15 @@ type usage struct {
 	cpu, client time.Duration
 }
 
-func usageOf(t *trial.T, s *side) usage { return s.processes().usage(t) }
-
-// processes are the IDs of a side's server processes.
-type processes []int
-
-func (s *side) processes() (p processes) {
-	for _, m := range s.cluster.Members {
-		p = append(p, m.PID())
-	}
-	return p
-}
-
-func (p processes) usage(t *trial.T) usage {
+func (s *side) usage(t *trial.T) usage {
 	u := usage{at: time.Now()}
-	for _, pid := range p {
-		cpu, err := cluster.CPUOf(pid)
+	for _, m := range s.Members {
+		stat, err := cluster.StatOf(m.PID())
 		t.Check(err)
-		u.cpu += cpu
+		var user, system time.Duration // in ticks of 10 ms
+		_, err = fmt.Sscan(stat[11]+" "+stat[12], &user, &system)
+		t.Check(err)
+		u.cpu += (user + system) * 10 * time.Millisecond
 	}
 	var own syscall.Rusage
 	t.Check(syscall.Getrusage(syscall.RUSAGE_SELF, &own))
@@ -55,33 +45,40 @@ func (u usage) since(begin usage, n int) result {
 	}
 }
 
-// residentOf returns the anonymous memory of the members, in MB.
-func residentOf(t *trial.T, s *side) float64 { return s.processes().resident(t) }
-
-// memory measures the resident memory of idle members.
-func memory(t *trial.T, s *side, _ time.Duration) result {
-	s.rest(t)
-	return result{resident: residentOf(t, s)}
-}
-
-func (p processes) resident(t *trial.T) (total float64) {
-	for _, pid := range p {
-		total += float64(field(t, pid, "RssAnon")) * 1024 / 1e6
+// resident returns the anonymous memory of the members, in MB.
+func (s *side) resident(t *trial.T) (total float64) {
+	for _, m := range s.Members {
+		total += float64(field(t, m.PID(), "RssAnon")) * 1024 / 1e6
 	}
 	return total
 }
 
+// memory measures the resident memory of idle members.
+func memory(t *trial.T, s *side, _ time.Duration) result {
+	s.rest(t)
+	return result{resident: s.resident(t)}
+}
+
 // field returns a number of kB from a process's status.
-func field(t *trial.T, pid int, name string) int64 {
+func field(t *trial.T, pid int, name string) (kB int64) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	t.Check(err)
-	for line := range strings.Lines(string(text)) {
-		if value, ok := strings.CutPrefix(line, name+":"); ok {
-			n, err := strconv.ParseInt(strings.Fields(value)[0], 10, 64)
-			t.Check(err)
-			return n
-		}
+	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
+	_, err = fmt.Sscan(rest, &kB)
+	t.Check(err)
+	return kB
+}
+
+// cpuDuring waits for d, and returns the processor time that the members have used meanwhile.
+func (s *side) cpuDuring(t *trial.T, d time.Duration) time.Duration {
+	begin := s.usage(t)
+	t.Pause(d)
+	return s.usage(t).cpu - begin.cpu
+}
+
+// rest waits until the members are almost idle. It observes them for a long interval, because a
+// process gets little processor time on a busy machine.
+func (s *side) rest(t *trial.T) {
+	for s.cpuDuring(t, 500*time.Millisecond) > 20*time.Millisecond {
 	}
-	t.Check(fmt.Errorf("process %d has no %s", pid, name))
-	return 0
 }

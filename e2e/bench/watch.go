@@ -1,17 +1,12 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"net"
+	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/e2e/wire"
@@ -19,15 +14,10 @@ import (
 
 // watchers is a set of streams with several watches each.
 type watchers struct {
-	conns []*wire.Conn
-	group *errgroup.Group
-	over  <-chan struct{} // closed when a stream has failed
-
-	events atomic.Int64
-	want   atomic.Int64  // number of events at which all gets a value
-	all    chan struct{} // signals that the expected watches or events have arrived
+	done chan error // gets nil when nothing is missing anymore, and the error of each connection
 
 	mu        sync.Mutex // guards the fields below
+	missing   int        // confirmations of watches, or events
 	sent      time.Time  // time of the last put
 	latencies []time.Duration
 }
@@ -38,57 +28,24 @@ const sharing = 10
 // watch opens the streams, creates the watches that of returns, and waits until all are confirmed. The watches end with
 // the trial.
 func watch(t *trial.T, s *side, streams, perStream, perConn int, of func(i int) *pb.WatchCreateRequest) *watchers {
-	w := &watchers{all: make(chan struct{}, 1)}
-	t.Cleanup(func() { w.stop() })
-	var ctx context.Context
-	w.group, ctx = errgroup.WithContext(t)
-	w.over = ctx.Done()
-	w.want.Store(int64(streams * perStream))
-	endpoints := s.cluster.Endpoints()
-	for i := range streams {
-		if i%perConn == 0 {
-			// coordd accepts no more than half of its connections from one address.
-			dialer := s.dialer
-			dialer.From = net.IPv4(127, 0, 0, byte(1+len(w.conns)%4))
-			conn, err := dialer.Dial(endpoints[len(w.conns)%len(endpoints)])
-			t.Check(err)
-			w.conns = append(w.conns, conn)
-		}
-		conn := w.conns[len(w.conns)-1]
-		call := &wire.Call{Stream: true}
-		for j := range perStream {
-			create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: of(i*perStream + j)}}
-			r := wire.NewRequest(pb.Watch_Watch_FullMethodName, create, nil)
-			if j > 0 {
-				conn.SendMore(call, r, nil)
-			} else if !conn.Send(call, r, nil) {
-				t.Check(errors.New("the server accepts no new stream of watches"))
+	w := &watchers{done: make(chan error, streams+1), missing: streams * perStream}
+	for first := 0; first < streams; first += perConn {
+		conn := s.dial(t, first/perConn)
+		for i := first; i < min(first+perConn, streams); i++ {
+			call := &wire.Call{Stream: true}
+			for j := range perStream {
+				create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: of(i*perStream + j)}}
+				conn.Send(call, wire.NewRequest(pb.Watch_Watch_FullMethodName, create, nil), nil)
 			}
 		}
-		if i%perConn == perConn-1 || i == streams-1 {
-			w.group.Go(func() error { return w.receive(conn) }) // receive also sends the buffered requests
-		}
+		go func() { w.done <- w.receive(conn) }()
 	}
-	t.Check(w.await())
+	t.Check(<-w.done)
 	return w
 }
 
-// await returns when everything expected has arrived.
-func (w *watchers) await() error {
-	select {
-	case <-w.all:
-		return nil
-	case <-w.over:
-		return w.stop()
-	}
-}
-
-func (w *watchers) stop() error {
-	for _, c := range w.conns {
-		c.Close()
-	}
-	return w.group.Wait()
-}
+// watchOfKey returns the watch of the i-th key.
+func watchOfKey(i int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: keyAt(i)} }
 
 // receive counts what the streams of a connection receive.
 func (w *watchers) receive(conn *wire.Conn) error {
@@ -96,9 +53,6 @@ func (w *watchers) receive(conn *wire.Conn) error {
 		call, err := conn.Next()
 		if err != nil {
 			return err
-		}
-		if call == nil {
-			continue
 		}
 		if call.Ended {
 			return fmt.Errorf("a watch ended: %s", call.Status)
@@ -110,72 +64,62 @@ func (w *watchers) receive(conn *wire.Conn) error {
 // take counts received events, or a created watch.
 func (w *watchers) take(created bool, events int) {
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	latency := time.Since(w.sent)
 	for range events {
 		w.latencies = append(w.latencies, latency)
 	}
-	w.mu.Unlock()
 	if created {
 		events++
 	}
-	if events > 0 && w.events.Add(int64(events)) == w.want.Load() {
-		w.all <- struct{}{}
+	if w.missing -= events; events > 0 && w.missing == 0 {
+		w.done <- nil
 	}
 }
 
 // readWatch reports whether a WatchResponse confirms a watch, and counts its events.
 func readWatch(message []byte) (created bool, events int) {
 	const createdField, eventsField = 3, 11
-	for len(message) > 0 {
-		number, _, size := protowire.ConsumeField(message)
-		if size < 0 {
-			return created, events
-		}
+	for number := range fields(message) {
 		switch number {
 		case createdField:
 			created = true
 		case eventsField:
 			events++
 		}
-		message = message[size:]
 	}
 	return created, events
 }
 
 // fanOut measures a key with many watches, on streams with several watches each.
-func fanOut(streams, perStream int, value []byte) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
-		return watchRounds(t, s, s, streams, perStream, "bench/watched", value, d)
-	}
+func fanOut(streams, perStream int) measure {
+	return func(t *trial.T, s *side, d time.Duration) result { return fanOutFrom(s, streams, perStream)(t, s, d) }
 }
 
-// watchRounds watches a key at some servers, and puts it at others, again each time all watches have received the event.
-func watchRounds(
-	t *trial.T, puts, watches *side, streams, perStream int, key string, value []byte, d time.Duration,
-) result {
-	w := watch(t, watches, streams, perStream, sharing, func(int) *pb.WatchCreateRequest {
-		return &pb.WatchCreateRequest{Key: []byte(key)}
-	})
-	defer w.stop()
-	client := puts.connect(t, 1)[0]
-	rounds := func(d time.Duration) {
-		for begin := time.Now(); time.Since(begin) < d; {
-			w.want.Add(int64(streams * perStream))
-			w.mu.Lock()
-			w.sent = time.Now()
-			w.mu.Unlock()
-			_, err := client.Put(t, key, string(value))
-			t.Check(err)
-			t.Check(w.await())
+// fanOutFrom is fanOut with the puts at other servers. It puts the key again each time all watches have received the event.
+func fanOutFrom(puts *side, streams, perStream int) measure {
+	return func(t *trial.T, s *side, d time.Duration) result {
+		key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
+		w := watch(t, s, streams, perStream, sharing, func(int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: []byte(key)} })
+		client := puts.client(t)
+		rounds := func(d time.Duration) {
+			for begin := time.Now(); time.Since(begin) < d; {
+				w.mu.Lock()
+				w.missing, w.sent = streams*perStream, time.Now()
+				w.mu.Unlock()
+				_, err := client.Put(t, key, string(value))
+				t.Check(err)
+				t.Check(<-w.done)
+			}
 		}
+		rounds(warmUp)
+		w.latencies = nil
+		begin := s.usage(t)
+		rounds(d)
+		r := s.usage(t).since(begin, len(w.latencies))
+		r.latencies(w.latencies)
+		return r
 	}
-	rounds(warmUp)
-	w.latencies = nil
-	begin := usageOf(t, watches)
-	rounds(d)
-	r := usageOf(t, watches).since(begin, len(w.latencies))
-	r.latencies(w.latencies)
-	return r
 }
 
 // besideWatches measures puts while other parts of the key space are watched.
@@ -190,11 +134,13 @@ func besideWatches(puts load, watches int) measure {
 	}
 }
 
-// idleConnections measures the server memory of many connections, each with a watch that receives nothing.
-func idleConnections(n int) measure {
-	return func(t *trial.T, s *side, _ time.Duration) result {
-		before := residentOf(t, s)
-		watch(t, s, n, 1, 1, func(int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: []byte("bench/idle")} })
-		return result{resident: residentOf(t, s) - before}
-	}
+// idleWatches measures what a new member needs for connections with watches, all of different keys, that receive nothing.
+func idleWatches(connections, perConn int) measure {
+	return fresh(1, func(t *trial.T, s *side, _ time.Duration) result {
+		before, begin := s.resident(t), s.usage(t)
+		watch(t, s, connections, perConn, 1, watchOfKey)
+		cpu := s.usage(t).since(begin, connections*perConn)[cpuPerOp]
+		s.rest(t)
+		return result{cpuPerOp: cpu, resident: s.resident(t) - before}
+	})
 }

@@ -2,25 +2,20 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -30,129 +25,102 @@ const zookeeperJar = "/usr/share/java/zookeeper.jar"
 // addZooKeeper measures ZooKeeper for some rows if it is installed: one server, which syncs each
 // write to the disk as the others do, and answers reads from its own memory.
 func (b *bench) addZooKeeper(t *trial.T) {
-	const puts, gets = "put, 1,000 clients", "range of one key, serializable, 1,000 clients"
-	if !b.run.MatchString(puts) && !b.run.MatchString(gets) {
+	operations := map[string]zkOperation{"put, 1,000 clients": setData, "range of one key, serializable, 1,000 clients": getData}
+	rows := slices.DeleteFunc(slices.Clone(b.rows), func(r *row) bool { return operations[r.Name] == nil })
+	if len(rows) == 0 {
 		return
 	}
-	if _, err := os.Stat(zookeeperJar); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(zookeeperJar); err != nil {
 		progress("ZooKeeper is not installed, and not measured: apt-get install zookeeper\n")
 		return
 	}
-	z := startZooKeeper(t, b.dir)
-	znodes, value := 1_000_000/b.shrink, randomValue(valueBytes)
+	z, znodes := startZooKeeper(t), 1_000_000/b.shrink
 	progress("loading: ZooKeeper")
-	var next atomic.Int64
-	z.run(t, 0, func() []byte {
-		if i := int(next.Add(1)) - 1; i < znodes {
-			return create(i, value)
-		}
-		return nil
+	var loaded atomic.Int64
+	z.run(t, create, func() (int, bool) {
+		i := int(loaded.Add(1)) - 1
+		return i, i < znodes
 	})
 	for range b.pairs {
-		for name, o := range map[string]struct {
-			request func(znode int) []byte
-			least   int // bytes of the answer
-		}{puts: {func(i int) []byte { return setData(i, value) }, statBytes}, gets: {getData, valueBytes + statBytes}} {
-			if !b.run.MatchString(name) {
-				continue
-			}
-			progress("%s: ZooKeeper", name)
-			end := sync.OnceValue(func() time.Time { return time.Now().Add(b.duration) }) // from the first request on
-			b.table.of(name).add("ZooKeeper", z.run(t, o.least, func() []byte {
-				if time.Now().After(end()) {
-					return nil
-				}
-				return o.request(rand.IntN(znodes))
-			}))
+		for _, r := range rows {
+			progress("%s: ZooKeeper", r.Name)
+			end := time.Now().Add(b.duration)
+			r.add("ZooKeeper", z.run(t, operations[r.Name], func() (int, bool) { return rand.IntN(znodes), time.Now().Before(end) }))
 		}
 	}
 }
 
-// zookeeper is a running server.
+// zookeeper is a running server with sessions. It answers the requests of each session in order.
 type zookeeper struct {
-	processes
-	address string
+	*side
+	sessions [100]*bufio.ReadWriter
 }
 
 // startZooKeeper starts a server until the end of the trial.
-func startZooKeeper(t *trial.T, dir string) *zookeeper {
+func startZooKeeper(t *trial.T) *zookeeper {
 	port, err := ports.Take(1)
 	t.Check(err)
-	data := filepath.Join(dir, "zookeeper")
-	config := fmt.Sprintf("tickTime=2000\ndataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", data, port[0])
-	t.Check(errors.Join(os.Mkdir(data, 0o700), os.WriteFile(data+".cfg", []byte(config), 0o600)))
-	server := exec.CommandContext(t, "java", "-cp", zookeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", data+".cfg")
-	t.Check(server.Start())
-	t.Cleanup(func() {
-		server.Process.Kill()
-		server.Wait()
-		os.RemoveAll(data)
-	})
-	z := &zookeeper{processes{server.Process.Pid}, fmt.Sprintf("127.0.0.1:%d", port[0])}
-	for deadline := time.Now().Add(30 * time.Second); ; t.Pause(100 * time.Millisecond) {
-		conn, err := dialZooKeeper(z.address)
-		if err == nil {
-			conn.Close()
-			return z
-		}
-		if time.Now().After(deadline) {
-			t.Check(fmt.Errorf("ZooKeeper does not answer: %w", err))
+	dir, server := tempDir(t), new(cluster.Member)
+	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port[0])
+	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
+	server.Name, server.Program, server.LogFile = "ZooKeeper", "java", dir+"/log"
+	t.Check(server.Start("-cp", zookeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", dir+"/config"))
+	t.Cleanup(server.Kill)
+	z, deadline := &zookeeper{side: side{}.only(server)}, time.Now().Add(time.Minute)
+	for i := 0; i < len(z.sessions); {
+		if z.sessions[i], err = dialZooKeeper(t, port[0]); err == nil {
+			i++
+		} else if t.Pause(100 * time.Millisecond); time.Now().After(deadline) {
+			t.Check(fmt.Errorf("ZooKeeper does not create a session: %w", err))
 		}
 	}
+	return z
 }
 
-// run runs 1,000 clients on 100 connections until request returns nil. Each answer must have at least least bytes.
-func (z *zookeeper) run(t *trial.T, least int, request func() []byte) result {
-	const clientsEach = 10
-	var connections [100]*zkConn
-	for i := range connections {
-		var err error
-		connections[i], err = dialZooKeeper(z.address)
-		t.Check(err)
-		defer connections[i].Close()
+// dialZooKeeper returns a session, which ends with ctx.
+func dialZooKeeper(ctx context.Context, port int) (*bufio.ReadWriter, error) {
+	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+	if err != nil {
+		return nil, err
 	}
-	begin := z.usage(t)
-	g, ctx := errgroup.WithContext(t)
-	took := make([][]time.Duration, len(connections))
-	for i, c := range connections {
-		g.Go(func() error {
-			defer context.AfterFunc(ctx, func() { c.Close() })()
-			for sent := clientsEach; sent == clientsEach; {
-				begun := time.Now()
-				for sent = 0; sent < clientsEach; sent++ {
-					r := request()
-					if r == nil {
-						break
-					}
-					c.w.Write(r) // Flush returns its error
+	context.AfterFunc(ctx, func() { conn.Close() })
+	if _, err = conn.Write(connectRequest); err == nil {
+		_, err = readMessage(conn)
+	}
+	return bufio.NewReadWriter(bufio.NewReader(conn), bufio.NewWriter(conn)), err
+}
+
+// run runs ten clients in each session, while next returns a znode.
+func (z *zookeeper) run(t *trial.T, op zkOperation, next func() (znode int, ok bool)) result {
+	const clients = 10
+	begin, took := z.usage(t), make([][]time.Duration, len(z.sessions))
+	t.Check(together(len(z.sessions), func(i int) error {
+		for session, sent := z.sessions[i], clients; sent == clients; {
+			begun := time.Now()
+			for sent = 0; sent < clients; sent++ {
+				znode, ok := next()
+				if !ok {
+					break
 				}
-				if err := c.w.Flush(); err != nil {
-					return err
-				}
-				for range sent {
-					if err := c.answer(least); err != nil {
-						return err
-					}
-					took[i] = append(took[i], time.Since(begun))
-				}
+				session.Write(op(fmt.Appendf(nil, "/%015d", znode))) // Flush returns its error
 			}
-			return nil
-		})
-	}
-	t.Check(g.Wait())
-	end := z.usage(t)
-	all := slices.Concat(took...)
+			if err := session.Flush(); err != nil {
+				return err
+			}
+			for range sent {
+				if m, err := readMessage(session); len(m) <= replyHeaderBytes { // a refusal has only the header
+					return cmp.Or(err, fmt.Errorf("ZooKeeper refuses a request: %x", m))
+				}
+				took[i] = append(took[i], time.Since(begun))
+			}
+		}
+		return nil
+	}))
+	end, all := z.usage(t), slices.Concat(took...)
 	r := end.since(begin, len(all))
 	r.latencies(all)
 	r[resident] = z.resident(t)
 	return r
-}
-
-// zkConn is a session. The server answers its requests in order.
-type zkConn struct {
-	net.Conn
-	r *bufio.Reader
-	w *bufio.Writer
 }
 
 // The part of ZooKeeper's protocol that the load needs, from zookeeper.jute. Numbers are
@@ -165,52 +133,16 @@ const (
 	anyVersion int32 = -1
 
 	replyHeaderBytes = 16 // xid, zxid, err
-	statBytes        = 68
 )
 
-func dialZooKeeper(address string) (*zkConn, error) {
-	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	c := &zkConn{conn, bufio.NewReader(conn), bufio.NewWriter(conn)}
-	_, err = conn.Write(connectRequest)
-	if err == nil {
-		_, err = c.message()
-	}
-	if err != nil {
-		conn.Close()
-		return nil, fmt.Errorf("ZooKeeper does not create a session: %w", err)
-	}
-	return c, nil
-}
-
-func (c *zkConn) message() ([]byte, error) {
+func readMessage(r io.Reader) ([]byte, error) {
 	var size [4]byte
-	if _, err := io.ReadFull(c.r, size[:]); err != nil {
+	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return nil, err
 	}
 	m := make([]byte, binary.BigEndian.Uint32(size[:]))
-	_, err := io.ReadFull(c.r, m)
-	return m, err
-}
-
-// answer reads a response. It fails if that is an error, or shorter than least bytes after the
-// header.
-func (c *zkConn) answer(least int) error {
-	m, err := c.message()
-	if err != nil {
-		return err
-	}
-	if len(m) >= replyHeaderBytes {
-		if code := int32(binary.BigEndian.Uint32(m[replyHeaderBytes-4:])); code != 0 {
-			return fmt.Errorf("ZooKeeper answers with error %d", code)
-		}
-	}
-	if len(m) < replyHeaderBytes+least {
-		return fmt.Errorf("ZooKeeper answers with %d bytes", len(m))
-	}
-	return nil
+	n, err := io.ReadFull(r, m)
+	return m[:n], err
 }
 
 // jute encodes numbers of 4 or 8 bytes, truth values and buffers.
@@ -234,16 +166,14 @@ var connectRequest = jute(jute(int32(0), int64(0), int32(30_000), int64(0), make
 // requestOf encodes an operation. Its xid is always 0, because responses come in order.
 func requestOf(op int32, body []byte) []byte { return jute(append(jute(int32(0), op), body...)) }
 
-// znode returns a path of 16 bytes.
-func znode(i int) []byte { return fmt.Appendf(nil, "/%015d", i) }
+// zkOperation returns the request for a path.
+type zkOperation func(path []byte) []byte
 
-func getData(i int) []byte { return requestOf(opGetData, jute(znode(i), false)) }
+func getData(path []byte) []byte { return requestOf(opGetData, jute(path, false)) }
 
-func setData(i int, value []byte) []byte {
-	return requestOf(opSetData, jute(znode(i), value, anyVersion))
-}
+func setData(path []byte) []byte { return requestOf(opSetData, jute(path, value, anyVersion)) }
 
-func create(i int, value []byte) []byte {
+func create(path []byte) []byte {
 	const allowAll, persistent = int32(31), int32(0)
-	return requestOf(opCreate, jute(znode(i), value, int32(1), allowAll, []byte("world"), []byte("anyone"), persistent))
+	return requestOf(opCreate, jute(path, value, int32(1), allowAll, []byte("world"), []byte("anyone"), persistent))
 }

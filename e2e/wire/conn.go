@@ -11,9 +11,9 @@ import (
 	"io"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -39,24 +39,18 @@ type Dialer struct {
 	Token string      // of the user; empty: none
 }
 
-// Conn is a connection. Only one goroutine may call Next; the other methods are safe for concurrent use.
+// Conn is a connection. Only one goroutine may use it, but any may close it.
 type Conn struct {
 	conn   net.Conn
-	scheme string
-	host   string
-	token  string // empty: none
+	common []hpack.HeaderField // of all requests
 
-	// Owned by the caller of Next.
 	in        *http2.Framer
 	trailers  *hpack.Decoder
 	status    codes.Code // of the last headers
 	received  uint32     // received bytes since the last window update
 	streaming *Call      // may have received more messages
 
-	writing sync.Mutex   // held while writing to conn; guards written
-	written bytes.Buffer // bytes that are being written
-
-	mu      sync.Mutex    // guards the fields below
+	unsent  []message     // that the server does not accept yet, oldest first
 	out     bytes.Buffer  // bytes to write; no more than the server accepts
 	framer  *http2.Framer // to out
 	headers *hpack.Encoder
@@ -64,8 +58,15 @@ type Conn struct {
 	body    []byte       // scratch space for a message
 	next    uint32       // stream id
 	calls   map[uint32]*Call
-	window  int64 // bytes that the server accepts
-	streams int   // maximum number of open streams
+	window  int // bytes that the server accepts
+	streams int // maximum number of open streams
+}
+
+// message holds the arguments of Send.
+type message struct {
+	call    *Call
+	request *Request
+	key     []byte
 }
 
 // Dial connects to a URL without a path.
@@ -81,9 +82,13 @@ func (d Dialer) Dial(url string) (*Conn, error) {
 		conn.Close()
 		return nil, fmt.Errorf("wire: %w", err)
 	}
-	c := &Conn{
-		scheme: scheme, host: host, token: d.Token, status: codes.Unknown,
-		next: 1, calls: map[uint32]*Call{}, window: initialWindow, streams: math.MaxInt,
+	c := &Conn{next: 1, calls: map[uint32]*Call{}, window: initialWindow, streams: math.MaxInt}
+	c.common = []hpack.HeaderField{
+		{Name: ":method", Value: "POST"}, {Name: ":scheme", Value: scheme}, {Name: ":authority", Value: host},
+		{Name: "content-type", Value: "application/grpc"}, {Name: "user-agent", Value: "grpc-go/1.85.0"}, {Name: "te", Value: "trailers"},
+	}
+	if d.Token != "" {
+		c.common = append(c.common, hpack.HeaderField{Name: rpctypes.TokenFieldNameGRPC, Value: d.Token})
 	}
 	c.conn = flushing{conn, raw, c}
 	if scheme == "https" {
@@ -128,7 +133,7 @@ func (f flushing) Read(p []byte) (n int, err error) {
 			n, err = syscall.Read(int(fd), p)
 		}
 		if err == syscall.EAGAIN {
-			err = f.c.Flush()
+			_, err = f.c.out.WriteTo(f.c.conn)
 			return err != nil
 		}
 		return true
@@ -147,135 +152,113 @@ func (f flushing) Read(p []byte) (n int, err error) {
 // Close closes the connection. Next then returns an error.
 func (c *Conn) Close() error { return c.conn.Close() }
 
-// Flush writes the buffered requests, unless another goroutine is writing, which then writes them. So a
-// goroutine that reads responses never waits for a server that does not read requests. Next flushes before it
-// waits.
-func (c *Conn) Flush() error {
-	for c.unwritten() && c.writing.TryLock() {
-		err := c.flush()
-		c.writing.Unlock()
-		if err != nil {
-			return fmt.Errorf("write: %w", err)
+// Send starts a call, or sends another message if the call is an open stream. It puts the key into the request. Next writes
+// the message before it waits, as soon as the server accepts it. Send ignores the window of a stream, so the server must have
+// read the previous messages.
+func (c *Conn) Send(call *Call, r *Request, key []byte) {
+	c.unsent = append(c.unsent, message{call, r, key})
+}
+
+// encode buffers the unsent messages that the server accepts.
+func (c *Conn) encode() {
+	n := 0
+	for _, m := range c.unsent {
+		open := c.calls[m.call.id] == m.call
+		if c.window < len(m.request.body) || !open && len(c.calls) >= c.streams {
+			break
 		}
+		if !open {
+			c.open(m.call, m.request.method)
+		}
+		c.write(m)
+		n++
 	}
-	return nil
+	c.unsent = slices.Delete(c.unsent, 0, n)
 }
 
-func (c *Conn) unwritten() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.out.Len() > 0
-}
-
-// flush writes the buffered bytes. The caller holds writing.
-func (c *Conn) flush() error {
-	c.mu.Lock()
-	c.written, c.out = c.out, c.written
-	c.mu.Unlock()
-	_, err := c.written.WriteTo(c.conn)
-	return err
-}
-
-// Send starts a call and puts the key into the request. It returns false if the server accepts no more
-// requests at the moment.
-func (c *Conn) Send(call *Call, r *Request, key []byte) (taken bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.window < int64(len(r.body)) || len(c.calls) >= c.streams {
-		return false
-	}
-	call.id, call.Ended, call.Status, call.received, call.taken = c.next, false, codes.Unknown, call.received[:0], 0
+func (c *Conn) open(call *Call, method string) {
+	call.id, call.Ended, call.received, call.taken = c.next, false, call.received[:0], 0
 	c.next += 2
 	c.calls[call.id] = call
 	c.block.Reset()
-	c.headers.WriteField(hpack.HeaderField{Name: ":scheme", Value: c.scheme})
-	c.headers.WriteField(hpack.HeaderField{Name: ":authority", Value: c.host})
-	for _, f := range r.fields {
+	c.headers.WriteField(hpack.HeaderField{Name: ":path", Value: method})
+	for _, f := range c.common {
 		c.headers.WriteField(f)
 	}
-	if c.token != "" {
-		c.headers.WriteField(hpack.HeaderField{Name: rpctypes.TokenFieldNameGRPC, Value: c.token})
-	}
 	c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: call.id, BlockFragment: c.block.Bytes(), EndHeaders: true})
-	c.write(call, r, key)
-	return true
 }
 
-// SendMore sends another message of a stream. The server must have received the previous ones, because
-// SendMore ignores the window of the stream.
-func (c *Conn) SendMore(call *Call, r *Request, key []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.write(call, r, key)
-}
-
-// write buffers the message of a request. The caller holds mu.
-func (c *Conn) write(call *Call, r *Request, key []byte) {
-	c.window -= int64(len(r.body))
-	c.body = append(c.body[:0], r.body...)
-	for _, at := range r.keys {
-		copy(c.body[at:], key)
+func (c *Conn) write(m message) {
+	c.window -= len(m.request.body)
+	c.body = append(c.body[:0], m.request.body...)
+	for _, at := range m.request.keys {
+		copy(c.body[at:], m.key)
 	}
 	rest := c.body
 	for ; len(rest) > maxFrame; rest = rest[maxFrame:] {
-		c.framer.WriteData(call.id, false, rest[:maxFrame])
+		c.framer.WriteData(m.call.id, false, rest[:maxFrame])
 	}
-	c.framer.WriteData(call.id, !call.Stream, rest)
+	c.framer.WriteData(m.call.id, !m.call.Stream, rest)
 }
 
-// Cancel cancels a call that has not ended.
-func (c *Conn) Cancel(call *Call) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.calls[call.id] == call {
-		delete(c.calls, call.id)
-		c.framer.WriteRSTStream(call.id, http2.ErrCodeCancel)
-	}
-}
-
-// Next waits until a call has ended or, for a stream, has a message, and returns it. It returns nil without an
-// error if the server accepts more requests than before.
+// Next waits until a call has ended or, for a stream, has a message, and returns it.
 func (c *Conn) Next() (*Call, error) {
-	for {
-		if call := c.streaming; call != nil {
-			if call.take() {
-				return call, nil
-			}
-			c.streaming = nil
-		}
+	for c.streaming == nil || !c.streaming.take() {
+		c.streaming = nil
+		c.encode()
 		frame, err := c.in.ReadFrame()
+		var ended bool
+		if err == nil {
+			ended, err = c.handle(frame)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("wire: %w", err)
 		}
-		switch f := frame.(type) {
-		case *http2.DataFrame:
-			c.data(f)
-		case *http2.HeadersFrame:
-			c.status = codes.Unknown
-			if _, err := c.trailers.Write(f.HeaderBlockFragment()); err != nil {
-				return nil, fmt.Errorf("wire: headers: %w", err)
-			}
-			if call := c.end(f.StreamID, f.StreamEnded(), c.status); call != nil {
-				return call, nil
-			}
-		case *http2.RSTStreamFrame:
-			if call := c.end(f.StreamID, true, codes.DeadlineExceeded); call != nil { // the server's deadline has passed first
-				return call, nil
-			}
-		case *http2.GoAwayFrame:
-			return nil, fmt.Errorf("wire: the server ends the connection: %s", f.ErrCode)
-		default:
-			if c.control(frame) {
-				return nil, nil
-			}
+		if call := c.calls[frame.Header().StreamID]; ended && call != nil {
+			delete(c.calls, call.id)
+			call.take()
+			call.Ended, call.Status = true, c.status
+			return call, nil
 		}
 	}
+	return c.streaming, nil
+}
+
+// handle handles a frame, and reports whether it ends its stream.
+func (c *Conn) handle(frame http2.Frame) (ended bool, err error) {
+	switch f := frame.(type) {
+	case *http2.DataFrame:
+		c.data(f)
+	case *http2.HeadersFrame:
+		c.status = codes.Unknown
+		_, err := c.trailers.Write(f.HeaderBlockFragment())
+		return f.StreamEnded(), err
+	case *http2.RSTStreamFrame:
+		c.status = codes.Canceled
+		return true, nil
+	case *http2.GoAwayFrame:
+		return false, fmt.Errorf("the server ends the connection: %s", f.ErrCode)
+	case *http2.SettingsFrame:
+		if n, ok := f.Value(http2.SettingMaxConcurrentStreams); ok {
+			c.streams = int(n)
+		}
+		if !f.IsAck() {
+			c.framer.WriteSettingsAck()
+		}
+	case *http2.PingFrame:
+		if !f.IsAck() {
+			c.framer.WritePing(true, f.Data)
+		}
+	case *http2.WindowUpdateFrame:
+		if f.StreamID == 0 {
+			c.window += int(f.Increment)
+		}
+	}
+	return false, nil
 }
 
 // data handles received data of a call.
 func (c *Conn) data(f *http2.DataFrame) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if c.received += uint32(len(f.Data())); c.received > receiveWindow/2 {
 		c.framer.WriteWindowUpdate(0, c.received)
 		c.received = 0
@@ -286,48 +269,4 @@ func (c *Conn) data(f *http2.DataFrame) {
 			c.streaming = call
 		}
 	}
-}
-
-// end returns the call whose stream has ended, or nil.
-func (c *Conn) end(id uint32, ended bool, status codes.Code) *Call {
-	if !ended {
-		return nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	call := c.calls[id]
-	if call == nil { // it was cancelled
-		return nil
-	}
-	delete(c.calls, id)
-	call.take()
-	call.Ended, call.Status = true, status
-	return call
-}
-
-// control handles other frames. It reports whether the server accepts more requests.
-func (c *Conn) control(frame http2.Frame) (more bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch f := frame.(type) {
-	case *http2.SettingsFrame:
-		if f.IsAck() {
-			return false
-		}
-		if n, ok := f.Value(http2.SettingMaxConcurrentStreams); ok {
-			c.streams = int(n)
-		}
-		c.framer.WriteSettingsAck()
-		return true
-	case *http2.PingFrame:
-		if !f.IsAck() {
-			c.framer.WritePing(true, f.Data)
-		}
-	case *http2.WindowUpdateFrame:
-		if f.StreamID == 0 {
-			c.window += int64(f.Increment)
-			return true
-		}
-	}
-	return false
 }

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/e2e/certs"
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
 // echo is a server whose responses depend on the requests.
@@ -88,15 +88,11 @@ func dial(t *testing.T, scheme string) *Conn {
 // next returns the next call with a response.
 func next(t *testing.T, c *Conn) *Call {
 	t.Helper()
-	for {
-		call, err := c.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if call != nil {
-			return call
-		}
+	call, err := c.Next()
+	if err != nil {
+		t.Fatal(err)
 	}
+	return call
 }
 
 // TestCalls checks that responses belong to their calls, with values of one frame and more, and with more data than
@@ -108,17 +104,13 @@ func TestCalls(t *testing.T) {
 }
 
 func testCalls(t *testing.T, c *Conn) {
-	calls := make([]Call, 3)
+	calls := make([]Call, 6)
 	for round := range 100 {
-		for i, size := range []int{1, 256, 20_000} {
+		for i, size := range []int{1, 256, 20_000, 30_000, 40_000, 2} {
 			key := []byte("key")
 			r := NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: key, Value: make([]byte, size)}, key)
 			calls[i].Number = size
-			for !c.Send(&calls[i], r, []byte{byte(round), 0, 0}) {
-				if _, err := c.Next(); err != nil {
-					t.Fatal(err)
-				}
-			}
+			c.Send(&calls[i], r, []byte{byte(round), 0, 0})
 		}
 		for range calls {
 			call := next(t, c)
@@ -135,9 +127,7 @@ func testCalls(t *testing.T, c *Conn) {
 
 func TestFailureHasItsStatus(t *testing.T) {
 	c := dial(t, "https")
-	if !c.Send(new(Call), NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{}, nil), nil) {
-		t.Fatal("Send refuses a request on a new connection")
-	}
+	c.Send(new(Call), NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{}, nil), nil)
 	if got := next(t, c); got.Status != codes.InvalidArgument || got.Message != nil {
 		t.Errorf("the failed call has status %s and message %x", got.Status, got.Message)
 	}
@@ -149,29 +139,13 @@ func TestStream(t *testing.T) {
 	call := &Call{Stream: true}
 	for id := range int64(3) {
 		r := NewRequest(pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: id + 1}, nil)
-		if id == 0 {
-			c.Send(call, r, nil)
-		} else {
-			c.SendMore(call, r, nil)
-		}
+		c.Send(call, r, nil)
 		for range 2 {
 			var got pb.LeaseKeepAliveResponse
 			if err := proto.Unmarshal(next(t, c).Message, &got); err != nil || call.Ended || got.ID != id+1 {
 				t.Errorf("the message for lease %d is %v, %v", id+1, &got, err)
 			}
 		}
-	}
-}
-
-func TestCancelledCallsHaveNoAnswer(t *testing.T) {
-	c := dial(t, "https")
-	r := NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}, nil)
-	var first, second Call
-	c.Send(&first, r, nil)
-	c.Cancel(&first)
-	c.Send(&second, r, nil)
-	if got := next(t, c); got != &second {
-		t.Error("Next returned a cancelled call")
 	}
 }
 

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// figure is a measured quantity with its unit.
+type figure string
+
+const (
+	perSecond figure = "per second"
+	cpuPerOp  figure = "server CPU/op, µs" // of all members, like the next one
+	resident  figure = "resident, MB"      // anonymous memory
+	p50       figure = "p50, ms"
+	p99       figure = "p99, ms"
+	p999      figure = "p99.9, ms"
+	longest   figure = "longest, ms"
+	failed    figure = "failed, %"
+	took      figure = "took, s"
+	p99Quiet  figure = "p99 before, ms"
+	slower    figure = "p99 ÷ before"
+	lost      figure = "lost, %"
+	received  figure = "received ÷ store, %"
+	clientCPU figure = "client CPU/op, µs" // of this program
+	commits   figure = "commits/op"
+	late      figure = "after the reply, ms" // 99th percentile
+
+	ofPeak     figure = "of the peak, %" // the figures of -overload
+	recovered  figure = "back after, s"
+	highWater  figure = "peak RSS, MiB"
+	elections  figure = "elections"
+	leasesLost figure = "leases lost"
+
+	connMemory    figure = "memory/connection, kB" // the figures of -fanout
+	watchMemory   figure = "memory/watch, B"
+	membersCPU    figure = "members' CPU/op, µs" // without observers and proxies
+	membersRatio  figure = "members' CPU/op ÷ before"
+	lateDirectly  figure = "p99 at a follower, ms"
+	laterByFronts figure = "p99 later, ms"
+)
+
+// figures defines the order of output.
+var figures = []figure{perSecond, cpuPerOp, p50, p99, p999, longest, took, late, commits, p99Quiet, slower, lost, received, resident, failed, clientCPU,
+	ofPeak, recovered, highWater, elections, leasesLost,
+	connMemory, watchMemory, membersCPU, membersRatio, lateDirectly, laterByFronts}
+
+// result is one measurement.
+type result map[figure]float64
+
+// latencies adds the percentiles.
+func (r result) latencies(all []time.Duration) {
+	slices.Sort(all)
+	for f, of := range map[figure]float64{p50: 0.5, p99: 0.99, p999: 0.999, longest: 1} {
+		r[f] = all[min(int(of*float64(len(all))), len(all)-1)].Seconds() * 1000
+	}
+}
+
+// valuesOf returns one figure from each result that has it.
+func valuesOf(rs []result, f figure) []float64 {
+	var vs []float64
+	for _, r := range rs {
+		if v, ok := r[f]; ok {
+			vs = append(vs, v)
+		}
+	}
+	return vs
+}
+
+// write formats a number with three significant digits.
+func write(v float64) string {
+	if v == 0 || math.IsInf(v, 0) || math.IsNaN(v) {
+		return strconv.FormatFloat(v, 'f', -1, 64)
+	}
+	if math.Abs(v) >= 99.95 {
+		return thousands(int(math.Round(v)))
+	}
+	return strconv.FormatFloat(v, 'f', 2-int(math.Floor(math.Log10(math.Abs(v)))), 64)
+}
+
+// thousands formats a number with commas.
+func thousands(n int) string {
+	text := strconv.Itoa(n)
+	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
+
+// spread returns the median with the lowest and highest measurement.
+func spread(vs []float64) string {
+	switch len(vs) {
+	case 0:
+		return "-"
+	case 1:
+		return write(vs[0])
+	}
+	return write(median(vs)) + " (" + write(slices.Min(vs)) + "–" + write(slices.Max(vs)) + ")"
+}
+
+func median(vs []float64) float64 {
+	sorted := slices.Sorted(slices.Values(vs))
+	if n := len(sorted); n%2 == 0 {
+		return (sorted[n/2-1] + sorted[n/2]) / 2
+	}
+	return sorted[len(sorted)/2]
+}
+
+// ratios divides pair by pair. It skips pairs with a divisor of 0.
+func ratios(above, below []float64) []float64 {
+	var all []float64
+	for i := range min(len(above), len(below)) {
+		if below[i] != 0 {
+			all = append(all, above[i]/below[i])
+		}
+	}
+	return all
+}

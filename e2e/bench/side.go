@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/wire"
+)
+
+// side is one of the compared programs, with the servers that clients call.
+type side struct {
+	name, program    string
+	*cluster.Cluster // nil before a start
+	dialer           wire.Dialer
+}
+
+// user is the name, password and role of all clients if the cluster has users.
+const user = "bench"
+
+// start returns the side with a new cluster, which ends with the trial.
+func (s side) start(t *trial.T, spec cluster.Spec) *side {
+	spec.Program, spec.Dir = s.program, tempDir(t)
+	spec.Flags = append(spec.Flags, "--quota-backend-bytes", fmt.Sprint(16<<30))
+	var err error
+	s.Cluster, err = cluster.Start(t, spec)
+	t.Check(err)
+	t.Cleanup(s.Kill)
+	if !spec.Plain {
+		s.addUser(t)
+	}
+	return &s
+}
+
+// fresh returns a measurement on a new cluster without TLS and users.
+func fresh(members int, m measure) measure {
+	return func(t *trial.T, s *side, d time.Duration) result {
+		return m(t, s.start(t, cluster.Spec{Size: members, Plain: true}), d)
+	}
+}
+
+// addUser creates the user of the clients, who may use the keys of the workloads.
+func (s *side) addUser(t *trial.T) {
+	admin, err := clientv3.New(cluster.Config(s.Endpoints()...))
+	t.Check(err)
+	defer admin.Close()
+	_, err = admin.RoleAdd(t, user)
+	t.Check(err)
+	for _, prefix := range []string{"bench/", "/coordd/"} {
+		_, err = admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite))
+		t.Check(err)
+	}
+	_, err = admin.UserAdd(t, user, user)
+	t.Check(err)
+	_, err = admin.UserGrantRole(t, user, user)
+	t.Check(err)
+	login, err := admin.Authenticate(t, user, user)
+	t.Check(err)
+	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: login.Token}
+	for _, m := range s.Members { // with this, each member has applied the login before
+		_, err = cluster.Login(t, m.ClientURL)
+		t.Check(err)
+	}
+}
+
+// only returns the side for clients that call these servers.
+func (s side) only(servers ...*cluster.Member) *side {
+	s.Cluster = &cluster.Cluster{Members: servers}
+	return &s
+}
+
+// fronts starts n servers in front of the members: observers, or etcd's gRPC proxies. They end with the trial.
+func (s *side) fronts(t *trial.T, n int, flags ...string) *side {
+	add, fronts := s.Observer, s.only()
+	if s.name == "etcd" {
+		add = s.Proxy
+	}
+	t.Cleanup(fronts.Kill)
+	for range n {
+		m, err := add(flags...)
+		t.Check(err)
+		fronts.Members = append(fronts.Members, m)
+		launch(t, m)
+	}
+	return fronts
+}
+
+// launch starts a server and waits until it is ready.
+func launch(t *trial.T, m *cluster.Member) {
+	t.Check(m.Start())
+	t.Check(m.AwaitReady(t))
+}
+
+// leader returns the leader once the members agree on it.
+func (s *side) leader(t *trial.T) *cluster.Member {
+	leader, err := s.Leader(t, s.client(t))
+	t.Check(err)
+	return leader
+}
+
+// followers returns the members that do not lead.
+func (s *side) followers(t *trial.T) []*cluster.Member {
+	leader := slices.Index(s.Members, s.leader(t))
+	return slices.Delete(slices.Clone(s.Members), leader, leader+1)
+}
+
+// server returns the server for the i-th of many connections.
+func (s *side) server(i int) *cluster.Member { return s.Members[i%len(s.Members)] }
+
+// client returns a client, which ends with the trial.
+func (s *side) client(t *trial.T) *clientv3.Client {
+	config := cluster.Config(s.Endpoints()...)
+	if config.Username != "" {
+		config.Username, config.Password = user, user
+	}
+	client, err := clientv3.New(config)
+	t.Check(err)
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+// dial returns the i-th of many connections, which ends with the trial.
+func (s *side) dial(t *trial.T, i int) *wire.Conn {
+	dialer := s.dialer
+	dialer.From = net.IPv4(127, 0, 0, byte(1+i%4)) // coordd accepts no more than half of its connections from one address
+	conn, err := dialer.Dial(s.server(i).ClientURL)
+	t.Check(err)
+	context.AfterFunc(t, func() { conn.Close() })
+	return conn
+}
