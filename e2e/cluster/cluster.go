@@ -39,8 +39,6 @@ type Spec struct {
 
 	// Host returns where a member runs. nil: on loopback, at free ports.
 	Host func(name string) (Host, error)
-	// DataDir returns a member's data directory and creates it. nil: a directory in Dir.
-	DataDir func(name string) (string, error)
 }
 
 // Host is where a member runs.
@@ -163,7 +161,6 @@ func (c *Cluster) newMember() (*Member, error) {
 	c.placed++
 	name := fmt.Sprintf("n%d", c.placed)
 	var host Host
-	dataDir := filepath.Join(c.spec.Dir, name)
 	at := []int{clientPort, peerPort}
 	var err error
 	if c.spec.Host != nil {
@@ -174,11 +171,6 @@ func (c *Cluster) newMember() (*Member, error) {
 	if host.Address == "" {
 		host.Address = "127.0.0.1"
 		if at, err = ports.Take(2); err != nil {
-			return nil, err
-		}
-	}
-	if c.spec.DataDir != nil {
-		if dataDir, err = c.spec.DataDir(name); err != nil {
 			return nil, err
 		}
 	}
@@ -196,7 +188,7 @@ func (c *Cluster) newMember() (*Member, error) {
 		ClientURL:  fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.ClientScheme, "https"), host.Address, at[0]),
 		PeerListen: peerListen,
 		PeerURL:    peerURL,
-		DataDir:    dataDir,
+		DataDir:    filepath.Join(c.spec.Dir, name),
 		LogFile:    filepath.Join(c.spec.Dir, name+".log"),
 		Program:    c.spec.Program,
 		Launch:     host.Do,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -55,21 +54,4 @@ func StatOf(pid int) ([]string, error) {
 	}
 	// The second field, the name in parentheses, may contain spaces.
 	return strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:])), nil
-}
-
-// CPUOf returns the processor time that a process has used.
-func CPUOf(pid int) (time.Duration, error) {
-	fields, err := StatOf(pid)
-	if err != nil {
-		return 0, err
-	}
-	var ticks int64
-	for _, field := range fields[11:13] { // utime and stime, in ticks of 10 ms
-		n, err := strconv.ParseInt(field, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("cluster: processor time of process %d: %w", pid, err)
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond, nil
 }

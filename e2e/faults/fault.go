@@ -1,10 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"reflect"
 	"slices"
+	"strings"
+	"sync"
+	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Fault is an event that begins in a lab and ends again.
@@ -16,9 +22,11 @@ type Fault struct {
 	begin begin
 }
 
-// begin starts a fault. The lab remains usable for other faults until end is called; that may be after ctx has ended.
-// detail describes the random choices.
-type begin func(ctx context.Context, l *Lab) (detail string, end func())
+// begin starts a fault. The lab remains usable for other faults until end is called. detail describes the random choices.
+type begin func(l *Lab) (detail string, end func())
+
+// harm begins a fault of one server.
+type harm func(s *server) (end func())
 
 // faultsFor returns all faults for a run.
 func faultsFor(o Options) []Fault {
@@ -29,7 +37,7 @@ func faultsFor(o Options) []Fault {
 	if o.Fleet {
 		faults = append(faults, fleetFaults()...)
 	} else if o.Members > 1 {
-		faults = append(faults, Fault{Kind: wiped, Name: wiped, begin: wipe, Alone: true})
+		faults = append(faults, Fault{Kind: wiped, Name: wiped, begin: aFollower.suffers(wipe), Alone: true})
 	}
 	if o.Disks {
 		faults = append(faults, diskFaults(o.Members)...)
@@ -40,36 +48,119 @@ func faultsFor(o Options) []Fault {
 // simple returns a fault whose name is also its kind.
 func simple(name string, b begin) Fault { return Fault{Kind: name, Name: name, begin: b} }
 
-// target selects the members that a fault affects together.
+// on returns a fault of this kind for each target.
+func on(targets []target, kind string, h harm) (faults []Fault) {
+	for _, t := range targets {
+		faults = append(faults, Fault{Kind: kind, Name: kind + " " + t.name, begin: t.suffers(h)})
+	}
+	return faults
+}
+
+// alone returns the faults so that no other one may be active at the same time.
+func alone(faults ...Fault) []Fault {
+	for i := range faults {
+		faults[i].Alone = true
+	}
+	return faults
+}
+
+// target selects the servers that a fault affects together.
 type target struct {
 	name   string
-	choose func(context.Context, *Lab) []*cluster.Member
+	choose func(*Lab) []*server
 }
 
 var (
-	theLeader   = target{"leader", func(ctx context.Context, l *Lab) []*cluster.Member { return []*cluster.Member{l.leader(ctx)} }}
-	aFollower   = target{"follower", func(ctx context.Context, l *Lab) []*cluster.Member { return []*cluster.Member{l.follower(ctx)} }}
-	theObserver = target{"observer", func(_ context.Context, l *Lab) []*cluster.Member { return []*cluster.Member{l.observer} }}
-	aQuorum     = target{"quorum", func(_ context.Context, l *Lab) []*cluster.Member { return l.majority() }}
-	everyone    = target{"all", func(_ context.Context, l *Lab) []*cluster.Member { return l.first }}
+	theLeader   = target{"leader", func(l *Lab) []*server { return []*server{l.leader()} }}
+	aFollower   = target{"follower", func(l *Lab) []*server { return []*server{l.follower()} }}
+	aMember     = target{"member", func(l *Lab) []*server { return l.shuffled()[:1] }}
+	aQuorum     = target{"quorum", func(l *Lab) []*server { return l.shuffled()[:len(l.first)/2+1] }}
+	everyone    = target{"all", func(l *Lab) []*server { return l.first }}
+	theObserver = target{"observer", func(l *Lab) []*server { return []*server{l.observer} }}
 	eitherKind  = []target{theLeader, aFollower}
 )
 
-// host returns the name of the host of the first one, which is the member's name.
-func (t target) host(ctx context.Context, l *Lab) string { return t.choose(ctx, l)[0].Name }
+// suffers returns the begin of a fault that harms each server of the target.
+func (t target) suffers(h harm) begin {
+	return func(l *Lab) (string, func()) {
+		var names []string
+		var ends []func()
+		for _, s := range t.choose(l) {
+			names, ends = append(names, s.Name), append(ends, h(s))
+		}
+		return strings.Join(names, " "), func() { endAll(ends) }
+	}
+}
+
+// endAll ends faults, the last one first.
+func endAll(ends []func()) {
+	for _, end := range slices.Backward(ends) {
+		end()
+	}
+}
+
+// leader returns the member that claims to lead in the newest term, or any member if none does.
+func (l *Lab) leader() *server { return cmp.Or(l.claimant(), l.shuffled()[0]) }
+
+// claimant is like leader, but returns nil if none claims to lead.
+func (l *Lab) claimant() *server {
+	terms := make([]uint64, len(l.first)) // in which the members lead
+	var asking sync.WaitGroup
+	for i, s := range l.first {
+		asking.Go(func() {
+			if status, err := s.admin.Status(lasting(time.Second), s.ClientURL); err == nil && status.Leader == status.Header.MemberId {
+				terms[i] = status.RaftTerm
+			}
+		})
+	}
+	asking.Wait()
+	if newest := slices.Max(terms); newest > 0 {
+		return l.first[slices.Index(terms, newest)]
+	}
+	return nil
+}
+
+// follower returns a member that is not the leader, if there is one.
+func (l *Lab) follower() *server {
+	members := l.shuffled()
+	if members[0] == l.leader() {
+		return members[len(members)-1]
+	}
+	return members[0]
+}
+
+// shuffled returns the initial members in random order.
+func (l *Lab) shuffled() []*server {
+	members := slices.Clone(l.first)
+	l.random.Shuffle(len(members), reflect.Swapper(members))
+	return members
+}
 
 // ticking repeats do until end is called. end waits until do has returned.
 func ticking(do func(ctx context.Context)) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	var running sync.WaitGroup
+	running.Go(func() {
 		for ctx.Err() == nil {
 			do(ctx)
 		}
-	}()
+	})
 	return func() {
 		cancel()
-		<-done
+		running.Wait()
+	}
+}
+
+// blinking returns a harm that begins and ends repeatedly. It lasts, and pauses, for one random length.
+func blinking(h harm, shortest, longest time.Duration) harm {
+	return func(s *server) func() {
+		length := shortest + time.Duration(s.lab.random.Int64N(int64(longest-shortest)))
+		s.lab.tell("every %v:", 2*length)
+		return ticking(func(ctx context.Context) {
+			end := h(s)
+			trial.Pause(ctx, length)
+			end()
+			trial.Pause(ctx, length)
+		})
 	}
 }

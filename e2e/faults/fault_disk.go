@@ -1,81 +1,50 @@
 package main
 
 import (
-	"context"
+	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/disks"
 )
 
 // diskFaults returns the faults of the initial members' disks.
 func diskFaults(members int) []Fault {
-	faults := []Fault{powerCut(everyone)}
-	targets := eitherKind[:1]
-	if members > 1 {
-		faults = append(faults, powerCut(theLeader), powerCut(aFollower), powerCut(aQuorum))
-		targets = eitherKind
+	one, several := eitherKind, []target{everyone, theLeader, aFollower, aQuorum}
+	if members == 1 {
+		one, several = one[:1], several[:1]
 	}
-	for _, t := range targets {
-		faults = append(faults,
-			diskFault("slow disk", t, disks.Fault{Op: "sync", Delay: 50 * time.Millisecond}),
-			diskFault("stalled disk", t, disks.Fault{Op: "sync", Stall: true}),
-			diskFault("sync error", t, disks.Fault{Op: "sync", Path: "*.wal", Times: 1, Error: "EIO"}),
-			diskFault("full disk", t, disks.Fault{Op: "write", Path: "*.wal", Error: "ENOSPC"}))
-	}
-	return faults
+	// A process in a stalled system call cannot be killed, so no other fault may try that.
+	return slices.Concat(on(several, "power cut", powerCut),
+		on(one, "slow disk", badDisk(disks.Fault{Op: "sync", Delay: 50 * time.Millisecond})),
+		alone(on(one, "stalled disk", badDisk(disks.Fault{Op: "sync", Stall: true}))...),
+		alone(on(one, "sync error", badDisk(disks.Fault{Op: "sync", Path: "*.wal", Times: 1, Error: "EIO"}))...),
+		alone(on(one, "full disk", badDisk(disks.Fault{Op: "write", Path: "*.wal", Error: "ENOSPC"}))...))
 }
 
-// powerCut cuts the power of members: they lose some or all of what they had not synced.
-func powerCut(t target) Fault {
-	return Fault{Kind: "power cut", Name: "power cut " + t.name, begin: func(ctx context.Context, l *Lab) (string, func()) {
-		off := t.choose(ctx, l)
-		l.takeDown(off...)
-		for _, m := range off {
-			l.check(l.disks[m.Name].PowerCut(l.random.Uint64()))
-		}
-		return names(off), func() {
-			for _, m := range off {
-				l.check(l.disks[m.Name].Restore())
-			}
-			l.bringUp(off...)
-		}
-	}}
+// powerCut cuts the power of a member: it loses some or all of what it had not synced.
+func powerCut(s *server) func() {
+	restart := s.kill()
+	s.lab.check(s.disk.PowerCut(s.lab.random.Uint64()))
+	return func() {
+		s.lab.check(s.disk.Restore())
+		restart()
+	}
 }
 
-// diskFault is a fault of a member's disk. The member must survive a delay, but not an error: it must exit before it
+// badDisk is a fault of a member's disk. The member must survive a delay, but not an error: it must exit before it
 // reports anything false. Then it is started again when the fault has ended.
-func diskFault(kind string, t target, f disks.Fault) Fault {
-	fatal := f.Error != ""
-	// A process in a stalled system call cannot be killed.
-	return Fault{Kind: kind, Name: kind + " " + t.name, Alone: fatal || f.Stall, begin: func(ctx context.Context, l *Lab) (string, func()) {
-		m := t.choose(ctx, l)[0]
-		d := l.disks[m.Name]
-		if fatal {
-			l.expectEnd(m)
+func badDisk(f disks.Fault) harm {
+	return func(s *server) func() {
+		if f.Error == "" {
+			s.lab.check(s.disk.Inject(f))
+			return func() { s.lab.check(s.disk.Clear()) }
 		}
-		l.check(d.Inject(f))
-		return m.Name, func() {
-			if fatal {
-				l.awaitFailure(m, "its disk has failed")
-			}
-			l.check(d.Clear())
-			if fatal {
-				l.check(l.start(m))
-			}
+		s.expectEnd()
+		s.lab.check(s.disk.Inject(f))
+		return func() {
+			s.awaitFailure("its disk has failed")
+			s.lab.check(s.disk.Clear())
+			s.lab.check(s.start())
 		}
-	}}
-}
-
-// awaitFailure waits until a member that cannot work has ended with an error, and complains if it does not do that.
-func (l *Lab) awaitFailure(m *cluster.Member, why string) {
-	select {
-	case <-m.Exited():
-		if m.ExitCode() == 0 {
-			l.complain("%s ended with exit code 0, although %s", m.Name, why)
-		}
-	case <-time.After(recovery):
-		l.complain("%s still runs, although %s", m.Name, why)
-		m.Kill()
 	}
 }

@@ -3,14 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -21,17 +18,56 @@ const (
 	replacement = 3 * time.Minute
 )
 
-// fleetFaults returns the faults that a fleet must repair by itself. A second fault could take its quorum for good.
+// fleetFaults returns the faults that a fleet must repair by itself. A second fault could take its quorum permanently.
 func fleetFaults() []Fault {
-	return []Fault{
-		{Kind: "lost machine", Name: "lost machine", begin: loseMachine, Alone: true},
-		{Kind: wiped, Name: wiped, begin: wipeMachine, Alone: true},
+	return alone(simple("lost machine", ofVoter(loseMachine)), simple(wiped, ofVoter(wipeMachine)))
+}
+
+// loseMachine ends a machine without a word to anybody. The spare must get its vote. Only then does a new
+// machine come to that address, as the next spare.
+func loseMachine(s *server) func() {
+	connect, restart := isolate(s), s.erase()
+	return func() {
+		connect()
+		restart()
 	}
+}
+
+// wipeMachine deletes the data of a machine and starts it again. Its member must leave.
+func wipeMachine(s *server) func() {
+	restart := s.erase()
+	restart()
+	return func() {}
+}
+
+// ofVoter returns a fault that harms a voter, often the leader. It lasts until the fleet has replaced that voter.
+func ofVoter(h harm) begin {
+	return func(l *Lab) (string, func()) {
+		voters, err := l.awaitVoters(0)
+		if err != nil {
+			l.check(err)
+			return "", func() {}
+		}
+		v := voters[l.random.IntN(len(voters))]
+		if leader := l.leader(); l.random.IntN(2) == 0 {
+			v = voters[max(0, slices.IndexFunc(voters, func(v *pb.Member) bool { return v.Name == leader.Name }))]
+		}
+		end := h(l.machineOf(v))
+		return v.Name, func() {
+			_, err := l.awaitVoters(v.ID)
+			l.check(err)
+			end()
+		}
+	}
+}
+
+func (l *Lab) machineOf(m *pb.Member) *server {
+	return l.first[slices.IndexFunc(l.first, func(s *server) bool { return s.Name == m.Name })]
 }
 
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
 func (l *Lab) keepVoters(ctx context.Context) error {
-	voters := coordv1.NewVotersClient(l.admins[l.first[0].Name].ActiveConnection())
+	voters := coordv1.NewVotersClient(l.first[0].admin.ActiveConnection())
 	err := insist(ctx, func(ctx context.Context) error {
 		_, err := voters.Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))})
 		return err
@@ -42,57 +78,12 @@ func (l *Lab) keepVoters(ctx context.Context) error {
 	return err
 }
 
-// loseMachine ends the machine of a voter without a word to anybody. The spare must get its vote. Only then does a new
-// machine come to that address, as the next spare.
-func loseMachine(ctx context.Context, l *Lab) (string, func()) {
-	m, id := l.voter(ctx)
-	connect := l.Net.Impose(func(from, to *network.Host) network.Link {
-		return network.Link{Cut: from.Name == m.Name || to.Name == m.Name}
-	})
-	l.takeDown(m)
-	l.check(os.RemoveAll(m.DataDir))
-	return m.Name, func() {
-		_, err := l.awaitVoters(id)
-		l.check(err)
-		connect()
-		l.bringUp(m)
-	}
-}
-
-// wipeMachine deletes the data of a voter and starts its machine again. Its member must leave.
-func wipeMachine(ctx context.Context, l *Lab) (string, func()) {
-	m, id := l.voter(ctx)
-	l.takeDown(m)
-	l.check(os.RemoveAll(m.DataDir))
-	l.bringUp(m)
-	return m.Name, func() {
-		_, err := l.awaitVoters(id)
-		l.check(err)
-	}
-}
-
-// voter waits until the fleet has its voters, and returns one with its ID: the leader, or any.
-func (l *Lab) voter(ctx context.Context) (*cluster.Member, uint64) {
-	voters, err := l.awaitVoters(0)
-	if err != nil {
-		l.check(err)
-		return l.anyMember(), 0
-	}
-	v := voters[l.random.IntN(len(voters))]
-	if leader := l.leader(ctx); l.random.IntN(2) == 0 {
-		v = voters[max(0, slices.IndexFunc(voters, func(v *pb.Member) bool { return v.Name == leader.Name }))]
-	}
-	return l.first[slices.IndexFunc(l.first, func(m *cluster.Member) bool { return m.Name == v.Name })], v.ID
-}
-
 // awaitVoters waits until the fleet has the wanted voters, without the member lost, and each of them knows that.
 func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), replacement)
-	defer cancel()
 	turn := 0
-	err = insist(ctx, func(ctx context.Context) error {
+	err = insist(lasting(replacement), func(ctx context.Context) error {
 		turn++
-		list, err := l.admins[l.first[turn%len(l.first)].Name].MemberList(ctx)
+		list, err := l.first[turn%len(l.first)].admin.MemberList(ctx)
 		if err != nil {
 			return err
 		}
@@ -101,7 +92,7 @@ func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member, err error) {
 			return fmt.Errorf("the fleet does not have %d voters without %x, but %v", l.Members, lost, voters)
 		}
 		for _, v := range voters {
-			if _, err := l.admins[v.Name].MemberList(ctx); err != nil {
+			if _, err := l.machineOf(v).admin.MemberList(ctx); err != nil {
 				return err
 			}
 		}

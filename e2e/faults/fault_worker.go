@@ -1,8 +1,8 @@
 package main
 
 import (
-	"context"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/coordd/coordd/e2e/holders"
@@ -10,70 +10,63 @@ import (
 	"github.com/coordd/coordd/e2e/trial"
 )
 
-// workerCount is the number of processes that use locks.
-const workerCount = 3
-
 // lockProcess is a worker with its host.
 type lockProcess struct {
 	*holders.Process
-	host *network.Host
+	host    *network.Host
+	options WorkerOptions
 }
 
-// startWorkers starts the resource and the workers, each on its own host.
+// startWorkers starts the resource and three workers, each on its own host, until the end of the trial. For the first one, the
+// store's clock runs fast by the allowed drift. The second one uses a lock delay.
 func (l *Lab) startWorkers(t *trial.T) {
-	var err error
-	l.listener, err = holders.Listen(l.socket(), map[string]any{"Resource": l.resource, "Notes": &l.notes})
+	socket := filepath.Join(l.Dir, "resource")
+	listener, err := holders.Listen(socket, map[string]any{"Resource": l.resource, "Notes": &l.notes})
 	t.Check(err)
-	for i := range workerCount {
-		host, err := l.Net.AddHost(fmt.Sprintf("%s-%d", usersHost, i+1))
+	t.Cleanup(func() { listener.Close() })
+	for i, o := range []WorkerOptions{{FastBy: 1, MaxDrift: 0.25}, {LockDelay: time.Second}, {}} {
+		o.Socket, o.Endpoints = socket, endpoints(l.first)
+		w := &lockProcess{options: o}
+		w.host, err = l.Net.AddHost(fmt.Sprintf("%s-%d", usersHost, i+1))
 		t.Check(err)
-		l.workers = append(l.workers, lockProcess{host: host})
-		t.Check(l.startWorker(i))
+		t.Check(w.start(l.Dir))
+		t.Cleanup(func() { w.Kill() })
+		l.workers = append(l.workers, w)
 	}
 }
 
-// startWorker starts the process of a worker. For the first one, the store's clock runs fast by the
-// allowed drift. The second one uses a lock delay.
-func (l *Lab) startWorker(i int) (err error) {
-	w := &l.workers[i]
-	if w.Process, err = holders.Start(l.Dir, w.host.Name, roleWorker, w.host.Do); err != nil {
+func (w *lockProcess) start(dir string) error {
+	p, err := holders.Start(dir, w.host.Name, roleWorker, w.host.Do)
+	if err != nil {
 		return err
 	}
-	o := WorkerOptions{Socket: l.socket(), TTLSeconds: lockTTLSeconds}
-	for _, m := range l.first {
-		o.Endpoints = append(o.Endpoints, m.ClientURL)
-	}
-	switch i {
-	case 0:
-		o.TTLSeconds, o.FastBy, o.MaxDrift = lockTTLSeconds+1, 1, 0.25
-	case 1:
-		o.LockDelay = time.Second
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	return w.Call(ctx, "Start", o)
+	w.Process = p
+	return w.Call(lasting(time.Minute), "Start", w.options)
 }
 
 // workerFaults returns the faults of processes that use locks, and of their links.
 func workerFaults() []Fault {
-	return []Fault{
-		simple("kill worker", func(_ context.Context, l *Lab) (string, func()) {
-			i := l.random.IntN(len(l.workers))
-			l.workers[i].Kill()
-			return l.workers[i].Name, func() { l.check(l.startWorker(i)) }
-		}),
-		simple("stop worker", func(_ context.Context, l *Lab) (string, func()) { // usually it holds a lock
+	ofWorker := func(name string, begin func(*Lab, *lockProcess) (end func())) Fault {
+		return simple(name, func(l *Lab) (string, func()) {
 			w := l.workers[l.random.IntN(len(l.workers))]
-			w.Stop()
-			return w.Name, w.Resume
-		}),
-		onHost("cut off worker", anyWorker, isolated),
-		onHost("worker not heard", anyWorker, notHeard),
-		onHost("worker hears nothing", anyWorker, hearsNone),
-		onHost("slow worker", anyWorker, slowLink),
+			return w.Name, begin(l, w)
+		})
 	}
-}
-
-func anyWorker(_ context.Context, l *Lab) string {
-	return l.workers[l.random.IntN(len(l.workers))].host.Name
+	ofLinks := func(name string, k links) Fault {
+		return ofWorker(name, func(l *Lab, w *lockProcess) func() { return l.Net.Impose(k.rule(w.Name)) })
+	}
+	return []Fault{
+		ofWorker("kill worker", func(l *Lab, w *lockProcess) func() {
+			w.Kill()
+			return func() { l.check(w.start(l.Dir)) }
+		}),
+		ofWorker("stop worker", func(_ *Lab, w *lockProcess) func() { // usually it holds a lock
+			w.Stop()
+			return w.Resume
+		}),
+		ofLinks("cut off worker", links{out: cut, in: cut}),
+		ofLinks("worker not heard", links{out: cut}),
+		ofLinks("worker hears nothing", links{in: cut}),
+		ofLinks("slow worker", links{out: slow, in: slow}),
+	}
 }

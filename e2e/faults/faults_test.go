@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"flag"
 	"math/rand/v2"
@@ -100,7 +99,7 @@ func TestFaults(t *testing.T) {
 	survive(t, o, steps)
 }
 
-// TestFleet loses the machine of a voter for good, and wipes another one. Nobody helps the cluster.
+// TestFleet loses the machine of a voter permanently, and wipes another one. Nobody helps the cluster.
 func TestFleet(t *testing.T) {
 	t.Parallel()
 	o := options(t, 1, 3)
@@ -132,8 +131,8 @@ func survive(t *testing.T, o Options, steps []step) {
 func TestLostWritesAreFound(t *testing.T) {
 	t.Parallel()
 	o := options(t, 1, 3)
-	rollBack := simple("roll back", func(ctx context.Context, l *Lab) (string, func()) {
-		l.takeDown(l.servers()...) // an observer ends if its cluster has another history
+	rollBack := simple("roll back", func(l *Lab) (string, func()) {
+		_, restart := target{choose: (*Lab).servers}.suffers((*server).kill)(l) // an observer ends if its cluster has another history
 		for _, m := range l.first {
 			old := m.DataDir + ".old"
 			if _, err := os.Stat(old); err != nil {
@@ -142,7 +141,7 @@ func TestLostWritesAreFound(t *testing.T) {
 			}
 			l.check(errors.Join(os.RemoveAll(m.DataDir), os.Rename(old, m.DataDir)))
 		}
-		return "", func() { l.bringUp(l.servers()...) }
+		return "", restart
 	})
 	s := step{faults: []Fault{rollBack}, calm: time.Second}
 	run, err := play(t.Context(), o, slices.Values([]step{s, s}), t.Output())
@@ -209,7 +208,7 @@ func TestPlans(t *testing.T) {
 
 func TestSidesAreApart(t *testing.T) {
 	a, b, both := &network.Host{Name: "a"}, &network.Host{Name: "b"}, &network.Host{Name: "both"}
-	rule := apart(map[string]int{"a": 1, "b": 2})
+	rule := apart([]string{"a"}, []string{"b"})
 	for _, c := range []struct {
 		from, to *network.Host
 		cut      bool
@@ -225,5 +224,17 @@ func TestRepeatCommand(t *testing.T) {
 	want := "go run ./e2e/faults -seed 7 -members 5 -duration 1m0s -each=false -change=false -disks=false -fleet=false -run '^kill'"
 	if got := c.again(); got != want {
 		t.Errorf("again() = %q, want %q", got, want)
+	}
+}
+
+func TestLinksOfOneHost(t *testing.T) {
+	n1, n2, user := &network.Host{Name: "n1"}, &network.Host{Name: "n2"}, &network.Host{Name: usersHost + "-1"}
+	rule := links{out: cut, with: isUser}.rule("n1")
+	for _, from := range []*network.Host{n1, n2, user} {
+		for _, to := range []*network.Host{n1, n2, user} {
+			if got := rule(from, to).Cut; got != (from == n1 && to == user) {
+				t.Errorf("link from %s to %s: Cut = %t", from.Name, to.Name, got)
+			}
+		}
 	}
 }

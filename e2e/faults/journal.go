@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -39,25 +38,13 @@ type journal struct {
 
 func (j *journal) now() time.Duration { return time.Since(j.begin) }
 
-// request is a completed request of a user.
-type request struct {
-	call, answer time.Duration
-	outcome      Outcome
-	err          error
-}
-
-// try makes a request and counts it. A failed read changed nothing.
-func (j *journal) try(ctx context.Context, patience time.Duration, writes bool, do func(context.Context) error) request {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	r := request{call: j.now()}
-	r.err = do(ctx)
-	r.answer = j.now()
-	r.outcome = outcomeOf(r.err, writes)
+// count counts a request that has ended with err, and returns its outcome.
+func (j *journal) count(err error, writes bool) Outcome {
+	outcome := outcomeOf(err, writes)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.counts[r.outcome]++
-	return r
+	j.counts[outcome]++
+	return outcome
 }
 
 // total returns the number of requests by outcome.
@@ -79,25 +66,22 @@ func outcomeOf(err error, writes bool) Outcome {
 	switch {
 	case err == nil:
 		return OK
-	case !writes:
-		return Failed
-	case slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }):
-		return Failed
-	case strings.Contains(err.Error(), "Error while dialing"): // the request was never sent
+	case !writes,
+		slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) }),
+		strings.Contains(err.Error(), "Error while dialing"): // the request was never sent
 		return Failed
 	}
 	return Unknown
 }
 
-// note records a request to the registers, unless it failed: then it proves nothing.
-func (j *journal) note(r request, reply history.Reply) {
-	if r.outcome == Failed {
+// note counts a request to the registers and records it, unless it failed: then it proves nothing.
+func (j *journal) note(r history.Reply, err error, writes bool) {
+	if j.count(err, writes) == Failed {
 		return
 	}
-	reply.Call, reply.Return = r.call, r.answer
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.replies = append(j.replies, reply)
+	j.replies = append(j.replies, r)
 }
 
 func (j *journal) addTenure(t *history.Tenure) {

@@ -8,14 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Verdict is the result of one checker for a run.
@@ -51,6 +48,14 @@ func verdictOf(checker string, judged int, err error) Verdict {
 	return Verdict{checker, judged, []string{err.Error()}}
 }
 
+// about returns the findings with the name of what they concern.
+func about(name string, findings ...[]string) (all []string) {
+	for _, f := range slices.Concat(findings...) {
+		all = append(all, name+": "+f)
+	}
+	return all
+}
+
 // Names of checkers that tests use.
 const (
 	serialChecker = "replies agree with the history, in real time"
@@ -59,11 +64,10 @@ const (
 
 // judge waits until the cluster has settled, and runs every checker.
 func (l *Lab) judge() (verdicts []Verdict) {
-	ctx, cancel := context.WithTimeout(context.Background(), settleAtMost)
-	defer cancel()
+	ctx := lasting(settleAtMost)
 	errLocks := l.settleWorkers(ctx)
 	errLeases := l.awaitNone(ctx, leasePrefix)
-	last, errEnd := l.writeEnds(ctx)
+	last, errEnd := l.writeEnd(ctx)
 	histories, errWatch := l.watches.until(ctx, last)
 	verdicts = append(verdicts,
 		Verdict{"no member fails without a fault", len(l.first), l.complaints()},
@@ -74,7 +78,11 @@ func (l *Lab) judge() (verdicts []Verdict) {
 		return verdicts
 	}
 	events := histories[0]
-	keep(filepath.Join(l.Dir, "history"), events)
+	var text []byte
+	for _, ev := range events {
+		text = fmt.Appendf(text, "%+v\n", ev)
+	}
+	os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the verdicts
 	verdicts = append(verdicts, judgeJournal(l.journal, events)...)
 	verdicts = append(verdicts, judgeLocks(events, l.notes.all, l.resource.Log())...)
 	for i, one := range l.watches {
@@ -97,19 +105,10 @@ func judgeJournal(j *journal, events []history.Event) []Verdict {
 	}
 }
 
-// keep writes the history to a file for people. A failure does not affect the verdicts.
-func keep(file string, events []history.Event) {
-	var b strings.Builder
-	for _, ev := range events {
-		fmt.Fprintf(&b, "%+v\n", ev)
-	}
-	os.WriteFile(file, []byte(b.String()), 0o600)
-}
-
 // awaitNone waits until no key with a prefix remains.
 func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
 	return insist(ctx, func(ctx context.Context) error {
-		resp, err := l.clients[0].Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+		resp, err := l.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err == nil && resp.Count > 0 {
 			return fmt.Errorf("%d keys below %s still exist", resp.Count, prefix)
 		}
@@ -117,38 +116,20 @@ func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
 	})
 }
 
-// writeEnds puts a last key below each prefix and returns their revisions. The entry for "" is the
-// last revision of all.
-func (l *Lab) writeEnds(ctx context.Context) (last map[string]int64, err error) {
-	last = map[string]int64{}
-	for _, prefix := range append(slices.Clone(prefixes), "") {
-		err := insist(ctx, func(ctx context.Context) error {
-			resp, err := l.clients[0].Put(ctx, prefix+"end", "")
-			if err == nil {
-				last[prefix] = resp.Header.Revision
-			}
-			return err
-		})
-		if err != nil {
-			return nil, fmt.Errorf("write the end of %q: %w", prefix, err)
-		}
+// writeEnd puts a last key below each prefix, so that every watch reaches the revision that it returns.
+func (l *Lab) writeEnd(ctx context.Context) (revision int64, err error) {
+	var puts []clientv3.Op
+	for _, prefix := range prefixes {
+		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
 	}
-	return last, nil
-}
-
-// insist repeats do until it succeeds or ctx ends.
-func insist(ctx context.Context, do func(context.Context) error) error {
-	for {
-		try, cancel := context.WithTimeout(ctx, requestTimeout)
-		err := do(try)
-		cancel()
+	err = insist(ctx, func(ctx context.Context) error {
+		resp, err := l.client.Txn(ctx).Then(puts...).Commit()
 		if err == nil {
-			return nil
+			revision = resp.Header.Revision
 		}
-		if trial.Pause(ctx, 50*time.Millisecond); ctx.Err() != nil {
-			return err
-		}
-	}
+		return err
+	})
+	return revision, err
 }
 
 // stateOf returns the state after a history: each key with its last change.
@@ -173,8 +154,8 @@ func (l *Lab) compareStores(ctx context.Context, events []history.Event) (wrong 
 		var got []history.Event
 		from := int64(1)
 		err := insist(ctx, func(ctx context.Context) error {
-			hash, errHash := l.admins[m.Name].HashKV(ctx, m.ClientURL, revision)
-			resp, err := l.admins[m.Name].Get(ctx, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(revision))
+			hash, errHash := m.admin.HashKV(ctx, m.ClientURL, revision)
+			resp, err := m.admin.Get(ctx, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(revision))
 			if err := errors.Join(errHash, err); err != nil {
 				return err
 			}
@@ -190,10 +171,7 @@ func (l *Lab) compareStores(ctx context.Context, events []history.Event) (wrong 
 			wrong = append(wrong, fmt.Sprintf("%s: read at revision %d: %v", m.Name, revision, err))
 			continue
 		}
-		for _, difference := range compareState(want, stateOf(got)) {
-			wrong = append(wrong, m.Name+": "+difference)
-		}
-		wrong = append(wrong, l.comparePast(ctx, m, events, from)...)
+		wrong = append(wrong, about(m.Name, compareState(want, stateOf(got)), comparePast(ctx, m, events, from))...)
 	}
 	if len(hashes) > 1 {
 		wrong = append(wrong, fmt.Sprintf("hashes at revision %d differ: %v", revision, hashes))
@@ -213,12 +191,12 @@ func compareState(want, got map[string]history.Event) (wrong []string) {
 }
 
 // comparePast compares a member's history from a revision on, which must not be compacted.
-func (l *Lab) comparePast(ctx context.Context, m *cluster.Member, events []history.Event, from int64) []string {
+func comparePast(ctx context.Context, m *server, events []history.Event, from int64) []string {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	last := events[len(events)-1].Revision
 	var seen []history.Event
-	for resp := range l.admins[m.Name].Watch(ctx, "", clientv3.WithFromKey(), clientv3.WithRev(from)) {
+	for resp := range m.admin.Watch(ctx, "", clientv3.WithFromKey(), clientv3.WithRev(from)) {
 		for _, ev := range resp.Events {
 			seen = append(seen, history.EventOf(ev))
 		}
@@ -227,17 +205,13 @@ func (l *Lab) comparePast(ctx context.Context, m *cluster.Member, events []histo
 		}
 	}
 	first := slices.IndexFunc(events, func(ev history.Event) bool { return ev.Revision >= from })
-	var wrong []string
-	for _, w := range history.Watched(events[first:], seen, "") {
-		wrong = append(wrong, m.Name+": "+w)
-	}
-	return wrong
+	return history.Watched(events[first:], seen, "")
 }
 
 func (l *Lab) noAlarms(ctx context.Context) error {
 	var alarms *clientv3.AlarmResponse
 	err := insist(ctx, func(ctx context.Context) (err error) {
-		alarms, err = l.admins[l.first[0].Name].AlarmList(ctx)
+		alarms, err = l.client.AlarmList(ctx)
 		return err
 	})
 	if err == nil && len(alarms.Alarms) > 0 {

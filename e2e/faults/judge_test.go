@@ -27,8 +27,8 @@ func planted() (*journal, []history.Event) {
 		{Revision: 4, Key: leaseMarks + "7", Deleted: true},
 	}
 	j := &journal{}
-	j.note(request{call: 0, answer: 5}, history.Reply{Revision: 2, Put: map[string]string{"key/1/0": "a"}})
-	j.note(request{call: 10, answer: 100}, history.Reply{Revision: 4, Read: map[string]string{"key/1/0": "a"}})
+	j.note(history.Reply{Return: 5, Revision: 2, Put: map[string]string{"key/1/0": "a"}}, nil, true)
+	j.note(history.Reply{Call: 10, Return: 100, Revision: 4, Read: map[string]string{"key/1/0": "a"}}, nil, false)
 	j.addTenure(&history.Tenure{Lease: 7, Key: leaseMarks + "7", Renewals: []history.Renewal{{Sent: 10, TTL: 50}}})
 	return j, events
 }
@@ -118,17 +118,15 @@ func TestOutcomes(t *testing.T) {
 // TestJournal checks that requests with unknown outcomes are recorded, and failed ones are not.
 func TestJournal(t *testing.T) {
 	j := &journal{}
-	j.note(request{outcome: Failed}, history.Reply{})
-	j.note(request{outcome: Unknown}, history.Reply{})
-	j.note(request{outcome: OK}, history.Reply{Revision: 2})
+	j.note(history.Reply{}, context.Canceled, false)
+	j.note(history.Reply{}, context.Canceled, true)
+	j.note(history.Reply{Revision: 2}, nil, true)
 	if len(j.replies) != 2 || j.replies[0].Revision != 0 {
 		t.Errorf("the journal has the replies %+v", j.replies)
 	}
-	for _, err := range []error{nil, nil, context.Canceled} {
-		j.try(t.Context(), time.Minute, true, func(context.Context) error { return err })
-	}
-	if got := j.total(); got != [3]int{OK: 2, Unknown: 1} {
-		t.Errorf("the journal counts %v, want 2 ok and 1 unknown", got)
+	j.count(nil, true)
+	if got := j.total(); got != [3]int{OK: 2, Failed: 1, Unknown: 1} {
+		t.Errorf("the journal counts %v, want 2 ok, 1 failed and 1 unknown", got)
 	}
 }
 
@@ -150,10 +148,10 @@ func TestVerdicts(t *testing.T) {
 // TestLockJudgesComplain checks that the judges of locks find planted violations.
 func TestLockJudgesComplain(t *testing.T) {
 	acquired := func(who string, token int64, call, ret time.Duration) Note {
-		return Note{Lock: locks[0], Op: &lincheck.Op{Do: lincheck.Acquire, Who: who, Token: token, Call: call, Return: ret}}
+		return Note{Lock: mutex0, Op: &lincheck.Op{Do: lincheck.Acquire, Who: who, Token: token, Call: call, Return: ret}}
 	}
 	released := func(who string, call, ret time.Duration) Note {
-		return Note{Lock: locks[0], Op: &lincheck.Op{Do: lincheck.Release, Who: who, Call: call, Return: ret}}
+		return Note{Lock: mutex0, Op: &lincheck.Op{Do: lincheck.Release, Who: who, Call: call, Return: ret}}
 	}
 	for what, c := range map[string]struct {
 		notes []Note
@@ -161,10 +159,10 @@ func TestLockJudgesComplain(t *testing.T) {
 	}{
 		"in turn":     {[]Note{acquired("a", 1, 0, 1), released("a", 2, 3), acquired("b", 2, 0, 4)}, ""},
 		"a lost lock": {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 4)}, ""},
-		"believed too long": {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 4), {Lock: locks[0], Who: "a", Believed: 5}},
+		"believed too long": {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 4), {Lock: mutex0, Who: "a", Believed: 5}},
 			"a believed to hold 1ns after b"},
 		"two at once":          {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 2), released("a", 3, 4)}, "no order explains"},
-		"a reported complaint": {[]Note{acquired("a", 1, 0, 1), {Lock: locks[0], Complaint: "refused"}}, "refused"},
+		"a reported complaint": {[]Note{acquired("a", 1, 0, 1), {Lock: mutex0, Complaint: "refused"}}, "refused"},
 	} {
 		_, wrong := judgeNotes(c.notes)
 		if got := strings.Join(wrong, "; "); c.want == "" && got != "" || !strings.Contains(got, c.want) {

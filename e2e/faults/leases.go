@@ -21,63 +21,32 @@ const (
 
 const shortestTTL, longestTTL = 2, 4 // seconds
 
-// tenant repeatedly gets a lease, renews it for a while, and then revokes it or lets it expire.
-type tenant struct {
-	client  *clientv3.Client
-	journal *journal
-	random  *rand.Rand
-}
-
-func (t *tenant) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		t.live(ctx)
-		trial.Pause(ctx, time.Duration(t.random.Int64N(int64(200*time.Millisecond))))
-	}
-}
-
-// live uses one lease. It records only what is certain.
-func (t *tenant) live(ctx context.Context) {
-	var granted *clientv3.LeaseGrantResponse
-	grant := t.journal.try(ctx, requestTimeout, true, func(ctx context.Context) (err error) {
-		granted, err = t.client.Grant(ctx, shortestTTL+t.random.Int64N(longestTTL-shortestTTL+1))
-		return err
-	})
-	if grant.outcome != OK {
+// rent gets a lease, renews it for a while, and then revokes it or lets it expire. It records only what is certain.
+func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand.Rand) {
+	sent := j.now()
+	granted, err := client.Grant(within(ctx, requestTimeout), shortestTTL+random.Int64N(longestTTL-shortestTTL+1))
+	if j.count(err, true) != OK {
 		return
 	}
-	tenure := &history.Tenure{Lease: int64(granted.ID), Key: fmt.Sprintf("%s%016x", leaseMarks, granted.ID)}
-	promise := func(r request, ttlSeconds int64) {
-		tenure.Renewals = append(tenure.Renewals, history.Renewal{Sent: r.call, TTL: time.Duration(ttlSeconds) * time.Second})
-	}
-	promise(grant, granted.TTL)
-	second := fmt.Sprintf("%salso/%016x", leasePrefix, granted.ID)
-	attach := t.journal.try(ctx, requestTimeout, true, func(ctx context.Context) error {
-		_, err := t.client.Txn(ctx).Then(
-			clientv3.OpPut(tenure.Key, "", clientv3.WithLease(granted.ID)),
-			clientv3.OpPut(second, "", clientv3.WithLease(granted.ID)),
-		).Commit()
-		return err
-	})
-	if attach.outcome != OK {
+	id, ttl := granted.ID, time.Duration(granted.TTL)*time.Second
+	tenure := &history.Tenure{Lease: int64(id), Key: fmt.Sprintf("%s%016x", leaseMarks, id), Renewals: []history.Renewal{{Sent: sent, TTL: ttl}}}
+	_, err = client.Txn(within(ctx, requestTimeout)).Then(
+		clientv3.OpPut(tenure.Key, "", clientv3.WithLease(id)),
+		clientv3.OpPut(fmt.Sprintf("%salso/%016x", leasePrefix, id), "", clientv3.WithLease(id)),
+	).Commit()
+	if j.count(err, true) != OK {
 		return
 	}
-	defer t.journal.addTenure(tenure)
-	for range t.random.IntN(5) {
-		trial.Pause(ctx, time.Duration(granted.TTL)*time.Second/3)
-		var renewed *clientv3.LeaseKeepAliveResponse
-		renewal := t.journal.try(ctx, requestTimeout, true, func(ctx context.Context) (err error) {
-			renewed, err = t.client.KeepAliveOnce(ctx, granted.ID)
-			return err
-		})
-		if renewal.outcome == OK {
-			promise(renewal, renewed.TTL)
+	for range random.IntN(5) {
+		trial.Pause(ctx, ttl/3)
+		sent := j.now()
+		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err, true) == OK {
+			tenure.Renewals = append(tenure.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})
 		}
 	}
-	if t.random.IntN(3) == 0 {
-		tenure.Revoked = true
-		t.journal.try(ctx, requestTimeout, true, func(ctx context.Context) error {
-			_, err := t.client.Revoke(ctx, granted.ID)
-			return err
-		})
+	if tenure.Revoked = random.IntN(3) == 0; tenure.Revoked {
+		_, err := client.Revoke(within(ctx, requestTimeout), id)
+		j.count(err, true)
 	}
+	j.addTenure(tenure)
 }

@@ -5,56 +5,53 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Numbers of concurrent users.
 const (
-	keyUsers  = 4
-	txnUsers  = 3
-	tenants   = 5
-	txnKeys   = 3
-	clientsOf = 3 // number of connections that they share; the last one is to the observer
+	keyUsers = 4
+	txnUsers = 3
+	tenants  = 5
+	txnKeys  = 3
 )
 
 // startLoad starts the users of the cluster, who work until stop is called. The watches continue.
 func (l *Lab) startLoad(t *trial.T) (stop func()) {
-	for i := range clientsOf {
-		servers := l.first
-		if i == clientsOf-1 {
-			servers = []*cluster.Member{l.observer}
-		}
-		c, err := l.dial(servers...)
-		t.Check(err)
-		l.clients = append(l.clients, c)
-	}
+	clients := []*clientv3.Client{l.client, l.dial(t, l.first...), l.observer.admin}
 	l.startWatches(t)
 	l.startWorkers(t) // after the watches, which must see everything
 	ctx, cancel := context.WithCancel(t)
 	var working sync.WaitGroup
-	users := uint64(0)
-	random := func() *rand.Rand {
-		users++
-		return rand.New(rand.NewPCG(l.Seed, 1000+users))
+	seeds := rand.New(rand.NewPCG(l.Seed, 1000))
+	// repeat starts a user that rests for up to restAtMost after each action.
+	repeat := func(restAtMost time.Duration, act func(context.Context, *rand.Rand)) {
+		random := rand.New(rand.NewPCG(l.Seed, seeds.Uint64()))
+		working.Go(func() {
+			for ctx.Err() == nil {
+				act(ctx, random)
+				trial.Pause(ctx, time.Duration(random.Int64N(int64(restAtMost))))
+			}
+		})
 	}
 	keys, txns, known := registers(keyPrefix, 1), registers(txnPrefix, txnKeys), &sync.Map{}
 	for i := range keyUsers + txnUsers {
-		u := &user{client: l.clients[i%clientsOf], journal: l.journal, random: random(), name: fmt.Sprint(i), groups: keys, known: known}
+		u := &user{client: clients[i%len(clients)], journal: l.journal, name: fmt.Sprint(i), groups: keys, known: known}
 		if i >= keyUsers {
 			u.groups = txns
 		}
-		working.Go(func() { u.run(ctx) })
+		repeat(6*time.Millisecond, u.request)
 	}
 	for i := range tenants {
-		one := &tenant{client: l.clients[i%clientsOf], journal: l.journal, random: random()}
-		working.Go(func() { one.run(ctx) })
+		repeat(200*time.Millisecond, func(ctx context.Context, random *rand.Rand) { rent(ctx, clients[i%len(clients)], l.journal, random) })
 	}
-	operator := random()
-	working.Go(func() { l.operate(ctx, operator) })
+	repeat(1400*time.Millisecond, l.operate)
 	if l.Change {
-		working.Go(func() { l.changeMembers(ctx) })
+		repeat(2*time.Second, func(ctx context.Context, _ *rand.Rand) { l.check(l.changeMembers(ctx)) })
 	}
 	return func() {
 		cancel()

@@ -28,48 +28,36 @@ const (
 	slotLimit      = 3 // initial limit of the semaphore
 	stuckOneIn     = 40
 	sessionMarks   = "locks/session/"
-	visitsDir      = "locks/visits/"
+	// Holders record their visits in a key of the lock's name below these; see history.Lock.
+	visits, etcdVisits = "locks/visits/", "locks/visits-in-etcd-layout/"
 )
 
 // lock is a lock that the users of workers acquire.
 type lock struct {
-	Kind lockKind
-	Name string
+	name, prefix string
+	use          func(lockUser, context.Context) // acquires the lock in any way, uses it and releases it
+	model        lincheck.Model                  // of the users' operations
+	shared       bool                            // it may have several holders
 }
 
-type lockKind int
+// The names of the locks that need special treatment. recipes.LockAll acquires the two mutexes together.
+const mutex0, mutex1, bothLayouts, semaphore = "m0", "m1", "b0", "s0"
 
-const (
-	mutex     lockKind = iota
-	bothMutex          // a mutex that some lock in etcd's layout
-	rwMutex
-	semaphore
-	election
-)
-
-// locks are all locks. recipes.LockAll acquires the first two together.
-var locks = []lock{{mutex, "m0"}, {mutex, "m1"}, {rwMutex, "r0"}, {semaphore, "s0"}, {election, "e0"}, {bothMutex, "b0"}}
-
-func (l lock) path() string {
-	switch l.Kind {
-	case semaphore:
-		return recipes.DefaultSemaphorePrefix + "/" + l.Name
-	case election:
-		return recipes.DefaultElectionPrefix + "/" + l.Name
-	}
-	return recipes.DefaultLockPrefix + "/" + l.Name
+var locks = []lock{
+	{mutex0, recipes.DefaultLockPrefix, lockUser.lockMutex, lincheck.RWMutex(), false},
+	{mutex1, recipes.DefaultLockPrefix, lockUser.lockMutex, lincheck.RWMutex(), false},
+	{bothLayouts, recipes.DefaultLockPrefix, lockUser.lockInBothLayouts, lincheck.RWMutex(), false},
+	{"r0", recipes.DefaultLockPrefix, lockUser.readOrWrite, lincheck.RWMutex(), true},
+	{semaphore, recipes.DefaultSemaphorePrefix, lockUser.takeSlots, lincheck.Semaphore(slotLimit), true},
+	{"e0", recipes.DefaultElectionPrefix, lockUser.lead, lincheck.Election(), false},
 }
 
-// visits returns the key in which holders record their visits; see history.Lock.
-func (l lock) visits() string { return visitsDir + l.Name }
-
-// etcdVisits returns the same key for holders in etcd's layout.
-func (l lock) etcdVisits() string { return visitsDir + l.Name + "-etcd" }
+func (l lock) path() string { return l.prefix + "/" + l.name }
 
 // Note is something that a worker reports: a completed operation, a time at which a holder believed
 // that it held the lock, or a complaint.
 type Note struct {
-	Lock      lock
+	Lock      string
 	Op        *lincheck.Op
 	Who       string        // the holder that believed
 	Believed  time.Duration // at this time or later
@@ -92,46 +80,38 @@ func (n *notes) Add(note Note, _ *bool) error {
 
 // WorkerOptions configure a worker.
 type WorkerOptions struct {
-	Endpoints  []string
-	Socket     string // of the resource and the notes
-	TTLSeconds int64
-	FastBy     int64 // seconds by which the store expires leases too early on this worker's clock
-	MaxDrift   float64
-	LockDelay  time.Duration
+	Endpoints []string
+	Socket    string // of the resource and the notes
+	FastBy    int64  // seconds by which the store expires leases too early on this worker's clock
+	MaxDrift  float64
+	LockDelay time.Duration
 }
 
 // worker is a process whose users acquire one lock after the other. They share a session, and get a
 // new one if it is lost.
 type worker struct {
 	WorkerOptions
-	parent  *rpc.Client
-	stop    context.CancelFunc
-	settled chan struct{} // closed when all users have released their locks
-	stuck   sync.RWMutex  // read-locked by each stuck request until the store has answered it
+	parent *rpc.Client
+	stop   func()       // returns when all users have released their locks
+	stuck  sync.RWMutex // read-locked by each stuck request until the store has answered it
 }
 
 // Start starts the users.
 func (w *worker) Start(o WorkerOptions, _ *bool) (err error) {
-	w.WorkerOptions, w.settled = o, make(chan struct{})
+	w.WorkerOptions = o
 	if w.parent, err = rpc.Dial("unix", o.Socket); err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	w.stop = stop
-	go func() {
-		for ctx.Err() == nil {
-			w.session(ctx)
-			trial.Pause(ctx, 100*time.Millisecond)
-		}
-		close(w.settled)
-	}()
+	w.stop = ticking(func(ctx context.Context) {
+		w.session(ctx)
+		trial.Pause(ctx, 100*time.Millisecond)
+	})
 	return nil
 }
 
 // Settle stops the users. It returns when they have released their locks and no stuck request can create a key later.
 func (w *worker) Settle(bool, *bool) error {
 	w.stop()
-	<-w.settled
 	w.stuck.Lock()
 	defer w.stuck.Unlock()
 	return nil
@@ -144,9 +124,8 @@ func (w *worker) session(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	opening, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	s, err := recipes.NewSession(opening, client, &recipes.SessionOptions{TTLSeconds: w.TTLSeconds, MaxDrift: w.MaxDrift, LockDelay: w.LockDelay})
+	opening := within(ctx, 10*time.Second)
+	s, err := recipes.NewSession(opening, client, &recipes.SessionOptions{TTLSeconds: lockTTLSeconds + w.FastBy, MaxDrift: w.MaxDrift, LockDelay: w.LockDelay})
 	if err != nil {
 		client.Close()
 		return
@@ -156,8 +135,11 @@ func (w *worker) session(ctx context.Context) {
 		for range lockUsers {
 			users.Go(func() {
 				for ctx.Err() == nil && s.Valid() == nil {
-					u := lockUser{w, client, s, locks[rand.N(len(locks))]}
-					u.acquireAny(ctx)
+					l, patience := locks[rand.N(len(locks))], ctx
+					if rand.N(5) == 0 { // give up soon
+						patience = within(ctx, rand.N(200*time.Millisecond))
+					}
+					l.use(lockUser{w, client, s, l.name}, patience)
 					trial.Pause(ctx, rand.N(80*time.Millisecond))
 				}
 			})
@@ -187,11 +169,10 @@ func (w *worker) stuckRequests(users context.Context) grpc.DialOption {
 			return broken
 		}
 		outgoing, _ := metadata.FromOutgoingContext(ctx)
-		late, cancel := context.WithTimeout(metadata.NewOutgoingContext(context.Background(), outgoing), 20*time.Second)
+		late := metadata.NewOutgoingContext(lasting(20*time.Second), outgoing)
 		w.stuck.RLock()
 		time.AfterFunc(rand.N(2*lockTTLSeconds*time.Second), func() {
 			defer w.stuck.RUnlock()
-			defer cancel()
 			invoke(late, method, req, &pb.TxnResponse{}, cc) // no caller waits for the reply
 		})
 		return broken

@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/e2e/history"
 	"github.com/coordd/coordd/e2e/holders"
 	"github.com/coordd/coordd/e2e/lincheck"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -21,15 +22,12 @@ func (l *Lab) settleWorkers(ctx context.Context) error {
 			return err
 		}
 	}
-	patience, cancel := context.WithTimeout(ctx, 4*lockTTLSeconds*time.Second)
-	defer cancel()
+	patience := within(ctx, 4*lockTTLSeconds*time.Second)
 	for _, lock := range locks {
 		l.awaitNone(patience, lock.path()+"/q/")
 		l.awaitNone(patience, lock.path()+"/h/")
-		if lock.Kind == bothMutex {
-			l.awaitNone(patience, lock.Name+"/")
-		}
 	}
+	l.awaitNone(patience, bothLayouts+"/")
 	return nil
 }
 
@@ -47,23 +45,17 @@ func judgeLocks(events []history.Event, notes []Note, accesses []holders.Logged)
 func judgeQueues(events []history.Event) (wrong []string) {
 	wrong = history.Leases{Marks: sessionMarks}.Check(events)
 	for _, l := range locks {
-		var found []string
-		switch l.Kind {
-		case semaphore:
-			found = history.Semaphore{Path: l.path()}.Check(events)
-		case election:
-			found = history.Election{Path: l.path()}.Check(events)
-		default:
-			found = history.Lock{Queue: l.path() + "/q/", Visits: l.visits(), Guarded: true}.Check(events)
+		check := history.Lock{Queue: l.path() + "/q/", Visits: visits + l.name, Guarded: true}.Check
+		switch l.prefix {
+		case recipes.DefaultSemaphorePrefix:
+			check = history.Semaphore{Path: l.path()}.Check
+		case recipes.DefaultElectionPrefix:
+			check = history.Election{Path: l.path()}.Check
 		}
-		if l.Kind == bothMutex {
-			found = append(found, history.Lock{Queue: l.Name + "/", Visits: l.etcdVisits(), Guarded: true}.Check(events)...)
-		}
-		for _, f := range found {
-			wrong = append(wrong, l.Name+": "+f)
-		}
+		wrong = append(wrong, about(l.name, check(events))...)
 	}
-	return wrong
+	inEtcdLayout := history.Lock{Queue: bothLayouts + "/", Visits: etcdVisits + bothLayouts, Guarded: true}
+	return append(wrong, about(bothLayouts, inEtcdLayout.Check(events))...)
 }
 
 // judgeResource replays the resource's log with the rules for tokens, and checks that each write
@@ -94,9 +86,6 @@ func judgeResource(log []holders.Logged) (wrong []string) {
 // judgeNotes checks the users' operations against the models and against each other. It also returns
 // how often the least used lock was acquired.
 func judgeNotes(notes []Note) (acquired int, wrong []string) {
-	models := map[lockKind]lincheck.Model{
-		mutex: lincheck.Mutex(), bothMutex: lincheck.Mutex(), rwMutex: lincheck.RWMutex(), semaphore: lincheck.Semaphore(slotLimit), election: lincheck.Election(),
-	}
 	acquired = math.MaxInt
 	for _, l := range locks {
 		var ops []lincheck.Op
@@ -104,7 +93,7 @@ func judgeNotes(notes []Note) (acquired int, wrong []string) {
 		believed, acquisitions := map[string]time.Duration{}, 0
 		for _, n := range notes {
 			switch {
-			case n.Lock != l:
+			case n.Lock != l.name:
 			case n.Complaint != "":
 				found = append(found, n.Complaint)
 			case n.Op == nil:
@@ -118,15 +107,13 @@ func judgeNotes(notes []Note) (acquired int, wrong []string) {
 		}
 		acquired = min(acquired, acquisitions)
 		nameSuccessors(ops)
-		if err := models[l.Kind].Check(complete(ops), porcupineTime); err != nil {
+		if err := l.model.Check(complete(ops), porcupineTime); err != nil {
 			found = append(found, err.Error())
 		}
-		if l.Kind != rwMutex && l.Kind != semaphore {
+		if !l.shared {
 			found = append(found, judgeBelief(ops, believed)...)
 		}
-		for _, f := range found {
-			wrong = append(wrong, l.Name+": "+f)
-		}
+		wrong = append(wrong, about(l.name, found)...)
 	}
 	return acquired, wrong
 }

@@ -19,40 +19,24 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 )
 
+// lockPatience limits what a holder asks of the store.
+const lockPatience = 5 * time.Second
+
 // lockUser acquires one lock.
 type lockUser struct {
 	*worker
 	client  *clientv3.Client
 	session *recipes.Session
-	lock    lock
+	lock    string
 }
 
-// acquireAny acquires the lock in any way, uses it and releases it.
-func (u lockUser) acquireAny(ctx context.Context) {
-	if rand.N(5) == 0 { // give up soon
-		bounded, cancel := context.WithTimeout(ctx, rand.N(200*time.Millisecond))
-		defer cancel()
-		ctx = bounded
-	}
-	switch u.lock.Kind {
-	case mutex:
-		if rand.N(6) == 0 {
-			u.lockAll(ctx)
-			return
-		}
-		m := recipes.NewMutex(u.session, u.lock.Name, nil)
-		if hold := u.acquire(ctx, pick(m.Lock, m.TryLock), lincheck.Op{}); hold != nil {
-			u.visit(hold, false)
-			u.release(who(hold), hold.Unlock)
-		}
-	case bothMutex:
-		u.lockInBothLayouts(ctx)
-	case rwMutex:
-		u.readOrWrite(ctx)
-	case semaphore:
-		u.takeSlots(ctx)
-	case election:
-		u.lead(ctx)
+func (u lockUser) lockMutex(ctx context.Context) {
+	m := recipes.NewMutex(u.session, u.lock, nil)
+	if rand.N(6) == 0 {
+		u.lockAll(ctx)
+	} else if hold := u.acquire(ctx, pick(m.Lock, m.TryLock), lincheck.Op{}); hold != nil {
+		u.visit(hold, false)
+		u.release(hold, hold.Unlock)
 	}
 }
 
@@ -88,16 +72,18 @@ func (u lockUser) acquire(ctx context.Context, acquire func(context.Context) (*r
 	if err != nil {
 		return nil
 	}
-	op.Do, op.Who, op.Token = lincheck.Acquire, who(hold), hold.Token().Revision()
-	u.did(op)
+	u.acquired(hold, op)
 	return hold
 }
 
-func (u lockUser) release(who string, release func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	op := lincheck.Op{Call: holders.Now(), Do: lincheck.Release, Who: who}
-	if release(ctx) == nil { // otherwise the lock was lost, or will be; see complete
+func (u lockUser) acquired(h holder, op lincheck.Op) {
+	op.Do, op.Who, op.Token = lincheck.Acquire, who(h), h.Token().Revision()
+	u.did(op)
+}
+
+func (u lockUser) release(h holder, release func(context.Context) error) {
+	op := lincheck.Op{Call: holders.Now(), Do: lincheck.Release, Who: who(h)}
+	if release(lasting(lockPatience)) == nil { // otherwise the lock was lost, or will be; see complete
 		u.did(op)
 	}
 }
@@ -106,7 +92,7 @@ func (u lockUser) release(who string, release func(context.Context) error) {
 func (u lockUser) lockInBothLayouts(ctx context.Context) {
 	options := &recipes.MutexOptions{BothLayouts: rand.N(3) > 0}
 	options.EtcdLayout = !options.BothLayouts || rand.N(2) == 0
-	m := recipes.NewMutex(u.session, u.lock.Name, options)
+	m := recipes.NewMutex(u.session, u.lock, options)
 	hold := u.acquire(ctx, pick(m.Lock, m.TryLock), lincheck.Op{})
 	if hold == nil {
 		return
@@ -118,55 +104,54 @@ func (u lockUser) lockInBothLayouts(ctx context.Context) {
 	case options.EtcdLayout:
 		own = recipes.EtcdLockKeys(etcds)[1]
 	default:
-		etcds = fmt.Sprintf("%s/%x-%s", u.lock.Name, int64(u.session.Lease()), path.Base(own))
+		etcds = fmt.Sprintf("%s/%x-%s", u.lock, int64(u.session.Lease()), path.Base(own))
 	}
 	for _, action := range []string{"enter", "leave"} {
-		puts := []clientv3.Op{clientv3.OpPut(u.lock.etcdVisits(), action+" "+etcds)}
+		puts := []clientv3.Op{clientv3.OpPut(etcdVisits+u.lock, action+" "+etcds)}
 		if own != "" {
-			puts = append(puts, clientv3.OpPut(u.lock.visits(), action+" "+own))
+			puts = append(puts, clientv3.OpPut(visits+u.lock, action+" "+own))
 		}
 		if !u.put(hold, puts...) {
 			break
 		}
 		trial.Pause(hold.Context(), rand.N(15*time.Millisecond))
 	}
-	u.release(who(hold), hold.Unlock)
+	u.release(hold, hold.Unlock)
 }
 
 // lockAll locks the two mutexes together.
 func (u lockUser) lockAll(ctx context.Context) {
-	op := lincheck.Op{Call: holders.Now(), Do: lincheck.Acquire}
-	holds, err := recipes.LockAll(ctx, recipes.NewMutex(u.session, locks[1].Name, nil), recipes.NewMutex(u.session, locks[0].Name, nil))
+	op := lincheck.Op{Call: holders.Now()}
+	holds, err := recipes.LockAll(ctx, recipes.NewMutex(u.session, mutex1, nil), recipes.NewMutex(u.session, mutex0, nil))
 	if err != nil {
 		return
 	}
-	for i, hold := range holds { // in the order of their names
-		u.lock, op.Who, op.Token = locks[i], who(hold), hold.Token().Revision()
-		u.did(op)
+	names := []string{mutex0, mutex1} // the holds are in the order of their names
+	for i, hold := range holds {
+		u.lock = names[i]
+		u.acquired(hold, op)
 	}
 	for i, hold := range holds {
-		u.lock = locks[i]
+		u.lock = names[i]
 		u.visit(hold, false)
-		u.release(who(hold), hold.Unlock)
+		u.release(hold, hold.Unlock)
 	}
 }
 
 // visit records the start and the end of a visit in the store, if the lock is still held, and uses
 // the resource in between.
 func (u lockUser) visit(h *recipes.Hold, shared bool) (recorded bool) {
-	if !u.put(h, clientv3.OpPut(u.lock.visits(), "enter "+h.Key())) {
+	if !u.put(h, clientv3.OpPut(visits+u.lock, "enter "+h.Key())) {
 		return false
 	}
 	u.use(h, h.Token(), shared)
-	return u.put(h, clientv3.OpPut(u.lock.visits(), "leave "+h.Key()))
+	return u.put(h, clientv3.OpPut(visits+u.lock, "leave "+h.Key()))
 }
 
 // put writes to the store if the lock is still held.
 func (u lockUser) put(h *recipes.Hold, puts ...clientv3.Op) (done bool) {
-	ctx, cancel := context.WithTimeout(h.Context(), 5*time.Second)
-	defer cancel()
 	u.believe(h)
-	resp, err := u.client.Txn(ctx).If(h.Guard()).Then(puts...).Commit()
+	resp, err := u.client.Txn(within(h.Context(), lockPatience)).If(h.Guard()).Then(puts...).Commit()
 	return err == nil && resp.Succeeded
 }
 
@@ -212,24 +197,20 @@ func (u lockUser) use(h holder, token fence.Token, shared bool) {
 // access uses the resource. A refusal is correct only if the holder has been overtaken.
 func (u lockUser) access(h holder, token fence.Token, do lincheck.Action, value int64) (got int64, ok bool) {
 	var answer holders.Answer
-	request := holders.Access{Do: do, Name: u.lock.Name, Token: token.String(), Value: value}
+	request := holders.Access{Do: do, Name: u.lock, Token: token.String(), Value: value}
 	if err := u.parent.Call("Resource.Use", request, &answer); err != nil {
 		u.complain("%v", err)
 		return 0, false
 	}
-	if answer.Refused {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		if h.Verify(ctx) == nil {
-			u.complain("%s holds the lock, but the resource refused to %s with %s", h.Key(), do, token)
-		}
+	if answer.Refused && h.Verify(lasting(lockPatience)) == nil {
+		u.complain("%s holds the lock, but the resource refused to %s with %s", h.Key(), do, token)
 	}
 	return answer.Value, !answer.Refused
 }
 
 // readOrWrite also downgrades write locks and, if possible, upgrades read locks.
 func (u lockUser) readOrWrite(ctx context.Context) {
-	m := recipes.NewRWMutex(u.session, u.lock.Name, nil)
+	m := recipes.NewRWMutex(u.session, u.lock, nil)
 	shared, acquire, change := rand.N(3) > 0, pick(m.Lock, m.TryLock), u.downgrade
 	if shared {
 		acquire, change = pick(m.RLock, m.TryRLock), u.upgrade
@@ -239,14 +220,12 @@ func (u lockUser) readOrWrite(ctx context.Context) {
 		return
 	}
 	if !u.visit(hold, shared) || rand.N(2) == 0 {
-		u.release(who(hold), hold.Unlock)
+		u.release(hold, hold.Unlock)
 		return
 	}
-	bounded, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	if changed := change(bounded, m, hold); changed != nil {
+	if changed := change(lasting(lockPatience), m, hold); changed != nil {
 		u.visit(changed, !shared)
-		u.release(who(changed), changed.Unlock)
+		u.release(changed, changed.Unlock)
 	}
 }
 
@@ -266,20 +245,19 @@ func (u lockUser) upgrade(ctx context.Context, m *recipes.RWMutex, reading *reci
 	op := lincheck.Op{Call: holders.Now(), Do: lincheck.Release, Who: who(reading)}
 	writing, err := m.TryUpgrade(ctx, reading)
 	if errors.Is(err, recipes.ErrLocked) {
-		u.release(who(reading), reading.Unlock)
+		u.release(reading, reading.Unlock)
 	}
 	if err != nil {
 		return nil
 	}
 	u.did(op)
-	op.Do, op.Who, op.Token = lincheck.Acquire, who(writing), writing.Token().Revision()
-	u.did(op)
+	u.acquired(writing, op)
 	return writing
 }
 
 // takeSlots uses every slot that it acquires.
 func (u lockUser) takeSlots(ctx context.Context) {
-	m := recipes.NewSemaphore(u.session, u.lock.Name, &recipes.SemaphoreOptions{Limit: slotLimit})
+	m := recipes.NewSemaphore(u.session, u.lock, &recipes.SemaphoreOptions{Limit: slotLimit})
 	weight := 1 + rand.Int64N(2)
 	acquire := pick(m.Acquire, m.TryAcquire)
 	hold := u.acquire(ctx, func(ctx context.Context) (*recipes.Hold, error) { return acquire(ctx, weight) }, lincheck.Op{Weight: weight})
@@ -289,40 +267,35 @@ func (u lockUser) takeSlots(ctx context.Context) {
 	for token := range hold.Tokens() {
 		u.use(hold, token, false)
 	}
-	u.release(who(hold), hold.Unlock)
+	u.release(hold, hold.Unlock)
 }
 
 // lead wins an election, uses the resource as the leader, and resigns or transfers leadership to
 // any candidate. It also reads the leader, before the campaign and while it leads.
 func (u lockUser) lead(ctx context.Context) {
-	e := recipes.NewElection(u.session, u.lock.Name, nil)
+	e := recipes.NewElection(u.session, u.lock, nil)
 	u.askWhoLeads(e)
-	op := lincheck.Op{Call: holders.Now(), Do: lincheck.Acquire}
+	op := lincheck.Op{Call: holders.Now()}
 	leadership, err := e.Campaign(ctx, "")
 	if err != nil {
 		return
 	}
-	op.Who, op.Token = who(leadership), leadership.Token().Revision()
-	u.did(op)
+	u.acquired(leadership, op)
 	u.use(leadership, leadership.Token(), false)
 	u.askWhoLeads(e)
 	if candidate := anyCandidate(e); candidate != "" && rand.N(2) > 0 {
-		bounded, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
 		op := lincheck.Op{Call: holders.Now(), Do: lincheck.Transfer, Who: who(leadership), Token: leadership.Token().Revision(), To: strings.Replace(candidate, "/q/", "/h/", 1)}
-		if leadership.Transfer(bounded, candidate) == nil { // otherwise, the term has ended
+		if leadership.Transfer(lasting(lockPatience), candidate) == nil { // otherwise, the term has ended
 			u.did(op)
 		}
 		return
 	}
-	u.release(who(leadership), leadership.Resign)
+	u.release(leadership, leadership.Resign)
 }
 
 func (u lockUser) askWhoLeads(e *recipes.Election) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
 	op := lincheck.Op{Call: holders.Now(), Do: lincheck.Leader}
-	state, err := e.Leader(ctx)
+	state, err := e.Leader(lasting(time.Second))
 	if err != nil && !errors.Is(err, recipes.ErrNoLeader) {
 		return
 	}
@@ -334,9 +307,7 @@ func (u lockUser) askWhoLeads(e *recipes.Election) {
 
 // anyCandidate returns the key of a random candidate, or "" if there is none.
 func anyCandidate(e *recipes.Election) string {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	places, err := e.Places(ctx)
+	places, err := e.Places(lasting(time.Second))
 	candidates := slices.DeleteFunc(places, func(p recipes.Place) bool { return p.State != recipes.Waiting })
 	if err != nil || len(candidates) == 0 {
 		return ""

@@ -16,7 +16,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -28,7 +27,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -66,7 +64,7 @@ func main() {
 	flag.DurationVar(&o.Duration, "duration", time.Minute, "duration of a run")
 	flag.IntVar(&o.Members, "members", 3, "members of the cluster")
 	flag.BoolVar(&o.Change, "change", false, "add and remove members continuously")
-	flag.BoolVar(&o.Fleet, "fleet", false, "the cluster keeps its voters, with a spare machine; machines are lost for good")
+	flag.BoolVar(&o.Fleet, "fleet", false, "the cluster keeps its voters, with a spare machine; machines are lost permanently")
 	flag.BoolVar(&o.Disks, "disks", false, "members have disks that fail and lose power; needs forgetfs in the folder of -bin")
 	flag.BoolVar(&o.Each, "each", false, "every fault once, instead of random ones")
 	matrix := flag.Bool("matrix", false, "every fault once, and then random ones, on clusters of 1, 3 and 5 members; then a fleet")
@@ -96,22 +94,17 @@ func runAll(ctx context.Context, runs iter.Seq[Options], out io.Writer) int {
 		fmt.Fprintln(out, err)
 		return 2
 	}
-	summary := fmt.Sprintf("\n%-11s %-8s %-6s %-8s %-8s %-8s %s\n", "seed", "members", "steps", "ok", "failed", "unknown", "verdict")
+	summary := fmt.Sprintf("\n%-11s %-8s %-6s %-8s %-8s %-8s %s\n", "seed", "members", "steps", "ok", "failed", "unknown", "good")
 	defer func() { fmt.Fprint(out, summary) }()
 	for o := range runs {
 		run, err := o.run(ctx, out)
-		var wrong []string
-		for _, v := range run.Verdicts {
-			if len(v.Wrong) > 0 {
-				wrong = append(wrong, v.Checker)
-			}
-		}
 		if err != nil {
-			wrong = append(wrong, err.Error())
+			fmt.Fprintln(out, err)
 		}
-		summary += fmt.Sprintf("%-11d %-8d %-6d %-8d %-8d %-8d %s\n", o.Seed, o.Members, run.Steps,
-			run.Requests[OK], run.Requests[Failed], run.Requests[Unknown], cmp.Or(strings.Join(wrong, "; "), "ok"))
-		if err != nil || !run.Good() {
+		good := err == nil && run.Good()
+		summary += fmt.Sprintf("%-11d %-8d %-6d %-8d %-8d %-8d %t\n", o.Seed, o.Members, run.Steps,
+			run.Requests[OK], run.Requests[Failed], run.Requests[Unknown], good)
+		if !good {
 			return 1
 		}
 	}

@@ -8,47 +8,32 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
 )
 
-// changeMembers repeatedly adds a member, promotes it, and removes it.
-func (l *Lab) changeMembers(ctx context.Context) {
-	for ctx.Err() == nil {
-		if err := l.changeOnce(ctx); err != nil {
-			l.complain("members: %v", err)
-			return
-		}
-		trial.Pause(ctx, time.Second)
-	}
-}
-
-func (l *Lab) changeOnce(ctx context.Context) error {
+// changeMembers adds a member, promotes it, and removes it.
+func (l *Lab) changeMembers(ctx context.Context) error {
 	m, err := l.cluster.Prepare()
 	if err != nil {
 		return err
 	}
 	defer l.cluster.Forget(m)
-	if err = l.join(ctx, m); ctx.Err() != nil {
+	s := &server{Member: m, lab: l}
+	if err = l.join(ctx, s); ctx.Err() != nil {
 		err = nil
 	}
-	// Also when the run ends: a member that stays would count for the quorum.
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-	defer cancel()
-	return errors.Join(err, l.remove(bounded, m))
+	return errors.Join(err, l.remove(s)) // also when the run ends: a member that stays would count for the quorum
 }
 
 // join adds a member as a learner, starts it, and promotes it.
-func (l *Lab) join(ctx context.Context, m *cluster.Member) error {
-	if err := l.add(ctx, m, l.clients[1].MemberAddAsLearner); err != nil {
+func (l *Lab) join(ctx context.Context, m *server) error {
+	if err := l.add(ctx, m, l.client.MemberAddAsLearner); err != nil {
 		return err
 	}
-	if err := l.start(m); err != nil {
+	if err := m.start(); err != nil {
 		return err
 	}
 	return l.withID(ctx, m, func(ctx context.Context, id uint64) error {
-		_, err := l.clients[1].MemberPromote(ctx, id)
+		_, err := l.client.MemberPromote(ctx, id)
 		if errors.Is(err, rpctypes.ErrMemberNotLearner) {
 			return nil // an earlier attempt has promoted it
 		}
@@ -57,7 +42,7 @@ func (l *Lab) join(ctx context.Context, m *cluster.Member) error {
 }
 
 // add adds a member unless an earlier attempt has added it.
-func (l *Lab) add(ctx context.Context, m *cluster.Member, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
+func (l *Lab) add(ctx context.Context, m *server, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
 	return l.withID(ctx, m, func(ctx context.Context, id uint64) (err error) {
 		if id == 0 {
 			_, err = add(ctx, []string{m.PeerURL})
@@ -67,23 +52,23 @@ func (l *Lab) add(ctx context.Context, m *cluster.Member, add func(context.Conte
 }
 
 // remove removes a member, if it exists, and ends its process, which may already have ended.
-func (l *Lab) remove(ctx context.Context, m *cluster.Member) error {
+func (l *Lab) remove(m *server) error {
 	if m.Started() {
-		l.expectEnd(m)
+		m.expectEnd()
 		defer m.Kill()
 	}
-	return l.withID(ctx, m, func(ctx context.Context, id uint64) (err error) {
+	return l.withID(lasting(time.Minute), m, func(ctx context.Context, id uint64) (err error) {
 		if id != 0 {
-			_, err = l.clients[1].MemberRemove(ctx, id)
+			_, err = l.client.MemberRemove(ctx, id)
 		}
 		return err
 	})
 }
 
 // withID calls do with the ID of a member, or 0 if the cluster does not have it, until do succeeds.
-func (l *Lab) withID(ctx context.Context, m *cluster.Member, do func(ctx context.Context, id uint64) error) error {
+func (l *Lab) withID(ctx context.Context, m *server, do func(ctx context.Context, id uint64) error) error {
 	return insist(ctx, func(ctx context.Context) error {
-		list, err := l.clients[1].MemberList(ctx)
+		list, err := l.client.MemberList(ctx)
 		if err != nil {
 			return err
 		}

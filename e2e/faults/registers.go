@@ -5,17 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/trial"
 )
-
-// restAtMost is the longest pause between two requests of one user.
-const restAtMost = 6 * time.Millisecond
 
 // registers returns groups of keys below a prefix.
 func registers(prefix string, keysPerGroup int) (groups [][]string) {
@@ -29,26 +24,19 @@ func registers(prefix string, keysPerGroup int) (groups [][]string) {
 	return groups
 }
 
-// user reads and writes groups of keys until ctx ends. Usually, all keys of a group are written together.
+// user reads and writes groups of keys. Usually, all keys of a group are written together.
 type user struct {
 	client  *clientv3.Client
 	journal *journal
-	random  *rand.Rand
 	name    string // prefix of the user's values
 	groups  [][]string
 	known   *sync.Map // last known value by key, of all users
 	written int
 }
 
-func (u *user) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		u.request(ctx, u.groups[u.random.IntN(len(u.groups))])
-		trial.Pause(ctx, time.Duration(u.random.Int64N(int64(restAtMost))))
-	}
-}
-
-// request makes a random request for the keys and records what the user learns.
-func (u *user) request(ctx context.Context, keys []string) {
+// request makes a random request for a group of keys and records what the user learns.
+func (u *user) request(ctx context.Context, random *rand.Rand) {
+	keys := u.groups[random.IntN(len(u.groups))]
 	values, seen := map[string]string{}, map[string]string{}
 	var puts, gets []clientv3.Op
 	var unchanged []clientv3.Cmp
@@ -64,9 +52,9 @@ func (u *user) request(ctx context.Context, keys []string) {
 			unchanged = append(unchanged, clientv3.Compare(clientv3.CreateRevision(key), "=", 0))
 		}
 	}
-	var r history.Reply
+	r := history.Reply{Call: u.journal.now()}
 	var op clientv3.Op
-	switch n, single := u.random.IntN(100), len(keys) == 1; {
+	switch n, single := random.IntN(100), len(keys) == 1; {
 	case n < 35 && single:
 		r.Put, op = values, clientv3.OpPut(keys[0], values[keys[0]], clientv3.WithPrevKV())
 	case n < 35:
@@ -82,15 +70,13 @@ func (u *user) request(ctx context.Context, keys []string) {
 	default:
 		r.If, r.Put, op = seen, values, clientv3.OpTxn(unchanged, puts, gets)
 	}
-	q := u.journal.try(ctx, requestTimeout, len(r.Put)+len(r.Deleted) > 0, func(ctx context.Context) error {
-		response, err := u.client.Do(ctx, op)
-		if err == nil {
-			learn(&r, keys, response)
-		}
-		return err
-	})
-	u.journal.note(q, r)
-	if q.outcome != OK {
+	response, err := u.client.Do(within(ctx, requestTimeout), op)
+	r.Return = u.journal.now()
+	writes := len(r.Put)+len(r.Deleted) > 0
+	if err == nil {
+		learn(&r, keys, response)
+	}
+	if u.journal.note(r, err, writes); err != nil {
 		return
 	}
 	for _, learned := range []map[string]string{r.Put, r.Read} {

@@ -104,14 +104,12 @@ func (l *Lab) happen(ctx context.Context, s step) {
 	trial.Pause(ctx, s.calm)
 	var ends []func()
 	for _, f := range s.faults {
-		detail, end := f.begin(ctx, l)
+		detail, end := f.begin(l)
 		l.tell("%s: %s", f.Name, detail)
 		ends = append(ends, end)
 		trial.Pause(ctx, s.hold/time.Duration(len(s.faults)))
 	}
-	for _, end := range slices.Backward(ends) {
-		end()
-	}
+	endAll(ends)
 	ended := l.journal.now()
 	if len(l.complaints()) == 0 {
 		l.recover()
@@ -123,8 +121,7 @@ func (l *Lab) happen(ctx context.Context, s step) {
 // recover waits until every member is ready and has acknowledged a write, and complains if that
 // takes too long. It ignores the end of the run's duration.
 func (l *Lab) recover() {
-	ctx, cancel := context.WithTimeout(context.Background(), recovery)
-	defer cancel()
+	ctx := lasting(recovery)
 	for _, m := range l.servers() {
 		if err := m.AwaitReady(ctx); err != nil {
 			l.complain("a member is not ready %v after all faults have ended: %v", recovery, err)
@@ -133,10 +130,8 @@ func (l *Lab) recover() {
 	}
 	for _, m := range l.servers() {
 		err := insist(ctx, func(ctx context.Context) error {
-			return l.journal.try(ctx, requestTimeout, true, func(ctx context.Context) error {
-				_, err := l.admins[m.Name].Put(ctx, "recovery/"+m.Name, "")
-				return err
-			}).err
+			_, err := m.admin.Put(ctx, "recovery/"+m.Name, "")
+			return err
 		})
 		if err != nil {
 			l.complain("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)

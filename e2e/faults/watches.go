@@ -33,13 +33,14 @@ func (l *Lab) startWatches(t *trial.T) {
 	add := func(name, prefix string, c *clientv3.Client) {
 		r, err := history.Record(t, c, prefix)
 		t.Check(err)
+		t.Cleanup(r.Stop)
 		l.watches = append(l.watches, watch{name, prefix, r})
 	}
 	for _, m := range l.servers() {
-		add("all at "+m.Name, "", l.admins[m.Name])
+		add("all at "+m.Name, "", m.admin)
 	}
 	for _, prefix := range prefixes {
-		add(prefix+" anywhere", prefix, l.clients[0])
+		add(prefix+" anywhere", prefix, l.client)
 	}
 }
 
@@ -52,12 +53,11 @@ func (w watches) revision() int64 {
 	return least
 }
 
-// until waits until all watches have reached their last revision, which last gives by prefix.
-func (w watches) until(ctx context.Context, last map[string]int64) (histories [][]history.Event, err error) {
+// until waits until all watches have reached the last revision.
+func (w watches) until(ctx context.Context, last int64) (histories [][]history.Event, err error) {
 	for _, one := range w {
-		stop := context.AfterFunc(ctx, one.Stop)
-		events, err := one.Until(last[one.prefix])
-		stop()
+		context.AfterFunc(ctx, one.Stop)
+		events, err := one.Until(last)
 		if err != nil {
 			return nil, fmt.Errorf("watch of %s: %w", one.name, err)
 		}

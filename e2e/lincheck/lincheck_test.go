@@ -42,7 +42,7 @@ func judge(t *testing.T, m Model, cases map[string][]Op) {
 }
 
 func TestMutex(t *testing.T) {
-	judge(t, Mutex(), map[string][]Op{
+	judge(t, RWMutex(), map[string][]Op{
 		"one after the other":        {acquire("a", 1), release("a"), acquire("b", 2), release("b")},
 		"lost before the next":       {acquire("a", 1), lost("a"), acquire("b", 2)},
 		"wrong: two at once":         {acquire("a", 1), acquire("b", 2), release("a")},
@@ -54,7 +54,7 @@ func TestMutex(t *testing.T) {
 		{Do: Acquire, Who: "b", Token: 2, Call: 0, Return: 100}, {Do: Acquire, Who: "a", Token: 1, Call: 10, Return: 20},
 		{Do: Release, Who: "a", Call: 30, Return: 40},
 	}
-	if err := Mutex().Check(overlapping, time.Minute); err != nil {
+	if err := RWMutex().Check(overlapping, time.Minute); err != nil {
 		t.Errorf("the model refuses a holder that waited for another one: %v", err)
 	}
 }

@@ -1,28 +1,9 @@
 package lincheck
 
-import (
-	"maps"
-)
-
-// Mutex is a lock with one holder at a time and rising tokens.
-func Mutex() Model {
-	type state struct {
-		holder string
-		newest int64
-	}
-	return model(state{}, func(s state, op Op) (state, bool) {
-		switch op.Do {
-		case Acquire:
-			return state{op.Who, op.Token}, s.holder == "" && op.Token > s.newest
-		case Release:
-			return state{"", s.newest}, s.holder == op.Who
-		}
-		return s, false
-	})
-}
+import "maps"
 
 // RWMutex is a lock with one writer or any number of readers. A token is higher than those of all earlier
-// writers, and a writer's token is also higher than those of all earlier readers.
+// writers, and a writer's token is also higher than those of all earlier readers. Without readers, it is a mutex.
 func RWMutex() Model {
 	type state struct {
 		writer              string

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/disks"
+)
+
+// server is a member or an observer. Several faults may affect it at the same time.
+type server struct {
+	*cluster.Member
+	lab   *Lab
+	admin *clientv3.Client // talks only to this server
+	disk  *disks.Forgetful // nil unless disks have faults
+
+	mu            sync.Mutex
+	down, stopped int      // numbers of faults that keep it so
+	mayEnd        sync.Map // has the Exited channels of the processes whose end is expected
+}
+
+// start starts a process, and complains if it ends unexpectedly.
+func (s *server) start(flags ...string) error {
+	if err := s.Start(flags...); err != nil {
+		return err
+	}
+	exited := s.Exited()
+	go func() {
+		<-exited
+		if _, expected := s.mayEnd.Load(exited); !expected {
+			log, _ := os.ReadFile(s.LogFile)
+			log = bytes.TrimSpace(log)
+			s.lab.complain("%s ended without a fault, with exit code %d: %s", s.Name, s.ExitCode(), log[bytes.LastIndexByte(log, '\n')+1:])
+		}
+	}()
+	return nil
+}
+
+// expectEnd marks that the current process may end.
+func (s *server) expectEnd() { s.mayEnd.Store(s.Exited(), true) }
+
+// awaitFailure waits until a member that cannot work has ended with an error, and complains if it does not do that.
+func (s *server) awaitFailure(why string) {
+	select {
+	case <-s.Exited():
+		if s.ExitCode() == 0 {
+			s.lab.complain("%s ended with exit code 0, although %s", s.Name, why)
+		}
+	case <-time.After(recovery):
+		s.lab.complain("%s still runs, although %s", s.Name, why)
+		s.Kill()
+	}
+}
+
+// kill kills the process, and returns the function that starts a new one. If two faults kill the same server, the one that
+// ends last starts it.
+func (s *server) kill() (restart func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.down++
+	s.expectEnd()
+	s.Kill()
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.down--; s.down == 0 {
+			s.lab.check(s.start())
+		}
+	}
+}
+
+// erase is kill, and also deletes the data.
+func (s *server) erase() (restart func()) {
+	restart = s.kill()
+	s.removeData()
+	return restart
+}
+
+// removeData empties the data directory, which may be a mount point.
+func (s *server) removeData() {
+	files, _ := filepath.Glob(filepath.Join(s.DataDir, "*"))
+	for _, file := range files {
+		s.lab.check(os.RemoveAll(file))
+	}
+}
+
+// stop is like kill, with SIGSTOP and SIGCONT.
+func (s *server) stop() (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopped++
+	s.Signal(syscall.SIGSTOP)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.stopped--; s.stopped == 0 {
+			s.Signal(syscall.SIGCONT)
+		}
+	}
+}
