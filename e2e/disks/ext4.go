@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -46,8 +45,13 @@ func runProgram(name string, args ...string) error {
 
 // mount replays the journal if necessary.
 func (d *Ext4) mount() error {
-	if err := runProgram("mount", "-o", "loop", d.image, d.path); err != nil {
-		return fmt.Errorf("disks: ext4 on %s: %w", d.path, err)
+	return d.explain("mount", runProgram("mount", "-o", "loop", d.image, d.path))
+}
+
+// explain adds to an error what has failed.
+func (d *Ext4) explain(action string, err error) error {
+	if err != nil {
+		return fmt.Errorf("disks: %s %s: %w", action, d.path, err)
 	}
 	return nil
 }
@@ -59,22 +63,19 @@ func (d *Ext4) Path() string { return d.path }
 // journal but not the unsynced data, and one writes everything.
 func (d *Ext4) PowerCut(seed uint64) error {
 	const everything, journal, nothing = 0, 1, 2 // the kernel's numbers
-	how := []uint32{nothing, journal, nothing, everything}[seed%4]
+	how := []int{nothing, journal, nothing, everything}[seed%4]
 	dir, err := os.Open(d.path)
 	if err != nil {
-		return fmt.Errorf("disks: shut down %s: %w", d.path, err)
+		return d.explain("shut down", err)
 	}
 	defer dir.Close()
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), ext4Shutdown, uintptr(unsafe.Pointer(&how))); errno != 0 {
-		return fmt.Errorf("disks: shut down %s: %w", d.path, errno)
-	}
-	return nil
+	return d.explain("shut down", unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, how))
 }
 
 // Restore implements Disk.
 func (d *Ext4) Restore() error {
 	if err := unix.Unmount(d.path, 0); err != nil {
-		return fmt.Errorf("disks: unmount %s: %w", d.path, err)
+		return d.explain("unmount", err)
 	}
 	return d.mount()
 }
@@ -83,7 +84,7 @@ func (d *Ext4) Restore() error {
 func (d *Ext4) Fill(leave int64) error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(d.path, &s); err != nil {
-		return fmt.Errorf("disks: fill %s: %w", d.path, err)
+		return d.explain("fill", err)
 	}
 	size := int64(s.Bavail)*s.Bsize - leave
 	if size <= 0 {
@@ -91,29 +92,18 @@ func (d *Ext4) Fill(leave int64) error {
 	}
 	f, err := os.Create(filepath.Join(d.path, ballast))
 	if err != nil {
-		return fmt.Errorf("disks: fill %s: %w", d.path, err)
+		return d.explain("fill", err)
 	}
 	for err = unix.ENOSPC; size > 0 && errors.Is(err, unix.ENOSPC); size -= 64 << 10 { // the metadata need space too
 		err = unix.Fallocate(int(f.Fd()), 0, 0, size)
 	}
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("disks: fill %s: %w", d.path, err)
-	}
-	return nil
+	return d.explain("fill", errors.Join(err, f.Sync(), f.Close()))
 }
 
 // Free undoes Fill.
-func (d *Ext4) Free() error {
-	if err := os.Remove(filepath.Join(d.path, ballast)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("disks: free %s: %w", d.path, err)
-	}
-	return nil
-}
+func (d *Ext4) Free() error { return d.explain("free", os.RemoveAll(filepath.Join(d.path, ballast))) }
 
 // Close implements Disk.
 func (d *Ext4) Close() error {
-	if err := errors.Join(unix.Unmount(d.path, unix.MNT_DETACH), os.Remove(d.image)); err != nil {
-		return fmt.Errorf("disks: close %s: %w", d.path, err)
-	}
-	return nil
+	return d.explain("close", errors.Join(unix.Unmount(d.path, unix.MNT_DETACH), os.Remove(d.image)))
 }

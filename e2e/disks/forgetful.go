@@ -47,18 +47,11 @@ type Stats struct {
 	Hits      []int // affected operations of each active fault
 }
 
-// Cut and Rot are the arguments of [Forgetful.Cut] and [Forgetful.Rot].
-type (
-	Cut struct {
-		Keep Keep
-		Seed uint64
-	}
-	Rot struct {
-		Path   string
-		Offset int64
-		Mask   byte
-	}
-)
+// Cut holds the arguments of [Forgetful.Cut].
+type Cut struct {
+	Keep Keep
+	Seed uint64
+}
 
 // Pipes is the connection between forgetfs, which serves calls on its standard input and output, and its parent.
 type Pipes struct {
@@ -66,25 +59,24 @@ type Pipes struct {
 	io.WriteCloser
 }
 
-// Forgetful is a file system that keeps unsynced writes and names in memory until they are synced, and that
+// Forgetful is a file system that is in memory, can lose unsynced writes and names, and
 // has faults. The methods that [Disk] does not have are safe for concurrent use.
 type Forgetful struct {
-	path, backing string
-	cmd           *exec.Cmd
-	client        *rpc.Client
+	path   string
+	cmd    *exec.Cmd
+	client *rpc.Client
 }
 
 var _ Disk = (*Forgetful)(nil)
 
-// NewForgetful creates a path and mounts a new disk there. program is forgetfs, which make disks builds. The
-// data are in files beside the path.
+// NewForgetful creates a path and mounts a new disk there. program is forgetfs, which make disks builds.
 func NewForgetful(program, path string) (*Forgetful, error) {
-	d := &Forgetful{path: path, backing: path + ".backing", cmd: exec.Command(program, path+".backing", path)}
+	d := &Forgetful{path: path, cmd: exec.Command(program, path)}
 	d.cmd.Stderr = os.Stderr
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it ends with its input
 	in, errIn := d.cmd.StdinPipe()
 	out, errOut := d.cmd.StdoutPipe()
-	if err := errors.Join(errIn, errOut, os.Mkdir(path, 0o755), os.Mkdir(d.backing, 0o755), d.cmd.Start()); err != nil {
+	if err := errors.Join(errIn, errOut, os.Mkdir(path, 0o755), d.cmd.Start()); err != nil {
 		return nil, fmt.Errorf("disks: forgetfs on %s: %w", path, err)
 	}
 	d.client = rpc.NewClient(Pipes{out, in})
@@ -124,12 +116,6 @@ func (d *Forgetful) Inject(f Fault) error { return d.call("Inject", f, new(bool)
 // Clear ends all faults. Hanging operations continue.
 func (d *Forgetful) Clear() error { return d.call("Clear", false, new(bool)) }
 
-// Rot flips the bits of mask in one byte of a file. path begins at the disk's root. No process may have the
-// file open, because the kernel may have cached the byte.
-func (d *Forgetful) Rot(path string, offset int64, mask byte) error {
-	return d.call("Rot", Rot{path, offset, mask}, new(bool))
-}
-
 // Stats returns the counters.
 func (d *Forgetful) Stats() (s Stats, err error) {
 	err = d.call("Stats", false, &s)
@@ -138,7 +124,7 @@ func (d *Forgetful) Stats() (s Stats, err error) {
 
 // Close implements Disk.
 func (d *Forgetful) Close() error {
-	if err := errors.Join(d.client.Close(), d.cmd.Wait(), os.RemoveAll(d.backing)); err != nil {
+	if err := errors.Join(d.client.Close(), d.cmd.Wait()); err != nil {
 		return fmt.Errorf("disks: close %s: %w", d.path, err)
 	}
 	return nil

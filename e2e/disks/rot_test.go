@@ -1,6 +1,7 @@
 package disks
 
 import (
+	"errors"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -67,9 +68,7 @@ func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (ref
 	m.Kill()
 	path, offset := rottenByte(t, d, pattern, random)
 	mask := byte(1) << random.IntN(8)
-	if err := d.Rot(path, offset, mask); err != nil {
-		t.Fatal(err)
-	}
+	flip(t, filepath.Join(d.Path(), path), offset, mask)
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -80,9 +79,7 @@ func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (ref
 	if words := awaitExit(t, m); !strings.Contains(words, filepath.Join(d.Path(), path)) {
 		t.Errorf("bit %08b of byte %d of %s: the error does not name the file: %s", mask, offset, path, words)
 	}
-	if err := d.Rot(path, offset, mask); err != nil {
-		t.Fatal(err)
-	}
+	flip(t, filepath.Join(d.Path(), path), offset, mask)
 	r.start(t, i)
 	return true
 }
@@ -116,4 +113,19 @@ func rottenByte(t testing.TB, d *Forgetful, pattern string, random *rand.Rand) (
 		t.Fatal(err)
 	}
 	return path, offset
+}
+
+// flip changes bits of one byte of a file.
+func flip(t testing.TB, file string, offset int64, mask byte) {
+	t.Helper()
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b [1]byte
+	_, errRead := f.ReadAt(b[:], offset)
+	_, errWrite := f.WriteAt([]byte{b[0] ^ mask}, offset)
+	if err := errors.Join(errRead, errWrite, f.Sync(), f.Close()); err != nil {
+		t.Fatal(err)
+	}
 }

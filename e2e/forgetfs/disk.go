@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -64,8 +63,6 @@ func (c change) store() {
 // disk is a file system that can forget what was not synced. The parent of this process may call the exported methods,
 // see [disks.Forgetful]; they lock mu. The other methods, and those of nodes, need it.
 type disk struct {
-	backing string // directory for the files with the contents
-
 	mu       sync.Mutex
 	root     *node
 	count    uint64   // of all nodes that ever were
@@ -75,21 +72,18 @@ type disk struct {
 	faults   faults
 }
 
-func newDisk(backing string) *disk {
-	d := &disk{backing: backing}
-	d.root = d.newDir(0o755)
+func newDisk() *disk {
+	d := new(disk)
+	d.root = d.newNode(syscall.S_IFDIR | 0o755)
 	return d
 }
 
-func (d *disk) newDir(mode uint32) *node {
+func (d *disk) newNode(mode uint32) *node {
 	d.count++
-	return &node{number: d.count, mode: syscall.S_IFDIR | mode, names: map[string]*node{}, stored: map[string]*node{}}
-}
-
-func (d *disk) newFile(mode uint32) (*node, error) {
-	d.count++
-	c, err := newContent(d.backing)
-	return &node{number: d.count, mode: syscall.S_IFREG | mode, content: c}, err
+	if mode&syscall.S_IFMT == syscall.S_IFDIR {
+		return &node{number: d.count, mode: mode, names: map[string]*node{}, stored: map[string]*node{}}
+	}
+	return &node{number: d.count, mode: mode, content: newContent()}
 }
 
 // change changes names, unsynced.
@@ -132,31 +126,29 @@ func (d *disk) Cut(cut disks.Cut, _ *bool) error {
 	d.cuts++
 	d.faults.release()
 	random := rand.New(rand.NewPCG(cut.Seed, 0))
+	survives := func() bool { return cut.Keep == disks.KeepAll || cut.Keep == disks.KeepSome && random.IntN(2) == 0 }
 	var gone []change
 	for _, c := range d.unsynced {
-		survives := cut.Keep == disks.KeepAll || cut.Keep == disks.KeepSome && random.IntN(2) == 0
-		if !survives || slices.ContainsFunc(gone, c.sharesName) { // it depends on a change that is gone
+		if !survives() || slices.ContainsFunc(gone, c.sharesName) { // it depends on a change that is gone
 			gone = append(gone, c)
 			continue
 		}
 		c.store()
 	}
 	d.unsynced = nil
-	return d.root.cutPower(cut.Keep, random)
+	d.root.cutPower(survives)
+	return nil
 }
 
 // cutPower leaves a node and those below it as they survive the end of the power.
-func (n *node) cutPower(keep disks.Keep, random *rand.Rand) error {
+func (n *node) cutPower(survives func() bool) {
 	if !n.isDir() {
-		return n.content.cutPower(keep, random)
+		n.content.cutPower(survives)
 	}
 	n.names = maps.Clone(n.stored)
 	for _, name := range slices.Sorted(maps.Keys(n.names)) { // in order: the same seed has the same outcome
-		if err := n.names[name].cutPower(keep, random); err != nil {
-			return err
-		}
+		n.names[name].cutPower(survives)
 	}
-	return nil
 }
 
 // lostBytes returns how many readable bytes of a node and those below it no sync will store.
@@ -179,22 +171,6 @@ func (d *disk) Restore(bool, *bool) error {
 	}
 	d.off = false
 	return nil
-}
-
-// Rot flips bits of one byte of a file.
-func (d *disk) Rot(r disks.Rot, _ *bool) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	n := d.root
-	for part := range strings.SplitSeq(strings.Trim(r.Path, "/"), "/") {
-		if n = n.names[part]; n == nil {
-			return fmt.Errorf("%s: %w", r.Path, syscall.ENOENT)
-		}
-	}
-	if n.isDir() {
-		return fmt.Errorf("%s: %w", r.Path, syscall.EISDIR)
-	}
-	return n.flip(r.Offset, r.Mask)
 }
 
 // Inject adds a fault.

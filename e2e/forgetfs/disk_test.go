@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/disks"
@@ -30,24 +31,14 @@ func (m *model) truncate(size int) {
 
 func newTestFile(t *testing.T) (*disk, *node) {
 	t.Helper()
-	d := newDisk(t.TempDir())
-	n, err := d.newFile(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := newDisk()
+	n := d.newNode(syscall.S_IFREG)
 	d.change(entry{d.root, "f", n})
 	d.syncDir(d.root)
 	return d, n
 }
 
-func readAll(t *testing.T, n *node) []byte {
-	t.Helper()
-	got := make([]byte, n.size)
-	if _, err := n.read(got, 0); err != nil {
-		t.Fatal(err)
-	}
-	return got
-}
+func readAll(n *node) []byte { return n.read(make([]byte, n.size+1), 0) }
 
 // TestFileForgets compares a file with the model, with random writes, truncates, syncs and power cuts. After a cut,
 // the file must have the synced data, all data, or one of both for each sector.
@@ -65,19 +56,13 @@ func TestFileForgets(t *testing.T) {
 				}
 				off := random.IntN(10_000)
 				m.write(data, off)
-				if err := n.write(data, int64(off)); err != nil {
-					t.Fatal(err)
-				}
+				n.write(data, int64(off))
 			case 4:
 				size := random.IntN(12_000)
 				m.truncate(size)
-				if err := n.truncate(int64(size)); err != nil {
-					t.Fatal(err)
-				}
+				n.truncate(int64(size))
 			case 5, 6:
-				if err := n.sync(); err != nil {
-					t.Fatal(err)
-				}
+				n.sync()
 				m.synced = slices.Clone(m.now)
 			case 7:
 				keep := []disks.Keep{disks.KeepNone, disks.KeepAll, disks.KeepSome}[random.IntN(3)]
@@ -87,11 +72,11 @@ func TestFileForgets(t *testing.T) {
 				if err := d.Restore(false, nil); err != nil {
 					t.Fatal(err)
 				}
-				checkSurvivors(t, keep, m, readAll(t, n))
-				m.now = readAll(t, n)
+				checkSurvivors(t, keep, m, readAll(n))
+				m.now = readAll(n)
 				m.synced = slices.Clone(m.now)
 			}
-			if got := readAll(t, n); !bytes.Equal(got, m.now) {
+			if got := readAll(n); !bytes.Equal(got, m.now) {
 				t.Fatalf("seed %d step %d: the file differs from the model", seed, step)
 			}
 		}
@@ -132,14 +117,10 @@ func checkSurvivors(t *testing.T, keep disks.Keep, m *model, got []byte) {
 func TestFailedSyncLosesItsWrites(t *testing.T) {
 	d, n := newTestFile(t)
 	write := func(text string, off int64) {
-		if err := n.write([]byte(text), off); err != nil {
-			t.Fatal(err)
-		}
+		n.write([]byte(text), off)
 	}
 	sync := func() {
-		if err := n.sync(); err != nil {
-			t.Fatal(err)
-		}
+		n.sync()
 	}
 	write(strings.Repeat("a", 1024), 0)
 	sync()
@@ -147,13 +128,13 @@ func TestFailedSyncLosesItsWrites(t *testing.T) {
 	n.failSync()
 	write("kept", 512)
 	sync()
-	if got := string(readAll(t, n)[:4]); got != "lost" {
+	if got := string(readAll(n)[:4]); got != "lost" {
 		t.Fatalf("before the power cut, the file has %q, want \"lost\"", got)
 	}
 	if err := d.Cut(disks.Cut{Keep: disks.KeepAll, Seed: 0}, nil); err != nil {
 		t.Fatal(err)
 	}
-	got := readAll(t, n)
+	got := readAll(n)
 	if string(got[:4]) != "aaaa" || string(got[512:516]) != "kept" {
 		t.Fatalf("after the power cut, the file has %q and %q, want \"aaaa\" and \"kept\"", got[:4], got[512:516])
 	}
@@ -178,10 +159,7 @@ func names(t *testing.T, d *disk, keep disks.Keep, seed uint64) string {
 func TestNamesForget(t *testing.T) {
 	play := func() *disk {
 		d, n := newTestFile(t)
-		fresh, err := d.newFile(0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		fresh := d.newNode(syscall.S_IFREG)
 		d.change(entry{d.root, "new", fresh})
 		d.change(entry{d.root, "f", nil}, entry{d.root, "g", n})
 		return d
@@ -210,15 +188,12 @@ func TestNamesForget(t *testing.T) {
 // TestSyncOfRenamedAcrossDirectories checks that the sync of a directory also stores the earlier changes on which a
 // rename into it depends.
 func TestSyncOfRenamedAcrossDirectories(t *testing.T) {
-	d := newDisk(t.TempDir())
-	from, to := d.newDir(0), d.newDir(0)
+	d := newDisk()
+	from, to := d.newNode(syscall.S_IFDIR), d.newNode(syscall.S_IFDIR)
 	d.change(entry{d.root, "from", from})
 	d.change(entry{d.root, "to", to})
 	d.syncDir(d.root)
-	n, err := d.newFile(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := d.newNode(syscall.S_IFREG)
 	d.change(entry{from, "x", n})
 	d.change(entry{from, "x", nil}, entry{to, "x", n})
 	d.syncDir(to)

@@ -1,79 +1,95 @@
 package main
 
 import (
-	"errors"
-	"fmt"
-	"io"
+	"cmp"
 	"maps"
 	"math"
-	"math/rand/v2"
-	"os"
 	"slices"
-
-	"github.com/coordd/coordd/e2e/disks"
 )
 
 // sectorSize is the unit, in bytes, in which unsynced writes survive.
 const sectorSize = 512
 
-// content is the content of a file, twice: as programs see it, and as it is stored. Both files are unlinked, so they
-// disappear when nothing refers to the content.
+type sector [sectorSize]byte
+
+// image is one version of a file. Bytes behind its end are zero.
+type image struct {
+	size    int64
+	sectors map[int64]*sector // by number; nil: zeros. A sector never changes, so images share them.
+}
+
+func (m *image) get(number int64) sector { return *cmp.Or(m.sectors[number], &sector{}) }
+
+// resize changes the size. A grown part reads as zeros.
+func (m *image) resize(size int64) {
+	if size < m.size {
+		maps.DeleteFunc(m.sectors, func(number int64, _ *sector) bool { return number*sectorSize >= size })
+	}
+	m.size = size
+	m.set(size/sectorSize, m.sectors[size/sectorSize])
+}
+
+// set replaces a sector, as far as it is before the end.
+func (m *image) set(number int64, s *sector) {
+	if used := m.size - number*sectorSize; s != nil && used < sectorSize {
+		s = new(*s)
+		clear(s[max(used, 0):])
+	}
+	if m.sectors[number] = s; s == nil || *s == (sector{}) {
+		delete(m.sectors, number)
+	}
+}
+
+// content is the content of a file, twice: as programs see it, and as it is stored.
 type content struct {
-	now, stored      *os.File
-	size, storedSize int64
-	cut              int64          // the smallest size since the last sync
-	dirty            map[int64]bool // sectors that the next sync stores, by number
-	lost             map[int64]bool // sectors that a failed sync has lost: they are read, and no later sync stores them
+	image
+	stored image
+	cut    int64          // the smallest size since the last sync
+	dirty  map[int64]bool // sectors that the next sync stores, by number
+	lost   map[int64]bool // sectors that a failed sync has lost: they are read, and no later sync stores them
 }
 
-func newContent(dir string) (*content, error) {
-	var files [2]*os.File
-	for i := range files {
-		f, err := os.CreateTemp(dir, "")
-		if err != nil {
-			return nil, err
-		}
-		if err := os.Remove(f.Name()); err != nil {
-			return nil, err
-		}
-		files[i] = f
-	}
+func newContent() *content {
 	return &content{
-		now: files[0], stored: files[1], cut: math.MaxInt64, dirty: map[int64]bool{}, lost: map[int64]bool{},
-	}, nil
+		image: image{sectors: map[int64]*sector{}}, stored: image{sectors: map[int64]*sector{}},
+		cut: math.MaxInt64, dirty: map[int64]bool{}, lost: map[int64]bool{},
+	}
 }
 
-// read fills buf from off on and returns how much of it is before the file's end.
-func (c *content) read(buf []byte, off int64) (int, error) {
-	n, err := c.now.ReadAt(buf, off)
-	if errors.Is(err, io.EOF) {
-		err = nil
+// read fills buf from off on and returns the part that is before the file's end.
+func (c *content) read(buf []byte, off int64) []byte {
+	buf = buf[:max(0, min(int64(len(buf)), c.size-off))]
+	for rest := buf; len(rest) > 0; {
+		s := c.get(off / sectorSize)
+		n := copy(rest, s[off%sectorSize:])
+		rest, off = rest[n:], off+int64(n)
 	}
-	return n, err
+	return buf
 }
 
-func (c *content) write(data []byte, off int64) error {
-	for sector := off / sectorSize; sector*sectorSize < off+int64(len(data)); sector++ {
-		c.dirty[sector] = true
-		delete(c.lost, sector)
-	}
+func (c *content) write(data []byte, off int64) {
 	c.size = max(c.size, off+int64(len(data)))
-	_, err := c.now.WriteAt(data, off)
-	return err
+	for len(data) > 0 {
+		number := off / sectorSize
+		s := c.get(number)
+		n := copy(s[off%sectorSize:], data)
+		c.set(number, &s)
+		c.dirty[number] = true
+		delete(c.lost, number)
+		data, off = data[n:], off+int64(n)
+	}
 }
 
-func (c *content) truncate(size int64) error {
-	beyond := func(sector int64, _ bool) bool { return sector*sectorSize >= size }
+func (c *content) truncate(size int64) {
+	beyond := func(number int64, _ bool) bool { return number*sectorSize >= size }
 	maps.DeleteFunc(c.dirty, beyond)
 	maps.DeleteFunc(c.lost, beyond)
-	c.cut, c.size = min(c.cut, size), size
-	return c.now.Truncate(size)
+	c.cut = min(c.cut, size)
+	c.resize(size)
 }
 
 // sync stores everything except what an earlier failed sync has lost.
-func (c *content) sync() error {
-	return c.store(func() bool { return true })
-}
+func (c *content) sync() { c.store(func() bool { return true }) }
 
 // failSync does what Linux does if the device fails: unsynced sectors count as clean from then on. The size remains to
 // be stored.
@@ -83,62 +99,24 @@ func (c *content) failSync() {
 }
 
 // store stores each part for which keep returns true: what a truncate has cut, the size, each dirty sector.
-func (c *content) store(keep func() bool) error {
-	for _, size := range []int64{min(c.cut, c.storedSize), c.size} {
-		if size == c.storedSize || !keep() {
-			continue
+func (c *content) store(keep func() bool) {
+	for _, size := range []int64{min(c.cut, c.stored.size), c.size} {
+		if size != c.stored.size && keep() {
+			c.stored.resize(size)
 		}
-		if err := c.stored.Truncate(size); err != nil {
-			return fmt.Errorf("store the size: %w", err)
-		}
-		c.storedSize = size
 	}
-	var data [sectorSize]byte
-	for _, sector := range slices.Sorted(maps.Keys(c.dirty)) { // in order: the same seed has the same outcome
-		off := sector * sectorSize
-		n := min(sectorSize, c.storedSize-off)
-		if n <= 0 || !keep() {
-			continue
-		}
-		clear(data[:])
-		if _, err := c.read(data[:], off); err != nil {
-			return fmt.Errorf("store a sector: %w", err)
-		}
-		if _, err := c.stored.WriteAt(data[:n], off); err != nil {
-			return fmt.Errorf("store a sector: %w", err)
+	for _, number := range slices.Sorted(maps.Keys(c.dirty)) { // in order: the same seed has the same outcome
+		if keep() {
+			c.stored.set(number, c.sectors[number])
 		}
 	}
 	c.cut = math.MaxInt64
 	clear(c.dirty)
-	return nil
 }
 
 // cutPower stores the unsynced data that survive the end of the power, and forgets the rest.
-func (c *content) cutPower(keep disks.Keep, random *rand.Rand) error {
-	survives := func() bool { return keep == disks.KeepAll || keep == disks.KeepSome && random.IntN(2) == 0 }
-	if err := c.store(survives); err != nil {
-		return err
-	}
+func (c *content) cutPower(survives func() bool) {
+	c.store(survives)
 	clear(c.lost)
-	c.size = c.storedSize
-	if err := c.now.Truncate(0); err != nil {
-		return err
-	}
-	_, err := io.Copy(io.NewOffsetWriter(c.now, 0), io.NewSectionReader(c.stored, 0, c.storedSize))
-	return err
-}
-
-// flip changes bits of a byte.
-func (c *content) flip(off int64, mask byte) error {
-	var b [1]byte
-	if n, err := c.read(b[:], off); err != nil || n == 0 {
-		return errors.Join(fmt.Errorf("no byte at %d", off), err)
-	}
-	b[0] ^= mask
-	_, err := c.now.WriteAt(b[:], off)
-	if off < c.storedSize {
-		_, errStored := c.stored.WriteAt(b[:], off)
-		err = errors.Join(err, errStored)
-	}
-	return err
+	c.image = image{c.stored.size, maps.Clone(c.stored.sectors)}
 }

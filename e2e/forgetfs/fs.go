@@ -38,9 +38,7 @@ func (i *inode) inject(op, name string) effect {
 		e = i.disk.faults.hit(op, at)
 	}
 	i.disk.mu.Unlock()
-	if e.delay > 0 {
-		time.Sleep(e.delay)
-	}
+	time.Sleep(e.delay)
 	if e.stall != nil {
 		<-e.stall
 	}
@@ -99,7 +97,8 @@ func (i *inode) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, 
 	if size, ok := in.GetSize(); ok {
 		errno := i.do("truncate", "", func(_ *disk, n *node) syscall.Errno {
 			n.modified++
-			return fs.ToErrno(n.truncate(int64(size)))
+			n.truncate(int64(size))
+			return fs.OK
 		})
 		if errno != 0 {
 			return errno
@@ -113,11 +112,10 @@ func (i *inode) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, 
 	})
 }
 
-func (i *inode) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (
-	child *fs.Inode, errno syscall.Errno,
-) {
-	errno = i.do("mkdir", name, func(d *disk, dir *node) syscall.Errno {
-		n := d.newDir(mode & 0o7777)
+// add gives a new node a name in this directory.
+func (i *inode) add(ctx context.Context, op, name string, mode uint32, out *fuse.EntryOut) (child *fs.Inode, errno syscall.Errno) {
+	errno = i.do(op, name, func(d *disk, dir *node) syscall.Errno {
+		n := d.newNode(mode)
 		d.change(entry{dir, name, n})
 		child = i.inodeOf(ctx, n, out)
 		return fs.OK
@@ -125,18 +123,12 @@ func (i *inode) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.E
 	return child, errno
 }
 
-func (i *inode) Create(ctx context.Context, name string, _, mode uint32, out *fuse.EntryOut) (
-	child *fs.Inode, _ fs.FileHandle, _ uint32, errno syscall.Errno,
-) {
-	errno = i.do("create", name, func(d *disk, dir *node) syscall.Errno {
-		n, err := d.newFile(mode & 0o7777)
-		if err != nil {
-			return fs.ToErrno(err)
-		}
-		d.change(entry{dir, name, n})
-		child = i.inodeOf(ctx, n, out)
-		return fs.OK
-	})
+func (i *inode) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
+	return i.add(ctx, "mkdir", name, syscall.S_IFDIR|mode&0o7777, out)
+}
+
+func (i *inode) Create(ctx context.Context, name string, _, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
+	child, errno := i.add(ctx, "create", name, syscall.S_IFREG|mode&0o7777, out)
 	return child, nil, 0, errno
 }
 
@@ -145,19 +137,18 @@ func (i *inode) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Er
 }
 
 func (i *inode) Read(_ context.Context, _ fs.FileHandle, buf []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	got := 0
-	errno := i.do("read", "", func(_ *disk, n *node) (errno syscall.Errno) {
-		var err error
-		got, err = n.read(buf, off)
-		return fs.ToErrno(err)
+	errno := i.do("read", "", func(_ *disk, n *node) syscall.Errno {
+		buf = n.read(buf, off)
+		return fs.OK
 	})
-	return fuse.ReadResultData(buf[:got]), errno
+	return fuse.ReadResultData(buf), errno
 }
 
 func (i *inode) Write(_ context.Context, _ fs.FileHandle, data []byte, off int64) (uint32, syscall.Errno) {
 	return uint32(len(data)), i.do("write", "", func(_ *disk, n *node) syscall.Errno {
 		n.modified++
-		return fs.ToErrno(n.write(data, off))
+		n.write(data, off)
+		return fs.OK
 	})
 }
 
@@ -175,7 +166,7 @@ func (i *inode) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 		case e.err == 0 && n.isDir():
 			d.syncDir(n)
 		case e.err == 0:
-			return fs.ToErrno(n.sync())
+			n.sync()
 		case !n.isDir():
 			n.failSync()
 		}
@@ -220,9 +211,8 @@ func (i *inode) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 	return fs.NewListDirStream(all), errno
 }
 
+// Statfs reports a terabyte, which is always free.
 func (i *inode) Statfs(_ context.Context, out *fuse.StatfsOut) syscall.Errno {
-	var s syscall.Statfs_t
-	err := syscall.Statfs(i.disk.backing, &s)
-	out.FromStatfsT(&s)
-	return fs.ToErrno(err)
+	*out = fuse.StatfsOut{Bsize: 4096, Frsize: 4096, Blocks: 1 << 28, Bfree: 1 << 28, Bavail: 1 << 28, NameLen: 255}
+	return fs.OK
 }

@@ -1,9 +1,9 @@
 // Command forgetfs is a file system that loses unsynced data in a power cut. Tests can also make its operations fail,
 // lie, hang or take long.
 //
-//	forgetfs BACKING MOUNTPOINT
+//	forgetfs MOUNTPOINT
 //
-// BACKING is an empty directory for the data. The command needs root and /dev/fuse. When the file system is mounted,
+// The data are in memory. The command needs root and /dev/fuse. When the file system is mounted,
 // the command serves the calls of [disks.Forgetful] on its standard input and output. At the end of its input, it
 // unmounts and exits.
 package main
@@ -21,18 +21,18 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: forgetfs BACKING MOUNTPOINT")
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: forgetfs MOUNTPOINT")
 		os.Exit(2)
 	}
-	if err := run(os.Args[1], os.Args[2]); err != nil {
+	if err := run(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "forgetfs:", err)
 		os.Exit(1)
 	}
 }
 
-func run(backing, mountpoint string) error {
-	d := newDisk(backing)
+func run(mountpoint string) error {
+	d := newDisk()
 	root := &inode{disk: d, node: d.root}
 	_, err := fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
 		DirectMountStrict: true, AllowOther: true, FsName: "forgetfs", Name: "forgetfs",
