@@ -211,8 +211,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	r := reportOf(append(trials("b", 1, 1, 2, 9), trials("a", 0, 3)...))
-	if len(r.Groups) != 2 || r.Groups[0].Name != "a" || r.Groups[1].MedianSeconds != 2 || r.Groups[1].MaxSeconds != 9 || r.Groups[1].RatePercent != 75 ||
-		r.Total.Tried != 5 || r.Total.Killed != 4 || r.Total.KilledBy[unitTest] != 4 {
+	if r.MedianSeconds != 3 || r.MaxSeconds != 9 || r.Killed != 4 {
 		t.Errorf("the report is %+v", r)
 	}
 	file := filepath.Join(t.TempDir(), "result.json")
@@ -224,7 +223,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	var again report
-	if err := json.Unmarshal(text, &again); err != nil || len(again.Mutants) != 5 || again.Mutants[4].Name != "b/s0" || again.Mutants[4].Killed {
+	if err := json.Unmarshal(text, &again); err != nil || len(again.Mutants) != 5 || again.Mutants[3].Name != "b/s0" || again.Mutants[3].Killed {
 		t.Errorf("the written report reads as %+v, %v", again, err)
 	}
 }

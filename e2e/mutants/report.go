@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"slices"
-	"strings"
 )
 
 // trial is a mutant with the result of its test.
@@ -18,7 +16,6 @@ type trial struct {
 	Hung    bool    `json:"hung,omitempty"`
 	Seconds float64 `json:"seconds"`         // from the start of the test to its first failure
 	Error   string  `json:"error,omitempty"` // why it could not be tried
-	Repeat  string  `json:"repeat"`          // the command that tries only this mutant
 }
 
 // verdict returns the result in a word.
@@ -35,72 +32,35 @@ func (t trial) verdict() string {
 	}
 }
 
-// report contains the results of all trials.
+// report says how many mutants were killed, and how soon.
 type report struct {
-	Total   summary   `json:"total"`
-	Groups  []summary `json:"groups"`
-	Mutants []trial   `json:"mutants"`
-}
-
-// summary counts the results of some trials.
-type summary struct {
-	Name          string         `json:"name"`
-	Tried         int            `json:"tried"`
-	Killed        int            `json:"killed"`
-	RatePercent   float64        `json:"rate_percent"`
-	MedianSeconds float64        `json:"median_seconds_to_kill"`
-	MaxSeconds    float64        `json:"max_seconds_to_kill"`
-	KilledBy      map[string]int `json:"killed_by"` // by kind of test
+	Killed        int     `json:"killed"`
+	MedianSeconds float64 `json:"median_seconds_to_kill"`
+	MaxSeconds    float64 `json:"max_seconds_to_kill"`
+	Mutants       []trial `json:"mutants"`
 }
 
 func reportOf(trials []trial) report {
-	trials = slices.SortedFunc(slices.Values(trials), func(a, b trial) int { return cmp.Compare(a.Name, b.Name) })
-	r := report{Total: summarize("total", trials), Mutants: trials}
-	groups := map[string][]trial{}
-	for _, t := range trials {
-		group, _, _ := strings.Cut(t.Name, "/")
-		groups[group] = append(groups[group], t)
-	}
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		r.Groups = append(r.Groups, summarize(name, groups[name]))
-	}
-	return r
-}
-
-func summarize(name string, trials []trial) summary {
-	s := summary{Name: name, Tried: len(trials), KilledBy: map[string]int{}}
 	var took []float64
 	for _, t := range trials {
 		if t.Killed {
 			took = append(took, t.Seconds)
-			s.KilledBy[t.Kind]++
 		}
 	}
-	s.Killed = len(took)
-	s.RatePercent = 100 * float64(s.Killed) / float64(max(s.Tried, 1))
-	if len(took) > 0 {
-		slices.Sort(took)
-		s.MedianSeconds, s.MaxSeconds = took[len(took)/2], took[len(took)-1]
+	r := report{Killed: len(took), Mutants: trials}
+	if slices.Sort(took); len(took) > 0 {
+		r.MedianSeconds, r.MaxSeconds = took[len(took)/2], took[len(took)-1]
 	}
-	return s
+	return r
 }
 
-// print writes a line for each group, and the mutants that were not killed.
+// print writes the totals, and the mutants that were not killed.
 func (r report) print(w io.Writer) {
-	fmt.Fprintf(w, "\n%-12s %7s %7s  %17s   killed by\n%-12s %7s %7s  %8s %8s\n", "", "", "", "time to kill", "group", "killed", "rate", "median", "most")
-	for _, s := range append(slices.Clone(r.Groups), r.Total) {
-		fmt.Fprintf(w, "%-12s %3d/%-3d %5.1f %%  %6.2f s %6.2f s ", s.Name, s.Killed, s.Tried, s.RatePercent, s.MedianSeconds, s.MaxSeconds)
-		for _, kind := range []string{simTest, modelTest, crashTest, unitTest} {
-			if n := s.KilledBy[kind]; n > 0 {
-				fmt.Fprintf(w, "  %s %d", kind, n)
-			}
-		}
-		fmt.Fprintln(w)
-	}
-	fmt.Fprintf(w, "%d of %d killed\n", r.Total.Killed, r.Total.Tried)
+	fmt.Fprintf(w, "\n%d/%d killed (%.1f %%), after a median of %.2f s and at most %.2f s\n",
+		r.Killed, len(r.Mutants), 100*float64(r.Killed)/float64(len(r.Mutants)), r.MedianSeconds, r.MaxSeconds)
 	for _, m := range r.Mutants {
 		if !m.Killed {
-			fmt.Fprintf(w, "\n%s %s: %s\n    %s\n", m.verdict(), m.Name, cmp.Or(m.Error, m.What), m.Repeat)
+			fmt.Fprintf(w, "\n%s %s: %s\n    go run ./e2e/mutants -run '^%[2]s$'\n", m.verdict(), m.Name, cmp.Or(m.Error, m.What))
 		}
 	}
 }
@@ -115,7 +75,7 @@ func (r report) write(file string) error {
 
 // verdict returns an error if a mutant was not killed.
 func (r report) verdict() error {
-	if missed := r.Total.Tried - r.Total.Killed; missed > 0 {
+	if missed := len(r.Mutants) - r.Killed; missed > 0 {
 		return fmt.Errorf("%d survived or could not be tried", missed)
 	}
 	return nil

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -26,7 +25,7 @@ type hunter struct {
 // slowdown is how much longer a test may take because others run at the same time.
 const slowdown = 4
 
-// hunt first runs the tests without mutants. Then it tries each mutant and prints a line. It returns an error if a test
+// hunt first runs the tests without mutants. Then it tries each mutant and prints a line to w, perhaps concurrently. It returns an error if a test
 // fails without a mutant, or if ctx ends.
 func (h hunter) hunt(ctx context.Context, w io.Writer, mutants []mutant) ([]trial, error) {
 	usual := map[test]time.Duration{}
@@ -43,19 +42,16 @@ func (h hunter) hunt(ctx context.Context, w io.Writer, mutants []mutant) ([]tria
 		}
 		usual[m.test] = max(o.took, 1)
 	}
-	var mu sync.Mutex // guards w and trials
-	var trials []trial
+	trials := make([]trial, len(mutants))
 	var group errgroup.Group
 	group.SetLimit(max(h.atOnce, 1))
-	for _, m := range mutants {
+	for i, m := range mutants {
 		group.Go(func() error {
 			t := h.try(ctx, m, h.timeout+slowdown*usual[m.test])
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			trials = append(trials, t)
+			trials[i] = t
 			_, err := fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", t.verdict(), t.Seconds, m.Name, m.What)
 			return err
 		})
@@ -65,7 +61,7 @@ func (h hunter) hunt(ctx context.Context, w io.Writer, mutants []mutant) ([]tria
 
 // try runs the test of a mutant with the mutant in the code.
 func (h hunter) try(ctx context.Context, m mutant, timeout time.Duration) trial {
-	t := trial{mutant: m, Repeat: "go run ./e2e/mutants -run '^" + m.Name + "$'"}
+	t := trial{mutant: m}
 	files, err := m.mutated(h.root)
 	var o outcome
 	if err == nil {
