@@ -20,13 +20,9 @@ type cell struct {
 func (s cell) fill(ctx context.Context, value string, opts ...clientv3.OpOption) (*mvccpb.KeyValue, error) {
 	for {
 		found, err := s.put(ctx, absent(s.key), "")
-		if err != nil || len(found.GetValue()) > 0 {
-			return found, err
+		if found != nil && len(found.Value) == 0 {
+			found, err = s.put(ctx, unchanged(found), value, opts...)
 		}
-		if found == nil {
-			continue // cleared meanwhile
-		}
-		found, err = s.put(ctx, unchanged(found), value, opts...)
 		if err != nil || len(found.GetValue()) > 0 {
 			return found, err
 		}

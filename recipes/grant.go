@@ -195,17 +195,16 @@ func (p *petition) enqueue(ctx context.Context) error {
 // awaitFirst waits until p is first in the queue, or granted because those ahead are silent.
 func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *place) error {
 	standing, stop := context.WithCancel(ctx)
-	defer stop()
 	ended := make(chan struct{})
-	if !p.session.spawn(func() {
+	started := p.session.spawn(func() {
 		defer close(ended)
 		p.standIn(standing, callCtx, ahead.line)
-	}) {
-		close(ended)
-	}
+	})
 	err := p.waiting.wait(ctx, ahead)
 	stop()
-	<-ended
+	if started {
+		<-ended
+	}
 	if p.granted() {
 		return nil
 	}
@@ -216,33 +215,39 @@ func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *place) error 
 // which ends ctx, so the requests that grant use callCtx.
 func (p *petition) grantAsFirst(ctx, callCtx context.Context) error {
 	p.waiting.watchOwn(p.waiting.revision, ownWatchPause)
-	look := func() (revision int64, done bool, err error) {
-		revision, err = p.review(ctx, callCtx)
-		return revision, p.granted(), err
-	}
-	if _, done, err := look(); done || err != nil {
+	look := func() (revision int64, granted bool, err error) { return p.review(ctx, callCtx) }
+	if _, granted, err := look(); granted || err != nil {
 		return err
 	}
 	from, to := p.arbiter.freed()
 	return p.session.follow(ctx, from, look, nil, clientv3.WithRange(to))
 }
 
-// review reads the store and writes the grant if enough is free. Otherwise it returns the revision that it read.
-func (p *petition) review(ctx, callCtx context.Context) (revision int64, err error) {
-	for !p.granted() && (err == nil || errors.Is(err, errReadMore)) {
-		var read *clientv3.TxnResponse
+// review reads the store and writes the grant if enough is free. It returns the revision that it read last.
+func (p *petition) review(ctx, callCtx context.Context) (revision int64, granted bool, err error) {
+	for err == nil && !p.granted() {
 		var g *grant
-		if read, err = p.waiting.read(ctx, p.arbiter.reads()...); err != nil {
-			return 0, err
-		}
-		if g, err = p.arbiter.decide(read.Responses, turn{revision: p.waiting.revision}); errors.Is(err, ErrLocked) {
-			return read.Header.Revision, nil
-		}
-		if err == nil {
+		if g, revision, err = p.decideAsFirst(ctx); err == nil {
 			err = p.writeAsWaiter(callCtx, g)
 		}
 	}
-	return 0, err
+	if errors.Is(err, ErrLocked) {
+		err = nil
+	}
+	return revision, p.granted(), err
+}
+
+// decideAsFirst reads the store, and decides as if the request were first in the queue.
+func (p *petition) decideAsFirst(ctx context.Context) (g *grant, revision int64, err error) {
+	for {
+		read, err := p.waiting.read(ctx, p.arbiter.reads()...)
+		if err != nil {
+			return nil, 0, err
+		}
+		if g, err = p.arbiter.decide(read.Responses, turn{revision: p.waiting.revision}); !errors.Is(err, errReadMore) {
+			return g, read.Header.Revision, err
+		}
+	}
 }
 
 // findGrant looks for the holder's key, which must have the session's lease and epoch. Without the key, the error is

@@ -23,8 +23,8 @@ func (s *Session) keepAlive() {
 		sent := s.now()
 		ttlSeconds, err := s.renew() // sent is before the first of its requests
 		switch {
-		case errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && ttlSeconds <= 0:
-			s.end(ErrLeaseGone)
+		case errors.Is(err, ErrLeaseGone):
+			s.end(err)
 		case err != nil:
 			wait = min(s.ttl/20, time.Second)
 		default:
@@ -34,13 +34,13 @@ func (s *Session) keepAlive() {
 	}
 }
 
-// renew renews the leases and returns the granted TTL, or 0 if the store does not know the lease. It renews the lease
-// of the lock delay first, so that this one outlives the other by the delay even if a request fails in between.
+// renew renews the leases and returns the granted TTL. It renews the lease of the lock delay first, so that this one
+// outlives the other by the delay even if a request fails in between.
 func (s *Session) renew() (ttlSeconds int64, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, min(s.requestTime(), s.remaining()))
 	defer cancel()
 	if s.delayLease != clientv3.NoLease {
-		if ttlSeconds, err := s.renewLease(ctx, s.delayLease); err != nil || ttlSeconds <= 0 {
+		if _, err := s.renewLease(ctx, s.delayLease); err != nil {
 			return 0, err
 		}
 	}
@@ -57,7 +57,8 @@ type renewals struct {
 }
 
 // renewLease sends one keepalive and waits for its answer until ctx ends. After a failure the next keepalive opens
-// another stream, for which the client's balancer picks another endpoint.
+// another stream, for which the client's balancer picks another endpoint. The error is ErrLeaseGone if the store does
+// not know the lease.
 func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSeconds int64, err error) {
 	r := &s.renewals
 	if r.stream == nil {
@@ -78,7 +79,10 @@ func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSe
 	if errors.Is(err, context.Canceled) { // ctx ended during the login before the stream
 		err = cmp.Or(ctx.Err(), err)
 	}
-	return ttlSeconds, clientv3.ContextError(ctx, err)
+	if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && ttlSeconds <= 0 {
+		return 0, ErrLeaseGone
+	}
+	return ttlSeconds, err
 }
 
 // exchange sends one keepalive on the stream and receives the answer. The stream's header says whether the store is

@@ -24,7 +24,8 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 	slices.SortFunc(sorted, func(a, b *Mutex) int {
 		// Another store can have the same path. Namespaces of one cluster have different epochs.
 		x, y := a.session.epoch, b.session.epoch
-		return cmp.Or(cmp.Compare(strings.TrimSuffix(a.path, "/"), strings.TrimSuffix(b.path, "/")), cmp.Compare(x.cluster, y.cluster), cmp.Compare(x.text, y.text))
+		byPath := cmp.Compare(strings.TrimSuffix(a.path, "/"), strings.TrimSuffix(b.path, "/")) // in etcd's layout, by name
+		return cmp.Or(byPath, cmp.Compare(x.cluster, y.cluster), cmp.Compare(x.text, y.text))
 	})
 	for i, m := range sorted {
 		if slices.ContainsFunc(sorted[:i], func(other *Mutex) bool { return m.isSame(ctx, other) }) {

@@ -285,7 +285,10 @@ func (d *Delivery) Ack(ctx context.Context) error {
 	e, item := d.entry, d.queue.path+itemsDir+d.Item
 	ctx, stop := join(ctx, e.session.ctx)
 	defer stop()
-	ack := transaction{[]clientv3.Cmp{e.guard()}, append(e.ends(), clientv3.OpDelete(item)), []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())}}
+	ack := transaction{
+		only: []clientv3.Cmp{e.guard()}, then: append(e.ends(), clientv3.OpDelete(item)),
+		otherwise: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
+	}
 	err := e.session.retry(ctx, func(ctx context.Context) error {
 		resp, earlier, err := e.commitRemoval(ctx, ack)
 		switch {

@@ -18,13 +18,10 @@ import (
 // Bounds and defaults of SemaphoreOptions.
 const (
 	DefaultSemaphorePrefix = "/coordd/semaphores"
-	MaxLimit               = maxSlots
+	MaxLimit               = 1 << 30
 )
 
-const (
-	maxSlots      = 1 << 30
-	semaphoreKind = "semaphore"
-)
+const semaphoreKind = "semaphore"
 
 // SemaphoreOptions are a semaphore's options; a zero field means its default.
 type SemaphoreOptions struct {

@@ -153,7 +153,7 @@ func TestSlots(t *testing.T) {
 			t.Errorf("%s and %s overlap", taken, got)
 		}
 	}
-	for _, bad := range []string{"", "-", "1-", "3-1", "-1", "a", "0,,1", fmt.Sprint(maxSlots), "0 "} {
+	for _, bad := range []string{"", "-", "1-", "3-1", "-1", "a", "0,,1", fmt.Sprint(MaxLimit), "0 "} {
 		if s, err := parseSlots(bad); err == nil {
 			t.Errorf("parseSlots(%q) = %s, want an error", bad, s)
 		}

@@ -164,21 +164,18 @@ func ResumeSession(ctx context.Context, client *clientv3.Client, lease clientv3.
 	if err := s.untilAnswered(ctx, s.readEpoch); err != nil {
 		return nil, err
 	}
-	var sent time.Duration
-	var ttlSeconds int64
-	err = s.untilAnswered(ctx, func(ctx context.Context) (err error) {
-		sent = s.now()
-		ttlSeconds, err = s.renewLease(ctx, lease)
+	err = s.untilAnswered(ctx, func(ctx context.Context) error {
+		sent := s.now()
+		ttlSeconds, err := s.renewLease(ctx, lease)
+		if err == nil {
+			s.granted(lease, sent, ttlSeconds)
+		}
 		return err
 	})
-	switch {
-	case errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && ttlSeconds <= 0:
-		s.end(ErrLeaseGone)
-		return nil, fmt.Errorf("recipes: resume session %016x: %w", int64(lease), ErrLeaseGone)
-	case err != nil:
+	if err != nil {
+		s.end(err)
 		return nil, fmt.Errorf("recipes: resume session %016x: %w", int64(lease), err)
 	}
-	s.granted(lease, sent, ttlSeconds)
 	s.resumed = true
 	return s.start(), nil
 }
@@ -335,8 +332,8 @@ func (s *Session) Remaining() time.Duration {
 }
 
 // Close ends the session and everything held with it. It waits for the session's goroutines, gives back the items of
-// interrupted consumers, and revokes the lease, unless the session is attached. An error means that the revocation was not confirmed, and the lease lasts for up to
-// its TTL. Further calls, and calls after Detach, return the result of the first.
+// interrupted consumers, and revokes the lease, unless the session is attached. An error means that the revocation was
+// not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the first result.
 func (s *Session) Close() error {
 	s.close.Do(func() {
 		s.stop()

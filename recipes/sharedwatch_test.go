@@ -118,14 +118,14 @@ func (s *silentStream) RecvMsg(m any) error {
 func TestLossBehindAnExpiredLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := coordtest.Start(t)
-		var logins atomic.Int64 // streams of earlier ones have expired
+		var logins, refusals atomic.Int64 // streams of earlier logins have expired
 		config := server.NewLine().Config()
 		config.DialOptions = append(config.DialOptions, grpc.WithChainStreamInterceptor(func(
 			ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption,
 		) (grpc.ClientStream, error) {
 			stream, err := streamer(ctx, desc, cc, method, opts...)
 			login := logins.Load()
-			return refusingStream{stream, func() bool { return login < logins.Load() }}, err
+			return refusingStream{stream, func() bool { return login < logins.Load() }, &refusals}, err
 		}))
 		session := openSession(t, dial(t, config), 3)
 		var hold *recipes.Hold
@@ -137,7 +137,9 @@ func TestLossBehindAnExpiredLogin(t *testing.T) {
 			time.Sleep(time.Second)
 			logins.Store(1)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute) // each stream is tested in this time
+		refusals.Store(0)
+		time.Sleep(time.Second)
 		if _, err := server.NewClient(t).Delete(t.Context(), hold.Key()); err != nil {
 			t.Fatal(err)
 		}
@@ -145,18 +147,23 @@ func TestLossBehindAnExpiredLogin(t *testing.T) {
 		if err := hold.Valid(); !errors.Is(err, recipes.ErrKeyDeleted) {
 			t.Errorf("after its key was deleted, the hold has the error %v", err)
 		}
+		if n := refusals.Load(); n > 0 {
+			t.Errorf("the session still uses an expired stream: %d watches were refused", n)
+		}
 	})
 }
 
 // refusingStream reports new watches as refused once it has expired.
 type refusingStream struct {
 	grpc.ClientStream
-	expired func() bool
+	expired  func() bool
+	refusals *atomic.Int64
 }
 
 func (s refusingStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if resp, ok := m.(*pb.WatchResponse); ok && resp.Created && s.expired() {
+		s.refusals.Add(1)
 		resp.WatchId, resp.Canceled, resp.CancelReason = -1, true, "invalid auth token"
 	}
 	return err

@@ -17,7 +17,7 @@ type slotRange struct{ first, last int64 }
 // lowest returns the n lowest numbers that are not in taken.
 func lowest(taken slots, n int64) (free slots) {
 	next := int64(0)
-	for _, r := range append(slices.Clone(taken), slotRange{first: maxSlots, last: maxSlots}) {
+	for _, r := range append(slices.Clone(taken), slotRange{first: MaxLimit, last: MaxLimit}) {
 		if take := min(n, r.first-next); take > 0 {
 			free = append(free, slotRange{next, next + take - 1})
 			n -= take
@@ -26,7 +26,7 @@ func lowest(taken slots, n int64) (free slots) {
 			return free
 		}
 	}
-	panic("recipes: no slot is free among " + strconv.Itoa(maxSlots))
+	panic("recipes: no slot is free among " + strconv.Itoa(MaxLimit))
 }
 
 // union joins sets.
@@ -103,7 +103,7 @@ func parseSlots(text string) (s slots, err error) {
 		}
 		first, errFirst := strconv.ParseInt(from, 10, 64)
 		last, errLast := strconv.ParseInt(to, 10, 64)
-		if errFirst != nil || errLast != nil || first < 0 || last < first || last >= maxSlots {
+		if errFirst != nil || errLast != nil || first < 0 || last < first || last >= MaxLimit {
 			return nil, fmt.Errorf("recipes: slots %q", text)
 		}
 		s = append(s, slotRange{first, last})

@@ -82,11 +82,7 @@ func (p *petition) standIn(ctx, callCtx context.Context, others int64) {
 
 // isNothingFree reports whether the request could not be granted even to the first in the queue.
 func (p *petition) isNothingFree(ctx context.Context) bool {
-	read, err := p.waiting.read(ctx, p.arbiter.reads()...)
-	if err != nil {
-		return false
-	}
-	_, err = p.arbiter.decide(read.Responses, turn{revision: p.waiting.revision})
+	_, _, err := p.decideAsFirst(ctx)
 	return errors.Is(err, ErrLocked)
 }
 
