@@ -148,11 +148,6 @@ func TestRebootCancelled(t *testing.T) {
 
 func TestRebootNotAsked(t *testing.T) {
 	r := newRebooting(t)
-	out, err := r.run() // as root
-	if err == nil {
-		t.Fatalf("reboot wrote %q and no error, although logind cancelled the reboot", out)
-	}
-	asked := len(r.logind.State().Reboots)
 	r.session.dryRun = true
 	if out, err := r.run(); err != nil || !strings.Contains(out, "Would take a slot") {
 		t.Errorf("the dry run wrote %q, %v", out, err)
@@ -160,7 +155,7 @@ func TestRebootNotAsked(t *testing.T) {
 	r.logind.Set(func(s *bustest.State) {
 		s.Inhibitors = []bus.Inhibitor{bus.Inhibitor{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
 	})
-	_, err = r.run()
+	_, err := r.run()
 	r.says(err, "Error rebooting: backup blocks it: is writing")
 	r.session.dryRun = false
 	_, err = r.run()
@@ -177,8 +172,8 @@ func TestRebootNotAsked(t *testing.T) {
 	r.session.dryRun, r.session.euid = false, func() int { return 1000 }
 	_, err = r.run()
 	r.says(err, "Must be root to initiate reboot.")
-	if n := len(r.logind.State().Reboots); n != asked {
-		t.Errorf("logind got %d requests, want %d", n, asked)
+	if n := len(r.logind.State().Reboots); n != 0 {
+		t.Errorf("logind got %d requests, want none", n)
 	}
 	if h := r.holders(); len(h) != 1 || h[0].ID != "other" {
 		t.Errorf("the holders are %+v, want only the other machine", h)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"time"
@@ -38,8 +37,7 @@ func (c *call) watch(ctx context.Context, interval time.Duration) error {
 	inPlace := logging.IsTerminal(c.cmd.OutOrStdout()) && !c.json()
 	look := time.NewTicker(interval)
 	defer look.Stop()
-	var shown [sha256.Size]byte
-	for first := true; ; first = false {
+	for shown := ""; ; {
 		looking, cancel := context.WithTimeout(ctx, c.client.Timeout)
 		p, err := plan.Read(looking, c.group)
 		cancel()
@@ -50,17 +48,17 @@ func (c *call) watch(ctx context.Context, interval time.Duration) error {
 			return err
 		}
 		if said := p.Digest(); inPlace || said != shown {
-			shown = said
 			if err := c.show(p, func(w io.Writer) {
 				if inPlace {
 					fmt.Fprint(w, "\x1b[H\x1b[2J") // clears the screen
-				} else if !first {
+				} else if shown != "" {
 					fmt.Fprintln(w)
 				}
 				printPlan(w, p, false)
 			}); err != nil {
 				return err
 			}
+			shown = said
 		}
 		select {
 		case <-ctx.Done():

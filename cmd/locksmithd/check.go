@@ -21,38 +21,30 @@ const checkTimeout = 2 * time.Minute
 
 // newCheckCommand runs the checks of the agent once, and changes nothing.
 func newCheckCommand(environ []string) *cobra.Command {
-	in := config.Input{Environ: environ}
-	cmd := &cobra.Command{
+	return withSettings(&cobra.Command{
 		Use:   "check",
 		Short: "Show what the agent would do now, and change nothing",
 		Long: `check runs the triggers, windows, blockers and health checks once, asks the store for slots, and
 prints each result. The exit code is 0 whatever the results are, and 1 if a setting is invalid.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			loaded, err := config.Load(in)
-			if err != nil {
-				return err
-			}
-			if loaded.Config.Strategy == config.StrategyOff {
-				fmt.Fprintln(cmd.OutOrStdout(), "strategy   off: nothing will reboot this machine")
-				return nil
-			}
-			p, err := newParts(&loaded.Config, slog.New(slog.DiscardHandler))
-			if err != nil {
-				return err
-			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
-			defer cancel()
-			p.check(ctx, cmd.OutOrStdout(), &loaded.Config)
+	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
+		if loaded.Config.Strategy == config.StrategyOff {
+			fmt.Fprintln(cmd.OutOrStdout(), "strategy   off: nothing will reboot this machine")
 			return nil
-		},
-	}
-	bind(cmd.Flags(), &in)
-	return cmd
+		}
+		p, err := newParts(&loaded.Config, slog.New(slog.DiscardHandler))
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
+		defer cancel()
+		p.check(ctx, cmd.OutOrStdout())
+		return nil
+	})
 }
 
 // check writes one line for each result.
-func (p *parts) check(ctx context.Context, out io.Writer, c *config.Config) {
+func (p *parts) check(ctx context.Context, out io.Writer) {
+	c := p.Settings
 	say := func(what, format string, args ...any) {
 		fmt.Fprintf(out, "%-10s %s\n", what, line.Of(fmt.Sprintf(format, args...), maxLine))
 	}

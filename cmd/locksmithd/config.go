@@ -5,13 +5,21 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/locksmith/config"
 )
 
-// bind adds --config, --set, and a flag for each common setting.
-func bind(f *pflag.FlagSet, in *config.Input) {
+// withSettings lets a command run with the settings. It adds --config, --set, and a flag for each common setting.
+func withSettings(cmd *cobra.Command, environ []string, run func(*cobra.Command, *config.Loaded) error) *cobra.Command {
+	in, f := config.Input{Environ: environ}, cmd.Flags()
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		loaded, err := config.Load(in)
+		if err != nil {
+			return err
+		}
+		return run(cmd, loaded)
+	}
 	f.SortFlags = false
 	set := func(setting, value, origin string) error {
 		in.Flags = append(in.Flags, config.Override{Setting: setting, Value: value, Origin: origin})
@@ -28,12 +36,13 @@ func bind(f *pflag.FlagSet, in *config.Input) {
 	for _, s := range config.Shortcuts() {
 		f.Func(s.Name, s.Help+" ("+s.Setting+")", func(text string) error { return set(s.Setting, text, "--"+s.Name) })
 	}
+	return cmd
 }
 
 // newConfigCommand shows the configuration with which the agent would run.
 func newConfigCommand(environ []string) *cobra.Command {
-	in, output := config.Input{Environ: environ}, ""
-	cmd := &cobra.Command{
+	var output string
+	cmd := withSettings(&cobra.Command{
 		Use:   "config",
 		Short: "Show all settings, and where each comes from",
 		Long: `config reads files, environment and flags like the agent, and prints each setting with its source.
@@ -45,30 +54,23 @@ flag. There, write a list as a,b or [a, b]; a command is split at spaces.`,
 		Example: `  locksmithd config
   locksmithd config --output json
   locksmithd config --config new.yaml    # check a file`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			loaded, err := config.Load(in)
-			if err != nil {
-				return err
-			}
-			for _, warning := range loaded.Warnings {
-				fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", warning)
-			}
-			text, err := []byte(nil), fmt.Errorf("locksmithd: --output: %q must be yaml or json", output)
-			switch output {
-			case "yaml":
-				text, err = loaded.YAML()
-			case "json":
-				text, err = loaded.JSON()
-			}
-			if err != nil {
-				return err
-			}
-			_, err = cmd.OutOrStdout().Write(text)
+	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
+		for _, warning := range loaded.Warnings {
+			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", warning)
+		}
+		text, err := []byte(nil), fmt.Errorf("locksmithd: --output: %q must be yaml or json", output)
+		switch output {
+		case "yaml":
+			text, err = loaded.YAML()
+		case "json":
+			text, err = loaded.JSON()
+		}
+		if err != nil {
 			return err
-		},
-	}
-	bind(cmd.Flags(), &in)
+		}
+		_, err = cmd.OutOrStdout().Write(text)
+		return err
+	})
 	cmd.Flags().StringVar(&output, "output", "yaml", "yaml or json")
 	return cmd
 }

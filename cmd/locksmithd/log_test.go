@@ -1,9 +1,11 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"log/slog"
 	"maps"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -50,12 +52,13 @@ func TestLogFormat(t *testing.T) {
 // TestSupervisor checks that an agent that does not report in time counts as hanging.
 func TestSupervisor(t *testing.T) {
 	s := &supervisor{}
-	s.tell(slots.Status{State: "idle"}, time.Hour)
-	if status, err := s.alive(time.Now()); err != nil || status.State != "idle" {
-		t.Errorf("an agent that reports in time: %+v, %v", status, err)
-	}
-	if _, err := s.alive(time.Now().Add(2 * time.Hour)); err == nil || !strings.Contains(err.Error(), "hangs") {
-		t.Errorf("an agent that does not report: error %v, want \"hangs\"", err)
+	for within, want := range map[time.Duration]string{time.Hour: `200 {"alive":true,`, -time.Hour: `503 {"alive":false,"error":"the agent hangs`} {
+		s.tell(slots.Status{State: "idle"}, within)
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, nil)
+		if got := fmt.Sprint(w.Code, " ", w.Body); !strings.HasPrefix(got, want) || !strings.Contains(got, `"state":"idle"`) {
+			t.Errorf("the next report is due in %v, and the answer is %s, want %s", within, got, want)
+		}
 	}
 	status := slots.Status{State: "closed", Wanted: "a kernel", Blocked: []string{"the window is closed", "two\nlines"}, Opens: time.Date(2026, 1, 2, 3, 0, 0, 0, time.Local)}
 	want := "closed; wanted: a kernel; the window is closed; two lines; opens " + status.Opens.Format(time.RFC3339)

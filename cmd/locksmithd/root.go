@@ -11,8 +11,8 @@ import (
 )
 
 func newCommand(environ []string) *cobra.Command {
-	in, logFormat := config.Input{Environ: environ}, ""
-	cmd := &cobra.Command{
+	var logFormat string
+	cmd := withSettings(&cobra.Command{
 		Use:   "locksmithd",
 		Short: "Reboot this machine when it gets a slot",
 		Long: `locksmithd reboots this machine when something requests a reboot, a window is open, nothing
@@ -41,28 +41,21 @@ Exit codes:
   locksmithd --group web --set expected_duration=10m --set metrics.listen=127.0.0.1:9104
   locksmithd check`,
 		Version:       build.Version(),
-		Args:          cobra.NoArgs,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := newLog(cmd.ErrOrStderr(), logFormat)
-			if err != nil {
-				return err
-			}
-			loaded, err := config.Load(in)
-			if err != nil {
-				return err
-			}
-			for _, warning := range loaded.Warnings {
-				log.Warn(warning)
-			}
-			return run(cmd.Context(), &loaded.Config, log)
-		},
-	}
+	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
+		log, err := newLog(cmd.ErrOrStderr(), logFormat)
+		if err != nil {
+			return err
+		}
+		for _, warning := range loaded.Warnings {
+			log.Warn(warning)
+		}
+		return run(cmd.Context(), &loaded.Config, log)
+	})
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("locksmithd: %w; see %s --help", err, cmd.CommandPath())
 	})
-	bind(cmd.Flags(), &in)
 	cmd.Flags().StringVar(&logFormat, "log-format", "text", "text or json; has no effect if the output goes to the journal")
 	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ))
 	environment.Spellings(cmd)

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -34,9 +36,6 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
 	supervisor, registry := newSupervisor(), prometheus.NewRegistry()
 	p.Metrics, p.Tell = agent.NewMetrics(registry), supervisor.tell
 	if c.Triggers.UpdateEngine {
@@ -53,13 +52,19 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 			}
 		}
 	}
-	stop, err := serve(c.Metrics.Listen, registry, supervisor)
-	if err != nil {
-		return err
-	}
-	defer stop()
 	var listening sync.WaitGroup
 	defer listening.Wait()
+	if c.Metrics.Listen != "" {
+		listener, err := net.Listen("tcp", c.Metrics.Listen)
+		if err != nil {
+			return fmt.Errorf("metrics.listen: %w", err)
+		}
+		server := supervisor.server(registry)
+		defer server.Close()
+		listening.Go(func() { _ = server.Serve(listener) }) // Serve itself retries after temporary errors
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	listening.Go(func() { p.host.Listen(ctx) })
 
 	for _, warning := range slices.Concat(missingPrograms(c), p.Notes) {
@@ -70,7 +75,6 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	a := agent.New(p.Config)
 	a.Run(ctx)
 	notify(daemon.SdNotifyStopping)
-	cancel() // before the deferred functions wait for goroutines that use ctx
 	p.Log.Info("ended", "state", a.State().String())
 	return nil
 }

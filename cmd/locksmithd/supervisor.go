@@ -1,12 +1,16 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -19,14 +23,12 @@ type supervisor struct {
 
 	mu     sync.Mutex
 	status slots.Status
-	until  time.Time     // when the agent must have reported again
-	told   time.Duration // watchdog timeout that the service manager knows
-	said   string        // status text that the service manager knows
+	until  time.Time // when the agent must have reported again
 }
 
 func newSupervisor() *supervisor {
 	watchdog, _ := daemon.SdWatchdogEnabled(false) // 0 after an error: it is invalid, or for another process
-	return &supervisor{watchdog: watchdog, told: watchdog, until: time.Now().Add(time.Minute)}
+	return &supervisor{watchdog: watchdog, until: time.Now().Add(time.Minute)}
 }
 
 // notify informs the service manager, if there is one. It ignores errors, because the
@@ -39,21 +41,11 @@ func (s *supervisor) tell(status slots.Status, within time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status, s.until = status, time.Now().Add(within)
-	var lines []string
-	if said := describe(status); said != s.said {
-		s.said = said
-		lines = append(lines, "STATUS="+said)
-	}
+	lines := []string{"STATUS=" + describe(status)}
 	if s.watchdog > 0 {
-		if d := max(s.watchdog, within); d != s.told {
-			s.told = d
-			lines = append(lines, fmt.Sprintf("WATCHDOG_USEC=%d", d.Microseconds()))
-		}
-		lines = append(lines, "WATCHDOG=1")
+		lines = append(lines, fmt.Sprintf("WATCHDOG_USEC=%d", max(s.watchdog, within).Microseconds()), "WATCHDOG=1")
 	}
-	if len(lines) > 0 {
-		notify(lines...)
-	}
+	notify(lines...)
 }
 
 func describe(s slots.Status) string {
@@ -74,12 +66,24 @@ func describe(s slots.Status) string {
 // long for the service manager's socket is lost, and with it the message to the watchdog.
 const maxLine = 2000
 
-// alive returns the status, and an error if the agent has not reported in time.
-func (s *supervisor) alive(now time.Time) (status slots.Status, err error) {
+// ServeHTTP answers /healthz with the status, and with an error if the agent has not reported in time.
+func (s *supervisor) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if late := now.Sub(s.until); late > 0 {
-		return s.status, fmt.Errorf("the agent hangs: overdue by %v", late.Round(time.Second))
+	late := time.Since(s.until)
+	answer := map[string]any{"alive": late <= 0, "status": s.status}
+	s.mu.Unlock()
+	w.Header().Set("Content-Type", "application/json")
+	if late > 0 {
+		answer["error"] = fmt.Sprintf("the agent hangs: overdue by %v", late.Round(time.Second))
+		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	return s.status, nil
+	_ = json.NewEncoder(w).Encode(answer) // an error means that the client has gone
+}
+
+// server serves /healthz and the metrics.
+func (s *supervisor) server(registry *prometheus.Registry) *http.Server {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /healthz", s)
+	return &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 16 << 10}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -24,7 +23,6 @@ import (
 const (
 	memberCount  = 3
 	machineCount = 6
-	killAtReboot = 1 // the leader is killed for good when this many machines have gone down
 	waitSeconds  = 5 // until a silent voter is replaced
 	counterKey   = "demo/counter"
 )
@@ -68,10 +66,8 @@ func (d *demo) run(t *trial.T, server string) []claim {
 			return err
 		})
 	}
-	killed := make(chan struct{})
 	shown, showing := errgroup.WithContext(working)
-	shown.Go(func() error { return d.follow(showing, group.HoldersPrefix(), killed) })
-	shown.Go(func() error { return d.followVoters(showing, killed) })
+	shown.Go(func() error { return d.follow(showing, group.HoldersPrefix(), shown) })
 	tasks.Go(func() error {
 		defer done()
 		return shown.Wait()
@@ -108,8 +104,9 @@ func (d *demo) write(ctx context.Context) error {
 	return nil
 }
 
-// follow shows what the machines do until all have rebooted. Meanwhile it kills the leader, and closes killed.
-func (d *demo) follow(ctx context.Context, holders string, killed chan<- struct{}) error {
+// follow shows what the machines do until all have rebooted. When the first goes down, it starts the task
+// that kills the leader.
+func (d *demo) follow(ctx context.Context, holders string, tasks *errgroup.Group) error {
 	down, back := map[string]bool{}, 0
 	for resp := range d.client.Watch(ctx, holders, clientv3.WithPrefix(), clientv3.WithRev(1)) {
 		for _, e := range resp.Events {
@@ -121,20 +118,16 @@ func (d *demo) follow(ctx context.Context, holders string, killed chan<- struct{
 				}
 				continue
 			}
-			var r slots.Record
-			if err := json.Unmarshal(e.Kv.Value, &r); err != nil {
-				return fmt.Errorf("read the record of %s: %w", id, err)
+			r, err := slots.DecodeHolder(e.Kv)
+			if err != nil {
+				return err
 			}
 			d.line(cyan, id, "%s, under boot ID %s", r.Phase, r.BootID)
-			if r.Phase != slots.Rebooting {
-				continue
-			}
-			down[id] = true
-			if len(down) == killAtReboot && d.lost == nil {
-				if err := d.loseLeader(ctx); err != nil {
-					return err
+			if r.Phase == slots.Rebooting {
+				if len(down) == 0 {
+					tasks.Go(func() error { return d.replaceLeader(ctx) })
 				}
-				close(killed)
+				down[id] = true
 			}
 		}
 		if back == machineCount {

@@ -1,6 +1,6 @@
 // Command demo shows the project in under a minute with real processes: a cluster of three members with a spare
 // machine, and six machines that all want to reboot now, while only one may be down. Meanwhile the cluster's leader is
-// killed for good, and the spare machine gets its vote. At the end the history of the store shows whether everything was
+// killed permanently, and the spare machine gets its vote. At the end the history of the store shows whether everything was
 // correct.
 package main
 

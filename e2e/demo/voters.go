@@ -28,22 +28,16 @@ func (d *demo) startSpare(t *trial.T) {
 	d.line(yellow, d.spare.Name, "started with --join: an observer without a vote")
 }
 
-// loseLeader kills the leader and deletes its data.
-func (d *demo) loseLeader(ctx context.Context) (err error) {
+// replaceLeader kills the leader and deletes its data. It shows the steps of the new leader until the spare machine has
+// replaced the old one.
+func (d *demo) replaceLeader(ctx context.Context) (err error) {
 	if d.lost, err = d.store.Leader(ctx, d.client); err != nil {
 		return err
 	}
-	d.line(yellow, d.lost.Name, "%s, the leader: nobody will start it again", d.paint(red, "killed for good"))
+	d.line(yellow, d.lost.Name, "%s, the leader: nobody will start it again", d.paint(red, "killed permanently"))
 	d.lost.Kill()
-	return os.RemoveAll(d.lost.DataDir)
-}
-
-// followVoters shows the steps of the new leader after the old one was killed, until the spare machine has replaced it.
-func (d *demo) followVoters(ctx context.Context, killed <-chan struct{}) error {
-	select {
-	case <-killed:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := os.RemoveAll(d.lost.DataDir); err != nil {
+		return err
 	}
 	for shown := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, 2*time.Second)

@@ -1,53 +1,44 @@
 package machines
 
 import (
+	"cmp"
 	"errors"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 )
 
-// rebootCode is the exit code of systemd-nspawn when its machine reboots.
-const rebootCode = 133
+const (
+	rebootCode = 133      // exit code of systemd-nspawn when its machine reboots
+	byReboot   = "reboot" // detail of the event then
+)
 
-// byReboot is the detail of the event then.
-const byReboot = "reboot"
-
-// Start boots the machine, which must be off.
+// Start boots the machine, which must be off. It boots again after each reboot.
 func (m *Machine) Start() {
 	m.WriteFile("/etc/hosts", m.fleet.hosts())
 	m.running.Wait()
 	m.stay = false // nothing else uses it while the machine is off
 	cmd, err := m.powerOn()
 	m.running.Go(func() {
-		for m.awaitEnd(cmd, err) {
+		for (cmd != nil || err != nil) && m.awaitEnd(cmd, err) == byReboot {
 			cmd, err = m.powerOn()
 		}
 	})
 }
 
-// awaitEnd waits for the end of a machine that powerOn has started, and reports whether it reboots.
-func (m *Machine) awaitEnd(cmd *exec.Cmd, err error) (again bool) {
-	if cmd == nil && err == nil {
-		return false // it stays off
-	}
+// awaitEnd waits for the end of a machine that powerOn has started, and returns how it has ended.
+func (m *Machine) awaitEnd(cmd *exec.Cmd, err error) (how string) {
 	if err == nil {
-		err = cmd.Wait()
-		again = cmd.ProcessState.ExitCode() == rebootCode
+		if err = cmd.Wait(); cmd.ProcessState.ExitCode() == rebootCode {
+			how = byReboot
+		}
 	}
-	m.unplug()
-	err = errors.Join(err, removeGroup(m.group()))
-	switch {
-	case again:
-		m.fleet.record(m.Name, Ended, byReboot)
-	case err == nil:
-		m.fleet.record(m.Name, Ended, "power off")
-	default:
-		m.fleet.record(m.Name, Ended, err.Error())
-	}
-	return again
+	// The kernel removes the interface of a killed machine with a delay, and the next boot would find its name in use.
+	ip("link del " + m.cable()) // fails if the kernel was faster
+	how = cmp.Or(how, cmp.Or(errors.Join(err, removeGroup(m.group())), errors.New("power off")).Error())
+	m.fleet.record(m.Name, Ended, how)
+	return how
 }
 
 // powerOn starts the machine in its own control group. It returns no command if the machine must stay off.
@@ -78,14 +69,6 @@ func (m *Machine) powerOn() (*exec.Cmd, error) {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd()), Setpgid: true}
 	return cmd, cmd.Start()
-}
-
-// unplug removes the network interface. The kernel removes that of a killed machine with a delay, and the
-// next boot would fail because the name is in use.
-func (m *Machine) unplug() {
-	if _, err := net.InterfaceByName(m.cable()); err == nil {
-		ip("link del " + m.cable()) // fails if the kernel was faster
-	}
 }
 
 // StayOff keeps the machine off after its next end, even after a reboot, until Start is called.

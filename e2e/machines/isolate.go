@@ -1,12 +1,14 @@
 package machines
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -44,15 +46,12 @@ func enter() (code int, err error) {
 	}
 	sweep(hierarchy)
 	group := filepath.Join(hierarchy, fmt.Sprintf("%s%d", groupPrefix, os.Getpid()))
-	if err := os.Mkdir(group, 0o755); err != nil {
-		return 0, fmt.Errorf("machines: %w", err)
-	}
-	defer func() { err = errors.Join(err, removeGroup(group)) }()
+	made := os.Mkdir(group, 0o755)
 	dir, err := os.Open(group)
-	if err != nil {
+	if err := cmp.Or(made, err); err != nil {
 		return 0, fmt.Errorf("machines: %w", err)
 	}
-	defer dir.Close()
+	defer func() { err = errors.Join(err, dir.Close(), removeGroup(group)) }()
 	return isolate.Enter(&syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWCGROUP,
 		UseCgroupFD: true, CgroupFD: int(dir.Fd()),
@@ -73,10 +72,7 @@ func prepare() error {
 		{"cgroup2", groupRoot, ""},
 		{"tmpfs", stateDir, "mode=755"},
 	} {
-		if err := os.MkdirAll(m.at, 0o755); err != nil {
-			return fmt.Errorf("machines: %w", err)
-		}
-		if err := syscall.Mount(m.kind, m.at, m.kind, 0, m.options); err != nil {
+		if err := cmp.Or(os.MkdirAll(m.at, 0o755), syscall.Mount(m.kind, m.at, m.kind, 0, m.options)); err != nil {
 			return fmt.Errorf("machines: mount %s: %w", m.at, err)
 		}
 	}
@@ -99,27 +95,16 @@ func runIn(dir, name string, args ...string) error {
 // unifiedHierarchy returns the mount point of the unified control groups.
 func unifiedHierarchy() (string, error) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
-	if err != nil {
-		return "", fmt.Errorf("machines: %w", err)
+	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(mounts, -1)
+	if len(found) == 0 {
+		return "", errors.Join(errors.New("machines: no cgroup2 is mounted on this host"), err)
 	}
-	found := ""
-	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Fields(line); len(fields) > 2 && fields[2] == "cgroup2" {
-			found = fields[1] // the last one may cover an earlier one
-		}
-	}
-	if found == "" {
-		return "", errors.New("machines: no cgroup2 is mounted on this host")
-	}
-	return found, nil
+	return string(found[len(found)-1][1]), nil // the last one may cover an earlier one
 }
 
 // sweep removes the control groups of programs that were killed.
 func sweep(hierarchy string) {
-	left, err := filepath.Glob(filepath.Join(hierarchy, groupPrefix+"*"))
-	if err != nil {
-		return
-	}
+	left, _ := filepath.Glob(filepath.Join(hierarchy, groupPrefix+"*")) // the pattern is valid
 	for _, group := range left {
 		pid, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(group), groupPrefix))
 		if err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {

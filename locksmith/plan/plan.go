@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -59,14 +58,11 @@ type Plan struct {
 }
 
 // Digest returns the same value for plans that differ only in their revision.
-func (p *Plan) Digest() [sha256.Size]byte {
-	said := *p
-	said.Revision = 0
-	text, err := json.Marshal(said)
-	if err != nil {
-		panic(fmt.Sprintf("plan: encode the plan of group %q: %v", p.Group, err)) // every plan can be encoded
-	}
-	return sha256.Sum256(text)
+func (p Plan) Digest() string {
+	p.Revision = 0
+	sum := sha256.New()
+	_ = json.NewEncoder(sum).Encode(p) // every plan can be encoded
+	return string(sum.Sum(nil))
 }
 
 // Read returns the plan of a group as it is in the store now.

@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,14 +31,9 @@ func (g *Group) Acquire(ctx context.Context, want Record) (*Slot, error) {
 // WouldGrant returns the error with which [Group.Acquire] would refuse want
 // now, or nil if it would grant a slot.
 func (g *Group) WouldGrant(ctx context.Context, want Record) error {
-	if err := want.Check(); err != nil {
-		return err
-	}
 	want.Group = g.group
-	v, err := repeat(ctx, &g.Scope, "look for a slot of "+want.ID, func(ctx context.Context) (*Snapshot, error) {
-		return g.view(ctx, g.allHolders())
-	})
-	if err != nil {
+	v, err := g.read(ctx, "look for a slot of "+want.ID, g.allHolders())
+	if err := cmp.Or(want.Check(), err); err != nil {
 		return err
 	}
 	return v.Rules(g.group).Refuses(v.Holders(), want)
@@ -76,7 +72,12 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 			}
 			return true, refused
 		}
-		done, err = g.grant(ctx, t, v, want, place)
+		conditions, ops := g.asDecided(v), g.grants(want)
+		if inTurn {
+			conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(g.queueKey(want)), "=", place))
+			ops = append(ops, clientv3.OpDelete(g.queueKey(want)))
+		}
+		done, err = t.commit(ctx, conditions, ops...)
 		slot = &Slot{want, g}
 		slot.Record.Fence = t.wrote
 		return done, err
@@ -106,17 +107,6 @@ func (g *Group) refuses(v *Snapshot, want Record, now time.Time, inTurn bool) er
 func (g *Group) asDecided(v *Snapshot) []clientv3.Cmp {
 	return append(slices.Concat(g.Fleet.unchanged(v), g.unchanged(v)),
 		clientv3.Compare(clientv3.CreateRevision(g.allHolders()), "<", v.Revision+1).WithPrefix())
-}
-
-// grant writes the record if the decision for it still holds. The machine leaves
-// its place in the queue; 0 is none.
-func (g *Group) grant(ctx context.Context, t *try, v *Snapshot, want Record, place int64) (done bool, err error) {
-	conditions, ops := g.asDecided(v), g.grants(want)
-	if place != 0 {
-		conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(g.queueKey(want)), "=", place))
-		ops = append(ops, clientv3.OpDelete(g.queueKey(want)))
-	}
-	return t.commit(ctx, conditions, ops...)
 }
 
 func (g *Group) grants(want Record) []clientv3.Op {

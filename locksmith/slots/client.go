@@ -30,24 +30,16 @@ type ClientConfig struct {
 	Timeout   time.Duration // of authentication; 0: no limit
 }
 
-// Validate returns what is wrong with c, or nil.
-func (c *ClientConfig) Validate() error {
-	switch {
-	case len(c.Endpoints) == 0:
-		return errors.New("slots: no endpoint")
-	case (c.CertFile == "") != (c.KeyFile == ""):
-		return errors.New("slots: a client certificate needs its key, and a key its certificate")
-	case c.Username == "" && c.Password != "":
-		return errors.New("slots: a password needs a username")
-	}
-	return nil
-}
-
 // NewClient returns a client that notices dead members and switches to others.
 // It connects on first use; with a username it authenticates at once.
 func NewClient(c ClientConfig) (*clientv3.Client, error) {
-	if err := c.Validate(); err != nil {
-		return nil, err
+	switch {
+	case len(c.Endpoints) == 0:
+		return nil, errors.New("slots: no endpoint")
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return nil, errors.New("slots: a client certificate needs its key, and a key its certificate")
+	case c.Username == "" && c.Password != "":
+		return nil, errors.New("slots: a password needs a username")
 	}
 	tlsConfig, err := c.TLS()
 	if err != nil {

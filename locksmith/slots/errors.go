@@ -22,14 +22,11 @@ type DamagedError struct {
 	ID    string `json:"id,omitempty"`    // machine id, if the key is a holder's
 	Why   string `json:"why"`
 	terms bool   // the key is the policy or the standing of the group
-	err   error
 
 	created, modified int64 // revisions of the key
 }
 
 func (e *DamagedError) Error() string { return fmt.Sprintf("slots: decode %q: %s", e.Key, e.Why) }
-
-func (e *DamagedError) Unwrap() error { return e.err }
 
 // Refusal is a kind of reason against a grant.
 type Refusal string

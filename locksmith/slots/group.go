@@ -162,6 +162,11 @@ func (g *Group) view(ctx context.Context, holders string, also ...clientv3.Op) (
 	return g.look(ctx, append(ops, also...)...)
 }
 
+// read is view with retries.
+func (g *Group) read(ctx context.Context, what, holders string, also ...clientv3.Op) (*Snapshot, error) {
+	return repeat(ctx, &g.Scope, what, func(ctx context.Context) (*Snapshot, error) { return g.view(ctx, holders, also...) })
+}
+
 // State is a group at one revision of the store.
 type State struct {
 	Available int      `json:"available"` // how many slots are free

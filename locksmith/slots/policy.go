@@ -48,13 +48,9 @@ var ErrPolicy = errors.New("invalid policy")
 // Validate checks the policy of a group. It returns [ErrMax] for a limit out of
 // range and [ErrPolicy] for any other fault.
 func (p *Policy) Validate() error {
-	for _, n := range []struct {
-		name  string
-		value int
-	}{{"max", p.MaxOr(0)}, {"per_zone", p.PerZone}, {"zones", p.Zones}, {"breaker", p.BreakerOr(0)}} {
-		if n.value < 0 || n.value > MaxSlots {
-			return fmt.Errorf("slots: %s of %d: %w: 0 to %d are allowed", n.name, n.value, ErrMax, MaxSlots)
-		}
+	if err := cmp.Or(inRange("max of", p.MaxOr(0), MaxSlots, ErrMax), inRange("per_zone of", p.PerZone, MaxSlots, ErrMax),
+		inRange("zones of", p.Zones, MaxSlots, ErrMax), inRange("breaker of", p.BreakerOr(0), MaxSlots, ErrMax)); err != nil {
+		return err
 	}
 	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent
 	switch {
@@ -65,12 +61,8 @@ func (p *Policy) Validate() error {
 	case !releases && p.DeadAfterSeconds != 0:
 		return fmt.Errorf("slots: dead_after_seconds: %w: it needs dead_holder %q or %q", ErrPolicy, ReleaseAfter, ReleaseIfAbsent)
 	}
-	for name, seconds := range map[string]int64{"dead_after_seconds": p.DeadAfterSeconds, "soak_seconds": p.SoakSeconds} {
-		if seconds < 0 || seconds > maxSeconds {
-			return fmt.Errorf("slots: %s of %d: %w: 0 to %d are allowed", name, seconds, ErrPolicy, maxSeconds)
-		}
-	}
-	return nil
+	return cmp.Or(inRange("dead_after_seconds of", p.DeadAfterSeconds, maxSeconds, ErrPolicy),
+		inRange("soak_seconds of", p.SoakSeconds, maxSeconds, ErrPolicy))
 }
 
 // check is Validate for a group or, with fewer settings, for all groups together.

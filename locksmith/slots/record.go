@@ -82,14 +82,13 @@ func SameHost(a, b string) bool {
 
 // Check returns what is wrong with a record before it is stored: an [ErrName], or nil.
 func (r Record) Check() error {
-	if err := checkName("machine id", r.ID); err != nil {
-		return err
-	}
-	if r.Stage < 0 || r.Stage > MaxStage {
-		return fmt.Errorf("slots: stage %d: %w: 0 to %d are allowed", r.Stage, ErrName, MaxStage)
-	}
-	if r.Priority < 0 || r.Priority > MaxPriority {
-		return fmt.Errorf("slots: priority %d: %w: 0 to %d are allowed", r.Priority, ErrName, MaxPriority)
+	return cmp.Or(checkName("machine id", r.ID), inRange("stage", r.Stage, MaxStage, ErrName), inRange("priority", r.Priority, MaxPriority, ErrName))
+}
+
+// inRange returns an error of a kind unless n is from 0 to most.
+func inRange[N int | int64](what string, n, most N, kind error) error {
+	if n < 0 || n > most {
+		return fmt.Errorf("slots: %s %d: %w: 0 to %d are allowed", what, n, kind, most)
 	}
 	return nil
 }

@@ -202,16 +202,13 @@ func (t *Turns) refusesStage(want *Record) error {
 		return refuse(RefusedStage, "%s of stage %d comes before stage %d", e.Name(), e.Stage, want.Stage)
 	}
 	begin, why := want.Since, "after this machine's request"
-	if begin.After(t.now) { // a clock was ahead
-		begin = t.now
-	}
 	for stage, at := range t.rules.Standing.Returned {
-		if at.After(t.now) {
-			at = t.now
-		}
 		if stage < want.Stage && at.After(begin) {
 			begin, why = at, fmt.Sprintf("after the last return in stage %d", stage)
 		}
+	}
+	if begin.After(t.now) { // a clock was ahead
+		begin = t.now
 	}
 	if soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second; t.now.Before(begin.Add(soak)) {
 		return refuse(RefusedStage, "stage %d waits %v %s, until %s",

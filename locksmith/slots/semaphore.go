@@ -61,9 +61,7 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 // standing, or to the terms of the cluster; 1 if there was none. The transaction that adds or removes
 // a holder also writes to the history.
 func (g *Group) readIndexed(ctx context.Context, holders string) (v *Snapshot, index int64, err error) {
-	v, err = repeat(ctx, &g.Scope, "look for changes", func(ctx context.Context) (*Snapshot, error) {
-		return g.view(ctx, holders, g.newest(1, clientv3.WithKeysOnly()))
-	})
+	v, err = g.read(ctx, "look for changes", holders, g.newest(1, clientv3.WithKeysOnly()))
 	if err != nil {
 		return nil, 0, err
 	}

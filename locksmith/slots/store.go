@@ -153,8 +153,5 @@ func decodePolicy(kv *mvccpb.KeyValue, p *Policy, ofGroup bool) error {
 }
 
 func damaged(kv *mvccpb.KeyValue, err error) *DamagedError {
-	return &DamagedError{
-		Key: string(kv.Key), Why: err.Error(), err: err,
-		created: kv.CreateRevision, modified: kv.ModRevision,
-	}
+	return &DamagedError{Key: string(kv.Key), Why: err.Error(), created: kv.CreateRevision, modified: kv.ModRevision}
 }

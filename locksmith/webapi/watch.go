@@ -2,7 +2,6 @@ package webapi
 
 import (
 	"context"
-	"crypto/sha256"
 	"net/http"
 	"time"
 
@@ -14,29 +13,25 @@ const rest = 500 * time.Millisecond // at least, between two plans of a stream: 
 
 // watch sends the plan of a group now and after each change, until the client or the member ends the stream. It only
 // returns errors from before the first plan; it sends later ones to the client.
-func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) error {
+func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.Client.Ctx(), cancel)()
-	var shown [sha256.Size]byte // digest of the last plan; zero: none was sent
-	for ctx.Err() == nil {
-		err := h.next(ctx, w, q.in, &shown)
-		switch {
-		case err == nil:
-		case ctx.Err() != nil:
-			return nil
-		case shown != [sha256.Size]byte{}:
-			_ = h.send(w, encode(map[string]failure{"error": failureOf(err)}))
-			return nil
-		default:
-			return err
-		}
+	shown := "" // digest of the last plan that was sent
+	for err == nil {
+		err = h.next(ctx, w, q.in, &shown)
+	}
+	if ctx.Err() == nil && shown == "" {
+		return err
+	}
+	if ctx.Err() == nil {
+		_ = h.send(w, encode(map[string]failure{"error": failureOf(err)}))
 	}
 	return nil
 }
 
 // next sends the plan if it has changed since shown, and returns after the next change.
-func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.Group, shown *[sha256.Size]byte) error {
+func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.Group, shown *string) error {
 	changed, stop, err := h.Changed(keys) // before the plan is read, so that no change is missed
 	if err != nil {
 		return err
