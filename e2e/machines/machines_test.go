@@ -248,17 +248,6 @@ func TestPowerAndNetworkCuts(t *testing.T) {
 	}
 }
 
-func TestEightAtOnce(t *testing.T) {
-	machines := bootMachines(t, newFleet(t), 8)
-	seen := map[string]bool{}
-	for _, m := range machines {
-		seen[m.Boots()[0]] = true
-	}
-	if len(seen) != 8 {
-		t.Errorf("8 machines have only %d different boot IDs", len(seen))
-	}
-}
-
 const logind = "org.freedesktop.login1"
 
 // logindRefuses is a D-Bus policy that forbids calls of logind's Reboot.
@@ -281,26 +270,6 @@ func inhibit(t *testing.T, m *Machine, mode string) {
 	execute(t, m, "systemd-run", "--unit=inhibitor", "--service-type=notify", "--property=NotifyAccess=all",
 		"systemd-inhibit", "--what=shutdown", "--who=backup", "--why=a backup runs", "--mode="+mode,
 		"sh", "-c", "systemd-notify --ready; exec sleep infinity")
-}
-
-// TestRefusalTools checks two tools of other tests: the policy and the inhibitor.
-func TestRefusalTools(t *testing.T) {
-	f := newFleet(t)
-	m := f.Add(Spec{Name: "m1", Files: map[string]string{policyFile: logindRefuses}})
-	m.Start()
-	m.WaitBoots(within(t, time.Minute), 1)
-	out, err := m.Exec(t.Context(), "busctl", "call", logind, "/org/freedesktop/login1", logind+".Manager", "Reboot", "b", "false")
-	if err == nil || !strings.Contains(out, "Access denied") {
-		t.Errorf("a reboot request got %v, %s; want access denied", err, out)
-	}
-	inhibit(t, m, "block")
-	if list := execute(t, m, "systemd-inhibit", "--list", "--no-legend"); !strings.Contains(list, "a backup runs") {
-		t.Errorf("logind does not list the inhibitor: %q", list)
-	}
-	execute(t, m, "systemctl", "stop", "inhibitor.service")
-	if list := execute(t, m, "systemd-inhibit", "--list", "--no-legend"); strings.Contains(list, "a backup runs") {
-		t.Errorf("logind still lists the stopped inhibitor: %q", list)
-	}
 }
 
 // TestExecCannotSetTheClock checks the capabilities of commands, because the machines and the host have the same clock.

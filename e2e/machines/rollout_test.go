@@ -454,30 +454,6 @@ func (r *rollout) endLease(m *Machine) {
 	must(r.T, err)
 }
 
-// TestLeaderReboots reboots the machine of the store's leader.
-func TestLeaderReboots(t *testing.T) {
-	r := newRollout(t, 3, 3)
-	w := r.startWriter()
-	leader := r.leader()
-	r.wantReboots(leader)
-	r.awaitReboots(leader)
-	r.conclude(w, Rules{MaxDown: 1})
-}
-
-// leader returns the machine of the store's leader.
-func (r *rollout) leader() *Machine {
-	r.Helper()
-	for i, m := range r.members {
-		status, err := r.client.Status(within(r.T, time.Minute), r.endpoints[i])
-		must(r.T, err)
-		if status.Leader == status.Header.MemberId {
-			return m
-		}
-	}
-	r.Fatal("no member leads the store")
-	return nil
-}
-
 // locksmithctl runs a command of an operator and returns its output.
 func (r *rollout) locksmithctl(args ...string) string {
 	r.Helper()

@@ -44,6 +44,7 @@ const (
 	inputPrograms
 	inputRestart
 	inputBoot
+	inputOther
 )
 
 var letters = map[rune]int{'s': inputStep, 'c': inputChecks, 'l': inputLogind, 'p': inputPrograms, 'b': inputBoot}
@@ -131,6 +132,16 @@ var inputs = [...]struct {
 		e.going, e.machine.down = false, false
 		return true
 	}},
+	inputOther: {"another machine takes or releases the slot", func(e *explorer) bool {
+		if e.taken != nil {
+			s := e.taken
+			e.taken = nil
+			return s.Release(e.Context()) == nil
+		}
+		var err error
+		e.taken, err = e.group.Acquire(e.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByOperator})
+		return err == nil
+	}},
 	{"the shutdown is cancelled", func(e *explorer) bool {
 		was := e.machine.down
 		e.going, e.machine.down = false, false
@@ -142,16 +153,6 @@ var inputs = [...]struct {
 			return false
 		}
 		return s.Unlock(e.Context(), "ann", "", e.now) == nil
-	}},
-	{"another machine takes or releases the slot", func(e *explorer) bool {
-		if e.taken != nil {
-			s := e.taken
-			e.taken = nil
-			return s.Release(e.Context()) == nil
-		}
-		var err error
-		e.taken, err = e.group.Acquire(e.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByOperator})
-		return err == nil
 	}},
 }
 
@@ -335,7 +336,9 @@ func TestExplore(t *testing.T) {
 			x.found = nil
 			for _, sequence := range frontier {
 				for i := range inputs {
-					x.try(append(sequence[:len(sequence):len(sequence)], i))
+					if depth < *explored || i == inputStep || i == inputOther { // other inputs only prepare a violation
+						x.try(append(sequence[:len(sequence):len(sequence)], i))
+					}
 				}
 			}
 			t.Logf("%d more inputs: %d new situations, %d runs in total", depth, len(x.found), x.runs)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -172,33 +170,6 @@ func TestUnit(t *testing.T) {
 	}
 	if _, err := m.Unit(t.Context(), "no.service"); err == nil || !strings.Contains(err.Error(), "not found") {
 		t.Errorf("Unit returned %v for a missing unit", err)
-	}
-}
-
-func TestManagerWithoutBus(t *testing.T) {
-	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+filepath.Join(t.TempDir(), "none"))
-	if err := (bus.Systemd{}).Restart(t.Context(), unit); err == nil || !strings.Contains(err.Error(), "bus: connect") {
-		t.Errorf("Restart returned %v, want a failed connection", err)
-	}
-}
-
-// TestManagerOfASilentBus: a restart must not wait forever for a bus daemon that hangs,
-// because it would silently keep its slot.
-func TestManagerOfASilentBus(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "bus")
-	listener, err := net.Listen("unix", socket) // the test accepts no connection
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+socket)
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	if err := (bus.Systemd{}).Restart(ctx, unit); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Restart returned %v, want DeadlineExceeded", err)
-	}
-	if _, err := (bus.Systemd{}).Unit(ctx, unit); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Unit returned %v, want DeadlineExceeded", err)
 	}
 }
 

@@ -402,6 +402,20 @@ func testPause(t *testing.T, g *Group) {
 	turn(t, g, a, noon, "")
 }
 
+// fill executes n writes in few transactions.
+func fill(t *testing.T, g *Group, n int, write func(i int) clientv3.Op) {
+	t.Helper()
+	ops := make([]clientv3.Op, n)
+	for i := range ops {
+		ops[i] = write(i)
+	}
+	for some := range slices.Chunk(ops, 100) {
+		if _, err := g.client.Txn(t.Context()).Then(some...).Commit(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func testHistory(t *testing.T, g *Group) {
 	s := acquire(t, g, "a")
 	for _, p := range []Phase{Rebooting, Back, Verifying} {
@@ -434,11 +448,9 @@ func testHistory(t *testing.T, g *Group) {
 		t.Errorf("History(2) returned %+v, %v, want the last two events", last, err)
 	}
 
-	for i := range keptEvents {
-		if _, err := g.client.Do(t.Context(), g.note(Event{Time: noon.Add(time.Duration(i)), Kind: Granted, ID: "old"})); err != nil {
-			t.Fatal(err)
-		}
-	}
+	fill(t, g, keptEvents, func(i int) clientv3.Op {
+		return g.note(Event{Time: noon.Add(time.Duration(i)), Kind: Granted, ID: "old"})
+	})
 	release(t, acquire(t, g, "c"))
 	all, err := g.History(t.Context(), 2*keptEvents)
 	if err != nil || len(all) != keptEvents || all[keptEvents-1].ID != "c" {
@@ -455,11 +467,10 @@ func testSnapshot(t *testing.T, g *Group) {
 	acquire(t, other, "o")
 	acquire(t, g, "h")
 	lease := newLease(t, g.client)
-	for i := range snapshotPage + 5 {
-		if err := g.Enqueue(t.Context(), lease, Record{ID: fmt.Sprintf("%05d", i), Priority: i % 3}); err != nil {
-			t.Fatal(err)
-		}
-	}
+	fill(t, g, snapshotPage+5, func(i int) clientv3.Op {
+		r := Record{ID: fmt.Sprintf("%05d", i), Priority: i % 3}
+		return putJSON(g.queueKey(r), r)
+	})
 	if err := g.Report(t.Context(), lease, Status{ID: "h", State: "holding"}); err != nil {
 		t.Fatal(err)
 	}

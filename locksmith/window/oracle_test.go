@@ -106,10 +106,23 @@ func randomConfig(r *rand.Rand, start time.Time) Config {
 	return c
 }
 
+// isOpenAt returns whether a schedule is open at a time. It remembers its answers, because many minutes have the same
+// next change.
+func isOpenAt(s *Schedule) func(time.Time) bool {
+	known := map[time.Time]bool{}
+	return func(at time.Time) bool {
+		if _, ok := known[at]; !ok {
+			known[at] = s.At(at, time.Time{}).Open
+		}
+		return known[at]
+	}
+}
+
 // compare walks through five days and reports the first minute at which the schedule and the oracle differ.
 func compare(c Config, s *Schedule, start time.Time) error {
 	const days, further = 5, 9
 	may := fits(allowed(c, start, (days+further)*24*60), c.ExpectedDuration)
+	isOpen := isOpenAt(s)
 	next := len(may) // the next minute at which the oracle allows a reboot, from i on
 	for i := len(may) - 1; i >= 0; i-- {
 		if may[i] {
@@ -123,11 +136,11 @@ func compare(c Config, s *Schedule, start time.Time) error {
 		switch {
 		case v.Open != may[i]:
 			return fmt.Errorf("at %v: the schedule says %+v, want open %t", now, v, may[i])
-		case v.Open && !v.Until.IsZero() && (!v.Until.After(now) || s.At(v.Until, time.Time{}).Open || !s.At(v.Until.Add(-time.Second), time.Time{}).Open):
+		case v.Open && !v.Until.IsZero() && (!v.Until.After(now) || isOpen(v.Until) || !isOpen(v.Until.Add(-time.Second))):
 			return fmt.Errorf("at %v: the schedule does not close at Until, %v", now, v.Until)
 		case !v.Open && next < len(may) && !v.Next.Equal(start.Add(time.Duration(next)*time.Minute)):
 			return fmt.Errorf("at %v: the schedule opens at %v, want %v", now, v.Next, start.Add(time.Duration(next)*time.Minute))
-		case !v.Open && !v.Next.IsZero() && !s.At(v.Next, time.Time{}).Open:
+		case !v.Open && !v.Next.IsZero() && !isOpen(v.Next):
 			return fmt.Errorf("at %v: the schedule is closed at Next, %v", now, v.Next)
 		}
 	}
@@ -188,12 +201,13 @@ func TestJitterOnlyDelays(t *testing.T) {
 		plain := schedule(t, c)
 		c.Jitter = time.Duration(1+r.IntN(12*60)) * time.Minute
 		s := schedule(t, c)
+		isOpen := isOpenAt(s)
 		for now, end := start, start.AddDate(0, 0, 5); now.Before(end); now = now.Add(7 * time.Minute) {
 			v, without := s.At(now, time.Time{}), plain.At(now, time.Time{})
 			switch {
 			case v.Open && (!without.Open || !v.Until.Equal(without.Until)):
 				t.Errorf("at %v: %+v, without jitter %+v; configuration %+v", now, v, without, c)
-			case !v.Open && !s.At(v.Next, time.Time{}).Open:
+			case !v.Open && !isOpen(v.Next):
 				t.Errorf("at %v: the schedule is closed at Next, %v; configuration %+v", now, v.Next, c)
 			case !v.Open && !without.Open && v.Next.Sub(without.Next) >= c.Jitter:
 				t.Errorf("at %v: the schedule opens at %v, without jitter at %v; configuration %+v", now, v.Next, without.Next, c)
