@@ -29,7 +29,7 @@ func (s *Store) beginCluster(term, index uint64, cs *raftpb.ConfState, members [
 	return s.commitOutsideLog(func() {
 		s.beginEntry(index, term)
 		s.setConfState(cs)
-		s.putMembers(members)
+		s.putCopies(members)
 		if policy != nil {
 			s.setPolicy(policy)
 		}
@@ -43,7 +43,7 @@ func (s *Store) Join(members []*coordpb.Member) error {
 	if applied, _ := s.Applied(); applied != 0 || len(s.Members()) > 0 {
 		return errors.New("kvcore: join: the store is not new")
 	}
-	return s.commitOutsideLog(func() { s.putMembers(members) })
+	return s.commitOutsideLog(func() { s.putCopies(members) })
 }
 
 // Force makes self the only member, a voter, and marks all others as removed, in one
@@ -81,7 +81,7 @@ func (s *Store) commitOutsideLog(apply func()) error {
 	return err
 }
 
-func (s *Store) putMembers(members []*coordpb.Member) {
+func (s *Store) putCopies(members []*coordpb.Member) {
 	for _, m := range members {
 		s.putMember(proto.CloneOf(m))
 	}

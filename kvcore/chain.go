@@ -99,9 +99,9 @@ func (s *Store) extendChain(first effects, results []Result) {
 		}
 		switch response := r.Response.(type) {
 		case *pb.PutResponse:
-			c = c.andKey(response.PrevKv)
+			c = c.andRead(response.PrevKv)
 		case *pb.DeleteRangeResponse:
-			c = c.andKeys(response.PrevKvs)
+			c = c.andRead(response.PrevKvs...)
 		case *pb.TxnResponse:
 			c = c.andTxn(response)
 		}
@@ -138,11 +138,11 @@ func (c chain) andTxn(t *pb.TxnResponse) chain {
 		switch r := op.Response.(type) {
 		case *pb.ResponseOp_ResponseRange:
 			found := r.ResponseRange
-			c = c.and(inputRange, uint64(found.Count), bit(found.More), uint64(len(found.Kvs))).andKeys(found.Kvs)
+			c = c.and(inputRange, uint64(found.Count), bit(found.More), uint64(len(found.Kvs))).andRead(found.Kvs...)
 		case *pb.ResponseOp_ResponsePut:
-			c = c.andKey(r.ResponsePut.PrevKv)
+			c = c.andRead(r.ResponsePut.PrevKv)
 		case *pb.ResponseOp_ResponseDeleteRange:
-			c = c.andKeys(r.ResponseDeleteRange.PrevKvs)
+			c = c.andRead(r.ResponseDeleteRange.PrevKvs...)
 		case *pb.ResponseOp_ResponseTxn:
 			c = c.andTxn(r.ResponseTxn)
 		}
@@ -150,20 +150,15 @@ func (c chain) andTxn(t *pb.TxnResponse) chain {
 	return c
 }
 
-func (c chain) andKeys(kvs []*mvccpb.KeyValue) chain {
+// andRead adds the records that were read, except those that are nil.
+func (c chain) andRead(kvs ...*mvccpb.KeyValue) chain {
 	for _, kv := range kvs {
-		c = c.andKey(kv)
+		if kv != nil {
+			c = c.and(inputKey, xxhash.Sum64(kv.Key), uint64(kv.CreateRevision), uint64(kv.ModRevision))
+			c = c.and(inputValue, xxhash.Sum64(kv.Value), uint64(kv.Version), uint64(kv.Lease))
+		}
 	}
 	return c
-}
-
-// andKey adds a record that was read, or nothing if kv is nil.
-func (c chain) andKey(kv *mvccpb.KeyValue) chain {
-	if kv == nil {
-		return c
-	}
-	c = c.and(inputKey, xxhash.Sum64(kv.Key), uint64(kv.CreateRevision), uint64(kv.ModRevision))
-	return c.and(inputValue, xxhash.Sum64(kv.Value), uint64(kv.Version), uint64(kv.Lease))
 }
 
 // refusals numbers the errors of requests. Only append to it: the chain has these numbers.

@@ -64,13 +64,13 @@ func newSmallRun(t testing.TB, path string) *smallRun {
 		}
 	}
 	g := &kvtest.Generator{Rand: rand.New(rand.NewPCG(3, 3)), Model: kvtest.NewModel(), Term: 1}
+	large := &pb.PutRequest{Key: []byte("!large"), Value: bytes.Repeat([]byte("large"), 1000)} // no random range has this key
+	g.Model.Apply(1, large)
+	apply(large)
 	for i := range 260 {
 		req := g.Command()
 		g.Model.Apply(1, req)
 		apply(req)
-		if i == 100 {
-			apply(&pb.PutRequest{Key: []byte("large"), Value: bytes.Repeat([]byte("large"), 1000)})
-		}
 		if i%40 == 39 {
 			for more := true; more; _, more = s.CompactStep(20) {
 			}
@@ -216,10 +216,29 @@ func (d *damager) page(from int) error {
 	return d.flips(from, from+d.pageBytes)
 }
 
+// unusedBytes divides the size of a page.
+const unusedBytes = 64
+
+// unused reports whether the next unusedBytes have no effect even if all their bits are wrong. Most of a file is like that,
+// and trying each such byte would take most of the time.
+func (d *damager) unused(at int) bool {
+	inverse := bytes.Clone(d.smallRun.file[at : at+unusedBytes])
+	for i := range inverse {
+		inverse[i] = ^inverse[i]
+	}
+	before := d.meaningless
+	isMeta := at < 2*d.pageBytes && d.structural(at) // without effect in the older one, but read
+	return !isMeta && d.try(at, inverse) == nil && d.meaningless > before
+}
+
 // flips tries wrong bytes at each offset of [from, to).
 func (d *damager) flips(from, to int) error {
 	rng := rand.New(rand.NewPCG(uint64(from), 1))
 	for at := from; at < to; at++ {
+		if at%unusedBytes == 0 && !*everyDamage && d.unused(at) {
+			at += unusedBytes - 1
+			continue
+		}
 		is := d.smallRun.file[at]
 		wrong := []byte{is ^ byte(1+rng.IntN(255))}
 		if *everyDamage {
@@ -294,7 +313,7 @@ func TestEveryByteOfTheStore(t *testing.T) {
 		}
 	})
 	t.Logf("%d bytes; damage: %d refused, %d without effect, %d gave the previous commit", len(run.file), total.refused, total.meaningless, total.previous)
-	if total.refused < 1000 || total.meaningless < 1000 || total.previous < 100 {
+	if total.refused < 5000 || total.meaningless < 1000 || total.previous < 100 {
 		t.Error("too few cases of a kind: see the numbers above")
 	}
 }

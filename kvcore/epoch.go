@@ -43,7 +43,7 @@ func (s *Store) EpochDue() bool { return s.view.Load().cluster.epochDue != 0 }
 func (s *Store) NextEpochs(ctx context.Context, unixMicro uint64) ([]proto.Message, error) {
 	var requests []proto.Message
 	for _, key := range s.epochs.below(s.view.Load()) {
-		epoch, revision, isNumber, err := s.nextEpoch(ctx, key, unixMicro)
+		epoch, revision, isNumber, err := s.epochAfter(ctx, key, unixMicro)
 		if err != nil {
 			return nil, err
 		}
@@ -61,15 +61,15 @@ func (s *Store) NextEpochs(ctx context.Context, unixMicro uint64) ([]proto.Messa
 		}
 		requests = append(requests, request)
 	}
-	epoch, revision, _, err := s.nextEpoch(ctx, []byte(EpochKey), unixMicro)
+	epoch, revision, _, err := s.epochAfter(ctx, []byte(EpochKey), unixMicro)
 	if err != nil {
 		return nil, err
 	}
 	return append(requests, &coordpb.EpochRaiseRequest{Epoch: epoch, ModRevision: revision}), nil
 }
 
-// nextEpoch returns the next epoch for a key, its mod revision, and whether it holds a number.
-func (s *Store) nextEpoch(ctx context.Context, key []byte, unixMicro uint64) (next uint64, revision int64, isNumber bool, err error) {
+// epochAfter returns the next epoch for a key, its mod revision, and whether it holds a number.
+func (s *Store) epochAfter(ctx context.Context, key []byte, unixMicro uint64) (next uint64, revision int64, isNumber bool, err error) {
 	found, err := s.Range(ctx, &pb.RangeRequest{Key: key})
 	if err != nil {
 		return 0, 0, false, fmt.Errorf("kvcore: read the epoch %s: %w", key, err)

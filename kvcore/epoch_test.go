@@ -42,7 +42,7 @@ func restored(t *testing.T, epoch string) *Store {
 	return s
 }
 
-func nextEpoch(t *testing.T, s *Store, unixMicro uint64) *coordpb.EpochRaiseRequest {
+func epochAfter(t *testing.T, s *Store, unixMicro uint64) *coordpb.EpochRaiseRequest {
 	t.Helper()
 	raises := raisesOf(t, s, unixMicro)
 	return raises[len(raises)-1].(*coordpb.EpochRaiseRequest)
@@ -77,7 +77,7 @@ func TestRestoredEpochRises(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := restored(t, c.before)
-			s.Apply(2, 2, []proto.Message{nextEpoch(t, s, c.unixMicro)})
+			s.Apply(2, 2, []proto.Message{epochAfter(t, s, c.unixMicro)})
 			if got := epochIn(t, s); got != c.want {
 				t.Errorf("epoch %q, want %q", got, c.want)
 			}
@@ -98,7 +98,7 @@ func TestRestoredEpochRises(t *testing.T) {
 // the same time.
 func TestOneRaiseCounts(t *testing.T) {
 	s := restored(t, "")
-	first, second := nextEpoch(t, s, 100), nextEpoch(t, s, 200)
+	first, second := epochAfter(t, s, 100), epochAfter(t, s, 200)
 	s.Apply(2, 2, []proto.Message{first, second})
 	s.Apply(3, 2, []proto.Message{second})
 	if got := epochIn(t, s); got != "100" || s.Revision() != 3 {
@@ -111,7 +111,7 @@ func TestOneRaiseCounts(t *testing.T) {
 // remains due.
 func TestForceAsksForAnotherRaise(t *testing.T) {
 	s := restored(t, "")
-	old := nextEpoch(t, s, 100)
+	old := epochAfter(t, s, 100)
 	if err := s.Force(&coordpb.Member{Id: 1}, 5); err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func TestForceAsksForAnotherRaise(t *testing.T) {
 	if got := epochIn(t, s); got != "100" || !s.EpochDue() {
 		t.Fatalf("after the old log: epoch %q, due %t", got, s.EpochDue())
 	}
-	s.Apply(6, 3, []proto.Message{nextEpoch(t, s, 100)})
+	s.Apply(6, 3, []proto.Message{epochAfter(t, s, 100)})
 	if got := epochIn(t, s); got != "101" || s.EpochDue() {
 		t.Errorf("after the new raise: epoch %q, due %t", got, s.EpochDue())
 	}
@@ -133,7 +133,7 @@ func TestAlarmsDoNotBlockTheRaise(t *testing.T) {
 		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 1},
 		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT},
 	})
-	if r := s.Apply(3, 2, []proto.Message{nextEpoch(t, s, 100)}); r[0].Err != nil || s.EpochDue() {
+	if r := s.Apply(3, 2, []proto.Message{epochAfter(t, s, 100)}); r[0].Err != nil || s.EpochDue() {
 		t.Errorf("raise with active alarms: %v; the epoch is still due: %t", r[0].Err, s.EpochDue())
 	}
 }

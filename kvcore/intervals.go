@@ -37,16 +37,12 @@ func (n *interval[T]) update() {
 	}
 }
 
-func (n *interval[T]) before(start string, id uint64) bool {
-	return n.start < start || n.start == start && n.id < id
-}
-
 // split divides the subtree into the ranges before the given one and the rest.
 func (n *interval[T]) split(start string, id uint64) (left, right *interval[T]) {
 	if n == nil {
 		return nil, nil
 	}
-	if n.before(start, id) {
+	if n.start < start || n.start == start && n.id < id {
 		n.right, right = n.right.split(start, id)
 		n.update()
 		return n, right
@@ -76,18 +72,9 @@ func join[T any](a, b *interval[T]) *interval[T] {
 
 // without removes a range, and returns the new root.
 func (n *interval[T]) without(start string, id uint64) *interval[T] {
-	switch {
-	case n == nil:
-		return nil
-	case n.start == start && n.id == id:
-		return join(n.left, n.right)
-	case n.before(start, id):
-		n.right = n.right.without(start, id)
-	default:
-		n.left = n.left.without(start, id)
-	}
-	n.update()
-	return n
+	left, rest := n.split(start, id)
+	_, right := rest.split(start, id+1)
+	return join(left, right)
 }
 
 // each calls f for each range.

@@ -83,7 +83,7 @@ func (s *Store) expire(r *coordpb.LeaseExpireRequest) *coordpb.LeaseExpireRespon
 func (s *Store) checkpointLeases(r *coordpb.LeaseCheckpointRequest) *coordpb.LeaseCheckpointResponse {
 	if r.Term == s.current.applied.term {
 		for _, c := range r.Checkpoints {
-			if l, ok := s.leases.Checkpoint(lease.ID(c.GetId()), c.GetLife(), c.GetRemainingTtlSeconds()); ok {
+			if l, ok := s.leases.SetRemaining(lease.ID(c.GetId()), c.GetLife(), c.GetRemainingTtlSeconds()); ok {
 				s.queue(backend.Lease, leaseKey(l.ID), encodeLease(l))
 			}
 		}

@@ -63,7 +63,7 @@ func (s *Store) Limited(prefix []byte) (folders []Folder) {
 // not in "/".
 func (v *view) foldersIn(prefix []byte) iter.Seq[[]byte] {
 	slashes := bytes.Count(prefix, []byte{'/'})
-	below, slashed, above := prefix, with(prefix, '/'), with(prefix, '/'+1)
+	below, slashed, above := prefix, appended(prefix, '/'), appended(prefix, '/'+1)
 	_, end := PrefixRange(prefix)
 	return func(yield func([]byte) bool) {
 		for _, part := range [...]struct {
@@ -75,19 +75,19 @@ func (v *view) foldersIn(prefix []byte) iter.Seq[[]byte] {
 				if !yield(bytes.Clone(folder)) {
 					return
 				}
-				key = v.index.NextDeep(with(folder[:len(folder)-1], '/'+1), part.to, part.slashes)
+				key = v.index.NextDeep(appended(folder[:len(folder)-1], '/'+1), part.to, part.slashes)
 			}
 		}
 	}
 }
 
-func with(prefix []byte, c byte) []byte { return append(bytes.Clone(prefix), c) }
+func appended(prefix []byte, c byte) []byte { return append(bytes.Clone(prefix), c) }
 
 // PrefixRange returns the range of all keys that begin with a prefix.
 func PrefixRange(prefix []byte) (key, end []byte) {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] < 0xff {
-			return prefix, with(prefix[:i], prefix[i]+1)
+			return prefix, appended(prefix[:i], prefix[i]+1)
 		}
 	}
 	if len(prefix) == 0 {

@@ -22,7 +22,7 @@ func (h *Handler) findUser(ctx context.Context, name string) (*account, error) {
 	if err != nil {
 		return nil, err
 	}
-	roles, err := h.findRoles(ctx, got.Roles)
+	roles, err := h.rolesNamed(ctx, got.Roles)
 	return &account{name, roles}, err
 }
 

@@ -56,11 +56,11 @@ func (h *Handler) listRoles(ctx context.Context, _ *http.Request) (int, any, err
 	}
 	names := append(list.Roles, rootRole)
 	slices.Sort(names)
-	roles, err := h.findRoles(ctx, slices.Compact(names))
+	roles, err := h.rolesNamed(ctx, slices.Compact(names))
 	return http.StatusOK, map[string][]*role{"roles": roles}, err
 }
 
-func (h *Handler) findRoles(ctx context.Context, names []string) (roles []*role, err error) {
+func (h *Handler) rolesNamed(ctx context.Context, names []string) (roles []*role, err error) {
 	for _, name := range names {
 		r, _, err := h.findRole(ctx, name)
 		if err != nil {

@@ -196,8 +196,8 @@ func (p *replayer) follow(version string) {
 	}
 }
 
-// etcdMember describes a member in etcd's log.
-type etcdMember struct {
+// loggedMember describes a member in etcd's log.
+type loggedMember struct {
 	ID         uint64   `json:"id"`
 	PeerURLs   []string `json:"peerURLs"`
 	IsLearner  bool     `json:"isLearner"`
@@ -215,7 +215,7 @@ func (p *replayer) translateChange(data []byte) (proto.Message, error) {
 	if change.GetType() == raftpb.ConfChangeRemoveNode {
 		return &pb.MemberRemoveRequest{ID: change.GetNodeId()}, nil
 	}
-	var m etcdMember
+	var m loggedMember
 	if err := json.Unmarshal(change.GetContext(), &m); err != nil {
 		return nil, fmt.Errorf("member %x: %w", change.GetNodeId(), err)
 	}
@@ -253,7 +253,7 @@ func (p *replayer) translateV2(path, value string) (proto.Message, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	var m etcdMember
+	var m loggedMember
 	if err := json.Unmarshal([]byte(value), &m); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -40,7 +40,7 @@ func encode(t testing.TB, m proto.Message) []byte {
 }
 
 // changeOf returns a membership change as etcd proposes it.
-func changeOf(t testing.TB, kind raftpb.ConfChangeType, m etcdMember) []byte {
+func changeOf(t testing.TB, kind raftpb.ConfChangeType, m loggedMember) []byte {
 	t.Helper()
 	context, err := json.Marshal(m)
 	if err != nil {
@@ -66,18 +66,18 @@ func TestReplayMembers(t *testing.T) {
 		kind raftpb.EntryType
 		data []byte
 	}{
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddNode, etcdMember{ID: 1, PeerURLs: urls("http://a:1"), Name: "a"})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddNode, loggedMember{ID: 1, PeerURLs: urls("http://a:1"), Name: "a"})},
 		{raftpb.EntryNormal, nil},
 		{raftpb.EntryNormal, v2Request("/0/members/1/attributes", `{"name":"a","clientURLs":["http://a:2"]}`)},
 		{raftpb.EntryNormal, v2Request("/0/version", "3.5.0")},
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, etcdMember{ID: 2, PeerURLs: urls("http://b:1"), IsLearner: true})},
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, etcdMember{ID: 3, PeerURLs: urls("http://b:1"), IsLearner: true})}, // refused
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddNode, etcdMember{ID: 2, IsPromote: true})},
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeUpdateNode, etcdMember{ID: 2, PeerURLs: urls("http://b:3")})},
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, etcdMember{ID: 4, PeerURLs: urls("http://d:1"), IsLearner: true})},
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, etcdMember{ID: 6, PeerURLs: urls("http://f:1"), IsLearner: true})}, // refused: one too many
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddNode, etcdMember{ID: 5, PeerURLs: urls("http://e:1")})},
-		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeRemoveNode, etcdMember{ID: 5})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, loggedMember{ID: 2, PeerURLs: urls("http://b:1"), IsLearner: true})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, loggedMember{ID: 3, PeerURLs: urls("http://b:1"), IsLearner: true})}, // refused
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddNode, loggedMember{ID: 2, IsPromote: true})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeUpdateNode, loggedMember{ID: 2, PeerURLs: urls("http://b:3")})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, loggedMember{ID: 4, PeerURLs: urls("http://d:1"), IsLearner: true})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddLearnerNode, loggedMember{ID: 6, PeerURLs: urls("http://f:1"), IsLearner: true})}, // refused: one too many
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeAddNode, loggedMember{ID: 5, PeerURLs: urls("http://e:1")})},
+		{raftpb.EntryConfChange, changeOf(t, raftpb.ConfChangeRemoveNode, loggedMember{ID: 5})},
 	} {
 		if err := replayer.apply(&raftpb.Entry{Index: new(uint64(i + 1)), Term: new(uint64(1)), Type: &e.kind, Data: e.data}); err != nil {
 			t.Fatalf("entry %d: %v", i+1, err)
@@ -99,14 +99,14 @@ func TestReplayMembers(t *testing.T) {
 
 // TestReplayMoreLearners: a second learner that runs shows that etcd had a higher limit than the replayer.
 func TestReplayMoreLearners(t *testing.T) {
-	learner := func(id uint64) etcdMember {
-		return etcdMember{ID: id, PeerURLs: []string{fmt.Sprintf("http://m:%d", id)}, IsLearner: true}
+	learner := func(id uint64) loggedMember {
+		return loggedMember{ID: id, PeerURLs: []string{fmt.Sprintf("http://m:%d", id)}, IsLearner: true}
 	}
 	for limit, want := range map[uint32]string{1: "--max-learners", 2: ""} {
 		store, change := newStore(t), raftpb.EntryConfChange
 		replayer := newReplayer(store, kvcore.Etcd37, limit)
 		for i, e := range []*raftpb.Entry{
-			{Type: &change, Data: changeOf(t, raftpb.ConfChangeAddNode, etcdMember{ID: 1, PeerURLs: []string{"http://m:1"}})},
+			{Type: &change, Data: changeOf(t, raftpb.ConfChangeAddNode, loggedMember{ID: 1, PeerURLs: []string{"http://m:1"}})},
 			{Type: &change, Data: changeOf(t, raftpb.ConfChangeAddLearnerNode, learner(2))},
 			{Type: &change, Data: changeOf(t, raftpb.ConfChangeAddLearnerNode, learner(3))},
 		} {
@@ -201,7 +201,7 @@ func FuzzReplay(f *testing.F) {
 		f.Add(encode(f, r), false)
 	}
 	f.Add(v2Request("/0/members/1/attributes", "{}"), false)
-	f.Add(changeOf(f, raftpb.ConfChangeAddNode, etcdMember{ID: 1, PeerURLs: []string{"http://a:1"}}), true)
+	f.Add(changeOf(f, raftpb.ConfChangeAddNode, loggedMember{ID: 1, PeerURLs: []string{"http://a:1"}}), true)
 	f.Fuzz(func(t *testing.T, data []byte, change bool) {
 		store := newStore(t)
 		replayer := newReplayer(store, kvcore.Etcd37, 1)

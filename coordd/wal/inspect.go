@@ -45,7 +45,7 @@ func Inspect(dir fs.FS, visit func(Record)) (*Inspection, error) {
 		all = append(all, e.Name())
 	}
 	r := &reader{log: &Log{}, visit: visit}
-	names, err := segmentNames(all, "")
+	names, err := listSegments(all, "")
 	if err == nil {
 		err = r.replay(names, func(name string) ([]byte, error) { return fs.ReadFile(dir, name) })
 	}

@@ -35,7 +35,7 @@ func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("wal: list segments: %w", err)
 	}
-	names, err := segmentNames(all, dir)
+	names, err := listSegments(all, dir)
 	if err != nil {
 		return nil, nil, err
 	}

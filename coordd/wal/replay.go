@@ -27,9 +27,9 @@ func corrupt(name string, offset int64, format string, args ...any) error {
 	return &Damage{File: name, Offset: offset, What: fmt.Sprintf(format, args...)}
 }
 
-// segmentNames returns the paths of the segments among all, the sorted file names of dir. It fails if there is none or if
+// listSegments returns the paths of the segments among all, the sorted file names of dir. It fails if there is none or if
 // one between them is missing.
-func segmentNames(all []string, dir string) ([]string, error) {
+func listSegments(all []string, dir string) ([]string, error) {
 	var names []string
 	var previous uint64
 	for _, name := range all {

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"strconv"
-	"strings"
 
 	"github.com/coordd/coordd/coordd/disk"
 )
@@ -24,13 +22,8 @@ func segmentName(sequence, first uint64) string {
 }
 
 func parseSegmentName(name string) (sequence, first uint64, ok bool) {
-	a, b, ok := strings.Cut(strings.TrimSuffix(name, segmentExt), "-")
-	if !ok {
-		return 0, 0, false
-	}
-	sequence, errA := strconv.ParseUint(a, 16, 64)
-	first, errB := strconv.ParseUint(b, 16, 64)
-	return sequence, first, errA == nil && errB == nil && segmentName(sequence, first) == name
+	_, err := fmt.Sscanf(name, "%16x-%16x", &sequence, &first)
+	return sequence, first, err == nil && segmentName(sequence, first) == name
 }
 
 var errStopped = errors.New("wal: stopped")

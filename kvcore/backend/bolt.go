@@ -59,9 +59,9 @@ type boltFile struct {
 //
 // Two processes must not create the same store at the same time; a member prevents this
 // with the lock on its data directory.
-func OpenBolt(path string) (Backend, error) { return openBolt(path, growthBytes) }
+func OpenBolt(path string) (Backend, error) { return openOrCreate(path, growthBytes) }
 
-func openBolt(path string, growth int) (*bolt, error) {
+func openOrCreate(path string, growth int) (*bolt, error) {
 	if err := createBolt(path); err != nil {
 		return nil, fmt.Errorf("backend: create %s: %w", path, err)
 	}
@@ -85,7 +85,7 @@ func openVerified(path string, growth int, check func(tally) error) (b *bolt, er
 			b, err = nil, fmt.Errorf("backend: open %s: %w", path, err)
 		}
 	}()
-	found, err := verifyBolt(path, check)
+	found, err := verifyFile(path, check)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func TestMissingBuckets(t *testing.T) {
 // next start makes room again.
 func TestGrowthBesideReader(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	b, err := openBolt(path, 64<<20)
+	b, err := openOrCreate(path, 64<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

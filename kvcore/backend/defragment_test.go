@@ -55,7 +55,7 @@ func TestDefragmentationFreesSpace(t *testing.T) {
 // TestDefragmentationMakesRoom: after a defragmentation, the file may grow as much as after
 // an open.
 func TestDefragmentationMakesRoom(t *testing.T) {
-	b, err := openBolt(filepath.Join(t.TempDir(), "db"), 64<<20)
+	b, err := openOrCreate(filepath.Join(t.TempDir(), "db"), 64<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestDiskFullWhileDefragmenting(t *testing.T) {
 // TestDefragmentKeepsUpWithCommits: a defragmentation ends even if commits are faster than
 // its small transactions.
 func TestDefragmentKeepsUpWithCommits(t *testing.T) {
-	b, err := openBolt(filepath.Join(t.TempDir(), "db"), 1<<30)
+	b, err := openOrCreate(filepath.Join(t.TempDir(), "db"), 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestDefragmentKeepsUpWithCommits(t *testing.T) {
 // TestDefragmentLeavesRoom: a defragmentation stops before the disk is full, because
 // commits and the WAL need the space.
 func TestDefragmentLeavesRoom(t *testing.T) {
-	b, err := openBolt(filepath.Join(t.TempDir(), "db"), 1<<30)
+	b, err := openOrCreate(filepath.Join(t.TempDir(), "db"), 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}

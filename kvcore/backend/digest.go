@@ -41,7 +41,7 @@ const digestBytes = 24
 // VerifyBolt verifies the store in the file at path, and changes nothing. It fails with
 // ErrDamaged as OpenBolt does, and with ErrInUse while the file is open for writing.
 func VerifyBolt(path string) error {
-	if _, err := verifyBolt(path, tally.compareOurs); err != nil {
+	if _, err := verifyFile(path, tally.compareOurs); err != nil {
 		return fmt.Errorf("backend: verify %s: %w", path, err)
 	}
 	return nil

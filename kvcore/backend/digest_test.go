@@ -15,7 +15,7 @@ import (
 // the records.
 func TestDigestMatchesRecords(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	b, err := openBolt(path, 1<<24)
+	b, err := openOrCreate(path, 1<<24)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestDigestMatchesRecords(t *testing.T) {
 			}
 		case 1:
 			mustClose(t, b)
-			if b, err = openBolt(path, 1<<24); err != nil {
+			if b, err = openOrCreate(path, 1<<24); err != nil {
 				t.Fatal(err)
 			}
 			b.reserve = 0
@@ -50,8 +50,8 @@ func TestDigestMatchesRecords(t *testing.T) {
 	}
 	want := b.digest
 	mustClose(t, b)
-	if got, err := verifyBolt(path, tally.compare); err != nil || got.digest != want || !got.ours() {
-		t.Errorf("verifyBolt = %+v, %v; want %+v", got, err, want)
+	if got, err := verifyFile(path, tally.compare); err != nil || got.digest != want || !got.ours() {
+		t.Errorf("verifyFile = %+v, %v; want %+v", got, err, want)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestDigestFindsChanges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "db")
-			b, err := openBolt(path, 1<<20)
+			b, err := openOrCreate(path, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -108,7 +108,7 @@ func second(_ *bbolt.Bucket, err error) error { return err }
 // file afterwards.
 func TestFileChangedByEtcd(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	b, err := openBolt(path, 1<<20)
+	b, err := openOrCreate(path, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func FuzzReadFrames(f *testing.F) {
 // A file is either opened, so that it can be read and written, or refused.
 func FuzzOpenBolt(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "db")
-	b, err := openBolt(path, 1<<20)
+	b, err := openOrCreate(path, 1<<20)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func FuzzOpenBolt(f *testing.F) {
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b, err := openBolt(path, 1<<20)
+		b, err := openOrCreate(path, 1<<20)
 		if err != nil {
 			return
 		}

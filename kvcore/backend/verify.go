@@ -38,10 +38,10 @@ const (
 	maxDepth   = 64 // of pages and buckets; claim finds cycles sooner
 )
 
-// verifyBolt verifies the structure of the bbolt file at path, and checks the digest of its
+// verifyFile verifies the structure of the bbolt file at path, and checks the digest of its
 // records. It returns ErrDamaged if the structure is invalid, and ErrInUse if the file is
 // open for writing. It does not use bbolt, which trusts the meta pages.
-func verifyBolt(path string, check func(tally) error) (t tally, err error) {
+func verifyFile(path string, check func(tally) error) (t tally, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return tally{}, err
@@ -181,10 +181,10 @@ type element struct {
 	page       uint64 // of a branch: the page below
 }
 
-// elements returns the elements of a page. It checks that they are all within the page, in
+// elementsOf returns the elements of a page. It checks that they are all within the page, in
 // order, and within the span. A span from a branch must begin with the first key of the
 // page: bbolt uses that key to find the page in the branch when it changes the page.
-func elements(page []byte, within span, leaf bool) ([]element, error) {
+func elementsOf(page []byte, within span, leaf bool) ([]element, error) {
 	count := int(binary.NativeEndian.Uint16(page[10:]))
 	if headerBytes+count*elementBytes > len(page) {
 		return nil, fmt.Errorf("%w: %d elements in %d bytes", ErrDamaged, count, len(page))
@@ -213,7 +213,7 @@ func elements(page []byte, within span, leaf bool) ([]element, error) {
 }
 
 func (v *verifier) branch(page []byte, within span, depth int) error {
-	all, err := elements(page, within, false)
+	all, err := elementsOf(page, within, false)
 	if err != nil {
 		return err
 	}
@@ -260,7 +260,7 @@ func (v *verifier) share(n int, verify func(part *verifier, i int) error) error 
 }
 
 func (v *verifier) leaf(page []byte, within span, depth int) error {
-	all, err := elements(page, within, true)
+	all, err := elementsOf(page, within, true)
 	for _, e := range all {
 		switch {
 		case e.isBucket == v.inBucket: // etcd's schema has one level of buckets, and no records beside them

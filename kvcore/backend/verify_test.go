@@ -28,7 +28,7 @@ func sealMetas(data []byte, change func(i int, meta []byte)) {
 func sampleFile(t *testing.T) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
-	b, err := openBolt(path, 1<<20)
+	b, err := openOrCreate(path, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestMisplacedEntriesAreRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "db")
-			b, err := openBolt(path, 1<<20)
+			b, err := openOrCreate(path, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -115,8 +115,8 @@ func expectDamaged(t *testing.T, path string) {
 	if _, err := OpenBoltReadOnly(path); !errors.Is(err, ErrDamaged) {
 		t.Errorf("OpenBoltReadOnly = %v, want %v", err, ErrDamaged)
 	}
-	if _, err := openBolt(path, 1<<20); !errors.Is(err, ErrDamaged) {
-		t.Errorf("openBolt = %v, want %v", err, ErrDamaged)
+	if _, err := openOrCreate(path, 1<<20); !errors.Is(err, ErrDamaged) {
+		t.Errorf("openOrCreate = %v, want %v", err, ErrDamaged)
 	}
 }
 
@@ -124,7 +124,7 @@ func expectDamaged(t *testing.T, path string) {
 // in parts. The digest covers all parts, and damage in any part is found.
 func TestPartsOfALargeFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	b, err := openBolt(path, 1<<26)
+	b, err := openOrCreate(path, 1<<26)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,8 +145,8 @@ func TestPartsOfALargeFile(t *testing.T) {
 	if pages := len(data) / os.Getpagesize(); pages < sharedPages {
 		t.Fatalf("the file has only %d pages: one processor verifies it", pages)
 	}
-	if found, err := verifyBolt(path, tally.compare); err != nil || found.digest != want {
-		t.Errorf("verifyBolt = %+v, %v; want %+v", found, err, want)
+	if found, err := verifyFile(path, tally.compare); err != nil || found.digest != want {
+		t.Errorf("verifyFile = %+v, %v; want %+v", found, err, want)
 	}
 	for i := 0; i < records; i += records / 20 {
 		at := bytes.Index(data, name(i))
@@ -163,7 +163,7 @@ func TestPartsOfALargeFile(t *testing.T) {
 // lists them only if they are few.
 func TestFreePagesAreListed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	b, err := openBolt(path, 1<<26)
+	b, err := openOrCreate(path, 1<<26)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestFreePagesAreListed(t *testing.T) {
 		if listed := m.freelist != noFreelist; listed != (free < listedPages) {
 			t.Errorf("%d free pages: the file has a freelist: %v", free, listed)
 		}
-		if b, err = openBolt(path, 1<<26); err != nil {
+		if b, err = openOrCreate(path, 1<<26); err != nil {
 			t.Fatal(err)
 		}
 		if _, now := b.Size(); now > inUse {

@@ -14,7 +14,7 @@ import "slices"
 func (t *Tree) Compact(rev int64, from []byte, limit int, drop func(rev Revision, tombstone bool)) (next []byte) {
 	var after []byte
 	for left := limit; left > 0; {
-		it, ok := t.top.node.nextStale(from)
+		it, ok := t.nextStale(from)
 		if !ok {
 			return nil
 		}
@@ -26,7 +26,7 @@ func (t *Tree) Compact(rev int64, from []byte, limit int, drop func(rev Revision
 		after = append(append(after[:0], it.key...), 0) // the next possible key
 		from = after
 	}
-	if _, ok := t.top.node.nextStale(from); !ok {
+	if _, ok := t.nextStale(from); !ok {
 		return nil
 	}
 	return from
@@ -56,14 +56,14 @@ func (t *Tree) removeLocated() {
 	for ; level > 0; level-- {
 		n, parent := t.path[level].node, t.path[level-1].node
 		i := slices.IndexFunc(parent.kids, func(k kid) bool { return k.node == n })
-		if n.size() == 0 {
+		if n.len() == 0 {
 			parent.remove(i)
-		} else if n.size() >= fanOut/4 || !t.join(parent, i) && !t.join(parent, i-1) {
+		} else if n.len() >= fanOut/4 || !t.join(parent, i) && !t.join(parent, i-1) {
 			break
 		}
 	}
-	for !t.top.node.leaf() && t.top.node.size() <= 1 {
-		if t.top.node.size() == 0 {
+	for !t.top.node.leaf() && t.top.node.len() <= 1 {
+		if t.top.node.len() == 0 {
 			t.top.node = &node{epoch: t.epoch}
 		} else {
 			t.top.node = t.top.node.kids[0].node
@@ -77,12 +77,12 @@ func (t *Tree) join(parent *node, i int) bool {
 		return false
 	}
 	left, right := &parent.kids[i], parent.kids[i+1]
-	if left.node.size()+right.node.size() > fanOut || len(left.node.items.names)+len(right.node.items.names) > nameBytes {
+	if left.node.len()+right.node.len() > fanOut || len(left.node.items.names)+len(right.node.items.names) > nameBytes {
 		return false
 	}
 	n := t.own(left)
 	n.items.names = slices.Clip(n.items.names) // readers share the names, so the first push copies them
-	for slot := range right.node.size() {
+	for slot := range right.node.len() {
 		if n.leaf() {
 			n.items.push(right.node.items.at(slot))
 			continue
@@ -91,7 +91,7 @@ func (t *Tree) join(parent *node, i int) bool {
 		if slot == 0 { // this name may be too high
 			low = parent.items.name(i + 1)
 		}
-		n.insertKid(n.size(), low, right.node.kids[slot])
+		n.insertKid(n.len(), low, right.node.kids[slot])
 	}
 	left.summary = left.summary.merge(right.summary)
 	n.sizes = n.sizes.plus(right.node.sizes)
@@ -100,23 +100,6 @@ func (t *Tree) join(parent *node, i int) bool {
 }
 
 // nextStale returns the first key at or after from that may have something to compact.
-func (n *node) nextStale(from []byte) (it item, ok bool) {
-	first, last := n.slots(span{from: from})
-	if n.leaf() {
-		for i := first; i < last; i++ {
-			if it := n.items.at(i); it.summary().stale > 0 {
-				return it, true
-			}
-		}
-		return it, false
-	}
-	for i := first; i < last; i++ {
-		if n.kids[i].stale == 0 {
-			continue
-		}
-		if it, ok := n.kids[i].node.nextStale(from); ok {
-			return it, true
-		}
-	}
-	return it, false
+func (t *Tree) nextStale(from []byte) (item, bool) {
+	return t.top.first(span{from: from}, func(k *kid) bool { return k.stale > 0 }, func(it item) bool { return it.summary().stale > 0 })
 }

@@ -135,7 +135,7 @@ func (it *item) forget(n int, drop func(rev Revision, tombstone bool)) {
 	}
 }
 
-func (s *items) size() int { return len(s.slots) }
+func (s *items) len() int { return len(s.slots) }
 
 // start returns where the name of key i begins. i may be one past the last key.
 func (s *items) start(i int) uint32 {
@@ -268,5 +268,5 @@ func (s *items) push(it item) {
 	if s.lives != nil {
 		s.lives = append(s.lives, life{})
 	}
-	s.set(s.size()-1, it)
+	s.set(s.len()-1, it)
 }

@@ -181,7 +181,7 @@ func (h runs) merge() []placed {
 	for len(h) > 0 {
 		l.add(h.next())
 	}
-	if l.open.size() > 0 {
+	if l.open.len() > 0 {
 		l.close()
 	}
 	return l.done
@@ -234,19 +234,19 @@ type leaves struct {
 }
 
 func (l *leaves) add(it item) {
-	if l.open.size() >= filled || l.open.size() > 0 && len(l.open.names)+len(it.key) > nameBytes {
+	if l.open.len() >= filled || l.open.len() > 0 && len(l.open.names)+len(it.key) > nameBytes {
 		l.close()
 	}
 	l.open.push(it)
 }
 
 func (l *leaves) close() {
-	n := &node{items: l.open.part(0, l.open.size())}
+	n := &node{items: l.open.part(0, l.open.len())}
 	n.measure()
 	low := n.items.name(0)
 	if len(l.done) > 0 {
 		before := &l.done[len(l.done)-1].node.items
-		low = separator(before.name(before.size()-1), low)
+		low = separator(before.name(before.len()-1), low)
 	}
 	l.done = append(l.done, placed{low, kid{node: n, summary: n.summarize()}})
 	l.open = items{names: l.open.names[:0], slots: l.open.slots[:0]}

@@ -241,8 +241,8 @@ func verify(t *testing.T, tree *Tree) {
 		if measured.measure(); measured.bytes != n.bytes || measured.history != n.history || measured.slashes > n.slashes {
 			t.Fatalf("node with sizes %+v, want %+v", n.sizes, measured.sizes)
 		}
-		if n.size() > fanOut || n.size() == 0 && level > 0 {
-			t.Fatalf("node with %d slots at level %d", n.size(), level)
+		if n.len() > fanOut || n.len() == 0 && level > 0 {
+			t.Fatalf("node with %d slots at level %d", n.len(), level)
 		}
 		if n.leaf() {
 			if depth < 0 {
@@ -251,7 +251,7 @@ func verify(t *testing.T, tree *Tree) {
 			if depth != level {
 				t.Fatalf("leaves at levels %d and %d", depth, level)
 			}
-			for i := range n.items.size() {
+			for i := range n.items.len() {
 				key := string(n.items.name(i))
 				if key < low || key <= previous && previous != "" {
 					t.Fatalf("item %d: %q after %q in a node from %q", i, key, previous, low)

@@ -28,11 +28,11 @@ type kid struct {
 }
 
 func (n *node) leaf() bool { return n.kids == nil }
-func (n *node) size() int  { return n.items.size() }
+func (n *node) len() int   { return n.items.len() }
 
 // full reports whether n must split before it gets another slot.
 func (n *node) full() bool {
-	return n.size() >= fanOut || n.leaf() && len(n.items.names) >= nameBytes && n.size() > 1
+	return n.len() >= fanOut || n.leaf() && len(n.items.names) >= nameBytes && n.len() > 1
 }
 
 // clone copies a node for the writer.
@@ -64,7 +64,7 @@ func (n *node) find(key []byte) (it item, ok bool) {
 func (n *node) summarize() summary {
 	var s summary
 	if n.leaf() {
-		for i := range n.items.size() {
+		for i := range n.items.len() {
 			it := n.items.at(i)
 			s = s.merge(it.summary())
 		}
@@ -80,8 +80,8 @@ func (n *node) summarize() summary {
 func (n *node) split(i int, key []byte) {
 	left := n.kids[i].node
 	right := &node{epoch: left.epoch}
-	at := left.size() / 2
-	if last := left.size() - 1; string(left.items.name(last)) < string(key) {
+	at := left.len() / 2
+	if last := left.len() - 1; string(left.items.name(last)) < string(key) {
 		at = last
 	}
 	low := left.items.name(at)
@@ -90,7 +90,7 @@ func (n *node) split(i int, key []byte) {
 	} else {
 		left.kids, right.kids = fitted(left.kids[:at]), fitted(left.kids[at:])
 	}
-	left.items, right.items = left.items.part(0, at), left.items.part(at, left.size())
+	left.items, right.items = left.items.part(0, at), left.items.part(at, left.len())
 	left.measure()
 	right.measure()
 	n.kids[i].summary = left.summarize()

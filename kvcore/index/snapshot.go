@@ -77,7 +77,7 @@ func spanOf(key, end []byte) span {
 
 // slots returns the slots [first, last) of n that may hold keys of the range.
 func (n *node) slots(b span) (first, last int) {
-	last = n.size()
+	last = n.len()
 	if b.from != nil && b.to != nil && string(b.from) >= string(b.to) {
 		return 0, 0
 	}
@@ -153,4 +153,23 @@ func (n *node) ascend(b span, at int64, current bool, visit func(Key) bool) bool
 		}
 	}
 	return true
+}
+
+// first returns the first item of the range that matches. It skips the subtrees for which mayMatch is false.
+func (k *kid) first(b span, mayMatch func(*kid) bool, matches func(item) bool) (item, bool) {
+	if !mayMatch(k) {
+		return item{}, false
+	}
+	n := k.node
+	first, last := n.slots(b)
+	for i := first; i < last; i++ {
+		if !n.leaf() {
+			if it, ok := n.kids[i].first(b.within(i, first, last), mayMatch, matches); ok {
+				return it, true
+			}
+		} else if it := n.items.at(i); matches(it) {
+			return it, true
+		}
+	}
+	return item{}, false
 }

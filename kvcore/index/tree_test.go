@@ -91,8 +91,8 @@ func randomOperations(t *testing.T, rng *rand.Rand) {
 		}
 	}
 	compactBoth(t, tree, m, main, 7)
-	if tree.top.node.size() != 0 || tree.top.summary != (summary{}) {
-		t.Errorf("emptied tree has %d slots and summary %+v", tree.top.node.size(), tree.top.summary)
+	if tree.top.node.len() != 0 || tree.top.summary != (summary{}) {
+		t.Errorf("emptied tree has %d slots and summary %+v", tree.top.node.len(), tree.top.summary)
 	}
 	for _, moment := range moments {
 		moment.check(t, rng)
@@ -183,8 +183,8 @@ func TestDeepTree(t *testing.T) {
 		check(tree.Snapshot(), present, main)
 		check(before, was, at)
 	}
-	if tree.top.node.size() != 0 {
-		t.Errorf("%d slots left in the root of an empty tree", tree.top.node.size())
+	if tree.top.node.len() != 0 {
+		t.Errorf("%d slots left in the root of an empty tree", tree.top.node.len())
 	}
 }
 

@@ -31,7 +31,8 @@ func (t *Tree) Size(key []byte) int64 {
 // NextDeep returns the first key of [key, end) with more than so many slashes, or nil. It also
 // finds deleted keys that have a history. It skips subtrees without such keys.
 func (s Snapshot) NextDeep(key, end []byte, slashes int) []byte {
-	return s.top.node.nextDeep(spanOf(key, end), slashes)
+	it, _ := s.top.first(spanOf(key, end), func(k *kid) bool { return k.node.slashes > slashes }, func(it item) bool { return slashesIn(it.key) > slashes })
+	return it.key
 }
 
 // sizes aggregates the keys of a subtree.
@@ -65,7 +66,7 @@ func slashesIn(key []byte) int { return bytes.Count(key, []byte{'/'}) }
 // measure computes the sizes of the node from its slots.
 func (n *node) measure() {
 	n.sizes = sizes{}
-	for i := range n.size() {
+	for i := range n.len() {
 		if n.leaf() {
 			it := n.items.at(i)
 			n.sizes = n.plus(it.sizes())
@@ -92,21 +93,4 @@ func (k *kid) usage(b span) (all Usage) {
 		all = Usage{all.Keys + part.Keys, all.Bytes + part.Bytes, all.History + part.History}
 	}
 	return all
-}
-
-func (n *node) nextDeep(b span, slashes int) []byte {
-	if n.slashes <= slashes {
-		return nil
-	}
-	first, last := n.slots(b)
-	for i := first; i < last; i++ {
-		if !n.leaf() {
-			if key := n.kids[i].node.nextDeep(b.within(i, first, last), slashes); key != nil {
-				return key
-			}
-		} else if key := n.items.name(i); slashesIn(key) > slashes {
-			return key
-		}
-	}
-	return nil
 }

@@ -110,9 +110,9 @@ func (t *Table) Restored(id ID, number uint64) {
 	}
 }
 
-// Checkpoint stores the remaining time that the log records for a lease; 0 means the whole
+// SetRemaining stores the remaining time that the log records for a lease; 0 means the whole
 // TTL. It returns the updated lease, or false if there is none with this ID and life.
-func (t *Table) Checkpoint(id ID, life uint64, remainingSeconds int64) (Lease, bool) {
+func (t *Table) SetRemaining(id ID, life uint64, remainingSeconds int64) (Lease, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.leases[id]
@@ -125,4 +125,9 @@ func (t *Table) Checkpoint(id ID, life uint64, remainingSeconds int64) (Lease, b
 	e.RemainingSeconds = remainingSeconds
 	e.shortened = e.shortened || remainingSeconds != 0
 	return e.Lease, true
+}
+
+// Checkpoint is the former name of SetRemaining.
+func (t *Table) Checkpoint(id ID, life uint64, remainingSeconds int64) (Lease, bool) {
+	return t.SetRemaining(id, life, remainingSeconds)
 }

@@ -18,7 +18,7 @@ func wantCheckpoints(t *testing.T, tab *lease.Table, seconds int, applied bool, 
 	}
 	if applied {
 		for _, l := range got {
-			tab.Checkpoint(l.ID, l.Life, l.RemainingSeconds)
+			tab.SetRemaining(l.ID, l.Life, l.RemainingSeconds)
 		}
 	}
 	tab.Checkpointed()
@@ -94,12 +94,12 @@ func TestRenewedLeaseIsShortenedUntilRestored(t *testing.T) {
 	if !shortened || proposing != nil {
 		t.Fatalf("after a failed proposal: shortened %t, proposing %v", shortened, proposing)
 	}
-	tab.Checkpoint(1, 0, 40) // the failed proposal is applied after all
+	tab.SetRemaining(1, 0, 40) // the failed proposal is applied after all
 	tab.Restored(1, number)
 	if _, shortened, _ = tab.Shortened(1); !shortened {
 		t.Fatal("the lease is restored, but the log has a checkpoint")
 	}
-	tab.Checkpoint(1, 0, 0)
+	tab.SetRemaining(1, 0, 0)
 	tab.Restored(1, number)
 	if _, shortened, _ = tab.Shortened(1); shortened {
 		t.Fatal("the lease is shortened, but the log has its whole TTL")
@@ -120,7 +120,7 @@ func TestRenewedWhileItsCheckpointIsProposed(t *testing.T) {
 	if _, err := tab.Renew(1, after(50)); err != nil {
 		t.Fatal(err)
 	}
-	tab.Checkpoint(1, 0, 50)
+	tab.SetRemaining(1, 0, 50)
 	tab.Checkpointed()
 	wantCheckpoints(t, tab, 99, true)
 	wantCheckpoints(t, tab, 149, true, lease.Lease{ID: 1, TTLSeconds: 100, RemainingSeconds: 1})
@@ -135,7 +135,7 @@ func TestRestoredTooLate(t *testing.T) {
 	tab.Checkpointed()
 	number, _, _ := tab.Shortened(1)
 	tab.Checkpoints(after(61), 9) // another checkpoint
-	tab.Checkpoint(1, 0, 0)
+	tab.SetRemaining(1, 0, 0)
 	tab.Restored(1, number)
 	if _, shortened, _ := tab.Shortened(1); !shortened {
 		t.Error("the lease is restored before the second checkpoint was applied")
@@ -145,11 +145,11 @@ func TestRestoredTooLate(t *testing.T) {
 func TestCheckpointOutOfRange(t *testing.T) {
 	tab := table(t, map[lease.ID]int64{1: 10})
 	for _, seconds := range []int64{-5, 0, 10, 1 << 62} {
-		if l, ok := tab.Checkpoint(1, 0, seconds); !ok || l.RemainingSeconds != 0 {
+		if l, ok := tab.SetRemaining(1, 0, seconds); !ok || l.RemainingSeconds != 0 {
 			t.Errorf("checkpoint of %d s: %+v, %t", seconds, l, ok)
 		}
 	}
-	if _, ok := tab.Checkpoint(2, 0, 5); ok {
+	if _, ok := tab.SetRemaining(2, 0, 5); ok {
 		t.Error("Checkpoint accepted a lease that does not exist")
 	}
 }
@@ -169,7 +169,7 @@ func TestCheckpointOfAnotherLife(t *testing.T) {
 
 	tab.Revoke(1)
 	grantLife(t, tab, 7)
-	if l, ok := tab.Checkpoint(1, 5, 40); ok {
+	if l, ok := tab.SetRemaining(1, 5, 40); ok {
 		t.Errorf("Checkpoint accepted the life of an earlier lease: %+v", l)
 	}
 	tab.Due(after(60), 9)
@@ -178,10 +178,10 @@ func TestCheckpointOfAnotherLife(t *testing.T) {
 	if _, shortened, _ := tab.Shortened(1); !shortened {
 		t.Error("Restored for an earlier lease restored the new lease")
 	}
-	if l, ok := tab.Checkpoint(1, 7, 30); !ok || l.RemainingSeconds != 30 {
+	if l, ok := tab.SetRemaining(1, 7, 30); !ok || l.RemainingSeconds != 30 {
 		t.Errorf("checkpoint with the life of the lease: %+v, %t", l, ok)
 	}
-	if l, ok := tab.Checkpoint(1, 0, 20); !ok || l.RemainingSeconds != 20 {
+	if l, ok := tab.SetRemaining(1, 0, 20); !ok || l.RemainingSeconds != 20 {
 		t.Errorf("checkpoint from an old log without lives: %+v, %t", l, ok)
 	}
 }

@@ -71,7 +71,7 @@ func (t *Table) wait(e *entry, deadline time.Time) {
 func (t *Table) Promote(now time.Time, term uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.demote()
+	t.dropDeadlines()
 	t.term = term
 	t.queue = make(timers, 0, len(t.leases))
 	for _, e := range t.leases {
@@ -112,10 +112,10 @@ func (t *Table) Prolong(now time.Time, lost time.Duration) {
 func (t *Table) Demote() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.demote()
+	t.dropDeadlines()
 }
 
-func (t *Table) demote() {
+func (t *Table) dropDeadlines() {
 	t.term = 0
 	t.queue, t.granted, t.checks = nil, nil, nil
 	for _, e := range t.leases {

@@ -244,7 +244,7 @@ func (c *cluster) checkpoint() error {
 	c.propose(&proposal{
 		apply: func(t *lease.Table) {
 			for _, l := range taken {
-				t.Checkpoint(l.ID, l.Life, l.RemainingSeconds)
+				t.SetRemaining(l.ID, l.Life, l.RemainingSeconds)
 			}
 		},
 		done: func(bool) {
@@ -278,7 +278,7 @@ func (c *cluster) keepAlive() error {
 		promise()
 	case proposing == nil:
 		c.propose(&proposal{
-			apply: func(t *lease.Table) { t.Checkpoint(id, 0, 0) },
+			apply: func(t *lease.Table) { t.SetRemaining(id, 0, 0) },
 			done: func(applied bool) {
 				if !applied {
 					return

@@ -105,7 +105,7 @@ func (t *Table) Reset(leases []Lease, keys map[string]ID) {
 		t.add(l)
 	}
 	for key, id := range keys {
-		t.attach(id, key)
+		t.link(id, key)
 	}
 }
 
@@ -146,7 +146,7 @@ func (t *Table) Revoke(id ID) (keys []string, ok bool) {
 	}
 	keys = slices.Sorted(maps.Keys(t.keysOf[id]))
 	for _, key := range keys {
-		t.detach(key)
+		t.unlink(key)
 	}
 	return keys, true
 }
@@ -158,14 +158,14 @@ func (t *Table) Attach(id ID, key []byte) {
 	defer t.mu.Unlock()
 	switch {
 	case id == 0:
-		t.detach(string(key))
+		t.unlink(string(key))
 	case t.leases[id] != nil && t.keys[string(key)] != id:
-		t.attach(id, string(key))
+		t.link(id, string(key))
 	}
 }
 
-func (t *Table) attach(id ID, key string) {
-	t.detach(key)
+func (t *Table) link(id ID, key string) {
+	t.unlink(key)
 	if t.keysOf[id] == nil {
 		t.keysOf[id] = map[string]struct{}{}
 	}
@@ -173,7 +173,7 @@ func (t *Table) attach(id ID, key string) {
 	t.keys[key] = id
 }
 
-func (t *Table) detach(key string) {
+func (t *Table) unlink(key string) {
 	id, ok := t.keys[key]
 	if !ok {
 		return

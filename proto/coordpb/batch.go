@@ -86,12 +86,12 @@ type Header struct {
 
 // BatchHeader returns the header of a batch without decoding its commands.
 func BatchHeader(data []byte) (Header, error) {
-	h, _, err := header(data)
+	h, _, err := parseHeader(data)
 	return h, err
 }
 
-// header also returns where the time is, or belongs.
-func header(data []byte) (h Header, timeAt int, err error) {
+// parseHeader also returns where the time is, or belongs.
+func parseHeader(data []byte) (h Header, timeAt int, err error) {
 	const originLen = 1 + 8
 	if len(data) < originLen+2 ||
 		data[0] != byte(protowire.EncodeTag(batchOrigin, protowire.Fixed64Type)) ||
@@ -111,7 +111,7 @@ func header(data []byte) (h Header, timeAt int, err error) {
 
 // SetTime returns a batch with another time. It changes data, unless that has no time yet.
 func SetTime(data []byte, timeMillis int64) []byte {
-	h, at, err := header(data)
+	h, at, err := parseHeader(data)
 	switch {
 	case err != nil:
 		return data // whoever applies it reports the error
