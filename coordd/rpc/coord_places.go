@@ -273,8 +273,7 @@ func (s *Server) storeClient(ctx context.Context, options kvcore.ReadOptions) *c
 		}
 		return response, wireError(err)
 	}, nil)
-	client := clientv3.NewCtxClient(ctx)
-	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
+	client := kvClient(ctx, conn)
 	client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(conn), client, 0)
 	return client
 }

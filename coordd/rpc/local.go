@@ -37,7 +37,12 @@ func (s *Server) InProcess(user string, onlyProven bool) *clientv3.Client {
 		c := &unaryCall{server: s, method: s.methods[info.FullMethod], request: req.(proto.Message)}
 		return c.answer(ctx, handler)
 	}, nil)
-	c := clientv3.NewCtxClient(s.stopping)
+	return kvClient(s.stopping, conn)
+}
+
+// kvClient returns a client that has only the KV service of a connection, until ctx ends.
+func kvClient(ctx context.Context, conn grpc.ClientConnInterface) *clientv3.Client {
+	c := clientv3.NewCtxClient(ctx)
 	c.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), c)
 	return c
 }
@@ -83,8 +88,7 @@ func (s *Server) clientFor(ctx context.Context) (*clientv3.Client, pb.LeaseClien
 		uncounted := new(method)
 		return wireError(handler(srv, &servedStream{ServerStream: stream, ctx: as(stream.Context()), method: uncounted}))
 	})
-	client := clientv3.NewCtxClient(context.WithoutCancel(ctx))
-	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
+	client := kvClient(context.WithoutCancel(ctx), conn)
 	client.Watcher = clientv3.NewWatchFromWatchClient(localWatch{s, as}, client)
 	return client, pb.NewLeaseClient(conn)
 }

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -127,19 +128,19 @@ func (p *passwords) inTurn(ctx context.Context, user string, f func() error) err
 	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, raftnode.ErrTimeout)
 	defer cancel()
 	host := originOf(ctx)
-	ofHost, err := p.enter(passwordCaller{host, ""}, maxPasswordsOfHost, max(1, cap(p.turns)/2))
+	ofHost, leave, err := p.enter(passwordCaller{host, ""}, maxPasswordsOfHost, max(1, cap(p.turns)/2))
 	if err != nil {
 		return err
 	}
-	defer p.leave(passwordCaller{host, ""}, ofHost)
-	lines := []chan struct{}{ofHost.turns, p.turns}
+	defer leave()
+	lines := []chan struct{}{ofHost, p.turns}
 	if user != "" {
-		ofUser, err := p.enter(passwordCaller{host, user}, maxPasswordsOfUser, 1)
+		ofUser, leave, err := p.enter(passwordCaller{host, user}, maxPasswordsOfUser, 1)
 		if err != nil {
 			return err
 		}
-		defer p.leave(passwordCaller{host, user}, ofUser)
-		lines = append([]chan struct{}{ofUser.turns}, lines...)
+		defer leave()
+		lines = append([]chan struct{}{ofUser}, lines...)
 	}
 	for _, turns := range lines {
 		select {
@@ -152,27 +153,23 @@ func (p *passwords) inTurn(ctx context.Context, user string, f func() error) err
 	return f()
 }
 
-func (p *passwords) enter(who passwordCaller, most, turns int) (*passwordLine, error) {
+// enter joins a line until leave. most is the length of the line, and parallel how many of it may have a turn.
+func (p *passwords) enter(who passwordCaller, most, parallel int) (turns chan struct{}, leave func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	line := p.lines[who]
-	if p.waiting >= maxPasswordsWaiting || line != nil && line.waiting >= most {
-		return nil, raftnode.ErrTooManyRequests
+	line := cmp.Or(p.lines[who], &passwordLine{turns: make(chan struct{}, parallel)})
+	if p.waiting >= maxPasswordsWaiting || line.waiting >= most {
+		return nil, nil, raftnode.ErrTooManyRequests
 	}
-	if line == nil {
-		line = &passwordLine{turns: make(chan struct{}, turns)}
-		p.lines[who] = line
-	}
+	p.lines[who] = line
 	p.waiting++
 	line.waiting++
-	return line, nil
-}
-
-func (p *passwords) leave(who passwordCaller, line *passwordLine) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.waiting--
-	if line.waiting--; line.waiting == 0 {
-		delete(p.lines, who)
-	}
+	return line.turns, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.waiting--
+		if line.waiting--; line.waiting == 0 {
+			delete(p.lines, who)
+		}
+	}, nil
 }
