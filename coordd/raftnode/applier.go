@@ -180,25 +180,3 @@ func (n *Node) compact() {
 		poke(n.applies.wake)
 	}
 }
-
-// Replay applies a committed entry to a state machine that belongs to no node, with the effect that it has on members.
-func Replay(sm StateMachine, e *raftpb.Entry) (err error) {
-	if e.GetType() == raftpb.EntryNormal {
-		_, err = applyBatch(sm, e, func(coordpb.Header) *batch { return nil })
-	} else {
-		_, _, _, err = applyChangeTo(sm, e)
-	}
-	if err != nil {
-		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
-	}
-	return nil
-}
-
-// TimeOf returns the time of an entry in milliseconds since 1970, or 0 if it has none.
-func TimeOf(e *raftpb.Entry) int64 {
-	if e.GetType() != raftpb.EntryNormal {
-		return 0
-	}
-	header, _ := coordpb.BatchHeader(e.GetData())
-	return header.TimeMillis
-}

@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 
@@ -139,14 +138,4 @@ func (l *entryLog) compact(upTo, keepEntries uint64, keepBytes int) (released ui
 	l.first, l.bytes = released+1, bytes
 	l.sizes = append([]uint32(nil), l.sizes[drop:]...)
 	return released, nil
-}
-
-// Entries returns the entries after one index up to another, which this node must have applied. ok is false if the log no
-// longer has them all. Do not modify them.
-func (n *Node) Entries(after, upTo uint64) (entries []*raftpb.Entry, ok bool) {
-	if n.replacingLog() {
-		return nil, false
-	}
-	entries, err := n.entries.Entries(after+1, upTo+1, math.MaxUint64)
-	return entries, err == nil
 }

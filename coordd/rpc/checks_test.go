@@ -73,7 +73,7 @@ func txnOf(r *pb.PutRequest) *pb.TxnRequest {
 }
 
 // others are the methods without such changes, and Transfer, which needs two candidates. Changes of members have rules of
-// their own: see cluster.go.
+// their own: see reconfigure.go.
 var others = strings.Fields(`
 	/etcdserverpb.KV/Range /etcdserverpb.KV/RangeStream /etcdserverpb.Watch/Watch
 	/etcdserverpb.Lease/LeaseKeepAlive /etcdserverpb.Lease/LeaseTimeToLive /etcdserverpb.Lease/LeaseLeases

@@ -207,7 +207,7 @@ func TestRenewalSeesConcurrentCheckpoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := lease.ID(granted.ID)
-	node := asked{r.node, sync.OnceFunc(func() { r.store.Leases().Checkpoint(id, 0, 400) })}
+	node := asked{r.node, sync.OnceFunc(func() { r.store.Leases().SetRemaining(id, 0, 400) })}
 	leases := LeaderLeases{Node: node, Table: r.store.Leases(), Now: time.Now, Await: Await}
 	if ttl, err := leases.Renew(t.Context(), int64(id)); err == nil {
 		t.Errorf("a renewal during a checkpoint promised %d s, want an error", ttl)

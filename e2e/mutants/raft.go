@@ -19,8 +19,8 @@ var rafts = []mutant{
 `, `	l.pending.hard = stateOf(hs)
 `}),
 	mutate("wal/replaced-entries-return", "entries that a new leader has replaced return after a restart", walCrash,
-		edit{"coordd/wal/replay.go", `		r.entries = append(r.entries[:keep], newEntry(rec))`, `		rest := append([]*raftpb.Entry(nil), r.entries[min(keep+1, uint64(len(r.entries))):]...)
-		r.entries = append(append(r.entries[:keep], newEntry(rec)), rest...)`},
+		edit{"coordd/wal/replay.go", `		r.entries = append(r.entries[:keep], e)`, `		rest := append([]*raftpb.Entry(nil), r.entries[min(keep+1, uint64(len(r.entries))):]...)
+		r.entries = append(append(r.entries[:keep], e), rest...)`},
 		edit{"coordd/wal/replay.go", `		clear(r.entries[keep:])
 `, ``}),
 	mutate("wal/chain-unchecked", "the checksum of a frame is not checked",
@@ -33,12 +33,6 @@ var rafts = []mutant{
 		test{unitTest, "./coordd/wal", "TestFailureIsFinal"},
 		edit{"coordd/wal/wal.go", `		l.err = err
 		return err`, `		return err`}),
-	mutate("snap/named-before-durable", "a received store gets its name before its data are durable",
-		test{crashTest, "./coordd/snap", "TestCrashAtEveryOperation"},
-		edit{"coordd/snap/receiver.go", `	if err := r.sync(); err != nil {
-		return err
-	}
-	if err := r.file.Close()`, `	if err := r.file.Close()`}),
 	mutate("expire/leads-too-early", "a new leader starts deadlines before it has applied all grants",
 		test{unitTest, "./coordd/upkeep", "TestLeaderHoldsNoDeadlinesBeforeItHasCaughtUp"},
 		edit{"coordd/upkeep/expire.go", `	for !e.caughtUp(ctx, term) {

@@ -1,0 +1,41 @@
+package raftnode
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/coordd/coordd/proto/coordpb"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// Replay applies a committed entry to a state machine that belongs to no node, with the effect that it has on members.
+func Replay(sm StateMachine, e *raftpb.Entry) (err error) {
+	if e.GetType() == raftpb.EntryNormal {
+		_, err = applyBatch(sm, e, func(coordpb.Header) *batch { return nil })
+	} else {
+		_, _, _, err = applyChangeTo(sm, e)
+	}
+	if err != nil {
+		return fmt.Errorf("raftnode: entry %d: %w", e.GetIndex(), err)
+	}
+	return nil
+}
+
+// TimeOf returns the time of an entry in milliseconds since 1970, or 0 if it has none.
+func TimeOf(e *raftpb.Entry) int64 {
+	if e.GetType() != raftpb.EntryNormal {
+		return 0
+	}
+	header, _ := coordpb.BatchHeader(e.GetData())
+	return header.TimeMillis
+}
+
+// Entries returns the entries after one index up to another, which this node must have applied. ok is false if the log no
+// longer has them all. Do not modify them.
+func (n *Node) Entries(after, upTo uint64) (entries []*raftpb.Entry, ok bool) {
+	if n.replacingLog() {
+		return nil, false
+	}
+	entries, err := n.entries.Entries(after+1, upTo+1, math.MaxUint64)
+	return entries, err == nil
+}

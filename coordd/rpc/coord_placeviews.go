@@ -1,0 +1,194 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// settleTime is how long to wait after a change for related changes, such as a release and the next grant.
+	settleTime = 50 * time.Millisecond
+	// restFactor limits the load: after a read of all places, the next one waits restFactor times as long as the read
+	// took.
+	restFactor = 50
+	// maxViewBytes limits how much of the store one read of all places may take.
+	maxViewBytes = 32 << 20
+	// maxShownPlaces limits the places that are sent per name. maxShownBytes limits each value.
+	maxShownPlaces = 1000
+	maxShownBytes  = 1024
+)
+
+// placeView lists holders and waiters. It is immutable.
+type placeView struct {
+	revision int64                       // includes all changes up to this revision
+	listings map[string]*coordv1.Listing // by path
+}
+
+// changed returns the sorted paths whose listings are not the same messages as before.
+func (v placeView) changed(before placeView) (paths []string) {
+	for path, l := range v.listings {
+		if before.listings[path] != l {
+			paths = append(paths, path)
+		}
+	}
+	for path := range before.listings {
+		if v.listings[path] == nil {
+			paths = append(paths, path)
+		}
+	}
+	slices.Sort(paths)
+	return paths
+}
+
+// readPlaces reads the places again if the store has changed. Listings that have not changed are the same messages as
+// before.
+func (s *coordPlaces) readPlaces(latest placeView) (now placeView, next time.Time, err error) {
+	begun := time.Now()
+	if latest.revision == s.Store.Revision() {
+		return latest, begun, nil
+	}
+	now, err = s.readAll(s.stopping)
+	next = time.Now().Add(max(settleTime, restFactor*time.Since(begun)))
+	if err != nil {
+		return latest, next, err
+	}
+	for path, l := range now.listings {
+		if before := latest.listings[path]; proto.Equal(before, l) {
+			now.listings[path] = before
+		}
+	}
+	return now, next, nil
+}
+
+func (s *Server) readAll(ctx context.Context) (placeView, error) {
+	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: budgetOf(maxViewBytes, errTooManyPlaces)})
+	defer client.Close()
+	view := placeView{revision: s.Store.Revision(), listings: map[string]*coordv1.Listing{}}
+	epoch, _, err := recipes.ReadEpoch(ctx, client)
+	if err != nil {
+		return view, err
+	}
+	kinds, err := recipes.ListKinds(ctx, client, recipes.Kinds())
+	if err != nil {
+		return view, err
+	}
+	barriers, err := recipes.ListBarriers(ctx, client, recipes.DefaultBarrierPrefix)
+	if err != nil {
+		return view, err
+	}
+	for _, of := range append(kinds, recipes.KindListing{Kind: recipes.Kind{Name: "barrier"}, Listings: barriers}) {
+		for _, l := range of.Listings {
+			if len(l.Places) > 0 || l.Limit != nil {
+				shown := s.listing(of.Kind, l, epoch)
+				view.listings[string(shown.Path)] = shown
+			}
+		}
+	}
+	return view, nil
+}
+
+var kindsOfPlaces = map[string]coordv1.Kind{
+	"lock": coordv1.Kind_KIND_LOCK, "semaphore": coordv1.Kind_KIND_SEMAPHORE, "election": coordv1.Kind_KIND_ELECTION,
+	"queue": coordv1.Kind_KIND_QUEUE, "barrier": coordv1.Kind_KIND_BARRIER,
+}
+
+func (s *Server) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
+	shown := &coordv1.Listing{
+		Kind: kindsOfPlaces[kind.Name], Name: l.Name, Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
+	}
+	if !utf8.ValidString(l.Name) {
+		shown.Name = url.PathEscape(l.Name)
+	}
+	for _, p := range l.Places[:min(len(l.Places), maxShownPlaces)] {
+		p.Value = p.Value[:min(len(p.Value), maxShownBytes)]
+		place := s.place(p, epoch)
+		if shown.Kind == coordv1.Kind_KIND_BARRIER {
+			place.Attempt = "" // it has none
+		}
+		shown.Places = append(shown.Places, place)
+	}
+	return shown
+}
+
+// storeClient returns a client that reads the store directly, without a read index and without permission checks.
+func (s *Server) storeClient(ctx context.Context, options kvcore.ReadOptions) *clientv3.Client {
+	conn := s.grpc.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (response any, err error) {
+		switch r := req.(type) {
+		case *pb.RangeRequest:
+			response, err = s.Store.RangeWith(ctx, r, options)
+		case *pb.TxnRequest:
+			response, err = s.Store.Txn(ctx, r, options)
+		case *pb.LeaseLeasesRequest:
+			response = &pb.LeaseLeasesResponse{Leases: statuses(s.Store.Leases().List())}
+		case *pb.LeaseTimeToLiveRequest:
+			response = &pb.LeaseTimeToLiveResponse{ID: r.GetID(), Keys: keysOf(s.Store.Leases(), r.GetID())}
+		}
+		return response, wireError(err)
+	}, nil)
+	client := kvClient(ctx, conn)
+	client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(conn), client, 0)
+	return client
+}
+
+// list returns places, with tokens for the holders. The tokens have the current epoch. If the epoch is raised
+// meanwhile, they have the previous one and count as stale.
+func (s *Server) list(ctx context.Context, name string, places func(context.Context, *recipes.Session) ([]recipes.Place, error)) (*coordv1.ListResponse, error) {
+	response := &coordv1.ListResponse{}
+	return response, s.look(ctx, name, func(ctx context.Context, session *recipes.Session) error {
+		client, _ := s.clientFor(ctx)
+		defer client.Close()
+		epoch, _, err := recipes.ReadEpoch(ctx, client)
+		if err != nil {
+			return err
+		}
+		all, err := places(ctx, session)
+		if err != nil {
+			return err
+		}
+		for _, p := range all {
+			if p.State != recipes.Delayed {
+				response.Places = append(response.Places, s.place(p, epoch))
+			}
+		}
+		return nil
+	})
+}
+
+var placeStates = map[recipes.State]coordv1.PlaceState{
+	recipes.Holding: coordv1.PlaceState_PLACE_STATE_HOLDING,
+	recipes.Waiting: coordv1.PlaceState_PLACE_STATE_WAITING,
+	recipes.Delayed: coordv1.PlaceState_PLACE_STATE_DELAYED,
+}
+
+func (s *Server) place(p recipes.Place, epoch uint64) *coordv1.Place {
+	place := &coordv1.Place{
+		Shared: p.Shared, Attempt: path.Base(p.Key), Session: int64(p.Lease), Value: strings.ToValidUTF8(p.Value, "\uFFFD"),
+		Identity: p.Holder.Identity, Host: p.Holder.Host, Reason: p.Holder.Reason,
+		Weight: p.Holder.Weight, Slots: p.Holder.Slots,
+		Key: []byte(p.Key), CreateRevision: p.Revision, State: placeStates[p.State],
+	}
+	if !p.Holder.Since.IsZero() {
+		place.Since = p.Holder.Since.Format(time.RFC3339Nano)
+	}
+	if by := p.AskedBy; by != nil {
+		place.ReleaseAsked = &coordv1.ReleaseAsked{Identity: by.Identity, Host: by.Host, Reason: by.Reason}
+	}
+	if token, ok := p.Token(s.ClusterID, epoch); ok {
+		place.Token = token.String()
+	}
+	return place
+}
