@@ -84,6 +84,8 @@ func dialZooKeeper(ctx context.Context, port int) (*bufio.ReadWriter, error) {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(2 * time.Second)) // a server that is still starting may never answer
+	defer conn.SetDeadline(time.Time{})
 	if _, err = conn.Write(connectRequest); err == nil {
 		_, err = readMessage(conn)
 	}
