@@ -36,7 +36,7 @@ func run(mountpoint string) error {
 	root := &inode{disk: d, node: d.root}
 	_, err := fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
 		DirectMountStrict: true, AllowOther: true, FsName: "forgetfs", Name: "forgetfs",
-		MaxWrite: 1 << 20, DisableXAttrs: true, DisableReadDirPlus: true,
+		MaxWrite: 1 << 20, DisableXAttrs: true, DisableReadDirPlus: true, DisableSplice: true,
 	}})
 	if err != nil {
 		return fmt.Errorf("mount on %s: %w", mountpoint, err)
