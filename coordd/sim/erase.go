@@ -46,14 +46,7 @@ func (m *machine) knows(other *machine) bool {
 }
 
 // recordOf returns what the machine's store says about a member, or nil.
-func (m *machine) recordOf(id uint64) *coordpb.Member {
-	for _, r := range m.store.Members() {
-		if r.Id == id {
-			return r
-		}
-	}
-	return nil
-}
+func (m *machine) recordOf(id uint64) *coordpb.Member { return member.ByID(m.store.Members(), id) }
 
 // remembered reports whether another member can tell this one, which has no data, that it has run before. If nobody
 // can be reached, it starts like a founder.
