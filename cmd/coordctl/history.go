@@ -31,19 +31,19 @@ release or etcd made the change.`,
 			if *limit < 1 {
 				return result{}, badArguments("history: --limit must be at least 1")
 			}
-			changes, err := changesOf(r, r.args[0], *limit+1) // the last one only for its value
+			changes, err := changesOf(r, r.args[0], int(*limit)+1) // the last one only for its value
 			return historyResult(changes, int(*limit)), err
 		},
 	}
 }
 
 // changesOf returns the newest changes of a key: at least limit, if it has so many.
-func changesOf(r request, key string, limit int32) (found []*coordv1.Change, err error) {
-	ask := &coordv1.ChangesRequest{Key: []byte(key), Limit: limit}
+func changesOf(r request, key string, limit int) (found []*coordv1.Change, err error) {
+	ask := &coordv1.ChangesRequest{Key: []byte(key), Limit: int32(limit)}
 	for {
 		page, err := coordv1.NewHistoryClient(r.ActiveConnection()).Changes(r.ctx, ask)
 		found = append(found, page.GetChanges()...)
-		if !page.GetMore() || len(found) >= int(limit) {
+		if !page.GetMore() || len(found) >= limit {
 			return found, explainNoHistory(err)
 		}
 		ask.BeforeRevision = found[len(found)-1].GetRevision()

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -159,13 +161,11 @@ func (c *copier) apply(ctx context.Context, events []*clientv3.Event) error {
 
 // commit writes ops, in several transactions if there are more than --max-txn-ops.
 func (c *copier) commit(ctx context.Context, ops []clientv3.Op) error {
-	for len(ops) > 0 {
-		n := min(len(ops), int(c.maxTxnOps))
-		if _, err := c.to.Txn(ctx).Then(ops[:n]...).Commit(); err != nil {
+	for part := range slices.Chunk(ops, int(min(c.maxTxnOps, math.MaxInt32))) {
+		if _, err := c.to.Txn(ctx).Then(part...).Commit(); err != nil {
 			return fmt.Errorf("write to the destination: %w", err)
 		}
-		c.written.Add(int64(n))
-		ops = ops[n:]
+		c.written.Add(int64(len(part)))
 	}
 	return nil
 }

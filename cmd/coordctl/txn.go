@@ -99,58 +99,40 @@ type txnScript struct {
 }
 
 // read reads the three blocks. It prints a prompt before each one.
-func (s *txnScript) read(prompt io.Writer) error {
-	blocks := []struct {
-		prompt string
-		line   func(string) error
-	}{
-		{"compares:", appendTo(&s.compares, parseCompare, "malformed comparison")},
-		{"success requests (get, put, del):", appendTo(&s.success, parseOp, "invalid txn request")},
-		{"failure requests (get, put, del):", appendTo(&s.failure, parseOp, "invalid txn request")},
+func (s *txnScript) read(prompt io.Writer) (err error) {
+	fmt.Fprintln(prompt, "compares:")
+	if s.compares, err = readBlock(s, parseCompare, "malformed comparison"); err == nil {
+		fmt.Fprintln(prompt, "success requests (get, put, del):")
+		s.success, err = readBlock(s, parseOp, "invalid txn request")
 	}
-	for _, b := range blocks {
-		fmt.Fprintln(prompt, b.prompt)
-		if err := s.readBlock(b.line); err != nil {
-			// Wrong arguments of an operation keep the exit code that they have on the command line.
-			if _, coded := errors.AsType[*exitCodeError](err); coded {
-				return err
-			}
-			return withCode(exitInvalidInput, err)
-		}
+	if err == nil {
+		fmt.Fprintln(prompt, "failure requests (get, put, del):")
+		s.failure, err = readBlock(s, parseOp, "invalid txn request")
 	}
-	return nil
+	if _, coded := errors.AsType[*exitCodeError](err); coded {
+		return err // wrong arguments of an operation keep the exit code that they have on the command line
+	}
+	return withCode(exitInvalidInput, err)
 }
 
-// readBlock passes each line to add until an empty line. It refuses a script that ends earlier, because it may be
-// truncated.
-func (s *txnScript) readBlock(add func(line string) error) error {
+// readBlock parses each line until an empty one. It refuses a script that ends earlier, because it may be truncated.
+func readBlock[T any](s *txnScript, parse func(line string) (T, error), wrong string) (block []T, err error) {
 	for {
 		line, err := s.in.ReadString('\n')
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("EOF: the transaction ends after line %d; each of its three blocks ends with an empty line", s.lines)
+			return nil, fmt.Errorf("EOF: the transaction ends after line %d; each of its three blocks ends with an empty line", s.lines)
 		} else if err != nil {
-			return fmt.Errorf("read the transaction: %w", err)
+			return nil, fmt.Errorf("read the transaction: %w", err)
 		}
 		s.lines++
-		line = strings.TrimSpace(line)
-		if line == "" {
-			return nil
+		if line = strings.TrimSpace(line); line == "" {
+			return block, nil
 		}
-		if err := add(line); err != nil {
-			return fmt.Errorf("line %d: %w", s.lines, err)
-		}
-	}
-}
-
-// appendTo returns a function that parses a line and appends the result to a list.
-func appendTo[T any](list *[]T, parse func(line string) (T, error), wrong string) func(line string) error {
-	return func(line string) error {
 		parsed, err := parse(line)
 		if err != nil {
-			return fmt.Errorf("%s: %s: %w", wrong, line, err)
+			return nil, fmt.Errorf("line %d: %s: %s: %w", s.lines, wrong, line, err)
 		}
-		*list = append(*list, parsed)
-		return nil
+		block = append(block, parsed)
 	}
 }
 

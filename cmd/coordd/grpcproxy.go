@@ -18,7 +18,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -254,12 +253,9 @@ func (s *proxySettings) clientTLS() (*tls.Config, error) {
 	if t.ClientCertFile == "" && t.ClientKeyFile == "" && t.TrustedCAFile == "" && !t.TrustAnyServer {
 		return nil, nil
 	}
-	if err := cmp.Or(tlsconfig.CheckFile(t.ClientCertFile), tlsconfig.CheckFile(t.ClientKeyFile), tlsconfig.CheckFile(t.TrustedCAFile)); err != nil {
+	source, err := tlsconfig.Open(tlsconfig.Config(t), tlsconfig.Options{Logger: slog.New(slog.DiscardHandler)}) // the observer logs the same
+	if err != nil {
 		return nil, err
 	}
-	config, err := transport.TLSInfo{CertFile: t.ClientCertFile, KeyFile: t.ClientKeyFile, TrustedCAFile: t.TrustedCAFile}.ClientConfig()
-	if err == nil {
-		config.InsecureSkipVerify = t.TrustAnyServer
-	}
-	return config, err
+	return source.Client(""), nil
 }

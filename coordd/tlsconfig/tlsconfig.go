@@ -85,8 +85,8 @@ func (s *Source) read() (contents, error) {
 		if name == "" || c[name] != nil {
 			continue
 		}
-		if err := CheckFile(name); err != nil {
-			return nil, err
+		if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() { // such as a pipe
+			return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("it must be a regular file, because it is read again when it is renewed")}
 		}
 		data, err := os.ReadFile(name)
 		if err != nil {
@@ -95,15 +95,6 @@ func (s *Source) read() (contents, error) {
 		c[name] = data
 	}
 	return c, nil
-}
-
-// CheckFile refuses a pipe and anything else that cannot be read again for each handshake.
-func CheckFile(name string) error {
-	info, err := os.Stat(name)
-	if err != nil || info.Mode().IsRegular() {
-		return nil // reading reports the error
-	}
-	return &fs.PathError{Op: "read", Path: name, Err: errors.New("it must be a regular file, because it is read again when it is renewed")}
 }
 
 // material is the parsed content of the files. It is immutable.
