@@ -1,18 +1,21 @@
 package environment
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/spf13/pflag"
 )
+
 
 // origin is the annotation of a flag that was set elsewhere than on the command line.
 const origin = "origin"
 
 // SetBy sets a flag, and records which variable or file has set it.
 func SetBy(flags *pflag.FlagSet, name, value, by string) error {
-	return cmp.Or(flags.Set(name, value), flags.SetAnnotation(name, origin, []string{by}))
+	if err := flags.Set(name, value); err != nil {
+		return err
+	}
+	return flags.SetAnnotation(name, origin, []string{by})
 }
 
 // Origins says which variables and files have set the flags that a text names. It returns "" if all are from the command
