@@ -74,9 +74,6 @@ func (s *Store) RemovedPermanently(id uint64) bool {
 	return removed && index <= durable
 }
 
-// RemovedForGood is the former name of RemovedPermanently.
-func (s *Store) RemovedForGood(id uint64) bool { return s.RemovedPermanently(id) }
-
 // CheckMembership returns why a change of the Raft configuration cannot be applied, or
 // nil if it can: ErrMemberExists, ErrMemberNotFound, ErrMemberRemoved, ErrPeerURLExists,
 // ErrNotLearner, ErrTooManyLearners, ErrLastVoter, ErrForcedAway, or ErrMalformed for any

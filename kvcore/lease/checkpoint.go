@@ -126,8 +126,3 @@ func (t *Table) SetRemaining(id ID, life uint64, remainingSeconds int64) (Lease,
 	e.shortened = e.shortened || remainingSeconds != 0
 	return e.Lease, true
 }
-
-// Checkpoint is the former name of SetRemaining.
-func (t *Table) Checkpoint(id ID, life uint64, remainingSeconds int64) (Lease, bool) {
-	return t.SetRemaining(id, life, remainingSeconds)
-}
