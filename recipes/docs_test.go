@@ -143,22 +143,21 @@ func TestProgramsOfTheManual(t *testing.T) {
 	if out := build(t, files, "-o", dir+"/"); out != "" {
 		t.Fatal(out)
 	}
-	onEachOwnStore(t, func(f *fixture) {
-		for i := range programs {
-			runProgram(f, filepath.Join(dir, fmt.Sprintf("program%d", i+1)))
-		}
-		found, err := ListKinds(f.Context(), f.client, Kinds())
-		if err != nil {
-			f.Fatal(err)
-		}
-		for _, kind := range found {
-			for _, l := range kind.Listings {
-				if len(l.Places) > 0 {
-					f.Errorf("%s %s is still held", kind.Kind.Name, l.Name)
-				}
+	f := plain.ownFixture(t) // the programs have no certificate
+	for i := range programs {
+		runProgram(f, filepath.Join(dir, fmt.Sprintf("program%d", i+1)))
+	}
+	found, err := ListKinds(f.Context(), f.client, Kinds())
+	if err != nil {
+		f.Fatal(err)
+	}
+	for _, kind := range found {
+		for _, l := range kind.Listings {
+			if len(l.Places) > 0 {
+				f.Errorf("%s %s is still held", kind.Kind.Name, l.Name)
 			}
 		}
-	})
+	}
 }
 
 // runProgram runs a program and stops it once it has logged something.
@@ -178,7 +177,7 @@ func runProgram(f *fixture, path string) {
 			_ = program.Process.Signal(syscall.SIGTERM) // it may have ended by itself
 		}
 	}
-	if err := program.Wait(); err != nil || len(said) == 0 {
+	if err := program.Wait(); err != nil || len(said) == 0 || strings.Contains(said[0], "etcd-client") {
 		f.Errorf("%s ended with %v and said %q", filepath.Base(path), err, said)
 	}
 }

@@ -127,9 +127,12 @@ func onEachOwnStore(t *testing.T, test func(*fixture)) {
 	}
 }
 
-func newOwnStoreFixtureOn(t *testing.T, store string) *fixture {
+func newOwnStoreFixtureOn(t *testing.T, store string) *fixture { return stores[store].ownFixture(t) }
+
+// ownFixture starts another server of this kind.
+func (s *store) ownFixture(t *testing.T) *fixture {
 	t.Helper()
-	endpoint, stop, err := stores[store].run()
+	endpoint, stop, err := s.run()
 	if err != nil {
 		t.Fatal(err)
 	}

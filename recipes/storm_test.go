@@ -1,6 +1,7 @@
 package recipes_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -54,6 +56,8 @@ type program struct {
 	session *recipes.Session // guarded by mu
 	revoked *recipes.Session // the last session whose lease was revoked, which it may not know yet; guarded by mu
 	rounds  int              // begun, guarded by mu
+
+	duplicates sync.Map // by key: a *stormTxn that has created it, and arrives again when the program tries again
 }
 
 func (p *program) dice(n int) int {
@@ -64,7 +68,8 @@ func (p *program) dice(n int) int {
 
 func (p *program) upTo(most time.Duration) time.Duration { return time.Duration(p.dice(int(most))) }
 
-// stormKV loses answers, and delivers requests late and twice. It does not repeat a request that was answered.
+// stormKV loses answers, and delivers requests late and twice. It does not repeat a request that was answered,
+// nor a creation that was tried only once: see entry.
 type stormKV struct {
 	clientv3.KV
 	*program
@@ -92,7 +97,10 @@ func (t *stormTxn) send(ctx context.Context) (*clientv3.TxnResponse, error) {
 
 func (t *stormTxn) Commit() (*clientv3.TxnResponse, error) {
 	lost := status.Error(codes.Unavailable, "lost in the storm")
-	fate := t.kv.dice(12)
+	fate, key := t.kv.dice(12), t.creates()
+	if earlier, ok := t.kv.duplicates.LoadAndDelete(key); ok && !t.kv.over.Load() {
+		earlier.(*stormTxn).sendLate()
+	}
 	if t.kv.over.Load() {
 		return t.send(t.ctx)
 	}
@@ -104,13 +112,29 @@ func (t *stormTxn) Commit() (*clientv3.TxnResponse, error) {
 		t.sendLate()
 		return nil, lost
 	case 2:
-		_, _ = t.send(t.ctx)
-		t.sendLate()
+		if _, _ = t.send(t.ctx); key == "" {
+			t.sendLate()
+		} else {
+			t.kv.duplicates.Store(key, t)
+		}
 		return nil, lost
 	case 3:
 		time.Sleep(t.kv.upTo(time.Second))
 	}
 	return t.send(t.ctx)
+}
+
+// creates returns the key that t puts only if it does not exist, or "".
+func (t *stormTxn) creates() (key string) {
+	for _, op := range t.yes {
+		for _, only := range t.only {
+			c := only.GetCompare()
+			if op.IsPut() && bytes.Equal(c.Key, op.KeyBytes()) && c.Target == pb.Compare_CREATE && c.GetCreateRevision() == 0 {
+				key = string(c.Key)
+			}
+		}
+	}
+	return key
 }
 
 func (t *stormTxn) sendLate() {
