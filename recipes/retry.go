@@ -1,0 +1,141 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+)
+
+// maxRequestTime limits one try of a request, so that the next try can leave a silent endpoint. The limit is a third of
+// the TTL if that is less.
+const maxRequestTime = 5 * time.Second
+
+// perform runs one call of a recipe, which ends with the session at the latest. what names the call in errors.
+func (s *Session) perform(ctx context.Context, what string, call func(context.Context) error) error {
+	err := errors.Join(s.Valid(), ctx.Err())
+	if err == nil {
+		joined, stop := join(ctx, s.ctx)
+		defer stop()
+		err = call(joined)
+	}
+	if err != nil {
+		return fmt.Errorf("recipes: %s: %w", what, err)
+	}
+	return nil
+}
+
+// retry repeats a request until it is answered, refused permanently or finds ownership lost, or until ctx ends. op must be
+// safe to repeat.
+func (s *Session) retry(ctx context.Context, op func(context.Context) error) error {
+	if s.attached {
+		return op(ctx)
+	}
+	const first, most = 20 * time.Millisecond, time.Second
+	for pause := first; ; pause = min(2*pause, most) {
+		err := s.try(ctx, op)
+		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
+			s.end(ErrLeaseGone)
+			return context.Cause(s.ctx)
+		}
+		if err == nil || final(err) || verdict(err) {
+			return err
+		}
+		if err := s.pause(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// pause waits for d. If ctx ends before, it returns why.
+func (s *Session) pause(ctx context.Context, d time.Duration) error {
+	if sleep(ctx, d) {
+		return nil
+	}
+	return s.explain(context.Cause(ctx))
+}
+
+// untilAnswered sends the requests that begin a session. It repeats a request only if nobody answered, for example
+// because the member hangs. op must be safe to repeat.
+func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) error) error {
+	for {
+		err := s.try(ctx, op)
+		unanswered := errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded
+		if unanswered && ctx.Err() != nil {
+			return s.explain(err)
+		}
+		if !unanswered {
+			return err
+		}
+	}
+}
+
+// explainTime bounds how long explain takes.
+const explainTime = 50 * time.Millisecond
+
+// explain adds to a timeout error why there is no connection: etcd's client retries without reporting the reason.
+func (s *Session) explain(err error) error {
+	conn := s.client.ActiveConnection()
+	if conn == nil || conn.GetState() == connectivity.Ready || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), explainTime)
+	defer cancel()
+	_, why := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(EpochKey), Serializable: true})
+	if status.Code(why) != codes.Unavailable {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, status.Convert(why).Message())
+}
+
+// maxRequests bounds how many requests of a session are in flight. Thousands of goroutines may call at the same moment.
+// If all of them ran at once, a renewal would wait for each of them at every step, from the timer to the reply.
+const maxRequests = 100
+
+func (s *Session) try(ctx context.Context, op func(context.Context) error) error {
+	select {
+	case s.requests <- struct{}{}:
+		defer func() { <-s.requests }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.requestTime())
+	defer cancel()
+	return op(ctx)
+}
+
+// requestTime limits one try of a request. It is long for an attached session, whose callers have limits of their own.
+func (s *Session) requestTime() time.Duration {
+	if s.attached {
+		return time.Hour
+	}
+	return min(s.ttl/3, maxRequestTime)
+}
+
+// sleep waits for d and reports whether ctx is still alive.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// join returns a copy of ctx that also ends when other does, then with the cause of other.
+func join(ctx, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	return ctx, func() {
+		stop()
+		cancel(context.Canceled)
+	}
+}
