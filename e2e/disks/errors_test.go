@@ -14,10 +14,11 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 )
 
-// failures are faults of a member's files while it runs.
+// failures are faults of a member's files while it runs. Each strikes once, unless it says otherwise. The kernel splits a
+// write at a page that it has not cached. If only the second part fails, Go sees a short write and repeats the rest.
 var failures = map[string]Fault{
 	"sync of the log":             {Op: "sync", Path: "*.wal", Nth: 20, Error: "EIO"},
-	"write to the log":            {Op: "write", Path: "*.wal", Nth: 20, Error: "EIO"},
+	"write to the log":            {Op: "write", Path: "*.wal", Nth: 20, Times: 2, Error: "EIO"},
 	"sync of the store's pages":   {Op: "sync", Path: "db", Nth: 1, Error: "EIO"},
 	"sync of the store's meta":    {Op: "sync", Path: "db", Nth: 2, Error: "EIO"},
 	"write to the store":          {Op: "write", Path: "db", Nth: 3, Error: "EIO"},
@@ -37,7 +38,7 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 			r := forgetfulRig(t, 1)
 			l := startLoad(t, 4, r.Endpoints()...)
 			l.await(t, 20)
-			fault.Times = 1
+			fault.Times = max(fault.Times, 1)
 			inject(t, r.disks[0], fault)
 			if fault.Op == "truncate" { // the store grows in steps
 				go fill(t, r.Cluster, 40)
@@ -46,6 +47,7 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 			if after := stats(t, r.disks[0]).Seen[0] - fault.Nth; fault.Op == "sync" && after > 0 {
 				t.Errorf("the member made %d more syncs after the failed one", after)
 			}
+			clearFaults(t, r.disks[0])
 			r.start(t, 0)
 			l.await(t, 50)
 			r.cut(t, []int{0}, func(_ int, d *Forgetful) error { return d.Cut(KeepNone, 0) })
@@ -153,10 +155,11 @@ func TestDiskErrorLeavesTheOthers(t *testing.T) {
 	for i, name := range []string{"sync of the log", "sync of the store's meta", "write to the log"} {
 		l.await(t, 20)
 		fault := failures[name]
-		fault.Times = 1
+		fault.Times = max(fault.Times, 1)
 		inject(t, r.disks[i], fault)
 		checkLastWords(t, awaitExit(t, r.Members[i]), fault)
 		l.await(t, 20)
+		clearFaults(t, r.disks[i])
 		r.start(t, i)
 	}
 	all := []int{0, 1, 2}
