@@ -12,7 +12,9 @@ import (
 
 	"github.com/coordd/coordd/coordd/membertest"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 )
 
 const self = 0xab
@@ -145,6 +147,20 @@ func TestMetrics(t *testing.T) {
 		if !strings.Contains(body, want) {
 			t.Errorf("the metrics lack %q", want)
 		}
+	}
+}
+
+func TestLeasesAreCounted(t *testing.T) {
+	m := membertest.Start(t, membertest.Config{Self: &coordpb.Member{Id: self}, Tick: 10 * time.Millisecond})
+	for _, request := range []proto.Message{&pb.LeaseGrantRequest{ID: 1, TTL: 3600}, &pb.LeaseGrantRequest{ID: 2, TTL: 3600}, &pb.LeaseRevokeRequest{ID: 1}} {
+		if _, err := m.Node.Propose(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w := httptest.NewRecorder()
+	promhttp.HandlerFor(NewRegistry(m.Node, m.Store, m.ActiveSince, "3.7.3"), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if want := "\ncoordd_leases 1\n"; !strings.Contains(w.Body.String(), want) {
+		t.Errorf("the metrics lack %q", want)
 	}
 }
 

@@ -75,6 +75,7 @@ func (c memberCollector) Collect(out chan<- prometheus.Metric) {
 	gauge("etcd_debugging_mvcc_compact_revision", "Revision below which history is gone.", float64(c.store.CompactRevision()))
 	gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes allocated for the backend.", float64(total))
 	gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the backend that hold something.", float64(inUse))
+	gauge("coordd_leases", "Leases that exist.", float64(c.store.Leases().Len()))
 	gauge("coordd_raft_term", "Raft term of this member.", float64(status.Term))
 
 	// The value of these is in a label.
