@@ -23,14 +23,9 @@ func TestOthersMoveWhileMemberIsDown(t *testing.T) {
 	for _, m := range others {
 		move(t, client, m)
 	}
-	if _, err := client.Put(within(t, time.Minute), "k", "v"); err != nil {
-		t.Fatal(err)
-	}
+	put(t, client, "k", "v")
 	startReady(t, down)
-	got, err := newClient(t, down.ClientURL).Get(within(t, time.Minute), "k")
-	if err != nil || got.Count != 1 {
-		t.Errorf("the restarted member returns %v, %v; want the key", got, err)
-	}
+	wantKeys(t, newClient(t, down.ClientURL), "k", 1)
 }
 
 // TestOthersAreReplacedWhileMemberIsDown replaces all other members while one is down. After its start, the new members
@@ -44,25 +39,17 @@ func TestOthersAreReplacedWhileMemberIsDown(t *testing.T) {
 	client := newClient(t, leader.ClientURL)
 	var joined []*cluster.Member
 	for range 2 {
-		m, _ := prepare(t, c, client, false)
+		m, _ := addMember(t, c, client, false)
 		startReady(t, m)
 		joined = append(joined, m)
 	}
 	client = newClient(t, joined[0].ClientURL, joined[1].ClientURL)
 	for _, m := range []*cluster.Member{leader, followers[1]} {
-		id := memberID(t, client, m)
-		changed(t, func(ctx context.Context) (*clientv3.MemberRemoveResponse, error) { return client.MemberRemove(ctx, id) })
-		expectExit(t, m, wasRemoved)
-		c.Forget(m)
+		removeMember(t, c, client, m)
 	}
-	if _, err := client.Put(within(t, time.Minute), "k", "v"); err != nil {
-		t.Fatal(err)
-	}
+	put(t, client, "k", "v")
 	startReady(t, down)
-	got, err := newClient(t, down.ClientURL).Get(within(t, time.Minute), "k")
-	if err != nil || got.Count != 1 {
-		t.Errorf("the restarted member returns %v, %v; want the key", got, err)
-	}
+	wantKeys(t, newClient(t, down.ClientURL), "k", 1)
 	checkHashes(t, c)
 }
 
@@ -74,22 +61,18 @@ func TestAuthIsEnabledWhileMemberHangs(t *testing.T) {
 	leader, followers := splitLeader(t, c)
 	lagging := followers[0]
 	nobody := newClient(t, lagging.ClientURL)
-	if _, err := nobody.Get(within(t, time.Minute), "k"); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Kill(lagging.PID(), syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	get(t, nobody, "k")
+	lagging.Signal(syscall.SIGSTOP)
 	client := newClient(t, leader.ClientURL)
-	fill(t, client, 5000)
+	fill(t, client, 200, 100<<10) // more than the buffers of a connection hold
 	enableAuth(t, client)
 	compacted, snapshot := make(chan error, 1), make(chan error, 1)
 	go func() {
-		_, err := nobody.Compact(within(t, time.Minute), 2)
+		_, err := nobody.Compact(within(t, patience), 2)
 		compacted <- err
 	}()
 	go func() {
-		r, err := nobody.Snapshot(within(t, time.Minute))
+		r, err := nobody.Snapshot(within(t, patience))
 		if err == nil {
 			_, err = io.Copy(io.Discard, r)
 			r.Close()
@@ -97,9 +80,7 @@ func TestAuthIsEnabledWhileMemberHangs(t *testing.T) {
 		snapshot <- err
 	}()
 	time.Sleep(100 * time.Millisecond) // the requests should reach the stopped member; the test also passes if they are later
-	if err := syscall.Kill(lagging.PID(), syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	lagging.Signal(syscall.SIGCONT)
 	if err := <-compacted; err == nil {
 		t.Error("a client without a user has compacted")
 	}
@@ -113,7 +94,7 @@ func move(t *testing.T, client *clientv3.Client, m *cluster.Member) {
 	t.Helper()
 	id := memberID(t, client, m)
 	url := "http://" + freeAddress(t)
-	changed(t, func(ctx context.Context) (*clientv3.MemberUpdateResponse, error) {
+	repeated(t, func(ctx context.Context) (*clientv3.MemberUpdateResponse, error) {
 		return client.MemberUpdate(ctx, id, []string{url})
 	})
 	m.Stop()

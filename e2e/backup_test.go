@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,13 +12,12 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/proto/coordv1"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // backupRun is a process of coordctl backup run.
@@ -31,17 +29,13 @@ type backupRun struct {
 
 func startBackup(t *testing.T, dir string, endpoints []string, flags ...string) *backupRun {
 	t.Helper()
-	args := append([]string{"backup", "run", dir, "--endpoints", strings.Join(endpoints, ","), "--dial-timeout", "10s"}, flags...)
-	b := &backupRun{exec.Command(program(t, "bin/coordctl"), args...), filepath.Join(t.TempDir(), "log"), make(chan struct{})}
+	args := append([]string{"backup", "run", dir, "--endpoints", strings.Join(endpoints, ","), "--dial-timeout", "2m"}, flags...)
+	b := &backupRun{exec.Command(program(t, coordctl), args...), filepath.Join(t.TempDir(), "log"), make(chan struct{})}
 	log, err := os.Create(b.logFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer log.Close()
 	b.Stderr, b.SysProcAttr = log, cluster.Apart()
-	if err := b.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.Start())
 	go func() { b.Wait(); close(b.ended) }()
 	t.Cleanup(func() {
 		if b.end(t, syscall.SIGKILL); t.Failed() {
@@ -57,7 +51,7 @@ func (b *backupRun) end(t *testing.T, signal syscall.Signal) int {
 	b.Process.Signal(signal)
 	select {
 	case <-b.ended:
-	case <-time.After(time.Minute):
+	case <-time.After(patience):
 		t.Fatal("the backup does not end")
 	}
 	return b.ProcessState.ExitCode()
@@ -66,15 +60,9 @@ func (b *backupRun) end(t *testing.T, signal syscall.Signal) int {
 // awaitBackedUp writes a key, and waits until the newest range of the backup has it.
 func awaitBackedUp(t *testing.T, dir string, client *clientv3.Client) (revision int64, ranges []backup.Range) {
 	t.Helper()
-	await(t, "the cluster takes no write", func() bool {
-		put, err := client.Put(within(t, 10*time.Second), "mark", time.Now().String())
-		if err == nil {
-			revision = put.Header.Revision
-		}
-		return err == nil
-	})
+	revision = put(t, client, "mark", time.Now().String())
 	written := timeOfRevision(t, client, revision)
-	await(t, "the backup does not get a write", func() bool {
+	awaitEvery(t, 100*time.Millisecond, "the backup does not get a write", func() bool {
 		ranges, _ = backup.OSDir(dir).List()
 		return len(ranges) > 0 && ranges[len(ranges)-1].LastRevision >= revision && !ranges[len(ranges)-1].LastTime.Before(written)
 	})
@@ -95,45 +83,19 @@ func timeOfRevision(t *testing.T, client *clientv3.Client, revision int64) time.
 	return time.UnixMilli(askMoment(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_Revision{Revision: revision}}).GetTimeMillis())
 }
 
-// mustExitWith runs coordctl, which must end with an exit code and say some texts.
-func mustExitWith(t *testing.T, code int, args []string, texts ...string) {
-	t.Helper()
-	out, err := exec.CommandContext(within(t, time.Minute), program(t, "bin/coordctl"), args...).CombinedOutput()
-	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok || exit.ExitCode() != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(string(out), text) }) {
-		t.Errorf("coordctl %s: %v\n%s\nwant exit code %d and %q", strings.Join(args, " "), err, out, code, texts)
-	}
-}
-
-// restoreMoment starts a new cluster from a moment of a backup.
-func restoreMoment(t *testing.T, dir string, size int, flags ...string) *cluster.Cluster {
-	t.Helper()
-	c, err := cluster.Plan(cluster.Spec{Program: program(t, "bin/coordd"), Size: size, Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range c.Members {
-		mustRun(t, within(t, time.Minute), "bin/coordctl", append(restoreArgs(dir, c, m), flags...)...)
-	}
-	return runPlanned(t, c)
-}
-
 // checkRestored compares the history of restored members with the original up to a revision. After it, there must be only
 // the new epoch.
 func checkRestored(t *testing.T, restored *cluster.Cluster, original *cluster.Member, revision int64) {
 	t.Helper()
-	ctx, client := within(t, time.Minute), newClient(t, restored.Endpoints()...)
-	want, err := awaitHash(ctx, newClient(t, original.ClientURL), original.ClientURL, revision)
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := newClient(t, restored.Endpoints()...)
+	want := hashOf(t, newClient(t, original.ClientURL), original, revision)
 	for _, m := range restored.Members {
-		if got, err := awaitHash(ctx, client, m.ClientURL, revision); err != nil || got != want {
-			t.Errorf("%s has the hash %d at revision %d, want %d: %v", m.Name, got, revision, want, err)
+		if got := hashOf(t, client, m, revision); got != want {
+			t.Errorf("%s has the hash %d at revision %d, want %d", m.Name, got, revision, want)
 		}
 	}
-	if now, err := client.Get(ctx, "mark"); err != nil || now.Header.Revision != revision+1 {
-		t.Errorf("the restored cluster answers %v, %v; want revision %d", now, err, revision+1)
+	if now := get(t, client, "mark").Header.Revision; now != revision+1 {
+		t.Errorf("the restored cluster is at revision %d, want %d", now, revision+1)
 	}
 }
 
@@ -142,53 +104,46 @@ func checkRestored(t *testing.T, restored *cluster.Cluster, original *cluster.Me
 func TestContinuousBackup(t *testing.T) {
 	t.Parallel()
 	c, dir := startCluster(t, 3), filepath.Join(t.TempDir(), "backup")
-	endpoints, ctx := c.Endpoints(), within(t, 3*time.Minute)
+	endpoints := c.Endpoints()
 	client := newClient(t, endpoints[1:]...)
-	var writers []*writer
-	for i := range 4 {
-		writers = append(writers, startWriter(t, client, fmt.Sprint("load/", i)))
-	}
+	l := startLoad(t, c, endpoints[1:]...)
 	first, second := startBackup(t, dir, endpoints), startBackup(t, dir, endpoints[1:])
 	awaitBackedUp(t, dir, client)
-	lease, err := client.Grant(ctx, 3600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := client.Put(ctx, "leased", "v", clientv3.WithLease(lease.ID)); err != nil {
-		t.Fatal(err)
-	}
+	lease := grantLease(t, client, 3600)
+	put(t, client, "leased", "v", clientv3.WithLease(lease))
+	l.rush(t)
 	early, _ := awaitBackedUp(t, dir, client)
+	l.rush(t)
 	second.end(t, syscall.SIGKILL)
 	c.Members[0].Kill()
+	l.rush(t)
 	late, _ := awaitBackedUp(t, dir, client)
 	second = startBackup(t, dir, endpoints[1:])
 	if code := first.end(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("after SIGTERM, the exit code is %d", code)
 	}
-	for _, w := range writers {
-		w.end()
-	}
+	l.stop()
 	_, ranges := awaitBackedUp(t, dir, client)
 	second.end(t, syscall.SIGTERM)
 	if all, _ := os.ReadDir(dir); len(all) != 1 {
 		t.Errorf("the backups made the series %v, want one", all)
 	}
-	mustRun(t, ctx, "bin/coordctl", "backup", "verify", dir)
+	mustRun(t, coordctl, "backup", "verify", dir)
 
 	// A slow machine may cause a gap, so the moments are the nearest ones in a range.
 	nearest := func(revision int64) int64 {
 		return max(revision, ranges[slices.IndexFunc(ranges, func(r backup.Range) bool { return r.LastRevision >= revision })].FirstRevision)
 	}
-	restored := restoreMoment(t, dir, 3, "--rev", fmt.Sprint(nearest(early)))
+	restored := startRestored(t, cluster.Spec{Size: 3}, dir, "--rev", fmt.Sprint(nearest(early)))
 	checkRestored(t, restored, c.Members[1], nearest(early))
-	if left, err := newClient(t, restored.Endpoints()...).TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys()); err != nil || len(left.Keys) != 1 {
+	if left, err := newClient(t, restored.Endpoints()...).TimeToLive(within(t, patience), lease, clientv3.WithAttachedKeys()); err != nil || len(left.Keys) != 1 {
 		t.Errorf("the restored lease is %v, %v; want it with its key", left, err)
 	}
 	restored.Kill()
 
 	at := timeOfRevision(t, client, nearest(late))
 	then := askMoment(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
-	restored = restoreMoment(t, dir, 1, "--at", at.Format(backup.TimeFormat))
+	restored = startRestored(t, cluster.Spec{}, dir, "--at", at.Format(backup.TimeFormat))
 	checkRestored(t, restored, c.Members[1], then.GetRevision())
 	if got := timeOfRevision(t, newClient(t, restored.Endpoints()...), early); !got.Equal(timeOfRevision(t, client, early)) {
 		t.Errorf("in the restored cluster, revision %d has another time: %v", early, got)
@@ -199,17 +154,17 @@ func TestContinuousBackup(t *testing.T) {
 func TestBackupHealsAGap(t *testing.T) {
 	t.Parallel()
 	c, dir := startCluster(t, 1, "--snapshot-catchup-entries", "10"), t.TempDir()
-	m, client, ctx := c.Members[0], newClient(t, c.Endpoints()...), within(t, 2*time.Minute)
+	m, client := c.Members[0], newClient(t, c.Endpoints()...)
 	b := startBackup(t, dir, c.Endpoints())
 	before, _ := awaitBackedUp(t, dir, client)
 	b.end(t, syscall.SIGTERM)
-	w := startWriter(t, client, "load")
-	w.await(t, 200)
-	w.end()
+	for range 200 {
+		put(t, client, "missed", "")
+	}
 	m.Stop()
-	runPlanned(t, c)
+	startReady(t, m)
 	client = newClient(t, c.Endpoints()...)
-	mustRun(t, ctx, "bin/coordctl", "--endpoints", m.ClientURL, "snapshot", "save", t.TempDir()+"/db") // waits for a flush, which drops the log
+	saveSnapshot(t, coordctl, m) // waits for a flush, which drops the log
 	b = startBackup(t, dir, c.Endpoints())
 	last, ranges := awaitBackedUp(t, dir, client)
 	b.end(t, syscall.SIGTERM)
@@ -217,13 +172,11 @@ func TestBackupHealsAGap(t *testing.T) {
 	if len(bases) != 1 || len(ranges) != 2 {
 		t.Fatalf("the backup has the bases %v and the ranges %v, want one base and two ranges", bases, ranges)
 	}
-	mustRun(t, ctx, "bin/coordctl", "snapshot", "status", bases[0])
-	checkRestored(t, restoreMoment(t, dir, 1), m, last)
+	mustRun(t, coordctl, "snapshot", "status", bases[0])
+	checkRestored(t, startRestored(t, cluster.Spec{}, dir), m, last)
 
 	var listed struct{ Ranges []backup.Range }
-	if err := json.Unmarshal([]byte(mustRun(t, ctx, "bin/coordctl", "backup", "list", dir, "-w", "json")), &listed); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(mustRun(t, coordctl, "backup", "list", dir, "-w", "json")), &listed))
 	restore := []string{"snapshot", "restore", dir, "--data-dir", t.TempDir()}
 	for _, outside := range []string{fmt.Sprint("--rev=", before+100), fmt.Sprint("--rev=", last+1), "--at=2999-01-01"} {
 		mustExitWith(t, 1, append(restore, outside), listed.Ranges[0].String(), listed.Ranges[1].String())
@@ -238,16 +191,13 @@ func TestBackupHealsAGap(t *testing.T) {
 func TestBackupOfARestoredCluster(t *testing.T) {
 	t.Parallel()
 	c, dir := startCluster(t, 1), t.TempDir()
-	m, client, ctx := c.Members[0], newClient(t, c.Endpoints()...), within(t, 2*time.Minute)
+	m, client := c.Members[0], newClient(t, c.Endpoints()...)
 	startBackup(t, dir, c.Endpoints())
 	good, _ := awaitBackedUp(t, dir, client)
 	awaitBackedUp(t, dir, client)
 	m.Kill()
-	if err := os.RemoveAll(m.DataDir); err != nil {
-		t.Fatal(err)
-	}
-	mustRun(t, ctx, "bin/coordctl", append(restoreArgs(dir, c, m), "--rev", fmt.Sprint(good))...)
-	runPlanned(t, c)
+	restore(t, coordctl, dir, c, c.Members, "--rev", fmt.Sprint(good))
+	startReady(t, m)
 	await(t, "the backup begins no new series", func() bool {
 		ranges, _ := backup.OSDir(dir).List()
 		return len(ranges) > 1
@@ -257,26 +207,20 @@ func TestBackupOfARestoredCluster(t *testing.T) {
 		t.Fatalf("the ranges are %v, want one series for each cluster", ranges)
 	}
 	mustExitWith(t, 1, []string{"snapshot", "restore", dir, "--data-dir", t.TempDir(), "--rev", fmt.Sprint(good + 1)}, "several series")
-	checkRestored(t, restoreMoment(t, filepath.Join(dir, ranges[1].Series), 1), m, last)
+	checkRestored(t, startRestored(t, cluster.Spec{}, filepath.Join(dir, ranges[1].Series)), m, last)
 }
 
 // TestBackupEndsWithItsPermission revokes the role of a running backup.
 func TestBackupEndsWithItsPermission(t *testing.T) {
 	t.Parallel()
 	c, dir := startCluster(t, 1), t.TempDir()
-	client, ctx := newClient(t, c.Endpoints()...), within(t, time.Minute)
-	_, errUser := client.UserAdd(ctx, "saver", "secret")
-	_, errRole := client.UserGrantRole(ctx, "saver", "root")
-	if err := errors.Join(errUser, errRole); err != nil {
-		t.Fatal(err)
-	}
-	b := startBackup(t, dir, c.Endpoints(), "--user", "saver:secret")
+	client := newClient(t, c.Endpoints()...)
+	addAdmin(t, client, "saver")
+	b := startBackup(t, dir, c.Endpoints(), "--user", "saver:saver")
 	permitted, _ := awaitBackedUp(t, dir, client)
-	_, errRole = client.UserRevokeRole(ctx, "saver", "root")
-	_, errPut := client.Put(ctx, "secret", "v")
-	if err := errors.Join(errRole, errPut); err != nil {
-		t.Fatal(err)
-	}
+	_, err := client.UserRevokeRole(within(t, patience), "saver", "root")
+	must(t, err)
+	put(t, client, "secret", "v")
 	if code := b.end(t, 0); code != 1 || !strings.Contains(string(read(t, b.logFile)), "Error: etcdserver: permission denied") {
 		t.Errorf("the backup ended with exit code %d, want 1 and the reason", code)
 	}
@@ -290,7 +234,7 @@ func TestBackupsAreLimited(t *testing.T) {
 	t.Parallel()
 	history := coordv1.NewHistoryClient(newClient(t, startCluster(t, 1).Endpoints()...).ActiveConnection())
 	for open := 0; open <= 16; open++ {
-		stream, err := history.Follow(within(t, time.Minute), &coordv1.FollowRequest{})
+		stream, err := history.Follow(within(t, patience), &coordv1.FollowRequest{})
 		if err == nil {
 			_, err = stream.Recv()
 		}

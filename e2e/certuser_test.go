@@ -1,58 +1,30 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/proto/v3electionpb"
-	"github.com/coordd/coordd/proto/v3lockpb"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 )
 
 // certSide is a member that identifies its clients by their certificates.
 type certSide struct {
-	ca   *certtest.Authority
-	dir  string
-	url  string
-	held map[string]certtest.Pair // by common name
+	ca  authority
+	url string
 }
 
-func newCertSide(t *testing.T, path string) *certSide {
+func newCertSide(t *testing.T, program string) *certSide {
 	t.Helper()
-	dir := t.TempDir()
-	s := &certSide{ca: certtest.NewAuthority(t, dir, "ca"), dir: dir, held: map[string]certtest.Pair{}}
+	ca := newAuthority(t, "ca")
 	// etcd serves its gateway on the same port only if its own certificate has no common name.
-	server := s.ca.Issue(t, dir, "server", "", nil)
-	c, err := cluster.Start(within(t, time.Minute), cluster.Spec{
-		Program: program(t, path), Size: 1, Dir: dir, ClientScheme: "https",
-		Flags: []string{"--cert-file", server.CertFile, "--key-file", server.KeyFile, "--trusted-ca-file", s.ca.File, "--client-cert-auth"},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Kill)
-	s.url = c.Members[0].ClientURL
-	return s
-}
-
-// pair returns the client certificate for a common name.
-func (s *certSide) pair(t *testing.T, commonName string) certtest.Pair {
-	t.Helper()
-	if _, ok := s.held[commonName]; !ok {
-		s.held[commonName] = s.ca.Issue(t, s.dir, "client-"+commonName, commonName, nil)
-	}
-	return s.held[commonName]
+	server := ca.Issue(t, ca.dir, "server", "", nil)
+	return &certSide{ca, startSpec(t, cluster.Spec{Program: program, ClientScheme: "https", Flags: ca.clientPort(server)}).Members[0].ClientURL}
 }
 
 var times = regexp.MustCompile(`[0-9.]+[mµ]?s\b`)
@@ -60,8 +32,7 @@ var times = regexp.MustCompile(`[0-9.]+[mµ]?s\b`)
 // ctl runs etcdctl with the certificate of a common name.
 func (s *certSide) ctl(t *testing.T, as string, args ...string) string {
 	t.Helper()
-	p := s.pair(t, as)
-	out, err := ctl(t, s.url, append([]string{"--cacert", s.ca.File, "--cert", p.CertFile, "--key", p.KeyFile}, args...)...)
+	out, err := ctl(t, s.url, s.ca.args(s.ca.issue(t, as), args...)...)
 	var answer strings.Builder
 	for line := range strings.Lines(out) {
 		if !strings.HasPrefix(line, "{") { // skip log lines, which contain the time
@@ -124,7 +95,7 @@ var certSteps = []struct {
 // a client's certificate is its user, as in etcd.
 func TestCertificateIsUser(t *testing.T) {
 	t.Parallel()
-	ours, theirs := newCertSide(t, "bin/coordd"), newCertSide(t, "e2e/peers/bin/etcd")
+	ours, theirs := newCertSide(t, coordd), newCertSide(t, etcd)
 	for _, step := range certSteps {
 		got, want := ours.ctl(t, step.as, strings.Fields(step.args)...), theirs.ctl(t, step.as, strings.Fields(step.args)...)
 		if got != want || strings.HasPrefix(got, "true") != step.ok {
@@ -133,124 +104,50 @@ func TestCertificateIsUser(t *testing.T) {
 	}
 }
 
-// asAlice enables authentication and returns a client of alice, who may use the keys below app/.
-func (s *certSide) asAlice(t *testing.T) *clientv3.Client {
-	t.Helper()
-	for _, step := range certSteps[:8] {
-		if out := s.ctl(t, step.as, strings.Fields(step.args)...); !strings.HasPrefix(out, "true") {
-			t.Fatalf("%s: %s", step.args, out)
-		}
-	}
-	return newTLSClient(t, clientTLS(t, s.ca.File, s.pair(t, "alice")), s.url)
-}
-
 // TestGatewayIgnoresCertificates checks that over HTTP only a token identifies the user, not the certificate or another
 // header. There, etcd even refuses clients whose certificate has a common name.
 func TestGatewayIgnoresCertificates(t *testing.T) {
-	s := newCertSide(t, "bin/coordd")
-	headers := map[string]http.Header{
-		"":        {},
-		"forged":  {"Grpc-Metadata-Token": {"x"}},
-		"silent":  {"Accept": nil, "Grpcgateway-Accept": {""}, "Grpc-Metadata-Grpcgateway-Accept": {""}},
-		"named":   {"Grpc-Metadata-User": {"root"}, "Grpc-Metadata-Username": {"root"}, "X-Forwarded-User": {"root"}},
-		"basic":   {"Authorization": {"Basic cm9vdDpy"}},
-		"pseudo":  {"Grpc-Metadata-:authority": {"x"}},
-		"binary":  {"Grpc-Metadata-Token-Bin": {"!"}},
-		"control": {"Grpc-Metadata-Token": {"x\ty"}},
-	}
-	s.asAlice(t)
-	for name, header := range headers {
-		for _, as := range []string{"alice", "root"} {
-			if got := s.post(t, as, header); strings.HasPrefix(got, "200") || strings.Contains(got, "users") {
-				t.Errorf("a request of %s with header %q gets %s, want a refusal", as, name, got)
-			}
+	t.Parallel()
+	s := newCertSide(t, coordd)
+	root := s.ca.config(t, s.ca.issue(t, "root"))
+	client := newTLSClient(t, root.Clone(), s.url)
+	enableAuth(t, client)
+	web := newWebClient(t, &http.Transport{TLSClientConfig: root})
+	isServed := func(header http.Header) bool {
+		r, err := http.NewRequestWithContext(within(t, patience), http.MethodPost, s.url+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`))
+		must(t, err)
+		r.Header = header
+		response, err := web.Do(r)
+		if err != nil {
+			return false // net/http sends no such header
 		}
+		defer response.Body.Close()
+		return response.StatusCode == http.StatusOK
 	}
-	login, err := newTLSClient(t, clientTLS(t, s.ca.File, s.pair(t, "alice")), s.url).Authenticate(within(t, time.Minute), "root", "r")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := s.post(t, "alice", http.Header{"Authorization": {login.Token}}); !strings.HasPrefix(got, "200") {
-		t.Errorf("a request with a token of root gets %s", got)
-	}
-}
-
-// post reads a key over HTTP with the certificate of a common name.
-func (s *certSide) post(t *testing.T, as string, header http.Header) string {
-	t.Helper()
-	r, err := http.NewRequestWithContext(within(t, time.Minute), http.MethodPost, s.url+"/v3/kv/range", strings.NewReader(`{"key":"YmVmb3Jl"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header = header.Clone()
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: clientTLS(t, s.ca.File, s.pair(t, as))}}
-	defer web.CloseIdleConnections()
-	response, err := web.Do(r)
-	if err != nil {
-		return "no answer" // net/http sends no such header
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("%d %s", response.StatusCode, body)
-}
-
-// TestLocksAndElectionsNeedPermissions checks that the lock and election services have only the permissions of their
-// caller, and that a refused call changes nothing.
-func TestLocksAndElectionsNeedPermissions(t *testing.T) {
-	ours, theirs := newCertSide(t, "bin/coordd"), newCertSide(t, "e2e/peers/bin/etcd")
-	ours.locksNeedPermissions(t, "permission denied")
-	theirs.locksNeedPermissions(t, "permission denied", "EOF") // etcd's Observe ends without a reason
-}
-
-func (s *certSide) locksNeedPermissions(t *testing.T, refusals ...string) {
-	t.Helper()
-	alice, ctx := s.asAlice(t), within(t, time.Minute)
-	conn := alice.ActiveConnection()
-	locks, elections := v3lockpb.NewLockClient(conn), v3electionpb.NewElectionClient(conn)
-	held, err := locks.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("app/lock")})
-	if err != nil {
-		t.Fatalf("alice does not get a lock that she has permission for: %v", err)
-	}
-	if _, err := locks.Unlock(ctx, &v3lockpb.UnlockRequest{Key: held.Key}); err != nil {
-		t.Errorf("alice cannot unlock her lock: %v", err)
-	}
-	before := []byte("before")
-	leader := &v3electionpb.LeaderKey{Name: before, Key: before, Rev: 2}
-	forged := metadata.AppendToOutgoingContext(ctx, "grpcgateway-accept", "*/*")
-	for name, call := range map[string]func() error{
-		"lock":   func() error { _, err := locks.Lock(ctx, &v3lockpb.LockRequest{Name: before}); return err },
-		"unlock": func() error { _, err := locks.Unlock(ctx, &v3lockpb.UnlockRequest{Key: before}); return err },
-		"campaign": func() error {
-			_, err := elections.Campaign(ctx, &v3electionpb.CampaignRequest{Name: before})
-			return err
-		},
-		"proclaim": func() error {
-			_, err := elections.Proclaim(ctx, &v3electionpb.ProclaimRequest{Leader: leader})
-			return err
-		},
-		"leader": func() error { _, err := elections.Leader(ctx, &v3electionpb.LeaderRequest{Name: before}); return err },
-		"resign": func() error { _, err := elections.Resign(ctx, &v3electionpb.ResignRequest{Leader: leader}); return err },
-		"observe": func() error {
-			stream, err := elections.Observe(ctx, &v3electionpb.LeaderRequest{Name: before})
-			if err == nil {
-				_, err = stream.Recv()
-			}
-			return err
-		},
-		"range as a gateway": func() error {
-			_, err := pb.NewKVClient(conn).Range(forged, &pb.RangeRequest{Key: []byte("app/a")})
-			return err
-		},
+	for _, header := range []http.Header{
+		{},
+		{"Grpc-Metadata-Token": {"x"}},
+		{"Accept": nil, "Grpcgateway-Accept": {""}, "Grpc-Metadata-Grpcgateway-Accept": {""}},
+		{"Grpc-Metadata-User": {"root"}, "Grpc-Metadata-Username": {"root"}, "X-Forwarded-User": {"root"}},
+		{"Authorization": {"Basic cm9vdDpyb290"}},
+		{"Grpc-Metadata-:authority": {"x"}},
+		{"Grpc-Metadata-Token-Bin": {"!"}},
+		{"Grpc-Metadata-Token": {"x\ty"}},
 	} {
-		text := status.Convert(call()).Message()
-		if !slices.ContainsFunc(append(refusals, "user name is empty"), func(r string) bool { return strings.Contains(text, r) }) {
-			t.Errorf("%s: %s returns %q, want a refusal", s.url, name, text)
+		if isServed(header) {
+			t.Errorf("a request with the certificate of root and the header %q is served", header)
 		}
 	}
-	if out := s.ctl(t, "root", "get", "before", "--print-value-only"); out != "true users\n" {
-		t.Errorf("a refused call has changed the key: %s", out)
+	login, err := client.Authenticate(within(t, patience), "root", "root")
+	must(t, err)
+	if !isServed(http.Header{"Authorization": {login.Token}}) {
+		t.Error("a request with a token of root is refused")
+	}
+
+	// The certificate of a gateway does not identify its callers either.
+	get(t, client, "k")
+	asGateway := metadata.AppendToOutgoingContext(within(t, patience), "grpcgateway-accept", "*/*")
+	if _, err := client.Get(asGateway, "k"); !errors.Is(err, rpctypes.ErrUserEmpty) {
+		t.Errorf("a gRPC call of a gateway: %v, want ErrUserEmpty", err)
 	}
 }

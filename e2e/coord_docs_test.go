@@ -15,11 +15,7 @@ import (
 // section returns a section of a page, whose path is relative to the module.
 func section(t *testing.T, page, title string) string {
 	t.Helper()
-	text, err := os.ReadFile("../" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, after, ok := strings.Cut(string(text), "\n## "+title+"\n")
+	_, after, ok := strings.Cut(string(read(t, "../"+page)), "\n## "+title+"\n")
 	if !ok {
 		t.Fatalf("the page has no section %q", title)
 	}
@@ -39,7 +35,7 @@ func blocks(text, language string) string {
 // run runs a program in a new directory with this standard input, and returns its output.
 func run(t *testing.T, input, program string, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, time.Minute), program, args...)
+	cmd := exec.CommandContext(within(t, patience), program, args...)
 	cmd.Stdin, cmd.Dir, cmd.WaitDelay = strings.NewReader(input), t.TempDir(), time.Second
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -73,18 +69,15 @@ func runScript(t *testing.T, script string, answers int) {
 // TestCoordV1Examples runs the examples of proto/coordv1/README.md on a new member.
 func TestCoordV1Examples(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../proto/coordv1/README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := strings.TrimPrefix(startSpec(t, cluster.Spec{Size: 1, Plain: true}).Members[0].ClientURL, "http://")
+	text := read(t, "../proto/coordv1/README.md")
+	address := strings.TrimPrefix(startSpec(t, cluster.Spec{Plain: true}).Members[0].ClientURL, "http://")
 	runScript(t, strings.ReplaceAll(blocks(string(text), "sh"), "127.0.0.1:2379", address), 17)
 }
 
 // TestClientsPage runs the programs of docs/CLIENTS.md on a new member. Each acquires and releases the same lock.
 func TestClientsPage(t *testing.T) {
 	t.Parallel()
-	address := strings.TrimPrefix(startSpec(t, cluster.Spec{Size: 1, Plain: true}).Members[0].ClientURL, "http://")
+	address := strings.TrimPrefix(startSpec(t, cluster.Spec{Plain: true}).Members[0].ClientURL, "http://")
 	host, port, _ := strings.Cut(address, ":")
 	code := func(title, language string) string {
 		return strings.NewReplacer("127.0.0.1:2379", address, `"127.0.0.1", 2379`, `"`+host+`", `+port).
@@ -101,9 +94,7 @@ func TestClientsPage(t *testing.T) {
 				t.Skip(err)
 			}
 			file := filepath.Join(t.TempDir(), c.file)
-			if err := os.WriteFile(file, []byte(code(c.title, c.language)), 0o644); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(file, []byte(code(c.title, c.language)), 0o644))
 			out := run(t, "", c.program, file)
 			if !strings.Contains(out, "holding f1:") || !strings.Contains(out, "released") || !strings.Contains(strings.ToLower(out), "true") {
 				t.Errorf("%s did not acquire and release the lock: %s", c.program, out)

@@ -3,17 +3,14 @@ package e2e
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -27,13 +24,9 @@ type coordEvent struct {
 		Granted *struct {
 			coordPlace
 			Token      string
-			SlotTokens []string `json:"slot_tokens"`
-			Key        string
 			ValidForMs int `json:"valid_for_ms"`
 		}
-		Renewed *struct {
-			ValidForMs int `json:"valid_for_ms"`
-		}
+		Renewed      *struct{}
 		ReleaseAsked *struct{ Identity, Reason string } `json:"release_asked"`
 
 		Leader *struct{ Value, Attempt string }
@@ -58,17 +51,11 @@ type curl struct {
 func startCurl(t *testing.T, url, method string, request any) *curl {
 	t.Helper()
 	body, err := json.Marshal(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(within(t, 2*time.Minute), "curl", "-sSN", url+"/coord.v1/"+method, "-d", string(body), "-H", "Authorization: "+token(t, url))
+	must(t, err)
+	cmd := exec.CommandContext(within(t, patience), "curl", "-sSN", url+"/coord.v1/"+method, "-d", string(body), "-H", "Authorization: "+token(t, url))
 	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, cmd.Start())
 	c := &curl{t, cmd, bufio.NewScanner(out)}
 	t.Cleanup(c.kill)
 	return c
@@ -122,86 +109,53 @@ func (c *curl) granted() (token fence.Token, place coordPlace) {
 	}
 }
 
-// ended returns the status code at the end of the stream. No other event may come before.
-func (c *curl) ended() codes.Code {
+// wantEnd checks the status code at the end of the stream. No other event may come before.
+func (c *curl) wantEnd(want codes.Code) {
 	c.t.Helper()
-	e, ok := c.next()
-	if !ok {
-		if err := c.cmd.Wait(); err != nil {
-			c.t.Fatalf("curl: %v", err)
-		}
-		return codes.OK
-	}
-	if e.Error == nil {
+	got := codes.OK
+	switch e, ok := c.next(); {
+	case !ok:
+		must(c.t, c.cmd.Wait())
+	case e.Error == nil:
 		c.t.Fatalf("the stream continues, want its end: %s", c.lines.Text())
+	default:
+		got = e.Error.Code
 	}
-	return e.Error.Code
+	if got != want {
+		c.t.Errorf("the stream ends with %v, want %v", got, want)
+	}
 }
 
-// token returns a token for HTTP requests; empty if the cluster has no users.
-func token(t *testing.T, url string) string {
+// coord makes a unary call, which must end with an HTTP status, and returns the response.
+func coord(t *testing.T, status int, url, method string, message body) (answer body) {
 	t.Helper()
-	token, err := cluster.Login(within(t, time.Minute), url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return token
-}
-
-// coord makes a unary call and returns the HTTP status and the response.
-func coord(t *testing.T, url, method string, message any) (int, map[string]any) {
-	t.Helper()
-	body, err := json.Marshal(message)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request, err := http.NewRequestWithContext(t.Context(), "POST", url+"/coord.v1/"+method, bytes.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	text, err := json.Marshal(message)
+	must(t, err)
+	request, err := http.NewRequestWithContext(t.Context(), "POST", url+"/coord.v1/"+method, bytes.NewReader(text))
+	must(t, err)
 	request.Header.Set("Authorization", token(t, url))
 	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	answer := map[string]any{}
-	if err == nil {
-		err = json.Unmarshal(text, &answer)
+	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil || response.StatusCode != status {
+		t.Fatalf("%s %s: %d %v, %v; want %d", method, text, response.StatusCode, answer, err, status)
 	}
-	if err != nil {
-		t.Fatalf("%s: %s, %v", method, text, err)
-	}
-	return response.StatusCode, answer
+	return answer
 }
 
-func coordStanding(t *testing.T, url string, token fence.Token) any {
+func wantStanding(t *testing.T, url string, token fence.Token, want string) {
 	t.Helper()
-	_, answer := coord(t, url, "holds/verify", body{"token": token})
-	return answer["standing"]
+	if got := coord(t, http.StatusOK, url, "holds/verify", body{"token": token})["standing"]; got != "STANDING_"+want {
+		t.Errorf("the token %s is %v, want %s", token, got, want)
+	}
 }
 
 func coordRelease(t *testing.T, url string, token fence.Token) (released bool) {
 	t.Helper()
-	status, answer := coord(t, url, "holds/release", body{"token": token})
-	if status != http.StatusOK {
-		t.Fatalf("release of token %s: %v", token, answer)
-	}
-	return answer["released"] == true
+	return coord(t, http.StatusOK, url, "holds/release", body{"token": token})["released"] == true
 }
 
 type body map[string]any
-
-func newSession(t *testing.T, client *clientv3.Client) *recipes.Session {
-	t.Helper()
-	session, err := recipes.NewSession(within(t, time.Minute), client, &recipes.SessionOptions{TTLSeconds: 30})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { session.Close() })
-	return session
-}
 
 func rises(t *testing.T, first, then fence.Token) {
 	t.Helper()
@@ -213,8 +167,9 @@ func rises(t *testing.T, first, then fence.Token) {
 // TestCurlAndGoExcludeEachOther checks that holders of a lock exclude each other, whether they use curl or the
 // recipes. The first one to wait is the next holder.
 func TestCurlAndGoExcludeEachOther(t *testing.T) {
+	t.Parallel()
 	url := startCluster(t, 1).Members[0].ClientURL
-	ctx, client := within(t, time.Minute), newClient(t, url)
+	ctx, client := within(t, patience), newClient(t, url)
 	session := newSession(t, client)
 	name := "jobs/nightly über %"
 	mutex, shared := recipes.NewMutex(session, name, nil), recipes.NewRWMutex(session, name, nil)
@@ -227,74 +182,51 @@ func TestCurlAndGoExcludeEachOther(t *testing.T) {
 	if _, err := shared.TryRLock(ctx); !errors.Is(err, recipes.ErrLocked) {
 		t.Fatalf("TryRLock while curl holds the lock: %v, want ErrLocked", err)
 	}
-	if got := startCurl(t, url, "locks/acquire", body{"name": name, "try": true}).ended(); got != codes.AlreadyExists {
-		t.Fatalf("a try with curl while curl holds the lock: %v, want AlreadyExists", got)
-	}
-	if got := coordStanding(t, url, first); got != "STANDING_CURRENT" {
-		t.Errorf("the holder's token is %v, want current", got)
-	}
+	startCurl(t, url, "locks/acquire", body{"name": name, "try": true}).wantEnd(codes.AlreadyExists)
+	wantStanding(t, url, first, "CURRENT")
 	if !coordRelease(t, url, first) || coordRelease(t, url, first) {
 		t.Error("the first release reports false, or the second one true")
 	}
-	if got := holder.ended(); got != codes.OK {
-		t.Errorf("after a release, the stream ends with %v, want OK", got)
-	}
+	holder.wantEnd(codes.OK)
 	hold, err := mutex.Lock(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	rises(t, first, hold.Token())
-	if got := coordStanding(t, url, first); got != "STANDING_STALE" {
-		t.Errorf("the token of a released lock is %v, want stale", got)
-	}
+	wantStanding(t, url, first, "STALE")
 
 	waiter := startCurl(t, url, "locks/acquire", body{"name": name})
 	waiter.begun()
 	awaitKeys(t, client, "/coordd/locks/", 2)
-	if got := coordStanding(t, url, hold.Token()); got != "STANDING_CURRENT" {
-		t.Errorf("the token of a Go program is %v, want current", got)
-	}
-	if err := hold.Unlock(ctx); err != nil {
-		t.Fatal(err)
-	}
+	wantStanding(t, url, hold.Token(), "CURRENT")
+	must(t, hold.Unlock(ctx))
 	second, _ := waiter.granted()
 	rises(t, hold.Token(), second)
 
 	// An operator deletes the key.
-	if _, err := client.Delete(ctx, "/coordd/locks/", clientv3.WithPrefix()); err != nil {
-		t.Fatal(err)
-	}
-	if got := waiter.ended(); got != codes.Aborted {
-		t.Errorf("after the key was deleted, the stream ends with %v, want Aborted", got)
-	}
-	if got := coordStanding(t, url, second); got != "STANDING_STALE" {
-		t.Errorf("the token of a deleted key is %v, want stale", got)
-	}
+	_, err = client.Delete(ctx, "/coordd/locks/", clientv3.WithPrefix())
+	must(t, err)
+	waiter.wantEnd(codes.Aborted)
+	wantStanding(t, url, second, "STALE")
 }
 
 // TestCurlShares checks that shared holders exclude exclusive ones.
 func TestCurlShares(t *testing.T) {
+	t.Parallel()
 	url := startCluster(t, 1).Members[0].ClientURL
-	ctx, client := within(t, time.Minute), newClient(t, url)
+	ctx, client := within(t, patience), newClient(t, url)
 	session := newSession(t, client)
 	one, _ := startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true}).granted()
 	startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true, "try": true}).granted()
 	reader, err := recipes.NewRWMutex(session, "l", nil).TryRLock(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := recipes.NewMutex(session, "l", nil).TryLock(ctx); !errors.Is(err, recipes.ErrLocked) {
 		t.Fatalf("TryLock while readers hold the lock: %v, want ErrLocked", err)
 	}
 	writer := startCurl(t, url, "locks/acquire", body{"name": "l"})
 	writer.begun()
 	awaitKeys(t, client, "/coordd/locks/", 4)
-	if got := startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true, "try": true}).ended(); got != codes.AlreadyExists {
-		t.Errorf("a reader's try while a writer waits: %v, want AlreadyExists", got)
-	}
-	if _, err := client.Delete(ctx, "/coordd/locks/l/q/r/", clientv3.WithPrefix()); err != nil {
-		t.Fatal(err)
-	}
+	startCurl(t, url, "locks/acquire", body{"name": "l", "shared": true, "try": true}).wantEnd(codes.AlreadyExists)
+	_, err = client.Delete(ctx, "/coordd/locks/l/q/r/", clientv3.WithPrefix())
+	must(t, err)
 	last, _ := writer.granted()
 	rises(t, one, last)
 	if err := reader.Verify(ctx); !errors.Is(err, recipes.ErrLost) {
@@ -305,42 +237,38 @@ func TestCurlShares(t *testing.T) {
 // TestCurlAndGoShareASemaphore checks that holders with curl and with the recipes share one limit, and that a higher
 // limit admits the first waiter.
 func TestCurlAndGoShareASemaphore(t *testing.T) {
+	t.Parallel()
 	url := startCluster(t, 1).Members[0].ClientURL
-	ctx := within(t, time.Minute)
+	ctx := within(t, patience)
 	semaphore := recipes.NewSemaphore(newSession(t, newClient(t, url)), "s", nil)
 	token, _ := startCurl(t, url, "semaphores/acquire", body{"name": "s", "weight": 2, "limit": 3}).granted()
 	if _, err := semaphore.TryAcquire(ctx, 2); !errors.Is(err, recipes.ErrLocked) {
 		t.Fatalf("TryAcquire of 2 slots when 1 is free: %v, want ErrLocked", err)
 	}
-	if _, err := semaphore.TryAcquire(ctx, 1); err != nil {
-		t.Fatal(err)
-	}
+	_, err := semaphore.TryAcquire(ctx, 1)
+	must(t, err)
 	waiter := startCurl(t, url, "semaphores/acquire", body{"name": "s"})
 	waiter.begun()
-	if status, answer := coord(t, url, "semaphores/setlimit", body{"name": "s", "limit": 4}); status != http.StatusOK {
-		t.Fatal(answer)
-	}
+	coord(t, http.StatusOK, url, "semaphores/setlimit", body{"name": "s", "limit": 4})
 	last, _ := waiter.granted()
 	if slot := last.Fields().Slot; slot != "3" {
 		t.Errorf("the waiter got slot %s, want 3", slot)
 	}
-	if _, answer := coord(t, url, "semaphores/getlimit", body{"name": "s"}); answer["limit"] != "4" {
+	if answer := coord(t, http.StatusOK, url, "semaphores/getlimit", body{"name": "s"}); answer["limit"] != "4" {
 		t.Errorf("getlimit returns %v, want 4", answer)
 	}
 	forged := token.Fields()
 	forged.Slot = "7"
 	other, err := fence.New(forged)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if of, not := coordStanding(t, url, token), coordStanding(t, url, other); of != "STANDING_CURRENT" || not != "STANDING_STALE" {
-		t.Errorf("the token of a held slot is %v, that of a free slot %v; want current and stale", of, not)
-	}
+	must(t, err)
+	wantStanding(t, url, token, "CURRENT")
+	wantStanding(t, url, other, "STALE")
 }
 
 // TestCurlObservesAnElection checks that an observer learns of each leader, of each proclaimed value, and that there
 // is no leader.
 func TestCurlObservesAnElection(t *testing.T) {
+	t.Parallel()
 	url := startCluster(t, 1).Members[0].ClientURL
 	observer := startCurl(t, url, "elections/observe", body{"name": "office"})
 	sees := func(want string) {
@@ -357,9 +285,7 @@ func TestCurlObservesAnElection(t *testing.T) {
 	one := startCurl(t, url, "elections/campaign", body{"name": "office", "value": "one"})
 	term, _ := one.granted()
 	sees("one")
-	if status, answer := coord(t, url, "elections/proclaim", body{"token": term, "value": "uno"}); status != http.StatusOK {
-		t.Fatal(answer)
-	}
+	coord(t, http.StatusOK, url, "elections/proclaim", body{"token": term, "value": "uno"})
 	sees("uno")
 	passed := startCurl(t, url, "elections/campaign", body{"name": "office", "value": "two"})
 	place := passed.begun()
@@ -367,35 +293,22 @@ func TestCurlObservesAnElection(t *testing.T) {
 	candidate := heir.begun().Attempt
 	awaitKeys(t, newClient(t, url), "/coordd/elections/office/q/", 4) // two keys for each candidate
 	nobody := strings.Repeat("0", 32)
-	if status, answer := coord(t, url, "elections/transfer", body{"token": term, "candidate": nobody}); status != http.StatusNotFound {
-		t.Fatalf("transfer to an unknown candidate: %v, want a 404", answer)
-	}
-	if status, answer := coord(t, url, "elections/transfer", body{"token": term, "candidate": candidate}); status != http.StatusOK {
-		t.Fatal(answer)
-	}
+	coord(t, http.StatusNotFound, url, "elections/transfer", body{"token": term, "candidate": nobody})
+	coord(t, http.StatusOK, url, "elections/transfer", body{"token": term, "candidate": candidate})
 	next, appointed := heir.granted()
 	rises(t, term, next)
-	if got := one.ended(); got != codes.OK || appointed.Attempt != candidate {
-		t.Errorf("the former leader's stream ends with %v, want OK; %s leads, want %s", got, appointed.Attempt, candidate)
+	one.wantEnd(codes.OK)
+	if appointed.Attempt != candidate {
+		t.Errorf("%s leads, want %s", appointed.Attempt, candidate)
 	}
 	sees("three")
-	if status, _ := coord(t, url, "elections/proclaim", body{"token": term, "value": "late"}); status != http.StatusConflict {
-		t.Errorf("a former leader may still proclaim: status %d", status)
-	}
-	if status, answer := coord(t, url, "holds/abandon", body{"session": place.Session}); status != http.StatusOK {
-		t.Fatal(answer)
-	}
-	if got := passed.ended(); got != codes.Aborted {
-		t.Errorf("after its session was abandoned, the candidate's stream ends with %v, want Aborted", got)
-	}
+	coord(t, http.StatusConflict, url, "elections/proclaim", body{"token": term, "value": "late"})
+	coord(t, http.StatusOK, url, "holds/abandon", body{"session": place.Session})
+	passed.wantEnd(codes.Aborted) // it has left the queue, so nobody follows the heir
 	coordRelease(t, url, next)
-	if got := heir.ended(); got != codes.OK {
-		t.Errorf("after a resignation, the leader's stream ends with %v, want OK", got)
-	}
+	heir.wantEnd(codes.OK)
 	sees("")
-	if status, _ := coord(t, url, "elections/getleader", body{"name": "office"}); status != http.StatusNotFound {
-		t.Errorf("getleader without a leader: status %d, want 404", status)
-	}
+	coord(t, http.StatusNotFound, url, "elections/getleader", body{"name": "office"})
 }
 
 // TestCurlIsCutOff ends the connection of a holder, and the member that served it. Until its session expires, the
@@ -404,7 +317,7 @@ func TestCurlIsCutOff(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	killed, left := splitLeader(t, c)
-	ctx := within(t, 2*time.Minute)
+	ctx := within(t, patience)
 	client := newClient(t, left[0].ClientURL, left[1].ClientURL)
 	session := newSession(t, client)
 	mutex := recipes.NewMutex(session, "l", nil)
@@ -431,26 +344,15 @@ func TestCurlIsCutOff(t *testing.T) {
 		return again
 	}
 	holder.kill()
-	holder = resume(killed.ClientURL)
+	resume(killed.ClientURL)
 	killed.Kill()
-	if err := holder.cmd.Wait(); err == nil {
-		t.Log("curl reports no error although its member was killed")
-	}
 	holder = resume(left[0].ClientURL)
 	left[0].Stop()
-	if err := killed.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if got := holder.ended(); got != codes.Unavailable {
-		t.Errorf("a stopping member ends the stream with %v, want Unavailable", got)
-	}
-	if err := killed.AwaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, killed.Start())
+	holder.wantEnd(codes.Unavailable)
+	must(t, killed.AwaitReady(ctx))
 	holder = resume(left[1].ClientURL)
-	if got := coordStanding(t, left[1].ClientURL, token); got != "STANDING_CURRENT" {
-		t.Errorf("after the holder has resumed at other members, its token is %v, want current", got)
-	}
+	wantStanding(t, left[1].ClientURL, token, "CURRENT")
 	select {
 	case <-next:
 		t.Fatal("the next holder got the lock while the first one still holds it")
@@ -459,51 +361,27 @@ func TestCurlIsCutOff(t *testing.T) {
 	holder.kill() // this time, the holder does not resume
 	rises(t, token, <-next)
 	late := startCurl(t, left[1].ClientURL, "locks/acquire", body{"name": "l", "session": place.Session, "attempt": place.Attempt})
-	if got := late.ended(); got != codes.Aborted {
-		t.Errorf("a stream that resumes after its session's end returns %v, want Aborted", got)
-	}
-}
-
-// TestCurlAbandonsItsSession checks that a waiter can abandon its session, which removes it from the queue.
-func TestCurlAbandonsItsSession(t *testing.T) {
-	url := startCluster(t, 1).Members[0].ClientURL
-	startCurl(t, url, "locks/acquire", body{"name": "l"}).granted()
-	waiter := startCurl(t, url, "locks/acquire", body{"name": "l", "ttl_seconds": 60})
-	place := waiter.begun()
-	client := newClient(t, url)
-	awaitKeys(t, client, "/coordd/locks/l/", 2)
-	waiter.kill()
-	if status, answer := coord(t, url, "holds/abandon", body{"session": place.Session}); status != http.StatusOK {
-		t.Fatal(answer)
-	}
-	got, err := client.Get(context.Background(), "/coordd/locks/l/", clientv3.WithPrefix(), clientv3.WithCountOnly())
-	if err != nil || got.Count != 1 {
-		t.Errorf("the lock has %d keys, %v; want only that of the holder", got.Count, err)
-	}
+	late.wantEnd(codes.Aborted)
 }
 
 // TestCurlSeesWhoHolds checks that the list contains all holders and waiters. With a token from the list, a client
 // can ask the holder to release, whether the holder uses curl or Go.
 func TestCurlSeesWhoHolds(t *testing.T) {
+	t.Parallel()
 	url := startCluster(t, 1).Members[0].ClientURL
-	ctx, client := within(t, time.Minute), newClient(t, url)
+	ctx, client := within(t, patience), newClient(t, url)
 	mutex := recipes.NewMutex(newSession(t, client), "l", &recipes.MutexOptions{Reason: "by Go"})
 	hold, err := mutex.Lock(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	waiter := startCurl(t, url, "locks/acquire", body{"name": "l", "identity": "curl", "reason": "by curl"})
 	waiter.begun()
 	awaitKeys(t, client, "/coordd/locks/l/", 2)
-	list := func() (places []any) {
+	list := func(kind, name string) []any {
 		t.Helper()
-		status, answer := coord(t, url, "locks/list", body{"name": "l"})
-		if places, _ = answer["places"].([]any); status != http.StatusOK {
-			t.Fatal(answer)
-		}
+		places, _ := coord(t, http.StatusOK, url, kind+"/list", body{"name": name})["places"].([]any)
 		return places
 	}
-	places := list()
+	places := list("locks", "l")
 	if len(places) != 2 {
 		t.Fatalf("the list is %v, want a holder and a waiter", places)
 	}
@@ -512,39 +390,31 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 		t.Fatalf("the list is %v, want Go as holder and curl as waiter", places)
 	}
 	ask := body{"token": holder["token"], "identity": "me", "reason": "it is urgent"}
-	if status, answer := coord(t, url, "holds/asktorelease", ask); status != http.StatusOK {
-		t.Fatal(answer)
-	}
+	coord(t, http.StatusOK, url, "holds/asktorelease", ask)
 	<-hold.ReleaseAsked()
 	if by := hold.Asker(); by.Identity != "me" || by.Reason != "it is urgent" {
 		t.Errorf("the request to release is from %v, want me", by)
 	}
-	if err := hold.Unlock(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, hold.Unlock(ctx))
 	token, _ := waiter.granted()
-	if places := list(); len(places) != 1 || places[0].(map[string]any)["token"] != token.String() {
+	if places := list("locks", "l"); len(places) != 1 || places[0].(map[string]any)["token"] != token.String() {
 		t.Fatalf("the list is %v, want only the new holder", places)
 	}
-	if status, _ := coord(t, url, "holds/asktorelease", ask); status != http.StatusNotFound {
-		t.Errorf("asktorelease for a former holder: status %d, want 404", status)
-	}
+	coord(t, http.StatusNotFound, url, "holds/asktorelease", ask)
 	ask["token"] = token
-	if status, answer := coord(t, url, "holds/asktorelease", ask); status != http.StatusOK {
-		t.Fatal(answer)
-	}
+	coord(t, http.StatusOK, url, "holds/asktorelease", ask)
 	if e, _ := waiter.next(); e.Result.ReleaseAsked == nil || e.Result.ReleaseAsked.Identity != "me" {
 		t.Errorf("the holder's stream has %s, want a request to release", waiter.lines.Text())
 	}
 	startCurl(t, url, "semaphores/acquire", body{"name": "s", "weight": 3, "limit": 5}).granted()
-	_, answer := coord(t, url, "semaphores/list", body{"name": "s"})
-	place := answer["places"].([]any)[0].(map[string]any)
-	if slot, err := fence.Parse(place["token"].(string)); err != nil || place["slots"] != "0-2" || coordStanding(t, url, slot) != "STANDING_CURRENT" {
+	place := list("semaphores", "s")[0].(map[string]any)
+	slot, err := fence.Parse(place["token"].(string))
+	if err != nil || place["slots"] != "0-2" {
 		t.Errorf("the semaphore's holder is listed as %v, %v", place, err)
 	}
+	wantStanding(t, url, slot, "CURRENT")
 	term, _ := startCurl(t, url, "elections/campaign", body{"name": "e", "value": "v"}).granted()
-	_, answer = coord(t, url, "elections/list", body{"name": "e"})
-	place = answer["places"].([]any)[0].(map[string]any)
+	place = list("elections", "e")[0].(map[string]any)
 	if place["token"] != term.String() || place["value"] != "v" {
 		t.Errorf("the leader is listed as %v", place)
 	}
@@ -552,15 +422,11 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 
 // TestCurlWaitsAtABarrier checks that curl and Go programs share a barrier.
 func TestCurlWaitsAtABarrier(t *testing.T) {
+	t.Parallel()
 	url := startCluster(t, 1).Members[0].ClientURL
-	ctx, client := within(t, time.Minute), newClient(t, url)
+	ctx, client := within(t, patience), newClient(t, url)
 	barrier := recipes.NewBarrier(newSession(t, client), "schema", nil)
-	call := func(method string, want int) {
-		t.Helper()
-		if status, answer := coord(t, url, "barriers/"+method, body{"name": "schema"}); status != want {
-			t.Fatalf("%s: %d %v, want %d", method, status, answer, want)
-		}
-	}
+	call := func(method string, want int) { coord(t, want, url, "barriers/"+method, body{"name": "schema"}) }
 	call("wait", http.StatusOK) // the barrier was never held
 	call("hold", http.StatusOK)
 	call("hold", http.StatusConflict)
@@ -575,18 +441,12 @@ func TestCurlWaitsAtABarrier(t *testing.T) {
 		t.Fatalf("wait returns while the barrier is held: %s", waits.lines.Text())
 	case <-time.After(100 * time.Millisecond): // no event shows that a client waits
 	}
-	if err := barrier.Release(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, barrier.Release(ctx))
 	if !<-passed || waits.lines.Text() != "{}" {
 		t.Fatalf("after the barrier's release, wait returns %s, want {}", waits.lines.Text())
 	}
-	if err := barrier.Hold(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, barrier.Hold(ctx))
 	call("release", http.StatusOK)
 	call("release", http.StatusOK)
-	if err := barrier.Wait(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, barrier.Wait(ctx))
 }

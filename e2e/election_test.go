@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/recipes"
@@ -13,11 +12,7 @@ import (
 // startCampaign campaigns in an election, and sends the leadership once elected.
 func startCampaign(t *testing.T, ctx context.Context, client *clientv3.Client, office string) <-chan *recipes.Leadership {
 	t.Helper()
-	session, err := recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: 30})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { session.Close() })
+	session := newSession(t, client)
 	elected := make(chan *recipes.Leadership, 1)
 	go func() {
 		l, err := recipes.NewElection(session, office, &recipes.ElectionOptions{EtcdLayout: true}).Campaign(ctx, "recipes")
@@ -35,7 +30,7 @@ func TestElectionOutlivesTheClustersLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	killed, left := splitLeader(t, c)
-	ctx := within(t, time.Minute)
+	ctx := within(t, patience)
 	client := newClient(t, c.Endpoints()...)
 	follower := newClient(t, left[0].ClientURL)
 	service := v3electionpb.NewElectionClient(follower.ActiveConnection())
@@ -43,13 +38,10 @@ func TestElectionOutlivesTheClustersLeader(t *testing.T) {
 	first := <-startCampaign(t, ctx, client, "office")
 	second := startCampaign(t, ctx, client, "office")
 	awaitKeys(t, client, "office/", 2)
-	lease, err := follower.Grant(ctx, 60)
-	if err != nil {
-		t.Fatal(err)
-	}
+	lease := grantLease(t, follower, 600)
 	third := make(chan *v3electionpb.CampaignResponse, 1)
 	go func() {
-		response, err := service.Campaign(ctx, &v3electionpb.CampaignRequest{Name: []byte("office"), Lease: int64(lease.ID), Value: []byte("service")})
+		response, err := service.Campaign(ctx, &v3electionpb.CampaignRequest{Name: []byte("office"), Lease: int64(lease), Value: []byte("service")})
 		if err != nil {
 			t.Errorf("campaign through the election service: %v", err)
 		}
@@ -68,19 +60,13 @@ func TestElectionOutlivesTheClustersLeader(t *testing.T) {
 		t.Fatal("two candidates lead at the same time, one through the election service")
 	default:
 	}
-	if err := first.Resign(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, first.Resign(ctx))
 	next := <-second
 	if next == nil {
 		t.FailNow()
 	}
-	if order, err := first.Token().Compare(next.Token()); err != nil || order >= 0 {
-		t.Errorf("the later token is not greater: %s, then %s: %v", first.Token(), next.Token(), err)
-	}
-	if err := next.Resign(ctx); err != nil {
-		t.Fatal(err)
-	}
+	rises(t, first.Token(), next.Token())
+	must(t, next.Resign(ctx))
 	last := <-third
 	if last == nil {
 		t.FailNow()

@@ -2,14 +2,11 @@ package e2e
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // TestMemberOfErasedClusterStaysOut erases two of three machines, and starts a new cluster there with the same settings. The
@@ -18,23 +15,18 @@ import (
 func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		release string
-		renew   func(t *testing.T, restore []string) // gives a member of the new cluster its data
+		release  string
+		restored bool
 	}{
-		"erased":                  {"bin/coordd", func(*testing.T, []string) {}},
-		"erased after an upgrade": {released, func(*testing.T, []string) {}},
-		"restored from a backup": {"bin/coordd", func(t *testing.T, restore []string) {
-			mustRun(t, t.Context(), "bin/coordctl", restore...)
-		}},
+		"erased":                  {coordd, false},
+		"erased after an upgrade": {released, false},
+		"restored from a backup":  {coordd, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := startSpec(t, cluster.Spec{Program: program(t, test.release), Size: 3, NoUsers: true})
-			backup := filepath.Join(t.TempDir(), "backup")
-			mustRun(t, t.Context(), "bin/coordctl", "--endpoints", c.Members[0].ClientURL, "snapshot", "save", backup)
-			if _, err := newClient(t, c.Endpoints()...).Put(within(t, time.Minute), "old", ""); err != nil {
-				t.Fatal(err)
-			}
+			c := startSpec(t, cluster.Spec{Program: test.release, Size: 3, NoUsers: true})
+			backup := saveSnapshot(t, coordctl, c.Members[0])
+			put(t, newClient(t, c.Endpoints()...), "old", "")
 			if test.release == released {
 				for _, m := range c.Members {
 					upgrade(t, m)
@@ -45,39 +37,19 @@ func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 				m.Stop()
 			}
 			renewed, old := c.Members[:2], c.Members[2]
-			for _, m := range renewed {
-				if err := os.RemoveAll(m.DataDir); err != nil {
-					t.Fatal(err)
-				}
-				test.renew(t, restoreArgs(backup, c, m))
-				if err := m.Start(); err != nil {
-					t.Fatal(err)
-				}
+			remove(t, renewed[0].DataDir, renewed[1].DataDir)
+			if test.restored {
+				restore(t, coordctl, backup, c, renewed)
 			}
-			client := newClient(t, renewed[0].ClientURL, renewed[1].ClientURL)
-			if _, err := client.Put(within(t, time.Minute), "new", ""); err != nil {
-				t.Fatal(err)
-			}
+			startAll(t, renewed...)
+			put(t, newClient(t, renewed[0].ClientURL, renewed[1].ClientURL), "new", "")
 
-			if err := old.Start(); err != nil {
-				t.Fatal(err)
-			}
-			expectExit(t, old, "move "+old.DataDir+" away and add "+rebuildFlag)
-			if err := os.Rename(old.DataDir, old.DataDir+".old"); err != nil {
-				t.Fatal(err)
-			}
+			expectRefusal(t, old, "move "+old.DataDir+" away and add "+rebuildFlag)
+			must(t, os.Rename(old.DataDir, old.DataDir+".old"))
 			startReady(t, old, rebuildFlag)
-			got, err := newClient(t, old.ClientURL).Get(within(t, time.Minute), "", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-			if err != nil {
-				t.Fatal(err)
-			}
-			var keys []string
-			for _, kv := range got.Kvs {
-				keys = append(keys, string(kv.Key))
-			}
-			if all := strings.Join(keys, " "); !strings.Contains(all, "new") || strings.Contains(all, "old") {
-				t.Errorf("the cluster has the keys %q, want the new one and no old one", keys)
-			}
+			client := newClient(t, old.ClientURL)
+			wantKeys(t, client, "new", 1)
+			wantKeys(t, client, "old", 0)
 		})
 	}
 }
@@ -86,25 +58,13 @@ func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 func awaitLogIDs(t *testing.T, m *cluster.Member) {
 	t.Helper()
 	published := regexp.MustCompile(`"name":"(n\d)"[^}]*"coorddLogID":`)
-	ctx := within(t, time.Minute)
-	for {
-		store, err := os.ReadFile(filepath.Join(m.DataDir, "member", "snap", "db"))
-		if err != nil {
-			t.Fatal(err)
-		}
+	awaitEvery(t, 100*time.Millisecond, m.Name+" does not know the logs of all members", func() bool {
 		known := map[string]bool{}
-		for _, match := range published.FindAllSubmatch(store, -1) {
+		for _, match := range published.FindAllSubmatch(read(t, storeOf(m)), -1) {
 			known[string(match[1])] = true
 		}
-		if len(known) == 3 {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s knows only the logs of %v", m.Name, known)
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
+		return len(known) == 3
+	})
 }
 
 // TestErasedMemberStaysOut erases one of three members while the others are down, and starts it first, when nobody can
@@ -112,32 +72,36 @@ func awaitLogIDs(t *testing.T, m *cluster.Member) {
 func TestErasedMemberStaysOut(t *testing.T) {
 	t.Parallel()
 	c := startSpec(t, cluster.Spec{Size: 3, NoUsers: true})
-	if _, err := newClient(t, c.Endpoints()...).Put(within(t, time.Minute), "kept", "1"); err != nil {
-		t.Fatal(err)
-	}
+	put(t, newClient(t, c.Endpoints()...), "kept", "1")
 	for _, m := range c.Members {
 		m.Stop()
 	}
 	erased, others := c.Members[0], c.Members[1:]
-	if err := os.RemoveAll(erased.DataDir); err != nil {
-		t.Fatal(err)
-	}
-	startFresh(t, erased)
+	remove(t, erased.DataDir)
+	must(t, erased.Start())
 	awaitLog(t, erased, `"msg":"raft state"`)
 	for _, m := range others {
-		if err := m.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Start())
 	}
 	expectExit(t, erased, "move "+erased.DataDir+" away and add "+rebuildFlag)
-	got, err := newClient(t, others[0].ClientURL, others[1].ClientURL).Get(within(t, time.Minute), "kept")
-	if err != nil || got.Count != 1 {
-		t.Fatalf("the others answer %v, %v; want the key", got, err)
-	}
-	if err := os.Rename(erased.DataDir, erased.DataDir+".old"); err != nil {
-		t.Fatal(err)
-	}
-	startFresh(t, erased, rebuildFlag)
+	wantKeys(t, newClient(t, others[0].ClientURL, others[1].ClientURL), "kept", 1)
+	must(t, os.Rename(erased.DataDir, erased.DataDir+".old"))
+	must(t, erased.Start(rebuildFlag))
 	awaitLog(t, erased, rebuildComplete)
 	checkHashes(t, c)
+}
+
+// TestMemberWithoutItsDataIsRefused checks that a member without its data refuses to start, because it has forgotten
+// its votes and acknowledgements. It must also refuse the data of another member.
+func TestMemberWithoutItsDataIsRefused(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	lost, other := c.Members[0], c.Members[1]
+	lost.Kill()
+	must(t, lost.Start("--data-dir", t.TempDir()))
+	expectExit(t, lost, "has run in this cluster before")
+	other.Kill()
+	must(t, lost.Start("--data-dir", other.DataDir))
+	expectExit(t, lost, "belong to member "+other.Name)
+	startAll(t, lost, other)
 }

@@ -11,12 +11,11 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/proto/coordv1"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 )
 
 // fleet is a set of machines with their own addresses, which all run the same command.
@@ -47,9 +46,7 @@ func startFleet(t *testing.T, size int) *fleet {
 	t.Cleanup(f.net.Close)
 	host := func(name string) *network.Host {
 		h, err := f.net.AddHost(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return h
 	}
 	var endpoints []string
@@ -77,19 +74,15 @@ func (f *fleet) start(m *fleetMachine) {
 		listed = append(listed, m.Address)
 	}
 	log, err := os.OpenFile(filepath.Join(f.dir, m.Name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
 	defer log.Close()
-	m.cmd = exec.Command(program(f.t, "bin/coordd"), "--name", m.Name, "--data-dir", filepath.Join(f.dir, m.Name), "--join", strings.Join(listed, ","))
+	m.cmd = exec.Command(program(f.t, coordd), "--name", m.Name, "--data-dir", filepath.Join(f.dir, m.Name), "--join", strings.Join(listed, ","))
 	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = log, log, cluster.Apart()
-	if err := m.Do(m.cmd.Start); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, m.Do(m.cmd.Start))
 	f.t.Cleanup(func() { f.lose(m) })
 }
 
-// lose ends a machine for good, as if its power had failed: nobody gets an answer from it, not even that a connection has
+// lose ends a machine permanently, as if its power had failed: nobody gets an answer from it, not even that a connection has
 // ended.
 func (f *fleet) lose(m *fleetMachine) {
 	if m.cmd.ProcessState == nil {
@@ -110,7 +103,7 @@ func (f *fleet) machine(name string) *fleetMachine {
 // awaitVoters waits until three machines vote, none of them lost, and returns them with the leader first.
 func (f *fleet) awaitVoters(lost ...string) (names []string) {
 	f.t.Helper()
-	ctx := within(f.t, 3*time.Minute)
+	ctx := within(f.t, 2*patience)
 	for ctx.Err() == nil {
 		if names = f.voters(ctx); len(names) == 3 && !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(lost, name) }) {
 			return names
@@ -143,7 +136,7 @@ func (f *fleet) voters(ctx context.Context) (names []string) {
 	return names
 }
 
-// TestFleetKeepsItself loses the leader's machine for good, and then another voter's, while a client writes. Observers take
+// TestFleetKeepsItself loses the leader's machine permanently, and then another voter's, while a client writes. Observers take
 // their places. A lost machine that returns without its data becomes an observer.
 func TestFleetKeepsItself(t *testing.T) {
 	t.Parallel()
@@ -166,26 +159,17 @@ func TestFleetKeepsItself(t *testing.T) {
 	back := f.machine(lost[0])
 	f.start(back)
 	url := "http://" + back.Address + ":2379"
-	for patience := within(t, time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		s, err := f.client.Status(patience, url)
-		if err == nil && s.Leader != 0 {
-			break
-		}
-		if patience.Err() != nil {
-			t.Fatalf("%s has returned and does not serve: %v", back.Name, err)
-		}
-	}
+	awaitEvery(t, 100*time.Millisecond, back.Name+" has returned and does not serve", func() bool {
+		s, err := f.client.Status(within(t, 10*time.Second), url)
+		return err == nil && s.Leader != 0
+	})
 	if again := f.awaitVoters(); !slices.Equal(slices.Sorted(slices.Values(again)), slices.Sorted(slices.Values(voters))) {
 		t.Errorf("%s has returned, and the voters changed from %v to %v", back.Name, voters, again)
 	}
 	end()
 	keys := <-written
-	got, err := f.client.Get(within(t, time.Minute), "key", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(0))
-	if err != nil {
-		t.Fatal(err)
-	}
 	has := map[string]bool{}
-	for _, kv := range got.Kvs {
+	for _, kv := range get(t, f.client, "key", clientv3.WithPrefix(), clientv3.WithKeysOnly()).Kvs {
 		has[string(kv.Key)] = true
 	}
 	for _, key := range keys {
@@ -197,7 +181,6 @@ func TestFleetKeepsItself(t *testing.T) {
 
 // write writes one key after the other, and returns those that were acknowledged.
 func (f *fleet) write(ctx context.Context) (acknowledged []string) {
-	longest, last := time.Duration(0), time.Now()
 	for i := 0; ctx.Err() == nil; i++ {
 		key := fmt.Sprintf("key%08d", i)
 		try, cancel := context.WithTimeout(ctx, time.Second)
@@ -205,10 +188,8 @@ func (f *fleet) write(ctx context.Context) (acknowledged []string) {
 		cancel()
 		if err == nil {
 			acknowledged = append(acknowledged, key)
-			longest, last = max(longest, time.Since(last)), time.Now()
 		}
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond)
 	}
-	f.t.Logf("%d writes were acknowledged; the longest time without one was %v", len(acknowledged), longest)
 	return acknowledged
 }

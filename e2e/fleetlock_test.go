@@ -2,17 +2,14 @@ package e2e
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -22,9 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 	"github.com/coordd/coordd/e2e/cluster"
+	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -42,22 +38,18 @@ func doors(t *testing.T, groups string) map[string]door {
 	for _, endpoint := range c.Endpoints() {
 		own.bases = append(own.bases, endpoint+"/fleetlock")
 	}
-	etcd := startEtcd(t, cluster.Spec{}).Endpoints()
-	return map[string]door{"coordd": own, "etcd": {[]string{startServe(t, "-endpoint", etcd[0], "serve", "-groups", groups)}, etcd}}
+	theirs := startSpec(t, cluster.Spec{Program: etcd}).Endpoints()
+	return map[string]door{"coordd": own, "etcd": {[]string{startServe(t, "-endpoint", theirs[0], "serve", "-groups", groups)}, theirs}}
 }
 
 // startServe runs locksmithctl serve until the test ends. Then it must exit with 0.
 func startServe(t *testing.T, args ...string) (base string) {
 	t.Helper()
-	cmd := exec.Command(program(t, "bin/locksmithctl"), append(args, "-listen", "127.0.0.1:0")...)
+	cmd := exec.Command(program(t, locksmithctl), append(args, "-listen", "127.0.0.1:0")...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log, err := cmd.StderrPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, cmd.Start())
 	lines := bufio.NewReader(log)
 	for base == "" {
 		line, err := lines.ReadString('\n')
@@ -86,12 +78,7 @@ func startServe(t *testing.T, args ...string) (base string) {
 // locksmithctl runs a command on the store of a door, for a group.
 func (d door) locksmithctl(t *testing.T, group string, args ...string) string {
 	t.Helper()
-	args = append([]string{"-endpoint", strings.Join(d.store, ","), "-group", group}, args...)
-	out, err := exec.CommandContext(within(t, time.Minute), program(t, "bin/locksmithctl"), args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("locksmithctl %s: %v\n%s", args, err, out)
-	}
-	return string(out)
+	return mustRun(t, locksmithctl, append([]string{"-endpoint", strings.Join(d.store, ","), "-group", group}, args...)...)
 }
 
 // refusal is the body of every error response.
@@ -122,7 +109,7 @@ func askBy(ctx context.Context, client *http.Client, base, operation, id, group 
 
 func wantAnswer(t *testing.T, base, operation, id, group string, status int, kind string) refusal {
 	t.Helper()
-	got, r, err := ask(within(t, time.Minute), base, operation, id, group)
+	got, r, err := ask(within(t, patience), base, operation, id, group)
 	if err != nil || got != status || r.Kind != kind {
 		t.Errorf("%s of %s in %s: %d %+v, %v, want %d %q", operation, id, group, got, r, err, status, kind)
 	}
@@ -137,10 +124,7 @@ func TestFleetLock(t *testing.T) {
 			t.Run("fifty at once", func(t *testing.T) { testFleetLockAtOnce(t, d) })
 			t.Run("beside locksmithctl", func(t *testing.T) { testFleetLockBesideOthers(t, d) })
 			wantAnswer(t, d.bases[0], "pre-reboot", "a", "nobody.knows", 400, "unknown_group")
-			keys, err := newClient(t, d.store...).Get(within(t, time.Minute), "locksmith/groups/nobody", clientv3.WithPrefix())
-			if err != nil || len(keys.Kvs) != 0 {
-				t.Errorf("requests for an unknown group created the keys %v, %v", keys, err)
-			}
+			wantKeys(t, newClient(t, d.store...), "locksmith/groups/nobody", 0)
 		})
 	}
 }
@@ -149,22 +133,16 @@ func TestFleetLock(t *testing.T) {
 func exchange(t *testing.T, base, request string, n int) (answers []string) {
 	t.Helper()
 	u, err := url.Parse(base)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	conn, err := net.DialTimeout("tcp", u.Host, 10*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	if u.Scheme == "https" {
 		config := cluster.TLS()
 		config.ServerName = u.Hostname()
 		conn = tls.Client(conn, config)
 	}
-	if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, conn.SetDeadline(time.Now().Add(patience)))
 	request = strings.NewReplacer("BASE", u.Path, "HOST", u.Host).Replace(request)
 	go io.WriteString(conn, request) // the server may respond before it has read everything
 	reader := bufio.NewReader(conn)
@@ -225,7 +203,7 @@ func testRawFleetLock(t *testing.T, d door) {
 // testFleetLockAtOnce lets fifty machines ask at once, at all members. Three must get a slot.
 func testFleetLockAtOnce(t *testing.T, d door) {
 	d.locksmithctl(t, "workers", "set-max", "3")
-	ctx := within(t, time.Minute)
+	ctx := within(t, patience)
 	answers := make([]string, 50)
 	var asking sync.WaitGroup
 	for i := range answers {
@@ -287,64 +265,36 @@ func TestFleetLockWithoutAQuorum(t *testing.T) {
 		asking.Go(func() { wantAnswer(t, base, "pre-reboot", "b", "default", 503, "store_unavailable") })
 	}
 	asking.Wait()
-	response, err := http.Get(c.Members[0].ClientURL + "/metrics")
-	if err != nil {
-		t.Fatal(err)
+	const refused = `locksmith_fleetlock_requests_total{operation="steady-state",result="store_unavailable"} 1`
+	if text := scrape(t, c.Members[0].ClientURL); !strings.Contains(text, refused) || strings.Contains(text, "locksmith_slots_held") {
+		t.Errorf("metrics without a quorum:\n%s", text)
 	}
-	text, err := io.ReadAll(response.Body)
-	response.Body.Close()
-	if err != nil || !bytes.Contains(text, []byte(`locksmith_fleetlock_requests_total{operation="steady-state",result="store_unavailable"} 1`)) || bytes.Contains(text, []byte("locksmith_slots_held")) {
-		t.Errorf("metrics without a quorum: %v\n%s", err, text)
-	}
-	for _, m := range c.Members[1:] {
-		if err := errors.Join(m.Start(), m.AwaitReady(within(t, time.Minute))); err != nil {
-			t.Fatal(err)
-		}
-	}
+	startAll(t, c.Members[1:]...)
 	wantAnswer(t, bases[1], "pre-reboot", "a", "default", 200, "")
 	wantAnswer(t, bases[1], "pre-reboot", "b", "default", 409, "failed_lock_semaphore_full")
 	wantAnswer(t, bases[0], "steady-state", "a", "default", 200, "")
 }
 
-// withUsers enables authentication with the users root and fleetlock, both without a password. fleetlock may change
-// slots.
+// withUsers enables authentication. The user fleetlock may change slots.
 func withUsers(t *testing.T, c *clientv3.Client) {
 	t.Helper()
-	ctx := within(t, time.Minute)
-	_, err := c.RoleAdd(ctx, "reboots")
-	if err == nil {
-		_, err = c.RoleGrantPermission(ctx, "reboots", "locksmith/", clientv3.GetPrefixRangeEnd("locksmith/"), clientv3.PermissionType(clientv3.PermReadWrite))
-	}
-	for _, user := range []struct{ name, role string }{{"root", "root"}, {"fleetlock", "reboots"}} {
-		if err == nil {
-			_, err = c.UserAddWithOptions(ctx, user.name, "", &clientv3.UserAddOptions{NoPassword: true})
-		}
-		if err == nil {
-			_, err = c.UserGrantRole(ctx, user.name, user.role)
-		}
-	}
-	if err == nil {
-		_, err = c.AuthEnable(ctx)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	addUser(t, c, "fleetlock", "locksmith/", authpb.READWRITE)
+	enableAuth(t, c)
 }
 
 // TestFleetLockWithUsers checks that a store with users grants slots only to clients that the operator has allowed.
 func TestFleetLockWithUsers(t *testing.T) {
+	t.Parallel()
 	t.Run("nobody", func(t *testing.T) {
-		m := startSpec(t, cluster.Spec{Size: 1, NoUsers: true, Flags: []string{"--fleet-lock"}}).Members[0]
+		m := startSpec(t, cluster.Spec{NoUsers: true, Flags: []string{"--fleet-lock"}}).Members[0]
 		withUsers(t, newClient(t, m.ClientURL))
 		wantAnswer(t, m.ClientURL+"/fleetlock", "pre-reboot", "a", "default", 403, "permission_denied")
 		wantAnswer(t, m.ClientURL+"/fleetlock", "steady-state", "a", "default", 403, "permission_denied")
 	})
 	t.Run("token", func(t *testing.T) {
 		tokens := filepath.Join(t.TempDir(), "tokens")
-		if err := os.WriteFile(tokens, []byte("0123456789abcdef\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		m := startSpec(t, cluster.Spec{Size: 1, NoUsers: true, Flags: []string{
+		write(t, tokens, []byte("0123456789abcdef\n"))
+		m := startSpec(t, cluster.Spec{NoUsers: true, Flags: []string{
 			"--fleet-lock", "--fleet-lock-user", "fleetlock", "--fleet-lock-token-file", tokens,
 		}}).Members[0]
 		withUsers(t, newClient(t, m.ClientURL))
@@ -361,18 +311,11 @@ func TestFleetLockWithUsers(t *testing.T) {
 // testFleetLockUserOfCertificates checks that --fleet-lock-user applies only to machines with a certificate, not to
 // clients of another URL that requires none.
 func testFleetLockUserOfCertificates(t *testing.T) {
-	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
-	server := ca.Issue(t, dir, "server", "server", nil)
-	free, err := ports.Take(2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	clear, secured := fmt.Sprint("http://127.0.0.1:", free[0]), fmt.Sprint("https://127.0.0.1:", free[1])
-	c := startSpec(t, cluster.Spec{Size: 1, ClientScheme: "https", Flags: []string{
-		"--cert-file", server.CertFile, "--key-file", server.KeyFile, "--trusted-ca-file", ca.File, "--client-cert-auth",
-		"--listen-client-http-urls", clear + "," + secured, "--fleet-lock", "--fleet-lock-user", "fleetlock"}})
-	machine := clientTLS(t, ca.File, ca.Issue(t, dir, "m", "machine", nil)) // no user has this name
+	ca := newAuthority(t, "ca")
+	clear, secured := "http://"+freeAddress(t), "https://"+freeAddress(t)
+	c := startSpec(t, cluster.Spec{ClientScheme: "https", Flags: append(ca.clientPort(ca.issue(t, "server")),
+		"--listen-client-http-urls", clear+","+secured, "--fleet-lock", "--fleet-lock-user", "fleetlock")})
+	machine := ca.config(t, ca.issue(t, "machine")) // no user has this name
 	wantAnswer(t, clear+"/fleetlock", "pre-reboot", "early", "default", 200, "")
 	wantAnswer(t, clear+"/fleetlock", "steady-state", "early", "default", 200, "")
 	withUsers(t, newTLSClient(t, machine, c.Endpoints()...))
@@ -380,28 +323,19 @@ func testFleetLockUserOfCertificates(t *testing.T) {
 		wantAnswer(t, base, "pre-reboot", "stranger", "default", 403, "permission_denied")
 		wantAnswer(t, base, "steady-state", "stranger", "default", 403, "permission_denied")
 	}
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: machine}}
-	defer client.CloseIdleConnections()
-	if status, r, err := askBy(within(t, time.Minute), client, secured+"/fleetlock", "pre-reboot", "m", "default"); err != nil || status != 200 {
+	client := newWebClient(t, &http.Transport{TLSClientConfig: machine})
+	if status, r, err := askBy(within(t, patience), client, secured+"/fleetlock", "pre-reboot", "m", "default"); err != nil || status != 200 {
 		t.Errorf("a machine with a certificate: status %d %+v, %v; want 200", status, r, err)
 	}
-	response, err := client.Get(secured + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	if text, err := io.ReadAll(response.Body); err != nil || !bytes.Contains(text, []byte(`locksmith_slots_held{group="default"} 1`)) {
-		t.Errorf("the metrics do not show one held slot: %v", err)
+	if _, text := fetch(t, client, secured+"/metrics"); !strings.Contains(text, `locksmith_slots_held{group="default"} 1`) {
+		t.Error("the metrics do not show one held slot")
 	}
 }
 
 func testFleetLockByCertificate(t *testing.T) {
-	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
-	server := ca.Issue(t, dir, "server", "server", nil)
-	c := startSpec(t, cluster.Spec{Size: 1, ClientScheme: "https", Flags: []string{
-		"--cert-file", server.CertFile, "--key-file", server.KeyFile, "--trusted-ca-file", ca.File, "--client-cert-auth", "--fleet-lock"}})
-	machine, stranger := clientTLS(t, ca.File, ca.Issue(t, dir, "m", "fleetlock", nil)), clientTLS(t, ca.File, ca.Issue(t, dir, "s", "stranger", nil))
+	ca := newAuthority(t, "ca")
+	c := startSpec(t, cluster.Spec{ClientScheme: "https", Flags: append(ca.clientPort(ca.issue(t, "server")), "--fleet-lock")})
+	machine, stranger := ca.config(t, ca.issue(t, "fleetlock")), ca.config(t, ca.issue(t, "stranger"))
 	withUsers(t, newTLSClient(t, stranger, c.Endpoints()...))
 	for _, who := range []struct {
 		client *http.Client
@@ -411,7 +345,7 @@ func testFleetLockByCertificate(t *testing.T) {
 		{&http.Client{Transport: &http.Transport{TLSClientConfig: stranger}}, 403},
 		{&http.Client{Transport: &http.Transport{TLSClientConfig: machine, ForceAttemptHTTP2: true}}, 200}, // as reqwest: it offers h2 too
 	} {
-		status, r, err := askBy(within(t, time.Minute), who.client, c.Members[0].ClientURL+"/fleetlock", "pre-reboot", "a", "default")
+		status, r, err := askBy(within(t, patience), who.client, c.Members[0].ClientURL+"/fleetlock", "pre-reboot", "a", "default")
 		if err != nil || status != who.status {
 			t.Errorf("status %d %+v, %v, want %d", status, r, err, who.status)
 		}
@@ -421,7 +355,8 @@ func testFleetLockByCertificate(t *testing.T) {
 // TestFleetLockPage runs the commands of docs/FLEETLOCK.md. A comment after each command shows the response, up
 // to "…".
 func TestFleetLockPage(t *testing.T) {
-	m := startSpec(t, cluster.Spec{Size: 1, Plain: true, Flags: []string{"--fleet-lock"}}).Members[0]
+	t.Parallel()
+	m := startSpec(t, cluster.Spec{Plain: true, Flags: []string{"--fleet-lock"}}).Members[0]
 	text := section(t, "docs/FLEETLOCK.md", "Test it with curl")
 	script := strings.ReplaceAll(blocks(text, "sh"), "127.0.0.1:2379", strings.TrimPrefix(m.ClientURL, "http://"))
 	got := strings.Split(strings.TrimSpace(run(t, script, "bash", "-eu")), "\n")

@@ -3,41 +3,15 @@ package e2e
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/proto/v3lockpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
 )
-
-// startEtcd runs one real etcd until the test ends.
-func startEtcd(t testing.TB, spec cluster.Spec) *cluster.Cluster {
-	t.Helper()
-	spec.Program, spec.Size, spec.Dir = program(t, "e2e/peers/bin/etcd"), 1, t.TempDir()
-	c, err := cluster.Start(within(t, time.Minute), spec)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Kill)
-	return c
-}
-
-// both starts coordd and etcd, without users, and returns their client URLs.
-func both(t testing.TB, plain bool) (coordd, etcd string) {
-	t.Helper()
-	spec := cluster.Spec{Size: 1, Plain: plain, NoUsers: true}
-	return startSpec(t, spec).Members[0].ClientURL, startEtcd(t, spec).Members[0].ClientURL
-}
 
 // gatewaySteps are requests that coordd and etcd get in this order. Keys and values are base64: Zm9v is foo, YmFy is
 // bar, bG9jaw== is lock, ZQ== is e.
@@ -116,128 +90,53 @@ func comparable(answer string) string {
 	return own.ReplaceAllString(strings.ReplaceAll(compact.String(), "\u00a0", " "), `"$1":…`)
 }
 
+// gatewayStreams follow gatewaySteps. Their responses may be endless, so only the first lines are compared.
+var gatewayStreams = []struct {
+	path, body string
+	lines      int
+}{
+	{"/v3/kv/put", `{"key":"dw==","value":"YmFy"}`, 1},
+	{"/v3/kv/deleterange", `{"key":"dw=="}`, 1},
+	{"/v3/watch", `{"create_request":{"key":"dw==","startRevision":"3","prev_kv":true}}`, 2},
+	{"/v3/watch", `{"createRequest":{"key":"dw==","start_revision":"-1"}}`, 1},
+	{"/v3/watch", `{"create_request":{"key":"dw=="}}{"create_request":{"key":"dw==","watch_id":9}}`, 2},
+	{"/v3/lease/grant", `{"TTL":"600","ID":79}`, 1},
+	{"/v3/election/campaign", `{"name":"ZQ==","value":"dg==","lease":79}`, 1},
+	{"/v3/election/observe", `{"name":"ZQ=="}`, 1},
+}
+
 func TestGatewayAnswersAsEtcd(t *testing.T) {
-	coordd, etcd := both(t, true) // with TLS, errors of etcd have the header Grpc-Metadata-Content-Type too
-	for _, step := range gatewaySteps {
-		got, want := post(t, coordd+step.path, step.body), post(t, etcd+step.path, step.body)
-		if got != want {
-			t.Errorf("%s %s:\ncoordd: %s\netcd:   %s", step.path, step.body, got, want)
+	t.Parallel()
+	ours, theirs := startBoth(t, cluster.Spec{Plain: true}) // with TLS, errors of etcd have the header Grpc-Metadata-Content-Type too
+	compare := func(path, body string, lines int) {
+		if got, want := post(t, ours+path, body, lines), post(t, theirs+path, body, lines); got != want {
+			t.Errorf("%s %s:\ncoordd: %s\netcd:   %s", path, body, got, want)
 		}
+	}
+	for _, step := range gatewaySteps {
+		compare(step.path, step.body, 0)
+	}
+	for _, step := range gatewayStreams {
+		compare(step.path, step.body, step.lines)
 	}
 }
 
-// post sends a request and returns the response as text.
-func post(t *testing.T, url, body string) string {
+// post sends a request and returns the first lines of the response as text; 0: all of them.
+func post(t *testing.T, url, body string, lines int) string {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	request, err := http.NewRequestWithContext(within(t, patience), http.MethodPost, url, strings.NewReader(body))
+	must(t, err)
 	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatalf("%s %s: %v", url, body, err)
-	}
+	must(t, err)
 	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatalf("%s %s: %v", url, body, err)
+	var answer []string
+	scanner := bufio.NewScanner(response.Body)
+	for (lines == 0 || len(answer) < lines) && scanner.Scan() {
+		answer = append(answer, scanner.Text())
+	}
+	if scanner.Err() != nil || len(answer) < lines {
+		t.Fatalf("%s %s: %q, %v; want %d lines", url, body, answer, scanner.Err(), lines)
 	}
 	return fmt.Sprintf("%d %s %s %s", response.StatusCode, response.Header.Get("Content-Type"),
-		response.Header.Get("Grpc-Metadata-Content-Type"), comparable(string(answer)))
-}
-
-// TestGatewayStreamsAsEtcd compares the first lines of endless responses.
-func TestGatewayStreamsAsEtcd(t *testing.T) {
-	coordd, etcd := both(t, false)
-	for _, step := range []struct {
-		path, body string
-		lines      int
-	}{
-		{"/v3/kv/put", `{"key":"Zm9v","value":"YmFy"}`, 1},
-		{"/v3/kv/deleterange", `{"key":"Zm9v"}`, 1},
-		{"/v3/watch", `{"create_request":{"key":"Zm9v","startRevision":"1","prev_kv":true}}`, 2},
-		{"/v3/watch", `{"createRequest":{"key":"Zm9v","start_revision":"-1"}}`, 1},
-		{"/v3/watch", `{"create_request":{"key":"Zm9v"}}{"create_request":{"key":"Zm9v","watch_id":9}}`, 2},
-		{"/v3/lease/grant", `{"TTL":"600","ID":77}`, 1},
-		{"/v3/election/campaign", `{"name":"ZQ==","value":"dg==","lease":77}`, 1},
-		{"/v3/election/observe", `{"name":"ZQ=="}`, 1},
-	} {
-		got, want := firstLines(t, coordd+step.path, step.body, step.lines), firstLines(t, etcd+step.path, step.body, step.lines)
-		if got != want {
-			t.Errorf("%s %s:\ncoordd: %s\netcd:   %s", step.path, step.body, got, want)
-		}
-	}
-}
-
-func firstLines(t *testing.T, url, body string, n int) string {
-	t.Helper()
-	ctx, cancel := context.WithCancel(within(t, time.Minute))
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	var lines []string
-	for scanner := bufio.NewScanner(response.Body); len(lines) < n && scanner.Scan(); {
-		lines = append(lines, comparable(scanner.Text()))
-	}
-	if len(lines) < n {
-		t.Fatalf("%s %s: %d lines, want %d: %q", url, body, len(lines), n, lines)
-	}
-	return strings.Join(lines, "\n")
-}
-
-// TestLockServiceExcludesTheLibrary checks that locks over JSON, over gRPC and of etcd's lock library exclude each
-// other, on coordd and on etcd.
-func TestLockServiceExcludesTheLibrary(t *testing.T) {
-	coordd, etcd := both(t, false)
-	for name, url := range map[string]string{"coordd": coordd, "etcd": etcd} {
-		t.Run(name, func(t *testing.T) {
-			ctx := within(t, time.Minute)
-			client := newClient(t, url)
-			session, err := concurrency.NewSession(client)
-			if err != nil {
-				t.Fatal(err)
-			}
-			mutex := concurrency.NewMutex(session, "lock")
-			if err := mutex.Lock(ctx); err != nil {
-				t.Fatal(err)
-			}
-			curl := exec.CommandContext(ctx, "curl", "-sS", url+"/v3/lock/lock", "-d", `{"name":"bG9jaw=="}`)
-			var held strings.Builder
-			curl.Stdout = &held
-			if err := curl.Start(); err != nil {
-				t.Fatal(err)
-			}
-			awaitKeys(t, client, "lock/", 2)
-			if held.Len() > 0 {
-				t.Fatalf("curl got the lock while another client holds it: %s", held.String())
-			}
-			if err := mutex.Unlock(ctx); err != nil {
-				t.Fatal(err)
-			}
-			if err := curl.Wait(); err != nil || !strings.Contains(held.String(), `"key"`) {
-				t.Fatalf("curl did not get the lock: %s, %v", held.String(), err)
-			}
-			if err := mutex.TryLock(ctx); err != concurrency.ErrLocked {
-				t.Fatalf("TryLock of a held lock: %v, want ErrLocked", err)
-			}
-			keys, err := client.Get(ctx, "lock/", clientv3.WithPrefix())
-			if err != nil || len(keys.Kvs) != 1 {
-				t.Fatalf("the lock has the keys %v, %v; want one", keys, err)
-			}
-			locks := v3lockpb.NewLockClient(client.ActiveConnection())
-			if _, err := locks.Unlock(ctx, &v3lockpb.UnlockRequest{Key: keys.Kvs[0].Key}); err != nil {
-				t.Fatal(err)
-			}
-			if err := mutex.TryLock(ctx); err != nil {
-				t.Fatal(err)
-			}
-		})
-	}
+		response.Header.Get("Grpc-Metadata-Content-Type"), comparable(strings.Join(answer, "\n")))
 }

@@ -24,20 +24,14 @@ func eventOf(ev *clientv3.Event) event {
 	return event{ev.Type == mvccpb.Event_DELETE, string(ev.Kv.Key), string(ev.Kv.Value), ev.Kv.ModRevision}
 }
 
-// ack is an acknowledged write.
-type ack struct {
-	key, value string
-	revision   int64
-}
-
 // checkAcks returns an error for an acknowledged write that the history lacks.
-func checkAcks(history []event, acks []ack) error {
+func checkAcks(history []event, acks []event) error {
 	puts := map[event]bool{}
 	for _, ev := range history {
 		puts[ev] = true
 	}
 	for _, a := range acks {
-		if !puts[event{key: a.key, value: a.value, revision: a.revision}] {
+		if !puts[a] {
 			return fmt.Errorf("an acknowledged write is lost: %s = %q at revision %d", a.key, a.value, a.revision)
 		}
 	}
@@ -55,18 +49,6 @@ func checkWatch(history, seen []event) error {
 		return fmt.Errorf("the watch saw %d events of %d", len(seen), len(history))
 	}
 	return nil
-}
-
-// readHistory returns every event under prefix from revision 1 to last.
-func readHistory(ctx context.Context, c *clientv3.Client, prefix string, last int64) ([]event, error) {
-	return readHistorySince(ctx, c, prefix, 1, last)
-}
-
-// readHistorySince is readHistory from a later revision on.
-func readHistorySince(ctx context.Context, c *clientv3.Client, prefix string, first, last int64) ([]event, error) {
-	r := &recorder{first: first}
-	err := r.follow(ctx, c, prefix, last)
-	return r.take(), err
 }
 
 // recorder collects the events of a watch.
@@ -127,12 +109,21 @@ func (r *recorder) watch(ctx context.Context, c *clientv3.Client, prefix string,
 	return errors.Join(errors.New("the watch ended early"), ctx.Err())
 }
 
+// upTo removes events after a revision. A write can succeed after its client has stopped waiting.
+func upTo(history []event, last int64) []event {
+	later := slices.IndexFunc(history, func(ev event) bool { return ev.revision > last })
+	if later < 0 {
+		return history
+	}
+	return history[:later]
+}
+
 func TestCheckersComplain(t *testing.T) {
 	history := []event{{false, "a", "1", 2}, {false, "b", "1", 3}, {true, "a", "", 4}}
 	if err := checkWatch(history, history); err != nil {
 		t.Errorf("checkWatch reports a correct watch: %v", err)
 	}
-	if err := checkAcks(history, []ack{{"a", "1", 2}, {"b", "1", 3}}); err != nil {
+	if err := checkAcks(history, history[:2]); err != nil {
 		t.Errorf("checkAcks reports correct acknowledgements: %v", err)
 	}
 	for name, seen := range map[string][]event{
@@ -146,12 +137,12 @@ func TestCheckersComplain(t *testing.T) {
 			t.Errorf("checkWatch does not report: %s", name)
 		}
 	}
-	for name, a := range map[string]ack{
-		"lost write":     {"c", "1", 5},
-		"other revision": {"a", "1", 3},
-		"other value":    {"a", "2", 2},
+	for name, a := range map[string]event{
+		"lost write":     {false, "c", "1", 5},
+		"other revision": {false, "a", "1", 3},
+		"other value":    {false, "a", "2", 2},
 	} {
-		if checkAcks(history, []ack{a}) == nil {
+		if checkAcks(history, []event{a}) == nil {
 			t.Errorf("checkAcks does not report: %s", name)
 		}
 	}

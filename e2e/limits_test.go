@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/proto/coordv1"
+	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
@@ -22,10 +22,9 @@ import (
 // member can go back until the limit ends: it would accept what the others refuse.
 func TestLimitsAndReleases(t *testing.T) {
 	t.Parallel()
-	ctx := within(t, 5*time.Minute)
-	c := startSpec(t, cluster.Spec{Program: program(t, released), Size: 3})
+	c := startSpec(t, cluster.Spec{Program: released, Size: 3})
 	limit := func(m *cluster.Member) (string, error) {
-		out, err := exec.CommandContext(ctx, program(t, "bin/coordctl"), "--endpoints", m.ClientURL, "limit", "team/", "--keys", "1").CombinedOutput()
+		out, err := command(t, coordctl, "--endpoints", m.ClientURL, "limit", "team/", "--keys", "1").CombinedOutput()
 		return string(out), err
 	}
 	for i, m := range c.Members {
@@ -38,7 +37,7 @@ func TestLimitsAndReleases(t *testing.T) {
 		}
 	}
 	for i, m := range c.Members {
-		_, err := newClient(t, m.ClientURL).Put(ctx, "team/"+m.Name, "")
+		_, err := newClient(t, m.ClientURL).Put(within(t, patience), "team/"+m.Name, "")
 		if want := map[bool]codes.Code{true: codes.OK, false: codes.ResourceExhausted}[i == 0]; status.Code(err) != want {
 			t.Errorf("put number %d below a limit of one key: %v, want %v", i+1, err, want)
 		}
@@ -47,17 +46,14 @@ func TestLimitsAndReleases(t *testing.T) {
 	back := c.Members[2]
 	back.Stop()
 	back.Upgrade(program(t, released))
-	if err := back.Start(); err != nil {
-		t.Fatal(err)
-	}
-	expectExit(t, back, "coorddChain: 17 bytes, not 16")
-	back.Upgrade(program(t, "bin/coordd"))
+	expectRefusal(t, back, "coorddChain: 17 bytes, not 16")
+	back.Upgrade(program(t, coordd))
 	startReady(t, back)
-	if _, err := newClient(t, back.ClientURL).Put(ctx, "team/again", ""); status.Code(err) != codes.ResourceExhausted {
+	if _, err := newClient(t, back.ClientURL).Put(within(t, patience), "team/again", ""); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a put at the member that came back: %v, want ResourceExhausted", err)
 	}
 
-	mustRun(t, ctx, "bin/coordctl", "--endpoints", back.ClientURL, "limit", "team/", "--keys", "0")
+	mustRun(t, coordctl, "--endpoints", back.ClientURL, "limit", "team/", "--keys", "0")
 	restartWith(t, back, released)
 	checkChains(t, c, newClient(t, c.Endpoints()...))
 }
@@ -67,19 +63,14 @@ func TestLimitsAndReleases(t *testing.T) {
 func TestNoUserFillsTheStore(t *testing.T) {
 	t.Parallel()
 	const quota, limit, callers = 32 << 20, 256 << 10, 300
-	ctx := within(t, 5*time.Minute)
+	ctx := within(t, 3*patience)
 	c := startCluster(t, 3, "--quota-backend-bytes", fmt.Sprint(quota))
 	root := newClient(t, c.Endpoints()...)
 	// user creates a user who may write the keys that begin with the name.
 	user := func(name string) *clientv3.Client {
-		_, errRole := root.RoleAdd(ctx, name)
-		_, errKeys := root.RoleGrantPermission(ctx, name, name, clientv3.GetPrefixRangeEnd(name), clientv3.PermissionType(clientv3.PermReadWrite))
-		_, errUser := root.UserAdd(ctx, name, name)
-		_, errGrant := root.UserGrantRole(ctx, name, name)
-		_, errLimit := coordv1.NewSpaceClient(root.ActiveConnection()).Limit(ctx, &coordv1.LimitRequest{Prefix: []byte(name), MaxBytes: new(int64(limit))})
-		if err := errors.Join(errRole, errKeys, errUser, errGrant, errLimit); err != nil {
-			t.Fatal(err)
-		}
+		addUser(t, root, name, name, authpb.READWRITE)
+		_, err := coordv1.NewSpaceClient(root.ActiveConnection()).Limit(ctx, &coordv1.LimitRequest{Prefix: []byte(name), MaxBytes: new(int64(limit))})
+		must(t, err)
 		return login(t, name, name, c.Endpoints()...)
 	}
 	value := strings.Repeat("v", limit/2)
@@ -92,9 +83,7 @@ func TestNoUserFillsTheStore(t *testing.T) {
 		{"new-keys", func(key string, i int) clientv3.Op { return clientv3.OpPut(fmt.Sprint(key, i), value) }},
 	} {
 		client := user(way.name)
-		if _, err := client.Put(ctx, way.name, value); err != nil {
-			t.Fatalf("%s: the first put: %v", way.name, err)
-		}
+		put(t, client, way.name, value)
 		var all errgroup.Group
 		for caller := range callers {
 			all.Go(func() error {
@@ -105,9 +94,7 @@ func TestNoUserFillsTheStore(t *testing.T) {
 			t.Fatalf("%s: %v", way.name, err)
 		}
 	}
-	if _, err := user("other").Put(ctx, "other", value); err != nil {
-		t.Errorf("another user: %v", err)
-	}
+	put(t, user("other"), "other", value)
 }
 
 // untilLimited repeats a write until the limit of a prefix refuses it. A busy member may refuse it meanwhile.
@@ -118,6 +105,8 @@ func untilLimited(ctx context.Context, write func(i int) error) error {
 			return nil
 		case errors.Is(err, rpctypes.ErrNoSpace), errors.Is(err, rpctypes.ErrPermissionDenied):
 			return err
+		case err != nil:
+			time.Sleep(100 * time.Millisecond)
 		}
 	}
 	return ctx.Err()

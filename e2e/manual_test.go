@@ -1,14 +1,11 @@
 package e2e
 
 import (
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 var (
@@ -38,10 +35,10 @@ func commandsIn(page string) (commands [][]string) {
 
 // unknownIn returns a program's error about an unknown command or flag. --help prevents the program from doing
 // anything.
-func unknownIn(t *testing.T, command []string) string {
+func unknownIn(t *testing.T, words []string) string {
 	t.Helper()
-	args := slices.DeleteFunc(slices.Clone(command[1:]), placeholder.MatchString)
-	out, _ := exec.CommandContext(within(t, time.Minute), program(t, "bin/"+command[0]), append(args, "--help")...).CombinedOutput()
+	args := slices.DeleteFunc(slices.Clone(words[1:]), placeholder.MatchString)
+	out, _ := command(t, "bin/"+words[0], append(args, "--help")...).CombinedOutput()
 	return notKnown.FindString(string(out))
 }
 
@@ -49,16 +46,10 @@ func unknownIn(t *testing.T, command []string) string {
 func TestManualNamesExistingCommands(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	checked := map[string]bool{}
 	for _, page := range append(pages, "../README.md", "../SECURITY.md", "keysv2/V2.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, command := range commandsIn(string(text)) {
+		for _, command := range commandsIn(string(read(t, page))) {
 			line := strings.Join(command, " ")
 			if checked[line] {
 				continue
@@ -75,6 +66,7 @@ func TestManualNamesExistingCommands(t *testing.T) {
 }
 
 func TestUnknownCommandsAreFound(t *testing.T) {
+	t.Parallel()
 	page := "Use `coordctl frob`:\n\n    $ bin/coordctl get k \\\n      --nosuch -- coordctl --neither\n\n```sh\ncoordd --data-dir x --none &\n```\nor `coordctl COMMAND --help`."
 	var got []string
 	for _, command := range commandsIn(page) {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -23,10 +22,8 @@ type memberViews struct {
 
 func observeMembers(t *testing.T, at *clientv3.Client) *memberViews {
 	t.Helper()
-	stream, err := coordv1.NewMembersClient(at.ActiveConnection()).Observe(within(t, time.Minute), &coordv1.ObserveMembersRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	stream, err := coordv1.NewMembersClient(at.ActiveConnection()).Observe(within(t, patience), &coordv1.ObserveMembersRequest{})
+	must(t, err)
 	return &memberViews{t: t, stream: stream}
 }
 
@@ -52,10 +49,9 @@ func isUnreachable(m *coordv1.MemberView) bool { return !m.Answered }
 // TestObserveMembers checks that one member reports the state of all, also of members that hang, stop or return.
 func TestObserveMembers(t *testing.T) {
 	t.Parallel()
-	c := startSpec(t, cluster.Spec{Size: 3, NoUsers: true, Flags: []string{"--bcrypt-cost", "4"}})
+	c := startCluster(t, 3)
 	leader, followers := splitLeader(t, c)
-	enableAuth(t, newClient(t, c.Endpoints()...))
-	views := observeMembers(t, login(t, "root", "r", followers[0].ClientURL))
+	views := observeMembers(t, newClient(t, followers[0].ClientURL))
 	for _, m := range c.Members {
 		v := views.await(m.Name, isReachable)
 		if s := v.State.Status; s.Header.MemberId != v.Id || s.Leader == 0 || v.ClientUrls[0] != m.ClientURL {
@@ -91,36 +87,28 @@ func TestObserveMembers(t *testing.T) {
 // member.
 func TestMaintainMembersThroughOthers(t *testing.T) {
 	t.Parallel()
-	c := startSpec(t, cluster.Spec{Size: 3, NoUsers: true, Flags: []string{"--bcrypt-cost", "4", "--quota-backend-bytes", "100000000"}})
+	c := startCluster(t, 3)
 	leader, followers := splitLeader(t, c)
-	enableAuth(t, newClient(t, c.Endpoints()...))
 	asked, other := followers[0], followers[1]
-	root := login(t, "root", "r", asked.ClientURL)
-	ctx := within(t, time.Minute)
+	root := newClient(t, asked.ClientURL)
+	ctx := within(t, patience)
 	for range 20 {
-		if _, err := root.Put(ctx, "a", strings.Repeat("x", 100_000)); err != nil {
-			t.Fatal(err)
-		}
+		put(t, root, "a", strings.Repeat("x", 100_000))
 	}
 	views, members := observeMembers(t, root), coordv1.NewMembersClient(root.ActiveConnection())
 	size := func(m *coordv1.MemberView) int64 { return m.GetState().GetStatus().GetDbSize() }
 	isLarge := func(m *coordv1.MemberView) bool { return size(m) > 1_000_000 }
 	views.await(leader.Name, isLarge)
 	grown := views.await(other.Name, isLarge)
-	there := login(t, "root", "r", other.ClientURL) // a physical compaction waits only for the member that is asked
-	if _, err := there.Compact(ctx, finalRevision(t, root), clientv3.WithCompactPhysical()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := members.Defragment(ctx, &coordv1.DefragmentRequest{MemberId: grown.Id}); err != nil {
-		t.Fatal(err)
-	}
+	compact(t, newClient(t, other.ClientURL), put(t, root, "last", ""))
+	_, err := members.Defragment(ctx, &coordv1.DefragmentRequest{MemberId: grown.Id})
+	must(t, err)
 	views.await(other.Name, func(m *coordv1.MemberView) bool { return isReachable(m) && !isLarge(m) })
 	if v := views.await(leader.Name, isReachable); !isLarge(v) {
 		t.Errorf("the request also defragmented another member: %v", v)
 	}
-	if _, err := members.MoveLeader(ctx, &coordv1.MoveLeaderRequest{TargetId: grown.Id}); err != nil {
-		t.Fatal(err)
-	}
+	_, err = members.MoveLeader(ctx, &coordv1.MoveLeaderRequest{TargetId: grown.Id})
+	must(t, err)
 	views.await(asked.Name, func(m *coordv1.MemberView) bool { return m.State.Status.Leader == grown.Id })
 }
 
@@ -128,7 +116,7 @@ func TestMaintainMembersThroughOthers(t *testing.T) {
 // requests for them are refused.
 func TestMembersOfTheFirstRelease(t *testing.T) {
 	t.Parallel()
-	c := startSpec(t, cluster.Spec{Program: program(t, firstReleased), Size: 3})
+	c := startSpec(t, cluster.Spec{Program: firstReleased, Size: 3})
 	leader, followers := splitLeader(t, c)
 	upgrade(t, followers[0])
 	client := newClient(t, followers[0].ClientURL)
@@ -138,7 +126,7 @@ func TestMembersOfTheFirstRelease(t *testing.T) {
 		if v.State != nil || v.Error == "" || v.ClientUrls[0] != m.ClientURL {
 			t.Errorf("the view of %s is %v", m.Name, v)
 		}
-		if _, err := members.Defragment(within(t, time.Minute), &coordv1.DefragmentRequest{MemberId: v.Id}); status.Code(err) != codes.FailedPrecondition {
+		if _, err := members.Defragment(within(t, patience), &coordv1.DefragmentRequest{MemberId: v.Id}); status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("defragment %s: %v, want FailedPrecondition", m.Name, err)
 		}
 	}

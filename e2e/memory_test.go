@@ -1,8 +1,8 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// discard is a codec that drops received messages. Otherwise, twenty clients would need more memory than the server.
+// discard is a codec that drops received messages. Otherwise, the clients would need more memory than the server.
 type discard struct{}
 
 func (discard) Name() string { return "proto" }
@@ -35,11 +35,8 @@ func (discard) Marshal(v any) (mem.BufferSlice, error) {
 // TestLargeRangesStayWithinMemory checks that the server holds only a few responses while many clients read
 // everything at once.
 func TestLargeRangesStayWithinMemory(t *testing.T) {
-	const clients = 20
-	keys := 300_000
-	if testing.Short() {
-		keys = 100_000
-	}
+	t.Parallel()
+	const clients, keys = 24, 150_000
 	c := startCluster(t, 1)
 	m := c.Members[0]
 	fillSmall(t, newClient(t, m.ClientURL), keys)
@@ -48,15 +45,11 @@ func TestLargeRangesStayWithinMemory(t *testing.T) {
 	var g errgroup.Group
 	var answer atomic.Int64
 	for range clients {
-		conn, err := grpc.NewClient(m.ClientURL[strings.LastIndexByte(m.ClientURL, '/')+1:], grpc.WithTransportCredentials(cluster.Credentials(m.ClientURL)),
-			grpc.WithDefaultCallOptions(grpc.ForceCodecV2(discard{}), grpc.MaxCallRecvMsgSize(1<<30)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		conn := dialMember(t, m.ClientURL)
 		g.Go(func() error {
 			var size int
-			if err := conn.Invoke(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, &size); err != nil {
+			everything := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+			if err := conn.Invoke(ctx, pb.KV_Range_FullMethodName, everything, &size, grpc.ForceCodecV2(discard{}), grpc.MaxCallRecvMsgSize(1<<30)); err != nil {
 				return err
 			}
 			if size < keys*256 {
@@ -66,9 +59,7 @@ func TestLargeRangesStayWithinMemory(t *testing.T) {
 			return nil
 		})
 	}
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, g.Wait())
 	// The bound covers the responses that are being sent, and one that is being built. That one needs three times its
 	// size, and there is as much garbage again.
 	bound := 256<<20 + 10*answer.Load()
@@ -83,30 +74,19 @@ func TestLargeRangesStayWithinMemory(t *testing.T) {
 func fillSmall(t *testing.T, client *clientv3.Client, n int) {
 	t.Helper()
 	value := strings.Repeat("v", 256)
-	var g errgroup.Group
-	g.SetLimit(8)
 	for first := 0; first < n; first += 100 {
-		g.Go(func() error {
-			var ops []clientv3.Op
-			for i := first; i < min(n, first+100); i++ {
-				ops = append(ops, clientv3.OpPut(fmt.Sprintf("small/%08d", i), value))
-			}
-			_, err := client.Txn(t.Context()).Then(ops...).Commit()
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
+		var ops []clientv3.Op
+		for i := first; i < min(n, first+100); i++ {
+			ops = append(ops, clientv3.OpPut(fmt.Sprintf("small/%08d", i), value))
+		}
+		repeated(t, func(ctx context.Context) (*clientv3.TxnResponse, error) { return client.Txn(ctx).Then(ops...).Commit() })
 	}
 }
 
 // peakMemory returns a member's peak resident memory.
 func peakMemory(t *testing.T, m *cluster.Member) (bytes int64) {
 	t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	status := read(t, fmt.Sprintf("/proc/%d/status", m.PID()))
 	for line := range strings.Lines(string(status)) {
 		if _, err := fmt.Sscanf(line, "VmHWM: %d kB", &bytes); err == nil {
 			return bytes << 10

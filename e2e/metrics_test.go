@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"bufio"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"regexp"
@@ -12,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/wiretest"
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/e2e/wiretest"
 )
 
 // notServed maps the metrics of etcd that coordd lacks to the reason. A star at the end of a name matches any rest.
@@ -85,22 +83,12 @@ func absentRows() []string {
 	return rows
 }
 
-// names returns the names of a member's metrics.
-func names(t *testing.T, url string) []string {
-	t.Helper()
-	response, err := http.Get(url + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	var all []string
-	for lines := bufio.NewScanner(response.Body); lines.Scan(); {
-		if fields := strings.Fields(lines.Text()); len(fields) == 4 && fields[1] == "TYPE" {
+// names returns the names of the metrics in a scrape.
+func names(metrics string) (all []string) {
+	for line := range strings.Lines(metrics) {
+		if fields := strings.Fields(line); len(fields) == 4 && fields[1] == "TYPE" {
 			all = append(all, fields[2])
 		}
-	}
-	if _, err := io.Copy(io.Discard, response.Body); err != nil {
-		t.Fatal(err)
 	}
 	return all
 }
@@ -118,8 +106,9 @@ func absent(name string) (key string, ok bool) {
 // TestMetricsAreEtcds checks that coordd has all metrics of etcd except for notServed, so that dashboards for etcd
 // work. No other metric may have a prefix of etcd's.
 func TestMetricsAreEtcds(t *testing.T) {
-	coordd, etcd := both(t, false)
-	ours, theirs := names(t, coordd), names(t, etcd)
+	t.Parallel()
+	ourURL, theirURL := startBoth(t, cluster.Spec{})
+	ours, theirs := names(scrape(t, ourURL)), names(scrape(t, theirURL))
 	used := map[string]bool{"grpc_server_handling_seconds": true}
 	for _, name := range theirs {
 		key, known := absent(name)
@@ -144,46 +133,37 @@ func TestMetricsAreEtcds(t *testing.T) {
 			t.Errorf("coordd serves %s with etcd's prefix, but etcd has no such metric", name)
 		}
 	}
-}
-
-// TestSeriesAreEtcds checks that after the same calls, metrics with labels have the same series as in etcd, and that the
-// Go runtime has the same metrics.
-func TestSeriesAreEtcds(t *testing.T) {
-	t.Parallel()
-	coordd, etcd := both(t, false)
-	series := func(url string) []string {
-		ctx := within(t, time.Minute)
-		client := newClient(t, url)
-		if _, err := client.Get(ctx, "k"); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := client.Get(ctx, "k", clientv3.WithRev(99)); err == nil {
-			t.Fatal("the server accepts a read of a future revision")
-		}
-		<-client.Watch(ctx, "k", clientv3.WithCreatedNotify())
-		var all []string
-		for line := range strings.Lines(scrape(t, url)) {
-			if regexp.MustCompile(`^(# TYPE )?(etcd_server_(client_requests_total|range_duration_seconds)|go_|process_)`).MatchString(line) {
-				if !strings.HasPrefix(line, "#") {
-					line = line[:strings.LastIndexByte(line, ' ')]
-				}
-				all = append(all, strings.TrimSpace(line))
-			}
-		}
-		return slices.DeleteFunc(all, func(line string) bool { return strings.HasPrefix(line, "go_info") })
-	}
-	if diff := cmp.Diff(series(etcd), series(coordd)); diff != "" {
+	if diff := cmp.Diff(series(t, theirURL), series(t, ourURL)); diff != "" {
 		t.Errorf("the series differ (-etcd +coordd):\n%s", diff)
 	}
 }
 
-// TestMetricsAreExplained checks that each metric has a HELP line, and that the alerts and docs/MONITORING.md name
+// comparedSeries matches the metrics with labels that calls choose, and those of the Go runtime.
+var comparedSeries = regexp.MustCompile(`^(# TYPE )?(etcd_server_(client_requests_total|range_duration_seconds)|go_|process_)`)
+
+// series makes some calls, and returns the series of comparedSeries without their values.
+func series(t *testing.T, url string) (all []string) {
+	ctx, client := within(t, patience), newClient(t, url)
+	get(t, client, "k")
+	if _, err := client.Get(ctx, "k", clientv3.WithRev(99)); err == nil {
+		t.Fatal("the server accepts a read of a future revision")
+	}
+	<-client.Watch(ctx, "k", clientv3.WithCreatedNotify())
+	for line := range strings.Lines(scrape(t, url)) {
+		if comparedSeries.MatchString(line) && !strings.HasPrefix(line, "go_info") {
+			if !strings.HasPrefix(line, "#") {
+				line = line[:strings.LastIndexByte(line, ' ')]
+			}
+			all = append(all, strings.TrimSpace(line))
+		}
+	}
+	return all
+}
+
+// checkExplained checks that each metric has a HELP line, and that the alerts and docs/MONITORING.md name
 // only existing metrics.
-func TestMetricsAreExplained(t *testing.T) {
-	t.Parallel()
-	url := startCluster(t, 3).Endpoints()[0]
-	served := names(t, url)
-	body := scrape(t, url)
+func checkExplained(t *testing.T, body string) {
+	served := names(body)
 	for _, name := range served {
 		if !strings.Contains(body, "# HELP "+name+" ") {
 			t.Errorf("%s has no HELP line", name)
@@ -208,26 +188,19 @@ func TestMetricsAreExplained(t *testing.T) {
 func TestMetricsOfACluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	ctx := within(t, time.Minute)
+	checkExplained(t, scrape(t, c.Members[0].ClientURL))
 	client := newClient(t, c.Endpoints()...)
 	for range 20 {
-		if _, err := client.Put(ctx, "k", "v"); err != nil {
-			t.Fatal(err)
-		}
+		put(t, client, "k", "v")
 	}
 	leaders := 0
 	for _, m := range c.Members {
 		one := newClient(t, m.ClientURL)
-		read := func() { // a linearizable read: the member has applied all writes
-			if _, err := one.Get(ctx, "k"); err != nil {
-				t.Fatal(err)
-			}
-		}
-		read()
+		revision := get(t, one, "k").Header.Revision // a linearizable read: the member has applied all writes
 		body := scrape(t, m.ClientURL)
 		for _, want := range []string{
 			"etcd_server_has_leader 1\n",
-			"etcd_mvcc_put_total 20\n",
+			fmt.Sprintln("etcd_mvcc_put_total", revision-1),
 			"etcd_debugging_mvcc_keys_total 1\n",
 			"etcd_server_proposals_pending 0\n",
 			"etcd_server_quota_backend_bytes 2.147483648e+09\n",
@@ -253,7 +226,7 @@ func TestMetricsOfACluster(t *testing.T) {
 		if strings.Contains(body, "etcd_server_is_leader 1\n") {
 			leaders++
 			for strings.Count(body, "etcd_network_peer_round_trip_time_seconds_count{") < 2 {
-				read() // a read sends heartbeats to the others, and at least one must respond
+				get(t, one, "k") // a read sends heartbeats to the others, and at least one must respond
 				body = scrape(t, m.ClientURL)
 			}
 		}
@@ -269,7 +242,7 @@ func TestMetricsOfACluster(t *testing.T) {
 func awaitPeers(t *testing.T, url string, want ...string) {
 	t.Helper()
 	series := regexp.MustCompile(`(?m)^etcd_network_active_peers\{Local="[0-9a-f]+",Remote="[0-9a-f]+"\} (.*)$`)
-	await(t, fmt.Sprintf("the active peers of %s are never %q", url, want), func() bool {
+	awaitEvery(t, 100*time.Millisecond, fmt.Sprintf("the active peers of %s are never %q", url, want), func() bool {
 		var got []string
 		for _, m := range series.FindAllStringSubmatch(scrape(t, url), -1) {
 			got = append(got, m[1])
@@ -279,16 +252,14 @@ func awaitPeers(t *testing.T, url string, want ...string) {
 	})
 }
 
-func scrape(t *testing.T, url string) string {
-	t.Helper()
-	response, err := http.Get(url + "/metrics")
-	if err != nil {
-		t.Fatal(err)
+// TestMetricsPort checks that --listen-metrics-urls serves metrics and health, and nothing else.
+func TestMetricsPort(t *testing.T) {
+	t.Parallel()
+	address := freeAddress(t)
+	startCluster(t, 1, "--listen-metrics-urls", "http://"+address)
+	for path, want := range map[string]int{"/metrics": 200, "/health": 200, "/readyz": 200, "/version": 404, "/v3/kv/range": 404} {
+		if got, _ := fetch(t, http.DefaultClient, "http://"+address+path); got != want {
+			t.Errorf("%s on the metrics port: status %d, want %d", path, got, want)
+		}
 	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(body)
 }

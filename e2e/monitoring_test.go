@@ -15,6 +15,7 @@ import (
 
 // TestRulesAndDashboard checks that the sample rules and dashboard in docs are valid and use existing metrics.
 func TestRulesAndDashboard(t *testing.T) {
+	t.Parallel()
 	known := metricsOf(t, "../locksmith")
 	for _, r := range rulesOf(t, "../docs/prometheus-rules.yaml") {
 		usesMetrics(t, known, r.Alert, r.Expr)
@@ -38,6 +39,7 @@ func TestRulesAndDashboard(t *testing.T) {
 
 // TestAlertsFire checks with promtool when the alerts about lost voters and full prefixes fire.
 func TestAlertsFire(t *testing.T) {
+	t.Parallel()
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		if os.Getenv("CI") != "" {

@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
 )
@@ -22,19 +20,12 @@ func TestObserverOpensNoPeerPort(t *testing.T) {
 	if _, err := os.Stat("/proc/net/tcp"); err != nil {
 		t.Skip("needs Linux: ", err)
 	}
-	c := startSpec(t, cluster.Spec{Size: 1, Plain: true})
+	c := startSpec(t, cluster.Spec{Plain: true})
 	address := freeAddress(t)
-	o := exec.CommandContext(t.Context(), program(t, "bin/coordd"), "--name", "o1", "--observe", c.Members[0].PeerURL,
+	o := command(t, coordd, "--name", "o1", "--observe", c.Members[0].PeerURL,
 		"--listen-client-urls", "http://"+address, "--advertise-client-urls", "http://"+address)
-	o.Stderr = t.Output()
-	if err := o.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { o.Wait() })
-	client := newClient(t, "http://"+address)
-	if _, err := client.Get(within(t, time.Minute), "k"); err != nil {
-		t.Fatal(err)
-	}
+	background(t, o)
+	get(t, newClient(t, "http://"+address), "k")
 	if got := listening(t, o.Process.Pid); !slices.Equal(got, []string{address}) {
 		t.Errorf("the observer listens on %v, want only %s", got, address)
 	}
@@ -43,14 +34,9 @@ func TestObserverOpensNoPeerPort(t *testing.T) {
 // listening returns the IPv4 addresses on which a process accepts connections.
 func listening(t *testing.T, pid int) (addresses []string) {
 	t.Helper()
-	table, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := read(t, fmt.Sprintf("/proc/%d/net/tcp", pid))
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	sockets := map[string]bool{}
 	for _, file := range files {
 		if to, err := os.Readlink(file); err == nil { // it may be closed meanwhile

@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 )
 
-// command runs a program in the repository's root and returns its output.
-func command(t *testing.T, argv ...string) string {
+// inRoot runs a program in the repository's root and returns its output.
+func inRoot(t *testing.T, argv ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, 5*time.Minute), argv[0], argv[1:]...)
+	cmd := exec.CommandContext(within(t, 3*patience), argv[0], argv[1:]...)
 	cmd.Dir = ".."
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -23,16 +23,20 @@ func command(t *testing.T, argv ...string) string {
 	return string(out)
 }
 
+// manPages guards bin/man, which make writes for an installation and for the packages.
+var manPages sync.Mutex
+
 // TestInstall runs make install in a new root. The units must start the installed programs, and changed settings must
 // stay.
 func TestInstall(t *testing.T) {
-	program(t, "bin/coordd")
+	t.Parallel()
+	manPages.Lock()
+	defer manPages.Unlock()
+	program(t, coordd)
 	root := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(root, "etc/coordd"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(filepath.Join(root, "etc/coordd"), 0o755))
 	write(t, filepath.Join(root, "etc/coordd/coordd.env"), []byte("COORDD_NAME=mine\n"))
-	command(t, "make", "install", "DESTDIR="+root)
+	inRoot(t, "make", "install", "DESTDIR="+root)
 	for file, want := range map[string]string{
 		"usr/local/lib/systemd/system/coordd.service":          "\nExecStart=/usr/local/bin/coordd\n",
 		"usr/local/lib/systemd/system/coordd-backup.service":   "\nExecStart=/usr/local/bin/coordctl backup run ",
@@ -55,8 +59,8 @@ func TestInstall(t *testing.T) {
 			t.Errorf("%s does not contain %q:\n%.300s", file, want, got)
 		}
 	}
-	version := func(path string) string { return command(t, path, "--version") }
-	if got, want := version(filepath.Join(root, "usr/local/bin/locksmithctl")), version("bin/locksmithctl"); got != want {
+	version := func(path string) string { return inRoot(t, path, "--version") }
+	if got, want := version(filepath.Join(root, "usr/local/bin/locksmithctl")), version(locksmithctl); got != want {
 		t.Errorf("the installed version is %q, want %q", got, want)
 	}
 }
@@ -64,7 +68,9 @@ func TestInstall(t *testing.T) {
 // TestDebianPackages installs, upgrades and removes the packages in a new root with dpkg.
 func TestDebianPackages(t *testing.T) {
 	t.Parallel()
-	program(t, "bin/coordd")
+	manPages.Lock()
+	defer manPages.Unlock()
+	program(t, coordd)
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
 		t.Skip("dpkg-deb is not installed")
 	}
@@ -74,7 +80,7 @@ func TestDebianPackages(t *testing.T) {
 	packages := buildPackages(t)
 	root := newDebianRoot(t)
 	dpkg := func(argv ...string) string {
-		return command(t, append([]string{"dpkg", "--root=" + root, "--force-script-chrootless", "--force-depends", "--force-unsafe-io", "--log=/dev/null"}, argv...)...)
+		return inRoot(t, append([]string{"dpkg", "--root=" + root, "--force-script-chrootless", "--force-depends", "--force-unsafe-io", "--log=/dev/null"}, argv...)...)
 	}
 	dpkg(append([]string{"--install"}, packages...)...)
 	users := string(read(t, filepath.Join(root, "etc/passwd")))
@@ -90,7 +96,7 @@ func TestDebianPackages(t *testing.T) {
 	settings := filepath.Join(root, "etc/locksmith/locksmith.env")
 	write(t, settings, []byte("LOCKSMITHD_GROUP=mine\n"))
 	write(t, filepath.Join(root, "var/lib/coordd/data"), []byte("data"))
-	command(t, "systemctl", "--root="+root, "enable", "locksmithd.service")
+	inRoot(t, "systemctl", "--root="+root, "enable", "locksmithd.service")
 	dpkg(append([]string{"--force-confold", "--install"}, packages...)...)
 	if got := read(t, settings); string(got) != "LOCKSMITHD_GROUP=mine\n" {
 		t.Errorf("the upgrade changed the settings to %q", got)
@@ -115,7 +121,7 @@ func buildPackages(t *testing.T) []string {
 	t.Helper()
 	dirs := []string{t.TempDir(), t.TempDir()}
 	for _, dir := range dirs {
-		command(t, "deploy/debian/build.sh", dir)
+		inRoot(t, "deploy/debian/build.sh", dir)
 	}
 	packages, _ := filepath.Glob(filepath.Join(dirs[0], "*.deb"))
 	if len(packages) != 2 {
@@ -125,10 +131,10 @@ func buildPackages(t *testing.T) []string {
 		if again := filepath.Join(dirs[1], filepath.Base(file)); !bytes.Equal(read(t, file), read(t, again)) {
 			t.Errorf("a second build of %s has other content", filepath.Base(file))
 		}
-		if info := command(t, "dpkg-deb", "--info", file); !regexp.MustCompile(`(?s)Version: \d.*Architecture: [a-z0-9]+\n.*Installed-Size: [1-9]`).MatchString(info) {
+		if info := inRoot(t, "dpkg-deb", "--info", file); !regexp.MustCompile(`(?s)Version: \d.*Architecture: [a-z0-9]+\n.*Installed-Size: [1-9]`).MatchString(info) {
 			t.Errorf("the package's info lacks a field:\n%s", info)
 		}
-		contents := command(t, "dpkg-deb", "--contents", file)
+		contents := inRoot(t, "dpkg-deb", "--contents", file)
 		for _, want := range documentation(t, strings.Split(filepath.Base(file), "_")[0]) {
 			if !strings.Contains(contents, " ./usr/share/"+want+"\n") {
 				t.Errorf("%s lacks %s", filepath.Base(file), want)
@@ -164,13 +170,9 @@ func documentation(t *testing.T, name string) (files []string) {
 func newDebianRoot(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
-	if err := os.Chmod(root, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(root, 0o755))
 	for _, dir := range []string{"var/lib/dpkg/info", "var/lib/dpkg/updates", "etc", "run"} {
-		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
 	}
 	for _, file := range []string{"status", "available"} {
 		write(t, filepath.Join(root, "var/lib/dpkg", file), nil)

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"flag"
 	"net/http"
@@ -11,11 +10,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/google/go-cmp/cmp"
 )
 
 // testdata/released.tgz holds the data directory of a member of the last release, killed while it ran, and a backup of it.
@@ -45,75 +42,54 @@ type answers struct {
 // TestReleasedData opens a data directory of the last release, and restores its backup. All data must be there, and
 // locks and reboot slots must still be held.
 func TestReleasedData(t *testing.T) {
+	t.Parallel()
 	if *record {
 		recordReleased(t)
 	}
 	var want answers
-	if text, err := os.ReadFile(releasedAnswers); err != nil {
-		t.Fatal(err)
-	} else if err := json.Unmarshal(text, &want); err != nil {
-		t.Fatal(err)
-	}
-	for name, from := range map[string]struct {
-		place func(t *testing.T, ctx context.Context, c *cluster.Cluster, files string)
-		since int64 // number of keys that were written after the backup
-	}{
-		"data directory": {since: 1, place: func(t *testing.T, _ context.Context, c *cluster.Cluster, files string) {
+	must(t, json.Unmarshal(read(t, releasedAnswers), &want))
+	for from, since := range map[string]int{"data directory": 1, "backup": 0} { // the keys that were written after the backup
+		t.Run(from, func(t *testing.T) {
+			files := t.TempDir()
+			inRoot(t, "tar", "-xzf", "e2e/"+releasedFiles, "-C", files)
+			c := plan(t, cluster.Spec{})
 			m := c.Members[0]
-			if err := os.Rename(filepath.Join(files, m.Name), m.DataDir); err != nil {
-				t.Fatal(err)
+			if from == "backup" {
+				restore(t, coordctl, filepath.Join(files, releasedBackup), c, c.Members)
+			} else {
+				must(t, os.Rename(filepath.Join(files, m.Name), m.DataDir))
 			}
-		}},
-		"backup": {place: func(t *testing.T, ctx context.Context, c *cluster.Cluster, files string) {
-			mustRun(t, ctx, "bin/coordctl", restoreArgs(filepath.Join(files, releasedBackup), c, c.Members[0])...)
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ctx, files := within(t, time.Minute), t.TempDir()
-			if out, err := exec.CommandContext(ctx, "tar", "-xzf", releasedFiles, "-C", files).CombinedOutput(); err != nil {
-				t.Fatalf("tar: %v: %s", err, out)
-			}
-			c := planned(t, "bin/coordd", 1)
-			from.place(t, ctx, c, files)
-			runPlanned(t, c)
-			if diff := cmp.Diff(want, answersOf(t, ctx, c, want.Held.Revision)); diff != "" {
+			startReady(t, m)
+			if diff := cmp.Diff(want, answersOf(t, m, want.Held.Revision)); diff != "" {
 				t.Errorf("the content has changed (-last release +now):\n%s", diff)
 			}
-			if got, err := newClient(t, c.Endpoints()...).Get(ctx, releasedSince); err != nil || got.Count != from.since {
-				t.Errorf("the key written after the backup: %v, %v; want count %d", got, err, from.since)
-			}
-			at := c.Endpoints()[0]
+			wantKeys(t, newClient(t, m.ClientURL), releasedSince, since)
 			for lock := range releasedLocks {
-				run := exec.CommandContext(ctx, program(t, "bin/coordctl"), "--endpoints", at, "run", "--lock", lock, "--timeout=0", "--", "true")
-				if out, err := run.CombinedOutput(); run.ProcessState.ExitCode() != 124 {
-					t.Errorf("the lock %s lost its holder: %v\n%s", lock, err, out)
-				}
+				mustExitWith(t, 124, []string{"--endpoints", m.ClientURL, "run", "--lock", lock, "--timeout=0", "--", "true"})
 			}
-			if status := mustRun(t, ctx, "bin/locksmithctl", "--endpoint", at, "status"); !strings.Contains(status, releasedMachine) {
+			if status := mustRun(t, locksmithctl, "--endpoint", m.ClientURL, "status"); !strings.Contains(status, releasedMachine) {
 				t.Errorf("%s lost its reboot slot:\n%s", releasedMachine, status)
 			}
-			checkUsers(t, ctx, c)
+			checkUsers(t, c)
 		})
 	}
 }
 
-// answersOf returns the content of a cluster of one member. The keys are those at a revision; 0: the present one.
-func answersOf(t *testing.T, ctx context.Context, c *cluster.Cluster, revision int64) answers {
+// answersOf returns the content of a member. The keys are those at a revision; 0: the present one.
+func answersOf(t *testing.T, m *cluster.Member, revision int64) answers {
 	t.Helper()
+	_, nodes := fetch(t, http.DefaultClient, m.ClientURL+"/v2/keys/app?recursive=true")
+	_, versions := fetch(t, http.DefaultClient, m.ClientURL+"/version")
 	var version struct{ EtcdCluster string }
-	if err := json.Unmarshal([]byte(get(t, c.Members[0], "/version")), &version); err != nil {
-		t.Fatal(err)
-	}
-	return answers{inventoryAt(t, ctx, c, revision), get(t, c.Members[0], "/v2/keys/app?recursive=true"), version.EtcdCluster}
+	must(t, json.Unmarshal([]byte(versions), &version))
+	return answers{inventory(t, m, revision), nodes, version.EtcdCluster}
 }
 
 // recordReleased writes the files with the programs of the last release.
 func recordReleased(t *testing.T) {
-	ctx := within(t, time.Minute)
-	c := runPlanned(t, planned(t, released, 1))
-	m := c.Members[0]
-	furnish(t, ctx, c)
+	m := plan(t, cluster.Spec{Program: released}).Members[0]
+	startReady(t, m)
+	furnish(t, m)
 	for _, value := range []string{"first", "second"} {
 		response, err := http.PostForm(m.ClientURL+"/v2/keys/app/queue", url.Values{"value": {value}})
 		if err != nil || response.StatusCode != http.StatusCreated {
@@ -121,42 +97,31 @@ func recordReleased(t *testing.T) {
 		}
 		response.Body.Close()
 	}
-	mustRun(t, ctx, "bin/released/coordctl", "--endpoints", m.ClientURL, "semaphore", "limit", "builders", "4")
-	mustRun(t, ctx, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "set-max", "2")
-	mustRun(t, ctx, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "lock", releasedMachine)
+	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "semaphore", "limit", "builders", "4")
+	mustRun(t, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "set-max", "2")
+	mustRun(t, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "lock", releasedMachine)
 	for lock, layout := range releasedLocks {
-		holder := exec.CommandContext(ctx, program(t, "bin/released/coordctl"), "--endpoints", m.ClientURL, "lock", lock, layout, "--ttl=86400")
+		holder := command(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "lock", lock, layout, "--ttl=86400")
 		holds, err := holder.StdoutPipe()
-		if err == nil {
-			err = holder.Start()
-		}
-		if err == nil {
-			_, err = holds.Read(make([]byte, 1)) // it prints the key of its lock
-		}
-		if err != nil {
-			t.Fatalf("lock %s: %v", lock, err)
-		}
+		must(t, err)
+		must(t, holder.Start())
+		_, err = holds.Read(make([]byte, 1)) // it prints the key of its lock
+		must(t, err)
 		holder.Process.Kill() // its lock lives as long as the lease
 		holder.Wait()
 	}
 
-	text, err := json.MarshalIndent(answersOf(t, ctx, c, 0), "", "\t")
-	if err == nil {
-		err = os.WriteFile(releasedAnswers, append(text, '\n'), 0o644)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	text, err := json.MarshalIndent(answersOf(t, m, 0), "", "\t")
+	must(t, err)
+	must(t, os.WriteFile(releasedAnswers, append(text, '\n'), 0o644))
 	backup := filepath.Join(t.TempDir(), releasedBackup)
-	mustRun(t, ctx, "bin/released/coordctl", "--endpoints", m.ClientURL, "snapshot", "save", backup)
-	mustRun(t, ctx, "bin/released/coordctl", "--endpoints", m.ClientURL, "put", releasedSince, "in the log alone")
+	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "snapshot", "save", backup)
+	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "put", releasedSince, "in the log alone")
 	m.Kill()
 	archive, err := filepath.Abs(releasedFiles)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	// Most of the log consists of zeros. tar stores them compactly only in a sparse file.
-	pack := exec.CommandContext(ctx, "sh", "-c", `cp -r --sparse=always "$1" "$2" . && tar --owner=0 --group=0 -czSf "$3" *`, "sh", m.DataDir, backup, archive)
+	pack := exec.CommandContext(t.Context(), "sh", "-c", `cp -r --sparse=always "$1" "$2" . && tar --owner=0 --group=0 -czSf "$3" *`, "sh", m.DataDir, backup, archive)
 	pack.Dir = t.TempDir()
 	if out, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

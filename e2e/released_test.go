@@ -84,12 +84,9 @@ func flagsOf(t *testing.T, program string, command []string) map[string]string {
 // complete returns the completions for the last argument, as a shell gets them.
 func complete(t *testing.T, program string, args []string) map[string]string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), program, append([]string{"__complete"}, args...)...).Output()
-	if err != nil {
-		t.Fatalf("%s __complete %q: %v", program, args, err)
-	}
+	out := mustRun(t, program, append([]string{"__complete"}, args...)...)
 	all := map[string]string{}
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(out) {
 		if word, text, _ := strings.Cut(strings.TrimSpace(line), "\t"); !strings.HasPrefix(word, ":") {
 			all[word] = text
 		}
@@ -101,9 +98,7 @@ func complete(t *testing.T, program string, args []string) map[string]string {
 func takesFlag(t *testing.T, program string, command []string, flag string) bool {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), program, append(append([]string{"__complete"}, command...), flag+"=")...).CombinedOutput()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return !strings.Contains(string(out), "does not support flag")
 }
 
@@ -126,7 +121,7 @@ coordctl get a
 coordctl get a --rev 99
 COORDCTL_WRITE_OUT=frob coordctl get a
 ETCDCTL_WRITE_OUT=frob coordctl get a
-coordctl --endpoints $NOBODY --command-timeout 100ms get a
+coordctl --endpoints $NOBODY --dial-timeout 100ms --command-timeout 100ms get a
 coordctl user get nobody
 coordctl lock a -- sh -c 'exit 7'
 coordctl run -- true
@@ -171,8 +166,6 @@ func TestReleasedExitCodes(t *testing.T) {
 func TestReleasedSettings(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locksmithd.yaml")
-	if err := os.WriteFile(file, []byte(mustRun(t, t.Context(), "bin/released/locksmithd", "config")), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	mustRun(t, t.Context(), "bin/locksmithd", "config", "--config", file)
+	write(t, file, []byte(mustRun(t, "bin/released/locksmithd", "config")))
+	mustRun(t, "bin/locksmithd", "config", "--config", file)
 }

@@ -2,22 +2,20 @@ package e2e
 
 import (
 	"context"
-	"os"
 	"testing"
-	"time"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/namespace"
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
 )
 
 // TestRestoreEndsHolders restores a backup that lacks a held lock. The holder must learn that its lock is lost, and a
 // resource must admit the next holder, although its revision is lower. The test runs on coordd, on etcd and in a
 // namespace.
 func TestRestoreEndsHolders(t *testing.T) {
+	t.Parallel()
 	plain := func(*clientv3.Client) {}
 	inTeam := func(c *clientv3.Client) {
 		c.KV, c.Watcher, c.Lease = namespace.NewKV(c.KV, "team/"), namespace.NewWatcher(c.Watcher, "team/"), namespace.NewLease(c.Lease, "team/")
@@ -26,55 +24,41 @@ func TestRestoreEndsHolders(t *testing.T) {
 		server, restorer string
 		client           func(*clientv3.Client)
 	}{
-		"coordd":                {"bin/coordd", "bin/coordctl", plain},
-		"coordd in a namespace": {"bin/coordd", "bin/coordctl", inTeam},
-		"etcd":                  {"e2e/peers/bin/etcd", "e2e/peers/bin/etcdutl", plain},
-		"etcd in a namespace":   {"e2e/peers/bin/etcd", "e2e/peers/bin/etcdutl", inTeam},
+		"coordd":                {coordd, coordctl, plain},
+		"coordd in a namespace": {coordd, coordctl, inTeam},
+		"etcd":                  {etcd, etcdutl, plain},
+		"etcd in a namespace":   {etcd, etcdutl, inTeam},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx := within(t, time.Minute)
-			store, err := cluster.Plan(cluster.Spec{
-				Program: program(t, c.server), Size: 1, Dir: t.TempDir(), Flags: []string{"--watch-progress-notify-interval=1s"},
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			runPlanned(t, store)
-			backup := t.TempDir() + "/backup"
+			ctx := within(t, patience)
+			store := plan(t, cluster.Spec{Program: c.server, Flags: []string{"--watch-progress-notify-interval=1s"}})
+			m := store.Members[0]
+			startReady(t, m)
 			all := newClient(t, store.Endpoints()...)
 			former, next := newClient(t, store.Endpoints()...), newClient(t, store.Endpoints()...)
 			c.client(former)
 			c.client(next)
 
-			session := openSession(t, former)
-			mustRun(t, ctx, "bin/coordctl", "--endpoints", store.Endpoints()[0], "snapshot", "save", backup)
+			session := newSession(t, former)
+			backup := saveSnapshot(t, coordctl, m)
 			for range 50 {
-				if _, err := all.Put(ctx, "k", ""); err != nil {
-					t.Fatal(err)
-				}
+				put(t, all, "k", "")
 			}
 			awaitProgress(t, all, 2) // so the session's watch has received at least one
 			held := mustLock(t, session)
 			guard := fence.NewGuard(held.Token().Fields().Resource)
-			if err := guard.Advance(held.Token()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, guard.Advance(held.Token()))
 
-			m := store.Members[0]
 			m.Kill()
-			if err := os.Rename(m.DataDir, m.DataDir+".before"); err != nil {
-				t.Fatal(err)
-			}
-			mustRun(t, ctx, c.restorer, restoreArgs(backup, store, m)...)
-			runPlanned(t, store)
-			if c.restorer != "bin/coordctl" {
-				if _, err := recipes.BumpEpoch(ctx, all); err != nil {
-					t.Fatal(err)
-				}
+			restore(t, c.restorer, backup, store, store.Members)
+			startReady(t, m)
+			if c.restorer != coordctl {
+				_, err := recipes.BumpEpoch(ctx, all)
+				must(t, err)
 			}
 
-			if err := guard.Advance(mustLock(t, openSession(t, next)).Token()); err != nil {
+			if err := guard.Advance(mustLock(t, newSession(t, next)).Token()); err != nil {
 				t.Errorf("the resource refuses the next holder: %v", err)
 			}
 			if err := guard.Do(held.Token(), func() error { return nil }); err == nil {
@@ -89,22 +73,10 @@ func TestRestoreEndsHolders(t *testing.T) {
 	}
 }
 
-func openSession(t *testing.T, c *clientv3.Client) *recipes.Session {
-	t.Helper()
-	s, err := recipes.NewSession(t.Context(), c, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { s.Close() })
-	return s
-}
-
 func mustLock(t *testing.T, s *recipes.Session) *recipes.Hold {
 	t.Helper()
 	h, err := recipes.NewMutex(s, "job", nil).Lock(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return h
 }
 

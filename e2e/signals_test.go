@@ -3,11 +3,9 @@ package e2e
 import (
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // TestMemberSurvivesSignals checks that a member survives SIGHUP, which logrotate sends, and SIGPIPE.
@@ -17,9 +15,7 @@ func TestMemberSurvivesSignals(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGPIPE} {
 		c.Members[0].Signal(sig)
 	}
-	if _, err := newClient(t, c.Endpoints()...).Put(within(t, time.Minute), "k", "v"); err != nil {
-		t.Errorf("a write after the signals: %v", err)
-	}
+	put(t, newClient(t, c.Endpoints()...), "k", "v")
 	select {
 	case <-c.Members[0].Exited():
 		t.Errorf("the member has ended with exit code %d", c.Members[0].ExitCode())
@@ -31,16 +27,12 @@ func TestMemberSurvivesSignals(t *testing.T) {
 func TestBrokenLogPipe(t *testing.T) {
 	t.Parallel()
 	reader, writer, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), program(t, "bin/coordd"), "--data-dir", filepath.Join(t.TempDir(), "data"), "--log-level", "debug",
+	must(t, err)
+	cmd := command(t, coordd, "--data-dir", filepath.Join(t.TempDir(), "data"), "--log-level", "debug",
 		"--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:0",
 		"--listen-peer-urls", "http://127.0.0.1:0")
 	cmd.Stderr = writer
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cmd.Start())
 	writer.Close()
 	if _, err := io.ReadFull(reader, make([]byte, 1)); err != nil {
 		t.Fatal(err)

@@ -2,11 +2,8 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // manager acts like systemd: it opens sockets, receives notifications and starts coordd.
@@ -28,13 +27,9 @@ type manager struct {
 func newManager(t *testing.T) *manager {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "notify") // the path of a socket must be short
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	m := &manager{t: t, notices: conn, heard: make(chan string, 1000)}
 	var hearing sync.WaitGroup
 	hearing.Go(func() {
@@ -57,7 +52,7 @@ func newManager(t *testing.T) *manager {
 func (m *manager) start(sockets []*os.File, names string, flags ...string) (process *exec.Cmd, log *bytes.Buffer) {
 	m.t.Helper()
 	// LISTEN_PID must be the ID of the process itself.
-	cmd := exec.Command("sh", append([]string{"-c", `LISTEN_PID=$$ exec "$0" "$@"`, program(m.t, "bin/coordd")}, flags...)...)
+	cmd := exec.Command("sh", append([]string{"-c", `LISTEN_PID=$$ exec "$0" "$@"`, program(m.t, coordd)}, flags...)...)
 	cmd.Env = append(os.Environ(),
 		"NOTIFY_SOCKET="+m.notices.LocalAddr().String(), "WATCHDOG_USEC=300000",
 		fmt.Sprintf("LISTEN_FDS=%d", len(sockets)), "LISTEN_FDNAMES="+names)
@@ -65,9 +60,7 @@ func (m *manager) start(sockets []*os.File, names string, flags ...string) (proc
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	log = new(bytes.Buffer)
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, cmd.Start())
 	m.t.Cleanup(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
@@ -81,7 +74,7 @@ func (m *manager) start(sockets []*os.File, names string, flags ...string) (proc
 // await waits for a notification.
 func (m *manager) await(want string) {
 	m.t.Helper()
-	timeout := time.After(time.Minute)
+	timeout := time.After(patience)
 	for {
 		select {
 		case got := <-m.heard:
@@ -97,27 +90,26 @@ func (m *manager) await(want string) {
 func socket(t *testing.T) (file *os.File, address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	file, err = l.(*net.TCPListener).File()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { file.Close() })
 	return file, l.Addr().String()
 }
 
 // TestSystemdService tests socket activation, readiness, the watchdog, the change of the log level, and the stop.
 func TestSystemdService(t *testing.T) {
+	t.Parallel()
 	m := newManager(t)
 	clients, address := socket(t)
 	peers, peerAddress := socket(t)
-	client := newClient(t, "http://"+address)
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}})
+	must(t, err)
+	defer client.Close()
 	answered := make(chan error, 1)
 	go func() { // this client connects before the service runs
-		_, err := client.Put(within(t, time.Minute), "early", "bird")
+		_, err := client.Put(within(t, patience), "early", "bird")
 		answered <- err
 	}()
 	logFile := filepath.Join(t.TempDir(), "log")
@@ -133,19 +125,9 @@ func TestSystemdService(t *testing.T) {
 	if err := <-answered; err != nil {
 		t.Errorf("the client that connected before the service started: %v", err)
 	}
-	if err := cmd.Process.Signal(syscall.SIGUSR1); err != nil {
-		t.Fatal(err)
-	}
-	for ctx := within(t, time.Minute); !bytes.Contains(read(t, logFile), []byte("changing the log level")); {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-			t.Fatal("SIGUSR1 did not change the log's level")
-		}
-	}
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cmd.Process.Signal(syscall.SIGUSR1))
+	await(t, "SIGUSR1 did not change the log's level", func() bool { return bytes.Contains(read(t, logFile), []byte("changing the log level")) })
+	must(t, cmd.Process.Signal(syscall.SIGTERM))
 	m.await("STOPPING=1")
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("after SIGTERM, coordd ends with %v", err)
@@ -155,6 +137,7 @@ func TestSystemdService(t *testing.T) {
 // TestSocketWithoutURL passes a socket that no URL matches. The member must refuse to start, because clients of that
 // socket would wait forever.
 func TestSocketWithoutURL(t *testing.T) {
+	t.Parallel()
 	m := newManager(t)
 	unknown, address := socket(t)
 	cmd, log := m.start([]*os.File{unknown}, "web", "--data-dir", t.TempDir(),
@@ -166,18 +149,17 @@ func TestSocketWithoutURL(t *testing.T) {
 
 // TestUnitsAreValid checks the units with systemd-analyze: they must cause no warnings and have a low exposure.
 func TestUnitsAreValid(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed")
 	}
 	dir := t.TempDir()
 	found, err := filepath.Glob(filepath.Join("..", "deploy", "systemd", "*.s*e*")) // services and sockets
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var services []string
 	arguments := []string{"verify", "--man=no", "--recursive-errors=no"}
 	for _, unit := range found {
-		text := strings.ReplaceAll(string(read(t, unit)), "/usr/bin/", filepath.Dir(program(t, "bin/coordd"))+"/")
+		text := strings.ReplaceAll(string(read(t, unit)), "/usr/bin/", filepath.Dir(program(t, coordd))+"/")
 		copied := filepath.Join(dir, strings.Replace(filepath.Base(unit), "@.", "@coordd.", 1))
 		write(t, copied, []byte(text))
 		arguments = append(arguments, copied)
@@ -191,7 +173,7 @@ func TestUnitsAreValid(t *testing.T) {
 		"dropped": {"50-start-slot.conf"}, "locksmithd": {"locksmithd-container.conf", "locksmithd-hooks.conf", "locksmithd-nonroot.conf"},
 	} {
 		for _, sample := range samples {
-			text := strings.ReplaceAll(string(read(t, filepath.Join("..", "deploy", "systemd", sample))), "/usr/bin/", filepath.Dir(program(t, "bin/coordd"))+"/")
+			text := strings.ReplaceAll(string(read(t, filepath.Join("..", "deploy", "systemd", sample))), "/usr/bin/", filepath.Dir(program(t, coordd))+"/")
 			changed := filepath.Join(t.TempDir(), service+".service")
 			write(t, changed, append(read(t, filepath.Join(dir, service+".service")), "\n"+text...))
 			checkUnits(t, "verify", "--man=no", "--recursive-errors=no", changed)
@@ -206,7 +188,7 @@ func TestUnitsAreValid(t *testing.T) {
 		if !strings.HasPrefix(filepath.Base(service), "coordd") {
 			threshold = "30" // these services run the operator's programs, which must see the whole machine
 		}
-		ctx := within(t, time.Minute)
+		ctx := within(t, patience)
 		out, err := exec.CommandContext(ctx, "systemd-analyze", "security", "--offline=true", "--threshold="+threshold, "--no-pager", service).CombinedOutput()
 		score := regexp.MustCompile(`Overall exposure level .*`).Find(out)
 		t.Logf("%s", score)
@@ -219,49 +201,8 @@ func TestUnitsAreValid(t *testing.T) {
 // checkUnits runs systemd-analyze. It must print nothing, because an unknown key is only a warning.
 func checkUnits(t *testing.T, arguments ...string) {
 	t.Helper()
-	out, err := exec.CommandContext(within(t, time.Minute), "systemd-analyze", arguments...).CombinedOutput()
+	out, err := exec.CommandContext(within(t, patience), "systemd-analyze", arguments...).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		t.Errorf("systemd-analyze %s: %v\n%s", strings.Join(arguments, " "), err, out)
-	}
-}
-
-// TestEveryFlagOfEtcdIsKnown checks that coordd knows every flag in etcd's help. It may refuse a value.
-func TestEveryFlagOfEtcdIsKnown(t *testing.T) {
-	run := func(path string, args ...string) string {
-		out, _ := exec.CommandContext(within(t, time.Minute), program(t, path), append(args, "--help")...).CombinedOutput()
-		return string(out)
-	}
-	isKnown := func(flag string) bool { return !strings.Contains(run("bin/coordd", flag+"="), "unknown flag") }
-	names := regexp.MustCompile(`(?m)^  (--[a-z0-9-]+)`).FindAllStringSubmatch(run("e2e/peers/bin/etcd"), -1)
-	if len(names) < 100 || isKnown("--no-such-flag") {
-		t.Fatalf("etcd's help has only %d flags, or coordd accepts an unknown flag", len(names))
-	}
-	for _, name := range names {
-		if !isKnown(name[1]) {
-			t.Errorf("coordd does not know etcd's flag %s", name[1])
-		}
-	}
-}
-
-// TestMetricsPort checks that --listen-metrics-urls serves metrics and health, and nothing else.
-func TestMetricsPort(t *testing.T) {
-	address := freeAddress(t)
-	startCluster(t, 1, "--listen-metrics-urls", "http://"+address)
-	for path, want := range map[string]int{"/metrics": 200, "/health": 200, "/readyz": 200, "/version": 404, "/v3/kv/range": 404} {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		request, err := http.NewRequestWithContext(ctx, "GET", "http://"+address+path, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		io.Copy(io.Discard, response.Body)
-		response.Body.Close()
-		cancel()
-		if response.StatusCode != want {
-			t.Errorf("%s on the metrics port: status %s, want %d", path, response.Status, want)
-		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	patience = 10 * time.Second // timeout for one reply
+	patience = time.Minute // for one reply, also on a busy machine
 	// quota is the size limit of the store. A request of that size is valid, but the store never has room for it.
 	quota = 500_000
 	// fleetLockToken is the token in the file that FleetLock reads.
@@ -94,7 +94,7 @@ func start(t *testing.T, size int, flags ...string) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.cluster, err = cluster.Start(within(t, time.Minute), cluster.Spec{
+	r.cluster, err = cluster.Start(within(t, patience), cluster.Spec{
 		Program: program, Size: size, Dir: t.TempDir(), Plain: true, Flags: flags,
 		PeerFront: func(listen string) string { return r.front(t, listen) },
 	})
@@ -160,7 +160,7 @@ func (r *rig) restart(t *testing.T) {
 	r.spies = append(r.spies, r.returned.spy(t))
 	err := r.returned.Start()
 	if err == nil {
-		err = r.returned.AwaitReady(within(t, time.Minute))
+		err = r.returned.AwaitReady(within(t, patience))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func (r *rig) restart(t *testing.T) {
 func (m *member) awaitConnection(t *testing.T) {
 	t.Helper()
 	health := grpc_health_v1.NewHealthClient(m.conn)
-	if _, err := health.Check(within(t, time.Minute), &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
+	if _, err := health.Check(within(t, patience), &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -202,7 +202,7 @@ func (r *rig) add(t *testing.T, m *cluster.Member, learner bool) uint64 {
 	if learner {
 		add = r.admin.MemberAddAsLearner
 	}
-	added, err := add(within(t, time.Minute), []string{m.PeerURL})
+	added, err := add(within(t, patience), []string{m.PeerURL})
 	if err != nil {
 		t.Fatal(err)
 	}

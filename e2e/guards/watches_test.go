@@ -39,6 +39,16 @@ func (m *member) openWatch(ctx context.Context, request *pb.WatchCreateRequest) 
 // watch opens a watch of a prefix with a token, or without one if it is "". It returns when the watcher is created.
 func (m *member) watch(t *testing.T, token, prefix string) *watch {
 	t.Helper()
+	w := m.askToWatch(t, token, prefix)
+	if next := w.next(); next != "created" {
+		t.Fatalf("the member does not create the watch of %s: %s", prefix, next)
+	}
+	return w
+}
+
+// askToWatch is watch without the wait for the first response.
+func (m *member) askToWatch(t *testing.T, token, prefix string) *watch {
+	t.Helper()
 	ctx := t.Context()
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
@@ -48,9 +58,6 @@ func (m *member) watch(t *testing.T, token, prefix string) *watch {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.cancel)
-	if next := w.next(); next != "created" {
-		t.Fatalf("the member does not create the watch of %s: %s", prefix, next)
-	}
 	return w
 }
 
@@ -148,12 +155,19 @@ func (r *rig) testNewPassword(t *testing.T) {
 // TestExpiredTokenEndsNoWatch checks that a watch outlives its token, even if users change after the token has expired.
 func TestExpiredTokenEndsNoWatch(t *testing.T) {
 	t.Parallel()
-	r := start(t, 1, "--auth-token", webTokens(t, time.Second))
+	r := start(t, 1, "--auth-token", webTokens(t, 2*time.Second))
 	r.take(t, makeRoot)
 	r.switchUsersOn(t)
 	token := r.addUser(t, "user", "/f/")
-	w := r.leader.watch(t, token, "/f/")
-	ctx := metadata.AppendToOutgoingContext(within(t, time.Minute), rpctypes.TokenFieldNameGRPC, token)
+	w := r.leader.askToWatch(t, token, "/f/")
+	for tries := 1; w.next() != "created"; tries++ { // on a busy machine, the token may have expired already
+		if tries == 20 {
+			t.Fatal("the member creates no watch with a new token")
+		}
+		token = r.leader.logIn(t, "user", "old")
+		w = r.leader.askToWatch(t, token, "/f/")
+	}
+	ctx := metadata.AppendToOutgoingContext(within(t, patience), rpctypes.TokenFieldNameGRPC, token)
 	for look := time.NewTicker(20 * time.Millisecond); ; <-look.C {
 		if _, err := pb.NewKVClient(r.leader.conn).Range(ctx, &pb.RangeRequest{Key: []byte("/f/x")}); status.Code(err) == codes.Unauthenticated {
 			break
@@ -209,7 +223,7 @@ func (m *member) watchAll(ctx context.Context) string {
 // callers without credentials.
 func (r *rig) testSpies(t *testing.T) {
 	r.fronts[0].Heal()
-	if err := r.joining.AwaitReady(within(t, time.Minute)); err != nil {
+	if err := r.joining.AwaitReady(within(t, patience)); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/a/x", "secret")

@@ -13,7 +13,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/coordd/coordd/cmd/local/ports"
-	"github.com/coordd/coordd/e2e/certs"
+	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
 // helpers are programs for the scripts.
