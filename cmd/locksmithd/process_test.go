@@ -149,6 +149,17 @@ func TestProcessReboots(t *testing.T) {
 	}
 }
 
+func TestProcessShowsClosedWindow(t *testing.T) {
+	endpoint, _ := newGroup(t)
+	taken, err := ports.Take(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := fmt.Sprintf("127.0.0.1:%d", taken[0])
+	p := start(t, nil, "--endpoint", endpoint, "--set=metrics.listen="+address, "--set=blackouts=[{from: 2000-01-01, to: 2200-01-01}]")
+	p.scrape("http://"+address+"/metrics", `\nlocksmithd_window_open 0\n`)
+}
+
 func TestProcessInQueue(t *testing.T) {
 	endpoint, group := newGroup(t)
 	if _, err := group.Acquire(t.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByAgent}); err != nil {
@@ -163,7 +174,7 @@ func TestProcessInQueue(t *testing.T) {
 	metrics := p.scrape("http://"+address+"/metrics", `locksmithd_queue_machines 1\n`)
 	for _, want := range []string{
 		`locksmithd_state{state="queued"} 1`, `locksmithd_state{state="idle"} 0`, "locksmithd_reboot_wanted 1", "locksmithd_slot_held_seconds 0",
-		`locksmithd_reboots_total{result="failed"} 0`, "locksmithd_store_heard_timestamp_seconds 1",
+		`locksmithd_reboots_total{result="failed"} 0`, "locksmithd_store_heard_timestamp_seconds 1", "locksmithd_window_open 1",
 	} {
 		if !strings.Contains(metrics, "\n"+want) {
 			t.Errorf("the metrics lack %q", want)

@@ -37,7 +37,7 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 		return err
 	}
 	supervisor, registry := newSupervisor(), prometheus.NewRegistry()
-	p.Metrics, p.Tell = agent.NewMetrics(registry), supervisor.tell
+	p.Metrics, p.Tell = agent.NewMetrics(registry, p.Schedule), supervisor.tell
 	if c.Triggers.UpdateEngine {
 		switch file, err := claimCoordinator(coordinatorFile); {
 		case errors.Is(err, errTaken):

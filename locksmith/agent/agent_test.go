@@ -135,7 +135,7 @@ func (w *world) restart() {
 	w.agent = New(Config{
 		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule,
 		Self: slots.Record{ID: "m1", Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
-		Log:  slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()), StateDir: host.StateDir(w.state),
+		Log:  slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), schedule), StateDir: host.StateDir(w.state),
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/coordd/coordd/locksmith/window"
 )
 
 // Metrics are the metrics of an agent. Only the agent writes them.
@@ -21,7 +23,7 @@ type Metrics struct {
 }
 
 // NewMetrics registers the metrics of one agent.
-func NewMetrics(r prometheus.Registerer) *Metrics {
+func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 	in := promauto.With(r)
 	gauge := func(name, help string) prometheus.GaugeOpts {
 		return prometheus.GaugeOpts{Name: name, Help: help}
@@ -44,6 +46,9 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	}
 	in.NewGaugeFunc(gauge("locksmithd_slot_held_seconds",
 		"Time since this agent learned that its machine holds a slot; 0 without a slot."), m.heldSeconds)
+	in.NewGaugeFunc(gauge("locksmithd_window_open", "1 while windows and blackouts let this machine start a reboot."), func() float64 {
+		return number(schedule.At(time.Now(), time.Time{}).Open)
+	})
 	for s := range states {
 		m.state.WithLabelValues(State(s).String()).Set(0)
 	}
@@ -76,9 +81,12 @@ func (m *Metrics) became(was, next State, holds bool) {
 // wants records whether a reboot is requested, and resets the counts of the blockers.
 func (m *Metrics) wants(wanted bool) {
 	m.blocked.Reset()
-	value := 0.0
-	if wanted {
-		value = 1
+	m.wanted.WithLabelValues().Set(number(wanted))
+}
+
+func number(b bool) float64 {
+	if b {
+		return 1
 	}
-	m.wanted.WithLabelValues().Set(value)
+	return 0
 }

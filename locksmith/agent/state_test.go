@@ -6,8 +6,11 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/coordd/coordd/locksmith/window"
 )
 
 // TestDocsHaveTheTable compares the table of states in docs/LOCKSMITH.md with the one in the code.
@@ -46,7 +49,11 @@ func TestDocsHaveTheMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	registry := prometheus.NewRegistry()
-	metrics := NewMetrics(registry)
+	always, err := window.New(window.Config{}, "m1", time.UTC)
+	if err != nil {
+		t.Fatal(err)
+	}
+	metrics := NewMetrics(registry, always)
 	metrics.wants(true)
 	metrics.blocked.WithLabelValues("inhibitor")
 	families, err := registry.Gather()
@@ -78,7 +85,7 @@ func TestTransitions(t *testing.T) {
 			t.Errorf("no transition leads to %s", State(s))
 		}
 	}
-	a := &Agent{Config: Config{Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry())}}
+	a := &Agent{Config: Config{Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), nil)}}
 	defer func() {
 		if recover() == nil {
 			t.Error("the agent changed from starting to gone, which the table forbids")
