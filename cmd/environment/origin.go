@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/pflag"
 )
 
-
 // origin is the annotation of a flag that was set elsewhere than on the command line.
 const origin = "origin"
 
