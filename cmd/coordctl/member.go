@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -254,16 +255,32 @@ func (t *text) settings(added *pb.MemberAddResponse, name, urls string) {
 
 func moveLeaderCommand() command {
 	return command{
-		use:   "move-leader <transferee-member-id>",
+		use:   "move-leader <member ID or name>",
 		short: "Make another member the leader",
 		long: `Make another member the leader, for example before you stop the machine of the current leader. The current leader must be
 in --endpoints.`,
-		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader 8e9e05c52164694d`,
+		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader n2`,
 		formats: messageFormats,
-		args:    oneMember,
-		check:   checkMember,
+		args:    oneFilled("the ID or the name of a member"),
 		run:     func(r request) error { return r.timed(moveLeader) },
 	}
+}
+
+// findMember returns the ID of the member that the argument names. Anything else must be an ID itself.
+func findMember(r request, c clientv3.Cluster) (uint64, error) {
+	list, err := c.MemberList(r.ctx, clientv3.WithSerializable())
+	if err != nil {
+		return 0, err
+	}
+	switch named := slices.DeleteFunc(list.Members, func(m *pb.Member) bool { return m.Name != r.args[0] }); {
+	case len(named) == 1:
+		return named[0].ID, nil
+	case len(named) > 1:
+		return 0, badArguments("%d members have the name %q: give an ID; `coordctl member list` shows them", len(named), r.args[0])
+	case checkMember(r) != nil:
+		return 0, badArguments("no member has the name or the ID %q; `coordctl member list` shows them", r.args[0])
+	}
+	return r.member(), nil
 }
 
 // moveLeader sends the request to the endpoint that is the leader.
@@ -278,8 +295,12 @@ func moveLeader(r request) error {
 		if member, err := c.Status(r.ctx, endpoint); err != nil {
 			failed = fmt.Errorf("ask %s whether it leads: %w", endpoint, err)
 		} else if member.Header.GetMemberId() == member.Leader {
-			resp, err := c.MoveLeader(r.ctx, r.member())
-			return r.printUnless(done((*pb.MoveLeaderResponse)(resp), "Leadership transferred from %x to %x", member.Leader, r.member()), err)
+			to, err := findMember(r, c)
+			if err != nil {
+				return err
+			}
+			resp, err := c.MoveLeader(r.ctx, to)
+			return r.printUnless(done((*pb.MoveLeaderResponse)(resp), "Leadership transferred from %x to %x", member.Leader, to), err)
 		}
 	}
 	return failed
