@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-
 	"github.com/coordd/coordd/e2e/trial"
 )
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-
 	"github.com/coordd/coordd/e2e/trial"
 )
 
