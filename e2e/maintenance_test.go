@@ -31,9 +31,17 @@ func TestQuota(t *testing.T) {
 			err = nil
 		}
 	}
-	// The quota is for the file. It grows in large steps, which depend on when the member flushes.
-	if !errors.Is(err, rpctypes.ErrNoSpace) || puts < 5 || puts > 24 {
-		t.Fatalf("put %d of 1 MiB into a quota of 16 MiB: %v, want ErrNoSpace after 5 to 24 puts", puts, err)
+	if !errors.Is(err, rpctypes.ErrNoSpace) || puts > 24 {
+		t.Fatalf("put %d of 1 MiB into a quota of 16 MiB: %v, want ErrNoSpace after at most 24 puts", puts, err)
+	}
+	// The quota is for the file and what is not flushed yet. The file grows in large steps, which depend on when the member
+	// flushes. So an early refusal is right only beside a large file.
+	var largest int64
+	for _, m := range c.Members {
+		largest = max(largest, statusOf(t, client, m).DbSize)
+	}
+	if puts < 8 && largest+int64(puts+1)<<20 < 16<<20 {
+		t.Fatalf("put %d of 1 MiB was refused beside a file of %d bytes, but the quota of 16 MiB has room for it", puts, largest)
 	}
 	operate := func(at string, args ...string) string {
 		t.Helper()

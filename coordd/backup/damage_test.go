@@ -83,7 +83,7 @@ func TestTwoFirstBases(t *testing.T) {
 	}
 }
 
-// TestLogsBeforeALaterBaseAreMissed removes all logs between two bases, the later of which has an idle time.
+// TestLogsBeforeALaterBaseAreMissed removes all logs between two bases. The later one has an idle time.
 func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
 	r := m.record(d)

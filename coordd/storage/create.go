@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// AskTimeout limits a question to other machines, any of which may be down.
+	// AskTimeout limits a question to other machines. Some of them may be down.
 	AskTimeout = time.Second
 	// membersTimeout limits how long a member or observer waits until another one sends the member list.
 	membersTimeout = 10 * time.Second
