@@ -201,7 +201,7 @@ func (w *workload) run(dir string) (err error) {
 	return errors.Join(w.member.Close(), w.leader.Close())
 }
 
-// create does the same as storage.bootstrap, but with small log segments.
+// create does the same as Storage.bootstrap, but with small log segments.
 func (w *workload) create() (err error) {
 	s := &Storage{Config: Config{FS: disk.OS()}}
 	w.member = s
@@ -609,7 +609,7 @@ func TestCrashStates(t *testing.T) {
 		t.Error(err)
 	}
 	if len(failed) > 0 {
-		t.Logf("to repeat: go test ./coordd -run TestCrashStates -crash-seed %d -crash-states %d", *crashSeed, *crashStates)
+		t.Logf("to repeat: go test ./coordd/storage -run TestCrashStates -crash-seed %d -crash-states %d", *crashSeed, *crashStates)
 	}
 	if *crashResult != "" {
 		writeCrashResult(t, len(ops), tried, failed)
