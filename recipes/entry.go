@@ -242,7 +242,7 @@ func (e *entry) remove(ctx context.Context) (held bool, err error) {
 		return earlier, e.removeRest(ctx)
 	case !e.inDoubt():
 		if e.reusable && !earlier {
-			e.session.names.Put(new(e.attempt()))
+			e.session.names.put(e.attempt())
 		}
 		return true, nil
 	}

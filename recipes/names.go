@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/coordd/coordd/recipes/fence"
@@ -138,10 +139,31 @@ func (p *placement) newAttempt() string {
 	if p.attempt != "" {
 		return p.attempt
 	}
-	if name, ok := p.session.names.Get().(*string); ok {
-		return *name
+	return p.session.names.take()
+}
+
+// freeNames has the names of attempts that may be used again: at most as many as the session had at one time.
+type freeNames struct {
+	mu   sync.Mutex
+	free []string
+}
+
+func (n *freeNames) put(name string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.free = append(n.free, name)
+}
+
+// take returns a free name, or a new one.
+func (n *freeNames) take() (name string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	last := len(n.free) - 1
+	if last < 0 {
+		return newAttemptID()
 	}
-	return newAttemptID()
+	name, n.free = n.free[last], n.free[:last]
+	return name
 }
 
 // entryIn returns the entry of an attempt from newAttempt in a directory.

@@ -28,7 +28,7 @@ func TestLocksUseTheirKeysAgain(t *testing.T) {
 				break
 			}
 		}
-		if len(keys) > rounds { // a pool of names may forget some
+		if len(keys) > 10 { // those of one attempt, in the lock and in the semaphore
 			f.Errorf("%d locks and %d slots had %d keys", rounds, rounds, len(keys))
 		}
 	})

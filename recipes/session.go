@@ -110,7 +110,7 @@ type Session struct {
 	mu    sync.Mutex     // orders the end of the session with renewals and with additions to tasks
 	tasks sync.WaitGroup // keepAlive, listen, the watches, and for each attempt its creation and its removal
 
-	names sync.Pool   // of attempts, as *string: see placement.newAttempt
+	names freeNames   // see placement.newAttempt
 	next  chan func() // tasks for the idle goroutine of work
 	idle  atomic.Bool // whether there is one
 
