@@ -4,7 +4,7 @@ import "time"
 
 // fleetKinds are the faults that only a fleet has. Some last longer than it waits for a voter.
 var fleetKinds = []kind{
-	{"lost for good", func(w *world, f fault, m *machine) func() {
+	{"lost permanently", func(w *world, f fault, m *machine) func() {
 		w.fleet.strike(f, m, func(m *machine) {
 			if len(w.members()) >= w.fleet.voters {
 				w.counts["machines lost permanently"]++
