@@ -19,10 +19,16 @@ import (
 // used memory, so one large allocation could use all of its memory at once.
 const pieceBytes = 4 << 20
 
+// leastBytes is the smallest size that is worth the garbage collection in Expect.
+const leastBytes = 64 << 20
+
 // Expect requests huge pages for the next size bytes of the heap, until end is called. It makes the
-// process use at most pieceBytes more than before. It does nothing if the system does not let
-// processes choose (mode madvise).
+// process use at most pieceBytes more than before. It does nothing for a small size, or if the system
+// does not let processes choose (mode madvise).
 func Expect(size int64) (end func()) {
+	if size < leastBytes {
+		return func() {}
+	}
 	if mode, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled"); err != nil || !bytes.Contains(mode, []byte("[madvise]")) {
 		return func() {}
 	}
