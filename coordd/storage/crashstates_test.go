@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -42,7 +41,6 @@ import (
 var (
 	crashStates = flag.Int("crash-states", 2000, "how many crash states of real system calls to try")
 	crashSeed   = flag.Uint64("crash-seed", 1, "seed of the workload, and of the changes that survive a crash")
-	crashResult = flag.String("crash-result", "", "write the totals to this file, as JSON")
 )
 
 const (
@@ -465,7 +463,6 @@ type moment struct {
 	saved       uint64 // last entry of the backup
 	saving      bool   // the last system call concerns the backup
 	what        string
-	call, kept  string // the last system call; which unsynced changes survive, roughly
 }
 
 // moments calls visit with the crash states of a trace, at least as many as wanted, until visit
@@ -493,15 +490,15 @@ func moments(ops []sysop, root string, wanted int, visit func(m moment) bool) er
 			}
 		}
 		saving := strings.HasPrefix(op.path, backupIn(root).Path) || strings.HasPrefix(op.path, "saved")
-		say := func(f fate, kept, which string) bool {
-			what := fmt.Sprintf("operation %d, %s %s: %s%s", i, op.name, op.path, kept, which)
-			return visit(moment{d.nodes[0].crash(f), begun, done, saved, saving, what, op.name, kept})
+		say := func(f fate, kept string) bool {
+			what := fmt.Sprintf("operation %d, %s %s: %s", i, op.name, op.path, kept)
+			return visit(moment{d.nodes[0].crash(f), begun, done, saved, saving, what})
 		}
-		if !say(keepNone, "no unsynced change survives", "") {
+		if !say(keepNone, "no unsynced change survives") {
 			return nil
 		}
 		for _, c := range waysToCrash(d.outstanding(), random, rng) {
-			if !say(c.fate, c.kept, c.which) {
+			if !say(c.fate, c.kept) {
 				return nil
 			}
 		}
@@ -510,8 +507,8 @@ func moments(ops []sysop, root string, wanted int, visit func(m moment) bool) er
 }
 
 type wayToCrash struct {
-	fate        fate
-	kept, which string
+	fate fate
+	kept string
 }
 
 func waysToCrash(outstanding []int, random int, rng *rand.Rand) (ways []wayToCrash) {
@@ -519,9 +516,9 @@ func waysToCrash(outstanding []int, random int, rng *rand.Rand) (ways []wayToCra
 		return nil
 	}
 	last := outstanding[len(outstanding)-1]
-	ways = append(ways, wayToCrash{keepAll, "all unsynced changes survive", ""})
+	ways = append(ways, wayToCrash{keepAll, "all unsynced changes survive"})
 	for range random {
-		ways = append(ways, wayToCrash{keepTorn(last, rng), "the last unsynced change is torn", ""}, wayToCrash{keepSome(rng), "some unsynced changes survive", ""})
+		ways = append(ways, wayToCrash{keepTorn(last, rng), "the last unsynced change is torn"}, wayToCrash{keepSome(rng), "some unsynced changes survive"})
 	}
 	if len(outstanding) == 1 {
 		return ways
@@ -529,17 +526,16 @@ func waysToCrash(outstanding []int, random int, rng *rand.Rand) (ways []wayToCra
 	rng.Shuffle(len(outstanding), func(i, j int) { outstanding[i], outstanding[j] = outstanding[j], outstanding[i] })
 	for _, one := range outstanding[:min(len(outstanding), 8)] {
 		ways = append(ways,
-			wayToCrash{keepIf(func(n int) bool { return n != one }), "all unsynced changes but one survive", fmt.Sprintf(", operation %d", one-1)},
-			wayToCrash{keepIf(func(n int) bool { return n == one }), "only one unsynced change survives", fmt.Sprintf(", operation %d", one-1)})
+			wayToCrash{keepIf(func(n int) bool { return n != one }), fmt.Sprint("all unsynced changes survive but operation ", one-1)},
+			wayToCrash{keepIf(func(n int) bool { return n == one }), fmt.Sprint("the only unsynced change that survives is operation ", one-1)})
 	}
 	return ways
 }
 
 // tryAll judges about as many random crash states as wanted, and stops after enough failures. It
-// returns how many were tried, by last call and surviving changes, and the failures.
-func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (tried map[[2]string]int, failed []error) {
+// returns the failures.
+func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (failed []error) {
 	t.Helper()
-	tried = map[[2]string]int{}
 	chosen, total := 0, 0
 	if err := moments(ops, root, wanted, func(moment) bool { total++; return true }); err != nil {
 		t.Fatal(err)
@@ -568,7 +564,6 @@ func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (t
 	err := moments(ops, root, wanted, func(m moment) bool {
 		if chance.IntN(total) < wanted {
 			chosen++
-			tried[[2]string{m.call, m.kept}]++
 			states <- m
 		}
 		return violations.Load() < enough
@@ -579,7 +574,7 @@ func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (t
 		t.Fatal(err)
 	}
 	t.Logf("%d operations, %d crash states, %d tried, %d violations", len(ops), total, chosen, len(failed))
-	return tried, failed
+	return failed
 }
 
 // memoryDir returns a directory on an in-memory file system if there is one: syncs in it need no
@@ -604,43 +599,12 @@ func TestCrashStates(t *testing.T) {
 			t.Errorf("the workload does not use a file %s", part)
 		}
 	}
-	tried, failed := tryAll(t, ops, root, *crashStates, 10)
+	failed := tryAll(t, ops, root, *crashStates, 10)
 	for _, err := range failed {
 		t.Error(err)
 	}
 	if len(failed) > 0 {
 		t.Logf("to repeat: go test ./coordd/storage -run TestCrashStates -crash-seed %d -crash-states %d", *crashSeed, *crashStates)
-	}
-	if *crashResult != "" {
-		writeCrashResult(t, len(ops), tried, failed)
-	}
-}
-
-// writeCrashResult writes the totals as JSON.
-func writeCrashResult(t *testing.T, operations int, tried map[[2]string]int, failed []error) {
-	type group struct {
-		Call   string `json:"call"` // the last system call
-		Kept   string `json:"kept"` // the unsynced changes that survived
-		States int    `json:"states"`
-	}
-	result := struct {
-		Seed       uint64   `json:"seed"`
-		Operations int      `json:"operations"`
-		Tried      []group  `json:"tried"`
-		Violations []string `json:"violations"`
-	}{Seed: *crashSeed, Operations: operations}
-	for of, states := range tried {
-		result.Tried = append(result.Tried, group{of[0], of[1], states})
-	}
-	for _, err := range failed {
-		result.Violations = append(result.Violations, err.Error())
-	}
-	text, err := json.MarshalIndent(result, "", "  ")
-	if err == nil {
-		err = os.WriteFile(*crashResult, text, 0o644)
-	}
-	if err != nil {
-		t.Error(err)
 	}
 }
 
@@ -667,7 +631,7 @@ func TestCrashStatesComplain(t *testing.T) {
 				t.Fatal("the trace has no such sync")
 			}
 			for _, wanted := range []int{1500, 10_000} { // some syncs matter in only a few states
-				if _, failed := tryAll(t, left, root, wanted, 1); len(failed) > 0 {
+				if failed := tryAll(t, left, root, wanted, 1); len(failed) > 0 {
 					t.Log(failed[0])
 					return
 				}
