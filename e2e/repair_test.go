@@ -84,7 +84,7 @@ var kinds = []struct {
 	newID  bool
 }{
 	{"a flip in a sealed segment", 0, func(t *testing.T, m *cluster.Member) {
-		flip(t, segments(t, m)[0], 20<<20)
+		flip(t, segments(t, m)[0], 512<<10)
 	}, []string{"log: ", ".wal: offset ", "frame "}, true},
 	{"the last segment missing", 1, func(t *testing.T, m *cluster.Member) {
 		all := segments(t, m)
@@ -123,7 +123,7 @@ func TestDamagedMembersAreRebuilt(t *testing.T) {
 	t.Parallel()
 	c := startSpec(t, cluster.Spec{Size: 3, Plain: true}) // a member that is rebuilt is a learner: nobody logs in there
 	l := startLoad(t, c, c.Endpoints()...)
-	for range 70 { // a segment of the log has 64 MiB
+	for range 8 { // the log gets several segments
 		put(t, l.client, "large", strings.Repeat("v", 1<<20))
 	}
 	_, victims := splitLeader(t, c)

@@ -15,7 +15,14 @@ const (
 	// cache keeps data together that was written together, and larger pieces make each later
 	// small write more expensive.
 	zeroChunk = 64 << 10
+	// firstSegmentSize is small, in bytes, because a new member waits until that segment is filled.
+	firstSegmentSize = 2 << 20
 )
+
+// segmentSize returns the size of a new segment, in bytes. It doubles with each segment, up to SegmentSize.
+func (o Options) segmentSize(sequence uint64) int64 {
+	return min(o.SegmentSize, firstSegmentSize<<min(sequence-1, 16))
+}
 
 func segmentName(sequence, first uint64) string {
 	return fmt.Sprintf("%016x-%016x%s", sequence, first, segmentExt)
@@ -43,7 +50,7 @@ func (l *Log) prepare(sequence uint64, stop <-chan struct{}) prepared {
 		return prepared{err: fmt.Errorf("wal: prepare segment: %w", err)}
 	}
 	p := prepared{file: file, name: name}
-	if err := fillZeros(file, 0, l.options.SegmentSize, stop); err != nil {
+	if err := fillZeros(file, 0, l.options.segmentSize(sequence), stop); err != nil {
 		return prepared{err: errors.Join(fmt.Errorf("wal: prepare segment: %w", err), p.discard(l.fs))}
 	}
 	return p
@@ -110,7 +117,7 @@ func (l *Log) roll(frameSize int64) error {
 	h := &header{metadata: l.header.metadata, fixedHeader: fixedHeader{
 		Salt:        l.header.Salt,
 		Sequence:    sequence,
-		Size:        max(l.options.SegmentSize, headerSize+frameSize),
+		Size:        max(l.options.segmentSize(sequence), headerSize+frameSize),
 		PreviousEnd: l.end,
 		Number:      l.number,
 		Before:      l.written.last,
@@ -132,8 +139,8 @@ func (l *Log) roll(frameSize int64) error {
 
 // activate gives a prepared segment its size, then its header, and then its name, each durably.
 func (l *Log) activate(p prepared, h *header, name string) error {
-	if h.Size > l.options.SegmentSize {
-		if err := fillZeros(p.file, l.options.SegmentSize, h.Size, nil); err != nil {
+	if filled := l.options.segmentSize(h.Sequence); h.Size > filled {
+		if err := fillZeros(p.file, filled, h.Size, nil); err != nil {
 			return err
 		}
 	}

@@ -82,7 +82,7 @@ type Segment struct {
 
 // Options configure the files of a log.
 type Options struct {
-	SegmentSize int64 // bytes of each new segment; at least 8 KiB
+	SegmentSize int64 // bytes of a new segment, except the first few of a log; at least 8 KiB
 	Background  bool  // create the next segment early, in a goroutine
 	// Open calls Repairing before it removes a torn write at the end of the log. If
 	// Repairing returns an error, Open fails with it and leaves the torn write. nil allows

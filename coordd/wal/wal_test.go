@@ -148,6 +148,25 @@ func TestOnOS(t *testing.T) {
 	must(t, l.Close())
 }
 
+func TestSegmentsGrow(t *testing.T) {
+	m := disk.NewVolatile()
+	l := newLog(t, m, Options{SegmentSize: 8 << 20, Background: true})
+	for i := range uint64(16) {
+		e := entry(i+1, 1)
+		e.Data = make([]byte, 1<<20)
+		must(t, l.Save(nil, []*raftpb.Entry{e}, true))
+	}
+	l, _ = reopen(t, l)
+	var mebibytes []int
+	for _, s := range l.segments {
+		mebibytes = append(mebibytes, len(readFile(t, m, s.Name))>>20)
+	}
+	if d := cmp.Diff([]int{2, 4, 8, 8}, mebibytes); d != "" {
+		t.Errorf("MiB of the segments (-want +got):\n%s", d)
+	}
+	must(t, l.Close())
+}
+
 func TestSaveDoesNotAllocate(t *testing.T) {
 	l, err := (Options{SegmentSize: 1 << 20}).Create(disk.OS(), path.Join(t.TempDir(), "wal"), nil, Position{}, nil)
 	must(t, err)
@@ -362,7 +381,7 @@ func TestFullDiskMayRecoverBeforeTheRoll(t *testing.T) {
 func TestCloseLeavesNoUnfinishedSegment(t *testing.T) {
 	m := disk.NewMemory()
 	l := newLog(t, m, Options{SegmentSize: 8 << 20, Background: true})
-	must(t, l.Save(nil, []*raftpb.Entry{{Index: new(uint64(1)), Term: new(uint64(1)), Data: make([]byte, 5<<20)}}, true))
+	must(t, l.Save(nil, []*raftpb.Entry{{Index: new(uint64(1)), Term: new(uint64(1)), Data: make([]byte, 3*firstSegmentSize/4)}}, true))
 	must(t, l.Close())
 	names, err := m.List(dir)
 	must(t, err)
