@@ -63,7 +63,8 @@ func (n *Node) applyMessage(m *raftpb.Message) (done bool, err error) {
 		if e.GetIndex() <= n.installing.Load() { // the snapshot being installed has this entry
 			continue
 		}
-		if n.tooMuchUnflushed() {
+		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {
+			poke(n.flushNow) // the flush wakes the applier
 			return false, nil
 		}
 		if err := n.applyEntry(e); err != nil {
@@ -119,52 +120,43 @@ func (n *Node) applyEntry(e *raftpb.Entry) error {
 	if e.GetType() != raftpb.EntryNormal {
 		return n.applyChange(e)
 	}
-	var b *batch
 	begin := n.cfg.Now()
-	results, err := applyBatch(n.cfg.StateMachine, e, func(h coordpb.Header) *batch {
-		b = n.proposals.remove(h)
-		return b
-	})
+	b, results, err := applyBatch(n.cfg.StateMachine, e, &n.proposals)
 	end := n.cfg.Now()
 	if b != nil {
 		b.applying, b.applied = begin, end
 		n.answers.answer(b.requests, func(i int) kvcore.Result { return results[i] })
 	}
-	if len(results) > 0 {
-		n.noteApply(e.GetIndex(), len(results), end.Sub(begin))
+	if took := end.Sub(begin); len(results) > 0 {
+		n.metrics.apply.Observe(took.Seconds())
+		if took >= slowApply {
+			n.metrics.appliesSlow.Inc()
+			n.cfg.Logger.Warn("slow apply", "took", took, "index", e.GetIndex(), "requests", len(results))
+		}
 	}
 	return err
 }
 
-// applyBatch applies a normal entry. If own returns its batch, the requests need not be decoded.
-func applyBatch(sm StateMachine, e *raftpb.Entry, own func(coordpb.Header) *batch) ([]kvcore.Result, error) {
+// applyBatch applies a normal entry. If it is a batch of own, that is removed and returned: its requests need not be decoded.
+func applyBatch(sm StateMachine, e *raftpb.Entry, own *proposals) (b *batch, results []kvcore.Result, err error) {
 	if len(e.GetData()) == 0 { // a new leader's first entry
-		return sm.Apply(e.GetIndex(), e.GetTerm(), nil), nil
+		return nil, sm.Apply(e.GetIndex(), e.GetTerm(), nil), nil
 	}
 	header, err := coordpb.BatchHeader(e.GetData())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var reqs []proto.Message
-	if b := own(header); b != nil {
+	if b = own.remove(header); b != nil {
 		reqs = make([]proto.Message, len(b.requests))
 		for i, r := range b.requests {
 			reqs[i] = r.req
 		}
 	} else if reqs, err = coordpb.DecodeBatch(e.GetData()); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	sm.SetTime(header.TimeMillis)
-	return sm.Apply(e.GetIndex(), e.GetTerm(), reqs), nil
-}
-
-// tooMuchUnflushed bounds how much applied state is not on disk. It requests a flush, which wakes the applier.
-func (n *Node) tooMuchUnflushed() bool {
-	if n.cfg.StateMachine.Unflushed() <= maxUnflushedBytes {
-		return false
-	}
-	poke(n.flushNow)
-	return true
+	return b, sm.Apply(e.GetIndex(), e.GetTerm(), reqs), nil
 }
 
 // compact runs one step of a pending compaction. Steps are faster than the disk, so the next step waits until

@@ -1,19 +1,21 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/kvcore"
-	"github.com/coordd/coordd/proto/coordpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/confchange"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 const (
@@ -32,8 +34,8 @@ var errNoChange = errors.New("raftnode: request does not change the configuratio
 // member proposes a change again until it is applied. If the log then has the change twice, the state machine rejects
 // the second one: it adds, removes or promotes a member only once.
 func (n *Node) ProposeConfChange(ctx context.Context, req proto.Message) (proto.Message, error) {
-	c, err := n.beginConfChange(req)
-	if err != nil {
+	c := n.newRequest(ctx, req)
+	if err := n.enqueueChange(c); err != nil {
 		return nil, err
 	}
 	r, err := await(ctx, n, c.result)
@@ -46,17 +48,15 @@ func (n *Node) ProposeConfChange(ctx context.Context, req proto.Message) (proto.
 	return r.Response, r.Err
 }
 
-func (n *Node) beginConfChange(req proto.Message) (*request, error) {
-	change, err := confChange(req)
-	if err != nil {
-		return nil, err
+func (n *Node) enqueueChange(c *request) error {
+	change, err := confChange(c.req)
+	if err == nil {
+		err = n.proposals.addChange(c, change)
 	}
-	c := &request{req: req, since: n.cfg.Now(), result: make(chan kvcore.Result, 1)}
-	if err := n.proposals.addChange(c, change); err != nil {
-		return nil, err
+	if err == nil {
+		n.do(n.proposeChange)
 	}
-	n.do(n.proposeChange)
-	return c, nil
+	return err
 }
 
 func confChange(req proto.Message) (*raftpb.ConfChange, error) {
@@ -96,8 +96,7 @@ func (p *proposals) addChange(c *request, change *raftpb.ConfChange) (err error)
 	if change.Context, err = coordpb.AppendBatch(nil, p.origin, p.sequence, []proto.Message{c.req}); err != nil {
 		return err
 	}
-	b := &batch{sequence: p.sequence, requests: []*request{c}, change: change}
-	p.proposed[b.sequence] = b
+	p.proposed[p.sequence] = &batch{sequence: p.sequence, requests: []*request{c}, change: change}
 	return nil
 }
 
@@ -156,9 +155,13 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 	return nil
 }
 
-// applyChangeTo applies a configuration change to a state machine. The result has an error if that rejects the change.
+// applyChangeTo applies a configuration change to a state machine. It returns the change for raft and the header of its
+// batch. The result has an error if the state machine rejects the change.
 func applyChangeTo(sm StateMachine, e *raftpb.Entry) (change *raftpb.ConfChange, header coordpb.Header, result kvcore.Result, err error) {
-	change, req, header, err := decodeChange(e)
+	req, header, err := decodeChange(e)
+	if err == nil {
+		change, err = confChange(req)
+	}
 	if err != nil {
 		return nil, header, result, err
 	}
@@ -173,6 +176,23 @@ func applyChangeTo(sm StateMachine, e *raftpb.Entry) (change *raftpb.ConfChange,
 	return change, header, result, err
 }
 
+// decodeChange returns the request in the entry of a configuration change, and the header of its batch.
+func decodeChange(e *raftpb.Entry) (req proto.Message, header coordpb.Header, err error) {
+	var change raftpb.ConfChange
+	if e.GetType() != raftpb.EntryConfChange {
+		return nil, header, fmt.Errorf("%s is not used here", e.GetType())
+	}
+	if err := proto.Unmarshal(e.GetData(), &change); err != nil {
+		return nil, header, err
+	}
+	reqs, err := coordpb.DecodeBatch(change.GetContext())
+	if err != nil || len(reqs) != 1 {
+		return nil, header, cmp.Or(err, fmt.Errorf("%w: %d requests", errNoChange, len(reqs)))
+	}
+	header, err = coordpb.BatchHeader(change.GetContext())
+	return reqs[0], header, err
+}
+
 // changed returns the configuration after a change, as raft does.
 func changed(cs *raftpb.ConfState, change *raftpb.ConfChange) (*raftpb.ConfState, error) {
 	members := tracker.MakeProgressTracker(1, 0)
@@ -182,27 +202,4 @@ func changed(cs *raftpb.ConfState, change *raftpb.ConfChange) (*raftpb.ConfState
 	}
 	members.Config, members.Progress, err = confchange.Changer{Tracker: members}.Simple(change.AsV2().Changes...)
 	return members.ConfState(), err
-}
-
-// decodeChange returns an entry's change for raft, the request for the state machine, and the header of its batch.
-func decodeChange(e *raftpb.Entry) (change *raftpb.ConfChange, req proto.Message, header coordpb.Header, err error) {
-	change = new(raftpb.ConfChange)
-	if e.GetType() != raftpb.EntryConfChange {
-		return nil, nil, header, fmt.Errorf("%s is not used here", e.GetType())
-	}
-	if err := proto.Unmarshal(e.GetData(), change); err != nil {
-		return nil, nil, header, err
-	}
-	reqs, err := coordpb.DecodeBatch(change.GetContext())
-	if err != nil {
-		return nil, nil, header, err
-	}
-	if len(reqs) != 1 {
-		return nil, nil, header, fmt.Errorf("%w: %d requests", errNoChange, len(reqs))
-	}
-	if header, err = coordpb.BatchHeader(change.GetContext()); err != nil {
-		return nil, nil, header, err
-	}
-	change, err = confChange(reqs[0])
-	return change, reqs[0], header, err
 }

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -18,9 +19,9 @@ type entryLog struct {
 	snapshot atomic.Pointer[raftpb.Snapshot] // position of the last flush, which a follower would receive
 
 	mu    sync.Mutex // guards the fields below; also held to change the start of the log
-	first uint64     // index of sizes[0]
-	sizes []uint32   // bytes of each entry held
-	bytes int        // sum of sizes
+	start uint64     // index before the first entry
+	// totals[i] is the number of bytes of all entries up to the index start+i, counted from any earlier entry.
+	totals []int
 }
 
 func newEntryLog(cfg Config) (*entryLog, error) {
@@ -30,7 +31,7 @@ func newEntryLog(cfg Config) (*entryLog, error) {
 	if start.Index > applied {
 		return nil, fmt.Errorf("raftnode: the log starts after entry %d but the store ends at entry %d: the entries between are missing", start.Index, applied)
 	}
-	l := &entryLog{MemoryStorage: raft.NewMemoryStorage(), first: start.Index + 1}
+	l := &entryLog{MemoryStorage: raft.NewMemoryStorage(), start: start.Index, totals: []int{0}}
 	meta := raftpb.SnapshotMetadata{Index: &start.Index, Term: &start.Term, ConfState: confState}
 	if err := l.ApplySnapshot(&raftpb.Snapshot{Metadata: &meta}); err != nil {
 		return nil, fmt.Errorf("raftnode: start log at entry %d: %w", start.Index, err)
@@ -38,7 +39,7 @@ func newEntryLog(cfg Config) (*entryLog, error) {
 	if err := l.append(cfg.Recovered.Entries); err != nil {
 		return nil, err
 	}
-	last := start.Index + uint64(len(l.sizes))
+	last := start.Index + uint64(len(cfg.Recovered.Entries))
 	if last < applied {
 		return nil, fmt.Errorf("raftnode: the log ends at entry %d but the store has applied entry %d: the log lacks acknowledged entries", last, applied)
 	}
@@ -88,15 +89,9 @@ func (l *entryLog) append(ents []*raftpb.Entry) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	keep := int(ents[0].GetIndex() - l.first)
-	for _, size := range l.sizes[keep:] {
-		l.bytes -= int(size)
-	}
-	l.sizes = l.sizes[:keep]
+	l.totals = l.totals[:ents[0].GetIndex()-l.start]
 	for _, e := range ents {
-		size := proto.Size(e)
-		l.sizes = append(l.sizes, uint32(size))
-		l.bytes += size
+		l.totals = append(l.totals, l.totals[len(l.totals)-1]+proto.Size(e))
 	}
 	return nil
 }
@@ -110,7 +105,7 @@ func (l *entryLog) restart(snap *raftpb.Snapshot) error {
 	}
 	meta := snap.GetMetadata()
 	l.setFlushed(meta.GetIndex(), meta.GetTerm(), meta.GetConfState())
-	l.first, l.sizes, l.bytes = meta.GetIndex()+1, nil, 0
+	l.start, l.totals = meta.GetIndex(), []int{0}
 	return nil
 }
 
@@ -121,21 +116,16 @@ func (l *entryLog) restart(snap *raftpb.Snapshot) error {
 func (l *entryLog) compact(upTo, keepEntries uint64, keepBytes int) (released uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	released = l.first - 1
-	drop, bytes := 0, l.bytes
-	for l.first+uint64(drop) <= upTo &&
-		(uint64(len(l.sizes)-drop) > keepEntries || bytes > keepBytes) {
-		bytes -= int(l.sizes[drop])
+	drop, count := 0, len(l.totals)-1
+	for l.start+uint64(drop) < upTo && (uint64(count-drop) > keepEntries || l.totals[count]-l.totals[drop] > keepBytes) {
 		drop++
 	}
-	if drop == 0 || drop < len(l.sizes)/4 {
-		return released, nil
+	if drop == 0 || drop < count/4 {
+		return l.start, nil
 	}
-	released += uint64(drop)
-	if err := l.Compact(released); err != nil {
-		return 0, fmt.Errorf("raftnode: compact log to entry %d: %w", released, err)
+	l.start, l.totals = l.start+uint64(drop), slices.Clone(l.totals[drop:])
+	if err := l.Compact(l.start); err != nil {
+		return 0, fmt.Errorf("raftnode: compact log to entry %d: %w", l.start, err)
 	}
-	l.first, l.bytes = released+1, bytes
-	l.sizes = append([]uint32(nil), l.sizes[drop:]...)
-	return released, nil
+	return l.start, nil
 }

@@ -150,12 +150,6 @@ func (NoLog) SaveSnapshot(wal.Position) error                     { return nil }
 func (NoLog) Release(uint64) error                                { return nil }
 func (NoLog) Collectors() []prometheus.Collector                  { return nil }
 
-func (cfg Config) asObserver() Config {
-	index, term := cfg.StateMachine.Applied()
-	cfg.Log, cfg.Recovered = NoLog{}, &wal.Recovered{Snapshot: wal.Position{Index: index, Term: term}}
-	return cfg
-}
-
 // raftState returns the configuration that raft uses for the store's cs. An observer is a learner there, because raft
 // accepts a snapshot only on a member. Nobody else sees that, unless the cluster has admitted the observer.
 func (cfg *Config) raftState(cs *raftpb.ConfState) *raftpb.ConfState {

@@ -1,10 +1,12 @@
 package raftnode
 
 import (
+	"context"
 	"fmt"
 
-	"github.com/coordd/coordd/coordd/wal"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/wal"
 )
 
 // logWriter is the log writer's state between two calls.
@@ -31,8 +33,11 @@ func (n *Node) writeLog() error {
 		for count < len(w.msgs) && w.msgs[count].GetSnapshot().GetMetadata().GetIndex() == 0 {
 			count++
 		}
-		if err := n.writeAppends(w.msgs[:count]); err != nil {
+		if err := n.saveAppends(w.msgs[:count]); err != nil {
 			return fmt.Errorf("raftnode: cannot write the log; this member stops: %w", err)
+		}
+		for _, m := range w.msgs[:count] {
+			n.deliver(m.GetResponses())
 		}
 		w.msgs = w.msgs[count:]
 	}
@@ -42,16 +47,6 @@ func (n *Node) writeLog() error {
 			n.cfg.Logger.Warn("cannot remove old log segments", "error", err)
 		}
 		w.released = upTo
-	}
-	return nil
-}
-
-func (n *Node) writeAppends(msgs []*raftpb.Message) error {
-	if err := n.saveAppends(msgs); err != nil {
-		return err
-	}
-	for _, m := range msgs {
-		n.deliver(m.GetResponses())
 	}
 	return nil
 }
@@ -113,4 +108,27 @@ func (n *Node) installed(snapshot *raftpb.Snapshot) (ready bool, err error) {
 	}
 	defer n.wakeFeeds()
 	return true, n.entries.restart(snapshot)
+}
+
+// Alive checks that this member makes progress; it does not check other members. It returns after
+// the loop has run, the log writer has synced all earlier appends, and the loop has received the
+// response. While a received snapshot is being installed, which can take long for a large store, a
+// run of the loop is enough. Alive fails if ctx ends first, or with [ErrStopped].
+func (n *Node) Alive(ctx context.Context) error {
+	done := make(chan struct{})
+	n.do(func() {
+		if n.applied.Load() < n.installing.Load() {
+			close(done)
+			return
+		}
+		n.probes = append(n.probes, done)
+		// An append without entries. The loop recognizes the response by its context.
+		n.appends.enqueue(&raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), Responses: []*raftpb.Message{{
+			Type: raftpb.MsgStorageAppendResp.Enum(), To: &n.cfg.ID, Context: []byte("alive"),
+		}}})
+	})
+	if _, err := await(ctx, n, done); err != nil {
+		return fmt.Errorf("raftnode: the log writer has not answered: %w", err)
+	}
+	return nil
 }

@@ -20,8 +20,7 @@ func (n *Node) do(f func()) {
 }
 
 func (n *Node) loop() {
-	defer n.reads.fail(ErrStopped)
-	defer n.proposals.fail(ErrStopped)
+	defer n.failRequests()
 	ticker := time.NewTicker(n.cfg.Tick)
 	defer ticker.Stop()
 	for {
@@ -55,7 +54,10 @@ func (n *Node) gather() {
 func (n *Node) tick() {
 	n.stepInbox() // a heartbeat in the inbox must count before this tick
 	now := n.cfg.Now()
-	n.metrics.ticked(now, n.cfg.Tick, n.status.Load().IsLeader())
+	if last := n.metrics.lastTick; n.status.Load().IsLeader() && !last.IsZero() && now.Sub(last) > 2*n.cfg.Tick {
+		n.metrics.heartbeatsLate.Inc()
+	}
+	n.metrics.lastTick = now
 	n.raw.Tick()
 	n.succeed()
 	n.reads.age++
@@ -113,11 +115,9 @@ func (n *Node) stepInbox() {
 }
 
 func (n *Node) handleReady(rd raft.Ready) {
-	if rd.SoftState != nil || !raft.IsEmptyHardState(rd.HardState) {
-		if n.publishStatus() {
-			n.reads.age = retryReadTicks // the old leader may have dropped the request
-			n.startReads()
-		}
+	if (rd.SoftState != nil || !raft.IsEmptyHardState(rd.HardState)) && n.publishStatus() {
+		n.reads.age = retryReadTicks // the old leader may have dropped the request
+		n.startReads()
 	}
 	for _, rs := range rd.ReadStates {
 		n.finishRead(rs)

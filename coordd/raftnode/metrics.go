@@ -85,14 +85,6 @@ func (p *proposals) pending() int {
 	return n
 }
 
-// ticked counts late ticks of a leader, because they delay its heartbeats.
-func (m *metrics) ticked(now time.Time, interval time.Duration, leads bool) {
-	if leads && !m.lastTick.IsZero() && now.Sub(m.lastTick) > 2*interval {
-		m.heartbeatsLate.Inc()
-	}
-	m.lastTick = now
-}
-
 // send hands messages to the transport and counts them.
 func (n *Node) send(msgs []*raftpb.Message) {
 	for _, m := range msgs {
@@ -124,12 +116,3 @@ func (m *metrics) received(msg *raftpb.Message, now time.Time) {
 }
 
 func hex(id uint64) string { return strconv.FormatUint(id, 16) }
-
-// noteApply records how long an entry took to apply, and logs a slow one.
-func (n *Node) noteApply(index uint64, requests int, took time.Duration) {
-	n.metrics.apply.Observe(took.Seconds())
-	if took >= slowApply {
-		n.metrics.appliesSlow.Inc()
-		n.cfg.Logger.Warn("slow apply", "took", took, "index", index, "requests", requests)
-	}
-}

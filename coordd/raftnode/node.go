@@ -194,14 +194,14 @@ func (n *Node) work(wake <-chan struct{}, step func() error) {
 
 // newNode returns a node whose workers do not run yet.
 func newNode(cfg Config) (*Node, error) {
+	applied, appliedTerm := cfg.StateMachine.Applied()
 	if cfg.Observer {
-		cfg = cfg.asObserver()
+		cfg.Log, cfg.Recovered = NoLog{}, &wal.Recovered{Snapshot: wal.Position{Index: applied, Term: appliedTerm}}
 	}
 	entries, err := newEntryLog(cfg)
 	if err != nil {
 		return nil, err
 	}
-	applied, appliedTerm := cfg.StateMachine.Applied()
 	raw, err := raft.NewRawNode(&raft.Config{
 		ID:                        cfg.ID,
 		ElectionTick:              cfg.ElectionTicks,
@@ -266,11 +266,11 @@ func (n *Node) Stop() {
 
 // Retire fails all present and future requests with ErrStopped. The member continues to vote and to
 // replicate until Stop.
-func (n *Node) Retire() {
-	n.do(func() {
-		n.reads.fail(ErrStopped)
-		n.proposals.fail(ErrStopped)
-	})
+func (n *Node) Retire() { n.do(n.failRequests) }
+
+func (n *Node) failRequests() {
+	n.reads.fail(ErrStopped)
+	n.proposals.fail(ErrStopped)
 }
 
 // Step accepts a message from another member. It never blocks: beyond a bound it drops messages, as a

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/kvcore"
-	"github.com/coordd/coordd/proto/coordpb"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 const (
@@ -68,7 +68,7 @@ func (n *Node) Propose(ctx context.Context, req proto.Message) (proto.Message, e
 
 // ProposeTimed is Propose, and adds the times of the request to times.
 func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Times) (proto.Message, error) {
-	c := &request{ctx: ctx, req: req, result: make(chan kvcore.Result, 1)}
+	c := n.newRequest(ctx, req)
 	if err := n.enqueue(c); err != nil {
 		return nil, err
 	}
@@ -86,14 +86,13 @@ func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Times
 // ProposeThen is Propose without waiting. If ctx ends, the waiter gets the error within a tick. If ProposeThen
 // fails, the waiter gets no call.
 func (n *Node) ProposeThen(ctx context.Context, req proto.Message, w Waiter) error {
-	return n.enqueue(&request{ctx: ctx, req: req, waiter: w})
+	return n.enqueue(&request{ctx: ctx, req: req, since: n.cfg.Now(), waiter: w})
 }
 
 func (n *Node) enqueue(c *request) (err error) {
 	if c.command, err = coordpb.EncodeCommand(c.req); err != nil {
 		return err
 	}
-	c.since = n.cfg.Now()
 	if err := n.proposals.add(c); err != nil {
 		return err
 	}
@@ -221,8 +220,7 @@ func (n *Node) expireRequests(now time.Time) {
 		reason = ErrNoLeader
 	}
 	n.proposals.expire(deadline, reason)
-	n.reads.rejectCanceled()
-	n.reads.end(reason, func(round *readRound) bool { return round.since.Before(deadline) })
+	n.reads.expire(deadline, reason)
 	n.noteLag(now)
 }
 

@@ -43,7 +43,7 @@ func TestOnlyEarlierTermsAreGivenUp(t *testing.T) {
 func TestProposalWaitsForTheConnection(t *testing.T) {
 	n, out := newVoter(t)
 	follow(t, n, 2, 2)
-	if err := n.enqueue(&request{ctx: t.Context(), req: &pb.PutRequest{Key: []byte("k")}, result: make(chan kvcore.Result, 1)}); err != nil {
+	if err := n.enqueue(n.newRequest(t.Context(), &pb.PutRequest{Key: []byte("k")})); err != nil {
 		t.Fatal(err)
 	}
 	n.turn()
@@ -63,7 +63,7 @@ func TestProposalWithinAReceivedStoreEnds(t *testing.T) {
 	n, out := newVoter(t)
 	out.since = time.Unix(1, 0)
 	follow(t, n, 2, 2)
-	c := &request{ctx: t.Context(), req: &pb.PutRequest{Key: []byte("k")}, result: make(chan kvcore.Result, 1)}
+	c := n.newRequest(t.Context(), &pb.PutRequest{Key: []byte("k")})
 	if err := n.enqueue(c); err != nil {
 		t.Fatal(err)
 	}

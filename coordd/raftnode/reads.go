@@ -16,23 +16,19 @@ const retryReadTicks = 5
 
 // readRound is a group of readers that share one ReadIndex (Raft thesis §6.4).
 type readRound struct {
-	since   time.Time
-	readers int
-	id      uint64        // of the request to raft; 0 while the round collects readers
-	index   uint64        // the read index, once known
-	done    chan struct{} // closed when err is set
-	err     error
-	waiters []*request // readers without a waiting goroutine
+	readers []*request // never empty
+	id      uint64     // of the request to raft; 0 while the round collects readers
+	index   uint64     // the read index, once known
 }
 
 // reads are this member's read rounds, oldest first: some may wait until their read index is applied, one for raft's
 // answer, and the last one may collect readers.
 type reads struct {
+	answers *answers
+
 	mu     sync.Mutex
 	rounds []*readRound
 	closed error
-
-	answers *answers // for the waiters
 
 	id  uint64 // of the last round sent to raft; starts at random, so that no answer to an earlier process fits; owned by loop
 	age int    // ticks since the last request to raft; owned by loop
@@ -44,11 +40,15 @@ func newReads() reads { return reads{id: randomNumber()} }
 // leader it also proves that the member was still the leader at some moment after the call began. It fails with
 // ErrTimeout, ErrNoLeader, ErrStopped or the context's error.
 func (n *Node) ReadIndex(ctx context.Context) error {
-	round, err := n.joinRound()
-	if round != nil {
+	if n.KnowsAll() {
+		return nil
+	}
+	c := n.newRequest(ctx, nil)
+	err := n.enqueueRead(c)
+	if err == nil {
 		select {
-		case <-round.done:
-			err = round.err
+		case r := <-c.result:
+			err = r.Err
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -62,42 +62,30 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 // ReadIndexThen is ReadIndex without waiting. If ctx ends, the waiter gets the error within a tick. If ReadIndexThen
 // fails, the waiter gets no call.
 func (n *Node) ReadIndexThen(ctx context.Context, w Waiter) error {
-	c := &request{ctx: ctx, since: n.cfg.Now(), waiter: w}
-	_, first, err := n.reads.join(c.since, c)
+	return n.enqueueRead(&request{ctx: ctx, since: n.cfg.Now(), waiter: w})
+}
+
+func (n *Node) enqueueRead(c *request) error {
+	first, err := n.reads.join(c)
 	if first {
 		poke(n.wake)
 	}
 	return err
 }
 
-// joinRound adds a reader to the round that collects readers, or returns no round if KnowsAll.
-func (n *Node) joinRound() (*readRound, error) {
-	if n.KnowsAll() {
-		return nil, nil
-	}
-	round, first, err := n.reads.join(n.cfg.Now())
-	if first {
-		poke(n.wake)
-	}
-	return round, err
-}
-
 // join adds a reader to the round that collects readers. first says that the reader has started it.
-func (r *reads) join(now time.Time, waiter ...*request) (round *readRound, first bool, err error) {
+func (r *reads) join(c *request) (first bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed != nil {
-		return nil, false, r.closed
+		return false, r.closed
 	}
-	last := len(r.rounds) - 1
-	if first = last < 0 || r.rounds[last].id != 0; first {
-		r.rounds = append(r.rounds, &readRound{since: now, done: make(chan struct{})})
-		last++
+	if first = len(r.rounds) == 0 || r.rounds[len(r.rounds)-1].id != 0; first {
+		r.rounds = append(r.rounds, new(readRound))
 	}
-	round = r.rounds[last]
-	round.readers++
-	round.waiters = append(round.waiters, waiter...)
-	return round, first, nil
+	round := r.rounds[len(r.rounds)-1]
+	round.readers = append(round.readers, c)
+	return first, nil
 }
 
 // count returns the number of readers that the next round has collected.
@@ -105,7 +93,7 @@ func (r *reads) count() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if last := len(r.rounds) - 1; last >= 0 && r.rounds[last].id == 0 {
-		return r.rounds[last].readers
+		return len(r.rounds[last].readers)
 	}
 	return 0
 }
@@ -168,23 +156,20 @@ func (r *reads) end(err error, ended func(*readRound) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rounds = slices.DeleteFunc(r.rounds, func(round *readRound) bool {
-		if !ended(round) {
-			return false
+		done := ended(round)
+		if done {
+			r.answers.answerAll(round.readers, err)
 		}
-		round.err = err
-		close(round.done)
-		r.answers.answerAll(round.waiters, err)
-		return true
+		return done
 	})
 }
 
-// rejectCanceled answers waiters whose context has ended.
-func (r *reads) rejectCanceled() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, round := range r.rounds {
-		r.answers.rejectCanceled(round.waiters)
-	}
+// expire ends the rounds that began before deadline for a reason, and answers waiters whose context has ended.
+func (r *reads) expire(deadline time.Time, reason error) {
+	r.end(reason, func(round *readRound) bool {
+		r.answers.rejectCanceled(round.readers)
+		return round.readers[0].since.Before(deadline)
+	})
 }
 
 // fail ends all present and future rounds with err.

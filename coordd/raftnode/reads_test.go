@@ -6,30 +6,25 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/wal"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/kvcore"
 )
 
-// ask starts a round of reads and returns it with the request that raft gets for it.
-func ask(t *testing.T, r *reads) (*readRound, []byte) {
+// ask starts a round of reads and returns its reader with the request that raft gets for it.
+func ask(t *testing.T, r *reads) (*request, []byte) {
 	t.Helper()
-	round, _, err := r.join(time.Time{})
-	if err != nil {
+	reader := &request{result: make(chan kvcore.Result, 1)}
+	if _, err := r.join(reader); err != nil {
 		t.Fatal(err)
 	}
 	id, _ := r.next()
-	return round, binary.BigEndian.AppendUint64(nil, id)
+	return reader, binary.BigEndian.AppendUint64(nil, id)
 }
 
-func finished(round *readRound) bool {
-	select {
-	case <-round.done:
-		return true
-	default:
-		return false
-	}
-}
+func finished(reader *request) bool { return len(reader.result) > 0 }
 
 // The leader's answer to a killed process may reach the next process of that member. The answer is
 // older than what was acknowledged meanwhile.
@@ -111,7 +106,7 @@ func TestReadIsAskedOfNewLeaderAtOnce(t *testing.T) {
 	n, out := newVoter(t)
 	askedOf := func(leader uint64) int { return out.count(raftpb.MsgReadIndex, leader) }
 	follow(t, n, 2, 2)
-	if _, _, err := n.reads.join(time.Time{}); err != nil {
+	if _, err := n.reads.join(n.newRequest(t.Context(), nil)); err != nil {
 		t.Fatal(err)
 	}
 	n.startReads()

@@ -11,7 +11,7 @@ import (
 // Replay applies a committed entry to a state machine that belongs to no node, with the effect that it has on members.
 func Replay(sm StateMachine, e *raftpb.Entry) (err error) {
 	if e.GetType() == raftpb.EntryNormal {
-		_, err = applyBatch(sm, e, func(coordpb.Header) *batch { return nil })
+		_, _, err = applyBatch(sm, e, new(proposals))
 	} else {
 		_, _, _, err = applyChangeTo(sm, e)
 	}

@@ -25,6 +25,11 @@ type request struct {
 	answered bool               // guarded by proposals.mu or reads.mu while the request is there
 }
 
+// newRequest returns a request whose outcome goes to its channel.
+func (n *Node) newRequest(ctx context.Context, req proto.Message) *request {
+	return &request{ctx: ctx, req: req, since: n.cfg.Now(), result: make(chan kvcore.Result, 1)}
+}
+
 // Waiter receives the outcome of a request without a waiting goroutine.
 type Waiter interface {
 	// Answer receives the result, as Propose returns it, and the times of the request. It is called once.

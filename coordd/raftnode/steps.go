@@ -30,8 +30,7 @@ func StartStepped(cfg Config) (*Stepped, error) {
 // Stop fails waiting requests with ErrStopped.
 func (s *Stepped) Stop() {
 	s.Node.Stop()
-	s.reads.fail(ErrStopped)
-	s.proposals.fail(ErrStopped)
+	s.failRequests()
 }
 
 // Due returns the workers that were woken since their last step. After a failure of the node it
@@ -80,35 +79,32 @@ func (s *Stepped) step(wake <-chan struct{}, worker func() error) {
 	}
 }
 
-// Begun is a request in progress. Done returns its outcome once it has ended. Do not call it again after that.
-type Begun struct {
-	Done func() (r kvcore.Result, done bool)
-}
+// Begun is a request in progress.
+type Begun <-chan kvcore.Result
+
+// Done returns the outcome of the request once it has ended. Do not call it again after that.
+func (b Begun) Done() (r kvcore.Result, done bool) { return poll(b) }
 
 // BeginPropose is Propose without waiting.
 func (s *Stepped) BeginPropose(ctx context.Context, req proto.Message) (Begun, error) {
-	c := &request{ctx: ctx, req: req, result: make(chan kvcore.Result, 1)}
-	return Begun{func() (kvcore.Result, bool) { return poll(c.result) }}, s.enqueue(c)
+	c := s.newRequest(ctx, req)
+	return c.result, s.enqueue(c)
 }
 
 // BeginConfChange is ProposeConfChange without waiting. Its result must not be used before a flush.
 func (s *Stepped) BeginConfChange(req proto.Message) (Begun, error) {
-	c, err := s.beginConfChange(req)
-	return Begun{func() (kvcore.Result, bool) { return poll(c.result) }}, err
+	c := s.newRequest(context.Background(), req)
+	return c.result, s.enqueueChange(c)
 }
 
 // BeginRead is ReadIndex without waiting.
 func (s *Stepped) BeginRead() (Begun, error) {
-	round, err := s.joinRound()
-	return Begun{func() (r kvcore.Result, done bool) {
-		if round == nil {
-			return r, true
-		}
-		if _, done = poll(round.done); done {
-			r.Err = round.err
-		}
-		return r, done
-	}}, err
+	c := s.newRequest(context.Background(), nil)
+	if s.KnowsAll() {
+		c.result <- kvcore.Result{}
+		return c.result, nil
+	}
+	return c.result, s.enqueueRead(c)
 }
 
 // BeginFlush is AwaitFlush without waiting.

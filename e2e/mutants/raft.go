@@ -58,16 +58,14 @@ var rafts = []mutant{
 	}
 `, ``}),
 	mutate("sim/acknowledged-before-durable", "the log writer acknowledges entries before it has written them (#14370)", simulation,
-		edit{"coordd/raftnode/logwriter.go", `	if err := n.saveAppends(msgs); err != nil {
-		return err
-	}
-	for _, m := range msgs {
-		n.deliver(m.GetResponses())
-	}
-	return nil`, `	for _, m := range msgs {
-		n.deliver(m.GetResponses())
-	}
-	return n.saveAppends(msgs)`}),
+		edit{"coordd/raftnode/logwriter.go", `		for _, m := range w.msgs[:count] {
+			n.deliver(m.GetResponses())
+		}
+`, ``},
+		edit{"coordd/raftnode/logwriter.go", `		if err := n.saveAppends(w.msgs[:count]); err != nil {`, `		for _, m := range w.msgs[:count] {
+			n.deliver(m.GetResponses())
+		}
+		if err := n.saveAppends(w.msgs[:count]); err != nil {`}),
 	mutate("sim/votes-twice", "a member forgets its vote in a restart", simulation,
 		edit{"coordd/raftnode/entrylog.go", `			hs.Term, hs.Vote = stored.Term, stored.Vote`, `			hs.Term = stored.Term`}),
 	mutate("sim/lost-is-done", "a proposal that was lost with its leader is reported as successful", simulation,
@@ -87,8 +85,8 @@ var rafts = []mutant{
 		ReadOnlyOption:            raft.ReadOnlyLeaseBased,
 `}),
 	mutate("sim/read-before-applied", "a read is answered before its read index is applied", simulation,
-		edit{"coordd/raftnode/applier.go", `		if n.tooMuchUnflushed() {`, `		n.reads.release(entries[a.next].GetIndex())
-		if n.tooMuchUnflushed() {`}),
+		edit{"coordd/raftnode/applier.go", `		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`, `		n.reads.release(entries[a.next].GetIndex())
+		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`}),
 	mutate("sim/disruptive-leader", "a leader without a quorum does not step down", simulation,
 		edit{"coordd/raftnode/node.go", `		CheckQuorum:               true,
 `, ``}),
