@@ -72,7 +72,7 @@ export const promote = (m, {members}) => ask({
 });
 
 const risks = (m, cluster) => [
-  `${m.name} stops being a member for good. To use its machine again, delete its data directory and add it as a new member.`,
+  `${m.name} is removed permanently. To use its machine again, delete its data directory and add it as a new member.`,
   m.id === cluster.asked && "It serves this page, so continue on the page of another member.",
   !m.learner && outlook(votersWithout(m, cluster)),
 ];
