@@ -120,10 +120,11 @@ func (s *Session) requestTime() time.Duration {
 
 // sleep waits for d and reports whether ctx is still alive.
 func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
+	if d <= 0 { // in a bubble of testing/synctest, timers that are due at once can crash Go 1.26's race detector
+		return ctx.Err() == nil
+	}
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false
