@@ -124,6 +124,7 @@ var startsGoroutines = []string{
 	"locksmith/agent/run.go",
 	"locksmith/host/probe.go",
 	"locksmith/host/quorum.go",
+	"recipes/coordtest/network.go",
 	"recipes/etcdlist.go",
 	"recipes/session.go",
 }

@@ -1,7 +1,6 @@
 package coordtest
 
 import (
-	"context"
 	"net"
 	"testing"
 
@@ -15,21 +14,26 @@ const endpoint = "http://coordtest:2379"
 
 // Line is the connection between one program and the server. Faults on it affect no other program. Its methods may be
 // called concurrently.
-type Line struct{ link *link }
+type Line struct {
+	network *network
+
+	// Guarded by network.mu.
+	partitioned bool
+	conns       []*conn // since the last Break
+	drops       int     // how many of the next answers are lost; below 0: all
+	loss        Loss
+}
 
 // NewLine returns a line for a program that makes its own client from Config.
-func (s *Server) NewLine() *Line { return &Line{&link{network: s.network}} }
+func (s *Server) NewLine() *Line { return &Line{network: s.network} }
 
 // Config returns a configuration for clientv3.New. A program may change everything except its endpoints and dial
 // options.
 func (l *Line) Config() clientv3.Config {
 	return clientv3.Config{
-		Endpoints: []string{endpoint},
-		Logger:    zap.NewNop(),
-		DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return l.link.dial() }),
-			grpc.WithChainUnaryInterceptor(l.link.loseReply),
-		},
+		Endpoints:   []string{endpoint},
+		Logger:      zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(l.dial), grpc.WithChainUnaryInterceptor(l.loseReply)},
 	}
 }
 
@@ -65,21 +69,19 @@ func (s *Server) Listen(tb testing.TB) (endpoint string) {
 
 // Partition cuts the line: nothing passes in either direction, new connections included, and neither end is notified.
 // Calls wait until their contexts end.
-func (l *Line) Partition() { l.link.set(func() { l.link.partitioned = true }) }
+func (l *Line) Partition() { l.network.set(func() { l.partitioned = true }) }
 
 // Heal ends Partition and DropReplies. Data sent during a partition arrives now, as with TCP, unless Break dropped it.
-func (l *Line) Heal() {
-	l.link.set(func() { l.link.partitioned, l.link.drops = false, drops{} })
-}
+func (l *Line) Heal() { l.network.set(func() { l.partitioned, l.drops = false, 0 }) }
 
 // Break breaks the line's connections, also during a partition: data in flight is lost, both ends see the break at
 // once, and the client reconnects.
-func (l *Line) Break() { l.link.breakAll() }
-
-// DropReplies lets the server execute the client's next n unary requests, or all until Heal if n is negative, but loses
-// their answers; how says in which way. The caller cannot know whether a request was executed. When the connection
-// breaks, etcd's client repeats requests that only read, and each repetition counts again. Streams, which carry watches
-// and keepalives, do not count; they break with the connection.
-func (l *Line) DropReplies(n int, how Loss) {
-	l.link.set(func() { l.link.drops = drops{left: n, how: how} })
+func (l *Line) Break() {
+	var broken []*conn
+	l.network.set(func() { broken, l.conns = l.conns, nil })
+	for _, c := range broken {
+		c.far.Close()
+		c.near.Close()
+		<-c.ctx.Done() // until the client has closed it, its next request could take this one and never reach the server
+	}
 }

@@ -1,32 +1,32 @@
 package coordtest
 
 import (
-	"io"
+	"bytes"
+	"context"
 	"net"
-	"os"
-	"slices"
 	"sync"
-	"time"
 )
 
-// network is all connections between clients and the server, in memory. It buffers written data without a limit until
-// it is read; HTTP/2's flow control limits what gRPC writes ahead. Readers wait for changed, which is a durable block
-// in a bubble of testing/synctest.
+// network is the server's listener. Its connections are made of net.Pipe, so a goroutine that waits for one is durably
+// blocked in a bubble of testing/synctest.
 type network struct {
-	mu       sync.Mutex
-	changed  *sync.Cond
-	closed   bool
-	paused   bool
-	incoming []*conn // dialled, not yet accepted
+	incoming chan net.Conn // the server's ends of new connections
+	ctx      context.Context
+	close    context.CancelFunc // ends ctx
+
+	mu      sync.Mutex // also guards the lines
+	changed *sync.Cond
+	paused  bool
 }
 
 func newNetwork() *network {
-	n := &network{}
+	n := &network{incoming: make(chan net.Conn)}
+	n.ctx, n.close = context.WithCancel(context.Background())
 	n.changed = sync.NewCond(&n.mu)
 	return n
 }
 
-// set changes something that readers wait for, and wakes them.
+// set changes something that data in flight may wait for.
 func (n *network) set(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -40,166 +40,81 @@ func (n *network) isPaused() bool {
 	return n.paused
 }
 
-// Accept, Close and Addr implement net.Listener for the server.
+// Accept, Close and Addr implement net.Listener.
 func (n *network) Accept() (net.Conn, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for !n.closed && len(n.incoming) == 0 {
-		n.changed.Wait()
-	}
-	if n.closed {
+	select {
+	case c := <-n.incoming:
+		return c, nil
+	case <-n.ctx.Done():
 		return nil, net.ErrClosed
 	}
-	c := n.incoming[0]
-	n.incoming = n.incoming[1:]
-	return c, nil
 }
 
 func (n *network) Close() error {
-	n.set(func() { n.closed = true })
+	n.set(n.close)
 	return nil
 }
 
-func (n *network) Addr() net.Addr { return addr{} }
+func (n *network) Addr() net.Addr { return &net.UnixAddr{Name: "coordtest"} }
 
-// link is all connections of one client to the server.
-type link struct {
-	*network
-
-	// Guarded by network.mu.
-	partitioned bool
-	conns       []*conn // the client's ends that are open
-	drops       drops
-}
-
-func (l *link) dial() (net.Conn, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
-		return nil, &net.OpError{Op: "dial", Net: "coordtest", Addr: addr{}, Err: net.ErrClosed}
-	}
-	up, down := &stream{}, &stream{}
-	client, server := &conn{link: l, in: down, out: up}, &conn{link: l, in: up, out: down}
-	l.conns = append(l.conns, client)
-	l.incoming = append(l.incoming, server)
-	l.changed.Broadcast()
-	return client, nil
-}
-
-// breakAll breaks every connection and drops the data in flight. It returns when the client has closed its ends. Otherwise
-// its next request could take a broken one, and never reach the server.
-func (l *link) breakAll() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	broken := l.conns
-	for _, c := range broken {
-		c.in.reset, c.out.reset = true, true
-	}
-	l.conns = nil
-	l.changed.Broadcast()
-	for slices.ContainsFunc(broken, func(c *conn) bool { return !c.in.gone }) {
-		l.changed.Wait()
-	}
-}
-
-// stream is one direction of a connection. Guarded by network.mu.
-type stream struct {
-	data  []byte // written, not yet read
-	ended bool   // the writer has closed
-	gone  bool   // the reader has closed
-	reset bool   // the connection broke: both ends see it at once, even in a partition or a pause
-}
-
-// conn is one end of a connection.
+// conn is the client's end of a connection. Two relays between near and far join it to the server's end:
+//
+//	client ═ near ⇄ far ═ server
 type conn struct {
-	*link
-	in, out *stream
-
-	// Guarded by network.mu.
-	readDeadline time.Time
-	timer        *time.Timer // wakes readers at readDeadline; nil when there is none
+	net.Conn
+	near, far net.Conn
+	ctx       context.Context // ends with Close
+	close     context.CancelFunc
 }
 
-// Read waits for data, the end of the stream or the deadline. Data and end do not arrive during a pause or a partition.
-func (c *conn) Read(p []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for {
-		switch passes := !c.paused && !c.partitioned; {
-		case c.in.gone:
-			return 0, net.ErrClosed
-		case c.in.reset:
-			return 0, io.ErrUnexpectedEOF
-		case !c.readDeadline.IsZero() && !time.Now().Before(c.readDeadline):
-			return 0, os.ErrDeadlineExceeded
-		case passes && len(c.in.data) > 0:
-			n := copy(p, c.in.data)
-			if c.in.data = c.in.data[n:]; len(c.in.data) == 0 {
-				c.in.data = nil
-			}
-			return n, nil
-		case passes && c.in.ended:
-			return 0, io.EOF
-		}
-		c.changed.Wait()
-	}
-}
-
-// Write never blocks.
-func (c *conn) Write(p []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.out.ended:
-		return 0, net.ErrClosed
-	case c.out.reset || c.out.gone && !c.paused && !c.partitioned:
-		return 0, io.ErrClosedPipe
-	}
-	c.out.data = append(c.out.data, p...)
-	c.changed.Broadcast()
-	return len(p), nil
-}
-
-// Close closes this end. The other end sees that once data can pass.
 func (c *conn) Close() error {
-	c.set(func() {
-		c.in.gone, c.out.ended = true, true
-		c.stopTimer()
-		c.conns = slices.DeleteFunc(c.conns, func(other *conn) bool { return other == c })
-	})
-	return nil
+	defer c.close()
+	return c.Conn.Close()
 }
 
-func (c *conn) SetReadDeadline(t time.Time) error {
-	c.set(func() {
-		c.stopTimer()
-		c.readDeadline = t
-		if !t.IsZero() {
-			c.timer = time.AfterFunc(time.Until(t), func() { c.set(func() {}) })
+func (l *Line) dial(context.Context, string) (net.Conn, error) {
+	client, near := net.Pipe()
+	far, server := net.Pipe()
+	select {
+	case l.network.incoming <- server:
+	case <-l.network.ctx.Done():
+		return nil, net.ErrClosed
+	}
+	c := &conn{Conn: client, near: near, far: far}
+	c.ctx, c.close = context.WithCancel(context.Background())
+	l.network.set(func() { l.conns = append(l.conns, c) })
+	go l.relay(far, near)
+	go l.relay(near, far)
+	return c, nil
+}
+
+// maxInFlight is how many writes a connection buffers in each direction. Then the writer blocks, as with TCP.
+const maxInFlight = 4096
+
+// relay passes on the data of one direction, and then its end.
+func (l *Line) relay(to, from net.Conn) {
+	inFlight := make(chan []byte, maxInFlight)
+	go func() {
+		defer close(inFlight)
+		buffer := make([]byte, 32<<10)
+		for n, err := from.Read(buffer); err == nil; n, err = from.Read(buffer) {
+			inFlight <- bytes.Clone(buffer[:n])
 		}
-	})
-	return nil
+	}()
+	for data := range inFlight {
+		l.awaitPassage()
+		_, _ = to.Write(data) // fails if the reader is gone or the connection is broken: then the data is lost
+	}
+	l.awaitPassage()
+	to.Close()
 }
 
-func (c *conn) stopTimer() {
-	if c.timer != nil {
-		c.timer.Stop()
-		c.timer = nil
+// awaitPassage returns when there is neither a pause nor a partition, or the server has stopped.
+func (l *Line) awaitPassage() {
+	n := l.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for (n.paused || l.partitioned) && n.ctx.Err() == nil {
+		n.changed.Wait()
 	}
 }
-
-// SetWriteDeadline does nothing, because writes never block.
-func (c *conn) SetWriteDeadline(time.Time) error { return nil }
-
-// SetDeadline is SetReadDeadline.
-func (c *conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
-
-func (c *conn) LocalAddr() net.Addr { return addr{} }
-
-func (c *conn) RemoteAddr() net.Addr { return addr{} }
-
-type addr struct{}
-
-func (addr) Network() string { return "coordtest" }
-
-func (addr) String() string { return "coordtest" }

@@ -18,25 +18,25 @@ const (
 	StaySilent
 )
 
-// drops says how many of the next answers to a client are lost, and how.
-type drops struct {
-	left int // below 0: all
-	how  Loss
-}
+// DropReplies lets the server execute the client's next n unary requests, or all until Heal if n is negative, but loses
+// their answers; how says in which way. The caller cannot know whether a request was executed. When the connection
+// breaks, etcd's client repeats requests that only read, and each repetition counts again. Streams, which carry watches
+// and keepalives, do not count; they break with the connection.
+func (l *Line) DropReplies(n int, how Loss) { l.network.set(func() { l.drops, l.loss = n, how }) }
 
 // takeDrop reports whether the answer to a call that begins is lost, and how, and counts it.
-func (l *link) takeDrop() (how Loss, drop bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.drops.left > 0 {
-		l.drops.left--
-		return l.drops.how, true
+func (l *Line) takeDrop() (how Loss, drop bool) {
+	l.network.mu.Lock()
+	defer l.network.mu.Unlock()
+	if l.drops > 0 {
+		l.drops--
+		return l.loss, true
 	}
-	return l.drops.how, l.drops.left < 0
+	return l.loss, l.drops < 0
 }
 
 // loseReply is the client's interceptor for every unary call. The server executes the call before its answer is lost.
-func (l *link) loseReply(
+func (l *Line) loseReply(
 	ctx context.Context, method string, r, answer any, conn *grpc.ClientConn, call grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
 	how, drop := l.takeDrop()
@@ -45,7 +45,7 @@ func (l *link) loseReply(
 	case !drop:
 		return err
 	case how == BreakConnection:
-		l.breakAll()
+		l.Break()
 		return status.Error(codes.Unavailable, "coordtest: this answer is lost")
 	}
 	<-ctx.Done()
