@@ -42,12 +42,12 @@ type holder struct {
 	session *recipes.Session
 	resumed bool
 	attempt string
-	beat    *time.Ticker
+	beat    <-chan time.Time
 	told    *recipes.Holder // who asked for the release, as far as the caller knows
 }
 
-// hold serves a stream. It validates the request before it stores anything.
-func (s *Server) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r acquisition, quiet bool, take acquire) error {
+// hold serves a stream. It validates the request before it stores anything. try says that take does not wait.
+func (s *Server) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r acquisition, try bool, take acquire) error {
 	options, err := s.checkAcquisition(stream.Context(), r)
 	if err != nil {
 		return err
@@ -68,17 +68,18 @@ func (s *Server) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r ac
 	// Detach on every return, before the client closes.
 	defer h.session.Detach()
 	defer context.AfterFunc(stream.Context(), h.session.Detach)()
-	h.beat = time.NewTicker(max(h.session.Remaining()/beatsPerTTL, time.Millisecond))
-	defer h.beat.Stop()
-	return h.serve(quiet, take)
+	h.beat = time.Tick(max(h.session.Remaining()/beatsPerTTL, time.Millisecond))
+	hold, err := h.acquire(try, take)
+	if err != nil {
+		h.close()
+		return err
+	}
+	return h.follow(hold)
 }
 
 // checkAcquisition refuses what recipes would refuse, before a session is created.
 func (s *Server) checkAcquisition(ctx context.Context, r acquisition) (*recipes.SessionOptions, error) {
-	options := &recipes.SessionOptions{TTLSeconds: r.GetTtlSeconds(), Identity: r.GetIdentity()}
-	if options.Identity == "" {
-		options.Identity = addressOf(ctx)
-	}
+	options := &recipes.SessionOptions{TTLSeconds: r.GetTtlSeconds(), Identity: cmp.Or(r.GetIdentity(), addressOf(ctx))}
 	options.Defaults()
 	place := recipes.MutexOptions{Reason: r.GetReason(), Attempt: r.GetAttempt()}
 	place.Defaults()
@@ -108,28 +109,16 @@ func addressOf(ctx context.Context) string {
 	return "unknown"
 }
 
-// serve acquires, and then sends events about the hold until it ends.
-func (h *holder) serve(quiet bool, take acquire) error {
-	if !quiet {
-		begun := &coordv1.Waiting{Session: int64(h.session.Lease()), Attempt: h.attempt}
-		if err := h.stream.Send(&coordv1.HoldEvent{Event: &coordv1.HoldEvent_Waiting{Waiting: begun}}); err != nil {
-			return err
-		}
+// acquire calls take, and sends events while it waits. take gets a context that outlives the call: when the call ends, the
+// session is detached and the place in the queue remains.
+func (h *holder) acquire(try bool, take acquire) (hold *recipes.Hold, err error) {
+	if try {
+		return take(context.Background(), h.session, h.attempt)
 	}
-	hold, err := h.acquire(quiet, take)
-	if err != nil {
-		h.close()
-		return err
+	begun := &coordv1.Waiting{Session: int64(h.session.Lease()), Attempt: h.attempt}
+	if err := h.stream.Send(&coordv1.HoldEvent{Event: &coordv1.HoldEvent_Waiting{Waiting: begun}}); err != nil {
+		return nil, err
 	}
-	if err := h.stream.Send(&coordv1.HoldEvent{Event: &coordv1.HoldEvent_Granted{Granted: h.granted(hold)}}); err != nil {
-		return err
-	}
-	return h.follow(hold)
-}
-
-// acquire waits until take returns. take gets a context that outlives the call: when the call ends, the session is
-// detached and the place in the queue remains.
-func (h *holder) acquire(quiet bool, take acquire) (hold *recipes.Hold, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -139,10 +128,7 @@ func (h *holder) acquire(quiet bool, take acquire) (hold *recipes.Hold, err erro
 		select {
 		case <-done:
 			return hold, err
-		case <-h.beat.C:
-			if quiet {
-				continue
-			}
+		case <-h.beat:
 			if failed := h.renewed(); failed != nil {
 				h.session.Detach()
 				<-done
@@ -152,28 +138,24 @@ func (h *holder) acquire(quiet bool, take acquire) (hold *recipes.Hold, err erro
 	}
 }
 
-// follow sends events about the hold until it ends. It returns nil if the hold was released.
+// follow sends the grant, and then events about the hold until it ends. It returns nil if the hold was released.
 func (h *holder) follow(hold *recipes.Hold) error {
-	asked := hold.ReleaseAsked()
-	for {
-		var err error
+	err := h.stream.Send(&coordv1.HoldEvent{Event: &coordv1.HoldEvent_Granted{Granted: h.granted(hold)}})
+	for asked := hold.ReleaseAsked(); err == nil; {
 		select {
 		case <-h.stream.Context().Done():
 			return context.Cause(h.stream.Context())
 		case <-hold.Context().Done():
-			if err := h.releaseAsked(hold); err != nil {
-				return err
+			if err = h.releaseAsked(hold); err == nil {
+				return h.ended(hold)
 			}
-			return h.ended(hold)
 		case <-asked:
 			asked, err = nil, h.releaseAsked(hold)
-		case <-h.beat.C:
+		case <-h.beat:
 			err = h.renewed()
 		}
-		if err != nil {
-			return err
-		}
 	}
+	return err
 }
 
 // releaseAsked tells the caller who asked for the release, unless it knows.

@@ -182,10 +182,12 @@ func (s *Server) acquire(ctx context.Context, lease int64, name []byte, f func(c
 	}
 	err := s.session(ctx, lease, func(ctx context.Context, session *recipes.Session) error {
 		begin := s.Now()
-		stop := s.etcd.keepAlivePeriodically(ctx, lease)
-		err := f(ctx, session)
-		stop()
-		if err != nil || s.Now().Sub(begin) < renewalInterval {
+		go func() { // ends with the session's context
+			for pause(ctx, renewalInterval) == nil {
+				_ = s.etcd.renew(ctx, lease) // if the lease is lost, its key is deleted, and f notices that
+			}
+		}()
+		if err := f(ctx, session); err != nil || s.Now().Sub(begin) < renewalInterval {
 			return err
 		}
 		return s.etcd.renew(ctx, lease)
@@ -196,16 +198,6 @@ func (s *Server) acquire(ctx context.Context, lease int64, name []byte, f func(c
 		}
 	}
 	return err
-}
-
-func (s *etcdServer) keepAlivePeriodically(ctx context.Context, id int64) (stop func()) {
-	ctx, stop = context.WithCancel(ctx)
-	go func() {
-		for pause(ctx, renewalInterval) == nil {
-			_ = s.renew(ctx, id) // if the lease is lost, its key is deleted, and f notices that
-		}
-	}()
-	return stop
 }
 
 func (s *etcdServer) renew(ctx context.Context, id int64) error {

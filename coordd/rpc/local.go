@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
@@ -10,10 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -89,7 +88,7 @@ func (s *Server) clientFor(ctx context.Context) (*clientv3.Client, pb.LeaseClien
 		return wireError(handler(srv, &servedStream{ServerStream: stream, ctx: as(stream.Context()), method: uncounted}))
 	})
 	client := kvClient(context.WithoutCancel(ctx), conn)
-	client.Watcher = clientv3.NewWatchFromWatchClient(localWatch{s, as}, client)
+	client.Watcher = &localWatcher{server: s, as: as, client: client.Ctx()}
 	return client, pb.NewLeaseClient(conn)
 }
 
@@ -109,7 +108,7 @@ func asCaller(ctx context.Context) func(context.Context) context.Context {
 // isRead reports whether a request of recipes changes nothing.
 func isRead(req any) bool {
 	switch r := req.(type) {
-	case *pb.RangeRequest, *pb.LeaseLeasesRequest:
+	case *pb.RangeRequest:
 		return true
 	case *pb.TxnRequest:
 		return kvcore.IsReadOnly(r)
@@ -117,85 +116,63 @@ func isRead(req any) bool {
 	return false
 }
 
-// localWatch is a client of the Watch service in this process, with a caller's identity. Its streams have no
-// goroutines, because waiting locks use many of them.
-type localWatch struct {
-	server *Server
-	as     func(context.Context) context.Context // returns the context with the caller's identity
+// localWatcher gives recipes the watches of this member without etcd's client, which needs several goroutines for each.
+// It has the options that recipes use: a range, a revision, and WithFilterPut. It always reports the creation.
+type localWatcher struct {
+	clientv3.Watcher // nil: recipes request no progress
+	server           *Server
+	as               func(context.Context) context.Context // see asCaller
+	client           context.Context                       // ends when the client closes
+	watches          sync.WaitGroup
 }
 
-func (l localWatch) Watch(ctx context.Context, _ ...grpc.CallOption) (pb.Watch_WatchClient, error) {
-	ctx = l.as(ctx)
-	s := &localWatchStream{ctx: ctx, wake: make(chan struct{}, 1)}
-	s.watchers = newWatchStream(ctx, l.server, s.push)
-	s.watchers.poke, s.watchers.forget = s.poke, s.watchers.onChange(s.poke)
-	// The client may stop without another Recv.
-	context.AfterFunc(ctx, func() { s.watchers.end(ctx.Err()) })
-	return s, nil
-}
-
-// localWatchStream is a watch stream with both ends in this process. It has no goroutine: Send handles the request,
-// and Recv pulls the events. It reports no progress.
-type localWatchStream struct {
-	grpc.ClientStream // nil: there are no headers and trailers
-	ctx               context.Context
-	wake              chan struct{} // wakes Recv; capacity 1
-
-	watchers *watchStream
-	ready    []*pb.WatchResponse // for Recv; at most one per request, and those of one turn; guarded by watchers.turn
-}
-
-func (s *localWatchStream) Context() context.Context { return s.ctx }
-
-// CloseSend does nothing: the stream ends with its context.
-func (s *localWatchStream) CloseSend() error { return nil }
-
-// Send does not wait for Recv: the client calls Send from the goroutine that handles received responses.
-func (s *localWatchStream) Send(r *pb.WatchRequest) error {
-	err := s.watchers.inTurn(func() error { return s.watchers.handle(r) })
-	s.poke()
-	return err
-}
-
-func (s *localWatchStream) poke() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
+// Watch closes the channel when ctx ends, the client closes, or the watch is canceled or fails.
+func (l *localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
+	op := clientv3.OpWatch(key, opts...)
+	request := &pb.WatchCreateRequest{Key: op.KeyBytes(), RangeEnd: op.RangeBytes(), StartRevision: op.Rev()}
+	if op.IsFilterPut() {
+		request.Filters = append(request.Filters, pb.WatchCreateRequest_NOPUT)
 	}
+	responses := make(chan clientv3.WatchResponse)
+	l.watches.Go(func() {
+		defer close(responses)
+		ctx, cancel := context.WithCancel(l.as(ctx))
+		defer cancel()
+		defer context.AfterFunc(l.client, cancel)()
+		l.serve(ctx, request, responses)
+	})
+	return responses
 }
 
-// Recv must be called by one goroutine only.
-func (s *localWatchStream) Recv() (r *pb.WatchResponse, err error) {
-	for {
-		err = s.watchers.inTurn(func() (err error) {
-			if len(s.ready) == 0 {
-				err = s.watchers.serveReady()
-			}
-			if err == nil && len(s.ready) > 0 {
-				r, s.ready = s.ready[0], s.ready[1:]
-			}
-			return err
-		})
-		if err != nil {
-			s.watchers.end(err)
-		}
-		if r != nil || err != nil {
-			return r, err
-		}
+// serve runs a stream with one watcher.
+func (l *localWatcher) serve(ctx context.Context, request *pb.WatchCreateRequest, responses chan<- clientv3.WatchResponse) {
+	ws := newWatchStream(ctx, l.server, func(r *pb.WatchResponse) error {
 		select {
-		case <-s.wake:
-		case <-s.ctx.Done():
-			return nil, s.ctx.Err()
+		case responses <- clientv3.WatchResponse{Header: r.Header, Events: r.Events, Created: r.Created && !r.Canceled, Canceled: r.Canceled}:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	})
+	ready := make(chan struct{}, 1)
+	ws.poke = func() {
+		select {
+		case ready <- struct{}{}:
+		default:
+		}
+	}
+	ws.forget = ws.onChange(ws.poke)
+	defer ws.end(rpctypes.ErrGRPCWatchCanceled)
+	for err := ws.create(request); err == nil && len(ws.watchers) > 0; err = ws.serveReady() {
+		select {
+		case <-ready:
+		case <-ctx.Done():
+			return
 		}
 	}
 }
 
-// push ends the stream if a watch is refused. Otherwise, if several watches of a stream are refused at about the
-// same time, etcd's client 3.7.3 may hang forever when it closes the stream.
-func (s *localWatchStream) push(r *pb.WatchResponse) error {
-	if r.Created && r.Canceled {
-		return status.Error(codes.FailedPrecondition, r.CancelReason)
-	}
-	s.ready = append(s.ready, r)
+// Close waits for the end of all watches.
+func (l *localWatcher) Close() error {
+	l.watches.Wait()
 	return nil
 }

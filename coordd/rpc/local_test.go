@@ -14,35 +14,29 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// TestLocalWatchEndsWithItsContext checks that a watch stream ends with its context even if the client does not
-// receive any more.
+// TestLocalWatchEndsWithItsContext checks that a watch ends with its context even if the client does not receive any more.
 func TestLocalWatchEndsWithItsContext(t *testing.T) {
 	r := newRig(t, nil)
+	c, _ := r.server.clientFor(t.Context())
+	defer c.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	stream, err := localWatch{r.server, func(ctx context.Context) context.Context { return ctx }}.Watch(ctx)
-	if err != nil {
-		t.Fatal(err)
+	if got := <-c.Watch(ctx, "a"); !got.Created || r.store.Watchers() != 1 {
+		t.Fatalf("received %v with %d watchers; want 1 created watch", got, r.store.Watchers())
 	}
-	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a")}}}
-	if err := stream.Send(create); err != nil {
+	if _, err := c.Put(ctx, "a", "an event that nobody receives"); err != nil {
 		t.Fatal(err)
-	}
-	if got, err := stream.Recv(); err != nil || !got.Created || r.store.Watchers() != 1 {
-		t.Fatalf("Recv returned %v, %v with %d watchers; want 1 created watch", got, err, r.store.Watchers())
 	}
 	cancel()
 	for r.store.Watchers() > 0 {
-		if err := t.Context().Err(); err != nil {
-			t.Fatal(err)
-		}
+		runtime.Gosched()
 	}
-	if err := stream.Send(create); err == nil || r.store.Watchers() != 0 {
-		t.Errorf("Send after the end of the stream returned %v, with %d watchers", err, r.store.Watchers())
+	<-c.Watch(t.Context(), "a")
+	if c.Close(); r.store.Watchers() != 0 {
+		t.Errorf("%d watchers remain after Close", r.store.Watchers())
 	}
 }
 
-// TestLocalClientClosesWhileItsWatchIsRefused closes a client while its watch is refused. The refusal must end the
-// stream: otherwise, etcd's client 3.7.3 sometimes hangs.
+// TestLocalClientClosesWhileItsWatchIsRefused closes a client while its watch is refused, which must not hang.
 func TestLocalClientClosesWhileItsWatchIsRefused(t *testing.T) {
 	r := newRig(t, nil)
 	for range 2000 {
