@@ -133,14 +133,11 @@ func (c *clients) reboots() http.Handler {
 // changed implements Reboots.Changed.
 func (c *clients) changed(prefix string) (changed <-chan struct{}, stop func(), err error) {
 	change := make(chan struct{}, 1)
-	cursor, err := c.replica.Store.Watch(kvcore.WatchOptions{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix))}, func() {
+	cursor := c.replica.Store.Watch(kvcore.WatchOptions{Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix))}, func() {
 		select {
 		case change <- struct{}{}:
 		default:
 		}
 	})
-	if err != nil {
-		return nil, nil, fmt.Errorf("coordd: watch %q: %w", prefix, err)
-	}
 	return change, cursor.Close, nil
 }

@@ -44,9 +44,7 @@ func BenchmarkApplyPuts(b *testing.B) {
 				if i%2 == 0 {
 					o.RangeEnd = fmt.Appendf(nil, "/other/%d0", i)
 				}
-				if _, err := s.Watch(o, func() {}); err != nil {
-					b.Fatal(err)
-				}
+				s.Watch(o, func() {})
 			}
 			batches := putBatches()
 			index := uint64(0)
@@ -127,10 +125,7 @@ func BenchmarkWatchFanOut(b *testing.B) {
 	var ready []*kvcore.Cursor
 	for range 1000 {
 		var c *kvcore.Cursor
-		var err error
-		if c, err = s.Watch(kvcore.WatchOptions{Key: []byte("k")}, func() { ready = append(ready, c) }); err != nil {
-			b.Fatal(err)
-		}
+		c = s.Watch(kvcore.WatchOptions{Key: []byte("k")}, func() { ready = append(ready, c) })
 	}
 	index := uint64(0)
 	b.ReportAllocs()

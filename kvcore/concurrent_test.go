@@ -122,30 +122,20 @@ func watchAll(t *testing.T, s *kvcore.Store, last int64, id int) {
 		o.RangeEnd = []byte{0}
 	}
 	perRevision := max(1, len(o.RangeEnd)+1)
-	c, err := s.Watch(o, tell)
-	if err != nil {
-		t.Error(err)
-		return
-	}
+	c := s.Watch(o, tell)
 	random := rand.New(rand.NewPCG(uint64(id), 0))
 	for next := int64(2); next <= last; {
 		if random.IntN(20) == 0 { // like a client that has lost its connection
 			o.StartRevision = next
 			c.Close()
-			if c, err = s.Watch(o, tell); err != nil {
-				t.Error(err)
-				return
-			}
+			c = s.Watch(o, tell)
 		}
 		events, more, err := c.Next(1000)
 		if errors.Is(err, kvcore.ErrCompacted) {
 			next = c.CompactRevision()
 			o.StartRevision = next
 			c.Close()
-			if c, err = s.Watch(o, tell); err != nil {
-				t.Error(err)
-				return
-			}
+			c = s.Watch(o, tell)
 			continue
 		}
 		if err != nil {
@@ -183,11 +173,7 @@ func watchAll(t *testing.T, s *kvcore.Store, last int64, id int) {
 func watchNextRevision(ctx context.Context, t *testing.T, s *kvcore.Store) {
 	for ctx.Err() == nil {
 		next := s.Revision() + 1
-		c, err := s.Watch(kvcore.WatchOptions{Key: []byte("a"), StartRevision: next}, func() {})
-		if err != nil {
-			t.Error(err)
-			return
-		}
+		c := s.Watch(kvcore.WatchOptions{Key: []byte("a"), StartRevision: next}, func() {})
 		for shown := false; !shown && ctx.Err() == nil; {
 			if progress := c.Revision(); progress >= next {
 				t.Errorf("a watch from %d has returned no event, but its progress is %d", next, progress)
@@ -214,9 +200,7 @@ func TestOnlyMatchingCursorsWake(t *testing.T) {
 	for i := range 100 {
 		for _, end := range []string{"", fmt.Sprintf("k%02d0", i)} {
 			o := kvcore.WatchOptions{Key: fmt.Appendf(nil, "k%02d", i), RangeEnd: []byte(end)}
-			if _, err := s.Watch(o, func() { told.Add(1) }); err != nil {
-				t.Fatal(err)
-			}
+			s.Watch(o, func() { told.Add(1) })
 		}
 	}
 	put := []proto.Message{&pb.PutRequest{Key: []byte("k42")}}

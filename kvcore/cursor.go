@@ -58,7 +58,7 @@ type Cursor struct {
 // Watch returns a cursor. The writer calls ready when a caught-up cursor may have new
 // events; ready must not block. A cursor with a past StartRevision has events from the
 // start, so call Next first. ready may be called once more while Close runs.
-func (s *Store) Watch(o WatchOptions, ready func()) (*Cursor, error) {
+func (s *Store) Watch(o WatchOptions, ready func()) *Cursor {
 	c := &Cursor{
 		store: s, key: string(o.Key), end: string(o.RangeEnd), start: max(o.StartRevision, 0), ready: ready,
 		mayWait: o.MayWait, prevKV: o.PrevKV, noPut: o.NoPut, noDelete: o.NoDelete,
@@ -75,7 +75,7 @@ func (s *Store) Watch(o WatchOptions, ready func()) (*Cursor, error) {
 		}
 		c.wake.Store(c.start) // the writer may have set a later revision
 	}
-	return c, nil
+	return c
 }
 
 // Range returns the key and range end that the cursor was opened with.

@@ -40,10 +40,7 @@ func TestFutureCursorAfterRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	c, err := s.Watch(WatchOptions{Key: []byte("a"), StartRevision: 10}, func() {})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := s.Watch(WatchOptions{Key: []byte("a"), StartRevision: 10}, func() {})
 	if err := s.Restore(b); err != nil {
 		t.Fatal(err)
 	}
@@ -77,10 +74,7 @@ func TestCursorLooksAgainBeforeSleep(t *testing.T) {
 	}
 	defer s.Close()
 	put := []proto.Message{&pb.PutRequest{Key: []byte("a")}}
-	c, err := s.Watch(WatchOptions{Key: []byte("a")}, func() {})
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := s.Watch(WatchOptions{Key: []byte("a")}, func() {})
 	s.Apply(1, 1, put)
 	before := s.view.Load() // the view that the cursor has read before the second put
 	s.Apply(2, 1, put)      // does not mark the cursor: it is awake

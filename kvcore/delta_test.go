@@ -365,10 +365,7 @@ func TestLargeDelta(t *testing.T) {
 		s.Apply(2, 1, first)
 		p.flush(s)
 	}
-	cursor, err := p.follower.Watch(kvcore.WatchOptions{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: 1}, func() {})
-	if err != nil {
-		t.Fatal(err)
-	}
+	cursor := p.follower.Watch(kvcore.WatchOptions{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: 1}, func() {})
 	defer cursor.Close()
 	const entries, puts = 60, 1000
 	entry := func(i int) []proto.Message {

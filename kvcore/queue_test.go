@@ -133,10 +133,7 @@ func TestCursorOnAKeyCatchesUpAtOnce(t *testing.T) {
 			}
 		}
 		for start, want := range map[int64]int{0: 0, 2: 3, 3: 2, 4: 1, 5: 0} {
-			c, err := s.Watch(kvcore.WatchOptions{Key: []byte("k"), StartRevision: start}, func() {})
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := s.Watch(kvcore.WatchOptions{Key: []byte("k"), StartRevision: start}, func() {})
 			events, more, err := c.Next(1 << 20)
 			if len(events) != want || more || err != nil {
 				t.Errorf("start %d, %d recent: Next = %d events, more %t, %v; want %d, false", start, recent, len(events), more, err, want)
@@ -155,9 +152,7 @@ func BenchmarkExpire(b *testing.B) {
 	const leases, cursors = 1000, 10_000
 	s := openMemory(b)
 	for i := range cursors {
-		if _, err := s.Watch(kvcore.WatchOptions{Key: fmt.Appendf(nil, "/held/%d", i)}, func() {}); err != nil {
-			b.Fatal(err)
-		}
+		s.Watch(kvcore.WatchOptions{Key: fmt.Appendf(nil, "/held/%d", i)}, func() {})
 	}
 	grants, puts := make([]proto.Message, leases), make([]proto.Message, leases)
 	expire := &coordpb.LeaseExpireRequest{Term: 1}

@@ -81,10 +81,7 @@ func TestCompactionOvertakesPreviousValue(t *testing.T) {
 		if recent == 0 {
 			last -= int64(len(puts))
 		}
-		c, err := s.Watch(WatchOptions{Key: put.Key, StartRevision: last, PrevKV: true}, func() {})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := s.Watch(WatchOptions{Key: put.Key, StartRevision: last, PrevKV: true}, func() {})
 		sc := scan{Cursor: c, from: last, budget: 1, reading: reading{view: s.view.Load(), store: s}}
 		s.Apply(4, 1, []proto.Message{&pb.CompactionRequest{Revision: last}})
 		for more := true; more; _, more = s.CompactStep(10) {

@@ -149,10 +149,7 @@ func (s *script) watch(t *testing.T, f []string) string {
 			t.Fatalf("watch: unknown option %s", option)
 		}
 	}
-	c, err := s.Watch(o, func() { s.told[name] = true })
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := s.Watch(o, func() { s.told[name] = true })
 	s.cursors[name] = c
 	return ""
 }

@@ -32,9 +32,7 @@ type watcher struct {
 func (c *call) watch() (err error) {
 	w := &watcher{call: c, wake: make(chan struct{}, 1), checked: c.cfg.Store.Auth()}
 	if c.concernsSemaphores() {
-		if w.slots, err = w.open(prefix(c.cfg.RebootLock.Keys), 0); err != nil {
-			return err
-		}
+		w.slots = w.open(prefix(c.cfg.RebootLock.Keys), 0)
 		defer w.slots.Close()
 		if _, err := c.mirrorSemaphores(); err != nil { // earlier changes are no events
 			return err
@@ -45,12 +43,10 @@ func (c *call) watch() (err error) {
 		now, err = c.lookUp(member, &request{path: "/"}, false)
 		return err
 	})
-	if err == nil {
-		w.nodes, err = w.open(keyRange{Root, below("/").to}, int64(min(c.q.waitIndex, 1<<62)))
-	}
 	if err != nil {
 		return err
 	}
+	w.nodes = w.open(keyRange{Root, below("/").to}, int64(min(c.q.waitIndex, 1<<62)))
 	defer w.nodes.Close()
 	if compacted := w.nodes.CompactRevision(); compacted > 0 {
 		return fail(codeIndexCleared, fmt.Sprintf("the requested history has been cleared [%d/%d]", compacted, c.q.waitIndex), compacted)
@@ -64,7 +60,7 @@ func (c *call) watch() (err error) {
 	return nil
 }
 
-func (w *watcher) open(keys keyRange, from int64) (*kvcore.Cursor, error) {
+func (w *watcher) open(keys keyRange, from int64) *kvcore.Cursor {
 	return w.cfg.Store.Watch(kvcore.WatchOptions{Key: []byte(keys.from), RangeEnd: []byte(keys.to), StartRevision: from}, func() {
 		select {
 		case w.wake <- struct{}{}:

@@ -84,10 +84,7 @@ func (s *Server) awaitEvent(ctx context.Context, watches ...kvcore.WatchOptions)
 	happened, ready := context.WithCancel(ctx)
 	defer ready()
 	for _, o := range watches {
-		cursor, err := s.Store.Watch(o, ready)
-		if err != nil {
-			return false
-		}
+		cursor := s.Store.Watch(o, ready)
 		defer cursor.Close()
 		events, more, err := cursor.Next(turnBytes)
 		if len(events) > 0 || more || err != nil { // the caller finds errors and further events

@@ -65,11 +65,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 }
 
 func (ws *watchStream) open(w *watcher, options kvcore.WatchOptions) error {
-	cursor, err := ws.Store.Watch(options, func() { ws.markReady(w) })
-	if err != nil {
-		ws.giveBackWatch()
-		return err
-	}
+	cursor := ws.Store.Watch(options, func() { ws.markReady(w) })
 	w.cursor = cursor
 	ws.watchers[w.id] = w
 	created := &pb.WatchResponse{Header: ws.header(ws.Store.Revision()), WatchId: w.id, Created: true}

@@ -52,11 +52,7 @@ func (c *watcher) follow(p *process, m *machine, pause func() time.Duration) {
 	options := c.options
 	options.StartRevision = c.next
 	ready := true // read the cursor once before the first notification
-	cursor, err := store.Watch(options, func() { ready = true })
-	if err != nil {
-		c.world.violate("watch from %d on member %d: %v", c.next, m.id, err)
-		return
-	}
+	cursor := store.Watch(options, func() { ready = true })
 	defer cursor.Close()
 	for range 200 {
 		p.sleep(pause())

@@ -307,7 +307,7 @@ func (r *Run) addCursor(w *watch) {
 func (r *Run) openCursor(w *watch) {
 	w.next, w.ready = cmp.Or(w.options.StartRevision, r.Model.Revision+1), true
 	w.early = w.next < r.Model.Compact
-	w.Cursor = must(r.store.Watch(w.options, func() { w.ready = true }))
+	w.Cursor = r.store.Watch(w.options, func() { w.ready = true })
 }
 
 // maxCalls limits the calls of Next. No watch needs as many to catch up.
