@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
 const seeds = 300
@@ -61,7 +63,7 @@ func durableFile(t *testing.T, m *Memory, name, data string) File {
 }
 
 func TestCrashKeepsWhatWasSynced(t *testing.T) {
-	synced := strings.Repeat("s", 3*SectorSize+100)
+	synced := strings.Repeat("s", 3*memfs.SectorSize+100)
 	got := outcomes(t,
 		func(t *testing.T, m *Memory) { durableFile(t, m, "/f", synced) },
 		func(t *testing.T, m *Memory) string { return string(content(t, open(t, m, "/f"))) })
@@ -69,20 +71,20 @@ func TestCrashKeepsWhatWasSynced(t *testing.T) {
 }
 
 func TestCrashMixesUnsyncedSectors(t *testing.T) {
-	old, young := strings.Repeat("o", 2*SectorSize), strings.Repeat("y", 2*SectorSize)
+	old, young := strings.Repeat("o", 2*memfs.SectorSize), strings.Repeat("y", 2*memfs.SectorSize)
 	torn := 0
 	got := outcomes(t,
 		func(t *testing.T, m *Memory) { write(t, durableFile(t, m, "/f", old), young, 0) },
 		func(t *testing.T, m *Memory) string {
 			b := content(t, open(t, m, "/f"))
-			if first := b[:SectorSize]; len(bytes.Trim(first, "o")) > 0 && len(bytes.Trim(first, "y")) > 0 {
+			if first := b[:memfs.SectorSize]; len(bytes.Trim(first, "o")) > 0 && len(bytes.Trim(first, "y")) > 0 {
 				torn++
 				return "torn"
 			}
-			if second := b[SectorSize:]; len(bytes.Trim(second, "o")) > 0 && len(bytes.Trim(second, "y")) > 0 {
+			if second := b[memfs.SectorSize:]; len(bytes.Trim(second, "o")) > 0 && len(bytes.Trim(second, "y")) > 0 {
 				return "torn"
 			}
-			return string([]byte{b[0], b[SectorSize]})
+			return string([]byte{b[0], b[memfs.SectorSize]})
 		})
 	wantOutcomes(t, got, "oo", "yy", "oy", "yo", "torn")
 	if torn == 0 {

@@ -9,7 +9,7 @@
 //     [FS.SyncDir] of that directory has returned nil.
 //
 // Before that, a crash may keep all of a change, nothing, or any parts of it. A part is a sector of
-// [SectorSize] bytes or a piece of one. A failed Sync promises nothing, and a later successful Sync
+// 512 bytes or a piece of one. A failed Sync promises nothing, and a later successful Sync
 // does not repair it: the kernel may have dropped the dirty pages.
 package disk
 
@@ -17,10 +17,6 @@ import (
 	"errors"
 	"io"
 )
-
-// SectorSize is the size, in bytes, of the units that survive a crash separately if they
-// are not synced.
-const SectorSize = 512
 
 var (
 	// ErrLocked says that another holder has the lock.

@@ -1,39 +1,39 @@
 package disk
 
 import (
-	"bytes"
 	"io/fs"
+
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
-// memoryFile is an open handle on an inode.
+// memoryFile is an open file of a Memory.
 type memoryFile struct {
-	fs         *Memory
-	name       string
-	node       *inode
-	generation int
-	closed     bool
-	locks      bool // it holds the lock of node
+	fs      *Memory
+	name    string
+	node    *memfs.Node
+	crashes int // of fs, when it was opened
+	closed  bool
+	locks   bool // it holds the lock of node
 }
 
 // do runs an operation if the handle is valid. The operation gets the injected error, because a failed write or sync still
 // has effects.
 func (f *memoryFile) do(kind Kind, operation func(injected error) error) error {
-	injected := f.fs.inject(kind, f.name)
-	f.fs.mu.Lock()
-	defer f.fs.mu.Unlock()
-	switch {
-	case f.generation != f.fs.generation:
-		return &fs.PathError{Op: string(kind), Path: f.name, Err: ErrCrashed}
-	case f.closed:
-		return &fs.PathError{Op: string(kind), Path: f.name, Err: fs.ErrClosed}
-	}
-	return operation(injected)
+	return f.fs.run(kind, f.name, func(injected error) error {
+		switch {
+		case f.crashes != f.fs.crashes:
+			return ErrCrashed
+		case f.closed:
+			return fs.ErrClosed
+		}
+		return operation(injected)
+	})
 }
 
 func (f *memoryFile) ReadAt(p []byte, off int64) (n int, err error) {
 	err = f.do(Read, func(err error) error {
 		if err == nil {
-			n, err = bytes.NewReader(f.node.data).ReadAt(p, off)
+			n, err = f.node.Reader().ReadAt(p, off)
 		}
 		return err
 	})
@@ -46,7 +46,7 @@ func (f *memoryFile) WriteAt(p []byte, off int64) (n int, err error) {
 			p = p[:len(p)/2]
 		}
 		if n = len(p); n > 0 {
-			f.node.write(edit{at: off, data: p})
+			f.node.Write(p, off)
 		}
 		return injected
 	})
@@ -55,7 +55,7 @@ func (f *memoryFile) WriteAt(p []byte, off int64) (n int, err error) {
 
 func (f *memoryFile) Size() (size int64, err error) {
 	err = f.do(Size, func(injected error) error {
-		size = int64(len(f.node.data))
+		size = f.node.Reader().Size()
 		return injected
 	})
 	return size, err
@@ -64,9 +64,9 @@ func (f *memoryFile) Size() (size int64, err error) {
 func (f *memoryFile) Sync() error {
 	return f.do(Sync, func(injected error) error {
 		if injected != nil {
-			f.node.sync(dropped)
+			f.node.FailSync()
 		} else {
-			f.node.sync(synced)
+			f.fs.tree.Sync(f.node)
 		}
 		return injected
 	})
@@ -74,7 +74,9 @@ func (f *memoryFile) Sync() error {
 
 func (f *memoryFile) Close() error {
 	return f.do(Close, func(injected error) error {
-		f.closed, f.node.locked = true, f.node.locked && !f.locks
+		if f.closed = true; f.locks {
+			delete(f.fs.locked, f.node)
+		}
 		return injected
 	})
 }

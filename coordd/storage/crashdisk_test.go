@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
 // crashDisk is what a disk may contain while a program runs: the durable state of each file and
@@ -229,8 +229,8 @@ func keepTorn(torn int, rng *rand.Rand) fate {
 func keepSome(rng *rand.Rand) fate {
 	of := 2 + rng.IntN(4)
 	return func(_ int, data []byte, keep func(from, to int)) bool {
-		for from := 0; from < len(data); from += disk.SectorSize {
-			to := min(from+disk.SectorSize, len(data))
+		for from := 0; from < len(data); from += memfs.SectorSize {
+			to := min(from+memfs.SectorSize, len(data))
 			switch middle := from + rng.IntN((to-from)/8+1)*8; rng.IntN(3 * of) {
 			case 0:
 				keep(from, middle)

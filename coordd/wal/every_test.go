@@ -10,8 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
 // make crash-states sets everyDamage.
@@ -114,15 +115,15 @@ func (r *ruined) flips(name string, good []byte, rng *rand.Rand) {
 // tears replaces each sector by zeros, by its content before the last save, and by the same
 // sector of other segments, each completely and in part.
 func (r *ruined) tears(name string, good []byte, others [][]byte) {
-	step := disk.SectorSize / 8
+	step := memfs.SectorSize / 8
 	if *everyDamage {
 		step = 8
 	}
-	for at := 0; at < len(good); at += disk.SectorSize {
-		now := good[at : at+disk.SectorSize]
+	for at := 0; at < len(good); at += memfs.SectorSize {
+		now := good[at : at+memfs.SectorSize]
 		for _, other := range others {
-			was := other[at : at+disk.SectorSize]
-			for torn := 0; torn < disk.SectorSize; torn += step {
+			was := other[at : at+memfs.SectorSize]
+			for torn := 0; torn < memfs.SectorSize; torn += step {
 				r.try(name, good, at, slices.Concat(now[:torn], was[torn:]))
 				r.try(name, good, at, slices.Concat(was[:torn], now[torn:]))
 			}

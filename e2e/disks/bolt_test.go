@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
@@ -71,54 +72,47 @@ func TestBoltSeesWhatItWrites(t *testing.T) {
 	}
 }
 
-// TestStoreIsDurableOnceOpen lets the sync of a commit's meta page fail, so that the commit is only in the cache. A
-// store that opens with this commit must first make it durable.
+// TestStoreIsDurableOnceOpen lets the sync of a commit's meta page fail, so that the commit is only in the cache, and a
+// power cut loses it. A store that opens with this commit must first make it durable.
 func TestStoreIsDurableOnceOpen(t *testing.T) {
 	need(t)
 	t.Parallel()
-	d := forgetful(t, filepath.Join(t.TempDir(), "disk"))
-	path := filepath.Join(d.Path(), "db")
-	b, err := backend.OpenBolt(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := b.Commit(b.Begin(1, 1)); err != nil {
-		t.Fatal(err)
-	}
-	inject(t, d, Fault{Op: "sync", Nth: 2, Times: 1, Error: "EIO"})
-	if err := b.Commit(b.Begin(2, 1)); err == nil {
-		t.Fatal("a commit succeeds although its sync fails")
-	}
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if stats(t, d).LostBytes == 0 {
-		t.Fatal("the failed sync has lost no data, so this test proves nothing")
-	}
-	if b, err = backend.OpenBolt(path); err != nil {
-		t.Fatal(err)
-	}
-	seen, _ := b.Applied()
-	if seen != 2 {
-		t.Fatalf("the opened store ends at entry %d, want 2 from the cache", seen)
-	}
-	if lost := stats(t, d).LostBytes; lost > 0 {
-		t.Errorf("%d bytes of the opened store are only in the cache", lost)
-	}
-	cutAndRestore(t, d, b.Close)
-	if b, err = backend.OpenBolt(path); err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
-	if got, _ := b.Applied(); got != seen {
-		t.Errorf("after a power cut, the store ends at entry %d, before it ended at %d", got, seen)
+	for opens, want := range map[bool]uint64{false: 1, true: 2} {
+		d := forgetful(t, filepath.Join(t.TempDir(), "disk"))
+		open := func(want uint64) backend.Backend {
+			t.Helper()
+			b, err := backend.OpenBolt(filepath.Join(d.Path(), "db"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, _ := b.Applied(); got != want {
+				t.Errorf("opened before the power cut: %t; the store ends at entry %d, want %d", opens, got, want)
+			}
+			return b
+		}
+		b := open(0)
+		if err := b.Commit(b.Begin(1, 1)); err != nil {
+			t.Fatal(err)
+		}
+		inject(t, d, Fault{Op: "sync", Nth: 2, Times: 1, Error: "EIO"})
+		if err := b.Commit(b.Begin(2, 1)); err == nil {
+			t.Fatal("a commit succeeds although its sync fails")
+		}
+		if opens {
+			if err := b.Close(); err != nil {
+				t.Fatal(err)
+			}
+			b = open(2)
+		}
+		cutAndRestore(t, d, b.Close)
+		open(want).Close()
 	}
 }
 
 // cutAndRestore cuts the power, calls end and ignores its error, and restores the power.
 func cutAndRestore(t testing.TB, d *Forgetful, end func() error) {
 	t.Helper()
-	if err := d.Cut(KeepNone, 0); err != nil {
+	if err := d.Cut(memfs.KeepNone, 0); err != nil {
 		t.Fatal(err)
 	}
 	_ = end()

@@ -23,8 +23,8 @@ type Ext4 struct {
 
 var _ Disk = (*Ext4)(nil)
 
-// NewExt4 creates an image beside path and mounts it at path, which it creates. A new member of coordd
-// needs 128 MiB for its log.
+// NewExt4 creates an image beside path and mounts it at path, which it creates. A member of coordd
+// needs up to 128 MiB for its log.
 func NewExt4(path string, mebibytes int) (*Ext4, error) {
 	d := &Ext4{path: path, image: path + ".ext4"}
 	err := errors.Join(os.Mkdir(path, 0o755), os.WriteFile(d.image, nil, 0o600), os.Truncate(d.image, int64(mebibytes)<<20),

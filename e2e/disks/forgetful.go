@@ -9,24 +9,15 @@ import (
 	"os/exec"
 	"syscall"
 	"time"
-)
 
-// Keep defines which unsynced data survive a power cut.
-type Keep string
-
-// The choices.
-const (
-	KeepNone Keep = "none"
-	KeepAll  Keep = "all"
-	KeepSome Keep = "some" // the seed decides for each sector of 512 bytes, size and name
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
 // Fault is a fault of some operations on some files.
 type Fault struct {
 	// Op is read, write, truncate, sync, syncdir, create, mkdir, rename, remove, open, or "" for all. A
-	// failed operation has no effect. A failed sync loses its data, as on Linux: programs still read them
-	// until the power is cut, and later syncs succeed without storing them. Reads from the kernel's cache
-	// do not fail.
+	// failed operation has no effect. A failed sync loses its data, as on Linux: programs still read them,
+	// and later syncs succeed without storing them. Reads from the kernel's cache do not fail.
 	Op string
 	// Path is a pattern of [path.Match] for the base name or, if it contains a slash, for the path from the
 	// disk's root. "" matches every file. For a rename, it is the old path.
@@ -42,14 +33,13 @@ type Fault struct {
 
 // Stats are counters of a [Forgetful].
 type Stats struct {
-	LostBytes int64 // readable, but never stored, because a sync has failed
-	Seen      []int // matching operations of each active fault, in the order of Inject
-	Hits      []int // affected operations of each active fault
+	Seen []int // matching operations of each active fault, in the order of Inject
+	Hits []int // affected operations of each active fault
 }
 
 // Cut holds the arguments of [Forgetful.Cut].
 type Cut struct {
-	Keep Keep
+	Keep memfs.Keep
 	Seed uint64
 }
 
@@ -96,14 +86,16 @@ func (d *Forgetful) call(method string, args, reply any) error {
 // Path implements Disk.
 func (d *Forgetful) Path() string { return d.path }
 
-// PowerCut implements Disk. For a quarter of the seeds, no unsynced data survive, for a quarter all, and
-// otherwise some.
+// PowerCut implements Disk. For a quarter of the seeds, no unsynced data survive.
 func (d *Forgetful) PowerCut(seed uint64) error {
-	return d.Cut([]Keep{KeepNone, KeepAll, KeepSome, KeepSome}[seed%4], seed)
+	if seed%4 == 0 {
+		return d.Cut(memfs.KeepNone, seed)
+	}
+	return d.Cut(memfs.KeepSome, seed)
 }
 
 // Cut is like PowerCut with a given choice.
-func (d *Forgetful) Cut(keep Keep, seed uint64) error {
+func (d *Forgetful) Cut(keep memfs.Keep, seed uint64) error {
 	return d.call("Cut", Cut{keep, seed}, new(bool))
 }
 

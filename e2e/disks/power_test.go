@@ -3,6 +3,8 @@ package disks
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
 func TestPowerCutsOfOneForgetful(t *testing.T)   { testPowerCuts(t, 1, forgetfulRig) }
@@ -57,7 +59,7 @@ func TestLyingDisksAreFound(t *testing.T) {
 	l := startLoad(t, 4, r.Endpoints()...)
 	l.await(t, 100)
 	l.end()
-	r.cut(t, all, func(_ int, d *Forgetful) error { return d.Cut(KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
 	for _, d := range r.disks {
 		clearFaults(t, d)
 	}

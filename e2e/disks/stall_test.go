@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/coordd/disk/memfs"
 )
 
 // leader returns the index of the leader.
@@ -43,7 +45,7 @@ func TestSlowDisk(t *testing.T) {
 			clearFaults(t, r.disks[i])
 		}
 	}
-	r.cut(t, []int{0, 1, 2}, func(i int, d *Forgetful) error { return d.Cut(KeepSome, uint64(i)) })
+	r.cut(t, []int{0, 1, 2}, func(i int, d *Forgetful) error { return d.Cut(memfs.KeepSome, uint64(i)) })
 	r.restart(t, []int{0, 1, 2})
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {

@@ -1,15 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"path"
-	"slices"
 	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/coordd/coordd/coordd/disk/memfs"
+	"github.com/coordd/coordd/e2e/disks"
 )
 
 // inode is a node as the kernel knows it until the power is cut. Later calls for it fail, and the kernel gets new inodes
@@ -22,166 +24,130 @@ import (
 type inode struct {
 	fs.Inode
 	disk *disk
-	node *node
+	node *memfs.Node
 	cuts uint64 // number of power cuts before it
 }
 
 // gone reports whether the power was cut. The caller holds the disk's mu.
 func (i *inode) gone() bool { return i.disk.off || i.cuts != i.disk.cuts && !i.IsRoot() }
 
-// inject applies the faults to an operation on a file of a directory, or on the node itself if name is "".
-func (i *inode) inject(op, name string) effect {
+// inject applies the faults to an operation on a file of a directory, or on the node itself if name is "". It returns
+// what remains to be done after delays and stalls.
+func (i *inode) inject(op, name string) (f disks.Fault) {
 	at := path.Join(i.Path(i.Root()), name)
 	i.disk.mu.Lock()
-	e := effect{err: syscall.EIO}
-	if !i.gone() {
-		e = i.disk.faults.hit(op, at)
+	stall := i.disk.stall
+	if f.Error = "EIO"; !i.gone() {
+		f = i.disk.hit(op, at)
 	}
 	i.disk.mu.Unlock()
-	time.Sleep(e.delay)
-	if e.stall != nil {
-		<-e.stall
+	time.Sleep(f.Delay)
+	if f.Stall {
+		<-stall
 	}
-	return e
+	return f
 }
 
 // with calls f while it holds the disk's mu.
-func (i *inode) with(f func(d *disk, n *node) syscall.Errno) syscall.Errno {
+func (i *inode) with(f func()) syscall.Errno {
 	i.disk.mu.Lock()
 	defer i.disk.mu.Unlock()
 	if i.gone() {
 		return syscall.EIO
 	}
-	return f(i.disk, i.node)
+	f()
+	return fs.OK
 }
 
 // do is inject and with, for operations that fail without an effect.
-func (i *inode) do(op, name string, f func(d *disk, n *node) syscall.Errno) syscall.Errno {
-	if e := i.inject(op, name); e.err != 0 {
-		return e.err
+func (i *inode) do(op, name string, f func()) syscall.Errno {
+	if errno := errnos[i.inject(op, name).Error]; errno != fs.OK {
+		return errno
 	}
 	return i.with(f)
 }
 
-func (n *node) attributes(out *fuse.Attr) syscall.Errno {
-	out.Mode, out.Nlink, out.Mtime = n.mode, 1, n.modified // of the times, only differences matter
-	if n.content != nil {
-		out.Size = uint64(n.size)
+func (i *inode) link(name string) memfs.Link { return memfs.Link{Dir: i.node, Name: name} }
+
+// attributes describes a node. Owner, times and permissions never change.
+func attributes(n *memfs.Node) fuse.Attr {
+	a := fuse.Attr{Ino: n.Number, Mode: syscall.S_IFREG | 0o600, Nlink: 1, Size: uint64(n.Reader().Size())}
+	if n.IsDir() {
+		a.Mode = syscall.S_IFDIR | 0o700
 	}
-	return fs.OK
+	return a
 }
 
 // inodeOf returns the inode of a node in this directory. The caller holds the disk's mu.
-func (i *inode) inodeOf(ctx context.Context, n *node, out *fuse.EntryOut) *fs.Inode {
-	n.attributes(&out.Attr)
+func (i *inode) inodeOf(ctx context.Context, n *memfs.Node, out *fuse.EntryOut) *fs.Inode {
+	out.Attr = attributes(n)
 	known := &inode{disk: i.disk, node: n, cuts: i.disk.cuts}
-	return i.NewInode(ctx, known, fs.StableAttr{Mode: n.mode & syscall.S_IFMT, Ino: n.number, Gen: known.cuts})
+	return i.NewInode(ctx, known, fs.StableAttr{Mode: out.Mode & syscall.S_IFMT, Ino: n.Number, Gen: known.cuts})
 }
 
 func (i *inode) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (child *fs.Inode, errno syscall.Errno) {
-	errno = i.with(func(_ *disk, dir *node) syscall.Errno {
-		if n := dir.names[name]; n != nil {
-			child = i.inodeOf(ctx, n, out)
-			return fs.OK
+	found := syscall.ENOENT
+	errno = i.with(func() {
+		if n := i.link(name).Node(); n != nil {
+			child, found = i.inodeOf(ctx, n, out), fs.OK
 		}
-		return syscall.ENOENT
 	})
-	return child, errno
+	return child, cmp.Or(errno, found)
 }
 
 func (i *inode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
-	return i.with(func(_ *disk, n *node) syscall.Errno { return n.attributes(&out.Attr) })
+	return i.with(func() { out.Attr = attributes(i.node) })
 }
 
-func (i *inode) Setattr(_ context.Context, _ fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
+func (i *inode) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) (errno syscall.Errno) {
 	if size, ok := in.GetSize(); ok {
-		errno := i.do("truncate", "", func(_ *disk, n *node) syscall.Errno {
-			n.modified++
-			n.truncate(int64(size))
-			return fs.OK
-		})
-		if errno != 0 {
-			return errno
-		}
+		errno = i.do("truncate", "", func() { i.node.Truncate(int64(size)) })
 	}
-	return i.with(func(_ *disk, n *node) syscall.Errno {
-		if mode, ok := in.GetMode(); ok {
-			n.mode = n.mode&syscall.S_IFMT | mode&0o7777
-		}
-		return n.attributes(&out.Attr)
-	})
+	return cmp.Or(errno, i.Getattr(ctx, f, out))
 }
 
-// add gives a new node a name in this directory.
-func (i *inode) add(ctx context.Context, op, name string, mode uint32, out *fuse.EntryOut) (child *fs.Inode, errno syscall.Errno) {
-	errno = i.do(op, name, func(d *disk, dir *node) syscall.Errno {
-		n := d.newNode(mode)
-		d.change(entry{dir, name, n})
-		child = i.inodeOf(ctx, n, out)
-		return fs.OK
-	})
+func (i *inode) Mkdir(ctx context.Context, name string, _ uint32, out *fuse.EntryOut) (child *fs.Inode, errno syscall.Errno) {
+	errno = i.do("mkdir", name, func() { child = i.inodeOf(ctx, i.disk.tree.Create(i.link(name), true), out) })
 	return child, errno
 }
 
-func (i *inode) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	return i.add(ctx, "mkdir", name, syscall.S_IFDIR|mode&0o7777, out)
-}
-
-func (i *inode) Create(ctx context.Context, name string, _, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
-	child, errno := i.add(ctx, "create", name, syscall.S_IFREG|mode&0o7777, out)
+func (i *inode) Create(ctx context.Context, name string, _, _ uint32, out *fuse.EntryOut) (child *fs.Inode, _ fs.FileHandle, _ uint32, errno syscall.Errno) {
+	errno = i.do("create", name, func() { child = i.inodeOf(ctx, i.disk.tree.Create(i.link(name), false), out) })
 	return child, nil, 0, errno
 }
 
 func (i *inode) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) {
-	return nil, 0, i.do("open", "", func(*disk, *node) syscall.Errno { return fs.OK })
+	return nil, 0, i.do("open", "", func() {})
 }
 
 func (i *inode) Read(_ context.Context, _ fs.FileHandle, buf []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	errno := i.do("read", "", func(_ *disk, n *node) syscall.Errno {
-		buf = n.read(buf, off)
-		return fs.OK
-	})
-	return fuse.ReadResultData(buf), errno
+	n := 0
+	errno := i.do("read", "", func() { n, _ = i.node.Reader().ReadAt(buf, off) }) // the only error is the end of the file
+	return fuse.ReadResultData(buf[:n]), errno
 }
 
 func (i *inode) Write(_ context.Context, _ fs.FileHandle, data []byte, off int64) (uint32, syscall.Errno) {
-	return uint32(len(data)), i.do("write", "", func(_ *disk, n *node) syscall.Errno {
-		n.modified++
-		n.write(data, off)
-		return fs.OK
-	})
+	return uint32(len(data)), i.do("write", "", func() { i.node.Write(data, off) })
 }
 
-// Fsync syncs a file or the names of a directory. If it fails, a file loses its unsynced data, and a directory keeps its
-// unsynced names in memory, like a journal that stops.
 func (i *inode) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	op := "sync"
-	if i.node.isDir() {
+	if i.IsDir() {
 		op = "syncdir"
 	}
-	e := i.inject(op, "")
-	return i.with(func(d *disk, n *node) syscall.Errno {
-		switch {
-		case e.lie:
-		case e.err == 0 && n.isDir():
-			d.syncDir(n)
-		case e.err == 0:
-			n.sync()
-		case !n.isDir():
-			n.failSync()
-		}
-		return e.err
-	})
+	switch f := i.inject(op, ""); {
+	case f.Lie:
+		return i.with(func() {})
+	case f.Error != "":
+		return cmp.Or(i.with(i.node.FailSync), errnos[f.Error])
+	}
+	return i.with(func() { i.disk.tree.Sync(i.node) })
 }
 
 func (i *inode) Unlink(_ context.Context, name string) syscall.Errno {
-	return i.do("remove", name, func(d *disk, dir *node) syscall.Errno {
-		if len(dir.names[name].names) > 0 {
-			return syscall.ENOTEMPTY
-		}
-		d.change(entry{dir, name, nil})
-		return fs.OK
-	})
+	var err error
+	errno := i.do("remove", name, func() { err = i.disk.tree.Remove(i.link(name)) })
+	return cmp.Or(errno, fs.ToErrno(err))
 }
 
 func (i *inode) Rmdir(ctx context.Context, name string) syscall.Errno { return i.Unlink(ctx, name) }
@@ -190,23 +156,18 @@ func (i *inode) Rename(_ context.Context, from string, to fs.InodeEmbedder, name
 	if flags != 0 {
 		return syscall.EINVAL
 	}
-	return i.do("rename", from, func(d *disk, dir *node) syscall.Errno {
-		target := to.(*inode).node
-		if old := target.names[name]; old != nil && len(old.names) > 0 {
-			return syscall.ENOTEMPTY
-		}
-		d.change(entry{dir, from, nil}, entry{target, name, dir.names[from]})
-		return fs.OK
-	})
+	var err error
+	errno := i.do("rename", from, func() { err = i.disk.tree.Rename(i.link(from), to.(*inode).link(name)) })
+	return cmp.Or(errno, fs.ToErrno(err))
 }
 
 func (i *inode) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 	var all []fuse.DirEntry
-	errno := i.with(func(_ *disk, dir *node) syscall.Errno {
-		for _, name := range slices.Sorted(maps.Keys(dir.names)) {
-			all = append(all, fuse.DirEntry{Name: name, Ino: dir.names[name].number, Mode: dir.names[name].mode})
+	errno := i.with(func() {
+		for _, name := range i.node.Names() {
+			a := attributes(i.link(name).Node())
+			all = append(all, fuse.DirEntry{Name: name, Ino: a.Ino, Mode: a.Mode})
 		}
-		return fs.OK
 	})
 	return fs.NewListDirStream(all), errno
 }

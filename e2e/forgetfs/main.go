@@ -17,6 +17,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/disks"
 )
 
@@ -33,7 +34,7 @@ func main() {
 
 func run(mountpoint string) error {
 	d := newDisk()
-	root := &inode{disk: d, node: d.root}
+	root := &inode{disk: d, node: d.tree.Root}
 	_, err := fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
 		DirectMountStrict: true, AllowOther: true, FsName: "forgetfs", Name: "forgetfs",
 		MaxWrite: 1 << 20, DisableXAttrs: true, DisableReadDirPlus: true, DisableSplice: true,
@@ -46,7 +47,7 @@ func run(mountpoint string) error {
 		return err
 	}
 	calls.ServeConn(disks.Pipes{Reader: os.Stdin, WriteCloser: os.Stdout})
-	d.Cut(disks.Cut{}, nil) // hanging calls fail; an error means that it is cut already
+	d.Cut(disks.Cut{Keep: memfs.KeepNone}, nil) // hanging calls fail; an error means that it is cut already
 	// Lazily, because files may be open. The kernel's side ends with this process.
 	if err := syscall.Unmount(mountpoint, syscall.MNT_DETACH); err != nil {
 		return fmt.Errorf("unmount %s: %w", mountpoint, err)
