@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,7 +15,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/lincheck"
 )
 
 const (
@@ -22,31 +22,23 @@ const (
 	registers  = 8 // keys
 )
 
-// write is a put with its result.
-type write struct {
-	key      string
-	value    int64 // unique
-	revision int64 // 0: the result is unknown
-}
-
 // load is a set of clients that put and get, with their results.
 type load struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	begin   time.Time
 
-	mu     sync.Mutex
-	next   int64
-	writes []write
-	ops    map[string][]lincheck.Op // by key
-	acked  int
+	mu      sync.Mutex
+	next    int64           // the last value that was put
+	replies []history.Reply // and puts with unknown results
+	acked   int
 }
 
 // startLoad starts clients, which work until end or the end of the test.
 func startLoad(t testing.TB, clients int, endpoints ...string) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{stop: cancel, begin: time.Now(), ops: map[string][]lincheck.Op{}}
+	l := &load{stop: cancel, begin: time.Now()}
 	for id := range clients {
 		c := newClient(t, endpoints...)
 		l.running.Go(func() { l.work(ctx, c, rand.New(rand.NewPCG(uint64(id), 0))) })
@@ -76,51 +68,37 @@ func (l *load) work(ctx context.Context, c *clientv3.Client, random *rand.Rand) 
 func (l *load) put(ctx context.Context, c *clientv3.Client, key string) {
 	l.mu.Lock()
 	l.next++
-	w := write{key: key, value: l.next}
+	value := strconv.FormatInt(l.next, 10)
 	l.mu.Unlock()
-	op := lincheck.Op{Call: time.Since(l.begin), Do: lincheck.Write, Value: w.value}
-	resp, err := c.Put(ctx, key, textOf(w.value))
-	op.Return = time.Since(l.begin)
-	if err != nil {
-		op.Return = lincheck.Never
-	}
+	r := history.Reply{Call: time.Since(l.begin), Put: map[string]string{key: value}}
+	resp, err := c.Put(ctx, key, value+padding)
+	r.Return = time.Since(l.begin)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
-		w.revision = resp.Header.Revision
+		r.Revision = resp.Header.Revision
 		l.acked++
 	}
-	l.writes = append(l.writes, w)
-	l.ops[key] = append(l.ops[key], op)
+	l.replies = append(l.replies, r)
 }
 
 func (l *load) get(ctx context.Context, c *clientv3.Client, key string) {
-	op := lincheck.Op{Call: time.Since(l.begin), Do: lincheck.Read, Shared: true}
+	r := history.Reply{Call: time.Since(l.begin), Read: map[string]string{key: ""}}
 	resp, err := c.Get(ctx, key)
 	if err != nil {
 		return
 	}
-	op.Return = time.Since(l.begin)
+	r.Return, r.Revision = time.Since(l.begin), resp.Header.Revision
 	if len(resp.Kvs) == 1 {
-		op.Value = valueOf(string(resp.Kvs[0].Value))
+		r.Read[key] = strings.TrimSuffix(string(resp.Kvs[0].Value), padding)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ops[key] = append(l.ops[key], op)
+	l.replies = append(l.replies, r)
 }
 
 // padding makes an entry of the log longer than two sectors.
 var padding = strings.Repeat(" ", 3*512)
-
-func textOf(value int64) string { return strconv.FormatInt(value, 10) + padding }
-
-func valueOf(text string) int64 {
-	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
-	if err != nil {
-		return -1 // no client writes this value
-	}
-	return n
-}
 
 // acks returns the number of acknowledged writes.
 func (l *load) acks() int {
@@ -139,36 +117,12 @@ func (l *load) await(t testing.TB, more int) {
 // check compares the clients' results with the history of the store. It returns an error if an acknowledged write is
 // lost, or if the results are not linearizable. Call end first.
 func (l *load) check(events []history.Event) error {
-	type put struct {
-		key   string
-		value int64
+	for i := range events {
+		events[i].Value = strings.TrimSuffix(events[i].Value, padding)
 	}
-	revisions := map[put]int64{}
-	for _, ev := range events {
-		if !strings.HasPrefix(ev.Key, loadPrefix) {
-			continue
-		}
-		revisions[put{ev.Key, valueOf(ev.Value)}] = ev.Revision
-	}
-	for _, w := range l.writes {
-		if got := revisions[put{w.key, w.value}]; w.revision != 0 && got != w.revision {
-			return fmt.Errorf("an acknowledged write is lost: %s = %d at revision %d; the history has it at revision %d", w.key, w.value, w.revision, got)
-		}
-	}
-	if wrong := history.Complete(events); len(wrong) > 0 {
-		return fmt.Errorf("the history has gaps: %v", wrong)
-	}
-	for key, ops := range l.ops {
-		happened := ops[:0:0]
-		for _, op := range ops {
-			// A write with an unknown result did not happen if the complete history lacks it.
-			if _, ok := revisions[put{key, op.Value}]; ok || op.Do == lincheck.Read {
-				happened = append(happened, op)
-			}
-		}
-		if err := lincheck.Register().Check(happened, time.Minute); err != nil {
-			return fmt.Errorf("%s: %w", key, err)
-		}
+	replies, unexplained := history.Settle(events, l.replies)
+	if wrong := slices.Concat(history.Serial(events, replies), unexplained, history.Complete(events)); len(wrong) > 0 {
+		return fmt.Errorf("%d violations: %s", len(wrong), strings.Join(wrong[:min(len(wrong), 10)], "\n"))
 	}
 	return nil
 }
@@ -193,7 +147,7 @@ func (r rig[D]) conclude(t testing.TB, l *load) error {
 			return fmt.Errorf("compared with the history of %s: %w", m.Name, err)
 		}
 	}
-	t.Logf("%d of %d writes acknowledged", l.acked, len(l.writes))
+	t.Logf("%d of %d writes acknowledged", l.acked, l.next)
 	return r.compareHashes(t)
 }
 
@@ -246,15 +200,13 @@ func TestLoadCheckComplains(t *testing.T) {
 		return history.Event{Revision: revision, Key: loadPrefix + "k", Value: strconv.FormatInt(value, 10)}
 	}
 	told := func(reads int64) *load {
-		return &load{
-			writes: []write{{loadPrefix + "k", 1, 2}, {loadPrefix + "k", 2, 3}, {loadPrefix + "k", 3, 0}},
-			ops: map[string][]lincheck.Op{loadPrefix + "k": {
-				{Call: 0, Return: 1, Do: lincheck.Write, Value: 1},
-				{Call: 2, Return: 3, Do: lincheck.Write, Value: 2},
-				{Call: 4, Return: lincheck.Never, Do: lincheck.Write, Value: 3},
-				{Call: 5, Return: 6, Do: lincheck.Read, Shared: true, Value: reads},
-			}},
-		}
+		has := func(value int64) map[string]string { return map[string]string{loadPrefix + "k": fmt.Sprint(value)} }
+		return &load{replies: []history.Reply{
+			{Call: 0, Return: 1, Revision: 2, Put: has(1)},
+			{Call: 2, Return: 3, Revision: 3, Put: has(2)},
+			{Call: 4, Put: has(3)},
+			{Call: 5, Return: 6, Revision: reads + 1, Read: has(reads)},
+		}}
 	}
 	if err := told(2).check([]history.Event{event(2, 1), event(3, 2)}); err != nil {
 		t.Errorf("the check reports a correct history: %v", err)
