@@ -10,16 +10,15 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
+	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/replica"
 	"github.com/coordd/coordd/coordd/rpc"
-	"github.com/coordd/coordd/coordd/tlsconfig"
 	"github.com/coordd/coordd/coordd/token"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 const (
-	// clusterVersion is the lowest etcd release whose API all members speak.
-	clusterVersion = "3.7.0"
 	// stopTimeout limits how long running requests may delay Stop.
 	stopTimeout = 2 * time.Second
 	// reservedFiles is the number of file descriptors kept from clients, for the log, the store and
@@ -43,7 +42,7 @@ type clients struct {
 	rpc       *rpc.Server
 	http      *http.Server
 	probes    *http.Server
-	splitters []*httpapi.Splitter
+	splitters []*clientconn.Splitter
 }
 
 // serveClients starts to serve clients. Long requests of the v2 API end with ctx.
@@ -56,7 +55,8 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 	if c.rpc, err = c.newRPC(); err != nil {
 		return nil, err
 	}
-	handler, err := c.handler(ctx, p.security.collectors())
+	c.rpc.Metrics.MustRegister(append(r.Collectors(), p.security.collectors()...)...)
+	handler, err := c.handler(ctx)
 	if err != nil {
 		c.rpc.Stop(0)
 		return nil, err
@@ -65,13 +65,13 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 	if len(unusable) > 0 {
 		r.Logger.Warn("ignoring --cors values that match no origin: give scheme, host and port, such as https://console.example.com:8443", "values", unusable)
 	}
-	c.http = httpServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), r.Logger)
-	c.probes = httpServer(httpapi.ProbesOnly(handler), r.Logger)
+	c.http = httpapi.NewServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), r.Logger)
+	c.probes = httpapi.NewServer(httpapi.ProbesOnly(handler), r.Logger)
 	if len(cfg.ListenClientHTTPURLs) == 0 {
-		c.rpc.HandleHTTP(c.http.Handler)
+		c.rpc.GRPC.HTTP = c.http.Handler
 	}
 	for _, l := range p.clients {
-		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, c.rpc.Serve, c.http.Serve))
+		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, c.rpc.GRPC.Serve, c.http.Serve))
 	}
 	for _, l := range p.metrics {
 		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, nil, c.probes.Serve))
@@ -95,48 +95,45 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 		memberStore = c.replica.MemberStore
 	}
 	return rpc.New(rpc.Config{
-		MemberStore:          memberStore,
-		Namespace:            c.cfg.Namespace,
-		ProxyURL:             c.cfg.ProxyURL,
-		Node:                 c.replica.Node,
-		Store:                c.replica.Store,
-		ClusterID:            c.replica.ClusterID,
-		MemberID:             c.replica.MemberID,
-		MaxRequestBytes:      c.cfg.MaxRequestBytes,
-		MaxTxnOps:            c.cfg.MaxTxnOps,
-		MaxConcurrentStreams: c.cfg.MaxConcurrentStreams,
-		MaxWatches:           c.cfg.MaxWatchesPerConnection,
-		Limits:               limits(c.cfg),
-		ElectionTimeout:      c.cfg.ElectionTimeout,
-		RequestTimeout:       c.cfg.requestTimeout(),
-		ProgressInterval:     progressInterval(c.cfg),
-		MinLeaseTTLSeconds:   minLeaseTTLSeconds(c.cfg.ElectionTimeout),
-		Tokens:               tokens,
-		BcryptCost:           c.cfg.BcryptCost,
-		ClientCertAuth:       c.cfg.ClientTLS.ClientCertAuth,
-		Now:                  time.Now,
-		CaughtUp:             c.replica.Ready(),
-		HasServed:            hasServed,
-		Joins:                joins,
-		Member:               c.replica.Transport.Member,
-		StrictReconfigCheck:  c.cfg.StrictReconfigCheck,
-		MaxLearners:          c.cfg.MaxLearners,
-		ActiveSince:          c.replica.Transport.ActiveSince,
-		Observers:            c.replica.Observers.List,
-		SlowRequest:          c.cfg.WarningUnaryRequestDuration,
-		Extensive:            c.cfg.Metrics == "extensive",
-		Quota:                c.replica.Quota,
-		Unprotected:          c.unprotected,
-		VoterPlan:            c.replica.Voters.Plan,
-		Zone:                 c.cfg.Zone,
-		Defragment:           c.replica.Defragment,
-		Credentials:          tlsconfig.Handshaken(),
-		UnfinishedBytes:      unfinishedBytes,
-		UnsentBytes:          unsentBytes,
-		PingInterval:         cmp.Or(c.cfg.GRPCKeepAliveInterval, pingInterval),
-		PingTimeout:          cmp.Or(c.cfg.GRPCKeepAliveTimeout, pingTimeout),
-		MinPingInterval:      cmp.Or(c.cfg.GRPCKeepAliveMinTime, minPingInterval),
-		Logger:               c.replica.Logger,
+		MemberStore:         memberStore,
+		Namespace:           c.cfg.Namespace,
+		ProxyURL:            c.cfg.ProxyURL,
+		Node:                c.replica.Node,
+		Store:               c.replica.Store,
+		ClusterID:           c.replica.ClusterID,
+		MemberID:            c.replica.MemberID,
+		MaxRequestBytes:     c.cfg.MaxRequestBytes,
+		MaxTxnOps:           c.cfg.MaxTxnOps,
+		Limits:              limits(c.cfg),
+		ElectionTimeout:     c.cfg.ElectionTimeout,
+		RequestTimeout:      c.cfg.requestTimeout(),
+		ProgressInterval:    progressInterval(c.cfg),
+		MinLeaseTTLSeconds:  int64(math.Ceil(1.5 * c.cfg.ElectionTimeout.Seconds())), // as in etcd: a lease must outlive an election
+		Tokens:              tokens,
+		BcryptCost:          c.cfg.BcryptCost,
+		ClientCertAuth:      c.cfg.ClientTLS.ClientCertAuth,
+		Now:                 time.Now,
+		CaughtUp:            c.replica.Ready(),
+		HasServed:           hasServed,
+		Joins:               joins,
+		Member:              c.replica.Transport.Member,
+		StrictReconfigCheck: c.cfg.StrictReconfigCheck,
+		MaxLearners:         c.cfg.MaxLearners,
+		ActiveSince:         c.replica.Transport.ActiveSince,
+		SlowRequest:         c.cfg.WarningUnaryRequestDuration,
+		Extensive:           c.cfg.Metrics == "extensive",
+		Quota:               c.replica.Quota,
+		Defragment:          c.replica.Defragment,
+		Logger:              c.replica.Logger,
+		AddState: func(s *coordv1.MemberState) {
+			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
+		},
+		Connections: grpcserver.Config{
+			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
+			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, pingInterval),
+			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, pingTimeout),
+			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, minPingInterval),
+		},
 	}), nil
 }
 
@@ -166,16 +163,11 @@ func progressInterval(cfg *Config) time.Duration {
 	return max(cfg.WatchProgressNotifyInterval, 100*time.Millisecond)
 }
 
-// minLeaseTTLSeconds returns etcd's minimum: a lease must outlive an election.
-func minLeaseTTLSeconds(electionTimeout time.Duration) int64 {
-	return int64(math.Ceil(1.5 * electionTimeout.Seconds()))
-}
-
 // stop ends streams, waits for running gRPC calls and then for HTTP requests, and
 // closes the connections. It may be called again.
 func (c *clients) stop() {
 	for _, splitter := range c.splitters {
-		splitter.Close() // its listener may be closed already
+		splitter.Close()
 	}
 	c.rpc.Stop(stopTimeout)
 	// HTTP clients must still receive the results of the calls that just ended.

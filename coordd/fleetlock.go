@@ -50,7 +50,7 @@ func (c *Config) verifiesHTTPClients() bool {
 }
 
 // fleetLock returns the handler and registers its metrics. It is nil unless FleetLock is enabled.
-func (c *clients) fleetLock(registry *prometheus.Registry) (http.Handler, error) {
+func (c *clients) fleetLock() (http.Handler, error) {
 	f := c.cfg.FleetLock
 	if !f.Enabled {
 		return nil, nil
@@ -60,6 +60,6 @@ func (c *clients) fleetLock(registry *prometheus.Registry) (http.Handler, error)
 	if err != nil {
 		return nil, fmt.Errorf("%w: --fleet-lock-groups and --fleet-lock-token-file: %w", ErrConfig, err)
 	}
-	registry.MustRegister(metrics...)
+	c.rpc.Metrics.MustRegister(metrics...)
 	return h, nil
 }

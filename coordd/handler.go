@@ -2,71 +2,38 @@ package coordd
 
 import (
 	"context"
-	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/coordd/console"
 	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/keysv2"
-	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/kvcore"
 )
 
-// storageVersion is the etcd release whose store layout the member uses.
-const storageVersion = "3.7.0"
-
-// handler returns the HTTP handler. It shows the metrics of all parts, and those of the ports.
-func (c *clients) handler(ctx context.Context, ofPorts []prometheus.Collector) (http.Handler, error) {
-	registry := httpapi.NewRegistry(c.replica.Node, c.replica.Store, c.replica.Transport.ActiveSince, rpc.Version)
-	registry.MustRegister(slices.Concat(c.rpc.Collectors(), c.replica.Collectors(), ofPorts)...)
-	fleetLock, err := c.fleetLock(registry)
+// handler returns the HTTP handler.
+func (c *clients) handler(ctx context.Context) (http.Handler, error) {
+	fleetLock, err := c.fleetLock()
 	if err != nil {
 		return nil, err
 	}
-	gateway, err := httpapi.NewGateway(c.rpc.Conn(), c.cfg.MaxRequestBytes, kvcore.MaxParts(c.cfg.MaxTxnOps), c.rpc.ShareOf)
-	if err != nil {
-		return nil, fmt.Errorf("coordd: %w", err)
-	}
-	var page http.Handler
-	if c.cfg.EnableConsole {
-		page = console.New()
+	maxLag := c.cfg.requestTimeout()
+	if c.replica.Observes() {
+		maxLag = c.cfg.ObserveMaxLag
 	}
 	return httpapi.NewHandler(httpapi.Config{
-		Node:           c.replica.Node,
-		Store:          c.replica.Store,
-		Alarms:         c.replica.Store.Alarms,
-		ServerVersion:  rpc.Version,
-		ClusterVersion: clusterVersion,
-		StorageVersion: storageVersion,
-		PeerURLs:       c.openPeerURLs,
-		RequestTimeout: c.cfg.requestTimeout(),
-		MaxLag:         c.maxLag(),
-		CaughtUp:       c.replica.Ready(),
-		AwaitsVote:     c.replica.AwaitsVote,
-		ShareOf:        c.rpc.ShareOf,
-		Gateway:        gateway,
-		KeysV2:         c.keysV2(ctx),
-		FleetLock:      fleetLock,
-		Console:        page,
-		Reboots:        c.reboots(),
-		Metrics:        registry,
-		EnablePprof:    c.cfg.EnablePprof,
-		Logger:         c.replica.Logger,
+		Server:        c.rpc,
+		PeerURLs:      c.openPeerURLs,
+		MaxLag:        maxLag,
+		AwaitsVote:    c.replica.AwaitsVote,
+		KeysV2:        c.keysV2(ctx),
+		FleetLock:     fleetLock,
+		Reboots:       c.reboots(),
+		EnableConsole: c.cfg.EnableConsole,
+		EnablePprof:   c.cfg.EnablePprof,
 	}), nil
-}
-
-// maxLag returns how long a linearizable read of a ready server may take.
-func (c *clients) maxLag() time.Duration {
-	if c.replica.Observes() {
-		return c.cfg.ObserveMaxLag
-	}
-	return c.cfg.requestTimeout()
 }
 
 // openPeerURLs returns the peer URLs that everybody may read: those of this member, or of an observer's sources. A proxy
@@ -124,10 +91,7 @@ func (c *clients) reboots() http.Handler {
 	}
 	client := c.rpc.InProcess("", false)
 	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(c.rpc.Conn()), client)
-	next := c.cfg.OpenReboots(Reboots{Client: client, User: c.rpc.User, Changed: c.changed})
-	return httpapi.WithCaller(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(c.rpc.LongCall(r.Context())))
-	}))
+	return c.cfg.OpenReboots(Reboots{Client: client, User: c.rpc.User, Changed: c.changed})
 }
 
 // changed implements Reboots.Changed.

@@ -8,7 +8,7 @@ import (
 // Everything that clients of a member share has a limit for all, and many have one for each user:
 //
 //	what                    limit                                  if one user takes everything, another
-//	streams, waiting calls  limits().Calls                         gets a part of the reserve: see clientconn.Limit
+//	streams, waiting calls  limits().Calls                         gets a part of the reserve: see clientconn.Fair
 //	watches                 limits().Watches                       the same
 //	locks and waits         limits().Acquisitions                  the same
 //	continuous backups      limits().Backups                       the same
@@ -42,16 +42,17 @@ const (
 )
 
 // limits returns the limits for gRPC calls.
-func limits(cfg *Config) rpc.Limits {
+func limits(cfg *Config) *rpc.Limits {
 	leases := maxLeases
 	if quota := cfg.quotaBytes(); quota > 0 {
 		leases = int(min(maxLeases, quota/leaseShare/leaseBytes))
 	}
-	return rpc.Limits{
-		Calls:        clientconn.Limit{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},
-		Acquisitions: clientconn.Limit{All: maxAcquisitions},
-		Backups:      clientconn.Limit{All: maxBackups},
-		Watches:      clientconn.Limit{Each: cfg.MaxWatchesPerUser, All: usersPerMember * cfg.MaxWatchesPerUser},
-		Leases:       clientconn.Limit{All: leases},
+	return &rpc.Limits{
+		Calls:        rpc.Shares{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},
+		Acquisitions: rpc.Shares{All: maxAcquisitions},
+		Backups:      rpc.Shares{All: maxBackups},
+		Watches:      rpc.Shares{Each: cfg.MaxWatchesPerUser, All: usersPerMember * cfg.MaxWatchesPerUser},
+		Leases:       rpc.Shares{All: leases},
+		ConnWatches:  clientconn.Shares[*clientconn.Address]{Each: cfg.MaxWatchesPerConnection},
 	}
 }

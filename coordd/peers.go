@@ -45,7 +45,7 @@ func serveSearch(p *ports, search *firststart.Search) *peers {
 
 func servePeerPorts(p *ports, options []grpc.ServerOption, service coordpb.PeerServer, handler http.Handler) *peers {
 	// Wait for handlers: one that receives a store must not write to the directory after Stop.
-	s := &peers{grpc: grpc.NewServer(append(options, grpc.WaitForHandlers(true))...), http: httpServer(handler, p.log)}
+	s := &peers{grpc: grpc.NewServer(append(options, grpc.WaitForHandlers(true))...), http: httpapi.NewServer(handler, p.log)}
 	coordpb.RegisterPeerServer(s.grpc, service)
 	s.http.SetKeepAlivesEnabled(false)
 	for _, l := range p.peers {

@@ -1,6 +1,7 @@
 package coordd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +14,9 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/coordd/coordd/coordd/clientconn"
+	"github.com/coordd/coordd/coordd/tlsconfig"
 )
 
 // ports are a member's listening sockets with their certificates.
@@ -44,36 +48,34 @@ func openPorts(cfg *Config, log *slog.Logger, run func(serve func() error)) (*po
 	return p, err
 }
 
-// listener is one open port or local socket with its protocols. URLs with the same address share
-// it.
+// listener is one open port or local socket with its protocols. URLs with the same address share it.
 type listener struct {
 	net.Listener
-	network, address string // as in the URLs
-	clear, secure    bool
-	grpc, http       bool
+	clientconn.Accepts // serve sets its TLS
+	secure             bool
+	network, address   string // as in the URLs
 }
 
 func listen(cfg *Config) (*ports, error) {
 	p := &ports{given: slices.Clone(cfg.Sockets)}
-	alsoHTTP := len(cfg.ListenClientHTTPURLs) == 0
 	for _, group := range []struct {
-		flag, socket string
-		urls         []string
-		into         *[]*listener
-		grpc, http   bool
+		name       string // of its sockets, and in its flag
+		urls       []string
+		into       *[]*listener
+		grpc, http bool
 	}{
-		{"listen-client-urls", "client", cfg.ListenClientURLs, &p.clients, true, alsoHTTP},
-		{"listen-client-http-urls", "client-http", cfg.ListenClientHTTPURLs, &p.clients, false, true},
-		{"listen-peer-urls", "peer", cfg.ListenPeerURLs, &p.peers, true, true},
-		{"listen-metrics-urls", "metrics", cfg.ListenMetricsURLs, &p.metrics, false, true},
+		{"client", cfg.ListenClientURLs, &p.clients, true, len(cfg.ListenClientHTTPURLs) == 0},
+		{"client-http", cfg.ListenClientHTTPURLs, &p.clients, false, true},
+		{"peer", cfg.ListenPeerURLs, &p.peers, true, true},
+		{"metrics", cfg.ListenMetricsURLs, &p.metrics, false, true},
 	} {
 		for _, s := range group.urls {
-			one, err := p.open(group.into, group.socket, s, group.grpc, group.http)
+			served, err := p.open(group.into, group.name, s, group.grpc, group.http)
 			if err != nil {
-				return p, fmt.Errorf("coordd: --%s %s: %w", group.flag, s, err)
+				return p, fmt.Errorf("coordd: --listen-%s-urls %s: %w", group.name, s, err)
 			}
-			if group.flag == "listen-client-urls" {
-				p.clientURLs = append(p.clientURLs, one.served(s))
+			if group.name == "client" {
+				p.clientURLs = append(p.clientURLs, served)
 			}
 		}
 	}
@@ -84,31 +86,33 @@ func listen(cfg *Config) (*ports, error) {
 	return p, nil
 }
 
-// open returns the listener for a URL. URLs with the same address get the same listener.
-func (p *ports) open(among *[]*listener, socket, s string, grpc, http bool) (*listener, error) {
+// open adds the listener for a URL, unless another URL has the same address. It returns the URL with the port that the
+// system chose for port 0, and with an address if the URL has none.
+func (p *ports) open(among *[]*listener, socket, s string, grpc, http bool) (served string, err error) {
 	u, err := url.Parse(s)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+		return "", fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	network, address := "tcp", u.Host
+	l := &listener{Accepts: clientconn.Accepts{GRPC: grpc, HTTP: http}, network: "tcp", address: u.Host}
 	if isSocket(u) {
-		network, address = "unix", u.Host+u.Path
+		l.network, l.address = "unix", u.Host+u.Path
 	}
-	at := slices.IndexFunc(*among, func(l *listener) bool { return l.network == network && l.address == address && u.Port() != "0" })
-	if at < 0 {
-		opened, err := p.listen(socket, network, address)
-		if err != nil {
-			return nil, err
-		}
-		at = len(*among)
-		*among = append(*among, &listener{Listener: opened, network: network, address: address, grpc: grpc, http: http})
+	if at := slices.IndexFunc(*among, func(o *listener) bool { return o.network == l.network && o.address == l.address }); at >= 0 && u.Port() != "0" {
+		l = (*among)[at]
+	} else if l.Listener, err = p.listen(socket, l.network, l.address); err != nil {
+		return "", err
+	} else {
+		*among = append(*among, l)
 	}
-	one := (*among)[at]
-	if one.grpc != grpc || one.http != http {
-		return nil, fmt.Errorf("%w: --listen-client-urls has the same address, and serves only gRPC now; give another port", ErrConfig)
+	if l.GRPC != grpc || l.HTTP != http {
+		return "", fmt.Errorf("%w: --listen-client-urls has the same address, and serves only gRPC now; give another port", ErrConfig)
 	}
-	one.secure, one.clear = one.secure || isSecure(u), one.clear || !isSecure(u)
-	return one, nil
+	l.secure, l.Clear = l.secure || isSecure(u), l.Clear || !isSecure(u)
+	host, port, err := net.SplitHostPort(l.Addr().String())
+	if err != nil || isSocket(u) || u.Hostname() != "" && u.Port() != "0" {
+		return strings.TrimSpace(s), nil
+	}
+	return u.Scheme + "://" + net.JoinHostPort(cmp.Or(u.Hostname(), host), port), nil
 }
 
 func (p *ports) listen(socket, network, address string) (net.Listener, error) {
@@ -181,21 +185,19 @@ func removeStaleSocket(path string) error {
 	return os.Remove(path)
 }
 
-// served returns the URL with the port that the system chose for port 0, and with an address if the
-// URL has none.
-func (l *listener) served(s string) string {
-	u, err := url.Parse(s)
-	if err != nil || isSocket(u) || u.Hostname() != "" && u.Port() != "0" {
-		return strings.TrimSpace(s)
+// serve accepts a listener's connections with the protocols of its URLs and the certificates of source. The functions
+// serve the connections of one protocol each; grpc is nil on a port for metrics.
+func (p *ports) serve(l *listener, source *tlsconfig.Source, places *clientconn.Places, grpc, http func(net.Listener) error) *clientconn.Splitter {
+	if l.secure {
+		l.TLS = source.Server(l.Protocols()...)
 	}
-	host, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		return s
+	splitter := clientconn.NewSplitter(l, l.Accepts, places, p.log)
+	p.run(splitter.Run)
+	p.run(func() error { return http(splitter.HTTP()) })
+	if l.GRPC {
+		p.run(func() error { return grpc(splitter.GRPC()) })
 	}
-	if u.Hostname() != "" {
-		host = u.Hostname()
-	}
-	return u.Scheme + "://" + net.JoinHostPort(host, port)
+	return splitter
 }
 
 // duplicates returns the open ports as sockets that stay open after close.

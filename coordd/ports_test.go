@@ -28,7 +28,7 @@ func TestURLsOfOneAddressShareIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.close()
-	if len(l.clients) != 3 || !l.clients[0].clear || !l.clients[0].secure || l.clients[1].secure {
+	if len(l.clients) != 3 || !l.clients[0].Clear || !l.clients[0].secure || l.clients[1].secure {
 		t.Errorf("listeners %+v; want the first for both schemes and two for port 0", l.clients)
 	}
 	if !slices.Equal(l.clientURLs[:2], []string{"http://" + address, "https://" + address}) || strings.HasSuffix(l.clientURLs[2], ":0") {
@@ -44,7 +44,7 @@ func TestHTTPOnSeparatePorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.close()
-	if a, b := l.clients[0], l.clients[1]; !a.grpc || a.http || b.grpc || !b.http {
+	if a, b := l.clients[0], l.clients[1]; !a.GRPC || a.HTTP || b.GRPC || !b.HTTP {
 		t.Errorf("listeners %+v, %+v; want gRPC alone, then HTTP alone", a, b)
 	}
 	cfg = listenOn("http://" + freeAddress(t))
@@ -70,7 +70,7 @@ func TestSocketFiles(t *testing.T) {
 	if err != nil {
 		t.Fatalf("listen on a stale socket: %v", err)
 	}
-	if len(l.clients) != 1 || !l.clients[0].clear || !l.clients[0].secure {
+	if len(l.clients) != 1 || !l.clients[0].Clear || !l.clients[0].secure {
 		t.Errorf("listeners %+v; want one for both schemes", l.clients)
 	}
 	l.close()

@@ -1,8 +1,9 @@
-// Package clientconn bounds what clients can have and cause: connections, other items, and log lines.
+// Package clientconn accepts the connections of clients, and bounds what clients can have and cause: connections, other
+// items, and log lines.
 package clientconn
 
 import (
-	"errors"
+	"crypto/tls"
 	"net"
 	"net/netip"
 	"sync"
@@ -10,147 +11,102 @@ import (
 	"time"
 )
 
-// Places limits how many connections a group of listeners may have open, in all and per client address. A nil *Places
-// has no limit. Its methods may be called concurrently.
-type Places struct {
-	taken     chan struct{}   // capacity: the limit
-	addresses *Shares[string] // by Origin
-}
-
-// NewPlaces returns n places. One address gets at most perAddress; 0 means no limit.
-func NewPlaces(n, perAddress int) *Places {
-	return &Places{taken: make(chan struct{}, n), addresses: NewShares[string](Limit{Each: perAddress})}
-}
-
-// Open returns the number of taken places.
-func (p *Places) Open() int { return len(p.taken) }
-
-// Take takes a place. If there is none, it calls full with the number of places, and waits. It returns false if closed
-// is closed first. If the caller then accepts no connection, it must call Free.
-func (p *Places) Take(closed <-chan struct{}, full func(places int)) bool {
-	if p == nil {
-		return true
-	}
-	select {
-	case p.taken <- struct{}{}:
-		return true
-	default:
-		full(cap(p.taken))
-	}
-	select {
-	case p.taken <- struct{}{}:
-		return true
-	case <-closed:
-		return false
-	}
-}
-
-// Free returns a place.
-func (p *Places) Free() {
-	if p != nil {
-		<-p.taken
-	}
-}
-
-// Seat wraps an accepted connection. The connection returns its place when it is closed. Seat returns false if the
-// client's address has too many connections. Even then, the connection keeps its place until it is closed.
-func (p *Places) Seat(conn net.Conn) (*Conn, bool) {
-	c := &Conn{Conn: conn}
-	c.address = &Address{Addr: conn.RemoteAddr()}
-	if tcp, ok := c.address.Addr.(*net.TCPAddr); ok {
-		c.address.origin = originOf(tcp.AddrPort().Addr())
-	}
-	if p == nil {
-		c.leave = func() {}
-		return c, true
-	}
-	from := c.address.Origin()
-	seated := p.addresses.Take(from, 1)
-	c.leave = sync.OnceFunc(func() {
-		if seated {
-			p.addresses.GiveBack(from, 1)
-		}
-		p.Free()
-	})
-	return c, seated
+// Address is the RemoteAddr of an accepted connection. gRPC passes it to the handlers of calls. Each connection has its
+// own, so the pointer identifies the connection.
+type Address struct {
+	net.Addr
+	Origin string // see the function; "" for local sockets
 }
 
 // ipv6Bits is the length of the network prefix: a host can choose the rest of its IPv6 address.
 const ipv6Bits = 64
 
-func originOf(ip netip.Addr) string {
-	ip = ip.Unmap()
-	bits := ip.BitLen()
-	if ip.Is6() {
-		bits = ipv6Bits
-	}
-	prefix, err := ip.WithZone("").Prefix(bits)
-	if err != nil {
-		return ""
-	}
-	return prefix.String()
-}
-
-// Origin returns the [Address.Origin] of an IP address without a port, or "" for anything else.
+// Origin identifies the host with an IP address: by that address, or for IPv6 by its network. It returns "" for
+// anything else.
 func Origin(ip string) string {
 	parsed, err := netip.ParseAddr(ip)
 	if err != nil {
 		return ""
 	}
-	return originOf(parsed)
+	parsed = parsed.Unmap()
+	return netip.PrefixFrom(parsed, min(parsed.BitLen(), ipv6Bits)).Masked().String()
 }
 
-// Conn is a client's connection. Its RemoteAddr is an [*Address].
-type Conn struct {
+// accepted is a connection that has a place until it is closed.
+type accepted struct {
 	net.Conn
 	address *Address
 	leave   func()
 }
 
-// Close closes the connection and returns its place.
-func (c *Conn) Close() error {
-	err := c.Conn.Close()
-	c.leave()
-	return err
+func (c *accepted) RemoteAddr() net.Addr { return c.address }
+func (c *accepted) NetConn() net.Conn    { return c.Conn }
+
+func (c *accepted) Close() error {
+	defer c.leave()
+	return c.Conn.Close()
 }
 
-// RemoteAddr returns the client's [*Address]. Through it, handlers of calls find the connection.
-func (c *Conn) RemoteAddr() net.Addr { return c.address }
-
-// NetConn returns the wrapped connection.
-func (c *Conn) NetConn() net.Conn { return c.Conn }
-
-// SyscallConn returns the socket.
-func (c *Conn) SyscallConn() (syscall.RawConn, error) {
-	socket, ok := c.Conn.(syscall.Conn)
-	if !ok {
-		return nil, errors.ErrUnsupported
-	}
-	return socket.SyscallConn()
-}
-
-// TCP returns the TCP connection below the layers of TLS and of coordd.
-func TCP(conn net.Conn) (*net.TCPConn, bool) {
-	for {
-		switch c := conn.(type) {
-		case *net.TCPConn:
-			return c, true
-		case interface{ NetConn() net.Conn }:
-			conn = c.NetConn()
-		default:
-			return nil, false
+// peek reads until it knows whether a connection begins with prefix. The returned connection delivers the read bytes
+// again.
+func peek(conn net.Conn, prefix string) (_ net.Conn, begins bool, _ error) {
+	seen := make([]byte, 0, len(prefix))
+	for len(seen) < len(prefix) && string(seen) == prefix[:len(seen)] {
+		n, err := conn.Read(seen[len(seen):len(prefix)])
+		if err != nil && n == 0 {
+			return nil, false, err
 		}
+		seen = seen[:len(seen)+n]
 	}
+	if secured, ok := conn.(*tls.Conn); ok {
+		return &peekedTLS{peeked{conn, seen}, secured}, string(seen) == prefix, nil
+	}
+	return &peeked{conn, seen}, string(seen) == prefix, nil
 }
 
-// Address is a client's address. Each connection has its own. gRPC passes it to the handlers of calls.
-type Address struct {
-	net.Addr
-	origin string
+type peeked struct {
+	net.Conn
+	seen []byte // not delivered again yet; owned by the only reader
 }
 
-// Origin identifies the client's host: its address, or for IPv6 its network. It is "" for local sockets.
-func (a *Address) Origin() string { return a.origin }
+func (c *peeked) NetConn() net.Conn { return c.Conn }
+
+func (c *peeked) Read(p []byte) (int, error) {
+	if len(c.seen) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.seen)
+	c.seen = c.seen[n:]
+	return n, nil
+}
+
+// peekedTLS still has the result of the TLS handshake.
+type peekedTLS struct {
+	peeked
+	secured *tls.Conn
+}
+
+func (c *peekedTLS) ConnectionState() tls.ConnectionState { return c.secured.ConnectionState() }
+
+// Socket returns the socket below the layers of TLS and of this package, or nil if there is none.
+func Socket(conn net.Conn) (raw syscall.RawConn) {
+	switch c := conn.(type) {
+	case syscall.Conn:
+		raw, _ = c.SyscallConn()
+	case interface{ NetConn() net.Conn }:
+		raw = Socket(c.NetConn())
+	}
+	return raw
+}
+
+// TCP returns the TCP connection below the same layers.
+func TCP(conn net.Conn) (*net.TCPConn, bool) {
+	if layer, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return TCP(layer.NetConn())
+	}
+	tcp, ok := conn.(*net.TCPConn)
+	return tcp, ok
+}
 
 // Sparse limits log lines that clients can cause to one in an interval. Its methods may be called concurrently.
 type Sparse struct {

@@ -1,8 +1,11 @@
 package clientconn
 
 import (
+	"log/slog"
 	"net"
+	"strings"
 	"testing"
+	"time"
 )
 
 // at is a connection from the given address.
@@ -14,12 +17,18 @@ type at struct {
 func (a at) RemoteAddr() net.Addr { return a.address }
 func (a at) Close() error         { return nil }
 
+// seating returns a function that gives a connection from an address one of the places, or returns nil.
+func seating(p *Places) func(net.Addr) net.Conn {
+	s := NewSplitter(unreached{}, both, p, slog.New(slog.DiscardHandler))
+	return func(from net.Addr) net.Conn {
+		s.awaitPlace()
+		return s.seat(at{address: from})
+	}
+}
+
 func TestPlacesOfAnAddress(t *testing.T) {
 	p := NewPlaces(10, 2)
-	seat := func(ip string) (*Conn, bool) {
-		p.Take(nil, nil)
-		return p.Seat(at{address: &net.TCPAddr{IP: net.ParseIP(ip), Port: 1}})
-	}
+	seat := seating(p)
 	for _, c := range []struct {
 		ip string
 		ok bool
@@ -27,33 +36,53 @@ func TestPlacesOfAnAddress(t *testing.T) {
 		{"10.0.0.1", true}, {"10.0.0.1", true}, {"10.0.0.1", false}, {"10.0.0.2", true}, {"::ffff:10.0.0.1", false},
 		{"2001:db8::1", true}, {"2001:db8::2", true}, {"2001:db8::3", false}, {"2001:db8:0:1::1", true},
 	} {
-		conn, ok := seat(c.ip)
-		if ok != c.ok {
-			t.Errorf("Seat for %s returned %t, want %t", c.ip, ok, c.ok)
-		}
-		if !ok {
-			conn.Close()
+		if ok := seat(&net.TCPAddr{IP: net.ParseIP(c.ip), Port: 1}) != nil; ok != c.ok {
+			t.Errorf("a connection from %s got a place: %t, want %t", c.ip, ok, c.ok)
 		}
 	}
-	if p.Open() != 6 {
-		t.Errorf("%d places are taken, want 6", p.Open())
+	if len(p.taken) != 6 {
+		t.Errorf("%d places are taken, want 6", len(p.taken))
 	}
-	unix, ok := p.Seat(at{address: &net.UnixAddr{Name: "@", Net: "unix"}})
-	if origin := unix.RemoteAddr().(*Address).Origin(); !ok || origin != "" {
-		t.Errorf("a local socket has the origin %q, seated %t; want no origin, true", origin, ok)
+	if origin := seat(&net.UnixAddr{Name: "10.0.0.1:1", Net: "unix"}).RemoteAddr().(*Address).Origin; origin != "" {
+		t.Errorf("a local socket has the origin %q, want none", origin)
+	}
+}
+
+func TestOrigin(t *testing.T) {
+	for ip, want := range map[string]string{
+		"10.0.0.1": "10.0.0.1/32", "::ffff:10.0.0.1": "10.0.0.1/32", "2001:db8::1": "2001:db8::/64", "fe80::1%eth0": "fe80::/64", "host": "",
+	} {
+		if got := Origin(ip); got != want {
+			t.Errorf("Origin(%q) = %q, want %q", ip, got, want)
+		}
 	}
 }
 
 func TestClosingFreesTheAddressOnce(t *testing.T) {
 	p := NewPlaces(2, 1)
-	seat := func() (*Conn, bool) {
-		p.Take(nil, nil)
-		return p.Seat(at{address: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}})
+	seat, from := seating(p), &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}
+	first := seat(from)
+	first.Close()
+	first.Close()
+	if ok := seat(from) != nil; !ok || len(p.taken) != 1 {
+		t.Errorf("after the first connection was closed: seated %t, %d open; want true, 1", ok, len(p.taken))
 	}
-	first, _ := seat()
-	first.Close()
-	first.Close()
-	if _, ok := seat(); !ok || p.Open() != 1 {
-		t.Errorf("after the first connection was closed: seated %t, %d open; want true, 1", ok, p.Open())
+}
+
+func TestRejectionsAreLoggedSparsely(t *testing.T) {
+	var out strings.Builder
+	s := NewSplitter(unreached{}, both, nil, slog.New(slog.NewTextHandler(&out, nil)))
+	for range 100 {
+		s.reject(at{address: &net.TCPAddr{}}, errHTTP)
+	}
+	if n := strings.Count(out.String(), "rejected connection"); n != 1 {
+		t.Errorf("100 rejections at once made %d log lines, want 1", n)
+	}
+	later := time.Now().Add(rejectionInterval)
+	if n, ok := s.rejections.Turn(later, rejectionInterval); !ok || n != 99 {
+		t.Errorf("after the interval: %d skipped, %t; want 99, true", n, ok)
+	}
+	if _, ok := s.rejections.Turn(later.Add(time.Millisecond), rejectionInterval); ok {
+		t.Error("a second rejection was logged within the interval")
 	}
 }

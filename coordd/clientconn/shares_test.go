@@ -6,7 +6,7 @@ import (
 )
 
 func TestShares(t *testing.T) {
-	s := NewShares[string](Limit{Each: 2})
+	s := Shares[string]{Each: 2}
 	for i, want := range []bool{true, true, false} {
 		if s.Take("a", 1) != want {
 			t.Errorf("with %d items, Take returned %t", i, !want)
@@ -19,7 +19,7 @@ func TestShares(t *testing.T) {
 		t.Error("after GiveBack, Take did not succeed exactly once")
 	}
 	for range 5 {
-		if !s.Take("", 1) || !NewShares[string](Limit{}).Take("a", 1) {
+		if !s.Take("", 1) || !new(Shares[string]).Take("a", 1) {
 			t.Error("Take refused an unknown client, or any client without a limit")
 		}
 	}
@@ -32,7 +32,7 @@ func TestShares(t *testing.T) {
 // TestNobodyTakesAll checks that each new client gets something after others have taken all that they could.
 func TestNobodyTakesAll(t *testing.T) {
 	const all = 1200
-	s := NewShares[string](Limit{All: all})
+	s := Shares[string]{All: all}
 	total := 0
 	for i, want := range []int{all, all / 4, all / 8, all / 16} {
 		client, got := string(rune('a'+i)), 0

@@ -1,7 +1,6 @@
 package clientconn
 
 import (
-	"errors"
 	"net"
 	"time"
 
@@ -9,19 +8,12 @@ import (
 )
 
 // BoundUnacked makes the kernel close a TCP connection if sent data is not acknowledged within timeout. By default, the
-// kernel would retry for about 15 minutes after the other host has disappeared.
-func BoundUnacked(conn net.Conn, timeout time.Duration) error {
-	tcp, ok := TCP(conn)
-	if !ok {
-		return nil
+// kernel would retry for about 15 minutes after the other host has disappeared. It does nothing to a local socket or a
+// connection that has ended.
+func BoundUnacked(conn net.Conn, timeout time.Duration) {
+	if socket := Socket(conn); socket != nil {
+		_ = socket.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
+		})
 	}
-	raw, err := tcp.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var failed error
-	err = raw.Control(func(fd uintptr) {
-		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
-	})
-	return errors.Join(err, failed)
 }

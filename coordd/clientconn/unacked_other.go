@@ -8,4 +8,4 @@ import (
 )
 
 // BoundUnacked does nothing, because this system has no such option.
-func BoundUnacked(net.Conn, time.Duration) error { return nil }
+func BoundUnacked(net.Conn, time.Duration) {}

@@ -4,10 +4,11 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"embed"
-	"encoding/hex"
+	"fmt"
 	"net/http"
 	"path"
 	"strings"
@@ -45,29 +46,22 @@ type file struct {
 func New() http.Handler {
 	files := load()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		name := strings.TrimPrefix(r.URL.Path, Path)
-		if name == "" {
-			name = "index.html"
-		}
-		f, ok := files[name]
-		if !ok {
+		if f := files[cmp.Or(strings.TrimPrefix(r.URL.Path, Path), "index.html")]; f != nil {
+			f.serve(w, r)
+		} else {
 			http.NotFound(w, r)
-			return
 		}
-		f.serve(w, r)
 	})
 }
 
-// RedirectBrowsers redirects a browser that opens the member's address to the page. next handles all other requests.
-func RedirectBrowsers(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet || !strings.Contains(r.Header.Get("Accept"), "text/html") {
-			next.ServeHTTP(w, r)
-			return
-		}
-		w.Header().Set("Vary", "Accept")
-		http.Redirect(w, r, Path, http.StatusFound)
-	})
+// RedirectBrowsers redirects a browser that opens the member's address to the page. Other requests find nothing.
+func RedirectBrowsers(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodGet || !strings.Contains(r.Header.Get("Accept"), "text/html") {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Vary", "Accept")
+	http.Redirect(w, r, Path, http.StatusFound)
 }
 
 func (f *file) serve(w http.ResponseWriter, r *http.Request) {
@@ -101,19 +95,11 @@ func load() map[string]*file {
 			panic("console: " + name + " has no content type")
 		}
 		plain, _ := embedded.ReadFile("page/" + name)
-		sum := sha256.Sum256(plain)
-		files[name] = &file{contentType: contentType, etag: hex.EncodeToString(sum[:8]), plain: plain, zipped: zip(plain)}
+		var zipped bytes.Buffer
+		w, _ := gzip.NewWriterLevel(&zipped, gzip.BestCompression) // the level is valid, and a buffer never fails
+		w.Write(plain)
+		w.Close()
+		files[name] = &file{contentType, fmt.Sprintf("%.8x", sha256.Sum256(plain)), plain, zipped.Bytes()}
 	}
 	return files
-}
-
-func zip(plain []byte) []byte {
-	var b bytes.Buffer
-	w, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
-	if err != nil {
-		panic("console: " + err.Error())
-	}
-	w.Write(plain) // a write to a buffer never fails
-	w.Close()
-	return b.Bytes()
 }

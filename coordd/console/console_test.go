@@ -88,7 +88,7 @@ func TestPolicy(t *testing.T) {
 }
 
 func TestOnlyBrowsersAreRedirected(t *testing.T) {
-	h := RedirectBrowsers(http.NotFoundHandler())
+	h := http.HandlerFunc(RedirectBrowsers)
 	for accept, want := range map[string]int{
 		"text/html,application/xhtml+xml,*/*;q=0.8": http.StatusFound, "*/*": http.StatusNotFound, "application/json": http.StatusNotFound, "": http.StatusNotFound,
 	} {

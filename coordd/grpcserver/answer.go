@@ -72,7 +72,7 @@ func (call *Call) queueMessage(m proto.Message, size int) error {
 	c.queue = queue
 	c.sendable -= whole
 	call.sendable -= whole
-	c.server.sent.Add(uint64(size))
+	c.server.Sent.Add(uint64(size))
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (call *Call) send(ctx context.Context, m proto.Message) error {
 	if call.held == nil {
 		call.held = call.memory().force(size)
 	}
-	call.server.sent.Add(uint64(size))
+	call.server.Sent.Add(uint64(size))
 	return call.write(ctx, head, list)
 }
 

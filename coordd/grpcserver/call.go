@@ -257,7 +257,7 @@ func (call *Call) serve(message []byte) {
 		call.builds(0)
 	}
 	if call.method.unary != nil { // a stream counts each message when its handler receives it
-		s.received.Add(uint64(len(message)))
+		s.Received.Add(uint64(len(message)))
 	}
 	if call.method.quick != nil {
 		call.method.quick(call, message)

@@ -11,7 +11,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
@@ -28,7 +27,7 @@ const (
 	windowBytes = 128 << 10
 	// firstWindowBytes is the window before the client has received the settings.
 	firstWindowBytes = 65535
-	// beginTimeout is the time limit for the handshake and the client's first frame.
+	// beginTimeout is the time limit for the client's first frame.
 	beginTimeout = 10 * time.Second
 	// farewell is how long the server still reads a connection after its last frame. If it closed the connection at
 	// once, the client's kernel could drop that frame, which contains the reason.
@@ -38,8 +37,7 @@ const (
 // conn is a client's connection. One goroutine reads it. Any goroutine may queue frames and flush them.
 type conn struct {
 	server *Server
-	socket net.Conn        // as accepted
-	nc     net.Conn        // after the handshake
+	nc     net.Conn
 	ctx    context.Context // contains the peer; ends with the connection
 	cancel context.CancelFunc
 	secure *tls.ConnectionState // nil without TLS
@@ -67,13 +65,14 @@ type conn struct {
 	keepalive keepalive
 }
 
-func newConn(s *Server, socket, secured net.Conn, auth credentials.AuthInfo) *conn {
-	c := &conn{server: s, socket: socket, nc: secured, calls: map[uint32]*Call{}, turn: make(chan struct{}, 1)}
-	if info, ok := auth.(credentials.TLSInfo); ok {
-		c.secure = &info.State
+func newConn(s *Server, nc net.Conn) *conn {
+	c := &conn{server: s, nc: nc, calls: map[uint32]*Call{}, turn: make(chan struct{}, 1)}
+	client := &peer.Peer{Addr: nc.RemoteAddr(), LocalAddr: nc.LocalAddr()}
+	if secured, ok := nc.(interface{ ConnectionState() tls.ConnectionState }); ok {
+		c.secure = new(secured.ConnectionState())
+		client.AuthInfo = credentials.TLSInfo{State: *c.secure}
 	}
-	ctx := peer.NewContext(context.Background(), &peer.Peer{Addr: secured.RemoteAddr(), LocalAddr: secured.LocalAddr(), AuthInfo: auth})
-	c.ctx, c.cancel = context.WithCancel(ctx)
+	c.ctx, c.cancel = context.WithCancel(peer.NewContext(context.Background(), client))
 	c.changed, c.space = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
 	c.output = output{sendable: firstWindowBytes, initial: firstWindowBytes, framer: http2.NewFramer(queueWriter{c}, nil)}
 	c.tasks = tasks{mu: &c.mu}
@@ -114,13 +113,12 @@ func (c *conn) greet() error {
 	if string(preface) != http2.ClientPreface {
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	}
-	if c.nc == c.socket {
+	// A listener may have read a part of the preface to choose the server. Only now is the rest in the socket.
+	if raw := clientconn.Socket(c.nc); raw != nil && c.secure == nil {
+		reportRest(raw)
 		c.mu.Lock()
-		c.raw = socketOf(c.nc)
+		c.raw = raw
 		c.mu.Unlock()
-		if c.raw != nil {
-			reportRest(c.raw)
-		}
 	}
 	frame, err := c.frames.ReadFrame()
 	if err != nil {
@@ -439,10 +437,10 @@ func (c *conn) close() {
 
 // cut closes the connection at once. The kernel drops unsent data.
 func (c *conn) cut() {
-	if tcp, ok := clientconn.TCP(c.socket); ok {
+	if tcp, ok := clientconn.TCP(c.nc); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection has ended
 	}
-	go c.socket.Close() // waits for the reader, which may be the caller
+	go c.nc.Close() // waits for the reader, which may be the caller
 }
 
 // goAwayPing is the ping after GOAWAY. The client's answer proves that it has received the GOAWAY.
@@ -476,18 +474,4 @@ func (c *conn) closeIfDone() {
 		c.leaving = true
 		_ = c.nc.SetReadDeadline(time.Now().Add(farewell)) // fails only if the connection has ended
 	}
-}
-
-// socketOf returns the socket if it carries the connection's bytes unchanged, else nil. A listener may have read the
-// preface to choose the server. Then the socket is available only after the preface was read again.
-func socketOf(nc net.Conn) syscall.RawConn {
-	socket, ok := nc.(syscall.Conn)
-	if !ok {
-		return nil
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return nil
-	}
-	return raw
 }

@@ -24,7 +24,7 @@ const (
 var ErrNoRoom = errors.New("grpcserver: no room for the response")
 
 // room bounds the memory of responses until clients have read them. While there is no room, it disconnects clients
-// that do not read. Others still get room if one client takes everything: see clientconn.Limit.
+// that do not read. Others still get room if one client takes everything: see clientconn.Fair.
 type room struct {
 	bound int
 
@@ -75,7 +75,7 @@ func (r *room) admits(whose string, bytes int) bool {
 	if c := r.clients[whose]; c != nil {
 		has = c.taken
 	}
-	return clientconn.Limit{All: r.bound}.Admits(bytes, has, r.taken)
+	return clientconn.Fair(r.bound, bytes, has, r.taken)
 }
 
 // prepare returns memory that is not counted yet. The caller holds no lock.

@@ -24,17 +24,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 )
 
-// Config configures a Server. Credentials, Logger and the limits in bytes are required.
+// Config configures a Server. Logger and the limits in bytes are required.
 type Config struct {
-	Unary       grpc.UnaryServerInterceptor          // nil: none
-	Stream      grpc.StreamServerInterceptor         // nil: none
-	Credentials credentials.TransportCredentials     // perform the handshake of each connection
-	Check       func(request []byte, into any) error // may refuse an encoded request before it is decoded; nil: none
-	ShareOf     func(context.Context) string         // returns the name of the client that makes a call; nil: all have one
-	HTTP        http.Handler                         // serves requests that are not gRPC calls; nil: refuse them. Set it before Serve
+	Unary   grpc.UnaryServerInterceptor          // nil: none
+	Stream  grpc.StreamServerInterceptor         // nil: none
+	Check   func(request []byte, into any) error // may refuse an encoded request before it is decoded; nil: none
+	ShareOf func(context.Context) string         // returns the name of the client that makes a call; nil: all have one
+	HTTP    http.Handler                         // serves requests that are not gRPC calls; nil: refuse them. Set it before Serve
 
 	MaxRequestBytes int    // limit for one message
 	MaxHeaderBytes  uint32 // limit for the headers of one request
@@ -52,12 +50,12 @@ type Config struct {
 // Server serves gRPC. Its methods may be called concurrently.
 type Server struct {
 	Config
+	Received, Sent atomic.Uint64 // bytes of messages so far
+
 	services []string
 	methods  map[string]*method // by full name
 	room     *room
 	partial  *unfinished
-
-	received, sent atomic.Uint64 // bytes of messages
 
 	mu        sync.Mutex // guards all below
 	stopped   bool
@@ -77,12 +75,6 @@ func New(cfg Config) *Server {
 	}
 }
 
-// Received returns the bytes of all messages from clients so far.
-func (s *Server) Received() uint64 { return s.received.Load() }
-
-// Sent returns the bytes of all messages to clients so far.
-func (s *Server) Sent() uint64 { return s.sent.Load() }
-
 // Unsent returns the memory of responses that clients have not read, in bytes. It excludes small responses.
 func (s *Server) Unsent() int64 {
 	s.room.mu.Lock()
@@ -97,7 +89,8 @@ func (s *Server) Unfinished() int64 {
 	return s.partial.taken
 }
 
-// Serve accepts connections until the listener fails or the server stops. It returns nil after Stop.
+// Serve accepts connections until the listener fails or the server stops. It returns nil after Stop. With TLS, the
+// listener must do the handshake.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	if s.stopped {
@@ -124,12 +117,7 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) serve(nc net.Conn) {
 	defer nc.Close()
 	_ = nc.SetDeadline(time.Now().Add(beginTimeout)) // fails only if the connection has ended
-	secured, auth, err := s.Credentials.ServerHandshake(nc)
-	if err != nil {
-		s.Logger.Debug("gRPC handshake failed", "client", nc.RemoteAddr(), "error", err)
-		return
-	}
-	c := newConn(s, nc, secured, auth)
+	c := newConn(s, nc)
 	if !s.begin(c) {
 		return
 	}

@@ -1,25 +1,21 @@
 package grpcserver
 
 import (
-	"bytes"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
-	"io"
 	"math/big"
 	"net"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/net/http2"
+	"github.com/coordd/coordd/coordd/clientconn"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/interop/grpc_testing"
@@ -183,9 +179,8 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 // TestTLS checks calls with messages of all sizes over TLS, and that handlers get the connection's TLS state.
 func TestTLS(t *testing.T) {
 	own, pool := certificate(t)
-	cfg := testConfig()
-	cfg.Credentials = credentials.NewServerTLSFromCert(&own)
-	_, address := listen(t, cfg, scripted{unary: func(ctx context.Context, r *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
+	s := New(testConfig())
+	grpc_testing.RegisterTestServiceServer(s, scripted{unary: func(ctx context.Context, r *grpc_testing.SimpleRequest) (*grpc_testing.SimpleResponse, error) {
 		p, _ := peer.FromContext(ctx)
 		info, ok := p.AuthInfo.(credentials.TLSInfo)
 		if !ok || !info.State.HandshakeComplete {
@@ -193,6 +188,7 @@ func TestTLS(t *testing.T) {
 		}
 		return &grpc_testing.SimpleResponse{Payload: r.Payload}, nil
 	}})
+	address := serveSplit(t, s, clientconn.Accepts{GRPC: true, TLS: &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"h2"}}})
 	c := client(t, address, grpc.WithTransportCredentials(credentials.NewClientTLSFromCert(pool, "test")))
 	for _, size := range []int{0, 100, 100_000, 1_000_000} {
 		m, err := c.UnaryCall(within(t), &grpc_testing.SimpleRequest{Payload: payload(size)})
@@ -202,49 +198,25 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// peeking is a listener that reads the preface of its connections and then returns it again from Read.
-type peeking struct{ net.Listener }
-
-func (l peeking) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
+// serveSplit serves behind a splitter, as a member does, and returns the address.
+func serveSplit(t *testing.T, s *Server, accepts clientconn.Accepts) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, err
+		t.Fatal(err)
 	}
-	seen := make([]byte, len(http2.ClientPreface))
-	_, err = io.ReadFull(c, seen)
-	return &peeked{Conn: c, seen: bytes.NewReader(seen)}, err
-}
-
-type peeked struct {
-	net.Conn
-	seen *bytes.Reader
-}
-
-func (p *peeked) Read(b []byte) (int, error) {
-	if p.seen.Len() > 0 {
-		return p.seen.Read(b)
-	}
-	return p.Conn.Read(b)
-}
-
-func (p *peeked) SyscallConn() (syscall.RawConn, error) {
-	if p.seen.Len() > 0 {
-		return nil, errors.ErrUnsupported
-	}
-	return p.Conn.(*net.TCPConn).SyscallConn()
+	splitter := clientconn.NewSplitter(l, accepts, nil, s.Logger)
+	go splitter.Run()
+	go s.Serve(splitter.GRPC())
+	t.Cleanup(func() { s.Stop(canceled()) })
+	return l.Addr().String()
 }
 
 // TestPeekedPreface checks that the server uses a socket directly even if the listener has read the preface.
 func TestPeekedPreface(t *testing.T) {
 	s := New(testConfig())
 	grpc_testing.RegisterTestServiceServer(s, echo{})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go s.Serve(peeking{l})
-	defer s.Stop(canceled())
-	if _, err := client(t, l.Addr().String()).EmptyCall(within(t), &grpc_testing.Empty{}); err != nil {
+	if _, err := client(t, serveSplit(t, s, clientconn.Accepts{GRPC: true, Clear: true})).EmptyCall(within(t), &grpc_testing.Empty{}); err != nil {
 		t.Fatal(err)
 	}
 	s.mu.Lock()

@@ -207,7 +207,7 @@ func (st *stream) next() (inbound, error) {
 func (st *stream) RecvMsg(into any) error {
 	m, err := st.next()
 	if err == nil {
-		st.server.received.Add(uint64(len(m.data)))
+		st.server.Received.Add(uint64(len(m.data)))
 		err = st.server.Decode(m.data, into.(proto.Message))
 	}
 	if err != nil && err != io.EOF && st.ctx.Err() == nil {
@@ -282,7 +282,7 @@ func (st *stream) receiveNow(message []byte) bool {
 	if response == nil || call.ended {
 		return response != nil
 	}
-	c.server.received.Add(uint64(len(message)))
+	c.server.Received.Add(uint64(len(message)))
 	err := errLargeResponse
 	if size < smallBytes {
 		err = call.queueMessage(response, size)

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/protobuf/proto"
@@ -29,7 +28,7 @@ const testLimit = time.Minute
 
 func testConfig() Config {
 	return Config{
-		Credentials: insecure.NewCredentials(), Logger: slog.New(slog.DiscardHandler),
+		Logger:          slog.New(slog.DiscardHandler),
 		MaxRequestBytes: 1 << 20, MaxHeaderBytes: 16 << 10, MaxUnfinished: 16 << 20, MaxUnsent: 16 << 20,
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// countedJSON is the minimum size of a message that counts for jsonBytes, before its
+	// countedJSON is the minimum size of a message that counts for JSONBytes, before its
 	// conversion to JSON.
 	countedJSON = 64 << 10
 	// JSONBytes bounds the total size of counted messages that are being sent as JSON. A
@@ -65,8 +65,8 @@ func (a *jsonAnswer) giveBack() {
 }
 
 // boundCalls passes a request to next, with the name of its client, unless that has too many concurrent ones.
-func boundCalls(limit clientconn.Limit, shareOf func(context.Context) string, next func(w http.ResponseWriter, r *http.Request, whose string)) http.Handler {
-	calls := clientconn.NewShares[string](limit)
+func boundCalls(each, all int, shareOf func(context.Context) string, next func(w http.ResponseWriter, r *http.Request, whose string)) http.Handler {
+	calls := &clientconn.Shares[string]{Each: each, All: all}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		whose := shareOf(callerOf(r))
 		if !calls.Take(whose, 1) {
@@ -78,10 +78,10 @@ func boundCalls(limit clientconn.Limit, shareOf func(context.Context) string, ne
 	})
 }
 
-// boundScrapes limits what requests for metrics take. shareOf is as in Config.
+// boundScrapes limits what requests for metrics take. shareOf is rpc.Server.ShareOf.
 func boundScrapes(next http.Handler, shareOf func(context.Context) string) http.Handler {
 	localToo := func(ctx context.Context) string { return cmp.Or(shareOf(ctx), "local") }
-	return boundCalls(clientconn.Limit{Each: scrapesOfUser, All: scrapes}, localToo, func(w http.ResponseWriter, r *http.Request, _ string) {
+	return boundCalls(scrapesOfUser, scrapes, localToo, func(w http.ResponseWriter, r *http.Request, _ string) {
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(scrapeTimeout)) // fails only if there is no connection, as in tests
 		next.ServeHTTP(w, r)
@@ -91,8 +91,8 @@ func boundScrapes(next http.Handler, shareOf func(context.Context) string) http.
 
 // boundJSON limits the calls of an API, the time for their bodies, and the memory of their answers: see Reserve.
 func boundJSON(next http.Handler, shareOf func(context.Context) string) http.Handler {
-	room := clientconn.NewShares[string](clientconn.Limit{All: JSONBytes})
-	return boundCalls(clientconn.Limit{Each: JSONCallsOfUser, All: JSONCalls}, shareOf, func(w http.ResponseWriter, r *http.Request, whose string) {
+	room := &clientconn.Shares[string]{All: JSONBytes}
+	return boundCalls(JSONCallsOfUser, JSONCalls, shareOf, func(w http.ResponseWriter, r *http.Request, whose string) {
 		if r.ContentLength != 0 {
 			control := http.NewResponseController(w)
 			_ = control.SetReadDeadline(time.Now().Add(bodyTimeout)) // fails only if there is no connection, as in tests
@@ -179,29 +179,14 @@ func (c *countedParts) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// A coord.v1 stream can keep a hold, such as a lock, for its client. So it must notice when the
-// client's host disappears without closing the connection. These streams send data all the time,
-// so a limit on the time without an acknowledgement is enough. Other HTTP connections have no
-// such limit: with it, the kernel would also close a connection whose client only stops reading
-// for that long.
-
-// unackedTimeout is the value that gRPC uses for its own TCP connections.
-const unackedTimeout = 20 * time.Second
-
-// connKey is in the context of each request: net/http gives a handler its connection in no other way.
-type connKey struct{}
-
-// WithConn is a ConnContext for http.Server. It makes the connection available to handlers.
-func WithConn(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, conn)
-}
-
-// boundUnackedOf sets the limit on a request's connection before next answers it.
-func boundUnackedOf(next http.Handler) http.Handler {
+// boundUnacked makes a request's connection end when the client's host disappears without closing it. A coord.v1 stream
+// needs that, because it can keep a hold, such as a lock, for its client. These streams send data all the time, so a limit
+// on the time without an acknowledgement is enough. Other HTTP connections have no such limit: with it, the kernel would
+// also close a connection whose client only stops reading for that long.
+func boundUnacked(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if conn, ok := r.Context().Value(connKey{}).(net.Conn); ok {
-			_ = clientconn.BoundUnacked(conn, unackedTimeout) // fails only if the connection has ended
-		}
+		conn, _ := r.Context().Value(connKey{}).(net.Conn) // nil on a connection of gRPC, which has the limit
+		clientconn.BoundUnacked(conn, clientconn.UnackedTimeout)
 		next.ServeHTTP(w, r)
 	})
 }

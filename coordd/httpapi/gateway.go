@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,9 +9,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/v3electionpb"
-	"github.com/coordd/coordd/proto/v3lockpb"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	gw "go.etcd.io/etcd/api/v3/etcdserverpb/gw"
@@ -27,14 +25,14 @@ import (
 // more; escapes and names need the rest.
 const bodyFactor = 2
 
-// NewGateway returns the handler of /v3/: etcd's API as JSON over HTTP, with the same names and answers as etcd's
+// newGateway returns the handler of /v3/: etcd's API as JSON over HTTP, with the same names and answers as etcd's
 // own gateway. It serves /coord.v1/ in the same way. It sends the calls over conn to a member's gRPC server. It
-// rejects bodies larger than twice maxRequestBytes or with more than maxParts objects. shareOf is as in [Config].
+// rejects bodies larger than twice maxRequestBytes or with more than maxParts objects.
 //
 // Requests may use field names from the proto files or in camelCase, and 64-bit numbers as strings or numbers.
 // Answers use the proto names and strings, and omit zero values. Bytes are base64. Streams are answered with one
 // JSON object per line.
-func NewGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int, shareOf func(context.Context) string) (http.Handler, error) {
+func newGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int) http.Handler {
 	// It is called before each message is converted to JSON, and with nil at the start of a stream.
 	reserve := func(_ context.Context, w http.ResponseWriter, m proto.Message) error {
 		return Reserve(w, proto.Size(m))
@@ -53,88 +51,79 @@ func NewGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int, sh
 		gw.RegisterClusterHandlerClient(ctx, mux, pb.NewClusterClient(conn)),
 		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(conn)),
 		gw.RegisterAuthHandlerClient(ctx, mux, pb.NewAuthClient(conn)),
-		routeServices(mux, "/v3/", v3lockpb.File_v3lockpb_v3lock_proto, conn),
-		routeServices(mux, "/v3/", v3electionpb.File_v3electionpb_v3election_proto, conn),
-		routeServices(mux, "/coord.v1/", coordv1.File_coordv1_coord_proto, conn),
-		routeServices(mux, "/coord.v1/", coordv1.File_coordv1_view_proto, conn),
-		routeServices(mux, "/coord.v1/", coordv1.File_coordv1_history_proto, conn),
+		routeServices(mux, conn, "/v3/", "v3lockpb"),
+		routeServices(mux, conn, "/v3/", "v3electionpb"),
+		routeServices(mux, conn, "/coord.v1/", "coord.v1"),
 	)
 	if err != nil {
-		return nil, fmt.Errorf("httpapi: gateway: %w", err)
+		panic("httpapi: gateway: " + err.Error()) // the name of a method makes no valid path
 	}
-	return boundJSON(boundBody(mux, int64(bodyFactor*maxRequestBytes), maxParts), shareOf), nil
+	return boundBody(mux, int64(bodyFactor*maxRequestBytes), maxParts)
 }
 
-// routeServices serves the methods of a file's services at <base><service>/<method>, like etcd's generated gateway.
-func routeServices(mux *runtime.ServeMux, base string, file protoreflect.FileDescriptor, conn grpc.ClientConnInterface) (err error) {
-	for i := range file.Services().Len() {
-		service := file.Services().Get(i)
-		for j := range service.Methods().Len() {
-			m := service.Methods().Get(j)
-			path := base + strings.ToLower(string(service.Name()+"/"+m.Name()))
-			err = errors.Join(err, route(mux, path, m, conn))
+// routeServices serves the methods of a proto package at <base><service>/<method>, like etcd's generated gateway.
+func routeServices(mux *runtime.ServeMux, conn grpc.ClientConnInterface, base string, pkg protoreflect.FullName) (err error) {
+	protoregistry.GlobalFiles.RangeFilesByPackage(pkg, func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for j := range service.Methods().Len() {
+				m := service.Methods().Get(j)
+				err = errors.Join(err, mux.HandlePath(http.MethodPost, base+strings.ToLower(string(service.Name()+"/"+m.Name())), route{mux, conn, m}.serve))
+			}
 		}
-	}
+		return true
+	})
 	return err
 }
 
-func route(mux *runtime.ServeMux, path string, m protoreflect.MethodDescriptor, conn grpc.ClientConnInterface) error {
-	name := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
-	input, err := protoregistry.GlobalTypes.FindMessageByName(m.Input().FullName())
-	if err != nil {
-		return err
-	}
-	output, err := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())
-	if err != nil {
-		return err
-	}
-	serve := func(ctx context.Context, in, out runtime.Marshaler, w http.ResponseWriter, r *http.Request) error {
-		request := input.New().Interface()
-		if err := decode(in, r, request); err != nil {
-			return err
-		}
-		var md runtime.ServerMetadata
-		if !m.IsStreamingServer() {
-			response := output.New().Interface()
-			if err := conn.Invoke(ctx, name, request, response, grpc.Header(&md.HeaderMD), grpc.Trailer(&md.TrailerMD)); err != nil {
-				return err
-			}
-			runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(ctx, md), mux, out, w, r, response, mux.GetForwardResponseOptions()...)
-			return nil
-		}
-		stream, err := openStream(ctx, conn, name, request)
-		if err != nil {
-			return err
-		}
-		if md.HeaderMD, err = stream.Header(); err != nil {
-			return err
-		}
-		runtime.ForwardResponseStream(runtime.NewServerMetadataContext(ctx, md), mux, out, w, r, func() (proto.Message, error) {
-			response := output.New().Interface()
-			return response, stream.RecvMsg(response)
-		}, mux.GetForwardResponseOptions()...)
-		return nil
-	}
-	return mux.HandlePath(http.MethodPost, path, func(w http.ResponseWriter, r *http.Request, _ map[string]string) {
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
-		in, out := runtime.MarshalerForRequest(mux, r)
-		ctx, err := runtime.AnnotateContext(ctx, mux, r, name, runtime.WithHTTPPathPattern(path))
-		if err == nil {
-			err = serve(ctx, in, out, w, r)
-		}
-		if err != nil {
-			runtime.HTTPError(r.Context(), mux, out, w, r, err)
-		}
-	})
+// route serves one method.
+type route struct {
+	mux    *runtime.ServeMux
+	conn   grpc.ClientConnInterface
+	method protoreflect.MethodDescriptor
 }
 
-func openStream(ctx context.Context, conn grpc.ClientConnInterface, method string, request proto.Message) (grpc.ClientStream, error) {
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
-	if err != nil {
-		return nil, err
+func (t route) serve(w http.ResponseWriter, r *http.Request, _ map[string]string) {
+	in, out := runtime.MarshalerForRequest(t.mux, r)
+	if err := t.forward(in, out, w, r); err != nil {
+		runtime.HTTPError(r.Context(), t.mux, out, w, r, err)
 	}
-	return stream, errors.Join(stream.SendMsg(request), stream.CloseSend())
+}
+
+func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http.Request) error {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	name := fmt.Sprintf("/%s/%s", t.method.Parent().FullName(), t.method.Name())
+	request := newMessage(t.method.Input())
+	ctx, err := runtime.AnnotateContext(ctx, t.mux, r, name)
+	if err = cmp.Or(err, decode(in, r, request)); err != nil {
+		return err
+	}
+	var md runtime.ServerMetadata
+	if !t.method.IsStreamingServer() {
+		response := newMessage(t.method.Output())
+		if err = t.conn.Invoke(ctx, name, request, response, grpc.Header(&md.HeaderMD)); err == nil {
+			runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(ctx, md), t.mux, out, w, r, response, t.mux.GetForwardResponseOptions()...)
+		}
+		return err
+	}
+	stream, err := t.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, name)
+	if err != nil {
+		return err
+	}
+	_, _ = stream.SendMsg(request), stream.CloseSend() // RecvMsg returns the error of the stream
+	md.HeaderMD, _ = stream.Header()
+	runtime.ForwardResponseStream(runtime.NewServerMetadataContext(ctx, md), t.mux, out, w, r, func() (proto.Message, error) {
+		response := newMessage(t.method.Output())
+		return response, stream.RecvMsg(response)
+	}, t.mux.GetForwardResponseOptions()...)
+	return nil
+}
+
+// newMessage returns an empty message of a generated type. Each of them is registered.
+func newMessage(of protoreflect.MessageDescriptor) proto.Message {
+	generated, _ := protoregistry.GlobalTypes.FindMessageByName(of.FullName())
+	return generated.New().Interface()
 }
 
 // decode reads the request from the body. An empty body is an empty request.

@@ -33,13 +33,8 @@ const (
 	testParts        = 100
 )
 
-func newEcho(t testing.TB) http.Handler {
-	t.Helper()
-	h, err := NewGateway(echo{}, testRequestBytes, testParts, func(context.Context) string { return "" })
-	if err != nil {
-		t.Fatal(err)
-	}
-	return h
+func newEcho() http.Handler {
+	return boundJSON(newGateway(echo{}, testRequestBytes, testParts), func(context.Context) string { return "" })
 }
 
 func ask(h http.Handler, path string, body io.Reader, header ...string) *httptest.ResponseRecorder {
@@ -53,7 +48,7 @@ func ask(h http.Handler, path string, body io.Reader, header ...string) *httptes
 }
 
 func TestGatewayBoundsBodies(t *testing.T) {
-	h := newEcho(t)
+	h := newEcho()
 	body := func(n int) string { return fmt.Sprintf(`{"key":%q}`, strings.Repeat("A", n)) }
 	for _, c := range []struct {
 		name, body string
@@ -81,7 +76,7 @@ func TestGatewayBoundsBodies(t *testing.T) {
 
 // The decoding of a body with empty objects must not need many times its size.
 func TestGatewayCountsObjects(t *testing.T) {
-	h := newEcho(t)
+	h := newEcho()
 	for n, want := range map[int]string{testParts - 1: "etcdserverpb.KV/Txn", testParts: errTooManyParts.Error()} {
 		body := `{"compare":[{}` + strings.Repeat(",{}", n-1) + `]}`
 		if w := ask(h, "/v3/kv/txn", strings.NewReader(body)); !strings.Contains(w.Body.String(), want) {
@@ -92,7 +87,7 @@ func TestGatewayCountsObjects(t *testing.T) {
 
 func TestGatewayPassesTheTokenOn(t *testing.T) {
 	for _, path := range []string{"/v3/kv/put", "/v3/lock/lock"} {
-		if w := ask(newEcho(t), path, strings.NewReader(`{}`), "Authorization", "a.token"); !strings.Contains(w.Body.String(), "[a.token]") {
+		if w := ask(newEcho(), path, strings.NewReader(`{}`), "Authorization", "a.token"); !strings.Contains(w.Body.String(), "[a.token]") {
 			t.Errorf("%s: the call has no token: %s", path, w.Body)
 		}
 	}
@@ -105,7 +100,7 @@ func FuzzGateway(f *testing.F) {
 			f.Add(path, body)
 		}
 	}
-	h := newEcho(f)
+	h := newEcho()
 	f.Fuzz(func(t *testing.T, path, body string) {
 		r, err := http.NewRequest(http.MethodPost, "http://x/v3/", strings.NewReader(body))
 		if err != nil {

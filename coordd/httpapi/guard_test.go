@@ -2,13 +2,9 @@ package httpapi
 
 import (
 	"crypto/tls"
-	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
-	"time"
 )
 
 var teapot = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
@@ -50,23 +46,5 @@ func TestProbesOnly(t *testing.T) {
 		if w.Code != want {
 			t.Errorf("%s: status %d, want %d", path, w.Code, want)
 		}
-	}
-}
-
-func TestRejectionsAreLoggedSparsely(t *testing.T) {
-	var out strings.Builder
-	r := rejections{log: slog.New(slog.NewTextHandler(&out, nil))}
-	for range 100 {
-		r.report(&net.TCPAddr{}, errHTTP)
-	}
-	if n := strings.Count(out.String(), "rejected connection"); n != 1 {
-		t.Errorf("100 rejections at once made %d log lines, want 1", n)
-	}
-	later := time.Now().Add(rejectionInterval)
-	if n, ok := r.lines.Turn(later, rejectionInterval); !ok || n != 99 {
-		t.Errorf("after the interval: %d skipped, %t; want 99, true", n, ok)
-	}
-	if _, ok := r.lines.Turn(later.Add(time.Millisecond), rejectionInterval); ok {
-		t.Error("a second rejection was logged within the interval")
 	}
 }

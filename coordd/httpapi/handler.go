@@ -1,6 +1,4 @@
-// Package httpapi serves plain HTTP on a member's client port: health, version, metrics, profiles and
-// the JSON gateway. Its listener lets gRPC and HTTP share that port, without net/http in the path of
-// gRPC.
+// Package httpapi serves plain HTTP on a member's client port: health, version, metrics, profiles and the JSON gateway.
 package httpapi
 
 import (
@@ -8,47 +6,62 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/pprof"
 	"time"
 
 	"github.com/coordd/coordd/coordd/console"
-	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/routes"
+	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/kvcore"
-	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Config configures the handlers. KeysV2, FleetLock, Console and Reboots are optional.
+const (
+	// headerTimeout limits how long a client may take to send the request header.
+	headerTimeout = 10 * time.Second
+	// headerBytes limits the size of a request header.
+	headerBytes = 64 << 10
+	// idleTimeout is how long an idle connection stays open.
+	idleTimeout = 5 * time.Minute
+)
+
+// connKey is in the context of each request: net/http gives a handler its connection in no other way.
+type connKey struct{}
+
+// NewServer returns a server for any port of a member.
+func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
+	return &http.Server{
+		Handler:           handler,
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    headerBytes,
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug), // errors that clients cause
+	}
+}
+
+// Config configures the handlers.
 type Config struct {
-	Node           *raftnode.Node
-	Store          *kvcore.Store
-	Alarms         func() []*pb.AlarmMember // returns the active alarms
-	ServerVersion  string                   // X.Y.Z
-	ClusterVersion string                   // X.Y.0
-	StorageVersion string                   // X.Y.0
-	PeerURLs       func() []string          // returns the peer URLs that everybody may read
-	RequestTimeout time.Duration
-	MaxLag         time.Duration                // /readyz fails if a linearizable read takes longer
-	CaughtUp       <-chan struct{}              // closed when the member has caught up with its cluster and serves clients
-	AwaitsVote     func() bool                  // reports whether an observer is about to become a learner; nil: never
-	ShareOf        func(context.Context) string // returns under which name the limits count a caller; "" is not counted
-	Gateway        http.Handler                 // for /v3/ and /coord.v1/, from NewGateway
-	KeysV2         http.Handler                 // for /v2/; nil: not served
-	FleetLock      http.Handler                 // for /fleetlock/; nil: not served
-	Console        http.Handler                 // for /console/; nil: not served
-	Reboots        http.Handler                 // for /locksmith/; nil: not served
-	Metrics        *prometheus.Registry
-	EnablePprof    bool // serve profiles to anyone who can reach the port
-	Logger         *slog.Logger
+	*rpc.Server
+	PeerURLs   func() []string // returns the peer URLs that everybody may read
+	MaxLag     time.Duration   // /readyz fails if a linearizable read takes longer
+	AwaitsVote func() bool     // reports whether an observer is about to become a learner
+
+	KeysV2        http.Handler // for /v2/; nil: not served
+	FleetLock     http.Handler // for /fleetlock/; nil: not served
+	Reboots       http.Handler // for /locksmith/; nil: not served
+	EnableConsole bool
+	EnablePprof   bool // serve profiles to anyone who can reach the port
 }
 
 // NewHandler returns the handler of /health, /livez, /readyz, /version, /metrics, /peer-urls, /v3/ and
 // /coord.v1/. If enabled, it also serves /v2/, /fleetlock/, /locksmith/, /console/ and /debug/pprof/.
 func NewHandler(cfg Config) http.Handler {
 	mux := new(routes.Mux)
+	cfg.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	metrics := promhttp.InstrumentMetricHandler(cfg.Metrics, promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{}))
 	mux.Handle("/metrics", boundScrapes(metrics, cfg.ShareOf))
 	mux.Handle("/version", onlyGet(func(w http.ResponseWriter, _ *http.Request) {
@@ -56,25 +69,26 @@ func NewHandler(cfg Config) http.Handler {
 			Server  string `json:"etcdserver"` // some clients parse the first three numbers
 			Cluster string `json:"etcdcluster"`
 			Storage string `json:"storage"`
-		}{cfg.ServerVersion, cfg.ClusterVersion, cfg.StorageVersion})
+		}{rpc.Version, rpc.ClusterVersion + ".0", kvcore.StorageVersion})
 	}))
 	// A gRPC proxy has no user, and needs a member's peer URL to start.
 	mux.Handle("/peer-urls", onlyGet(func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, "application/json", append([]string{}, cfg.PeerURLs()...)) // not null
 	}))
 	serveHealth(mux, cfg)
-	mux.Handle("/v3/", cfg.Gateway)
-	mux.Handle("/v3beta/", cfg.Gateway)
-	mux.Handle("/coord.v1/", boundUnackedOf(cfg.Gateway))
+	gateway := boundJSON(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)), cfg.ShareOf)
+	mux.Handle("/v3/", gateway)
+	mux.Handle("/v3beta/", gateway)
+	mux.Handle("/coord.v1/", boundUnacked(gateway))
 	if cfg.KeysV2 != nil {
 		mux.Handle("/v2/", boundJSON(cfg.KeysV2, cfg.ShareOf))
 	}
-	if cfg.Console != nil {
-		mux.Handle("GET "+console.Path, cfg.Console)
-		mux.Handle("/{$}", console.RedirectBrowsers(http.NotFoundHandler()))
+	if cfg.EnableConsole {
+		mux.Handle("GET "+console.Path, console.New())
+		mux.HandleFunc("/{$}", console.RedirectBrowsers)
 	}
 	if cfg.Reboots != nil {
-		mux.Handle("/locksmith/", boundJSON(boundBody(cfg.Reboots, rebootsBody, rebootsBody), cfg.ShareOf))
+		mux.Handle("/locksmith/", boundJSON(boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ShareOf))
 	}
 	if cfg.EnablePprof {
 		mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves the named profiles

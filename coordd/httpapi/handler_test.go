@@ -1,9 +1,7 @@
 package httpapi
 
 import (
-	"context"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,8 +9,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/membertest"
+	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/proto/coordpb"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -22,21 +20,22 @@ const self = 0xab
 // startMember runs a member and serves its handlers. The other voters of its cluster do not exist.
 func startMember(t *testing.T, others ...uint64) (url string) {
 	t.Helper()
-	return startAlarmed(t, nil, others...)
+	return startAfter(t, nil, others...)
 }
 
-// startAlarmed is startMember with active alarms.
-func startAlarmed(t *testing.T, alarms []*pb.AlarmMember, others ...uint64) (url string) {
+// startAfter is startMember for a member that has applied some requests.
+func startAfter(t *testing.T, requests []proto.Message, others ...uint64) (url string) {
 	t.Helper()
-	m := membertest.Start(t, membertest.Config{Self: &coordpb.Member{Id: self}, Others: others, Tick: 10 * time.Millisecond})
-	node, store := m.Node, m.Store
-	server := httptest.NewServer(NewHandler(Config{
-		Node: node, Store: store, Alarms: func() []*pb.AlarmMember { return alarms },
-		ServerVersion: "3.7.3", ClusterVersion: "3.7.0", StorageVersion: "3.7.0",
-		RequestTimeout: 100 * time.Millisecond, MaxLag: 100 * time.Millisecond, CaughtUp: m.CaughtUp, Gateway: http.NotFoundHandler(),
-		ShareOf: func(context.Context) string { return "" },
-		Metrics: NewRegistry(node, store, m.ActiveSince, "3.7.3"), Logger: slog.New(slog.DiscardHandler),
-	}))
+	m := membertest.Start(t, membertest.Config{
+		Self: &coordpb.Member{Id: self}, Others: others, Tick: 10 * time.Millisecond,
+		Change: func(c *rpc.Config) { c.RequestTimeout = 100 * time.Millisecond },
+	})
+	for _, r := range requests {
+		if _, err := m.Node.Propose(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	server := httptest.NewServer(NewHandler(Config{Server: m.Server, MaxLag: 100 * time.Millisecond, AwaitsVote: func() bool { return false }}))
 	t.Cleanup(server.Close)
 	return server.URL
 }
@@ -57,8 +56,8 @@ func get(t *testing.T, url string) (status int, body string) {
 
 func TestHandlers(t *testing.T) {
 	healthy, leaderless := startMember(t), startMember(t, 2, 3)
-	full := startAlarmed(t, []*pb.AlarmMember{{MemberID: self, Alarm: pb.AlarmType_NOSPACE}})
-	corrupt := startAlarmed(t, []*pb.AlarmMember{{MemberID: 2, Alarm: pb.AlarmType_CORRUPT}})
+	full := startAfter(t, []proto.Message{&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: self, Alarm: pb.AlarmType_NOSPACE}})
+	corrupt := startAfter(t, []proto.Message{&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 2, Alarm: pb.AlarmType_CORRUPT}})
 	for _, c := range []struct {
 		url    string
 		status int
@@ -151,16 +150,9 @@ func TestMetrics(t *testing.T) {
 }
 
 func TestLeasesAreCounted(t *testing.T) {
-	m := membertest.Start(t, membertest.Config{Self: &coordpb.Member{Id: self}, Tick: 10 * time.Millisecond})
-	for _, request := range []proto.Message{&pb.LeaseGrantRequest{ID: 1, TTL: 3600}, &pb.LeaseGrantRequest{ID: 2, TTL: 3600}, &pb.LeaseRevokeRequest{ID: 1}} {
-		if _, err := m.Node.Propose(t.Context(), request); err != nil {
-			t.Fatal(err)
-		}
-	}
-	w := httptest.NewRecorder()
-	promhttp.HandlerFor(NewRegistry(m.Node, m.Store, m.ActiveSince, "3.7.3"), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	if want := "\ncoordd_leases 1\n"; !strings.Contains(w.Body.String(), want) {
-		t.Errorf("the metrics lack %q", want)
+	url := startAfter(t, []proto.Message{&pb.LeaseGrantRequest{ID: 1, TTL: 3600}, &pb.LeaseGrantRequest{ID: 2, TTL: 3600}, &pb.LeaseRevokeRequest{ID: 1}})
+	if _, body := get(t, url+"/metrics"); !strings.Contains(body, "\ncoordd_leases 1\n") {
+		t.Error("the metrics lack coordd_leases 1")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/routes"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -32,21 +32,21 @@ type healthHandler struct {
 }
 
 func serveHealth(mux *routes.Mux, cfg Config) {
+	in := promauto.With(cfg.Metrics)
 	h := &healthHandler{
 		Config:    cfg,
-		healthy:   prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success", Help: "Answers of /health that said true."}),
-		unhealthy: prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures", Help: "Answers of /health that said false."}),
-		last: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_healthcheck",
+		healthy:   in.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success", Help: "Answers of /health that said true."}),
+		unhealthy: in.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures", Help: "Answers of /health that said false."}),
+		last: in.NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_healthcheck",
 			Help: "Whether a check of /livez or /readyz passed the last time: 1 or 0."}, []string{"type", "name"}),
-		checked: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_healthchecks_total",
+		checked: in.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_healthchecks_total",
 			Help: "Checks made for /livez and /readyz."}, []string{"type", "name", "status"}),
 	}
-	cfg.Metrics.MustRegister(h.healthy, h.unhealthy, h.last, h.checked)
 	mux.Handle("/health", onlyGet(h.serve))
 	h.serveChecks(mux, "livez", []check{{"serializable_read", h.readHere}})
 	h.serveChecks(mux, "readyz", []check{
 		{"data_corruption", func(context.Context) error {
-			if slices.ContainsFunc(h.Alarms(), func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_CORRUPT }) {
+			if slices.ContainsFunc(h.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_CORRUPT }) {
 				return errCorrupt
 			}
 			return nil
@@ -57,7 +57,7 @@ func serveHealth(mux *routes.Mux, cfg Config) {
 			if h.Node.Status().Learner {
 				return errLearner
 			}
-			if h.AwaitsVote != nil && h.AwaitsVote() {
+			if h.AwaitsVote() {
 				return errAwaitsVote
 			}
 			return nil
@@ -100,7 +100,7 @@ func (h *healthHandler) serve(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *healthHandler) reason(ctx context.Context, excluded []string, serializable bool) string {
-	for _, a := range h.Alarms() {
+	for _, a := range h.Store.Alarms() {
 		if name := a.GetAlarm().String(); !slices.Contains(excluded, name) {
 			return "ALARM " + name
 		}
@@ -145,34 +145,20 @@ func (h *healthHandler) readEverywhere(ctx context.Context, timeout time.Duratio
 	return h.Node.ReadIndex(ctx)
 }
 
-// serveChecks serves all checks of a kind at one path, and each check at a path below it.
+// serveChecks serves all checks of a kind at one path, and each check at a path below it. The parameter exclude omits a
+// check. An unknown name is not an error, because the probe may be written for another release.
 func (h *healthHandler) serveChecks(mux *routes.Mux, kind string, checks []check) {
 	mux.Handle("/"+kind, onlyGet(func(w http.ResponseWriter, r *http.Request) {
-		h.answer(w, r, kind, without(checks, r.URL.Query()["exclude"], h.Logger))
+		excluded := r.URL.Query()["exclude"]
+		left := slices.DeleteFunc(slices.Clone(checks), func(c check) bool { return slices.Contains(excluded, c.name) })
+		if len(left)+len(excluded) > len(checks) { // only at debug level, because any client can cause these lines
+			h.Logger.Debug("ignoring unknown health checks in exclude", "names", excluded)
+		}
+		h.answer(w, r, kind, left)
 	}))
 	for _, c := range checks {
-		mux.Handle("/"+kind+"/"+c.name, onlyGet(func(w http.ResponseWriter, r *http.Request) {
-			h.answer(w, r, kind, []check{c})
-		}))
+		mux.Handle("/"+kind+"/"+c.name, onlyGet(func(w http.ResponseWriter, r *http.Request) { h.answer(w, r, kind, []check{c}) }))
 	}
-}
-
-// without returns the checks that are not excluded by name. An unknown name is not an error,
-// because the probe may be written for another release.
-func without(checks []check, excluded []string, log *slog.Logger) []check {
-	checks = slices.Clone(checks)
-	var unknown []string
-	for _, name := range excluded {
-		before := len(checks)
-		checks = slices.DeleteFunc(checks, func(c check) bool { return c.name == name })
-		if name != "" && len(checks) == before {
-			unknown = append(unknown, name)
-		}
-	}
-	if len(unknown) > 0 { // only at debug level, because any client can cause these lines
-		log.Debug("ignoring unknown health checks in exclude", "names", unknown)
-	}
-	return checks
 }
 
 // answer runs the checks. If all pass, it answers 200 and ok, with a line per check if the

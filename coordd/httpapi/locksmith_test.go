@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"crypto/tls"
 	"net/http"
 	"net/http/httptest"
@@ -26,13 +27,13 @@ func TestWithCaller(t *testing.T) {
 		r := httptest.NewRequest("POST", "https://member/locksmith/v1/pause", nil)
 		r.TLS, r.Header = &tls.ConnectionState{}, c.header
 		r.Header.Set("Authorization", "a token")
-		WithCaller(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		withCaller(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			if _, ok := peer.FromContext(r.Context()); ok != c.certificate {
 				t.Errorf("%s: the handler got a certificate: %t", c.name, ok)
 			}
 			if token := metadata.ValueFromIncomingContext(r.Context(), "authorization"); len(token) != 1 || token[0] != "a token" {
 				t.Errorf("%s: the handler got the token %q", c.name, token)
 			}
-		})).ServeHTTP(httptest.NewRecorder(), r)
+		}), context.WithoutCancel).ServeHTTP(httptest.NewRecorder(), r)
 	}
 }

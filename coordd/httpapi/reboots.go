@@ -15,15 +15,15 @@ import (
 // rebootsBody bounds the body of a request about reboots, which has only names and a reason.
 const rebootsBody = 16 << 10
 
-// WithCaller tells services in this process who makes a request: the user of the token in the header
+// withCaller tells services in this process who makes a request: the user of the token in the header
 // Authorization, or else of the client's certificate. Browsers send certificates automatically, so
-// the certificate is ignored for pages that this member did not serve.
-func WithCaller(next http.Handler) http.Handler {
+// the certificate is ignored for pages that this member did not serve. longCall is rpc.Server.LongCall.
+func withCaller(next http.Handler, longCall func(context.Context) context.Context) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r = r.WithContext(callerOf(r)); !isCrossOrigin(r) {
 			r = withCertificate(r)
 		}
-		next.ServeHTTP(w, r)
+		next.ServeHTTP(w, r.WithContext(longCall(r.Context())))
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"golang.org/x/net/http2"
 	"golang.org/x/sys/unix"
 )
 
@@ -36,15 +37,15 @@ func TestUnackedLimitOfHolds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := NewSplitter(l, both, clientconn.NewPlaces(10, 10), slog.New(slog.DiscardHandler))
+	s := clientconn.NewSplitter(l, clientconn.Accepts{Clear: true, GRPC: true, HTTP: true}, clientconn.NewPlaces(10, 10), slog.New(slog.DiscardHandler))
 	bounds := make(chan int, 1)
 	tell := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		bounds <- unackedOf(t, r.Context().Value(connKey{}).(net.Conn))
 	})
 	mux := http.NewServeMux()
-	mux.Handle("/coord.v1/", boundUnackedOf(tell))
+	mux.Handle("/coord.v1/", boundUnacked(tell))
 	mux.Handle("/v3/", tell)
-	web := &httptest.Server{Listener: s.HTTP(), Config: &http.Server{Handler: mux, ConnContext: WithConn}}
+	web := &httptest.Server{Listener: s.HTTP(), Config: NewServer(mux, slog.New(slog.DiscardHandler))}
 	web.Start()
 	defer web.Close()
 	running := make(chan error)
@@ -52,7 +53,7 @@ func TestUnackedLimitOfHolds(t *testing.T) {
 	for _, c := range []struct {
 		path string
 		want int
-	}{{"/v3/watch", 0}, {"/coord.v1/locks/acquire", int(unackedTimeout.Milliseconds())}} {
+	}{{"/v3/watch", 0}, {"/coord.v1/locks/acquire", int(clientconn.UnackedTimeout.Milliseconds())}} {
 		response, err := http.Get("http://" + l.Addr().String() + c.path)
 		if err != nil {
 			t.Fatal(err)
@@ -67,7 +68,7 @@ func TestUnackedLimitOfHolds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if _, err := client.Write([]byte(preface)); err != nil {
+	if _, err := client.Write([]byte(http2.ClientPreface)); err != nil {
 		t.Fatal(err)
 	}
 	conn, err := s.GRPC().Accept()
@@ -75,7 +76,7 @@ func TestUnackedLimitOfHolds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if got := unackedOf(t, conn); got != int(unackedTimeout.Milliseconds()) {
+	if got := unackedOf(t, conn); got != int(clientconn.UnackedTimeout.Milliseconds()) {
 		t.Errorf("gRPC: the limit is %d ms", got)
 	}
 	s.Close()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/token"
@@ -23,7 +24,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -98,21 +98,18 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 	close(caughtUp)
 	return rpc.Config{
 		Node: node, Store: store, ClusterID: ClusterID, MemberID: node.Status().ID, CaughtUp: caughtUp, Now: time.Now, Logger: log,
-		MaxRequestBytes: 1536 << 10, MaxTxnOps: 128, MaxConcurrentStreams: 1 << 20, UnfinishedBytes: memoryBytes, UnsentBytes: memoryBytes,
-		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute, MinPingInterval: time.Second,
-		MinLeaseTTLSeconds: 2, Tokens: tokens, BcryptCost: bcrypt.MinCost, Credentials: insecure.NewCredentials(),
-		StrictReconfigCheck: true, ActiveSince: nobody{}.ActiveSince, Defragment: store.Defragment,
-		Quota:       &upkeep.Quota{Member: upkeep.NewMember(node, store, log), Bytes: upkeep.DefaultQuotaBytes},
-		Observers:   func() []*coordv1.Observer { return nil },
-		Unprotected: func() []string { return nil },
-		VoterPlan:   func() *coordv1.VoterPlan { return nil },
+		MaxRequestBytes: 1536 << 10, MaxTxnOps: 128, MinLeaseTTLSeconds: 2, Limits: new(rpc.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
+		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
+		Connections:         grpcserver.Config{MaxStreams: 1 << 20, MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
+		StrictReconfigCheck: true, ActiveSince: nobody{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
+		Quota: &upkeep.Quota{Member: upkeep.NewMember(node, store, log), Bytes: upkeep.DefaultQuotaBytes},
 	}
 }
 
 // ServeOn serves the connections of a listener until the member stops.
 func (m *Member) ServeOn(l net.Listener) {
 	m.running.Go(func() {
-		if err := m.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+		if err := m.GRPC.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			m.tb.Errorf("the member cannot serve: %v", err)
 		}
 	})

@@ -128,7 +128,7 @@ func dialPlain(ctx context.Context, u *url.URL) (net.Conn, error) {
 	}
 	conn, err := d.DialContext(ctx, "tcp", u.Host)
 	if err == nil {
-		_ = clientconn.BoundUnacked(conn, pingTimeout) // fails only if the connection has ended
+		clientconn.BoundUnacked(conn, pingTimeout)
 	}
 	return conn, err
 }

@@ -22,8 +22,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/kvcore"
@@ -109,8 +109,8 @@ func (r *receiver) start() {
 		Requests:     requests{receiver: r},
 	})
 	coordpb.RegisterPeerServer(r.server, server)
-	accepts := httpapi.Accepts{Clear: true, GRPC: true, HTTP: true}
-	splitter := httpapi.NewSplitter(listener, accepts, nil, slog.New(slog.DiscardHandler))
+	accepts := clientconn.Accepts{Clear: true, GRPC: true, HTTP: true}
+	splitter := clientconn.NewSplitter(listener, accepts, nil, slog.New(slog.DiscardHandler))
 	r.http = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if r.onlyGRPC.Load() {
 			http.Error(w, "a proxy for gRPC", http.StatusBadGateway)

@@ -3,14 +3,13 @@ package rpc
 import (
 	"context"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // BenchmarkAdmission measures the cost of admission per call.
 func BenchmarkAdmission(b *testing.B) {
-	a := newAdmission(func() bool { return false }, time.Now, originOf)
+	a := newAdmission(func() bool { return false }, originOf)
 	b.ReportAllocs()
 	for b.Loop() {
 		ctx, cancel := context.WithCancel(b.Context())

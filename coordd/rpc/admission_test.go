@@ -96,7 +96,7 @@ func TestEveryCallLeavesTheGate(t *testing.T) {
 
 // TestShortDeadlineIsRefusedEarlier checks that a call with a short deadline meets a shorter queue.
 func TestShortDeadlineIsRefusedEarlier(t *testing.T) {
-	a := newAdmission(func() bool { return false }, time.Now, originOf)
+	a := newAdmission(func() bool { return false }, originOf)
 	a.writes.limit.Store(1000)
 	enter := func(left time.Duration) (entered int) {
 		ctx, cancel := context.WithTimeout(t.Context(), left)
@@ -121,7 +121,7 @@ func TestShortDeadlineIsRefusedEarlier(t *testing.T) {
 // TestLateCallIsNoOverload checks that a call whose deadline has passed ends with that reason, and that it does not
 // count as refused for overload.
 func TestLateCallIsNoOverload(t *testing.T) {
-	a := newAdmission(func() bool { return true }, time.Now, originOf)
+	a := newAdmission(func() bool { return true }, originOf)
 	ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 	defer cancel()
 	for _, method := range []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.Lease_LeaseGrant_FullMethodName} {
@@ -211,12 +211,12 @@ func TestFloodIsBounded(t *testing.T) {
 // TestWaitingLargeReadsDoNotBlockOthers checks that large reads that wait for a slow client do not block small reads,
 // and are answered when the client reads.
 func TestWaitingLargeReadsDoNotBlockOthers(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.UnsentBytes = 1 << 20 })
+	r := newRig(t, func(c *Config) { c.Connections.MaxUnsent = 1 << 20 })
 	r.fillRange(t, 2000, 1000)
 	idle := r.readLater(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	eventually(ctx, t, func() bool { return r.server.grpc.Unsent() >= 1<<20 })
+	eventually(ctx, t, func() bool { return r.server.GRPC.Unsent() >= 1<<20 })
 
 	const many = 20
 	r.server.admits.reads.limit.Store(many / 4)
@@ -247,5 +247,5 @@ func TestWaitingLargeReadsDoNotBlockOthers(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	eventually(ctx, t, func() bool { return !r.server.admits.busy() && r.server.grpc.Unsent() == 0 })
+	eventually(ctx, t, func() bool { return !r.server.admits.busy() && r.server.GRPC.Unsent() == 0 })
 }

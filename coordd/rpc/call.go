@@ -106,7 +106,7 @@ func (c *unaryCall) begin(ctx context.Context) {
 func (c *unaryCall) end(ctx context.Context, err error) {
 	c.leave(ctx.Err() == nil)
 	s, m := c.server, c.method
-	took := s.admits.now().Sub(c.since)
+	took := time.Since(c.since)
 	m.end(err, took)
 	if err == nil {
 		m.sent.Add(1)
@@ -134,10 +134,10 @@ func (s *Server) accept(ctx context.Context, m *method, request proto.Message) (
 	default:
 		whose = s.ShareOf(ctx)
 	}
-	if !s.calls.Take(whose, 1) {
+	if !s.Limits.Calls.Take(whose, 1) {
 		return nil, raftnode.ErrTooManyRequests
 	}
-	leave = func() { s.calls.GiveBack(whose, 1) }
+	leave = func() { s.Limits.Calls.GiveBack(whose, 1) }
 	if m.admin {
 		if _, err = s.prepare(ctx, request, !needsNewestUsers(request)); err != nil {
 			leave()
@@ -188,15 +188,10 @@ func (s *Server) awaitOpening(ctx context.Context) error {
 	return nil
 }
 
-// isOpen reports whether this member may answer: see awaitOpening. It reads the channel only until the member has caught
-// up, because every call checks.
+// isOpen reports whether this member may answer: see awaitOpening.
 func (s *Server) isOpen() bool {
-	if s.open.Load() {
-		return true
-	}
 	select {
-	case <-s.CaughtUp:
-		s.open.Store(true)
+	case <-s.CaughtUp: // takes no lock
 		return true
 	default:
 		return s.HasServed && !s.Joins && s.leaderless.Load()

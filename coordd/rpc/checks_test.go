@@ -12,9 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/keysv2"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/v3electionpb"
@@ -131,13 +129,10 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 			t.Errorf("%s: add it to writes, or to others if it writes nothing through the checks", name)
 		}
 	}
-	gateway, err := httpapi.NewGateway(r.server.Conn(), 1<<20, kvcore.MaxParts(128), r.server.ShareOf)
-	if err != nil {
-		t.Fatal(err)
-	}
+	gateway := NewGateway(r.server)
 	v2 := keysv2.New(keysv2.Config{
 		Conn: r.server.Conn(), Node: r.node, Store: r.store, MemberID: testMember, MaxRequestBytes: 1 << 20, RequestTimeout: time.Minute,
-		Now: time.Now, Permitted: r.server.Permitted, LogIn: r.server.LogIn, Reserve: httpapi.Reserve,
+		Now: time.Now, Permitted: r.server.Permitted, LogIn: r.server.LogIn, Reserve: func(http.ResponseWriter, int) error { return nil },
 	})
 	reboots, err := fleetlock.New(fleetlock.Config{Client: r.server.InProcess("", false)})
 	if err != nil {

@@ -42,10 +42,10 @@ func (s *coordHistory) Follow(r *coordv1.FollowRequest, stream grpc.ServerStream
 		return errEpochDue
 	}
 	whose := s.ShareOf(ctx)
-	if !s.backups.Take(whose, 1) {
+	if !s.Limits.Backups.Take(whose, 1) {
 		return errTooManyBackups
 	}
-	defer s.backups.GiveBack(whose, 1)
+	defer s.Limits.Backups.GiveBack(whose, 1)
 	feed := s.newFeed(stream)
 	err := feed.Start(r)
 	if err == nil && !r.GetOnlyBase() {

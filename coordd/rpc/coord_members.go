@@ -199,10 +199,8 @@ func (s *Server) DefragmentForPeer(ctx context.Context, r *coordpb.DefragmentReq
 // State returns this member's own view of its state. Its requests are the unary calls that have ended, without those that
 // wait for other clients or maintain members.
 func (s *Server) State() *coordv1.MemberState {
-	state := &coordv1.MemberState{
-		Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges,
-		Observers: s.Observers(), Unprotected: s.Unprotected(), Format: kvcore.Format, Zone: s.Zone, Plan: s.VoterPlan(),
-	}
+	state := &coordv1.MemberState{Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format}
+	s.AddState(state)
 	var took time.Duration
 	for _, m := range s.methods {
 		if m.kind == "unary" && !m.waits && !m.upkeep {

@@ -126,7 +126,7 @@ func (s *Server) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *co
 
 // storeClient returns a client that reads the store directly, without a read index and without permission checks.
 func (s *Server) storeClient(ctx context.Context, options kvcore.ReadOptions) *clientv3.Client {
-	conn := s.grpc.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (response any, err error) {
+	conn := s.GRPC.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (response any, err error) {
 		switch r := req.(type) {
 		case *pb.RangeRequest:
 			response, err = s.Store.RangeWith(ctx, r, options)

@@ -400,11 +400,11 @@ func (r *rig) queue(t *testing.T) int64 {
 // client still gets its lock.
 func TestCoordBoundsItsStreams(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Limits.Acquisitions.All = 8 })
-	r.server.lasting.Take("local", 8)
+	r.server.Limits.Acquisitions.Take("local", 8)
 	if err := r.acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).ended(); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a stream above the limit ended with %v, want ResourceExhausted", err)
 	}
-	r.server.lasting.GiveBack("local", 8)
-	r.server.lasting.Take("user alice", 8)
+	r.server.Limits.Acquisitions.GiveBack("local", 8)
+	r.server.Limits.Acquisitions.Take("user alice", 8)
 	r.acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).granted()
 }

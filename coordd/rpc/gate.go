@@ -22,17 +22,16 @@ type admission struct {
 	reads, writes *gate
 	behind        func() bool // a committed entry has waited over a second to be applied
 	refusedBehind atomic.Uint64
-	now           func() time.Time
 	shareOf       func(context.Context) string // Server.gateShareOf
 }
 
-func newAdmission(behind func() bool, now func() time.Time, shareOf func(context.Context) string) *admission {
-	return &admission{reads: newGate(now()), writes: newGate(now()), behind: behind, now: now, shareOf: shareOf}
+func newAdmission(behind func() bool, shareOf func(context.Context) string) *admission {
+	return &admission{reads: newGate(time.Now()), writes: newGate(time.Now()), behind: behind, shareOf: shareOf}
 }
 
 // enter admits a call or refuses it, without waiting. The caller must call leave on the result.
 func (a *admission) enter(ctx context.Context, method string) (place, error) {
-	p := place{admission: a, since: a.now()}
+	p := place{since: time.Now()}
 	left := 2 * longestQueue
 	if deadline, ok := ctx.Deadline(); ok {
 		if left = deadline.Sub(p.since); left <= 0 {
@@ -61,10 +60,9 @@ func (a *admission) busy() bool { return a.reads.underWay.Load()+a.writes.underW
 
 // place is the place of an admitted call.
 type place struct {
-	admission *admission
-	gate      *gate // nil: the call is not limited
-	whose     string
-	since     time.Time
+	gate  *gate // nil: the call is not limited
+	whose string
+	since time.Time
 }
 
 // leave frees the place. Further calls do nothing. The latency of a call that was not answered is not measured.
@@ -72,7 +70,7 @@ func (p *place) leave(answered bool) {
 	if p.gate == nil {
 		return
 	}
-	now := p.admission.now()
+	now := time.Now()
 	p.gate.leave(now, p.whose, now.Sub(p.since), answered)
 	p.gate = nil
 }

@@ -177,7 +177,7 @@ func clientOf(ctx context.Context) *clientconn.Address {
 // client's own entries.
 func originOf(ctx context.Context) string {
 	if a := clientOf(ctx); a != nil {
-		return a.Origin()
+		return a.Origin
 	}
 	if values := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(values) > 0 {
 		list := values[len(values)-1]

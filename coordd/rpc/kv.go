@@ -76,10 +76,10 @@ func query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 		return response, err
 	}
 	whose := s.ShareOf(ctx)
-	if !s.calls.Take(whose, 1) {
+	if !s.Limits.Calls.Take(whose, 1) {
 		return response, raftnode.ErrTooManyRequests
 	}
-	defer s.calls.GiveBack(whose, 1)
+	defer s.Limits.Calls.GiveBack(whose, 1)
 	c.leave(false)
 	err = reply.InTurn(ctx, func() error { return c.inRoom(reply, attempt) })
 	return response, err

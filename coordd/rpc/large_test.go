@@ -38,7 +38,7 @@ var all = []clientv3.OpOption{clientv3.WithPrefix()}
 
 // allRoom reports whether no memory is reserved for large responses.
 func (r *rig) allRoom() bool {
-	return r.server.grpc.Unsent() == 0
+	return r.server.GRPC.Unsent() == 0
 }
 
 func TestLargeAnswers(t *testing.T) {
@@ -158,7 +158,7 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 				return nil, why
 			})
 		}
-		conn := r.server.grpc.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+		conn := r.server.GRPC.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 			return r.server.unary(ctx, req, info, handler)
 		}, nil)
 		_, err := pb.NewKVClient(conn).Range(fromHost(t.Context(), "10.0.0.1"), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})

@@ -1,20 +1,28 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
+	"sync"
 
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/kvcore/lease"
 )
 
-// Limits bound what users have of a member, over all their connections. A caller without a user counts by host.
+// Limits bound and count what users have of a member, over all their connections. A caller without a user counts by host.
 type Limits struct {
-	Calls        clientconn.Limit // streams and other calls that may wait, except reads and writes of keys
-	Acquisitions clientconn.Limit // of those: coord.v1 calls that wait or hold. Each takes about 110 KB, because its session and watches run in this process
-	Backups      clientconn.Limit // of those: continuous backups. Each may keep a snapshot open, and log entries in memory
-	Watches      clientconn.Limit
-	Leases       clientconn.Limit // that this member has granted since its start
+	Calls        Shares // streams and other calls that may wait, except reads and writes of keys
+	Acquisitions Shares // of those: coord.v1 calls that wait or hold. Each takes about 110 KB, because its session and watches run in this process
+	Backups      Shares // of those: continuous backups. Each may keep a snapshot open, and log entries in memory
+	Watches      Shares
+	Leases       Shares // that this member has granted since its start
+
+	ConnWatches clientconn.Shares[*clientconn.Address] // watches by connection
 }
+
+// Shares counts by the result of [Server.ShareOf].
+type Shares = clientconn.Shares[string]
 
 // ShareOf returns the name under which the limits count a call: its user, over all connections, or its host if it has
 // no user or this member does not know its token. It is "" if the host is unknown too. It is not used for permissions.
@@ -39,27 +47,68 @@ func (s *Server) gateShareOf(ctx context.Context) string {
 
 // acquires counts a coord.v1 call that waits or holds, until leave. It returns false if the caller has too many.
 func (s *Server) acquires(ctx context.Context) (leave func(), ok bool) {
-	whose := s.ShareOf(ctx)
-	if whose == "" {
-		whose = "local" // sockets and this process count as one host
-	}
-	return func() { s.lasting.GiveBack(whose, 1) }, s.lasting.Take(whose, 1)
+	whose := cmp.Or(s.ShareOf(ctx), "local") // sockets and this process count as one host
+	return func() { s.Limits.Acquisitions.GiveBack(whose, 1) }, s.Limits.Acquisitions.Take(whose, 1)
 }
 
 // takeWatch counts one more watch of the stream's user and of its connection, or returns false if one of the limits is
 // reached. A stream that comes through the gateway has no client connection, and one in this process neither.
 func (ws *watchStream) takeWatch() bool {
-	if !ws.watches.Take(ws.user, 1) {
+	if !ws.Limits.Watches.Take(ws.user, 1) {
 		return false
 	}
-	if !ws.connWatches.Take(ws.client, 1) {
-		ws.watches.GiveBack(ws.user, 1)
+	if !ws.Limits.ConnWatches.Take(ws.client, 1) {
+		ws.Limits.Watches.GiveBack(ws.user, 1)
 		return false
 	}
 	return true
 }
 
 func (ws *watchStream) giveBackWatch() {
-	ws.watches.GiveBack(ws.user, 1)
-	ws.connWatches.GiveBack(ws.client, 1)
+	ws.Limits.Watches.GiveBack(ws.user, 1)
+	ws.Limits.ConnWatches.GiveBack(ws.client, 1)
+}
+
+// grants counts the leases that each client got from this member, while they exist. A lease is stored even if its user
+// may write no key. The limit keeps users from filling the store with them, and one user from taking them all. It is one
+// for the whole cluster, since all members store all leases.
+type grants struct {
+	shares *Shares
+	leases *lease.Table
+
+	mu  sync.Mutex // guards all
+	all []grant    // the next one to check is first
+}
+
+// grant is a lease that may have ended since it was last checked.
+type grant struct {
+	id    lease.ID
+	whose string // as in Server.ShareOf
+}
+
+// checkedPerGrant is how many earlier leases each grant checks. With more than one, leases that have ended are found
+// faster than new ones are added.
+const checkedPerGrant = 4
+
+// reserve counts a lease before it is granted. It returns false if the client has too many.
+func (g *grants) reserve(whose string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for range min(checkedPerGrant, len(g.all)) {
+		old := g.all[0]
+		g.all = g.all[1:]
+		if _, exists := g.leases.Lookup(old.id); exists {
+			g.all = append(g.all, old)
+		} else {
+			g.shares.GiveBack(old.whose, 1)
+		}
+	}
+	return g.shares.TakeBeside(whose, 1, g.leases.Len())
+}
+
+// granted names a lease after reserve. If the grant failed, a later reserve finds that out.
+func (g *grants) granted(id int64, whose string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.all = append(g.all, grant{lease.ID(id), whose})
 }

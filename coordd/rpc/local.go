@@ -20,7 +20,7 @@ import (
 // admitted, counted and checked like calls over gRPC. The caller's identity is in the metadata or the peer of a
 // call's context.
 func (s *Server) Conn() grpc.ClientConnInterface {
-	return s.grpc.InProcess(s.grpc.Unary, s.grpc.Stream)
+	return s.GRPC.InProcess(s.GRPC.Unary, s.GRPC.Stream)
 }
 
 // InProcess returns a client of this member's KV service, whose calls are checked like calls over gRPC. They have the
@@ -28,7 +28,7 @@ func (s *Server) Conn() grpc.ClientConnInterface {
 // peer. If onlyProven is set, calls for a peer without a verified certificate have no identity. The client stops with the
 // server.
 func (s *Server) InProcess(user string, onlyProven bool) *clientv3.Client {
-	conn := s.grpc.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	conn := s.GRPC.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		_, outside := peer.FromContext(ctx)
 		if _, proven := commonName(ctx); user != "" && (proven || !outside || !onlyProven) {
 			ctx = scope{login: &login{named: true, user: user, member: true}}.in(ctx)
@@ -76,7 +76,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 // requests have the permissions of the call's caller. It has no lease service: use the second result.
 func (s *Server) clientFor(ctx context.Context) (*clientv3.Client, pb.LeaseClient) {
 	as := asCaller(ctx)
-	conn := s.grpc.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	conn := s.GRPC.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		if ctx = as(ctx); !isRead(req) {
 			// A write waits for its outcome even if the caller has gone: the outcome must be known to undo the write.
 			ctx = context.WithoutCancel(ctx)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/coordd/coordd/kvcore"
@@ -131,18 +130,14 @@ func (s *etcdServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*
 	return &pb.MoveLeaderResponse{}, s.Node.TransferLeader(ctx, r.GetTargetID())
 }
 
-const (
-	// clusterMinor is the minor version of the etcd 3.x release whose API the cluster serves. downgradeMinor is the
-	// one that an etcd cluster of this version could go back to.
-	clusterMinor   = 7
-	downgradeMinor = clusterMinor - 1
-)
+// downgradeVersion is the release that an etcd cluster of ClusterVersion could go back to.
+const downgradeVersion = "3.6"
 
 // errNoDowngrade is the answer where etcd would start a downgrade.
 var errNoDowngrade = status.Error(codes.FailedPrecondition,
 	"coordd: there is no earlier release of it to go back to; to move to etcd, restore a snapshot there with etcdutl")
 
-var releases = regexp.MustCompile(`^(\d{1,9})\.(\d{1,9})(\.\d{1,9}([-+].*)?)?$`)
+var releases = regexp.MustCompile(`^(\d{1,9}\.\d{1,9})(\.\d{1,9}([-+].*)?)?$`)
 
 // Downgrade answers as etcd does until a downgrade would start.
 func (s *etcdServer) Downgrade(ctx context.Context, r *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
@@ -152,12 +147,12 @@ func (s *etcdServer) Downgrade(ctx context.Context, r *pb.DowngradeRequest) (*pb
 		switch {
 		case m == nil:
 			return nil, rpctypes.ErrGRPCWrongDowngradeVersionFormat
-		case m[1] != "3" || m[2] != strconv.Itoa(downgradeMinor):
+		case m[1] != downgradeVersion:
 			return nil, rpctypes.ErrGRPCInvalidDowngradeTargetVersion
 		}
 		return nil, errNoDowngrade
 	case pb.DowngradeRequest_CANCEL: // etcd also accepts this if there is no downgrade to cancel
-		return &pb.DowngradeResponse{Header: s.header(s.Store.Revision()), Version: "3." + strconv.Itoa(clusterMinor)}, nil
+		return &pb.DowngradeResponse{Header: s.header(s.Store.Revision()), Version: ClusterVersion}, nil
 	default:
 		return nil, status.Error(codes.Unknown, "etcdserver: unknown method")
 	}

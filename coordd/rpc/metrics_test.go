@@ -113,14 +113,14 @@ func TestPasswordsAreNotLogged(t *testing.T) {
 // TestVersionsOfClientsAreBounded checks that clients cannot create an unlimited number of version labels.
 func TestVersionsOfClientsAreBounded(t *testing.T) {
 	s := newRig(t, nil).server
-	v := s.clients
+	v := &s.clients
 	v.count(t.Context(), "unary")
 	v.count(incoming("", "client-api-version", "\xff"), "unary")
 	for i := range 2 * maxVersions {
 		v.count(incoming("", "client-api-version", fmt.Sprint("3.", i)), "stream")
 	}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(s)
+	registry.MustRegister(collector{s})
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -150,9 +150,7 @@ func TestMethodsAreCounted(t *testing.T) {
 	defer done()
 	// A stream counts a message after sending it.
 	eventually(ctx, t, func() bool { return r.server.methods[pb.Watch_Watch_FullMethodName].sent.Load() > 0 })
-	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(r.server.Collectors()...)
-	body := exposition(t, registry)
+	body := exposition(t, r.server.Metrics)
 	const put = `grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"`
 	const watch = `grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"`
 	for _, want := range []string{

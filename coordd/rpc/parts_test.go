@@ -34,7 +34,7 @@ func TestPartsAreCountedBeforeTheyAreDecoded(t *testing.T) {
 		"deep":       bytes.Repeat(chain, 16),
 	} {
 		into := new(pb.TxnRequest)
-		err := r.server.grpc.Decode(data, into)
+		err := r.server.GRPC.Decode(data, into)
 		if err == nil || len(into.Compare)+len(into.Success)+len(into.Failure) > 0 {
 			t.Errorf("%s: Decode returned %v for %d bytes, want an error and no decoded parts", name, err, len(data))
 		}
@@ -52,7 +52,7 @@ func TestLargeTransactionsAreDecoded(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := new(pb.TxnRequest)
-	if err := r.server.grpc.Decode(data, got); err != nil || !proto.Equal(got, want) {
+	if err := r.server.GRPC.Decode(data, got); err != nil || !proto.Equal(got, want) {
 		t.Fatalf("Decode returned %v or a changed transaction for %d bytes", err, len(data))
 	}
 }

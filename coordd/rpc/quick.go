@@ -23,14 +23,14 @@ func (s *Server) beginQuickly() {
 		pb.KV_Txn_FullMethodName:         func() proto.Message { return new(pb.TxnRequest) },
 	} {
 		m := s.methods[name]
-		s.grpc.Begin(name, func(client *grpcserver.Call, encoded []byte) {
+		s.GRPC.Begin(name, func(client *grpcserver.Call, encoded []byte) {
 			in, err := s.admits.enter(client, name)
 			if err != nil {
 				client.Answer(nil, err)
 				return
 			}
 			r := request()
-			if err := s.grpc.Decode(encoded, r); err != nil {
+			if err := s.GRPC.Decode(encoded, r); err != nil {
 				in.leave(false)
 				client.Answer(nil, err)
 				return
@@ -148,7 +148,7 @@ func (c *quickCall) proceedAfter() {
 // read reads one key.
 func (c *quickCall) read() {
 	s := c.server
-	began := s.admits.now()
+	began := time.Now()
 	if s.cold.isCold(began) {
 		c.wait()
 		return
@@ -157,7 +157,7 @@ func (c *quickCall) read() {
 	if err == nil {
 		err = reserve(&c.client.Reply, response, 0)
 	}
-	s.cold.note(began, s.admits.now())
+	s.cold.note(began, time.Now())
 	switch {
 	case errors.Is(err, grpcserver.ErrNoRoom):
 		c.wait()

@@ -3,6 +3,7 @@ package rpc
 import (
 	"io"
 	"net"
+	"net/http"
 	"testing"
 	"time"
 
@@ -33,6 +34,9 @@ type rig struct {
 // StartMember is membertest.Start for this package, which cannot import it. member_test.go sets it.
 var StartMember func(t testing.TB, self *coordpb.Member, others []uint64, change func(*Config), l net.Listener) *Server
 
+// NewGateway is httpapi.NewHandler in the same way.
+var NewGateway func(*Server) http.Handler
+
 // newRig starts a cluster whose voters are this member and others that do not exist. With others, the cluster has no
 // leader.
 func newRig(t testing.TB, change func(*Config), others ...uint64) *rig {
@@ -43,7 +47,7 @@ func newRig(t testing.TB, change func(*Config), others ...uint64) *rig {
 	}
 	self := &coordpb.Member{Id: testMember, Name: "m", PeerUrls: []string{"http://127.0.0.1:1"}, ClientUrls: []string{"http://127.0.0.1:2"}}
 	s := StartMember(t, self, others, func(c *Config) {
-		c.ElectionTimeout, c.StrictReconfigCheck, c.MinPingInterval = 50*time.Millisecond, false, 0
+		c.ElectionTimeout, c.StrictReconfigCheck, c.Connections.MinPingInterval = 50*time.Millisecond, false, 0
 		if change != nil {
 			change(c)
 		}

@@ -5,13 +5,10 @@ package rpc
 import (
 	"context"
 	"log/slog"
-	"net"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/token"
@@ -23,19 +20,20 @@ import (
 	"github.com/coordd/coordd/proto/v3lockpb"
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 )
 
 const (
 	// Version is the etcd release whose API the server implements. Clients use it to choose features.
-	Version = "3.7.3"
+	Version = ClusterVersion + ".3"
+	// ClusterVersion is the lowest etcd release whose API all members serve.
+	ClusterVersion = "3.7"
 
 	// overheadBytes is how much larger than MaxRequestBytes a request may be on the wire before gRPC refuses it, as
 	// in etcd. Up to that size, the client gets an error that names the cause.
 	overheadBytes = 512 << 10
-	// headerBytes bounds the metadata of a call, as in gRPC for Go. Large metadata count toward UnfinishedBytes.
+	// headerBytes bounds the metadata of a call, as in gRPC for Go. Large metadata count as unfinished requests.
 	headerBytes = 16 << 20
 )
 
@@ -45,19 +43,17 @@ type Config struct {
 	Store               *kvcore.Store
 	ClusterID, MemberID uint64
 
-	MaxRequestBytes      int           // encoded size of one request
-	MaxTxnOps            int           // operations in one branch of a transaction
-	MaxConcurrentStreams uint32        // per connection
-	MaxWatches           int           // per connection; 0: no limit
-	Limits               Limits        // of what users share
-	ElectionTimeout      time.Duration // of the cluster
-	RequestTimeout       time.Duration // limit for a request to the leader
-	ProgressInterval     time.Duration // between progress responses of an idle watcher; up to a tenth is added at random
-	MinLeaseTTLSeconds   int64         // shorter leases get this TTL
-	Tokens               token.Provider
-	BcryptCost           int  // for new passwords
-	ClientCertAuth       bool // the common name of a client's certificate names its user
-	Now                  func() time.Time
+	MaxRequestBytes    int           // encoded size of one request
+	MaxTxnOps          int           // operations in one branch of a transaction
+	Limits             *Limits       // of what users share
+	ElectionTimeout    time.Duration // of the cluster
+	RequestTimeout     time.Duration // limit for a request to the leader
+	ProgressInterval   time.Duration // between progress responses of an idle watcher; up to a tenth is added at random
+	MinLeaseTTLSeconds int64         // shorter leases get this TTL
+	Tokens             token.Provider
+	BcryptCost         int  // for new passwords
+	ClientCertAuth     bool // the common name of a client's certificate names its user
+	Now                func() time.Time
 
 	// CaughtUp is closed when this member has applied everything that was committed when it started. HasServed says
 	// that the member had caught up before its last stop. Joins says that the member is new in an existing cluster,
@@ -71,8 +67,6 @@ type Config struct {
 	StrictReconfigCheck bool                          // refuse changes of members that would lose the quorum
 	MaxLearners         int                           // limit when a learner is added
 	ActiveSince         func(member uint64) time.Time // start of the current connection; zero if not connected
-	// Observers returns the observers that get their entries from this member.
-	Observers func() []*coordv1.Observer
 
 	// MemberStore gets the store of another member, up to an entry at least. It is set if this server's own store is
 	// no file: then it is an observer that keeps its copy in memory.
@@ -88,19 +82,14 @@ type Config struct {
 	ProxyURL string
 
 	Quota *upkeep.Quota
-	// VoterPlan returns MemberState.plan.
-	VoterPlan func() *coordv1.VoterPlan
-	Zone      string // see MemberState.zone
-	// Unprotected returns MemberState.unprotected.
-	Unprotected func() []string
+	// AddState fills in what other parts know of the member's state: observers, unprotected, zone and plan.
+	AddState func(*coordv1.MemberState)
 
 	// Defragment defragments the store. It fails if the store is replaced or closed meanwhile.
 	Defragment func(ctx context.Context, progress func(done, total int64)) error
 
-	// These fields configure connections: see grpcserver.Config.
-	Credentials                                credentials.TransportCredentials
-	UnfinishedBytes, UnsentBytes               int64 // of requests and of responses
-	PingInterval, PingTimeout, MinPingInterval time.Duration
+	// Connections has the limits for streams and memory, and the times of pings. New adds the rest.
+	Connections grpcserver.Config
 
 	Logger *slog.Logger
 }
@@ -108,63 +97,44 @@ type Config struct {
 // Server is one member's gRPC server.
 type Server struct {
 	Config
-	grpc        *grpcserver.Server
-	etcd        *etcdServer
-	methods     map[string]*method // by full name; immutable
-	clients     *clientVersions
-	ranges      *prometheus.HistogramVec
-	rangeTimes  map[bool]prometheus.Observer // of ranges, by success
-	seconds     *prometheus.HistogramVec     // of calls; empty unless extensive
-	slow        slowLog
-	health      *health.Server
-	leaderless  atomic.Bool // there has been no leader for leaderPatience
-	bcrypt      *passwords
-	checks      []check // of reads and writes
-	admits      *admission
-	cold        coldPages
-	open        atomic.Bool                             // this member has caught up with its cluster
-	calls       *clientconn.Shares[string]              // concurrent calls by user, without requests for keys
-	watches     *clientconn.Shares[string]              // by user
-	connWatches *clientconn.Shares[*clientconn.Address] // watches by connection
-	long        sync.Map                                // of *func(): see onChange
-	lasting     *clientconn.Shares[string]              // coord.v1 calls that wait or hold, by user
-	backups     *clientconn.Shares[string]              // by user
-	grants      *grants                                 // leases by user
-	members     view[*coordv1.ObserveMembersResponse]
+	GRPC    *grpcserver.Server   // serves the connections
+	Metrics *prometheus.Registry // of the server, the node and the store; other parts may add theirs
+
+	etcd       *etcdServer
+	methods    map[string]*method // by full name; immutable
+	clients    clientVersions
+	rangeTimes map[bool]prometheus.Observer // by success
+	slow       slowLog
+	health     *health.Server
+	leaderless atomic.Bool // there has been no leader for leaderPatience
+	bcrypt     *passwords
+	checks     []check // of reads and writes
+	admits     *admission
+	cold       coldPages
+	long       sync.Map // of *func(): see onChange
+	grants     grants
+	members    view[*coordv1.ObserveMembersResponse]
 
 	stopping context.Context
 	stop     context.CancelFunc
 	done     sync.WaitGroup
 }
 
-// New returns a server that is ready for Serve. The caller must call Stop.
+// New returns a server that is ready for GRPC.Serve. The caller must call Stop.
 func New(cfg Config) *Server {
-	s := &Server{
-		Config: cfg, health: health.NewServer(), checks: allChecks(),
-		lasting:     clientconn.NewShares[string](cfg.Limits.Acquisitions),
-		backups:     clientconn.NewShares[string](cfg.Limits.Backups),
-		calls:       clientconn.NewShares[string](cfg.Limits.Calls),
-		watches:     clientconn.NewShares[string](cfg.Limits.Watches),
-		connWatches: clientconn.NewShares[*clientconn.Address](clientconn.Limit{Each: cfg.MaxWatches}),
-		grants:      newGrants(cfg.Limits.Leases, cfg.Store.Leases()),
-		bcrypt:      newPasswords(cfg.BcryptCost, cfg.RequestTimeout), clients: newClientVersions(), ranges: newRangeTimes(),
-	}
-	s.admits = newAdmission(func() bool { return cfg.Node.Lag().Behind }, time.Now, s.gateShareOf)
-	s.rangeTimes = map[bool]prometheus.Observer{true: s.ranges.WithLabelValues("true"), false: s.ranges.WithLabelValues("false")}
+	s := &Server{Config: cfg, health: health.NewServer(), checks: allChecks(), bcrypt: newPasswords(cfg.BcryptCost, cfg.RequestTimeout)}
+	s.grants = grants{shares: &cfg.Limits.Leases, leases: cfg.Store.Leases()}
+	s.admits = newAdmission(func() bool { return cfg.Node.Lag().Behind }, s.gateShareOf)
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.grpc = grpcserver.New(grpcserver.Config{
-		Unary: s.unary, Stream: s.stream, Check: s.checkParts, ShareOf: s.ShareOf, Credentials: cfg.Credentials,
-		MaxRequestBytes: cfg.MaxRequestBytes + overheadBytes, MaxHeaderBytes: headerBytes, MaxStreams: cfg.MaxConcurrentStreams,
-		MaxUnfinished: cfg.UnfinishedBytes, MaxUnsent: cfg.UnsentBytes,
-		PingInterval: cfg.PingInterval, PingTimeout: cfg.PingTimeout, MinPingInterval: cfg.MinPingInterval, Logger: cfg.Logger,
-	})
-	s.etcd = &etcdServer{Server: s}
+	c := cfg.Connections
+	c.Unary, c.Stream, c.Check, c.ShareOf = s.unary, s.stream, s.checkParts, s.ShareOf
+	c.MaxRequestBytes, c.MaxHeaderBytes, c.Logger = cfg.MaxRequestBytes+overheadBytes, headerBytes, cfg.Logger
+	s.GRPC, s.etcd = grpcserver.New(c), &etcdServer{Server: s}
 	s.registerServices()
-	s.listMethods()
+	s.registerMetrics()
 	if cfg.Namespace == "" {
 		s.beginQuickly()
 	}
-
 	s.done.Go(s.tellChanges)
 	return s
 }
@@ -183,45 +153,43 @@ type etcdServer struct {
 }
 
 func (s *Server) registerServices() {
-	pb.RegisterKVServer(s.grpc, s.etcd)
-	pb.RegisterWatchServer(s.grpc, s.etcd)
-	pb.RegisterLeaseServer(s.grpc, s.etcd)
-	pb.RegisterClusterServer(s.grpc, s.etcd)
-	pb.RegisterMaintenanceServer(s.grpc, s.etcd)
-	pb.RegisterAuthServer(s.grpc, s.etcd)
-	v3lockpb.RegisterLockServer(s.grpc, s.etcd)
-	v3electionpb.RegisterElectionServer(s.grpc, s.etcd)
+	pb.RegisterKVServer(s.GRPC, s.etcd)
+	pb.RegisterWatchServer(s.GRPC, s.etcd)
+	pb.RegisterLeaseServer(s.GRPC, s.etcd)
+	pb.RegisterClusterServer(s.GRPC, s.etcd)
+	pb.RegisterMaintenanceServer(s.GRPC, s.etcd)
+	pb.RegisterAuthServer(s.GRPC, s.etcd)
+	v3lockpb.RegisterLockServer(s.GRPC, s.etcd)
+	v3electionpb.RegisterElectionServer(s.GRPC, s.etcd)
 	if s.Namespace == "" {
-		coordv1.RegisterLocksServer(s.grpc, &coordLocks{Server: s})
-		coordv1.RegisterSemaphoresServer(s.grpc, &coordSemaphores{Server: s})
-		coordv1.RegisterElectionsServer(s.grpc, &coordElections{Server: s})
-		coordv1.RegisterHoldsServer(s.grpc, &coordHolds{Server: s})
-		coordv1.RegisterBarriersServer(s.grpc, &coordBarriers{Server: s})
-		coordv1.RegisterTurnsServer(s.grpc, &coordTurns{Server: s})
-		coordv1.RegisterMembersServer(s.grpc, &coordMembers{Server: s})
-		coordv1.RegisterVotersServer(s.grpc, &coordVoters{Server: s})
-		coordv1.RegisterPlacesServer(s.grpc, &coordPlaces{Server: s})
-		coordv1.RegisterSpaceServer(s.grpc, &coordSpace{Server: s})
-		coordv1.RegisterHistoryServer(s.grpc, &coordHistory{Server: s})
+		coordv1.RegisterLocksServer(s.GRPC, &coordLocks{Server: s})
+		coordv1.RegisterSemaphoresServer(s.GRPC, &coordSemaphores{Server: s})
+		coordv1.RegisterElectionsServer(s.GRPC, &coordElections{Server: s})
+		coordv1.RegisterHoldsServer(s.GRPC, &coordHolds{Server: s})
+		coordv1.RegisterBarriersServer(s.GRPC, &coordBarriers{Server: s})
+		coordv1.RegisterTurnsServer(s.GRPC, &coordTurns{Server: s})
+		coordv1.RegisterMembersServer(s.GRPC, &coordMembers{Server: s})
+		coordv1.RegisterVotersServer(s.GRPC, &coordVoters{Server: s})
+		coordv1.RegisterPlacesServer(s.GRPC, &coordPlaces{Server: s})
+		coordv1.RegisterSpaceServer(s.GRPC, &coordSpace{Server: s})
+		coordv1.RegisterHistoryServer(s.GRPC, &coordHistory{Server: s})
 	}
-	grpc_health_v1.RegisterHealthServer(s.grpc, s.health)
+	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
+	s.methods = map[string]*method{}
+	for _, info := range s.GRPC.Methods() {
+		s.methods[info.FullMethod] = newMethod(info)
+	}
 }
 
-// HandleHTTP makes h serve requests on the same connections that are not gRPC calls. Call it before Serve.
-func (s *Server) HandleHTTP(h http.Handler) { s.grpc.HTTP = h }
-
-// Serve accepts connections from the listener until Stop. Then it returns nil.
-func (s *Server) Serve(l net.Listener) error { return s.grpc.Serve(l) }
-
 // Stop ends all streams with etcd's "server stopped". It waits for unary calls, at most for grace, and then closes
-// all connections. Later calls of Serve fail.
+// all connections.
 func (s *Server) Stop(grace time.Duration) {
 	s.health.Shutdown()
 	s.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { s.Logger.Warn("stopping: canceling unfinished calls", "grace", grace) })()
-	s.grpc.Stop(ctx)
+	s.GRPC.Stop(ctx)
 	s.done.Wait()
 }
 

@@ -3,7 +3,6 @@ package rpc
 import (
 	"context"
 	"errors"
-	"net"
 	"testing"
 
 	"github.com/coordd/coordd/coordd/clientconn"
@@ -18,19 +17,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// hostConn is a connection from an address.
-type hostConn struct {
-	net.Conn
-	ip string
-}
-
-func (c hostConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.ip), Port: 1} }
-
 // fromHost returns the context of a call on a new connection from a host.
 func fromHost(ctx context.Context, ip string) context.Context {
-	var noBound *clientconn.Places
-	conn, _ := noBound.Seat(hostConn{ip: ip})
-	return peer.NewContext(ctx, &peer.Peer{Addr: conn.RemoteAddr()})
+	return peer.NewContext(ctx, &peer.Peer{Addr: &clientconn.Address{Origin: clientconn.Origin(ip)}})
 }
 
 func TestShareOfACall(t *testing.T) {
@@ -97,7 +86,7 @@ func TestCallsOfOneUser(t *testing.T) {
 		t.Errorf("the first call failed: %v", err)
 	}
 	for i, want := range []bool{true, true, false} {
-		if r.server.calls.Take("10.0.0.1/32", 1) != want {
+		if r.server.Limits.Calls.Take("10.0.0.1/32", 1) != want {
 			t.Errorf("with %d calls under way, Take returned %t", i, !want)
 		}
 	}
@@ -149,7 +138,7 @@ func TestLeasesOfOtherMembersCount(t *testing.T) {
 	for range 8 {
 		grant()
 	}
-	for here := newGrants(clientconn.Limit{All: 8}, all); here.reserve("10.0.0.1"); got++ {
+	for here := (&grants{shares: &Shares{All: 8}, leases: all}); here.reserve("10.0.0.1"); got++ {
 		grant()
 	}
 	if got != 2 {

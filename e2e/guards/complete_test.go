@@ -1,7 +1,6 @@
 package guards
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -11,10 +10,11 @@ import (
 
 	"github.com/coordd/coordd/coordd/httpapi"
 	"github.com/coordd/coordd/coordd/keysv2"
+	"github.com/coordd/coordd/coordd/membertest"
 	"github.com/coordd/coordd/coordd/routes"
 	_ "github.com/coordd/coordd/coordd/rpc" // registers all services of a member
 	"github.com/coordd/coordd/locksmith/webapi"
-	"github.com/prometheus/client_golang/prometheus"
+	"github.com/coordd/coordd/proto/coordpb"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
@@ -48,8 +48,8 @@ func TestEveryMethodHasARow(t *testing.T) {
 func TestEveryRouteHasARow(t *testing.T) {
 	v2 := keysv2.New(keysv2.Config{Now: time.Now})
 	all, ok := httpapi.NewHandler(httpapi.Config{
-		Metrics: prometheus.NewRegistry(), EnablePprof: true, KeysV2: v2, Gateway: http.NotFoundHandler(), Reboots: http.NotFoundHandler(),
-		Console: http.NotFoundHandler(), ShareOf: func(context.Context) string { return "" },
+		Server:      membertest.Start(t, membertest.Config{Self: &coordpb.Member{Id: 1}, Tick: 10 * time.Millisecond}).Server,
+		EnablePprof: true, EnableConsole: true, KeysV2: v2, Reboots: http.NotFoundHandler(),
 	}).(*routes.Mux)
 	if !ok {
 		t.Fatal("the handler does not list its routes")

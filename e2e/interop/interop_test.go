@@ -25,7 +25,7 @@ func withoutOptions(do func(context.Context, grpc_testing.TestServiceClient, ...
 func serve(t *testing.T) *net.TCPAddr {
 	t.Helper()
 	server := grpcserver.New(grpcserver.Config{
-		Credentials: insecure.NewCredentials(), Logger: slog.New(slog.DiscardHandler),
+		Logger:          slog.New(slog.DiscardHandler),
 		MaxRequestBytes: 4 << 20, MaxHeaderBytes: 16 << 10, MaxUnfinished: 64 << 20, MaxUnsent: 64 << 20, MinPingInterval: time.Minute,
 	})
 	grpc_testing.RegisterTestServiceServer(server, interop.NewTestServer())

@@ -1,4 +1,4 @@
-package httpapi
+package clientconn
 
 import (
 	"bufio"
@@ -12,8 +12,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/coordd/coordd/coordd/clientconn"
 
 	"github.com/coordd/coordd/coordd/tlsconfig"
 	"google.golang.org/grpc"
@@ -33,7 +31,7 @@ func startSplitter(t *testing.T, accepts Accepts, timeout time.Duration, bound i
 	return startSplitterIn(t, nil, accepts, func(s *Splitter) { s.timeout, s.bound = timeout, bound })
 }
 
-func startSplitterIn(t *testing.T, places *clientconn.Places, accepts Accepts, set func(*Splitter)) (address string) {
+func startSplitterIn(t *testing.T, places *Places, accepts Accepts, set func(*Splitter)) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -106,9 +104,9 @@ func TestPrefaceInPiecesIsHTTP2(t *testing.T) {
 			}
 		}
 	})
-	peeked, isHTTP2, err := peekPreface(server)
+	peeked, isHTTP2, err := peek(server, preface)
 	if err != nil || !isHTTP2 {
-		t.Fatalf("peekPreface returned %t, %v; want HTTP/2", isHTTP2, err)
+		t.Fatalf("peek returned %t, %v; want HTTP/2", isHTTP2, err)
 	}
 	rest := make([]byte, len(preface)+2)
 	if _, err := io.ReadFull(peeked, rest); err != nil || string(rest) != preface+"SM" {
@@ -155,7 +153,7 @@ func TestSilentClientsDoNotBlockOthers(t *testing.T) {
 
 // Connections beyond the limit wait until another one is closed for any reason.
 func TestConnectionsTakePlaces(t *testing.T) {
-	places := clientconn.NewPlaces(2, 2)
+	places := NewPlaces(2, 2)
 	address := startSplitterIn(t, places, both, func(s *Splitter) { s.timeout = time.Hour })
 	silent, err := net.Dial("tcp", address)
 	if err != nil {
@@ -171,8 +169,8 @@ func TestConnectionsTakePlaces(t *testing.T) {
 	if _, err := io.WriteString(waiting, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if places.Open() != 2 {
-		t.Errorf("%d places are taken, want 2", places.Open())
+	if len(places.taken) != 2 {
+		t.Errorf("%d places are taken, want 2", len(places.taken))
 	}
 	served.Close()
 	if _, err := http.ReadResponse(bufio.NewReader(waiting), nil); err != nil {
@@ -204,8 +202,8 @@ func TestClosingEndsTheWaitForAPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	places := clientconn.NewPlaces(1, 1)
-	places.Take(nil, nil)
+	places := NewPlaces(1, 1)
+	places.taken <- struct{}{}
 	s := NewSplitter(l, both, places, slog.New(slog.DiscardHandler))
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run() }()

@@ -1,4 +1,4 @@
-package httpapi
+package clientconn
 
 import (
 	"bufio"
@@ -42,7 +42,7 @@ func secured(t *testing.T, accepts Accepts) (Accepts, *tls.Config) {
 		}
 		return s
 	}
-	accepts.TLS = source(server).Server(Protocols(accepts.GRPC, accepts.HTTP)...)
+	accepts.TLS = source(server).Server(accepts.Protocols()...)
 	return accepts, source(client).Client("127.0.0.1")
 }
 
@@ -196,7 +196,7 @@ func TestHTTPOnATLSPortGetsAHint(t *testing.T) {
 func TestManyClientsConnectAtOnce(t *testing.T) {
 	accepts, client := secured(t, Accepts{GRPC: true, HTTP: true})
 	address := startSplitterIn(t, nil, accepts, func(s *Splitter) { s.crowded, s.bound = time.Minute, 4 })
-	client.NextProtos = Protocols(true, true)
+	client.NextProtos = accepts.Protocols()
 	var clients errgroup.Group
 	for range 100 {
 		clients.Go(func() error {
@@ -281,7 +281,7 @@ func FuzzBytesOnThePort(f *testing.F) {
 		f.Fatal(err)
 	}
 	accepts := both
-	accepts.TLS = source.Server(Protocols(true, true)...)
+	accepts.TLS = source.Server(accepts.Protocols()...)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		near, far := net.Pipe()
 		ended := make(chan struct{})

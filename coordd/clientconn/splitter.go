@@ -1,0 +1,301 @@
+package clientconn
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"math"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// handshakeTimeout is the maximum time for a client's TLS handshake and first bytes.
+	handshakeTimeout = 10 * time.Second
+	// crowdedTimeout is that time for the oldest connection while new ones wait.
+	crowdedTimeout = time.Second
+	// maxUndecided bounds the connections whose protocol is not known yet. Further clients wait in
+	// the kernel's backlog, for example while a whole fleet reconnects.
+	maxUndecided = 1024
+	// acceptRetryInterval is the pause after a temporary error, such as a lack of file descriptors.
+	acceptRetryInterval = 50 * time.Millisecond
+	// rejectionInterval is the minimum time between log lines about rejected connections, because anyone
+	// who can reach the port can cause any number of them.
+	rejectionInterval = time.Second
+	// UnackedTimeout is the value for BoundUnacked that gRPC uses for its own TCP connections.
+	UnackedTimeout = 20 * time.Second
+
+	// preface begins every HTTP/2 connection (RFC 9113, section 3.4), and no HTTP/1 request.
+	preface = "PRI * HTTP/2.0\r\n"
+	// tlsRecord begins every TLS connection (RFC 8446, section 5.1).
+	tlsRecord = "\x16"
+)
+
+var (
+	errHTTP            = errors.New("only gRPC is served here")
+	errManyFromAddress = errors.New("too many connections from this address; see --max-connections-per-address")
+)
+
+// Places limits how many connections a group of splitters may have open. That protects the log: without a free file
+// descriptor, the process could not continue to write it.
+type Places struct {
+	taken   chan struct{} // capacity: the limit
+	origins Shares[string]
+}
+
+// NewPlaces returns n places. One [Origin] gets at most perOrigin; 0 means no limit.
+func NewPlaces(n, perOrigin int) *Places {
+	return &Places{taken: make(chan struct{}, n), origins: Shares[string]{Each: perOrigin}}
+}
+
+// Accepts tells which connections a Splitter accepts.
+type Accepts struct {
+	Clear bool        // connections without TLS
+	TLS   *tls.Config // for connections with TLS; nil: reject them. Its NextProtos must be the result of Protocols
+	GRPC  bool        // HTTP/2
+	HTTP  bool        // anything else
+}
+
+// Protocols returns the application protocols to offer in TLS handshakes. HTTP/2 is first: clients that speak both may
+// want gRPC. The gRPC server passes other requests on HTTP/2 to the HTTP handler.
+func (a Accepts) Protocols() (all []string) {
+	if a.GRPC {
+		all = append(all, "h2")
+	}
+	if a.HTTP {
+		all = append(all, "http/1.1")
+	}
+	return all
+}
+
+// Splitter makes two listeners from one, so that net/http is not in the path of gRPC: HTTP/2 connections go to GRPC,
+// all others to HTTP. For TLS connections it does the handshake and uses the negotiated protocol. If the client
+// negotiates none, its first bytes decide.
+type Splitter struct {
+	listener   net.Listener
+	accepts    Accepts
+	places     *Places
+	grpc, http chan net.Conn
+	timeout    time.Duration // handshakeTimeout
+	crowded    time.Duration // crowdedTimeout
+	bound      int           // maxUndecided
+	log        *slog.Logger
+	rejections Sparse
+
+	open   context.Context // ends with Close
+	cancel context.CancelFunc
+
+	mu        sync.Mutex
+	changed   sync.Cond   // a connection left undecided
+	undecided []undecided // oldest first
+}
+
+// undecided is a connection whose protocol is not known yet.
+type undecided struct {
+	net.Conn
+	since time.Time
+}
+
+// NewSplitter takes ownership of the listener. Run serves it, Close ends it. Each connection uses
+// one of places until it is closed; nil means no limit.
+func NewSplitter(l net.Listener, accepts Accepts, places *Places, log *slog.Logger) *Splitter {
+	s := &Splitter{
+		listener: l, accepts: accepts, places: cmp.Or(places, NewPlaces(math.MaxInt32, 0)),
+		grpc: make(chan net.Conn), http: make(chan net.Conn), log: log.With("listener", l.Addr().String()),
+		timeout: handshakeTimeout, crowded: crowdedTimeout, bound: maxUndecided,
+	}
+	s.changed.L = &s.mu
+	s.open, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+// GRPC returns the listener of HTTP/2 connections. Closing it closes the Splitter.
+func (s *Splitter) GRPC() net.Listener { return branch{s, s.grpc} }
+
+// HTTP returns the listener of all other connections. Closing it closes the Splitter.
+func (s *Splitter) HTTP() net.Listener { return branch{s, s.http} }
+
+type branch struct {
+	*Splitter
+	conns chan net.Conn
+}
+
+func (b branch) Addr() net.Addr { return b.listener.Addr() }
+
+func (b branch) Accept() (net.Conn, error) {
+	select {
+	case conn := <-b.conns:
+		return conn, nil
+	case <-b.open.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close ends Run and both listeners. Accepted connections stay open. It may be called again.
+func (s *Splitter) Close() error {
+	s.cancel()
+	s.listener.Close() // fails if it is closed already
+	return nil
+}
+
+// Run accepts connections. It returns nil after Close, or the listener's error. At the end it
+// closes the connections whose protocol is not known yet.
+func (s *Splitter) Run() error {
+	var routing sync.WaitGroup
+	defer routing.Wait()
+	defer s.Close()
+	for s.awaitPlace() {
+		conn, err := s.listener.Accept()
+		if err == nil {
+			if seated := s.seat(conn); seated != nil {
+				s.track(seated)
+				routing.Go(func() { s.route(seated) })
+			}
+			continue
+		}
+		<-s.places.taken
+		if s.open.Err() != nil {
+			break
+		}
+		if failure, ok := errors.AsType[*net.OpError](err); !ok || !failure.Temporary() {
+			return err
+		}
+		time.Sleep(acceptRetryInterval)
+	}
+	return nil
+}
+
+// awaitPlace takes a place for the next connection. Meanwhile, clients stay in the kernel's backlog. It returns false
+// if the splitter is closed first.
+func (s *Splitter) awaitPlace() bool {
+	taken := s.places.taken
+	if len(taken) == cap(taken) {
+		if _, ok := s.rejections.Turn(time.Now(), rejectionInterval); ok {
+			s.log.Warn("too many client connections; new ones wait. Raise --max-connections or the limit of open files", "connections", cap(taken))
+		}
+	}
+	select {
+	case taken <- struct{}{}:
+		return true
+	case <-s.open.Done():
+		return false
+	}
+}
+
+// seat gives the place to a connection. If the client's origin has too many, it rejects the connection and returns nil.
+func (s *Splitter) seat(conn net.Conn) net.Conn {
+	from := &Address{Addr: conn.RemoteAddr()}
+	if tcp, ok := from.Addr.(*net.TCPAddr); ok {
+		from.Origin = Origin(tcp.IP.String())
+	}
+	if !s.places.origins.Take(from.Origin, 1) {
+		s.reject(conn, errManyFromAddress)
+		<-s.places.taken
+		return nil
+	}
+	return &accepted{conn, from, sync.OnceFunc(func() {
+		s.places.origins.GiveBack(from.Origin, 1)
+		<-s.places.taken
+	})}
+}
+
+// reject closes a connection before it is served. Clients that disconnect or send nothing are logged only at debug
+// level, because port scanners and probes do that.
+func (s *Splitter) reject(conn net.Conn, why error) {
+	defer conn.Close()
+	switch remote := conn.RemoteAddr().String(); {
+	case errors.Is(why, net.ErrClosed): // the listener was closed
+	case errors.Is(why, io.EOF) || errors.Is(why, os.ErrDeadlineExceeded) || errors.Is(why, syscall.ECONNRESET):
+		s.log.Debug("a client connected without sending anything", "remote", remote, "error", why)
+	default:
+		if skipped, ok := s.rejections.Turn(time.Now(), rejectionInterval); ok {
+			s.log.Warn("rejected connection", "remote", remote, "error", why, "not-logged", skipped)
+		}
+	}
+}
+
+// route detects the protocol of a connection and passes it to the right listener.
+func (s *Splitter) route(raw net.Conn) {
+	keep := context.AfterFunc(s.open, func() { raw.Close() })
+	conn, isHTTP2, err := s.decide(raw)
+	keep()
+	s.untrack(raw)
+	if err = cmp.Or(err, raw.SetDeadline(time.Time{})); err != nil {
+		s.reject(raw, err)
+		return
+	}
+	to := s.http
+	if isHTTP2 {
+		to = s.grpc
+		BoundUnacked(raw, UnackedTimeout)
+	}
+	select {
+	case to <- conn:
+	case <-s.open.Done():
+		raw.Close()
+	}
+}
+
+// track adds a connection to undecided. If there are too many, it shortens the time of the oldest one and waits.
+func (s *Splitter) track(conn net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.undecided) >= s.bound {
+		oldest := s.undecided[0]
+		_ = oldest.SetDeadline(oldest.since.Add(s.crowded)) // fails only if the connection has ended
+		s.changed.Wait()
+	}
+	now := time.Now()
+	_ = conn.SetDeadline(now.Add(s.timeout)) // fails only if the connection has ended
+	s.undecided = append(s.undecided, undecided{conn, now})
+}
+
+func (s *Splitter) untrack(conn net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.undecided = slices.DeleteFunc(s.undecided, func(u undecided) bool { return u.Conn == conn })
+	s.changed.Signal()
+}
+
+// decide does the TLS handshake if necessary, and reports whether the connection uses HTTP/2.
+func (s *Splitter) decide(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
+	conn, secured := raw, s.accepts.TLS != nil
+	if secured && s.accepts.Clear {
+		if conn, secured, err = peek(raw, tlsRecord); err != nil {
+			return nil, false, err
+		}
+	}
+	if secured {
+		conn, isHTTP2, err = s.handshake(conn)
+	} else if s.accepts.GRPC { // an HTTP server accepts any first bytes
+		conn, isHTTP2, err = peek(conn, preface)
+	}
+	if err == nil && !isHTTP2 && !s.accepts.HTTP {
+		err = errHTTP
+	}
+	return conn, isHTTP2, err
+}
+
+func (s *Splitter) handshake(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
+	secured := tls.Server(raw, s.accepts.TLS)
+	if err := secured.Handshake(); err != nil {
+		header, ok := errors.AsType[tls.RecordHeaderError](err)
+		requests := []string{"GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "DELET", "PRI *"}
+		if ok && header.Conn != nil && slices.Contains(requests, string(header.RecordHeader[:])) {
+			io.WriteString(header.Conn, "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks TLS: use https://\n")
+		}
+		return nil, false, err
+	}
+	protocol := secured.ConnectionState().NegotiatedProtocol
+	if protocol == "" && s.accepts.GRPC {
+		return peek(secured, preface) // an old client that does not negotiate a protocol
+	}
+	return secured, protocol == "h2", nil
+}
