@@ -93,7 +93,7 @@ func (p *tcpProxy) endpoint() string { return p.scheme + "://" + p.Address() }
 // partition starts or ends holding back the data of both directions.
 func (p *tcpProxy) partition(on bool) {
 	if on {
-		p.Set(proxy.Faults{Requests: proxy.Hold, Replies: proxy.Hold})
+		p.Hold(proxy.Requests | proxy.Replies)
 		return
 	}
 	p.Heal()

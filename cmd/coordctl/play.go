@@ -50,11 +50,11 @@ of the members, so that coordctl, etcdctl and your own programs can join in.`,
 			return runPlayground(r, *members, !*noBrowser)
 		},
 		sub: []command{{
-			use: playWork + " NAME LEDGER ENDPOINT…", short: "Run a worker of the playground", example: "  coordctl play",
+			use: playWork + " NAME ENDPOINT…", short: "Run a worker of the playground", example: "  coordctl play",
 			edit:    func(cmd *cobra.Command) { cmd.Hidden = true },
 			offline: true,
-			args:    atLeast(3, "a name, the URL of the ledger, and endpoints"),
-			run:     func(r request) error { return play.Work(r.ctx, r.args[0], r.args[1], r.args[2:]) },
+			args:    atLeast(2, "a name and endpoints"),
+			run:     func(r request) error { return play.Work(r.ctx, r.args[0], r.args[1:]) },
 		}},
 	}
 }

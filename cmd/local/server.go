@@ -3,6 +3,7 @@
 package local
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -29,8 +30,8 @@ type Server struct {
 
 type process struct {
 	cmd    *exec.Cmd
-	output int           // where its output begins in the log
-	exited chan struct{} // closed when the process has ended
+	output int             // where its output begins in the log
+	ctx    context.Context // ends when the process has
 }
 
 // MemberFlags returns the flags of one of these members. state is "new", or "existing" if the others run already.
@@ -72,7 +73,7 @@ func (s *Server) Start(flags ...string) error {
 	if err != nil {
 		return fmt.Errorf("log of %s: %w", s.Name, err)
 	}
-	p := &process{output: int(before.Size()), exited: make(chan struct{})}
+	p := &process{output: int(before.Size())}
 	p.cmd = exec.Command(s.Program, slices.Concat(s.Flags, flags)...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	// The server must not outlive the process that starts it. Ctrl-C must reach only that process, so that it controls the
@@ -86,10 +87,12 @@ func (s *Server) Start(flags ...string) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", s.Name, err)
 	}
+	var ended context.CancelFunc
+	p.ctx, ended = context.WithCancel(context.Background())
 	s.process.Store(p)
 	go func() {
 		p.cmd.Wait()
-		close(p.exited)
+		ended()
 	}()
 	return nil
 }
@@ -104,7 +107,7 @@ func (s *Server) Output() (string, error) {
 }
 
 // Exited returns a channel that is closed when the current process has ended.
-func (s *Server) Exited() <-chan struct{} { return s.process.Load().exited }
+func (s *Server) Exited() <-chan struct{} { return s.process.Load().ctx.Done() }
 
 // Kill sends SIGKILL to a running process and waits until it has ended.
 func (s *Server) Kill() { s.end(syscall.SIGKILL) }
@@ -122,7 +125,7 @@ func (s *Server) Signal(sig syscall.Signal) {
 func (s *Server) end(sig syscall.Signal) {
 	if p := s.process.Load(); p != nil {
 		p.cmd.Process.Signal(sig) // fails only if the process has ended
-		<-p.exited
+		<-p.ctx.Done()
 	}
 }
 
@@ -131,6 +134,9 @@ func (s *Server) ExitCode() int { return s.process.Load().cmd.ProcessState.ExitC
 
 // Started reports whether a process was ever started.
 func (s *Server) Started() bool { return s.process.Load() != nil }
+
+// Running reports whether a process was started and has not ended.
+func (s *Server) Running() bool { return s.Started() && s.process.Load().ctx.Err() == nil }
 
 // PID returns the ID of the current process.
 func (s *Server) PID() int { return s.process.Load().cmd.Process.Pid }

@@ -28,31 +28,35 @@ const (
 
 // do executes an action and records an event that explains it.
 func (p *Playground) do(ctx context.Context, a action) error {
+	if !p.actions.TryRLock() {
+		return errors.New("the playground ends")
+	}
+	defer p.actions.RUnlock()
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	switch a.Do {
 	case "add":
 		name, err := p.addVoter(ctx)
 		if err == nil {
-			p.record.tell(act, "You added "+name+". "+p.look().size())
+			p.record.tell(act, "You added %s. %s", name, p.look().size())
 		}
 		return err
 	case "spare":
 		return p.addSpare(ctx)
 	case "heal":
-		p.healLinks()
+		p.locked(func() { clear(p.faults) })
 		p.record.tell(act, "You repaired all links.")
 		return nil
 	case "work":
 		p.record.tell(act, "Three workers take turns on a ledger. A lock in the cluster says whose turn it is.")
-		return p.ledger.start(a.Tokens)
+		return p.startLedger(a.Tokens)
 	case "rest":
-		p.ledger.close()
+		p.setLedger(nil)
 		return nil
 	case "pause-worker":
-		return p.ledger.pauseNext()
+		return p.pauseWorker()
 	case "reboot", "pause-machine":
-		return p.fleet.start(a.Tokens, a.Do == "pause-machine")
+		return p.startFleet(a.Tokens, a.Do == "pause-machine")
 	}
 	n, err := p.find(a.Member)
 	if err != nil {
@@ -68,29 +72,28 @@ func (p *Playground) do(ctx context.Context, a action) error {
 // doTo executes an action on one member.
 func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 	now := p.look()
-	member, _ := now.find(n.Name)
-	was := member.Process
+	was := now.find(n.Name).Process
 	if a.Do == "kill" && !was.exists() || a.Do == "freeze" && was != running {
 		return fmt.Errorf("%s does not run", n.Name)
 	}
 	switch a.Do {
 	case "kill":
-		p.record.tell(act, now.lost(n.Name, "You killed "+n.Name+"."))
-		p.kill(n)
+		p.record.tell(act, "You killed %s. %s", n.Name, now.lost(n.Name))
+		n.Kill()
 	case "freeze":
 		n.Signal(syscall.SIGSTOP)
 		p.setProcess(n, frozen)
-		p.record.tell(act, now.lost(n.Name, "You froze "+n.Name+": its process exists and does nothing."+
-			now.ifOthers(" The others cannot know whether it is dead or slow, so they wait for a second.", "")))
+		p.record.tell(act, "You froze %s: its process exists and does nothing. %s%s", n.Name,
+			now.ifOthers("The others cannot know whether it is dead or slow, so they wait for a second. ", ""), now.lost(n.Name))
 	case "start":
 		return p.resume(n, was, now)
 	case "restart":
-		p.record.tell(act, "You restart "+n.Name+", as for an upgrade. "+
+		p.record.tell(act, "You restart %s, as for an upgrade. %s", n.Name,
 			now.ifOthers("A leader first hands over to another member.", "It is the only member, so writes wait until it is back."))
 		return p.restart(n)
 	case "wipe":
-		p.record.tell(act, now.lost(n.Name, "You destroyed the disk of "+n.Name+"."))
-		p.kill(n)
+		p.record.tell(act, "You destroyed the disk of %s. %s", n.Name, now.lost(n.Name))
+		n.Kill()
 		if err := os.RemoveAll(n.DataDir); err != nil {
 			return fmt.Errorf("playground: %w", err)
 		}
@@ -100,7 +103,7 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 		if err := p.remove(ctx, n); err != nil {
 			return err
 		}
-		p.record.tell(act, "You removed "+n.Name+". "+p.look().size())
+		p.record.tell(act, "You removed %s. %s", n.Name, p.look().size())
 	case "disk":
 		return p.slowDisk(n, a.Delay, now)
 	case "link":
@@ -128,7 +131,7 @@ func (p *Playground) resume(n *node, was process, now view) (err error) {
 		err = p.start(n)
 	}
 	if err == nil {
-		p.record.tell(act, n.Name+text)
+		p.record.tell(act, "%s%s", n.Name, text)
 	}
 	return err
 }
@@ -141,7 +144,7 @@ func (p *Playground) restart(n *node) error {
 	case <-n.Exited():
 	case <-time.After(stopGrace):
 	}
-	p.kill(n)
+	n.Kill()
 	return p.start(n)
 }
 
@@ -150,40 +153,18 @@ func (p *Playground) slowDisk(n *node, delay int64, now view) error {
 	if delay < 0 || delay > mostDiskDelay {
 		return fmt.Errorf("the delay of a disk is 0 to %d milliseconds", mostDiskDelay)
 	}
-	if n.disk == nil {
+	if n.diskMillis.Load() < 0 {
 		return errors.New("this system cannot slow down a disk: that needs Linux with seccomp")
 	}
-	n.disk.slow(time.Duration(delay) * time.Millisecond)
-	p.mu.Lock()
-	n.view.Disk = delay
-	p.mu.Unlock()
+	n.diskMillis.Store(delay)
 	if delay == 0 {
-		p.record.tell(act, "The disk of "+n.Name+" is fast again.")
+		p.record.tell(act, "The disk of %s is fast again.", n.Name)
 		return nil
 	}
 	effect := "Clients do not notice while the disks of the leader and of a majority are fast."
 	if now.leader().Name == n.Name {
 		effect = "It is the leader, which confirms a write only when its own disk has it. So all writes take longer."
 	}
-	p.record.tell(act, fmt.Sprintf("Each flush to the disk of %s takes %d ms longer. %s", n.Name, delay, effect))
-	return nil
-}
-
-func (p *Playground) changeLink(n *node, a action) error {
-	to, err := p.find(a.To)
-	if err != nil {
-		return err
-	}
-	if to == n {
-		return fmt.Errorf("%s has no link to itself", n.Name)
-	}
-	if err := p.setLink(pair{n.Name, to.Name}, a.Fault); err != nil {
-		return err
-	}
-	p.record.tell(act, map[fault]string{
-		intact: fmt.Sprintf("Messages from %s reach %s again.", n.Name, to.Name),
-		slow:   fmt.Sprintf("Messages from %s to %s take %d ms longer.", n.Name, to.Name, slowLink.Milliseconds()),
-		cut:    fmt.Sprintf("Messages from %s do not reach %s now.", n.Name, to.Name),
-	}[a.Fault])
+	p.record.tell(act, "Each flush to the disk of %s takes %d ms longer. %s", n.Name, delay, effect)
 	return nil
 }

@@ -2,15 +2,7 @@
 
 package play
 
-import (
-	"errors"
-	"time"
-)
+import "errors"
 
-// disk does nothing: only Linux can slow down a member's disk without root permissions.
-type disk struct{}
-
-func newDisk(func(func())) (*disk, error) { return nil, errors.ErrUnsupported }
-func (*disk) do(start func() error) error { return start() }
-func (*disk) slow(time.Duration)          {}
-func (*disk) close()                      {}
+// attachDisk fails: only Linux can slow down a member's disk without root permissions.
+func (*Playground) attachDisk(*node) error { return errors.ErrUnsupported }

@@ -1,10 +1,9 @@
 package play
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
@@ -27,187 +26,146 @@ const (
 	rebooting = "down"
 )
 
-// fleet is six machines that reboot in turn, with locksmith's slots. A slot has no lease, because it must survive the
-// reboot. So only an operator who frees a slot can give it to another machine too early.
-type fleet struct {
-	*Playground
-	group *slots.Group
+// Fleet is six machines that reboot in turn, with locksmith's slots. A slot has no lease, because it must survive the
+// reboot. So only an operator who frees a slot can give it to another machine too early. Playground.mu guards it.
+type Fleet struct {
+	Fences   bool       `json:"fences"` // whether machines check their slot's fence before they reboot
+	Needs    int        `json:"needs"`
+	Running  bool       `json:"running"` // some machines still want to reboot
+	Outages  int        `json:"outages"` // how often too few machines were up
+	Machines []*Machine `json:"machines"`
+	Verdict  *Event     `json:"verdict,omitempty"` // what happened to the paused machine
 
-	mu     sync.Mutex
-	rounds int
-	pause  bool // pause the next machine that gets a slot
-	view   FleetView
+	pause bool // pause the next machine that gets a slot
 }
 
-// FleetView is what the page shows about the machines.
-type FleetView struct {
-	Fences   bool          `json:"fences"` // whether machines check their slot's fence before they reboot
-	Needs    int           `json:"needs"`
-	Running  bool          `json:"running"` // some machines still want to reboot
-	Outages  int           `json:"outages"` // how often too few machines were up
-	Machines []MachineView `json:"machines"`
-	Verdict  *Event        `json:"verdict,omitempty"` // what happened to the paused machine
-}
-
-// MachineView is one machine.
-type MachineView struct {
+// Machine is one machine of a fleet.
+type Machine struct {
 	Name  string `json:"name"`
 	State string `json:"state"`
+
+	p     *Playground
+	fleet *Fleet
 }
 
-func newFleet(p *Playground) (*fleet, error) {
+// startFleet makes all machines want to reboot. If pause is set, the first machine that gets a slot is paused.
+func (p *Playground) startFleet(fences, pause bool) error {
 	group, err := slots.NewGroup(p.client, slots.DefaultPrefix, "playground")
 	if err != nil {
-		return nil, fmt.Errorf("playground: %w", err)
+		return fmt.Errorf("playground: %w", err)
 	}
-	return &fleet{Playground: p, group: group}, nil
-}
-
-// start makes all machines want to reboot. If pause is set, the first machine that gets a slot is paused.
-func (f *fleet) start(fences, pause bool) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.view.Running {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.now.Fleet != nil && p.now.Fleet.Running {
 		return errors.New("the machines are still rebooting")
 	}
-	f.rounds++
-	f.pause = pause
-	f.view = FleetView{Fences: fences, Needs: fleetNeeds, Running: true}
+	f := &Fleet{Fences: fences, Needs: fleetNeeds, Running: true, pause: pause}
 	for i := range machineCount {
-		m := machine{f, fmt.Sprintf("m%d", i+1), fmt.Sprintf("boot-%d", f.rounds), fmt.Sprintf("boot-%d", f.rounds+1)}
-		f.view.Machines = append(f.view.Machines, MachineView{Name: m.name, State: wantsSlot})
-		f.spawn(func() { m.reboot(fences) })
+		m := &Machine{fmt.Sprintf("m%d", i+1), wantsSlot, p, f}
+		f.Machines = append(f.Machines, m)
+		p.spawn(func() { m.reboot(group) })
 	}
-	f.record.tell(act, "Six machines want to reboot for a new kernel. One at a time may: the store has one slot.")
+	p.now.Fleet = f
+	p.record.tell(act, "Six machines want to reboot for a new kernel. One at a time may: the store has one slot.")
 	return nil
 }
 
-// machine is one machine during a round.
-type machine struct {
-	*fleet
-	name, boot, nextBoot string // with the boot IDs before and after the reboot
-}
-
 // reboot performs one reboot. With fences, the machine checks that it still has the slot.
-func (m machine) reboot(fences bool) {
-	for m.ctx.Err() == nil {
-		slot, err := m.acquire()
+func (m *Machine) reboot(group *slots.Group) {
+	ctx, boot, nextBoot := m.p.ctx, rand.Text(), rand.Text()
+	for ctx.Err() == nil {
+		slot, err := m.acquire(group, boot)
 		if err != nil {
-			sleep(m.ctx, time.Second) // ctx has ended, or the store did not respond
+			sleep(ctx, time.Second) // ctx has ended, or the store did not respond
 			continue
 		}
 		m.set(hasSlot)
-		sleep(m.ctx, drainTime)
+		sleep(ctx, drainTime)
 		m.pauseIfAsked(slot)
-		if fences && errors.Is(slot.SetPhase(m.ctx, slots.Rebooting, m.boot, ""), slots.ErrNotHeld) {
-			m.tell(good, m.name+" compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
+		if m.fleet.Fences && errors.Is(slot.SetPhase(ctx, slots.Rebooting, boot, ""), slots.ErrNotHeld) {
+			m.tell(good, "%s compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
 			m.set(wantsSlot)
 			continue
 		}
 		m.set(rebooting)
-		sleep(m.ctx, rebootTime)
-		for m.ctx.Err() == nil && m.look().has(paused) { // so that the paused machine meets this one, however late it wakes up
-			sleep(m.ctx, rebootTime/10)
-		}
+		sleep(ctx, rebootTime)
+		m.await(paused, false) // so that the paused machine meets this one, however late it wakes up
 		m.set(hasSlot)
 		// These calls fail only if the slot was freed.
-		slot.SetPhase(m.ctx, slots.Rebooting, m.boot, "")
-		slot.SetPhase(m.ctx, slots.Back, m.nextBoot, "")
-		slot.SetPhase(m.ctx, slots.Verifying, m.nextBoot, "")
-		slot.ReleaseReturned(m.ctx, time.Now())
+		slot.SetPhase(ctx, slots.Rebooting, boot, "")
+		slot.SetPhase(ctx, slots.Back, nextBoot, "")
+		slot.SetPhase(ctx, slots.Verifying, nextBoot, "")
+		slot.ReleaseReturned(ctx, time.Now())
 		m.set(up)
 		return
 	}
 }
 
 // acquire waits for a slot.
-func (m machine) acquire() (slot *slots.Slot, err error) {
-	want := slots.Record{ID: m.name, TakenBy: "playground", Reason: "a new kernel", BootID: m.boot, Since: time.Now(), PhaseSince: time.Now()}
-	for _, err = range m.group.Watch(m.ctx) {
+func (m *Machine) acquire(group *slots.Group, boot string) (slot *slots.Slot, err error) {
+	want := slots.Record{ID: m.Name, TakenBy: "playground", Reason: "a new kernel", BootID: boot, Since: time.Now(), PhaseSince: time.Now()}
+	for _, err = range group.Watch(m.p.ctx) {
 		if err == nil {
-			slot, err = m.group.Acquire(m.ctx, want)
+			slot, err = group.Acquire(m.p.ctx, want)
 		}
 		if !errors.Is(err, slots.ErrRefused) {
 			return slot, err
 		}
 	}
-	return nil, errors.Join(err, m.ctx.Err())
+	return nil, errors.Join(err, m.p.ctx.Err())
 }
 
 // pauseIfAsked pauses a machine that has a slot, until an operator has freed the slot and another machine reboots.
-func (m machine) pauseIfAsked(slot *slots.Slot) {
-	m.mu.Lock()
-	asked := m.pause
-	m.pause = false
-	m.mu.Unlock()
+func (m *Machine) pauseIfAsked(slot *slots.Slot) {
+	var asked bool
+	m.p.locked(func() { asked, m.fleet.pause = m.fleet.pause, false })
 	if !asked {
 		return
 	}
 	m.set(paused)
-	m.tell(act, m.name+" has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
-	sleep(m.ctx, pauseBefore)
-	if err := slot.Unlock(m.ctx, "playground", m.name+" does not answer", time.Now()); err != nil {
+	m.tell(act, "%s has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
+	sleep(m.p.ctx, pauseBefore)
+	if err := slot.Unlock(m.p.ctx, "playground", m.Name+" does not answer", time.Now()); err != nil {
 		return // the playground ends
 	}
-	m.tell(info, "An operator gives up on "+m.name+" and frees its slot. The next machine gets it.")
-	for m.ctx.Err() == nil && !m.look().has(rebooting) {
-		sleep(m.ctx, rebootTime/10)
-	}
-	m.tell(info, "The agent of "+m.name+" wakes up while another machine is down. It still believes that it may reboot.")
+	m.tell(info, "An operator gives up on %s and frees its slot. The next machine gets it.")
+	m.await(rebooting, true)
+	m.tell(info, "The agent of %s wakes up while another machine is down. It still believes that it may reboot.")
 }
 
-// tell records an event about the paused machine.
-func (f *fleet) tell(kind, text string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.view.Verdict = f.record.verdict(kind, text)
+// await waits until some machine has a state, or until none has it.
+func (m *Machine) await(state string, some bool) {
+	for reached := false; !reached && m.p.ctx.Err() == nil; sleep(m.p.ctx, rebootTime/30) {
+		m.p.locked(func() { reached = (m.fleet.count(state) > 0) == some })
+	}
+}
+
+// tell records an event about the paused machine. The %s in the text is its name.
+func (m *Machine) tell(kind, text string) {
+	m.p.locked(func() { m.fleet.Verdict = m.p.record.tell(kind, text, m.Name) })
 }
 
 // set changes the state of the machine and counts outages of the service.
-func (m machine) set(state string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	before := m.view.up()
-	m.view.Machines = slices.Clone(m.view.Machines) // a recorded moment may contain the old slice
-	m.view.Running = false
-	for i := range m.view.Machines {
-		one := &m.view.Machines[i]
-		if one.Name == m.name {
-			one.State = state
-		}
-		m.view.Running = m.view.Running || one.State != up
+func (m *Machine) set(state string) {
+	m.p.mu.Lock()
+	defer m.p.mu.Unlock()
+	f := m.fleet
+	m.State = state
+	if serving := machineCount - f.count(rebooting); state == rebooting && serving == fleetNeeds-1 {
+		f.Outages++
+		f.Verdict = m.p.record.tell(bad, "%s does not compare the fence and reboots too. Now %d of %d machines are up, and the service needs %d: it is down.", m.Name, serving, machineCount, fleetNeeds)
 	}
-	if now := m.view.up(); now < fleetNeeds && before >= fleetNeeds {
-		m.view.Outages++
-		m.view.Verdict = m.record.verdict(bad, fmt.Sprintf("%s does not compare the fence and reboots too. Now %d of %d machines are up, and the service needs %d: it is down.", m.name, now, machineCount, fleetNeeds))
-	}
-	if !m.view.Running {
-		m.record.tell(good, "All six machines have rebooted.")
+	if f.Running = f.count(up) < machineCount; !f.Running {
+		m.p.record.tell(good, "All six machines have rebooted.")
 	}
 }
 
-// has reports whether a machine has this state.
-func (v *FleetView) has(state string) bool {
-	return slices.ContainsFunc(v.Machines, func(m MachineView) bool { return m.State == state })
-}
-
-// up returns how many machines are up.
-func (v *FleetView) up() (n int) {
-	for _, m := range v.Machines {
-		if m.State != rebooting {
+// count returns how many machines have a state.
+func (f *Fleet) count(state string) (n int) {
+	for _, m := range f.Machines {
+		if m.State == state {
 			n++
 		}
 	}
 	return n
-}
-
-// look returns the current view, or nil before the first round.
-func (f *fleet) look() *FleetView {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.rounds == 0 {
-		return nil
-	}
-	view := f.view
-	return &view
 }

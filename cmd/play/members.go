@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -35,31 +36,28 @@ func (p process) exists() bool { return p == running || p == frozen }
 // node is one member with its disk and state.
 type node struct {
 	local.Server
-	disk *disk // nil: this system cannot slow down disks
+	ctx        context.Context // its end kills the member
+	cancel     context.CancelFunc
+	diskMillis atomic.Int64 // delay of each flush; -1: this system cannot slow down disks
 
 	acting sync.Mutex // held during an action; allows one at a time
 	// Guarded by acting.
-	over  chan struct{} // closed when the end of the last process was recorded
-	empty bool          // its data were deleted once
+	front *proxy.Proxy // of the last process; nil before the first start
+	empty bool         // its data were deleted once
 
 	// Guarded by Playground.mu.
-	front  *proxy.Proxy // all others reach the member through it; nil while the member is not running
-	view   MemberView
-	seen   sight
-	listed uint64 // ID of the member with its PeerURL; known only while the cluster keeps its voters
+	view MemberView // Process is what the last action has left; see look
+	seen sight
 }
 
 // startMembers starts a cluster.
-func (p *Playground) startMembers(size int) (err error) {
-	for range size {
+func (p *Playground) startMembers() (err error) {
+	for range p.config.Members {
 		n, err := p.newNode()
 		if err != nil {
 			return err
 		}
 		p.nodes = append(p.nodes, n)
-	}
-	if p.client, err = newClient(p.endpoints()...); err != nil {
-		return fmt.Errorf("playground: %w", err)
 	}
 	for _, n := range p.nodes {
 		n.Flags = n.MemberFlags(p.servers(), clusterToken, "new")
@@ -68,7 +66,8 @@ func (p *Playground) startMembers(size int) (err error) {
 			return err
 		}
 	}
-	return nil
+	p.client, err = newClient(p.endpoints()...)
+	return err
 }
 
 const clusterToken = "playground"
@@ -82,17 +81,14 @@ func (p *Playground) newNode() (*node, error) {
 	p.named++
 	name := fmt.Sprintf("n%d", p.named)
 	url := func(port int) string { return fmt.Sprintf("http://127.0.0.1:%d", port) }
-	n := &node{
-		Server: local.Server{
-			Name: name, Program: p.coordd, ClientURL: url(at[0]), PeerListen: url(at[1]), PeerURL: url(at[2]),
-			DataDir: filepath.Join(p.dir.Name(), name), LogFile: filepath.Join(p.dir.Name(), name+".log"),
-		},
-		over: make(chan struct{}),
-		view: MemberView{Name: name, URL: url(at[0]), Process: stopped, Disk: -1},
-	}
-	close(n.over)
-	if d, err := newDisk(p.spawn); err == nil {
-		n.disk, n.Launch, n.view.Disk = d, d.do, 0
+	n := &node{Server: local.Server{
+		Name: name, Program: p.config.Coordd, ClientURL: url(at[0]), PeerListen: url(at[1]), PeerURL: url(at[2]),
+		DataDir: filepath.Join(p.dir.Name(), name), LogFile: filepath.Join(p.dir.Name(), name+".log"),
+	}}
+	n.view = MemberView{Name: name, URL: n.ClientURL, Process: stopped}
+	n.ctx, n.cancel = context.WithCancel(p.ctx)
+	if p.attachDisk(n) != nil {
+		n.diskMillis.Store(-1)
 	}
 	return n, nil
 }
@@ -130,32 +126,32 @@ func (p *Playground) start(n *node) error {
 	case n.empty:
 		flags = append(flags, "--rebuild-from-peers") // no effect if the data are complete
 	}
-	if err := p.open(n); err != nil {
+	if n.front != nil {
+		n.front.Close() // frees its port, if the end of the last process has not yet
+	}
+	front, err := p.open(n)
+	if err != nil {
 		return err
 	}
 	if err := n.Start(flags...); err != nil {
-		p.ended(n)
+		front.Close()
 		return fmt.Errorf("playground: %w", err)
 	}
+	n.front = front
 	p.setProcess(n, running)
-	exited, over := n.Exited(), make(chan struct{})
-	n.over = over
+	exited := n.Exited()
 	p.spawn(func() {
-		defer close(over)
-		<-exited
-		p.ended(n)
+		defer front.Close() // it must refuse connections like an ended process, so that the others notice at once
+		select {
+		case <-exited:
+		case <-n.ctx.Done():
+			n.Kill()
+		}
 	})
 	return nil
 }
 
-func (p *Playground) setProcess(n *node, to process) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if n.view.Process = to; to.exists() {
-		n.view.PID = n.PID()
-	}
-	p.applyFaults()
-}
+func (p *Playground) setProcess(n *node, to process) { p.locked(func() { n.view.Process = to }) }
 
 // find returns the member with this name.
 func (p *Playground) find(name string) (*node, error) {
@@ -169,19 +165,10 @@ func (p *Playground) find(name string) (*node, error) {
 	return nil, fmt.Errorf("there is no member %q", name)
 }
 
-// kill ends a member at once, like a power failure.
-func (p *Playground) kill(n *node) {
-	n.Kill()
-	<-n.over
-}
-
 // add starts another member, after admit has prepared the cluster for it.
 func (p *Playground) add(admit func(*node) error) (name string, err error) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	if p.ctx.Err() != nil {
-		return "", errEnds
-	}
 	if len(p.servers()) >= MostMembers {
 		return "", fmt.Errorf("the playground has room for %d members: remove one first", MostMembers)
 	}
@@ -190,14 +177,12 @@ func (p *Playground) add(admit func(*node) error) (name string, err error) {
 		return "", err
 	}
 	if err := admit(n); err != nil {
-		p.forget(n)
+		n.cancel()
 		return "", err
 	}
 	n.acting.Lock()
 	defer n.acting.Unlock()
-	p.mu.Lock()
-	p.nodes = append(p.nodes, n)
-	p.mu.Unlock()
+	p.locked(func() { p.nodes = append(p.nodes, n) })
 	p.spawn(func() { p.watch(n) })
 	return n.Name, p.start(n)
 }
@@ -209,11 +194,7 @@ func (p *Playground) addVoter(ctx context.Context) (name string, err error) {
 			return errors.New("the cluster chooses its voters itself: add a spare machine")
 		}
 		n.Flags = n.MemberFlags(append(p.servers(), &n.Server), clusterToken, "existing")
-		err := whenHealthy(ctx, func() error {
-			_, err := p.client.MemberAdd(ctx, []string{n.PeerURL})
-			return err
-		})
-		if err != nil {
+		if err := whenHealthy(ctx, p.client.MemberAdd, []string{n.PeerURL}); err != nil {
 			return fmt.Errorf("the cluster accepts no new member: %w", err)
 		}
 		return nil
@@ -228,32 +209,33 @@ func (p *Playground) remove(ctx context.Context, n *node) error {
 	if err != nil {
 		return fmt.Errorf("the cluster does not answer: %w", err)
 	}
-	for _, member := range list.Members {
-		if !slices.Contains(member.PeerURLs, n.PeerURL) {
-			continue
-		}
-		err := whenHealthy(ctx, func() error {
-			_, err := p.client.MemberRemove(ctx, member.ID)
-			return err
-		})
-		if err != nil {
+	if member := n.in(list); member != nil {
+		if err := whenHealthy(ctx, p.client.MemberRemove, member.ID); err != nil {
 			return fmt.Errorf("the cluster keeps %s: %w", n.Name, err)
 		}
 	}
-	p.kill(n)
-	p.forget(n)
+	n.cancel()
+	p.locked(func() { p.nodes = slices.DeleteFunc(p.nodes, func(other *node) bool { return other == n }) })
+	return nil
+}
+
+// in returns the member with the address of this machine, or nil.
+func (n *node) in(list *clientv3.MemberListResponse) *pb.Member {
+	for _, member := range list.Members {
+		if slices.Contains(member.PeerURLs, n.PeerURL) {
+			return member
+		}
+	}
 	return nil
 }
 
 // whenHealthy repeats a membership change while the cluster refuses it because some member has been connected for only
 // a few seconds.
-func whenHealthy(ctx context.Context, change func() error) error {
-	for end := time.Now().Add(unhealthyWait); ; {
-		err := change()
-		if !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
+func whenHealthy[M, R any](ctx context.Context, change func(context.Context, M) (R, error), member M) error {
+	for end := time.Now().Add(unhealthyWait); ; sleep(ctx, askInterval) {
+		if _, err := change(ctx, member); !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
 			return err
 		}
-		sleep(ctx, askInterval)
 	}
 }
 
@@ -263,16 +245,6 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
-}
-
-// forget removes the records of a member whose process has ended or never started.
-func (p *Playground) forget(n *node) {
-	if n.disk != nil {
-		n.disk.close()
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.nodes = slices.DeleteFunc(p.nodes, func(other *node) bool { return other == n })
 }
 
 // servers returns all members.
@@ -292,24 +264,3 @@ func (p *Playground) endpoints() (urls []string) {
 	}
 	return urls
 }
-
-// killMembers kills all members, after ctx has ended.
-func (p *Playground) killMembers() {
-	p.changing.Lock()
-	defer p.changing.Unlock()
-	for _, n := range p.nodes {
-		n.acting.Lock() // never released, so that no action restarts it
-		if n.Started() {
-			p.kill(n)
-		}
-		if n.disk != nil {
-			n.disk.close()
-		}
-	}
-	if p.client != nil {
-		p.client.Close()
-	}
-}
-
-// host returns the host and port of one of the playground's URLs.
-func host(url string) string { return strings.TrimPrefix(url, "http://") }

@@ -39,37 +39,33 @@ type Config struct {
 type Playground struct {
 	URL string // of the page
 
+	config  Config
 	ctx     context.Context // ends with Stop
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
-	dir     *os.File // contains all data
+	actions sync.RWMutex // each action reads it; Stop takes it permanently
+	dir     *os.File     // contains all data
 	http    http.Server
 	record  *recorder
 	traffic *traffic
 	client  *clientv3.Client
-	ledger  *ledger
-	fleet   *fleet
-	coordd  string // path of the server's executable
 
 	changing sync.Mutex // held during a membership change; allows one at a time
 	named    int        // members that ever got a name; guarded by changing
 
 	mu        sync.Mutex // guards the fields below
+	now       Moment     // the next one; observe adds its members, links and election
 	nodes     []*node    // in the order in which they were added
 	faults    map[pair]fault
-	plan      *PlanView // nil until the cluster keeps its voters
-	writes    WritesView
-	lastWrite time.Time // time of the last acknowledged write
+	sent      map[pair]int // bytes since the last moment
+	lastWrite time.Time    // time of the last acknowledged write
 }
-
-var errEnds = errors.New("the playground ends")
 
 // Start starts the members and serves the page. It does not wait until the members serve clients: the page shows how
 // they elect their first leader.
 func Start(c Config) (_ *Playground, err error) {
 	began := time.Now()
-	p := &Playground{record: newRecorder(began), traffic: newTraffic(began), coordd: c.Coordd, faults: map[pair]fault{}}
-	p.ledger = &ledger{Playground: p, command: c.Worker}
+	p := &Playground{config: c, record: newRecorder(began), traffic: newTraffic(began), faults: map[pair]fault{}, sent: map[pair]int{}}
 	if p.dir, err = newDir(); err != nil {
 		return nil, err
 	}
@@ -79,7 +75,7 @@ func Start(c Config) (_ *Playground, err error) {
 			err = errors.Join(err, p.Stop())
 		}
 	}()
-	if err := p.startMembers(c.Members); err != nil {
+	if err := p.startMembers(); err != nil {
 		return nil, err
 	}
 	for i := range writerCount {
@@ -89,9 +85,6 @@ func Start(c Config) (_ *Playground, err error) {
 		}
 		w := &writer{Playground: p, client: client, key: fmt.Sprintf("play/writer-%d", i+1)}
 		p.spawn(func() { w.run(i) })
-	}
-	if p.fleet, err = newFleet(p); err != nil {
-		return nil, err
 	}
 	p.spawn(p.observe)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -107,13 +100,22 @@ func Start(c Config) (_ *Playground, err error) {
 // spawn starts every goroutine of the playground. Stop waits for them.
 func (p *Playground) spawn(f func()) { p.tasks.Go(f) }
 
+// locked calls f with mu held.
+func (p *Playground) locked(f func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f()
+}
+
 // Stop kills the members and deletes their data.
 func (p *Playground) Stop() error {
 	p.cancel()
 	p.http.Close()
-	p.ledger.close()
-	p.killMembers()
+	p.actions.Lock()
 	p.tasks.Wait()
+	if p.client != nil {
+		p.client.Close()
+	}
 	defer p.dir.Close()
 	if err := os.RemoveAll(p.dir.Name()); err != nil {
 		return fmt.Errorf("playground: remove its data: %w", err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,12 +21,13 @@ import (
 // TestMain also runs the workers of the playgrounds that the tests start.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "work" {
-		if err := Work(context.Background(), os.Args[2], os.Args[3], os.Args[4:]); err != nil {
+		if err := Work(context.Background(), os.Args[2], os.Args[3:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 		return
 	}
+	flag.Set("test.parallel", "4") // the tests mostly wait; a flag on the command line still counts
 	os.Exit(m.Run())
 }
 
@@ -172,9 +174,11 @@ func healthy(members int) func(Moment) bool {
 func TestMembers(t *testing.T) {
 	t.Parallel()
 	u := startPlayground(t, 3)
+	u.await("the first election", func(m Moment) bool { return m.Election != nil })
 	first := view(u.await("a leader", healthy(3)).Members).leader()
 
 	u.do(action{Do: "kill", Member: first.Name})
+	checkElection(t, u.await("the next election", func(m Moment) bool { return m.Election != nil && m.Election.Term > first.Term }).Election)
 	second := view(u.await("another leader, and writes", func(m Moment) bool {
 		now := view(m.Members).leader()
 		return now.Name != first.Name && now.Term > first.Term && m.Writes.Now[acknowledged] > 0
@@ -184,7 +188,7 @@ func TestMembers(t *testing.T) {
 
 	u.do(action{Do: "freeze", Member: second.Name})
 	third := view(u.await("a leader after the frozen one", func(m Moment) bool {
-		frozenOne, _ := view(m.Members).find(second.Name)
+		frozenOne := view(m.Members).find(second.Name)
 		return frozenOne.Process == frozen && view(m.Members).leader().Term > second.Term && m.Writes.Now[acknowledged] > 0
 	}).Members).leader()
 	u.do(action{Do: "start", Member: second.Name})
@@ -192,7 +196,7 @@ func TestMembers(t *testing.T) {
 
 	u.do(action{Do: "wipe", Member: second.Name})
 	u.await("a member without data", func(m Moment) bool {
-		lost, _ := view(m.Members).find(second.Name)
+		lost := view(m.Members).find(second.Name)
 		return lost.Process == wiped
 	})
 	u.do(action{Do: "start", Member: second.Name})
@@ -202,14 +206,9 @@ func TestMembers(t *testing.T) {
 	u.await("three members after a restart", healthy(3))
 }
 
-// TestElection checks that the record of an election has the messages that Raft needs, in their order.
-func TestElection(t *testing.T) {
-	t.Parallel()
-	u := startPlayground(t, 3)
-	u.await("the first election", func(m Moment) bool { return m.Election != nil })
-	old := view(u.await("a leader", healthy(3)).Members).leader()
-	u.do(action{Do: "kill", Member: old.Name})
-	e := u.await("the next election", func(m Moment) bool { return m.Election != nil && m.Election.Term > old.Term }).Election
+// checkElection checks that the record of an election has the messages that Raft needs, in their order.
+func checkElection(t *testing.T, e *Election) {
+	t.Helper()
 	missing := []string{"MsgVote", "MsgVoteResp", "MsgApp MsgHeartbeat"}
 	for _, m := range e.Messages {
 		if m.From == "" || m.To == "" || m.From == m.To {
@@ -232,7 +231,7 @@ func TestSpareMachine(t *testing.T) {
 	u := startPlayground(t, 3)
 	lost := view(u.await("a leader", healthy(3)).Members).leader().Name
 	has := func(m Moment, name string, s seat, roles ...role) bool {
-		one, _ := view(m.Members).find(name)
+		one := view(m.Members).find(name)
 		return one.Seat == s && slices.Contains(roles, one.Role)
 	}
 	u.insist(action{Do: "spare"}, "all members must answer")
@@ -278,7 +277,7 @@ func TestMembership(t *testing.T) {
 	first := view(u.await("four members", healthy(4)).Members).leader()
 	u.insist(action{Do: "remove", Member: first.Name}, "unhealthy cluster")
 	u.await("three members without the removed one", func(m Moment) bool {
-		_, shown := view(m.Members).find(first.Name)
+		shown := view(m.Members).find(first.Name).Name != ""
 		return !shown && healthy(3)(m)
 	})
 }
@@ -327,12 +326,12 @@ func TestLinksAndDisks(t *testing.T) {
 		}
 	}
 	u.await("a member that is behind", func(m Moment) bool {
-		behind, _ := view(m.Members).find(follows)
+		behind := view(m.Members).find(follows)
 		return behind.Index+2*farBehind < view(m.Members).newest()
 	})
 	u.do(action{Do: "heal"})
 	u.await("a member that has caught up", func(m Moment) bool {
-		behind, _ := view(m.Members).find(follows)
+		behind := view(m.Members).find(follows)
 		return healthy(3)(m) && behind.Index+farBehind > view(m.Members).newest()
 	})
 
@@ -407,15 +406,15 @@ func TestStop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.ledger.start(true); err != nil {
+	if err := p.startLedger(true); err != nil {
 		t.Fatal(err)
 	}
 	var pids []int
 	for _, n := range p.nodes {
 		pids = append(pids, n.PID())
 	}
-	for _, w := range p.ledger.workers {
-		pids = append(pids, w.cmd.Process.Pid)
+	for _, w := range p.now.Ledger.Workers {
+		pids = append(pids, w.process.Pid)
 	}
 	if err := p.Stop(); err != nil {
 		t.Fatal(err)

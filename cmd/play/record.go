@@ -3,10 +3,9 @@ package play
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"sync"
 	"time"
-
-	"github.com/coordd/coordd/cmd/local/proxy"
 )
 
 const (
@@ -20,8 +19,8 @@ type Moment struct {
 	Members  []MemberView `json:"members"`
 	Links    []LinkView   `json:"links"`
 	Writes   WritesView   `json:"writes"`
-	Ledger   *LedgerView  `json:"ledger,omitempty"`   // nil: no workers run
-	Fleet    *FleetView   `json:"fleet,omitempty"`    // nil: no machines run
+	Ledger   *Ledger      `json:"ledger,omitempty"`   // nil: no workers run
+	Fleet    *Fleet       `json:"fleet,omitempty"`    // nil: no machines run
 	Plan     *PlanView    `json:"plan,omitempty"`     // nil: the cluster does not keep its voters
 	Election *Election    `json:"election,omitempty"` // that has ended since the last moment
 	Events   []Event      `json:"events,omitempty"`   // since the last moment
@@ -39,14 +38,6 @@ type MemberView struct {
 	Index   uint64   `json:"index"` // of the newest entry that the member knows to be committed
 	Disk    int64    `json:"disk"`  // delay in milliseconds; -1: disks cannot be slowed down
 	Log     []string `json:"log"`
-}
-
-// LinkView is one direction of the connection between two members.
-type LinkView struct {
-	From  string `json:"from"`
-	To    string `json:"to"`
-	Bytes int64  `json:"bytes"` // since the last moment
-	Fault fault  `json:"fault,omitempty"`
 }
 
 // The kinds of events.
@@ -71,7 +62,7 @@ type recorder struct {
 	mu      sync.Mutex
 	events  []Event       // for the next moment
 	moments [][]byte      // at most mostMoments
-	first   int           // number of moments[0]
+	count   int           // of all moments so far
 	changed chan struct{} // closed when there is a new moment
 }
 
@@ -79,17 +70,13 @@ func newRecorder(began time.Time) *recorder {
 	return &recorder{began: began, changed: make(chan struct{})}
 }
 
-// tell adds an event to the next moment.
-func (r *recorder) tell(kind, text string) {
+// tell adds an event to the next moment. It returns the event for a scene that shows it next to its buttons.
+func (r *recorder) tell(kind, format string, args ...any) *Event {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.events = append(r.events, Event{At: time.Since(r.began).Milliseconds(), Kind: kind, Text: text})
-}
-
-// verdict is like tell, and returns the event for the scene that shows it next to its buttons.
-func (r *recorder) verdict(kind, text string) *Event {
-	r.tell(kind, text)
-	return &Event{Kind: kind, Text: text}
+	e := Event{At: time.Since(r.began).Milliseconds(), Kind: kind, Text: fmt.Sprintf(format, args...)}
+	r.events = append(r.events, e)
+	return &e
 }
 
 // add sets the time and events of a moment and stores it.
@@ -101,32 +88,33 @@ func (r *recorder) add(m Moment) {
 	if err != nil {
 		panic("playground: a moment cannot be encoded: " + err.Error())
 	}
-	r.moments = append(r.moments, data)
-	if len(r.moments) > mostMoments {
-		r.moments = r.moments[1:]
-		r.first++
-	}
+	r.moments = appendLatest(r.moments, mostMoments, data)
+	r.count++
 	close(r.changed)
 	r.changed = make(chan struct{})
+}
+
+// appendLatest appends to a list, and keeps at most so many of its last items.
+func appendLatest[T any](list []T, most int, items ...T) []T {
+	list = append(list, items...)
+	return list[max(0, len(list)-most):]
 }
 
 // after waits until there are moments from number next on, and returns them. It returns none after ctx has ended.
 func (r *recorder) after(ctx context.Context, next int) (moments [][]byte, first int) {
 	for {
 		r.mu.Lock()
-		changed := r.changed
-		first = max(next, r.first)
-		if next > r.first+len(r.moments) {
-			first = r.first // next comes from an earlier playground at the same address
-		}
-		moments = append(moments, r.moments[first-r.first:]...)
+		moments, count, changed := r.moments, r.count, r.changed
 		r.mu.Unlock()
+		if next <= count { // a higher number comes from an earlier playground at the same address
+			moments = moments[max(0, len(moments)-(count-next)):]
+		}
 		if len(moments) > 0 {
-			return moments, first
+			return moments, count - len(moments)
 		}
 		select {
 		case <-ctx.Done():
-			return nil, first
+			return nil, next
 		case <-changed:
 		}
 	}
@@ -134,18 +122,21 @@ func (r *recorder) after(ctx context.Context, next int) (moments [][]byte, first
 
 // observe records a moment at every interval until the playground ends.
 func (p *Playground) observe() {
-	story := storyteller{}
-	said := map[pair]int64{}
+	story := storyteller{say: p.record.tell, behind: map[string]bool{}}
 	for ; p.ctx.Err() == nil; sleep(p.ctx, momentInterval) {
-		now := time.Now()
-		m := Moment{Members: p.look(), Writes: p.lookAtWrites(now), Ledger: p.ledger.look(), Fleet: p.fleet.look()}
-		m.Plan, m.Election = p.lookAtPlan(), p.traffic.election(now)
-		p.reach(m.Members)
-		m.Links, said = p.lookAtLinks(m.Members, said)
-		for _, e := range story.tell(m.Members, m.Writes.Gap) {
-			p.record.tell(e.Kind, e.Text)
+		members := p.look()
+		p.reach(members)
+		p.mu.Lock()
+		m := &p.now
+		m.Members, m.Links, m.Election = members, p.links(), p.traffic.election(time.Now())
+		if !p.lastWrite.IsZero() {
+			m.Writes.Since = time.Since(p.lastWrite).Milliseconds()
 		}
-		p.record.add(m)
+		story.tell(members, m.Writes.Gap)
+		p.record.add(*m)
+		m.Writes.Now, m.Writes.Gap = [3]int{}, 0
+		clear(p.sent)
+		p.mu.Unlock()
 	}
 }
 
@@ -153,28 +144,16 @@ func (p *Playground) observe() {
 func (p *Playground) look() view {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := make(view, len(p.nodes))
-	for i, n := range p.nodes {
-		all[i] = n.view
-		all[i].Role = n.seen.role(n.view, n.listed)
+	all := view{} // not nil, so that JSON has a list
+	for _, n := range p.nodes {
+		m := n.view
+		if n.Running() {
+			m.PID = n.PID()
+		} else if m.Process.exists() {
+			m.Process = stopped
+		}
+		m.Role, m.Disk = n.seen.role(m), n.diskMillis.Load()
+		all = append(all, m)
 	}
 	return all
-}
-
-// lookAtLinks returns all directions between members with the bytes sent since the last call, and the new byte counters.
-func (p *Playground) lookAtLinks(members view, before map[pair]int64) ([]LinkView, map[pair]int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	said := map[pair]int64{}
-	p.directions(func(direction pair, caller int, to *proxy.Proxy) { said[direction] = to.Said(caller) })
-	all := []LinkView{} // not nil, so that JSON has a list even without links
-	for _, from := range members {
-		for _, to := range members {
-			if d := (pair{from.Name, to.Name}); d.from != d.to {
-				// The counters decrease when a connection closes.
-				all = append(all, LinkView{From: d.from, To: d.to, Bytes: max(said[d]-before[d], 0), Fault: p.faults[d]})
-			}
-		}
-	}
-	return all, said
 }

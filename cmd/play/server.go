@@ -20,7 +20,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 // mostActionBytes limits the body of an action.
 const mostActionBytes = 1 << 10
 
-// handler serves the page, its moments and its actions, and the ledger of the workers.
+// handler serves the page, its moments and its actions.
 func (p *Playground) handler() http.Handler {
 	files, err := fs.Sub(page, "page")
 	if err != nil {
@@ -30,8 +30,6 @@ func (p *Playground) handler() http.Handler {
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /moments", p.serveMoments)
 	mux.HandleFunc("POST /do", p.serveAction)
-	mux.Handle("GET /ledger", p.ledger)
-	mux.Handle("POST /ledger", p.ledger)
 	return p.guard(http.NewCrossOriginProtection().Handler(mux))
 }
 

@@ -11,7 +11,7 @@ import (
 
 // newPage is a playground without members and without a listener, for tests of its handler.
 func newPage() *Playground {
-	return &Playground{URL: "http://" + own + "/", record: newRecorder(time.Now()), ledger: &ledger{}}
+	return &Playground{URL: "http://" + own + "/", record: newRecorder(time.Now())}
 }
 
 const own = "127.0.0.1:4711"
@@ -31,7 +31,7 @@ func TestOtherPages(t *testing.T) {
 		{"a program", "POST", "/do", own, nil, 204},
 		{"another origin", "POST", "/do", own, map[string]string{"Origin": "https://evil.example"}, 403},
 		{"another port", "POST", "/do", own, map[string]string{"Origin": "http://127.0.0.1:1", "Sec-Fetch-Site": "same-site"}, 403},
-		{"another origin's worker", "POST", "/ledger", own, map[string]string{"Sec-Fetch-Site": "cross-site"}, 403},
+		{"another site", "POST", "/do", own, map[string]string{"Sec-Fetch-Site": "cross-site"}, 403},
 		{"an action as a link", "GET", "/do", own, nil, 404},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), c.method, "http://"+own+c.path, strings.NewReader(`{"do":"heal"}`))

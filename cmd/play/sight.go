@@ -37,6 +37,7 @@ type sight struct {
 	at                time.Time // time of the last response; zero before the first
 	id, leader        uint64
 	learner, campaign bool
+	listed            uint64 // ID of the member with its PeerURL; known only while the cluster keeps its voters
 }
 
 // Limits for the part of a member's log that the page shows. Each moment contains a copy.
@@ -45,8 +46,8 @@ const (
 	logLineBytes = 160
 )
 
-// role returns the role of a machine. listed is the ID of the member with its address, or 0 if that is unknown.
-func (s *sight) role(m MemberView, listed uint64) role {
+// role returns the role of a machine.
+func (s *sight) role(m MemberView) role {
 	switch {
 	case !m.Process.exists():
 		return down
@@ -54,7 +55,7 @@ func (s *sight) role(m MemberView, listed uint64) role {
 		return silent
 	case s.leader == s.id:
 		return leader
-	case m.Seat == spare, listed != 0 && listed != s.id: // or the machine runs without the data of its member
+	case m.Seat == spare, s.listed != 0 && s.listed != s.id: // or the machine runs without the data of its member
 		return observer
 	case s.learner:
 		return learner
@@ -71,36 +72,30 @@ func (p *Playground) watch(n *node) {
 	log := tail{name: n.LogFile}
 	client, err := newClient(n.ClientURL)
 	if err != nil {
-		p.record.tell(bad, err.Error())
+		p.record.tell(bad, "%v", err)
 		return
 	}
 	defer client.Close()
 	conn := client.ActiveConnection()
-	for ; p.ctx.Err() == nil; sleep(p.ctx, askInterval) {
-		if _, err := p.find(n.Name); err != nil {
-			return
-		}
+	for ; n.ctx.Err() == nil; sleep(n.ctx, askInterval) {
 		lines := log.read()
-		ctx, cancel := context.WithTimeout(p.ctx, time.Second)
+		ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 		status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 		cancel()
+		p.mu.Lock()
 		if err != nil {
 			conn.ResetConnectBackoff() // a restarted member must become visible at once
 		} else {
-			p.traffic.name(status.Header.MemberId, n.Name)
+			n.seen = sight{time.Now(), status.Header.MemberId, status.Leader, status.IsLearner, n.seen.campaign, n.seen.listed}
+			n.view.Term, n.view.Index = status.RaftTerm, status.RaftIndex
+			p.traffic.name(n.seen.id, n.Name)
 		}
-		p.mu.Lock()
 		for _, line := range lines {
 			if strings.Contains(line, `"raft state"`) {
 				n.seen.campaign = strings.Contains(line, "Candidate ")
 			}
 		}
-		n.view.Log = append(n.view.Log, lines...)
-		n.view.Log = n.view.Log[max(0, len(n.view.Log)-logLines):]
-		if err == nil {
-			n.seen = sight{time.Now(), status.Header.MemberId, status.Leader, status.IsLearner, n.seen.campaign}
-			n.view.Term, n.view.Index = status.RaftTerm, status.RaftIndex
-		}
+		n.view.Log = appendLatest(n.view.Log, logLines, lines...)
 		p.mu.Unlock()
 	}
 }

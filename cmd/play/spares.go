@@ -3,9 +3,9 @@ package play
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -42,7 +42,7 @@ func (p *Playground) addSpare(ctx context.Context) error {
 		return p.keep(ctx)
 	})
 	if err == nil {
-		p.record.tell(act, name+" starts with 'coordd --join'. It is an observer: it copies the data and serves clients, but does not vote.")
+		p.record.tell(act, "%s starts with 'coordd --join'. It is an observer: it copies the data and serves clients, but does not vote.", name)
 	}
 	return err
 }
@@ -58,61 +58,48 @@ func (p *Playground) keep(ctx context.Context) error {
 	if _, err := coordv1.NewVotersClient(p.client.ActiveConnection()).Keep(ctx, request); err != nil {
 		return fmt.Errorf("all members must answer before the first spare machine joins (%s)", status.Convert(err).Message())
 	}
-	p.mu.Lock()
-	p.plan = &PlanView{Voters: voters, Wait: keepWaitSeconds}
-	p.mu.Unlock()
-	p.record.tell(act, fmt.Sprintf("You ran 'coordctl member keep --voters %d --wait %ds'. From now on, the cluster chooses its voters itself.", voters, keepWaitSeconds))
+	p.locked(func() { p.now.Plan = &PlanView{Voters: voters, Wait: keepWaitSeconds} })
+	p.record.tell(act, "You ran 'coordctl member keep --voters %d --wait %ds'. From now on, the cluster chooses its voters itself.", voters, keepWaitSeconds)
 	p.spawn(p.watchPlan)
 	return nil
 }
 
-// lookAtPlan returns the last known plan, or nil if the cluster does not keep its voters.
-func (p *Playground) lookAtPlan() *PlanView {
+// keeps reports whether the cluster keeps its voters.
+func (p *Playground) keeps() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.plan
+	return p.now.Plan != nil
 }
-
-func (p *Playground) keeps() bool { return p.lookAtPlan() != nil }
 
 // watchPlan asks who votes and what the leader does next, until the playground ends.
 func (p *Playground) watchPlan() {
 	for ; p.ctx.Err() == nil; sleep(p.ctx, planInterval) {
 		ctx, cancel := context.WithTimeout(p.ctx, 2*time.Second)
-		p.askSeats(ctx)
-		p.askPlan(ctx)
+		if list, err := p.client.MemberList(ctx); err == nil { // without a majority, no seat changes
+			p.locked(func() { p.setSeats(list) })
+		}
+		answer, _ := coordv1.NewVotersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{}) // nil after an error
 		cancel()
+		p.mu.Lock()
+		plan := p.now.Plan
+		plan.Step, plan.Reason = answer.GetPlan().GetStep(), answer.GetPlan().GetReason()
+		if policy := answer.GetPolicy(); policy != nil { // the user may change it with coordctl
+			plan.Voters, plan.Wait = policy.GetVoters(), policy.GetWaitSeconds()
+		}
+		p.mu.Unlock()
 	}
 }
 
-func (p *Playground) askSeats(ctx context.Context) {
-	list, err := p.client.MemberList(ctx)
-	if err != nil {
-		return // without a majority, no seat changes
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *Playground) setSeats(list *clientv3.MemberListResponse) {
 	for _, n := range p.nodes {
-		n.view.Seat, n.listed = spare, 0
-		for _, m := range list.Members {
-			if !slices.Contains(m.PeerURLs, n.PeerURL) {
-				continue
-			}
-			if n.view.Seat, n.listed = votes, m.ID; m.IsLearner {
-				n.view.Seat = learns
-			}
+		member := n.in(list)
+		switch n.seen.listed = member.GetID(); {
+		case member == nil:
+			n.view.Seat = spare
+		case member.IsLearner:
+			n.view.Seat = learns
+		default:
+			n.view.Seat = votes
 		}
 	}
-}
-
-func (p *Playground) askPlan(ctx context.Context) {
-	answer, err := coordv1.NewVotersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	plan := *p.plan // a recorded moment may contain the old one
-	plan.Step, plan.Reason = answer.GetPlan().GetStep(), answer.GetPlan().GetReason()
-	if policy := answer.GetPolicy(); err == nil && policy != nil { // the user may change it with coordctl
-		plan.Voters, plan.Wait = policy.GetVoters(), policy.GetWaitSeconds()
-	}
-	p.plan = &plan
 }

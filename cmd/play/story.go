@@ -8,12 +8,12 @@ import (
 // view is the state of all members at one time.
 type view []MemberView
 
-func (v view) find(name string) (MemberView, bool) {
-	i := slices.IndexFunc(v, func(m MemberView) bool { return m.Name == name })
-	if i < 0 {
-		return MemberView{}, false
+// find returns the member with this name, or the zero value.
+func (v view) find(name string) MemberView {
+	if i := slices.IndexFunc(v, func(m MemberView) bool { return m.Name == name }); i >= 0 {
+		return v[i]
 	}
-	return v[i], true
+	return MemberView{}
 }
 
 // leader returns the current leader. If several members believe that they lead, the newest term counts: a disconnected
@@ -27,29 +27,28 @@ func (v view) leader() (found MemberView) {
 	return found
 }
 
-// voters returns the members that vote.
-func (v view) voters() view {
-	return slices.DeleteFunc(slices.Clone(v), func(m MemberView) bool { return m.Seat != votes })
-}
-
-// able returns how many voters run and how many are a majority.
-func (v view) able() (runs, majority int) {
-	voters := v.voters()
-	for _, m := range voters {
-		if m.Process == running {
-			runs++
+// count returns how many members vote, and how many of those run.
+func (v view) count() (voters, runs int) {
+	for _, m := range v {
+		if m.Seat == votes {
+			voters++
+			if m.Process == running {
+				runs++
+			}
 		}
 	}
-	return runs, len(voters)/2 + 1
+	return voters, runs
 }
+
+func majorityOf(voters int) int { return voters/2 + 1 }
 
 // size says how many members vote.
 func (v view) size() string {
-	voters := len(v.voters())
+	voters, _ := v.count()
 	if voters == 1 {
 		return "The cluster has one member, which decides alone."
 	}
-	return fmt.Sprintf("The cluster has %d members, and %d of them are a majority.", voters, voters/2+1)
+	return fmt.Sprintf("The cluster has %d members, and %d of them are a majority.", voters, majorityOf(voters))
 }
 
 // ifOthers returns the text for a cluster of several members, or the one for a single member.
@@ -68,25 +67,24 @@ func (v view) newest() (index uint64) {
 	return index
 }
 
-// lost explains the consequence of the loss of a member; what describes the loss.
-func (v view) lost(name, what string) string {
-	runs, majority := v.able()
-	gone, _ := v.find(name)
+// lost explains the consequence of the loss of a member.
+func (v view) lost(name string) string {
+	voters, runs := v.count()
+	gone := v.find(name)
 	if gone.Process == running {
 		runs--
 	}
-	voters := len(v.voters())
 	switch {
 	case gone.Seat != votes:
-		return what + " It has no vote, so the majority does not need it."
+		return "It has no vote, so the majority does not need it."
 	case voters == 1:
-		return what + " It is the only member, so nobody answers until it is back. A cluster of three would go on."
-	case runs < majority:
-		return fmt.Sprintf("%s Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: what a minority decides, the others could contradict. Start a member, and writes go on.", what, runs, voters)
+		return "It is the only member, so nobody answers until it is back. A cluster of three would go on."
+	case runs < majorityOf(voters):
+		return fmt.Sprintf("Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: what a minority decides, the others could contradict. Start a member, and writes go on.", runs, voters)
 	case v.leader().Name == name:
-		return what + " It was the leader, and every write goes through the leader. The others must elect another one."
+		return "It was the leader, and every write goes through the leader. The others must elect another one."
 	}
-	return fmt.Sprintf("%s %d of %d members can answer. That is a majority, so writes go on.", what, runs, voters)
+	return fmt.Sprintf("%d of %d members can answer. That is a majority, so writes go on.", runs, voters)
 }
 
 // farBehind is how many entries a member must lack before its catching up is worth an event.
@@ -98,12 +96,11 @@ const gapMoments = 3
 
 // storyteller describes the changes of the members between two moments.
 type storyteller struct {
+	say    func(kind, format string, args ...any) *Event
 	before view
 	leader string // the last leader
 	term   uint64
 	behind map[string]bool // members that lack entries
-
-	told []Event // since the last moment
 
 	gaps    [2 * gapMoments]int64 // of the latest moments, in milliseconds
 	elected int                   // moments until the event about the last election's gap
@@ -111,12 +108,10 @@ type storyteller struct {
 
 // tell compares the members with their previous state. gap is the longest time without an acknowledged write that ended
 // since then.
-func (s *storyteller) tell(now view, gap int64) []Event {
-	s.told = nil
+func (s *storyteller) tell(now view, gap int64) {
 	for _, m := range now {
-		old, known := s.before.find(m.Name)
-		switch {
-		case !known:
+		switch old := s.before.find(m.Name); {
+		case old.Name == "": // a new member
 		case m.Seat != old.Seat && m.Seat == learns:
 			s.say(info, "The leader needs another voter, and makes %s a learner: it gets the log, but no vote yet.", m.Name)
 		case m.Seat != old.Seat && m.Seat == spare:
@@ -135,11 +130,6 @@ func (s *storyteller) tell(now view, gap int64) []Event {
 	s.tellGap(gap)
 	s.tellLag(now)
 	s.before = now
-	return s.told
-}
-
-func (s *storyteller) say(kind, format string, args ...any) {
-	s.told = append(s.told, Event{Kind: kind, Text: fmt.Sprintf(format, args...)})
 }
 
 func (s *storyteller) tellLeader(now view) {
@@ -147,12 +137,11 @@ func (s *storyteller) tellLeader(now view) {
 	if l.Name == "" || l.Term <= s.term {
 		return
 	}
-	_, majority := now.able()
-	switch {
-	case len(now.voters()) == 1:
+	switch voters, _ := now.count(); {
+	case voters == 1:
 		s.say(good, "%s is the only member, so it leads.", l.Name)
 	case s.leader == "":
-		s.say(good, "%s has %d of %d votes, a majority: it is the leader of term %d. Clients write through it, and the others copy its log.", l.Name, majority, len(now.voters()), l.Term)
+		s.say(good, "%s has %d of %d votes, a majority: it is the leader of term %d. Clients write through it, and the others copy its log.", l.Name, majorityOf(voters), voters, l.Term)
 	case s.leader == l.Name:
 		s.say(good, "%s is elected again, for term %d.", l.Name, l.Term)
 	default:
@@ -178,9 +167,6 @@ func (s *storyteller) tellGap(gap int64) {
 
 // tellLag reports members that have caught up with the leader.
 func (s *storyteller) tellLag(now view) {
-	if s.behind == nil {
-		s.behind = map[string]bool{}
-	}
 	newest := now.newest()
 	for _, m := range now {
 		switch lag := newest - m.Index; {

@@ -16,7 +16,8 @@ func member(name string, r role, term, index uint64) MemberView {
 
 // TestStory checks that each change is reported once, in a useful order.
 func TestStory(t *testing.T) {
-	s := storyteller{}
+	r := new(recorder)
+	s := storyteller{say: r.tell, behind: map[string]bool{}}
 	for _, step := range []struct {
 		now  view
 		gap  int64
@@ -32,7 +33,9 @@ func TestStory(t *testing.T) {
 		{view{member("a", follower, 3, 179), member("b", leader, 3, 180), member("c", follower, 3, 180)}, 30, []string{"a has all entries"}},
 		{view{member("a", follower, 3, 190), member("b", alone, 3, 180), member("c", leader, 4, 190)}, 30, []string{"b led, but cannot reach a majority", "c has a majority"}},
 	} {
-		got := s.tell(step.now, step.gap)
+		r.events = nil
+		s.tell(step.now, step.gap)
+		got := r.events
 		if len(got) != len(step.want) {
 			t.Errorf("%+v: the story is %+v, want %q", step.now, got, step.want)
 			continue
@@ -63,7 +66,7 @@ func TestLost(t *testing.T) {
 		{append(slices.Clone(two), standby), "b", "Only 1 of 3 members can answer"},
 		{append(slices.Clone(three), standby), "d", "It has no vote"},
 	} {
-		if got := c.now.lost(c.name, "Gone."); !strings.Contains(got, c.want) {
+		if got := c.now.lost(c.name); !strings.Contains(got, c.want) {
 			t.Errorf("loss of %s among %d members: %q, want %q", c.name, len(c.now), got, c.want)
 		}
 	}

@@ -96,8 +96,8 @@ func (w *writer) count(o outcome, answer *clientv3.PutResponse, now time.Time) {
 	if o != acknowledged && w.lastWrite.IsZero() {
 		return // the members are still starting
 	}
-	w.writes.Now[o]++
-	w.writes.Total[o]++
+	w.now.Writes.Now[o]++
+	w.now.Writes.Total[o]++
 	if o == unknown {
 		w.unknown++
 	}
@@ -107,25 +107,13 @@ func (w *writer) count(o outcome, answer *clientv3.PutResponse, now time.Time) {
 	version := answer.PrevKv.GetVersion()
 	// A write that counts as lost may still arrive from a member that was frozen. Another client may write to the key.
 	found := int(max(version-w.stored, 0))
-	w.writes.Found += found
-	w.writes.Lost = max(w.writes.Lost+w.unknown-found, 0)
+	w.now.Writes.Found += found
+	w.now.Writes.Lost = max(w.now.Writes.Lost+w.unknown-found, 0)
 	w.stored, w.unknown = version+1, 0
 	if !w.lastWrite.IsZero() {
-		w.writes.Gap = max(w.writes.Gap, now.Sub(w.lastWrite).Milliseconds())
+		w.now.Writes.Gap = max(w.now.Writes.Gap, now.Sub(w.lastWrite).Milliseconds())
 	}
 	w.lastWrite = now
-}
-
-// lookAtWrites returns the current view and resets the counters for the next moment.
-func (p *Playground) lookAtWrites(now time.Time) WritesView {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	view := p.writes
-	if !p.lastWrite.IsZero() {
-		view.Since = now.Sub(p.lastWrite).Milliseconds()
-	}
-	p.writes.Now, p.writes.Gap = [3]int{}, 0
-	return view
 }
 
 // refusals are errors that a member returns before it writes anything.

@@ -184,7 +184,7 @@ func (r *rig) join(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.fronts[0].Set(proxy.Faults{Requests: proxy.Hold})
+	r.fronts[0].Hold(proxy.Requests)
 	r.add(t, m, false)
 	r.joining = connect(t, m)
 	r.joining.role = "a joining member"

@@ -70,7 +70,7 @@ func (s *stage) link(t *trial.T) (endpoints []string, cut func()) {
 	}
 	return endpoints, func() {
 		for _, link := range links {
-			link.Set(proxy.Faults{Requests: proxy.Hold, Replies: proxy.Hold})
+			link.Hold(proxy.Requests | proxy.Replies)
 		}
 	}
 }

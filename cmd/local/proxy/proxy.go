@@ -1,80 +1,59 @@
 // Package proxy forwards TCP connections on loopback and injects network faults: silence in one
-// direction or both, delay, and resets. It needs no privileges and works for every protocol
-// over TCP.
+// direction or both, and resets. It needs no privileges and works for every protocol over TCP.
 package proxy
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
-// Mode is what happens to the bytes of one direction.
-type Mode int
+// Direction is a set of the directions of a connection.
+type Direction int
 
 const (
-	// Pass forwards them.
-	Pass Mode = iota
-	// Hold delays them until the mode is Pass again.
-	Hold
+	Requests Direction = 1 << iota // the bytes from the side that dialed
+	Replies                        // the bytes to it
 )
 
-// Faults are the faults of a connection. The zero value has none.
-type Faults struct {
-	Requests Mode          // of the bytes from the side that dialed
-	Replies  Mode          // of the bytes to it
-	Delay    time.Duration // of each read, in both directions
-}
+// Forward copies the requests of one connection to the target, until they end or ctx does.
+type Forward func(ctx context.Context, target io.Writer, caller net.Conn)
 
 // Proxy forwards the connections of one address to another. It is safe for concurrent use.
 type Proxy struct {
 	listener net.Listener
 	target   string
-	tasks    sync.WaitGroup // accept, and two pumps and a tap for each connection
+	forward  Forward
+	cancel   context.CancelFunc // ends all connections, also later ones
+	tasks    sync.WaitGroup     // accept, and two for each connection
 	carried  atomic.Int64
 
 	mu      sync.Mutex
-	changed *sync.Cond // uses mu; signals new faults
-	closed  bool
-	faults  Faults
-	callers map[int]Faults // instead of faults, by the ID of the process that dialed
-	conns   map[*conn]struct{}
-	tap     func(io.Reader) // nil: none
-}
-
-// conn is a connection from a caller and the one to the target.
-type conn struct {
-	down, up net.Conn
-	said     atomic.Int64   // forwarded bytes from the caller
-	caller   func() int     // ID of the process that dialed; 0: it has ended
-	tap      *io.PipeWriter // gets the forwarded bytes from the caller; may be nil
-}
-
-func (c *conn) close() {
-	c.down.Close()
-	c.up.Close()
-	if c.tap != nil {
-		c.tap.Close()
-	}
+	changed *sync.Cond // uses mu; signals that held has changed or a connection has ended
+	held    Direction
+	ends    map[net.Conn]context.CancelFunc // of the open connections
 }
 
 // Start listens on a free port of loopback and forwards to target, a host and port. The target may start
 // to listen later.
-func Start(target string) (*Proxy, error) { return StartAt("127.0.0.1:0", target) }
+func Start(target string) (*Proxy, error) {
+	return StartAt("127.0.0.1:0", target, func(_ context.Context, target io.Writer, caller net.Conn) { io.Copy(target, caller) })
+}
 
-// StartAt is like Start, but listens at the given address.
-func StartAt(address, target string) (*Proxy, error) {
+// StartAt is like Start, but listens at the given address, and calls forward for each connection.
+func StartAt(address, target string, forward Forward) (*Proxy, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("proxy: %w", err)
 	}
-	p := &Proxy{listener: l, target: target, callers: map[int]Faults{}, conns: map[*conn]struct{}{}}
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &Proxy{listener: l, target: target, forward: forward, cancel: cancel, ends: map[net.Conn]context.CancelFunc{}}
 	p.changed = sync.NewCond(&p.mu)
-	p.tasks.Go(p.accept)
+	p.tasks.Go(func() { p.accept(ctx) })
 	return p, nil
 }
 
@@ -84,160 +63,89 @@ func (p *Proxy) Address() string { return p.listener.Addr().String() }
 // Carried returns the number of forwarded bytes, in both directions.
 func (p *Proxy) Carried() int64 { return p.carried.Load() }
 
-// Said returns the number of forwarded bytes from a process, on its open connections.
-func (p *Proxy) Said(pid int) (bytes int64) {
+// Hold delays the bytes of exactly these directions until the next call, on all present and future connections.
+func (p *Proxy) Hold(d Direction) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for c := range p.conns {
-		if c.caller() == pid {
-			bytes += c.said.Load()
-		}
-	}
-	return bytes
-}
-
-// Tap calls read for each new connection, with the bytes from the caller. The target gets them only when read has asked
-// for more, or has returned.
-func (p *Proxy) Tap(read func(io.Reader)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.tap = read
-}
-
-// Set sets the faults of all present and future connections.
-func (p *Proxy) Set(f Faults) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.faults = f
+	p.held = d
 	p.changed.Broadcast()
 }
 
-// SetFor sets the faults of the connections that a process dials, until Heal.
-func (p *Proxy) SetFor(pid int, f Faults) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.callers[pid] = f
-	p.changed.Broadcast()
-}
-
-// Heal ends all faults.
-func (p *Proxy) Heal() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.faults = Faults{}
-	clear(p.callers)
-	p.changed.Broadcast()
-}
+// Heal holds no direction.
+func (p *Proxy) Heal() { p.Hold(0) }
 
 // Reset closes every connection. Callers can dial again.
 func (p *Proxy) Reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for c := range p.conns {
-		c.close()
+	for _, end := range p.ends {
+		end()
 	}
 }
 
-// Close closes every connection and ends the proxy.
+// Close closes every connection and ends the proxy. It may be called again.
 func (p *Proxy) Close() {
-	p.mu.Lock()
-	p.closed = true
 	p.listener.Close()
-	for c := range p.conns {
-		c.close()
-	}
-	p.changed.Broadcast()
-	p.mu.Unlock()
+	p.cancel()
 	p.tasks.Wait()
 }
 
-func (p *Proxy) accept() {
+func (p *Proxy) accept(ctx context.Context) {
 	for {
-		down, err := p.listener.Accept()
+		caller, err := p.listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
+		} else if err == nil {
+			p.tasks.Go(func() { p.serve(ctx, caller) })
 		}
-		if err != nil {
-			continue
-		}
-		up, err := net.Dial("tcp", p.target)
-		if err != nil {
-			down.Close()
-			continue
-		}
-		p.add(&conn{down: down, up: up, caller: sync.OnceValue(func() int { return ownerOf(down.RemoteAddr()) })})
 	}
 }
 
-func (p *Proxy) add(c *conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		c.close()
+// serve forwards a connection until one of its directions ends.
+func (p *Proxy) serve(ctx context.Context, caller net.Conn) {
+	target, err := net.Dial("tcp", p.target)
+	if err != nil {
+		caller.Close()
 		return
 	}
-	p.conns[c] = struct{}{}
-	if read := p.tap; read != nil {
-		var tapped *io.PipeReader
-		tapped, c.tap = io.Pipe()
-		p.tasks.Go(func() {
-			defer tapped.Close()
-			read(tapped)
-		})
-	}
-	p.tasks.Go(func() { p.pump(c, c.up, c.down) })
-	p.tasks.Go(func() { p.pump(c, c.down, c.up) })
-}
-
-// pump forwards one direction until the connection ends.
-func (p *Proxy) pump(c *conn, to, from net.Conn) {
-	defer p.forget(c)
-	requests, buf := to == c.up, make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buf)
-		if err != nil {
-			return
-		}
-		time.Sleep(p.admit(c, requests))
-		if requests && c.tap != nil {
-			c.tap.Write(buf[:n]) // fails if the tap has ended
-			c.tap.Write(nil)     // returns when the tap reads again
-		}
-		n, err = to.Write(buf[:n])
-		p.carried.Add(int64(n))
-		if requests {
-			c.said.Add(int64(n))
-		}
-		if err != nil {
-			return
-		}
-	}
-}
-
-// admit waits while the mode of a direction is Hold, and returns its delay.
-func (p *Proxy) admit(c *conn, requests bool) time.Duration {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	for ; !p.closed; p.changed.Wait() {
-		if f := p.faultsOf(c); requests && f.Requests == Pass || !requests && f.Replies == Pass {
-			return f.Delay
-		}
-	}
-	return 0
+	p.ends[caller] = end
+	p.mu.Unlock()
+	context.AfterFunc(ctx, func() {
+		caller.Close()
+		target.Close()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.ends, caller)
+		p.changed.Broadcast()
+	})
+	p.tasks.Go(func() {
+		defer end()
+		io.Copy(&gate{p, ctx, Replies, caller}, target)
+	})
+	p.forward(ctx, &gate{p, ctx, Requests, target}, caller)
 }
 
-func (p *Proxy) faultsOf(c *conn) Faults {
-	if len(p.callers) > 0 {
-		if f, ok := p.callers[c.caller()]; ok {
-			return f
-		}
-	}
-	return p.faults
+// gate writes one direction of a connection. It waits while that direction is held.
+type gate struct {
+	*Proxy
+	ctx       context.Context // of the connection
+	direction Direction
+	to        net.Conn
 }
 
-func (p *Proxy) forget(c *conn) {
-	c.close()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.conns, c)
+func (g *gate) Write(b []byte) (int, error) {
+	g.mu.Lock()
+	for g.held&g.direction != 0 && g.ctx.Err() == nil {
+		g.changed.Wait()
+	}
+	g.mu.Unlock()
+	if err := g.ctx.Err(); err != nil {
+		return 0, err
+	}
+	n, err := g.to.Write(b)
+	g.carried.Add(int64(n))
+	return n, err
 }

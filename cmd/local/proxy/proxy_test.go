@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"io"
 	"net"
-	"os"
 	"testing"
 	"time"
 )
@@ -84,23 +83,22 @@ func start(t *testing.T) (*Proxy, <-chan string) {
 
 func TestPass(t *testing.T) {
 	p, _ := start(t)
-	p.Set(Faults{Delay: time.Millisecond})
 	c := call(t, p)
 	c.say("a\n")
 	c.hear("a\n")
 }
 
-// TestHold checks that held bytes arrive after the mode has changed.
+// TestHold checks that held bytes arrive after the hold has ended.
 func TestHold(t *testing.T) {
 	p, arrived := start(t)
 	c, other := call(t, p), call(t, p)
 	c.say("a\n")
 	c.hear("a\n")
 	<-arrived
-	p.Set(Faults{Requests: Hold})
+	p.Hold(Requests)
 	c.say("b\n")
 	other.say("c\n")
-	p.Set(Faults{Replies: Hold}) // the requests arrive now, and nothing comes back
+	p.Hold(Replies) // the requests arrive now, and nothing comes back
 	got := map[string]bool{<-arrived: true, <-arrived: true}
 	if !got["b\n"] || !got["c\n"] {
 		t.Errorf("the server got %v, want b and c", got)
@@ -121,53 +119,13 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// TestFaultsOfOneCaller checks that the faults for a process do not affect others.
-func TestFaultsOfOneCaller(t *testing.T) {
-	p, arrived := start(t)
-	p.SetFor(os.Getpid(), Faults{Requests: Hold})
-	c := call(t, p)
-	c.say("a\n")
-	p.SetFor(os.Getpid()+1, Faults{Requests: Hold})
-	select {
-	case line := <-arrived:
-		t.Errorf("%q arrived although the proxy holds this process's requests", line)
-	case <-time.After(20 * time.Millisecond):
-	}
-	if got := ownerOf(c.conn.LocalAddr()); got != os.Getpid() {
-		t.Errorf("ownerOf returns process %d, want %d", got, os.Getpid())
-	}
-	p.Heal()
-	c.hear("a\n")
-	p.SetFor(1<<30, Faults{Requests: Hold, Replies: Hold})
-	c.say("b\n")
-	c.hear("b\n")
-}
-
 func TestClose(t *testing.T) {
 	p, _ := start(t)
-	p.Set(Faults{Requests: Hold})
+	p.Hold(Requests)
 	c := call(t, p)
 	c.say("a\n")
 	p.Close()
 	if _, err := c.read.ReadString('\n'); err == nil {
 		t.Error("the connection is still open")
-	}
-}
-
-// TestTap checks that a tap gets what a caller says before the target answers, and no reply.
-func TestTap(t *testing.T) {
-	p, _ := start(t)
-	tapped := make(chan byte, 100)
-	p.Tap(func(conn io.Reader) {
-		in := bufio.NewReader(conn)
-		for b, err := in.ReadByte(); err == nil; b, err = in.ReadByte() {
-			tapped <- b
-		}
-	})
-	c := call(t, p)
-	c.say("a\n")
-	c.hear("a\n")
-	if len(tapped) != 2 || <-tapped != 'a' {
-		t.Error("the tap did not get exactly the caller's line")
 	}
 }
