@@ -2,10 +2,8 @@ package coordd
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,17 +90,16 @@ func (c *trio) leaveReceived(t *testing.T, kind snap.Kind) (name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sum := sha256.New()
-	if _, err := writeTo(io.MultiWriter(sum, receiver)); err != nil {
+	if _, err := writeTo(receiver); err != nil {
 		t.Fatal(err)
 	}
-	p := snap.Position{Index: snapshot.Index, Term: snapshot.Term}
-	if err := receiver.Commit(p, kind, sum.Sum(nil)); err != nil {
+	p := wal.Position{Index: snapshot.Index, Term: snapshot.Term}
+	if err := receiver.Commit(p, kind); err != nil {
 		t.Fatal(err)
 	}
 	log, _, err := wal.Defaults().Open(disk.OS(), layout.Log())
 	if err == nil {
-		err = errors.Join(log.SaveSnapshot(wal.Position(p)), log.Close())
+		err = errors.Join(log.SaveSnapshot(p), log.Close())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
@@ -56,15 +57,15 @@ type snapFile struct {
 
 func describeFile(path string, size int64) snapFile {
 	f := snapFile{Name: filepath.Base(path), Size: size}
-	named, received := snap.ParseReceived(f.Name)
+	named, kind := snap.ParseReceived(f.Name)
 	check := positionOf
 	switch {
 	case f.Name == "db":
 		f.Is = "the store"
-	case received && filepath.Ext(path) == ".delta":
+	case kind == snap.Delta:
 		f.Is = "changes received from the leader, to be merged"
-		check = func(path string) (snap.Position, error) { return named, checkDelta(path) }
-	case received:
+		check = func(path string) (wal.Position, error) { return named, snap.Verify(path) }
+	case kind == snap.Whole:
 		f.Is = "a store received from the leader, to be installed"
 	case f.Name == "db.defrag":
 		f.Is = "the beginning of a defragmentation"
@@ -77,8 +78,8 @@ func describeFile(path string, size int64) snapFile {
 		return f
 	}
 	at, err := check(path)
-	if err == nil && received && at != named {
-		err = fmt.Errorf("its name says %s", named)
+	if err == nil && kind != snap.None && at != named {
+		err = fmt.Errorf("its name says term %d index %d", named.Term, named.Index)
 	}
 	if err != nil {
 		f.Unsound = err.Error()
@@ -88,22 +89,13 @@ func describeFile(path string, size int64) snapFile {
 }
 
 // positionOf returns the position in the log that a store contains.
-func positionOf(path string) (at snap.Position, err error) {
+func positionOf(path string) (at wal.Position, err error) {
 	b, err := backend.OpenBoltReadOnly(path)
 	if err != nil {
 		return at, err
 	}
 	at.Index, at.Term = b.Applied()
 	return at, b.Close()
-}
-
-func checkDelta(path string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close() // it was only read
-	return backend.ReadDelta(file, func(backend.Bucket, []byte, []byte) error { return nil })
 }
 
 func (f *snapFile) detail() string {

@@ -13,18 +13,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
-	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // State is the condition of a part of the data.
@@ -101,10 +100,10 @@ func Examine(l datadir.Layout) (*Report, error) {
 	if r.Rebuild, err = l.Rebuild(); err != nil {
 		return nil, err
 	}
-	if err := r.examineLog(l); err != nil {
-		return nil, fmt.Errorf("damage: %w", err)
+	if err = r.examineLog(l); err == nil {
+		err = r.examineStore(l)
 	}
-	if err := r.examineStore(l); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("damage: %w", err)
 	}
 	r.compare()
@@ -119,11 +118,9 @@ func (r *Report) examineLog(l datadir.Layout) error {
 	} else if len(seen.Segments) > 0 {
 		r.Log.set(Damaged, l.Log(), err.Error())
 	}
-	if found, ok := errors.AsType[*wal.Damage](err); ok {
+	switch found, damaged := errors.AsType[*wal.Damage](err); {
+	case damaged:
 		r.Log = Part{Damaged, filepath.Join(l.Log(), found.File), found.Offset, found.What}
-		return nil
-	}
-	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		r.Log.set(Missing, l.Log(), "there is no log")
 	case unreadable(err):
@@ -135,65 +132,37 @@ func (r *Report) examineLog(l datadir.Layout) error {
 }
 
 func (r *Report) examineStore(l datadir.Layout) error {
+	snaps := &snap.Dir{FS: disk.OS(), Path: l.Snap()}
+	pending, _ := snaps.Pending(r.Begin) // the next start installs it
+	received := snaps.Received(r.Begin, pending)
 	if _, err := os.Stat(l.Store()); errors.Is(err, fs.ErrNotExist) {
-		if name, kind := r.received(l); kind == snap.Whole { // the next start installs it
-			return r.examineReceived(name, kind)
+		if pending == snap.Whole {
+			return r.noteDamage(received, snap.Verify(received))
 		}
 		r.Store.set(Missing, l.Store(), "there is no store")
 		return nil
 	}
 	b, err := backend.OpenBoltReadOnly(l.Store())
-	if errors.Is(err, backend.ErrDamaged) || unreadable(err) {
-		r.Store.set(Damaged, l.Store(), err.Error())
-		return nil
-	}
 	if err != nil {
-		return err
+		return r.noteDamage(l.Store(), err)
 	}
-	if index, _ := b.Applied(); index < r.Begin.Index {
-		if name, kind := r.received(l); kind != snap.None {
-			// A delta may be merged in part. Then the received file decides whether the
-			// store can be used.
-			return errors.Join(r.examineReceived(name, kind), b.Close())
-		}
+	if index, _ := b.Applied(); index < r.Begin.Index && pending != snap.None {
+		// A delta may be merged in part. Then the received file decides whether the store can be used.
+		return errors.Join(r.noteDamage(received, snap.Verify(received)), b.Close())
 	}
-	r.Contents, err = kvcore.Inspect(b)
-	if err != nil {
+	if r.Contents, err = kvcore.Inspect(b); err != nil {
 		r.Store.set(Damaged, l.Store(), err.Error())
 	}
 	return b.Close()
 }
 
-// examineReceived checks whether a received file can be installed.
-func (r *Report) examineReceived(name string, kind snap.Kind) error {
-	err := backend.VerifyBolt(name)
-	if kind == snap.Delta {
-		err = verifyDelta(name)
-	}
+// noteDamage records err if it says that a file of the store is damaged, and returns it otherwise.
+func (r *Report) noteDamage(name string, err error) error {
 	if errors.Is(err, backend.ErrDamaged) || unreadable(err) {
 		r.Store.set(Damaged, name, err.Error())
 		return nil
 	}
 	return err
-}
-
-func verifyDelta(name string) error {
-	file, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	err = backend.ReadDelta(file, func(backend.Bucket, []byte, []byte) error { return nil })
-	return errors.Join(err, file.Close())
-}
-
-// received returns the path and kind of the received file that the next start will install.
-func (r *Report) received(l datadir.Layout) (name string, kind snap.Kind) {
-	names, err := disk.OS().List(l.Snap())
-	if err != nil || r.Begin == (wal.Position{}) {
-		return "", snap.None
-	}
-	name, kind = snap.Find(names, snap.Position(r.Begin))
-	return filepath.Join(l.Snap(), name), kind
 }
 
 // compare finds damage that only the log and the store together show: each may lack its
@@ -209,17 +178,12 @@ func (r *Report) compare() {
 		r.Log.set(Damaged, r.Log.File, fmt.Sprintf("it ends at entry %d, but the store has applied entry %d: the log lacks acknowledged entries", r.End.Index, c.Index))
 	case c.Index < r.Begin.Index:
 		r.Store.set(Missing, r.Store.File, fmt.Sprintf("it ends at entry %d, but the log begins behind entry %d: it is old", c.Index, r.Begin.Index))
-	case !r.isOwn(c):
+	case !c.Removed(r.Identity.Member) && member.ByID(c.Members, r.Identity.Member) == nil:
 		r.Store.set(Damaged, r.Store.File, fmt.Sprintf("it has no record of its own member %x, so the log in %s may be another member's", r.Identity.Member, r.Log.File))
 	}
 	if r.Log.State == Whole && r.Store.State != Whole && r.Torn > 0 {
 		r.Log.set(Damaged, r.Log.File, fmt.Sprintf("it ended in %d bytes of a write that is not whole, and without the store nobody can tell whether that was acknowledged", r.Torn))
 	}
-}
-
-func (r *Report) isOwn(c *kvcore.Contents) bool {
-	self := r.Identity.Member
-	return c.Removed(self) || slices.ContainsFunc(c.Members, func(m *coordpb.Member) bool { return m.Id == self })
 }
 
 func (p *Part) set(s State, file, problem string) {

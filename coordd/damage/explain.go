@@ -58,13 +58,10 @@ func (r *Report) Remedy() string {
 		return ""
 	case v == NoData:
 		return fmt.Sprintf("If all is lost, start coordd once with %s beside its flags: it comes back as a new member with what the others have", RebuildFlag)
-	case r.Alone() && r.Contents != nil:
+	case r.Contents != nil && len(r.Contents.Members) == 1:
 		return fmt.Sprintf("There is no other member: restore a backup with 'coordctl snapshot restore'; or, without what only the log had, 'coordctl snapshot restore %s --skip-hash-check'", r.Store.File)
 	case v == LogLost:
 		return fmt.Sprintf("Start coordd once with %s beside its flags: it comes back as a new member with what the others have, and keeps what is damaged beside it. Without other members, restore a backup with 'coordctl snapshot restore'", RebuildFlag)
 	}
 	return fmt.Sprintf("Start coordd once with %s beside its flags: it gets the store from another member, and keeps the damaged one beside it. Without other members, restore a backup with 'coordctl snapshot restore'", RebuildFlag)
 }
-
-// Alone reports whether the member is known to be the only one of its cluster.
-func (r *Report) Alone() bool { return r.Contents != nil && len(r.Contents.Members) == 1 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -111,9 +112,7 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 			logged = waitsFor
 			s.Logger.Info("this machine has no data and waits for its cluster", "reason", waitsFor)
 		}
-		select {
-		case <-time.After(s.Interval):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, s.Interval) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -126,7 +125,7 @@ func (s *Search) ask(ctx context.Context) []peer.Meeting {
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, max(s.Interval, time.Second))
 	defer cancel()
-	return peer.Meet(ctx, s.TLS, slices.Concat(s.URLs, told), &coordpb.MembersRequest{Waits: true})
+	return peer.Meet(ctx, s.TLS, member.At(slices.Concat(s.URLs, told)), &coordpb.MembersRequest{Waits: true})
 }
 
 // running returns the cluster that the answers name, or nil.
@@ -150,7 +149,7 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 	var silent []string
 	for _, a := range listed {
 		if a.Err != nil {
-			silent = append(silent, fmt.Sprintf("%s (%s)", a.URL, status.Convert(a.Err).Message()))
+			silent = append(silent, fmt.Sprintf("%s (%s)", a.From.Name, status.Convert(a.Err).Message()))
 		}
 		meets = append(meets, a.Response.GetWaiting().GetProcess())
 	}
@@ -174,12 +173,12 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 	}
 	for _, a := range listed {
 		if theirs := a.Response.GetWaiting().GetMeets(); !slices.Equal(theirs, meets) {
-			return a.URL + " has not reached the same machines yet. If that does not change, compare --join on both"
+			return a.From.Name + " has not reached the same machines yet. If that does not change, compare --join on both"
 		}
 	}
 	if meets[0] != s.process {
 		first := slices.IndexFunc(listed, func(a peer.Meeting) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
-		return listed[first].URL + " starts the cluster"
+		return listed[first].From.Name + " starts the cluster"
 	}
 	return ""
 }

@@ -15,8 +15,6 @@ import (
 )
 
 var (
-	// ErrRemoved: another member reports that this one was removed from the cluster.
-	ErrRemoved = errors.New("peer: this member was removed from the cluster")
 	// ErrNoAnswer: no requested member has answered.
 	ErrNoAnswer = errors.New("peer: no member answers")
 	// ErrNotNow: a membership change is not possible at the moment. A retry may help.
@@ -37,22 +35,26 @@ func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call metho
 	return call(coordpb.NewPeerClient(conn), ctx, request)
 }
 
-type answer[R any] struct {
-	from     *coordpb.Member
-	response R
-	err      error
+// Answer is what a member has answered. Response is nil after an error.
+type Answer[R any] struct {
+	From     *coordpb.Member
+	Response R
+	Err      error
 }
 
+// Meeting is the answer to Meet.
+type Meeting = Answer[*coordpb.MembersResponse]
+
 // askAll sends a request to all members at once, and yields each answer when it comes.
-func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, call method[Q, R], request Q) iter.Seq[answer[R]] {
-	return func(yield func(answer[R]) bool) {
+func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, call method[Q, R], request Q) iter.Seq[Answer[R]] {
+	return func(yield func(Answer[R]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		answers := make(chan answer[R], len(all))
+		answers := make(chan Answer[R], len(all))
 		for _, m := range all {
 			go func() {
 				response, err := ask(ctx, self, m, call, request)
-				answers <- answer[R]{m, response, err}
+				answers <- Answer[R]{m, response, err}
 			}()
 		}
 		for range all {
@@ -68,10 +70,10 @@ func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, cal
 func Members(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, accept func(*coordpb.MembersResponse) error) (*coordpb.MembersResponse, error) {
 	var unreached, refused error
 	for a := range askAll(ctx, Self{TLS: secure}, asked, coordpb.PeerClient.Members, &coordpb.MembersRequest{}) {
-		if a.err != nil {
-			unreached = a.err
-		} else if refused = accept(a.response); refused == nil {
-			return a.response, nil
+		if a.Err != nil {
+			unreached = a.Err
+		} else if refused = accept(a.Response); refused == nil {
+			return a.Response, nil
 		}
 	}
 	if refused != nil {
@@ -80,58 +82,20 @@ func Members(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, acc
 	return nil, fmt.Errorf("%w: %w", ErrNoAnswer, unreached)
 }
 
-// Meeting is the answer at a URL.
-type Meeting struct {
-	URL      string
-	Response *coordpb.MembersResponse // nil after an error
-	Err      error
-}
-
-// Meet calls the members, or machines that wait for their cluster, at all URLs. It returns the answers in the order of the
-// URLs.
-func Meet(ctx context.Context, secure ClientTLS, urls []string, r *coordpb.MembersRequest) []Meeting {
-	all, asked := make([]Meeting, len(urls)), make([]*coordpb.Member, len(urls))
-	for i, url := range urls {
-		asked[i] = &coordpb.Member{PeerUrls: []string{url}}
-	}
+// Meet calls members, or machines that wait for their cluster. It returns the answers in the order of asked.
+func Meet(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, r *coordpb.MembersRequest) []Meeting {
+	all := make([]Meeting, len(asked))
 	for a := range askAll(ctx, Self{TLS: secure}, asked, coordpb.PeerClient.Members, r) {
-		all[slices.Index(asked, a.from)] = Meeting{a.from.PeerUrls[0], a.response, a.err}
+		all[slices.Index(asked, a.From)] = a
 	}
 	return all
 }
 
-// Past is what the other members know about one without data.
-type Past struct {
-	Witness       *coordpb.Member // says that the member has run before; nil: nobody does
-	ClusterHasRun bool            // with or without the member
-}
-
-// HasRun asks the other members of a cluster whether self has run in it before. A member that does not answer before
-// ctx ends counts as a no: when a cluster starts, no member answers. HasRun fails only with [ErrRemoved]: a member
-// reports that self was removed.
-func HasRun(ctx context.Context, self Self, members []*coordpb.Member) (past Past, err error) {
-	others := slices.DeleteFunc(slices.Clone(members), func(m *coordpb.Member) bool { return m.Id == self.MemberID })
-	for a := range askAll(ctx, self, others, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
-		if isRemoved(a.err) {
-			return past, ErrRemoved
-		}
-		past.ClusterHasRun = past.ClusterHasRun || a.response.GetClusterHasRun()
-		if a.response.GetHasRun() {
-			past.Witness = a.from
-			return past, nil
-		}
-	}
-	return past, nil
-}
-
-// IsRemoved reports whether one of the asked machines knows that self was removed from the cluster.
-func IsRemoved(ctx context.Context, self Self, asked []*coordpb.Member) bool {
-	for a := range askAll(ctx, self, asked, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{}) {
-		if isRemoved(a.err) {
-			return true
-		}
-	}
-	return false
+// AskHasRun asks the other members of a cluster whether s has run in it before, and yields each answer when it comes. Its
+// error is [ErrRemoved] if the member knows that s was removed.
+func (s Self) AskHasRun(ctx context.Context, members []*coordpb.Member) iter.Seq[Answer[*coordpb.HasRunResponse]] {
+	others := slices.DeleteFunc(slices.Clone(members), func(m *coordpb.Member) bool { return m.Id == s.MemberID })
+	return askAll(ctx, s, others, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{})
 }
 
 // Replace asks members, one after the other until one succeeds, to remove a lost member and to add

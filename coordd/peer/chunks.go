@@ -2,19 +2,24 @@ package peer
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
-	"log/slog"
 	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// A store travels in chunks: first its description, then the data, at last their SHA-256.
+// A store travels in chunks: first its description, then the data, at last their SHA-256. The leader pushes it to a
+// follower (snapshot.go); observers and members that are being rebuilt pull it (store.go).
 
 const (
 	// chunkBytes is the maximum size of one chunk.
@@ -24,15 +29,61 @@ const (
 )
 
 var (
+	// ErrSuspect stops this member from sending its store while the store may be damaged. It would
+	// replace the sound store of a lagging follower, and the sound stores could then be the minority in
+	// the next comparison.
+	ErrSuspect = errors.New("coordd: this member does not send its store, because the alarm CORRUPT is raised for it")
+
 	errStuck      = errors.New("the other member stopped the transfer of the store")
 	errUnfinished = status.Error(codes.InvalidArgument, "peer: the store ended without a checksum")
 )
 
-// sendChunks sends the output of write and its checksum.
-func sendChunks(write func(io.Writer) (int64, error), send func(data, sum []byte) error) (sent int64, err error) {
+// openSnapshot opens the newest durable state, to send it. That must end at the entry atLeast or later.
+func (s *Self) openSnapshot(atLeast uint64) (kvcore.Snapshot, error) {
+	if s.Store.Corrupt(s.MemberID) {
+		return kvcore.Snapshot{}, ErrSuspect
+	}
+	snapshot, err := s.Store.Snapshot()
+	if err == nil && snapshot.Index < atLeast {
+		snapshot.Close()
+		err = status.Errorf(codes.FailedPrecondition, "peer: the store of this member ends at entry %d, but entry %d is needed", snapshot.Index, atLeast)
+	}
+	return snapshot, err
+}
+
+// held returns what the store holds durably.
+func (s *Self) held() (*coordpb.StorePositionResponse, error) {
+	snapshot, err := s.Store.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	defer snapshot.Close()
+	held := snapshot.Held()
+	return &coordpb.StorePositionResponse{Revision: held.Revision, Digest: held.Digest}, nil
+}
+
+// missing returns the part of a snapshot that another store lacks. ok is false if that needs the whole snapshot, or if
+// held is nil.
+func missing(snapshot kvcore.Snapshot, held *coordpb.StorePositionResponse) (_ kvcore.Delta, ok bool) {
+	return snapshot.Delta(kvcore.Held{Revision: held.GetRevision(), Digest: held.GetDigest()})
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(data []byte) (int, error) { return f(data) }
+
+// sendChunks sends a store and its checksum.
+func sendChunks(store io.WriterTo, send func(data, sum []byte) error) (sent int64, err error) {
 	sum := sha256.New()
-	w := bufio.NewWriterSize(io.MultiWriter(sum, chunkWriter(send)), chunkBytes)
-	if sent, err = write(w); err == nil {
+	w := bufio.NewWriterSize(writerFunc(func(data []byte) (int, error) {
+		for chunk := range slices.Chunk(data, chunkBytes) {
+			if err := send(chunk, nil); err != nil {
+				return 0, err
+			}
+		}
+		return sum.Write(data)
+	}), chunkBytes)
+	if sent, err = store.WriteTo(w); err == nil {
 		err = w.Flush()
 	}
 	if err == nil {
@@ -41,53 +92,66 @@ func sendChunks(write func(io.Writer) (int64, error), send func(data, sum []byte
 	return sent, err
 }
 
-type chunkWriter func(data, sum []byte) error
-
-func (send chunkWriter) Write(data []byte) (sent int, err error) {
-	for chunk := range slices.Chunk(data, chunkBytes) {
-		if err := send(chunk, nil); err != nil {
-			return sent, err
-		}
-		sent += len(chunk)
-	}
-	return sent, nil
-}
-
-// receiveChunks writes the data to w and returns their checksum as it was sent. It calls progress after each chunk.
-func receiveChunks[C interface {
+type chunk interface {
 	GetData() []byte
 	GetSha256() []byte
-}](receive func() (C, error), w io.Writer, progress func(received int64)) (sum []byte, err error) {
-	for received := int64(0); len(sum) == 0; {
-		chunk, err := receive()
-		if errors.Is(err, io.EOF) {
-			return nil, errUnfinished
-		}
-		if err != nil {
-			return nil, err
-		}
-		n, err := w.Write(chunk.GetData())
-		if err != nil {
-			return nil, err
-		}
-		received += int64(n)
-		progress(received)
-		sum = chunk.GetSha256()
-	}
-	return sum, nil
 }
 
-// logProgress returns a function that logs the received bytes of a store: after each tenth, but at most every 64 MiB.
-// A total of 0 means that the size is unknown.
-func logProgress(log *slog.Logger, total int64) func(received int64) {
-	step := max(total/10, progressBytes)
-	next := step
-	return func(received int64) {
-		if received >= next {
-			next = received + step
-			log.Info("receiving a store", "bytes", received, "of_about", total)
+// incoming is a store that arrives: each call returns the next chunk of its data.
+type incoming func() (chunk, error)
+
+// WriteTo writes the data to w. It fails if there are none, or if they do not match their checksum.
+func (next incoming) WriteTo(w io.Writer) (received int64, err error) {
+	sum := sha256.New()
+	for {
+		c, err := next()
+		if errors.Is(err, io.EOF) {
+			err = errUnfinished
+		} else if err == nil {
+			_, err = io.MultiWriter(w, sum).Write(c.GetData())
+		}
+		switch received += int64(len(c.GetData())); {
+		case err != nil:
+			return received, err
+		case len(c.GetSha256()) == 0:
+		case received == 0:
+			return 0, status.Error(codes.InvalidArgument, "peer: the store is empty")
+		case !bytes.Equal(sum.Sum(nil), c.GetSha256()):
+			return received, status.Errorf(codes.DataLoss, "peer: checksum mismatch in a store of %d bytes: got %x, sent %x", received, sum.Sum(nil), c.GetSha256())
+		default:
+			return received, nil
 		}
 	}
+}
+
+// receive writes a store to a temporary file, and calls commit if it is complete. It calls progress after each chunk. It
+// logs after each tenth of total, but at most every 64 MiB. A total of 0 means that the size is unknown.
+func (s *Self) receive(store io.WriterTo, total int64, progress func(), commit func(*snap.Receiver) error) error {
+	file, err := s.Snaps.Receive()
+	if err != nil {
+		return err
+	}
+	defer file.Abort() // no effect after Commit; the next start deletes a leftover file
+	var logged int64
+	_, err = store.WriteTo(writerFunc(func(data []byte) (int, error) {
+		defer progress()
+		if file.Written()-logged >= max(total/10, progressBytes) {
+			logged = file.Written()
+			s.Logger.Info("receiving a store", "bytes", logged, "of_about", total)
+		}
+		return file.Write(data)
+	}))
+	if err != nil {
+		return err
+	}
+	return commit(file)
+}
+
+func kindOf(delta bool) snap.Kind {
+	if delta {
+		return snap.Delta
+	}
+	return snap.Whole
 }
 
 // untilStuck returns a context for a transfer. It ends with errStuck unless progress is called within each timeout.

@@ -10,15 +10,17 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/coordd/clientconn"
-	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/tlsconfig"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+
+	"github.com/coordd/coordd/coordd/clientconn"
+	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/coordd/tlsconfig"
 )
 
 const (
@@ -147,7 +149,7 @@ func (t *Transport) Gone(ctx context.Context, id uint64) bool {
 		return false
 	}
 	for range goneAttempts {
-		if pause(ctx, redialDelay) && !slices.ContainsFunc(s.urls, func(url string) bool { return !refuses(ctx, url) }) {
+		if retry.Sleep(ctx, redialDelay) && !slices.ContainsFunc(s.urls, func(url string) bool { return !refuses(ctx, url) }) {
 			return true
 		}
 	}
@@ -164,13 +166,4 @@ func refuses(ctx context.Context, s string) bool {
 		conn.Close()
 	}
 	return errors.Is(err, syscall.ECONNREFUSED)
-}
-
-// pause waits for the given time. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

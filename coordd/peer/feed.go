@@ -40,115 +40,106 @@ type observeStream = grpc.BidiStreamingServer[coordpb.ObserveRequest, coordpb.Ob
 
 // Observe feeds an observer until the stream ends.
 func (s *Server) Observe(stream observeStream) error {
-	ctx := stream.Context()
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	defer cancel(nil)
 	observer, err := s.authenticate(ctx)
 	if err != nil {
 		return err
 	}
-	first, err := stream.Recv()
-	if err != nil {
-		return err
-	}
-	feed, err := s.config.Feed(ctx, observer, kvcore.Link{Index: first.GetApplied(), Chain: first.GetChain()})
-	if errors.Is(err, ErrOtherHistory) {
-		return status.Error(codes.FailedPrecondition, ErrOtherHistory.Error())
-	}
+	feed, err := s.openFeed(stream, observer)
 	if err != nil {
 		return asStatus(err)
 	}
 	defer feed.Close()
-	defer s.config.Observers.all.Delete(observer)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	f := feeding{Server: s, stream: stream, observer: observer, feed: feed, events: make(chan func() *raftpb.Message)}
-	go func() { cancel(f.receive(ctx)) }()
-	return f.run(ctx)
-}
-
-// feeding is one call of Observe.
-type feeding struct {
-	*Server
-	stream   observeStream
-	observer uint64
-	feed     *raftnode.Feed              // owned by run
-	events   chan func() *raftpb.Message // run calls them and sends the message, unless it is nil
-}
-
-// receive passes the observer's messages to run. It ends with the stream.
-func (f *feeding) receive(ctx context.Context) error {
-	for {
-		request, err := f.stream.Recv()
-		if err != nil {
-			return err
-		}
-		if known := request.GetObservers(); len(known) > 0 {
-			f.config.Observers.all.Store(f.observer, known)
-		}
-		for _, data := range request.GetMessages() {
-			m, err := decodeMessage(data, f.observer, raft.None)
-			if err != nil {
-				return status.Errorf(codes.InvalidArgument, "peer: message from observer %x: %v", f.observer, err)
-			}
-			if m.GetType() == raftpb.MsgReadIndex {
-				go f.read(ctx, m) // an observer sends the next request after the answer, or after some ticks
-				continue
-			}
-			f.pass(ctx, func() *raftpb.Message { f.feed.Step(m); return nil })
-		}
-	}
-}
-
-// read answers a MsgReadIndex when that is possible. After an error there is no answer: the observer asks again.
-func (f *feeding) read(ctx context.Context, m *raftpb.Message) {
-	if f.config.ReadIndex(ctx) == nil {
-		f.pass(ctx, func() *raftpb.Message { return f.feed.Answer(m) })
-	}
-}
-
-func (f *feeding) pass(ctx context.Context, event func() *raftpb.Message) {
-	select {
-	case f.events <- event:
-	case <-ctx.Done():
-	}
-}
-
-func (f *feeding) run(ctx context.Context) error {
-	beat := time.NewTicker(f.config.Heartbeat)
+	defer s.Observers.all.Delete(observer)
+	received := make(chan *raftpb.Message)
+	go func() { cancel(s.listen(ctx, stream, observer, received)) }()
+	beat := time.NewTicker(s.Heartbeat)
 	defer beat.Stop()
-	for {
-		m := f.feed.Next()
+	for err == nil {
+		m := feed.Next()
 		if m == nil {
 			select {
-			case <-f.feed.Wake():
+			case <-feed.Wake():
 			case <-beat.C:
-				m = f.feed.Heartbeat()
-			case event := <-f.events:
-				m = event()
+				m = feed.Heartbeat()
+			case request := <-received:
+				m = feed.Step(request)
 			case <-ctx.Done():
 				return asStatus(context.Cause(ctx))
 			}
 		}
-		if m == nil {
-			continue
+		if m != nil {
+			err = stream.Send(s.responseWith(m))
 		}
-		if err := f.send(m); err != nil {
+	}
+	return err
+}
+
+// openFeed reads the first request of an observer, and compares the histories at its last entry.
+func (s *Server) openFeed(stream observeStream, observer uint64) (*raftnode.Feed, error) {
+	first, err := stream.Recv()
+	if err != nil {
+		return nil, err
+	}
+	if s.Self.Store.Corrupt(s.MemberID) {
+		return nil, ErrSuspect
+	}
+	if err := s.Node.Reach(stream.Context(), first.GetApplied()); err != nil {
+		return nil, err
+	}
+	index, err := FeedAfter(s.Self.Store, kvcore.Link{Index: first.GetApplied(), Chain: first.GetChain()})
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return s.Node.Feed(observer, index), nil
+}
+
+// listen passes on the messages of an observer until its stream ends. It holds back a MsgReadIndex until this server can
+// answer it. After an error there is no answer: the observer asks again.
+func (s *Server) listen(ctx context.Context, stream observeStream, observer uint64, received chan<- *raftpb.Message) error {
+	pass := func(m *raftpb.Message) {
+		if m.GetType() == raftpb.MsgReadIndex && s.Node.ReadIndex(ctx) != nil {
+			return
+		}
+		select {
+		case received <- m:
+		case <-ctx.Done():
+		}
+	}
+	for {
+		request, err := stream.Recv()
+		if err != nil {
 			return err
+		}
+		if known := request.GetObservers(); len(known) > 0 {
+			s.Observers.all.Store(observer, known)
+		}
+		for _, data := range request.GetMessages() {
+			switch m, err := decodeMessage(data, observer, raft.None); {
+			case err != nil:
+				return status.Errorf(codes.InvalidArgument, "peer: message from observer %x: %v", observer, err)
+			case m.GetType() == raftpb.MsgReadIndex:
+				go pass(m) // an observer sends the next request after the answer, or after some ticks
+			default:
+				pass(m)
+			}
 		}
 	}
 }
 
-func (f *feeding) send(m *raftpb.Message) error {
-	response := &coordpb.ObserveResponse{Leads: m.GetFrom() == f.config.MemberID, Distance: f.config.Source.distance()}
-	if m.GetType() == raftpb.MsgSnap {
-		response.StoreNeeded = true
-		return f.stream.Send(response)
+// responseWith returns a message of a feed as the observer gets it.
+func (s *Server) responseWith(m *raftpb.Message) *coordpb.ObserveResponse {
+	r := &coordpb.ObserveResponse{Leads: m.GetFrom() == s.MemberID, Distance: s.Source.distance(), StoreNeeded: m.GetType() == raftpb.MsgSnap}
+	if r.StoreNeeded {
+		return r
 	}
-	response.Messages = encode([]*raftpb.Message{m}).GetMessages()
+	r.Messages = encode(m)
 	if len(m.GetEntries()) == 0 { // a heartbeat
-		at := f.config.Applied()
-		response.Applied, response.Chain = at.Index, at.Chain
+		at := s.Self.Store.LastLink()
+		r.Applied, r.Chain = at.Index, at.Chain
 	}
-	return f.stream.Send(response)
+	return r
 }
 
 // Observers are what the observers that a server feeds tell about themselves. The zero value is ready.

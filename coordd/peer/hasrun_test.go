@@ -1,7 +1,12 @@
 package peer_test
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -9,22 +14,25 @@ import (
 
 func TestHasRunAsksTheOthers(t *testing.T) {
 	r := newReceiver(t)
-	members := func(self uint64) []*coordpb.Member {
-		return []*coordpb.Member{
-			{Id: self, Name: "self", PeerUrls: []string{"http://127.0.0.1:1"}},
+	const carol = 98
+	for _, c := range []struct {
+		cluster, self uint64
+		want          string
+	}{
+		{cluster, alice, "away: Unavailable false false, bob: OK true true"},
+		{cluster, carol, "away: Unavailable false false, bob: OK false true"},
+		{cluster + 1, alice, "away: Unavailable false false, bob: FailedPrecondition false false"},
+	} {
+		var got []string
+		for a := range (peer.Self{ClusterID: c.cluster, MemberID: c.self}).AskHasRun(t.Context(), []*coordpb.Member{
+			{Id: c.self, Name: "self", PeerUrls: []string{"http://127.0.0.1:1"}},
 			{Id: bob, Name: "bob", PeerUrls: []string{"http://" + r.address}},
 			{Id: 99, Name: "away", PeerUrls: []string{"http://127.0.0.1:1"}}, // where nothing listens
+		}) {
+			got = append(got, fmt.Sprintf("%s: %v %t %t", a.From.Name, status.Code(a.Err), a.Response.GetHasRun(), a.Response.GetClusterHasRun()))
 		}
-	}
-	past, err := peer.HasRun(t.Context(), peer.Self{ClusterID: cluster, MemberID: alice}, members(alice))
-	if err != nil || past.Witness.GetName() != "bob" {
-		t.Errorf("HasRun for alice, who has run: %v, %v; want bob", past, err)
-	}
-	const carol = 98
-	if past, err := peer.HasRun(t.Context(), peer.Self{ClusterID: cluster, MemberID: carol}, members(carol)); err != nil || past.Witness != nil || !past.ClusterHasRun {
-		t.Errorf("HasRun for carol, who has never run: %v, %v; want nobody, in a cluster that runs", past, err)
-	}
-	if past, err := peer.HasRun(t.Context(), peer.Self{ClusterID: cluster + 1, MemberID: alice}, members(alice)); err != nil || past != (peer.Past{}) {
-		t.Errorf("HasRun for alice in another cluster: %v, %v; want nobody", past, err)
+		if slices.Sort(got); strings.Join(got, ", ") != c.want {
+			t.Errorf("member %x of cluster %x gets %q, want %q", c.self, c.cluster, got, c.want)
+		}
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -38,7 +40,9 @@ type Self struct {
 	ClusterID, MemberID uint64
 	Logs                func() member.Logs // that this member knows; nil if it has no log
 	Logger              *slog.Logger
-	TLS                 ClientTLS // for calls to https:// and unixs:// URLs
+	TLS                 ClientTLS     // for calls to https:// and unixs:// URLs
+	Store               *kvcore.Store // nil in a rebuild
+	Snaps               *snap.Dir     // gets received stores
 	// StuckAfter is how long the transfer of a store may make no progress before it is aborted.
 	StuckAfter time.Duration
 }
@@ -109,37 +113,30 @@ func (i identity) check(cluster, self uint64) error {
 	return nil
 }
 
-// removedText, with PermissionDenied, tells a member that it was removed.
-const removedText = "peer: the caller was removed from the cluster"
-
-var errCallerRemoved = status.Error(codes.PermissionDenied, removedText)
-
-func isRemoved(err error) bool {
-	s, ok := status.FromError(err)
-	return ok && s.Code() == codes.PermissionDenied && s.Message() == removedText
-}
+// ErrRemoved tells a member that it was removed. It keeps its identity on the wire, for [errors.Is].
+var ErrRemoved = status.Error(codes.PermissionDenied, "peer: the caller was removed from the cluster")
 
 // authenticate returns the calling member. Its errors are gRPC statuses.
 func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
 	i, err := incomingIdentity(ctx)
 	if err == nil {
-		err = i.check(s.config.ClusterID, s.config.MemberID)
+		err = i.check(s.ClusterID, s.MemberID)
 	}
 	if err != nil {
 		return 0, status.Error(codes.FailedPrecondition, "peer: "+err.Error())
 	}
-	if s.config.Removed(i.from) {
-		return 0, errCallerRemoved
+	if s.Removed(i.from) {
+		return 0, ErrRemoved
 	}
 	if logs := incomingLogs(ctx); len(logs) > 0 {
-		if err := s.config.Meet(i.from, logs); err != nil {
+		if err := s.Meet(i.from, logs); err != nil {
 			return 0, status.Error(codes.FailedPrecondition, "peer: "+err.Error())
 		}
 	}
 	return i.from, nil
 }
 
-// Caller returns the member that sent a request to [ServerConfig].Requests.
+// Caller returns the member that sent a request to [Server].PeerServer.
 func Caller(ctx context.Context) uint64 {
 	i, _ := incomingIdentity(ctx) // respond has checked it
 	return i.from

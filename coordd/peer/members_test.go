@@ -3,6 +3,7 @@ package peer_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -38,8 +39,9 @@ func TestRemovedMemberIsTold(t *testing.T) {
 	tr := newTransport(t, func(c *peer.Config) { c.MemberID = eve })
 	tr.add(r)
 	await(t, tr.removed)
-	if _, err := peer.HasRun(t.Context(), peer.Self{ClusterID: cluster, MemberID: eve}, []*coordpb.Member{{Id: bob, PeerUrls: []string{"http://" + r.address}}}); !errors.Is(err, peer.ErrRemoved) {
-		t.Errorf("HasRun for a removed member: %v, want ErrRemoved", err)
+	answers := slices.Collect(peer.Self{ClusterID: cluster, MemberID: eve}.AskHasRun(t.Context(), []*coordpb.Member{{Id: bob, PeerUrls: []string{"http://" + r.address}}}))
+	if len(answers) != 1 || !errors.Is(answers[0].Err, peer.ErrRemoved) {
+		t.Errorf("AskHasRun for a removed member: %v, want ErrRemoved", answers)
 	}
 }
 

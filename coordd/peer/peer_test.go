@@ -15,18 +15,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -53,8 +56,7 @@ type receiver struct {
 	stepped chan *raftpb.Message
 	step    func(context.Context, *raftpb.Message) error
 	refuses bool // raft refuses received stores
-	held    func() (kvcore.Held, error)
-	open    func() (peer.Snapshot, error)
+	store   *kvcore.Store
 	called  chan call
 	hungUp  chan uint64
 	server  *grpc.Server
@@ -63,6 +65,7 @@ type receiver struct {
 	address string
 
 	aliceRemoved atomic.Bool
+	breaks       atomic.Bool   // a store that it sends fails after the first data
 	onlyGRPC     atomic.Bool   // refuse connections for messages
 	direct       chan net.Conn // connections for messages
 }
@@ -82,7 +85,7 @@ func newReceiver(t *testing.T) *receiver {
 		r.stepped <- m
 		return nil
 	}
-	r.held = func() (kvcore.Held, error) { return kvcore.Held{}, nil }
+	r.store = storeOf(t)
 	r.start()
 	t.Cleanup(func() { r.stop() })
 	return r
@@ -94,20 +97,19 @@ func (r *receiver) start() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.server = grpc.NewServer(peer.ServerOptions()...)
-	server := peer.NewServer(peer.ServerConfig{
-		Self:      peer.Self{ClusterID: cluster, MemberID: bob, Logger: slog.New(slog.DiscardHandler)},
-		Step:      r.step,
-		Called:    func(from uint64, urls []string) { r.called <- call{from, urls} },
-		HungUp:    func(from uint64) { r.hungUp <- from },
-		Snapshots: r.dir,
-		StepSnapshot: func(ctx context.Context, m *raftpb.Message) (bool, error) {
-			return !r.refuses, r.step(ctx, m)
-		},
+	r.server = grpc.NewServer(append(peer.ServerOptions(), grpc.StreamInterceptor(
+		func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+			return handle(server, breakable{stream, &r.breaks})
+		}))...)
+	server := &peer.Server{
+		Self:         peer.Self{ClusterID: cluster, MemberID: bob, Logger: slog.New(slog.DiscardHandler), Store: r.store, Snaps: r.dir},
+		PeerServer:   requests{},
+		Step:         r.step,
+		Called:       func(from uint64, urls []string) { r.called <- call{from, urls} },
+		HungUp:       func(from uint64) { r.hungUp <- from },
+		StepSnapshot: func(m *raftpb.Message) (bool, error) { return !r.refuses, r.step(r.t.Context(), m) },
 		Removed:      func(id uint64) bool { return id == eve || id == alice && r.aliceRemoved.Load() },
-		OpenSnapshot: func() (peer.Snapshot, error) { return r.open() },
-		Requests:     requests{receiver: r},
-	})
+	}
 	coordpb.RegisterPeerServer(r.server, server)
 	accepts := clientconn.Accepts{Clear: true, GRPC: true, HTTP: true}
 	splitter := clientconn.NewSplitter(listener, accepts, nil, slog.New(slog.DiscardHandler))
@@ -127,15 +129,23 @@ func (r *receiver) start() {
 	r.running.Go(func() { r.http.Serve(splitter.HTTP()) })
 }
 
+// breakable is a stream that can fail after the first data of a store.
+type breakable struct {
+	grpc.ServerStream
+	breaks *atomic.Bool
+}
+
+func (b breakable) SendMsg(m any) error {
+	err := b.ServerStream.SendMsg(m)
+	if chunk, _ := m.(*coordpb.StoreChunk); len(chunk.GetData()) > 0 && b.breaks.Load() {
+		err = errors.New("the disk cannot be read")
+	}
+	return err
+}
+
 // requests has bob's answers to requests.
 type requests struct {
 	coordpb.UnimplementedPeerServer
-	receiver *receiver
-}
-
-func (r requests) StorePosition(context.Context, *coordpb.StorePositionRequest) (*coordpb.StorePositionResponse, error) {
-	held, err := r.receiver.held()
-	return &coordpb.StorePositionResponse{Revision: held.Revision, Digest: held.Digest}, err
 }
 
 func (requests) Members(context.Context, *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
@@ -188,9 +198,8 @@ type transport struct {
 func newTransport(t *testing.T, change func(*peer.Config)) *transport {
 	tr := &transport{t: t, unreachable: make(chan uint64, 1<<16), snapshots: make(chan snapshotReport, 1<<10), removed: make(chan struct{}, 1<<10)}
 	c := peer.Config{
-		Self:              peer.Self{ClusterID: cluster, MemberID: alice, Logger: slog.New(slog.DiscardHandler), StuckAfter: time.Minute},
+		Self:              peer.Self{ClusterID: cluster, MemberID: alice, Logger: slog.New(slog.DiscardHandler), StuckAfter: time.Minute, Store: storeOf(t)},
 		URLs:              func() []string { return []string{"http://alice:1", "http://älice:2"} },
-		OpenSnapshot:      func() (peer.Snapshot, error) { return peer.Snapshot{}, errors.New("no store") },
 		ReportUnreachable: func(id uint64) { tr.unreachable <- id },
 		ReportSnapshot:    func(id uint64, ok bool) { tr.snapshots <- snapshotReport{id, ok} },
 		Removed:           func() { tr.removed <- struct{}{} },
@@ -256,17 +265,45 @@ func snapshotMessage(index uint64) *raftpb.Message {
 	return m
 }
 
-// storeOf returns an OpenSnapshot function for a store with these bytes at index 20, term 5.
-func storeOf(content []byte) func() (peer.Snapshot, error) {
-	return func() (peer.Snapshot, error) {
-		return peer.Snapshot{
-			Index: 20, Term: 5,
-			ConfState: &raftpb.ConfState{Voters: []uint64{alice, bob}},
-			WriteTo:   func(w io.Writer) (int64, error) { return io.Copy(w, bytes.NewReader(content)) },
-			Delta:     func(kvcore.Held) io.WriterTo { return nil },
-			Close:     func() {},
-		}, nil
+// storeOf returns a store that has written these values, and ends at index 20, term 5.
+func storeOf(t *testing.T, values ...string) *kvcore.Store {
+	t.Helper()
+	s, err := kvcore.Open(backend.NewMemory(), kvcore.Defaults())
+	if err != nil {
+		t.Fatal(err)
 	}
+	t.Cleanup(func() { s.Close() }) // it waits until every snapshot is closed
+	if err := s.Bootstrap(5, 19, &raftpb.ConfState{Voters: []uint64{alice, bob}}, []*coordpb.Member{{Id: alice}, {Id: bob}}); err != nil {
+		t.Fatal(err)
+	}
+	var puts []proto.Message
+	for _, v := range values {
+		puts = append(puts, &pb.PutRequest{Key: []byte("k"), Value: []byte(v)})
+	}
+	s.Apply(20, 5, puts)
+	if _, err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// contentOf returns the file of a store, or the delta after a revision other than 0.
+func contentOf(t *testing.T, s *kvcore.Store, after int64) []byte {
+	t.Helper()
+	snapshot, err := s.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	var content io.WriterTo = snapshot
+	if after > 0 {
+		content, _ = snapshot.DeltaAfter(after)
+	}
+	var b bytes.Buffer
+	if _, err := content.WriteTo(&b); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
 }
 
 func (r *receiver) read(name string) []byte {

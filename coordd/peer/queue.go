@@ -118,7 +118,7 @@ func (q *queue) write() {
 		if stream == nil {
 			return
 		}
-		if err := stream.Send(encode(msgs)); err != nil {
+		if err := stream.Send(&coordpb.MessageBatch{Messages: encode(msgs...)}); err != nil {
 			q.detach(stream) // the receiver of the stream gets the reason and reports it
 		}
 	}
@@ -203,14 +203,13 @@ func (l *lane) pop() queued {
 	return e
 }
 
-func encode(msgs []*raftpb.Message) *coordpb.MessageBatch {
-	batch := &coordpb.MessageBatch{Messages: make([][]byte, len(msgs))}
+func encode(msgs ...*raftpb.Message) [][]byte {
+	all := make([][]byte, len(msgs))
 	for i, m := range msgs {
-		data, err := proto.Marshal(m)
-		if err != nil {
+		var err error
+		if all[i], err = proto.Marshal(m); err != nil {
 			panic("peer: raft message cannot be encoded: " + err.Error())
 		}
-		batch.Messages[i] = data
 	}
-	return batch
+	return all
 }

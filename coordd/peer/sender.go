@@ -3,6 +3,7 @@ package peer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -10,13 +11,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/proto/coordpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // reopenDelay is the pause before a broken or rejected stream is opened again.
@@ -87,7 +90,7 @@ func (s *sender) send(msgs []*raftpb.Message) {
 			err := s.sendStore(m)
 			if err != nil {
 				s.log.Warn("cannot send the store to the member", "error", err)
-				pause(s.ctx, snapshotPause)
+				retry.Sleep(s.ctx, snapshotPause)
 			}
 			s.sendingSnapshot.Store(false)
 			s.config.ReportSnapshot(s.id, err == nil)
@@ -125,7 +128,7 @@ func (s *sender) connect() {
 			return
 		}
 		s.config.ReportUnreachable(s.id)
-		if isRemoved(err) {
+		if errors.Is(err, ErrRemoved) {
 			s.config.Removed()
 		}
 		switch code := status.Code(err); {
@@ -136,7 +139,7 @@ func (s *sender) connect() {
 			logged = code
 			s.log.Warn("cannot reach the member; trying again", "urls", s.urls, "error", err)
 		}
-		if !pause(s.ctx, reopenDelay) {
+		if !retry.Sleep(s.ctx, reopenDelay) {
 			return
 		}
 	}

@@ -15,17 +15,25 @@ import (
 
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// ServerConfig configures a Server. Every field is required.
-type ServerConfig struct {
+// Server answers the Transports of other members. Set its exported fields, register it with coordpb.RegisterPeerServer on
+// a gRPC server that has [ServerOptions], and make it the handler of an HTTP server on the same port.
+//
+// It rejects calls from another cluster or for another member with FailedPrecondition, calls from removed
+// members with PermissionDenied, and invalid messages with InvalidArgument.
+type Server struct {
 	Self
+	// PeerServer answers the requests that are not about stores or streams. [Caller] returns the member that sent a
+	// request, except for Members and MemberReplace. Errors that are no gRPC status are sent as Unavailable.
+	coordpb.PeerServer
 	// Step passes a message to raft. It may block to slow down the sender. An error ends the stream, and
 	// the sender opens another one, so return nil for a message that raft merely ignores.
 	Step func(ctx context.Context, m *raftpb.Message) error
+	// StepSnapshot passes the MsgSnap of a store to raft, after the store is durable in Snaps. It reports whether raft wants
+	// the store. An unwanted store is removed.
+	StepSnapshot func(m *raftpb.Message) (wanted bool, err error)
 	// Meet is called with the logs that a calling member knows. An error refuses the call.
 	Meet func(from uint64, logs member.Logs) error
 	// Called is called when a member opens a message stream, with the peer URLs that it sent.
@@ -33,39 +41,15 @@ type ServerConfig struct {
 	// HungUp is called when a member has broken its stream; Step gets no more messages from that stream.
 	// It may block for a while.
 	HungUp func(from uint64)
-	// Snapshots stores received stores. After a store is durable there, StepSnapshot passes its MsgSnap
-	// to raft and reports whether raft wants the store. An unwanted store is removed.
-	Snapshots    *snap.Dir
-	StepSnapshot func(ctx context.Context, m *raftpb.Message) (wanted bool, err error)
-	// Requests answers the requests of members: all methods but the streams. [Caller] returns the member that sent a
-	// request, except for Members and MemberReplace. Errors that are no gRPC status are sent as Unavailable.
-	Requests coordpb.PeerServer
-	// Removed reports whether a member was removed; it returns true
-	// only after the removal is durable on this member.
+	// Removed reports whether a member was removed; it returns true only after the removal is durable on this member.
 	Removed func(id uint64) bool
-	// OpenSnapshot opens the newest durable state of the store.
-	OpenSnapshot func() (Snapshot, error)
-	// Feed opens a feed for an observer that has applied everything up to a link. It fails with ErrOtherHistory.
-	// ReadIndex waits until this server has applied everything that was acknowledged before the call. Heartbeat is the
-	// time between two heartbeats of a feed.
-	Feed      func(ctx context.Context, observer uint64, at kvcore.Link) (*raftnode.Feed, error)
-	ReadIndex func(ctx context.Context) error
-	Applied   func() kvcore.Link // the last applied entry
-	Heartbeat time.Duration
-	Observers *Observers // gets what the fed observers tell
-	Source    *Source    // of this server if it is an observer, else nil
-}
 
-// Server answers the Transports of other members. Register it with coordpb.RegisterPeerServer on a gRPC
-// server that has [ServerOptions], and make it the handler of an HTTP server on the same port. It starts no
-// goroutines.
-//
-// It rejects calls from another cluster or for another member with FailedPrecondition, calls from removed
-// members with PermissionDenied, and invalid messages with InvalidArgument.
-type Server struct {
-	coordpb.PeerServer // answers requests
-	config             ServerConfig
-	offers             sync.Map // by ticket: streams that expect a connection for their messages
+	Node      *raftnode.Node // feeds observers
+	Heartbeat time.Duration  // time between two heartbeats of a feed
+	Observers *Observers     // gets what the fed observers tell
+	Source    *Source        // of this server if it is an observer, else nil
+
+	offers sync.Map // by ticket: streams that expect a connection for their messages
 
 	// One store at a time travels from and to each member. This bounds the disk space and the history that transfers
 	// use.
@@ -78,14 +62,11 @@ type Server struct {
 	deciding sync.Mutex
 }
 
-// NewServer returns a Server.
-func NewServer(c ServerConfig) *Server { return &Server{PeerServer: c.Requests, config: c} }
-
 // MemberReplace refuses to replace this member itself, and members of other clusters.
 func (s *Server) MemberReplace(ctx context.Context, r *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
-	if r.GetClusterId() != s.config.ClusterID || r.GetId() == s.config.MemberID {
+	if r.GetClusterId() != s.ClusterID || r.GetId() == s.MemberID {
 		return nil, status.Errorf(codes.InvalidArgument, "peer: this is member %x of cluster %x, which cannot replace member %x of cluster %x",
-			s.config.MemberID, s.config.ClusterID, r.GetId(), r.GetClusterId())
+			s.MemberID, s.ClusterID, r.GetId(), r.GetClusterId())
 	}
 	return s.PeerServer.MemberReplace(ctx, r)
 }
@@ -97,7 +78,7 @@ var errObserves = status.Error(codes.Unavailable, "peer: this machine is an obse
 func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch, coordpb.MessagesEnd]) error {
 	ctx := stream.Context()
 	from, err := s.authenticate(ctx)
-	if err == nil && s.config.Source != nil {
+	if err == nil && s.Source != nil {
 		err = errObserves
 	}
 	if err != nil {
@@ -108,7 +89,7 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 		return err
 	}
 	if urls := metadata.ValueFromIncomingContext(ctx, urlsKey); len(urls) > 0 {
-		s.config.Called(from, urls)
+		s.Called(from, urls)
 	}
 	var batches interface {
 		Recv() (*coordpb.MessageBatch, error)
@@ -122,21 +103,21 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 			return stream.SendAndClose(&coordpb.MessagesEnd{})
 		}
 		if err != nil {
-			s.config.HungUp(from)
+			s.HungUp(from)
 			return err
 		}
-		if s.config.Removed(from) {
-			return errCallerRemoved
+		if s.Removed(from) {
+			return ErrRemoved
 		}
 		for _, data := range batch.GetMessages() {
-			m, err := decodeMessage(data, from, s.config.MemberID)
+			m, err := decodeMessage(data, from, s.MemberID)
 			if err == nil && m.GetType() == raftpb.MsgSnap {
 				err = errors.New("MsgSnap without a store")
 			}
 			if err != nil {
 				return status.Errorf(codes.InvalidArgument, "peer: message from member %x: %v", from, err)
 			}
-			if err := s.config.Step(ctx, m); err != nil {
+			if err := s.Step(ctx, m); err != nil {
 				return asStatus(err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -25,8 +27,8 @@ import (
 func TestSnapshot(t *testing.T) {
 	content := make([]byte, 3<<20+17)
 	rand.NewChaCha8([32]byte{}).Read(content)
-	r := newReceiver(t)
-	tr := newTransport(t, func(c *peer.Config) { c.OpenSnapshot = storeOf(content) })
+	r, store := newReceiver(t), storeOf(t, string(content))
+	tr := newTransport(t, func(c *peer.Config) { c.Store = store })
 	tr.add(r)
 	tr.connected()
 	asked := snapshotMessage(15)
@@ -49,39 +51,35 @@ func TestSnapshot(t *testing.T) {
 	if got := await(t, tr.snapshots); got != (snapshotReport{bob, true}) {
 		t.Errorf("the snapshot report is %+v, want success", got)
 	}
-	if err := r.dir.Install(snap.Position{Index: 20, Term: 5}); err != nil {
+	if err := r.dir.Install(wal.Position{Index: 20, Term: 5}); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(r.read("db"), content) {
+	if !bytes.Equal(r.read("db"), contentOf(t, store, 0)) {
 		t.Error("the received store differs from the sent one")
 	}
 }
 
 func TestSnapshotFailuresAreReported(t *testing.T) {
 	t.Parallel()
-	broken := errors.New("disk gone")
-	good := storeOf([]byte("store"))
+	corrupt := func(member uint64) func(*kvcore.Store) {
+		return func(s *kvcore.Store) {
+			s.Apply(21, 5, []proto.Message{&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_CORRUPT}})
+		}
+	}
 	for _, tc := range []struct {
-		name  string
-		asked uint64
-		open  func() (peer.Snapshot, error)
+		name   string
+		asked  uint64
+		before func(*kvcore.Store)
 	}{
-		{"cannot open", 15, func() (peer.Snapshot, error) { return peer.Snapshot{}, broken }},
-		{"older than requested", 21, good},
-		{"empty", 15, storeOf(nil)},
-		{"fails after 1 MiB", 15, func() (peer.Snapshot, error) {
-			s, err := good()
-			s.WriteTo = func(w io.Writer) (int64, error) {
-				n, _ := w.Write(make([]byte, 1<<20))
-				return int64(n), broken
-			}
-			return s, err
-		}},
+		{"cannot open", 15, func(s *kvcore.Store) { s.Close() }},
+		{"older than requested", 21, func(*kvcore.Store) {}},
+		{"an alarm for the sender", 15, corrupt(alice)},
+		{"an alarm for all", 15, corrupt(0)},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			r := newReceiver(t)
-			tr := newTransport(t, func(c *peer.Config) { c.OpenSnapshot = tc.open })
+			tr := newTransport(t, func(c *peer.Config) { tc.before(c.Store) })
 			tr.add(r)
 			tr.connected()
 			tr.Send([]*raftpb.Message{snapshotMessage(tc.asked)})
@@ -96,23 +94,44 @@ func TestSnapshotFailuresAreReported(t *testing.T) {
 	}
 }
 
-func TestOneSnapshotAtATime(t *testing.T) {
-	opened, release := make(chan struct{}), make(chan struct{})
-	closed := make(chan struct{}, 1)
-	r := newReceiver(t)
-	tr := newTransport(t, func(c *peer.Config) {
-		c.OpenSnapshot = func() (peer.Snapshot, error) {
-			s, err := storeOf([]byte("store"))()
-			s.Close = func() { closed <- struct{}{} }
-			close(opened)
-			<-release
-			return s, err
+// halfStore cannot be read after its first MiB.
+type halfStore struct{}
+
+func (halfStore) WriteTo(w io.Writer) (int64, error) {
+	n, _ := w.Write(make([]byte, 1<<20))
+	return int64(n), errors.New("disk gone")
+}
+
+func TestUnreadableStoreIsNotInstalled(t *testing.T) {
+	for _, content := range []io.WriterTo{halfStore{}, new(bytes.Buffer)} {
+		r, tr := newReceiver(t), newTransport(t, nil)
+		tr.add(r)
+		tr.connected()
+		if tr.Transfer(bob, snapshotMessage(15), content) == nil {
+			t.Errorf("the transfer of %T succeeded", content)
 		}
+		eventually(t, r.empty)
+		if len(r.stepped) > 0 {
+			t.Errorf("raft got %v", r.next())
+		}
+	}
+}
+
+func TestOneSnapshotAtATime(t *testing.T) {
+	received, release := make(chan struct{}), make(chan struct{})
+	r := newReceiver(t)
+	r.step = func(context.Context, *raftpb.Message) error {
+		close(received)
+		<-release
+		return nil
+	}
+	tr := newTransport(t, func(c *peer.Config) { // an alarm for another member does not matter
+		c.Store.Apply(21, 5, []proto.Message{&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: bob, Alarm: pb.AlarmType_CORRUPT}})
 	})
 	tr.add(r)
 	tr.connected()
 	tr.Send([]*raftpb.Message{snapshotMessage(15)})
-	await(t, opened)
+	await(t, received)
 	tr.Send([]*raftpb.Message{snapshotMessage(15)})
 	if got := await(t, tr.snapshots); got.ok {
 		t.Error("a second snapshot succeeded while the first was sent")
@@ -121,7 +140,6 @@ func TestOneSnapshotAtATime(t *testing.T) {
 	if got := await(t, tr.snapshots); !got.ok {
 		t.Error("the first snapshot failed")
 	}
-	await(t, closed)
 }
 
 // A store that raft does not want is deleted. If it is unknown whether raft wants it, the store
@@ -144,7 +162,7 @@ func TestSnapshotThatRaftRefuses(t *testing.T) {
 			r.refuses = tc.refuses
 			r.step = func(context.Context, *raftpb.Message) error { return tc.err }
 			r.start()
-			tr := newTransport(t, func(c *peer.Config) { c.OpenSnapshot = storeOf([]byte("store")) })
+			tr := newTransport(t, nil)
 			tr.add(r)
 			tr.connected()
 			tr.Send([]*raftpb.Message{snapshotMessage(15)})
@@ -160,49 +178,31 @@ func TestSnapshotThatRaftRefuses(t *testing.T) {
 
 // A member that has the beginning of the store gets only the missing part.
 func TestDelta(t *testing.T) {
-	lacking := []byte("the rest")
+	sent, closed := storeOf(t, "a", "b", "c"), storeOf(t, "a")
+	closed.Close()
 	for _, tc := range []struct {
 		name string
-		held func() (kvcore.Held, error)
+		held *kvcore.Store
 		kind snap.Kind
-		want string
+		want []byte
 	}{
-		{"the beginning", func() (kvcore.Held, error) { return kvcore.Held{Revision: 7, Digest: []byte("d")}, nil }, snap.Delta, "the rest"},
-		{"another revision", func() (kvcore.Held, error) { return kvcore.Held{Revision: 6}, nil }, snap.Whole, "all of it"},
-		{"no answer", func() (kvcore.Held, error) { return kvcore.Held{}, errors.New("closed") }, snap.Whole, "all of it"},
+		{"the beginning", storeOf(t, "a"), snap.Delta, contentOf(t, sent, 2)},
+		{"another history", storeOf(t, "x"), snap.Whole, contentOf(t, sent, 0)},
+		{"no answer", closed, snap.Whole, contentOf(t, sent, 0)},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := newReceiver(t)
 			r.stop()
-			r.held = tc.held
+			r.store = tc.held
 			r.start()
-			tr := newTransport(t, func(c *peer.Config) {
-				c.OpenSnapshot = func() (peer.Snapshot, error) {
-					s, err := storeOf([]byte("all of it"))()
-					s.Delta = func(h kvcore.Held) io.WriterTo {
-						if h.Revision != 7 || string(h.Digest) != "d" {
-							return nil
-						}
-						return bytes.NewReader(lacking)
-					}
-					return s, err
-				}
-			})
+			tr := newTransport(t, func(c *peer.Config) { c.Store = sent })
 			tr.add(r)
 			tr.connected()
 			tr.Send([]*raftpb.Message{snapshotMessage(15)})
 			if got := await(t, tr.snapshots); !got.ok {
 				t.Fatalf("the snapshot report is %+v, want success", got)
 			}
-			position := snap.Position{Index: 20, Term: 5}
-			if kind, err := r.dir.Pending(position); kind != tc.kind || err != nil {
-				t.Fatalf("received kind %d, %v, want %d", kind, err, tc.kind)
-			}
-			name := "0000000000000005-0000000000000014.snap.db"
-			if tc.kind == snap.Delta {
-				name = "0000000000000005-0000000000000014.delta"
-			}
-			if got := r.read(name); string(got) != tc.want {
+			if got := r.read("0000000000000005-0000000000000014" + string(tc.kind)); !bytes.Equal(got, tc.want) {
 				t.Errorf("received %q, want %q", got, tc.want)
 			}
 		})
@@ -221,10 +221,7 @@ func TestSnapshotToStuckMember(t *testing.T) {
 		return nil
 	}
 	r.start()
-	tr := newTransport(t, func(c *peer.Config) {
-		c.OpenSnapshot = storeOf([]byte("store"))
-		c.StuckAfter = 50 * time.Millisecond
-	})
+	tr := newTransport(t, func(c *peer.Config) { c.StuckAfter = 50 * time.Millisecond })
 	tr.add(r)
 	tr.connected()
 	tr.Send([]*raftpb.Message{snapshotMessage(15)})

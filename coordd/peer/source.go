@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -39,9 +40,7 @@ type SourceConfig struct {
 	// of them answers.
 	URLs, Others func() []string
 	// Patience is how long a source may have no leader before the observer tries another one.
-	Patience  time.Duration
-	Snapshots *snap.Dir // gets whole stores as records: see kvcore.Snapshot.All
-	Store     *kvcore.Store
+	Patience time.Duration
 	// Observers describes this observer, which gets its entries from a URL, and those that it feeds.
 	Observers func(source string) []*coordv1.Observer
 }
@@ -110,7 +109,7 @@ func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 			}
 		}
 		if !sparing || passes < 0 { // otherwise the leader is left
-			pause(ctx, reopenDelay)
+			retry.Sleep(ctx, reopenDelay)
 		}
 	}
 }
@@ -244,11 +243,11 @@ func (f *following) connected() (lost func()) {
 func (f *following) getStore(ctx context.Context) error {
 	f.silent.Stop()
 	defer f.silent.Reset(f.config.Patience)
-	held, err := Held(f.config.Store)
+	held, err := f.config.held()
 	if err != nil {
 		return err
 	}
-	got, err := receiveStore(ctx, f.client, &coordpb.StoreRequest{Held: held}, &f.config.Self, f.config.Snapshots)
+	got, err := f.config.saveStore(ctx, f.client, &coordpb.StoreRequest{Held: held})
 	if err != nil {
 		return fmt.Errorf("get its store: %w", err)
 	}
@@ -261,7 +260,7 @@ func (f *following) getStore(ctx context.Context) error {
 		Snapshot: &raftpb.Snapshot{Metadata: got},
 	})
 	if !wanted {
-		err = errors.Join(err, errOlder, f.config.Snapshots.Discard(snap.PositionOf(got)))
+		err = errors.Join(err, errors.New("its store is older than this copy"), f.config.Snaps.Discard(snap.PositionOf(got)))
 	}
 	return err
 }

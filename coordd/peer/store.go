@@ -1,88 +1,52 @@
 package peer
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 
-	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/kvcore"
-	"github.com/coordd/coordd/proto/coordpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Held returns what a store holds durably.
-func Held(store *kvcore.Store) (*coordpb.StorePositionResponse, error) {
-	snapshot, err := store.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	defer snapshot.Close()
-	held := snapshot.Held()
-	return &coordpb.StorePositionResponse{Revision: held.Revision, Digest: held.Digest}, nil
-}
-
 // FetchStore gets the whole store of the member from, which must end at the entry atLeast or later. It saves the store
-// durably in dir, like a received snapshot, and returns its position. After an error, dir has no part of the store. It
+// durably in Snaps, like a received snapshot, and returns its position. After an error, Snaps has no part of the store. It
 // fails with [ErrRemoved] if the other member reports that this one was removed.
-func FetchStore(ctx context.Context, self Self, from *coordpb.Member, atLeast uint64, dir *snap.Dir) (snap.Position, error) {
-	conn, err := self.dial(from.Id, from.PeerUrls)
+func (s Self) FetchStore(ctx context.Context, from *coordpb.Member, atLeast uint64) (wal.Position, error) {
+	conn, err := s.dial(from.Id, from.PeerUrls)
 	var got *raftpb.SnapshotMetadata
 	if err == nil {
 		defer conn.Close()
-		got, err = receiveStore(ctx, coordpb.NewPeerClient(conn), &coordpb.StoreRequest{AtLeast: atLeast}, &self, dir)
+		got, err = s.saveStore(ctx, coordpb.NewPeerClient(conn), &coordpb.StoreRequest{AtLeast: atLeast})
 	}
-	if isRemoved(err) {
-		err = ErrRemoved
-	} else if err != nil {
+	if err != nil {
 		err = fmt.Errorf("peer: get the store of member %s: %w", from.Name, err)
 	}
 	return snap.PositionOf(got), err
 }
 
-// Store opens the store of the member to, which ends at the entry atLeast or later. WriteTo fails if the data do not
-// match their checksum. Errors are those of Member.
-func (t *Transport) Store(ctx context.Context, to, atLeast uint64) (Snapshot, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	stream, err := t.Member(to).Store(ctx, &coordpb.StoreRequest{AtLeast: atLeast})
-	var first *coordpb.StoreChunk
+// AskStore asks a server for its store. It returns the description and the data, which can be written until ctx ends.
+// That fails if they do not match their checksum.
+func AskStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (first *coordpb.StoreChunk, data io.WriterTo, err error) {
+	stream, err := server.Store(ctx, r)
 	if err == nil {
 		first, err = stream.Recv()
 	}
-	if err != nil {
-		cancel()
-		return Snapshot{}, err
-	}
-	return Snapshot{
-		Index: first.GetIndex(), Term: first.GetTerm(), Bytes: first.GetTotal(), Close: cancel,
-		WriteTo: func(w io.Writer) (written int64, err error) {
-			sum := sha256.New()
-			sent, err := receiveChunks(stream.Recv, io.MultiWriter(w, sum), func(received int64) { written = received })
-			if err == nil && !bytes.Equal(sent, sum.Sum(nil)) {
-				err = snap.ErrChecksum
-			}
-			return written, err
-		},
-	}, nil
+	return first, incoming(func() (chunk, error) { return stream.Recv() }), err
 }
 
-// receiveStore asks a server for its store and saves the answer durably in dir.
-func receiveStore(
-	ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest, self *Self, dir *snap.Dir,
-) (got *raftpb.SnapshotMetadata, err error) {
-	ctx, progress, end := untilStuck(ctx, self.StuckAfter)
+// saveStore asks a server for its store and saves the answer durably in Snaps.
+func (s *Self) saveStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (got *raftpb.SnapshotMetadata, err error) {
+	ctx, progress, end := untilStuck(ctx, s.StuckAfter)
 	defer end(&err)
-	stream, err := server.Store(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	first, err := stream.Recv()
+	first, data, err := AskStore(ctx, server, r)
 	if err != nil {
 		return nil, err
 	}
@@ -93,18 +57,10 @@ func receiveStore(
 	if first.Index < r.GetAtLeast() {
 		return nil, fmt.Errorf("it ends at entry %d, but entry %d is needed", first.Index, r.GetAtLeast())
 	}
-	receiver, err := dir.Receive()
-	if err != nil {
-		return nil, err
-	}
-	defer receiver.Abort() // no effect after Commit; the next start deletes a leftover file
-	shown := logProgress(self.Logger, first.GetTotal())
-	sum, err := receiveChunks(stream.Recv, receiver, func(received int64) { progress(); shown(received) })
-	if err != nil {
-		return nil, err
-	}
-	self.Logger.Info("received a store", "index", first.Index, "bytes", receiver.Size(), "delta", first.Delta)
-	return got, receiver.Commit(snap.PositionOf(got), kindOf(first.Delta), sum)
+	return got, s.receive(data, first.GetTotal(), progress, func(file *snap.Receiver) error {
+		s.Logger.Info("received a store", "index", first.Index, "bytes", file.Written(), "delta", first.Delta)
+		return file.Commit(snap.PositionOf(got), kindOf(first.Delta))
+	})
 }
 
 // Store sends this member's store to a member whose store is damaged, or to an observer. It sends one store at a time
@@ -118,34 +74,26 @@ func (s *Server) Store(r *coordpb.StoreRequest, stream grpc.ServerStreamingServe
 		return status.Errorf(codes.ResourceExhausted, "peer: already sending the store to member %x", to)
 	}
 	defer s.sending.Delete(to)
-	snapshot, err := s.config.OpenSnapshot()
+	snapshot, err := s.openSnapshot(r.GetAtLeast())
 	if err != nil {
 		return asStatus(err)
 	}
 	defer snapshot.Close()
-	if snapshot.Index < r.GetAtLeast() {
-		return status.Errorf(codes.FailedPrecondition, "peer: the store of this member ends at entry %d, but entry %d is needed", snapshot.Index, r.GetAtLeast())
+	first, content := &coordpb.StoreChunk{Index: snapshot.Index, Term: snapshot.Term, Total: snapshot.Size()}, io.WriterTo(snapshot)
+	if delta, ok := missing(snapshot, r.GetHeld()); ok {
+		first.Delta, content = true, delta
+	} else if r.GetHeld() != nil { // an observer gets records, which fit every backend
+		content = snapshot.All()
 	}
-	write, delta := snapshot.WriteTo, false
-	if held := r.GetHeld(); held != nil {
-		write = snapshot.WriteRecords
-		if d := snapshot.Delta(kvcore.Held{Revision: held.GetRevision(), Digest: held.GetDigest()}); d != nil {
-			write, delta = d.WriteTo, true
-		}
-	}
-	conf, err := proto.Marshal(snapshot.ConfState)
-	if err != nil {
+	if first.ConfState, err = proto.Marshal(snapshot.ConfState); err != nil {
 		return err
 	}
-	if err := stream.Send(&coordpb.StoreChunk{Index: snapshot.Index, Term: snapshot.Term, Total: snapshot.Bytes, Delta: delta, ConfState: conf}); err != nil {
+	if err := stream.Send(first); err != nil {
 		return err
 	}
-	sent, err := sendChunks(write, func(data, sum []byte) error {
-		return stream.Send(&coordpb.StoreChunk{Data: data, Sha256: sum})
-	})
-	if err != nil {
-		return asStatus(err)
+	sent, err := sendChunks(content, func(data, sum []byte) error { return stream.Send(&coordpb.StoreChunk{Data: data, Sha256: sum}) })
+	if err == nil {
+		s.Logger.Info("sent the store", "peer", hex(to), "index", snapshot.Index, "bytes", sent, "delta", first.Delta)
 	}
-	s.config.Logger.Info("sent the store", "peer", hex(to), "index", snapshot.Index, "bytes", sent, "delta", delta)
-	return nil
+	return asStatus(err)
 }

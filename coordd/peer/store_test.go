@@ -3,7 +3,6 @@ package peer_test
 import (
 	"bytes"
 	"errors"
-	"io"
 	"log/slog"
 	"strings"
 	"testing"
@@ -12,40 +11,31 @@ import (
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // fetch gets bob's store, as the member id, into a new directory.
-func fetch(t *testing.T, r *receiver, id, atLeast uint64) (*disk.Memory, *snap.Dir, snap.Position, error) {
+func fetch(t *testing.T, r *receiver, id, atLeast uint64) (*disk.Memory, *snap.Dir, wal.Position, error) {
 	t.Helper()
 	fs := disk.NewMemory()
 	dir, err := snap.Open(fs, "/data/member/snap")
 	if err != nil {
 		t.Fatal(err)
 	}
-	self := peer.Self{ClusterID: cluster, MemberID: id, StuckAfter: time.Minute, Logger: slog.New(slog.DiscardHandler)}
-	p, err := peer.FetchStore(t.Context(), self, &coordpb.Member{Id: bob, Name: "bob", PeerUrls: []string{"http://" + r.address}}, atLeast, dir)
+	self := peer.Self{Snaps: dir, ClusterID: cluster, MemberID: id, StuckAfter: time.Minute, Logger: slog.New(slog.DiscardHandler)}
+	p, err := self.FetchStore(t.Context(), &coordpb.Member{Id: bob, Name: "bob", PeerUrls: []string{"http://" + r.address}}, atLeast)
 	return fs, dir, p, err
 }
 
 func TestFetchStore(t *testing.T) {
 	r := newReceiver(t)
-	content := bytes.Repeat([]byte("a store"), 100_000)
-	broken := false
-	r.open = func() (peer.Snapshot, error) {
-		return peer.Snapshot{
-			Index: 42, Term: 3, Bytes: int64(len(content)), Close: func() {},
-			WriteTo: func(w io.Writer) (int64, error) {
-				n, err := w.Write(content)
-				if broken {
-					err = errors.New("the disk cannot be read")
-				}
-				return int64(n), err
-			},
-		}, nil
-	}
-	fs, dir, p, err := fetch(t, r, alice, 42)
-	if want := (snap.Position{Index: 42, Term: 3}); err != nil || p != want {
+	r.stop()
+	r.store = storeOf(t, strings.Repeat("a store", 100_000))
+	r.start()
+	content := contentOf(t, r.store, 0)
+	fs, dir, p, err := fetch(t, r, alice, 20)
+	if want := (wal.Position{Index: 20, Term: 5}); err != nil || p != want {
 		t.Fatalf("FetchStore returns position %v, %v", p, err)
 	}
 	if err := dir.Install(p); err != nil {
@@ -59,16 +49,19 @@ func TestFetchStore(t *testing.T) {
 	if _, err := file.ReadAt(got, 0); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("the fetched store differs from bob's store, %v", err)
 	}
+	if _, _, _, err := fetch(t, r, eve, 1); !errors.Is(err, peer.ErrRemoved) {
+		t.Errorf("FetchStore for a removed member: %v, want ErrRemoved", err)
+	}
 	for name, c := range map[string]struct {
 		self, atLeast uint64
 		broken        bool
 		want          string
 	}{
-		"a store older than the log":   {alice, 43, false, "entry 43 is needed"},
+		"a store older than the log":   {alice, 21, false, "entry 21 is needed"},
 		"an unreadable store":          {alice, 1, true, "the disk cannot be read"},
 		"a store for a removed member": {eve, 1, false, peer.ErrRemoved.Error()},
 	} {
-		broken = c.broken
+		r.breaks.Store(c.broken)
 		fs, _, _, err := fetch(t, r, c.self, c.atLeast)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: FetchStore: %v", name, err)

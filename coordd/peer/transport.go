@@ -22,7 +22,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -31,7 +30,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -45,27 +43,12 @@ var (
 // maxCallers bounds the peers that a call may add: a caller has not proved that it is a member.
 const maxCallers = 64
 
-// Snapshot is an open store to send. WriteTo may be called once; Close must be called exactly once.
-type Snapshot struct {
-	Index, Term uint64
-	ConfState   *raftpb.ConfState
-	Bytes       int64 // approximate size of WriteTo's output
-	WriteTo     func(io.Writer) (int64, error)
-	// WriteRecords writes the same as a delta for an empty store. It may be called instead of WriteTo.
-	WriteRecords func(io.Writer) (int64, error)
-	// Delta returns the part that a member with this content lacks, or nil if it needs the whole store.
-	Delta func(kvcore.Held) io.WriterTo
-	Close func()
-}
-
 // Config configures a Transport. Every field is required.
 type Config struct {
 	Self
 	CallsOnly bool // make requests, but open no message streams: this process is an observer
 	// URLs returns the peer URLs of this member, which it sends to the members that it calls.
 	URLs func() []string
-	// OpenSnapshot opens the newest durable state of the store.
-	OpenSnapshot func() (Snapshot, error)
 	// ReportUnreachable is called after messages to a member were dropped or its stream broke; one call may
 	// stand for many events. ReportSnapshot is called with the result of each MsgSnap that Send got. Send
 	// may call both.

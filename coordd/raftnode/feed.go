@@ -107,9 +107,15 @@ func (n *Node) replacingLog() bool {
 	return err != nil || n.installing.Load() >= first
 }
 
-// Step handles a message from the observer. It ignores MsgReadIndex: see Answer.
-func (f *Feed) Step(m *raftpb.Message) {
+// Step handles a message from the observer, and returns the answer or nil. Give it a MsgReadIndex only after
+// [Node.ReadIndex] has returned nil: then this node has applied everything that was acknowledged before the request.
+func (f *Feed) Step(m *raftpb.Message) (answer *raftpb.Message) {
 	switch m.GetType() {
+	case raftpb.MsgReadIndex:
+		var index uint64
+		if answer, index = f.message(raftpb.MsgReadIndexResp); answer != nil {
+			answer.Index, answer.Entries = &index, m.GetEntries()
+		}
 	case raftpb.MsgProp:
 		// Raft passes proposals on to the leader, as if they were this node's.
 		_ = f.node.Step(context.Background(), &raftpb.Message{Type: m.Type, From: &f.node.cfg.ID, To: &f.node.cfg.ID, Entries: m.GetEntries()})
@@ -117,26 +123,14 @@ func (f *Feed) Step(m *raftpb.Message) {
 		_ = f.node.Step(context.Background(), &raftpb.Message{Type: m.Type, From: m.From, To: &f.node.cfg.ID})
 	case raftpb.MsgAppResp:
 		next := m.GetIndex() + 1
-		switch {
-		case m.GetReject():
+		if m.GetReject() {
 			next = m.GetRejectHint() + 1
-		case !f.storing:
-			return
 		}
-		if f.storing && next < f.next {
-			return // it was sent before the observer had the store
+		// While storing, a lower index was sent before the observer had the store.
+		if f.storing && next >= f.next || !f.storing && m.GetReject() {
+			f.next, f.storing = next, false
+			poke(f.wake)
 		}
-		f.next, f.storing = next, false
-		poke(f.wake)
-	}
-}
-
-// Answer returns the answer to an observer's MsgReadIndex, or nil if this node has lost its leader. Call it after
-// [Node.ReadIndex] has returned nil: then this node has applied everything that was acknowledged before the request.
-func (f *Feed) Answer(m *raftpb.Message) *raftpb.Message {
-	answer, index := f.message(raftpb.MsgReadIndexResp)
-	if answer != nil {
-		answer.Index, answer.Entries = &index, m.GetEntries()
 	}
 	return answer
 }

@@ -112,7 +112,7 @@ func (f *fed) exchange() {
 		for m, begun := range f.reads {
 			if _, done := begun.Done(); done {
 				delete(f.reads, m)
-				f.give(f.Answer(m))
+				f.give(f.Step(m))
 			}
 		}
 		for m := f.Next(); m != nil; m = f.Next() {

@@ -59,6 +59,14 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 	return err
 }
 
+// Reach waits until this member has applied an entry that the cluster has committed.
+func (n *Node) Reach(ctx context.Context, index uint64) error {
+	if applied, _ := n.cfg.StateMachine.Applied(); applied >= index {
+		return nil
+	}
+	return n.ReadIndex(ctx)
+}
+
 // ReadIndexThen is ReadIndex without waiting. If ctx ends, the waiter gets the error within a tick. If ReadIndexThen
 // fails, the waiter gets no call.
 func (n *Node) ReadIndexThen(ctx context.Context, w Waiter) error {

@@ -48,8 +48,8 @@ func (r *Replica) keepInTouch(ctx context.Context) {
 		if alone || r.source == nil { // a fleet has many observers
 			r.announce(ctx)
 		}
-		if alone && r.isRemoved(ctx) {
-			r.refused()
+		if alone { // the members that it knows may be lost by now, or have other IDs
+			r.askIfRemoved(ctx, member.At(r.knownURLs()), storage.AskTimeout)
 		}
 		return false
 	})
@@ -68,15 +68,7 @@ func (r *Replica) announce(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storage.AskTimeout)
 	defer cancel()
-	peer.Meet(ctx, r.TLS, listed, &coordpb.MembersRequest{PeerUrls: members})
-}
-
-// isRemoved asks all known machines whether the cluster has removed the ID of this one while it was away. The members that
-// it knows may be lost by now, or have other IDs.
-func (r *Replica) isRemoved(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, storage.AskTimeout)
-	defer cancel()
-	return peer.IsRemoved(ctx, r.self, member.At(r.knownURLs()))
+	peer.Meet(ctx, r.TLS, member.At(listed), &coordpb.MembersRequest{PeerUrls: members})
 }
 
 // knownURLs returns the peer URLs of other machines: the members in the store, those that somebody has last announced, and

@@ -10,8 +10,10 @@ import (
 
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // followMembers keeps the peer connections in line with the stored member list, and ends this
@@ -67,12 +69,21 @@ func (r *Replica) awaitRemoval(ctx context.Context, turnAway func()) {
 	r.Node.Retire()
 	turnAway()
 	for ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(ctx, r.ElectionTimeout)
-		if peer.IsRemoved(ctx, r.self, r.Store.Members()) {
+		next := time.Now().Add(r.ElectionTimeout)
+		r.askIfRemoved(ctx, r.Store.Members(), r.ElectionTimeout)
+		retry.Sleep(ctx, time.Until(next))
+	}
+}
+
+// askIfRemoved calls refused if one of the asked machines knows that the cluster has removed the ID of this one.
+func (r *Replica) askIfRemoved(ctx context.Context, asked []*coordpb.Member, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for a := range r.self.AskHasRun(ctx, asked) {
+		if errors.Is(a.Err, peer.ErrRemoved) {
 			r.refused()
+			return
 		}
-		<-ctx.Done()
-		cancel()
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/storage"
-	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -25,8 +25,7 @@ func (r *Replica) newSource() *peer.Source {
 		patience = r.ElectionTimeout
 	}
 	return peer.NewSource(peer.SourceConfig{
-		Self: r.self, URLs: r.sourceURLs, Others: r.knownURLs, Patience: patience,
-		Snapshots: r.Snaps, Store: r.Store, Observers: r.describe,
+		Self: r.self, URLs: r.sourceURLs, Others: r.knownURLs, Patience: patience, Observers: r.describe,
 	})
 }
 
@@ -74,21 +73,6 @@ func (r *Replica) awaitCopy(ctx context.Context) {
 	}
 }
 
-// feed opens a feed for an observer. It compares the histories at the observer's last entry.
-func (r *Replica) feed(ctx context.Context, observer uint64, at kvcore.Link) (*raftnode.Feed, error) {
-	if r.Store.Corrupt(r.MemberID) {
-		return nil, storage.ErrSuspect
-	}
-	if err := r.reach(ctx, at.Index); err != nil {
-		return nil, err
-	}
-	index, err := peer.FeedAfter(r.Store, at)
-	if err != nil {
-		return nil, err
-	}
-	return r.Node.Feed(observer, index), nil
-}
-
 // MemberStore gets the store of the first member that has written the entry atLeast to its disk.
 func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.StoreFile, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Raft.RequestTimeout)
@@ -97,11 +81,13 @@ func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.Sto
 	if !retry.Until(ctx, raftnode.FlushInterval/5, func() bool {
 		reasons = nil
 		for _, m := range r.Store.Members() {
-			store, err := r.Transport.Store(r.ctx, m.Id, atLeast)
+			transfer, end := context.WithCancel(r.ctx)
+			first, data, err := peer.AskStore(transfer, r.Transport.Member(m.Id), &coordpb.StoreRequest{AtLeast: atLeast})
 			if err == nil {
-				file = rpc.StoreFile{Index: store.Index, Bytes: store.Bytes, WriteTo: store.WriteTo, Close: store.Close}
+				file = rpc.StoreFile{Index: first.GetIndex(), Bytes: first.GetTotal(), WriteTo: data.WriteTo, Close: end}
 				return true
 			}
+			end()
 			reasons = append(reasons, m.Name+": "+status.Convert(err).Message())
 		}
 		return false

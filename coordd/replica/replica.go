@@ -63,8 +63,7 @@ const retryInterval = 100 * time.Millisecond
 
 // Start starts the replication. To end it, cancel ctx and call Stop.
 func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
-	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), others: newOthers()}
-	r.self = peer.Self{ClusterID: r.ClusterID, MemberID: r.MemberID, Logger: r.Logger, TLS: r.TLS, StuckAfter: storage.TransferTimeout}
+	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), others: newOthers(), self: cfg.Self()}
 	if !r.Observes() {
 		r.self.Logs = r.logs
 	}
@@ -72,7 +71,6 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 		Self:              r.self,
 		CallsOnly:         r.Observes(),
 		URLs:              r.RecordedURLs,
-		OpenSnapshot:      r.OpenSnapshot,
 		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
 		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
 		Removed:           r.refused,

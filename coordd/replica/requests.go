@@ -14,29 +14,16 @@ import (
 )
 
 func (r *Replica) newPeerServer() *peer.Server {
-	return peer.NewServer(peer.ServerConfig{
-		Self:         r.self,
-		Step:         r.Node.Step,
-		Meet:         r.meet,
-		Called:       r.calledBy,
-		HungUp:       r.hungUp,
-		Snapshots:    r.Snaps,
-		StepSnapshot: r.stepSnapshot,
-		Removed:      r.Store.RemovedPermanently,
-		Requests:     requests{replica: r},
-		OpenSnapshot: r.OpenSnapshot,
-		Feed:         r.feed,
-		ReadIndex:    r.Node.ReadIndex,
-		Applied:      r.Store.LastLink,
-		Observers:    &r.Observers,
-		Source:       r.source,
-		Heartbeat:    r.Raft.Tick,
-	})
+	return &peer.Server{
+		Self: r.self, PeerServer: requests{replica: r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
+		Meet: r.meet, Called: r.calledBy, HungUp: r.hungUp, Removed: r.Store.RemovedPermanently,
+		Node: r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
+	}
 }
 
 // stepSnapshot lets raft decide whether to install a received store. It refuses a store that was
 // damaged on the leader's disk, because that would replace a sound one.
-func (r *Replica) stepSnapshot(_ context.Context, m *raftpb.Message) (wanted bool, err error) {
+func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
 	if err := r.CheckReceived(m.GetSnapshot().GetMetadata()); err != nil {
 		return false, err
 	}
@@ -47,10 +34,6 @@ func (r *Replica) stepSnapshot(_ context.Context, m *raftpb.Message) (wanted boo
 type requests struct {
 	coordpb.UnimplementedPeerServer
 	replica *Replica
-}
-
-func (r requests) StorePosition(context.Context, *coordpb.StorePositionRequest) (*coordpb.StorePositionResponse, error) {
-	return peer.Held(r.replica.Store)
 }
 
 func (r requests) HasRun(ctx context.Context, _ *coordpb.HasRunRequest) (*coordpb.HasRunResponse, error) {
@@ -108,19 +91,11 @@ func (r *Replica) hashKV(ctx context.Context, revision int64) (kvcore.Hash, erro
 }
 
 func (r requests) Link(ctx context.Context, q *coordpb.LinkRequest) (*coordpb.LinkResponse, error) {
-	if err := r.replica.reach(ctx, q.GetIndex()); err != nil {
+	if err := r.replica.Node.Reach(ctx, q.GetIndex()); err != nil {
 		return nil, err
 	}
 	l, err := r.replica.Store.LinkAt(q.GetIndex())
 	return &coordpb.LinkResponse{Chain: l.Chain, First: l.First, TimeMillis: time.Now().UnixMilli()}, err
-}
-
-// reach waits until this member has applied an entry that the cluster has committed.
-func (r *Replica) reach(ctx context.Context, index uint64) error {
-	if r.applied() >= index {
-		return nil
-	}
-	return r.Node.ReadIndex(ctx)
 }
 
 func (r requests) State(ctx context.Context, q *coordpb.StateRequest) (*coordv1.MemberState, error) {

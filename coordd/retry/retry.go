@@ -1,4 +1,4 @@
-// Package retry repeats an attempt at a fixed interval.
+// Package retry waits, and repeats an attempt at a fixed interval.
 package retry
 
 import (
@@ -6,12 +6,19 @@ import (
 	"time"
 )
 
+// Sleep waits for a time. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(max(d, 1)): // never 0: in a bubble of synctest, that can crash the race detector of Go 1.26
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
 // Until calls attempt until it returns true, with a pause between two calls. It returns false if ctx ends first.
 func Until(ctx context.Context, pause time.Duration, attempt func() (done bool)) bool {
 	for !attempt() {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !Sleep(ctx, pause) {
 			return false
 		}
 	}

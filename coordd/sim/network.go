@@ -3,7 +3,6 @@ package sim
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -285,8 +284,7 @@ func (m *machine) receive(p *process, msg *raftpb.Message, sent *sentStore) (wan
 	m.deciding = true
 	defer func() { m.deciding = false }()
 	position := snap.PositionOf(msg.GetSnapshot().GetMetadata())
-	sum := sha256.Sum256(sent.data)
-	if err := receiver.Commit(position, sent.kind, sum[:]); err != nil {
+	if err := receiver.Commit(position, sent.kind); err != nil {
 		return false, err
 	}
 	m.world.counts["received "+map[snap.Kind]string{snap.Whole: "stores", snap.Delta: "deltas"}[sent.kind]]++

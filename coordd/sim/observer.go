@@ -190,7 +190,7 @@ func (s *stream) answer(msg *raftpb.Message) {
 	}
 	s.source.task(func(p *process) {
 		if err := s.source.nodeFor(p).ReadIndex(context.Background()); err == nil && !s.over() {
-			s.toObserver(s.feed.Answer(msg))
+			s.toObserver(s.feed.Step(msg))
 		}
 	})
 }

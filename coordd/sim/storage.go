@@ -12,7 +12,6 @@ import (
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/install"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
@@ -72,7 +71,7 @@ func (m *machine) openMember() (*kvcore.Store, *wal.Recovered, error) {
 		return nil, nil, err
 	}
 	m.id, m.log, m.logID = identity.Member, log, recovered.ID
-	store, err := m.installer().OpenStore(snap.Position(recovered.Snapshot))
+	store, err := m.installer().OpenStore(recovered.Snapshot)
 	return store, recovered, err
 }
 
@@ -82,7 +81,7 @@ func (m *machine) bootstrap() error {
 	if m.joins {
 		members, first = m.world.truth.members(), wal.Position{}
 	}
-	if err := m.installer().Create(members, snap.Position(first)); err != nil {
+	if err := m.installer().Create(members, first); err != nil {
 		return err
 	}
 	return datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, m.world.config.log)
@@ -125,7 +124,7 @@ func (m *machine) createStore() (content string, err error) {
 // openStore opens the store that belongs to the file, and creates both if there is none.
 func (m *machine) openStore(string) (backend.Backend, error) {
 	var content string
-	err := m.snaps.ReadStore(func(file io.ReadSeeker) error {
+	err := m.snaps.Read(m.snaps.Store(), func(file io.ReadSeeker) error {
 		b, err := io.ReadAll(file)
 		content = string(b)
 		return err
@@ -179,8 +178,8 @@ func (b fallible) pause() {
 // Close does nothing, because the machine may open the store again after a crash.
 func (b fallible) Close() error { return nil }
 
-func (m *machine) installer() install.Installer {
-	return install.Installer{Snaps: m.snaps, Options: m.world.config.store, Open: m.openStore, Records: m.observing != nil}
+func (m *machine) installer() snap.Installer {
+	return snap.Installer{Snaps: m.snaps, Options: m.world.config.store, Open: m.openStore, Records: m.observing != nil}
 }
 
 // install replaces the store's content with a received snapshot. It first waits for a running flush, as the store does,

@@ -2,7 +2,6 @@ package snap_test
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"io"
 	"path"
@@ -11,11 +10,12 @@ import (
 
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
 )
 
 const dir = "/data/member/snap"
 
-var position = snap.Position{Index: 0x2a, Term: 3}
+var position = wal.Position{Index: 0x2a, Term: 3}
 
 func open(t *testing.T, fs disk.FS) *snap.Dir {
 	t.Helper()
@@ -27,11 +27,11 @@ func open(t *testing.T, fs disk.FS) *snap.Dir {
 }
 
 // receive receives a whole store in two pieces.
-func receive(d *snap.Dir, p snap.Position, content []byte) error {
+func receive(d *snap.Dir, p wal.Position, content []byte) error {
 	return receiveKind(d, p, snap.Whole, content)
 }
 
-func receiveKind(d *snap.Dir, p snap.Position, kind snap.Kind, content []byte) error {
+func receiveKind(d *snap.Dir, p wal.Position, kind snap.Kind, content []byte) error {
 	r, err := d.Receive()
 	if err != nil {
 		return err
@@ -43,8 +43,7 @@ func receiveKind(d *snap.Dir, p snap.Position, kind snap.Kind, content []byte) e
 			return err
 		}
 	}
-	sum := sha256.Sum256(content)
-	return r.Commit(p, kind, sum[:])
+	return r.Commit(p, kind)
 }
 
 func write(t *testing.T, fs disk.FS, name string, content []byte) {
@@ -102,7 +101,7 @@ func TestReceiveAndInstall(t *testing.T) {
 	if kind, err := d.Pending(position); kind != snap.Whole || err != nil {
 		t.Errorf("Pending: %v, %v; want Whole", kind, err)
 	}
-	if kind, _ := d.Pending(snap.Position{Index: position.Index, Term: position.Term + 1}); kind != snap.None {
+	if kind, _ := d.Pending(wal.Position{Index: position.Index, Term: position.Term + 1}); kind != snap.None {
 		t.Error("Pending reports a snapshot of another term")
 	}
 	if err := d.Install(position); err != nil {
@@ -119,51 +118,20 @@ func TestReceiveAndInstall(t *testing.T) {
 	}
 }
 
-func TestReceiverRefuses(t *testing.T) {
+func TestEndedReceiverRefuses(t *testing.T) {
 	fs := disk.NewMemory()
-	d := open(t, fs)
-	sum := sha256.Sum256([]byte("store"))
-	for _, tc := range []struct {
-		content string
-		sum     []byte
-		want    error
-	}{
-		{"stor", sum[:], snap.ErrChecksum},
-		{"store", sum[:31], snap.ErrChecksum},
-		{"store", nil, snap.ErrChecksum},
-		{"", sum[:], snap.ErrEmpty},
-	} {
-		r, err := d.Receive()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := r.Write([]byte(tc.content)); err != nil {
-			t.Fatal(err)
-		}
-		if err := r.Commit(position, snap.Whole, tc.sum); !errors.Is(err, tc.want) {
-			t.Errorf("%q with the sum %x gives %v, want %v", tc.content, tc.sum, err, tc.want)
-		}
-		if _, err := r.Write([]byte("more")); err == nil {
-			t.Error("Write after Commit succeeded")
-		}
-		if err := r.Commit(position, snap.Whole, sum[:]); err == nil {
-			t.Error("a second Commit succeeded")
-		}
-	}
-	if got := names(t, fs); len(got) > 0 {
-		t.Errorf("the files %q still exist", got)
-	}
-}
-
-func TestAbort(t *testing.T) {
-	fs := disk.NewMemory()
-	d := open(t, fs)
-	r, err := d.Receive()
+	r, err := open(t, fs).Receive()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(r.Abort(), r.Abort()); err != nil {
 		t.Error(err)
+	}
+	if _, err := r.Write([]byte("more")); err == nil {
+		t.Error("Write after Abort succeeded")
+	}
+	if err := r.Commit(position, snap.Whole); err == nil {
+		t.Error("Commit after Abort succeeded")
 	}
 	if got := names(t, fs); len(got) > 0 {
 		t.Errorf("the files %q still exist", got)
@@ -178,13 +146,8 @@ func TestCleanAndDiscard(t *testing.T) {
 	for _, foreign := range []string{"db", "notes.tmp", "1-2.snap.db"} {
 		write(t, fs, foreign, []byte("x"))
 	}
-	receiving, err := d.Receive()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer receiving.Abort()
-	later := snap.Position{Index: position.Index + 1, Term: 3}
-	for _, p := range []snap.Position{position, later} {
+	later := wal.Position{Index: position.Index + 1, Term: 3}
+	for _, p := range []wal.Position{position, later} {
 		if err := receive(d, p, []byte("store")); err != nil {
 			t.Fatal(err)
 		}
@@ -195,14 +158,14 @@ func TestCleanAndDiscard(t *testing.T) {
 	if err := d.Discard(later); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"0000000000000003-000000000000002a.snap.db", "1-2.snap.db", "db", "notes.tmp", "receive-1.tmp", "receive-2.tmp"}
+	want := []string{"0000000000000003-000000000000002a.snap.db", "1-2.snap.db", "db", "notes.tmp", "receive-1.tmp"}
 	if got := names(t, fs); !slices.Equal(got, want) {
 		t.Errorf("files after Discard %q, want %q", got, want)
 	}
 	if err := errors.Join(receiveKind(d, later, snap.Delta, []byte("delta")), d.Clean()); err != nil {
 		t.Fatal(err)
 	}
-	want = []string{"1-2.snap.db", "db", "notes.tmp", "receive-2.tmp"}
+	want = []string{"1-2.snap.db", "db", "notes.tmp"}
 	if got := names(t, fs); !slices.Equal(got, want) {
 		t.Errorf("files after Clean %q, want %q", got, want)
 	}
@@ -214,8 +177,8 @@ func TestDelta(t *testing.T) {
 	if err := d.Merge(position, func(io.ReadSeeker) error { return nil }); !errors.Is(err, snap.ErrNotReceived) {
 		t.Errorf("Merge without a delta: %v, want ErrNotReceived", err)
 	}
-	later := snap.Position{Index: position.Index + 1, Term: 3}
-	for _, p := range []snap.Position{position, later} {
+	later := wal.Position{Index: position.Index + 1, Term: 3}
+	for _, p := range []wal.Position{position, later} {
 		if err := receiveKind(d, p, snap.Delta, []byte("what it lacks")); err != nil {
 			t.Fatal(err)
 		}
@@ -246,9 +209,9 @@ func TestDelta(t *testing.T) {
 func TestInstallRemovesEarlierSnapshots(t *testing.T) {
 	fs := disk.NewMemory()
 	d := open(t, fs)
-	earlier := snap.Position{Index: position.Index - 1, Term: 3}
-	later := snap.Position{Index: position.Index + 1, Term: 3}
-	for _, p := range []snap.Position{earlier, position, later} {
+	earlier := wal.Position{Index: position.Index - 1, Term: 3}
+	later := wal.Position{Index: position.Index + 1, Term: 3}
+	for _, p := range []wal.Position{earlier, position, later} {
 		if err := receive(d, p, []byte("store")); err != nil {
 			t.Fatal(err)
 		}

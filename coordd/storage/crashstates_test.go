@@ -3,11 +3,9 @@ package storage
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -300,18 +298,17 @@ func (w *workload) catchUp(index uint64, asDelta bool) error {
 	if err != nil {
 		return err
 	}
-	sum := sha256.New()
-	if _, err := writeTo(io.MultiWriter(sum, receiver)); err != nil {
+	if _, err := writeTo(receiver); err != nil {
 		return err
 	}
-	p := snap.Position{Index: index, Term: termAt(index)}
-	if err := receiver.Commit(p, kind, sum.Sum(nil)); err != nil {
+	p := wal.Position{Index: index, Term: termAt(index)}
+	if err := receiver.Commit(p, kind); err != nil {
 		return err
 	}
 	if err := w.mark("begun %d", index); err != nil {
 		return err
 	}
-	if err := w.member.Log.SaveSnapshot(wal.Position(p)); err != nil {
+	if err := w.member.Log.SaveSnapshot(p); err != nil {
 		return err
 	}
 	if err := w.mark("done %d", index); err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/retry"
-	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -28,20 +27,48 @@ const (
 
 // bootstrap creates a new member. A member exists only once it has a log; after a crash before that, the
 // next start creates the store again.
+//
+// In a new cluster, the member derives its store and the beginning of its log. If the cluster runs already, the log begins
+// empty, and the leader sends the store: only the others know whether the cluster began with a backup.
 func (s *Storage) bootstrap() error {
 	if err := s.checkNoStore(); err != nil {
 		return err
 	}
-	cluster, first, err := s.findCluster()
+	if s.Existing {
+		return s.join()
+	}
+	cluster, err := member.Bootstrap(member.Config{
+		Name:                     s.Name,
+		InitialAdvertisePeerURLs: s.PeerURLs,
+		InitialCluster:           s.InitialCluster,
+		InitialClusterToken:      s.InitialClusterToken,
+	})
 	if err != nil {
 		return err
+	}
+	// The others must not remember this member. It would have lost entries that it acknowledged; with its vote the cluster
+	// could lose them too. No answer counts as a no: when a cluster starts, no member answers.
+	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
+	defer cancel()
+	first, self := datadir.Beginning, peer.Self{ClusterID: cluster.ID, MemberID: cluster.Self, TLS: s.TLS}
+	for a := range self.AskHasRun(ctx, cluster.Members) {
+		switch {
+		case errors.Is(a.Err, peer.ErrRemoved):
+			return fmt.Errorf("%w. If another member has replaced it since and lost its data, add %s to the flags for one start",
+				s.RemovedError(cluster.Self), damage.RebuildFlag)
+		case a.Response.GetHasRun():
+			return fmt.Errorf("coordd: member %x has run in this cluster before, according to %s, but this data directory does not contain its data. A member without its data must not vote. Restore the data, or give their directory with --data-dir. If they are lost, add %s to the flags for one start",
+				cluster.Self, a.From.Name, damage.RebuildFlag)
+		case a.Response.GetClusterHasRun():
+			first = wal.Position{}
+		}
 	}
 	return s.createMember(cluster, first)
 }
 
 // createMember creates the store of a new member, and then its log, which begins after first.
 func (s *Storage) createMember(cluster *member.Cluster, first wal.Position) error {
-	if err := s.installer().Create(cluster.Members, snap.Position(first)); err != nil {
+	if err := s.installer().Create(cluster.Members, first); err != nil {
 		return fmt.Errorf("coordd: create the store: %w", err)
 	}
 	return datadir.CreateLog(s.FS, s.Dir.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, first, wal.Defaults())
@@ -70,92 +97,43 @@ func isUsed(b backend.Backend) bool {
 	r := b.Reader()
 	defer r.Release()
 	applied, _ := r.Applied()
-	used := applied > datadir.Beginning.Index
 	for bucket := range backend.Buckets {
-		switch bucket {
-		case backend.Meta, backend.Members, backend.Cluster: // the first write uses these
-			continue
-		}
 		for range r.Ascend(bucket, nil, nil) {
-			used = true
-			break
+			if bucket != backend.Meta && bucket != backend.Members && bucket != backend.Cluster { // the first write uses these
+				return true
+			}
 		}
 	}
-	return used
+	return applied > datadir.Beginning.Index
 }
 
-// findCluster returns the cluster of a new member and the position where its log begins. In a new
-// cluster, the member derives both. If the cluster runs already, the log begins empty, and the leader sends the
-// store: only the others know whether the cluster began with a backup.
-func (s *Storage) findCluster() (*member.Cluster, wal.Position, error) {
-	if s.Existing {
-		cluster, err := s.askToJoin()
-		return cluster, wal.Position{}, err
-	}
-	cluster, err := member.Bootstrap(member.Config{
-		Name:                     s.Name,
-		InitialAdvertisePeerURLs: s.PeerURLs,
-		InitialCluster:           s.InitialCluster,
-		InitialClusterToken:      s.InitialClusterToken,
-	})
-	if err != nil {
-		return nil, wal.Position{}, err
-	}
-	runs, err := s.checkNeverRun(cluster)
-	if runs {
-		return cluster, wal.Position{}, err
-	}
-	return cluster, datadir.Beginning, err
-}
-
-// checkNeverRun refuses to bootstrap a member that the others remember. It has lost entries that it
-// acknowledged; with its vote the cluster could lose them too. It reports whether the cluster runs without the member.
-func (s *Storage) checkNeverRun(cluster *member.Cluster) (runs bool, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
-	defer cancel()
-	self := peer.Self{ClusterID: cluster.ID, MemberID: cluster.Self, TLS: s.TLS}
-	past, err := peer.HasRun(ctx, self, cluster.Members)
-	if errors.Is(err, peer.ErrRemoved) {
-		return false, fmt.Errorf("%w. If another member has replaced it since and lost its data, add %s to the flags for one start",
-			s.RemovedError(cluster.Self), damage.RebuildFlag)
-	}
-	if err != nil {
-		return false, err
-	}
-	if past.Witness != nil {
-		return false, fmt.Errorf("coordd: member %x has run in this cluster before, according to %s, but this data directory does not contain its data. A member without its data must not vote. Restore the data, or give their directory with --data-dir. If they are lost, add %s to the flags for one start",
-			cluster.Self, past.Witness.Name, damage.RebuildFlag)
-	}
-	return past.ClusterHasRun, nil
-}
-
-// askToJoin finds the cluster that --initial-cluster names, and this member's record in it. 'member
-// add' has created that record with this member's peer URLs.
-func (s *Storage) askToJoin() (*member.Cluster, error) {
+// join creates a member of the running cluster that --initial-cluster names. 'member
+// add' has created its record with this member's peer URLs.
+func (s *Storage) join() error {
 	named, err := member.ParseInitialCluster(s.InitialCluster, s.InitialClusterToken)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	at := slices.IndexFunc(named, func(m *coordpb.Member) bool { return m.Name == s.Name })
 	if at < 0 {
-		return nil, fmt.Errorf("%w: --initial-cluster does not contain %q; list all members, including this one", ErrConfig, s.Name)
+		return fmt.Errorf("%w: --initial-cluster does not contain %q; list all members, including this one", ErrConfig, s.Name)
 	}
 	self := named[at]
 	others := slices.DeleteFunc(slices.Clone(named), func(m *coordpb.Member) bool { return m == self })
 	if len(others) == 0 {
-		return nil, fmt.Errorf("%w: --initial-cluster has no other name than %s; list all members of the cluster to join, each with its own name", ErrConfig, self.Name)
+		return fmt.Errorf("%w: --initial-cluster has no other name than %s; list all members of the cluster to join, each with its own name", ErrConfig, self.Name)
 	}
 	answer, err := s.askMembers(context.Background(), others, func(r *coordpb.MembersResponse) error {
 		return checkJoin(self, named, r.GetMembers())
 	})
 	if errors.Is(err, peer.ErrNoAnswer) {
-		return nil, fmt.Errorf("coordd: cannot join: no other member in --initial-cluster answers; check that one runs, and its peer URL with http or https: %w", err)
+		return fmt.Errorf("coordd: cannot join: no other member in --initial-cluster answers; check that one runs, and its peer URL with http or https: %w", err)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	record := answer.Members[member.IndexByURLs(answer.Members, self.PeerUrls)]
-	return &member.Cluster{ID: answer.ClusterId, Self: record.Id, Members: answer.Members}, nil
+	return s.createMember(&member.Cluster{ID: answer.ClusterId, Self: record.Id, Members: answer.Members}, wal.Position{})
 }
 
 // checkJoin compares --initial-cluster with the cluster's members.

@@ -1,14 +1,12 @@
 package storage
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -61,20 +59,9 @@ func (s *Storage) forceCopy() error {
 // checkAllGone fails if another member still runs: otherwise there would be two clusters with the
 // same identity.
 func (s *Storage) checkAllGone(others []*coordpb.Member) error {
-	if len(others) == 0 {
-		return nil
+	if running := s.answering(others, AskTimeout); len(running) > 0 {
+		return fmt.Errorf("coordd: --force-new-cluster removes all other members, but at least one of %s is running: stop them first. If the new cluster exists already, remove the flag",
+			member.Describe(running[0].Response.GetMembers()))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
-	defer cancel()
-	answer, err := peer.Members(ctx, s.TLS, others, func(r *coordpb.MembersResponse) error {
-		if r.GetClusterId() != s.ClusterID {
-			return fmt.Errorf("it belongs to another cluster, %x", r.GetClusterId())
-		}
-		return nil
-	})
-	if err != nil {
-		return nil // no other member of this cluster answers
-	}
-	return fmt.Errorf("coordd: --force-new-cluster removes all other members, but at least one of %s is running: stop them first. If the new cluster exists already, remove the flag",
-		member.Describe(answer.GetMembers()))
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
@@ -43,17 +44,7 @@ func (s *Storage) checkMoved(own *coordpb.Member) error {
 	if s.isAt(own) || slices.Equal(voters, []uint64{own.Id}) {
 		return nil
 	}
-	var urls []string
-	for _, m := range s.Store.Members() {
-		if slices.Contains(voters, m.Id) && len(m.PeerUrls) > 0 {
-			urls = append(urls, m.PeerUrls[0])
-		}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), membersTimeout)
-	defer cancel()
-	answers := slices.DeleteFunc(peer.Meet(ctx, s.TLS, urls, &coordpb.MembersRequest{}), func(a peer.Meeting) bool {
-		return a.Response.GetClusterId() != s.ClusterID
-	})
+	answers := s.answering(slices.DeleteFunc(s.Store.Members(), func(m *coordpb.Member) bool { return !slices.Contains(voters, m.Id) }), membersTimeout)
 	if len(answers) <= len(voters)/2 {
 		return fmt.Errorf("coordd: the data in %s belong to the member at %s, but this machine is at %s. It can join as an observer, but only %d of %d voters answer, so the cluster may need its vote. Start the others, or give this machine its old address. If the cluster runs on other machines by now, delete the data",
 			s.Dir.Data, strings.Join(own.PeerUrls, ","), strings.Join(s.PeerURLs, ","), len(answers), len(voters))
@@ -62,6 +53,14 @@ func (s *Storage) checkMoved(own *coordpb.Member) error {
 		return err
 	}
 	return ErrNewRole
+}
+
+// answering returns the answers of the members at whose URLs a machine of this cluster runs.
+func (s *Storage) answering(members []*coordpb.Member, timeout time.Duration) []peer.Meeting {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	answers := peer.Meet(ctx, s.TLS, members, &coordpb.MembersRequest{})
+	return slices.DeleteFunc(answers, func(a peer.Meeting) bool { return a.Response.GetClusterId() != s.ClusterID })
 }
 
 // isAt reports whether the flags have a peer URL of m. No two members of a cluster share one.

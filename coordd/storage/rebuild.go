@@ -48,6 +48,7 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 	if r.report, err = damage.Examine(r.Dir); err != nil {
 		return fmt.Errorf("coordd: %w", err)
 	}
+	r.ClusterID, r.MemberID = r.report.Identity.Cluster, r.report.Identity.Member
 	verdict := r.report.Verdict()
 	if verdict == damage.Sound || verdict == damage.NoData && r.Joins() {
 		r.Logger.Info("the data are not damaged, so there is nothing to rebuild; remove " + damage.RebuildFlag + " from the command line")
@@ -56,6 +57,9 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 	r.Logger.Warn("rebuilding this member from the others; remove "+damage.RebuildFlag+" from the command line", "damage", r.report.Where(), "means", r.report.Meaning())
 	others, err := r.askOthers(ctx)
 	if err != nil {
+		return err
+	}
+	if r.Snaps, err = snap.Open(r.FS, r.Dir.Snap()); err != nil {
 		return err
 	}
 	switch {
@@ -76,10 +80,9 @@ func (r *rebuild) askOthers(ctx context.Context) (*coordpb.MembersResponse, erro
 	if len(known) == 0 {
 		return nil, fmt.Errorf("%w: the store and --initial-cluster name no other member. %s", ErrNobody, r.report.Remedy())
 	}
-	own := r.report.Identity.Cluster
 	answer, err := r.askMembers(ctx, known, func(m *coordpb.MembersResponse) error {
-		if own != 0 && m.GetClusterId() != own {
-			return fmt.Errorf("coordd: the other member belongs to cluster %x, this log to cluster %x: check --initial-cluster", m.GetClusterId(), own)
+		if r.ClusterID != 0 && m.GetClusterId() != r.ClusterID {
+			return fmt.Errorf("coordd: the other member belongs to cluster %x, this log to cluster %x: check --initial-cluster", m.GetClusterId(), r.ClusterID)
 		}
 		return nil
 	})
@@ -103,7 +106,7 @@ func (r *rebuild) known() ([]*coordpb.Member, error) {
 		return all, nil
 	}
 	for _, m := range r.report.Contents.Members {
-		if m.Id != r.report.Identity.Member && m.Name != r.Name && member.IndexByURLs(all, m.PeerUrls) < 0 {
+		if m.Id != r.MemberID && m.Name != r.Name && member.IndexByURLs(all, m.PeerUrls) < 0 {
 			all = append(all, m)
 		}
 	}
@@ -113,15 +116,10 @@ func (r *rebuild) known() ([]*coordpb.Member, error) {
 // getStore installs the store of another member. The log continues after it with the entries that
 // it has; if the store is ahead of the log, the log restarts at the store's index.
 func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse, differs bool) error {
-	id := r.report.Identity
-	if member.ByID(others.Members, id.Member) == nil {
-		return r.RemovedError(id.Member)
+	if member.ByID(others.Members, r.MemberID) == nil {
+		return r.RemovedError(r.MemberID)
 	}
-	dir, err := snap.Open(r.FS, r.Dir.Snap())
-	if err != nil {
-		return err
-	}
-	received, err := r.fetchStore(ctx, others.Members, dir)
+	received, err := r.fetchStore(ctx, others.Members)
 	if err != nil {
 		return err
 	}
@@ -131,45 +129,43 @@ func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse,
 	if err := r.restartLog(received); err != nil {
 		return err
 	}
-	if err := dir.Install(received); err != nil {
+	if err := r.Snaps.Install(received); err != nil {
 		return err
 	}
 	r.Logger.Info("installed the store of another member", "index", received.Index, "term", received.Term)
 	if !differs {
 		return nil
 	}
-	return r.Dir.SaveRebuild(r.FS, &datadir.Rebuild{Lost: id.Member, Why: "an alarm CORRUPT stood"})
+	return r.Dir.SaveRebuild(r.FS, &datadir.Rebuild{Lost: r.MemberID, Why: "an alarm CORRUPT stood"})
 }
 
 // fetchStore asks the other members in turn until one sends its store.
-func (r *rebuild) fetchStore(ctx context.Context, members []*coordpb.Member, dir *snap.Dir) (snap.Position, error) {
-	id := r.report.Identity
-	self := peer.Self{ClusterID: id.Cluster, MemberID: id.Member, Logger: r.Logger, TLS: r.TLS, StuckAfter: TransferTimeout}
+func (r *rebuild) fetchStore(ctx context.Context, members []*coordpb.Member) (wal.Position, error) {
 	var failed error
 	for _, m := range members {
-		if m.Id == id.Member {
+		if m.Id == r.MemberID {
 			continue
 		}
-		p, err := peer.FetchStore(ctx, self, m, max(r.report.Begin.Index, 1), dir)
+		p, err := r.Self().FetchStore(ctx, m, max(r.report.Begin.Index, 1))
 		switch {
 		case err == nil:
 			return p, nil
 		case errors.Is(err, peer.ErrRemoved):
-			return p, r.RemovedError(id.Member)
+			return p, r.RemovedError(r.MemberID)
 		case ctx.Err() != nil:
 			return p, fmt.Errorf("coordd: the rebuild was interrupted; start it again: %w", ctx.Err())
 		}
 		r.Logger.Warn("cannot get the store of a member", "name", m.Name, "error", err)
 		failed = errors.Join(failed, err)
 	}
-	return snap.Position{}, fmt.Errorf("%w: %w. %s", ErrNobody, failed, otherwise)
+	return wal.Position{}, fmt.Errorf("%w: %w. %s", ErrNobody, failed, otherwise)
 }
 
 // restartLog makes the log begin after the store's last entry, unless the log contains that entry:
 // entries after it may have been acknowledged. If the log has another term at that index, neither
 // that entry nor any later one was committed. Raft treats a snapshot from the leader in the same
 // way.
-func (r *rebuild) restartLog(p snap.Position) error {
+func (r *rebuild) restartLog(p wal.Position) error {
 	log, recovered, err := wal.Defaults().Open(r.FS, r.Dir.Log())
 	if err != nil {
 		return err
@@ -181,7 +177,7 @@ func (r *rebuild) restartLog(p snap.Position) error {
 		held = recovered.Entries[at-1].GetTerm()
 	}
 	if held != p.Term {
-		err = log.SaveSnapshot(wal.Position(p))
+		err = log.SaveSnapshot(p)
 	}
 	return errors.Join(err, log.Close())
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/hugepages"
-	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
 )
 
@@ -32,7 +31,7 @@ func (s *Storage) recover() (err error) {
 	options := wal.Defaults()
 	// Look for damage in the store before the torn end of the log is cut off: a check after that
 	// would report the log as sound.
-	options.Repairing = func() error { return s.examine() }
+	options.Repairing = s.examine
 	if s.Log, s.Recovered, err = options.Open(s.FS, s.Dir.Log()); err != nil {
 		return err
 	}
@@ -41,26 +40,17 @@ func (s *Storage) recover() (err error) {
 		return fmt.Errorf("coordd: %w", err)
 	}
 	s.ClusterID, s.MemberID = id.Cluster, id.Member
-	if s.Store, err = s.installer().OpenStore(snap.Position(s.Recovered.Snapshot)); err != nil {
+	if s.Store, err = s.installer().OpenStore(s.Recovered.Snapshot); err != nil {
 		return err
 	}
-	if err := s.checkEnd(); err != nil {
-		return err
+	// A damaged last frame looks like a torn write that nobody acknowledged, but applied entries were acknowledged.
+	if applied, _ := s.Store.Applied(); applied > s.lastIndex() {
+		return fmt.Errorf("coordd: the log ends at entry %d, but the store has applied entry %d", s.lastIndex(), applied)
 	}
 	if torn := s.Recovered.TornBytes; torn > 0 {
 		s.Logger.Warn("removed an unfinished write from the end of the log; it was never acknowledged", "bytes", torn)
 	}
 	return s.Snaps.Clean()
-}
-
-// checkEnd refuses a log whose end is missing. A damaged last frame looks like a torn write that
-// nobody acknowledged, but applied entries were acknowledged.
-func (s *Storage) checkEnd() error {
-	last := s.lastIndex()
-	if applied, _ := s.Store.Applied(); applied > last {
-		return fmt.Errorf("coordd: the log ends at entry %d, but the store has applied entry %d", last, applied)
-	}
-	return nil
 }
 
 // explain returns the damage in the data, or err if there is none: err may have another cause. It
@@ -73,11 +63,11 @@ func (s *Storage) explain(err error) error {
 // examine returns an error that describes the damage in the data, or nil if there is none.
 func (s *Storage) examine() error {
 	report, err := damage.Examine(s.Dir)
+	if err == nil {
+		err = report.Err()
+	}
 	if err != nil {
 		return fmt.Errorf("coordd: %w", err)
-	}
-	if found := report.Err(); found != nil {
-		return fmt.Errorf("coordd: %w", found)
 	}
 	return nil
 }

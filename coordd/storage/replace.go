@@ -14,7 +14,6 @@ import (
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/retry"
-	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -23,7 +22,7 @@ import (
 
 // becomeObserver gives up the data of a member whose cluster keeps its voters.
 func (r *rebuild) becomeObserver(cluster uint64) error {
-	if err := r.giveUp(&datadir.Rebuild{Lost: r.report.Identity.Member, Replaced: true, Why: r.report.Where()}); err != nil {
+	if err := r.giveUp(&datadir.Rebuild{Lost: r.MemberID, Replaced: true, Why: r.report.Where()}); err != nil {
 		return err
 	}
 	if err := r.Dir.BecomeObserver(r.FS, cluster); err != nil {
@@ -48,9 +47,6 @@ func (r *rebuild) becomeAnother(ctx context.Context, others *coordpb.MembersResp
 	}
 	r.Logger.Info("replaced the lost member with this one", "lost", fmt.Sprintf("%x", lost), "new", fmt.Sprintf("%x", replaced.Id))
 	if err := r.giveUp(plan); err != nil {
-		return err
-	}
-	if r.Snaps, err = snap.Open(r.FS, r.Dir.Snap()); err != nil {
 		return err
 	}
 	return r.createMember(&member.Cluster{ID: others.ClusterId, Self: replaced.Id, Members: replaced.Members}, wal.Position{})
@@ -80,7 +76,7 @@ func (r *rebuild) plan(members []*coordpb.Member) (plan *datadir.Rebuild, lost u
 			return nil, 0, fmt.Errorf("%w: --initial-advertise-peer-urls: %w", ErrConfig, err)
 		}
 	}
-	own, first := r.report.Identity.Member, plan.Lost == 0
+	own, first := r.MemberID, plan.Lost == 0
 	at := member.IndexByURLs(members, plan.PeerURLs)
 	if at < 0 {
 		at = slices.IndexFunc(members, func(m *coordpb.Member) bool { return m.Name == r.Name })

@@ -5,8 +5,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/snap"
 	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -17,13 +17,14 @@ import (
 // Settle creates the data of a machine that joins a running cluster, or founds one if that is nil.
 func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 	if running == nil {
+		first := datadir.Beginning
 		self := &coordpb.Member{Id: member.RandomID(), Name: s.Name, PeerUrls: s.PeerURLs}
 		s.Logger.Info("this machine starts a new cluster; the others join it", "member", fmt.Sprintf("%x", self.Id))
-		if err := s.installer().Found(self, snap.Position(datadir.Beginning)); err != nil {
+		if err := s.installer().Write(func(store *kvcore.Store) error { return store.Found(first.Term, first.Index, self) }); err != nil {
 			return err
 		}
 		id := datadir.Identity{Cluster: member.RandomID(), Member: self.Id}
-		return datadir.CreateLog(s.FS, s.Dir.Log(), id, datadir.Beginning, wal.Defaults())
+		return datadir.CreateLog(s.FS, s.Dir.Log(), id, first, wal.Defaults())
 	}
 	s.Logger.Info("this machine joins a running cluster", "cluster", fmt.Sprintf("%x", running.GetClusterId()))
 	return s.Dir.BecomeObserver(s.FS, running.GetClusterId())

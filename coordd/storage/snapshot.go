@@ -1,62 +1,27 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
-// TransferTimeout limits how long a member that receives a store may take per chunk, or to report what it already holds.
-const TransferTimeout = 30 * time.Second
-
-// ErrSuspect stops this member from sending its store while the store may be damaged. It would
-// replace the sound store of a lagging follower, and the sound stores could then be the minority in
-// the next comparison.
-var ErrSuspect = errors.New("coordd: this member does not send its store, because the alarm CORRUPT is raised for it")
-
-// OpenSnapshot opens the newest durable state, to send it to a follower.
-func (s *Storage) OpenSnapshot() (peer.Snapshot, error) {
-	if s.Store.Corrupt(s.MemberID) {
-		return peer.Snapshot{}, ErrSuspect
-	}
-	snapshot, err := s.Store.Snapshot()
-	if err != nil {
-		return peer.Snapshot{}, err
-	}
-	return peer.Snapshot{
-		Index:     snapshot.Index,
-		Term:      snapshot.Term,
-		ConfState: snapshot.ConfState,
-		Bytes:     snapshot.Size(),
-		WriteTo:   snapshot.WriteTo,
-		Delta: func(h kvcore.Held) io.WriterTo {
-			if delta, ok := snapshot.Delta(h); ok {
-				return delta
-			}
-			return nil
-		},
-		WriteRecords: snapshot.All().WriteTo,
-		Close:        snapshot.Close,
-	}, nil
-}
-
-// CheckReceived fails if a received whole store contains damaged records. The checksum of the
-// transfer cannot show damage on the sender's disk.
+// CheckReceived fails if a received whole store contains damaged records.
 func (s *Storage) CheckReceived(meta *raftpb.SnapshotMetadata) error {
 	p := snap.PositionOf(meta)
-	kind, err := s.Snaps.Pending(p)
-	if err != nil || kind != snap.Whole {
+	if kind, err := s.Snaps.Pending(p); kind != snap.Whole {
 		return err
 	}
-	if err := backend.VerifyBolt(s.Snaps.Received(p)); err != nil {
+	if err := snap.Verify(s.Snaps.Received(p, snap.Whole)); err != nil {
 		return fmt.Errorf("coordd: the other member sent a damaged store: %w", err)
 	}
 	return nil
@@ -66,4 +31,45 @@ func (s *Storage) CheckReceived(meta *raftpb.SnapshotMetadata) error {
 func (s *Storage) Install(meta *raftpb.SnapshotMetadata) error {
 	defer s.defragmenter.hold()()
 	return s.installer().Install(s.Store, snap.PositionOf(meta))
+}
+
+// errOvertaken ends a defragmentation because the store is being replaced or closed.
+var errOvertaken = errors.New("coordd: the defragmentation stopped because the store was replaced or closed")
+
+// defragmenter prevents a defragmentation while other code replaces or closes the store's file. Both hold the mutex.
+type defragmenter struct {
+	sync.Mutex
+	overtaking atomic.Int32 // callers of hold that wait for the end of a defragmentation
+}
+
+// hold stops a running defragmentation and allows no new one until resume is called.
+func (d *defragmenter) hold() (resume func()) {
+	d.overtaking.Add(1)
+	defer d.overtaking.Add(-1)
+	d.Lock()
+	return d.Unlock
+}
+
+// Defragment defragments the store. It pauses after each step for as long as the step took, so that its load on disk
+// and processor does not raise the latency of requests.
+func (s *Storage) Defragment(ctx context.Context, progress func(done, total int64)) error {
+	if !s.defragmenter.TryLock() {
+		return backend.ErrBusy
+	}
+	defer s.defragmenter.Unlock()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	last := time.Now()
+	err := s.Store.Defragment(ctx, func(done, total int64) {
+		progress(done, total)
+		if s.defragmenter.overtaking.Load() > 0 {
+			cancel(errOvertaken)
+		}
+		retry.Sleep(ctx, time.Since(last))
+		last = time.Now()
+	})
+	if err != nil && errors.Is(context.Cause(ctx), errOvertaken) {
+		return errOvertaken
+	}
+	return err
 }

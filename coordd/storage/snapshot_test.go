@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"os"
 	"path/filepath"
@@ -16,7 +15,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
@@ -52,46 +51,12 @@ func TestDamagedStoreOfLeaderIsNotTaken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sum := sha256.Sum256(c.sent)
 		_, err = r.Write(c.sent)
-		if err := errors.Join(err, r.Commit(snap.Position{Index: 7, Term: 2}, snap.Whole, sum[:])); err != nil {
+		if err := errors.Join(err, r.Commit(wal.Position{Index: 7, Term: 2}, snap.Whole)); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.CheckReceived(&raftpb.SnapshotMetadata{Index: new(uint64(7)), Term: new(uint64(2))}); !errors.Is(err, c.want) {
 			t.Errorf("a %s store: %v, want %v", what, err, c.want)
-		}
-	}
-}
-
-// TestDamagedStoreIsNotSent checks that a member with a possibly damaged store does not send it to
-// others.
-func TestDamagedStoreIsNotSent(t *testing.T) {
-	store, err := kvcore.Open(backend.NewMemory(), kvcore.Defaults())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
-	s := &Storage{Store: store, MemberID: 7}
-	for i, step := range []struct {
-		member uint64
-		action pb.AlarmRequest_AlarmAction
-		want   error
-	}{
-		{8, pb.AlarmRequest_ACTIVATE, nil},
-		{7, pb.AlarmRequest_ACTIVATE, ErrSuspect},
-		{7, pb.AlarmRequest_DEACTIVATE, nil},
-		{0, pb.AlarmRequest_ACTIVATE, ErrSuspect},
-	} {
-		alarm := &pb.AlarmRequest{Action: step.action, MemberID: step.member, Alarm: pb.AlarmType_CORRUPT}
-		if r := store.Apply(uint64(i+1), 1, []proto.Message{alarm}); r[0].Err != nil {
-			t.Fatal(r[0].Err)
-		}
-		snapshot, err := s.OpenSnapshot()
-		if !errors.Is(err, step.want) {
-			t.Errorf("OpenSnapshot after %v: %v, want %v", alarm, err, step.want)
-		}
-		if err == nil {
-			snapshot.Close()
 		}
 	}
 }

@@ -10,7 +10,7 @@
 //	copy.go      the copy of an observer
 //	role.go      the first data of a machine with --join, and its changes between observer and member
 //	rebuild.go   --rebuild-from-peers with a sound log; replace.go without one
-//	snapshot.go  stores that the running machine sends and receives; defragment.go
+//	snapshot.go  what replaces the file of the running store: a received one, or a defragmentation
 package storage
 
 import (
@@ -20,10 +20,10 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/install"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
@@ -166,12 +166,17 @@ func (s *Storage) lockDir(dir, lock string) (err error) {
 	return nil
 }
 
-func (s *Storage) installer() install.Installer {
+func (s *Storage) installer() snap.Installer {
 	open := backend.OpenBolt
 	if s.InMemory {
 		open = func(string) (backend.Backend, error) { return backend.NewMemory(), nil }
 	}
-	return install.Installer{Snaps: s.Snaps, Options: kvcore.Defaults(), Open: open, Records: s.Log == nil}
+	return snap.Installer{Snaps: s.Snaps, Options: kvcore.Defaults(), Open: open, Records: s.Log == nil}
+}
+
+// Self returns this machine for calls to the others. The transfer of a store may make no progress for 30 seconds.
+func (s *Storage) Self() peer.Self {
+	return peer.Self{ClusterID: s.ClusterID, MemberID: s.MemberID, Logger: s.Logger, TLS: s.TLS, Store: s.Store, Snaps: s.Snaps, StuckAfter: 30 * time.Second}
 }
 
 // HasRun reports whether a member was ever ready: a ready member has published its client URLs.

@@ -1,14 +1,13 @@
-package install_test
+package snap_test
 
 import (
-	"crypto/sha256"
 	"errors"
 	"log/slog"
 	"testing"
 
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/install"
 	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -39,7 +38,7 @@ func TestUnfinishedCopyIsNotOpened(t *testing.T) {
 			left = backend.NewMemory()
 			return b, nil
 		}
-		i := install.Installer{Snaps: snaps, Options: kvcore.Defaults(), Open: open}
+		i := snap.Installer{Snaps: snaps, Options: kvcore.Defaults(), Open: open}
 		store, err := i.OpenCopy([]*coordpb.Member{{Id: 1}}, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
@@ -63,18 +62,17 @@ func TestNewCopyHasNoPendingDelta(t *testing.T) {
 		t.Fatal(err)
 	}
 	delta := []byte("delta")
-	sum := sha256.Sum256(delta)
 	_, err = r.Write(delta)
-	if err := errors.Join(err, r.Commit(snap.Position{Index: 7, Term: 1}, snap.Delta, sum[:])); err != nil {
+	if err := errors.Join(err, r.Commit(wal.Position{Index: 7, Term: 1}, snap.Delta)); err != nil {
 		t.Fatal(err)
 	}
 	open := func(string) (backend.Backend, error) {
-		if p, err := snaps.PendingDelta(); p != (snap.Position{}) || err != nil {
-			t.Errorf("a store is created while a delta for %v is pending (%v)", p, err)
+		if kind, err := snaps.Pending(wal.Position{Index: 7, Term: 1}); kind != snap.None || err != nil {
+			t.Errorf("a store is created while a delta is pending (%v)", err)
 		}
 		return backend.NewMemory(), nil
 	}
-	i := install.Installer{Snaps: snaps, Options: kvcore.Defaults(), Open: open}
+	i := snap.Installer{Snaps: snaps, Options: kvcore.Defaults(), Open: open}
 	store, err := i.OpenCopy(nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -1,25 +1,24 @@
-// Package install creates and opens the store of a member, and replaces it with one that the leader
-// sent. It also finishes an installation that a crash interrupted. It accesses the disk only through
-// package snap, and does not know the store's file format: members use bbolt, the simulation has its
-// own.
-package install
+package snap
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 
 	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Installer knows where a member's store and the received ones are.
+// Installer creates and opens the store in a Dir, and replaces it with a received one. It does not know the store's file
+// format: members use bbolt, the simulation has its own.
 type Installer struct {
-	Snaps   *snap.Dir
+	Snaps   *Dir
 	Options kvcore.Options
 	// Open opens the store at Snaps.Store, and creates it if it does not exist.
 	Open func(path string) (backend.Backend, error)
@@ -29,41 +28,37 @@ type Installer struct {
 }
 
 // Install brings a running store to position p of the received snapshot: it merges a delta, or
-// replaces the store. It returns [snap.ErrNotReceived] if there is no such snapshot. After an
+// replaces the store. It returns [ErrNotReceived] if there is no such snapshot. After an
 // error, the store must not be used again.
-func (i Installer) Install(store *kvcore.Store, p snap.Position) error {
+func (i Installer) Install(store *kvcore.Store, p wal.Position) error {
 	kind, err := i.Snaps.Pending(p)
 	if err != nil {
 		return err
 	}
-	if kind == snap.Delta {
-		if err := i.Snaps.Merge(p, store.Merge); err != nil {
-			return err
-		}
-		index, _ := store.Applied()
-		return checkEnd(index, p)
+	if kind == Delta {
+		return cmp.Or(i.Snaps.Merge(p, store.Merge), checkEnd(store.Applied, p))
 	}
-	if err := i.Snaps.Install(p); err != nil {
-		return err
-	}
-	b, err := i.openInstalled(p)
+	b, err := i.replace(p)
 	if err != nil {
 		return err
 	}
 	return store.Restore(b)
 }
 
-func checkEnd(index uint64, p snap.Position) error {
-	if index != p.Index {
-		return fmt.Errorf("install: the received snapshot ends at entry %d, not %d", index, p.Index)
+func checkEnd(applied func() (index, term uint64), p wal.Position) error {
+	if index, _ := applied(); index != p.Index {
+		return fmt.Errorf("snap: the received snapshot ends at entry %d, not %d", index, p.Index)
 	}
 	return nil
 }
 
-// openInstalled opens the store after the received one of p has replaced it.
-func (i Installer) openInstalled(p snap.Position) (b backend.Backend, err error) {
+// replace makes the received whole store of p the store, and opens it.
+func (i Installer) replace(p wal.Position) (b backend.Backend, err error) {
+	if err := i.Snaps.Install(p); err != nil {
+		return nil, err
+	}
 	if i.Records {
-		err = i.Snaps.ReadStore(func(records io.ReadSeeker) error {
+		err = i.Snaps.Read(i.Snaps.Store(), func(records io.ReadSeeker) error {
 			if b, err = i.create(); err != nil { // the open file can still be read
 				return err
 			}
@@ -75,8 +70,7 @@ func (i Installer) openInstalled(p snap.Position) (b backend.Backend, err error)
 	if err != nil {
 		return nil, err
 	}
-	index, _ := b.Applied()
-	if err := checkEnd(index, p); err != nil {
+	if err := checkEnd(b.Applied, p); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
 	return b, nil
@@ -90,24 +84,19 @@ func (i Installer) create() (backend.Backend, error) {
 	return i.Open(i.Snaps.Store())
 }
 
-// Create creates the store of a new member. The member's log must begin after first. If first is
-// zero, the member joins a running cluster.
-func (i Installer) Create(members []*coordpb.Member, first snap.Position) error {
-	return i.begin(func(store *kvcore.Store) error {
-		if first == (snap.Position{}) {
+// Create creates the store of a new member. The member's log must begin after first. If first is zero, the member
+// joins a running cluster.
+func (i Installer) Create(members []*coordpb.Member, first wal.Position) error {
+	return i.Write(func(store *kvcore.Store) error {
+		if first == (wal.Position{}) {
 			return store.Join(members)
 		}
 		return store.Bootstrap(first.Term, first.Index, member.ConfState(members), members)
 	})
 }
 
-// Found creates the store of the only member of a new cluster, which chooses its voters. The member's log must begin after
-// first.
-func (i Installer) Found(founder *coordpb.Member, first snap.Position) error {
-	return i.begin(func(store *kvcore.Store) error { return store.Found(first.Term, first.Index, founder) })
-}
-
-func (i Installer) begin(write func(*kvcore.Store) error) error {
+// Write creates a store, lets write fill it, and closes it.
+func (i Installer) Write(write func(*kvcore.Store) error) error {
 	store, err := i.load(i.create())
 	if err != nil {
 		return err
@@ -122,7 +111,7 @@ func (i Installer) load(b backend.Backend, err error) (*kvcore.Store, error) {
 	}
 	store, err := kvcore.Open(b, i.Options)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("install: store %s: %w", i.Snaps.Store(), err), b.Close())
+		return nil, errors.Join(fmt.Errorf("snap: store %s: %w", i.Snaps.Store(), err), b.Close())
 	}
 	return store, nil
 }
@@ -130,14 +119,14 @@ func (i Installer) load(b backend.Backend, err error) (*kvcore.Store, error) {
 // OpenStore opens the store for a log that begins after p. If the store ends before p, a crash has
 // interrupted an installation, which OpenStore finishes first. It fails if there is neither such a
 // store nor a received one.
-func (i Installer) OpenStore(p snap.Position) (*kvcore.Store, error) { return i.load(i.open(p)) }
+func (i Installer) OpenStore(p wal.Position) (*kvcore.Store, error) { return i.load(i.open(p)) }
 
-func (i Installer) open(p snap.Position) (backend.Backend, error) {
-	exists, err := i.Snaps.HasStore()
+func (i Installer) open(p wal.Position) (backend.Backend, error) {
+	names, err := i.Snaps.FS.List(i.Snaps.Path)
 	if err != nil {
 		return nil, err
 	}
-	if exists { // never create an empty store for an existing log
+	if slices.Contains(names, storeName) { // never create an empty store for an existing log
 		b, err := i.Open(i.Snaps.Store())
 		if err != nil {
 			return nil, err
@@ -146,29 +135,35 @@ func (i Installer) open(p snap.Position) (backend.Backend, error) {
 			return b, nil
 		}
 		kind, err := i.Snaps.Pending(p)
-		if err == nil && kind == snap.Delta {
-			err = i.Snaps.Merge(p, func(delta io.ReadSeeker) error { return kvcore.MergeDelta(b, delta) })
-		}
-		if err == nil && kind == snap.Delta {
-			return b, nil
+		if kind == Delta {
+			if err = i.Snaps.Merge(p, func(delta io.ReadSeeker) error { return kvcore.MergeDelta(b, delta) }); err == nil {
+				return b, nil
+			}
 		}
 		if err := errors.Join(err, b.Close()); err != nil {
-			return nil, fmt.Errorf("install: store %s: %w", i.Snaps.Store(), err)
+			return nil, fmt.Errorf("snap: store %s: %w", i.Snaps.Store(), err)
 		}
 	}
-	if err := i.Snaps.Install(p); err != nil {
-		return nil, fmt.Errorf("install: store %s is missing or old: the log starts after entry %d: restore the file: %w", i.Snaps.Store(), p.Index, err)
+	b, err := i.replace(p)
+	if errors.Is(err, ErrNotReceived) {
+		err = fmt.Errorf("snap: store %s is missing or old: the log starts after entry %d: restore the file: %w", i.Snaps.Store(), p.Index, err)
 	}
-	return i.openInstalled(p)
+	return b, err
 }
 
 // OpenCopy opens the store of an observer, which has no log. If a crash has interrupted the merge of a
 // delta, OpenCopy repeats it. A store that is missing or cannot be used is replaced with one that has
 // only the members. OpenCopy removes all received snapshots.
 func (i Installer) OpenCopy(members []*coordpb.Member, log *slog.Logger) (*kvcore.Store, error) {
-	interrupted, err := i.Snaps.PendingDelta()
+	names, err := i.Snaps.FS.List(i.Snaps.Path)
 	if err != nil {
 		return nil, err
+	}
+	var interrupted wal.Position
+	for _, name := range names {
+		if p, kind := ParseReceived(name); kind == Delta {
+			interrupted = cmp.Or(interrupted, p)
+		}
 	}
 	store, err := i.OpenStore(interrupted)
 	if err == nil {
@@ -178,7 +173,7 @@ func (i Installer) OpenCopy(members []*coordpb.Member, log *slog.Logger) (*kvcor
 		}
 		err = store.Close()
 	}
-	if err != nil && !errors.Is(err, snap.ErrNotReceived) {
+	if err != nil && !errors.Is(err, ErrNotReceived) {
 		log.Warn("cannot use this observer's copy; getting a new one", "error", err)
 	}
 	if err := i.Snaps.Clean(); err != nil { // after a crash, the next start would merge a delta into the new store
