@@ -25,7 +25,7 @@ func TestDamagedReceivedSnapshot(t *testing.T) {
 	c.put(t, 2, "before") // there is no delta for an empty store
 	keys := []string{"before"}
 	for kind, starts := range map[snap.Kind]int{snap.Whole: 0, snap.Delta: 1} {
-		key := fmt.Sprintf("kind %d, %d starts", kind, starts)
+		key := fmt.Sprintf("kind %s, %d starts", kind, starts)
 		c.stop(2)
 		c.put(t, 0, key)
 		keys = append(keys, key)
