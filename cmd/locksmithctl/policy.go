@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -80,8 +81,12 @@ that an operator took, are never released this way.`,
 		Args: cobra.NoArgs,
 	}, "setting the policy", func(ctx context.Context, c *call) error {
 		what, _ := c.scope(cluster)
-		p, err := s.policyOf(ctx, what, c.cmd.Flags(), flags)
-		if err != nil {
+		t, err := what.Terms(ctx)
+		p := t.Policy
+		if flags.apply(c.cmd.Flags(), &p) && err == nil && !s.dryRun {
+			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { flags.apply(c.cmd.Flags(), p) })
+		}
+		if err := cmp.Or(err, p.Check(!cluster)); err != nil {
 			return err
 		}
 		return c.show(p, func(w io.Writer) { printPolicy(w, p, cluster) })
@@ -89,23 +94,6 @@ that an operator took, are never released this way.`,
 	flags.bind(cmd.Flags())
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "limits of all groups together")
 	return cmd
-}
-
-// policyOf changes the policy if there are flags for it, and returns the result. With
-// --dry-run it only returns what the result would be.
-func (s *session) policyOf(
-	ctx context.Context, what *slots.Scope, f *pflag.FlagSet, flags *policyFlags,
-) (slots.Policy, error) {
-	if flags.apply(f, &slots.Policy{}) && !s.dryRun {
-		_, p, err := what.ChangePolicy(ctx, func(p *slots.Policy) { flags.apply(f, p) })
-		return p, err
-	}
-	t, err := what.Terms(ctx)
-	if err != nil {
-		return t.Policy, err
-	}
-	flags.apply(f, &t.Policy)
-	return t.Policy, what.Check(t.Policy)
 }
 
 func printPolicy(w io.Writer, p slots.Policy, cluster bool) {

@@ -147,8 +147,8 @@ func (s *session) explain(doing string, err error) error {
 	switch {
 	case errors.Is(err, slots.ErrFull):
 		text = "semaphore is at 0"
-		if refused.Held > refused.Max {
-			hint = fmt.Sprintf("The limit is %d, and %d machines hold a slot.", refused.Max, refused.Held)
+		if len(refused.Holders) > refused.Max {
+			hint = fmt.Sprintf("The limit is %d, and %d machines hold a slot.", refused.Max, len(refused.Holders))
 		}
 	case isRefused:
 		text = refused.Why

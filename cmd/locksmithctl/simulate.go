@@ -50,7 +50,7 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 				return err
 			}
 			flags.apply(cmd.Flags(), &rules.Group)
-			if err := rules.Group.Validate(); err != nil {
+			if err := rules.Group.Check(true); err != nil {
 				return &failure{text: "Error simulating: " + err.Error()}
 			}
 			if len(machines) == 0 {

@@ -1,6 +1,7 @@
 package play
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -104,7 +105,9 @@ func (m *Machine) reboot(group *slots.Group) {
 // acquire waits for a slot.
 func (m *Machine) acquire(group *slots.Group, boot string) (slot *slots.Slot, err error) {
 	want := slots.Record{ID: m.Name, TakenBy: "playground", Reason: "a new kernel", BootID: boot, Since: time.Now(), PhaseSince: time.Now()}
-	for _, err = range group.Watch(m.p.ctx) {
+	ctx, cancel := context.WithCancel(m.p.ctx)
+	defer cancel()
+	for err = range group.Watch(ctx) {
 		if err == nil {
 			slot, err = group.Acquire(m.p.ctx, want)
 		}

@@ -6,14 +6,11 @@ var agentModel = test{unitTest, "./locksmith/agent", "TestExplore"}
 var reboots = []mutant{
 	mutate("slots/newcomers-unseen", "a grant ignores a slot that was granted meanwhile",
 		test{unitTest, "./locksmith/slots", "TestGrantNeedsCurrentState"},
-		edit{"locksmith/slots/acquire.go", `,
-		clientv3.Compare(clientv3.CreateRevision(g.allHolders()), "<", v.Revision+1).WithPrefix())`, `)`}),
+		edit{"locksmith/slots/acquire.go", `	t.require(g.noGrantSince(v))
+`, ``}),
 	mutate("slots/old-fence-writes", "the previous owner of a slot changes the new owner's record",
 		test{unitTest, "./locksmith/slots", "TestSlots"},
-		edit{"locksmith/slots/slot.go", `err == nil && r.Fence != s.Fence()`, `false`},
-		edit{"locksmith/slots/slot.go", `			clientv3.Compare(clientv3.CreateRevision(key), "=", s.Fence()),
-`, ``},
-		edit{"locksmith/slots/slot.go", `[]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", s.Fence())}`, `[]clientv3.Cmp{}`}),
+		edit{"locksmith/slots/slot.go", `err == nil && r.Fence != s.Fence()`, `false`}),
 	mutate("slots/two-members", "two members of the store may reboot at the same time",
 		test{unitTest, "./locksmith/slots", "TestTurn"},
 		edit{"locksmith/slots/rules.go", `		if h.Member != "" && !isSame {`, `		if h.Member == "" && !isSame {`}),

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"sync"
 	"time"
 )
 
@@ -19,7 +18,7 @@ const (
 // most 10 s. It logs a failure only if it differs from the last one.
 func (a *Agent) Run(ctx context.Context) {
 	defer a.end()
-	var changed <-chan struct{} // signals changes of the group while the machine is in the queue
+	var changed <-chan error // of the group, while the machine is in the queue
 	stop := func() {}
 	defer func() { stop() }()
 	retry := firstRetry
@@ -43,12 +42,14 @@ func (a *Agent) Run(ctx context.Context) {
 			continue
 		}
 		retry = firstRetry
-		if isQueued := a.state == Queued; isQueued != (changed != nil) {
+		switch isQueued := a.state == Queued; {
+		case isQueued && changed == nil: // before the agent asks for a slot, so that it misses no change
+			watching, cancel := context.WithCancel(ctx)
+			changed, stop = a.Group.Watch(watching), cancel
+		case !isQueued:
 			stop()
-			changed, stop = nil, func() {}
-			if isQueued { // before the agent asks for a slot, so that it misses no change
-				changed, stop = a.follow(ctx)
-			}
+			changed = nil
+			a.Metrics.waiting.Set(0)
 		}
 		a.sleep(ctx, idle, changed)
 	}
@@ -62,7 +63,7 @@ func (a *Agent) tell(within time.Duration) {
 }
 
 // sleep waits for d, for a change of the group or of the triggers, or for the end of ctx.
-func (a *Agent) sleep(ctx context.Context, d time.Duration, group <-chan struct{}) {
+func (a *Agent) sleep(ctx context.Context, d time.Duration, group <-chan error) {
 	if d <= 0 {
 		return
 	}
@@ -71,38 +72,9 @@ func (a *Agent) sleep(ctx context.Context, d time.Duration, group <-chan struct{
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
-	case <-group:
+	case err := <-group:
+		a.warn("cannot watch the group", err)
 	case <-a.Changed:
-	}
-}
-
-// follow signals changes of the group's slots until stop.
-func (a *Agent) follow(ctx context.Context) (changed <-chan struct{}, stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	signal := make(chan struct{}, 1)
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for ctx.Err() == nil {
-			for _, err := range a.Group.Watch(ctx) {
-				if err != nil {
-					a.Log.Warn("cannot watch the group", "error", err)
-					break
-				}
-				select {
-				case signal <- struct{}{}:
-				default:
-				}
-			}
-			select { // after an error, try again
-			case <-time.After(longestRetry):
-			case <-ctx.Done():
-			}
-		}
-	})
-	return signal, func() {
-		cancel()
-		watching.Wait()
-		a.Metrics.waiting.Set(0)
 	}
 }
 

@@ -113,17 +113,16 @@ func (a answer) write(w http.ResponseWriter) {
 	_, _ = w.Write(append(body, '\n')) // an error means that the client has gone
 }
 
-// fullError adds the holders. People then see in the client's log why a machine does not
-// reboot.
-func (h *Handler) fullError(ctx context.Context, g *slots.Group, full error) error {
-	state, err := g.State(ctx)
-	// If a slot has become free, the client will ask again. Without holders, the limit is 0.
-	if err != nil || state.Available > 0 || len(state.Holders) == 0 {
-		return full
+// withHolders adds the holders to the error of a full group. People then see in the client's log why a
+// machine does not reboot.
+func withHolders(err error) error {
+	full, ok := errors.AsType[*slots.RefusedError](err)
+	if !ok || len(full.Holders) == 0 {
+		return err
 	}
 	var holders []string
-	for _, r := range state.Holders {
+	for _, r := range full.Holders {
 		holders = append(holders, fmt.Sprintf("%s since %s", r.ID, r.Since.UTC().Format(time.RFC3339)))
 	}
-	return fmt.Errorf("%w; held by %s", full, line.Few(holders, ", ", maxNamedHolder))
+	return fmt.Errorf("%w; held by %s", err, line.Few(holders, ", ", maxNamedHolder))
 }

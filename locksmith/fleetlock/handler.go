@@ -17,7 +17,6 @@ package fleetlock
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -27,9 +26,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/prometheus/client_golang/prometheus"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const (
@@ -149,11 +149,8 @@ func (h *Handler) preReboot(ctx context.Context, g *slots.Group, id string) erro
 		return fmt.Errorf("%w: %q; this server has %s", errGroup, g.Name(), strings.Join(h.Groups, ", "))
 	}
 	slot, err := g.Acquire(ctx, slots.Record{ID: id, TakenBy: TakenBy, Since: time.Now().UTC()})
-	if errors.Is(err, slots.ErrFull) {
-		return h.fullError(ctx, g, err)
-	}
 	if err != nil {
-		return err
+		return withHolders(err)
 	}
 	h.Logger.Info("machine may reboot", "group", g.Name(), "id", id, "fence", slot.Fence())
 	return nil

@@ -79,17 +79,18 @@ func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
 func (c *Config) look(ctx context.Context, w *slots.Waiter, said *string) (*slots.Slot, error) {
 	bounded, cancel := context.WithTimeout(ctx, lookAgain)
 	defer cancel()
-	for s, err := range c.Group.Watch(bounded) {
+	for err := range c.Group.Watch(bounded) {
 		if err != nil {
 			return nil, err
 		}
 		slot, err := w.Acquire(ctx, c.want(), time.Now())
-		if !errors.Is(err, slots.ErrRefused) && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		refused, isRefused := errors.AsType[*slots.RefusedError](err)
+		if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return slot, err
 		}
-		if now := whyNot(s, err); now != *said {
-			*said = now
-			c.Report("waits: " + now)
+		if isRefused && whyNot(refused) != *said {
+			*said = whyNot(refused)
+			c.Report("waits: " + *said)
 		}
 	}
 	return nil, nil
@@ -118,18 +119,14 @@ func (c *Config) foreign(r slots.Record) string {
 	return describe(r) + "; " + r.HowToRelease()
 }
 
-// whyNot tells people why there is no slot. The state is older than the refusal.
-func whyNot(s *slots.State, err error) string {
-	refused, ok := errors.AsType[*slots.RefusedError](err)
-	if ok && (refused.Kind != slots.RefusedFull || len(s.Holders) == 0) {
-		return refused.Why
-	}
-	said := make([]string, len(s.Holders))
-	for i, r := range s.Holders {
-		said[i] = describe(r)
+// whyNot tells people why there is no slot.
+func whyNot(refused *slots.RefusedError) string {
+	var said []string
+	for _, r := range refused.Holders {
+		said = append(said, describe(*r))
 	}
 	slices.Sort(said)
-	return strings.Join(said, "; ")
+	return cmp.Or(strings.Join(said, "; "), refused.Why)
 }
 
 func describe(r slots.Record) string {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -32,60 +31,65 @@ func (g *Group) Acquire(ctx context.Context, want Record) (*Slot, error) {
 // now, or nil if it would grant a slot.
 func (g *Group) WouldGrant(ctx context.Context, want Record) error {
 	want.Group = g.group
-	v, err := g.read(ctx, "look for a slot of "+want.ID, g.allHolders())
+	v, err := g.begin(ctx, "look for a slot of "+want.ID).view(g.allHolders())
 	if err := cmp.Or(want.Check(), err); err != nil {
 		return err
 	}
 	return v.Rules(g.group).Refuses(v.Holders(), want)
 }
 
-func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn bool) (slot *Slot, err error) {
+func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn bool) (*Slot, error) {
 	if err := want.Check(); err != nil {
 		return nil, err
 	}
-	want.Group, want.Phase, want.PhaseSince = g.group, Held, now.UTC()
-	err = g.retry(ctx, "acquire for "+want.ID, func(t *try) (done bool, err error) {
-		place, ahead := int64(0), []clientv3.Op(nil)
-		if inTurn {
-			if place, ahead, err = g.place(ctx, want); err != nil {
-				return false, err
-			}
-		}
-		v, err := g.view(ctx, g.allHolders(), ahead...)
+	want.Group, want.Phase, want.PhaseSince, want.Fence = g.group, Held, now.UTC(), 0
+	t := g.begin(ctx, "acquire for "+want.ID)
+	for {
+		var held *Record
+		err := t.change(func() (ops []clientv3.Op, err error) {
+			held, ops, err = g.decide(t, want, now, inTurn)
+			return ops, err
+		})
 		if err != nil {
-			return false, err
+			return nil, err
 		}
-		if r, holds := HolderOf(v.group(g.group).Holders, want.ID); holds {
-			slot = &Slot{r, g}
-			if place == 0 {
-				return true, nil
-			}
-			return t.commit(ctx, nil, clientv3.OpDelete(g.queueKey(want)))
+		if held != nil {
+			held.Fence = cmp.Or(held.Fence, t.wrote)
+			return &Slot{*held, g}, nil
 		}
-		if inTurn && place == 0 {
-			return true, fmt.Errorf("%s: %w", t.what, ErrNotQueued)
-		}
-		if refused := g.refuses(v, want, now, inTurn); refused != nil {
-			ended, err := g.endDead(ctx, t, v, now)
-			if ended || err != nil {
-				return false, err // read the group again
-			}
-			return true, refused
-		}
-		conditions, ops := g.asDecided(v), g.grants(want)
-		if inTurn {
-			conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(g.queueKey(want)), "=", place))
-			ops = append(ops, clientv3.OpDelete(g.queueKey(want)))
-		}
-		done, err = t.commit(ctx, conditions, ops...)
-		slot = &Slot{want, g}
-		slot.Record.Fence = t.wrote
-		return done, err
-	})
-	if err != nil {
-		return nil, err
 	}
-	return slot, nil
+}
+
+// decide returns the record of the machine's slot, and the writes that grant it if it is new. If the machine
+// gets no slot, but a dead holder can be released, decide returns only the writes for that.
+func (g *Group) decide(t *task, want Record, now time.Time, inTurn bool) (held *Record, ops []clientv3.Op, err error) {
+	var ahead []clientv3.Op
+	if inTurn {
+		if ahead, err = g.ahead(t, want); err != nil {
+			return nil, nil, err
+		}
+	}
+	v, err := t.view(g.allHolders(), ahead...)
+	if err != nil {
+		return nil, nil, err
+	}
+	if ahead != nil { // the machine is in the queue
+		ops = append(ops, clientv3.OpDelete(g.queueKey(want)))
+	}
+	if r, holds := HolderOf(v.group(g.group).Holders, want.ID); holds {
+		return &r, ops, nil
+	}
+	if inTurn && ahead == nil {
+		return nil, nil, t.wrap(ErrNotQueued)
+	}
+	if refused := g.refuses(v, want, now, inTurn); refused != nil {
+		if ops, err = g.endDead(t, v, now); ops != nil {
+			return nil, ops, nil
+		}
+		return nil, nil, cmp.Or(err, refused)
+	}
+	t.require(g.noGrantSince(v))
+	return &want, append(g.grants(want), ops...), nil
 }
 
 // refuses returns why want gets no slot now. In turn, v has the machines ahead in the queue.
@@ -101,12 +105,10 @@ func (g *Group) refuses(v *Snapshot, want Record, now time.Time, inTurn bool) er
 	return refuse(RefusedQueue, "more than %d machines are ahead in the queue", len(own.Queue))
 }
 
-// asDecided returns the conditions that the policies and standings of v are
-// unchanged, and that no group has granted a slot since v was read. Holders that
+// noGrantSince is the condition that no group has granted a slot since v was read. Holders that
 // left since then only make room.
-func (g *Group) asDecided(v *Snapshot) []clientv3.Cmp {
-	return append(slices.Concat(g.Fleet.unchanged(v), g.unchanged(v)),
-		clientv3.Compare(clientv3.CreateRevision(g.allHolders()), "<", v.Revision+1).WithPrefix())
+func (g *Group) noGrantSince(v *Snapshot) clientv3.Cmp {
+	return clientv3.Compare(clientv3.CreateRevision(g.allHolders()), "<", v.Revision+1).WithPrefix()
 }
 
 func (g *Group) grants(want Record) []clientv3.Op {
@@ -116,31 +118,30 @@ func (g *Group) grants(want Record) []clientv3.Op {
 	}
 }
 
-// endDead releases one slot of the group whose machine is dead by the group's policy, and
-// counts a failed return. If ended is true, it has released the slot, or another client has
-// changed the record.
-func (g *Group) endDead(ctx context.Context, t *try, v *Snapshot, now time.Time) (ended bool, err error) {
+// endDead returns the writes that release one slot of the group whose machine is dead by the group's
+// policy, and that count a failed return. It returns nil if there is no such slot.
+func (g *Group) endDead(t *task, v *Snapshot, now time.Time) ([]clientv3.Op, error) {
 	terms := v.terms(g.group)
 	for _, r := range v.group(g.group).Holders {
 		if !terms.Policy.isDead(r, now) {
 			continue
 		}
-		conditions := append(g.unchanged(v),
-			clientv3.Compare(clientv3.CreateRevision(g.holderKey(r.ID)), "=", r.Fence),
-			clientv3.Compare(clientv3.ModRevision(g.holderKey(r.ID)), "<", v.Revision+1))
 		if terms.Policy.DeadHolder == ReleaseIfAbsent {
-			if agent, err := g.get(ctx, g.agentKey(r.ID)); err != nil {
-				return false, err
+			// Another task reads it, because a transaction has no room for a condition on every agent.
+			if agent, err := g.begin(t.ctx, t.what).get(g.agentKey(r.ID)); err != nil {
+				return nil, err
 			} else if agent != nil {
 				continue
 			}
-			conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(g.agentKey(r.ID)), "=", 0))
+			t.require(clientv3.Compare(clientv3.CreateRevision(g.agentKey(r.ID)), "=", 0))
 		}
+		t.require(clientv3.Compare(clientv3.ModRevision(g.holderKey(r.ID)), "=", r.modified))
 		why := fmt.Sprintf("%s did not come back: %s since %s", r.Name(), r.Phase, r.PhaseSince.UTC().Format(time.RFC3339))
-		_, err := t.commit(ctx, conditions, clientv3.OpDelete(g.holderKey(r.ID)),
+		return []clientv3.Op{
+			clientv3.OpDelete(g.holderKey(r.ID)),
 			putJSON(g.standingKey(), terms.Standing.fail(terms.Policy, why, now)),
-			g.noteOf(r, Ended, string(terms.Policy.DeadHolder), why, now))
-		return true, err
+			g.noteOf(r, Ended, string(terms.Policy.DeadHolder), why, now),
+		}, nil
 	}
-	return false, nil
+	return nil, nil
 }

@@ -35,9 +35,8 @@ func (s *Status) Record() Record {
 }
 
 // DecodeStatus reads the status that an agent reported.
-func DecodeStatus(kv *mvccpb.KeyValue) (Status, error) {
-	var s Status
-	err := decodeJSON(kv, &s)
+func DecodeStatus(kv *mvccpb.KeyValue) (s Status, err error) {
+	err = decodeJSON(kv, &s)
 	return s, err
 }
 
@@ -57,19 +56,15 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 	s.Group = g.group
 	first := g.agentKey(s.ID)
 	second := first + "/" + url.QueryEscape(s.Hostname)
-	return g.retry(ctx, "report status of "+s.ID, func(t *try) (done bool, err error) {
-		there, err := g.get(ctx, first)
-		if err != nil {
-			return false, err
-		}
-		key, ops := first, []clientv3.Op{clientv3.OpDelete(second)}
-		if there != nil {
-			if r, err := DecodeStatus(there); err == nil && r.Hostname != s.Hostname && there.Lease != int64(lease) {
-				key, ops = second, nil
+	t := g.begin(ctx, "report status of "+s.ID)
+	return t.change(func() ([]clientv3.Op, error) {
+		there, err := t.get(first)
+		if there != nil && there.Lease != int64(lease) {
+			if r, err := DecodeStatus(there); err == nil && r.Hostname != s.Hostname {
+				return []clientv3.Op{putJSON(second, s, clientv3.WithLease(lease))}, nil
 			}
 		}
-		return t.commit(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(first), "=", there.GetModRevision())},
-			append(ops, putJSON(key, s, clientv3.WithLease(lease)))...)
+		return []clientv3.Op{clientv3.OpDelete(second), putJSON(first, s, clientv3.WithLease(lease))}, err
 	})
 }
 
@@ -78,10 +73,10 @@ func (g *Group) StatusOf(ctx context.Context, id string) (s Status, alive bool, 
 	if err := checkName("machine id", id); err != nil {
 		return Status{}, false, err
 	}
-	kvs, err := g.list(ctx, "read status of "+id, clientv3.OpGet(g.agentKey(id)))
-	if len(kvs) == 0 {
+	kv, err := g.begin(ctx, "read status of "+id).get(g.agentKey(id))
+	if kv == nil {
 		return s, false, err
 	}
-	s, err = DecodeStatus(kvs[0])
+	s, err = DecodeStatus(kv)
 	return s, true, err
 }

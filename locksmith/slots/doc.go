@@ -20,7 +20,7 @@
 // that could differ from them.
 //
 // The create revision of a holder key is the fence of that grant. Every change of
-// a record compares the fence. So a client that has lost its slot changes nothing,
+// a record checks the fence. So a client that has lost its slot changes nothing,
 // even if the same machine has got another slot since.
 //
 // A grant is one transaction over all groups. It compares that the policies and
@@ -28,7 +28,7 @@
 // granted a slot since. See [Rules] for the decision.
 //
 // Every change is a loop of three steps: read the state, decide, and commit on
-// the condition that this state is unchanged. After a lost answer to a commit,
-// the loop reads again: its own key says whether the commit took place. All
+// the condition that every key that was read is unchanged. After a lost answer to a
+// commit, the loop reads again: its own key says whether the commit took place. All
 // operations retry through the loss of members until their context ends.
 package slots

@@ -23,7 +23,7 @@ type DamagedError struct {
 	Why   string `json:"why"`
 	terms bool   // the key is the policy or the standing of the group
 
-	created, modified int64 // revisions of the key
+	modified int64 // mod revision of the key
 }
 
 func (e *DamagedError) Error() string { return fmt.Sprintf("slots: decode %q: %s", e.Key, e.Why) }
@@ -43,9 +43,13 @@ const (
 
 // RefusedError says why a machine cannot get a slot now.
 type RefusedError struct {
-	Kind      Refusal
-	Why       string // for people, with names and numbers
-	Held, Max int    // with RefusedFull: slots in use, which may be above the limit, and the limit
+	Kind Refusal
+	Why  string // for people, with names and numbers
+
+	// Only RefusedFull has the following fields.
+
+	Holders []*Record // of the group; they may be more than the limit
+	Max     int
 }
 
 func refuse(kind Refusal, why string, args ...any) *RefusedError {
@@ -54,7 +58,7 @@ func refuse(kind Refusal, why string, args ...any) *RefusedError {
 
 func (e *RefusedError) Error() string {
 	if e.Kind == RefusedFull {
-		return fmt.Sprintf("slots: %d held of at most %d: %v", e.Held, e.Max, ErrFull)
+		return fmt.Sprintf("slots: %d held of at most %d: %v", len(e.Holders), e.Max, ErrFull)
 	}
 	return fmt.Sprintf("slots: %v: %s", ErrRefused, e.Why)
 }

@@ -27,9 +27,9 @@ type Snapshot struct {
 	Damaged  []*DamagedError       // values that could not be read; they are not in Groups
 	Revision int64
 
-	modified map[string]int64 // revisions of policies, standings and events, by key
-	more     bool             // a limited read has left out keys
-	counted  int64            // keys in the range of the last read
+	modified int64 // revision of the last change to a policy, a standing or the history
+	more     bool  // a limited read has left out keys
+	counted  int64 // keys in the range of the last read
 }
 
 // GroupView is a group in a [Snapshot].
@@ -90,30 +90,26 @@ const snapshotPage = 1000 // keys
 
 // Snapshot reads the whole fleet, whichever scope s is. It reads in pages, all at one revision.
 func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
-	fleet := NewFleet(s.client, s.prefix)
-	return repeat(ctx, fleet, "read fleet", func(ctx context.Context) (*Snapshot, error) {
-		for {
-			if all, err := fleet.readPages(ctx); !errors.Is(err, rpctypes.ErrCompacted) { // between two pages
-				return all, err
-			}
+	t := NewFleet(s.client, s.prefix).begin(ctx, "read fleet")
+	for {
+		if all, err := t.readPages(); !errors.Is(err, rpctypes.ErrCompacted) { // between two pages
+			return all, err
 		}
-	})
+	}
 }
 
-func (s *Scope) readPages(ctx context.Context) (*Snapshot, error) {
-	all, err := s.look(ctx, s.gets()...)
+func (t *task) readPages() (*Snapshot, error) {
+	all, err := t.look(t.gets()...)
 	if err != nil {
 		return nil, err
 	}
 	for _, part := range []string{termsOfGroups, holders, queues, agents} {
-		for from, end := s.prefix+part, clientv3.GetPrefixRangeEnd(s.prefix+part); ; {
-			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-			page, err := s.client.Get(attempt, from, clientv3.WithRange(end), clientv3.WithLimit(snapshotPage), clientv3.WithRev(all.Revision))
-			cancel()
+		for from, end := t.prefix+part, clientv3.GetPrefixRangeEnd(t.prefix+part); ; {
+			page, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithLimit(snapshotPage), clientv3.WithRev(all.Revision)))
 			if err != nil {
 				return nil, err
 			}
-			if all.add(s.prefix, (*pb.RangeResponse)(page)); !page.More {
+			if all.add(t.prefix, page); !page.More {
 				break
 			}
 			from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
@@ -123,19 +119,19 @@ func (s *Scope) readPages(ctx context.Context) (*Snapshot, error) {
 	return all, nil
 }
 
-// look reads parts of the fleet at one revision, linearizably. It returns a
-// [*DamagedError] if one of them blocks the grants of s.
-func (s *Scope) look(ctx context.Context, ops ...clientv3.Op) (*Snapshot, error) {
-	resp, err := s.fetch(ctx, ops...)
+// look is read for parts of the fleet. It returns a [*DamagedError] if one of them blocks the grants
+// of the task's scope.
+func (t *task) look(ops ...clientv3.Op) (*Snapshot, error) {
+	answers, revision, err := t.read(ops...)
 	if err != nil {
 		return nil, err
 	}
-	seen := &Snapshot{Groups: map[string]*GroupView{}, Revision: resp.Header.Revision, modified: map[string]int64{}}
-	for _, answer := range resp.Responses {
-		seen.add(s.prefix, answer.GetResponseRange())
+	seen := &Snapshot{Groups: map[string]*GroupView{}, Revision: revision}
+	for _, answer := range answers {
+		seen.add(t.prefix, answer)
 	}
-	if damage := seen.Stops(s.group); damage != nil {
-		return nil, damage
+	if damage := seen.Stops(t.group); damage != nil {
+		return nil, t.wrap(damage)
 	}
 	seen.sort()
 	return seen, nil
@@ -185,7 +181,7 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 		err = collect(&s.group(group).Agents, kv, DecodeStatus)
 	}
 	if isTerms || part == histories {
-		s.modified[string(kv.Key)] = kv.ModRevision
+		s.modified = max(s.modified, kv.ModRevision)
 	}
 	damage, _ := errors.AsType[*DamagedError](err)
 	if damage != nil {

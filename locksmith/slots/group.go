@@ -34,51 +34,32 @@ func (s *Scope) gets() []clientv3.Op {
 	return []clientv3.Op{clientv3.OpGet(s.policyKey()), clientv3.OpGet(s.standingKey())}
 }
 
-// unchanged returns the conditions that both are still as in seen.
-func (s *Scope) unchanged(seen *Snapshot) []clientv3.Cmp {
-	return []clientv3.Cmp{
-		clientv3.Compare(clientv3.ModRevision(s.policyKey()), "=", seen.modified[s.policyKey()]),
-		clientv3.Compare(clientv3.ModRevision(s.standingKey()), "=", seen.modified[s.standingKey()]),
-	}
-}
-
-func (s *Scope) readTerms(ctx context.Context) (t Terms, unchanged []clientv3.Cmp, err error) {
-	seen, err := s.look(ctx, s.gets()...)
+func (t *task) readTerms() (Terms, error) {
+	seen, err := t.look(t.gets()...)
 	if err != nil {
-		return t, nil, err
+		return Terms{}, err
 	}
-	return *seen.terms(s.group), s.unchanged(seen), nil
+	return *seen.terms(t.group), nil
 }
 
 // Terms reads the policy and the standing, linearizably. Both may be zero values.
 func (s *Scope) Terms(ctx context.Context) (Terms, error) {
-	return repeat(ctx, s, "read policy", func(ctx context.Context) (Terms, error) {
-		t, _, err := s.readTerms(ctx)
-		return t, err
-	})
+	return s.begin(ctx, "read policy").readTerms()
 }
-
-// Check returns what is wrong with a policy, or nil.
-func (s *Scope) Check(p Policy) error { return p.check(s.group != "") }
 
 // ChangePolicy applies change to the current policy, stores the result and
 // returns both. It may call change several times. It returns [ErrPolicy] or
 // [ErrMax] if the result is invalid.
 func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, changed Policy, err error) {
-	err = s.retry(ctx, "set policy", func(t *try) (done bool, err error) {
-		was, unchanged, err := s.readTerms(ctx)
-		if err != nil {
-			return false, err
-		}
-		if !t.unknown { // otherwise an earlier attempt may have written the current policy
+	t := s.begin(ctx, "set policy")
+	err = t.change(func() ([]clientv3.Op, error) {
+		was, err := t.readTerms()
+		if t.lost == nil { // otherwise an earlier attempt may have written the current policy
 			old = was.Policy
 		}
 		changed = was.Policy
 		change(&changed)
-		if err := s.Check(changed); err != nil {
-			return true, err
-		}
-		return t.commit(ctx, unchanged, putJSON(s.policyKey(), changed))
+		return []clientv3.Op{putJSON(s.policyKey(), changed)}, cmp.Or(err, changed.Check(s.group != ""))
 	})
 	return old, changed, err
 }
@@ -103,19 +84,16 @@ func (g *Group) ReturnWithoutSlot(ctx context.Context, r Record, now time.Time) 
 }
 
 func (s *Scope) changeStanding(ctx context.Context, what string, event Event, change func(*Standing)) error {
-	return s.retry(ctx, what, func(t *try) (done bool, err error) {
-		was, unchanged, err := s.readTerms(ctx)
-		if err != nil {
-			return false, err
-		}
-		note := s.note(event)
-		if t.unknown { // a second write would undo later changes by others
-			if noted, err := s.get(ctx, string(note.KeyBytes())); noted != nil || err != nil {
-				return noted != nil, err
+	t, note := s.begin(ctx, what), s.note(event)
+	return t.change(func() ([]clientv3.Op, error) {
+		if t.lost != nil { // a second write would undo later changes by others
+			if noted, err := t.get(string(note.KeyBytes())); noted != nil || err != nil {
+				return nil, err
 			}
 		}
+		was, err := t.readTerms()
 		change(&was.Standing)
-		return t.commit(ctx, unchanged, putJSON(s.standingKey(), was.Standing), note)
+		return []clientv3.Op{putJSON(s.standingKey(), was.Standing), note}, err
 	})
 }
 
@@ -155,16 +133,11 @@ func (g *Group) HoldersPrefix() string { return g.allHolders() + url.QueryEscape
 func (g *Group) allHolders() string         { return g.prefix + holders }
 func (g *Group) holderKey(id string) string { return g.HoldersPrefix() + url.QueryEscape(id) }
 
-// view reads what decides on grants: the policies, the standings, and the holders below a
-// key prefix. It also executes further reads.
-func (g *Group) view(ctx context.Context, holders string, also ...clientv3.Op) (*Snapshot, error) {
-	ops := append(append(g.Fleet.gets(), g.gets()...), clientv3.OpGet(holders, clientv3.WithPrefix()))
-	return g.look(ctx, append(ops, also...)...)
-}
-
-// read is view with retries.
-func (g *Group) read(ctx context.Context, what, holders string, also ...clientv3.Op) (*Snapshot, error) {
-	return repeat(ctx, &g.Scope, what, func(ctx context.Context) (*Snapshot, error) { return g.view(ctx, holders, also...) })
+// view reads what decides on grants in the task's group: the policies, the standings, and the holders
+// below a key prefix. It also executes further reads.
+func (t *task) view(holders string, also ...clientv3.Op) (*Snapshot, error) {
+	ops := slices.Concat(NewFleet(t.client, t.prefix).gets(), t.gets(), []clientv3.Op{clientv3.OpGet(holders, clientv3.WithPrefix())}, also)
+	return t.look(ops...)
 }
 
 // State is a group at one revision of the store.
@@ -198,11 +171,8 @@ func HolderOf(holders []Record, id string) (Record, bool) {
 
 // State reads the group, linearizably.
 func (g *Group) State(ctx context.Context) (*State, error) {
-	return repeat(ctx, &g.Scope, "read state", g.readState)
-}
-
-func (g *Group) readState(ctx context.Context) (*State, error) {
-	s, err := g.view(ctx, g.HoldersPrefix(), clientv3.OpGet(g.queuePrefix(), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	s, err := g.begin(ctx, "read state").view(g.HoldersPrefix(),
+		clientv3.OpGet(g.queuePrefix(), clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	if err != nil {
 		return nil, err
 	}

@@ -75,12 +75,12 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 	if n <= 0 {
 		return nil, fmt.Errorf("slots: history of %d events: ask for at least 1", n)
 	}
-	kvs, err := s.list(ctx, "read history", s.newest(int64(n)))
+	found, err := s.begin(ctx, "read history").list(s.newest(int64(n)))
 	if err != nil {
 		return nil, err
 	}
 	events := []Event{}
-	for _, kv := range slices.Backward(kvs) {
+	for _, kv := range slices.Backward(found.Kvs) {
 		e := Event{}
 		if err := decodeJSON(kv, &e); err != nil {
 			return nil, err
@@ -92,18 +92,18 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 }
 
 // trim deletes the oldest events above keptEvents. After an error, the next call does it.
-func (s *Scope) trim(ctx context.Context) {
-	old, err := s.fetch(ctx, clientv3.OpGet(s.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
+func (t *task) trim() {
+	resp, err := t.send(nil, clientv3.OpGet(t.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
 		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(trimmed)))
 	if err != nil {
 		return
 	}
 	var ops []clientv3.Op
-	surplus := max(0, old.Responses[0].GetResponseRange().Count-keptEvents)
-	for _, kv := range keysOf(old)[:min(surplus, int64(len(keysOf(old))))] {
+	oldest := resp.Responses[0].GetResponseRange()
+	for _, kv := range oldest.Kvs[:min(max(0, int(oldest.Count)-keptEvents), len(oldest.Kvs))] {
 		ops = append(ops, clientv3.OpDelete(string(kv.Key)))
 	}
 	if len(ops) > 0 {
-		_, _ = (&try{client: s.client}).commit(ctx, nil, ops...)
+		_, _ = t.send(nil, ops...)
 	}
 }

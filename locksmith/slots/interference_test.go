@@ -29,12 +29,12 @@ func beforeCommit(f func()) grpc.DialOption {
 	})
 }
 
-// beforeRange calls f once, before the second read of a range.
+// beforeRange calls f once, before the second page of a snapshot, which is the third read.
 func beforeRange(f func()) grpc.DialOption {
 	var reads atomic.Int32
 	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any,
 		cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if strings.HasSuffix(method, "/Range") && reads.Add(1) == 2 {
+		if strings.HasSuffix(method, "/Txn") && reads.Add(1) == 3 {
 			f()
 		}
 		return invoke(ctx, method, req, reply, cc, opts...)
@@ -228,8 +228,9 @@ func TestWatchWakesForRoom(t *testing.T) {
 	var begun sync.Once
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for state, err := range counted.Watch(t.Context()) {
-		if err != nil {
+	for broken := range counted.Watch(t.Context()) {
+		state, err := counted.State(t.Context())
+		if err := errors.Join(broken, err); err != nil {
 			t.Fatal(err)
 		}
 		if state.Max == 9 {

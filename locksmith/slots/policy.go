@@ -45,9 +45,12 @@ const (
 // ErrPolicy says that a policy cannot be used.
 var ErrPolicy = errors.New("invalid policy")
 
-// Validate checks the policy of a group. It returns [ErrMax] for a limit out of
-// range and [ErrPolicy] for any other fault.
-func (p *Policy) Validate() error {
+// Check checks the policy of a group or, with fewer settings, that of all groups together. It returns
+// [ErrMax] for a limit out of range and [ErrPolicy] for any other fault.
+func (p *Policy) Check(ofGroup bool) error {
+	if limits := (Policy{Max: p.Max, PerZone: p.PerZone, Zones: p.Zones}); !ofGroup && *p != limits {
+		return fmt.Errorf("slots: policy of the cluster: %w: it has only max, per_zone and zones", ErrPolicy)
+	}
 	if err := cmp.Or(inRange("max of", p.MaxOr(0), MaxSlots, ErrMax), inRange("per_zone of", p.PerZone, MaxSlots, ErrMax),
 		inRange("zones of", p.Zones, MaxSlots, ErrMax), inRange("breaker of", p.BreakerOr(0), MaxSlots, ErrMax)); err != nil {
 		return err
@@ -63,14 +66,6 @@ func (p *Policy) Validate() error {
 	}
 	return cmp.Or(inRange("dead_after_seconds of", p.DeadAfterSeconds, maxSeconds, ErrPolicy),
 		inRange("soak_seconds of", p.SoakSeconds, maxSeconds, ErrPolicy))
-}
-
-// check is Validate for a group or, with fewer settings, for all groups together.
-func (p *Policy) check(ofGroup bool) error {
-	if limits := (Policy{Max: p.Max, PerZone: p.PerZone, Zones: p.Zones}); !ofGroup && *p != limits {
-		return fmt.Errorf("slots: policy of the cluster: %w: it has only max, per_zone and zones", ErrPolicy)
-	}
-	return p.Validate()
 }
 
 // MaxOr returns the limit, or none if no limit is set.

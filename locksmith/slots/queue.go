@@ -37,8 +37,8 @@ func (g *Group) Leave(ctx context.Context, want Record) error {
 	return g.write(ctx, "take "+want.ID+" out of the queue", clientv3.OpDelete(g.queueKey(want)))
 }
 
-func (g *Group) write(ctx context.Context, what string, op clientv3.Op) error {
-	return g.retry(ctx, what, func(t *try) (done bool, err error) { return t.commit(ctx, nil, op) })
+func (g *Group) write(ctx context.Context, what string, ops ...clientv3.Op) error {
+	return g.begin(ctx, what).change(func() ([]clientv3.Op, error) { return ops, nil })
 }
 
 // CompareInQueue is negative if a goes before b in a queue.
@@ -50,17 +50,16 @@ func CompareInQueue(a, b Record) int {
 // ahead gets no slot, even if none of them can get one.
 const farAhead = 64
 
-// place returns the create revision of the machine's key in the queue, or 0. ahead reads the
-// machines ahead: those of better ranks, and those of the same rank that came earlier.
-func (g *Group) place(ctx context.Context, want Record) (place int64, ahead []clientv3.Op, err error) {
-	at, err := g.get(ctx, g.queueKey(want))
+// ahead returns the reads of the machines ahead in the queue: those of better ranks, and those of the
+// same rank that came earlier. It returns nil if the machine is not in the queue.
+func (g *Group) ahead(t *task, want Record) ([]clientv3.Op, error) {
+	at, err := t.get(g.queueKey(want))
 	if at == nil {
-		return 0, nil, err
+		return nil, err
 	}
-	place, rank := at.CreateRevision, g.rankPrefix(want)
-	return place, []clientv3.Op{
-		clientv3.OpGet(g.queuePrefix(), clientv3.WithRange(rank), clientv3.WithLimit(farAhead)),
-		clientv3.OpGet(rank, clientv3.WithPrefix(), clientv3.WithMaxCreateRev(place-1),
+	return []clientv3.Op{
+		clientv3.OpGet(g.queuePrefix(), clientv3.WithRange(g.rankPrefix(want)), clientv3.WithLimit(farAhead)),
+		clientv3.OpGet(g.rankPrefix(want), clientv3.WithPrefix(), clientv3.WithMaxCreateRev(at.CreateRevision-1),
 			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(farAhead)),
 	}, nil
 }

@@ -41,7 +41,7 @@ func (r *Rules) refuses(down *census, want *Record) error {
 		if limit == 0 {
 			why = "the group's limit is 0"
 		}
-		return &RefusedError{Kind: RefusedFull, Why: why, Held: len(own.names), Max: limit}
+		return &RefusedError{Kind: RefusedFull, Why: why, Holders: own.records, Max: limit}
 	}
 	if limit := r.Cluster.MaxOr(MaxSlots); len(all.names) >= limit {
 		return refuse(RefusedCluster, "%d machines of all groups hold a slot, at most %d may: %s", len(all.names), limit, all.names)
@@ -100,10 +100,11 @@ type crowd []string
 
 func (c crowd) String() string { return line.Few(c, ", ", 5) }
 
-// usage has the names of the machines that hold slots, all and by zone.
+// usage has the machines that hold slots, all and by zone.
 type usage struct {
-	names crowd
-	zones map[string]crowd
+	records []*Record
+	names   crowd
+	zones   map[string]crowd
 }
 
 // census counts the machines that hold slots, as the limits need it.
@@ -129,6 +130,7 @@ func (c *census) of(group string) *usage {
 
 func (c *census) add(h *Record) {
 	for _, u := range []*usage{c.of(""), c.of(h.Group)} {
+		u.records = append(u.records, h)
 		u.names, u.zones[h.Zone] = append(u.names, h.Name()), append(u.zones[h.Zone], h.Name())
 	}
 	if h.Member != "" {

@@ -92,18 +92,18 @@ func TestPolicyValidate(t *testing.T) {
 		{Policy{SoakSeconds: -1}, "soak_seconds"},
 		{Policy{SoakSeconds: maxSeconds + 1}, "soak_seconds"},
 	} {
-		err := test.policy.Validate()
+		err := test.policy.Check(true)
 		if (test.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), test.want) {
 			t.Errorf("Validate of %+v returned %v, want %q", test.policy, err, test.want)
 		}
 	}
 	for _, p := range []Policy{{Breaker: at(1)}, {SoakSeconds: 1}, {DeadHolder: Hold}} {
-		if err := p.check(false); !errors.Is(err, ErrPolicy) {
+		if err := p.Check(false); !errors.Is(err, ErrPolicy) {
 			t.Errorf("%+v for the cluster: %v, want ErrPolicy", p, err)
 		}
 	}
 	limits := Policy{Max: at(3), PerZone: 2, Zones: 1}
-	if err := limits.check(false); err != nil {
+	if err := limits.Check(false); err != nil {
 		t.Errorf("a cluster policy with limits only is refused: %v", err)
 	}
 }

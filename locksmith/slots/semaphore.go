@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -41,7 +40,7 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 	if err != nil {
 		return "", 0, err
 	}
-	v, index, err := g.readIndexed(ctx, g.HoldersPrefix())
+	v, index, err := g.begin(ctx, "read semaphore").readIndexed(g.HoldersPrefix())
 	if err != nil {
 		return "", 0, err
 	}
@@ -60,12 +59,11 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 // readIndexed reads a view, and the revision of the last change to the group's holders, policy or
 // standing, or to the terms of the cluster; 1 if there was none. The transaction that adds or removes
 // a holder also writes to the history.
-func (g *Group) readIndexed(ctx context.Context, holders string) (v *Snapshot, index int64, err error) {
-	v, err = g.read(ctx, "look for changes", holders, g.newest(1, clientv3.WithKeysOnly()))
-	if err != nil {
+func (t *task) readIndexed(holders string) (v *Snapshot, index int64, err error) {
+	if v, err = t.view(holders, t.newest(1, clientv3.WithKeysOnly())); err != nil {
 		return nil, 0, err
 	}
-	return v, slices.Max(slices.AppendSeq([]int64{1}, maps.Values(v.modified))), nil
+	return v, max(1, v.modified), nil
 }
 
 // Groups returns the groups whose semaphores differ from a new one or cannot be read.
@@ -91,31 +89,34 @@ func (s Semaphores) Groups(ctx context.Context) (groups []string, err error) {
 func (s Semaphores) Swap(ctx context.Context, group string, index int64, value string) (changed int64, refusal string, err error) {
 	to, invalid := parseSemaphore(value)
 	g, unnamed := NewGroup(s.Client, DefaultPrefix, cmp.Or(group, DefaultGroup))
-	if err := cmp.Or(invalid, unnamed, (&Policy{Max: &to.Max}).Validate()); err != nil {
+	if err := cmp.Or(invalid, unnamed, (&Policy{Max: &to.Max}).Check(true)); err != nil {
 		return 0, err.Error(), nil
 	}
-	for {
-		v, changed, err := g.readIndexed(ctx, g.allHolders())
-		if err != nil {
-			return 0, "", err
+	t := g.begin(ctx, "swap semaphore")
+	err = t.change(func() (ops []clientv3.Op, err error) {
+		if t.lost != nil { // a second swap would undo later changes by others
+			return nil, t.lost
 		}
+		var v *Snapshot
+		if v, changed, err = t.readIndexed(g.allHolders()); err != nil {
+			return nil, err
+		}
+		t.require(g.noGrantSince(v))
+		t.require(clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
 		if index != 0 && index != changed {
-			return 0, fmt.Sprintf("[%d != %d]", index, changed), nil
+			refusal = fmt.Sprintf("[%d != %d]", index, changed)
+		} else if ops, err = g.swap(v, to, time.Now()); err != nil {
+			refusal = err.Error()
 		}
-		ops, refused := g.swap(v, to, time.Now())
-		if refused != nil {
-			return 0, refused.Error(), nil
-		}
-		if len(ops) == 0 {
-			return changed, "", nil
-		}
-		conditions := append(g.asDecided(v), clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
-		t := &try{client: g.client}
-		if done, err := t.commit(ctx, conditions, ops...); done || err != nil {
-			g.trim(ctx)
-			return t.wrote, "", err
-		}
+		return ops, nil
+	})
+	if err != nil || refusal != "" {
+		return 0, refusal, err
 	}
+	if t.wrote != 0 {
+		t.trim()
+	}
+	return cmp.Or(t.wrote, changed), "", nil
 }
 
 func parseSemaphore(value string) (s semaphore, err error) {

@@ -23,11 +23,19 @@ func (g *Group) Find(ctx context.Context, id string) (*Slot, error) {
 	if err := checkName("machine id", id); err != nil {
 		return nil, err
 	}
-	r, err := repeat(ctx, &g.Scope, "find "+id, func(ctx context.Context) (Record, error) { return g.readHolder(ctx, id) })
+	r, err := g.readHolder(g.begin(ctx, "find "+id), id)
 	if err != nil {
 		return nil, err
 	}
 	return &Slot{r, g}, nil
+}
+
+func (g *Group) readHolder(t *task, id string) (Record, error) {
+	kv, err := t.get(g.holderKey(id))
+	if kv == nil {
+		return Record{}, cmp.Or(err, t.wrap(ErrNotHeld))
+	}
+	return DecodeHolder(kv)
 }
 
 // FindAll returns the slots of a machine id in all groups, that of g first. Ids are unique only
@@ -36,8 +44,8 @@ func (g *Group) FindAll(ctx context.Context, id string) (found []*Slot, err erro
 	if err := checkName("machine id", id); err != nil {
 		return nil, err
 	}
-	kvs, err := g.list(ctx, "find "+id, clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
-	for _, kv := range kvs {
+	all, err := g.begin(ctx, "find "+id).list(clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
+	for _, kv := range all.GetKvs() {
 		switch r, damage := DecodeHolder(kv); {
 		case string(kv.Key) == g.holderKey(id):
 			found, err = slices.Insert(found, 0, &Slot{r, g}), damage
@@ -48,78 +56,49 @@ func (g *Group) FindAll(ctx context.Context, id string) (found []*Slot, err erro
 	return found, err
 }
 
-// readHolder reads one record, linearizably.
-func (g *Group) readHolder(ctx context.Context, id string) (Record, error) {
-	kv, err := g.get(ctx, g.holderKey(id))
-	if kv == nil {
-		return Record{}, cmp.Or(err, ErrNotHeld)
-	}
-	return DecodeHolder(kv)
-}
-
 // Fence returns the revision of this grant. Later grants have higher fences.
 func (s *Slot) Fence() int64 { return s.Record.Fence }
 
 // Verify reads the record of this grant, linearizably. It returns [ErrNotHeld]
 // if the grant has ended.
 func (s *Slot) Verify(ctx context.Context) (Record, error) {
-	return repeat(ctx, &s.group.Scope, "verify "+s.Record.ID, s.read)
+	return s.read(s.group.begin(ctx, "verify "+s.Record.ID))
 }
 
 // read is readHolder for this grant only.
-func (s *Slot) read(ctx context.Context) (Record, error) {
-	r, err := s.group.readHolder(ctx, s.Record.ID)
+func (s *Slot) read(t *task) (Record, error) {
+	r, err := s.group.readHolder(t, s.Record.ID)
 	if err == nil && r.Fence != s.Fence() {
-		return Record{}, fmt.Errorf("%w: fence %d was followed by %d", ErrNotHeld, s.Fence(), r.Fence)
+		return Record{}, t.wrap(fmt.Errorf("%w: fence %d was followed by %d", ErrNotHeld, s.Fence(), r.Fence))
 	}
 	return r, err
-}
-
-// change replaces the record of this grant, if the grant still exists. edit changes the
-// record, and returns further conditions and writes. Without a changed record, change writes
-// nothing.
-func (s *Slot) change(
-	ctx context.Context, what string, edit func(r *Record) (conditions []clientv3.Cmp, also []clientv3.Op, err error),
-) error {
-	return s.group.retry(ctx, what+" "+s.Record.ID, func(t *try) (done bool, err error) {
-		r, err := s.read(ctx)
-		if err != nil {
-			return false, err
-		}
-		was := r
-		conditions, also, err := edit(&r)
-		if err != nil || r == was {
-			return err == nil, err
-		}
-		key := s.group.holderKey(s.Record.ID)
-		conditions = append(conditions,
-			clientv3.Compare(clientv3.CreateRevision(key), "=", s.Fence()),
-			clientv3.Compare(clientv3.ModRevision(key), "=", r.modified))
-		return t.commit(ctx, conditions, append(also, putJSON(key, r))...)
-	})
 }
 
 // SetPhase records that the machine enters a phase under a boot id. note is for people and
 // may be empty. SetPhase returns [ErrNotHeld] if this grant has ended, and [ErrPhase] if
 // next must not follow the recorded phase.
 func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) error {
-	return s.change(ctx, string(next), func(r *Record) (_ []clientv3.Cmp, also []clientv3.Op, err error) {
-		was := r.Phase
+	t := s.group.begin(ctx, string(next)+" "+s.Record.ID)
+	return t.change(func() (ops []clientv3.Op, err error) {
+		was, err := s.read(t)
+		r := was
 		r.Phase, r.BootID, r.Note = next, bootID, note
-		if was == next {
-			return nil, nil, nil
+		switch {
+		case err != nil, r == was:
+			return nil, err
+		case was.Phase == next:
+		case !slices.Contains(phases[was.Phase], next):
+			return nil, t.wrap(fmt.Errorf("%w: it is %s", ErrPhase, was.Phase))
+		default:
+			r.PhaseSince = time.Now().UTC()
+			if next == Back { // a new boot: the failure of an earlier one does not count
+				r.Failed = ""
+			}
+			if next == Rebooting || next == Back { // these phases go into the history, under the same names
+				ops = append(ops, t.noteOf(r, Kind(next), "", note, r.PhaseSince))
+			}
 		}
-		if !slices.Contains(phases[was], next) {
-			return nil, nil, fmt.Errorf("%w: it is %s", ErrPhase, was)
-		}
-		r.PhaseSince = time.Now().UTC()
-		if next == Back { // a new boot: the failure of an earlier one does not count
-			r.Failed = ""
-		}
-		if next == Rebooting || next == Back { // these phases go into the history, under the same names
-			also = append(also, s.group.noteOf(*r, Kind(next), "", note, r.PhaseSince))
-		}
-		return nil, also, nil
+		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
 	})
 }
 
@@ -127,17 +106,21 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 // first call counts a failed return, which may pause the group; later calls only change the
 // reason. Fail returns [ErrNotHeld] if this grant has ended.
 func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
-	return s.change(ctx, "fail", func(r *Record) ([]clientv3.Cmp, []clientv3.Op, error) {
-		isFirst := r.Failed == ""
-		r.Failed = why
-		if !isFirst {
-			return nil, nil, nil
+	t := s.group.begin(ctx, "fail "+s.Record.ID)
+	return t.change(func() (ops []clientv3.Op, err error) {
+		r, err := s.read(t)
+		if err != nil || r.Failed == why {
+			return nil, err
 		}
-		t, unchanged, err := s.group.readTerms(ctx)
-		return unchanged, []clientv3.Op{
-			putJSON(s.group.standingKey(), t.Standing.fail(t.Policy, r.Name()+": "+why, now)),
-			s.group.noteOf(*r, Failed, "", why, now),
-		}, err
+		if r.Failed == "" {
+			terms, err := t.readTerms()
+			if err != nil {
+				return nil, err
+			}
+			ops = append(ops, putJSON(t.standingKey(), terms.Standing.fail(terms.Policy, r.Name()+": "+why, now)), t.noteOf(r, Failed, "", why, now))
+		}
+		r.Failed = why
+		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
 	})
 }
 
@@ -174,32 +157,27 @@ func (s *Slot) Unlock(ctx context.Context, by, reason string, now time.Time) err
 func (s *Slot) end(
 	ctx context.Context, kind Kind, by, reason string, now time.Time, returns func(Standing, int, time.Time) Standing,
 ) error {
-	err := s.group.retry(ctx, "release "+s.Record.ID, func(t *try) (done bool, err error) {
-		r, err := s.read(ctx)
-		if errors.Is(err, ErrNotHeld) && t.unknown {
-			return true, nil // an earlier commit took place, but its answer was lost
+	t := s.group.begin(ctx, "release "+s.Record.ID)
+	err := t.change(func() ([]clientv3.Op, error) {
+		r, err := s.read(t)
+		if t.lost != nil && errors.Is(err, ErrNotHeld) {
+			return nil, nil // an earlier commit took place
 		}
 		if err != nil {
-			return false, err
+			return nil, err
 		}
-		key := s.group.holderKey(s.Record.ID)
-		conditions := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", s.Fence())}
-		ops := []clientv3.Op{clientv3.OpDelete(key), s.group.noteOf(r, kind, by, cmp.Or(reason, r.Note), now)}
+		ops := []clientv3.Op{clientv3.OpDelete(s.group.holderKey(r.ID)), t.noteOf(r, kind, by, cmp.Or(reason, r.Note), now)}
 		if r.TakenBy == TakenByAgent { // an entry left in the queue by a delayed Enqueue would hold up others
 			ops = append(ops, clientv3.OpDelete(s.group.queueKey(r)))
 		}
-		if returns != nil {
-			terms, unchanged, err := s.group.readTerms(ctx)
-			if err != nil {
-				return false, err
-			}
-			conditions = append(conditions, unchanged...)
-			ops = append(ops, putJSON(s.group.standingKey(), returns(terms.Standing, r.Stage, now)))
+		if returns == nil {
+			return ops, nil
 		}
-		return t.commit(ctx, conditions, ops...)
+		terms, err := t.readTerms()
+		return append(ops, putJSON(t.standingKey(), returns(terms.Standing, r.Stage, now))), err
 	})
 	if err == nil {
-		s.group.trim(ctx)
+		t.trim()
 	}
 	return err
 }
@@ -207,13 +185,14 @@ func (s *Slot) end(
 // RemoveDamaged is Unlock for a record that cannot be read: damage is the error of Find.
 // It returns [ErrNotHeld] if the record has changed since.
 func (g *Group) RemoveDamaged(ctx context.Context, damage *DamagedError, by, reason string, now time.Time) error {
-	return g.retry(ctx, "remove the record of "+damage.ID, func(t *try) (done bool, err error) {
-		isLate := t.unknown // an earlier commit took place, but its answer was lost
-		done, err = t.commit(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(damage.Key), "=", damage.modified)},
-			clientv3.OpDelete(damage.Key), g.noteOf(Record{ID: damage.ID, Fence: damage.created}, Unlocked, by, reason, now))
-		if !done && err == nil && !isLate {
-			err = ErrNotHeld
+	t := g.begin(ctx, "remove the record of "+damage.ID)
+	return t.change(func() ([]clientv3.Op, error) {
+		switch kv, err := t.get(damage.Key); {
+		case kv != nil && kv.ModRevision == damage.modified:
+			return []clientv3.Op{clientv3.OpDelete(damage.Key), g.noteOf(Record{ID: damage.ID, Fence: kv.CreateRevision}, Unlocked, by, reason, now)}, nil
+		case err != nil, t.lost != nil: // an earlier commit took place
+			return nil, err
 		}
-		return done || isLate && err == nil, err
+		return nil, t.wrap(ErrNotHeld)
 	})
 }

@@ -71,7 +71,7 @@ func testDefault(t *testing.T, g *Group) {
 	s := acquire(t, g, "a")
 	_, err := g.Acquire(t.Context(), Record{ID: "b"})
 	full, ok := errors.AsType[*RefusedError](err)
-	if !ok || !errors.Is(err, ErrFull) || full.Held != 1 || full.Max != 1 {
+	if !ok || !errors.Is(err, ErrFull) || len(full.Holders) != 1 || full.Max != 1 {
 		t.Fatalf("a second Acquire returned %v, want 1 held of at most 1", err)
 	}
 	state, err := g.State(t.Context())
@@ -199,8 +199,9 @@ func testMax(t *testing.T, g *Group) {
 
 func testWatch(t *testing.T, g *Group) {
 	s := acquire(t, g, "a")
-	for state, err := range g.Watch(t.Context()) {
-		if err != nil {
+	for broken := range g.Watch(t.Context()) {
+		state, err := g.State(t.Context())
+		if err := errors.Join(broken, err); err != nil {
 			t.Fatal(err)
 		}
 		if state.Available > 0 {
@@ -217,9 +218,10 @@ func testWatchClosed(t *testing.T, g *Group) {
 	own := newClient(t, g.client.Endpoints()[0])
 	g = newGroup(t, own, g.Name())
 	var last error
-	for _, err := range g.Watch(t.Context()) {
-		own.Close()
-		last = err
+	for last = range g.Watch(t.Context()) {
+		if own.Close(); last != nil {
+			break
+		}
 	}
 	if !errors.Is(last, context.Canceled) {
 		t.Errorf("the watch of a closed client ended with %v, want Canceled", last)
@@ -311,7 +313,7 @@ func TestUnreachable(t *testing.T) {
 	if _, err := g.Acquire(ctx, Record{ID: "a"}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Acquire returned %v, want DeadlineExceeded", err)
 	}
-	for _, err := range g.Watch(ctx) {
+	for err := range g.Watch(ctx) {
 		t.Errorf("Watch yielded %v, want nothing", err)
 	}
 }

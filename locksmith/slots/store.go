@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -21,43 +22,116 @@ const (
 	longestPause   = time.Second
 )
 
-type try struct {
-	client  *clientv3.Client
-	what    string
-	pause   time.Duration
-	unknown bool  // a commit got no answer: it may have taken place
-	wrote   int64 // revision of the commit that took place
+// task is one operation on the store, with all its attempts.
+type task struct {
+	*Scope
+	ctx   context.Context
+	what  string // for errors
+	pause time.Duration
+
+	conditions []clientv3.Cmp // of the next commit
+	lost       error          // why a commit got no answer: it may have taken place
+	wrote      int64          // revision of the commit that took place
 }
 
-// retry repeats attempt until done is true, and then returns its error unchanged. If done is
-// false without an error, another writer was faster, and retry repeats at once. After an
-// error it only repeats if the error is transient.
-func (s *Scope) retry(ctx context.Context, what string, attempt func(t *try) (done bool, err error)) error {
-	where := "cluster"
-	if s.group != "" {
-		where = "group " + s.group
-	}
-	t := &try{client: s.client, what: "slots: " + where + ": " + what, pause: firstPause}
+func (s *Scope) begin(ctx context.Context, what string) *task {
+	return &task{Scope: s, ctx: ctx, what: what, pause: firstPause}
+}
+
+// change commits the writes that decide returns, on the condition that each single key that decide has
+// read is unchanged. For a range, decide must call require. If another writer was faster, or the commit
+// got no answer, change calls decide again. It ends when decide returns no writes.
+func (t *task) change(decide func() ([]clientv3.Op, error)) error {
 	for {
-		done, err := attempt(t)
-		switch {
-		case done:
+		t.conditions = nil
+		ops, err := decide()
+		if err != nil || len(ops) == 0 {
 			return err
-		case err == nil:
-			continue
-		case ctx.Err() == nil && !transient(err):
-			return fmt.Errorf("%s: %w", t.what, err)
 		}
-		select {
-		case <-ctx.Done():
-			if !errors.Is(err, ctx.Err()) {
-				err = fmt.Errorf("%w: %w", ctx.Err(), err)
+		switch resp, err := t.send(t.conditions, ops...); {
+		case err != nil:
+			t.lost = err
+			if err := t.backOff(err); err != nil {
+				return err
 			}
-			return fmt.Errorf("%s: %w", t.what, err)
-		case <-time.After(t.pause):
-			t.pause = min(2*t.pause, longestPause)
+		case resp.Succeeded:
+			t.wrote = resp.Header.Revision
+			return nil
 		}
 	}
+}
+
+func (t *task) require(condition clientv3.Cmp) { t.conditions = append(t.conditions, condition) }
+
+// read reads everything at one revision, linearizably.
+func (t *task) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
+	resp, err := t.send(nil, ops...)
+	for ; err != nil; resp, err = t.send(nil, ops...) {
+		if err := t.backOff(err); err != nil {
+			return nil, 0, err
+		}
+	}
+	for i, op := range ops {
+		answers = append(answers, resp.Responses[i].GetResponseRange())
+		if op.RangeBytes() == nil {
+			t.require(clientv3.Compare(clientv3.ModRevision(string(op.KeyBytes())), "=", first(answers[i]).GetModRevision()))
+		}
+	}
+	return answers, resp.Header.Revision, nil
+}
+
+// list is read for one range.
+func (t *task) list(op clientv3.Op) (*pb.RangeResponse, error) {
+	answers, _, err := t.read(op)
+	if err != nil {
+		return nil, err
+	}
+	return answers[0], nil
+}
+
+// get is read for one key. It returns nil if there is none.
+func (t *task) get(key string) (*mvccpb.KeyValue, error) {
+	found, err := t.list(clientv3.OpGet(key))
+	return first(found), err
+}
+
+func first(found *pb.RangeResponse) *mvccpb.KeyValue {
+	if len(found.GetKvs()) == 0 {
+		return nil
+	}
+	return found.Kvs[0]
+}
+
+// send sends one transaction, once.
+func (t *task) send(conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	ctx, cancel := context.WithTimeout(t.ctx, attemptTimeout)
+	defer cancel()
+	return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
+}
+
+// backOff waits after a transient error of the store. It returns every other error, and this one too when the
+// context ends.
+func (t *task) backOff(err error) error {
+	if t.ctx.Err() == nil && !transient(err) {
+		return t.wrap(err)
+	}
+	select {
+	case <-time.After(t.pause):
+		t.pause = min(2*t.pause, longestPause)
+		return nil
+	case <-t.ctx.Done():
+		if !errors.Is(err, t.ctx.Err()) {
+			err = fmt.Errorf("%w: %w", t.ctx.Err(), err)
+		}
+		return t.wrap(err)
+	}
+}
+
+func (t *task) wrap(err error) error {
+	if t.group == "" {
+		return fmt.Errorf("slots: cluster: %s: %w", t.what, err)
+	}
+	return fmt.Errorf("slots: group %s: %s: %w", t.group, t.what, err)
 }
 
 // transient reports whether the same request may succeed later or on another member.
@@ -68,56 +142,6 @@ func transient(err error) bool {
 	code := status.Code(err)
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
 }
-
-// commit runs one conditional write and reports whether it took place. After an
-// error it may have taken place.
-func (t *try) commit(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (done bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
-	resp, err := t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
-	if err != nil {
-		t.unknown = true
-		return false, err
-	}
-	t.wrote = resp.Header.Revision
-	return resp.Succeeded, nil
-}
-
-// fetch reads everything at one revision, linearizably.
-func (s *Scope) fetch(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
-	return s.client.Txn(ctx).Then(ops...).Commit()
-}
-
-// get reads one key, linearizably. It returns nil if there is none.
-func (s *Scope) get(ctx context.Context, key string) (*mvccpb.KeyValue, error) {
-	resp, err := s.fetch(ctx, clientv3.OpGet(key))
-	if err != nil || len(keysOf(resp)) == 0 {
-		return nil, err
-	}
-	return keysOf(resp)[0], nil
-}
-
-// list returns the keys that op finds. It retries.
-func (s *Scope) list(ctx context.Context, what string, op clientv3.Op) ([]*mvccpb.KeyValue, error) {
-	resp, err := repeat(ctx, s, what, func(ctx context.Context) (*clientv3.TxnResponse, error) { return s.fetch(ctx, op) })
-	if err != nil {
-		return nil, err
-	}
-	return keysOf(resp), nil
-}
-
-// repeat is retry for a function that only reads.
-func repeat[T any](ctx context.Context, s *Scope, what string, read func(context.Context) (T, error)) (value T, err error) {
-	err = s.retry(ctx, what, func(*try) (done bool, err error) {
-		value, err = read(ctx)
-		return err == nil, err
-	})
-	return value, err
-}
-
-func keysOf(r *clientv3.TxnResponse) []*mvccpb.KeyValue { return r.Responses[0].GetResponseRange().Kvs }
 
 func putJSON(key string, value any, opts ...clientv3.OpOption) clientv3.Op {
 	b, err := json.Marshal(value)
@@ -146,12 +170,12 @@ func decodePolicy(kv *mvccpb.KeyValue, p *Policy, ofGroup bool) error {
 	if err := d.Decode(p); err != nil {
 		return damaged(kv, fmt.Errorf("%w (written by a newer version?)", err))
 	}
-	if err := p.check(ofGroup); err != nil {
+	if err := p.Check(ofGroup); err != nil {
 		return damaged(kv, err)
 	}
 	return nil
 }
 
 func damaged(kv *mvccpb.KeyValue, err error) *DamagedError {
-	return &DamagedError{Key: string(kv.Key), Why: err.Error(), created: kv.CreateRevision, modified: kv.ModRevision}
+	return &DamagedError{Key: string(kv.Key), Why: err.Error(), modified: kv.ModRevision}
 }

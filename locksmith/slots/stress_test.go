@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -94,7 +95,9 @@ func TestStress(t *testing.T) {
 
 // takeAndRelease waits for a slot the way an agent does.
 func takeAndRelease(t *testing.T, g *Group, id string) error {
-	for _, err := range g.Watch(t.Context()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	for err := range g.Watch(ctx) {
 		if err != nil {
 			return err
 		}

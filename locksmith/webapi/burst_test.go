@@ -24,7 +24,9 @@ func (s *emptyStore) Range(context.Context, *pb.RangeRequest, ...grpc.CallOption
 }
 
 func (s *emptyStore) Txn(_ context.Context, r *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
-	s.reads++
+	if len(r.Success) > 1 { // the first request for the fleet; the others read one page each
+		s.reads++
+	}
 	answer := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: int64(s.reads)}}
 	for range r.Success {
 		answer.Responses = append(answer.Responses, &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{}}})
