@@ -25,9 +25,6 @@ func Connect(ctx context.Context, options ...dbus.ConnOption) (*dbus.Conn, error
 	return conn, nil
 }
 
-// getProperty is the method that reads a property of an interface.
-const getProperty = "org.freedesktop.DBus.Properties.Get"
-
 // Names of errors that the bus itself returns.
 const (
 	NoOwner       = "org.freedesktop.DBus.Error.NameHasNoOwner"
@@ -52,25 +49,29 @@ func Call(ctx context.Context, object dbus.BusObject, method string, args []any,
 	return Answer(ctx, method, object.CallWithContext(ctx, method, 0, args...), results...)
 }
 
+const properties = "org.freedesktop.DBus.Properties"
+
 // object is an interface of an object of a service.
 type object struct {
 	service string
 	path    dbus.ObjectPath
 	iface   string
+	conn    *dbus.Conn // nil: each call opens a new one
 }
 
-// ask is Call over a new connection.
-func (o object) ask(ctx context.Context, method string, args []any, results ...any) error {
-	conn, err := Connect(ctx)
-	if err != nil {
-		return err
+// ask is Call for a method of the object's interface.
+func (o object) ask(ctx context.Context, method string, args []any, results ...any) (err error) {
+	if o.conn == nil {
+		if o.conn, err = Connect(ctx); err != nil {
+			return err
+		}
+		defer o.conn.Close()
 	}
-	defer conn.Close()
-	return Call(ctx, conn.Object(o.service, o.path), method, args, results...)
+	return Call(ctx, o.conn.Object(o.service, o.path), o.iface+"."+method, args, results...)
 }
 
 func (o object) property(ctx context.Context, name string, value any) error {
-	return o.ask(ctx, getProperty, []any{o.iface, name}, value)
+	return object{o.service, o.path, properties, o.conn}.ask(ctx, "Get", []any{o.iface, name}, value)
 }
 
 // Answer stores the reply to a call that has ended, like Call.
@@ -92,10 +93,10 @@ func Answer(ctx context.Context, method string, call *dbus.Call, results ...any)
 	return nil
 }
 
-// properties returns the properties of all interfaces of an object, and stores some of
+// allProperties returns the properties of all interfaces of an object, and stores some of
 // them in values, by name. If one of these is missing, that is an error.
-func (o object) properties(ctx context.Context, values map[string]any) (all map[string]dbus.Variant, err error) {
-	if err := o.ask(ctx, "org.freedesktop.DBus.Properties.GetAll", []any{""}, &all); err != nil {
+func allProperties(ctx context.Context, service string, path dbus.ObjectPath, values map[string]any) (all map[string]dbus.Variant, err error) {
+	if err := (object{service, path, properties, nil}).ask(ctx, "GetAll", []any{""}, &all); err != nil {
 		return nil, err
 	}
 	for name, value := range values {

@@ -13,14 +13,10 @@ import (
 
 const login1 = "org.freedesktop.login1"
 
-var logind = object{login1, "/org/freedesktop/login1", login1 + ".Manager"}
+var logind = object{login1, "/org/freedesktop/login1", login1 + ".Manager", nil}
 
 // Logind reboots the machine, and knows who blocks that. Its methods may be called concurrently.
 type Logind struct{}
-
-func (Logind) ask(ctx context.Context, method string, args []any, results ...any) error {
-	return logind.ask(ctx, logind.iface+"."+method, args, results...)
-}
 
 // Inhibitor is a lock that a program holds against shutdown, sleep and the like.
 type Inhibitor struct {
@@ -35,8 +31,8 @@ type Inhibitor struct {
 // Inhibitors lists the locks for whose release a shutdown must wait. Only locks of the modes delay and delay-weak end by
 // themselves. A block-weak lock counts, although systemd lets root and its owner ignore it: before systemd 257 every
 // block lock was like that.
-func (l Logind) Inhibitors(ctx context.Context) (list []Inhibitor, err error) {
-	err = l.ask(ctx, "ListInhibitors", nil, &list)
+func (Logind) Inhibitors(ctx context.Context) (list []Inhibitor, err error) {
+	err = logind.ask(ctx, "ListInhibitors", nil, &list)
 	return slices.DeleteFunc(list, func(i Inhibitor) bool {
 		return strings.HasPrefix(i.Mode, "delay") || !slices.Contains(strings.Split(i.What, ":"), "shutdown")
 	}), err
@@ -81,15 +77,15 @@ func (s Session) String() string {
 }
 
 // Sessions lists the sessions that may belong to people.
-func (l Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
+func (Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
 	var listed []systemdlogin.Session
-	if err := l.ask(ctx, "ListSessions", nil, &listed); err != nil {
+	if err := logind.ask(ctx, "ListSessions", nil, &listed); err != nil {
 		return nil, err
 	}
 	for _, one := range listed {
 		s := Session{ID: one.ID, UID: one.UID, User: one.User}
 		var since uint64 // µs since 1970
-		_, err := object{service: login1, path: one.Path}.properties(ctx, map[string]any{
+		_, err := allProperties(ctx, login1, one.Path, map[string]any{
 			"TTY": &s.TTY, "RemoteHost": &s.RemoteHost, "Class": &s.Class, "State": &s.State, "Timestamp": &since,
 		})
 		if IsRefused(err, UnknownObject) {

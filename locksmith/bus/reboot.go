@@ -40,11 +40,10 @@ var (
 // If ErrUncertain is among the errors, the machine may still go down, and must keep its
 // slot. After any other error it stays up: a dbus.Error of logind, ErrNotAnnounced,
 // ErrCancelled or ErrNotSupported.
-func (Logind) Reboot(ctx context.Context, timeout time.Duration, soft bool) error {
-	conn, err := Connect(ctx)
-	if err == nil {
-		defer conn.Close()
-		s := shutdown{conn, conn.Object(login1, logind.path), timeout}
+func (Logind) Reboot(ctx context.Context, timeout time.Duration, soft bool) (err error) {
+	s := shutdown{logind, timeout}
+	if s.conn, err = Connect(ctx); err == nil {
+		defer s.conn.Close()
 		if err = s.request(ctx, soft); err == nil {
 			err = s.follow(ctx)
 		}
@@ -55,9 +54,9 @@ func (Logind) Reboot(ctx context.Context, timeout time.Duration, soft bool) erro
 	return nil
 }
 
+// shutdown is logind over one connection, whose end tells that the machine goes down.
 type shutdown struct {
-	conn    *dbus.Conn
-	logind  dbus.BusObject
+	object
 	timeout time.Duration
 }
 
@@ -74,12 +73,12 @@ func (s *shutdown) request(ctx context.Context, soft bool) error {
 	if soft {
 		flags |= softReboot
 	}
-	err := Call(asking, s.logind, logind.iface+".RebootWithFlags", []any{flags})
+	err := s.ask(asking, "RebootWithFlags", []any{flags})
 	if soft && IsRefused(err, InvalidArgs, UnknownMethod) { // a logind that does not know the flag
 		return fmt.Errorf("%w: %w", ErrNotSupported, err)
 	}
 	if IsRefused(err, UnknownMethod) { // an older logind
-		err = Call(asking, s.logind, logind.iface+".Reboot", []any{false})
+		err = s.ask(asking, "Reboot", []any{false})
 	}
 	_, refused := errors.AsType[dbus.Error](err)
 	if err == nil || refused && !IsRefused(err, NoReply, operationInProgress) {
@@ -94,7 +93,7 @@ func (s *shutdown) request(ctx context.Context, soft bool) error {
 func (s *shutdown) isPreparing(ctx context.Context) (preparing bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()
-	err = Call(ctx, s.logind, getProperty, []any{logind.iface, "PreparingForShutdown"}, &preparing)
+	err = s.property(ctx, "PreparingForShutdown", &preparing)
 	return preparing, err
 }
 

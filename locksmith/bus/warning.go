@@ -41,22 +41,24 @@ func (l Logind) announce(ctx context.Context, text string, at time.Time, isOn bo
 		return fmt.Errorf("logind: %w: %s at %s", ErrScheduled, kind, scheduled.UTC().Format(time.DateTime+"Z"))
 	}
 	// The wall message lasts until logind is restarted.
-	setWall := func(ctx context.Context, enable bool) error { return l.ask(ctx, "SetWallMessage", []any{text, enable}) }
+	setWall := func(ctx context.Context, enable bool) error {
+		return logind.ask(ctx, "SetWallMessage", []any{text, enable})
+	}
 	if err := setWall(ctx, isOn); err != nil {
 		return err
 	}
-	err = l.ask(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
+	err = logind.ask(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), questionTimeout) // even if the caller's ctx has ended
 	defer cancel()
 	return errors.Join(err,
 		setWall(ctx, !isOn),
-		l.ask(ctx, "CancelScheduledShutdown", nil, new(bool)),
+		logind.ask(ctx, "CancelScheduledShutdown", nil, new(bool)),
 		setWall(ctx, true)) // for later shutdowns
 }
 
 // Scheduled returns the shutdown that shutdown(8) or Warn has scheduled: its kind (reboot, poweroff, halt, …) and its
 // time, or "" if there is none. A request for a reboot ends any scheduled shutdown.
-func (l Logind) Scheduled(ctx context.Context) (kind string, at time.Time, err error) {
+func (Logind) Scheduled(ctx context.Context) (kind string, at time.Time, err error) {
 	var scheduled struct { // (st)
 		Kind string
 		At   uint64 // µs since 1970

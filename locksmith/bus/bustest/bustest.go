@@ -16,9 +16,7 @@ import (
 )
 
 // configuration allows all users everything on one socket.
-const configuration = `<!DOCTYPE busconfig PUBLIC "-//freedesktop//DTD D-Bus Bus Configuration 1.0//EN"
- "http://www.freedesktop.org/standards/dbus/1.0/busconfig.dtd">
-<busconfig>
+const configuration = `<busconfig>
   <type>custom</type>
   <listen>unix:path=%s</listen>
   <auth>EXTERNAL</auth>
