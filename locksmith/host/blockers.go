@@ -3,11 +3,9 @@ package host
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/command"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/line"
@@ -95,14 +93,6 @@ func (h *Host) askUptime(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	return []string{fmt.Sprintf("the last boot was less than %v ago", least)}, nil
-}
-
-func systemdUptime(ctx context.Context) (time.Duration, error) {
-	started, err := bus.Systemd{}.Started(ctx)
-	if err != nil || started == 0 || started > monotonic() {
-		return 0, fmt.Errorf("read the boot time: %w", cmp.Or(err, errors.New("systemd reports no start time")))
-	}
-	return monotonic() - started, nil
 }
 
 // askProgram runs a program of the operator. Exit code 0 allows the reboot, 1 forbids it,

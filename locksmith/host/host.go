@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"os/exec"
 	"strings"
 	"time"
@@ -59,28 +58,6 @@ func New(c *config.Config, store *clientv3.Client, state StateDir, log *slog.Log
 	h.engine = updateEngine{changed: h.Changed, log: log, heard: make(chan signal, 16)}
 	h.needrestart.log = log
 	return h, errors.Join(f...)
-}
-
-// BootID returns the boot id. If logind reboots the machine, BootID adds the number of
-// soft reboots since the boot. An empty file is an error.
-func (h *Host) BootID(ctx context.Context) (string, error) {
-	id, err := h.kernelBootID()
-	if err != nil || len(h.Settings.Reboot.Command) > 0 {
-		return id, err
-	}
-	return h.withSoftReboots(ctx, id)
-}
-
-func (h *Host) kernelBootID() (string, error) {
-	b, err := os.ReadFile(h.Settings.Machine.BootIDFile)
-	if err != nil {
-		return "", fmt.Errorf("agent: read boot id: %w", err)
-	}
-	id := strings.TrimSpace(string(b))
-	if id == "" {
-		return "", fmt.Errorf("agent: read boot id: %s is empty", h.Settings.Machine.BootIDFile)
-	}
-	return id, nil
 }
 
 // Reboot requests the reboot.

@@ -87,25 +87,22 @@ func here(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
 // name that does not resolve here may be this machine's name elsewhere.
 func (m *machine) members(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
 	ours := map[uint64]bool{}
-	var unknown []error
+	var unknown error
 	for _, other := range members {
 		known := hosts(other)
 		if len(known) == 0 {
-			unknown = append(unknown, fmt.Errorf("member %x has no URL with a host", other.ID))
+			unknown = errors.Join(unknown, fmt.Errorf("member %x has no URL with a host", other.ID))
 		}
 		for _, host := range known {
 			is, err := m.is(ctx, host)
-			if err != nil {
-				unknown = append(unknown, err)
-			}
-			if is {
+			if unknown = errors.Join(unknown, err); is {
 				ours[other.ID] = true
 				break
 			}
 		}
 	}
-	if len(ours) == 0 && len(unknown) > 0 {
-		return nil, fmt.Errorf("find the member of the store on this machine (or set machine.store_member): %w", errors.Join(unknown...))
+	if len(ours) == 0 && unknown != nil {
+		return nil, fmt.Errorf("find the member of the store on this machine (or set machine.store_member): %w", unknown)
 	}
 	return ours, nil
 }

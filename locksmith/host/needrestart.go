@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"strings"
 	"time"
 
@@ -29,7 +30,7 @@ const freshness = time.Minute
 // it reports nothing about the kernel, there is an error.
 func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
 	if n.last.status != "" && time.Since(n.since) < freshness {
-		return Request{Why: n.last.why()}, nil
+		return Request{Why: n.last.why}, nil
 	}
 	asked := time.Now()
 	r, err := run(ctx, []string{"needrestart", "-b", "-k"}) // batch mode, which restarts nothing; only the kernel
@@ -44,7 +45,7 @@ func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
 		n.log.Warn("needrestart does not know the expected kernel", "running", k.running)
 	}
 	n.last, n.since = k, asked
-	return Request{Why: k.why()}, nil
+	return Request{Why: k.why}, nil
 }
 
 // Values of NEEDRESTART-KSTA, from needrestart's README.batch.md.
@@ -55,8 +56,10 @@ const (
 	kernelOtherVersion = "3"
 )
 
+// kernel is an answer of needrestart.
 type kernel struct {
-	status, running, expected string
+	status, running string
+	why             string // it needs a reboot; "": it does not
 }
 
 func parseKernel(out string) (kernel, error) {
@@ -69,23 +72,16 @@ func parseKernel(out string) (kernel, error) {
 		}
 		values[key] = value
 	}
-	k := kernel{values["NEEDRESTART-KSTA"], values["NEEDRESTART-KCUR"], values["NEEDRESTART-KEXP"]}
-	switch k.status {
-	case kernelUnknown, kernelCurrent, kernelRebuilt, kernelOtherVersion:
-		return k, nil
+	status, running := values["NEEDRESTART-KSTA"], values["NEEDRESTART-KCUR"]
+	switch status {
+	case kernelUnknown, kernelCurrent:
+		return kernel{status, running, ""}, nil
+	case kernelRebuilt:
+		return kernel{status, running, line.Of("kernel "+running+" is running, a newer build is installed", maxWhy)}, nil
+	case kernelOtherVersion:
+		return kernel{status, running, line.Of("kernel "+running+" is running, "+values["NEEDRESTART-KEXP"]+" is installed", maxWhy)}, nil
 	case "":
 		return kernel{}, errors.New("its output has no NEEDRESTART-KSTA")
 	}
-	return kernel{}, fmt.Errorf("NEEDRESTART-KSTA is %s", line.Of(fmt.Sprintf("%q", k.status), maxWhy))
-}
-
-// why returns why this kernel needs a reboot, or "".
-func (k kernel) why() string {
-	switch k.status {
-	case kernelRebuilt:
-		return line.Of(fmt.Sprintf("kernel %s is running, a newer build is installed", k.running), maxWhy)
-	case kernelOtherVersion:
-		return line.Of(fmt.Sprintf("kernel %s is running, %s is installed", k.running, k.expected), maxWhy)
-	}
-	return ""
+	return kernel{}, fmt.Errorf("NEEDRESTART-KSTA is %s", line.Of(strconv.Quote(status), maxWhy))
 }

@@ -44,8 +44,9 @@ func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
 	alerts, err := readAlerts(status, body)
 	count := map[string]int{}
 	for _, a := range alerts {
-		name := a.Labels["alertname"]
-		if isIgnored := p.Ignore != "" && ignore.MatchString(name); a.fires() && !isIgnored && only.MatchString(name) {
+		name, state := a.Labels["alertname"], a.Labels["alertstate"]
+		fires := state != "pending" && state != "inactive" // unknown states count too
+		if isIgnored := p.Ignore != "" && ignore.MatchString(name); fires && !isIgnored && only.MatchString(name) {
 			count[name]++
 		}
 	}
@@ -61,12 +62,6 @@ func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
 
 type alert struct {
 	Labels map[string]string `json:"metric"`
-}
-
-// fires also counts unknown states.
-func (a *alert) fires() bool {
-	state := a.Labels["alertstate"]
-	return state != "pending" && state != "inactive"
 }
 
 // readAlerts returns the alerts in a response, and an error unless it is a complete response of Prometheus. Neither the

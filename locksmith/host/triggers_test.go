@@ -183,7 +183,7 @@ func TestKernel(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			k, err := parseKernel(c.out)
-			why := k.why()
+			why := k.why
 			checkReason(t, why)
 			if c.fails == "" && (err != nil || c.why == "" && why != "" || !strings.HasPrefix(why, c.why)) {
 				t.Errorf("parseKernel returned %q, %v, want %q", why, err, c.why)
