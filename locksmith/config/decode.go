@@ -24,9 +24,8 @@ import (
 // decoder writes settings into a configuration and records where each one was
 // set.
 type decoder struct {
-	Loaded
-	places        map[string]string // by setting, and by element and key within lists
-	start, length variable          // of CoreOS's window; zero: not set
+	Loaded                 // Origins also has the elements of lists, and their keys
+	start, length variable // of CoreOS's window; zero: not set
 
 	place func(*yaml.Node) string // in the current source: a file, a variable or a flag
 	grows string                  // the list to which a repeated flag appends
@@ -137,7 +136,7 @@ func (d *decoder) value(name string, n *yaml.Node, v reflect.Value) {
 	if err != nil {
 		d.unreadable(n, name, err)
 	} else if v.Kind() != reflect.Struct {
-		d.places[name] = d.place(n)
+		d.Origins[name] = d.place(n)
 	}
 }
 
@@ -165,8 +164,8 @@ func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) error {
 		case i < 0:
 			d.unreadable(key, inner, fmt.Errorf("there is no such setting; valid here: %s", strings.Join(keys, ", ")))
 		default:
-			if d.value(inner, pair[1], values[i]); d.places[inner] != "" {
-				d.places[inner] = d.place(key) // use the key, because a list begins below it
+			if d.value(inner, pair[1], values[i]); d.Origins[inner] != "" {
+				d.Origins[inner] = d.place(key) // use the key, because a list begins below it
 			}
 		}
 		seen[key.Value] = cmp.Or(seen[key.Value], key.Line)
@@ -186,7 +185,7 @@ func (d *decoder) list(name string, n *yaml.Node, v reflect.Value) error {
 	for _, element := range n.Content {
 		inner := fmt.Sprintf("%s[%d]", name, v.Len())
 		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
-		if d.places[inner] = d.place(element); isNull(element) {
+		if d.Origins[inner] = d.place(element); isNull(element) {
 			d.unreadable(element, inner, errors.New("it has no value"))
 		} else {
 			d.value(inner, element, v.Index(v.Len()-1))
@@ -196,7 +195,7 @@ func (d *decoder) list(name string, n *yaml.Node, v reflect.Value) error {
 }
 
 func (d *decoder) forgetElements(list string) {
-	maps.DeleteFunc(d.places, func(name, _ string) bool { return strings.HasPrefix(name, list+"[") })
+	maps.DeleteFunc(d.Origins, func(name, _ string) bool { return strings.HasPrefix(name, list+"[") })
 }
 
 var booleans = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}

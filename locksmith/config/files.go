@@ -25,75 +25,74 @@ var folders = []string{"/etc/locksmith", "/run/locksmith", "/usr/lib/locksmith"}
 
 // files returns the file and the drop-ins to read, in order. The error joins one error for each that cannot be used, and
 // for each non-empty file or folder that looks like settings but has a name that is not read.
-func files(root string) (found []string, err error) {
-	const file, dropIns = "locksmithd.yaml", "locksmithd.yaml.d/"
-	var errs []error
+const (
+	mainFile = "locksmithd.yaml"
+	dropIns  = mainFile + ".d/"
+)
+
+// files returns the file and the drop-ins to read, in order. It reports those that cannot be used.
+func (d *decoder) files(root string) (found []string) {
 	first := map[string]string{} // path by name, in the folder with the highest priority
 	for _, folder := range folders {
 		for _, below := range []string{"", dropIns} {
-			folder := filepath.Join(root, folder, below)
-			entries, err := os.ReadDir(folder)
-			if err != nil && (!errors.Is(err, fs.ErrNotExist) || isLink(folder)) {
-				errs = append(errs, fmt.Errorf("config: %w", err))
+			path := filepath.Join(root, folder, below)
+			entries, err := os.ReadDir(path)
+			if err != nil && (!errors.Is(err, fs.ErrNotExist) || isLink(path)) {
+				d.fail("config", "%w", err)
 			}
 			for _, e := range entries {
-				name, path := below+e.Name(), filepath.Join(folder, e.Name())
-				isSetting := name == file || below != "" && strings.HasSuffix(name, ".yaml")
-				switch {
+				switch name := below + e.Name(); {
 				case isLeftover(e.Name()):
-				case isSetting:
-					first[name] = cmp.Or(first[name], path)
-				case below == "" && !isMisnamed(name), e.IsDir() && !strings.HasSuffix(name, ".d"):
+				case name == mainFile, below == dropIns && strings.HasSuffix(name, ".yaml"):
+					first[name] = cmp.Or(first[name], filepath.Join(path, e.Name()))
 				default:
-					if info, err := os.Stat(path); err == nil && info.Size() > 0 {
-						wrong := fmt.Errorf("%s: wrong file name: use locksmithd.yaml or locksmithd.yaml.d/*.yaml", path)
-						if hidden := setting.Hidden(e.Name()); hidden != nil {
-							wrong = fmt.Errorf("%w; %w", wrong, hidden)
-						}
-						errs = append(errs, wrong)
-					}
+					d.checkUnread(root, folder, name, e)
 				}
 			}
 		}
 	}
 	if len(first) > maxDropIns {
-		return nil, fmt.Errorf("config: %d drop-ins are too many, %d are allowed", len(first), maxDropIns)
+		d.fail("config", "%d drop-ins are too many, %d are allowed", len(first), maxDropIns)
+		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(first)) { // begins with the file
-		info, err := os.Stat(first[name])
-		if err != nil {
-			errs = append(errs, fmt.Errorf("config: %w", err))
-		} else if info.Mode()&fs.ModeDevice == 0 { // a link to /dev/null hides; as in systemd, every device counts
+		if info, err := os.Stat(first[name]); err != nil || info.Mode()&fs.ModeDevice == 0 { // a link to /dev/null hides; as in systemd, every device counts
 			found = append(found, first[name])
 		}
 	}
-	return found, errors.Join(errs...)
+	return found
+}
+
+// checkUnread reports a file or folder that is not read, but looks like settings. That is an error among the drop-ins, and if the
+// name is almost right. Other YAML files in /etc/locksmith get a warning.
+func (d *decoder) checkUnread(root, folder, name string, e fs.DirEntry) {
+	path, wrong := filepath.Join(root, folder, name), setting.WrongName(e.Name(), mainFile+" or "+dropIns+"*.yaml")
+	switch {
+	case e.IsDir() && !strings.HasSuffix(name, ".d"):
+	case strings.HasPrefix(name, dropIns), isMisnamed(name):
+		if info, err := os.Stat(path); err == nil && info.Size() > 0 {
+			d.fail(path, "%s", wrong)
+		}
+	case folder == folders[0] && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml")):
+		d.Warnings = append(d.Warnings, path+" is not read: "+wrong)
+	}
+}
+
+// unreadVariables warns of files of variables in /etc/locksmith that neither the agent nor a unit reads.
+func unreadVariables(in *Input) []string {
+	isRead := func(name string) bool {
+		return name == filepath.Base(unitVariables) || strings.HasPrefix(name, "restart") && strings.HasSuffix(name, ".env") // of lock-restart@.service
+	}
+	return setting.Unread(filepath.Join(in.Root, folders[0]), "locksmith.env, or restart.env and restart-UNIT.env", isRead, in.Environ)
 }
 
 // isMisnamed reports whether a name in /etc/locksmith is almost that of the file or of the folder of drop-ins.
 func isMisnamed(name string) bool {
 	stem, ending, _ := strings.Cut(strings.ToLower(name), ".")
-	if stem != "locksmith" && stem != "locksmithd" || name == "locksmithd.yaml" || name == "locksmithd.yaml.d" {
+	if stem != "locksmith" && stem != "locksmithd" || name+"/" == dropIns {
 		return false
 	}
 	return slices.ContainsFunc([]string{"yaml", "yml", "conf", "json", "toml"}, func(kind string) bool { return strings.HasPrefix(ending, kind) }) || ending == "d"
-}
-
-// unreadFiles returns a warning for each file in /etc/locksmith that looks like settings, although neither the agent nor
-// a unit reads a file of that name.
-func unreadFiles(in *Input) (warnings []string) {
-	folder := filepath.Join(in.Root, folders[0])
-	entries, _ := os.ReadDir(folder) // files has reported an error
-	for _, e := range entries {
-		isYAML := strings.HasSuffix(e.Name(), ".yaml") || strings.HasSuffix(e.Name(), ".yml")
-		if isYAML && !e.IsDir() && !isMisnamed(e.Name()) && e.Name() != "locksmithd.yaml" && !isLeftover(e.Name()) {
-			warnings = append(warnings, filepath.Join(folder, e.Name())+" is not read: wrong file name: use locksmithd.yaml or locksmithd.yaml.d/*.yaml")
-		}
-	}
-	isRead := func(name string) bool {
-		return name == filepath.Base(unitVariables) || strings.HasPrefix(name, "restart") && strings.HasSuffix(name, ".env") // of lock-restart@.service
-	}
-	return append(warnings, setting.Unread(folder, "locksmith.env, or restart.env and restart-UNIT.env", isRead, in.Environ)...)
 }
 
 // isLeftover reports whether a file is a leftover of an editor or a package manager, or documentation.
@@ -130,21 +129,23 @@ func readableByOthers(path string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o004 != 0
 }
 
+// ReadID returns the id of a machine or of a boot from its file.
+func ReadID(file string) (string, error) {
+	b, err := readBounded(file, setting.MaxTextBytes+1)
+	id, hidden := setting.Clean(string(b))
+	if id == "uninitialized" { // man machine-id
+		err = errors.New("it is not initialized yet")
+	}
+	if err := cmp.Or(err, hidden, setting.Name(id)); err != nil {
+		return "", fmt.Errorf("config: read the id in %s: %w", file, err)
+	}
+	return id, nil
+}
+
 // ReadID returns the machine's id: the setting, or the content of the file.
 func (m *Machine) ReadID() (string, error) {
 	if m.ID != "" {
 		return m.ID, nil
 	}
-	b, err := readBounded(m.IDFile, setting.MaxTextBytes+1)
-	if err != nil {
-		return "", fmt.Errorf("config: read this machine's id: %w", err)
-	}
-	id, err := setting.Clean(string(b))
-	if id == "uninitialized" {
-		return "", fmt.Errorf("config: read this machine's id: %s is not initialized yet", m.IDFile) // man machine-id
-	}
-	if err := cmp.Or(err, setting.Name(id)); err != nil {
-		return "", fmt.Errorf("config: read this machine's id: %s: %w", m.IDFile, err)
-	}
-	return id, nil
+	return ReadID(m.IDFile)
 }

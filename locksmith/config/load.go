@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -33,7 +34,7 @@ type Loaded struct {
 
 // Load reads all sources. The error joins all errors in them.
 func Load(in Input) (*Loaded, error) {
-	d := &decoder{Loaded: Loaded{Origins: map[string]string{}}, places: map[string]string{}}
+	d := &decoder{Loaded: Loaded{Origins: map[string]string{}}}
 	d.Config.Defaults()
 	layers := d.variables(&in)
 	named := ""
@@ -42,11 +43,10 @@ func Load(in Input) (*Loaded, error) {
 			named = cmp.Or(v.value, named)
 		}
 	}
-	paths, err := []string{cmp.Or(in.File, named)}, error(nil)
+	paths := []string{cmp.Or(in.File, named)}
 	if paths[0] == "" {
-		paths, err = files(in.Root)
-		d.errs = append(d.errs, err)
-		d.Warnings = append(d.Warnings, unreadFiles(&in)...)
+		paths = d.files(in.Root)
+		d.Warnings = append(d.Warnings, unreadVariables(&in)...)
 	}
 	for _, path := range paths {
 		data, err := readBounded(path, maxFileBytes)
@@ -65,18 +65,14 @@ func Load(in Input) (*Loaded, error) {
 	}
 	d.checkCoreOSWindow()
 	d.flags(in.Flags)
-	if _, said := d.places["blockers.quorum"]; d.Config.Strategy == StrategyReboot && !said {
+	if _, said := d.Origins["blockers.quorum"]; d.Config.Strategy == StrategyReboot && !said {
 		d.Config.Blockers.Quorum = false // a machine that takes no slot needs no store
 	}
 	d.validate()
 	if err := errors.Join(d.errs...); err != nil {
 		return nil, err
 	}
-	for _, setting := range Settings() {
-		if place, set := d.places[setting]; set {
-			d.Origins[setting] = place
-		}
-	}
+	maps.DeleteFunc(d.Origins, func(name, _ string) bool { return strings.Contains(name, "[") }) // a list is one setting
 	d.warnOfSecrets()
 	return &d.Loaded, nil
 }
@@ -111,7 +107,7 @@ func (d *decoder) isUnread(word string) bool {
 // placeOf returns where a setting was set, or else the list or block that contains it. "" is a default.
 func (d *decoder) placeOf(setting string) string {
 	for setting != "" {
-		if place, ok := d.places[setting]; ok {
+		if place, ok := d.Origins[setting]; ok {
 			return place
 		}
 		setting = setting[:max(0, strings.LastIndexAny(setting, ".["))]
@@ -124,7 +120,7 @@ func (d *decoder) warnOfSecrets() {
 	if store.PasswordFile != "" && readableByOthers(store.PasswordFile) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.password_file: %s can be read by every user: chmod o-r it", store.PasswordFile))
 	}
-	place := d.places["store.password"] // of a file, with the line
+	place := d.Origins["store.password"] // of a file, with the line
 	if path := place[:max(strings.LastIndex(place, ":"), 0)]; store.Password != "" && readableByOthers(path) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.password: %s can be read by every user: chmod o-r it, or use store.password_file", path))
 	}

@@ -13,35 +13,31 @@ import (
 // YAML returns the configuration as a file, with the origin of each setting in
 // a comment. Secrets are hidden.
 func (l *Loaded) YAML() ([]byte, error) {
-	n, err := l.node()
-	if err != nil {
-		return nil, err
-	}
+	n := l.node()
 	l.comment(n, "")
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
-	err = encoder.Encode(n)
+	err := encoder.Encode(n)
 	return out.Bytes(), err
 }
 
 // JSON returns an object with the configuration, in the form of the file, and
 // the origin of each setting that is not the default.
 func (l *Loaded) JSON() ([]byte, error) {
-	n, err := l.node()
 	var settings any
-	if err := cmp.Or(err, n.Decode(&settings)); err != nil {
+	if err := l.node().Decode(&settings); err != nil {
 		return nil, err
 	}
 	out, err := json.MarshalIndent(map[string]any{"config": settings, "origins": l.Origins}, "", "  ")
 	return append(out, '\n'), err
 }
 
-func (l *Loaded) node() (n *yaml.Node, err error) {
-	n = &yaml.Node{}
-	err = n.Encode(&l.Config)
+func (l *Loaded) node() *yaml.Node {
+	n := &yaml.Node{}
+	_ = n.Encode(&l.Config) // every configuration can be encoded
 	redact(n)
-	return n, err
+	return n
 }
 
 func redact(n *yaml.Node) {

@@ -30,13 +30,10 @@ func (s *Store) validate(f *setting.Faults) {
 	for i, e := range s.Endpoints {
 		f.Add(fmt.Sprintf("store.endpoints[%d]", i), endpoint(e))
 	}
-	for _, file := range [][2]string{
-		{"store.ca_file", s.CAFile}, {"store.cert_file", s.CertFile}, {"store.key_file", s.KeyFile}, {"store.password_file", s.PasswordFile},
-	} {
-		if file[1] != "" {
-			f.Add(file[0], setting.Absolute(file[1]))
-		}
-	}
+	f.IfSet("store.ca_file", s.CAFile, setting.Absolute)
+	f.IfSet("store.cert_file", s.CertFile, setting.Absolute)
+	f.IfSet("store.key_file", s.KeyFile, setting.Absolute)
+	f.IfSet("store.password_file", s.PasswordFile, setting.Absolute)
 	f.If(s.CertFile != "" && s.KeyFile == "", "store.key_file", "required by store.cert_file")
 	f.If(s.CertFile == "" && s.KeyFile != "", "store.cert_file", "required by store.key_file")
 	f.If(s.Password != "" && s.PasswordFile != "", "store.password", "store.password_file is also set: remove one")

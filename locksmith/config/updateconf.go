@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"unicode"
 )
@@ -14,14 +15,12 @@ type variable struct {
 	origin      string // "environment variable X" or "X in /etc/…:3"
 }
 
-// updateConfs returns the files of variables, the one with the lowest priority first: those of CoreOS and Flatcar in
+// updateConfs are the files of variables, the one with the lowest priority first: those of CoreOS and Flatcar in
 // the order in which their locksmithd.service reads them, then the file of our own unit.
-func updateConfs() []string {
-	return []string{
-		"/usr/share/coreos/update.conf", "/usr/share/flatcar/update.conf",
-		"/etc/coreos/update.conf", "/etc/flatcar/update.conf",
-		unitVariables,
-	}
+var updateConfs = []string{
+	"/usr/share/coreos/update.conf", "/usr/share/flatcar/update.conf",
+	"/etc/coreos/update.conf", "/etc/flatcar/update.conf",
+	unitVariables,
 }
 
 // unitVariables is a file that systemd reads for the agent. The agent reads it too: systemd skips a line that it does
@@ -107,48 +106,29 @@ func mentioned(text string, known map[string]string) (name string, line int) {
 	return "", 0
 }
 
-// parseValue parses a value at the start of text and returns how many bytes of text it takes. As in systemd, a quote is
-// special only at the start of a value or after a closing quote; elsewhere it is a normal character.
+// The parts of a value, without the blanks around them.
+var (
+	quotedPart = regexp.MustCompile(`(?s)^[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)")`)
+	plainPart  = regexp.MustCompile(`(?s)^[ \t]*((?:[^\n\\]|\\.)*?)[ \t]*(?:(\n)|\\?$)`)
+)
+
+// A backslash joins two lines. Otherwise it protects any character outside quotes, and only a few in double quotes.
+var (
+	plainEscape  = regexp.MustCompile(`\\(?:\n|(.))`)
+	quotedEscape = regexp.MustCompile("\\\\(?:\n|([\"\\\\`$]))")
+)
+
+// parseValue parses a value at the start of text and returns how many bytes of text it takes. As in systemd, a value is any
+// number of quoted parts and then a plain one, in which a quote is a normal character.
 func parseValue(text string) (value string, length int, err error) {
 	var b strings.Builder
-	var quote byte   // the open quote; 0: none
-	isPlain := false // a character outside quotes was read
-	keep := 0        // length of the value without white space at the end
-	i := 0
-scan:
-	for ; i < len(text); i++ {
-		c := text[i]
-		switch {
-		case quote == 0 && c == '\n':
-			break scan
-		case quote == 0 && !isPlain && (c == '"' || c == '\''):
-			quote = c
-		case quote != 0 && c == quote:
-			quote = 0
-		case c == '\\' && quote != '\'':
-			isPlain = quote == 0
-			if i++; i == len(text) {
-				break scan
-			}
-			if quote == '"' && !strings.ContainsRune("\"\\`$\n", rune(text[i])) {
-				b.WriteByte('\\')
-			}
-			if text[i] != '\n' {
-				b.WriteByte(text[i])
-			}
-			keep = b.Len()
-		case quote == 0 && (c == ' ' || c == '\t'):
-			if isPlain {
-				b.WriteByte(c)
-			}
-		default:
-			isPlain = quote == 0
-			b.WriteByte(c)
-			keep = b.Len()
-		}
+	for part := quotedPart.FindStringSubmatch(text); part != nil; part = quotedPart.FindStringSubmatch(text[length:]) {
+		b.WriteString(part[1] + quotedEscape.ReplaceAllString(part[2], "$1"))
+		length += len(part[0])
 	}
-	if quote != 0 {
-		return "", 0, fmt.Errorf("the quote %c is not closed", quote)
+	part := plainPart.FindStringSubmatch(text[length:]) // it matches every text
+	if strings.IndexAny(part[1], `"'`) == 0 {
+		return "", 0, fmt.Errorf("the quote %c is not closed", part[1][0])
 	}
-	return b.String()[:keep], i, nil
+	return b.String() + plainEscape.ReplaceAllString(part[1], "$1"), length + len(part[0]) - len(part[2]), nil
 }

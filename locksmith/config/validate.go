@@ -26,9 +26,7 @@ func (c *Config) Validate() error {
 	isKnown := slices.Contains([]Strategy{StrategySlot, StrategyReboot, StrategyOff, "best-effort"}, c.Strategy)
 	f.If(!isKnown, "strategy", "%q must be etcd-lock, reboot or off", string(c.Strategy))
 	c.Reboot.validate(&f)
-	if c.Metrics.Listen != "" {
-		f.Add("metrics.listen", setting.HostPort(c.Metrics.Listen))
-	}
+	f.IfSet("metrics.listen", c.Metrics.Listen, setting.HostPort)
 	f.Between("poll", c.Poll, 10*time.Millisecond, time.Hour)
 	c.Triggers.validate(&f)
 	_, err := window.New(c.Window, "", time.UTC)
@@ -70,10 +68,8 @@ func (r *Reboot) validate(f *setting.Faults) {
 
 func (t *Triggers) validate(f *setting.Faults) {
 	isSet := t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.UpdateEngine
-	f.If(!isSet, "triggers", "none is set, so nothing can request a reboot")
-	if t.SentinelFile != "" {
-		f.Add("triggers.sentinel_file", setting.Absolute(t.SentinelFile))
-	}
+	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart or update_engine")
+	f.IfSet("triggers.sentinel_file", t.SentinelFile, setting.Absolute)
 	if len(t.SentinelCommand) > 0 {
 		f.Add("triggers.sentinel_command", command.Validate(t.SentinelCommand))
 	}

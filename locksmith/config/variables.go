@@ -77,7 +77,7 @@ func settingsByVariable() map[string]string {
 // variables returns our variables: one layer for each file, and the environment as the last. An empty variable counts as
 // not set.
 func (d *decoder) variables(in *Input) (layers [][]variable) {
-	for _, name := range updateConfs() {
+	for _, name := range updateConfs {
 		layers = append(layers, d.readVariables(in.Root, name))
 	}
 	ofUnit := map[string]string{} // systemd puts these into the environment; the file gives a more exact place
@@ -156,8 +156,8 @@ func (d *decoder) coreOSWindow(chosen map[string]variable) {
 	}
 	d.Config.Windows = []window.Window{w}
 	d.forgetElements("windows")
-	d.places["windows"] = start.origin
-	d.places["windows[0].length"] = length.origin
+	d.Origins["windows"] = start.origin
+	d.Origins["windows[0].length"] = length.origin
 }
 
 func (d *decoder) checkCoreOSWindow() {

@@ -92,7 +92,7 @@ func TestWrongSettings(t *testing.T) {
 		{"metrics: {listen: \":http\"}", `:1: metrics.listen: "http" is not a port`},
 
 		{"triggers: {sentinel_file: reboot}", ":1: triggers.sentinel_file: "},
-		{"triggers: {sentinel_file: \"\"}", "triggers: none is set"},
+		{"triggers: {sentinel_file: \"\"}", "triggers: no trigger is set"},
 		{"triggers: {sentinel_command: check}", ":1: triggers.sentinel_command: expected a list"},
 		{"triggers: {sentinel_command: [\"\"]}", ":1: triggers.sentinel_command: "},
 		{"triggers: {needrestart: maybe}", `:1: triggers.needrestart: "maybe" is not true or false`},

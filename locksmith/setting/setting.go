@@ -30,6 +30,13 @@ func (f *Faults) Add(setting string, err error) {
 	}
 }
 
+// IfSet checks a text that may be empty.
+func (f *Faults) IfSet(setting, value string, check func(string) error) {
+	if value != "" {
+		f.Add(setting, check(value))
+	}
+}
+
 // Between adds a fault if a duration is out of range.
 func (f *Faults) Between(setting string, d, least, most time.Duration) {
 	f.If(d < least || d > most, setting, "%v must be from %v to %v", d, least, most)
@@ -43,9 +50,6 @@ const MaxTimeout = 2 * time.Minute
 func (f *Faults) Timeout(setting string, d time.Duration) {
 	f.If(d <= 0 || d > MaxTimeout, setting, "%v must be above 0s and at most %v", d, MaxTimeout)
 }
-
-// Join returns all faults as one error, or nil.
-func (f Faults) Join() error { return errors.Join(f...) }
 
 // MaxTextBytes limits names; package slots has the same limit.
 const MaxTextBytes = 256

@@ -23,13 +23,17 @@ func Unread(folder, use string, isRead func(name string) bool, environ []string)
 		if err == nil && (len(text) == 0 || slices.ContainsFunc(strings.Split(string(text), "\n"), isKnown)) { // a unit of the user reads it
 			continue
 		}
-		warning := fmt.Sprintf("%s is not read: wrong file name: use %s", path, use)
-		if hidden := Hidden(e.Name()); hidden != nil {
-			warning = fmt.Sprintf("%s; %v", warning, hidden)
-		}
-		warnings = append(warnings, warning)
+		warnings = append(warnings, path+" is not read: "+WrongName(e.Name(), use))
 	}
 	return warnings
+}
+
+// WrongName tells people to use other names than that of a file, and which hidden character it has.
+func WrongName(name, use string) string {
+	if hidden := Hidden(name); hidden != nil {
+		use += "; " + hidden.Error()
+	}
+	return "wrong file name: use " + use
 }
 
 // HiddenIn names the first hidden character in a file of settings, except in its comments.

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -58,7 +59,7 @@ func New(c Config, machineID string, local *time.Location) (*Schedule, error) {
 	for i := range c.Blackouts {
 		s.blackouts = append(s.blackouts, c.Blackouts[i].compile(&f, fmt.Sprintf("blackouts[%d].", i), local))
 	}
-	if err := f.Join(); err != nil {
+	if err := errors.Join(f...); err != nil {
 		return nil, err
 	}
 	return s, nil
