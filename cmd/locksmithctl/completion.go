@@ -58,8 +58,8 @@ func (s *session) complete(most int, list func(snapshot *slots.Snapshot, begun s
 		ctx, stop := reach.UntilRefused(cmd.Context(), s.client.Endpoints, 0)
 		defer stop()
 		cmd.SetContext(ctx)
-		_ = s.ask(cmd, args, "completing", func(ctx context.Context, c *call) error { // after an error there are no suggestions
-			snapshot, err := c.group.Snapshot(ctx)
+		_ = s.ask(cmd, "completing", func(ctx context.Context) error { // after an error there are no suggestions
+			snapshot, err := s.group.Snapshot(ctx)
 			if err == nil {
 				found = list(snapshot, begun)
 			}

@@ -24,12 +24,12 @@ HOST is a hostname, a machine id, or the beginning of one.`,
   locksmithctl explain 4f2e -o json`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: s.completeMachines(func(*plan.Machine) bool { return true }),
-	}, "explaining", func(ctx context.Context, c *call) error {
-		e, err := plan.Explain(ctx, c.group, c.args[0], time.Now())
+	}, "explaining", func(ctx context.Context, args []string) error {
+		e, err := plan.Explain(ctx, s.group, args[0], time.Now())
 		if err != nil {
 			return err
 		}
-		return c.show(e, func(w io.Writer) { printExplanation(w, s.groupName(), e) })
+		return s.show(e, func(w io.Writer) { printExplanation(w, s.groupName(), e) })
 	})
 }
 
@@ -79,13 +79,13 @@ clocks of the machines.`,
 		Example: `  locksmithctl history
   locksmithctl history -n 500 -o json`,
 		Args: cobra.NoArgs,
-	}, "reading the history", func(ctx context.Context, c *call) error {
-		what, _ := c.scope(cluster)
+	}, "reading the history", func(ctx context.Context, _ []string) error {
+		what, _ := s.scope(cluster)
 		events, err := what.History(ctx, n)
 		if err != nil {
 			return err
 		}
-		return c.show(events, func(w io.Writer) { printEvents(w, events) })
+		return s.show(events, func(w io.Writer) { printEvents(w, events) })
 	})
 	cmd.Flags().IntVarP(&n, "lines", "n", 50, "number of events to show")
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "show pauses of the whole cluster")

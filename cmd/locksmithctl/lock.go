@@ -24,39 +24,39 @@ The machine keeps this slot until 'unlock', so others cannot use it.`,
 		Example: `  locksmithctl lock
   locksmithctl lock 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1`,
 		Args: cobra.MaximumNArgs(1),
-	}, "locking", func(ctx context.Context, c *call) error {
-		id, err := machineID(c.args)
+	}, "locking", func(ctx context.Context, args []string) error {
+		id, err := machineID(args)
 		if err != nil {
 			return err
 		}
 		record := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + operator(), Since: time.Now().UTC()}
-		if len(c.args) == 0 {
+		if len(args) == 0 {
 			record.Hostname, _ = os.Hostname() // only for people: it may be empty
 		}
-		if err := located(ctx, c.group, &record); err != nil {
+		if err := located(ctx, s.group, &record); err != nil {
 			return err
 		}
 		if s.dryRun {
-			return c.wouldLock(ctx, record)
+			return s.wouldLock(ctx, record)
 		}
-		slot, err := c.group.Acquire(ctx, record)
+		slot, err := s.group.Acquire(ctx, record)
 		if err != nil {
 			return err
 		}
-		return c.say(map[string]any{"id": id, "fence": slot.Fence()}, "")
+		return s.say(map[string]any{"id": id, "fence": slot.Fence()}, "")
 	})
 }
 
-func (c *call) wouldLock(ctx context.Context, want slots.Record) error {
-	if slot, err := c.group.Find(ctx, want.ID); err == nil {
-		return c.say(slot.Record, "%s already holds a slot.\n", want.ID)
+func (s *session) wouldLock(ctx context.Context, want slots.Record) error {
+	if slot, err := s.group.Find(ctx, want.ID); err == nil {
+		return s.say(slot.Record, "%s already holds a slot.\n", want.ID)
 	} else if !errors.Is(err, slots.ErrNotHeld) {
 		return err
 	}
-	if err := c.group.WouldGrant(ctx, want); err != nil {
+	if err := s.group.WouldGrant(ctx, want); err != nil {
 		return err
 	}
-	return c.say(want, "%s would get a slot.\n", want.ID)
+	return s.say(want, "%s would get a slot.\n", want.ID)
 }
 
 func newUnlockCommand(s *session) *cobra.Command {
@@ -74,17 +74,17 @@ and the --reason.
   locksmithctl unlock web-3 --reason 'broken power supply'`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: s.completeMachines(func(m *plan.Machine) bool { return m.Holder != nil }),
-	}, "unlocking", func(ctx context.Context, c *call) error {
-		id, err := machineID(c.args)
+	}, "unlocking", func(ctx context.Context, args []string) error {
+		id, err := machineID(args)
 		if err != nil {
 			return err
 		}
-		slot, err := plan.FindSlot(ctx, c.group, id)
+		slot, err := plan.FindSlot(ctx, s.group, id)
 		if damage, ok := errors.AsType[*slots.DamagedError](err); ok && force {
 			record := map[string]string{"id": damage.ID, "error": damage.Error()}
 			what := fmt.Sprintf("the record of %s: %v\n", damage.ID, damage)
-			return c.act(record, "Would remove "+what, "Removed "+what, func() error {
-				return c.group.RemoveDamaged(ctx, damage, operator(), reason, time.Now())
+			return s.act(record, "Would remove "+what, "Removed "+what, func() error {
+				return s.group.RemoveDamaged(ctx, damage, operator(), reason, time.Now())
 			})
 		}
 		if err != nil {
@@ -92,7 +92,7 @@ and the --reason.
 		}
 		r := slot.Record
 		would := fmt.Sprintf("Would release the slot of %s, %s since %s.\n", r.Name(), r.Phase, r.PhaseSince.Local().Format(time.DateTime))
-		return c.act(r, would, "", func() error { return slot.Unlock(ctx, operator(), reason, time.Now()) })
+		return s.act(r, would, "", func() error { return slot.Unlock(ctx, operator(), reason, time.Now()) })
 	})
 	cmd.Flags().BoolVar(&force, "force", false, "also remove a record that cannot be read")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")

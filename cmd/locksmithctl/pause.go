@@ -23,13 +23,13 @@ it. All waiting machines show the reason.`,
 		Example: `  locksmithctl pause --reason 'the new kernel does not boot'
   locksmithctl pause --cluster --reason 'network maintenance'`,
 		Args: cobra.NoArgs,
-	}, "pausing", func(ctx context.Context, c *call) error {
+	}, "pausing", func(ctx context.Context, _ []string) error {
 		if reason == "" {
 			return &failure{text: "--reason is required, such as --reason 'the new kernel does not boot'."}
 		}
-		what, name := c.scope(cluster)
+		what, name := s.scope(cluster)
 		p := slots.Pause{By: operator(), Reason: reason, Since: time.Now().UTC()}
-		return c.act(p, "Would pause "+name+".\n", "Paused "+name+".\n", func() error { return what.Pause(ctx, p) })
+		return s.act(p, "Would pause "+name+".\n", "Paused "+name+".\n", func() error { return what.Pause(ctx, p) })
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown to waiting machines")
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "pause all groups")
@@ -47,17 +47,17 @@ plan.`,
 		Example: `  locksmithctl resume
   locksmithctl resume --cluster`,
 		Args: cobra.NoArgs,
-	}, "resuming", func(ctx context.Context, c *call) error {
-		what, name := c.scope(cluster)
+	}, "resuming", func(ctx context.Context, _ []string) error {
+		what, name := s.scope(cluster)
 		t, err := what.Terms(ctx)
 		if err != nil {
 			return err
 		}
 		was := t.Standing
 		if was.Pause == nil && was.Failures == 0 {
-			return c.say(was, "%s is not paused.\n", name)
+			return s.say(was, "%s is not paused.\n", name)
 		}
-		return c.act(was, "Would resume "+name+".\n", "Resumed "+name+".\n", func() error {
+		return s.act(was, "Would resume "+name+".\n", "Resumed "+name+".\n", func() error {
 			return what.Resume(ctx, operator(), time.Now())
 		})
 	})

@@ -79,17 +79,17 @@ that an operator took, are never released this way.`,
   locksmithctl policy --dead-holder release-if-absent --dead-after 2h
   locksmithctl policy --cluster --zones 1`,
 		Args: cobra.NoArgs,
-	}, "setting the policy", func(ctx context.Context, c *call) error {
-		what, _ := c.scope(cluster)
+	}, "setting the policy", func(ctx context.Context, _ []string) error {
+		what, _ := s.scope(cluster)
 		t, err := what.Terms(ctx)
 		p := t.Policy
-		if flags.apply(c.cmd.Flags(), &p) && err == nil && !s.dryRun {
-			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { flags.apply(c.cmd.Flags(), p) })
+		if flags.apply(s.cmd.Flags(), &p) && err == nil && !s.dryRun {
+			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { flags.apply(s.cmd.Flags(), p) })
 		}
 		if err := cmp.Or(err, p.Check(!cluster)); err != nil {
 			return err
 		}
-		return c.show(p, func(w io.Writer) { printPolicy(w, p, cluster) })
+		return s.show(p, func(w io.Writer) { printPolicy(w, p, cluster) })
 	})
 	flags.bind(cmd.Flags())
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "limits of all groups together")
@@ -130,22 +130,22 @@ reboots. Machines that already hold a slot keep it.`, slots.MaxSlots),
 		Example: `  locksmithctl set-max 2
   locksmithctl -group web set-max 0`,
 		Args: cobra.MaximumNArgs(1),
-	}, "setting maximum value", func(ctx context.Context, c *call) error {
-		if len(c.args) == 0 {
+	}, "setting maximum value", func(ctx context.Context, args []string) error {
+		if len(args) == 0 {
 			return &failure{text: "New maximum value must be set."}
 		}
-		n, err := strconv.Atoi(c.args[0])
+		n, err := strconv.Atoi(args[0])
 		if err != nil || n < 0 || n > slots.MaxSlots {
-			return &failure{text: "Invalid maximum value: " + c.args[0]}
+			return &failure{text: "Invalid maximum value: " + args[0]}
 		}
-		t, err := c.group.Terms(ctx)
+		t, err := s.group.Terms(ctx)
 		old := t.Policy.MaxOr(slots.DefaultMax)
 		if err == nil && !s.dryRun {
-			old, err = c.group.SetMax(ctx, n)
+			old, err = s.group.SetMax(ctx, n)
 		}
 		if err != nil {
 			return err
 		}
-		return c.say(map[string]int{"old_max": old, "max": n}, "Old-Max: %d\nMax: %d\n", old, n)
+		return s.say(map[string]int{"old_max": old, "max": n}, "Old-Max: %d\nMax: %d\n", old, n)
 	})
 }

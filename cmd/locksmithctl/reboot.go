@@ -37,9 +37,9 @@ After the reboot locksmithd releases the slot when the machine is healthy. Witho
 			if s.euid() != 0 && !s.dryRun {
 				return &failure{text: "Must be root to initiate reboot."}
 			}
-			return s.connected(cmd, nil, "locking", func(c *call) error {
-				r := &reboot{call: c}
-				if err := c.within(func(ctx context.Context, _ *call) error { return r.prepare(ctx, reason) }); err != nil {
+			return s.connected(cmd, "locking", func() error {
+				r := &reboot{session: s}
+				if err := s.within(func(ctx context.Context) error { return r.prepare(ctx, reason) }); err != nil {
 					return err
 				}
 				return r.run(cmd.Context())
@@ -51,7 +51,7 @@ After the reboot locksmithd releases the slot when the machine is healthy. Witho
 }
 
 type reboot struct {
-	*call
+	*session
 	want   slots.Record
 	held   bool // the machine already has a slot
 	logind bus.Logind
@@ -176,16 +176,15 @@ agent received the signal. It needs root.`,
 		Example: `  locksmithctl send-need-reboot`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c := &call{session: s, cmd: cmd}
 			if s.dryRun {
-				return c.say(map[string]bool{"sent": false}, "Would request a reboot.\n")
+				return s.say(map[string]bool{"sent": false}, "Would request a reboot.\n")
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), s.client.Timeout)
 			defer cancel()
 			if err := host.SendNeedReboot(ctx); err != nil {
 				return &failure{text: "Error sending need-reboot: " + err.Error()}
 			}
-			return c.say(map[string]bool{"sent": true}, "")
+			return s.say(map[string]bool{"sent": true}, "")
 		},
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/agent"
 	"github.com/coordd/coordd/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/bus/bustest"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -87,7 +88,7 @@ func (r *rebooting) holders() []slots.Record {
 
 func TestReboot(t *testing.T) {
 	r := newRebooting(t)
-	boot, err := readID("/proc/sys/kernel/random/boot_id")
+	boot, err := config.ReadID("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/agent"
 	"github.com/coordd/coordd/locksmith/bus"
@@ -67,18 +66,8 @@ Exit codes:
 				return fmt.Errorf("--deadline %v must be above --stable-for %v", c.Deadline, c.StableFor)
 			}
 			c.Unit, c.Check = bus.UnitName(args[0]), strings.Fields(check)
-			err := s.restart(cmd, &c, release)
-			if err == nil {
-				return nil
-			}
-			f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error()}
-			if errors.Is(err, restart.ErrKept) {
-				f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
-			}
-			if errors.Is(err, restart.ErrNoSlot) {
-				f.code = exitNotAcquired
-			}
-			return f
+			s.groupFlag = cmp.Or(s.groupFlag, restart.GroupOf(c.Unit))
+			return s.connected(cmd, "restarting "+c.Unit, func() error { return restartFailure(&c, s.restart(&c, release)) })
 		},
 	}
 	f := cmd.Flags()
@@ -93,35 +82,44 @@ Exit codes:
 }
 
 // restart restarts the unit of c, or cleans up after a killed restart.
-func (s *session) restart(cmd *cobra.Command, c *restart.Config, release bool) error {
+func (s *session) restart(c *restart.Config, release bool) (err error) {
 	c.Report = func(line string) { // for systemctl first, so that a reader of the output finds the same text there
 		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
-		fmt.Fprintln(cmd.ErrOrStderr(), line)
+		fmt.Fprintln(s.cmd.ErrOrStderr(), line)
 	}
-	return s.withClient(func(client *clientv3.Client) (err error) {
-		c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), "/run/locksmith") // systemd sets it
-		if c.Group, err = slots.NewGroup(client, slots.DefaultPrefix, cmp.Or(s.group, restart.GroupOf(c.Unit))); err != nil {
-			return err
-		}
-		if err := thisMachine(&c.Record); err != nil {
-			return err
-		}
-		c.Boots = agent.Boots(s.stateDir)
-		short, cancel := context.WithTimeout(cmd.Context(), s.client.Timeout)
-		defer cancel()
-		if release && !s.dryRun { // with a short timeout, because it runs when a unit has ended
-			return restart.Release(short, *c)
-		}
-		usual := map[string]string{"coordd.service": config.MemberAuto, "etcd.service": config.MemberAuto}[c.Unit]
-		if c.Member, err = host.Member(short, client, cmp.Or(c.Member, usual, config.MemberNone)); err != nil {
-			return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
-		}
-		if s.dryRun {
-			return (&call{s, cmd, nil, c.Group}).wouldLock(short, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
-		}
-		extendTimeout(c.Wait + c.Deadline)
-		return restart.Run(cmd.Context(), *c, bus.Systemd{})
-	})
+	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), "/run/locksmith") // systemd sets it
+	c.Group, c.Boots = s.group, agent.Boots(s.stateDir)
+	if err := thisMachine(&c.Record); err != nil {
+		return err
+	}
+	short, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
+	defer cancel()
+	if release && !s.dryRun { // with a short timeout, because it runs when a unit has ended
+		return restart.Release(short, *c)
+	}
+	usual := map[string]string{"coordd.service": config.MemberAuto, "etcd.service": config.MemberAuto}[c.Unit]
+	if c.Member, err = host.Member(short, s.store, cmp.Or(c.Member, usual, config.MemberNone)); err != nil {
+		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
+	}
+	if s.dryRun {
+		return s.wouldLock(short, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
+	}
+	extendTimeout(c.Wait + c.Deadline)
+	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})
+}
+
+func restartFailure(c *restart.Config, err error) error {
+	if err == nil {
+		return nil
+	}
+	f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error()}
+	if errors.Is(err, restart.ErrKept) {
+		f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
+	}
+	if errors.Is(err, restart.ErrNoSlot) {
+		f.code = exitNotAcquired
+	}
+	return f
 }
 
 // extendTimeout tells systemd, if it started this command for a unit, that the command has

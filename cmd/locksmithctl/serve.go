@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/net/netutil"
 
 	"github.com/coordd/coordd/locksmith/fetch"
@@ -71,7 +70,7 @@ Certificate, key and tokens can be replaced without a restart.`,
 				level = slog.LevelDebug
 			}
 			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
-			return s.explain("serving", s.withClient(func(client *clientv3.Client) error { return d.serve(cmd.Context(), client, log) }))
+			return s.connected(cmd, "serving", func() error { return d.serve(cmd.Context(), log) })
 		},
 	}
 	f := cmd.Flags()
@@ -86,12 +85,12 @@ Certificate, key and tokens can be replaced without a restart.`,
 }
 
 // serve answers requests until ctx ends, and then finishes the current ones.
-func (d *service) serve(ctx context.Context, client *clientv3.Client, log *slog.Logger) error {
+func (d *service) serve(ctx context.Context, log *slog.Logger) error {
 	if len(d.groups) == 0 {
 		d.groups = []string{d.groupName()}
 	}
 	handler, err := fleetlock.New(fleetlock.Config{
-		Client: client, Groups: d.groups, TokenFile: d.tokenFile, Timeout: d.client.Timeout, Logger: log,
+		Client: d.store, Groups: d.groups, TokenFile: d.tokenFile, Timeout: d.client.Timeout, Logger: log,
 	})
 	if err != nil {
 		return err
@@ -105,7 +104,7 @@ func (d *service) serve(ctx context.Context, client *clientv3.Client, log *slog.
 		return fmt.Errorf("-listen %s: %w", d.listen, err)
 	}
 	server := &http.Server{
-		Handler:        withMonitoring(handler),
+		Handler:        d.withMonitoring(handler),
 		ConnState:      (&shares{most: maxConnectionsOfAddress, open: map[string]int{}}).observe,
 		TLSConfig:      secured,
 		ReadTimeout:    requestTimeout,
@@ -176,7 +175,7 @@ func (d *service) tls() (*tls.Config, error) {
 
 // withMonitoring adds /healthz and /metrics to the handler. It does not use
 // http.ServeMux, which would redirect the doubled slash of some clients.
-func withMonitoring(h *fleetlock.Handler) http.Handler {
+func (d *service) withMonitoring(h *fleetlock.Handler) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(h.Collectors()...)
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -186,7 +185,9 @@ func withMonitoring(h *fleetlock.Handler) http.Handler {
 		case "/metrics":
 			metrics.ServeHTTP(w, r)
 		case "/healthz":
-			if err := h.Ping(r.Context()); err != nil {
+			ctx, cancel := context.WithTimeout(r.Context(), h.Timeout)
+			defer cancel()
+			if _, err := d.group.Fleet.Terms(ctx); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 				return
 			}

@@ -19,74 +19,71 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/host"
-	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// session is one run of a command.
 type session struct {
-	client slots.ClientConfig
-	group  string
-	output string // text or json
-	dryRun bool
-	debug  bool
-	euid   func() int // effective user id of this process
+	client    slots.ClientConfig
+	groupFlag string
+	output    string // text or json
+	dryRun    bool
+	debug     bool
+	euid      func() int    // effective user id of this process
+	stateDir  host.StateDir // of the agent on this machine
 
-	stateDir host.StateDir // of the agent on this machine
+	cmd   *cobra.Command   // that runs
+	store *clientv3.Client // in connected
+	group *slots.Group     // in connected
 }
 
-func (s *session) groupName() string { return cmp.Or(s.group, slots.DefaultGroup) }
+func (s *session) groupName() string { return cmp.Or(s.groupFlag, slots.DefaultGroup) }
 
 func (s *session) json() bool { return s.output == "json" }
 
-// call is one run of a command that uses the store.
-type call struct {
-	*session
-	cmd   *cobra.Command
-	args  []string
-	group *slots.Group // the selected one
-}
-
 // command lets a command run f within --timeout. It reports errors as "Error <doing>: …".
-func (s *session) command(cmd *cobra.Command, doing string, f func(ctx context.Context, c *call) error) *cobra.Command {
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return s.ask(cmd, args, doing, f) }
+func (s *session) command(cmd *cobra.Command, doing string, f func(ctx context.Context, args []string) error) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return s.ask(cmd, doing, func(ctx context.Context) error { return f(ctx, args) })
+	}
 	return cmd
 }
 
-func (s *session) ask(cmd *cobra.Command, args []string, doing string, f func(ctx context.Context, c *call) error) error {
-	return s.connected(cmd, args, doing, func(c *call) error { return c.within(f) })
+func (s *session) ask(cmd *cobra.Command, doing string, f func(context.Context) error) error {
+	return s.connected(cmd, doing, func() error { return s.within(f) })
 }
 
 // connected runs f with a client of the store, without a time limit.
-func (s *session) connected(cmd *cobra.Command, args []string, doing string, f func(*call) error) error {
+func (s *session) connected(cmd *cobra.Command, doing string, f func() error) (err error) {
 	out := io.Discard
-	if s.debug {
+	if s.cmd = cmd; s.debug {
 		out = cmd.ErrOrStderr()
 	}
 	log := slog.New(slog.NewTextHandler(out, nil))
-	err := s.withClient(func(client *clientv3.Client) error {
-		log.Info(doing, "endpoints", s.client.Endpoints, "group", s.groupName(), "prefix", slots.DefaultPrefix)
-		g, err := slots.NewGroup(client, slots.DefaultPrefix, s.groupName())
-		if err != nil {
-			return err
+	log.Info(doing, "endpoints", s.client.Endpoints, "group", s.groupName(), "prefix", slots.DefaultPrefix)
+	if s.store, err = slots.NewClient(s.client); err == nil {
+		defer s.store.Close()
+		if s.group, err = slots.NewGroup(s.store, slots.DefaultPrefix, s.groupName()); err == nil {
+			err = f()
 		}
-		return f(&call{s, cmd, args, g})
-	})
+	}
 	log.Info("finished", "error", err)
 	return s.explain(doing, err)
 }
 
 // within runs f within --timeout. Unless that is given, it fails early if no endpoint
 // accepts connections.
-func (c *call) within(f func(ctx context.Context, c *call) error) error {
-	ctx, cancel := context.WithTimeout(c.cmd.Context(), c.client.Timeout)
+func (s *session) within(f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
 	defer cancel()
-	if !c.cmd.Flags().Changed("timeout") {
+	if !s.cmd.Flags().Changed("timeout") {
 		var stop context.CancelFunc
-		ctx, stop = reach.UntilRefused(ctx, c.client.Endpoints, reach.Patience)
+		ctx, stop = reach.UntilRefused(ctx, s.client.Endpoints, reach.Patience)
 		defer stop()
 	}
-	err := f(ctx, c)
+	err := f(ctx)
 	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(ctx)); ok && err != nil {
 		return refused
 	}
@@ -95,9 +92,9 @@ func (c *call) within(f func(ctx context.Context, c *call) error) error {
 
 // show writes a value for programs or, without -o json, what print writes for people.
 // Cells of tables end with tabs.
-func (c *call) show(value any, print func(w io.Writer)) error {
-	if c.json() {
-		e := json.NewEncoder(c.cmd.OutOrStdout())
+func (s *session) show(value any, print func(w io.Writer)) error {
+	if s.json() {
+		e := json.NewEncoder(s.cmd.OutOrStdout())
 		e.SetIndent("", "  ")
 		e.SetEscapeHTML(false)
 		return e.Encode(value)
@@ -106,34 +103,34 @@ func (c *call) show(value any, print func(w io.Writer)) error {
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	print(t)
 	t.Flush()
-	_, err := c.cmd.OutOrStdout().Write(b.Bytes())
+	_, err := s.cmd.OutOrStdout().Write(b.Bytes())
 	return err
 }
 
 // say writes a value for programs or, without -o json, a sentence for people.
-func (c *call) say(value any, format string, args ...any) error {
-	return c.show(value, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
+func (s *session) say(value any, format string, args ...any) error {
+	return s.show(value, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
 }
 
 // act runs do and says what was done. In a dry run it only says what it would do.
-func (c *call) act(value any, would, done string, do func() error) error {
-	if c.dryRun {
-		return c.say(value, "%s", would)
+func (s *session) act(value any, would, done string, do func() error) error {
+	if s.dryRun {
+		return s.say(value, "%s", would)
 	}
 	if err := do(); err != nil {
 		return err
 	}
-	return c.say(value, "%s", done)
+	return s.say(value, "%s", done)
 }
 
-func (s *session) withClient(f func(*clientv3.Client) error) error {
-	client, err := slots.NewClient(s.client)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	return f(client)
+// failure is the error of a valid command that did not succeed.
+type failure struct {
+	text string
+	hint string // what to do about it, may be empty
+	code int    // exit code, 0: exitError
 }
+
+func (f *failure) Error() string { return f.text }
 
 // explain replaces common errors with the texts of CoreOS's locksmithctl, and adds a hint.
 func (s *session) explain(doing string, err error) error {
@@ -187,11 +184,11 @@ func (s *session) remedy(d *slots.DamagedError) string {
 }
 
 // scope returns the group or, with --cluster, all groups. name is its name for people.
-func (c *call) scope(cluster bool) (what *slots.Scope, name string) {
+func (s *session) scope(cluster bool) (what *slots.Scope, name string) {
 	if cluster {
-		return c.group.Fleet, "the cluster"
+		return s.group.Fleet, "the cluster"
 	}
-	return &c.group.Scope, "group " + c.group.Name()
+	return &s.group.Scope, "group " + s.group.Name()
 }
 
 // machineID returns the first argument or, without one, the id of this machine.
@@ -202,23 +199,14 @@ func machineID(args []string) (string, error) {
 	if runtime.GOOS != "linux" {
 		return "", errors.New("only Linux machines have an id: name the machine")
 	}
-	return readID("/etc/machine-id")
+	return config.ReadID("/etc/machine-id")
 }
 
 // thisMachine sets the id, the boot id and the host name, which is only for people and may be empty.
 func thisMachine(r *slots.Record) (err error) {
 	r.Hostname, _ = os.Hostname()
 	if r.ID, err = machineID(nil); err == nil {
-		r.BootID, err = readID("/proc/sys/kernel/random/boot_id")
+		r.BootID, err = config.ReadID("/proc/sys/kernel/random/boot_id")
 	}
 	return err
-}
-
-func readID(file string) (string, error) {
-	b, err := os.ReadFile(file)
-	id, hidden := setting.Clean(string(b))
-	if err = cmp.Or(err, hidden); err != nil || id == "" {
-		return "", fmt.Errorf("read the id in %s: %w", file, cmp.Or(err, errors.New("it is empty")))
-	}
-	return id, nil
 }

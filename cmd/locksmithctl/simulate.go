@@ -57,7 +57,7 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 				return &failure{text: "No agent of group " + s.groupName() + " responds.", hint: "To simulate without agents, use --fleet FILE."}
 			}
 			rollout := plan.Simulate(*rules, machines, each, time.Now().UTC())
-			return (&call{session: s, cmd: cmd}).show(rollout, func(w io.Writer) { printRollout(w, rollout, len(machines)) })
+			return s.show(rollout, func(w io.Writer) { printRollout(w, rollout, len(machines)) })
 		},
 	}
 	flags.bind(cmd.Flags())
@@ -73,8 +73,8 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 		}
 		return &slots.Rules{}, machines, nil
 	}
-	err = s.ask(cmd, nil, "simulating", func(ctx context.Context, c *call) error {
-		snapshot, err := c.group.Snapshot(ctx)
+	err = s.ask(cmd, "simulating", func(ctx context.Context) error {
+		snapshot, err := s.group.Snapshot(ctx)
 		if err != nil {
 			return err
 		}

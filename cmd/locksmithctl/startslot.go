@@ -63,8 +63,8 @@ NotifyAccess=exec or all. Exit code 124: no slot within --wait.`,
 			hostname, _ := os.Hostname() // only for people: it may be empty
 			o.Reason, o.Attempt = "start on "+hostname, os.Getenv("INVOCATION_ID")
 			extendTimeout(wait)
-			return s.startSlot(cmd, "acquiring", wait, func(ctx context.Context, client *clientv3.Client) error {
-				return acquireStart(ctx, client, args[0], ttl, o)
+			return s.startSlot(cmd, "acquiring", wait, func(ctx context.Context) error {
+				return acquireStart(ctx, s.store, args[0], ttl, o)
 			})
 		},
 	}
@@ -80,31 +80,30 @@ func newStartSlotReleaseCommand(s *session) *cobra.Command {
 		Short: "Release the slot of this start, if it has one",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return s.startSlot(cmd, "releasing", s.client.Timeout, func(ctx context.Context, client *clientv3.Client) error {
-				return releaseStart(ctx, client, os.Getenv("INVOCATION_ID"))
+			return s.startSlot(cmd, "releasing", s.client.Timeout, func(ctx context.Context) error {
+				return releaseStart(ctx, s.store, os.Getenv("INVOCATION_ID"))
 			})
 		},
 	}
 }
 
-func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duration, do func(context.Context, *clientv3.Client) error) error {
+func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duration, do func(context.Context) error) error {
 	if s.dryRun {
 		return &failure{text: "-dry-run is not supported here."}
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
-	err := s.withClient(func(client *clientv3.Client) error { return do(ctx, client) })
-	if err == nil {
-		return nil
-	}
-	f := &failure{text: "Error " + doing + " a start slot: " + err.Error()}
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		f.code = exitNotAcquired
-	}
-	if errors.Is(err, recipes.ErrNoLimit) {
-		f.hint = "Use --limit, or run: coordctl semaphore limit NAME N"
-	}
-	return f
+	return s.connected(cmd, doing+" a start slot", func() error {
+		err := do(ctx)
+		text := fmt.Sprintf("Error %s a start slot: %v", doing, err)
+		switch {
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+			return &failure{text: text, code: exitNotAcquired}
+		case errors.Is(err, recipes.ErrNoLimit):
+			return &failure{text: text, hint: "Use --limit, or run: coordctl semaphore limit NAME N"}
+		}
+		return err
+	})
 }
 
 func leaseOf(invocation string) (clientv3.LeaseID, error) {

@@ -19,15 +19,15 @@ func newStatusCommand(s *session) *cobra.Command {
 		Example: `  locksmithctl status
   locksmithctl status -o json`,
 		Args: cobra.NoArgs,
-	}, "getting status", func(ctx context.Context, c *call) error {
-		state, err := c.group.State(ctx)
+	}, "getting status", func(ctx context.Context, _ []string) error {
+		state, err := s.group.State(ctx)
 		if err != nil {
 			return err
 		}
 		if p := state.Pause; p != nil && !s.json() { // scripts read the output, and do not know pauses
-			fmt.Fprintf(c.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
 		}
-		return c.show(state, func(w io.Writer) {
+		return s.show(state, func(w io.Writer) {
 			fmt.Fprintf(w, "Available: %d\nMax: %d\n", state.Available, state.Max)
 			if len(state.Holders) > 0 {
 				fmt.Fprint(w, "\nMACHINE ID\n")

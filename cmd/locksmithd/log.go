@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/coreos/go-systemd/v22/journal"
@@ -40,7 +41,7 @@ func (h *journalHandler) Enabled(_ context.Context, l slog.Level) bool { return 
 
 // WithAttrs adds fields to all records.
 func (h *journalHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &journalHandler{h.send, append(h.attrs[:len(h.attrs):len(h.attrs)], attrs...)}
+	return &journalHandler{h.send, slices.Concat(h.attrs, attrs)}
 }
 
 // WithGroup does nothing: fields of the journal have no groups, and the agent uses none.
@@ -52,15 +53,12 @@ func (h *journalHandler) Handle(ctx context.Context, r slog.Record) error {
 	for _, a := range h.attrs {
 		fields[strings.ToUpper(a.Key)] = a.Value.String()
 	}
-	r.Attrs(func(a slog.Attr) bool {
-		fields[strings.ToUpper(a.Key)] = a.Value.String()
-		return true
-	})
 	var message bytes.Buffer
 	text := slog.NewTextHandler(&message, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey || a.Key == slog.LevelKey || a.Key == slog.MessageKey {
 			return slog.Attr{}
 		}
+		fields[strings.ToUpper(a.Key)] = a.Value.String()
 		return a
 	}})
 	if err := text.Handle(ctx, r); err != nil {

@@ -174,11 +174,3 @@ func (h *Handler) steadyState(ctx context.Context, g *slots.Group, id string) er
 	h.Logger.Info("machine is steady and has released its slot", "group", g.Name(), "id", id, "fence", slot.Fence())
 	return nil
 }
-
-// Ping checks whether the store answers within the timeout of a request.
-func (h *Handler) Ping(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
-	defer cancel()
-	_, err := slots.NewFleet(h.Client, h.Prefix).Terms(ctx)
-	return err
-}
