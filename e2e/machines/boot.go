@@ -16,7 +16,11 @@ const (
 
 // Start boots the machine, which must be off. It boots again after each reboot.
 func (m *Machine) Start() {
-	m.WriteFile("/etc/hosts", m.fleet.hosts())
+	hosts := "127.0.0.1 localhost\n"
+	for _, other := range m.fleet.machines {
+		hosts += other.IP + " " + other.Name + "\n"
+	}
+	m.WriteFile("/etc/hosts", hosts)
 	m.running.Wait()
 	m.stay = false // nothing else uses it while the machine is off
 	cmd, err := m.powerOn()

@@ -21,7 +21,6 @@ package machines
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -39,6 +38,7 @@ const (
 	hostIP   = "192.0.2.1"
 	firstIP  = 11
 	ipFormat = "192.0.2.%d"
+	pipePath = stateDir + "/events"
 )
 
 // Fleet is a set of machines on one bridge. Only one fleet may exist at a time. Its methods and those of its
@@ -51,21 +51,20 @@ type Fleet struct {
 	reader   sync.WaitGroup // of the pipe
 
 	mu     sync.Mutex
-	events []Event    // guarded by mu
-	news   *sync.Cond // of mu: there is another event
+	events []Event       // guarded by mu
+	news   chan struct{} // there is another event
 }
 
 // NewFleet returns a fleet without machines, for a test. Their consoles are written to files in logs.
 func NewFleet(t testing.TB, logs string) *Fleet {
 	t.Helper()
-	f := &Fleet{t: t, logs: logs}
-	f.news = sync.NewCond(&f.mu)
+	f := &Fleet{t: t, logs: logs, news: make(chan struct{}, 1)}
 	f.check(ip("link add " + bridge + " type bridge"))
 	f.check(ip("addr add " + hostIP + "/24 dev " + bridge))
 	f.check(ip("link set " + bridge + " up"))
-	f.check(syscall.Mkfifo(pipePath(), 0o600))
+	f.check(syscall.Mkfifo(pipePath, 0o600))
 	var err error
-	f.pipe, err = os.OpenFile(pipePath(), os.O_RDWR, 0) // also open for writing, so that reading never ends
+	f.pipe, err = os.OpenFile(pipePath, os.O_RDWR, 0) // also open for writing, so that reading never ends
 	f.check(err)
 	f.reader.Go(func() {
 		for lines := bufio.NewScanner(f.pipe); lines.Scan(); {
@@ -87,8 +86,6 @@ func (f *Fleet) check(err error) {
 		f.t.Fatalf("machines: %v", err)
 	}
 }
-
-func pipePath() string { return filepath.Join(stateDir, "events") }
 
 // Spec describes a machine.
 type Spec struct {
@@ -121,16 +118,6 @@ func (f *Fleet) Add(spec Spec) *Machine {
 // Machines returns all machines in the order in which they were added.
 func (f *Fleet) Machines() []*Machine { return f.machines }
 
-// hosts returns the content of /etc/hosts.
-func (f *Fleet) hosts() string {
-	var b strings.Builder
-	b.WriteString("127.0.0.1 localhost\n")
-	for _, m := range f.machines {
-		fmt.Fprintf(&b, "%s %s\n", m.IP, m.Name)
-	}
-	return b.String()
-}
-
 // Start boots all machines.
 func (f *Fleet) Start() {
 	f.t.Helper()
@@ -147,7 +134,7 @@ func (f *Fleet) Close() error {
 	}
 	errs = append(errs, f.pipe.Close())
 	f.reader.Wait()
-	errs = append(errs, ip("link del "+bridge), os.Remove(pipePath()))
+	errs = append(errs, ip("link del "+bridge), os.Remove(pipePath))
 	return errors.Join(errs...)
 }
 
@@ -185,8 +172,9 @@ func (f *Fleet) record(machine string, what What, detail string) {
 func (f *Fleet) append(e Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.events = append(f.events, e)
-	f.news.Broadcast()
+	if f.events = append(f.events, e); len(f.news) == 0 {
+		f.news <- struct{}{}
+	}
 }
 
 // Events returns all events so far.
@@ -194,22 +182,4 @@ func (f *Fleet) Events() []Event {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.events)
-}
-
-// Await waits until wanted returns true for the events. what describes that for the error.
-func (f *Fleet) Await(ctx context.Context, what string, wanted func([]Event) bool) {
-	f.t.Helper()
-	defer context.AfterFunc(ctx, func() {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.news.Broadcast()
-	})()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for !wanted(f.events) {
-		if ctx.Err() != nil {
-			f.check(fmt.Errorf("wait for %s: %w", what, ctx.Err()))
-		}
-		f.news.Wait()
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -70,21 +71,15 @@ func (m *Machine) install() {
 	}
 	layers := fmt.Sprintf("lowerdir=/usr,upperdir=%s/upper,workdir=%[1]s/work", m.dir)
 	check(syscall.Mount("overlay", m.path("usr"), "overlay", 0, layers))
-	m.copyHostFiles()
+	present := slices.DeleteFunc(slices.Clone(hostFiles), func(name string) bool {
+		_, err := os.Lstat(filepath.Join("/etc", name))
+		return err != nil
+	})
+	check(runIn("/etc", "cp", append([]string{"-a", "-t", m.path("etc")}, present...)...))
 	m.writeFiles()
 	// As the scripts of packages do after the installation.
 	check(runIn("", "systemd-sysusers", "--root="+m.path()))
-	check(os.Link(pipePath(), m.path("harness/events")))
-}
-
-func (m *Machine) copyHostFiles() {
-	args := []string{"-a", "--parents"}
-	for _, name := range hostFiles {
-		if _, err := os.Lstat(filepath.Join("/etc", name)); err == nil {
-			args = append(args, name)
-		}
-	}
-	m.fleet.check(runIn("/etc", "cp", append(args, m.path("etc"))...))
+	check(os.Link(pipePath, m.path("harness/events")))
 }
 
 func (m *Machine) writeFiles() {
@@ -109,15 +104,7 @@ func (m *Machine) writeFiles() {
 		dir = m.path("etc/systemd/system", dir)
 		m.fleet.check(os.MkdirAll(dir, 0o755))
 		for _, unit := range units {
-			m.fleet.check(os.Symlink(m.unitFile(unit), filepath.Join(dir, unit)))
+			m.fleet.check(os.Symlink("../"+unit, filepath.Join(dir, unit))) // systemd reads only the name of the link
 		}
 	}
-}
-
-// unitFile returns the path in the machine of a unit.
-func (m *Machine) unitFile(unit string) string {
-	if _, err := os.Stat(m.path("etc/systemd/system", unit)); err == nil {
-		return "/etc/systemd/system/" + unit
-	}
-	return "/usr/lib/systemd/system/" + unit
 }

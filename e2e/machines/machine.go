@@ -78,32 +78,32 @@ func (m *Machine) Boots() (ids []string) {
 // ended without a reboot.
 func (m *Machine) WaitBoots(ctx context.Context, n int) {
 	m.fleet.t.Helper()
-	var boots int
-	var end string
-	m.fleet.Await(ctx, fmt.Sprintf("boot %d of %s", n, m.Name), func(events []Event) bool {
-		boots, end = 0, ""
-		for _, e := range events {
-			switch {
-			case e.Machine != m.Name:
-			case e.What == Up:
-				boots++
-			case e.What == Booting:
-				end = ""
-			case e.What == Ended && e.Detail != byReboot:
-				end = e.Detail
-			}
+	m.await(ctx, fmt.Sprintf("boot %d", n), func(events []Event) bool {
+		isUp := len(m.Boots()) >= n
+		if last := events[len(events)-1]; !isUp && last.What == Ended && last.Detail != byReboot {
+			m.fleet.check(fmt.Errorf("%s has ended: %s", m.Name, last.Detail))
 		}
-		return end != "" || boots >= n
+		return isUp
 	})
-	if boots < n {
-		m.fleet.check(fmt.Errorf("%s has ended: %s", m.Name, end))
-	}
 }
 
 // WaitEnd waits until the machine has ended for the first time.
 func (m *Machine) WaitEnd(ctx context.Context) {
 	m.fleet.t.Helper()
-	m.fleet.Await(ctx, m.Name+" to end", func(events []Event) bool {
-		return slices.ContainsFunc(events, func(e Event) bool { return e.Machine == m.Name && e.What == Ended })
+	m.await(ctx, "the end", func(events []Event) bool {
+		return slices.ContainsFunc(events, func(e Event) bool { return e.What == Ended })
 	})
+}
+
+// await waits until wanted returns true for the events of the machine, which must have been started. Only the
+// test's own goroutine may call it.
+func (m *Machine) await(ctx context.Context, what string, wanted func([]Event) bool) {
+	m.fleet.t.Helper()
+	for !wanted(slices.DeleteFunc(m.fleet.Events(), func(e Event) bool { return e.Machine != m.Name })) {
+		select {
+		case <-m.fleet.news:
+		case <-ctx.Done():
+			m.fleet.check(fmt.Errorf("wait for %s of %s: %w", what, m.Name, ctx.Err()))
+		}
+	}
 }

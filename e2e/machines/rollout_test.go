@@ -171,7 +171,7 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 		}
 		name := names.of(c.Key)
 		switch {
-		case !strings.Contains(c.Key, holdersDir):
+		case !strings.Contains(c.Key, "/holders/"):
 		case c.Deleted:
 			delete(phases, name)
 		default:

@@ -48,7 +48,7 @@ func outages(events []Event) (out []Outage, wrong []string) {
 
 // outagesOfService returns the outages of a service from its journal in the format short-iso-precise.
 func outagesOfService(machine, journal string) (out []Outage, err error) {
-	down := true // before its first start
+	var events []Event
 	for lines := bufio.NewScanner(strings.NewReader(journal)); lines.Scan(); {
 		stamp, rest, _ := strings.Cut(lines.Text(), " ")
 		_, said, bySystemd := strings.Cut(rest, " systemd[1]: ")
@@ -61,14 +61,12 @@ func outagesOfService(machine, journal string) (out []Outage, err error) {
 		}
 		switch {
 		case strings.HasPrefix(said, "Started "):
-			if down && len(out) > 0 {
-				out[len(out)-1].To = at
-			}
-			down = false
-		case !down && (strings.HasPrefix(said, "Stopping ") || strings.Contains(said, ": Failed with result ")):
-			out, down = append(out, Outage{Machine: machine, From: at}), true
+			events = append(events, Event{At: at, Machine: machine, What: Up, Boot: stamp})
+		case strings.HasPrefix(said, "Stopping "), strings.Contains(said, ": Failed with result "):
+			events = append(events, Event{At: at, Machine: machine, What: Stopping})
 		}
 	}
+	out, _ = outages(events) // a service has no boot IDs that could be wrong
 	return out, nil
 }
 
@@ -106,7 +104,7 @@ func (r *Rules) Judge(outages []Outage, changes []history.Event) (wrong []string
 		if why := r.tooMany(down); why != "" {
 			wrong = append(wrong, fmt.Sprintf("down at %s: %s", at, why))
 		}
-		if !o.Cut && !slices.ContainsFunc(tenures[o.Machine], func(t tenure) bool { return t.covers(o) }) {
+		if !o.Cut && !slices.ContainsFunc(tenures[o.Machine], o.isWithin) {
 			wrong = append(wrong, fmt.Sprintf("%s went down at %s without a slot, or came back after it", o.Machine, at))
 		}
 	}
@@ -126,22 +124,15 @@ func (r *Rules) tooMany(machines map[string]bool) string {
 	return ""
 }
 
-// tenure is a time when a machine held a slot, according to the history of the slots.
-type tenure struct {
-	from, to time.Time // to is zero if it still holds
+// isWithin reports whether an outage begins and ends in a tenure: a time when its machine held a slot.
+func (o Outage) isWithin(tenure Outage) bool {
+	return !o.From.Before(tenure.From) && (tenure.To.IsZero() || !o.To.IsZero() && !o.To.After(tenure.To))
 }
-
-func (t tenure) covers(o Outage) bool {
-	return !o.From.Before(t.from) && (t.to.IsZero() || !o.To.IsZero() && !o.To.After(t.to))
-}
-
-// holdersDir is in the keys of all slots' holders.
-const holdersDir = "/holders/"
 
 // judgeSlots replays the group's holders and its history, and returns the tenures by machine.
-func (r *Rules) judgeSlots(changes []history.Event) (tenures map[string][]tenure, wrong []string) {
+func (r *Rules) judgeSlots(changes []history.Event) (tenures map[string][]Outage, wrong []string) {
 	held := map[string]bool{}
-	tenures = map[string][]tenure{}
+	tenures = map[string][]Outage{}
 	for _, c := range changes {
 		name := r.Names.of(c.Key)
 		switch {
@@ -149,7 +140,7 @@ func (r *Rules) judgeSlots(changes []history.Event) (tenures map[string][]tenure
 			if err := r.follow(tenures, c.Value); err != nil {
 				wrong = append(wrong, fmt.Sprintf("history at revision %d: %v", c.Revision, err))
 			}
-		case !strings.Contains(c.Key, holdersDir+r.Group+"/") || slices.Contains(r.GivenUp, name):
+		case !strings.Contains(c.Key, "/holders/"+r.Group+"/") || slices.Contains(r.GivenUp, name):
 		case c.Deleted:
 			delete(held, name)
 		case !held[name]:
@@ -163,7 +154,7 @@ func (r *Rules) judgeSlots(changes []history.Event) (tenures map[string][]tenure
 }
 
 // follow replays an event of the group's history.
-func (r *Rules) follow(tenures map[string][]tenure, value string) error {
+func (r *Rules) follow(tenures map[string][]Outage, value string) error {
 	var event struct {
 		Time time.Time `json:"time"`
 		Kind string    `json:"event"`
@@ -175,10 +166,10 @@ func (r *Rules) follow(tenures map[string][]tenure, value string) error {
 	name := r.Names.of(event.ID)
 	switch of := tenures[name]; event.Kind {
 	case "granted":
-		tenures[name] = append(of, tenure{from: event.Time})
+		tenures[name] = append(of, Outage{From: event.Time})
 	case "returned", "released", "ended", "unlocked":
 		if len(of) > 0 {
-			of[len(of)-1].to = event.Time
+			of[len(of)-1].To = event.Time
 		}
 	}
 	return nil
