@@ -29,7 +29,7 @@ it. All waiting machines show the reason.`,
 		}
 		what, name := s.scope(cluster)
 		p := slots.Pause{By: operator(), Reason: reason, Since: time.Now().UTC()}
-		return s.act(p, "Would pause "+name+".\n", "Paused "+name+".\n", func() error { return what.Pause(ctx, p) })
+		return s.did(what.Pause(ctx, p), p, "Would pause "+name+".\n", "Paused "+name+".\n")
 	})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown to waiting machines")
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "pause all groups")
@@ -57,9 +57,7 @@ plan.`,
 		if was.Pause == nil && was.Failures == 0 {
 			return s.say(was, "%s is not paused.\n", name)
 		}
-		return s.act(was, "Would resume "+name+".\n", "Resumed "+name+".\n", func() error {
-			return what.Resume(ctx, operator(), time.Now())
-		})
+		return s.did(what.Resume(ctx, operator(), time.Now()), was, "Would resume "+name+".\n", "Resumed "+name+".\n")
 	})
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "end the pause of the whole cluster; pauses of single groups remain")
 	return cmd

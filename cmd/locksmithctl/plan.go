@@ -96,12 +96,7 @@ func printDamage(w io.Writer, damaged []*slots.DamagedError) {
 }
 
 // dash returns the text of a table cell, "-" if it is empty.
-func dash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return line.Printable(s)
-}
+func dash(s string) string { return line.Printable(cmp.Or(s, "-")) }
 
 func age(since time.Time) string {
 	if since.IsZero() {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -83,10 +82,10 @@ that an operator took, are never released this way.`,
 		what, _ := s.scope(cluster)
 		t, err := what.Terms(ctx)
 		p := t.Policy
-		if flags.apply(s.cmd.Flags(), &p) && err == nil && !s.dryRun {
+		if flags.apply(s.cmd.Flags(), &p) && err == nil {
 			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { flags.apply(s.cmd.Flags(), p) })
 		}
-		if err := cmp.Or(err, p.Check(!cluster)); err != nil {
+		if err != nil {
 			return err
 		}
 		return s.show(p, func(w io.Writer) { printPolicy(w, p, cluster) })
@@ -138,11 +137,7 @@ reboots. Machines that already hold a slot keep it.`, slots.MaxSlots),
 		if err != nil || n < 0 || n > slots.MaxSlots {
 			return &failure{text: "Invalid maximum value: " + args[0]}
 		}
-		t, err := s.group.Terms(ctx)
-		old := t.Policy.MaxOr(slots.DefaultMax)
-		if err == nil && !s.dryRun {
-			old, err = s.group.SetMax(ctx, n)
-		}
+		old, err := s.group.SetMax(ctx, n)
 		if err != nil {
 			return err
 		}

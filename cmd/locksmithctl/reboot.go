@@ -71,7 +71,8 @@ func (r *reboot) prepare(ctx context.Context, reason string) error {
 	}
 	slot, err := r.group.Find(ctx, r.want.ID)
 	if errors.Is(err, slots.ErrNotHeld) && r.dryRun {
-		return r.group.WouldGrant(ctx, r.want)
+		_, err = r.group.Acquire(ctx, r.want) // it writes nothing
+		return err
 	}
 	if err != nil {
 		return slots.UnlessEnded(err)

@@ -102,7 +102,7 @@ func (s *session) restart(c *restart.Config, release bool) (err error) {
 		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 	}
 	if s.dryRun {
-		return s.wouldLock(short, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
+		return s.lock(short, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
 	}
 	extendTimeout(c.Wait + c.Deadline)
 	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})

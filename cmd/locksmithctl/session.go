@@ -66,6 +66,9 @@ func (s *session) connected(cmd *cobra.Command, doing string, f func() error) (e
 	if s.store, err = slots.NewClient(s.client); err == nil {
 		defer s.store.Close()
 		if s.group, err = slots.NewGroup(s.store, slots.DefaultPrefix, s.groupName()); err == nil {
+			if s.dryRun {
+				s.group.DryRun()
+			}
 			err = f()
 		}
 	}
@@ -112,13 +115,13 @@ func (s *session) say(value any, format string, args ...any) error {
 	return s.show(value, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
 }
 
-// act runs do and says what was done. In a dry run it only says what it would do.
-func (s *session) act(value any, would, done string, do func() error) error {
-	if s.dryRun {
-		return s.say(value, "%s", would)
-	}
-	if err := do(); err != nil {
+// did says what a change did or, in a dry run, would do. It returns the error of a change that failed.
+func (s *session) did(err error, value any, would, done string) error {
+	if err != nil {
 		return err
+	}
+	if s.dryRun {
+		done = would
 	}
 	return s.say(value, "%s", done)
 }

@@ -33,12 +33,14 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 			return fmt.Errorf("%s did not stay active: systemd started it again", c.Unit)
 		}
 		if isDone || time.Since(since) >= c.StableFor {
-			err := c.check(ctx)
+			if len(c.Check) > 0 {
+				err = command.Check(ctx, c.Check, command.Options{})
+			}
 			if err == nil {
 				return nil
 			}
 			if !checked || ctx.Err() == nil { // an interrupted check says less than the one before it
-				why, checked = err, true
+				why, checked = fmt.Errorf("%s: the check did not pass: %w", c.Unit, err), true
 			}
 		}
 		select {
@@ -47,14 +49,4 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 			return fmt.Errorf("%w, within %v", why, c.Deadline)
 		}
 	}
-}
-
-func (c *Config) check(ctx context.Context) error {
-	if len(c.Check) == 0 {
-		return nil
-	}
-	if err := command.Check(ctx, c.Check, command.Options{}); err != nil {
-		return fmt.Errorf("%s: the check did not pass: %w", c.Unit, err)
-	}
-	return nil
 }

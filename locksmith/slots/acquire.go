@@ -27,17 +27,6 @@ func (g *Group) Acquire(ctx context.Context, want Record) (*Slot, error) {
 	return g.acquire(ctx, want, time.Now(), false)
 }
 
-// WouldGrant returns the error with which [Group.Acquire] would refuse want
-// now, or nil if it would grant a slot.
-func (g *Group) WouldGrant(ctx context.Context, want Record) error {
-	want.Group = g.group
-	v, err := g.begin(ctx, "look for a slot of "+want.ID).view(g.allHolders())
-	if err := cmp.Or(want.Check(), err); err != nil {
-		return err
-	}
-	return v.Rules(g.group).Refuses(v.Holders(), want)
-}
-
 func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn bool) (*Slot, error) {
 	if err := want.Check(); err != nil {
 		return nil, err
@@ -83,7 +72,7 @@ func (g *Group) decide(t *task, want Record, now time.Time, inTurn bool) (held *
 		return nil, nil, t.wrap(ErrNotQueued)
 	}
 	if refused := g.refuses(v, want, now, inTurn); refused != nil {
-		if ops, err = g.endDead(t, v, now); ops != nil {
+		if ops, err = g.endDead(t, v, now); ops != nil && !g.dryRun {
 			return nil, ops, nil
 		}
 		return nil, nil, cmp.Or(err, refused)

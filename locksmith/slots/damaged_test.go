@@ -12,9 +12,9 @@ func TestRemoveDamaged(t *testing.T) {
 	if _, err := g.client.Put(t.Context(), g.holderKey("a"), "no json"); err != nil {
 		t.Fatal(err)
 	}
-	acquireErr := g.WouldGrant(t.Context(), Record{ID: "b"})
+	_, acquireErr := g.Acquire(t.Context(), Record{ID: "b"})
 	if acquireErr == nil || errors.Is(acquireErr, ErrRefused) {
-		t.Fatalf("WouldGrant returned %v, want an error other than ErrRefused", acquireErr)
+		t.Fatalf("Acquire returned %v, want an error other than ErrRefused", acquireErr)
 	}
 	damage := damageOf(t, g, "a")
 	if err := g.RemoveDamaged(t.Context(), damage, "ann", "from a newer version", noon); err != nil {

@@ -18,6 +18,7 @@ type Scope struct {
 	prefix string // of all keys
 	group  string // "" for all groups together
 	base   string // key prefix of policy and standing
+	dryRun bool   // changes decide, and write nothing
 }
 
 func (s *Scope) policyKey() string   { return s.base + "policy" }
@@ -122,8 +123,12 @@ func NewGroup(c *clientv3.Client, prefix, name string) (*Group, error) {
 }
 
 func groupOf(c *clientv3.Client, prefix, name string) *Group {
-	return &Group{Scope: Scope{c, prefix, name, prefix + termsOfGroups + url.QueryEscape(name) + "/"}, Fleet: NewFleet(c, prefix)}
+	return &Group{Scope: Scope{c, prefix, name, prefix + termsOfGroups + url.QueryEscape(name) + "/", false}, Fleet: NewFleet(c, prefix)}
 }
+
+// DryRun makes all later changes through g and g.Fleet write nothing. They return what they would return, but a new
+// slot has no fence, and no dead holder is released.
+func (g *Group) DryRun() { g.dryRun, g.Fleet.dryRun = true, true }
 
 func (g *Group) Name() string { return g.group }
 

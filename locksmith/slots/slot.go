@@ -176,7 +176,7 @@ func (s *Slot) end(
 		terms, err := t.readTerms()
 		return append(ops, putJSON(t.standingKey(), returns(terms.Standing, r.Stage, now))), err
 	})
-	if err == nil {
+	if t.wrote != 0 {
 		t.trim()
 	}
 	return err

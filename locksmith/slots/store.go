@@ -45,7 +45,7 @@ func (t *task) change(decide func() ([]clientv3.Op, error)) error {
 	for {
 		t.conditions = nil
 		ops, err := decide()
-		if err != nil || len(ops) == 0 {
+		if err != nil || len(ops) == 0 || t.dryRun {
 			return err
 		}
 		switch resp, err := t.send(t.conditions, ops...); {

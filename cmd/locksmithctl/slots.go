@@ -4,14 +4,45 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+func newStatusCommand(s *session) *cobra.Command {
+	return s.command(&cobra.Command{
+		Use:   "status",
+		Short: "Show how many slots are free and which machines hold one",
+		Long: `status shows the number of free slots, the limit, and the ids of the machines that hold a slot.
+-o json shows the complete records with phase, boot id and reason.`,
+		Example: `  locksmithctl status
+  locksmithctl status -o json`,
+		Args: cobra.NoArgs,
+	}, "getting status", func(ctx context.Context, _ []string) error {
+		state, err := s.group.State(ctx)
+		if err != nil {
+			return err
+		}
+		if p := state.Pause; p != nil && !s.json() { // scripts read the output, and do not know pauses
+			fmt.Fprintf(s.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
+		}
+		return s.show(state, func(w io.Writer) {
+			fmt.Fprintf(w, "Available: %d\nMax: %d\n", state.Available, state.Max)
+			if len(state.Holders) > 0 {
+				fmt.Fprint(w, "\nMACHINE ID\n")
+			}
+			for _, r := range state.Holders {
+				fmt.Fprintln(w, r.ID)
+			}
+		})
+	})
+}
 
 func newLockCommand(s *session) *cobra.Command {
 	return s.command(&cobra.Command{
@@ -36,25 +67,18 @@ The machine keeps this slot until 'unlock', so others cannot use it.`,
 		if err := located(ctx, s.group, &record); err != nil {
 			return err
 		}
-		if s.dryRun {
-			return s.wouldLock(ctx, record)
-		}
-		slot, err := s.group.Acquire(ctx, record)
-		if err != nil {
-			return err
-		}
-		return s.say(map[string]any{"id": id, "fence": slot.Fence()}, "")
+		return s.lock(ctx, record)
 	})
 }
 
-func (s *session) wouldLock(ctx context.Context, want slots.Record) error {
-	if slot, err := s.group.Find(ctx, want.ID); err == nil {
+func (s *session) lock(ctx context.Context, want slots.Record) error {
+	switch slot, err := s.group.Acquire(ctx, want); {
+	case err != nil:
+		return err
+	case !s.dryRun:
+		return s.say(map[string]any{"id": want.ID, "fence": slot.Fence()}, "")
+	case slot.Fence() != 0:
 		return s.say(slot.Record, "%s already holds a slot.\n", want.ID)
-	} else if !errors.Is(err, slots.ErrNotHeld) {
-		return err
-	}
-	if err := s.group.WouldGrant(ctx, want); err != nil {
-		return err
 	}
 	return s.say(want, "%s would get a slot.\n", want.ID)
 }
@@ -83,16 +107,14 @@ and the --reason.
 		if damage, ok := errors.AsType[*slots.DamagedError](err); ok && force {
 			record := map[string]string{"id": damage.ID, "error": damage.Error()}
 			what := fmt.Sprintf("the record of %s: %v\n", damage.ID, damage)
-			return s.act(record, "Would remove "+what, "Removed "+what, func() error {
-				return s.group.RemoveDamaged(ctx, damage, operator(), reason, time.Now())
-			})
+			return s.did(s.group.RemoveDamaged(ctx, damage, operator(), reason, time.Now()), record, "Would remove "+what, "Removed "+what)
 		}
 		if err != nil {
 			return err
 		}
 		r := slot.Record
 		would := fmt.Sprintf("Would release the slot of %s, %s since %s.\n", r.Name(), r.Phase, r.PhaseSince.Local().Format(time.DateTime))
-		return s.act(r, would, "", func() error { return slot.Unlock(ctx, operator(), reason, time.Now()) })
+		return s.did(slot.Unlock(ctx, operator(), reason, time.Now()), r, would, "")
 	})
 	cmd.Flags().BoolVar(&force, "force", false, "also remove a record that cannot be read")
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")
