@@ -45,7 +45,7 @@ var mayImport = map[string][]string{
 	"coordd/backup":     {"proto", "kvcore", "coordd/disk", "coordd/raftnode"},
 	"coordd/restore":    {"proto", "kvcore", "coordd/backup", "coordd/disk", "coordd/wal", "coordd/member", "coordd/datadir", "coordd/etcdlog"},
 	"coordd/seats":      {},
-	"coordd/upkeep":     {"proto", "kvcore", "coordd/raftnode", "coordd/seats", "coordd/retry"},
+	"coordd/upkeep":     {"proto", "kvcore", "coordd/raftnode", "coordd/seats", "coordd/retry", "coordd/member"},
 	"coordd/retry":      {},
 	"coordd/storage":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/disk", "coordd/hugepages", "coordd/member", "coordd/peer", "coordd/retry", "coordd/snap", "coordd/wal"},
 	"coordd/replica":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/member", "coordd/peer", "coordd/raftnode", "coordd/retry", "coordd/rpc", "coordd/storage", "coordd/upkeep"},

@@ -1,11 +1,9 @@
 package coordd
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +11,6 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/coordd/coordd/coordd/keysv2"
-	"github.com/coordd/coordd/coordd/tlsconfig"
 	"github.com/coordd/coordd/coordd/token"
 	"github.com/coordd/coordd/coordd/upkeep"
 )
@@ -107,36 +104,6 @@ type Config struct {
 	Sockets []Socket // already open; the member opens the listen URLs that have no socket here
 }
 
-// TLS has the fields of [tlsconfig.Config]. The zero value disables TLS.
-type TLS tlsconfig.Config
-
-// String summarizes the settings for the log.
-func (t *TLS) String() string {
-	switch {
-	case t.CertFile == "" && t.Auto:
-		return "self-made certificate"
-	case t.CertFile == "":
-		return "off"
-	}
-	s := "certificate " + t.CertFile
-	if t.verifies() {
-		s += ", the other side's is needed, of " + cmp.Or(t.TrustedCAFile, "the system's authorities")
-	}
-	if t.CRLFile != "" {
-		s += ", revoked " + t.CRLFile
-	}
-	if names := slices.Concat(t.AllowedCN, t.AllowedHostname); len(names) > 0 {
-		s += ", allowed " + strings.Join(names, " ")
-	}
-	return s
-}
-
-// verifies reports whether the other side needs a certificate.
-func (t *TLS) verifies() bool { return t.ClientCertAuth || t.TrustedCAFile != "" }
-
-// Enabled reports whether the server side has a certificate.
-func (t *TLS) Enabled() bool { return t.CertFile != "" || t.Auto }
-
 // Defaults returns the settings of a one-member cluster on loopback.
 func Defaults() Config {
 	return Config{
@@ -186,7 +153,7 @@ func Defaults() Config {
 // Validate returns the first invalid setting as ErrConfig.
 func (c *Config) Validate() error {
 	for _, validate := range []func() error{
-		c.validateWords, c.validateURLs, c.validateTLS, c.validateNumbers, c.validateFleetLock, c.validateObserver,
+		c.validateWords, c.validateTLS, c.validateURLs, c.validateNumbers, c.validateFleetLock, c.validateObserver,
 	} {
 		if err := validate(); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package coordd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -45,100 +46,89 @@ func (c *Config) settleJoin() (err error) {
 		}
 	}
 	c.Join = slices.Clone(c.Join)
+	listed := make([]*url.URL, len(c.Join))
 	for i, address := range c.Join {
-		if c.Join[i], err = peerURL(address, c.PeerTLS.Enabled()); err != nil {
+		if listed[i], err = peerURL(address, &c.PeerTLS); err != nil {
 			return fmt.Errorf("%w: --join: %w", ErrConfig, err)
 		}
+		c.Join[i] = listed[i].String()
 	}
-	return c.settleURLs()
+	return c.settleURLs(listed)
 }
 
 // settleURLs completes the URLs that the settings lack. If they lack none, the names in Join need not resolve yet.
-func (c *Config) settleURLs() error {
+func (c *Config) settleURLs(listed []*url.URL) error {
 	if min(len(c.ListenPeerURLs), len(c.InitialAdvertisePeerURLs), len(c.ListenClientURLs), len(c.AdvertiseClientURLs)) > 0 {
 		return nil
 	}
-	own, err := ownAddress(c.Join)
+	own, err := ownAddress(listed)
 	if err != nil {
 		return err
 	}
 	for _, side := range []struct {
 		listen, advertise *[]string
-		secure            bool
+		scheme            string
 		port              string
 	}{
-		{&c.ListenPeerURLs, &c.InitialAdvertisePeerURLs, c.PeerTLS.Enabled(), portOf(c.Join[0])},
-		{&c.ListenClientURLs, &c.AdvertiseClientURLs, c.ClientTLS.Enabled(), clientPort},
+		{&c.ListenPeerURLs, &c.InitialAdvertisePeerURLs, c.PeerTLS.scheme(), cmp.Or(listed[0].Port(), peerPort)},
+		{&c.ListenClientURLs, &c.AdvertiseClientURLs, c.ClientTLS.scheme(), clientPort},
 	} {
 		if len(*side.listen) == 0 {
-			*side.listen = []string{joinURL(side.secure, own, side.port)}
+			*side.listen = []string{joinURL(side.scheme, own, side.port)}
 			if ip, err := netip.ParseAddr(own); side.port == clientPort && err == nil && !ip.IsLoopback() {
-				*side.listen = append(*side.listen, joinURL(side.secure, "127.0.0.1", side.port)) // for commands on this machine
+				*side.listen = append(*side.listen, joinURL(side.scheme, "127.0.0.1", side.port)) // for commands on this machine
 			}
 		}
 		if len(*side.advertise) == 0 {
-			*side.advertise = reachable(*side.listen, own)[:1]
+			*side.advertise = []string{reachable((*side.listen)[0], own)}
 		}
 	}
 	return nil
 }
 
-// reachable returns the URLs at which others reach the given listen URLs.
-func reachable(listen []string, own string) []string {
-	urls := slices.Clone(listen)
-	for i, s := range urls {
-		u, err := url.Parse(s)
-		if err != nil || isSocket(u) {
-			continue
-		}
-		if ip, err := netip.ParseAddr(u.Hostname()); u.Hostname() == "" || err == nil && ip.IsUnspecified() {
-			urls[i] = joinURL(isSecure(u), own, u.Port())
-		}
+// reachable returns the URL at which others reach a listen URL.
+func reachable(listen, own string) string {
+	u, err := url.Parse(listen)
+	if err != nil || isSocket(u) {
+		return listen
 	}
-	return urls
+	if ip, _ := netip.ParseAddr(u.Hostname()); u.Hostname() == "" || ip.IsUnspecified() {
+		return joinURL(u.Scheme, own, u.Port())
+	}
+	return listen
 }
 
 // peerURL returns the URL for an address of --join, which may lack the scheme and the port.
-func peerURL(address string, secure bool) (string, error) {
+func peerURL(address string, t *TLS) (*url.URL, error) {
 	if !strings.Contains(address, "://") {
-		scheme := "http://"
-		if secure {
-			scheme = "https://"
-		}
-		address = scheme + address
+		address = t.scheme() + "://" + address
 	}
 	u, err := url.Parse(address)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if !isSocket(u) && u.Port() == "" {
 		u.Host = net.JoinHostPort(u.Hostname(), peerPort)
 	}
-	_, err = member.ParseURL(u.String())
-	return u.String(), err
+	return member.ParseURL(u.String())
 }
 
-func portOf(s string) string {
-	if u, err := url.Parse(s); err == nil && u.Port() != "" {
-		return u.Port()
+func (t *TLS) scheme() string {
+	if t.Enabled() {
+		return "https"
 	}
-	return peerPort
+	return "http"
 }
 
-func joinURL(secure bool, host, port string) string {
-	u := url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}
-	if secure {
-		u.Scheme = "https"
-	}
-	return u.String()
+func joinURL(scheme, host, port string) string {
+	return (&url.URL{Scheme: scheme, Host: net.JoinHostPort(host, port)}).String()
 }
 
 // ownAddress returns the address from which this machine reaches the others. It sends nothing.
-func ownAddress(urls []string) (string, error) {
+func ownAddress(urls []*url.URL) (string, error) {
 	var failed error
-	for _, s := range urls {
-		u, err := url.Parse(s)
-		if err != nil || isSocket(u) {
+	for _, u := range urls {
+		if isSocket(u) {
 			continue
 		}
 		conn, err := net.Dial("udp", u.Host)

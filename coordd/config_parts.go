@@ -41,10 +41,10 @@ func (c *Config) forReplica(data *storage.Storage, served []string, fail func(er
 			CompactLimit: c.CompactionBatchLimit, StateMachine: stateMachine(data),
 		},
 		ElectionTimeout: c.ElectionTimeout,
-		Upkeep: replica.Upkeep{
-			QuotaBytes: c.quotaBytes(), Compaction: compaction, TokenTTL: c.AuthTokenTTL, RebootSlots: c.RebootSlots,
-			CheckCurrent: c.CorruptCheckTime, CheckCompacted: c.CompactHashCheckTime, CheckChain: c.ChainCheckTime,
-		},
+		Quota:           &upkeep.Quota{Bytes: c.quotaBytes()},
+		Voters:          &upkeep.Voters{Slots: c.RebootSlots},
+		Comparer:        &upkeep.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
+		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
 		ClientURLs: c.advertised(served), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,
 		Fail: fail,
 	}
@@ -71,12 +71,7 @@ func (c *Config) quotaBytes() int64 { return cmp.Or(c.QuotaBackendBytes, upkeep.
 func (c *Config) inMemory() bool { return c.observes() && c.DataDir == "" }
 
 // dataDir returns DataDir or its default.
-func (c *Config) dataDir() string {
-	if c.DataDir == "" {
-		return c.Name + ".coordd"
-	}
-	return c.DataDir
-}
+func (c *Config) dataDir() string { return cmp.Or(c.DataDir, c.Name+".coordd") }
 
 func (c *Config) layout() datadir.Layout { return datadir.Layout{Data: c.dataDir(), WAL: c.WALDir} }
 

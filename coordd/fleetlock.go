@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,7 +47,7 @@ func (c *Config) verifiesHTTPClients() bool {
 	if len(urls) == 0 {
 		urls = c.ListenClientURLs
 	}
-	return c.ClientTLS.ClientCertAuth && firstSecure(urls) != ""
+	return c.ClientTLS.ClientCertAuth && slices.ContainsFunc(urls, usesTLS)
 }
 
 // fleetLock returns the handler and registers its metrics. It is nil unless FleetLock is enabled.

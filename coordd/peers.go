@@ -7,9 +7,6 @@ import (
 
 	"github.com/coordd/coordd/coordd/firststart"
 	"github.com/coordd/coordd/coordd/httpapi"
-	"github.com/coordd/coordd/coordd/peer"
-	"github.com/coordd/coordd/coordd/replica"
-	"github.com/coordd/coordd/coordd/storage"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -22,28 +19,17 @@ type peers struct {
 	http *http.Server
 }
 
-// servePeers answers the other machines of the cluster.
-func servePeers(p *ports, server *peer.Server) *peers {
-	return servePeerPorts(p, peer.ServerOptions(), server, server)
-}
-
-func newSearch(cfg *Config, data *storage.Storage) *firststart.Search {
-	return firststart.New(firststart.Config{
-		URLs: cfg.Join, TLS: data.TLS, Logger: data.Logger,
-		Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
-	})
-}
-
 // serveSearch answers other machines and health checks while this machine searches its cluster.
 func serveSearch(p *ports, search *firststart.Search) *peers {
-	s := servePeerPorts(p, firststart.ServerOptions(), search, httpapi.Waiting())
+	s := servePeers(p, firststart.ServerOptions(), search, httpapi.Waiting())
 	for _, l := range p.metrics {
 		p.serve(l, p.security.client, nil, nil, s.http.Serve)
 	}
 	return s
 }
 
-func servePeerPorts(p *ports, options []grpc.ServerOption, service coordpb.PeerServer, handler http.Handler) *peers {
+// servePeers answers the other machines.
+func servePeers(p *ports, options []grpc.ServerOption, service coordpb.PeerServer, handler http.Handler) *peers {
 	// Wait for handlers: one that receives a store must not write to the directory after Stop.
 	s := &peers{grpc: grpc.NewServer(append(options, grpc.WaitForHandlers(true))...), http: httpapi.NewServer(handler, p.log)}
 	coordpb.RegisterPeerServer(s.grpc, service)

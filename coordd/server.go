@@ -1,7 +1,7 @@
 // Package coordd runs a cluster member as a library. Start starts these parts in their order, and Stop ends them:
 //
 //	config*.go       the settings; config_parts.go hands each part its share of them
-//	ports.go         the listening sockets; tls.go their certificates
+//	ports.go         the listening sockets; tls.go their TLS
 //	package storage  the log and the store, or the copy of an observer
 //	package replica  Raft, the connections to the other machines, and the background work
 //	clients.go       the gRPC services; handler.go the HTTP routes
@@ -24,6 +24,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/firststart"
+	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/replica"
 	"github.com/coordd/coordd/coordd/storage"
 )
@@ -84,7 +86,10 @@ func (s *Server) start(cfg *Config) (err error) {
 		return err
 	}
 	if s.storage.Store == nil {
-		search := newSearch(cfg, s.storage)
+		search := &firststart.Search{
+			URLs: cfg.Join, TLS: s.storage.TLS, Logger: s.log, Process: member.RandomID(),
+			Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
+		}
 		s.peers = serveSearch(s.ports, search)
 		s.running.Go(func() { s.settle(search) })
 		return nil
@@ -96,7 +101,8 @@ func (s *Server) start(cfg *Config) (err error) {
 	if s.clients, err = serveClients(s.ctx, cfg, s.replica, s.ports); err != nil {
 		return err
 	}
-	s.peers = servePeers(s.ports, s.replica.Run(s.clients.rpc, s.clients.stop))
+	server := s.replica.Run(s.clients.rpc, s.clients.stop)
+	s.peers = servePeers(s.ports, peer.ServerOptions(), server, server)
 	s.running.Go(func() { s.clients.warnUnprotected(s.ctx) })
 	return nil
 }

@@ -2,19 +2,109 @@ package coordd
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/coordd/tlsconfig"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
+
+	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/tlsconfig"
 )
+
+// TLS has the fields of [tlsconfig.Config]. The zero value disables TLS.
+type TLS tlsconfig.Config
+
+// String summarizes the settings for the log.
+func (t *TLS) String() string {
+	switch {
+	case t.CertFile == "" && t.Auto:
+		return "self-made certificate"
+	case t.CertFile == "":
+		return "off"
+	}
+	s := "certificate " + t.CertFile
+	if t.verifies() {
+		s += ", the other side's is needed, of " + cmp.Or(t.TrustedCAFile, "the system's authorities")
+	}
+	if t.CRLFile != "" {
+		s += ", revoked " + t.CRLFile
+	}
+	if names := slices.Concat(t.AllowedCN, t.AllowedHostname); len(names) > 0 {
+		s += ", allowed " + strings.Join(names, " ")
+	}
+	return s
+}
+
+// verifies reports whether the other side needs a certificate.
+func (t *TLS) verifies() bool { return t.ClientCertAuth || t.TrustedCAFile != "" }
+
+// Enabled reports whether the server side has a certificate.
+func (t *TLS) Enabled() bool { return t.CertFile != "" || t.Auto }
+
+// maxCertYears keeps a certificate's lifetime within the range of a Duration.
+const maxCertYears = 100
+
+func (c *Config) validateTLS() error {
+	_, err := c.tlsOptions()
+	if err = cmp.Or(c.ClientTLS.validate(""), c.PeerTLS.validate("peer-"), err); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return nil
+}
+
+// validate refuses settings that would have no effect: a requested check must never be skipped
+// silently.
+func (t *TLS) validate(prefix string) error {
+	switch {
+	case (t.CertFile == "") != (t.KeyFile == ""):
+		return fmt.Errorf("give both --%scert-file and --%skey-file, or neither", prefix, prefix)
+	case (t.ClientCertFile == "") != (t.ClientKeyFile == ""):
+		return fmt.Errorf("give both --%sclient-cert-file and --%sclient-key-file, or neither", prefix, prefix)
+	case len(t.AllowedCN) > 0 && len(t.AllowedHostname) > 0:
+		return fmt.Errorf("give --%scert-allowed-cn or --%scert-allowed-hostname, not both", prefix, prefix)
+	}
+	checks := t.verifies()
+	if asks := checks || t.CRLFile != "" || len(t.AllowedCN)+len(t.AllowedHostname) > 0; !asks {
+		return nil
+	}
+	switch {
+	case t.Auto && t.CertFile == "":
+		return fmt.Errorf("--%sauto-tls cannot verify certificates: use --%scert-file and --%skey-file instead", prefix, prefix, prefix)
+	case !checks:
+		return fmt.Errorf("allowed names and revocation lists need --%strusted-ca-file or --%sclient-cert-auth", prefix, prefix)
+	case t.CertFile == "" && t.ClientCertAuth:
+		return fmt.Errorf("--%sclient-cert-auth needs --%scert-file and --%skey-file", prefix, prefix, prefix)
+	}
+	return nil
+}
+
+// tlsOptions checks and returns the settings that both sides share.
+func (c *Config) tlsOptions() (o tlsconfig.Options, err error) {
+	if o.MinVersion, err = tlsutil.GetTLSVersion(c.TLSMinVersion); err != nil {
+		return o, fmt.Errorf("--tls-min-version: %w", err)
+	}
+	if o.MaxVersion, err = tlsutil.GetTLSVersion(c.TLSMaxVersion); err != nil {
+		return o, fmt.Errorf("--tls-max-version: %w", err)
+	}
+	switch o.CipherSuites, err = tlsutil.GetCipherSuites(c.CipherSuites); {
+	case err != nil:
+		return o, fmt.Errorf("--cipher-suites: %w", err)
+	case o.MaxVersion != 0 && o.MinVersion > o.MaxVersion:
+		return o, fmt.Errorf("--tls-min-version %s is above --tls-max-version %s", c.TLSMinVersion, c.TLSMaxVersion)
+	case o.MinVersion == tls.VersionTLS13 && len(c.CipherSuites) > 0:
+		return o, errors.New("--cipher-suites: TLS1.3 does not let you choose them; remove the flag, or use a lower --tls-min-version")
+	case (c.ClientTLS.Auto || c.PeerTLS.Auto) && (c.SelfSignedCertValidity < 1 || c.SelfSignedCertValidity > maxCertYears):
+		return o, fmt.Errorf("--self-signed-cert-validity is %d: give 1 to %d years", c.SelfSignedCertValidity, maxCertYears)
+	}
+	return o, nil
+}
 
 // security holds the TLS sources for client and peer connections.
 type security struct {
@@ -37,26 +127,32 @@ func openTLS(cfg *Config, log *slog.Logger) (s security, err error) {
 
 // openSide reads the certificates for the connections of clients or members. The flags of that side begin with prefix.
 func (cfg *Config) openSide(t *TLS, side, prefix string, listen []string, log *slog.Logger) (*tlsconfig.Source, error) {
-	files, err := cfg.certificates(t, side, listen, log.With("tls", side))
-	if err != nil {
-		return nil, err
-	}
-	// Validate has already parsed these settings.
-	low, _ := tlsutil.GetTLSVersion(cfg.TLSMinVersion)
-	high, _ := tlsutil.GetTLSVersion(cfg.TLSMaxVersion)
-	suites, _ := tlsutil.GetCipherSuites(cfg.CipherSuites)
-	source, err := tlsconfig.Open(files, tlsconfig.Options{
-		CheckClientAddress: side == "peer" && !t.SkipClientSANVerify,
-		MinVersion:         low, MaxVersion: high, CipherSuites: suites,
-		Logger: log.With("tls", side),
-	})
-	if err != nil {
-		return nil, t.fileError(prefix, err)
-	}
+	files := tlsconfig.Config(*t)
+	options, _ := cfg.tlsOptions() // Validate has parsed them
+	options.CheckClientAddress, options.Logger = side == "peer" && !t.SkipClientSANVerify, log.With("tls", side)
+	var hosts []string // as host:port, for a self-made certificate
 	for _, s := range listen {
-		if u, err := url.Parse(s); err == nil && t.Enabled() && !isSecure(u) {
+		u, _ := member.ParseURL(s) // likewise
+		if !isSocket(u) && u.Hostname() != "" {
+			hosts = append(hosts, u.Host)
+		}
+		if t.Enabled() && !isSecure(u) {
 			log.Warn("this URL uses no TLS although certificates are configured; use https or unixs", "url", s)
 		}
+	}
+	if t.Auto && t.CertFile != "" {
+		options.Logger.Warn("using the given certificate instead of creating one", "cert-file", t.CertFile)
+	} else if t.Auto {
+		var err error
+		dir := filepath.Join(cfg.dataDir(), "fixtures", side)
+		if files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(dir, append(hosts, "localhost:0"), cfg.SelfSignedCertValidity, options.Logger); err != nil {
+			return nil, cfg.layout().AdviseAccess(err)
+		}
+		files.TrustAnyServer = true
+	}
+	source, err := tlsconfig.Open(files, options)
+	if err != nil {
+		return nil, t.fileError(prefix, err)
 	}
 	return source, nil
 }
@@ -88,29 +184,4 @@ func (t *TLS) fileError(prefix string, err error) error {
 		}
 	}
 	return fmt.Errorf("%w: %s: %w", ErrConfig, strings.Join(flags, ", "), err)
-}
-
-// certificates returns the settings of one side with the files of a self-made certificate, if Auto requests one.
-func (cfg *Config) certificates(t *TLS, side string, listen []string, log *slog.Logger) (files tlsconfig.Config, err error) {
-	files = tlsconfig.Config(*t)
-	switch {
-	case t.Auto && t.CertFile != "":
-		log.Warn("using the given certificate instead of creating one", "cert-file", t.CertFile)
-	case t.Auto:
-		files.TrustAnyServer = true
-		files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(filepath.Join(cfg.dataDir(), "fixtures", side), hosts(listen), cfg.SelfSignedCertValidity, log)
-		err = cfg.layout().AdviseAccess(err)
-	}
-	return files, err
-}
-
-// hosts returns the addresses, as host:port, that a certificate for the URLs must contain.
-func hosts(urls []string) []string {
-	var all []string
-	for _, s := range urls {
-		if u, err := url.Parse(s); err == nil && !isSocket(u) && u.Hostname() != "" {
-			all = append(all, u.Host)
-		}
-	}
-	return append(all, "localhost:0")
 }

@@ -30,33 +30,25 @@ import (
 // ErrTwoClusters: the addresses belong to different clusters.
 var ErrTwoClusters = errors.New("firststart: the addresses of --join belong to different clusters")
 
-// Config configures a Search. Every field is required.
-type Config struct {
-	URLs   []string // peer URLs of the listed machines
-	TLS    peer.ClientTLS
-	Logger *slog.Logger
+// Search is the search of one machine. It answers the other machines that wait: register it with
+// [coordpb.RegisterPeerServer] on a server with [ServerOptions]. Every exported field is required.
+type Search struct {
+	coordpb.UnimplementedPeerServer
+	Process uint64   // random; the machine with the lowest one founds the cluster
+	URLs    []string // peer URLs of the listed machines
+	TLS     peer.ClientTLS
+	Logger  *slog.Logger
 	// Interval is the time between two rounds of calls. Members of a running cluster call as often.
 	Interval time.Duration
 	// Quiet is how long all machines must agree before one of them founds the cluster. It is several times Interval, so
 	// that a running cluster can make itself known.
 	Quiet time.Duration
-}
-
-// Search is the search of one machine. It answers the other machines that wait: register it with
-// [coordpb.RegisterPeerServer] on a server with [ServerOptions].
-type Search struct {
-	coordpb.UnimplementedPeerServer
-	Config
-	process uint64
 
 	mu     sync.Mutex
 	meets  []uint64  // the processes at URLs, if all answer
 	told   []string  // URLs of the members of a cluster that has called
 	called time.Time // when it last did
 }
-
-// New returns a Search that begins with Run.
-func New(c Config) *Search { return &Search{Config: c, process: member.RandomID()} }
 
 // ServerOptions returns the options of the gRPC server for a [Search]. It tells everybody but machines that wait that
 // this machine has no data yet.
@@ -83,7 +75,7 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 	if !r.GetWaits() {
 		return nil, errWaits
 	}
-	return &coordpb.MembersResponse{Waiting: &coordpb.Waiting{Process: s.process, Meets: s.meets}}, nil
+	return &coordpb.MembersResponse{Waiting: &coordpb.Waiting{Process: s.Process, Meets: s.meets}}, nil
 }
 
 // Run returns the running cluster that this machine must join, or nil if this machine must found one. The server of the
@@ -168,7 +160,7 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 			". If they are lost, start that machine once with --force-new-cluster"
 	case len(silent) > 0:
 		return "no answer from " + strings.Join(silent, ", ") + ". If one of them will never come, remove it from --join on all machines"
-	case !slices.Contains(meets, s.process):
+	case !slices.Contains(meets, s.Process):
 		return "it is not in --join, and the listed machines have not started a cluster yet"
 	}
 	for _, a := range listed {
@@ -176,7 +168,7 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 			return a.From.Name + " has not reached the same machines yet. If that does not change, compare --join on both"
 		}
 	}
-	if meets[0] != s.process {
+	if meets[0] != s.Process {
 		first := slices.IndexFunc(listed, func(a peer.Meeting) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
 		return listed[first].From.Name + " starts the cluster"
 	}

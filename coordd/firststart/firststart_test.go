@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/firststart"
+	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -46,9 +47,9 @@ func (m *machine) serve(t *testing.T, server coordpb.PeerServer) {
 
 // begin lets a machine without data search with the addresses that it was given.
 func (m *machine) begin(t *testing.T, urls ...string) {
-	m.search = firststart.New(firststart.Config{
-		URLs: urls, Logger: slog.New(slog.DiscardHandler), Interval: 20 * time.Millisecond, Quiet: 100 * time.Millisecond,
-	})
+	m.search = &firststart.Search{
+		Process: member.RandomID(), URLs: urls, Logger: slog.New(slog.DiscardHandler), Interval: 20 * time.Millisecond, Quiet: 100 * time.Millisecond,
+	}
 	m.serve(t, m.search)
 }
 
@@ -168,7 +169,7 @@ func TestNobodyFoundsWhileCalled(t *testing.T) {
 	machines[0].search.Quiet = time.Hour
 	machines[0].search.Members(t.Context(), &coordpb.MembersRequest{PeerUrls: urls[2:]})
 	machines[1].search.Quiet = 0 // it founds the cluster as soon as it may
-	machines[1].search.BeFirst()
+	machines[1].search.Process = 1
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	results := search(ctx, machines[:2]...)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -45,7 +44,7 @@ func (r *Replica) sourceURLs() (urls []string) {
 // describe tells the source about this observer and those that it feeds.
 func (r *Replica) describe(source string) []*coordv1.Observer {
 	return append([]*coordv1.Observer{{
-		Id: r.MemberID, Name: r.Name, ClientUrls: r.ClientURLs, Source: source, AppliedIndex: r.applied(),
+		Id: r.MemberID, Name: r.Name, ClientUrls: r.ClientURLs, Source: source, AppliedIndex: r.Node.Status().Applied,
 		MayVote: r.mayVote(), PeerUrls: r.PeerURLs, Zone: r.Zone,
 	}}, r.Observers.List()...)
 }
@@ -96,27 +95,4 @@ func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.Sto
 		return file, status.Error(codes.Unavailable, text)
 	}
 	return file, nil
-}
-
-// observerMetrics returns the metrics of an observer and of the server that feeds it.
-func (r *Replica) observerMetrics() []prometheus.Collector {
-	gauge := func(name, help string, value func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
-	}
-	all := []prometheus.Collector{
-		gauge("coordd_observers", "Observers that get their entries from this server, directly or from one another.",
-			func() float64 { return float64(len(r.Observers.List())) }),
-	}
-	if r.source == nil {
-		return all
-	}
-	return append(all,
-		gauge("coordd_observer_has_source", "Whether this observer is connected to a source: 1 or 0.", func() float64 {
-			if r.source.ActiveSince(0).IsZero() {
-				return 0
-			}
-			return 1
-		}),
-		gauge("coordd_observer_lag_entries", "Log entries that the source has applied and this observer has not.",
-			func() float64 { return max(0, float64(r.source.Newest())-float64(r.applied())) }))
 }

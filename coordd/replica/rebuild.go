@@ -19,7 +19,7 @@ import (
 const completeRetryInterval = 200 * time.Millisecond
 
 // errStillDiffers reports that the store received from another member still differs from the
-// leader'r.
+// leader's.
 var errStillDiffers = errors.New("coordd: the store still differs from the leader's; the alarm CORRUPT remains")
 
 // completeRebuild completes what Rebuild could not do while the member was stopped: it promotes the

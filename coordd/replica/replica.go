@@ -3,8 +3,8 @@
 //
 //	replica.go     Start, Run and Stop
 //	requests.go    answers to the other machines
-//	publish.go     how a member becomes ready; observer.go for an observer
-//	membership.go  members that come and go; logs.go for those with the data of another cluster
+//	publish.go     how a member becomes ready and known to the others; observer.go for an observer
+//	membership.go  members that come and go
 //	join.go        how the machines of --join stay in touch
 //	rebuild.go     the last steps of --rebuild-from-peers
 //	upkeep.go      the tasks of package upkeep
@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/coordd/upkeep"
 )
 
 // Config configures a Replica.
@@ -29,7 +30,13 @@ type Config struct {
 	// Raft has the times, the bounds and the state machine of the node. Start adds the rest.
 	Raft            raftnode.Config
 	ElectionTimeout time.Duration
-	Upkeep          Upkeep
+
+	// The background tasks with their settings. Start adds the rest.
+	Quota      *upkeep.Quota
+	Voters     *upkeep.Voters
+	Comparer   *upkeep.Comparer
+	Compaction *upkeep.CompactionPolicy // nil: none
+	TokenTTL   time.Duration
 
 	ClientURLs       []string // as advertised
 	Zone             string
@@ -45,12 +52,13 @@ type Replica struct {
 	Node      *raftnode.Node
 	Transport *peer.Transport
 	Observers peer.Observers // that this replica feeds
-	tasks
 
 	self     peer.Self
 	source   *peer.Source // nil unless this is an observer
 	services *rpc.Server  // set by Run
-	others   others
+	yielder  *upkeep.Yielder
+	differ   sync.Map                 // has the members that know other logs than this one as keys
+	lacking  chan struct{}            // capacity 1: a member does not know this one's log
 	told     atomic.Pointer[[]string] // see knownURLs
 	ready    chan struct{}
 
@@ -63,7 +71,7 @@ const retryInterval = 100 * time.Millisecond
 
 // Start starts the replication. To end it, cancel ctx and call Stop.
 func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
-	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), others: newOthers(), self: cfg.Self()}
+	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), lacking: make(chan struct{}, 1), self: cfg.Self()}
 	if !r.Observes() {
 		r.self.Logs = r.logs
 	}
@@ -86,7 +94,7 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 		r.Transport.Stop()
 		return nil, err
 	}
-	r.tasks = r.newTasks()
+	r.connectTasks()
 	return r, nil
 }
 
@@ -101,7 +109,7 @@ func (r *Replica) Run(services *rpc.Server, turnAway func()) *peer.Server {
 	if r.Observes() {
 		work = append(work, r.observe, r.awaitCopy)
 	} else {
-		work = append(work, r.Voters.Run, r.publish, r.completeRebuild)
+		work = append(work, r.keepVoters, r.publish, r.completeRebuild)
 	}
 	for _, run := range work {
 		r.running.Go(func() { run(r.ctx) })
@@ -130,9 +138,4 @@ func (r *Replica) nodeFailed(err error) {
 	default:
 		r.Fail(r.VoidLog(err))
 	}
-}
-
-func (r *Replica) applied() uint64 {
-	index, _ := r.Store.Applied()
-	return index
 }

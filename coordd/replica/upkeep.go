@@ -9,48 +9,18 @@ import (
 	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// Upkeep has the settings of the background tasks. Package upkeep documents them.
-type Upkeep struct {
-	QuotaBytes                               int64
-	Compaction                               *upkeep.CompactionPolicy // nil: none
-	CheckCurrent, CheckCompacted, CheckChain time.Duration
-	TokenTTL                                 time.Duration
-	RebootSlots                              upkeep.RebootSlots
-}
-
-// tasks are the background tasks that have a state for others to read.
-type tasks struct {
-	Quota    *upkeep.Quota
-	Voters   *upkeep.Voters
-	Comparer *upkeep.Comparer
-	yielder  *upkeep.Yielder
-}
-
-func (r *Replica) newTasks() tasks {
-	own, set := upkeep.NewMember(r.Node, r.Store, r.Logger), r.Upkeep
+// connectTasks completes the tasks, so that their state can be read.
+func (r *Replica) connectTasks() {
+	own := upkeep.NewMember(r.Node, r.Store, r.Logger)
+	r.Quota.Member, r.Voters.Member, r.Comparer.Member = own, own, own
 	if r.Observes() {
-		set.QuotaBytes = -1 // the members check theirs
+		r.Quota.Bytes = -1 // the members check theirs
 	}
-	return tasks{
-		Quota:  &upkeep.Quota{Member: own, Bytes: set.QuotaBytes},
-		Voters: r.newVoters(own),
-		Comparer: &upkeep.Comparer{
-			Member: own, HashKV: r.hashOf, Link: r.linkOf,
-			Current: set.CheckCurrent, Compacted: set.CheckCompacted, Chain: set.CheckChain,
-		},
-		yielder: &upkeep.Yielder{
-			Member:  own,
-			MayLead: func(id uint64) bool { return !r.mayLeadSince(id).IsZero() },
-			Applied: func(ctx context.Context, member, index uint64) error {
-				_, err := r.linkOf(ctx, member, index)
-				return err
-			},
-			Interval: r.ElectionTimeout,
-		},
-	}
+	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
+	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }
+	r.yielder = &upkeep.Yielder{Member: own, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
 }
 
 // tokenExpiryInterval is how much longer than TokenTTL a token may live.
@@ -59,40 +29,50 @@ const tokenExpiryInterval = time.Second
 // upkeep returns the tasks that members and observers run alike.
 func (r *Replica) upkeep() []func(context.Context) {
 	own := r.Quota.Member
-	expireTokens := func(context.Context) { r.Store.Tokens().Expire(time.Now(), r.Upkeep.TokenTTL) }
+	expireTokens := func(context.Context) { r.Store.Tokens().Expire(time.Now(), r.TokenTTL) }
 	all := []func(context.Context){
 		(&upkeep.Expirer{Member: own}).Run, r.Quota.Run, r.Comparer.Run, r.yielder.Run,
 		func(ctx context.Context) { own.Repeat(ctx, tokenExpiryInterval, expireTokens) },
 		func(ctx context.Context) { own.Repeat(ctx, r.ElectionTimeout, r.yieldDamaged) },
 	}
-	if policy := r.Upkeep.Compaction; policy != nil {
-		all = append(all, (&upkeep.Compactor{Member: own, Policy: policy}).Run)
+	if r.Compaction != nil {
+		all = append(all, func(ctx context.Context) { own.Compact(ctx, r.Compaction) })
 	}
 	return all
 }
 
-// Collectors returns the metrics of the background work.
+// Collectors returns the metrics of the background work and of observers.
 func (r *Replica) Collectors() []prometheus.Collector {
-	return append(upkeep.Collectors(r.Quota, r.Comparer, r.yielder, r.Voters), r.observerMetrics()...)
+	all := append(upkeep.Collectors(r.Quota, r.Comparer, r.yielder, r.Voters),
+		upkeep.Gauge("coordd_observers", "Observers that get their entries from this server, directly or from one another.",
+			func() int { return len(r.Observers.List()) }))
+	if r.source == nil {
+		return all
+	}
+	return append(all,
+		upkeep.Gauge("coordd_observer_has_source", "Whether this observer is connected to a source: 1 or 0.", func() int {
+			if r.source.ActiveSince(0).IsZero() {
+				return 0
+			}
+			return 1
+		}),
+		upkeep.Gauge("coordd_observer_lag_entries", "Log entries that the source has applied and this observer has not.",
+			func() int64 { return max(0, int64(r.source.Newest()-r.Node.Status().Applied)) }))
 }
 
-// newVoters returns the task that keeps the wanted voters.
-func (r *Replica) newVoters(member upkeep.Member) *upkeep.Voters {
-	return &upkeep.Voters{
-		Member:  member,
-		Slots:   r.Upkeep.RebootSlots,
-		Observe: func() *coordv1.ObserveMembersResponse { return r.services.Members() },
-		Heard:   func(ctx context.Context, silent []uint64) map[uint64]bool { return r.services.Heard(ctx, silent) },
-		Add:     func(ctx context.Context, learner *coordpb.Member) error { return r.services.Admit(ctx, learner) },
-		Promote: func(ctx context.Context, id uint64) error {
-			_, err := r.services.PromoteForPeer(ctx, id)
-			return err
-		},
-		Remove: func(ctx context.Context, id uint64) error {
-			_, err := r.services.RemoveForPeer(ctx, id)
-			return err
-		},
+// keepVoters keeps the wanted voters until ctx ends.
+func (r *Replica) keepVoters(ctx context.Context) {
+	v := r.Voters
+	v.Observe, v.Heard, v.Add = r.services.Members, r.services.Heard, r.services.Admit
+	v.Promote = func(ctx context.Context, id uint64) error {
+		_, err := r.services.PromoteForPeer(ctx, id)
+		return err
 	}
+	v.Remove = func(ctx context.Context, id uint64) error {
+		_, err := r.services.RemoveForPeer(ctx, id)
+		return err
+	}
+	v.Run(ctx)
 }
 
 // hashOf asks another member for the hash of its revisions, once that member has reached the revision.

@@ -15,6 +15,88 @@ const (
 	patience = time.Minute
 )
 
+// Next returns the next step towards the wanted voters, or [None] with the reason to wait.
+func Next(s State) Step {
+	c := count(s)
+	switch {
+	case s.Voters == 0:
+		return Step{Why: "an operator changes the members"}
+	case s.Paused:
+		return Step{Why: "an operator has paused the changes"}
+	case c.up <= len(c.voters)/2:
+		return Step{Why: "there is no quorum"}
+	case c.heir() != nil:
+		return Step{HandOver, c.heir().ID, "the machine of the leader reboots or leaves"}
+	case len(c.voters) > s.Voters:
+		return c.shrink()
+	}
+	return c.fill()
+}
+
+// shrink removes one voter of too many.
+func (c *choice) shrink() Step {
+	out := c.out()
+	for _, m := range c.voters {
+		if m.Steady == 0 && m.Silent >= blip && !m.Rebooting {
+			out = m
+		}
+	}
+	switch {
+	case c.up < len(c.voters) && out.Steady > 0:
+		return Step{Why: "there is one voter too many, but one of them does not answer: which one leaves is not clear yet"}
+	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.Steady < trusted }):
+		return Step{Why: "there is one voter too many, but the leader is new: the one before may still be removing another voter"}
+	}
+	return Step{Remove, out.ID, "there is one voter too many"}
+}
+
+// fill replaces a voter, or adds one that is missing.
+func (c *choice) fill() Step {
+	out, in := c.out(), c.in()
+	missing, lost, odd := len(c.voters) < c.Voters, c.lost(out), len(c.voters)%2 == 1
+	why := ""
+	switch {
+	case out.Leaving:
+		why = "it replaces a voter that leaves"
+	case c.gone(out):
+		why = "it replaces a voter that is lost"
+	case missing:
+		why = "a voter is missing"
+	case in != nil && c.votes[out.Zone]-c.votes[in.Zone] >= 2:
+		why = "its zone has fewer votes than another one"
+	default:
+		in = nil
+	}
+	for _, m := range c.Machines {
+		if m.Role == Learner && !m.Barred && (in == nil || m.ID != in.ID) {
+			return Step{Remove, m.ID, "this learner does not answer, or its vote is not needed"}
+		}
+	}
+	switch {
+	case in == nil && why != "":
+		return Step{Why: "a voter is lost or missing, and no other machine can get its vote"}
+	case in == nil && c.up < len(c.voters):
+		return Step{Why: "a voter does not answer, but it may return"}
+	case in == nil:
+		return Step{Why: "all voters answer"}
+	case lost && out.Erased: // before its machine can get a vote again, because two members cannot share peer URLs
+		return Step{Remove, out.ID, "its machine has lost its data"}
+	case missing && odd && !lost && len(c.candidates) == 1:
+		return Step{Why: "an even number of voters is no safer: one more machine is needed"}
+	case !missing && !lost && !out.Leaving && !c.calm():
+		return Step{Why: "a vote moves only when all voters have answered for some time"}
+	case in.Role == Observer:
+		return Step{Admit, in.ID, why}
+	case !in.Current || in.Steady < trusted:
+		return Step{Why: "the learner is catching up"}
+	case odd && lost:
+		return Step{Remove, out.ID, "it is lost, and its successor is ready"}
+	case odd && c.up < len(c.voters):
+		return Step{Why: "the learner gets its vote when all voters answer"}
+	}
+	return Step{Promote, in.ID, why}
+}
+
 // choice is a state with the machines that may get or lose a vote.
 type choice struct {
 	State

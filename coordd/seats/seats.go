@@ -11,10 +11,7 @@
 // So a lost voter leaves just before its successor gets the vote, and a working one just after.
 package seats
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // Settings are replicated. The zero value changes nothing.
 type Settings struct {
@@ -59,21 +56,17 @@ type State struct {
 	Machines []Machine
 }
 
-// Action is a kind of step.
-type Action int
+// Action is a kind of step, and its description with a place for the name of the machine.
+type Action string
 
 // The actions.
 const (
-	None     Action = iota // wait, or everything is as wanted
-	Admit                  // make an observer a learner
-	Promote                // make a learner a voter
-	Remove                 // make a voter or learner an observer
-	HandOver               // make another voter the leader
+	None     Action = ""                    // wait, or everything is as wanted
+	Admit    Action = "add %s as a learner" // for an observer
+	Promote  Action = "promote %s"          // a learner becomes a voter
+	Remove   Action = "remove %s"           // a voter or learner becomes an observer
+	HandOver Action = "make %s the leader"  // for another voter
 )
-
-func (a Action) String() string {
-	return [...]string{"none", "admit", "promote", "remove", "hand over"}[a]
-}
 
 // Step is the next change, with its reason for operators. ID is the machine that changes its role; for [HandOver], it is
 // the next leader.
@@ -83,84 +76,46 @@ type Step struct {
 	Why string
 }
 
-// Next returns the next step towards the wanted voters, or [None] with the reason to wait.
-func Next(s State) Step {
-	c := count(s)
-	switch {
-	case s.Voters == 0:
-		return Step{Why: "an operator changes the members"}
-	case s.Paused:
-		return Step{Why: "an operator has paused the changes"}
-	case c.up <= len(c.voters)/2:
-		return Step{Why: "there is no quorum"}
-	case c.heir() != nil:
-		return Step{HandOver, c.heir().ID, "the machine of the leader reboots or leaves"}
-	case len(c.voters) > s.Voters:
-		return c.shrink()
-	}
-	return c.fill()
+// forgiven is how long a machine must answer without a break until its silence is forgotten. So a machine that
+// answers only now and then is replaced like one that never does.
+const forgiven = time.Minute
+
+// Contacts counts how long machines have been silent. Each leader begins at zero and uses only its own clock, so a
+// machine with a wrong clock cannot take another one's vote.
+type Contacts struct {
+	// Interval is the planned time between two calls of Note. A call counts as one interval, or as two if it is late: a
+	// leader that hung, or whose clock jumped, does not know who answered in between.
+	Interval time.Duration
+
+	noted    time.Time
+	machines map[uint64]contact
 }
 
-// shrink removes one voter of too many.
-func (c *choice) shrink() Step {
-	out := c.out()
-	for _, m := range c.voters {
-		if m.Steady == 0 && m.Silent >= blip && !m.Rebooting {
-			out = m
+type contact struct{ silent, steady time.Duration }
+
+// Note records which machines answer at this moment. The leader itself always answers. Note forgets machines that are
+// not in answers.
+func (c *Contacts) Note(now time.Time, answers map[uint64]bool) {
+	passed := min(max(now.Sub(c.noted), c.Interval), 2*c.Interval)
+	c.noted = now
+	machines := make(map[uint64]contact, len(answers))
+	for id, answered := range answers {
+		m := c.machines[id]
+		if answered {
+			m.steady += passed
+		} else {
+			m.silent, m.steady = m.silent+passed, 0
 		}
+		if m.steady >= forgiven {
+			m.silent = 0
+		}
+		machines[id] = m
 	}
-	switch {
-	case c.up < len(c.voters) && out.Steady > 0:
-		return Step{Why: "there is one voter too many, but one of them does not answer: which one leaves is not clear yet"}
-	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.Steady < trusted }):
-		return Step{Why: "there is one voter too many, but the leader is new: the one before may still be removing another voter"}
-	}
-	return Step{Remove, out.ID, "there is one voter too many"}
+	c.machines = machines
 }
 
-// fill replaces a voter, or adds one that is missing.
-func (c *choice) fill() Step {
-	out, in := c.out(), c.in()
-	missing, lost, odd := len(c.voters) < c.Voters, c.lost(out), len(c.voters)%2 == 1
-	why := ""
-	switch {
-	case out.Leaving:
-		why = "it replaces a voter that leaves"
-	case c.gone(out):
-		why = "it replaces a voter that is lost"
-	case missing:
-		why = "a voter is missing"
-	case in != nil && c.votes[out.Zone]-c.votes[in.Zone] >= 2:
-		why = "its zone has fewer votes than another one"
-	default:
-		in = nil
-	}
-	for _, m := range c.Machines {
-		if m.Role == Learner && !m.Barred && (in == nil || m.ID != in.ID) {
-			return Step{Remove, m.ID, "this learner does not answer, or its vote is not needed"}
-		}
-	}
-	switch {
-	case in == nil && why != "":
-		return Step{Why: "a voter is lost or missing, and no other machine can get its vote"}
-	case in == nil && c.up < len(c.voters):
-		return Step{Why: "a voter does not answer, but it may return"}
-	case in == nil:
-		return Step{Why: "all voters answer"}
-	case lost && out.Erased: // before its machine can get a vote again, because two members cannot share peer URLs
-		return Step{Remove, out.ID, "its machine has lost its data"}
-	case missing && odd && !lost && len(c.candidates) == 1:
-		return Step{Why: "an even number of voters is no safer: one more machine is needed"}
-	case !missing && !lost && !out.Leaving && !c.calm():
-		return Step{Why: "a vote moves only when all voters have answered for some time"}
-	case in.Role == Observer:
-		return Step{Admit, in.ID, why}
-	case !in.Current || in.Steady < trusted:
-		return Step{Why: "the learner is catching up"}
-	case odd && lost:
-		return Step{Remove, out.ID, "it is lost, and its successor is ready"}
-	case odd && c.up < len(c.voters):
-		return Step{Why: "the learner gets its vote when all voters answer"}
-	}
-	return Step{Promote, in.ID, why}
-}
+// Silent returns how long a machine was silent in all, until it has answered for a minute without a break.
+func (c *Contacts) Silent(id uint64) time.Duration { return c.machines[id].silent }
+
+// Steady returns how long a machine has answered without a break; 0 if it does not answer.
+func (c *Contacts) Steady(id uint64) time.Duration { return c.machines[id].steady }

@@ -59,7 +59,7 @@ func describe(s seats.Step) string {
 	if s.Do == seats.None {
 		return "wait"
 	}
-	return s.Do.String() + " " + string(rune(s.ID))
+	return map[seats.Action]string{seats.Admit: "admit", seats.Promote: "promote", seats.Remove: "remove", seats.HandOver: "hand over"}[s.Do] + " " + string(rune(s.ID))
 }
 
 // TestHistories has a moment of a history in each row, and the step that keeps the cluster alive.

@@ -2,7 +2,6 @@ package upkeep
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -10,39 +9,33 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Compactor compacts the store automatically while its member is the leader.
-type Compactor struct {
-	Member
-	Policy *CompactionPolicy
+// Compact compacts the store by a policy while this member is the leader, until ctx ends.
+func (m *Member) Compact(ctx context.Context, p *CompactionPolicy) {
+	m.compact(ctx, p)
+	m.Repeat(ctx, p.interval, func(ctx context.Context) { m.compact(ctx, p) })
 }
 
-// Run compacts until ctx ends.
-func (c *Compactor) Run(ctx context.Context) {
-	c.compact(ctx)
-	c.Repeat(ctx, c.Policy.interval, c.compact)
-}
-
-func (c *Compactor) compact(ctx context.Context) {
-	if !c.Node.Status().IsLeader() {
+func (m *Member) compact(ctx context.Context, p *CompactionPolicy) {
+	if !m.Node.Status().IsLeader() {
 		return
 	}
-	revision := c.Store.Revision() - c.Policy.keep
-	if c.Policy.period > 0 {
+	revision := m.Store.Revision() - p.keep
+	if p.period > 0 {
 		var err error
-		if revision, err = c.Store.RevisionAt(c.Node.Time().Add(-c.Policy.period).UnixMilli()); err != nil || revision == 1 {
+		if revision, err = m.Store.RevisionAt(m.Node.Time().Add(-p.period).UnixMilli()); err != nil || revision == 1 {
 			return // compacted already, empty, or of unknown time: that will be known after a period
 		}
 	}
-	if !c.Policy.due(c.Now(), revision) {
+	if !p.due(m.Now(), revision) {
 		return
 	}
-	if revision > c.Store.CompactRevision() { // otherwise another compaction was faster
-		if !c.propose(ctx, &pb.CompactionRequest{Revision: revision}, "automatic compaction failed", "revision", revision) {
+	if revision > m.Store.CompactRevision() { // otherwise another compaction was faster
+		if !m.propose(ctx, &pb.CompactionRequest{Revision: revision}, "automatic compaction failed", "revision", revision) {
 			return
 		}
-		c.Logger.Info("automatic compaction", "revision", revision)
+		m.Logger.Info("automatic compaction", "revision", revision)
 	}
-	c.Policy.last, c.Policy.compacted = c.Now(), revision
+	p.last, p.compacted = m.Now(), revision
 }
 
 // Modes of auto-compaction, as in etcd.
@@ -54,7 +47,7 @@ const (
 // CompactionPolicy decides what to compact. It keeps a number of revisions, or the history of one period, by the times in
 // the store. So a restart or a new leader delays no compaction.
 type CompactionPolicy struct {
-	interval time.Duration // between two looks
+	interval time.Duration // between two checks
 	keep     int64         // revisions; 0: those of a period
 	period   time.Duration
 
@@ -79,28 +72,27 @@ func NewCompactionPolicy(mode, retention string) (*CompactionPolicy, error) {
 	}
 	const maxHours = 1 << 20
 	period := time.Duration(n) * time.Hour
-	if bare && (n < 0 || n > maxHours) {
-		return nil, errors.New("retention: give hours from 0 to " + strconv.Itoa(maxHours))
-	}
 	if !bare {
-		if period, err = time.ParseDuration(retention); err != nil {
-			return nil, fmt.Errorf("retention %q: give hours, or a duration such as 30m", retention)
-		}
+		period, err = time.ParseDuration(retention)
 	}
-	if period == 0 {
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("retention %q: give hours, or a duration such as 30m", retention)
+	case bare && (n < 0 || n > maxHours):
+		return nil, fmt.Errorf("retention: give hours from 0 to %d", maxHours)
+	case period == 0:
 		return nil, nil
-	}
-	if period < minPeriod {
+	case period < minPeriod:
 		return nil, fmt.Errorf("retention %q: give at least %s", retention, minPeriod)
 	}
-	return &CompactionPolicy{period: period, interval: cycle(period) / looksPerPeriod}, nil
+	return &CompactionPolicy{period: period, interval: cycle(period) / checksPerPeriod}, nil
 }
 
 const (
-	// minPeriod limits how often look is called: ten times per period.
+	// minPeriod limits how often the leader checks: ten times per period.
 	minPeriod = 100 * time.Millisecond
-	// looksPerPeriod is the number of looks per period, or per hour if the period is longer.
-	looksPerPeriod = 10
+	// checksPerPeriod is the number of checks per period, or per hour if the period is longer.
+	checksPerPeriod = 10
 	// revisionInterval is etcd's interval for retention by revision.
 	revisionInterval = 5 * time.Minute
 )

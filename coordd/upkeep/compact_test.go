@@ -7,8 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/coordd/coordd/coordd/raftnode"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
 )
 
 func TestRetention(t *testing.T) {
@@ -61,7 +63,7 @@ func TestPeriodicCompaction(t *testing.T) {
 			n := newNode(t)
 			begun := time.Now()
 			start(t, func(ctx context.Context) {
-				for sleep(ctx, time.Minute) {
+				for retry.Sleep(ctx, time.Minute) {
 					n.mustApply(t, &pb.PutRequest{Key: []byte("a")})
 				}
 			})
@@ -69,8 +71,7 @@ func TestPeriodicCompaction(t *testing.T) {
 			run := func(length time.Duration) {
 				ctx, cancel := context.WithTimeout(t.Context(), length)
 				defer cancel()
-				c := Compactor{Member: n.member(), Policy: policy(t, Periodic, period.String())}
-				c.Run(ctx)
+				new(n.member()).Compact(ctx, policy(t, Periodic, period.String()))
 			}
 			run(period + 3*h)
 			compacted := len(proposals[*pb.CompactionRequest](n))
@@ -111,13 +112,12 @@ func TestOnlyTheLeaderCompacts(t *testing.T) {
 		n.lead(2, 1)
 		n.refuse = failures(1, raftnode.ErrTimeout)
 		start(t, func(ctx context.Context) {
-			for sleep(ctx, time.Second) {
+			for retry.Sleep(ctx, time.Second) {
 				n.mustApply(t, &pb.PutRequest{Key: []byte("a")})
 			}
 		})
 		time.Sleep(time.Second / 2) // so that no put happens at the same time as a check
-		c := Compactor{Member: n.member(), Policy: policy(t, Periodic, "100s")}
-		start(t, c.Run)
+		start(t, func(ctx context.Context) { new(n.member()).Compact(ctx, policy(t, Periodic, "100s")) })
 		expect := func(after time.Duration, want ...int64) {
 			t.Helper()
 			time.Sleep(after)

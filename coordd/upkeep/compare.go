@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/kvcore"
 )
 
 // hashTimeout limits how long one member may take: it reads its whole store.
@@ -102,65 +104,53 @@ func (c *Comparer) compare(ctx context.Context, revision int64) (all bool, err e
 		}
 		return uint64(h.Hash), err == nil && h.CompactRevision == own.CompactRevision
 	})
-	c.Logger.Debug("compared the members' stores", "revision", revision, "members", found.compared, "different", len(found.have))
+	c.Logger.Debug("compared the members' stores", "revision", revision, "members_by_hash", found.byMember())
 	if wrong := c.unaccused(found.wrong()); len(wrong) > 0 {
 		c.accuse(ctx, wrong, "revision", revision, "members_by_hash", found.byMember())
 	}
 	return found.all(), nil
 }
 
-// comparison records which members have which sum.
+// comparison has the sums of those members that could be compared.
 type comparison struct {
-	have              map[uint64][]uint64
-	compared, members int
+	sums    map[uint64]uint64 // by member
+	members int               // number of all members
 }
 
 // collect asks every other member for its sum. ask returns false if the member cannot be compared.
 func (c *Comparer) collect(own uint64, ask func(member uint64) (sum uint64, ok bool)) comparison {
 	self, members := c.Node.Status().ID, c.Store.Members()
-	found := comparison{have: map[uint64][]uint64{own: {self}}, compared: 1, members: len(members)}
+	sums := map[uint64]uint64{self: own}
 	for _, m := range members {
 		if m.Id == self {
 			continue
 		}
 		if sum, ok := ask(m.Id); ok {
-			found.have[sum] = append(found.have[sum], m.Id)
-			found.compared++
+			sums[m.Id] = sum
 		}
 	}
-	return found
+	return comparison{sums, len(members)}
 }
 
-func (c *comparison) all() bool { return c.compared == c.members }
+func (c comparison) all() bool { return len(c.sums) == c.members }
 
 // wrong returns the members that differ from a majority of all members, 0 if there is no such
-// majority, or nil if there is no difference.
-func (c *comparison) wrong() (ids []uint64) {
-	if len(c.have) == 1 {
-		return nil
-	}
-	for sum, majority := range c.have {
-		if len(majority) <= c.members/2 {
-			continue
+// majority, or nothing if there is no difference.
+func (c comparison) wrong() []uint64 {
+	for _, sum := range c.sums {
+		others := slices.DeleteFunc(slices.Sorted(maps.Keys(c.sums)), func(id uint64) bool { return c.sums[id] == sum })
+		if len(others) == 0 || len(c.sums)-len(others) > c.members/2 {
+			return others
 		}
-		for other, minority := range c.have {
-			if other != sum {
-				ids = append(ids, minority...)
-			}
-		}
-		slices.Sort(ids)
-		return ids
 	}
 	return []uint64{0}
 }
 
 // byMember returns each member's sum, for the log.
-func (c *comparison) byMember() map[string]string {
+func (c comparison) byMember() map[string]string {
 	sums := map[string]string{}
-	for sum, ids := range c.have {
-		for _, id := range ids {
-			sums[fmt.Sprintf("%x", id)] = fmt.Sprintf("%x", sum)
-		}
+	for id, sum := range c.sums {
+		sums[fmt.Sprintf("%x", id)] = fmt.Sprintf("%x", sum)
 	}
 	return sums
 }

@@ -33,18 +33,16 @@ func (e *Expirer) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, status := e.Node.Changed(), e.Node.Status()
 		reign, cancel := context.WithCancel(ctx) // ends when the leader or the term changes
-		var watching sync.WaitGroup
-		watching.Go(func() {
-			defer cancel()
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
-		})
+		var leading sync.WaitGroup
 		if status.IsLeader() {
-			e.Lead(reign, status.Term)
+			leading.Go(func() { e.Lead(reign, status.Term) })
 		}
-		watching.Wait()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		cancel()
+		leading.Wait()
 	}
 }
 
@@ -62,28 +60,22 @@ func (e *Expirer) Lead(ctx context.Context, term uint64) {
 	// due are leases that the table has returned as expired and that still exist. A failed proposal
 	// may still be applied, so due leases are proposed again and cannot be renewed in the meantime.
 	var due []lease.Lease
-	for {
+	check := func() (pause time.Duration) {
 		if !e.keepsUp(&lost) {
-			if !e.Sleep(ctx, minPause) {
-				return
-			}
-			continue
+			return minPause
 		}
 		due = append(due, e.Store.Leases().Due(e.Now(), maxExpire-len(due))...)
-		full := len(due) == maxExpire
-		pause := e.pause()
+		pause, more := e.pause(), false
 		if len(due) > 0 && e.expire(ctx, term, due) {
-			due = nil
-			if full {
-				pause = 0
-			}
+			due, more = nil, len(due) == maxExpire
 		}
-		if e.checkpoint(ctx, term) {
-			pause = 0
+		if e.checkpoint(ctx, term) || more {
+			return 0
 		}
-		if !e.Sleep(ctx, pause) {
-			return
-		}
+		return pause
+	}
+	for pause := check(); e.Sleep(ctx, pause); {
+		pause = check()
 	}
 }
 

@@ -5,6 +5,7 @@ package upkeep
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -39,18 +41,7 @@ type Member struct {
 
 // NewMember returns a member with the real clock.
 func NewMember(node Node, store *kvcore.Store, logger *slog.Logger) Member {
-	return Member{Node: node, Store: store, Logger: logger, Now: time.Now, Sleep: sleep}
-}
-
-func sleep(ctx context.Context, pause time.Duration) bool {
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return Member{Node: node, Store: store, Logger: logger, Now: time.Now, Sleep: retry.Sleep}
 }
 
 // Repeat calls task after each interval until ctx ends. If interval is 0, it returns at once.
@@ -76,35 +67,29 @@ func (m *Member) raise(ctx context.Context, alarm pb.AlarmType, member uint64) b
 	return m.Store.HasAlarm(alarm, member) || m.propose(ctx, request, "cannot raise the alarm "+alarm.String())
 }
 
+// Gauge returns a metric whose value is read when it is collected.
+func Gauge[N int | int64 | uint32 | uint64 | float64](name, help string, value func() N) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(value()) })
+}
+
 // Collectors returns the metrics of the tasks.
 func Collectors(quota *Quota, comparer *Comparer, yielder *Yielder, voters *Voters) []prometheus.Collector {
+	counter := func(name, help string, count *atomic.Uint64) prometheus.Collector {
+		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(count.Load()) })
+	}
 	return []prometheus.Collector{
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "etcd_server_quota_backend_bytes",
-			Help: "Bytes that the backend may take; 0 where there is no bound."},
-			func() float64 { return float64(quota.Bytes) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_chain_agreed_index",
-			Help: "Log entry at which this member, as the leader, last found the hash chains of all members equal; 0 if it never did."},
-			func() float64 { return float64(comparer.Agreed()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "coordd_members_differ_total",
-			Help: "Comparisons in which this member, as the leader, found the members' stores to differ."},
-			func() float64 { return float64(comparer.different.Load()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "coordd_leadership_yielded_total",
-			Help: "Times this member handed leadership over since it was behind with applying and another member was not."},
-			func() float64 { return float64(yielder.yielded.Load()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_limit_use_ratio",
-			Help: "Part of its limit, of keys or of bytes, that the fullest prefix uses; 0 without limits."},
-			quota.fullestLimit),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_voters_wanted",
-			Help: "Voters that the cluster keeps; 0 if it changes members only on request."},
-			func() float64 { return float64(voters.Store.VoterPolicy().GetVoters()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_voters",
-			Help: "Voters in the cluster."},
-			func() float64 { return float64(len(voters.Store.ConfState().GetVoters())) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_voters_answering",
-			Help: "Voters that answer this member, the leader, if the cluster keeps its voters; 0 on the others."},
-			func() float64 { return float64(voters.answering()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_voter_candidates",
-			Help: "Observers that could replace a lost voter, as this member, the leader, sees it; 0 on the others and while replacing is paused."},
-			func() float64 { return float64(voters.candidates.Load()) }),
+		Gauge("etcd_server_quota_backend_bytes", "Bytes that the backend may take; 0 where there is no bound.", func() int64 { return quota.Bytes }),
+		Gauge("coordd_limit_use_ratio", "Part of its limit, of keys or of bytes, that the fullest prefix uses; 0 without limits.", quota.fullestLimit),
+		Gauge("coordd_chain_agreed_index", "Log entry at which this member, as the leader, last found the hash chains of all members equal; 0 if it never did.",
+			comparer.Agreed),
+		counter("coordd_members_differ_total", "Comparisons in which this member, as the leader, found the members' stores to differ.", &comparer.different),
+		counter("coordd_leadership_yielded_total", "Times this member handed leadership over since it was behind with applying and another member was not.",
+			&yielder.yielded),
+		Gauge("coordd_voters_wanted", "Voters that the cluster keeps; 0 if it changes members only on request.",
+			func() uint32 { return voters.Store.VoterPolicy().GetVoters() }),
+		Gauge("coordd_voters", "Voters in the cluster.", func() int { return len(voters.Store.ConfState().GetVoters()) }),
+		Gauge("coordd_voters_answering", "Voters that answer this member, the leader, if the cluster keeps its voters; 0 on the others.", voters.answering),
+		Gauge("coordd_voter_candidates", "Observers that could replace a lost voter, as this member, the leader, sees it; 0 on the others and while replacing is paused.",
+			voters.candidates.Load),
 	}
 }

@@ -77,16 +77,14 @@ func (v *Voters) check(ctx context.Context) {
 		return
 	}
 	step := seats.Next(seen.State)
-	plan := &coordv1.VoterPlan{
-		Step: seen.describe(step), Reason: step.Why, Members: seen.members, UnknownSlots: seen.unknownSlots,
-	}
+	plan := seen.plan(step)
 	v.journal.write(policy, plan)
 	if err := v.execute(ctx, seen, step); err != nil {
 		v.journal.failed(ctx, err)
 		plan.Reason += "; the last attempt failed: " + err.Error()
 	}
 	v.plan.Store(plan)
-	v.candidates.Store(int64(seen.candidates()))
+	v.candidates.Store(seen.candidates)
 }
 
 // errOvertaken: another leader, or an earlier step that got no answer, has changed the members.

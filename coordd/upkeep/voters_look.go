@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,24 +10,57 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/seats"
-	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 )
+
+// RebootSlots finds the machines that hold a reboot slot. The zero value finds none.
+type RebootSlots struct {
+	Keys, KeysEnd string // range of the keys of all slots
+	Holder        func(slot *mvccpb.KeyValue) RebootHolder
+}
+
+// RebootHolder is a machine with a reboot slot, as far as the slot tells.
+type RebootHolder struct {
+	Machine string
+	// Runs reports whether the machine runs the member or observer with a name.
+	Runs func(server string) bool
+	// Vague says that the machine may run a member even if Runs is false for all.
+	Vague bool
+}
+
+func (r RebootSlots) read(ctx context.Context, store *kvcore.Store) (all []RebootHolder, err error) {
+	if r.Holder == nil {
+		return nil, nil
+	}
+	slots, err := store.Range(ctx, &pb.RangeRequest{Key: []byte(r.Keys), RangeEnd: []byte(r.KeysEnd)})
+	if err != nil {
+		return nil, fmt.Errorf("upkeep: read the reboot slots: %w", err)
+	}
+	for _, slot := range slots.GetKvs() {
+		all = append(all, r.Holder(slot))
+	}
+	return all, nil
+}
 
 // sight is the cluster as the leader sees it in one check.
 type sight struct {
 	seats.State
-	confState    *raftpb.ConfState
-	observers    map[uint64]*coordv1.Observer // that were started with --join and are no members
-	members      []*coordv1.PlannedMember
-	unknownSlots []string
+	confState  *raftpb.ConfState
+	holders    []RebootHolder
+	names      map[uint64]string            // of the Machines that have one
+	observers  map[uint64]*coordv1.Observer // that were started with --join and are no members
+	candidates int64                        // observers that could replace a lost voter
+	members    []*coordv1.PlannedMember
 }
 
 func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight, error) {
-	slots, err := v.Slots.read(ctx, v.Store)
+	holders, err := v.Slots.read(ctx, v.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -36,51 +70,64 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 	}
 	confState, view, members := v.Store.ConfState(), v.Observe(), v.Store.Members()
 	v.note(ctx, view)
-	seen := &sight{confState: confState, observers: map[uint64]*coordv1.Observer{}}
+	seen := &sight{confState: confState, holders: holders, names: map[uint64]string{}, observers: map[uint64]*coordv1.Observer{}}
 	seen.Settings = seats.Settings{
 		Voters: int(policy.GetVoters()), Wait: time.Duration(policy.GetWaitSeconds()) * time.Second, Paused: policy.GetPaused(),
 	}
 	barred := func(name string) bool { return slices.Contains(policy.GetBarred(), name) }
-	running := map[string]bool{} // peer URLs of observers
+	var running []string // peer URLs of observers
 	for _, o := range view.GetObservers() {
-		isMember := slices.ContainsFunc(members, func(m *coordpb.Member) bool { return m.Id == o.GetId() })
-		if isMember || !o.GetMayVote() {
+		if member.ByID(members, o.GetId()) != nil || !o.GetMayVote() {
 			continue
 		}
-		seen.observers[o.GetId()] = o
-		for _, url := range o.GetPeerUrls() {
-			running[url] = true
+		seen.observers[o.GetId()], running = o, append(running, o.GetPeerUrls()...)
+		seen.add(o.GetName(), &seats.Machine{ID: o.GetId(), Zone: o.GetZone(), Steady: v.contacts.Steady(o.GetId()), Barred: barred(o.GetName())})
+		if !barred(o.GetName()) && !seen.Paused {
+			seen.candidates++
 		}
-		seen.Machines = append(seen.Machines, seats.Machine{
-			ID: o.GetId(), Zone: o.GetZone(), Steady: v.contacts.Steady(o.GetId()),
-			Rebooting: slots.include(o.GetName()), Barred: barred(o.GetName()),
-		})
 	}
 	for _, m := range members {
-		one := seats.Machine{
+		one := &seats.Machine{
 			ID: m.Id, Role: seats.Voter, Zone: v.zones[m.Id], Leads: m.Id == v.Node.Status().ID,
-			Silent: v.contacts.Silent(m.Id), Steady: v.contacts.Steady(m.Id),
-			Current:   v.committed > 0 && progress[m.Id].Match >= v.committed && !v.Store.HasAlarm(pb.AlarmType_CORRUPT, m.Id),
-			Rebooting: slots.include(m.Name), Leaving: barred(m.Name),
+			Silent: v.contacts.Silent(m.Id), Steady: v.contacts.Steady(m.Id), Leaving: barred(m.Name),
+			Current: v.committed > 0 && progress[m.Id].Match >= v.committed && !v.Store.HasAlarm(pb.AlarmType_CORRUPT, m.Id),
 		}
 		if m.IsLearner {
 			one.Role, one.Barred = seats.Learner, !m.Kept
 		}
-		one.Erased = one.Steady == 0 && slices.ContainsFunc(m.PeerUrls, func(url string) bool { return running[url] })
-		seen.add(m, one)
+		one.Erased = one.Steady == 0 && slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(running, url) })
+		seen.add(m.Name, one)
+		seen.members = append(seen.members, &coordv1.PlannedMember{
+			Id: m.Id, Name: m.Name, IsLearner: m.IsLearner, Leads: one.Leads, Zone: one.Zone,
+			SilentSeconds: uint32(one.Silent / time.Second), Answers: one.Steady > 0, Rebooting: one.Rebooting, Erased: one.Erased,
+		})
 	}
 	slices.SortFunc(seen.members, func(a, b *coordv1.PlannedMember) int { return strings.Compare(nameOf(a), nameOf(b)) })
-	seen.unknownSlots = slots.unknown()
 	v.committed = v.Node.Status().Committed
 	return seen, nil
 }
 
-func (s *sight) add(m *coordpb.Member, as seats.Machine) {
-	s.Machines = append(s.Machines, as)
-	s.members = append(s.members, &coordv1.PlannedMember{
-		Id: m.Id, Name: m.Name, IsLearner: m.IsLearner, Leads: as.Leads, Zone: as.Zone,
-		SilentSeconds: uint32(as.Silent / time.Second), Answers: as.Steady > 0, Rebooting: as.Rebooting, Erased: as.Erased,
-	})
+// add adds a machine, and sets whether it holds a reboot slot.
+func (s *sight) add(name string, m *seats.Machine) {
+	if name != "" {
+		s.names[m.ID] = name
+		m.Rebooting = slices.ContainsFunc(s.holders, func(h RebootHolder) bool { return h.Runs(name) })
+	}
+	s.Machines = append(s.Machines, *m)
+}
+
+// plan describes a step in the words of 'coordctl member', and the state that it is for.
+func (s *sight) plan(step seats.Step) *coordv1.VoterPlan {
+	plan := &coordv1.VoterPlan{Reason: step.Why, Members: s.members}
+	if step.Do != seats.None {
+		plan.Step = fmt.Sprintf(string(step.Do), cmp.Or(s.names[step.ID], fmt.Sprintf("%x", step.ID)))
+	}
+	for _, h := range s.holders {
+		if h.Vague && !slices.ContainsFunc(slices.Collect(maps.Values(s.names)), h.Runs) {
+			plan.UnknownSlots = append(plan.UnknownSlots, h.Machine)
+		}
+	}
+	return plan
 }
 
 // note counts who answers. If the leader alone does not hear a member, the member is not silent.
@@ -106,46 +153,7 @@ func (v *Voters) note(ctx context.Context, view *coordv1.ObserveMembersResponse)
 	v.contacts.Note(v.Now(), answers)
 }
 
-// describe returns a step in the words of 'coordctl member', or "" if there is none.
-func (s *sight) describe(step seats.Step) string {
-	name := s.name(step.ID)
-	switch step.Do {
-	case seats.Admit:
-		return "add " + name + " as a learner"
-	case seats.Promote:
-		return "promote " + name
-	case seats.Remove:
-		return "remove " + name
-	case seats.HandOver:
-		return "make " + name + " the leader"
-	}
-	return ""
-}
-
-func (s *sight) name(id uint64) string {
-	if o := s.observers[id]; o != nil {
-		return o.GetName()
-	}
-	at := slices.IndexFunc(s.members, func(m *coordv1.PlannedMember) bool { return m.GetId() == id })
-	if at < 0 {
-		return ""
-	}
-	return nameOf(s.members[at])
-}
-
+// nameOf returns the name of a member, or its ID if it has never started.
 func nameOf(m *coordv1.PlannedMember) string {
-	if m.GetName() == "" { // it has never started
-		return fmt.Sprintf("%x", m.GetId())
-	}
-	return m.GetName()
-}
-
-// candidates returns how many observers could replace a lost voter.
-func (s *sight) candidates() (n int) {
-	for _, m := range s.Machines {
-		if m.Role == seats.Observer && !m.Barred && !s.Paused {
-			n++
-		}
-	}
-	return n
+	return cmp.Or(m.GetName(), fmt.Sprintf("%x", m.GetId()))
 }

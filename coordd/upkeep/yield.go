@@ -2,12 +2,12 @@ package upkeep
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -23,8 +23,8 @@ type Yielder struct {
 	Member
 	// MayLead reports whether a voter is connected and, as far as this member knows, fit to lead.
 	MayLead func(member uint64) bool
-	// Applied returns nil once another member has applied the entry.
-	Applied func(ctx context.Context, member, index uint64) error
+	// Link is that of Comparer: it returns once another member has applied the entry.
+	Link func(ctx context.Context, member, index uint64) (kvcore.Link, error)
 	// Interval is the time between two checks, and the time limit for applying an entry and for
 	// another member's response. It is the election timeout, for which followers tolerate a silent
 	// leader.
@@ -33,8 +33,6 @@ type Yielder struct {
 	yielded atomic.Uint64 // number of leadership transfers
 	told    uint64        // applied index at the last warning that no voter is fitter; owned by Run
 }
-
-var errNobody = errors.New("upkeep: no other voter has applied more entries")
 
 // Run checks the member after each interval until ctx ends.
 func (y *Yielder) Run(ctx context.Context) { y.Repeat(ctx, y.Interval, y.check) }
@@ -65,7 +63,7 @@ func (y *Yielder) yield(ctx context.Context, before raftnode.Status) {
 	switch now := y.Node.Status(); {
 	case now.Applied > before.Applied || !now.IsLeader() || ctx.Err() != nil:
 		return
-	case errors.Is(err, errNobody):
+	case err == nil && to == 0:
 		if y.told != before.Applied {
 			y.Logger.Warn("leader stopped applying entries; no other member has applied more, so it remains leader", "applied", before.Applied)
 		}
@@ -83,28 +81,21 @@ func (y *Yielder) yield(ctx context.Context, before raftnode.Status) {
 	y.yielded.Add(1)
 }
 
-// successor returns a voter that has applied what was committed after the entry since. It asks the
+// successor returns a voter that has applied what was committed after the entry since, or 0. It asks the
 // voters with the longest logs first, because a member whose disk hangs would only cost time.
 func (y *Yielder) successor(ctx context.Context, since uint64) (uint64, error) {
 	status := y.Node.Status()
 	if status.Committed == since {
-		return 0, errNobody
+		return 0, nil
 	}
 	all, err := y.Node.Progress(ctx)
-	if err != nil {
-		return 0, err
-	}
-	to := raftnode.Successor(all, status.ID, func(id uint64) bool { return y.MayLead(id) && y.hasApplied(ctx, id, status.Committed) })
-	if to == 0 {
-		return 0, errNobody
-	}
-	return to, nil
+	return raftnode.Successor(all, status.ID, func(id uint64) bool { return y.MayLead(id) && y.hasApplied(ctx, id, status.Committed) }), err
 }
 
 func (y *Yielder) hasApplied(ctx context.Context, member, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, y.Interval)
 	defer cancel()
-	err := y.Applied(ctx, member, index)
+	_, err := y.Link(ctx, member, index)
 	if err != nil {
 		y.Logger.Debug("not transferring leadership to this member", "member", fmt.Sprintf("%x", member), "index", index, "error", err)
 	}

@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/raftnode"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/kvcore"
 )
 
 // leader is member 1 of a cluster that has committed entry 100.
@@ -69,13 +71,13 @@ func (l *leader) TransferLeader(_ context.Context, to uint64) error {
 	return nil
 }
 
-func (l *leader) askApplied(_ context.Context, member, index uint64) error {
+func (l *leader) askApplied(_ context.Context, member, index uint64) (kvcore.Link, error) {
 	l.asked = append(l.asked, member)
 	l.meanwhile()
 	if l.applied[member] < index {
-		return context.DeadlineExceeded
+		return kvcore.Link{}, context.DeadlineExceeded
 	}
-	return nil
+	return kvcore.Link{}, nil
 }
 
 // drive runs a yielder for a number of checks, and calls each before every one.
@@ -84,7 +86,7 @@ func (l *leader) drive(looks int, each func(look int)) (yielded uint64, log stri
 	look := 0
 	y := &Yielder{
 		Member:  NewMember(l, nil, slog.New(slog.NewTextHandler(&text, nil))),
-		MayLead: func(member uint64) bool { return !l.unfit[member] }, Applied: l.askApplied, Interval: time.Millisecond,
+		MayLead: func(member uint64) bool { return !l.unfit[member] }, Link: l.askApplied, Interval: time.Millisecond,
 	}
 	y.Sleep = func(context.Context, time.Duration) bool {
 		look++
