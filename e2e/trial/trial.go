@@ -1,45 +1,100 @@
-// Package trial runs experiments and measurements. Like a test, each ends at its first error.
+// Package trial runs experiments and measurements. Like a test, each ends at its first error: [T.Check] and [Must] unwind
+// the stack up to [Run].
 package trial
 
 import (
 	"context"
-	"runtime"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
 	"slices"
-	"sync"
+	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// T is a running trial. Only the goroutine of the trial may call its methods.
+// T is a running trial. Its context ends after its cleanups. Only the goroutine of the trial may add cleanups.
 type T struct {
 	context.Context
-	err      error
 	cleanups []func()
 }
 
-// Run runs a trial on its own goroutine, and returns the error that has ended it, or nil.
-func Run(ctx context.Context, do func(t *T)) error {
-	t := &T{Context: ctx}
-	var running sync.WaitGroup
-	running.Go(func() {
-		defer func() {
-			for _, f := range slices.Backward(t.cleanups) {
-				f()
-			}
-		}()
-		do(t)
-	})
-	running.Wait()
-	return t.err
+// Main runs a trial until its end or a signal. After an error, it ends the program with exit code 1.
+func Main(do func(t *T)) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := Run(ctx, do); err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", filepath.Base(os.Args[0]), err)
+		os.Exit(1)
+	}
 }
+
+// Run runs a trial, and returns the error that has ended it, or nil.
+func Run(ctx context.Context, do func(t *T)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	t := &T{Context: ctx}
+	defer func() {
+		for _, f := range slices.Backward(t.cleanups) {
+			f()
+		}
+	}()
+	return catch(func() { do(t) })
+}
+
+// failure is the value of the panic that ends a trial.
+type failure struct{ error }
+
+func catch(do func()) (err error) {
+	defer func() {
+		switch value := recover().(type) {
+		case nil:
+		case failure:
+			err = value.error
+		default:
+			panic(value)
+		}
+	}()
+	do()
+	return nil
+}
+
+// Must returns v. It ends the trial if err is not nil.
+func Must[V any](v V, err error) V {
+	if err != nil {
+		panic(failure{err})
+	}
+	return v
+}
+
+// Check ends the trial if err is not nil.
+func (t *T) Check(err error) { Must(t, err) }
+
+// Fatalf ends the trial with an error.
+func (t *T) Fatalf(format string, args ...any) { t.Check(fmt.Errorf(format, args...)) }
 
 // Cleanup calls f when the trial has ended, the last one first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
-// Check ends the trial if err is not nil. Deferred functions run, as after testing.T.FailNow.
-func (t *T) Check(err error) {
-	if err != nil {
-		t.err = err
-		runtime.Goexit()
+// Each calls do for each number below n, up to 100 at a time. If a call has failed, Each ends the trial when all have returned.
+func (t *T) Each(n int, do func(i int)) {
+	var calls errgroup.Group
+	calls.SetLimit(100)
+	for i := range n {
+		calls.Go(func() error { return catch(func() { do(i) }) })
+	}
+	t.Check(calls.Wait())
+}
+
+// Command runs a program with additional variables, and ends the trial if it fails.
+func (t *T) Command(variables []string, name string, args ...string) {
+	cmd := exec.CommandContext(t, name, args...)
+	cmd.Env = append(os.Environ(), variables...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %w: %s", cmd, err, out)
 	}
 }
 

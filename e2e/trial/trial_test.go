@@ -3,6 +3,7 @@ package trial
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -32,4 +33,29 @@ func TestPauseEndsWithContext(t *testing.T) {
 	if err := Run(ctx, func(t *T) { t.Pause(time.Hour) }); err != enough {
 		t.Errorf("the pause ended with %v, want the context's cause", err)
 	}
+}
+
+func TestEachEndsTrialAfterAllCalls(t *testing.T) {
+	broken := errors.New("broken")
+	var calls atomic.Int64
+	err := Run(t.Context(), func(t *T) {
+		t.Each(200, func(i int) {
+			if calls.Add(1); i == 7 {
+				Must(i, broken)
+			}
+		})
+		t.Fatalf("went on")
+	})
+	if err != broken || calls.Load() != 200 {
+		t.Errorf("Run returned %v after %d calls", err, calls.Load())
+	}
+}
+
+func TestOtherPanicsPass(t *testing.T) {
+	defer func() {
+		if value := recover(); value != "bug" {
+			t.Errorf("the panic is %v", value)
+		}
+	}()
+	Run(t.Context(), func(*T) { panic("bug") })
 }
