@@ -69,9 +69,8 @@ var mayImport = map[string][]string{
 	"e2e/demo":          {"proto/coordv1", "locksmith/slots", "e2e/cluster", "e2e/history", "e2e/machines", "e2e/trial"},
 	"e2e/disks":         {"coordd/disk/memfs", "e2e/isolate"},
 	"e2e/forgetfs":      {"coordd/disk/memfs", "e2e/disks"},
-	"e2e/holders":       {"recipes", "e2e/cluster", "e2e/lincheck"},
-	"e2e/faults":        {"proto/coordv1", "recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/holders", "e2e/lincheck", "e2e/network", "e2e/trial"},
-	"e2e/prove":         {"recipes", "e2e/cluster", "e2e/holders", "e2e/lincheck", "cmd/local/proxy", "e2e/trial"},
+	"e2e/faults":        {"proto/coordv1", "recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/network", "e2e/trial"},
+	"e2e/prove":         {"recipes", "e2e/cluster", "cmd/local/proxy", "e2e/trial"},
 }
 
 // startsGoroutines lists the only files that may start goroutines. The goroutines of kvcore end

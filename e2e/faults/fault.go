@@ -29,14 +29,14 @@ type harm func(s *server) (end func())
 
 // faultsFor returns all faults for a run.
 func faultsFor(o Options) []Fault {
-	faults := slices.Concat(linkFaults(), workerFaults(), processFaults())
+	faults := slices.Concat(linkFaults(), processFaults())
 	if o.Members > 1 {
 		faults = slices.Concat(faults, peerFaults(), splits(o.Members), groupFaults())
 	}
 	if o.Fleet {
 		faults = append(faults, fleetFaults()...)
-	} else if o.Members > 1 {
-		faults = append(faults, Fault{Kind: wiped, Name: wiped, begin: aFollower.suffers(wipe), Alone: true})
+	} else if o.Members > 1 && !o.Change { // the member is removed and added again, which other changes would disturb
+		faults = append(faults, alone(simple(wiped, aFollower.suffers(wipe)))...)
 	}
 	if o.Disks {
 		faults = append(faults, diskFaults(o.Members)...)
@@ -76,6 +76,7 @@ var (
 	aQuorum     = target{"quorum", func(l *Lab) []*server { return l.shuffled()[:len(l.first)/2+1] }}
 	everyone    = target{"all", func(l *Lab) []*server { return l.first }}
 	theObserver = target{"observer", func(l *Lab) []*server { return []*server{l.observer} }}
+	aWorker     = target{"worker", func(l *Lab) []*server { return []*server{l.workers[l.random.IntN(len(l.workers))]} }}
 	eitherKind  = []target{theLeader, aFollower}
 )
 

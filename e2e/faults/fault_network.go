@@ -58,6 +58,10 @@ func linkFaults() []Fault {
 		on(eitherKind, "replies to clients lost", links{out: cut, with: isUser}.harm),
 		[]Fault{
 			simple("cut off from its sources", theObserver.suffers(links{out: cut, in: cut, with: isServer}.harm)),
+			simple("cut off worker", aWorker.suffers(isolate)),
+			simple("worker not heard", aWorker.suffers(links{out: cut}.harm)),
+			simple("worker hears nothing", aWorker.suffers(links{in: cut}.harm)),
+			simple("slow worker", aWorker.suffers(links{out: slow, in: slow}.harm)),
 			everywhere("delay", func(s float64) network.Link { return network.Link{Delay: milliseconds(5 + 95*s)} }),
 			everywhere("reorder", func(s float64) network.Link { return network.Link{Jitter: milliseconds(5 + 45*s)} }),
 			everywhere("loss", func(s float64) network.Link { return network.Link{Loss: 0.01 + 0.29*s} }),

@@ -19,7 +19,7 @@ func signals(targets ...target) (faults []Fault) {
 
 // processFaults returns the faults that also work with a single member.
 func processFaults() []Fault {
-	return append(signals(everyone, theObserver),
+	return append(signals(everyone, theObserver, aWorker),
 		simple("storm of kills", inTurn(300*time.Millisecond, killBriefly)),
 		simple("stutter", aMember.suffers(blinking((*server).stop, time.Millisecond, 300*time.Millisecond))),
 		simple("restart loop", aMember.suffers(restartLoop)))

@@ -12,16 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/holders"
 	"github.com/coordd/coordd/e2e/network"
 )
 
 // TestMain also runs the test binary's workers.
 func TestMain(m *testing.M) {
-	if len(os.Args) == 2 && os.Args[1] == roleWorker {
-		holders.Serve(&worker{})
-		return
-	}
+	workIfWorker()
 	os.Exit(m.Run())
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -22,35 +23,29 @@ type Verdict struct {
 	Wrong   []string // findings; none: no problem
 }
 
+// String shows the first findings.
 func (v Verdict) String() string {
 	if len(v.Wrong) == 0 {
 		return fmt.Sprintf("ok: %s, %d", v.Checker, v.Judged)
 	}
-	lines := ""
-	for _, w := range v.Wrong[:min(len(v.Wrong), findingsShown)] {
-		lines += "\n         " + w[:min(len(w), findingShown)]
+	text := fmt.Sprintf("WRONG: %s, %d:", v.Checker, v.Judged)
+	for _, w := range v.Wrong[:min(len(v.Wrong), 3)] {
+		text += fmt.Sprintf("\n         %.400s", w)
 	}
-	return fmt.Sprintf("WRONG: %s, %d:%s", v.Checker, v.Judged, lines)
+	return text
 }
 
-const (
-	findingsShown = 3
-	findingShown  = 300              // bytes
-	settleAtMost  = 2 * time.Minute  // for leases to expire, and for watches and stores to catch up
-	porcupineTime = 30 * time.Second // per lock
-)
-
-// verdictOf returns the verdict of a checker that reports one error.
-func verdictOf(checker string, judged int, err error) Verdict {
+// findingOf returns an error as a finding.
+func findingOf(err error) []string {
 	if err == nil {
-		return Verdict{checker, judged, nil}
+		return nil
 	}
-	return Verdict{checker, judged, []string{err.Error()}}
+	return []string{err.Error()}
 }
 
 // about returns the findings with the name of what they concern.
-func about(name string, findings ...[]string) (all []string) {
-	for _, f := range slices.Concat(findings...) {
+func about(name string, findings []string) (all []string) {
+	for _, f := range findings {
 		all = append(all, name+": "+f)
 	}
 	return all
@@ -62,19 +57,22 @@ const (
 	storesChecker = "all stores agree with the history"
 )
 
+// settleAtMost limits the time for leases to expire, and for watches and stores to catch up.
+const settleAtMost = 2 * time.Minute
+
 // judge waits until the cluster has settled, and runs every checker.
-func (l *Lab) judge() (verdicts []Verdict) {
+func (l *Lab) judge() []Verdict {
 	ctx := lasting(settleAtMost)
 	errLocks := l.settleWorkers(ctx)
 	errLeases := l.awaitNone(ctx, leasePrefix)
-	last, errEnd := l.writeEnd(ctx)
-	histories, errWatch := l.watches.until(ctx, last)
-	verdicts = append(verdicts,
-		Verdict{"no member fails without a fault", len(l.first), l.complaints()},
-		verdictOf("lock users release their locks", len(l.workers), errLocks),
-		verdictOf("expired leases delete their keys", len(l.journal.tenures), errLeases),
-		verdictOf("watches continue to the end", len(l.watches), errors.Join(errEnd, errWatch)))
-	if errEnd != nil || errWatch != nil {
+	histories, errWatches := l.endWatches(ctx)
+	verdicts := []Verdict{
+		{"no member fails without a fault", len(l.first), l.complaints()},
+		{"lock users release their locks", len(l.workers), findingOf(errLocks)},
+		{"expired leases delete their keys", len(l.journal.tenures), findingOf(errLeases)},
+		{"watches continue to the end", len(l.watches), findingOf(errWatches)},
+	}
+	if errWatches != nil {
 		return verdicts
 	}
 	events := histories[0]
@@ -83,14 +81,10 @@ func (l *Lab) judge() (verdicts []Verdict) {
 		text = fmt.Appendf(text, "%+v\n", ev)
 	}
 	os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the verdicts
-	verdicts = append(verdicts, judgeJournal(l.journal, events)...)
-	verdicts = append(verdicts, judgeLocks(events, l.notes.all, l.resource.Log())...)
-	for i, one := range l.watches {
-		verdicts = append(verdicts, Verdict{"watch of " + one.name, len(histories[i]), history.Watched(events, histories[i], one.prefix)})
+	for i, w := range l.watches {
+		verdicts = append(verdicts, Verdict{"watch of " + w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)})
 	}
-	return append(verdicts,
-		Verdict{storesChecker, len(l.first), l.compareStores(ctx, events)},
-		verdictOf("no alarm is raised", len(l.first), l.noAlarms(ctx)))
+	return append(append(verdicts, judgeJournal(l.journal, events)...), judgeQueues(events), judgeClaims(l.claims(), events), l.judgeStores(ctx, events))
 }
 
 // judgeJournal compares the users' responses with the history.
@@ -116,106 +110,81 @@ func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
 	})
 }
 
-// writeEnd puts a last key below each prefix, so that every watch reaches the revision that it returns.
-func (l *Lab) writeEnd(ctx context.Context) (revision int64, err error) {
+// endWatches puts a last key below each prefix, and returns what each watch has seen up to there.
+func (l *Lab) endWatches(ctx context.Context) (histories [][]history.Event, err error) {
 	var puts []clientv3.Op
 	for _, prefix := range prefixes {
 		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
 	}
-	err = insist(ctx, func(ctx context.Context) error {
-		resp, err := l.client.Txn(ctx).Then(puts...).Commit()
-		if err == nil {
-			revision = resp.Header.Revision
-		}
+	var last *clientv3.TxnResponse
+	if err := insist(ctx, func(ctx context.Context) (err error) {
+		last, err = l.client.Txn(ctx).Then(puts...).Commit()
 		return err
-	})
-	return revision, err
-}
-
-// stateOf returns the state after a history: each key with its last change.
-func stateOf(events []history.Event) map[string]history.Event {
-	state := map[string]history.Event{}
-	for _, ev := range events {
-		if ev.Deleted {
-			delete(state, ev.Key)
-		} else {
-			state[ev.Key] = ev
-		}
+	}); err != nil {
+		return nil, err
 	}
-	return state
+	for _, w := range l.watches {
+		context.AfterFunc(ctx, w.Stop)
+		events, err := w.Until(last.Header.Revision)
+		if err != nil {
+			return nil, fmt.Errorf("watch of %s: %w", w.name, err)
+		}
+		histories = append(histories, events)
+	}
+	return histories, nil
 }
 
-// compareStores compares the whole store of each member, and the history that it still has, with
-// events. All members must also have the same hash.
-func (l *Lab) compareStores(ctx context.Context, events []history.Event) (wrong []string) {
-	want, revision := stateOf(events), events[len(events)-1].Revision
-	hashes := map[uint32][]string{}
-	for _, m := range l.servers() {
-		var got []history.Event
-		from := int64(1)
-		err := insist(ctx, func(ctx context.Context) error {
-			hash, errHash := m.admin.HashKV(ctx, m.ClientURL, revision)
-			resp, err := m.admin.Get(ctx, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(revision))
-			if err := errors.Join(errHash, err); err != nil {
-				return err
-			}
-			got = nil
-			for _, kv := range resp.Kvs {
-				got = append(got, history.EventOf(&clientv3.Event{Kv: kv}))
-			}
-			hashes[hash.Hash] = append(hashes[hash.Hash], m.Name)
-			from = max(from, hash.CompactRevision)
-			return nil
-		})
-		if err != nil {
-			wrong = append(wrong, fmt.Sprintf("%s: read at revision %d: %v", m.Name, revision, err))
+// judgeStores compares the whole store of each server, and the history that it still has, with events. All must also have the
+// same hash, and no alarm.
+func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
+	last, hashes := events[len(events)-1].Revision, map[uint32][]string{}
+	var wrong []string
+	for _, s := range l.servers() {
+		var hash *clientv3.HashKVResponse
+		var store *clientv3.GetResponse
+		var alarms *clientv3.AlarmResponse
+		if err := insist(ctx, func(ctx context.Context) error {
+			var errs [3]error
+			hash, errs[0] = s.admin.HashKV(ctx, s.ClientURL, last)
+			store, errs[1] = s.admin.Get(ctx, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last))
+			alarms, errs[2] = s.admin.AlarmList(ctx)
+			return errors.Join(errs[:]...)
+		}); err != nil {
+			wrong = append(wrong, fmt.Sprintf("%s: read at revision %d: %v", s.Name, last, err))
 			continue
 		}
-		wrong = append(wrong, about(m.Name, compareState(want, stateOf(got)), comparePast(ctx, m, events, from))...)
+		hashes[hash.Hash] = append(hashes[hash.Hash], s.Name)
+		from := max(1, hash.CompactRevision)
+		past, err := history.RecordAfter(ctx, s.admin, "", from-1).Until(last)
+		kept := events[slices.IndexFunc(events, func(ev history.Event) bool { return ev.Revision >= from }):]
+		found := slices.Concat(compareState(events, store), findingOf(err), history.Watched(kept, past, ""))
+		if len(alarms.Alarms) > 0 {
+			found = append(found, fmt.Sprint("it has the alarms ", alarms.Alarms))
+		}
+		wrong = append(wrong, about(s.Name, found)...)
 	}
 	if len(hashes) > 1 {
-		wrong = append(wrong, fmt.Sprintf("hashes at revision %d differ: %v", revision, hashes))
+		wrong = append(wrong, fmt.Sprintf("hashes at revision %d differ: %v", last, hashes))
+	}
+	return Verdict{storesChecker, len(l.servers()), wrong}
+}
+
+// compareState compares all keys of a store with their last changes in a history.
+func compareState(events []history.Event, store *clientv3.GetResponse) (wrong []string) {
+	want := map[string]history.Event{}
+	for _, ev := range events {
+		want[ev.Key] = ev
+	}
+	maps.DeleteFunc(want, func(_ string, ev history.Event) bool { return ev.Deleted })
+	for _, kv := range store.Kvs {
+		got := history.EventOf(&clientv3.Event{Kv: kv})
+		if got != want[got.Key] {
+			wrong = append(wrong, fmt.Sprintf("it holds %+v, but the history has %+v", got, want[got.Key]))
+		}
+		delete(want, got.Key)
+	}
+	if len(want) > 0 {
+		wrong = append(wrong, "it lacks "+strings.Join(slices.Sorted(maps.Keys(want)), ", "))
 	}
 	return wrong
-}
-
-func compareState(want, got map[string]history.Event) (wrong []string) {
-	all := maps.Clone(want)
-	maps.Copy(all, got)
-	for _, key := range slices.Sorted(maps.Keys(all)) {
-		if want[key] != got[key] {
-			wrong = append(wrong, fmt.Sprintf("%s: it holds %+v, but the history has %+v", key, got[key], want[key]))
-		}
-	}
-	return wrong
-}
-
-// comparePast compares a member's history from a revision on, which must not be compacted.
-func comparePast(ctx context.Context, m *server, events []history.Event, from int64) []string {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	last := events[len(events)-1].Revision
-	var seen []history.Event
-	for resp := range m.admin.Watch(ctx, "", clientv3.WithFromKey(), clientv3.WithRev(from)) {
-		for _, ev := range resp.Events {
-			seen = append(seen, history.EventOf(ev))
-		}
-		if len(seen) > 0 && seen[len(seen)-1].Revision >= last {
-			break
-		}
-	}
-	first := slices.IndexFunc(events, func(ev history.Event) bool { return ev.Revision >= from })
-	return history.Watched(events[first:], seen, "")
-}
-
-func (l *Lab) noAlarms(ctx context.Context) error {
-	var alarms *clientv3.AlarmResponse
-	err := insist(ctx, func(ctx context.Context) (err error) {
-		alarms, err = l.client.AlarmList(ctx)
-		return err
-	})
-	if err == nil && len(alarms.Alarms) > 0 {
-		return fmt.Errorf("the cluster has the alarms %v", alarms.Alarms)
-	}
-	return err
 }

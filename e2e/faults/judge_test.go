@@ -9,14 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/holders"
-	"github.com/coordd/coordd/e2e/lincheck"
-	"github.com/coordd/coordd/recipes/fence"
 )
 
 // planted is a journal of a put at revision 2, a read of it, and a lease whose key is gone at revision 4.
@@ -27,8 +26,8 @@ func planted() (*journal, []history.Event) {
 		{Revision: 4, Key: leaseMarks + "7", Deleted: true},
 	}
 	j := &journal{}
-	j.note(history.Reply{Return: 5, Revision: 2, Put: map[string]string{"key/1/0": "a"}}, nil, true)
-	j.note(history.Reply{Call: 10, Return: 100, Revision: 4, Read: map[string]string{"key/1/0": "a"}}, nil, false)
+	j.note(history.Reply{Return: 5, Revision: 2, Put: map[string]string{"key/1/0": "a"}}, nil)
+	j.note(history.Reply{Call: 10, Return: 100, Revision: 4, Read: map[string]string{"key/1/0": "a"}}, nil)
 	j.addTenure(&history.Tenure{Lease: 7, Key: leaseMarks + "7", Renewals: []history.Renewal{{Sent: 10, TTL: 50}}})
 	return j, events
 }
@@ -75,63 +74,58 @@ func TestJudgesComplain(t *testing.T) {
 }
 
 func TestStoresAreCompared(t *testing.T) {
-	a, b := history.Event{Revision: 2, Key: "a", Value: "1", Created: 2}, history.Event{Revision: 3, Key: "b", Created: 3}
-	want := stateOf([]history.Event{a, b, {Revision: 4, Key: "c"}, {Revision: 5, Key: "c", Deleted: true}})
-	other := a
-	other.Value = "2"
+	kv := func(key, value string, revision int64) *mvccpb.KeyValue {
+		return &mvccpb.KeyValue{Key: []byte(key), Value: []byte(value), CreateRevision: revision, ModRevision: revision}
+	}
+	a, b := kv("a", "1", 2), kv("b", "", 3)
+	events := []history.Event{
+		{Revision: 2, Key: "a", Value: "1", Created: 2}, {Revision: 3, Key: "b", Created: 3},
+		{Revision: 4, Key: "c", Created: 4}, {Revision: 5, Key: "c", Deleted: true},
+	}
 	for what, c := range map[string]struct {
-		got   []history.Event
+		store []*mvccpb.KeyValue
 		wrong string
 	}{
-		"equal":         {[]history.Event{a, b}, ""},
-		"a missing key": {[]history.Event{a}, "b: it holds {Revision:0"},
-		"another value": {[]history.Event{other, b}, "it holds"},
-		"a revived key": {[]history.Event{a, b, {Revision: 4, Key: "c"}}, "it holds"},
+		"equal":         {[]*mvccpb.KeyValue{a, b}, ""},
+		"a missing key": {[]*mvccpb.KeyValue{a}, "it lacks b"},
+		"another value": {[]*mvccpb.KeyValue{kv("a", "2", 2), b}, "it holds"},
+		"a revived key": {[]*mvccpb.KeyValue{a, b, kv("c", "", 4)}, "it holds"},
 	} {
-		got := strings.Join(compareState(want, stateOf(c.got)), "; ")
+		got := strings.Join(compareState(events, &clientv3.GetResponse{Kvs: c.store}), "; ")
 		if c.wrong == "" && got != "" || !strings.Contains(got, c.wrong) {
 			t.Errorf("%s: compareState reports %q, want %q", what, got, c.wrong)
 		}
 	}
 }
 
-func TestOutcomes(t *testing.T) {
+// TestJournal checks that requests with unknown outcomes are recorded, and failed ones are not.
+func TestJournal(t *testing.T) {
+	read, write := history.Reply{}, history.Reply{Deleted: []string{"k"}}
 	dialing := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: refused"`)
 	for _, c := range []struct {
-		err    error
-		writes bool
-		want   Outcome
+		request  history.Reply
+		err      error
+		recorded bool
 	}{
-		{nil, true, OK}, {nil, false, OK},
-		{context.DeadlineExceeded, true, Unknown}, {context.DeadlineExceeded, false, Failed},
-		{rpctypes.ErrTimeout, true, Unknown}, {rpctypes.ErrLeaderChanged, true, Unknown},
-		{rpctypes.ErrTooManyRequests, true, Failed}, {fmt.Errorf("compact: %w", rpctypes.ErrCompacted), true, Failed},
-		{dialing, true, Failed}, {status.Error(codes.Unavailable, "transport is closing"), true, Unknown},
-		{errors.New("anything"), true, Unknown},
+		{write, nil, true}, {read, nil, true},
+		{write, context.DeadlineExceeded, true}, {read, context.DeadlineExceeded, false},
+		{write, rpctypes.ErrTimeout, true}, {write, rpctypes.ErrLeaderChanged, true},
+		{write, rpctypes.ErrTooManyRequests, false}, {write, fmt.Errorf("put: %w", rpctypes.ErrNoSpace), false},
+		{write, dialing, false}, {write, status.Error(codes.Unavailable, "transport is closing"), true},
+		{write, errors.New("anything"), true},
 	} {
-		if got := outcomeOf(c.err, c.writes); got != c.want {
-			t.Errorf("outcomeOf(%v, writes %t) = %v, want %v", c.err, c.writes, got, c.want)
+		var j journal
+		if j.note(c.request, c.err); (len(j.replies) == 1) != c.recorded {
+			t.Errorf("after %+v with the error %v, the journal has %+v", c.request, c.err, j.replies)
+		}
+		if answered, failed := j.answered.Load(), j.failed.Load(); answered+failed != 1 || (answered == 1) != (c.err == nil) {
+			t.Errorf("after the error %v, the journal counts %d answers and %d failures", c.err, answered, failed)
 		}
 	}
 }
 
-// TestJournal checks that requests with unknown outcomes are recorded, and failed ones are not.
-func TestJournal(t *testing.T) {
-	j := &journal{}
-	j.note(history.Reply{}, context.Canceled, false)
-	j.note(history.Reply{}, context.Canceled, true)
-	j.note(history.Reply{Revision: 2}, nil, true)
-	if len(j.replies) != 2 || j.replies[0].Revision != 0 {
-		t.Errorf("the journal has the replies %+v", j.replies)
-	}
-	j.count(nil, true)
-	if got := j.total(); got != [3]int{OK: 2, Failed: 1, Unknown: 1} {
-		t.Errorf("the journal counts %v, want 2 ok, 1 failed and 1 unknown", got)
-	}
-}
-
 func TestVerdicts(t *testing.T) {
-	good, bad := Verdict{Checker: "good"}, verdictOf("bad", 1, errors.New("lost"))
+	good, bad := Verdict{Checker: "good"}, Verdict{"bad", 1, findingOf(errors.New("lost"))}
 	for what, c := range map[string]struct {
 		verdicts []Verdict
 		good     bool
@@ -145,68 +139,51 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// TestLockJudgesComplain checks that the judges of locks find planted violations.
-func TestLockJudgesComplain(t *testing.T) {
-	acquired := func(who string, token int64, call, ret time.Duration) Note {
-		return Note{Lock: mutex0, Op: &lincheck.Op{Do: lincheck.Acquire, Who: who, Token: token, Call: call, Return: ret}}
-	}
-	released := func(who string, call, ret time.Duration) Note {
-		return Note{Lock: mutex0, Op: &lincheck.Op{Do: lincheck.Release, Who: who, Call: call, Return: ret}}
-	}
+// TestClaimsAreJudged has claims that come one after the other, unless they have times.
+func TestClaimsAreJudged(t *testing.T) {
+	holds := func(token int64) claim { return claim{Lock: "m", Token: token} }
+	gets := func(token int64) claim { return claim{Lock: "m", Token: token, Evidence: acquired} }
+	shared := func(c claim) claim { c.Shared = true; return c }
+	slot := func(slot string, c claim) claim { c.Slot = slot; return c }
+	during := func(since, until time.Duration, c claim) claim { c.Since, c.Until = since, until; return c }
+	transfer := func(to string) claim { return claim{Lock: "e", Token: 2, Successor: "e/h/" + to} }
+	leaders := []history.Event{{Key: "e/h/a", Created: 2}, {Key: "e/h/a/a", Created: 3}, {Key: "e/h/b", Created: 4}, {Key: "e/h/c", Created: 5}}
 	for what, c := range map[string]struct {
-		notes []Note
-		want  string
+		claims []claim
+		want   string
 	}{
-		"in turn":     {[]Note{acquired("a", 1, 0, 1), released("a", 2, 3), acquired("b", 2, 0, 4)}, ""},
-		"a lost lock": {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 4)}, ""},
-		"believed too long": {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 4), {Lock: mutex0, Who: "a", Believed: 5}},
-			"a believed to hold 1ns after b"},
-		"two at once":          {[]Note{acquired("a", 1, 0, 1), acquired("b", 2, 0, 2), released("a", 3, 4)}, "no order explains"},
-		"a reported complaint": {[]Note{acquired("a", 1, 0, 1), {Lock: mutex0, Complaint: "refused"}}, "refused"},
+		"in turn":                        {[]claim{gets(1), holds(1), gets(2), holds(2)}, ""},
+		"a waiter that began earlier":    {[]claim{during(0, 100, gets(2)), gets(1), holds(1)}, ""},
+		"a late reply":                   {[]claim{during(0, 100, gets(1)), gets(2)}, ""},
+		"other locks and slots":          {[]claim{gets(3), slot("1", gets(2)), {Lock: "other", Token: 1}}, ""},
+		"readers together":               {[]claim{shared(gets(2)), shared(gets(1)), shared(holds(2)), gets(3)}, ""},
+		"a writer that becomes a reader": {[]claim{gets(1), shared(gets(1)), shared(gets(2)), shared(holds(1))}, ""},
+		"a transfer":                     {[]claim{transfer("b")}, ""},
+		"two at once":                    {[]claim{gets(1), gets(2), holds(1)}, "comes after"},
+		"two in one slot":                {[]claim{slot("1", gets(1)), slot("1", gets(2)), slot("1", holds(1))}, "comes after"},
+		"the token goes back":            {[]claim{gets(2), holds(2), gets(1)}, "comes after"},
+		"the same token":                 {[]claim{gets(2), gets(2)}, "granted twice"},
+		"a reader beside a writer":       {[]claim{gets(1), shared(gets(2)), holds(1)}, "comes after"},
+		"a writer beside a reader":       {[]claim{shared(gets(1)), gets(2), shared(holds(1))}, "comes after"},
+		"a writer between readers":       {[]claim{gets(2), shared(gets(3)), shared(gets(1))}, "comes after"},
+		"past the successor":             {[]claim{transfer("c")}, "not the next leader"},
+		"a complaint":                    {[]claim{{Complaint: "refused"}}, "refused"},
 	} {
-		_, wrong := judgeNotes(c.notes)
-		if got := strings.Join(wrong, "; "); c.want == "" && got != "" || !strings.Contains(got, c.want) {
-			t.Errorf("%s: judgeNotes reports %q, want %q", what, got, c.want)
+		for i, claim := range c.claims {
+			if claim.Until == 0 {
+				c.claims[i] = during(time.Duration(10*i), time.Duration(10*i+5), claim)
+			}
 		}
-	}
-	queued := history.Event{Revision: 2, Key: locks[0].path() + "/q/w/a", Created: 2}
-	if wrong := judgeQueues([]history.Event{queued}); len(wrong) != 1 || !strings.Contains(wrong[0], "forever") {
-		t.Errorf("judgeQueues reports %v for an entry that stays in the queue", wrong)
+		if got := strings.Join(judgeClaims(c.claims, leaders).Wrong, "; "); c.want == "" && got != "" || !strings.Contains(got, c.want) {
+			t.Errorf("%s: judgeClaims reports %q, want %q", what, got, c.want)
+		}
 	}
 }
 
-// TestUnseenTermsAreCompleted covers a leader that got a transfer and never learned it, but that
-// others may have seen.
-func TestUnseenTermsAreCompleted(t *testing.T) {
-	ops := []lincheck.Op{
-		{Do: lincheck.Acquire, Who: "a", Token: 1, Call: 0, Return: 1},
-		{Do: lincheck.Transfer, Who: "a", To: "b", Call: 2, Return: 3},
-		{Do: lincheck.Leader, To: "b", Call: 4, Return: 5},
-		{Do: lincheck.Leader, To: "c", Token: 3, Call: 6, Return: 7},
-	}
-	if err := lincheck.Election().Check(complete(ops), time.Minute); err != nil {
-		t.Error(err)
-	}
-}
-
-func TestResourceIsJudged(t *testing.T) {
-	write := func(revision, value int64) holders.Logged {
-		token, err := fence.New(fence.Fields{Mode: fence.Exclusive, Resource: "r", Revision: revision, Key: "k"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return holders.Logged{Access: holders.Access{Do: lincheck.Write, Name: "n", Token: token.String(), Value: value}, Answer: holders.Answer{Value: value}}
-	}
-	for what, c := range map[string]struct {
-		log   []holders.Logged
-		wrong int
-	}{
-		"in turn":       {[]holders.Logged{write(1, 1), write(2, 2)}, 0},
-		"a lost update": {[]holders.Logged{write(1, 1), write(2, 1)}, 1},
-		"a stale write": {[]holders.Logged{write(2, 1), write(1, 2)}, 1},
-	} {
-		if wrong := judgeResource(c.log); len(wrong) != c.wrong {
-			t.Errorf("%s: judgeResource reports %v", what, wrong)
+func TestQueuesAreJudged(t *testing.T) {
+	for _, key := range []string{locks[0].path + "/q/w/a", bothLayouts + "/a", semaphore + "/q/a", election + "/h/a"} {
+		if v := judgeQueues([]history.Event{{Revision: 2, Key: key, Created: 2}}); len(v.Wrong) != 1 || !strings.Contains(v.Wrong[0], "forever") {
+			t.Errorf("judgeQueues reports %v if %s stays", v.Wrong, key)
 		}
 	}
 }

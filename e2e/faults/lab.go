@@ -17,7 +17,6 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/disks"
-	"github.com/coordd/coordd/e2e/holders"
 	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/e2e/trial"
 )
@@ -35,10 +34,8 @@ type Lab struct {
 	observer  *server
 	journal   *journal
 	client    *clientv3.Client // of all initial members
-	watches   watches
-	resource  *holders.Resource
-	notes     notes // of the workers
-	workers   []*lockProcess
+	watches   []watch          // the first one, of all keys, is the history with which the others are compared
+	workers   []*server
 
 	mu        sync.Mutex
 	complaint []string // behavior of members that no fault explains, and errors
@@ -48,27 +45,22 @@ type Lab struct {
 func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 	l := &Lab{
 		Options: o, chronicle: chronicle, journal: &journal{begin: time.Now()},
-		Net: network.New(o.Seed), random: rand.New(rand.NewPCG(o.Seed, 1)), resource: holders.NewResource(),
+		Net: network.New(o.Seed), random: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
 	t.Cleanup(l.Net.Close)
-	var err error
-	l.Users, err = l.Net.AddHost(usersHost)
-	t.Check(err)
+	l.Users = trial.Must(l.Net.AddHost(usersHost))
 	spec := cluster.Spec{Program: filepath.Join(l.Bin, "coordd"), Size: l.Members, Dir: l.Dir, Host: l.addHost}
 	if l.Fleet {
 		spec.Size, spec.Join = l.Members+1, l.Members
 	}
-	l.cluster, err = cluster.Plan(spec)
-	t.Check(err)
+	l.cluster = trial.Must(cluster.Plan(spec))
 	l.first = l.launch(t, l.Disks, l.cluster.Members...)
 	t.Cleanup(l.cluster.Kill) // also members that join later
 	var flags []string
 	if l.Seed%2 == 0 { // every other seed gives the observer a disk
 		flags = []string{"--data-dir", filepath.Join(l.Dir, "observer")}
 	}
-	observer, err := l.cluster.Observer(flags...)
-	t.Check(err)
-	l.observer = l.launch(t, false, observer)[0]
+	l.observer = l.launch(t, false, trial.Must(l.cluster.Observer(flags...)))[0]
 	t.Check(l.cluster.EnableUsers(t, grpc.WithContextDialer(l.connect)))
 	for _, s := range l.servers() {
 		s.admin = l.dial(t, s)
@@ -93,9 +85,7 @@ func (l *Lab) launch(t *trial.T, withDisks bool, members ...*cluster.Member) (se
 	for _, m := range members {
 		s := &server{Member: m, lab: l}
 		if withDisks {
-			var err error
-			s.disk, err = disks.NewForgetful(filepath.Join(l.Bin, "forgetfs"), m.DataDir)
-			t.Check(err)
+			s.disk = trial.Must(disks.NewForgetful(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { s.disk.Close() })
 		}
 		t.Cleanup(s.Kill)
@@ -113,8 +103,7 @@ func (l *Lab) servers() []*server { return append(slices.Clone(l.first), l.obser
 
 // dial returns a client on the users' host that connects to these servers. It ends with the trial.
 func (l *Lab) dial(t *trial.T, servers ...*server) *clientv3.Client {
-	client, err := newClient(endpoints(servers), grpc.WithContextDialer(l.connect))
-	t.Check(err)
+	client := trial.Must(newClient(endpoints(servers), grpc.WithContextDialer(l.connect)))
 	t.Cleanup(func() { go client.Close() }) // it may wait for responses until the network is closed
 	return client
 }

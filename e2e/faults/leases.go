@@ -25,7 +25,7 @@ const shortestTTL, longestTTL = 2, 4 // seconds
 func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand.Rand) {
 	sent := j.now()
 	granted, err := client.Grant(within(ctx, requestTimeout), shortestTTL+random.Int64N(longestTTL-shortestTTL+1))
-	if j.count(err, true) != OK {
+	if !j.count(err) {
 		return
 	}
 	id, ttl := granted.ID, time.Duration(granted.TTL)*time.Second
@@ -34,19 +34,19 @@ func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand
 		clientv3.OpPut(tenure.Key, "", clientv3.WithLease(id)),
 		clientv3.OpPut(fmt.Sprintf("%salso/%016x", leasePrefix, id), "", clientv3.WithLease(id)),
 	).Commit()
-	if j.count(err, true) != OK {
+	if !j.count(err) {
 		return
 	}
 	for range random.IntN(5) {
 		trial.Pause(ctx, ttl/3)
 		sent := j.now()
-		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err, true) == OK {
+		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err) {
 			tenure.Renewals = append(tenure.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})
 		}
 	}
 	if tenure.Revoked = random.IntN(3) == 0; tenure.Revoked {
 		_, err := client.Revoke(within(ctx, requestTimeout), id)
-		j.count(err, true)
+		j.count(err)
 	}
 	j.addTenure(tenure)
 }

@@ -1,188 +1,107 @@
 package main
 
 import (
-	"context"
+	"bytes"
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"math"
-	"strings"
+	"os"
+	"path"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/holders"
-	"github.com/coordd/coordd/e2e/lincheck"
-	"github.com/coordd/coordd/recipes"
-	"github.com/coordd/coordd/recipes/fence"
 )
 
-// settleWorkers makes the workers release their locks, and waits until the leases of killed workers
-// have expired. Entries that remain in a queue after that are stuck.
-func (l *Lab) settleWorkers(ctx context.Context) error {
+// claim is a line in the log of a worker. It says that a token held a lock at some moment between two times.
+type claim struct {
+	Lock, Slot   string
+	Token        int64 // its revision
+	Shared       bool
+	Since, Until time.Duration
+	Evidence     string
+
+	Successor string `json:",omitempty"` // the key of the leader to which this one has transferred
+	Complaint string `json:",omitempty"` // a wrong answer, instead of all other fields
+}
+
+// acquired is the evidence of a hold's first claim.
+const acquired = "acquired"
+
+// claims returns the claims of all workers, also of killed ones.
+func (l *Lab) claims() (claims []claim) {
 	for _, w := range l.workers {
-		if err := w.Call(ctx, "Settle", false); err != nil {
-			return err
+		log, _ := os.ReadFile(w.LogFile) // without it, the checker reports that it has checked nothing
+		for line := range bytes.Lines(log) {
+			if c := (claim{}); json.Unmarshal(line, &c) == nil {
+				claims = append(claims, c)
+			}
 		}
 	}
-	patience := within(ctx, 4*lockTTLSeconds*time.Second)
-	for _, lock := range locks {
-		l.awaitNone(patience, lock.path()+"/q/")
-		l.awaitNone(patience, lock.path()+"/h/")
-	}
-	l.awaitNone(patience, bothLayouts+"/")
-	return nil
+	return claims
 }
 
-// judgeLocks runs the checkers of locks.
-func judgeLocks(events []history.Event, notes []Note, accesses []holders.Logged) []Verdict {
-	acquired, byUsers := judgeNotes(notes)
-	return []Verdict{
-		{"locks exclude and keep the order", len(locks), judgeQueues(events)},
-		{"replies to lock users are linearizable", acquired, byUsers},
-		{"fencing tokens protect the resource", len(accesses), judgeResource(accesses)},
+// judgeQueues replays the changes of the locks' keys. It counts the visits of the least visited lock.
+func judgeQueues(events []history.Event) Verdict {
+	v := Verdict{"locks exclude and keep the order in the store", math.MaxInt, history.Leases{Marks: sessionMarks}.Check(events)}
+	judge := func(lock string, check func([]history.Event) []string) {
+		v.Wrong = append(v.Wrong, about(lock, check(events))...)
+		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+lock })))
 	}
-}
-
-// judgeQueues replays the changes of the locks' keys.
-func judgeQueues(events []history.Event) (wrong []string) {
-	wrong = history.Leases{Marks: sessionMarks}.Check(events)
+	judge(semaphore, history.Semaphore{Path: semaphore}.Check)
+	judge(election, history.Election{Path: election}.Check)
+	judge(inEtcdLayout, history.Lock{Queue: inEtcdLayout, Visits: visits + inEtcdLayout}.Check)
 	for _, l := range locks {
-		check := history.Lock{Queue: l.path() + "/q/", Visits: visits + l.name, Guarded: true}.Check
-		switch l.prefix {
-		case recipes.DefaultSemaphorePrefix:
-			check = history.Semaphore{Path: l.path()}.Check
-		case recipes.DefaultElectionPrefix:
-			check = history.Election{Path: l.path()}.Check
+		if l.path != semaphore && l.path != election {
+			judge(l.path, history.Lock{Queue: l.path + "/q/", Visits: visits + l.path}.Check)
 		}
-		wrong = append(wrong, about(l.name, check(events))...)
 	}
-	inEtcdLayout := history.Lock{Queue: bothLayouts + "/", Visits: etcdVisits + bothLayouts, Guarded: true}
-	return append(wrong, about(bothLayouts, inEtcdLayout.Check(events))...)
+	return v
 }
 
-// judgeResource replays the resource's log with the rules for tokens, and checks that each write
-// continues from the previous one.
-func judgeResource(log []holders.Logged) (wrong []string) {
-	wrong = holders.LostUpdates(log)
-	ops := map[string][]lincheck.Op{}
-	for i, l := range log {
-		token, err := fence.Parse(l.Token)
-		if err != nil {
-			wrong = append(wrong, err.Error())
-			continue
-		}
-		place, at := holders.Place(l.Name, token), time.Duration(i)
-		ops[place] = append(ops[place], lincheck.Op{
-			Call: at, Return: at, Do: l.Do, Token: token.Revision(), Shared: token.Fields().Mode == fence.Shared,
-			Value: l.Answer.Value, Refused: l.Answer.Refused,
-		})
-	}
-	for place, ops := range ops {
-		if err := lincheck.Register().Check(ops, porcupineTime); err != nil {
-			wrong = append(wrong, place+": "+err.Error())
+// judgeClaims checks what the users of locks were told.
+func judgeClaims(claims []claim, events []history.Event) Verdict {
+	wrong, granted := overtaken(claims), map[claim]int{}
+	for _, c := range claims {
+		switch {
+		case c.Complaint != "":
+			wrong = append(wrong, c.Complaint)
+		case c.Successor != "":
+			next := slices.IndexFunc(events, func(ev history.Event) bool { return ev.Created > c.Token && path.Dir(ev.Key) == path.Dir(c.Successor) })
+			if next < 0 || events[next].Key != c.Successor {
+				wrong = append(wrong, fmt.Sprintf("the successor was not the next leader: %+v", c))
+			}
+		case c.Evidence == acquired:
+			c.Since, c.Until = 0, 0
+			if granted[c]++; granted[c] > 1 {
+				wrong = append(wrong, fmt.Sprintf("a token was granted twice: %+v", c))
+			}
 		}
 	}
-	return wrong
+	return Verdict{"holders take turns in the order of their tokens, in real time", len(granted), wrong}
 }
 
-// judgeNotes checks the users' operations against the models and against each other. It also returns
-// how often the least used lock was acquired.
-func judgeNotes(notes []Note) (acquired int, wrong []string) {
-	acquired = math.MaxInt
-	for _, l := range locks {
-		var ops []lincheck.Op
-		var found []string
-		believed, acquisitions := map[string]time.Duration{}, 0
-		for _, n := range notes {
-			switch {
-			case n.Lock != l.name:
-			case n.Complaint != "":
-				found = append(found, n.Complaint)
-			case n.Op == nil:
-				believed[n.Who] = max(believed[n.Who], n.Believed)
-			default:
-				ops = append(ops, *n.Op)
-				if n.Op.Do == lincheck.Acquire {
-					acquisitions++
+// overtaken returns the claims that begin after a higher token has held the same slot, unless both are shared. If there are none,
+// no two holders overlapped, and a resource that checks tokens would have refused no current holder.
+func overtaken(claims []claim) (wrong []string) {
+	type rivals struct {
+		lock, slot string
+		ofReaders  bool
+	}
+	highest := map[rivals]claim{} // of the claims that have ended
+	byEnd := slices.SortedFunc(slices.Values(claims), func(a, b claim) int { return cmp.Compare(a.Until, b.Until) })
+	for _, c := range slices.SortedFunc(slices.Values(claims), func(a, b claim) int { return cmp.Compare(a.Since, b.Since) }) {
+		for ; len(byEnd) > 0 && byEnd[0].Until < c.Since; byEnd = byEnd[1:] {
+			ended := byEnd[0]
+			for _, r := range []rivals{{ended.Lock, ended.Slot, false}, {ended.Lock, ended.Slot, !ended.Shared}} {
+				if ended.Token > highest[r].Token {
+					highest[r] = ended
 				}
 			}
 		}
-		acquired = min(acquired, acquisitions)
-		nameSuccessors(ops)
-		if err := l.model.Check(complete(ops), porcupineTime); err != nil {
-			found = append(found, err.Error())
-		}
-		if !l.shared {
-			found = append(found, judgeBelief(ops, believed)...)
-		}
-		wrong = append(wrong, about(l.name, found)...)
-	}
-	return acquired, wrong
-}
-
-// nameSuccessors completes the successors of leaders. A leader knows only the key of its successor: the next holder with
-// that key.
-func nameSuccessors(ops []lincheck.Op) {
-	for i := range ops {
-		handed := &ops[i]
-		if handed.Do != lincheck.Transfer || strings.Contains(handed.To, "@") {
-			continue
-		}
-		next, key := int64(math.MaxInt64), handed.To
-		for _, op := range ops {
-			who := op.Who
-			if op.Do == lincheck.Leader {
-				who = op.To
-			}
-			if who == holderOf(key, op.Token) && op.Token > handed.Token && op.Token < next {
-				next, handed.To = op.Token, who
-			}
-		}
-	}
-}
-
-// complete adds the operations that their users did not see: the release of lost locks, and the
-// terms of leaders that never learned that they led, but that others saw.
-func complete(ops []lincheck.Op) []lincheck.Op {
-	since, until := map[string]time.Duration{}, map[string]bool{}
-	for _, op := range ops {
-		switch op.Do {
-		case lincheck.Acquire:
-			since[op.Who] = op.Return
-		case lincheck.Release:
-			until[op.Who] = true
-		case lincheck.Transfer:
-			until[op.Who] = true
-			if _, known := since[op.To]; !known {
-				since[op.To] = op.Call
-			}
-		}
-	}
-	for _, op := range ops {
-		if _, known := since[op.To]; op.Do == lincheck.Leader && op.To != "" && !known {
-			// If a leader was seen several times, any observation works: the tokens define the
-			// order of the terms.
-			ops = append(ops, lincheck.Op{Do: lincheck.Acquire, Who: op.To, Token: op.Token, Return: op.Return})
-			since[op.To] = 0
-		}
-	}
-	for who, call := range since {
-		if !until[who] {
-			ops = append(ops, lincheck.Op{Do: lincheck.Release, Who: who, Call: call, Return: lincheck.Never})
-		}
-	}
-	return ops
-}
-
-// judgeBelief checks that no holder believed that it had a lock after the next holder had acquired
-// it.
-func judgeBelief(ops []lincheck.Op, believed map[string]time.Duration) (wrong []string) {
-	for _, op := range ops {
-		if op.Do != lincheck.Acquire {
-			continue
-		}
-		for _, next := range ops {
-			if next.Do == lincheck.Acquire && next.Token > op.Token && next.Return < believed[op.Who] {
-				wrong = append(wrong, fmt.Sprintf("%s believed to hold %v after %s got the lock", op.Who, believed[op.Who]-next.Return, next.Who))
-			}
+		if rival := highest[rivals{c.Lock, c.Slot, c.Shared}]; rival.Token > c.Token {
+			wrong = append(wrong, fmt.Sprintf("%+v comes after %+v", c, rival))
 		}
 	}
 	return wrong

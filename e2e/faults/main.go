@@ -31,7 +31,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/disks"
-	"github.com/coordd/coordd/e2e/holders"
 	"github.com/coordd/coordd/e2e/network"
 )
 
@@ -49,14 +48,8 @@ type Options struct {
 	Only     *regexp.Regexp // names of faults
 }
 
-// roleWorker is the argument of this program's processes that use locks.
-const roleWorker = "worker"
-
 func main() {
-	if len(os.Args) == 2 && os.Args[1] == roleWorker {
-		holders.Serve(&worker{})
-		return
-	}
+	workIfWorker()
 	o := Options{Only: regexp.MustCompile("")}
 	flag.StringVar(&o.Bin, "bin", "bin", "folder of the executable coordd")
 	flag.TextVar(o.Only, "run", o.Only, "only faults whose names match this regular expression")
@@ -94,7 +87,7 @@ func runAll(ctx context.Context, runs iter.Seq[Options], out io.Writer) int {
 		fmt.Fprintln(out, err)
 		return 2
 	}
-	summary := fmt.Sprintf("\n%-11s %-8s %-6s %-8s %-8s %-8s %s\n", "seed", "members", "steps", "ok", "failed", "unknown", "good")
+	summary := "\n"
 	defer func() { fmt.Fprint(out, summary) }()
 	for o := range runs {
 		run, err := o.run(ctx, out)
@@ -102,8 +95,7 @@ func runAll(ctx context.Context, runs iter.Seq[Options], out io.Writer) int {
 			fmt.Fprintln(out, err)
 		}
 		good := err == nil && run.Good()
-		summary += fmt.Sprintf("%-11d %-8d %-6d %-8d %-8d %-8d %t\n", o.Seed, o.Members, run.Steps,
-			run.Requests[OK], run.Requests[Failed], run.Requests[Unknown], good)
+		summary += fmt.Sprintf("seed %d, %d members: %d steps, %d requests answered, good: %t\n", o.Seed, o.Members, run.Steps, run.Answered, good)
 		if !good {
 			return 1
 		}

@@ -72,13 +72,12 @@ func (u *user) request(ctx context.Context, random *rand.Rand) {
 	}
 	response, err := u.client.Do(within(ctx, requestTimeout), op)
 	r.Return = u.journal.now()
-	writes := len(r.Put)+len(r.Deleted) > 0
-	if err == nil {
-		learn(&r, keys, response)
-	}
-	if u.journal.note(r, err, writes); err != nil {
+	if err != nil {
+		u.journal.note(r, err)
 		return
 	}
+	learn(&r, keys, response)
+	u.journal.note(r, nil)
 	for _, learned := range []map[string]string{r.Put, r.Read} {
 		for key, value := range learned {
 			u.known.Store(key, value)

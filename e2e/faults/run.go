@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"iter"
 	"math/rand/v2"
@@ -67,10 +66,7 @@ func drawn(faults []Fault, random *rand.Rand, pair bool, p pace) step {
 // steps returns every fault once, or random faults until the duration is over.
 func (o Options) steps() iter.Seq[step] {
 	random := rand.New(rand.NewPCG(o.Seed, 3))
-	faults := slices.DeleteFunc(faultsFor(o), func(f Fault) bool {
-		// A wiped member is removed and added again. Other membership changes would disturb that.
-		return !o.Only.MatchString(f.Name) || f.Name == wiped && o.Change
-	})
+	faults := slices.DeleteFunc(faultsFor(o), func(f Fault) bool { return !o.Only.MatchString(f.Name) })
 	if o.Each {
 		return slices.Values(each(faults, random, usualPace))
 	}
@@ -90,7 +86,7 @@ func (o Options) steps() iter.Seq[step] {
 // Run is the result of one cluster.
 type Run struct {
 	Steps    int
-	Requests [3]int // by Outcome
+	Answered int64 // requests
 	Verdicts []Verdict
 }
 
@@ -114,8 +110,7 @@ func (l *Lab) happen(ctx context.Context, s step) {
 	if len(l.complaints()) == 0 {
 		l.recover()
 	}
-	took, requests := l.journal.now()-ended, l.journal.total()
-	l.tell("recovered after %d ms; %d requests ok, %d failed, %d unknown", took.Milliseconds(), requests[OK], requests[Failed], requests[Unknown])
+	l.tell("recovered after %d ms; %d requests answered, %d not", (l.journal.now() - ended).Milliseconds(), l.journal.answered.Load(), l.journal.failed.Load())
 }
 
 // recover waits until every member is ready and has acknowledged a write, and complains if that
@@ -156,10 +151,8 @@ func play(ctx context.Context, o Options, steps iter.Seq[step], chronicle io.Wri
 		for _, v := range run.Verdicts {
 			l.tell("%s", v)
 		}
-		run.Requests = l.journal.total()
-		if t.Err() != nil {
-			t.Check(fmt.Errorf("the run was ended early: %w", context.Cause(t)))
-		}
+		run.Answered = l.journal.answered.Load()
+		t.Check(context.Cause(t))
 	})
 	return run, err
 }

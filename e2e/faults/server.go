@@ -2,8 +2,12 @@ package main
 
 import (
 	"bytes"
+	"cmp"
+	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -14,11 +18,11 @@ import (
 	"github.com/coordd/coordd/e2e/disks"
 )
 
-// server is a member or an observer. Several faults may affect it at the same time.
+// server is a member, an observer or a worker. Several faults may affect it at the same time.
 type server struct {
 	*cluster.Member
 	lab   *Lab
-	admin *clientv3.Client // talks only to this server
+	admin *clientv3.Client // talks only to this server; nil for a worker
 	disk  *disks.Forgetful // nil unless disks have faults
 
 	mu            sync.Mutex
@@ -41,6 +45,16 @@ func (s *server) start(flags ...string) error {
 		}
 	}()
 	return nil
+}
+
+// awaitLine waits until the current process has printed a line.
+func (s *server) awaitLine(ctx context.Context, line string) error {
+	return insist(ctx, func(context.Context) error {
+		if log, err := s.Output(); !strings.Contains(log, line) {
+			return cmp.Or(err, fmt.Errorf("%s does not print %q", s.Name, line))
+		}
+		return nil
+	})
 }
 
 // expectEnd marks that the current process may end.

@@ -6,12 +6,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"time"
-
-	"github.com/coordd/coordd/e2e/holders"
-	"github.com/coordd/coordd/e2e/lincheck"
-	"github.com/coordd/coordd/recipes"
 )
 
 // upkeepPatience limits defragmentations and snapshots, which take longer than requests.
@@ -19,31 +16,22 @@ const upkeepPatience = 15 * time.Second
 
 // operate compacts, defragments, takes a snapshot or resizes the semaphore of the lock users.
 func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
+	var err error
 	switch s := l.first[random.IntN(len(l.first))]; random.IntN(4) {
 	case 0:
-		_, err := l.client.Compact(within(ctx, requestTimeout), l.watches.revision())
-		l.journal.count(err, true)
+		seen := int64(math.MaxInt64) // by all watches
+		for _, w := range l.watches {
+			seen = min(seen, w.Revision())
+		}
+		_, err = l.client.Compact(within(ctx, requestTimeout), seen)
 	case 1:
-		_, err := s.admin.Defragment(within(ctx, upkeepPatience), s.ClientURL)
-		l.journal.count(err, true)
+		_, err = s.admin.Defragment(within(ctx, upkeepPatience), s.ClientURL)
 	case 2:
-		l.journal.count(l.snapshot(within(ctx, upkeepPatience), s), false)
+		err = l.snapshot(within(ctx, upkeepPatience), s)
 	case 3:
-		l.resize(ctx, 1+random.Int64N(4))
+		_, err = l.client.Put(within(ctx, requestTimeout), semaphore+"/limit", fmt.Sprint(1+random.IntN(4)))
 	}
-}
-
-// resize changes the limit of the semaphore.
-func (l *Lab) resize(ctx context.Context, limit int64) {
-	op := lincheck.Op{Call: holders.Now(), Do: lincheck.SetLimit, Weight: limit}
-	_, err := l.client.Put(within(ctx, requestTimeout), recipes.DefaultSemaphorePrefix+"/"+semaphore+"/limit", fmt.Sprint(op.Weight))
-	switch op.Return = holders.Now(); l.journal.count(err, true) {
-	case Failed:
-		return
-	case Unknown:
-		op.Return = lincheck.Never
-	}
-	l.notes.Add(Note{Lock: semaphore, Op: &op}, nil)
+	l.journal.count(err)
 }
 
 // snapshot downloads a snapshot and verifies the checksum at its end.

@@ -1,6 +1,6 @@
-// Package history checks locks, semaphores and elections by the changes in the store: it replays
-// the recorded changes of a run, and every revision must follow the rules. What a program believed
-// is checked only through what it wrote at that time. The keys have the layout of package recipes.
+// Package history checks replies, leases, locks, semaphores and elections by the changes in the store: it replays
+// the recorded changes of a run, and every revision must follow the rules. The keys of locks have the layout of package
+// recipes.
 package history
 
 import (
@@ -61,13 +61,6 @@ func Complete(events []Event) []string {
 		changed[ev.Key] = ev.Revision
 	}
 	return wrong
-}
-
-// attempt returns the ID if key is an attempt's own key directly below dir, not one of the keys
-// below an attempt.
-func attempt(key, dir string) (id string, ok bool) {
-	id, ok = strings.CutPrefix(key, dir)
-	return id, ok && !strings.Contains(id, "/")
 }
 
 // Watched compares what a watch of a prefix saw with the history: it must see each change once and

@@ -32,8 +32,13 @@ func Record(ctx context.Context, client *clientv3.Client, prefix string) (*Recor
 	if err != nil {
 		return nil, fmt.Errorf("history: read the present revision: %w", err)
 	}
+	return RecordAfter(ctx, client, prefix, present.Header.Revision), nil
+}
+
+// RecordAfter is like [Record], but begins after a revision, which may be in the past.
+func RecordAfter(ctx context.Context, client *clientv3.Client, prefix string, revision int64) *Recorder {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &Recorder{cancel: cancel, revision: present.Header.Revision}
+	r := &Recorder{cancel: cancel, revision: revision}
 	r.changed.L = &r.mu
 	go func() {
 		var err error
@@ -42,7 +47,7 @@ func Record(ctx context.Context, client *clientv3.Client, prefix string) (*Recor
 		}
 		r.change(func() { r.err = err })
 	}()
-	return r, nil
+	return r
 }
 
 // follow watches until the watch breaks, and then pauses. It returns only permanent errors.

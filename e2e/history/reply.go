@@ -23,7 +23,8 @@ type Reply struct {
 	Serializable bool
 }
 
-func (r Reply) writes() bool { return len(r.Put)+len(r.Deleted) > 0 }
+// Writes reports whether the request changes keys.
+func (r Reply) Writes() bool { return len(r.Put)+len(r.Deleted) > 0 }
 
 // Settle finds the effects of the writes without a response. It returns the replies that have a revision, and reports
 // changes of the users' keys that no request explains, such as a write that happened twice. Every value must be unique.
@@ -82,11 +83,11 @@ func Serial(events []Event, replies []Reply) []string {
 	groups := revisions(events)
 	written := int64(0)
 	for _, r := range byRevision {
-		for len(groups) > 0 && (groups[0][0].Revision < r.Revision || groups[0][0].Revision == r.Revision && !r.writes()) {
+		for len(groups) > 0 && (groups[0][0].Revision < r.Revision || groups[0][0].Revision == r.Revision && !r.Writes()) {
 			apply(state, groups[0])
 			groups = groups[1:]
 		}
-		if !r.writes() {
+		if !r.Writes() {
 			for key, value := range r.Read {
 				if state[key] != value {
 					wrong.add(r.Revision, "%s was read as %q, it was %q", key, value, state[key])
@@ -158,7 +159,7 @@ func realTime(replies []Reply) []string {
 		}
 		switch {
 		case r.Serializable:
-		case r.writes() && r.Revision <= newest:
+		case r.Writes() && r.Revision <= newest:
 			wrong.add(r.Revision, "a write has this revision, but it began after a client had seen revision %d", newest)
 		case r.Revision < newest:
 			wrong.add(r.Revision, "a stale answer: the read was called after a user had seen revision %d", newest)

@@ -87,14 +87,15 @@ func checkGrants(events []Event, path string, check func(id string, holding, sto
 	for _, changes := range revisions(events) {
 		apply(store, changes)
 		for _, ev := range changes {
-			id, isHolder := attempt(ev.Key, path+"/h/")
-			if !isHolder || ev.Deleted {
+			holding := attempts(store, path+"/h/")
+			id := strings.TrimPrefix(ev.Key, path+"/h/")
+			if _, granted := holding[id]; !granted {
 				continue
 			}
 			if _, waits := store[path+"/q/"+id]; waits {
 				wrong.add(ev.Revision, "%s was granted and still waits", id)
 			}
-			if err := check(id, attempts(store, path+"/h/"), store); err != nil {
+			if err := check(id, holding, store); err != nil {
 				wrong.add(ev.Revision, "%s %v", id, err)
 			}
 		}
@@ -108,11 +109,11 @@ func checkGrants(events []Event, path string, check func(id string, holding, sto
 	return wrong
 }
 
-// attempts returns the values of the attempts in a directory, by ID.
+// attempts returns the values of the attempts in a directory, by ID. It omits the keys below an attempt's own key.
 func attempts(store map[string]string, dir string) map[string]string {
 	found := map[string]string{}
 	for key, value := range store {
-		if id, ok := attempt(key, dir); ok {
+		if id, ok := strings.CutPrefix(key, dir); ok && !strings.Contains(id, "/") {
 			found[id] = value
 		}
 	}

@@ -13,166 +13,103 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"regexp"
-	"sync"
-	"syscall"
+	"slices"
 	"text/tabwriter"
-	"time"
 
 	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/recipes"
 )
 
 func main() {
+	only := regexp.MustCompile("")
 	bin := flag.String("bin", "bin", "folder of the executables coordd and coordctl")
 	server := flag.String("server", "", "another server to test, with etcd's flags (default: coordd in the folder of -bin)")
-	only := flag.String("run", "", "run only the experiments whose names match this regular expression")
-	quick := flag.Bool("quick", false, "few trials")
+	flag.TextVar(only, "run", only, "run only the experiments whose names match this regular expression")
+	locks := flag.Int("trials", 100, "locks in each experiment")
 	flag.Parse()
-	pattern, err := regexp.Compile(*only)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "prove:", err)
-		os.Exit(2)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	os.Exit(run(ctx, programs{server: cmp.Or(*server, filepath.Join(*bin, "coordd")), ctl: filepath.Join(*bin, "coordctl")}, *quick, pattern))
-}
-
-// run runs the experiments in a new folder, which it removes if everything succeeds.
-func run(ctx context.Context, p programs, quick bool, only *regexp.Regexp) (exitCode int) {
-	dir, err := os.MkdirTemp("", "coordd-prove-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "prove:", err)
-		return 1
-	}
-	begin := time.Now()
-	findings, err := prove(ctx, p, dir, quick, only)
-	agree := tabulate(os.Stdout, findings)
-	fmt.Printf("%v\n", time.Since(begin).Round(time.Second))
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "prove:", err)
-	}
-	if err != nil || !agree {
-		fmt.Fprintf(os.Stderr, "Logs: %s\n", dir)
-		return 1
-	}
-	os.RemoveAll(dir)
-	return 0
+	trial.Main(func(t *trial.T) {
+		chosen := slices.DeleteFunc(arms(*locks), func(a *arm) bool { return !only.MatchString(a.name) })
+		p := programs{server: cmp.Or(*server, filepath.Join(*bin, "coordd")), ctl: filepath.Join(*bin, "coordctl")}
+		dir := trial.Must(os.MkdirTemp("", "coordd-prove-"))
+		prove(t, p, dir, chosen)
+		if !tabulate(os.Stdout, chosen) {
+			t.Fatalf("an experiment differs from the expectation; logs: %s", dir)
+		}
+		os.RemoveAll(dir)
+	})
 }
 
 // arm is an experiment with a known expected result. The arms that must find violations show that
 // the test program can find them. Only then do the arms without violations prove anything.
 type arm struct {
 	name  string
-	found bool // whether the arm must find violations
+	finds bool // whether the arm must find violations
 	n     int  // number of trials
 	run   experiment
-}
 
-// experiment runs n trials at once, with locks whose names begin with name.
-type experiment func(t *trial.T, s *stage, name string, n int) outcome
-
-// errTooSlow ends an experiment whose short leases were too short for this machine. It says nothing about the locks.
-var errTooSlow = errors.New("the machine is too slow")
-
-// withShortLeases returns an experiment that waits for leases to expire, so they are short. If the machine is too busy for
-// them, it begins again with longer ones.
-func withShortLeases(run func(t *trial.T, s *stage, name string, n int, ttlSeconds int64) outcome) experiment {
-	return func(t *trial.T, s *stage, name string, n int) (found outcome) {
-		for ttl := int64(shortTTLSeconds); ; ttl *= 2 {
-			err := trial.Run(t, func(t *trial.T) { found = run(t, s, fmt.Sprintf("%s-ttl%d", name, ttl), n, ttl) })
-			if errors.Is(err, errTooSlow) && ttl < longestTTLSeconds {
-				continue
-			}
-			t.Check(err)
-			if ttl > shortTTLSeconds {
-				found.note = cmp.Or(found.note, fmt.Sprintf("repeated with leases of %d s: the machine is busy", ttl))
-			}
-			return found
-		}
-	}
-}
-
-// outcome is the result of an arm's trials.
-type outcome struct {
 	violations int
-	note       string
+	err        error
 }
+
+// experiment runs n trials at once, with locks whose names begin with name. Leases whose end it waits for have ttlSeconds.
+type experiment func(t *trial.T, s *stage, name string, n int, ttlSeconds int64) (violations int)
 
 // arms returns all experiments.
-func arms(quick bool) []arm {
-	locks := 100
-	if quick {
-		locks = 8
-	}
-	return []arm{
-		{"1 unfenced, cut off past the TTL after Valid", true, locks, withShortLeases(overtaking{unchecked: true}.run)},
-		{"1 the same, fenced", false, locks, withShortLeases(overtaking{advance: true}.run)},
-		{"2 a mark that is not raised before the first read", true, locks, withShortLeases(overtaking{early: true}.run)},
-		{"2 the same, raised", false, locks, withShortLeases(overtaking{advance: true, early: true}.run)},
-		{"3 a backup restored, the epoch as before", true, locks, restore(false)},
-		{"3 the same, the epoch raised", false, locks, restore(true)},
-		{"3 restored under load, the epoch raised", false, min(locks, 20), withShortLeases(restoreUnderLoad)},
+func arms(n int) []*arm {
+	return []*arm{
+		{name: "1 unfenced, cut off past the TTL after Valid", finds: true, n: n, run: overtaking{unfenced: true}.run},
+		{name: "1 the same, fenced", n: n, run: overtaking{advance: true}.run},
+		{name: "2 a mark that is not raised before the first read", finds: true, n: n, run: overtaking{early: true}.run},
+		{name: "2 the same, raised", n: n, run: overtaking{advance: true, early: true}.run},
+		{name: "3 a backup restored, the epoch as before", finds: true, n: n, run: restore(false)},
+		{name: "3 the same, the epoch raised", n: n, run: restore(true)},
+		{name: "3 restored under load, the epoch raised", n: min(n, 20), run: restoreUnderLoad},
 	}
 }
 
-// finding is an executed arm.
-type finding struct {
-	arm
-	outcome
-	err error
+const (
+	shortTTLSeconds   = 4   // of leases whose expiry trials wait for
+	longestTTLSeconds = 32  // of the same on a busy machine
+	steadyTTLSeconds  = 600 // of holders without faults
+)
+
+// prove runs the arms concurrently. They share a cluster.
+func prove(t *trial.T, p programs, dir string, arms []*arm) {
+	s := newStage(t, p, dir, 3)
+	t.Each(len(arms), func(i int) { arms[i].try(t, s, fmt.Sprint("arm", i)) })
 }
 
-// agrees reports whether the arm had the expected result.
-func (f finding) agrees() bool { return f.err == nil && f.n > 0 && f.found == (f.violations > 0) }
-
-// prove runs the arms whose names match only concurrently. They share a cluster.
-func prove(ctx context.Context, p programs, dir string, quick bool, only *regexp.Regexp) (findings []finding, err error) {
-	err = trial.Run(ctx, func(t *trial.T) {
-		s := newStage(t, p, dir, 3)
-		for _, a := range arms(quick) {
-			if only.MatchString(a.name) {
-				findings = append(findings, finding{arm: a})
-			}
+// try runs an arm. A session that expires although nothing has cut it off says nothing about the locks: the machine is too busy for
+// short leases. Then the arm begins again with longer ones.
+func (a *arm) try(t *trial.T, s *stage, name string) {
+	for ttl := int64(shortTTLSeconds); ttl <= longestTTLSeconds; ttl *= 2 {
+		a.err = trial.Run(t, func(t *trial.T) { a.violations = a.run(t, s, fmt.Sprintf("%s-ttl%d", name, ttl), a.n, ttl) })
+		if !errors.Is(a.err, recipes.ErrSessionExpired) && !errors.Is(a.err, recipes.ErrLeaseGone) {
+			return
 		}
-		var running sync.WaitGroup
-		for i := range findings {
-			f := &findings[i]
-			running.Go(func() {
-				f.err = trial.Run(ctx, func(t *trial.T) { f.outcome = f.run(t, s, fmt.Sprintf("arm%d", i), f.n) })
-			})
-		}
-		running.Wait()
-	})
-	return findings, err
+		fmt.Fprintf(os.Stderr, "%s: leases of %d s are too short for this machine: %v\n", a.name, ttl, a.err)
+	}
 }
 
-// tabulate writes the table of results and reports whether all arms agree.
-func tabulate(out io.Writer, findings []finding) (agree bool) {
-	agree = true
+// tabulate writes the table of results and reports whether all are as expected.
+func tabulate(out io.Writer, arms []*arm) (expected bool) {
+	expected = true
 	table := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(table, "experiment\ttrials\tviolations\texpected\tresult\t")
-	for _, f := range findings {
-		expected, result := "none", "ok"
-		if f.found {
-			expected = "some"
+	fmt.Fprintln(table, "experiment\ttrials\tviolations\tmust find some\tresult")
+	for _, a := range arms {
+		result := "ok"
+		if a.err != nil || a.n == 0 || a.finds != (a.violations > 0) {
+			expected, result = false, fmt.Sprint(errors.Join(errors.New("WRONG"), a.err))
 		}
-		if !f.agrees() {
-			agree, result = false, "WRONG"
-		}
-		if f.err != nil {
-			f.note = f.err.Error()
-		}
-		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\t%s\n", f.name, f.n, f.violations, expected, result, f.note)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%t\t%s\n", a.name, a.n, a.violations, a.finds, result)
 	}
 	table.Flush()
-	return agree
+	return expected
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,33 +25,31 @@ func TestArms(t *testing.T) {
 	p := programs{server: filepath.Join(bin, "coordd"), ctl: filepath.Join(bin, "coordctl")}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	findings, err := prove(ctx, p, t.TempDir(), true, regexp.MustCompile(""))
+	all, dir := arms(8), t.TempDir()
+	err = trial.Run(ctx, func(t *trial.T) { prove(t, p, dir, all) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	var table strings.Builder
-	if !tabulate(&table, findings) {
+	if !tabulate(&table, all) {
 		t.Errorf("not all experiments had the expected result:\n%s", &table)
 	}
 }
 
 func TestUnexpectedResultsAreReported(t *testing.T) {
 	for what, c := range map[string]struct {
-		finding finding
-		agrees  bool
+		arm      arm
+		expected bool
 	}{
-		"found as expected":    {finding{arm: arm{n: 2, found: true}, outcome: outcome{violations: 1}}, true},
-		"none as expected":     {finding{arm: arm{n: 2}}, true},
-		"no violation found":   {finding{arm: arm{n: 2, found: true}}, false},
-		"unexpected violation": {finding{arm: arm{n: 2}, outcome: outcome{violations: 1}}, false},
-		"no trials":            {finding{}, false},
-		"failed to run":        {finding{arm: arm{n: 2}, err: context.Canceled}, false},
+		"found as expected":    {arm{n: 2, finds: true, violations: 1}, true},
+		"none as expected":     {arm{n: 2}, true},
+		"no violation found":   {arm{n: 2, finds: true}, false},
+		"unexpected violation": {arm{n: 2, violations: 1}, false},
+		"no trials":            {arm{}, false},
+		"failed to run":        {arm{n: 2, err: context.Canceled}, false},
 	} {
-		if got := c.finding.agrees(); got != c.agrees {
-			t.Errorf("%s: agrees() = %t", what, got)
-		}
 		var table strings.Builder
-		if got := tabulate(&table, []finding{c.finding}); got != c.agrees {
+		if got := tabulate(&table, []*arm{&c.arm}); got != c.expected {
 			t.Errorf("%s: tabulate returns %t:\n%s", what, got, &table)
 		}
 	}
@@ -68,19 +65,19 @@ func TestShortLeases(t *testing.T) {
 	}{
 		{recipes.ErrSessionExpired, 0, []int64{4}, nil},
 		{recipes.ErrSessionExpired, 10, []int64{4, 8, 16}, nil},
-		{recipes.ErrLeaseGone, 100, []int64{4, 8, 16, 32}, errTooSlow},
+		{recipes.ErrLeaseGone, 100, []int64{4, 8, 16, 32}, recipes.ErrLeaseGone},
 		{recipes.ErrKeyDeleted, 10, []int64{4}, recipes.ErrKeyDeleted},
 	} {
 		var ttls []int64
-		run := withShortLeases(func(t *trial.T, _ *stage, _ string, _ int, ttlSeconds int64) outcome {
+		a := arm{run: func(t *trial.T, _ *stage, _ string, _ int, ttlSeconds int64) int {
 			if ttls = append(ttls, ttlSeconds); ttlSeconds < c.below {
-				t.Check(inTime(c.fails))
+				t.Check(c.fails)
 			}
-			return outcome{}
-		})
-		err := trial.Run(t.Context(), func(t *trial.T) { run(t, nil, "arm", 1) })
-		if !errors.Is(err, c.result) || !slices.Equal(ttls, c.ttls) {
-			t.Errorf("%v below %d s: the leases are %v and the error is %v, want %v and %v", c.fails, c.below, ttls, err, c.ttls, c.result)
+			return 0
+		}}
+		trial.Run(t.Context(), func(t *trial.T) { a.try(t, nil, "arm") })
+		if !errors.Is(a.err, c.result) || !slices.Equal(ttls, c.ttls) {
+			t.Errorf("%v below %d s: the leases are %v and the error is %v, want %v and %v", c.fails, c.below, ttls, a.err, c.ttls, c.result)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package holders
+package main
 
 import (
 	"context"
@@ -10,19 +10,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Now returns the time of a clock that all processes on the machine share.
-func Now() time.Duration {
+// now returns the time of a clock that all processes on the machine share.
+func now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("holders: no CLOCK_BOOTTIME: " + err.Error())
+		panic("no CLOCK_BOOTTIME: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }
 
-// FastStore simulates a store whose clock runs fast. A lease that lasts 99 s behaves like a lease
+// fastStore simulates a store whose clock runs fast. A lease that lasts 99 s behaves like a lease
 // of 100 s in a store that is one percent fast. So each request asks for a TTL that is shorter by
 // seconds, and the client is told that it got the requested TTL.
-func FastStore(seconds int64) []grpc.DialOption {
+func fastStore(seconds int64) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			grant, ok := req.(*pb.LeaseGrantRequest)

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/recipes"
+)
+
+const (
+	lockTTLSeconds = 3
+	lockUsers      = 3 // per worker
+	stuckOneIn     = 40
+	sessionMarks   = "locks/session/"
+)
+
+// worker is a process of this program whose users acquire one lock after the other. They share a session, and get a
+// new one if it is lost. Its arguments are its name and the endpoints.
+type worker struct {
+	name     string
+	options  recipes.SessionOptions
+	shortens int64        // seconds by which the store expires leases too early on this worker's clock
+	stuck    sync.RWMutex // read-locked by each stuck request until the store has answered it
+}
+
+// For the first worker, the store's clock runs fast by the allowed drift. The second one uses a lock delay.
+var workers = []*worker{
+	{name: usersHost + "-1", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds + 1, MaxDrift: 0.25}, shortens: 1},
+	{name: usersHost + "-2", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds, LockDelay: time.Second}},
+	{name: usersHost + "-3", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds}},
+}
+
+// startWorkers starts the workers, each on its own host, until the end of the trial.
+func (l *Lab) startWorkers(t *trial.T) {
+	for _, w := range workers {
+		s := &server{Member: new(cluster.Member), lab: l}
+		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), trial.Must(l.Net.AddHost(w.name)).Do
+		s.Program, s.Flags = trial.Must(os.Executable()), append([]string{w.name}, endpoints(l.first)...)
+		t.Cleanup(s.Kill)
+		t.Check(s.start())
+		l.workers = append(l.workers, s)
+	}
+}
+
+// settleWorkers makes the workers release their locks, and waits until the leases of killed workers
+// have expired. Entries that remain in a queue after that are stuck.
+func (l *Lab) settleWorkers(ctx context.Context) error {
+	for _, w := range l.workers {
+		if err := w.awaitLine(ctx, startedLine); err != nil {
+			return err
+		}
+		w.Signal(syscall.SIGTERM)
+		if err := w.awaitLine(ctx, settledLine); err != nil {
+			return err
+		}
+	}
+	patience := within(ctx, 4*lockTTLSeconds*time.Second)
+	for _, lock := range locks {
+		l.awaitNone(patience, lock.path+"/q/")
+		l.awaitNone(patience, lock.path+"/h/")
+	}
+	l.awaitNone(patience, inEtcdLayout)
+	return nil
+}
+
+// A worker prints startedLine when it handles SIGTERM. After that signal, it prints settledLine when its users have released
+// their locks, and no stuck request can create a key later.
+const startedLine, settledLine = "the users work", "the users have stopped"
+
+// workIfWorker runs the worker that the arguments of this process name, until it is killed. Otherwise it returns.
+func workIfWorker() {
+	i := slices.IndexFunc(workers, func(w *worker) bool { return len(os.Args) > 2 && w.name == os.Args[1] })
+	if i < 0 {
+		return
+	}
+	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	fmt.Println(startedLine)
+	for trial.Pause(ctx, 100*time.Millisecond) == nil {
+		workers[i].session(ctx, os.Args[2:])
+	}
+	workers[i].stuck.Lock()
+	fmt.Println(settledLine)
+	time.Sleep(math.MaxInt64)
+}
+
+// session runs the users in one session. If ctx ends, it leaves the session open, because its end
+// would delete keys that the users failed to release.
+func (w *worker) session(ctx context.Context, endpoints []string) {
+	client, err := newClient(endpoints, append(fastStore(w.shortens), w.stuckRequests(ctx))...)
+	if err != nil {
+		return
+	}
+	opening := within(ctx, 10*time.Second)
+	s, err := recipes.NewSession(opening, client, &w.options)
+	if err != nil {
+		client.Close()
+		return
+	}
+	if _, err := client.Put(opening, fmt.Sprintf("%s%016x", sessionMarks, int64(s.Lease())), "", clientv3.WithLease(s.Lease())); err == nil {
+		var users sync.WaitGroup
+		for range lockUsers {
+			users.Go(func() { lockUser{client, s}.work(ctx) })
+		}
+		users.Wait()
+	}
+	if ctx.Err() == nil {
+		s.Close()
+		client.Close()
+	}
+}
+
+// stuckRequests delays some transactions, as if they were stuck in the network: the client gets a
+// connection error at once and retries. Others arrive in time but their reply is lost. Once users ends, no request gets
+// stuck.
+func (w *worker) stuckRequests(users context.Context) grpc.DialOption {
+	broken := status.Error(codes.Unavailable, "the connection broke")
+	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		fate := rand.N(stuckOneIn)
+		if txn, ok := req.(*pb.TxnRequest); !ok || !ofRecipes(txn) || fate > 1 || users.Err() != nil {
+			return invoke(ctx, method, req, reply, cc, opts...)
+		}
+		if fate == 1 {
+			if err := invoke(ctx, method, req, reply, cc, opts...); err != nil {
+				return err
+			}
+			return broken
+		}
+		outgoing, _ := metadata.FromOutgoingContext(ctx)
+		late := metadata.NewOutgoingContext(lasting(20*time.Second), outgoing)
+		w.stuck.RLock()
+		time.AfterFunc(rand.N(2*lockTTLSeconds*time.Second), func() {
+			defer w.stuck.RUnlock()
+			invoke(late, method, req, &pb.TxnResponse{}, cc) // no caller waits for the reply
+		})
+		return broken
+	})
+}
+
+// ofRecipes reports whether a transaction changes data of the recipes.
+func ofRecipes(txn *pb.TxnRequest) bool {
+	for _, op := range txn.Success {
+		if strings.HasPrefix(string(op.GetRequestPut().GetKey()), "/coordd/") || op.GetRequestDeleteRange() != nil {
+			return true
+		}
+	}
+	return false
+}
