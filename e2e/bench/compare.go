@@ -16,29 +16,43 @@ type rig struct {
 	members, keys int                       // 0: the workloads start their own members
 	secure        bool                      // with TLS for clients and members, and with users
 	prepare       func(t *trial.T, s *side) // runs before the workloads; may be nil
-	workloads     []workload
+	workloads     []*workload
 }
 
-// workload is what both sides execute, with the targets for coordd.
+// workload is what both sides execute, with the targets for coordd and the results.
 type workload struct {
-	name    string
+	Name    string
 	measure measure
 	targets []target
 
-	etcd, coordd int // number of measurements: once or never; 0: as many as -pairs says
+	etcd, coordd int         // number of measurements: once or never; 0: as many as -pairs says
+	zookeeper    zkOperation // nil: ZooKeeper is not measured
+
+	Results map[string][]result // by the name of the side
+	Error   string              `json:",omitempty"` // why measurements are missing
 }
 
 const once, never = 1, -1
 
-// measure runs a workload on one side, for about d unless the workload has its own end.
-type measure func(t *trial.T, s *side, d time.Duration) result
+// measure runs a workload on one side, for about the side's duration unless the workload has its own end.
+type measure func(t *trial.T, s *side) result
 
 // limit is the longest duration of one measurement.
 const limit = 5 * time.Minute
 
+// apart measures in a trial of its own: all that the measurement starts has ended afterwards.
+func (m measure) apart(t *trial.T, s *side) (r result) {
+	ctx, cancel := context.WithTimeoutCause(t, limit, fmt.Errorf("not finished after %s", limit))
+	defer cancel()
+	if err := trial.Run(ctx, func(t *trial.T) { r = m(t, s) }); err != nil {
+		t.Fatalf("%s: %w", s.name, err)
+	}
+	return r
+}
+
 // selected returns the workloads of a rig that -run selects.
-func (b *bench) selected(r rig) []workload {
-	return slices.DeleteFunc(r.workloads, func(w workload) bool { return !b.only.MatchString(w.name) })
+func (b *bench) selected(r rig) []*workload {
+	return slices.DeleteFunc(r.workloads, func(w *workload) bool { return !b.only.MatchString(w.Name) })
 }
 
 // start starts the cluster of a rig, and loads the keys.
@@ -63,55 +77,48 @@ func (b *bench) compare(t *trial.T, r rig) {
 	if len(workloads) == 0 {
 		return
 	}
-	if slices.ContainsFunc(workloads, func(w workload) bool { return w.etcd != never }) {
-		etcd = r.start(t, etcd)
-	}
-	coordd := r.start(t, &b.coordd)
-	for _, w := range workloads {
-		found := &row{Name: w.name, Results: map[string][]result{}, targets: w.targets}
-		b.rows = append(b.rows, found)
-		err := b.alternate(t, w, found, etcd, coordd)
-		t.Check(t.Err())
-		if err != nil {
-			found.Error = err.Error()
-			progress("%s: %v\n", w.name, err)
+	t.Check(trial.Run(t, func(t *trial.T) {
+		if slices.ContainsFunc(workloads, func(w *workload) bool { return w.etcd != never }) {
+			etcd = r.start(t, etcd)
 		}
-	}
+		coordd := r.start(t, &b.coordd)
+		for _, w := range workloads {
+			w.Results, b.done = map[string][]result{}, append(b.done, w)
+			if err := trial.Run(t, func(t *trial.T) { b.alternate(t, w, etcd, coordd) }); err != nil {
+				t.Check(t.Err())
+				w.Error = err.Error()
+				progress("%s: %v\n", w.Name, err)
+			}
+		}
+	}))
+	b.addZooKeeper(t, workloads, r.keys)
 }
 
 // alternate measures a workload on both sides in turn.
-func (b *bench) alternate(ctx context.Context, w workload, found *row, etcd, coordd *side) error {
+func (b *bench) alternate(t *trial.T, w *workload, etcd, coordd *side) {
 	rounds := map[*side]int{etcd: cmp.Or(w.etcd, b.pairs), coordd: cmp.Or(w.coordd, b.pairs)}
 	for round := range max(rounds[etcd], rounds[coordd]) {
 		for _, s := range []*side{etcd, coordd} {
-			if round >= rounds[s] {
-				continue
-			}
-			progress("%s: %s, %d of %d", w.name, s.name, round+1, rounds[s])
-			bounded, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not finished after %s", limit))
-			err := try(bounded, func(t *trial.T) { found.add(s.name, w.measure(t, s, b.duration)) })
-			cancel()
-			if err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
+			if round < rounds[s] {
+				progress("%s: %s, %d of %d", w.Name, s.name, round+1, rounds[s])
+				w.Results[s.name] = append(w.Results[s.name], w.measure.apart(t, s))
 			}
 		}
 	}
-	return nil
 }
 
 // profile writes a CPU profile of coordd under the workloads of a rig to file, for profile-guided optimization (PGO).
 // It takes a minute.
 func (b *bench) profile(t *trial.T, r rig, file string) {
 	s, workloads := r.start(t, &b.coordd, "--enable-pprof"), b.selected(r)
-	profiled := make(chan error, 1)
+	url, profiled := s.Members[0].ClientURL+"/debug/pprof/profile?seconds=60", make(chan error, 1)
 	go func() {
-		url := s.Members[0].ClientURL + "/debug/pprof/profile?seconds=60"
-		profiled <- command(t, "go", "tool", "pprof", "-proto", "-output", file, url)
+		profiled <- trial.Run(t, func(t *trial.T) { t.Command(nil, "go", "tool", "pprof", "-proto", "-output", file, url) })
 	}()
 	for i := 0; len(profiled) == 0 && len(workloads) > 0; i++ {
 		w := workloads[i%len(workloads)]
-		progress("%s", w.name)
-		w.measure.apart(t, s, b.duration)
+		progress("%s", w.Name)
+		w.measure.apart(t, s)
 	}
 	t.Check(<-profiled)
 }

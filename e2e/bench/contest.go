@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -27,10 +27,10 @@ type contest struct {
 	contenders int
 }
 
-// measure counts handoffs for d. All contenders first create their sessions. The measurement begins
+// measure counts handoffs. All contenders first create their sessions. The measurement begins
 // when all except the lock's holder wait in the queue. Before both steps, measure waits until the
 // server is idle.
-func (c contest) measure(t *trial.T, s *side, d time.Duration) result {
+func (c contest) measure(t *trial.T, s *side) result {
 	field, client := c.enter(t, s), s.only(s.Members[0]).client(t)
 	s.rest(t)
 	t.Check(field[0].lock(t))
@@ -40,11 +40,10 @@ func (c contest) measure(t *trial.T, s *side, d time.Duration) result {
 	g, running := errgroup.WithContext(ctx)
 	compete := func(f contender) {
 		g.Go(func() error {
-			for running.Err() == nil {
+			for ; running.Err() == nil; acquired.Add(1) {
 				if err := f.pass(running); err != nil && running.Err() == nil {
 					return err
 				}
-				acquired.Add(1)
 			}
 			return nil
 		})
@@ -56,16 +55,16 @@ func (c contest) measure(t *trial.T, s *side, d time.Duration) result {
 	s.rest(t)
 	t.Check(field[0].unlock(running))
 	compete(field[0])
-	begin := s.usage(t)
-	before, n := acquired.Load(), int64(0)
+	first, begin, before, n := revision(t, client), s.usage(t), acquired.Load(), int64(0)
 	for n == 0 && time.Since(begin.at) < longestHandoff {
-		t.Pause(d)
+		t.Pause(s.duration)
 		n = acquired.Load() - before
 	}
-	end := s.usage(t)
+	r := s.usage(t).since(begin, int(max(n, 1)))
+	r[commits] = math.Round(float64(revision(t, client)-first)/float64(max(n, 1))*10) / 10 // the two counts end at different moments
 	stop()
 	t.Check(g.Wait())
-	return end.since(begin, int(max(n, 1)))
+	return r
 }
 
 // enter creates the contenders, who leave at the end of the trial. Few get a connection each, and many share them.
@@ -77,22 +76,16 @@ func (c contest) enter(t *trial.T, s *side) []contender {
 	for i := range clients { // one member each: a login on etcd is valid at other members only later
 		clients[i] = s.only(s.server(i)).client(t)
 	}
-	t.Check(together(len(field), func(i int) (err error) {
-		field[i], err = c.library.enter(t, clients[i%len(clients)])
-		return err
-	}))
-	t.Cleanup(func() { together(len(field), func(i int) error { return field[i].leave() }) })
+	t.Each(len(field), func(i int) { field[i] = c.library.enter(t, clients[i%len(clients)]) })
+	t.Cleanup(func() { t.Each(len(field), func(i int) { field[i].leave() }) })
 	return field
 }
 
 // ownLocks is a contest with the locks that each side recommends: those of etcd's client library on etcd, and recipes on
 // coordd.
 func ownLocks(contenders int) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
-		if s.name == "etcd" {
-			return contest{etcdLocks, contenders}.measure(t, s, d)
-		}
-		return contest{recipesLocks, contenders}.measure(t, s, d)
+	return func(t *trial.T, s *side) result {
+		return contest{map[string]library{"etcd": etcdLocks, "coordd": recipesLocks}[s.name], contenders}.measure(t, s)
 	}
 }
 
@@ -100,7 +93,7 @@ func ownLocks(contenders int) measure {
 type library struct {
 	name  string
 	queue string // prefix of the keys of all holders and waiters
-	enter func(ctx context.Context, client *clientv3.Client) (contender, error)
+	enter func(t *trial.T, client *clientv3.Client) contender
 }
 
 // contender competes for the lock with its own lease.
@@ -118,30 +111,24 @@ func (c contender) pass(ctx context.Context) error {
 }
 
 // etcdLocks are the locks of etcd's client library.
-var etcdLocks = library{"concurrency.Mutex", "bench/concurrency/", enterEtcdLock}
-
-func enterEtcdLock(_ context.Context, client *clientv3.Client) (contender, error) {
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds))
-	if err != nil {
-		return contender{}, fmt.Errorf("begin session: %w", err)
-	}
+var etcdLocks = library{"concurrency.Mutex", "bench/concurrency/", func(_ *trial.T, client *clientv3.Client) contender {
+	session := trial.Must(concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds)))
 	mutex := concurrency.NewMutex(session, "bench/concurrency")
-	return contender{mutex.Lock, mutex.Unlock, session.Close}, nil
-}
+	return contender{mutex.Lock, mutex.Unlock, session.Close}
+}}
 
 // recipesLocks are coordd's recipes.
-var recipesLocks = library{"recipes.Mutex", recipes.DefaultLockPrefix + "/bench/q/", enterRecipesLock}
-
-func enterRecipesLock(ctx context.Context, client *clientv3.Client) (contender, error) {
-	session, err := recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: longTTLSeconds})
-	if err != nil {
-		return contender{}, err
-	}
+var recipesLocks = library{"recipes.Mutex", recipes.DefaultLockPrefix + "/bench/q/", func(t *trial.T, client *clientv3.Client) contender {
+	session := newSession(t, client)
 	mutex := recipes.NewMutex(session, "bench", nil)
 	var hold *recipes.Hold
 	lock := func(ctx context.Context) (err error) {
 		hold, err = mutex.Lock(ctx)
 		return err
 	}
-	return contender{lock, func(ctx context.Context) error { return hold.Unlock(ctx) }, session.Close}, nil
+	return contender{lock, func(ctx context.Context) error { return hold.Unlock(ctx) }, session.Close}
+}}
+
+func newSession(t *trial.T, client *clientv3.Client) *recipes.Session {
+	return trial.Must(recipes.NewSession(t, client, &recipes.SessionOptions{TTLSeconds: longTTLSeconds}))
 }

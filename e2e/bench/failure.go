@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"syscall"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 // writeGap measures the longest time without an acknowledged write after a signal to the leader. Then it restarts the
 // leader and waits until all members are healthy.
 func writeGap(signal syscall.Signal) measure {
-	return func(t *trial.T, s *side, _ time.Duration) result {
+	return func(t *trial.T, s *side) result {
 		leader := s.leader(t)
 		acknowledged := make(chan time.Time, 10_000) // when each acknowledged write was sent
 		for _, m := range s.followers(t) {
@@ -51,30 +50,32 @@ func longestGap(t *trial.T, acknowledged <-chan time.Time, hurt func()) (gap tim
 	last := time.Now()
 	hurt()
 	hurtAt := time.Now()
-	for {
-		select {
-		case sent := <-acknowledged:
-			gap, last = max(gap, time.Since(last)), time.Now()
-			if sent.After(hurtAt) {
-				return gap
-			}
-		case <-t.Done():
-			t.Check(context.Cause(t))
-		}
+	for sent := last; !sent.After(hurtAt); last = time.Now() {
+		sent = receive(t, acknowledged)
+		gap = max(gap, time.Since(last))
 	}
+	return gap
+}
+
+// receive waits for a value, or ends the trial with its context.
+func receive[V any](t *trial.T, from <-chan V) (v V) {
+	select {
+	case v = <-from:
+	case <-t.Done():
+		t.Check(context.Cause(t))
+	}
+	return v
 }
 
 // restart kills the only member and measures how long a new process takes to answer a linearizable
 // read.
-func restart(t *trial.T, s *side, _ time.Duration) result {
+func restart(t *trial.T, s *side) result {
 	m := s.Members[0]
 	m.Kill()
 	begin := time.Now()
 	launch(t, m)
-	got, err := s.client(t).Get(t, string(keyAt(0)))
-	t.Check(err)
-	if len(got.Kvs) != 1 {
-		t.Check(errors.New("a key is missing after a restart"))
+	if trial.Must(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
+		t.Fatalf("a key is missing after a restart")
 	}
 	lasted := time.Since(begin)
 	s.rest(t)

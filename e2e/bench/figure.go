@@ -16,11 +16,9 @@ const (
 	resident  figure = "resident, MB"      // anonymous memory
 	p50       figure = "p50, ms"
 	p99       figure = "p99, ms"
-	p999      figure = "p99.9, ms"
 	longest   figure = "longest, ms"
 	failed    figure = "failed, %"
 	took      figure = "took, s"
-	p99Quiet  figure = "p99 before, ms"
 	slower    figure = "p99 ÷ before"
 	lost      figure = "lost, %"
 	received  figure = "received ÷ store, %"
@@ -42,18 +40,13 @@ const (
 	laterByFronts figure = "p99 later, ms"
 )
 
-// figures defines the order of output.
-var figures = []figure{perSecond, cpuPerOp, p50, p99, p999, longest, took, late, commits, p99Quiet, slower, lost, received, resident, failed, clientCPU,
-	ofPeak, recovered, highWater, elections, leasesLost,
-	connMemory, watchMemory, membersCPU, membersRatio, lateDirectly, laterByFronts}
-
 // result is one measurement.
 type result map[figure]float64
 
 // latencies adds the percentiles.
 func (r result) latencies(all []time.Duration) {
 	slices.Sort(all)
-	for f, of := range map[figure]float64{p50: 0.5, p99: 0.99, p999: 0.999, longest: 1} {
+	for f, of := range map[figure]float64{p50: 0.5, p99: 0.99, longest: 1} {
 		r[f] = all[min(int(of*float64(len(all))), len(all)-1)].Seconds() * 1000
 	}
 }

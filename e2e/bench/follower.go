@@ -1,8 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"errors"
 	"strings"
 	"time"
 
@@ -17,9 +15,15 @@ import (
 // and lets the leader discard that part of its log. Then it counts all bytes that the servers exchange until the server
 // has caught up.
 func behind(keys int, observer bool) measure {
-	return func(t *trial.T, s *side, _ time.Duration) result {
-		links := &links{t: t}
-		spec := cluster.Spec{Size: 3, Plain: true, PeerFront: links.add, Flags: []string{"--snapshot-catchup-entries", "10"}}
+	return func(t *trial.T, s *side) result {
+		var links []*proxy.Proxy // in front of all members
+		front := func(listen string) string {
+			link := trial.Must(proxy.Start(strings.TrimPrefix(listen, "http://")))
+			t.Cleanup(link.Close)
+			links = append(links, link)
+			return "http://" + link.Address()
+		}
+		spec := cluster.Spec{Size: 3, Plain: true, PeerFront: front, Flags: []string{"--snapshot-catchup-entries", "10"}}
 		if observer {
 			spec.Size = 1
 		}
@@ -36,33 +40,19 @@ func behind(keys int, observer bool) measure {
 		late.Kill()
 		each(keys/100, func(k int) *pb.RequestOp { return putOp(keyAt(k*100), value, 0) }).exhaust(t, s.only(leader))
 		t.Pause(2 * time.Second) // a flush of the store truncates the log
-		before, begin := links.carried(), time.Now()
+		before, begin := carried(links), time.Now()
 		launch(t, late)
 		size := all.agree(t)
 		lasted := time.Since(begin)
-		if log, err := late.Output(); !strings.Contains(log, "received a store") {
-			t.Check(cmp.Or(err, errors.New("the server caught up from the log, without a store")))
+		if !strings.Contains(trial.Must(late.Output()), "received a store") {
+			t.Fatalf("the server caught up from the log, without a store")
 		}
-		return result{took: lasted.Seconds(), received: 100 * float64(links.carried()-before) / float64(size)}
+		return result{took: lasted.Seconds(), received: 100 * float64(carried(links)-before) / float64(size)}
 	}
 }
 
-// links are proxies in front of all members. They count the bytes that the members exchange.
-type links struct {
-	t       *trial.T
-	proxies []*proxy.Proxy
-}
-
-func (l *links) add(listen string) string {
-	p, err := proxy.Start(strings.TrimPrefix(listen, "http://"))
-	l.t.Check(err)
-	l.t.Cleanup(p.Close)
-	l.proxies = append(l.proxies, p)
-	return "http://" + p.Address()
-}
-
-func (l *links) carried() (bytes int64) {
-	for _, p := range l.proxies {
+func carried(links []*proxy.Proxy) (bytes int64) {
+	for _, p := range links {
 		bytes += p.Carried()
 	}
 	return bytes
@@ -75,8 +65,7 @@ func (s *side) agree(t *trial.T) (size int64) {
 	for ; ; t.Pause(50 * time.Millisecond) {
 		revisions := map[int64]bool{}
 		for _, m := range s.Members {
-			status, err := client.Status(t, m.ClientURL)
-			t.Check(err)
+			status := trial.Must(client.Status(t, m.ClientURL))
 			revisions[status.Header.Revision] = true
 			size = status.DbSizeInUse
 		}

@@ -18,14 +18,14 @@ const longTTLSeconds = 600
 
 // keepAlive is a number of clients that each renew one lease continuously on a separate stream.
 func keepAlive(clients, connections int) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
+	return func(t *trial.T, s *side) result {
 		base := grant(t, s, clients, func() int64 { return longTTLSeconds })
 		renewals := make([]*wire.Request, clients)
 		for i := range renewals {
 			renewals[i] = renewal(base + int64(i))
 		}
 		renew := operation{stream: true, request: func(i int) *wire.Request { return renewals[i] }, check: renewedFor(longTTLSeconds)}
-		return loop(clients, connections, renew).drive(t, s, d)
+		return loop(clients, connections, renew).drive(t, s)
 	}
 }
 
@@ -36,10 +36,7 @@ func renewal(lease int64) *wire.Request {
 // renewedFor returns the check of the answer to a renewal.
 func renewedFor(ttlSeconds int) func(*client, []byte) error {
 	return func(_ *client, answer []byte) error {
-		if !endsWith(answer, 3, ttlSeconds) {
-			return fmt.Errorf("a lease was not renewed for %d s: %x", ttlSeconds, answer)
-		}
-		return nil
+		return expect(endsWith(answer, 3, ttlSeconds), "the TTL of its lease")
 	}
 }
 
@@ -66,17 +63,17 @@ func attach(t *trial.T, s *side, n int, base int64) {
 // massExpiry measures puts while many leases, each with one key, expire in the same second, and how long after that
 // second the last key is deleted.
 func massExpiry(leases int, puts load) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
+	return func(t *trial.T, s *side) result {
 		const lead = 25 * time.Second // to create the leases and to measure the puts before
 		due, client := time.Now().Add(lead), s.client(t)
 		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
-		quiet := puts.drive(t, s, d)
+		quiet := puts.drive(t, s)
 		t.Pause(time.Until(due.Add(-1500 * time.Millisecond))) // the first lease expires 1 s before due
 		if n := countKeys(t, client, leasedPrefix); n != leases {
-			t.Check(fmt.Errorf("only %d of %d leases exist shortly before their expiry", n, leases))
+			t.Fatalf("only %d of %d leases exist shortly before their expiry", n, leases)
 		}
 		var late time.Duration
-		r := puts.disturb(t, s, quiet, func() {
+		r := puts.disturb(t, s, quiet, func(t *trial.T, _ *side) {
 			for countKeys(t, client, leasedPrefix) > 0 {
 				t.Pause(20 * time.Millisecond)
 			}
@@ -88,9 +85,7 @@ func massExpiry(leases int, puts load) measure {
 }
 
 func countKeys(t *trial.T, client *clientv3.Client, prefix string) int {
-	got, err := client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
-	t.Check(err)
-	return int(got.Count)
+	return int(trial.Must(client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count)
 }
 
 // awaitKeys waits until at least n keys begin with prefix.

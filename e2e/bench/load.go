@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -128,9 +127,9 @@ func (r *running) answered(c *client) error {
 	return r.check(c, c.call.Message)
 }
 
-// drive runs the load for d and measures it.
-func (l load) drive(t *trial.T, s *side, d time.Duration) result {
-	return l.driveWhile(t, s, func() { t.Pause(d) })
+// drive runs the load for the side's duration and measures it.
+func (l load) drive(t *trial.T, s *side) result {
+	return l.driveWhile(t, s, func() { t.Pause(s.duration) })
 }
 
 // driveWhile is like drive, but measures for as long as other runs.
@@ -154,7 +153,7 @@ func (l load) exhaust(t *trial.T, s *side) result {
 	t.Check(r.group.Wait())
 	found := r.result(t, s, begin, s.usage(t))
 	if found[failed] > 0 {
-		t.Check(fmt.Errorf("%.2g %% of the requests failed", found[failed]))
+		t.Fatalf("%.2g %% of the requests failed", found[failed])
 	}
 	return found
 }
@@ -171,7 +170,7 @@ func (r *running) result(t *trial.T, s *side, begin, end usage) result {
 		all = append(all, end.at.Sub(begin.at))
 	}
 	if len(all) == failures {
-		t.Check(fmt.Errorf("all %d requests within %s failed", failures, end.at.Sub(begin.at)))
+		t.Fatalf("all %d requests within %s failed", failures, end.at.Sub(begin.at))
 	}
 	found := end.since(begin, (len(all)-failures)*max(1, r.counts))
 	found[failed] = 100 * float64(failures) / float64(len(all))

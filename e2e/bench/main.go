@@ -10,13 +10,10 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"errors"
+	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"os"
-	"os/signal"
 	"regexp"
 	"slices"
 	"time"
@@ -24,24 +21,16 @@ import (
 	"github.com/coordd/coordd/e2e/trial"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := try(ctx, run); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
-}
+func main() { trial.Main(run) }
 
 // bench is one comparison of etcd and coordd.
 type bench struct {
 	etcd, coordd side
 	pairs        int
-	duration     time.Duration
 	only         regexp.Regexp // names of workloads
 	shrink       int           // divisor for the numbers of keys
 
-	rows []*row // in the order in which the workloads ran
+	done []*workload // in the order in which they ran
 }
 
 func run(t *trial.T) {
@@ -49,7 +38,7 @@ func run(t *trial.T) {
 	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure")
 	flag.StringVar(&b.etcd.program, "etcd", cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "the etcd to compare with; or ETCD in the environment")
 	flag.IntVar(&b.pairs, "pairs", 5, "how often each side is measured")
-	flag.DurationVar(&b.duration, "duration", 2*time.Second, "length of one measurement")
+	flag.DurationVar(&b.coordd.duration, "duration", 2*time.Second, "length of one measurement")
 	flag.TextVar(&b.only, "run", &b.only, "measure only workloads whose names match this regular expression")
 	flag.IntVar(&b.shrink, "shrink", 1, "divide the numbers of keys and leases by this, to try things out")
 	locks := flag.Bool("locks", false, "measure what is claimed of locks instead")
@@ -57,17 +46,20 @@ func run(t *trial.T) {
 	fanOut := flag.Bool("fanout", false, "measure many connections and watches, with observers and etcd's gRPC proxies, instead")
 	overload := flag.Bool("overload", false, "measure coordd alone under more load than it can handle instead")
 	members := flag.Int("members", 1, "members of the cluster for -overload")
-	onlyList := flag.Bool("list", false, "print the workloads and their targets, and measure nothing")
+	list := flag.Bool("list", false, "print the workloads and their targets, and measure nothing")
 	check := flag.Bool("check", false, "exit 1 if a target is missed")
 	jsonFile := flag.String("json", "", "write all that was measured to this file")
 	htmlFile := flag.String("html", "", "write a page with all that was measured to this file")
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
 	flag.Parse()
-	began, rigs := time.Now(), append([]rig{production(b.shrink)}, plainRigs(b.shrink)...)
+	b.etcd.duration = b.coordd.duration
+	rigs := append([]rig{production(b.shrink)}, plainRigs(b.shrink)...)
 	switch {
-	case *onlyList:
-		list(slices.Concat(rigs, lockRigs(), fanOutRigs(b.shrink), growthRigs(b.shrink)))
-		return
+	case *list:
+		for _, r := range slices.Concat(rigs, lockRigs(), fanOutRigs(b.shrink), growthRigs(b.shrink)) {
+			b.done = append(b.done, b.selected(r)...)
+		}
+		rigs = nil
 	case *pgo != "":
 		b.profile(t, plainRigs(b.shrink)[0], *pgo)
 		return
@@ -81,40 +73,19 @@ func run(t *trial.T) {
 		b.coordd.program, rigs = buildSlow(t), []rig{overloadRig(*members)}
 	}
 	for _, r := range rigs {
-		t.Check(try(t, func(t *trial.T) { b.compare(t, r) }))
+		t.Check(trial.Run(t, func(t *trial.T) { b.compare(t, r) }))
 	}
-	b.addZooKeeper(t)
 	progress("")
-	r := b.report(t, began)
-	t.Check(errors.Join(r.print(os.Stdout), save(*jsonFile, r.writeJSON), save(*htmlFile, r.writePage)))
-	if *check && !r.Good {
-		t.Check(errors.New("a target is missed"))
+	r := b.report()
+	t.Check(r.print(os.Stdout))
+	if *jsonFile != "" {
+		t.Check(os.WriteFile(*jsonFile, trial.Must(json.Marshal(r)), 0o644))
 	}
-}
-
-// save writes a file, unless the name is empty.
-func save(file string, write func(io.Writer) error) error {
-	if file == "" {
-		return nil
+	if *htmlFile != "" {
+		t.Check(os.WriteFile(*htmlFile, trial.Must(r.page()), 0o644))
 	}
-	out, err := os.Create(file)
-	if err != nil {
-		return err
-	}
-	return errors.Join(write(out), out.Close())
-}
-
-func list(rigs []rig) {
-	for _, r := range rigs {
-		for _, w := range r.workloads {
-			if len(w.targets) == 0 {
-				continue
-			}
-			fmt.Println(w.name)
-			for _, t := range w.targets {
-				fmt.Printf("    %s %s\n", t.figure, t)
-			}
-		}
+	if *check && r.Met < r.Targets {
+		t.Fatalf("a target is missed")
 	}
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/e2e/wire"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // operation is the request that clients repeat.
@@ -21,6 +23,14 @@ type operation struct {
 	stream  bool
 	request func(client int) *wire.Request       // returns nil when nothing is left to do
 	check   func(c *client, answer []byte) error // nil: any answer is right
+}
+
+// expect returns an error if an answer lacks something.
+func expect(found bool, what string) error {
+	if !found {
+		return errors.New("an answer lacks " + what)
+	}
+	return nil
 }
 
 // always returns the same request each time.
@@ -49,10 +59,7 @@ func rangeOf(keys int, serializable bool) operation {
 	return operation{
 		keys: keys, request: always(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: keyAt(0), Serializable: serializable}),
 		check: func(c *client, answer []byte) error {
-			if !bytes.Contains(answer, c.key) || !hasCount(answer, 1) || len(answer) < len(c.key)+valueBytes {
-				return fmt.Errorf("the answer to a range of %x lacks its value: %x", c.key, answer)
-			}
-			return nil
+			return expect(bytes.Contains(answer, c.key) && hasCount(answer, 1) && len(answer) >= len(c.key)+valueBytes, "the key with its value")
 		},
 	}
 }
@@ -66,10 +73,7 @@ func listOf(keys, n int) operation {
 	return operation{
 		counts: n, request: func(int) *wire.Request { return lists[rand.IntN(len(lists))] },
 		check: func(_ *client, answer []byte) error {
-			if !hasCount(answer, n) || len(answer) < n*valueBytes {
-				return fmt.Errorf("a list of %d keys has %d bytes", n, len(answer))
-			}
-			return nil
+			return expect(hasCount(answer, n) && len(answer) >= n*valueBytes, "keys of its list")
 		},
 	}
 }
@@ -78,11 +82,17 @@ func listOf(keys, n int) operation {
 func countOf(keys int) operation {
 	return operation{
 		request: always(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: keyAt(0)[:8], RangeEnd: []byte("bench/k0"), CountOnly: true}),
+		check:   func(_ *client, answer []byte) error { return expect(hasCount(answer, keys), "the count of all keys") },
+	}
+}
+
+// usageOf requests the sizes of the folders.
+func usageOf(keys int) operation {
+	return operation{
+		request: always(coordv1.Space_GetUsage_FullMethodName, &coordv1.GetUsageRequest{Depth: 2}),
 		check: func(_ *client, answer []byte) error {
-			if !hasCount(answer, keys) {
-				return fmt.Errorf("the response has no count of %d keys: %x", keys, answer)
-			}
-			return nil
+			var usage coordv1.GetUsageResponse
+			return expect(proto.Unmarshal(answer, &usage) == nil && len(usage.Folders) > 2 && usage.Folders[2].Keys == int64(keys), "the folder with all keys")
 		},
 	}
 }
@@ -95,10 +105,8 @@ func compareAndPutOf(keys int) operation {
 		Success: []*pb.RequestOp{putOp(keyAt(0), value, 0)},
 	}
 	return operation{keys: keys, request: always(pb.KV_Txn_FullMethodName, txn), check: func(c *client, answer []byte) error {
-		if find(answer, succeededField) == nil { // protobuf omits the field if it is false
-			return fmt.Errorf("the comparison of %x, which exists, failed: %x", c.key, answer)
-		}
-		return rises(c, answer)
+		succeeded := find(answer, succeededField) != nil // protobuf omits the field if it is false
+		return errors.Join(expect(succeeded, "the success of its comparison"), rises(c, answer))
 	}}
 }
 

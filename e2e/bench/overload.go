@@ -38,9 +38,9 @@ func overloadRig(members int) rig {
 	var peak float64 // answers per second in a closed loop
 	r := rig{members: members, prepare: func(t *trial.T, s *side) { peak = slowDown(t, s) }}
 	add := func(name string, times float64, stall bool) {
-		measure := func(t *trial.T, s *side, _ time.Duration) result { return overload(t, s, peak, times, stall) }
-		r.workloads = append(r.workloads, workload{
-			name: name, measure: measure, etcd: never, coordd: once,
+		measure := func(t *trial.T, s *side) result { return overload(t, s, peak, times, stall) }
+		r.workloads = append(r.workloads, &workload{
+			Name: name, measure: measure, etcd: never, coordd: once,
 			targets: []target{alone(highWater, 512), alone(elections, 0), alone(leasesLost, 0), alone(recovered, 10)},
 		})
 	}
@@ -58,7 +58,7 @@ func overloadRig(members int) rig {
 // buildSlow builds a coordd that applies slowly, or not at all, if files in its data directory say so.
 func buildSlow(t *trial.T) (program string) {
 	program = filepath.Join(tempDir(t), "coordd")
-	t.Check(command(t, "go", "build", "-tags", "applystall", "-o", program, "./cmd/coordd"))
+	t.Command(nil, "go", "build", "-tags", "applystall", "-o", program, "./cmd/coordd")
 	return program
 }
 
@@ -66,7 +66,7 @@ func buildSlow(t *trial.T) (program string) {
 // It grants leases that are renewed until the trial ends. Then it returns how many requests are answered per second.
 func slowDown(t *trial.T, s *side) (peak float64) {
 	confine := func(pid, first, end int) {
-		t.Check(command(t, "taskset", "-a", "-c", "-p", fmt.Sprintf("%d-%d", first, end-1), fmt.Sprint(pid)))
+		t.Command(nil, "taskset", "-a", "-c", "-p", fmt.Sprintf("%d-%d", first, end-1), fmt.Sprint(pid))
 	}
 	cpus := runtime.NumCPU()
 	for _, m := range s.Members {
@@ -77,9 +77,7 @@ func slowDown(t *trial.T, s *side) (peak float64) {
 	for range 10 {
 		client := s.client(t)
 		for range heldLeases / 10 {
-			granted, err := client.Grant(t, 10)
-			t.Check(err)
-			go renew(t, client, granted.ID)
+			go renew(t, client, trial.Must(client.Grant(t, 10)).ID)
 		}
 	}
 	puts, reads := putOf(floodKeys), rangeOf(floodKeys, false)
@@ -89,7 +87,7 @@ func slowDown(t *trial.T, s *side) (peak float64) {
 		}
 		return puts.request(client)
 	}}
-	return loop(100, 100, mix).drive(t, s, phaseLength)[perSecond]
+	return loop(100, 100, mix).driveWhile(t, s, func() { t.Pause(phaseLength) })[perSecond]
 }
 
 // renew renews a lease until ctx ends.
@@ -108,7 +106,12 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 	var stalling errgroup.Group
 	if stalls {
 		length, from = stallBegins+stallLength+stallAfter, int((stallBegins+stallLength)/time.Second)
-		stalling.Go(func() error { return stall(t, s) })
+		for _, m := range s.Members {
+			file := filepath.Join(m.DataDir, "stall")
+			stalling.Go(func() error {
+				return errors.Join(trial.Pause(t, stallBegins), os.WriteFile(file, nil, 0o600), trial.Pause(t, stallLength), os.Remove(file))
+			})
+		}
 	}
 	before := s.term(t)
 	good := flood(t, s, times*peak, length)
@@ -123,30 +126,18 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 	}
 	r[ofPeak] = 100 * r[perSecond] / peak
 	r[elections] = float64(s.term(t) - before)
-	there, err := s.client(t).Leases(t)
-	t.Check(err)
-	r[leasesLost] = float64(heldLeases - len(there.Leases))
+	r[leasesLost] = float64(heldLeases - len(trial.Must(s.client(t).Leases(t)).Leases))
 	for _, m := range s.Members {
 		r[highWater] = max(r[highWater], float64(field(t, m.PID(), "VmHWM"))/1024)
 	}
 	return r
 }
 
-// stall makes every member apply nothing for a while.
-func stall(ctx context.Context, s *side) error {
-	return together(len(s.Members), func(i int) error {
-		file := filepath.Join(s.Members[i].DataDir, "stall")
-		return errors.Join(trial.Pause(ctx, stallBegins), os.WriteFile(file, nil, 0o600), trial.Pause(ctx, stallLength), os.Remove(file))
-	})
-}
-
 // term returns the highest term that a member knows. Elections raise it.
 func (s *side) term(t *trial.T) (term uint64) {
 	client := s.client(t)
 	for _, m := range s.Members {
-		status, err := client.Status(t, m.ClientURL)
-		t.Check(err)
-		term = max(term, status.RaftTerm)
+		term = max(term, trial.Must(client.Status(t, m.ClientURL)).RaftTerm)
 	}
 	return term
 }

@@ -4,9 +4,9 @@ import (
 	"encoding/xml"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestThousands(t *testing.T) {
@@ -21,20 +21,19 @@ func TestThousands(t *testing.T) {
 func TestPageIsWellFormed(t *testing.T) {
 	const nasty = `<script>alert("1")</script> & '</pre>`
 	for name, r := range map[string]report{
-		"empty": {},
-		"full":  {Headline: nasty, Good: true, Facts: nasty, Tables: map[string][][]string{nasty: {{nasty}, {nasty}}, "only a header": {{"a"}}}},
+		"empty": {Table: [][]string{{"only a header"}}},
+		"full":  {Met: 1, Targets: 2, Facts: nasty, Table: [][]string{{nasty}, {nasty}}},
 	} {
-		var text strings.Builder
-		err := r.writePage(&text)
+		text, err := r.page()
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, bad := range []string{"<script", "ZgotmplZ", "http://", "https://"} {
-			if strings.Contains(text.String(), bad) {
+			if strings.Contains(string(text), bad) {
 				t.Errorf("%s: the page contains %q", name, bad)
 			}
 		}
-		d := xml.NewDecoder(strings.NewReader(text.String()))
+		d := xml.NewDecoder(strings.NewReader(string(text)))
 		for err == nil {
 			_, err = d.Token()
 		}
@@ -46,13 +45,30 @@ func TestPageIsWellFormed(t *testing.T) {
 
 // TestReportJudges covers a target against another workload, and a workload with an error.
 func TestReportJudges(t *testing.T) {
-	b := &bench{rows: []*row{
+	b := &bench{done: []*workload{
 		{Name: "few", Results: map[string][]result{"coordd": of(took, 2)}},
-		{Name: "many", Results: map[string][]result{"coordd": of(took, 3)}, targets: []target{atMost(took, 2).of("coordd", "few"), alone(took, 2)}},
+		{Name: "many", Results: map[string][]result{"coordd": of(took, 3)}, targets: []target{atMost(took, 2).of("coordd", "few"), alone(p99, 2)}},
 		{Name: "broken", Results: map[string][]result{"coordd": of(took, 1)}, Error: "broken", targets: []target{alone(took, 2)}},
 	}}
-	r := b.report(t.Context(), time.Now())
-	if first := r.Tables["Targets"][1]; r.Good || r.Headline != "1 of 3 targets are met" || first[1] != "1.50" || first[2] != "yes" {
+	r := b.report()
+	var met []string
+	for _, line := range r.Table[1:] {
+		met = append(met, line[len(line)-1])
+	}
+	if r.Met != 1 || r.Targets != 3 || !slices.Equal(met, []string{"", "NO: -", "yes: 1.50", "broken", "NO: 1.00"}) {
 		t.Errorf("the report is %+v", r)
+	}
+}
+
+// TestEveryTargetIsJudged finds two targets for one figure: the report has one line for it.
+func TestEveryTargetIsJudged(t *testing.T) {
+	b, targets := new(bench), 0
+	for _, r := range slices.Concat([]rig{production(1), overloadRig(1)}, plainRigs(100), lockRigs(), fanOutRigs(1), growthRigs(1)) {
+		for _, w := range r.workloads {
+			b.done, targets = append(b.done, w), targets+len(w.targets)
+		}
+	}
+	if got := b.report().Targets; got != targets {
+		t.Errorf("the report has %d of %d targets", got, targets)
 	}
 }

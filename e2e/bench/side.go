@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 // side is one of the compared programs, with the servers that clients call.
 type side struct {
 	name, program    string
-	*cluster.Cluster // nil before a start
+	duration         time.Duration // of one measurement
+	*cluster.Cluster               // nil before a start
 	dialer           wire.Dialer
 }
 
@@ -28,9 +30,7 @@ const user = "bench"
 func (s side) start(t *trial.T, spec cluster.Spec) *side {
 	spec.Program, spec.Dir = s.program, tempDir(t)
 	spec.Flags = append(spec.Flags, "--quota-backend-bytes", fmt.Sprint(16<<30))
-	var err error
-	s.Cluster, err = cluster.Start(t, spec)
-	t.Check(err)
+	s.Cluster = trial.Must(cluster.Start(t, spec))
 	t.Cleanup(s.Kill)
 	if !spec.Plain {
 		s.addUser(t)
@@ -38,34 +38,31 @@ func (s side) start(t *trial.T, spec cluster.Spec) *side {
 	return &s
 }
 
+// tempDir returns a new folder, which ends with the trial.
+func tempDir(t *trial.T) string {
+	dir := trial.Must(os.MkdirTemp("", "coordd-bench-"))
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
 // fresh returns a measurement on a new cluster without TLS and users.
 func fresh(members int, m measure) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
-		return m(t, s.start(t, cluster.Spec{Size: members, Plain: true}), d)
-	}
+	return func(t *trial.T, s *side) result { return m(t, s.start(t, cluster.Spec{Size: members, Plain: true})) }
 }
 
 // addUser creates the user of the clients, who may use the keys of the workloads.
 func (s *side) addUser(t *trial.T) {
-	admin, err := clientv3.New(cluster.Config(s.Endpoints()...))
-	t.Check(err)
+	admin := trial.Must(clientv3.New(cluster.Config(s.Endpoints()...)))
 	defer admin.Close()
-	_, err = admin.RoleAdd(t, user)
-	t.Check(err)
+	trial.Must(admin.RoleAdd(t, user))
 	for _, prefix := range []string{"bench/", "/coordd/"} {
-		_, err = admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite))
-		t.Check(err)
+		trial.Must(admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
 	}
-	_, err = admin.UserAdd(t, user, user)
-	t.Check(err)
-	_, err = admin.UserGrantRole(t, user, user)
-	t.Check(err)
-	login, err := admin.Authenticate(t, user, user)
-	t.Check(err)
-	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: login.Token}
+	trial.Must(admin.UserAdd(t, user, user))
+	trial.Must(admin.UserGrantRole(t, user, user))
+	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: trial.Must(admin.Authenticate(t, user, user)).Token}
 	for _, m := range s.Members { // with this, each member has applied the login before
-		_, err = cluster.Login(t, m.ClientURL)
-		t.Check(err)
+		trial.Must(cluster.Login(t, m.ClientURL))
 	}
 }
 
@@ -83,8 +80,7 @@ func (s *side) fronts(t *trial.T, n int, flags ...string) *side {
 	}
 	t.Cleanup(fronts.Kill)
 	for range n {
-		m, err := add(flags...)
-		t.Check(err)
+		m := trial.Must(add(flags...))
 		fronts.Members = append(fronts.Members, m)
 		launch(t, m)
 	}
@@ -98,11 +94,7 @@ func launch(t *trial.T, m *cluster.Member) {
 }
 
 // leader returns the leader once the members agree on it.
-func (s *side) leader(t *trial.T) *cluster.Member {
-	leader, err := s.Leader(t, s.client(t))
-	t.Check(err)
-	return leader
-}
+func (s *side) leader(t *trial.T) *cluster.Member { return trial.Must(s.Leader(t, s.client(t))) }
 
 // followers returns the members that do not lead.
 func (s *side) followers(t *trial.T) []*cluster.Member {
@@ -119,8 +111,7 @@ func (s *side) client(t *trial.T) *clientv3.Client {
 	if config.Username != "" {
 		config.Username, config.Password = user, user
 	}
-	client, err := clientv3.New(config)
-	t.Check(err)
+	client := trial.Must(clientv3.New(config))
 	t.Cleanup(func() { client.Close() })
 	return client
 }
@@ -129,8 +120,7 @@ func (s *side) client(t *trial.T) *clientv3.Client {
 func (s *side) dial(t *trial.T, i int) *wire.Conn {
 	dialer := s.dialer
 	dialer.From = net.IPv4(127, 0, 0, byte(1+i%4)) // coordd accepts no more than half of its connections from one address
-	conn, err := dialer.Dial(s.server(i).ClientURL)
-	t.Check(err)
+	conn := trial.Must(dialer.Dial(s.server(i).ClientURL))
 	context.AfterFunc(t, func() { conn.Close() })
 	return conn
 }

@@ -20,11 +20,9 @@ type usage struct {
 func (s *side) usage(t *trial.T) usage {
 	u := usage{at: time.Now()}
 	for _, m := range s.Members {
-		stat, err := cluster.StatOf(m.PID())
-		t.Check(err)
+		stat := trial.Must(cluster.StatOf(m.PID()))
 		var user, system time.Duration // in ticks of 10 ms
-		_, err = fmt.Sscan(stat[11]+" "+stat[12], &user, &system)
-		t.Check(err)
+		trial.Must(fmt.Sscan(stat[11]+" "+stat[12], &user, &system))
 		u.cpu += (user + system) * 10 * time.Millisecond
 	}
 	var own syscall.Rusage
@@ -54,18 +52,15 @@ func (s *side) resident(t *trial.T) (total float64) {
 }
 
 // memory measures the resident memory of idle members.
-func memory(t *trial.T, s *side, _ time.Duration) result {
+func memory(t *trial.T, s *side) result {
 	s.rest(t)
 	return result{resident: s.resident(t)}
 }
 
 // field returns a number of kB from a process's status.
 func field(t *trial.T, pid int, name string) (kB int64) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	t.Check(err)
-	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
-	_, err = fmt.Sscan(rest, &kB)
-	t.Check(err)
+	_, rest, _ := strings.Cut(string(trial.Must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))), "\n"+name+":")
+	trial.Must(fmt.Sscan(rest, &kB))
 	return kB
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -91,52 +92,50 @@ func readWatch(message []byte) (created bool, events int) {
 	return created, events
 }
 
-// fanOut measures a key with many watches, on streams with several watches each.
-func fanOut(streams, perStream int) measure {
-	return func(t *trial.T, s *side, d time.Duration) result { return fanOutFrom(s, streams, perStream)(t, s, d) }
+// events is a key with many watches, on streams with several watches each.
+type events struct {
+	streams, perStream int
+	puts               *side // nil: the servers of the watches
 }
 
-// fanOutFrom is fanOut with the puts at other servers. It puts the key again each time all watches have received the event.
-func fanOutFrom(puts *side, streams, perStream int) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
-		key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
-		w := watch(t, s, streams, perStream, sharing, func(int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: []byte(key)} })
-		client := puts.client(t)
-		rounds := func(d time.Duration) {
-			for begin := time.Now(); time.Since(begin) < d; {
-				w.mu.Lock()
-				w.missing, w.sent = streams*perStream, time.Now()
-				w.mu.Unlock()
-				_, err := client.Put(t, key, string(value))
-				t.Check(err)
-				t.Check(<-w.done)
-			}
+// measure puts the key again each time all watches have received the event.
+func (e events) measure(t *trial.T, s *side) result {
+	key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
+	w := watch(t, s, e.streams, e.perStream, sharing, func(int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: []byte(key)} })
+	client := cmp.Or(e.puts, s).client(t)
+	rounds := func(d time.Duration) {
+		for begin := time.Now(); time.Since(begin) < d; {
+			w.mu.Lock()
+			w.missing, w.sent = e.streams*e.perStream, time.Now()
+			w.mu.Unlock()
+			trial.Must(client.Put(t, key, string(value)))
+			t.Check(<-w.done)
 		}
-		rounds(warmUp)
-		w.latencies = nil
-		begin := s.usage(t)
-		rounds(d)
-		r := s.usage(t).since(begin, len(w.latencies))
-		r.latencies(w.latencies)
-		return r
 	}
+	rounds(warmUp)
+	w.latencies = nil
+	begin := s.usage(t)
+	rounds(s.duration)
+	r := s.usage(t).since(begin, len(w.latencies))
+	r.latencies(w.latencies)
+	return r
 }
 
 // besideWatches measures puts while other parts of the key space are watched.
 func besideWatches(puts load, watches int) measure {
-	return func(t *trial.T, s *side, d time.Duration) result {
+	return func(t *trial.T, s *side) result {
 		const perStream = 100
 		watch(t, s, watches/perStream, perStream, sharing, func(i int) *pb.WatchCreateRequest {
 			prefix := fmt.Sprintf("bench/w/%06d/", i)
 			return &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefix[:len(prefix)-1] + "0")}
 		})
-		return puts.drive(t, s, d)
+		return puts.drive(t, s)
 	}
 }
 
 // idleWatches measures what a new member needs for connections with watches, all of different keys, that receive nothing.
 func idleWatches(connections, perConn int) measure {
-	return fresh(1, func(t *trial.T, s *side, _ time.Duration) result {
+	return fresh(1, func(t *trial.T, s *side) result {
 		before, begin := s.resident(t), s.usage(t)
 		watch(t, s, connections, perConn, 1, watchOfKey)
 		cpu := s.usage(t).since(begin, connections*perConn)[cpuPerOp]

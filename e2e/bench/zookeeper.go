@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -22,11 +21,10 @@ import (
 // zookeeperJar is where Debian's package installs ZooKeeper.
 const zookeeperJar = "/usr/share/java/zookeeper.jar"
 
-// addZooKeeper measures ZooKeeper for some rows if it is installed: one server, which syncs each
+// addZooKeeper measures ZooKeeper for some workloads if it is installed: one server, which syncs each
 // write to the disk as the others do, and answers reads from its own memory.
-func (b *bench) addZooKeeper(t *trial.T) {
-	operations := map[string]zkOperation{"put, 1,000 clients": setData, "range of one key, serializable, 1,000 clients": getData}
-	rows := slices.DeleteFunc(slices.Clone(b.rows), func(r *row) bool { return operations[r.Name] == nil })
+func (b *bench) addZooKeeper(t *trial.T, workloads []*workload, znodes int) {
+	rows := slices.DeleteFunc(workloads, func(w *workload) bool { return w.zookeeper == nil })
 	if len(rows) == 0 {
 		return
 	}
@@ -34,7 +32,7 @@ func (b *bench) addZooKeeper(t *trial.T) {
 		progress("ZooKeeper is not installed, and not measured: apt-get install zookeeper\n")
 		return
 	}
-	z, znodes := startZooKeeper(t), 1_000_000/b.shrink
+	z := startZooKeeper(t)
 	progress("loading: ZooKeeper")
 	var loaded atomic.Int64
 	z.run(t, create, func() (int, bool) {
@@ -42,10 +40,11 @@ func (b *bench) addZooKeeper(t *trial.T) {
 		return i, i < znodes
 	})
 	for range b.pairs {
-		for _, r := range rows {
-			progress("%s: ZooKeeper", r.Name)
-			end := time.Now().Add(b.duration)
-			r.add("ZooKeeper", z.run(t, operations[r.Name], func() (int, bool) { return rand.IntN(znodes), time.Now().Before(end) }))
+		for _, w := range rows {
+			progress("%s: ZooKeeper", w.Name)
+			end := time.Now().Add(b.coordd.duration)
+			found := z.run(t, w.zookeeper, func() (int, bool) { return rand.IntN(znodes), time.Now().Before(end) })
+			w.Results["ZooKeeper"] = append(w.Results["ZooKeeper"], found)
 		}
 	}
 }
@@ -58,45 +57,39 @@ type zookeeper struct {
 
 // startZooKeeper starts a server until the end of the trial.
 func startZooKeeper(t *trial.T) *zookeeper {
-	port, err := ports.Take(1)
-	t.Check(err)
-	dir, server := tempDir(t), new(cluster.Member)
-	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port[0])
+	port, dir, server := trial.Must(ports.Take(1))[0], tempDir(t), new(cluster.Member)
+	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
 	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
 	server.Name, server.Program, server.LogFile = "ZooKeeper", "java", dir+"/log"
 	t.Check(server.Start("-cp", zookeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", dir+"/config"))
 	t.Cleanup(server.Kill)
 	z, deadline := &zookeeper{side: side{}.only(server)}, time.Now().Add(time.Minute)
 	for i := 0; i < len(z.sessions); {
-		if z.sessions[i], err = dialZooKeeper(t, port[0]); err == nil {
+		if err := trial.Run(t, func(*trial.T) { z.sessions[i] = dialZooKeeper(t, port) }); err == nil {
 			i++
 		} else if t.Pause(100 * time.Millisecond); time.Now().After(deadline) {
-			t.Check(fmt.Errorf("ZooKeeper does not create a session: %w", err))
+			t.Fatalf("ZooKeeper does not create a session: %w", err)
 		}
 	}
 	return z
 }
 
 // dialZooKeeper returns a session, which ends with ctx.
-func dialZooKeeper(ctx context.Context, port int) (*bufio.ReadWriter, error) {
-	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
-	if err != nil {
-		return nil, err
-	}
+func dialZooKeeper(ctx context.Context, port int) *bufio.ReadWriter {
+	conn := trial.Must(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))
 	context.AfterFunc(ctx, func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(2 * time.Second)) // a server that is still starting may never answer
 	defer conn.SetDeadline(time.Time{})
-	if _, err = conn.Write(connectRequest); err == nil {
-		_, err = readMessage(conn)
-	}
-	return bufio.NewReadWriter(bufio.NewReader(conn), bufio.NewWriter(conn)), err
+	trial.Must(conn.Write(connectRequest))
+	readMessage(conn)
+	return bufio.NewReadWriter(bufio.NewReader(conn), bufio.NewWriter(conn))
 }
 
 // run runs ten clients in each session, while next returns a znode.
 func (z *zookeeper) run(t *trial.T, op zkOperation, next func() (znode int, ok bool)) result {
 	const clients = 10
 	begin, took := z.usage(t), make([][]time.Duration, len(z.sessions))
-	t.Check(together(len(z.sessions), func(i int) error {
+	t.Each(len(z.sessions), func(i int) {
 		for session, sent := z.sessions[i], clients; sent == clients; {
 			begun := time.Now()
 			for sent = 0; sent < clients; sent++ {
@@ -106,18 +99,15 @@ func (z *zookeeper) run(t *trial.T, op zkOperation, next func() (znode int, ok b
 				}
 				session.Write(op(fmt.Appendf(nil, "/%015d", znode))) // Flush returns its error
 			}
-			if err := session.Flush(); err != nil {
-				return err
-			}
+			t.Check(session.Flush())
 			for range sent {
-				if m, err := readMessage(session); len(m) <= replyHeaderBytes { // a refusal has only the header
-					return cmp.Or(err, fmt.Errorf("ZooKeeper refuses a request: %x", m))
+				if m := readMessage(session); len(m) <= replyHeaderBytes { // a refusal has only the header
+					t.Fatalf("ZooKeeper refuses a request: %x", m)
 				}
 				took[i] = append(took[i], time.Since(begun))
 			}
 		}
-		return nil
-	}))
+	})
 	end, all := z.usage(t), slices.Concat(took...)
 	r := end.since(begin, len(all))
 	r.latencies(all)
@@ -137,14 +127,12 @@ const (
 	replyHeaderBytes = 16 // xid, zxid, err
 )
 
-func readMessage(r io.Reader) ([]byte, error) {
+func readMessage(r io.Reader) []byte {
 	var size [4]byte
-	if _, err := io.ReadFull(r, size[:]); err != nil {
-		return nil, err
-	}
+	trial.Must(io.ReadFull(r, size[:]))
 	m := make([]byte, binary.BigEndian.Uint32(size[:]))
-	n, err := io.ReadFull(r, m)
-	return m[:n], err
+	trial.Must(io.ReadFull(r, m))
+	return m
 }
 
 // jute encodes numbers of 4 or 8 bytes, truth values and buffers.
@@ -152,11 +140,8 @@ func jute(values ...any) (data []byte) {
 	for _, v := range values {
 		if buffer, ok := v.([]byte); ok {
 			data = append(binary.BigEndian.AppendUint32(data, uint32(len(buffer))), buffer...)
-			continue
-		}
-		var err error
-		if data, err = binary.Append(data, binary.BigEndian, v); err != nil {
-			panic(err)
+		} else {
+			data = trial.Must(binary.Append(data, binary.BigEndian, v))
 		}
 	}
 	return data
