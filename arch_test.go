@@ -70,6 +70,7 @@ var mayImport = map[string][]string{
 	"e2e/disks":         {"coordd/disk/memfs", "e2e/isolate"},
 	"e2e/forgetfs":      {"coordd/disk/memfs", "e2e/disks"},
 	"e2e/faults":        {"proto/coordv1", "recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/network", "e2e/trial"},
+	"e2e/mutants":       {"e2e/trial"},
 	"e2e/prove":         {"recipes", "e2e/cluster", "cmd/local/proxy", "e2e/trial"},
 }
 

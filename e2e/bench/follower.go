@@ -30,7 +30,7 @@ func behind(keys int, observer bool) measure {
 		s = s.start(t, spec)
 		others := s.followers(t)
 		if observer {
-			others = s.fronts(t, 1, "--data-dir", tempDir(t)).Members
+			others = s.fronts(t, 1, "--data-dir", t.TempDir()).Members
 		}
 		leader, late := s.leader(t), others[0]
 		all := s.only(append(others, leader)...)

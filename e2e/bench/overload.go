@@ -57,7 +57,7 @@ func overloadRig(members int) rig {
 
 // buildSlow builds a coordd that applies slowly, or not at all, if files in its data directory say so.
 func buildSlow(t *trial.T) (program string) {
-	program = filepath.Join(tempDir(t), "coordd")
+	program = filepath.Join(t.TempDir(), "coordd")
 	t.Command(nil, "go", "build", "-tags", "applystall", "-o", program, "./cmd/coordd")
 	return program
 }

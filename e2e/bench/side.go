@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"time"
 
@@ -28,7 +27,7 @@ const user = "bench"
 
 // start returns the side with a new cluster, which ends with the trial.
 func (s side) start(t *trial.T, spec cluster.Spec) *side {
-	spec.Program, spec.Dir = s.program, tempDir(t)
+	spec.Program, spec.Dir = s.program, t.TempDir()
 	spec.Flags = append(spec.Flags, "--quota-backend-bytes", fmt.Sprint(16<<30))
 	s.Cluster = trial.Must(cluster.Start(t, spec))
 	t.Cleanup(s.Kill)
@@ -36,13 +35,6 @@ func (s side) start(t *trial.T, spec cluster.Spec) *side {
 		s.addUser(t)
 	}
 	return &s
-}
-
-// tempDir returns a new folder, which ends with the trial.
-func tempDir(t *trial.T) string {
-	dir := trial.Must(os.MkdirTemp("", "coordd-bench-"))
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
 }
 
 // fresh returns a measurement on a new cluster without TLS and users.

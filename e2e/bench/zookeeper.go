@@ -57,7 +57,7 @@ type zookeeper struct {
 
 // startZooKeeper starts a server until the end of the trial.
 func startZooKeeper(t *trial.T) *zookeeper {
-	port, dir, server := trial.Must(ports.Take(1))[0], tempDir(t), new(cluster.Member)
+	port, dir, server := trial.Must(ports.Take(1))[0], t.TempDir(), new(cluster.Member)
 	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
 	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
 	server.Name, server.Program, server.LogFile = "ZooKeeper", "java", dir+"/log"

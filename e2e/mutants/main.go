@@ -10,69 +10,63 @@
 package main
 
 import (
-	"context"
+	"cmp"
+	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"os"
-	"os/signal"
 	"regexp"
 	"slices"
 	"time"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 func main() {
-	pattern := flag.String("run", "", "only mutants whose names match this regular expression")
+	only := regexp.MustCompile("")
+	flag.TextVar(only, "run", only, "only mutants whose names match this regular expression")
 	list := flag.Bool("list", false, "list the mutants and try none")
 	h := hunter{root: "."}
 	flag.DurationVar(&h.timeout, "timeout", 20*time.Second, "a test that hangs for this long has failed")
 	flag.IntVar(&h.atOnce, "j", 2, "number of mutants that are tried at a time")
-	file := flag.String("json", "", "write the result to this file, for other programs")
+	file := flag.String("json", "", "write the results to this file, for other programs")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx, *pattern, *list, *file, h); err != nil {
-		fmt.Fprintln(os.Stderr, "mutants:", err)
-		os.Exit(1)
-	}
-}
-
-func run(ctx context.Context, pattern string, list bool, file string, h hunter) error {
-	chosen, err := choose(pattern)
-	if err != nil {
-		return err
-	}
-	if list {
+	chosen := slices.DeleteFunc(all(), func(m mutant) bool { return !only.MatchString(m.Name) })
+	if *list {
 		for _, m := range chosen {
 			fmt.Printf("%-40s %s\n%-40s %s in %s (%s)\n", m.Name, m.What, "", m.Function, m.Package, m.Kind)
 		}
-		return nil
+		return
 	}
-	trials, err := h.hunt(ctx, os.Stdout, chosen)
-	if err != nil {
-		return err
-	}
-	r := reportOf(trials)
-	r.print(os.Stdout)
-	if file != "" {
-		if err := r.write(file); err != nil {
-			return err
+	trial.Main(func(t *trial.T) {
+		results := h.hunt(t, os.Stdout, chosen)
+		if *file != "" {
+			t.Check(os.WriteFile(*file, trial.Must(json.MarshalIndent(results, "", "  ")), 0o644))
 		}
-	}
-	return r.verdict()
+		t.Check(summarize(os.Stdout, results))
+	})
 }
 
 // all returns all mutants.
 func all() []mutant { return slices.Concat(locks, reboots, stores, rafts) }
 
-// choose returns the mutants whose names match.
-func choose(expr string) ([]mutant, error) {
-	re, err := regexp.Compile(expr)
-	if err != nil {
-		return nil, err
+// summarize prints the mutants that were not killed, and the totals. It returns an error unless all were killed.
+func summarize(w io.Writer, results []result) error {
+	var took []float64
+	for _, r := range results {
+		if r.Verdict == killed || r.Verdict == hung {
+			took = append(took, r.Seconds)
+		} else {
+			fmt.Fprintf(w, "\n%s %s: %s\n    go run ./e2e/mutants -run '^%[2]s$'\n", r.Verdict, r.Name, cmp.Or(r.Error, r.What))
+		}
 	}
-	chosen := slices.DeleteFunc(all(), func(m mutant) bool { return !re.MatchString(m.Name) })
-	if len(chosen) == 0 {
-		return nil, fmt.Errorf("no mutant's name matches %q", expr)
+	if slices.Sort(took); len(took) > 0 {
+		fmt.Fprintf(w, "\n%d/%d killed (%.1f %%), after a median of %.2f s and at most %.2f s\n",
+			len(took), len(results), 100*float64(len(took))/float64(len(results)), took[len(took)/2], took[len(took)-1])
 	}
-	return chosen, nil
+	if missed := len(results) - len(took); missed > 0 {
+		return fmt.Errorf("%d survived or could not be tried", missed)
+	}
+	return nil
 }

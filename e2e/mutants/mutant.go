@@ -1,11 +1,9 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 )
 
@@ -56,22 +54,4 @@ func (m mutant) mutated(root string) (map[string]string, error) {
 		files[e.file] = strings.Replace(text, e.old, e.new, 1)
 	}
 	return files, nil
-}
-
-// writeOverlay writes a file for go's flag -overlay into dir, and returns its path.
-func writeOverlay(root, dir string, files map[string]string) (path string, err error) {
-	replace := map[string]string{}
-	for file, text := range files {
-		with := filepath.Join(dir, strconv.Itoa(len(replace))+".go")
-		if err := os.WriteFile(with, []byte(text), 0o600); err != nil {
-			return "", err
-		}
-		replace[filepath.Join(root, file)] = with
-	}
-	text, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
-	path = filepath.Join(dir, "overlay.json")
-	return path, os.WriteFile(path, text, 0o600)
 }

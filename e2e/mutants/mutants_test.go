@@ -2,13 +2,14 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // TestEveryMutantFits checks that the code contains the texts that the mutants replace, and their tests.
@@ -118,7 +119,7 @@ func TestHunt(t *testing.T) {
 		{"an endless loop", sum("TestTwice", "range 1", ""), "killed (hung)", ""},
 		{"a panic", sum("TestSum", "return a + b", "panic(a)"), "1/1", ""},
 		{"no defect", sum("TestSum", "a + b", "b + a"), "SURVIVED", "go run ./e2e/mutants -run '^small$'"},
-		{"a defect that the test does not look for", sum("TestTwice", "a + b", "a - b"), "0/1", "1 survived"},
+		{"a defect that the test does not look for", sum("TestTwice", "a + b", "a - b"), "SURVIVED", "1 survived"},
 		{"a syntax error", sum("TestSum", "a + b", "a +"), "ERROR", "syntax error"},
 		{"a missing text", sum("TestSum", "a * b", "a - b"), "ERROR", "this text 0 times"},
 		{"an ambiguous text", sum("TestSum", "int", "uint"), "ERROR", "this text 4 times"},
@@ -133,14 +134,11 @@ func TestHunt(t *testing.T) {
 			if c.want == "killed (hung)" {
 				h.timeout = time.Second
 			}
-			trials, err := h.hunt(t.Context(), &out, []mutant{c.mutant})
-			if err == nil {
-				r := reportOf(trials)
-				r.print(&out)
-				if err = r.verdict(); err != nil {
-					err = fmt.Errorf("%w\n%s", err, out.String())
+			err := trial.Run(t.Context(), func(t *trial.T) {
+				if err := summarize(&out, h.hunt(t, &out, []mutant{c.mutant})); err != nil {
+					t.Fatalf("%w\n%s", err, out.String())
 				}
-			}
+			})
 			if !strings.Contains(out.String(), c.want) {
 				t.Errorf("hunt printed %q, want %q", out.String(), c.want)
 			}
@@ -163,14 +161,9 @@ func TestEditsOfOneFile(t *testing.T) {
 	}
 }
 
-func TestChoose(t *testing.T) {
-	if chosen, err := choose("^locks/D7"); err != nil || len(chosen) != 1 {
-		t.Errorf("choose returns %v, %v; want one mutant", chosen, err)
-	}
-	for _, expr := range []string{"nothing", "("} {
-		if chosen, err := choose(expr); err == nil {
-			t.Errorf("choose(%s) returns %v, want an error", expr, chosen)
-		}
+func TestHuntNeedsMutants(t *testing.T) {
+	if trial.Run(t.Context(), func(t *trial.T) { hunter{}.hunt(t, nil, nil) }) == nil {
+		t.Error("a hunt without mutants succeeds")
 	}
 }
 
@@ -180,51 +173,23 @@ func TestHuntInterrupted(t *testing.T) {
 	cancel()
 	var out strings.Builder
 	h := hunter{root: writeModule(t), timeout: time.Minute}
-	if _, err := h.hunt(ctx, &out, []mutant{sum("TestSum", "a + b", "a - b")}); err == nil || out.Len() > 0 {
+	if err := trial.Run(ctx, func(t *trial.T) { h.hunt(t, &out, []mutant{sum("TestSum", "a + b", "a - b")}) }); err == nil || out.Len() > 0 {
 		t.Errorf("an interrupted hunt printed %q, error %v", out.String(), err)
 	}
 }
 
-// trials returns trials of a group: a number that survived, and one killed after each of the seconds.
-func trials(group string, survived int, seconds ...float64) (all []trial) {
-	for i, s := range seconds {
-		all = append(all, trial{mutant: mutant{Name: fmt.Sprint(group, "/k", i), test: test{Kind: unitTest}}, Killed: true, Seconds: s})
+func TestSummary(t *testing.T) {
+	results := []result{{Verdict: killed, Seconds: 9}, {Verdict: killed, Seconds: 1}, {Verdict: hung, Seconds: 3}}
+	if err := summarize(io.Discard, results); err != nil {
+		t.Errorf("all were killed: %v", err)
 	}
-	for i := range survived {
-		all = append(all, trial{mutant: mutant{Name: fmt.Sprint(group, "/s", i), test: test{Kind: unitTest}}, Seconds: 3600})
+	var out strings.Builder
+	err := summarize(&out, append(results, result{Verdict: survived, Seconds: 3600}, result{Verdict: notTried}))
+	if err == nil || !strings.Contains(err.Error(), "2 survived or could not be tried") {
+		t.Errorf("the error is %v", err)
 	}
-	return all
-}
-
-func TestReport(t *testing.T) {
-	for _, c := range []struct {
-		what   string
-		trials []trial
-		want   string // part of the error; "": no error
-	}{
-		{"all killed", trials("a", 0, 1, 2), ""},
-		{"one survived", trials("a", 1, 1, 2), "1 survived"},
-		{"a mutant that could not be tried", append(trials("a", 0, 1, 2), trial{Error: "build"}), "1 survived or could not be tried"},
-	} {
-		if err := reportOf(c.trials).verdict(); (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %q", c.what, err, c.want)
-		}
-	}
-	r := reportOf(append(trials("b", 1, 1, 2, 9), trials("a", 0, 3)...))
-	if r.MedianSeconds != 3 || r.MaxSeconds != 9 || r.Killed != 4 {
-		t.Errorf("the report is %+v", r)
-	}
-	file := filepath.Join(t.TempDir(), "result.json")
-	if err := r.write(file); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var again report
-	if err := json.Unmarshal(text, &again); err != nil || len(again.Mutants) != 5 || again.Mutants[3].Name != "b/s0" || again.Mutants[3].Killed {
-		t.Errorf("the written report reads as %+v, %v", again, err)
+	if want := "3/5 killed (60.0 %), after a median of 3.00 s and at most 9.00 s"; !strings.Contains(out.String(), want) {
+		t.Errorf("the summary is %q, want %q", &out, want)
 	}
 }
 

@@ -2,17 +2,16 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // hunter tries mutants of a module.
@@ -25,91 +24,83 @@ type hunter struct {
 // slowdown is how much longer a test may take because others run at the same time.
 const slowdown = 4
 
-// hunt first runs the tests without mutants. Then it tries each mutant and prints a line to w, perhaps concurrently. It returns an error if a test
-// fails without a mutant, or if ctx ends.
-func (h hunter) hunt(ctx context.Context, w io.Writer, mutants []mutant) ([]trial, error) {
-	usual := map[test]time.Duration{}
-	for _, m := range mutants {
-		if usual[m.test] != 0 {
-			continue
-		}
-		o, err := h.run(ctx, m.test, nil, time.Hour)
-		if err == nil && !o.passed {
-			err = errors.New("the test fails without a mutant\n" + o.output)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s of %s: %w", m.Function, m.Package, err)
-		}
-		usual[m.test] = max(o.took, 1)
-	}
-	trials := make([]trial, len(mutants))
-	var group errgroup.Group
-	group.SetLimit(max(h.atOnce, 1))
-	for i, m := range mutants {
-		group.Go(func() error {
-			t := h.try(ctx, m, h.timeout+slowdown*usual[m.test])
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			trials[i] = t
-			_, err := fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", t.verdict(), t.Seconds, m.Name, m.What)
-			return err
-		})
-	}
-	return trials, group.Wait()
+// result is a mutant with the result of its test.
+type result struct {
+	mutant
+	Verdict string  `json:"verdict"`
+	Seconds float64 `json:"seconds"`         // from the start of the test to its first failure
+	Error   string  `json:"error,omitempty"` // why it could not be tried
 }
 
-// try runs the test of a mutant with the mutant in the code.
-func (h hunter) try(ctx context.Context, m mutant, timeout time.Duration) trial {
-	t := trial{mutant: m}
-	files, err := m.mutated(h.root)
-	var o outcome
-	if err == nil {
-		o, err = h.run(ctx, m.test, files, timeout)
+// The verdicts.
+const killed, hung, survived, notTried = "killed", "killed (hung)", "SURVIVED", "ERROR"
+
+// hunt first runs the tests without mutants, which must pass. Then it tries each mutant and prints a line to w, concurrently.
+func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
+	if len(mutants) == 0 {
+		t.Fatalf("no mutant's name matches")
 	}
-	if err != nil {
-		t.Error = err.Error()
-		return t
+	usual := map[test]time.Duration{}
+	for _, m := range mutants {
+		if _, known := usual[m.test]; !known {
+			o := h.run(t, mutant{test: m.test}, time.Hour)
+			if usual[m.test] = o.took; o.verdict != survived {
+				t.Fatalf("%s of %s fails without a mutant\n%s", m.Function, m.Package, o.output)
+			}
+		}
 	}
-	t.Killed, t.Hung, t.Seconds = !o.passed, strings.Contains(o.output, "panic: test timed out"), o.took.Seconds()
-	return t
+	results := make([]result, len(mutants))
+	atOnce := max(h.atOnce, 1)
+	t.Each(atOnce, func(first int) {
+		for i := first; i < len(mutants); i += atOnce {
+			m, o := mutants[i], outcome{verdict: notTried}
+			if err := trial.Run(t, func(t *trial.T) { o = h.run(t, m, h.timeout+slowdown*usual[m.test]) }); err != nil {
+				t.Check(t.Err())
+				results[i].Error = err.Error()
+			}
+			results[i].mutant, results[i].Verdict, results[i].Seconds = m, o.verdict, o.took.Seconds()
+			fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", o.verdict, o.took.Seconds(), m.Name, m.What)
+		}
+	})
+	return results
 }
 
 // outcome is the result of a test that ran.
 type outcome struct {
-	passed bool
-	took   time.Duration // until the first test or subtest failed, or until the end
-	output string
+	verdict string
+	took    time.Duration // until the first test or subtest failed, or until the end
+	output  string
 }
 
-// run runs a test with some files replaced. It returns an error if the test does not run.
-func (h hunter) run(ctx context.Context, t test, files map[string]string, timeout time.Duration) (o outcome, err error) {
-	dir, err := os.MkdirTemp("", "mutant-")
-	if err != nil {
-		return o, err
+// run runs the test of a mutant with the mutant in the code. It ends the trial if the test does not run.
+func (h hunter) run(t *trial.T, m mutant, timeout time.Duration) outcome {
+	dir, replace := t.TempDir(), map[string]string{}
+	for file, text := range trial.Must(m.mutated(h.root)) {
+		with := filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
+		t.Check(os.WriteFile(with, []byte(text), 0o600))
+		replace[filepath.Join(h.root, file)] = with
 	}
-	defer os.RemoveAll(dir)
-	overlay, err := writeOverlay(h.root, dir, files)
-	if err != nil {
-		return o, err
+	t.Check(os.WriteFile(dir+"/overlay", trial.Must(json.Marshal(struct{ Replace map[string]string }{replace})), 0o600))
+	cmd := exec.CommandContext(t, "go", "test", "-json", "-vet=off", "-count=1", "-failfast", "-ldflags=-s -w", "-overlay", dir+"/overlay",
+		"-timeout", timeout.String(), "-run", "^"+m.Function+"$", m.Package)
+	if m.Kind == simTest {
+		cmd.Args = append(cmd.Args, "-args", "-seeds", "300", "-once")
 	}
-	args := []string{"test", "-json", "-vet=off", "-count=1", "-failfast", "-ldflags=-s -w", "-overlay", overlay,
-		"-timeout", timeout.String(), "-run", "^" + t.Function + "$", t.Package}
-	if t.Kind == simTest {
-		args = append(args, "-args", "-seeds", "300", "-once")
-	}
-	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir = h.root
-	cmd.Stderr = os.Stderr
+	cmd.Dir, cmd.Stderr = h.root, os.Stderr
 	events, err := cmd.Output()
-	if ctx.Err() != nil {
-		return o, ctx.Err()
+	t.Check(t.Err())
+	o, ran := outcomeOf(m.Function, events)
+	switch {
+	case !ran:
+		t.Fatalf("%s of %s did not run\n%s", m.Function, m.Package, o.output)
+	case err == nil:
+		o.verdict = survived
+	case strings.Contains(o.output, "panic: test timed out"):
+		o.verdict = hung
+	default:
+		o.verdict = killed
 	}
-	o, ran := outcomeOf(t.Function, events)
-	if o.passed = err == nil; !ran {
-		return o, errors.Join(errors.New("the test did not run\n"+o.output), err)
-	}
-	return o, nil
+	return o
 }
 
 // outcomeOf reads the output of go test -json. It also reports whether the test ran and was not skipped.

@@ -79,6 +79,13 @@ func (t *T) Fatalf(format string, args ...any) { t.Check(fmt.Errorf(format, args
 // Cleanup calls f when the trial has ended, the last one first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
+// TempDir returns a new folder, which is removed when the trial has ended.
+func (t *T) TempDir() string {
+	dir := Must(os.MkdirTemp("", "coordd-trial-"))
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
 // Each calls do for each number below n, up to 100 at a time. If a call has failed, Each ends the trial when all have returned.
 func (t *T) Each(n int, do func(i int)) {
 	var calls errgroup.Group
