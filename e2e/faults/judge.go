@@ -35,14 +35,6 @@ func (v Verdict) String() string {
 	return text
 }
 
-// findingOf returns an error as a finding.
-func findingOf(err error) []string {
-	if err == nil {
-		return nil
-	}
-	return []string{err.Error()}
-}
-
 // about returns the findings with the name of what they concern.
 func about(name string, findings []string) (all []string) {
 	for _, f := range findings {
@@ -63,16 +55,12 @@ const settleAtMost = 2 * time.Minute
 // judge waits until the cluster has settled, and runs every checker.
 func (l *Lab) judge() []Verdict {
 	ctx := lasting(settleAtMost)
-	errLocks := l.settleWorkers(ctx)
-	errLeases := l.awaitNone(ctx, leasePrefix)
-	histories, errWatches := l.endWatches(ctx)
-	verdicts := []Verdict{
-		{"no member fails without a fault", len(l.first), l.complaints()},
-		{"lock users release their locks", len(l.workers), findingOf(errLocks)},
-		{"expired leases delete their keys", len(l.journal.tenures), findingOf(errLeases)},
-		{"watches continue to the end", len(l.watches), findingOf(errWatches)},
-	}
-	if errWatches != nil {
+	l.settleWorkers(ctx)
+	l.check(l.awaitNone(ctx, leasePrefix))
+	histories, err := l.endWatches(ctx)
+	l.check(err)
+	verdicts := []Verdict{{"no process fails without a fault; workers, leases and watches come to their end", len(l.first), l.complaints()}}
+	if err != nil {
 		return verdicts
 	}
 	events := histories[0]
@@ -155,9 +143,9 @@ func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
 		}
 		hashes[hash.Hash] = append(hashes[hash.Hash], s.Name)
 		from := max(1, hash.CompactRevision)
-		past, err := history.RecordAfter(ctx, s.admin, "", from-1).Until(last)
+		past, _ := history.RecordAfter(ctx, s.admin, "", from-1).Until(last) // Watched reports what is missing
 		kept := events[slices.IndexFunc(events, func(ev history.Event) bool { return ev.Revision >= from }):]
-		found := slices.Concat(compareState(events, store), findingOf(err), history.Watched(kept, past, ""))
+		found := append(compareState(events, store), history.Watched(kept, past, "")...)
 		if len(alarms.Alarms) > 0 {
 			found = append(found, fmt.Sprint("it has the alarms ", alarms.Alarms))
 		}

@@ -45,17 +45,9 @@ func (l *Lab) claims() (claims []claim) {
 // judgeQueues replays the changes of the locks' keys. It counts the visits of the least visited lock.
 func judgeQueues(events []history.Event) Verdict {
 	v := Verdict{"locks exclude and keep the order in the store", math.MaxInt, history.Leases{Marks: sessionMarks}.Check(events)}
-	judge := func(lock string, check func([]history.Event) []string) {
-		v.Wrong = append(v.Wrong, about(lock, check(events))...)
-		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+lock })))
-	}
-	judge(semaphore, history.Semaphore{Path: semaphore}.Check)
-	judge(election, history.Election{Path: election}.Check)
-	judge(inEtcdLayout, history.Lock{Queue: inEtcdLayout, Visits: visits + inEtcdLayout}.Check)
 	for _, l := range locks {
-		if l.path != semaphore && l.path != election {
-			judge(l.path, history.Lock{Queue: l.path + "/q/", Visits: visits + l.path}.Check)
-		}
+		v.Wrong = append(v.Wrong, about(l.path, l.check(events))...)
+		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+l.path })))
 	}
 	return v
 }

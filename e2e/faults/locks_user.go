@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/e2e/history"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
@@ -25,26 +26,33 @@ const (
 	visits = "locks/visits/"
 )
 
-// The names of the locks that need special treatment, and their paths.
+// The locks that need special treatment. recipes.LockAll acquires the two mutexes together.
 const (
 	mutex0, mutex1, bothLayouts = "m0", "m1", "b0"
-
-	inEtcdLayout = bothLayouts + "/"
-	semaphore    = recipes.DefaultSemaphorePrefix + "/s0"
-	election     = recipes.DefaultElectionPrefix + "/e0"
+	semaphore                   = recipes.DefaultSemaphorePrefix + "/s0"
+	election                    = recipes.DefaultElectionPrefix + "/e0"
 )
 
-// locks are the locks of the workers. use acquires one in any way, visits it and releases it.
-var locks = []struct {
-	path string
-	use  func(u lockUser, ctx context.Context, name string)
-}{
-	{recipes.DefaultLockPrefix + "/" + mutex0, lockUser.lockMutex},
-	{recipes.DefaultLockPrefix + "/" + mutex1, lockUser.lockMutex},
-	{recipes.DefaultLockPrefix + "/" + bothLayouts, lockUser.lockMutex},
-	{recipes.DefaultLockPrefix + "/r0", lockUser.readOrWrite},
-	{semaphore, lockUser.takeSlots},
-	{election, lockUser.lead},
+// lock is a lock of the workers.
+type lock struct {
+	path  string
+	use   func(u lockUser, ctx context.Context, name string) // acquires the lock in any way, visits it and releases it
+	check func([]history.Event) []string
+}
+
+var locks = []lock{
+	queued(recipes.DefaultLockPrefix+"/"+mutex0, "/q/", lockUser.lockMutex),
+	queued(recipes.DefaultLockPrefix+"/"+mutex1, "/q/", lockUser.lockMutex),
+	queued(recipes.DefaultLockPrefix+"/"+bothLayouts, "/q/", lockUser.lockMutex),
+	queued(bothLayouts+"/", "", lockUser.lockMutex), // the same lock in etcd's layout
+	queued(recipes.DefaultLockPrefix+"/r0", "/q/", lockUser.readOrWrite),
+	{semaphore, lockUser.takeSlots, history.Semaphore{Path: semaphore}.Check},
+	{election, lockUser.lead, history.Election{Path: election}.Check},
+}
+
+// queued returns a lock whose holders stay in a queue below its path.
+func queued(path, queue string, use func(lockUser, context.Context, string)) lock {
+	return lock{path, use, history.Lock{Queue: path + queue, Visits: visits + path}.Check}
 }
 
 // lockUser acquires locks, and prints a claim whenever it learns that it holds one.

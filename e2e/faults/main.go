@@ -16,7 +16,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -32,6 +34,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/disks"
 	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Options configure a run.
@@ -78,29 +81,31 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	os.Exit(disks.Isolated(func() int { return runAll(ctx, runs, os.Stdout) }))
-}
-
-// runAll executes runs until one finds a problem, and returns the exit code.
-func runAll(ctx context.Context, runs iter.Seq[Options], out io.Writer) int {
-	if err := network.Lacking(); err != nil {
-		fmt.Fprintln(out, err)
-		return 2
-	}
-	summary := "\n"
-	defer func() { fmt.Fprint(out, summary) }()
-	for o := range runs {
-		run, err := o.run(ctx, out)
-		if err != nil {
-			fmt.Fprintln(out, err)
-		}
-		good := err == nil && run.Good()
-		summary += fmt.Sprintf("seed %d, %d members: %d steps, %d requests answered, good: %t\n", o.Seed, o.Members, run.Steps, run.Answered, good)
-		if !good {
+	os.Exit(disks.Isolated(func() int {
+		if err := trial.Run(ctx, func(t *trial.T) { runAll(t, runs) }); err != nil {
+			fmt.Println(err)
 			return 1
 		}
+		return 0
+	}))
+}
+
+// runAll executes runs, each in a new folder, until one finds a problem. Only that folder remains.
+func runAll(t *trial.T, runs iter.Seq[Options]) {
+	t.Check(network.Lacking())
+	var total Run
+	for o := range runs {
+		o.Dir = trial.Must(os.MkdirTemp("", "coordd-faults-"))
+		fmt.Println(o.again())
+		chronicle := trial.Must(os.Create(filepath.Join(o.Dir, "chronicle")))
+		run, err := play(t, o, o.steps(), io.MultiWriter(os.Stdout, chronicle))
+		if chronicle.Close(); err != nil || !run.Good() {
+			t.Fatalf("%w\nlogs and history: %s\nrepeat: %s", cmp.Or(err, errors.New("a checker has found a problem")), o.Dir, o.again())
+		}
+		t.Check(os.RemoveAll(o.Dir))
+		total.Steps, total.Answered = total.Steps+run.Steps, total.Answered+run.Answered
 	}
-	return 0
+	fmt.Printf("%d steps of faults, %d requests answered, no violation\n", total.Steps, total.Answered)
 }
 
 // matrix yields the runs of -matrix. Only some change the members.
@@ -138,23 +143,4 @@ func (o Options) drawn(length time.Duration) iter.Seq[Options] {
 func (o Options) again() string {
 	return fmt.Sprintf("go run ./e2e/faults -seed %d -members %d -duration %v -each=%t -change=%t -disks=%t -fleet=%t -run '%s'",
 		o.Seed, o.Members, o.Duration, o.Each, o.Change, o.Disks, o.Fleet, o.Only)
-}
-
-// run executes the run in a new folder, which it removes if the run succeeds.
-func (o Options) run(ctx context.Context, out io.Writer) (run Run, err error) {
-	if o.Dir, err = os.MkdirTemp("", "coordd-faults-"); err != nil {
-		return run, err
-	}
-	fmt.Fprintln(out, o.again())
-	chronicle, err := os.Create(filepath.Join(o.Dir, "chronicle"))
-	if err != nil {
-		return run, err
-	}
-	defer chronicle.Close()
-	run, err = play(ctx, o, o.steps(), io.MultiWriter(out, chronicle))
-	if err == nil && run.Good() {
-		return run, os.RemoveAll(o.Dir)
-	}
-	fmt.Fprintf(out, "logs and history: %s\nrepeat: %s\n", o.Dir, o.again())
-	return run, err
 }

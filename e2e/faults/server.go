@@ -2,9 +2,7 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // server is a member, an observer or a worker. Several faults may affect it at the same time.
@@ -47,14 +46,14 @@ func (s *server) start(flags ...string) error {
 	return nil
 }
 
-// awaitLine waits until the current process has printed a line.
-func (s *server) awaitLine(ctx context.Context, line string) error {
-	return insist(ctx, func(context.Context) error {
-		if log, err := s.Output(); !strings.Contains(log, line) {
-			return cmp.Or(err, fmt.Errorf("%s does not print %q", s.Name, line))
+// awaitLine waits until the current process has printed a line, and complains if it does not do that.
+func (s *server) awaitLine(ctx context.Context, line string) {
+	for log := ""; !strings.Contains(log, line); log, _ = s.Output() {
+		if trial.Pause(ctx, 20*time.Millisecond) != nil {
+			s.lab.complain("%s does not print %q", s.Name, line)
+			return
 		}
-		return nil
-	})
+	}
 }
 
 // expectEnd marks that the current process may end.

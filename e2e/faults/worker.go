@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -63,23 +64,18 @@ func (l *Lab) startWorkers(t *trial.T) {
 
 // settleWorkers makes the workers release their locks, and waits until the leases of killed workers
 // have expired. Entries that remain in a queue after that are stuck.
-func (l *Lab) settleWorkers(ctx context.Context) error {
+func (l *Lab) settleWorkers(ctx context.Context) {
 	for _, w := range l.workers {
-		if err := w.awaitLine(ctx, startedLine); err != nil {
-			return err
-		}
+		w.awaitLine(ctx, startedLine)
 		w.Signal(syscall.SIGTERM)
-		if err := w.awaitLine(ctx, settledLine); err != nil {
-			return err
-		}
+		w.awaitLine(ctx, settledLine)
 	}
 	patience := within(ctx, 4*lockTTLSeconds*time.Second)
 	for _, lock := range locks {
 		l.awaitNone(patience, lock.path+"/q/")
 		l.awaitNone(patience, lock.path+"/h/")
 	}
-	l.awaitNone(patience, inEtcdLayout)
-	return nil
+	l.awaitNone(patience, bothLayouts+"/")
 }
 
 // A worker prints startedLine when it handles SIGTERM. After that signal, it prints settledLine when its users have released
@@ -139,10 +135,7 @@ func (w *worker) stuckRequests(users context.Context) grpc.DialOption {
 			return invoke(ctx, method, req, reply, cc, opts...)
 		}
 		if fate == 1 {
-			if err := invoke(ctx, method, req, reply, cc, opts...); err != nil {
-				return err
-			}
-			return broken
+			return cmp.Or(invoke(ctx, method, req, reply, cc, opts...), broken)
 		}
 		outgoing, _ := metadata.FromOutgoingContext(ctx)
 		late := metadata.NewOutgoingContext(lasting(20*time.Second), outgoing)
@@ -157,10 +150,7 @@ func (w *worker) stuckRequests(users context.Context) grpc.DialOption {
 
 // ofRecipes reports whether a transaction changes data of the recipes.
 func ofRecipes(txn *pb.TxnRequest) bool {
-	for _, op := range txn.Success {
-		if strings.HasPrefix(string(op.GetRequestPut().GetKey()), "/coordd/") || op.GetRequestDeleteRange() != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(txn.Success, func(op *pb.RequestOp) bool {
+		return strings.HasPrefix(string(op.GetRequestPut().GetKey()), "/coordd/") || op.GetRequestDeleteRange() != nil
+	})
 }
