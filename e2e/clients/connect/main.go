@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"log"
 	"net/http"
 	"os"
@@ -14,140 +13,101 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 func main() {
 	log.SetFlags(0)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	s, err := dial(ctx, os.Getenv("ENDPOINT"))
-	if err != nil {
-		log.Fatal(err)
+	s := dial(ctx, os.Getenv("ENDPOINT"))
+
+	s.put("connect/key", "one", 0)
+	s.expect("connect/key", "one")
+
+	create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("connect/watched")}}
+	watch := open[pb.WatchResponse](s, "Watch/Watch", &pb.WatchRequest{RequestUnion: create})
+	if created, err := watch.Receive(); err != nil || !created.Created {
+		log.Fatalf("watch: %v, %v", created, err)
 	}
-	for _, part := range []func(context.Context) error{s.keys, s.watches, s.leases} {
-		if err := part(ctx); err != nil {
-			log.Fatal(err)
-		}
+	s.put("connect/watched", "seen", 0)
+	if seen, err := watch.Receive(); err != nil || len(seen.Events) != 1 || string(seen.Events[0].Kv.Value) != "seen" {
+		log.Fatalf("watch: %v, %v", seen, err)
 	}
+	if err := watch.CloseRequest(); err != nil {
+		log.Fatal("close the watch: ", err)
+	}
+
+	lease := call[pb.LeaseGrantResponse](s, "Lease/LeaseGrant", &pb.LeaseGrantRequest{TTL: 10}).ID
+	s.put("connect/leased", "here", lease)
+	keepalive := open[pb.LeaseKeepAliveResponse](s, "Lease/LeaseKeepAlive", &pb.LeaseKeepAliveRequest{ID: lease})
+	if kept, err := keepalive.Receive(); err != nil || kept.TTL != 10 {
+		log.Fatalf("keepalive: %v, %v", kept, err)
+	}
+	call[pb.LeaseRevokeResponse](s, "Lease/LeaseRevoke", &pb.LeaseRevokeRequest{ID: lease})
+	s.expect("connect/leased", "")
 }
 
+// store is a server. A call that fails ends the program.
 type store struct {
+	ctx      context.Context
 	endpoint string
 	http     *http.Client
 	token    string // of the user; empty without users
 }
 
 // dial logs in if the endpoint has TLS.
-func dial(ctx context.Context, endpoint string) (*store, error) {
+func dial(ctx context.Context, endpoint string) *store {
 	transport := &http.Transport{Protocols: new(http.Protocols)}
-	s := &store{endpoint: endpoint, http: &http.Client{Transport: transport}}
+	s := &store{ctx: ctx, endpoint: endpoint, http: &http.Client{Transport: transport}}
 	if !strings.HasPrefix(endpoint, "https:") {
 		transport.Protocols.SetUnencryptedHTTP2(true)
-		return s, nil
+		return s
 	}
 	transport.Protocols.SetHTTP1(true)
 	transport.Protocols.SetHTTP2(true)
-	ca, err := os.ReadFile(os.Getenv("CACERT"))
-	if err != nil {
-		return nil, err
-	}
 	transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-	transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(ca)
-	answer, err := call[etcdserverpb.AuthenticateResponse](ctx, s, "Auth/Authenticate",
-		&etcdserverpb.AuthenticateRequest{Name: os.Getenv("USERNAME"), Password: os.Getenv("PASSWORD")})
-	if err != nil {
-		return nil, err
+	if ca, err := os.ReadFile(os.Getenv("CACERT")); !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(ca) {
+		log.Fatal("no certificate in CACERT: ", err)
 	}
-	s.token = answer.Token
-	return s, nil
+	login := &pb.AuthenticateRequest{Name: os.Getenv("USERNAME"), Password: os.Getenv("PASSWORD")}
+	s.token = call[pb.AuthenticateResponse](s, "Auth/Authenticate", login).Token
+	return s
 }
 
 func method[Request, Response any](s *store, name string) *connect.Client[Request, Response] {
 	return connect.NewClient[Request, Response](s.http, s.endpoint+"/etcdserverpb."+name, connect.WithGRPC(), connect.WithSendGzip())
 }
 
-func call[Response, Request any](ctx context.Context, s *store, name string, request *Request) (*Response, error) {
+func call[Response, Request any](s *store, name string, request *Request) *Response {
 	r := connect.NewRequest(request)
 	r.Header().Set("token", s.token)
-	answer, err := method[Request, Response](s, name).CallUnary(ctx, r)
+	answer, err := method[Request, Response](s, name).CallUnary(s.ctx, r)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		log.Fatalf("%s: %v", name, err)
 	}
-	return answer.Msg, nil
+	return answer.Msg
 }
 
-// exchange sends a request on a stream and returns the response.
-func exchange[Request, Response any](stream *connect.BidiStreamForClient[Request, Response], request *Request) (*Response, error) {
-	if err := stream.Send(request); err != nil {
-		_, err = stream.Receive() // the reason
-		return nil, err
-	}
-	return stream.Receive()
+// open opens a stream and sends a request.
+func open[Response, Request any](s *store, name string, request *Request) *connect.BidiStreamForClient[Request, Response] {
+	stream := method[Request, Response](s, name).CallBidiStream(s.ctx)
+	stream.RequestHeader().Set("token", s.token)
+	stream.Send(request) // if it fails, Receive returns the reason
+	return stream
 }
 
-func (s *store) put(ctx context.Context, key, value string, lease int64) error {
-	_, err := call[etcdserverpb.PutResponse](ctx, s, "KV/Put", &etcdserverpb.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease})
-	return err
+func (s *store) put(key, value string, lease int64) {
+	call[pb.PutResponse](s, "KV/Put", &pb.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease})
 }
 
-// expect returns an error unless the key has the value; empty: does not exist.
-func (s *store) expect(ctx context.Context, key, value string) error {
-	answer, err := call[etcdserverpb.RangeResponse](ctx, s, "KV/Range", &etcdserverpb.RangeRequest{Key: []byte(key)})
-	if err != nil {
-		return err
-	}
+// expect checks that the key has the value; empty: does not exist.
+func (s *store) expect(key, value string) {
 	var got string
-	for _, kv := range answer.Kvs {
+	for _, kv := range call[pb.RangeResponse](s, "KV/Range", &pb.RangeRequest{Key: []byte(key)}).Kvs {
 		got = string(kv.Value)
 	}
 	if got != value {
-		return fmt.Errorf("%s is %q, want %q", key, got, value)
+		log.Fatalf("%s is %q, want %q", key, got, value)
 	}
-	return nil
-}
-
-func (s *store) keys(ctx context.Context) error {
-	if err := s.put(ctx, "connect/key", "one", 0); err != nil {
-		return err
-	}
-	return s.expect(ctx, "connect/key", "one")
-}
-
-func (s *store) watches(ctx context.Context) error {
-	watch := method[etcdserverpb.WatchRequest, etcdserverpb.WatchResponse](s, "Watch/Watch").CallBidiStream(ctx)
-	watch.RequestHeader().Set("token", s.token)
-	created, err := exchange(watch, &etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{
-		CreateRequest: &etcdserverpb.WatchCreateRequest{Key: []byte("connect/watched")},
-	}})
-	if err != nil || !created.Created {
-		return fmt.Errorf("watch: %v, %w", created, err)
-	}
-	if err := s.put(ctx, "connect/watched", "seen", 0); err != nil {
-		return err
-	}
-	seen, err := watch.Receive()
-	if err != nil || len(seen.Events) != 1 || string(seen.Events[0].Kv.Value) != "seen" {
-		return fmt.Errorf("watch: %v, %w", seen, err)
-	}
-	return watch.CloseRequest()
-}
-
-func (s *store) leases(ctx context.Context) error {
-	lease, err := call[etcdserverpb.LeaseGrantResponse](ctx, s, "Lease/LeaseGrant", &etcdserverpb.LeaseGrantRequest{TTL: 10})
-	if err != nil {
-		return err
-	}
-	if err := s.put(ctx, "connect/leased", "here", lease.ID); err != nil {
-		return err
-	}
-	keepalive := method[etcdserverpb.LeaseKeepAliveRequest, etcdserverpb.LeaseKeepAliveResponse](s, "Lease/LeaseKeepAlive").CallBidiStream(ctx)
-	keepalive.RequestHeader().Set("token", s.token)
-	if kept, err := exchange(keepalive, &etcdserverpb.LeaseKeepAliveRequest{ID: lease.ID}); err != nil || kept.TTL != 10 {
-		return fmt.Errorf("keepalive: %v, %w", kept, err)
-	}
-	if _, err := call[etcdserverpb.LeaseRevokeResponse](ctx, s, "Lease/LeaseRevoke", &etcdserverpb.LeaseRevokeRequest{ID: lease.ID}); err != nil {
-		return err
-	}
-	return s.expect(ctx, "connect/leased", "")
 }

@@ -3,7 +3,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log"
 	"os"
 	"strings"
@@ -14,75 +13,46 @@ import (
 )
 
 func main() {
-	log.SetFlags(0)
+	log.SetFlags(log.Lshortfile)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	c, err := dial(ctx)
-	if err != nil {
-		log.Fatal(err)
-	}
-	for _, part := range []func(context.Context, *clientv3.Client) error{keys, watches, leases} {
-		if err := part(ctx, c); err != nil {
-			log.Fatal(err)
-		}
-	}
-}
-
-func dial(ctx context.Context) (*clientv3.Client, error) {
 	config := clientv3.Config{Endpoints: []string{os.Getenv("ENDPOINT")}, Context: ctx, DialTimeout: 10 * time.Second}
 	if strings.HasPrefix(config.Endpoints[0], "https:") {
-		var err error
-		if config.TLS, err = (transport.TLSInfo{TrustedCAFile: os.Getenv("CACERT")}).ClientConfig(); err != nil {
-			return nil, err
-		}
+		config.TLS = must(transport.TLSInfo{TrustedCAFile: os.Getenv("CACERT")}.ClientConfig())
 		config.Username, config.Password = os.Getenv("USERNAME"), os.Getenv("PASSWORD")
 	}
-	return clientv3.New(config)
-}
+	c := must(clientv3.New(config))
 
-func keys(ctx context.Context, c *clientv3.Client) error {
-	if _, err := c.Put(ctx, "old/key", "one"); err != nil {
-		return err
+	must(c.Put(ctx, "old/key", "one"))
+	if got := must(c.Get(ctx, "old/key")); len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "one" {
+		log.Fatal("get: ", got)
 	}
-	got, err := c.Get(ctx, "old/key")
-	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "one" {
-		return fmt.Errorf("get: %v, %w", got, err)
-	}
-	return nil
-}
 
-func watches(ctx context.Context, c *clientv3.Client) error {
 	watch := c.Watch(ctx, "old/watched", clientv3.WithCreatedNotify())
 	if created := <-watch; !created.Created {
-		return fmt.Errorf("watch: %v, %w", created, created.Err())
+		log.Fatal("watch: ", created, created.Err())
 	}
-	if _, err := c.Put(ctx, "old/watched", "seen"); err != nil {
-		return err
+	must(c.Put(ctx, "old/watched", "seen"))
+	if seen := <-watch; seen.Err() != nil || len(seen.Events) != 1 || string(seen.Events[0].Kv.Value) != "seen" {
+		log.Fatal("watch: ", seen, seen.Err())
 	}
-	seen := <-watch
-	if err := seen.Err(); err != nil || len(seen.Events) != 1 || string(seen.Events[0].Kv.Value) != "seen" {
-		return fmt.Errorf("watch: %v, %w", seen, err)
+
+	lease := must(c.Grant(ctx, 10)).ID
+	must(c.Put(ctx, "old/leased", "here", clientv3.WithLease(lease)))
+	if kept := must(c.KeepAliveOnce(ctx, lease)); kept.TTL != 10 {
+		log.Fatal("keepalive: ", kept)
 	}
-	return nil
+	must(c.Revoke(ctx, lease))
+	if got := must(c.Get(ctx, "old/leased")); len(got.Kvs) != 0 {
+		log.Fatal("get after revoke: ", got)
+	}
 }
 
-func leases(ctx context.Context, c *clientv3.Client) error {
-	lease, err := c.Grant(ctx, 10)
+// must returns v. After an error, it ends the program and names the caller's line.
+func must[V any](v V, err error) V {
 	if err != nil {
-		return err
+		log.Output(2, err.Error())
+		os.Exit(1)
 	}
-	if _, err := c.Put(ctx, "old/leased", "here", clientv3.WithLease(lease.ID)); err != nil {
-		return err
-	}
-	if kept, err := c.KeepAliveOnce(ctx, lease.ID); err != nil || kept.TTL != 10 {
-		return fmt.Errorf("keepalive: %v, %w", kept, err)
-	}
-	if _, err := c.Revoke(ctx, lease.ID); err != nil {
-		return err
-	}
-	got, err := c.Get(ctx, "old/leased")
-	if err != nil || len(got.Kvs) != 0 {
-		return fmt.Errorf("get after revoke: %v, %w", got, err)
-	}
-	return nil
+	return v
 }
