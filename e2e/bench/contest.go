@@ -61,7 +61,9 @@ func (c contest) measure(t *trial.T, s *side) result {
 		n = acquired.Load() - before
 	}
 	r := s.usage(t).since(begin, int(max(n, 1)))
-	r[commits] = math.Round(float64(revision(t, client)-first)/float64(max(n, 1))*10) / 10 // the two counts end at different moments
+	if c.contenders == 1 { // rounded, because the two counts end at different moments
+		r[commits] = math.Round(float64(revision(t, client)-first)/float64(max(n, 1))*10) / 10
+	}
 	stop()
 	t.Check(g.Wait())
 	return r

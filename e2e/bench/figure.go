@@ -40,6 +40,11 @@ const (
 	laterByFronts figure = "p99 later, ms"
 )
 
+// figures defines the order of output.
+var figures = []figure{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, slower, lost, received, resident, failed, clientCPU,
+	ofPeak, recovered, highWater, elections, leasesLost,
+	connMemory, watchMemory, membersCPU, membersRatio, lateDirectly, laterByFronts}
+
 // result is one measurement.
 type result map[figure]float64
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"html/template"
 	"io"
-	"maps"
 	"os"
 	"os/exec"
 	"runtime"
@@ -36,7 +35,7 @@ func (b *bench) report() report {
 		if results[name] = w.Results; w.Error != "" {
 			r.Table, name = append(r.Table, []string{name, w.Error}), ""
 		}
-		for _, f := range w.figures() {
+		for _, f := range figures {
 			etcd, coordd := valuesOf(w.Results["etcd"], f), valuesOf(w.Results["coordd"], f)
 			line := []string{name, string(f), spread(etcd), spread(coordd), spread(ratios(coordd, etcd)), spread(valuesOf(w.Results["ZooKeeper"], f)), "", ""}
 			if i := slices.IndexFunc(w.targets, func(t target) bool { return t.figure == f }); i >= 0 {
@@ -49,27 +48,13 @@ func (b *bench) report() report {
 					line[7] = "NO: " + spread(values)
 				}
 				r.Targets++
+			} else if !slices.ContainsFunc(slices.Concat(etcd, coordd), func(v float64) bool { return v != 0 }) {
+				continue
 			}
 			r.Table, name = append(r.Table, line), ""
 		}
 	}
 	return r
-}
-
-// figures returns the figures that have a target or are not zero everywhere.
-func (w *workload) figures() []figure {
-	shown := map[figure]bool{}
-	for _, t := range w.targets {
-		shown[t.figure] = true
-	}
-	for _, r := range slices.Concat(w.Results["etcd"], w.Results["coordd"]) {
-		for f, value := range r {
-			if value != 0 {
-				shown[f] = true
-			}
-		}
-	}
-	return slices.Sorted(maps.Keys(shown))
 }
 
 func (b *bench) facts() string {
