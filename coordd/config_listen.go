@@ -25,7 +25,7 @@ func (c *Config) validateURLs() error {
 		urls     []string
 		check    func(*url.URL) error
 		optional bool
-		tls      *TLS   // has the certificate; nil for advertised URLs
+		tls      *TLS   // has the certificate; nil unless the member listens there
 		prefix   string // of its flags
 	}{
 		{"listen-client-urls", c.ListenClientURLs, checkBindable, false, &c.ClientTLS, ""},
@@ -34,6 +34,7 @@ func (c *Config) validateURLs() error {
 		{"listen-metrics-urls", c.ListenMetricsURLs, checkBindable, true, &c.ClientTLS, ""},
 		{"advertise-client-urls", c.AdvertiseClientURLs, checkHasHost, false, nil, ""},
 		{"initial-advertise-peer-urls", c.InitialAdvertisePeerURLs, checkHasHost, false, nil, ""},
+		{"observe", c.Observe, func(*url.URL) error { return nil }, true, nil, ""},
 	} {
 		if len(l.urls) == 0 && !l.optional {
 			return fmt.Errorf("%w: --%s is empty: give at least one URL, such as http://127.0.0.1:2379", ErrConfig, l.flag)

@@ -13,6 +13,7 @@
 package datadir
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -78,12 +79,7 @@ func (l Layout) Snap() string { return filepath.Join(l.Member(), "snap") }
 func (l Layout) Store() string { return filepath.Join(l.Snap(), "db") }
 
 // Log returns the directory of the log.
-func (l Layout) Log() string {
-	if l.WAL != "" {
-		return l.WAL
-	}
-	return filepath.Join(l.Member(), "wal")
-}
+func (l Layout) Log() string { return cmp.Or(l.WAL, filepath.Join(l.Member(), "wal")) }
 
 // AdviseAccess adds to an error about a missing permission whose files the member needs. Often root has started it once.
 func (l Layout) AdviseAccess(err error) error {

@@ -56,11 +56,7 @@ func Bootstrap(c Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	ids := make([]uint64, len(members))
-	for i, m := range members {
-		ids[i] = m.Id
-	}
-	return &Cluster{ID: ClusterID(ids), Self: self, Members: members}, nil
+	return &Cluster{ID: ClusterID(ConfState(members).Voters), Self: self, Members: members}, nil
 }
 
 // ConfState returns the raft configuration of members. All members except learners are voters.
@@ -137,7 +133,8 @@ func findSelf(c Config, members []*coordpb.Member) (uint64, error) {
 		return 0, fmt.Errorf("--initial-advertise-peer-urls: %w", err)
 	}
 	self := members[i]
-	if len(self.PeerUrls) > len(advertised) && containsAll(self.PeerUrls, advertised) {
+	unlisted := func(url string) bool { return !slices.Contains(self.PeerUrls, url) }
+	if len(self.PeerUrls) > len(advertised) && !slices.ContainsFunc(advertised, unlisted) {
 		return 0, fmt.Errorf("%w: --initial-cluster has the name %s for %s; give each member its own name, or all URLs of one member in --initial-advertise-peer-urls",
 			ErrMismatch, c.Name, strings.Join(self.PeerUrls, " and "))
 	}
@@ -146,10 +143,6 @@ func findSelf(c Config, members []*coordpb.Member) (uint64, error) {
 			ErrMismatch, c.Name, strings.Join(self.PeerUrls, ","), strings.Join(advertised, ","))
 	}
 	return self.Id, nil
-}
-
-func containsAll(urls, some []string) bool {
-	return !slices.ContainsFunc(some, func(url string) bool { return !slices.Contains(urls, url) })
 }
 
 // ID derives a member's id from its peer URLs, in any order, and the cluster's token. It is never

@@ -54,21 +54,7 @@ func checkHostPort(u *url.URL) error {
 	return nil
 }
 
-// checkReachable rejects URLs that other members cannot dial.
-func checkReachable(u *url.URL) error {
-	if u.Scheme == "unix" || u.Scheme == "unixs" {
-		return nil
-	}
-	if u.Hostname() == "" {
-		return fmt.Errorf("%w %q: it has no host; give the address at which the other members reach this one", ErrURL, u)
-	}
-	if u.Port() == "0" {
-		return fmt.Errorf("%w %q: port 0 cannot be reached; give the port that the member listens on", ErrURL, u)
-	}
-	return nil
-}
-
-// Normalize validates and sorts the URLs of a member, removes duplicates, and gives each one a canonical form: hosts in
+// Normalize checks that others can dial the URLs of a member, sorts them, removes duplicates, and gives each one a canonical form: hosts in
 // lower case, IPv6 addresses in short form. It fails with [ErrURL].
 func Normalize(urls []string) ([]string, error) {
 	out := make([]string, 0, len(urls))
@@ -77,10 +63,13 @@ func Normalize(urls []string) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := checkReachable(u); err != nil {
-			return nil, err
-		}
-		if u.Scheme != "unix" && u.Scheme != "unixs" {
+		switch {
+		case u.Scheme == "unix" || u.Scheme == "unixs":
+		case u.Hostname() == "":
+			return nil, fmt.Errorf("%w %q: it has no host; give the address at which the other members reach this one", ErrURL, u)
+		case u.Port() == "0":
+			return nil, fmt.Errorf("%w %q: port 0 cannot be reached; give the port that the member listens on", ErrURL, u)
+		default:
 			u.Host = strings.ToLower(u.Host)
 			if ip, err := netip.ParseAddr(u.Hostname()); err == nil && ip.Is6() {
 				u.Host = net.JoinHostPort(ip.String(), u.Port())

@@ -25,14 +25,15 @@ var (
 type method[Q, R any] func(coordpb.PeerClient, context.Context, Q, ...grpc.CallOption) (R, error)
 
 // ask makes one request on a connection of its own. It tells no logs, so no member refuses it because of them.
-func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call method[Q, R], request Q) (response R, err error) {
+func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call method[Q, R], request Q) Answer[R] {
 	self.Logs = nil
 	conn, err := self.dial(m.Id, m.PeerUrls)
 	if err != nil {
-		return response, err
+		return Answer[R]{From: m, Err: err}
 	}
 	defer conn.Close()
-	return call(coordpb.NewPeerClient(conn), ctx, request)
+	response, err := call(coordpb.NewPeerClient(conn), ctx, request)
+	return Answer[R]{m, response, err}
 }
 
 // Answer is what a member has answered. Response is nil after an error.
@@ -52,10 +53,7 @@ func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, cal
 		defer cancel()
 		answers := make(chan Answer[R], len(all))
 		for _, m := range all {
-			go func() {
-				response, err := ask(ctx, self, m, call, request)
-				answers <- Answer[R]{m, response, err}
-			}()
+			go func() { answers <- ask(ctx, self, m, call, request) }()
 		}
 		for range all {
 			if !yield(<-answers) {
@@ -104,14 +102,14 @@ func (s Self) AskHasRun(ctx context.Context, members []*coordpb.Member) iter.Seq
 func Replace(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, r *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
 	err := ErrNoAnswer
 	for _, m := range asked {
-		response, failed := ask(ctx, Self{TLS: secure}, m, coordpb.PeerClient.MemberReplace, r)
-		switch status.Code(failed) {
+		a := ask(ctx, Self{TLS: secure}, m, coordpb.PeerClient.MemberReplace, r)
+		switch status.Code(a.Err) {
 		case codes.OK:
-			return response, nil
+			return a.Response, nil
 		case codes.NotFound, codes.InvalidArgument, codes.PermissionDenied:
-			return nil, fmt.Errorf("peer: member %s: %w", m.Name, failed)
+			return nil, fmt.Errorf("peer: member %s: %w", m.Name, a.Err)
 		}
-		err = fmt.Errorf("%w: member %s: %s", ErrNotNow, m.Name, status.Convert(failed).Message())
+		err = fmt.Errorf("%w: member %s: %s", ErrNotNow, m.Name, status.Convert(a.Err).Message())
 	}
 	return nil, err
 }

@@ -44,8 +44,6 @@ const (
 	maxStreams = 256
 )
 
-var errNoURL = errors.New("no peer URL; give at least one, such as http://host:port")
-
 // ClientTLS returns the TLS configuration for a connection to the server with this name or address. It is called
 // for each connection, so that changed certificates are used.
 type ClientTLS func(serverName string) *tls.Config
@@ -78,7 +76,7 @@ func (s Self) dial(to uint64, urls []string) (*grpc.ClientConn, error) {
 		addresses = append(addresses, resolver.Address{Addr: url})
 	}
 	if len(urls) == 0 {
-		return nil, errNoURL
+		return nil, errors.New("no peer URL; give at least one, such as http://host:port")
 	}
 	// The dialer resolves host names at each attempt. gRPC's own resolver would do so only every 30 seconds.
 	r := manual.NewBuilderWithScheme("member")

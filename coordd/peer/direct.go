@@ -78,16 +78,6 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", directProtocol) // a failure ends the caller's stream
 }
 
-// connection waits for the connection that the caller has opened.
-func (o *offer) connection() (*directReader, error) {
-	select {
-	case d := <-o.taken:
-		return d, nil
-	case <-o.ctx.Done():
-		return nil, context.Cause(o.ctx)
-	}
-}
-
 // directReader receives the messages of a stream from its connection.
 type directReader struct {
 	r      *bufio.Reader

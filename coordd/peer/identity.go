@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -21,19 +22,18 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Metadata keys of every call; the values are hexadecimal.
+// Metadata keys of calls.
 const (
+	// Every call has these IDs, in hexadecimal.
 	clusterKey = "coordd-cluster-id"
 	fromKey    = "coordd-from"
 	toKey      = "coordd-to"
+	// logsKey has the logs that the caller knows: the IDs of a member and of its log, 8 bytes each, and so on. Observers and
+	// earlier releases do not send it.
+	logsKey = "coordd-logs-bin"
+	// urlsKey has the caller's peer URLs; only Messages sends it.
+	urlsKey = "coordd-from-urls-bin"
 )
-
-// logsKey is the metadata key for the logs that the caller knows: the IDs of a member and of its log, 8 bytes each, and
-// so on. Observers and earlier releases do not send it.
-const logsKey = "coordd-logs-bin"
-
-// urlsKey is the metadata key for the caller's peer URLs; only Messages has it.
-const urlsKey = "coordd-from-urls-bin"
 
 // Self is this process in its cluster, a member or an observer.
 type Self struct {
@@ -84,69 +84,59 @@ func incomingLogs(ctx context.Context) member.Logs {
 // RequireTransportSecurity allows members without TLS.
 func (identity) RequireTransportSecurity() bool { return false }
 
-func incomingIdentity(ctx context.Context) (i identity, err error) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	for key, id := range map[string]*uint64{clusterKey: &i.cluster, fromKey: &i.from, toKey: &i.to} {
-		values := md.Get(key)
-		if len(values) != 1 {
-			return identity{}, fmt.Errorf("metadata %s: %d values, want one", key, len(values))
-		}
-		if *id, err = strconv.ParseUint(values[0], 16, 64); err != nil {
-			return identity{}, fmt.Errorf("metadata %s: %q is not a hexadecimal id", key, values[0])
-		}
-	}
-	return i, nil
-}
-
-// check rejects a call for another cluster or another member, or with an
-// invalid caller.
-func (i identity) check(cluster, self uint64) error {
-	switch {
-	case i.cluster != cluster:
-		return fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
-			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert", cluster, i.from, i.cluster)
-	case i.to != self && i.to != raft.None: // an observer does not know whom it calls
-		return fmt.Errorf("this is member %x, but the caller %x expects member %x: check the peer URLs", self, i.from, i.to)
-	case i.from == self || i.from == raft.None || raft.IsLocalMsgTarget(i.from):
-		return fmt.Errorf("the caller's id is %x, which no other member can have", i.from)
-	}
-	return nil
-}
-
 // ErrRemoved tells a member that it was removed. It keeps its identity on the wire, for [errors.Is].
 var ErrRemoved = status.Error(codes.PermissionDenied, "peer: the caller was removed from the cluster")
 
-// authenticate returns the calling member. Its errors are gRPC statuses.
+// incomingID returns an ID in the metadata of a call.
+func incomingID(ctx context.Context, key string) (uint64, error) {
+	values := metadata.ValueFromIncomingContext(ctx, key)
+	if len(values) != 1 {
+		return 0, fmt.Errorf("metadata %s: %d values, want one", key, len(values))
+	}
+	id, err := strconv.ParseUint(values[0], 16, 64)
+	if err != nil {
+		return 0, fmt.Errorf("metadata %s: %q is not a hexadecimal id", key, values[0])
+	}
+	return id, nil
+}
+
+// authenticate returns the calling member. It rejects a call for another cluster or another member, or with an invalid
+// caller. Its errors are gRPC statuses.
 func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
-	i, err := incomingIdentity(ctx)
-	if err == nil {
-		err = i.check(s.ClusterID, s.MemberID)
+	cluster, badCluster := incomingID(ctx, clusterKey)
+	from, badFrom := incomingID(ctx, fromKey)
+	to, badTo := incomingID(ctx, toKey)
+	switch err = cmp.Or(badCluster, badFrom, badTo); {
+	case err != nil:
+	case cluster != s.ClusterID:
+		err = fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
+			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert", s.ClusterID, from, cluster)
+	case to != s.MemberID && to != raft.None: // an observer does not know whom it calls
+		err = fmt.Errorf("this is member %x, but the caller %x expects member %x: check the peer URLs", s.MemberID, from, to)
+	case from == s.MemberID || from == raft.None || raft.IsLocalMsgTarget(from):
+		err = fmt.Errorf("the caller's id is %x, which no other member can have", from)
+	case s.Removed(from):
+		return 0, ErrRemoved
+	}
+	if logs := incomingLogs(ctx); err == nil && len(logs) > 0 {
+		err = s.Meet(from, logs)
 	}
 	if err != nil {
 		return 0, status.Error(codes.FailedPrecondition, "peer: "+err.Error())
 	}
-	if s.Removed(i.from) {
-		return 0, ErrRemoved
-	}
-	if logs := incomingLogs(ctx); len(logs) > 0 {
-		if err := s.Meet(i.from, logs); err != nil {
-			return 0, status.Error(codes.FailedPrecondition, "peer: "+err.Error())
-		}
-	}
-	return i.from, nil
+	return from, nil
 }
 
 // Caller returns the member that sent a request to [Server].PeerServer.
 func Caller(ctx context.Context) uint64 {
-	i, _ := incomingIdentity(ctx) // respond has checked it
-	return i.from
+	from, _ := incomingID(ctx, fromKey) // respond has checked it
+	return from
 }
 
 // respond authenticates the sender of a request, and makes every error a gRPC status.
 func respond(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	switch info.FullMethod {
-	case coordpb.Peer_Members_FullMethodName, coordpb.Peer_MemberReplace_FullMethodName: // the sender may not be a member yet
-	default:
+	// The sender of these two may not be a member yet.
+	if info.FullMethod != coordpb.Peer_Members_FullMethodName && info.FullMethod != coordpb.Peer_MemberReplace_FullMethodName {
 		if _, err := info.Server.(*Server).authenticate(ctx); err != nil {
 			return nil, err
 		}

@@ -124,7 +124,7 @@ func (q *queue) write() {
 	}
 }
 
-// attach makes stream the destination of all messages from now on.
+// attach makes stream the destination of all messages from now on. With nil, it only sets the result of activeSince.
 func (q *queue) attach(stream messageStream, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -152,13 +152,6 @@ func (q *queue) close() {
 	defer q.mu.Unlock()
 	q.closed = true
 	q.changed.Broadcast()
-}
-
-// reached sets the result of activeSince for a member without a stream.
-func (q *queue) reached(since time.Time) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.since = since
 }
 
 func (q *queue) activeSince() time.Time {

@@ -35,7 +35,7 @@ type sender struct {
 	client coordpb.PeerClient
 	queue  *queue
 
-	known           [origins][]string // where urls come from; guarded by Transport.mu
+	known           knownURLs // where urls come from; guarded by Transport.mu
 	sendingSnapshot atomic.Bool
 
 	ctx     context.Context
@@ -76,29 +76,21 @@ func (s *sender) stop() {
 	s.conn.Close()
 }
 
-// send queues the messages for this member. It does not block.
-func (s *sender) send(msgs []*raftpb.Message) {
-	for _, m := range msgs {
-		if m.GetTo() != s.id || m.GetType() != raftpb.MsgSnap {
-			continue
-		}
-		if !s.sendingSnapshot.CompareAndSwap(false, true) {
-			s.config.ReportSnapshot(s.id, false)
-			continue
-		}
-		s.running.Go(func() {
-			err := s.sendStore(m)
-			if err != nil {
-				s.log.Warn("cannot send the store to the member", "error", err)
-				retry.Sleep(s.ctx, snapshotPause)
-			}
-			s.sendingSnapshot.Store(false)
-			s.config.ReportSnapshot(s.id, err == nil)
-		})
+// startSnapshot sends the store in the background, unless one is being sent.
+func (s *sender) startSnapshot(m *raftpb.Message) (started bool) {
+	if !s.sendingSnapshot.CompareAndSwap(false, true) {
+		return false
 	}
-	if s.queue.put(msgs, s.id) {
-		s.config.ReportUnreachable(s.id)
-	}
+	s.running.Go(func() {
+		err := s.sendStore(m)
+		if err != nil {
+			s.log.Warn("cannot send the store to the member", "error", err)
+			retry.Sleep(s.ctx, snapshotPause)
+		}
+		s.sendingSnapshot.Store(false)
+		s.config.ReportSnapshot(s.id, err == nil)
+	})
+	return true
 }
 
 // keepConnected notes since when the member can be called.
@@ -112,7 +104,7 @@ func (s *sender) keepConnected() {
 		case connectivity.Idle:
 			s.conn.Connect()
 		}
-		s.queue.reached(since)
+		s.queue.attach(nil, since)
 		if !s.conn.WaitForStateChange(s.ctx, state) {
 			return
 		}

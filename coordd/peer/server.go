@@ -97,7 +97,11 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 	for {
 		batch, err := batches.Recv()
 		if err == nil && len(batch.GetMessages()) == 0 {
-			batches, err = offer.connection()
+			select { // the messages continue on the connection that the caller has opened
+			case batches = <-offer.taken:
+			case <-ctx.Done():
+				err = context.Cause(ctx)
+			}
 		}
 		if errors.Is(err, io.EOF) {
 			return stream.SendAndClose(&coordpb.MessagesEnd{})

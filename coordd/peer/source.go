@@ -155,7 +155,7 @@ func (s *Source) follow(ctx context.Context, node *raftnode.Node, url string, sp
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return errors.New("its release cannot feed observers: upgrade it")
-	case status.Code(err) == codes.FailedPrecondition && status.Convert(err).Message() == ErrOtherHistory.Error():
+	case errors.Is(err, status.Error(codes.FailedPrecondition, ErrOtherHistory.Error())):
 		return ErrOtherHistory
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -185,8 +185,11 @@ func (f *following) run(ctx context.Context) (err error) {
 			if f.sparing && response.GetLeads() {
 				return errLeads
 			}
-			connected = true
-			defer f.connected()()
+			connected, f.lost = true, f.url
+			f.queue.attach(f, time.Now())
+			f.config.Logger.Info("following a source", "source", f.url)
+			defer f.node.FeedLost()
+			defer f.queue.detach(f)
 		}
 		if response.GetStoreNeeded() {
 			if err := f.getStore(ctx); err != nil {
@@ -226,17 +229,6 @@ func (f *following) compare(r *coordpb.ObserveResponse) error {
 		}
 	}
 	return nil
-}
-
-// connected lets messages go to this source until it is lost.
-func (f *following) connected() (lost func()) {
-	f.lost = f.url
-	f.queue.attach(f, time.Now())
-	f.config.Logger.Info("following a source", "source", f.url)
-	return func() {
-		f.queue.detach(f)
-		f.node.FeedLost()
-	}
 }
 
 // getStore gets the source's store, or what the observer lacks of it, and lets raft install it.

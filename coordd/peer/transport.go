@@ -78,7 +78,7 @@ func New(c Config) *Transport {
 // Add connects to the member id at any of its peer URLs, in the background. If the member exists with other
 // URLs, Add replaces its connection. If the URLs are the same, nothing happens.
 func (t *Transport) Add(id uint64, urls []string) error {
-	return t.connect(id, recorded, urls)
+	return t.connect(id, func(k *knownURLs) { k.recorded = urls })
 }
 
 // Called adds the URLs that a member sent when it called this one. They are used together with the URLs of
@@ -87,26 +87,22 @@ func (t *Transport) Called(id uint64, urls []string) error {
 	if t.peer(id) == nil && len(t.Peers()) >= maxCallers {
 		return fmt.Errorf("%w %x; %d unknown members have already connected", ErrUnknownPeer, id, maxCallers)
 	}
-	return t.connect(id, told, urls)
+	return t.connect(id, func(k *knownURLs) { k.told = urls })
 }
 
-// A member has the URLs of Add and those of Called.
-const (
-	recorded = iota
-	told
-	origins
-)
+// knownURLs are the URLs of a member from Add and from Called.
+type knownURLs struct{ recorded, told []string }
 
 // connect replaces the sender of a member, unless its URLs stay the same.
-func (t *Transport) connect(id uint64, origin int, urls []string) error {
+func (t *Transport) connect(id uint64, change func(*knownURLs)) error {
 	t.mu.Lock()
 	old := t.peers[id]
-	var known [origins][]string
+	var known knownURLs
 	if old != nil {
 		known = old.known
 	}
-	known[origin] = urls
-	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(known[:]...))))
+	change(&known)
+	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(known.recorded, known.told))))
 	s, err := old, error(nil)
 	if t.ctx.Err() != nil {
 		err = ErrStopped
@@ -151,12 +147,17 @@ func (t *Transport) Send(msgs []*raftpb.Message) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, m := range msgs {
-		if m.GetType() == raftpb.MsgSnap && t.peers[m.GetTo()] == nil {
+		if m.GetType() != raftpb.MsgSnap {
+			continue
+		}
+		if s := t.peers[m.GetTo()]; s == nil || !s.startSnapshot(m) {
 			t.config.ReportSnapshot(m.GetTo(), false)
 		}
 	}
-	for _, s := range t.peers {
-		s.send(msgs)
+	for id, s := range t.peers {
+		if s.queue.put(msgs, id) {
+			t.config.ReportUnreachable(id)
+		}
 	}
 }
 

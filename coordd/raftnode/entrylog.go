@@ -31,10 +31,9 @@ func newEntryLog(cfg Config) (*entryLog, error) {
 	if start.Index > applied {
 		return nil, fmt.Errorf("raftnode: the log starts after entry %d but the store ends at entry %d: the entries between are missing", start.Index, applied)
 	}
-	l := &entryLog{MemoryStorage: raft.NewMemoryStorage(), start: start.Index, totals: []int{0}}
-	meta := raftpb.SnapshotMetadata{Index: &start.Index, Term: &start.Term, ConfState: confState}
-	if err := l.ApplySnapshot(&raftpb.Snapshot{Metadata: &meta}); err != nil {
-		return nil, fmt.Errorf("raftnode: start log at entry %d: %w", start.Index, err)
+	l := &entryLog{MemoryStorage: raft.NewMemoryStorage()}
+	if err := l.restart(snapshotAt(start.Index, start.Term, confState)); err != nil {
+		return nil, err
 	}
 	if err := l.append(cfg.Recovered.Entries); err != nil {
 		return nil, err
@@ -52,11 +51,8 @@ func newEntryLog(cfg Config) (*entryLog, error) {
 		}
 		hs.Commit = new(min(max(stored.GetCommit(), applied), last))
 	}
-	if err := l.SetHardState(&hs); err != nil {
-		return nil, fmt.Errorf("raftnode: restore hard state: %w", err)
-	}
-	l.setFlushed(applied, appliedTerm, confState)
-	return l, nil
+	l.snapshot.Store(snapshotAt(applied, appliedTerm, confState))
+	return l, l.SetHardState(&hs)
 }
 
 // Snapshot returns the position of the last flushed state. The transport opens
@@ -70,12 +66,12 @@ func (l *entryLog) flushedTo(index uint64, confState *raftpb.ConfState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if term, err := l.Term(index); err == nil {
-		l.setFlushed(index, term, confState)
+		l.snapshot.Store(snapshotAt(index, term, confState))
 	}
 }
 
-func (l *entryLog) setFlushed(index, term uint64, confState *raftpb.ConfState) {
-	l.snapshot.Store(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: confState}})
+func snapshotAt(index, term uint64, confState *raftpb.ConfState) *raftpb.Snapshot {
+	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: confState}}
 }
 
 // append adds durable entries. They replace all entries from the first new
@@ -104,7 +100,7 @@ func (l *entryLog) restart(snap *raftpb.Snapshot) error {
 		return fmt.Errorf("raftnode: restart log at entry %d: %w", snap.GetMetadata().GetIndex(), err)
 	}
 	meta := snap.GetMetadata()
-	l.setFlushed(meta.GetIndex(), meta.GetTerm(), meta.GetConfState())
+	l.snapshot.Store(snapshotAt(meta.GetIndex(), meta.GetTerm(), meta.GetConfState()))
 	l.start, l.totals = meta.GetIndex(), []int{0}
 	return nil
 }

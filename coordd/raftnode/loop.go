@@ -139,33 +139,31 @@ func (n *Node) handleReady(rd raft.Ready) {
 		case raft.LocalApplyThread:
 			n.applies.enqueue(m)
 		default:
+			if m.GetType() == raftpb.MsgHeartbeat && n.metrics.heartbeats[m.GetTo()].IsZero() { // else an earlier one is unanswered
+				n.metrics.heartbeats[m.GetTo()] = n.cfg.Now()
+			}
 			remote = append(remote, m)
 		}
 	}
-	if len(remote) > 0 {
-		n.metrics.beat(remote, n.cfg.Now())
-		n.send(remote)
-	}
+	n.send(remote)
 }
 
 // publishStatus publishes the RawNode's state and signals a new leader or term.
 func (n *Node) publishStatus() (changed bool) {
 	basic := n.raw.BasicStatus()
-	now := &Status{
-		ID:        n.cfg.ID,
-		Leader:    basic.Lead,
-		Term:      basic.HardState.GetTerm(),
-		Committed: basic.HardState.GetCommit(),
-	}
 	before := n.status.Load() // only this function changes it
-	if before != nil {
-		now.LeaderChanges = before.LeaderChanges
+	now := &Status{
+		ID:            n.cfg.ID,
+		Leader:        basic.Lead,
+		Term:          basic.HardState.GetTerm(),
+		Committed:     basic.HardState.GetCommit(),
+		LeaderChanges: before.LeaderChanges,
 	}
-	if now.Leader != raft.None && (before == nil || before.Leader != now.Leader) {
+	if now.Leader != raft.None && before.Leader != now.Leader {
 		now.LeaderChanges++
 	}
 	n.status.Store(now)
-	if before != nil && before.Leader == now.Leader && before.Term == now.Term {
+	if before.Leader == now.Leader && before.Term == now.Term {
 		return false
 	}
 	clear(n.metrics.heartbeats) // these heartbeats will get no answer
@@ -177,19 +175,15 @@ func (n *Node) publishStatus() (changed bool) {
 // deliver sends the responses of a finished storage message to this node's loop or to other members.
 func (n *Node) deliver(responses []*raftpb.Message) {
 	var remote []*raftpb.Message
-	local := false
 	for _, m := range responses {
 		if m.GetTo() == n.cfg.ID {
 			n.inbox.putLocal(m)
-			local = true
 		} else {
 			remote = append(remote, m)
 		}
 	}
-	if len(remote) > 0 {
-		n.send(remote)
-	}
-	if local {
+	n.send(remote)
+	if len(remote) < len(responses) {
 		poke(n.wake)
 	}
 }

@@ -90,15 +90,8 @@ func (n *Node) send(msgs []*raftpb.Message) {
 	for _, m := range msgs {
 		n.metrics.sentBytes.WithLabelValues(hex(m.GetTo())).Add(float64(proto.Size(m)))
 	}
-	n.cfg.Transport.Send(msgs)
-}
-
-// beat records when heartbeats are sent. It skips a member whose last heartbeat is unanswered.
-func (m *metrics) beat(msgs []*raftpb.Message, now time.Time) {
-	for _, msg := range msgs {
-		if msg.GetType() == raftpb.MsgHeartbeat && m.heartbeats[msg.GetTo()].IsZero() {
-			m.heartbeats[msg.GetTo()] = now
-		}
+	if len(msgs) > 0 {
+		n.cfg.Transport.Send(msgs)
 	}
 }
 

@@ -245,16 +245,15 @@ func newNode(cfg Config) (*Node, error) {
 	n.changed.Store(new(make(chan struct{})))
 	n.applied.Store(applied)
 	n.reported.Store(applied)
+	n.status.Store(new(Status))
 	n.publishStatus()
 	n.noteVoters(cfg.StateMachine.ConfState())
 	if n.isSoleVoter() {
 		// No other member can lead: do not wait for an election timeout.
-		if err := raw.Campaign(); err != nil {
-			return nil, fmt.Errorf("raftnode: campaign: %w", err)
-		}
+		err = raw.Campaign()
 		poke(n.wake)
 	}
-	return n, nil
+	return n, err
 }
 
 // Stop ends all goroutines and fails waiting requests with ErrStopped. After it returns, the caller owns

@@ -155,6 +155,7 @@ func newVoter(t *testing.T) (*Node, *sent) {
 		cfg: cfg, raw: raw, entries: entries, appends: newQueue(), applies: newQueue(),
 		proposals: newProposals(), reads: newReads(), metrics: newMetrics(),
 	}
+	n.status.Store(new(Status))
 	n.changed.Store(new(make(chan struct{})))
 	return n, out
 }

@@ -64,7 +64,7 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 	}
 	switch {
 	case verdict == damage.StoreLost || verdict == damage.Differs:
-		return r.getStore(ctx, others, verdict == damage.Differs)
+		return r.getStore(ctx, others)
 	case r.Joins():
 		return r.becomeObserver(others.ClusterId)
 	}
@@ -115,7 +115,7 @@ func (r *rebuild) known() ([]*coordpb.Member, error) {
 
 // getStore installs the store of another member. The log continues after it with the entries that
 // it has; if the store is ahead of the log, the log restarts at the store's index.
-func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse, differs bool) error {
+func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse) error {
 	if member.ByID(others.Members, r.MemberID) == nil {
 		return r.RemovedError(r.MemberID)
 	}
@@ -133,7 +133,7 @@ func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse,
 		return err
 	}
 	r.Logger.Info("installed the store of another member", "index", received.Index, "term", received.Term)
-	if !differs {
+	if r.report.Verdict() != damage.Differs {
 		return nil
 	}
 	return r.Dir.SaveRebuild(r.FS, &datadir.Rebuild{Lost: r.MemberID, Why: "an alarm CORRUPT stood"})

@@ -12,16 +12,6 @@ import (
 	"github.com/coordd/coordd/coordd/wal"
 )
 
-// checkRebuild refuses to start in the middle of a rebuild that replaces this member: the old
-// member is already removed, or must not run again.
-func (s *Storage) checkRebuild() error {
-	under, err := s.Dir.Rebuild()
-	if err != nil || under == nil || !under.LogVoid {
-		return err
-	}
-	return s.examine()
-}
-
 // recover opens the log and the store. It also finishes the installation of a received store if a
 // crash interrupted it.
 func (s *Storage) recover() (err error) {

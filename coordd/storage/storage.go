@@ -7,8 +7,7 @@
 //	recover.go   every later start; damage
 //	owner.go     whether the data are those of this machine
 //	force.go     --force-new-cluster
-//	copy.go      the copy of an observer
-//	role.go      the first data of a machine with --join, and its changes between observer and member
+//	observer.go  the copy of an observer; how a machine with --join begins, and changes between observer and member
 //	rebuild.go   --rebuild-from-peers with a sound log; replace.go without one
 //	snapshot.go  what replaces the file of the running store: a received one, or a defragmentation
 package storage
@@ -124,7 +123,12 @@ func (s *Storage) openMember() error {
 	if !exists && s.Joins() {
 		return s.checkNoStore()
 	}
-	if err := s.checkRebuild(); err != nil {
+	// Do not start in the middle of a rebuild that replaces this member: it is already removed, or must not run again.
+	under, err := s.Dir.Rebuild()
+	if under != nil && under.LogVoid {
+		err = s.examine()
+	}
+	if err != nil {
 		return err
 	}
 	if !exists {
