@@ -167,14 +167,7 @@ func (s *saver) checkMoment(dir backup.Dir, at backup.Moment) error {
 		}
 		at.Revision = model.Revision
 	}
-	want := map[string]*mvccpb.KeyValue{}
-	for _, c := range model.Log {
-		if key := string(c.KV.Key); c.KV.ModRevision > at.Revision {
-			break
-		} else if want[key] = c.KV; c.Tombstone {
-			delete(want, key)
-		}
-	}
+	want := model.At(at.Revision)
 	got, err := store.Range(context.Background(), everything(false))
 	differs := func(kv *mvccpb.KeyValue) bool { return !proto.Equal(kv, want[string(kv.Key)]) }
 	if err == nil && (store.Revision() != at.Revision || len(got.Kvs) != len(want) || slices.ContainsFunc(got.Kvs, differs)) {

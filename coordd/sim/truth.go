@@ -135,9 +135,9 @@ func (t *truth) extend(term uint64, reqs []proto.Message, results []kvcore.Resul
 			return
 		}
 		for _, c := range t.model.Log[from:] {
-			t.written[c.KV.ModRevision] = t.world.now
-			if !c.Tombstone {
-				t.tagged(c.KV)
+			t.written[c.Kv.ModRevision] = t.world.now
+			if c.Type == mvccpb.Event_PUT {
+				t.tagged(c.Kv)
 			}
 		}
 		t.endLeases(req, results[i])

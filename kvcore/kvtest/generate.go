@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore"
@@ -35,61 +36,60 @@ func (g *Generator) Command() proto.Message {
 	}
 }
 
+// weighted is a choice that is drawn in proportion to its weight.
+type weighted[T any] struct {
+	weight int
+	choice T
+}
+
+func draw[T any](g *Generator, choices []weighted[T]) (drawn T) {
+	total := 0
+	for _, c := range choices {
+		if total += c.weight; g.IntN(total) < c.weight {
+			drawn = c.choice
+		}
+	}
+	return drawn
+}
+
+func oneOf[T any](g *Generator, choices ...T) T { return choices[g.IntN(len(choices))] }
+
+// compactions returns the weight of a compaction.
+func (g *Generator) compactions(weight int) int {
+	if g.FewCompactions && g.IntN(20) > 0 {
+		return 0
+	}
+	return weight
+}
+
 func (g *Generator) command() proto.Message {
 	if (len(g.Model.Alarms) > 0 && g.IntN(16) == 0) || g.IntN(250) == 0 {
 		return g.alarm()
 	}
-	switch n := g.IntN(112); {
-	case n >= 110:
-		return g.limit()
-	case n >= 108:
-		return g.raiseEpoch()
-	case n >= 100:
-		return g.userCommand()
-	case n < 45:
-		return g.put()
-	case n < 55:
-		return g.deleteRange()
-	case n < 82:
-		return g.txn(2)
-	case n < 85 && (!g.FewCompactions || g.IntN(20) == 0):
-		return &pb.CompactionRequest{Revision: g.revision()}
-	case n < 92:
-		return &pb.LeaseGrantRequest{ID: g.lease(), TTL: 1 + g.Int64N(60)}
-	case n < 95:
-		return &pb.LeaseRevokeRequest{ID: g.lease()}
-	case n < 96:
-		return &coordpb.LeaseCheckpointRequest{Term: g.Term - uint64(g.IntN(2)), Checkpoints: []*coordpb.LeaseCheckpoint{
+	term, epoch := g.Term-g.Uint64N(2), g.Model.Now[kvcore.EpochKey].GetModRevision()
+	return draw(g, []weighted[proto.Message]{
+		{45, g.put()},
+		{10, g.deleteRange()},
+		{27, g.txn(2)},
+		{8, g.userCommand()},
+		{g.compactions(3), &pb.CompactionRequest{Revision: g.revision()}},
+		{8, &pb.LeaseGrantRequest{ID: g.lease(), TTL: 1 + g.Int64N(60)}},
+		{3, &pb.LeaseRevokeRequest{ID: g.lease()}},
+		{2, &coordpb.LeaseExpireRequest{Term: term, Ids: []int64{g.lease(), g.lease()}}},
+		{1, &coordpb.LeaseCheckpointRequest{Term: term, Checkpoints: []*coordpb.LeaseCheckpoint{
 			{Id: g.lease(), RemainingTtlSeconds: g.Int64N(60)}, {Id: g.lease(), RemainingTtlSeconds: -g.Int64N(2)},
-		}}
-	case n < 98:
-		return &coordpb.LeaseExpireRequest{Term: g.Term - uint64(g.IntN(2)), Ids: []int64{g.lease(), g.lease()}}
-	case n < 99:
-		return &coordpb.MemberPublishRequest{Id: g.member(), Name: fmt.Sprint("m", g.IntN(9)), ClientUrls: []string{"http://localhost:1"}, LogId: g.Uint64N(3)}
-	default:
-		return &pb.MemberUpdateRequest{ID: g.member(), PeerURLs: g.peerURLs()}
-	}
-}
-
-// raiseEpoch draws an epoch request, mostly with the current mod revision of the key.
-func (g *Generator) raiseEpoch() *coordpb.EpochRaiseRequest {
-	r := &coordpb.EpochRaiseRequest{Epoch: g.Uint64N(1000), ModRevision: g.Model.Now[kvcore.EpochKey].GetModRevision()}
-	if g.IntN(3) == 0 {
-		r.ModRevision = g.revision()
-	}
-	return r
+		}}},
+		{2, g.limit()},
+		{2, &coordpb.EpochRaiseRequest{Epoch: g.Uint64N(1000), ModRevision: oneOf(g, epoch, epoch, g.revision())}},
+		{1, &coordpb.MemberPublishRequest{Id: g.member(), Name: fmt.Sprint("m", g.IntN(9)), ClientUrls: g.urls(), LogId: g.Uint64N(3)}},
+		{1, &pb.MemberUpdateRequest{ID: g.member(), PeerURLs: g.urls()}},
+	})
 }
 
 // limit draws a limit that some writes will exceed, or removes one.
 func (g *Generator) limit() *coordpb.LimitRequest {
-	r := &coordpb.LimitRequest{Prefix: g.key()[:g.IntN(2)]}
-	if g.IntN(3) > 0 {
-		r.Keys = new(g.Int64N(5))
-	}
-	if g.IntN(3) > 0 {
-		r.Bytes = new(g.Int64N(2) * g.Int64N(600))
-	}
-	return r
+	keys, bytes := g.Int64N(5), g.Int64N(2)*g.Int64N(600)
+	return &coordpb.LimitRequest{Prefix: g.key()[:g.IntN(2)], Keys: oneOf(g, nil, &keys, &keys), Bytes: oneOf(g, nil, &bytes, &bytes)}
 }
 
 func (g *Generator) key() []byte {
@@ -103,16 +103,11 @@ func (g *Generator) key() []byte {
 	return key
 }
 
-func (g *Generator) end(key []byte) []byte {
-	switch g.IntN(6) {
-	case 0:
-		return []byte{0}
-	case 1:
-		return append(key[:len(key)-1:len(key)-1], key[len(key)-1]+1)
-	case 2:
-		return g.key()
-	}
-	return nil
+// keys draws a key and a range end.
+func (g *Generator) keys() (key, end []byte) {
+	key = g.key()
+	_, ofPrefix := kvcore.PrefixRange(key)
+	return key, oneOf(g, nil, nil, nil, []byte{0}, ofPrefix, g.key())
 }
 
 func (g *Generator) lease() int64 { return 1 + g.Int64N(6) }
@@ -120,19 +115,16 @@ func (g *Generator) lease() int64 { return 1 + g.Int64N(6) }
 // revision draws a revision: mostly a recent one, sometimes that of the last compaction
 // or deletion, rarely 0 or a future one.
 func (g *Generator) revision() int64 {
-	switch g.IntN(14) {
-	case 12:
-		return max(0, g.Model.Compact)
-	case 13:
-		return g.Model.lastDeletion()
-	case 0:
-		return 0
-	case 1:
-		return g.Model.Revision + g.Int64N(3)
-	case 2:
-		return 1 + g.Int64N(g.Model.Revision)
+	m, deletion := g.Model, int64(0)
+	for i := len(m.Log) - 1; i >= 0 && deletion == 0; i-- {
+		if m.Log[i].Type == mvccpb.Event_DELETE {
+			deletion = m.Log[i].Kv.ModRevision
+		}
 	}
-	return max(0, g.Model.Revision-g.Int64N(60))
+	return draw(g, []weighted[int64]{
+		{9, max(0, m.Revision-g.Int64N(60))},
+		{5, oneOf(g, max(0, m.Compact), deletion, 0, m.Revision+g.Int64N(3), 1+g.Int64N(m.Revision))},
+	})
 }
 
 func (g *Generator) value() []byte {
@@ -155,17 +147,14 @@ func (g *Generator) put() *pb.PutRequest {
 }
 
 func (g *Generator) deleteRange() *pb.DeleteRangeRequest {
-	key := g.key()
-	return &pb.DeleteRangeRequest{Key: key, RangeEnd: g.end(key), PrevKv: g.IntN(2) == 0}
+	key, end := g.keys()
+	return &pb.DeleteRangeRequest{Key: key, RangeEnd: end, PrevKv: g.IntN(2) == 0}
 }
 
 // Range draws a range request.
 func (g *Generator) Range() *pb.RangeRequest {
-	key := g.key()
-	r := &pb.RangeRequest{Key: key, RangeEnd: g.end(key), Limit: max(0, g.Int64N(8)-4)}
-	if g.IntN(2) == 0 {
-		r.Revision = g.revision()
-	}
+	key, end := g.keys()
+	r := &pb.RangeRequest{Key: key, RangeEnd: end, Limit: max(0, g.Int64N(8)-4), Revision: oneOf(g, 0, g.revision())}
 	if g.IntN(2) == 0 {
 		r.SortOrder = pb.RangeRequest_SortOrder(g.IntN(3))
 		r.SortTarget = pb.RangeRequest_SortTarget(g.IntN(5))
@@ -206,11 +195,8 @@ func (g *Generator) op(depth int) *pb.RequestOp {
 }
 
 func (g *Generator) compare() *pb.Compare {
-	key := g.key()
-	c := &pb.Compare{Key: key, Result: pb.Compare_CompareResult(g.IntN(4))}
-	if g.IntN(4) == 0 {
-		c.RangeEnd = g.end(key)
-	}
+	key, end := g.keys()
+	c := &pb.Compare{Key: key, RangeEnd: oneOf(g, nil, nil, nil, end), Result: pb.Compare_CompareResult(g.IntN(4))}
 	switch g.IntN(5) {
 	case 0:
 		c.Target, c.TargetUnion = pb.Compare_VERSION, &pb.Compare_Version{Version: g.Int64N(4)}
@@ -226,18 +212,13 @@ func (g *Generator) compare() *pb.Compare {
 	return c
 }
 
-// Watch draws the options of a watch.
-func (g *Generator) Watch() kvcore.WatchOptions {
-	key := g.key()
-	o := kvcore.WatchOptions{Key: key, RangeEnd: g.end(key), PrevKV: g.IntN(3) == 0, NoPut: g.IntN(8) == 0, NoDelete: g.IntN(8) == 0}
-	switch g.IntN(8) {
-	case 0, 1:
-	case 2:
-		o.StartRevision = g.Model.Revision + 2 + g.Int64N(20)
-	default:
-		o.StartRevision = g.revision()
+// watch draws the options of a watch.
+func (g *Generator) watch() kvcore.WatchOptions {
+	key, end := g.keys()
+	return kvcore.WatchOptions{
+		Key: key, RangeEnd: end, PrevKV: g.IntN(3) == 0, NoPut: g.IntN(8) == 0, NoDelete: g.IntN(8) == 0,
+		StartRevision: draw(g, []weighted[int64]{{5, g.revision()}, {2, 0}, {1, g.Model.Revision + 2 + g.Int64N(20)}}),
 	}
-	return o
 }
 
 // onBehalf makes most commands requests of a user, or few while authentication is disabled.
@@ -249,10 +230,7 @@ func (g *Generator) onBehalf(req proto.Message) proto.Message {
 	if g.IntN(20) < 18 != g.Model.Users.Enabled {
 		return req
 	}
-	user, revision := "root", g.Model.Users.Revision
-	if g.IntN(3) == 0 {
-		user = g.userName()
-	}
+	user, revision := oneOf(g, "root", "root", g.userName()), g.Model.Users.Revision
 	if g.IntN(20) == 0 {
 		revision--
 	}
@@ -260,102 +238,67 @@ func (g *Generator) onBehalf(req proto.Message) proto.Message {
 		r.User, r.AuthRevision = user, revision
 		return r
 	}
-	wrapped, err := coordpb.OnBehalf(user, revision, req)
-	if err != nil {
-		panic(fmt.Sprintf("kvtest: %v", err))
-	}
-	return wrapped
+	return must(coordpb.OnBehalf(user, revision, req))
 }
 
-func (g *Generator) userName() string { return []string{"root", "root", "u", "v", ""}[g.IntN(5)] }
-
-func (g *Generator) roleName() string { return []string{"root", "root", "r", "s", ""}[g.IntN(5)] }
-
-func (g *Generator) hashedPassword() string {
-	if g.IntN(10) == 0 {
-		return "no base64"
-	}
-	return base64.StdEncoding.EncodeToString(g.value())
-}
+func (g *Generator) userName() string { return oneOf(g, "root", "root", "u", "v", "") }
 
 // userCommand draws a change of users.
 func (g *Generator) userCommand() proto.Message {
-	switch n := g.IntN(22); {
-	case n < 2:
-		return &pb.AuthEnableRequest{}
-	case n < 3:
-		return &pb.AuthDisableRequest{}
-	case n < 6:
-		return &pb.AuthUserAddRequest{
-			Name: g.userName(), HashedPassword: g.hashedPassword(), Options: &authpb.UserAddOptions{NoPassword: g.IntN(4) == 0},
-		}
-	case n < 7:
-		return &pb.AuthUserDeleteRequest{Name: g.userName()}
-	case n < 8:
-		return &pb.AuthUserChangePasswordRequest{Name: g.userName(), HashedPassword: g.hashedPassword()}
-	case n < 12:
-		return &pb.AuthUserGrantRoleRequest{User: g.userName(), Role: g.roleName()}
-	case n < 13:
-		return &pb.AuthUserRevokeRoleRequest{Name: g.userName(), Role: g.roleName()}
-	case n < 15:
-		return &pb.AuthRoleAddRequest{Name: g.roleName()}
-	case n < 16:
-		return &pb.AuthRoleDeleteRequest{Role: g.roleName()}
+	user, role := g.userName(), oneOf(g, "root", "root", "r", "s", "")
+	hash := draw(g, []weighted[string]{{9, base64.StdEncoding.EncodeToString(g.value())}, {1, "no base64"}})
+	key, end := g.keys()
+	granted := &authpb.Permission{PermType: authpb.Permission_Type(g.IntN(3)), Key: key, RangeEnd: end}
+	revoked := granted
+	if all := g.Model.Users.Roles[role]; len(all) > 0 && g.IntN(4) > 0 {
+		revoked = oneOf(g, all...)
 	}
-	key := g.key()
-	end := g.end(key)
-	if g.IntN(3) == 0 {
-		role := g.roleName()
-		if all := g.Model.Users.Roles[role]; len(all) > 0 && g.IntN(4) > 0 {
-			p := all[g.IntN(len(all))]
-			key, end = p.Key, p.RangeEnd
-		}
-		return &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}
-	}
-	return &pb.AuthRoleGrantPermissionRequest{Name: g.roleName(), Perm: &authpb.Permission{
-		PermType: authpb.Permission_Type(g.IntN(3)), Key: key, RangeEnd: end,
-	}}
+	return draw(g, []weighted[proto.Message]{
+		{2, &pb.AuthEnableRequest{}},
+		{1, &pb.AuthDisableRequest{}},
+		{3, &pb.AuthUserAddRequest{Name: user, HashedPassword: hash, Options: &authpb.UserAddOptions{NoPassword: g.IntN(4) == 0}}},
+		{1, &pb.AuthUserDeleteRequest{Name: user}},
+		{1, &pb.AuthUserChangePasswordRequest{Name: user, HashedPassword: hash}},
+		{4, &pb.AuthUserGrantRoleRequest{User: user, Role: role}},
+		{1, &pb.AuthUserRevokeRoleRequest{Name: user, Role: role}},
+		{2, &pb.AuthRoleAddRequest{Name: role}},
+		{1, &pb.AuthRoleDeleteRequest{Role: role}},
+		{4, &pb.AuthRoleGrantPermissionRequest{Name: role, Perm: granted}},
+		{2, &pb.AuthRoleRevokePermissionRequest{Role: role, Key: revoked.Key, RangeEnd: revoked.RangeEnd}},
+	})
 }
 
-// Change draws a change of the Raft configuration. It must be the only request in its entry.
-func (g *Generator) Change() proto.Message {
-	switch n := g.IntN(10); {
-	case n < 5:
-		id := 1 + g.Uint64N(60)
-		if gone := slices.Sorted(maps.Keys(g.Model.Removed)); len(gone) > 0 && g.IntN(4) == 0 {
-			id = gone[g.IntN(len(gone))]
-		}
-		return &coordpb.MemberAddRequest{MaxLearners: uint32(g.IntN(3)), Member: &coordpb.Member{
-			Id: id, PeerUrls: g.peerURLs(), IsLearner: g.IntN(2) == 0,
-		}}
-	case n < 7:
-		return &pb.MemberRemoveRequest{ID: g.member()}
-	default:
-		return &pb.MemberPromoteRequest{ID: g.member()}
+// mostMembers is the highest ID of a member.
+const mostMembers = 60
+
+// change draws a change of the Raft configuration. It must be the only request in its entry.
+func (g *Generator) change() proto.Message {
+	added := &coordpb.Member{Id: 1 + g.Uint64N(mostMembers), PeerUrls: g.urls(), IsLearner: g.IntN(2) == 0}
+	if len(g.Model.Removed) > 0 && g.IntN(4) == 0 {
+		added.Id = oneOf(g, slices.Sorted(maps.Keys(g.Model.Removed))...)
 	}
+	return draw(g, []weighted[proto.Message]{
+		{5, &coordpb.MemberAddRequest{MaxLearners: g.Uint32N(3), Member: added}},
+		{2, &pb.MemberRemoveRequest{ID: g.member()}},
+		{3, &pb.MemberPromoteRequest{ID: g.member()}},
+	})
 }
 
 // member draws a member ID, mostly that of an existing member.
 func (g *Generator) member() uint64 {
-	ids := slices.Sorted(maps.Keys(g.Model.Members))
-	if len(ids) == 0 || g.IntN(5) == 0 {
-		return 1 + g.Uint64N(60)
+	if len(g.Model.Members) == 0 || g.IntN(5) == 0 {
+		return 1 + g.Uint64N(mostMembers)
 	}
-	return ids[g.IntN(len(ids))]
+	return oneOf(g, slices.Sorted(maps.Keys(g.Model.Members))...)
 }
 
-func (g *Generator) peerURLs() []string {
-	return []string{fmt.Sprint("http://localhost:", 1+g.IntN(8))}
-}
+func (g *Generator) urls() []string { return []string{fmt.Sprint("http://localhost:", 1+g.IntN(8))} }
 
 // alarm draws an alarm request. It mostly lifts active alarms, which block other commands.
 func (g *Generator) alarm() *pb.AlarmRequest {
-	r := &pb.AlarmRequest{
-		Action: pb.AlarmRequest_AlarmAction(g.IntN(3)), MemberID: g.Uint64N(3), Alarm: pb.AlarmType(g.IntN(3)),
+	if len(g.Model.Alarms) > 0 && g.IntN(3) > 0 {
+		a := oneOf(g, g.Model.Alarms...)
+		return &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: a.Alarm}
 	}
-	if all := g.Model.sortedAlarms(); len(all) > 0 && g.IntN(3) > 0 {
-		a := all[g.IntN(len(all))]
-		r.Action, r.MemberID, r.Alarm = pb.AlarmRequest_DEACTIVATE, a.Member, a.Kind
-	}
-	return r
+	return &pb.AlarmRequest{Action: pb.AlarmRequest_AlarmAction(g.IntN(3)), MemberID: g.Uint64N(3), Alarm: pb.AlarmType(g.IntN(3))}
 }

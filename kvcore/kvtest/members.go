@@ -13,58 +13,53 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// reconfigure applies a request about members.
-func (m *Model) reconfigure(req proto.Message) (proto.Message, error) {
+// changeMembers applies a request about members, or else about users.
+func (m *Model) changeMembers(req proto.Message) proto.Message {
 	switch r := req.(type) {
 	case *coordpb.MemberAddRequest:
-		id, full := r.Member.Id, r.MaxLearners > 0 && len(m.ConfState().Learners) >= int(r.MaxLearners)
-		err := cmp.Or(when(m.Removed[id], kvcore.ErrMemberRemoved), when(m.Members[id] != nil, kvcore.ErrMemberExists),
-			m.checkURLs(id, r.Member.PeerUrls), when(r.Member.IsLearner && full, kvcore.ErrTooManyLearners))
-		if err != nil {
-			return nil, err
-		}
-		m.Members[id] = proto.CloneOf(r.Member)
-		return &pb.MemberAddResponse{Member: coordpb.EtcdMembers([]*coordpb.Member{r.Member})[0], Members: m.shown()}, nil
+		refuse(m.Removed[r.Member.Id], kvcore.ErrMemberRemoved)
+		refuse(has(m.Members, r.Member.Id), kvcore.ErrMemberExists)
+		m.checkURLs(r.Member.Id, r.Member.PeerUrls)
+		refuse(r.Member.IsLearner && r.MaxLearners > 0 && len(m.ConfState().Learners) >= int(r.MaxLearners), kvcore.ErrTooManyLearners)
+		m.Members[r.Member.Id] = proto.CloneOf(r.Member)
+		return &pb.MemberAddResponse{Member: coordpb.EtcdMembers([]*coordpb.Member{r.Member})[0], Members: m.shown()}
 	case *pb.MemberRemoveRequest:
-		if err := cmp.Or(m.existing(r.ID), when(slices.Equal(m.ConfState().Voters, []uint64{r.ID}), kvcore.ErrLastVoter)); err != nil {
-			return nil, err
-		}
+		refuse(!m.member(r.ID).IsLearner && len(m.ConfState().Voters) == 1, kvcore.ErrLastVoter)
 		delete(m.Members, r.ID)
 		m.Removed[r.ID] = true
-		return &pb.MemberRemoveResponse{Members: m.shown()}, nil
+		return &pb.MemberRemoveResponse{Members: m.shown()}
 	case *pb.MemberPromoteRequest:
-		if err := cmp.Or(m.existing(r.ID), when(!m.Members[r.ID].GetIsLearner(), kvcore.ErrNotLearner)); err != nil {
-			return nil, err
-		}
+		refuse(!m.member(r.ID).IsLearner, kvcore.ErrNotLearner)
 		m.Members[r.ID].IsLearner = false
-		return &pb.MemberPromoteResponse{Members: m.shown()}, nil
+		return &pb.MemberPromoteResponse{Members: m.shown()}
 	case *pb.MemberUpdateRequest:
-		if err := cmp.Or(m.existing(r.ID), m.checkURLs(r.ID, r.PeerURLs)); err != nil {
-			return nil, err
-		}
+		m.checkURLs(m.member(r.ID).Id, r.PeerURLs)
 		m.Members[r.ID].PeerUrls = r.PeerURLs
-		return &pb.MemberUpdateResponse{Members: m.shown()}, nil
+		return &pb.MemberUpdateResponse{Members: m.shown()}
 	case *coordpb.MemberPublishRequest:
 		if member := m.Members[r.Id]; member != nil {
 			member.Name, member.ClientUrls, member.LogId = r.Name, r.ClientUrls, r.LogId
 		}
-		return &coordpb.MemberPublishResponse{}, nil
+	default:
+		m.Users.change(req)
 	}
-	return m.changeUsers(req)
+	return m.responseTo(req)
 }
 
-func (m *Model) existing(id uint64) error {
-	return cmp.Or(when(m.Removed[id], kvcore.ErrMemberRemoved), when(m.Members[id] == nil, kvcore.ErrMemberNotFound))
+// member returns a member that must exist.
+func (m *Model) member(id uint64) *coordpb.Member {
+	refuse(m.Removed[id], kvcore.ErrMemberRemoved)
+	refuse(!has(m.Members, id), kvcore.ErrMemberNotFound)
+	return m.Members[id]
 }
 
-// checkURLs fails if a member other than id has one of the URLs.
-func (m *Model) checkURLs(id uint64, urls []string) (err error) {
+// checkURLs refuses URLs that a member other than id has.
+func (m *Model) checkURLs(id uint64, urls []string) {
 	for _, other := range m.Members {
 		for _, url := range urls {
-			err = cmp.Or(err, when(other.Id != id && slices.Contains(other.PeerUrls, url), kvcore.ErrPeerURLExists))
+			refuse(other.Id != id && slices.Contains(other.PeerUrls, url), kvcore.ErrPeerURLExists)
 		}
 	}
-	return err
 }
 
 // sortedMembers returns copies of the members, sorted by ID.
@@ -90,21 +85,16 @@ func (m *Model) ConfState() *raftpb.ConfState {
 	return cs
 }
 
-// Alarm is an active alarm.
-type Alarm struct {
-	Kind   pb.AlarmType
-	Member uint64
-}
-
 // checkAlarms rejects requests that take space during a NOSPACE alarm, and all changes
 // during a CORRUPT alarm of member 0.
-func (m *Model) checkAlarms(req proto.Message) error {
+func (m *Model) checkAlarms(req proto.Message) {
 	switch req.(type) {
 	case *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest, *pb.CompactionRequest, *pb.LeaseGrantRequest, *pb.LeaseRevokeRequest:
-		full := slices.ContainsFunc(m.sortedAlarms(), func(a Alarm) bool { return a.Kind == pb.AlarmType_NOSPACE })
-		return cmp.Or(when(full && takesSpace(req), kvcore.ErrNoSpace), when(m.Alarms[Alarm{Kind: pb.AlarmType_CORRUPT}], kvcore.ErrCorrupt))
+		for _, a := range m.Alarms {
+			refuse(a.Alarm == pb.AlarmType_NOSPACE && takesSpace(req), kvcore.ErrNoSpace)
+			refuse(a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == 0, kvcore.ErrCorrupt)
+		}
 	}
-	return nil
 }
 
 // takesSpace reports whether a request may put a key, in either branch, or grant a lease.
@@ -118,25 +108,19 @@ func takesSpace(req proto.Message) bool {
 	return false
 }
 
-func (m *Model) alarm(r *pb.AlarmRequest) (proto.Message, error) {
-	response := &pb.AlarmResponse{Header: m.header()}
-	a := Alarm{r.Alarm, r.MemberID}
-	switch active := m.Alarms[a]; {
-	case r.Action == pb.AlarmRequest_GET:
-		return nil, kvcore.ErrMalformed
-	case r.Action == pb.AlarmRequest_ACTIVATE && r.Alarm != pb.AlarmType_NONE:
-		m.Alarms[a] = true
-	case r.Action == pb.AlarmRequest_DEACTIVATE && active:
-		delete(m.Alarms, a)
-	default:
-		return response, nil
-	}
-	response.Alarms = []*pb.AlarmMember{{MemberID: a.Member, Alarm: a.Kind}}
-	return response, nil
-}
-
-func (m *Model) sortedAlarms() []Alarm {
-	return slices.SortedFunc(maps.Keys(m.Alarms), func(a, b Alarm) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Member, b.Member))
+func (m *Model) alarm(r *pb.AlarmRequest) proto.Message {
+	refuse(r.Action == pb.AlarmRequest_GET, kvcore.ErrMalformed)
+	a := &pb.AlarmMember{MemberID: r.MemberID, Alarm: r.Alarm}
+	i, active := slices.BinarySearchFunc(m.Alarms, a, func(a, b *pb.AlarmMember) int {
+		return cmp.Or(cmp.Compare(a.Alarm, b.Alarm), cmp.Compare(a.MemberID, b.MemberID))
 	})
+	switch lifts := r.Action == pb.AlarmRequest_DEACTIVATE; {
+	case r.Alarm == pb.AlarmType_NONE, lifts && !active:
+		return m.responseTo(r)
+	case lifts:
+		m.Alarms = slices.Delete(m.Alarms, i, i+1)
+	case !active:
+		m.Alarms = slices.Insert(m.Alarms, i, a)
+	}
+	return &pb.AlarmResponse{Header: m.header(), Alarms: []*pb.AlarmMember{a}}
 }

@@ -55,26 +55,6 @@ type watch struct {
 	slow    bool // reads one revision at a time
 }
 
-// failure is the panic that ends a run at its first error. Commands returns it.
-type failure struct{ error }
-
-func check(err error) {
-	if err != nil {
-		panic(failure{err})
-	}
-}
-
-func must[T any](value T, err error) T {
-	check(err)
-	return value
-}
-
-func require(condition bool, format string, args ...any) {
-	if !condition {
-		check(fmt.Errorf(format, args...))
-	}
-}
-
 // NewRun returns a run whose store is a new file at path, or in memory if path is empty. It panics if it cannot create that.
 func NewRun(seed uint64, path string) *Run {
 	r := &Run{Generator: Generator{Rand: rand.New(rand.NewPCG(seed, 0)), Model: NewModel(), Term: 1}, path: path}
@@ -100,48 +80,46 @@ func (r *Run) Close() error { return errors.Join(r.store.Close(), r.twin.Close()
 
 // Commands applies n random commands, with flushes, compactions, watches, reads and
 // crashes in between. It returns the first difference between the store and the model.
-func (r *Run) Commands(n int) (err error) {
-	defer func() {
-		p := recover()
-		if f, ok := p.(failure); ok {
-			err = fmt.Errorf("after %d entries: %w", len(r.log), f.error)
-		} else if p != nil {
-			panic(p)
-		}
-	}()
+func (r *Run) Commands(n int) error {
 	r.FewCompactions = r.IntN(2) == 0
-	for done := 0; done < n; r.disturb() {
-		r.Term += uint64(r.IntN(40) / 39)
-		e := r.generate()
-		r.apply(e)
-		done += len(e.reqs)
+	err := catch(func() {
+		for done := 0; done < n; r.disturb() {
+			r.Term += uint64(r.IntN(40) / 39)
+			e := r.generate()
+			r.apply(e)
+			done += len(e.reqs)
+		}
+		for rev := max(1, r.Model.Compact); rev <= r.Model.Revision; rev++ {
+			r.compareRange(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev})
+		}
+		for _, w := range slices.Backward(r.cursors) {
+			r.pull(w)
+		}
+		r.compareHash(0)
+		r.compareState()
+	})
+	if err != nil {
+		return fmt.Errorf("after %d entries: %w", len(r.log), err)
 	}
-	for rev := max(1, r.Model.Compact); rev <= r.Model.Revision; rev++ {
-		r.compareRange(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev})
-	}
-	for _, w := range slices.Backward(r.cursors) {
-		r.pull(w)
-	}
-	r.compareHash(0)
-	return CompareState(r.store, r.Model)
+	return nil
 }
 
 // generate draws the next entry, and applies it to the model and the twin.
 func (r *Run) generate() logged {
 	var e logged
 	if r.IntN(30) == 0 {
-		r.draw(&e, r.Change())
+		r.add(&e, r.change())
 		e.confState = r.Model.ConfState()
 	} else {
 		for range r.IntN(6) {
-			r.draw(&e, r.Command())
+			r.add(&e, r.Command())
 		}
 	}
 	return r.commit(e)
 }
 
-// draw adds a request to an entry and applies it to the model.
-func (r *Run) draw(e *logged, req proto.Message) {
+// add adds a request to an entry and applies it to the model.
+func (r *Run) add(e *logged, req proto.Message) {
 	e.reqs, e.want = append(e.reqs, req), append(e.want, r.Model.Apply(r.Term, req))
 }
 
@@ -182,9 +160,12 @@ func (r *Run) compareResult(req proto.Message, got, want kvcore.Result) {
 }
 
 func (r *Run) compareChain(index uint64) {
-	got, want := must(r.store.LinkAt(index)), must(r.twin.LinkAt(index))
-	require(got.Chain == want.Chain, "chain at %d: %x, and of the twin %x", index, got.Chain, want.Chain)
+	same(must(r.store.LinkAt(index)).Chain, must(r.twin.LinkAt(index)).Chain, "chain at %d, against the twin", index)
 }
+
+func (r *Run) compareState() { check(CompareState(r.store, r.Model)) }
+
+func (r *Run) flush() { r.durable = must(r.store.Flush()) }
 
 func (r *Run) compareRange(req *pb.RangeRequest) {
 	var got, want kvcore.Result
@@ -201,50 +182,36 @@ func (r *Run) compareHash(rev int64) {
 
 // disturb does one random operation other than a command.
 func (r *Run) disturb() {
-	switch n := r.IntN(200); {
-	case r.calm && n >= 180 && n < 189 && r.IntN(20) > 0:
-		r.compareHistory()
-	case n < 20:
-		r.durable = must(r.store.Flush())
-	case n < 60:
-		r.store.CompactStep(1 + r.IntN(8))
-	case n < 90:
-		r.addCursor(&watch{options: r.Watch()})
-	case n < 150:
-		if i := r.IntN(1 + len(r.cursors)); i < len(r.cursors) {
-			r.pull(r.cursors[i])
-		}
-	case n < 180:
-		r.compareRange(r.Range())
-	case n < 183:
-		r.restart()
-		r.compareHistory()
-	case n < 186:
-		r.crashInFlush()
-	case n < 187 && (!r.FewCompactions || r.IntN(20) == 0):
-		r.compactAll()
-	case n < 189:
-		r.install()
-	case n < 192:
-		r.compareHash(r.revision())
-	case n < 195:
-		check(CompareState(r.store, r.Model))
-	case n < 197:
-		r.compareHistory()
+	upsets := 1
+	if r.calm && r.IntN(20) > 0 {
+		upsets = 0
 	}
+	draw(&r.Generator, []weighted[func()]{
+		{20, r.flush},
+		{40, func() { r.store.CompactStep(1 + r.IntN(8)) }},
+		{30, func() { r.openWatch(r.watch()) }},
+		{60 * min(len(r.cursors), 1), func() { r.pull(oneOf(&r.Generator, r.cursors...)) }},
+		{30, func() { r.compareRange(r.Range()) }},
+		{3, func() { r.compareHash(r.revision()) }},
+		{3, r.compareState},
+		{11 - 9*upsets, r.compareHistory},
+		{3 * upsets, r.restart},
+		{3 * upsets, r.crashInFlush},
+		{2 * upsets, r.install},
+		{r.compactions(upsets), r.compactAll},
+	})()
 }
 
 // compactAll deletes a range, compacts all earlier revisions physically, and crashes.
 func (r *Run) compactAll() {
 	var e logged
-	r.draw(&e, r.deleteRange())
-	r.draw(&e, &pb.CompactionRequest{Revision: r.Model.Revision})
+	r.add(&e, r.deleteRange())
+	r.add(&e, &pb.CompactionRequest{Revision: r.Model.Revision})
 	r.apply(r.commit(e))
 	for more := true; more; _, more = r.store.CompactStep(100) {
 	}
-	r.durable = must(r.store.Flush())
+	r.flush()
 	r.restart()
-	r.compareHistory()
 }
 
 // crashInFlush crashes the store before or after the commit of a flush.
@@ -274,7 +241,8 @@ func (r *Run) restart() {
 		w.options.StartRevision = w.next
 		r.openCursor(w)
 	}
-	check(CompareState(r.store, r.Model))
+	r.compareState()
+	r.compareHistory()
 }
 
 // install lets the store miss some entries and restores it from a snapshot of the twin. It is in memory from then on.
@@ -285,23 +253,26 @@ func (r *Run) install() {
 	r.durable = must(r.twin.Flush())
 	r.disk, r.path = &Failing{must(copyMemory(r.twin)), math.MaxInt}, ""
 	check(r.store.Restore(r.disk))
-	check(CompareState(r.store, r.Model))
+	r.compareState()
 	r.compareChain(r.durable)
 }
 
 // compareHistory opens a watch and compares all events since the last compaction.
 func (r *Run) compareHistory() {
-	w := &watch{options: kvcore.WatchOptions{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: max(r.Model.Compact, 1)}, slow: true}
+	o := kvcore.WatchOptions{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: max(r.Model.Compact, 1)}
 	if r.IntN(2) == 0 {
-		w.options.Key, w.options.RangeEnd = r.key(), nil
+		o.Key, o.RangeEnd = r.key(), nil
 	}
-	r.addCursor(w)
+	w := r.openWatch(o)
+	w.slow = true
 	r.pull(w)
 }
 
-func (r *Run) addCursor(w *watch) {
+func (r *Run) openWatch(o kvcore.WatchOptions) *watch {
+	w := &watch{options: o}
 	r.cursors = append(r.cursors, w)
 	r.openCursor(w)
+	return w
 }
 
 func (r *Run) openCursor(w *watch) {

@@ -79,7 +79,7 @@ func TestComparisonComplains(t *testing.T) {
 	}
 	t.Run("user that the store does not have", func(t *testing.T) {
 		r := newRun(t)
-		r.Model.Users.Users["stranger"] = kvtest.User{}
+		r.Model.Users.Users["stranger"] = &kvtest.User{}
 		if err := r.Commands(200); err == nil {
 			t.Error("Commands did not report the difference")
 		}
