@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // Alarms returns the active alarms, ordered by type and member. Do not modify them.
@@ -34,30 +35,23 @@ func (c *cluster) HasAlarm(alarm pb.AlarmType, member uint64) bool {
 // applyAlarm raises or lifts an alarm. Like etcd, it returns the alarm, even if it was
 // already active, but no alarm if there was none to lift.
 func (s *Store) applyAlarm(r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	response := &pb.AlarmResponse{Header: s.header()}
 	a := &pb.AlarmMember{MemberID: r.MemberID, Alarm: r.Alarm}
+	alarms := slices.Clone(s.current.cluster.alarms)
+	i, active := slices.BinarySearchFunc(alarms, a, compareAlarms)
 	_, known := pb.AlarmType_name[int32(r.Alarm)]
-	active := s.current.cluster.HasAlarm(r.Alarm, r.MemberID)
-	switch {
-	case !known, r.Action != pb.AlarmRequest_ACTIVATE && r.Action != pb.AlarmRequest_DEACTIVATE: // GET is a read, not a command
+	switch lifts := r.Action == pb.AlarmRequest_DEACTIVATE; {
+	case !known, !lifts && r.Action != pb.AlarmRequest_ACTIVATE: // GET is a read, not a command
 		return nil, fmt.Errorf("%w: alarm %d, action %d", ErrMalformed, r.Alarm, r.Action)
-	case r.Action == pb.AlarmRequest_DEACTIVATE && !active, r.Action == pb.AlarmRequest_ACTIVATE && r.Alarm == pb.AlarmType_NONE:
-		return response, nil
-	case r.Action == pb.AlarmRequest_DEACTIVATE:
-		c := s.nextCluster()
-		c.alarms = slices.DeleteFunc(slices.Clone(c.alarms), func(o *pb.AlarmMember) bool { return compareAlarms(a, o) == 0 })
-		s.queue(backend.Alarm, marshal(a), nil)
+	case lifts && !active, !lifts && r.Alarm == pb.AlarmType_NONE:
+		return &pb.AlarmResponse{Header: s.header()}, nil
+	case lifts:
+		s.nextCluster().alarms = slices.Delete(alarms, i, i+1)
+		s.queue(backend.Alarm, coordpb.Canonical(a), nil)
 	case !active:
-		s.nextCluster().raise(a)
-		s.queue(backend.Alarm, marshal(a), []byte{})
+		s.nextCluster().alarms = slices.Insert(alarms, i, a)
+		s.queue(backend.Alarm, coordpb.Canonical(a), []byte{})
 	}
-	response.Alarms = []*pb.AlarmMember{a}
-	return response, nil
-}
-
-func (c *cluster) raise(a *pb.AlarmMember) {
-	c.alarms = append(slices.Clone(c.alarms), a)
-	slices.SortFunc(c.alarms, compareAlarms)
+	return &pb.AlarmResponse{Header: s.header(), Alarms: []*pb.AlarmMember{a}}, nil
 }
 
 func compareAlarms(a, b *pb.AlarmMember) int {
@@ -121,13 +115,14 @@ func costOf(ops []*pb.RequestOp) (bytes int) {
 }
 
 // loadAlarms reads bucket alarm, where each key is a whole alarm, as in etcd.
-func (st *loaded) loadAlarms(r *backend.Reader) error {
+func loadAlarms(st *loaded, r *backend.Reader) error {
 	for k := range r.Ascend(backend.Alarm, nil, nil) {
 		a := new(pb.AlarmMember)
 		if err := proto.Unmarshal(k, a); err != nil {
 			return fmt.Errorf("alarm %x: %w", k, err)
 		}
-		st.cluster.raise(a)
+		st.cluster.alarms = append(st.cluster.alarms, a)
 	}
+	slices.SortFunc(st.cluster.alarms, compareAlarms)
 	return nil
 }

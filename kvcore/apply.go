@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -72,10 +73,7 @@ type putReply struct {
 func (s *Store) applyRequest(req proto.Message) (proto.Message, error) {
 	s.author = author{}
 	req, err := s.admit(req)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.checkAlarms(req); err != nil {
+	if err := cmp.Or(err, s.checkAlarms(req)); err != nil {
 		return nil, err
 	}
 	s.txn = index.Revision{Main: s.current.revision + 1}
@@ -120,14 +118,8 @@ func (s *Store) applyRequest(req proto.Message) (proto.Message, error) {
 		return s.updateMember(r)
 	case *coordpb.TokenAssignRequest:
 		return s.assignToken(r)
-	case *pb.AuthEnableRequest, *pb.AuthDisableRequest,
-		*pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
-		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest,
-		*pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,
-		*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest:
-		return s.applyAuth(r)
 	default:
-		return nil, fmt.Errorf("%w: no command is a %T", ErrMalformed, req)
+		return s.applyAuth(r)
 	}
 }
 
@@ -136,7 +128,7 @@ func (s *Store) record(kv *mvccpb.KeyValue, tombstone bool) {
 	if !tombstone {
 		kv.ModRevision = s.txn.Main
 	}
-	data := appendKeyValue(s.arena.allocate(sizeKeyValue(kv)), kv)
+	data := s.arena.encode(kv)
 	e := s.current.tail.append()
 	e.rev, e.data, e.tombstone, e.stamp = s.txn, data, tombstone, s.sign()
 	keyEnd := 1 + protowire.SizeBytes(len(kv.Key)) // the key is the first field
@@ -179,7 +171,6 @@ func (s *Store) put(r *pb.PutRequest) *pb.PutResponse {
 		}
 	}
 	k := s.tree.Put(r.Key, len(kv.Value), s.txn)
-	s.stale = true
 	kv.CreateRevision, kv.Version = k.Created, k.Version
 	s.record(&kv, false)
 	s.leases.Attach(lease.ID(kv.Lease), kv.Key)
@@ -200,9 +191,8 @@ func (s *Store) reply() *putReply {
 // get returns the current record of a key, or nil. Only the writer may call it.
 func (s *Store) get(key []byte) *mvccpb.KeyValue {
 	r := s.reading()
-	defer r.close()
-	kv, err := r.get(key, r.revision)
-	must(err)
+	kv := r.get(key, r.revision)
+	must(r.close())
 	return kv
 }
 
@@ -215,16 +205,13 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 
 func (s *Store) deleteRange(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	s.counts.Deletes.Add(1)
-	v := s.currentView()
-	found := slices.Collect(v.index.Ascend(r.Key, r.RangeEnd, v.revision))
+	before := s.reading()
+	found := slices.Collect(before.index.Ascend(r.Key, r.RangeEnd, before.revision))
 	response := &pb.DeleteRangeResponse{Deleted: int64(len(found))}
 	if r.PrevKv && len(found) > 0 {
-		before := s.reading()
-		defer before.close()
-		kvs, err := before.loadAll(found, false)
-		must(err)
-		response.PrevKvs = kvs
+		response.PrevKvs = before.loadAll(found, false)
 	}
+	must(before.close())
 	for _, k := range found {
 		s.delete(k.Key)
 	}
@@ -237,7 +224,6 @@ func (s *Store) delete(key []byte) {
 	if !s.tree.Delete(key, s.txn) {
 		return
 	}
-	s.stale = true
 	s.record(&mvccpb.KeyValue{Key: key}, true)
 	s.leases.Attach(0, key)
 }

@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -23,7 +24,9 @@ func (s *Store) Tokens() *auth.Tokens { return &s.tokens }
 // Permit checks whether a user may make a request, by the users and roles of table and
 // the current leases. It fails with one of package auth's errors.
 func (s *Store) Permit(table *auth.Table, id auth.Identity, req proto.Message) error {
-	return (&permission{table, s.leases, id}).check(req)
+	p := permission{table: table, leases: s.leases, id: id}
+	p.check(req)
+	return p.err
 }
 
 // admit unwraps a user's request and rejects it if the user may not make it. With
@@ -62,11 +65,11 @@ func isOwn(req proto.Message) bool {
 	return false
 }
 
-// applyAuth applies a change of users, roles or permissions.
+// applyAuth applies a change of users, roles or permissions, and refuses any other request.
 func (s *Store) applyAuth(req proto.Message) (proto.Message, error) {
 	table, response, err := s.current.auth.Apply(req, s.header(), s.queue)
-	if err != nil {
-		return nil, err
+	if err != nil || response == nil {
+		return nil, cmp.Or(err, fmt.Errorf("%w: no command is a %T", ErrMalformed, req))
 	}
 	// End tokens before readers can see the new auth revision.
 	switch r := req.(type) {
@@ -97,133 +100,105 @@ func (s *Store) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssign
 	return &coordpb.TokenAssignResponse{}, nil
 }
 
-// permission decides what one user may do.
+// permission decides what one user may do. It keeps the first reason to refuse.
 type permission struct {
 	table  *auth.Table
 	leases *lease.Table
 	id     auth.Identity
+	err    error
 }
 
 // check decides who may make which request. Only administrators may make the others.
-func (p *permission) check(req proto.Message) error {
+func (p *permission) check(req proto.Message) {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
-		return p.read(r.Key, r.RangeEnd)
-	case *pb.PutRequest:
-		return p.put(r)
-	case *pb.DeleteRangeRequest:
-		return p.deleteRange(r)
-	case *pb.TxnRequest:
-		return p.txn(r)
+		p.keys(authpb.Permission_READ, r.Key, r.RangeEnd)
 	case *pb.WatchCreateRequest:
-		return p.read(r.Key, r.RangeEnd)
-	case *pb.StatusRequest, *pb.MemberListRequest:
-		return p.table.CheckKnown(p.id)
+		p.keys(authpb.Permission_READ, r.Key, r.RangeEnd)
+	case *pb.PutRequest:
+		p.keys(authpb.Permission_WRITE, r.Key, nil)
+		if r.Lease != 0 { // otherwise the user could not revoke the lease of the key
+			p.lease(authpb.Permission_WRITE, r.Lease)
+		}
+		if r.PrevKv {
+			p.keys(authpb.Permission_READ, r.Key, nil)
+		}
+	case *pb.DeleteRangeRequest:
+		p.keys(authpb.Permission_WRITE, r.Key, r.RangeEnd)
+		if r.PrevKv {
+			p.keys(authpb.Permission_READ, r.Key, r.RangeEnd)
+		}
+	case *pb.TxnRequest:
+		p.txn(r)
 	case *pb.LeaseGrantRequest:
-		return p.grant(r.ID)
+		p.known()
+		// Keys attached to a missing lease with this ID will end with the new lease. If the lease exists, the grant fails later.
+		if !p.leases.Has(lease.ID(r.ID), 0) {
+			p.lease(authpb.Permission_WRITE, r.ID)
+		}
 	case *pb.LeaseRevokeRequest:
-		return p.lease(r.ID, authpb.Permission_WRITE)
+		p.lease(authpb.Permission_WRITE, r.ID)
 	case *pb.LeaseKeepAliveRequest:
-		return p.lease(r.ID, authpb.Permission_WRITE)
+		p.lease(authpb.Permission_WRITE, r.ID)
 	case *pb.LeaseTimeToLiveRequest:
-		if !r.Keys {
-			return p.table.CheckKnown(p.id)
+		if p.known(); r.Keys {
+			p.lease(authpb.Permission_READ, r.ID)
 		}
-		return p.lease(r.ID, authpb.Permission_READ)
 	case *pb.LeaseLeasesRequest:
-		return p.allLeases()
+		p.known()
+		for _, id := range p.leases.List() {
+			p.lease(authpb.Permission_READ, int64(id))
+		}
+	case *pb.StatusRequest, *pb.MemberListRequest:
+		p.known()
 	case *pb.AlarmRequest:
-		if r.Action == pb.AlarmRequest_GET {
-			return p.table.CheckKnown(p.id)
-		}
+		p.known()
+		p.adminUnless(r.Action == pb.AlarmRequest_GET)
 	case *pb.AuthStatusRequest:
-		return nil
 	case *pb.AuthUserGetRequest:
-		if r.Name == p.id.User {
-			return nil
-		}
+		p.adminUnless(r.Name == p.id.User)
 	case *pb.AuthRoleGetRequest:
-		if roles, _ := p.table.RolesOf(p.id.User); slices.Contains(roles, r.Role) {
-			return nil
-		}
+		roles, _ := p.table.RolesOf(p.id.User)
+		p.adminUnless(slices.Contains(roles, r.Role))
+	default:
+		p.adminUnless(false)
 	}
-	return p.table.CheckAdmin(p.id)
-}
-
-func (p *permission) read(key, rangeEnd []byte) error {
-	return p.table.Permit(p.id, authpb.Permission_READ, key, rangeEnd)
-}
-
-func (p *permission) write(key, rangeEnd []byte) error {
-	return p.table.Permit(p.id, authpb.Permission_WRITE, key, rangeEnd)
-}
-
-// put allows a user to attach a key to a lease only if the user may write all keys of the
-// lease. Otherwise the user could not revoke it.
-func (p *permission) put(r *pb.PutRequest) error {
-	err := p.write(r.Key, nil)
-	if err == nil && r.Lease != 0 {
-		err = p.lease(r.Lease, authpb.Permission_WRITE)
-	}
-	if err == nil && r.PrevKv {
-		err = p.read(r.Key, nil)
-	}
-	return err
-}
-
-func (p *permission) deleteRange(r *pb.DeleteRangeRequest) error {
-	if err := p.write(r.Key, r.RangeEnd); err != nil || !r.PrevKv {
-		return err
-	}
-	return p.read(r.Key, r.RangeEnd)
 }
 
 // txn checks both branches, not only the one that will be taken.
-func (p *permission) txn(r *pb.TxnRequest) error {
+func (p *permission) txn(r *pb.TxnRequest) {
 	for _, c := range r.GetCompare() {
-		if err := p.read(c.GetKey(), c.GetRangeEnd()); err != nil {
-			return err
-		}
+		p.keys(authpb.Permission_READ, c.GetKey(), c.GetRangeEnd())
 	}
 	for _, ops := range [...][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
 		for _, op := range ops {
 			if req := requestOf(op); req != nil { // an empty operation is refused later
-				if err := p.check(req); err != nil {
-					return err
-				}
+				p.check(req)
 			}
 		}
 	}
-	return nil
 }
 
-// grant requires a user. Keys attached to a missing lease with this ID will end with the
-// new lease, so the user must be allowed to write them. If the lease exists, grant fails later.
-func (p *permission) grant(id int64) error {
-	if p.leases.Has(lease.ID(id), 0) {
-		return p.table.CheckKnown(p.id)
+// known requires a user.
+func (p *permission) known() { p.err = cmp.Or(p.err, p.table.CheckKnown(p.id)) }
+
+func (p *permission) adminUnless(allowed bool) {
+	if !allowed {
+		p.err = cmp.Or(p.err, p.table.CheckAdmin(p.id))
 	}
-	return p.lease(id, authpb.Permission_WRITE)
+}
+
+func (p *permission) keys(kind authpb.Permission_Type, key, rangeEnd []byte) {
+	if p.err == nil {
+		p.err = p.table.Permit(p.id, kind, key, rangeEnd)
+	}
 }
 
 // lease requires a user with this permission for all keys of the lease.
-func (p *permission) lease(id int64, kind authpb.Permission_Type) error {
-	if err := p.table.CheckKnown(p.id); err != nil || p.table.CheckAdmin(p.id) == nil {
-		return err
-	}
-	for _, key := range p.leases.Keys(lease.ID(id)) {
-		if err := p.table.Permit(p.id, kind, []byte(key), nil); err != nil {
-			return err
+func (p *permission) lease(kind authpb.Permission_Type, id int64) {
+	if p.known(); p.err == nil && p.table.CheckAdmin(p.id) != nil {
+		for _, key := range p.leases.Keys(lease.ID(id)) {
+			p.keys(kind, []byte(key), nil)
 		}
 	}
-	return nil
-}
-
-func (p *permission) allLeases() error {
-	for _, id := range p.leases.List() {
-		if err := p.lease(int64(id), authpb.Permission_READ); err != nil {
-			return err
-		}
-	}
-	return p.table.CheckKnown(p.id)
 }

@@ -1,7 +1,6 @@
 package kvcore
 
 import (
-	"encoding/binary"
 	"errors"
 	"maps"
 
@@ -10,7 +9,6 @@ import (
 
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // forcedKey, in bucket meta, holds the end of the log at Force, 8 bytes big-endian.
@@ -19,32 +17,29 @@ var forcedKey = []byte("coorddForced")
 // Bootstrap writes the first state of a new cluster: its members and configuration at the
 // given log position. The state is durable when Bootstrap returns.
 func (s *Store) Bootstrap(term uint64, index uint64, cs *raftpb.ConfState, members []*coordpb.Member) error {
-	return s.beginCluster(term, index, cs, members, nil)
-}
-
-func (s *Store) beginCluster(term, index uint64, cs *raftpb.ConfState, members []*coordpb.Member, policy *coordv1.VoterPolicy) error {
-	if applied, _ := s.Applied(); applied != 0 || s.ConfState() != nil {
-		return errors.New("kvcore: bootstrap: the store is not new")
-	}
-	return s.commitOutsideLog(func() {
+	return s.begin(members, func() {
 		s.beginEntry(index, term)
 		s.setConfState(cs)
-		s.putCopies(members)
-		if policy != nil {
-			s.setPolicy(policy)
+	})
+}
+
+// begin writes the first state of a store: its members, and what rest changes.
+func (s *Store) begin(members []*coordpb.Member, rest func()) error {
+	if applied, _ := s.Applied(); applied != 0 || s.ConfState() != nil || len(s.Members()) > 0 {
+		return errors.New("kvcore: the store is not new")
+	}
+	return s.commitOutsideLog(func() {
+		for _, m := range members {
+			s.putMember(proto.CloneOf(m))
 		}
+		rest()
 	})
 }
 
 // Join writes the first state of a member that joins a cluster: the members to contact
 // until the leader sends a snapshot. The store has no applied entry and no configuration
 // yet. The state is durable when Join returns.
-func (s *Store) Join(members []*coordpb.Member) error {
-	if applied, _ := s.Applied(); applied != 0 || len(s.Members()) > 0 {
-		return errors.New("kvcore: join: the store is not new")
-	}
-	return s.commitOutsideLog(func() { s.putCopies(members) })
-}
+func (s *Store) Join(members []*coordpb.Member) error { return s.begin(members, func() {}) }
 
 // Force makes self the only member, a voter, and marks all others as removed, in one
 // durable write that does not change Applied. last is the end of the log. Configuration
@@ -66,8 +61,8 @@ func (s *Store) Force(self *coordpb.Member, last uint64) error {
 		self.IsLearner = false
 		s.putMember(self)
 		s.setConfState(&raftpb.ConfState{Voters: []uint64{self.Id}, AutoLeave: new(false)})
-		s.queue(backend.Meta, forcedKey, binary.BigEndian.AppendUint64(nil, last))
-		s.queue(backend.Meta, epochDueKey, binary.BigEndian.AppendUint64(nil, last))
+		s.queue(backend.Meta, forcedKey, words(last))
+		s.queue(backend.Meta, epochDueKey, words(last))
 	})
 }
 
@@ -79,10 +74,4 @@ func (s *Store) commitOutsideLog(apply func()) error {
 	s.mu.Unlock()
 	_, err := s.Flush()
 	return err
-}
-
-func (s *Store) putCopies(members []*coordpb.Member) {
-	for _, m := range members {
-		s.putMember(proto.CloneOf(m))
-	}
 }

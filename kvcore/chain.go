@@ -208,56 +208,51 @@ func (s *Store) LastLink() Link {
 // compare members while one lags, and to find the entry where they began to differ.
 const maxLinks = 64 << 10
 
-// chainRing has the newest values of the chain. They take 512 KiB at most.
-type chainRing struct {
-	values      []chain // of consecutive entries, a ring once it is full
-	begun, next uint64  // index of the first entry stored in values[0]; index after the newest entry
+// links has the newest values of the chain. They take about 640 KiB at most.
+type links struct {
+	first  uint64  // index of the entry of values[0]
+	values []chain // of consecutive entries
 }
 
-func (l *chainRing) add(index uint64, c chain) {
-	if index != l.next {
-		*l = chainRing{values: l.values[:0], begun: index, next: index}
+func (l *links) add(index uint64, c chain) {
+	if index != l.first+uint64(len(l.values)) {
+		*l = links{first: index}
 	}
-	if len(l.values) < maxLinks {
-		l.values = append(l.values, c)
-	} else {
-		l.values[(index-l.begun)%maxLinks] = c
+	if l.values = append(l.values, c); len(l.values) > maxLinks {
+		l.first, l.values = l.first+1, l.values[1:]
 	}
-	l.next++
 }
 
-func (l *chainRing) first() uint64 { return l.next - uint64(len(l.values)) }
-
-func (l *chainRing) at(index uint64) (Link, error) {
-	if index < l.first() || index >= l.next {
+func (l *links) at(index uint64) (Link, error) {
+	if index < l.first || index-l.first >= uint64(len(l.values)) {
 		return Link{}, ErrNoLink
 	}
-	return Link{Index: index, Chain: uint64(l.values[(index-l.begun)%maxLinks]), First: l.first()}, nil
+	return Link{Index: index, Chain: uint64(l.values[index-l.first]), First: l.first}, nil
 }
 
 func encodeChain(p position, format byte) []byte {
-	value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, p.index), uint64(p.chain))
+	value := words(p.index, uint64(p.chain))
 	if format > 1 {
 		value = append(value, format)
 	}
 	return value
 }
 
-// formatOf returns the format that a store needs. It fails if this release does not know it.
-func formatOf(r *backend.Reader) (format byte, err error) {
-	v := r.Get(backend.Meta, chainKey)
-	switch {
-	case len(v) != 17:
-		return 1, nil
-	case v[16] > Format:
-		return 0, fmt.Errorf("the store has format %d, and this release knows only %d: use the release that wrote it, or a later one", v[16], Format)
+// loadFormat fails if this release does not know the format that the store needs.
+func loadFormat(st *loaded, r *backend.Reader) error {
+	st.format = 1
+	if v := r.Get(backend.Meta, chainKey); len(v) == 17 {
+		st.format = v[16]
 	}
-	return v[16], nil
+	if st.format > Format {
+		return fmt.Errorf("the store has format %d, and this release knows only %d: use the release that wrote it, or a later one", st.format, Format)
+	}
+	return nil
 }
 
 // loadChain ignores a stored chain that does not belong to the last applied entry:
 // another program has written to the store since.
-func (st *loaded) loadChain(r *backend.Reader) error {
+func loadChain(st *loaded, r *backend.Reader) error {
 	switch v := r.Get(backend.Meta, chainKey); {
 	case v == nil && st.applied.index == 0:
 		st.applied.chain = chainBegin

@@ -93,7 +93,6 @@ func (s *Store) searchObsolete(limit int) {
 			c.found = append(c.found, e)
 		}
 	})
-	s.stale = true
 	s.publish()
 	if c.from == nil || len(c.found) >= mostFound {
 		c.searching = false

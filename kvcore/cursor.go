@@ -3,13 +3,11 @@ package kvcore
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/index"
 )
 
@@ -160,13 +158,9 @@ func (c *Cursor) Next(maxBytes int) (events []*mvccpb.Event, more bool, err erro
 			budget:  maxBytes,
 			reading: reading{view: v, store: c.store, mayWait: c.mayWait},
 		}
-		err := sc.run()
-		sc.close()
-		switch {
+		sc.run()
+		switch err := sc.close(); {
 		case errors.Is(err, errStale):
-			if c.store.view.Load() == v {
-				return nil, false, ErrClosed
-			}
 			continue
 		case errors.Is(err, ErrCompacted):
 			c.compacted = v.compact
@@ -194,8 +188,8 @@ func (c *Cursor) markCaughtUp(v *view) bool {
 // Limits on the records that one call of Next scans; it always finishes the current
 // revision. Records in the backend must be decoded.
 const (
-	scanRecent  = 16384
-	scanBackend = 2048
+	mostRecent = 16384
+	mostStored = 2048
 	// With fewer revisions to process, a single-key cursor scans the tail, not the index.
 	scanFew = 16
 )
@@ -210,122 +204,88 @@ type scan struct {
 	events []*mvccpb.Event
 }
 
-func (sc *scan) run() error {
-	sc.lowest = max(sc.from-1, sc.compact) // one revision lower, for previous values
+func (sc *scan) run() {
 	recent := sc.from >= sc.tail.floor
 	switch {
 	case sc.end == "" && sc.from > sc.compact && !(recent && sc.revision-sc.from < scanFew):
-		return sc.history()
+		sc.scanIndex()
 	case recent:
-		return sc.recent()
+		sc.scanTail()
 	case sc.from < sc.compact:
-		return ErrCompacted
+		sc.err = ErrCompacted
 	default:
-		return sc.stored()
+		sc.scanBackend()
 	}
 }
 
 // full reports whether the scan must stop before revision rev. It advances from to rev.
 func (sc *scan) full(rev int64, limit int) bool {
-	if rev > sc.from {
-		if sc.budget <= 0 && len(sc.events) > 0 || sc.looked >= limit {
-			sc.from = rev
-			return true
-		}
-		sc.from = rev
-	}
 	sc.looked++
-	return false
+	between := rev > sc.from
+	sc.from = rev
+	return sc.err != nil || between && (sc.budget <= 0 && len(sc.events) > 0 || sc.looked > limit)
 }
 
-// history reads the changes of a single-key cursor from the index, which has all changes
+// scanIndex reads the changes of a single-key cursor from the index, which has all changes
 // above the compact revision. So the cursor skips the changes of other keys.
-func (sc *scan) history() error {
+func (sc *scan) scanIndex() {
 	for rev, tombstone := range sc.index.History([]byte(sc.key), sc.from) {
-		if sc.full(rev.Main, scanBackend) {
-			return nil
+		if sc.full(rev.Main, mostStored) {
+			return
 		}
-		if !sc.wants(tombstone) {
-			continue
-		}
-		data, e, err := sc.find(rev, tombstone)
-		if err == nil {
-			err = sc.add(rev, tombstone, data, e)
-		}
-		if err != nil {
-			return err
+		if sc.wants(tombstone) {
+			data, e := sc.find(rev, tombstone)
+			sc.add(rev, tombstone, data, e)
 		}
 	}
 	sc.from = sc.revision + 1
-	return nil
 }
 
-// recent scans the tail.
-func (sc *scan) recent() error {
+// scanTail reads the rest of the tail.
+func (sc *scan) scanTail() {
 	for i := sc.tail.search(index.Revision{Main: sc.from}); i < sc.tail.next; i++ {
 		e := sc.tail.at(i)
-		if sc.full(e.rev.Main, scanRecent) {
-			return nil
+		if sc.full(e.rev.Main, mostRecent) {
+			return
 		}
 		if sc.wants(e.tombstone) && sc.matches(e.key) {
-			if err := sc.add(e.rev, e.tombstone, e.data, e); err != nil {
-				return err
-			}
+			sc.add(e.rev, e.tombstone, e.data, e)
 		}
 	}
 	sc.from = sc.revision + 1
-	return nil
 }
 
-// stored scans the backend up to the start of the tail.
-func (sc *scan) stored() error {
-	if err := sc.open(); err != nil {
-		return err
-	}
-	for k, v := range sc.reader.Ascend(backend.Key, revisionKey(sc.from), revisionKey(sc.tail.floor)) {
+// scanBackend reads the backend up to the start of the tail.
+func (sc *scan) scanBackend() {
+	for k, v := range sc.stored(sc.from, sc.tail.floor) {
 		var r storedRecord
-		if err := r.parse(k, v); err != nil {
-			return err
-		}
-		if sc.full(r.rev.Main, scanBackend) {
-			return nil
+		if !sc.ok(r.parse(k, v)) || sc.full(r.rev.Main, mostStored) {
+			return
 		}
 		if sc.wants(r.tombstone) && sc.matches(r.kv.Key) {
-			if err := sc.add(r.rev, r.tombstone, v, nil); err != nil {
-				return err
-			}
+			sc.add(r.rev, r.tombstone, v, nil)
 		}
 	}
 	sc.from = sc.tail.floor
-	return nil
 }
 
 // add adds the event of a record. e is the record's entry if it is in the tail.
-func (sc *scan) add(rev index.Revision, tombstone bool, data []byte, e *entry) (err error) {
+func (sc *scan) add(rev index.Revision, tombstone bool, data []byte, e *entry) {
 	var event *mvccpb.Event
 	if e == nil {
-		event, err = newEvent(rev, tombstone, bytes.Clone(data))
+		event = sc.newEvent(rev, tombstone, bytes.Clone(data))
 	} else if event = e.event.Load(); event == nil {
-		event, err = newEvent(rev, tombstone, data)
+		event = sc.newEvent(rev, tombstone, data)
 		e.event.Store(event)
 	}
-	if err != nil {
-		return err
-	}
-	size := len(data)
 	if sc.prevKV && rev.Main > sc.compact {
-		prev, err := sc.get(event.Kv.Key, rev.Main-1)
-		if err != nil {
-			return err
-		}
-		if prev != nil {
+		if prev := sc.get(event.Kv.Key, rev.Main-1); prev != nil {
 			event = &mvccpb.Event{Type: event.Type, Kv: event.Kv, PrevKv: prev}
-			size += len(prev.Key) + len(prev.Value)
+			sc.budget -= len(prev.Key) + len(prev.Value)
 		}
 	}
 	sc.events = append(sc.events, event)
-	sc.budget -= size
-	return nil
+	sc.budget -= len(data)
 }
 
 // eventParts holds an event and its key-value pair in one allocation.
@@ -334,15 +294,13 @@ type eventParts struct {
 	kv    mvccpb.KeyValue
 }
 
-func newEvent(rev index.Revision, tombstone bool, data []byte) (*mvccpb.Event, error) {
+func (r *reading) newEvent(rev index.Revision, tombstone bool, data []byte) *mvccpb.Event {
 	p := &eventParts{}
-	if err := decodeKeyValue(&p.kv, data); err != nil {
-		return nil, fmt.Errorf("revision %d.%d: %w", rev.Main, rev.Sub, err)
-	}
+	r.decode(&p.kv, rev, data)
 	p.event.Kv = &p.kv
 	if tombstone {
 		p.event.Type = mvccpb.Event_DELETE
 		p.kv.ModRevision = rev.Main
 	}
-	return &p.event, nil
+	return &p.event
 }

@@ -49,7 +49,8 @@ func TestFutureCursorAfterRestore(t *testing.T) {
 	}
 	before := s.view.Load()
 	sc := scan{Cursor: c, from: 10, budget: 1, reading: reading{view: before, store: s}}
-	if err := sc.run(); err != nil {
+	sc.run()
+	if err := sc.close(); err != nil {
 		t.Fatal(err)
 	}
 	c.next = sc.from

@@ -3,7 +3,6 @@ package kvcore
 import (
 	"bytes"
 	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"math"
@@ -55,7 +54,7 @@ func revisionDigest(r *backend.Reader, rev int64) []byte {
 	for k, v := range r.Ascend(backend.Key, revisionKey(rev), revisionKey(rev+1)) {
 		some = true
 		sum.Write(k)
-		sum.Write(binary.BigEndian.AppendUint64(nil, uint64(len(v))))
+		sum.Write(words(len(v)))
 		sum.Write(v)
 	}
 	if !some {
@@ -83,8 +82,7 @@ func (s Snapshot) Delta(h Held) (d Delta, ok bool) {
 
 // DeltaAfter is Delta for a store that is known to have the same history up to a revision.
 func (s Snapshot) DeltaAfter(revision int64) (d Delta, ok bool) {
-	var st loaded
-	if err := st.loadCompaction(s.Reader); err != nil || revision < st.compact {
+	if st, err := loadSome(s.Reader, loadCompaction); err != nil || revision < st.compact {
 		return Delta{}, false
 	}
 	return Delta{Revisions: lastRevision(s.Reader) - revision, reader: s.Reader, from: revisionKey(revision + 1)}, true
@@ -139,7 +137,7 @@ func MergeDelta(b backend.Backend, delta io.ReadSeeker) error {
 		_, err = delta.Seek(0, io.SeekStart)
 	}
 	if err == nil {
-		m := merging{Backend: b, batch: b.Begin(0, 0), ownJournal: len(applied) == 0 || !bytes.HasPrefix(times, applied)}
+		m := merging{Backend: b, ownJournal: len(applied) == 0 || !bytes.HasPrefix(times, applied)}
 		err = m.run(delta)
 	}
 	if err != nil {
@@ -151,7 +149,8 @@ func MergeDelta(b backend.Backend, delta io.ReadSeeker) error {
 // merging is the state of a running merge.
 type merging struct {
 	backend.Backend
-	batch      *backend.Batch
+	batch      []backend.Change
+	bytes      int  // of batch
 	last       bool // the last batch has begun
 	ownJournal bool // an earlier release wrote the delta: the store keeps its own journal
 }
@@ -187,7 +186,7 @@ func (m *merging) run(delta io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return m.Commit(m.batch)
+	return m.commit()
 }
 
 // clear deletes all keys of a bucket that the store does not keep.
@@ -210,15 +209,16 @@ func (m *merging) keeps(bucket backend.Bucket, key []byte) bool {
 
 // add adds a change to the batch, and commits a full one.
 func (m *merging) add(c backend.Change) error {
-	m.batch.Add(c)
-	if m.last || m.batch.Bytes() < mergeBytes && m.batch.Len() < mergeChanges {
+	m.batch, m.bytes = append(m.batch, c), m.bytes+len(c.Key)+len(c.Value)
+	if m.last || m.bytes < mergeBytes && len(m.batch) < mergeChanges {
 		return nil
 	}
 	return m.commit()
 }
 
 func (m *merging) commit() error {
-	batch := m.batch
-	m.batch = m.Begin(0, 0)
+	batch := m.Begin(0, 0)
+	batch.Add(m.batch...)
+	m.batch, m.bytes = nil, 0
 	return m.Commit(batch)
 }

@@ -47,9 +47,7 @@ func (s *Store) Flush() (index uint64, err error) {
 		recordBytes += entryBytes(e)
 	}
 	// Changes follow the records, because a compaction may delete some of these records.
-	for _, c := range changes {
-		b.Add(c)
-	}
+	b.Add(changes...)
 	if format := v.format(); v.applied.chain != 0 || format > 1 {
 		b.Put(backend.Meta, chainKey, encodeChain(v.applied, format))
 	}

@@ -24,56 +24,38 @@ type Hash struct {
 // have flushed or physically compacted different parts. The checksum is CRC32C over the
 // bucket's name and the records with their keys, as in etcd.
 func (s *Store) HashKV(rev int64) (Hash, error) {
-	return read(s, rev, ReadOptions{}, func(r *reading) (Hash, error) {
+	return read(s, ReadOptions{}, func(r *reading) Hash {
 		at := cmp.Or(rev, r.revision)
-		if err := r.checkRevision(at); err != nil && at > 0 {
-			return Hash{}, err
+		if at > 0 && !r.readable(at) {
+			return Hash{}
 		}
-		sum, err := r.sum(at)
-		return Hash{Hash: sum, HashRevision: at, CompactRevision: r.compact, Revision: r.revision}, err
+		return Hash{Hash: r.sum(at), HashRevision: at, CompactRevision: r.compact, Revision: r.revision}
 	})
 }
 
-func (r *reading) sum(at int64) (uint32, error) {
-	if err := r.open(); err != nil {
-		return 0, err
-	}
-	// This view may include records that a later compaction has removed.
-	if r.store.view.Load().compact != r.compact {
-		return 0, errStale
-	}
+func (r *reading) sum(at int64) uint32 {
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	sum.Write([]byte(backend.Key.String()))
-	add := func(k, v []byte) error {
+	add := func(k, v []byte) {
 		rev, _, err := ParseRevision(k)
-		if err != nil {
-			return err
-		}
-		if rev.Main <= r.compact {
+		if r.ok(err) && rev.Main <= r.compact {
 			var kv mvccpb.KeyValue
-			if err := decodeKeyValue(&kv, v); err != nil {
-				return err
-			}
+			r.decode(&kv, rev, v)
 			if visible, ok := r.index.Get(kv.Key, at); !ok || visible.Modified != rev {
-				return nil
+				return
 			}
 		}
 		sum.Write(k)
 		sum.Write(v)
-		return nil
 	}
 	end := min(max(at+1, 0), r.tail.floor)
-	for k, v := range r.reader.Ascend(backend.Key, nil, revisionKey(end)) {
-		if err := add(k, v); err != nil {
-			return 0, err
-		}
+	for k, v := range r.stored(0, end) {
+		add(k, v)
 	}
 	var key [tombstoneBytes]byte
 	for i := r.tail.search(index.Revision{Main: end}); i < r.tail.next && r.tail.at(i).rev.Main <= at; i++ {
 		e := r.tail.at(i)
-		if err := add(appendRevision(key[:0], e.rev, e.tombstone), e.data); err != nil {
-			return 0, err
-		}
+		add(appendRevision(key[:0], e.rev, e.tombstone), e.data)
 	}
-	return sum.Sum32(), nil
+	return sum.Sum32()
 }

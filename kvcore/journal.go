@@ -82,9 +82,7 @@ const (
 
 var journalKey = []byte("coorddJournal")
 
-func blockKey(first int64) []byte {
-	return binary.BigEndian.AppendUint64(slices.Clone(journalKey), uint64(first))
-}
+func blockKey(first int64) []byte { return slices.Concat(journalKey, words(first)) }
 
 // journalEnd is above all keys of the journal.
 var journalEnd = append(slices.Clone(journalKey), 0xff)
@@ -174,13 +172,9 @@ func (b block) with(r run, full func(block)) block {
 }
 
 // loadJournal loads the last block. If another program has written since, a run for its revisions follows.
-func (st *loaded) loadJournal(r *backend.Reader) (err error) {
-	var known int64
-	if st.times, known, err = loadTimes(r); err != nil {
-		return err
-	}
-	if st.journal, _, _, err = blockAt(r, st.revision); err == nil && known < st.revision {
-		gap := run{known + 1, stamp{st.times.now, author{kind: unknown}}}
+func loadJournal(st *loaded, r *backend.Reader) (err error) {
+	if st.journal, _, _, err = blockAt(r, st.revision); err == nil && st.journaled < st.revision {
+		gap := run{st.journaled + 1, stamp{st.times.now, author{kind: unknown}}}
 		st.journal = st.journal.with(gap, func(block) {}) // a complete block is in the backend
 	}
 	return err
@@ -206,24 +200,17 @@ func (v *view) writeJournal(b *backend.Batch, last block, first uint64) block {
 // not touch the last block, which a Flush may be extending.
 func (s *Store) thinJournal(obsolete []recordID) error {
 	r := s.reading()
-	defer r.close()
-	for len(obsolete) > 0 {
-		if err := r.open(); err != nil {
-			return err
-		}
+	for len(obsolete) > 0 && r.open() {
 		b, runs, end, err := blockAt(r.reader, obsolete[0].rev.Main)
-		if err != nil || end == math.MaxInt64 {
-			return err
+		if !r.ok(err) || end == math.MaxInt64 {
+			break
 		}
 		n := sort.Search(len(obsolete), func(i int) bool { return obsolete[i].rev.Main >= end })
 		left := newBlock(b.first)
-		for i, one := range runs {
-			next := end
-			if i+1 < len(runs) {
-				next = runs[i+1].first
-			}
-			if keepsRecord(r.reader, one.first, next, obsolete[:n]) {
-				left.append(one)
+		runs = append(runs, run{first: end})
+		for i, next := range runs[1:] {
+			if r.keepsRecord(runs[i].first, next.first, obsolete[:n]) {
+				left.append(runs[i])
 			}
 		}
 		if len(left.data) < len(b.data) {
@@ -231,12 +218,12 @@ func (s *Store) thinJournal(obsolete []recordID) error {
 		}
 		obsolete = obsolete[n:]
 	}
-	return nil
+	return r.close()
 }
 
 // keepsRecord reports whether there is a record from one revision up to another that is not obsolete.
-func keepsRecord(r *backend.Reader, from, to int64, obsolete []recordID) bool {
-	for k := range r.Ascend(backend.Key, revisionKey(from), revisionKey(to)) {
+func (r *reading) keepsRecord(from, to int64, obsolete []recordID) bool {
+	for k := range r.stored(from, to) {
 		rev, _, err := ParseRevision(k)
 		_, found := slices.BinarySearchFunc(obsolete, rev, func(e recordID, rev index.Revision) int { return e.rev.Compare(rev) })
 		if err != nil || !found {
@@ -259,7 +246,7 @@ func (s *Store) keepJournal(to backend.Backend) error {
 	}
 	defer theirs.Release()
 	defer own.Release()
-	if _, known, err := loadTimes(theirs); err != nil || known >= s.Revision() {
+	if st, err := loadSome(theirs, loadTimeline); err != nil || st.journaled >= s.Revision() {
 		return err
 	}
 	b := to.Begin(0, 0)

@@ -1,7 +1,6 @@
 package kvcore
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,7 +28,7 @@ func (s *Store) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 		return nil, ErrLeaseExists
 	}
 	s.counts.LeasesGranted.Add(1)
-	s.queue(backend.Lease, leaseKey(l.ID), encodeLease(l))
+	s.queue(backend.Lease, words(l.ID), encodeLease(l))
 	return &pb.LeaseGrantResponse{Header: s.header(), ID: r.ID, TTL: ttl}, nil
 }
 
@@ -47,7 +46,7 @@ func (s *Store) endLease(id int64) bool {
 		return false
 	}
 	s.counts.LeasesEnded.Add(1)
-	s.queue(backend.Lease, leaseKey(lease.ID(id)), nil)
+	s.queue(backend.Lease, words(id), nil)
 	for _, key := range keys {
 		s.delete([]byte(key))
 	}
@@ -84,14 +83,14 @@ func (s *Store) checkpointLeases(r *coordpb.LeaseCheckpointRequest) *coordpb.Lea
 	if r.Term == s.current.applied.term {
 		for _, c := range r.Checkpoints {
 			if l, ok := s.leases.SetRemaining(lease.ID(c.GetId()), c.GetLife(), c.GetRemainingTtlSeconds()); ok {
-				s.queue(backend.Lease, leaseKey(l.ID), encodeLease(l))
+				s.queue(backend.Lease, words(l.ID), encodeLease(l))
 			}
 		}
 	}
 	return &coordpb.LeaseCheckpointResponse{}
 }
 
-// Field numbers of etcd's leasepb.Lease, which skips our extension fieldLeaseLife.
+// Bucket lease holds etcd's leasepb.Lease by ID. These are its field numbers; etcd skips our extension fieldLeaseLife.
 const (
 	fieldLeaseID           protowire.Number = 1
 	fieldLeaseTTL          protowire.Number = 2
@@ -101,8 +100,6 @@ const (
 
 // lifeBytes is the encoded size of a lease's life, the last field of its record.
 const lifeBytes = 1 + 8
-
-func leaseKey(id lease.ID) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
 
 func encodeLease(l lease.Lease) []byte {
 	value := appendInt(appendInt([]byte{}, fieldLeaseID, int64(l.ID)), fieldLeaseTTL, l.TTLSeconds)
@@ -131,7 +128,7 @@ func ParseLease(data []byte) (l lease.Lease, err error) {
 	return l, err
 }
 
-func (st *loaded) loadLeases(r *backend.Reader) error {
+func loadLeases(st *loaded, r *backend.Reader) error {
 	for _, v := range r.Ascend(backend.Lease, nil, nil) {
 		l, err := ParseLease(v)
 		if err != nil {

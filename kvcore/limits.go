@@ -113,7 +113,8 @@ func (s *Store) measure(sizes map[string]int64) error {
 	}
 	for _, i := range slices.Sorted(maps.Keys(growth)) {
 		limit, grows, has := l.all[i], growth[i], s.tree.Usage(PrefixRange(l.all[i].Prefix))
-		room := roomIn(limit, has)
+		// The room is negative above the limit.
+		room := index.Usage{Keys: cmp.Or(limit.Keys, math.MaxInt64) - has.Keys, Bytes: cmp.Or(limit.Bytes, math.MaxInt64) - has.Bytes}
 		switch {
 		case grows.Keys > max(0, room.Keys):
 			return &LimitError{limit.Prefix, "keys", limit.Keys, has.Keys}
@@ -124,11 +125,6 @@ func (s *Store) measure(sizes map[string]int64) error {
 		s.room[i] = index.Usage{Keys: room.Keys - max(0, grows.Keys), Bytes: room.Bytes - max(0, grows.Bytes)}
 	}
 	return nil
-}
-
-// roomIn returns by how much a prefix may grow. It is negative above the limit.
-func roomIn(l *coordpb.Limit, has index.Usage) index.Usage {
-	return index.Usage{Keys: cmp.Or(l.Keys, math.MaxInt64) - has.Keys, Bytes: cmp.Or(l.Bytes, math.MaxInt64) - has.Bytes}
 }
 
 // sizesAfter returns what the keys that a write changes take after it, 0 for deleted ones.
@@ -213,24 +209,19 @@ func (s *Store) setLimit(r *coordpb.LimitRequest) (*coordpb.LimitResponse, error
 	}
 	all := slices.Clone(s.current.limits.all)
 	i, found := s.current.limits.find(r.Prefix)
-	limit := &coordpb.Limit{Prefix: r.Prefix}
+	old := &coordpb.Limit{}
 	if found {
-		limit = proto.CloneOf(all[i])
+		old = all[i]
 		all = slices.Delete(all, i, i+1)
 	}
-	if r.Keys != nil {
-		limit.Keys = *r.Keys
-	}
-	if r.Bytes != nil {
-		limit.Bytes = *r.Bytes
-	}
+	limit := &coordpb.Limit{Prefix: r.Prefix, Keys: *cmp.Or(r.Keys, &old.Keys), Bytes: *cmp.Or(r.Bytes, &old.Bytes)}
 	if limit.Keys > 0 || limit.Bytes > 0 {
 		all = slices.Insert(all, i, limit)
 	}
 	if len(all) > maxLimits {
 		return nil, ErrTooManyLimits
 	}
-	value := marshal(&coordpb.Limits{Limits: all})
+	value := coordpb.Canonical(&coordpb.Limits{Limits: all})
 	if len(all) == 0 {
 		value = nil
 	}
@@ -244,14 +235,12 @@ func (s *Store) useLimits(l *limits) {
 	s.current.limits, s.room = l, make([]index.Usage, len(l.all))
 }
 
-func (st *loaded) loadLimits(r *backend.Reader) error {
+func loadLimits(st *loaded, r *backend.Reader) error {
 	var stored coordpb.Limits
-	format, err := formatOf(r)
-	if format > 1 { // otherwise, an earlier release has restored a backup and ignored the limits in it
-		err = proto.Unmarshal(r.Get(backend.Meta, limitsKey), &stored)
-	}
-	if err != nil {
-		return fmt.Errorf("limits: %w", err)
+	if st.format > 1 { // otherwise, an earlier release has restored a backup and ignored the limits in it
+		if err := proto.Unmarshal(r.Get(backend.Meta, limitsKey), &stored); err != nil {
+			return fmt.Errorf("limits: %w", err)
+		}
 	}
 	st.limits = newLimits(stored.Limits)
 	return nil

@@ -24,34 +24,40 @@ var (
 
 // loaded is the state read from a backend.
 type loaded struct {
-	view     // without index, tail and backend
-	tree     *index.Tree
-	journal  block
-	outdated []backend.Change // versions that Open writes
-	leases   []lease.Lease
-	attached map[string]lease.ID
+	view      // without index, tail and backend
+	tree      *index.Tree
+	journal   block
+	journaled int64            // the journal is complete up to this revision
+	format    byte             // see Format
+	outdated  []backend.Change // versions that Open writes
+	leases    []lease.Lease
+	attached  map[string]lease.ID
 }
 
+// load reads the whole state.
 func load(b backend.Backend) (*loaded, error) {
 	r := b.Reader()
 	if r == nil {
 		return nil, fmt.Errorf("kvcore: load: %w", backend.ErrClosed)
 	}
 	defer r.Release()
-	st := &loaded{attached: map[string]lease.ID{}, view: view{cluster: &cluster{removed: map[uint64]uint64{}}}}
+	return loadSome(r, loadFormat, loadLimits, loadCompaction, loadKeys, loadLeases, loadMembers, loadPolicy, loadMarks, loadConfState,
+		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadVersions)
+}
+
+// loadSome reads the applied position, and then some parts of the state, in order.
+func loadSome(r *backend.Reader, parts ...func(*loaded, *backend.Reader) error) (*loaded, error) {
+	st := &loaded{view: view{cluster: &cluster{}}}
 	st.applied.index, st.applied.term = r.Applied()
-	for _, step := range []func(*backend.Reader) error{
-		st.loadLimits, st.loadCompaction, st.loadKeys, st.loadLeases, st.loadMembers, st.loadPolicy, st.loadMeta, st.loadChain, st.loadAuth,
-		st.loadAlarms, st.loadJournal, st.loadVersions,
-	} {
-		if err := step(r); err != nil {
-			return nil, fmt.Errorf("kvcore: load: %w", err)
+	for _, part := range parts {
+		if err := part(st, r); err != nil {
+			return st, fmt.Errorf("kvcore: load: %w", err)
 		}
 	}
 	return st, nil
 }
 
-func (st *loaded) loadCompaction(r *backend.Reader) error {
+func loadCompaction(st *loaded, r *backend.Reader) error {
 	for _, m := range []struct {
 		key []byte
 		rev *int64
@@ -69,13 +75,13 @@ func (st *loaded) loadCompaction(r *backend.Reader) error {
 	return nil
 }
 
-func (st *loaded) loadAuth(r *backend.Reader) (err error) {
+func loadAuth(st *loaded, r *backend.Reader) (err error) {
 	st.auth, err = auth.Load(r)
 	return err
 }
 
-// loadMeta loads the Raft configuration, and the marks of Force.
-func (st *loaded) loadMeta(r *backend.Reader) (err error) {
+// loadMarks loads the marks of Force.
+func loadMarks(st *loaded, r *backend.Reader) error {
 	for _, m := range []struct {
 		key  []byte
 		mark *uint64
@@ -86,32 +92,25 @@ func (st *loaded) loadMeta(r *backend.Reader) (err error) {
 			return fmt.Errorf("%s: %d bytes, not 8", m.key, len(v))
 		}
 	}
-	st.cluster.confState, err = loadConfState(r)
-	return err
+	return nil
 }
 
 // encodeConfState encodes a Raft configuration as etcd does: auto_leave is always present.
 func encodeConfState(cs *raftpb.ConfState) []byte {
 	cs = proto.CloneOf(cs)
 	cs.AutoLeave = new(cs.GetAutoLeave())
-	value, err := json.Marshal(cs)
-	if err != nil {
-		panic(fmt.Sprintf("kvcore: encode configuration %v: %v", cs, err))
-	}
-	return value
+	return encodeJSON(cs)
 }
 
-// loadConfState returns nil if there is no configuration yet.
-func loadConfState(r *backend.Reader) (*raftpb.ConfState, error) {
-	v := r.Get(backend.Meta, confStateKey)
-	if v == nil {
-		return nil, nil
+// loadConfState loads the Raft configuration, if there is one yet.
+func loadConfState(st *loaded, r *backend.Reader) error {
+	if v := r.Get(backend.Meta, confStateKey); v != nil {
+		st.cluster.confState = &raftpb.ConfState{AutoLeave: new(false)}
+		if err := json.Unmarshal(v, st.cluster.confState); err != nil {
+			return fmt.Errorf("confState: %w", err)
+		}
 	}
-	cs := &raftpb.ConfState{AutoLeave: new(false)}
-	if err := json.Unmarshal(v, cs); err != nil {
-		return nil, fmt.Errorf("confState: %w", err)
-	}
-	return cs, nil
+	return nil
 }
 
 // Contents is what Inspect finds in a backend.

@@ -20,7 +20,7 @@ const (
 )
 
 // loadKeys reads all records. Each processor reads one part of the revisions at a time.
-func (st *loaded) loadKeys(r *backend.Reader) error {
+func loadKeys(st *loaded, r *backend.Reader) error {
 	processors := runtime.GOMAXPROCS(0)
 	bounds := partition(r, loadedParts*processors)
 	loaders := make([]keyLoader, min(processors, len(bounds)-1))
@@ -51,6 +51,7 @@ func (st *loaded) loadKeys(r *backend.Reader) error {
 	}
 	st.tree = all.Tree()
 	live := st.tree.Snapshot()
+	st.attached = map[string]lease.ID{}
 	for i := range loaders {
 		for key, a := range loaders[i].leased {
 			if k, ok := live.Get([]byte(key), st.revision); ok && k.Modified == a.at {

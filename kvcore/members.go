@@ -101,38 +101,27 @@ func (s *Store) CheckMembership(index uint64, req proto.Message) error {
 
 func (c *cluster) checkAdd(r *coordpb.MemberAddRequest) error {
 	one := r.GetMember()
-	if one.GetId() == 0 {
+	learners := slices.DeleteFunc(slices.Clone(c.members), func(o *coordpb.Member) bool { return !o.IsLearner })
+	switch {
+	case one.GetId() == 0:
 		return fmt.Errorf("%w: member 0", ErrMalformed)
-	}
-	if c.Removed(one.GetId()) {
+	case c.Removed(one.Id):
 		return ErrMemberRemoved
-	}
-	if c.find(one.GetId()) != nil {
+	case c.find(one.Id) != nil:
 		return ErrMemberExists
-	}
-	if err := c.checkURLs(one.GetId(), one.GetPeerUrls()); err != nil {
-		return err
-	}
-	learners := 1
-	for _, other := range c.members {
-		if other.IsLearner {
-			learners++
-		}
-	}
-	if one.GetIsLearner() && r.MaxLearners > 0 && learners > int(r.MaxLearners) {
+	case c.othersHaveURL(one.Id, one.PeerUrls):
+		return ErrPeerURLExists
+	case one.IsLearner && r.MaxLearners > 0 && len(learners) >= int(r.MaxLearners):
 		return ErrTooManyLearners
 	}
 	return nil
 }
 
-// checkURLs rejects peer URLs that another member has.
-func (c *cluster) checkURLs(id uint64, urls []string) error {
-	for _, other := range c.members {
-		if other.Id != id && slices.ContainsFunc(urls, func(u string) bool { return slices.Contains(other.PeerUrls, u) }) {
-			return ErrPeerURLExists
-		}
-	}
-	return nil
+// othersHaveURL reports whether a member other than id has one of the peer URLs.
+func (c *cluster) othersHaveURL(id uint64, urls []string) bool {
+	return slices.ContainsFunc(c.without(id), func(o *coordpb.Member) bool {
+		return slices.ContainsFunc(urls, func(u string) bool { return slices.Contains(o.PeerUrls, u) })
+	})
 }
 
 // checkRemove rejects removing the last voter, without which nothing could be committed.
@@ -195,15 +184,14 @@ func (s *Store) etcdMembers() []*pb.Member { return coordpb.EtcdMembers(s.curren
 // updateMember changes the peer URLs of a member.
 func (s *Store) updateMember(r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
 	c := s.current.cluster
-	if s.current.applied.index <= c.forced {
-		return nil, ErrForcedAway
-	}
 	one, err := c.existing(r.ID)
-	if err != nil {
+	switch {
+	case s.current.applied.index <= c.forced:
+		return nil, ErrForcedAway
+	case err != nil:
 		return nil, err
-	}
-	if err := c.checkURLs(r.ID, r.PeerURLs); err != nil {
-		return nil, err
+	case c.othersHaveURL(r.ID, r.PeerURLs):
+		return nil, ErrPeerURLExists
 	}
 	one = proto.CloneOf(one)
 	one.PeerUrls = r.PeerURLs
@@ -241,7 +229,7 @@ func (s *Store) setConfState(cs *raftpb.ConfState) {
 	s.nextCluster().confState = cs
 }
 
-func (st *loaded) loadMembers(r *backend.Reader) error {
+func loadMembers(st *loaded, r *backend.Reader) error {
 	for k, v := range r.Ascend(backend.Members, nil, nil) {
 		var m memberJSON
 		if err := json.Unmarshal(v, &m); err != nil {
@@ -251,6 +239,7 @@ func (st *loaded) loadMembers(r *backend.Reader) error {
 			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, IsLearner: m.IsLearner, Kept: m.Kept, LogId: m.LogID,
 		})
 	}
+	st.cluster.removed = map[uint64]uint64{}
 	for k := range r.Ascend(backend.MembersRemoved, nil, nil) {
 		id, err := strconv.ParseUint(string(k), 16, 64)
 		if err != nil {
@@ -276,11 +265,7 @@ type memberJSON struct {
 func memberKey(id uint64) []byte { return []byte(strconv.FormatUint(id, 16)) }
 
 func encodeMember(m *coordpb.Member) []byte {
-	value, err := json.Marshal(&memberJSON{m.Id, m.PeerUrls, m.IsLearner, m.Name, m.ClientUrls, m.Kept, m.LogId})
-	if err != nil {
-		panic(fmt.Sprintf("kvcore: encode member %x: %v", m.Id, err))
-	}
-	return value
+	return encodeJSON(&memberJSON{m.Id, m.PeerUrls, m.IsLearner, m.Name, m.ClientUrls, m.Kept, m.LogId})
 }
 
 // withoutLogID returns a member's record as a release writes it that knows no log IDs. Within a string, JSON escapes

@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -28,8 +29,11 @@ func (s *Store) VoterPolicy() *coordv1.VoterPolicy { return s.view.Load().cluste
 // Found is Bootstrap for the founder of a cluster that chooses its voters. Its first state has only this member, and
 // the policy of 3 voters and 30 minutes.
 func (s *Store) Found(term, index uint64, founder *coordpb.Member) error {
-	return s.beginCluster(term, index, &raftpb.ConfState{Voters: []uint64{founder.Id}}, []*coordpb.Member{founder},
-		&coordv1.VoterPolicy{Voters: foundersVoters, WaitSeconds: defaultWaitSeconds})
+	return s.begin([]*coordpb.Member{founder}, func() {
+		s.beginEntry(index, term)
+		s.setConfState(&raftpb.ConfState{Voters: []uint64{founder.Id}})
+		s.setPolicy(&coordv1.VoterPolicy{Voters: foundersVoters, WaitSeconds: defaultWaitSeconds})
+	})
 }
 
 // CheckKeep returns why a change of the policy would be refused now, or nil: ErrNoVoterPolicy, ErrNotBarred, ErrNoWait or
@@ -55,15 +59,9 @@ func (c *cluster) changedPolicy(r *coordv1.KeepRequest) (*coordv1.VoterPolicy, e
 	if c.policy != nil {
 		next = proto.CloneOf(c.policy)
 	}
-	if r.Voters != nil {
-		next.Voters = *r.Voters
-	}
-	if r.WaitSeconds != nil {
-		next.WaitSeconds = *r.WaitSeconds
-	}
-	if r.Paused != nil {
-		next.Paused = *r.Paused
-	}
+	next.Voters = *cmp.Or(r.Voters, &next.Voters)
+	next.WaitSeconds = *cmp.Or(r.WaitSeconds, &next.WaitSeconds)
+	next.Paused = *cmp.Or(r.Paused, &next.Paused)
 	for _, name := range r.Allow {
 		at := slices.Index(next.Barred, name)
 		if at < 0 {
@@ -86,11 +84,11 @@ func (c *cluster) changedPolicy(r *coordv1.KeepRequest) (*coordv1.VoterPolicy, e
 }
 
 func (s *Store) setPolicy(p *coordv1.VoterPolicy) {
-	s.queue(backend.Cluster, policyKey, marshal(p))
+	s.queue(backend.Cluster, policyKey, coordpb.Canonical(p))
 	s.nextCluster().policy = p
 }
 
-func (st *loaded) loadPolicy(r *backend.Reader) error {
+func loadPolicy(st *loaded, r *backend.Reader) error {
 	value := r.Get(backend.Cluster, policyKey)
 	if value == nil {
 		return nil

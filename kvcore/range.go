@@ -23,7 +23,7 @@ func (s *Store) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeRespo
 // RangeWith is Range with options.
 func (s *Store) RangeWith(ctx context.Context, req *pb.RangeRequest, options ReadOptions) (*pb.RangeResponse, error) {
 	s.counts.Ranges.Add(1)
-	return read(s, req.Revision, options, func(r *reading) (*pb.RangeResponse, error) { return r.rangeKeys(ctx, req) })
+	return read(s, options, func(r *reading) *pb.RangeResponse { return r.rangeKeys(ctx, req) })
 }
 
 // rangeReply holds the response to a range of one key in one allocation.
@@ -34,47 +34,37 @@ type rangeReply struct {
 	kvs      [1]*mvccpb.KeyValue
 }
 
-func (r *reading) rangeKeys(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
+func (r *reading) rangeKeys(ctx context.Context, req *pb.RangeRequest) *pb.RangeResponse {
 	at := req.Revision
 	if at <= 0 {
 		at = r.revision
-	}
-	err := r.checkRevision(at)
-	if err != nil {
-		return nil, err
 	}
 	reply := &rangeReply{}
 	response := &reply.response
 	response.Header = &reply.header
 	response.Header.Revision = r.revision
 	switch {
+	case !r.readable(at):
 	case len(req.RangeEnd) == 0:
-		err = r.rangeOne(req, at, reply)
+		r.rangeOne(req, at, reply)
 	case req.CountOnly:
 		response.Count = r.index.Count(req.Key, req.RangeEnd, at)
 	case at == r.revision && isExtreme(req):
-		err = r.rangeExtreme(req, response)
+		r.rangeExtreme(req, response)
 	default:
-		err = r.rangeMany(ctx, req, at, response)
+		r.rangeMany(ctx, req, at, response)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return response, nil
+	return response
 }
 
-func (r *reading) rangeOne(req *pb.RangeRequest, at int64, reply *rangeReply) error {
+func (r *reading) rangeOne(req *pb.RangeRequest, at int64, reply *rangeReply) {
 	k, ok := r.index.Get(req.Key, at)
-	if !ok {
-		return nil
+	reply.response.Count = int64(bit(ok))
+	if bounds := boundsOf(req); ok && !req.CountOnly && bounds.Admit(k) {
+		reply.kvs[0] = &reply.kv
+		reply.response.Kvs = reply.kvs[:]
+		r.load(&reply.kv, k.Modified, req.KeysOnly)
 	}
-	reply.response.Count = 1
-	if bounds := boundsOf(req); req.CountOnly || !bounds.Admit(k) {
-		return nil
-	}
-	reply.kvs[0] = &reply.kv
-	reply.response.Kvs = reply.kvs[:]
-	return r.load(&reply.kv, k.Modified, req.KeysOnly)
 }
 
 // isExtreme recognizes requests for the key that was created or modified first or last.
@@ -83,14 +73,14 @@ func isExtreme(req *pb.RangeRequest) bool {
 		(req.SortTarget == pb.RangeRequest_CREATE || req.SortTarget == pb.RangeRequest_MOD)
 }
 
-func (r *reading) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse) (err error) {
+func (r *reading) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse) {
 	q := index.ExtremeQuery{
 		ByModify: req.SortTarget == pb.RangeRequest_MOD, Largest: req.SortOrder == pb.RangeRequest_DESCEND, Bounds: boundsOf(req),
 	}
 	response.Count = r.index.Count(req.Key, req.RangeEnd, r.revision)
 	k, ok := r.index.Extreme(req.Key, req.RangeEnd, q)
 	if !ok {
-		return nil
+		return
 	}
 	response.More = response.Count > 1
 	if response.More && q.Bounds != (index.Bounds{}) {
@@ -99,49 +89,43 @@ func (r *reading) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse)
 		response.More = r.index.Any(after, req.RangeEnd, q) ||
 			bytes.Compare(req.Key, k.Key) < 0 && r.index.Any(req.Key, k.Key, q)
 	}
-	response.Kvs, err = r.loadAll([]index.Key{k}, req.KeysOnly)
-	return err
+	response.Kvs = r.loadAll([]index.Key{k}, req.KeysOnly)
 }
 
-func (r *reading) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64, response *pb.RangeResponse) (err error) {
-	keys, count, err := r.collect(ctx, req, at)
-	if err != nil {
-		return err
-	}
+func (r *reading) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64, response *pb.RangeResponse) {
+	keys, count := r.collect(ctx, req, at)
 	response.Count = count
-	limit := int64(len(keys))
-	if req.Limit > 0 && req.Limit < limit {
-		limit, response.More = req.Limit, true
+	limit := len(keys)
+	if req.Limit > 0 && req.Limit < int64(limit) {
+		limit, response.More = int(req.Limit), true
 	}
-	if req.SortTarget == pb.RangeRequest_VALUE {
-		kvs, err := r.loadAll(keys, false)
-		if err != nil {
-			return err
-		}
+	if compare := comparison(req); compare != nil {
+		sortBy(keys, req.SortOrder, compare)
+	}
+	switch {
+	case req.SortTarget == pb.RangeRequest_VALUE:
+		kvs := r.loadAll(keys, false)
 		sortBy(kvs, req.SortOrder, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) })
-		response.Kvs = kvs[:limit]
+		if r.ok(ctx.Err()) {
+			response.Kvs = kvs[:limit]
+		}
 		for _, kv := range response.Kvs {
 			if req.KeysOnly {
 				kv.Value = nil
 			}
 		}
-		return ctx.Err()
+	case r.options.Buffer != nil && !req.KeysOnly:
+		r.encodeAll(keys[:limit], response)
+	default:
+		response.Kvs = r.loadAll(keys[:limit], req.KeysOnly)
 	}
-	if compare := comparison(req); compare != nil {
-		sortBy(keys, req.SortOrder, compare)
-	}
-	if r.options.Buffer != nil && !req.KeysOnly {
-		return r.encodeAll(keys[:limit], response)
-	}
-	response.Kvs, err = r.loadAll(keys[:limit], req.KeysOnly)
-	return err
 }
 
 // collect returns the candidate keys in key order, and the number of keys in the whole
 // range. If only key order matters, it returns at most one key more than the limit. Like
 // etcd, it does the same for a request with a sort target but no sort order, which sorts
 // only the beginning of the range.
-func (r *reading) collect(ctx context.Context, req *pb.RangeRequest, at int64) (keys []index.Key, count int64, err error) {
+func (r *reading) collect(ctx context.Context, req *pb.RangeRequest, at int64) (keys []index.Key, count int64) {
 	most, bounds := int64(math.MaxInt64), boundsOf(req)
 	filtered := bounds != index.Bounds{}
 	inKeyOrder := req.SortOrder == pb.RangeRequest_NONE ||
@@ -149,33 +133,32 @@ func (r *reading) collect(ctx context.Context, req *pb.RangeRequest, at int64) (
 	if req.Limit > 0 && req.Limit < most && inKeyOrder && !filtered {
 		most = req.Limit + 1
 	}
-	cheapCount := at == r.revision
-	oneByOne := !cheapCount && !r.options.Uncounted
+	oneByOne := at != r.revision && !r.options.Uncounted
 	each := keyBytes // bytes to spend for each key that is found
 	var all int64    // keys in the range, if the index can count them and no filter applies
-	if cheapCount && !filtered {
+	if at == r.revision && !filtered {
 		all = r.index.Count(req.Key, req.RangeEnd, at)
 		n := min(all, most)
-		if err := r.options.Budget.Spend(int(n) * keyBytes); err != nil {
-			return nil, 0, err
+		if !r.spend(int(n) * keyBytes) {
+			return nil, 0
 		}
 		keys, each = make([]index.Key, 0, n), 0
 	}
 	for k := range r.index.Ascend(req.Key, req.RangeEnd, at) {
-		if count++; count%1024 == 0 && ctx.Err() != nil {
-			return nil, 0, ctx.Err()
+		if count++; count%1024 == 0 && !r.ok(ctx.Err()) {
+			return nil, 0
 		}
 		if count <= most && bounds.Admit(k) {
 			keys = append(keys, k)
-			if err := r.options.Budget.Spend(each); err != nil {
-				return nil, 0, err
+			if !r.spend(each) {
+				return nil, 0
 			}
 		}
 		if count >= most && !oneByOne {
 			break
 		}
 	}
-	return keys, max(count, all), nil
+	return keys, max(count, all)
 }
 
 func boundsOf(req *pb.RangeRequest) index.Bounds {
@@ -204,9 +187,8 @@ func comparison(req *pb.RangeRequest) func(a, b index.Key) int {
 
 // sortBy sorts, in ascending order unless order is DESCEND. Equal elements stay in key order.
 func sortBy[T any](s []T, order pb.RangeRequest_SortOrder, compare func(a, b T) int) {
-	if order == pb.RangeRequest_DESCEND {
-		slices.SortStableFunc(s, func(a, b T) int { return compare(b, a) })
-		return
+	if ascending := compare; order == pb.RangeRequest_DESCEND {
+		compare = func(a, b T) int { return ascending(b, a) }
 	}
 	slices.SortStableFunc(s, compare)
 }

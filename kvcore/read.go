@@ -2,8 +2,10 @@ package kvcore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -13,136 +15,165 @@ import (
 	"github.com/coordd/coordd/kvcore/index"
 )
 
-// errStale means that the backend may lack records of the view: read again with a new one.
+// errStale means that the backend may lack data of the view: read again with a new one.
 var errStale = errors.New("kvcore: view is stale")
 
-// reading reads records as of a view. It opens a backend reader when it first needs one,
-// and keeps it until close.
+// reading reads records as of a view. It keeps its first error. After that, what its methods return means nothing.
 //
-// The backend reader may be newer than the view. It then holds every record that the
-// view's tail lacks, except records compacted since: these cause errStale.
+// It opens a backend reader when it first needs one, and keeps it until close. That reader may be newer than the view.
+// It then holds every record that the view's tail lacks, unless there was a compaction in between.
 type reading struct {
 	*view
-	store  *Store // nil for the writer, which no compaction can overtake
-	lowest int64  // lowest revision to be read
-	reader *backend.Reader
-
+	store   *Store // nil for the writer, which no compaction can overtake
 	options ReadOptions
-
 	mayWait func() // called before the backend is read; nil: not needed
+
+	reader *backend.Reader
+	stale  error // errStale if reader may lack data of the view
+	err    error
+}
+
+// read returns what f reads from the newest view. It calls f again after errStale.
+func read[T any](s *Store, options ReadOptions, f func(r *reading) T) (none T, _ error) {
+	for {
+		r := reading{view: s.view.Load(), store: s, options: options}
+		found := f(&r)
+		switch err := r.close(); {
+		case err == nil:
+			return found, nil
+		case !errors.Is(err, errStale):
+			return none, err
+		}
+	}
 }
 
 // reading returns a reading for the writer.
 func (s *Store) reading() *reading { return &reading{view: s.currentView()} }
 
-func (r *reading) close() {
-	if r.reader != nil {
-		r.reader.Release()
-		r.reader = nil
+// ok keeps err if it is the first error, and reports whether there is still none.
+func (r *reading) ok(err error) bool {
+	if r.err == nil {
+		r.err = err
 	}
+	return r.err == nil
 }
 
-func (r *reading) open() error {
+// close releases the backend and returns the first error. It returns errStale only if there is a newer view.
+func (r *reading) close() error {
 	if r.reader != nil {
-		return nil
+		r.reader.Release()
 	}
-	if r.mayWait != nil {
-		r.mayWait()
+	if errors.Is(r.err, errStale) && r.store != nil && r.store.view.Load() == r.view {
+		return ErrClosed
 	}
-	if r.reader = r.backend.Reader(); r.reader == nil {
-		return errStale
+	return r.err
+}
+
+// open opens the backend reader, and reports whether there is one.
+func (r *reading) open() bool {
+	if r.reader == nil && r.err == nil {
+		if r.mayWait != nil {
+			r.mayWait()
+		}
+		if r.reader = r.backend.Reader(); r.reader == nil {
+			r.err = errStale
+		} else if r.store != nil && r.store.view.Load().compact != r.compact {
+			r.stale = errStale
+		}
 	}
-	if r.store != nil && r.store.view.Load().compact > r.lowest {
-		return errStale
+	return r.err == nil
+}
+
+// stored yields the backend's records of the main revisions [from, to).
+func (r *reading) stored(from, to int64) iter.Seq2[[]byte, []byte] {
+	if !r.open() || !r.ok(r.stale) {
+		return func(func(k, v []byte) bool) {}
 	}
-	return nil
+	return r.reader.Ascend(backend.Key, revisionKey(from), revisionKey(to))
 }
 
 // find returns the record at rev, and its entry if it is in the tail. Without an entry, the
 // bytes are valid only until close.
-func (r *reading) find(rev index.Revision, tombstone bool) (data []byte, e *entry, err error) {
+func (r *reading) find(rev index.Revision, tombstone bool) (data []byte, e *entry) {
 	if e := r.tail.find(rev); e != nil {
-		return e.data, e, nil
+		return e.data, e
 	}
-	if err := r.open(); err != nil {
-		return nil, nil, err
+	if !r.open() {
+		return nil, nil
 	}
+	// Records never change, so one that a stale reader has is right.
 	var key [tombstoneBytes]byte
-	data = r.reader.Get(backend.Key, appendRevision(key[:0], rev, tombstone))
-	if data == nil {
-		return nil, nil, fmt.Errorf("kvcore: no record at revision %d.%d", rev.Main, rev.Sub)
+	if data = r.reader.Get(backend.Key, appendRevision(key[:0], rev, tombstone)); data == nil {
+		r.err = cmp.Or(r.stale, fmt.Errorf("kvcore: no record at revision %d.%d", rev.Main, rev.Sub))
 	}
-	return data, nil, nil
+	return data, nil
+}
+
+// decode fills kv from the record at rev. Key and value alias data.
+func (r *reading) decode(kv *mvccpb.KeyValue, rev index.Revision, data []byte) {
+	if err := decodeKeyValue(kv, data); err != nil {
+		r.ok(fmt.Errorf("revision %d.%d: %w", rev.Main, rev.Sub, err))
+	}
 }
 
 // load decodes the record at rev into kv. The bytes in kv stay valid after close.
-func (r *reading) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) error {
-	data, e, err := r.find(rev, false)
-	if err != nil {
-		return err
-	}
+func (r *reading) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) {
+	data, e := r.find(rev, false)
 	if e == nil && !keysOnly {
 		data = bytes.Clone(data)
 	}
-	if err := decodeKeyValue(kv, data); err != nil {
-		return fmt.Errorf("revision %d.%d: %w", rev.Main, rev.Sub, err)
-	}
+	r.decode(kv, rev, data)
 	if keysOnly {
 		kv.Value = nil
 		if e == nil {
 			kv.Key = bytes.Clone(kv.Key)
 		}
 	}
-	return nil
 }
 
 // get returns the record of a key as of a revision, or nil if the key did not exist.
-func (r *reading) get(key []byte, at int64) (*mvccpb.KeyValue, error) {
-	k, ok := r.index.Get(key, at)
-	if !ok {
-		return nil, nil
+func (r *reading) get(key []byte, at int64) (kv *mvccpb.KeyValue) {
+	if k, ok := r.index.Get(key, at); ok {
+		kv = new(mvccpb.KeyValue)
+		r.load(kv, k.Modified, false)
 	}
-	kv := new(mvccpb.KeyValue)
-	return kv, r.load(kv, k.Modified, false)
+	return kv
 }
 
+// spend reports whether the budget allows more bytes.
+func (r *reading) spend(bytes int) bool { return r.err == nil && r.ok(r.options.Budget.Spend(bytes)) }
+
 // loadAll loads the record of each key.
-func (r *reading) loadAll(keys []index.Key, keysOnly bool) ([]*mvccpb.KeyValue, error) {
-	if err := r.options.Budget.Spend(len(keys) * recordBytes); err != nil {
-		return nil, err
+func (r *reading) loadAll(keys []index.Key, keysOnly bool) []*mvccpb.KeyValue {
+	if !r.spend(len(keys) * recordBytes) {
+		return nil
 	}
 	kvs := make([]mvccpb.KeyValue, len(keys))
 	loaded := make([]*mvccpb.KeyValue, len(keys))
 	for i, k := range keys {
 		loaded[i] = &kvs[i]
-		if err := r.load(loaded[i], k.Modified, keysOnly); err != nil {
-			return nil, err
-		}
-		if err := r.options.Budget.Spend(2 * (len(kvs[i].Key) + len(kvs[i].Value))); err != nil {
-			return nil, err
+		r.load(loaded[i], k.Modified, keysOnly)
+		if !r.spend(2 * (len(kvs[i].Key) + len(kvs[i].Value))) {
+			return nil
 		}
 	}
-	return loaded, nil
+	return loaded
 }
 
 // encodeAll adds the stored records of the keys to the response without decoding them,
 // because the stored format is also the wire format. They become unknown fields of the
 // response, and so do the fields that follow them on the wire.
-func (r *reading) encodeAll(keys []index.Key, response *pb.RangeResponse) error {
-	if err := r.options.Budget.Spend(len(keys) * recordPointerBytes); err != nil {
-		return err
+func (r *reading) encodeAll(keys []index.Key, response *pb.RangeResponse) {
+	if !r.spend(len(keys) * recordPointerBytes) {
+		return
 	}
 	records, size := make([][]byte, len(keys)), 0
 	for i, k := range keys {
-		data, _, err := r.find(k.Modified, false)
-		if err != nil {
-			return err
-		}
-		records[i] = data
-		size += 1 + protowire.SizeBytes(len(data))
+		records[i], _ = r.find(k.Modified, false)
+		size += 1 + protowire.SizeBytes(len(records[i]))
 	}
-	if err := r.options.Budget.Spend(2 * size); err != nil {
-		return err
+	if !r.spend(2 * size) {
+		return
 	}
 	encoded := (*r.options.Buffer(size + restBytes))[:0]
 	for _, data := range records {
@@ -151,44 +182,15 @@ func (r *reading) encodeAll(keys []index.Key, response *pb.RangeResponse) error 
 	encoded = appendInt(appendInt(encoded, fieldMore, int64(bit(response.More))), fieldCount, response.Count)
 	response.More, response.Count = false, 0
 	response.ProtoReflect().SetUnknown(encoded)
-	return nil
 }
 
-// read returns what f reads from the newest view, and calls f again after errStale. lowest is the lowest revision that f
-// reads; 0 or less is the current one.
-func read[T any](s *Store, lowest int64, options ReadOptions, f func(r *reading) (T, error)) (T, error) {
-	for {
-		v := s.view.Load()
-		r := reading{view: v, store: s, lowest: lowest, options: options}
-		if lowest <= 0 {
-			r.lowest = v.revision
-		}
-		found, err := f(&r)
-		r.close()
-		if !errors.Is(err, errStale) {
-			return found, err
-		}
-		if s.view.Load() == v {
-			return found, ErrClosed
-		}
-	}
-}
-
-// readHistory is read for all revisions that are not compacted.
-func readHistory[T any](s *Store, f func(r *reading) (T, error)) (T, error) {
-	return read(s, 0, ReadOptions{}, func(r *reading) (T, error) {
-		r.lowest = r.compact
-		return f(r)
-	})
-}
-
-// checkRevision returns why a revision cannot be read.
-func (v *view) checkRevision(revision int64) error {
+// readable reports whether a revision can be read. If not, that is an error.
+func (r *reading) readable(revision int64) bool {
 	switch {
-	case revision > v.revision:
-		return ErrFutureRevision
-	case revision < v.compact:
-		return ErrCompacted
+	case revision > r.revision:
+		return r.ok(ErrFutureRevision)
+	case revision < r.compact:
+		return r.ok(ErrCompacted)
 	}
-	return nil
+	return r.err == nil
 }

@@ -34,7 +34,7 @@ func TestCompactionOvertakesReader(t *testing.T) {
 			flush(t, s)
 			req := &pb.RangeRequest{Key: []byte("k"), Revision: c.revision}
 			tries := 0
-			_, err = read(s, req.Revision, ReadOptions{}, func(r *reading) (*pb.RangeResponse, error) {
+			_, err = read(s, ReadOptions{}, func(r *reading) *pb.RangeResponse {
 				if tries++; tries == 1 {
 					s.Apply(2, 1, append([]proto.Message{key}, puts...))
 					s.Apply(3, 1, []proto.Message{&pb.CompactionRequest{Revision: s.Revision()}})
@@ -42,11 +42,11 @@ func TestCompactionOvertakesReader(t *testing.T) {
 					}
 					flush(t, s)
 				}
-				response, err := r.rangeKeys(t.Context(), req)
-				if err == nil && response.Kvs[0].Version != 2 {
+				response := r.rangeKeys(t.Context(), req)
+				if r.err == nil && response.Kvs[0].Version != 2 {
 					t.Errorf("got %v, want version 2", response)
 				}
-				return response, err
+				return response
 			})
 			if !errors.Is(err, c.want) || tries != 2 {
 				t.Errorf("got %v after %d tries, want %v", err, tries, c.want)
@@ -87,10 +87,10 @@ func TestCompactionOvertakesPreviousValue(t *testing.T) {
 		for more := true; more; _, more = s.CompactStep(10) {
 		}
 		flush(t, s)
-		if err := sc.run(); !errors.Is(err, errStale) {
+		sc.run()
+		if err := sc.close(); !errors.Is(err, errStale) {
 			t.Errorf("%d recent events: scan returned %v, want errStale", recent, err)
 		}
-		sc.close()
 		if events, _, err := c.Next(1); len(events) != 1 || events[0].PrevKv != nil || err != nil {
 			t.Errorf("%d recent events: Next = %v, %v, want the put without PrevKv", recent, events, err)
 		}

@@ -1,8 +1,6 @@
 package kvcore
 
 import (
-	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -35,24 +33,17 @@ type Origin struct {
 // one. It keeps keys with their history, leases, limits, users, roles and alarms. Log position,
 // configuration and members come from o, and the epoch becomes due. Rebase first reads
 // every record, and fails if one cannot be read. It then writes all changes in one batch.
-func Rebase(b backend.Backend, o Origin) (err error) {
-	defer func() {
-		if err != nil && !errors.Is(err, ErrBumpTooLarge) {
-			err = fmt.Errorf("kvcore: rebase: %w", err)
-		}
-	}()
+func Rebase(b backend.Backend, o Origin) error {
 	r := b.Reader()
 	if r == nil {
 		return backend.ErrClosed
 	}
 	defer r.Release()
-	var st loaded
-	newest, errRecords := checkRecords(r)
-	format, errFormat := formatOf(r)
-	times, known, errTimes := loadTimes(r)
-	if err := cmp.Or(st.loadCompaction(r), st.loadLeases(r), errRecords, errFormat, errTimes); err != nil {
+	st, err := loadSome(r, loadCompaction, loadLeases, checkRecords, loadFormat, loadTimeline)
+	if err != nil {
 		return err
 	}
+	newest := lastRevision(r)
 	if o.BumpRevision > uint64(math.MaxInt64-1-newest) {
 		return fmt.Errorf("%w: %d and %d", ErrBumpTooLarge, newest, o.BumpRevision)
 	}
@@ -66,18 +57,16 @@ func Rebase(b backend.Backend, o Origin) (err error) {
 		batch.Put(backend.Members, memberKey(m.Id), encodeMember(m))
 	}
 	batch.Put(backend.Meta, confStateKey, encodeConfState(o.ConfState))
-	for _, v := range versions {
-		batch.Add(v)
-	}
+	batch.Add(ownRelease.versions()...)
 	batch.Delete(backend.Cluster, downgradeKey)
 	batch.Delete(backend.Meta, forcedKey) // it refers to the old log
-	batch.Put(backend.Meta, epochDueKey, binary.BigEndian.AppendUint64(nil, o.Index))
-	batch.Put(backend.Meta, chainKey, encodeChain(position{o.Index, o.Term, chainBegin}, format))
+	batch.Put(backend.Meta, epochDueKey, words(o.Index))
+	batch.Put(backend.Meta, chainKey, encodeChain(position{o.Index, o.Term, chainBegin}, st.format))
 	complete := o.Index
-	if known < newest {
+	if st.journaled < newest {
 		complete = 0
 	}
-	batch.Put(backend.Meta, timesKey, times.encode(complete, min(known, newest)))
+	batch.Put(backend.Meta, timesKey, st.times.encode(complete, min(st.journaled, newest)))
 	if o.BumpRevision > 0 {
 		// As etcdutl does: an empty record at the new revision, and a compaction that is scheduled but not finished.
 		bumped := revisionKey(newest + int64(o.BumpRevision))
@@ -87,14 +76,12 @@ func Rebase(b backend.Backend, o Origin) (err error) {
 	return b.Commit(batch)
 }
 
-// checkRecords decodes every record. It returns the main revision of the last one, or 0 if there is none.
-func checkRecords(r *backend.Reader) (newest int64, err error) {
+// checkRecords decodes every record, but builds no index.
+func checkRecords(_ *loaded, r *backend.Reader) error {
 	for k, v := range r.Ascend(backend.Key, nil, nil) {
-		var record storedRecord
-		if err := record.parse(k, v); err != nil {
-			return 0, err
+		if err := new(storedRecord).parse(k, v); err != nil {
+			return err
 		}
-		newest = record.rev.Main
 	}
-	return newest, nil
+	return nil
 }

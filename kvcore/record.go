@@ -2,12 +2,12 @@ package kvcore
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/index"
@@ -69,22 +69,6 @@ func ParseRevision(b []byte) (rev index.Revision, tombstone bool, err error) {
 	return rev, tombstone, nil
 }
 
-// sizeKeyValue returns how many bytes appendKeyValue appends.
-func sizeKeyValue(kv *mvccpb.KeyValue) int {
-	size := 0
-	for _, b := range [...][]byte{kv.Key, kv.Value} {
-		if len(b) > 0 {
-			size += 1 + protowire.SizeBytes(len(b))
-		}
-	}
-	for _, v := range [...]int64{kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease} {
-		if v != 0 {
-			size += 1 + protowire.SizeVarint(uint64(v))
-		}
-	}
-	return size
-}
-
 // appendKeyValue appends kv as etcd encodes it: fields in ascending order, no zero fields.
 func appendKeyValue(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendBytes(dst, fieldKey, kv.Key)
@@ -113,11 +97,8 @@ func appendInt(dst []byte, field protowire.Number, v int64) []byte {
 func decodeKeyValue(kv *mvccpb.KeyValue, data []byte) error {
 	for b := data; len(b) > 0; {
 		field, kind, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return badRecord(data, n)
-		}
-		b = b[n:]
-		switch {
+		switch b = b[max(n, 0):]; {
+		case n < 0:
 		case kind == protowire.BytesType && field == fieldKey:
 			kv.Key, n = protowire.ConsumeBytes(b)
 		case kind == protowire.BytesType && field == fieldValue:
@@ -134,7 +115,7 @@ func decodeKeyValue(kv *mvccpb.KeyValue, data []byte) error {
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}
 		if n < 0 {
-			return badRecord(data, n)
+			return fmt.Errorf("kvcore: decode record of %d bytes: %w", len(data), protowire.ParseError(n))
 		}
 		b = b[n:]
 	}
@@ -145,10 +126,6 @@ func decodeKeyValue(kv *mvccpb.KeyValue, data []byte) error {
 func consumeInt(b []byte) (int64, int) {
 	v, n := protowire.ConsumeVarint(b)
 	return int64(v), n
-}
-
-func badRecord(data []byte, n int) error {
-	return fmt.Errorf("kvcore: decode record of %d bytes: %w", len(data), protowire.ParseError(n))
 }
 
 // storedRecord is a record of the backend. Its bytes are valid until the reader is released.
@@ -177,11 +154,18 @@ func (r *storedRecord) parse(k, v []byte) (err error) {
 	return nil
 }
 
-// marshal encodes a message with the same bytes on every member.
-func marshal(m proto.Message) []byte {
-	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+// words encodes numbers in 8 bytes each, big-endian.
+func words[T ~int | ~int64 | ~uint64](numbers ...T) (data []byte) {
+	for _, n := range numbers {
+		data = binary.BigEndian.AppendUint64(data, uint64(n))
+	}
+	return data
+}
+
+func encodeJSON[T any](value *T) []byte {
+	data, err := json.Marshal(value)
 	if err != nil {
-		panic(fmt.Sprintf("kvcore: encode %v: %v", m, err))
+		panic(fmt.Sprintf("kvcore: encode %v: %v", value, err))
 	}
 	return data
 }

@@ -22,10 +22,7 @@ func FuzzDecodeKeyValue(f *testing.F) {
 			}
 			return
 		}
-		encoded := appendKeyValue(nil, &got)
-		if len(encoded) != sizeKeyValue(&got) {
-			t.Errorf("the encoding has %d bytes, sizeKeyValue returned %d", len(encoded), sizeKeyValue(&got))
-		}
+		encoded := new(arena).encode(&got)
 		if wantErr != nil {
 			return // protobuf checks wire types more strictly
 		}

@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -65,25 +66,13 @@ func (g *registry) wake(t *tail, first uint64) (woken []*Cursor) {
 	return woken
 }
 
-// wakeAll makes every caught-up cursor check all revisions from rev on.
-func (g *registry) wakeAll(rev int64) {
-	var woken []*Cursor
-	mark := func(c *Cursor) {
-		if c.mark(max(rev, c.start)) {
-			woken = append(woken, c)
-		}
-	}
+// wakeAll marks every cursor to check all revisions from rev on. It returns the caught-up ones.
+func (g *registry) wakeAll(rev int64) (woken []*Cursor) {
 	g.mu.Lock()
-	for _, same := range g.keys {
-		for _, c := range same {
-			mark(c)
-		}
-	}
-	g.ranges.each(mark)
-	g.mu.Unlock()
-	for _, c := range woken {
-		c.ready()
-	}
+	defer g.mu.Unlock()
+	all := slices.Concat(slices.Collect(maps.Values(g.keys))...)
+	g.ranges.each(func(c *Cursor) { all = append(all, c) })
+	return slices.DeleteFunc(all, func(c *Cursor) bool { return !c.mark(max(rev, c.start)) })
 }
 
 // notify tells cursors about the entries from first on. Publish the entries first: then a

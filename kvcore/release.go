@@ -36,21 +36,30 @@ func ParseRelease(version string) (Release, error) {
 
 // StorageVersion is the etcd release whose file layout the backend has. etcd's tools look
 // for it under these keys, in a store and in a snapshot.
-const StorageVersion = "3.7.0"
+const (
+	StorageVersion = string(ownRelease) + ".0"
+	ownRelease     = Etcd37
+)
 
 var (
 	storageVersionKey = []byte("storageVersion")
 	clusterVersionKey = []byte("clusterVersion")
 )
 
-var versions = []backend.Change{
-	{Bucket: backend.Meta, Key: storageVersionKey, Value: []byte(StorageVersion)},
-	{Bucket: backend.Cluster, Key: clusterVersionKey, Value: []byte(StorageVersion)},
+// versions returns the changes after which members of a release start on a store: they refuse
+// newer versions. The layout is the same in all releases, except that 3.5 has no storage version.
+// If 3.5 kept one, a later upgrade of etcd would trust it.
+func (r Release) versions() []backend.Change {
+	cluster, storage := []byte(r+".0"), []byte(r+".0")
+	if r == Etcd35 {
+		storage = nil
+	}
+	return []backend.Change{{Bucket: backend.Meta, Key: storageVersionKey, Value: storage}, {Bucket: backend.Cluster, Key: clusterVersionKey, Value: cluster}}
 }
 
 // loadVersions finds the versions that are missing or different in the backend.
-func (st *loaded) loadVersions(r *backend.Reader) error {
-	st.outdated = slices.DeleteFunc(slices.Clone(versions), func(v backend.Change) bool { return bytes.Equal(r.Get(v.Bucket, v.Key), v.Value) })
+func loadVersions(st *loaded, r *backend.Reader) error {
+	st.outdated = slices.DeleteFunc(ownRelease.versions(), func(v backend.Change) bool { return bytes.Equal(r.Get(v.Bucket, v.Key), v.Value) })
 	return nil
 }
 
@@ -66,20 +75,9 @@ func ReleaseOf(b backend.Backend) Release {
 	return release
 }
 
-// MarkRelease makes a store one that members of an etcd release start on: they refuse newer
-// versions. The layout is the same in all releases, except that 3.5 has no storage version.
-// If 3.5 kept one, a later upgrade of etcd would trust it.
+// MarkRelease makes a store one that members of an etcd release start on.
 func MarkRelease(b backend.Backend, r Release) error {
-	version := []byte(r + ".0")
 	batch := b.Begin(0, 0)
-	batch.Put(backend.Cluster, clusterVersionKey, version)
-	if r == Etcd35 {
-		batch.Delete(backend.Meta, storageVersionKey)
-	} else {
-		batch.Put(backend.Meta, storageVersionKey, version)
-	}
-	if err := b.Commit(batch); err != nil {
-		return fmt.Errorf("kvcore: mark the store for etcd %s: %w", r, err)
-	}
-	return nil
+	batch.Add(r.versions()...)
+	return b.Commit(batch)
 }

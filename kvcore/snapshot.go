@@ -2,7 +2,6 @@ package kvcore
 
 import (
 	"errors"
-	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -25,14 +24,12 @@ func (s *Store) Snapshot() (Snapshot, error) {
 	if reader == nil {
 		return Snapshot{}, ErrClosed
 	}
-	snap := Snapshot{Reader: reader}
-	snap.Index, snap.Term = reader.Applied()
-	var err error
-	if snap.ConfState, err = loadConfState(reader); err != nil {
-		snap.Close()
-		return Snapshot{}, fmt.Errorf("kvcore: snapshot: %w", err)
+	st, err := loadSome(reader, loadConfState)
+	if err != nil {
+		reader.Release()
+		return Snapshot{}, err
 	}
-	return snap, nil
+	return Snapshot{st.applied.index, st.applied.term, st.cluster.confState, reader}, nil
 }
 
 // Close releases the backend.
@@ -67,12 +64,13 @@ func (s *Store) replace(st *loaded, b backend.Backend) error {
 		return errors.New("kvcore: restore: the other store is older")
 	}
 	s.adopt(st, b)
-	s.publish()
 	s.mu.Unlock()
 	if b != before.backend {
 		before.backend.Retire()
 	}
-	s.watchers.wakeAll(before.revision + 1)
+	for _, c := range s.watchers.wakeAll(before.revision + 1) {
+		c.ready()
+	}
 	s.notified.Store(st.revision)
 	return nil
 }

@@ -10,7 +10,6 @@ package kvcore
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -76,7 +75,6 @@ type Store struct {
 	mu          sync.Mutex
 	tree        *index.Tree
 	current     view           // the writer's state; its index may lag behind tree
-	stale       bool           // current.index lags behind tree
 	txn         index.Revision // revision of the next change
 	room        []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
 	arena       arena
@@ -88,7 +86,7 @@ type Store struct {
 	pending     []backend.Change // for the next Flush, in addition to the tail
 	flushed     uint64           // sequence number up to which the tail is in the backend
 	recent      int              // bytes of the tail that are flushed
-	recentChain chainRing
+	recentChain links
 	compaction  compaction
 	closed      bool
 }
@@ -129,24 +127,22 @@ func Open(b backend.Backend, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, leases: lease.NewTable()}
-	s.watchers.keys = map[string][]*Cursor{}
+	s := &Store{options: o, leases: lease.NewTable(), watchers: registry{keys: map[string][]*Cursor{}}}
+	s.view.Store(&view{changed: make(chan struct{})})
 	s.adopt(st, b)
 	for _, c := range st.outdated {
 		s.queue(c.Bucket, c.Key, c.Value)
 	}
-	s.publish()
 	s.notified.Store(s.current.revision)
 	return s, nil
 }
 
-// adopt replaces the writer's state with the loaded one. The caller publishes it.
+// adopt replaces the writer's state with the loaded one, and publishes it.
 func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.tree, s.current, s.journal, s.stamp = st.tree, st.view, st.journal, new(stamp)
 	s.current.tail, s.current.backend = tail{floor: st.revision + 1}, b
 	s.useLimits(st.limits)
-	s.stale = true
-	s.pending, s.flushed, s.recent, s.recentChain = nil, 0, 0, chainRing{}
+	s.pending, s.flushed, s.recent, s.recentChain = nil, 0, 0, links{}
 	if st.applied.chain != 0 {
 		s.recentChain.add(st.applied.index, st.applied.chain)
 	}
@@ -154,30 +150,23 @@ func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.compaction = compaction{searching: st.compact > st.finished}
 	s.leases.Reset(st.leases, st.attached)
 	s.tokens.Clear() // skipped log entries may have ended some of them
+	s.publish()
 }
 
 // currentView brings current.index up to date and returns current.
 func (s *Store) currentView() *view {
-	if s.stale {
-		s.current.index = s.tree.Snapshot()
-		s.stale = false
-	}
+	s.current.index = s.tree.Snapshot()
 	return &s.current
 }
 
 // publish makes the writer's state visible to readers.
 func (s *Store) publish() {
 	v, before := *s.currentView(), s.view.Load()
-	same := before != nil && before.auth == v.auth && before.cluster == v.cluster && before.finished == v.finished
-	if same {
-		v.changed = before.changed
-	} else {
+	if v.changed = before.changed; before.auth != v.auth || before.cluster != v.cluster || before.finished != v.finished {
 		v.changed = make(chan struct{})
+		defer close(before.changed)
 	}
 	s.view.Store(&v)
-	if !same && before != nil {
-		close(before.changed)
-	}
 }
 
 // Changed returns a channel that is closed at the next change of users, roles, members,
@@ -210,10 +199,7 @@ func (s *Store) Size() (total, inUse int64) { return s.view.Load().backend.Size(
 // runs, or with the context's error. It replaces the backend's file, so nothing else may
 // replace that file at the same time: before Restore and Close, cancel the context and wait.
 func (s *Store) Defragment(ctx context.Context, progress func(done, total int64)) error {
-	if err := s.view.Load().backend.Defragment(ctx, progress); err != nil {
-		return fmt.Errorf("kvcore: %w", err)
-	}
-	return nil
+	return s.view.Load().backend.Defragment(ctx, progress)
 }
 
 // Close waits for readers and closes the backend. Unflushed data is lost. Stop the writer
@@ -225,10 +211,7 @@ func (s *Store) Close() error {
 	b := s.current.backend
 	s.mu.Unlock()
 	s.flushing.Unlock()
-	if err := b.Close(); err != nil {
-		return fmt.Errorf("kvcore: close backend: %w", err)
-	}
-	return nil
+	return b.Close()
 }
 
 // Counts count the operations of a store since it was opened.

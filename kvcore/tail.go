@@ -1,6 +1,8 @@
 package kvcore
 
 import (
+	"encoding/binary"
+	"slices"
 	"sort"
 	"sync/atomic"
 
@@ -19,7 +21,7 @@ type entry struct {
 	event     atomic.Pointer[mvccpb.Event] // created by the first cursor that needs it, shared by all
 }
 
-// chunkEntries is a compromise: a new chunk copies the list, and the tail drops whole chunks.
+// chunkEntries is a compromise: each chunk is an allocation, and the tail drops only whole chunks.
 const chunkEntries = 256
 
 type chunk [chunkEntries]entry
@@ -28,8 +30,7 @@ type chunk [chunkEntries]entry
 // yet, and before them some that are. Entries are numbered from the opening of the store.
 //
 // The writer appends in place, after the entries that readers know. So a copy of a tail
-// is an immutable view of its entries. Chunks are dropped from the front. The list of
-// chunks is replaced, never changed.
+// is an immutable view of its entries. Chunks are dropped from the front, in a new list.
 type tail struct {
 	chunks []*chunk
 	first  uint64 // sequence number of the first entry of the first chunk
@@ -45,9 +46,7 @@ func (t *tail) at(sequence uint64) *entry {
 // append returns the next entry for the writer to fill.
 func (t *tail) append() *entry {
 	if t.next-t.first == uint64(len(t.chunks))*chunkEntries {
-		chunks := make([]*chunk, len(t.chunks), len(t.chunks)+1)
-		copy(chunks, t.chunks)
-		t.chunks = append(chunks, new(chunk))
+		t.chunks = append(t.chunks, new(chunk))
 	}
 	t.next++
 	return t.at(t.next - 1)
@@ -61,7 +60,7 @@ func (t *tail) drop(n int) {
 	last := t.at(t.first + uint64(n)*chunkEntries - 1).rev.Main
 	t.floor = last + 1
 	t.first += uint64(n) * chunkEntries
-	t.chunks = append([]*chunk(nil), t.chunks[n:]...)
+	t.chunks = slices.Clone(t.chunks[n:])
 }
 
 // search returns the sequence number of the first entry at or after rev. It starts at the
@@ -83,10 +82,8 @@ func (t *tail) find(rev index.Revision) *entry {
 	if t.first == t.next || rev.Compare(t.at(t.first).rev) < 0 {
 		return nil
 	}
-	if i := t.search(rev); i < t.next {
-		if e := t.at(i); e.rev == rev {
-			return e
-		}
+	if i := t.search(rev); i < t.next && t.at(i).rev == rev {
+		return t.at(i)
 	}
 	return nil
 }
@@ -96,15 +93,16 @@ type arena struct{ free []byte }
 
 const arenaBytes = 64 << 10
 
-// allocate returns an empty slice with room for size bytes.
-func (a *arena) allocate(size int) []byte {
-	if size > arenaBytes/8 {
-		return make([]byte, 0, size)
+// encode returns the record of kv.
+func (a *arena) encode(kv *mvccpb.KeyValue) []byte {
+	most := len(kv.Key) + len(kv.Value) + 6*(1+binary.MaxVarintLen64) // each field has a tag and a varint
+	if most > arenaBytes/8 {
+		return appendKeyValue(make([]byte, 0, most), kv)
 	}
-	if len(a.free) < size {
+	if len(a.free) < most {
 		a.free = make([]byte, arenaBytes)
 	}
-	b := a.free[:0:size]
-	a.free = a.free[size:]
-	return b
+	record := appendKeyValue(a.free[:0], kv)
+	a.free = a.free[len(record):]
+	return slices.Clip(record)
 }

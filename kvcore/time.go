@@ -70,32 +70,29 @@ func (t *timeline) of(revision, millis int64) int64 {
 var timesKey = []byte("coorddTimes")
 
 func (t *timeline) encode(index uint64, revision int64) []byte {
-	value := binary.BigEndian.AppendUint64(nil, index)
-	for _, v := range []int64{revision, t.now, t.behind} {
-		value = binary.BigEndian.AppendUint64(value, uint64(v))
-	}
+	value := words(int64(index), revision, t.now, t.behind)
 	for _, l := range t.ceilings {
-		value = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(value, uint64(l.before)), uint64(l.millis))
+		value = append(value, words(l.before, l.millis)...)
 	}
 	return value
 }
 
-// loadTimes returns the timeline of a backend, and up to which revision its journal is complete.
-func loadTimes(r *backend.Reader) (t timeline, known int64, err error) {
+// loadTimeline also finds out up to which revision the journal is complete.
+func loadTimeline(st *loaded, r *backend.Reader) error {
 	value := r.Get(backend.Meta, timesKey)
 	if value == nil {
-		return t, 0, nil
+		return nil
 	}
 	if len(value) < 32 || len(value)%16 != 0 {
-		return t, 0, fmt.Errorf("%w: %s has %d bytes", backend.ErrDamaged, timesKey, len(value))
+		return fmt.Errorf("%w: %s has %d bytes", backend.ErrDamaged, timesKey, len(value))
 	}
 	number := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
-	known, t.now, t.behind = number(1), number(2), number(3)
+	st.journaled, st.times.now, st.times.behind = number(1), number(2), number(3)
 	for i := 4; i < len(value)/8; i += 2 {
-		t.ceilings = append(t.ceilings, ceiling{number(i), number(i + 1)})
+		st.times.ceilings = append(st.times.ceilings, ceiling{number(i), number(i + 1)})
 	}
-	if index, _ := r.Applied(); uint64(number(0)) == index {
-		known = math.MaxInt64
+	if uint64(number(0)) == st.applied.index {
+		st.journaled = math.MaxInt64
 	}
-	return t, known, nil
+	return nil
 }

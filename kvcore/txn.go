@@ -5,24 +5,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/coordd/coordd/kvcore/index"
 )
 
 // IsReadOnly reports whether the transaction contains only ranges.
 func IsReadOnly(r *pb.TxnRequest) bool {
-	for _, ops := range [...][]*pb.RequestOp{r.Success, r.Failure} {
-		for _, op := range ops {
-			if op.GetRequestRange() == nil {
-				return false
-			}
-		}
-	}
-	return true
+	isChange := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
+	return !slices.ContainsFunc(r.Success, isChange) && !slices.ContainsFunc(r.Failure, isChange)
 }
 
 // requestOf returns the request of an operation, or nil if the operation is empty.
@@ -46,65 +39,37 @@ func (s *Store) Txn(ctx context.Context, req *pb.TxnRequest, options ReadOptions
 		return nil, fmt.Errorf("%w: transaction is not read-only", ErrMalformed)
 	}
 	s.counts.Txns.Add(1)
-	return read(s, lowestRevision(req), options, func(r *reading) (*pb.TxnResponse, error) {
-		response, err := s.plan(r, req)
-		if err != nil {
-			return nil, err
-		}
-		s.counts.Ranges.Add(uint64(len(response.Responses)))
+	return read(s, options, func(r *reading) *pb.TxnResponse {
+		response := s.plan(r, req)
 		response.Header.Revision = r.revision
 		for i, op := range branch(req, response) {
-			if response.Responses[i], err = r.rangeOp(ctx, op.GetRequestRange()); err != nil {
-				return nil, err
-			}
+			response.Responses[i] = s.rangeOp(ctx, r, op.GetRequestRange())
 		}
-		return response, nil
+		return response
 	})
 }
 
-// lowestRevision returns the lowest past revision that a transaction may read, or 0.
-func lowestRevision(req *pb.TxnRequest) (lowest int64) {
-	for _, ops := range [...][]*pb.RequestOp{req.Success, req.Failure} {
-		for _, op := range ops {
-			if rev := op.GetRequestRange().GetRevision(); rev > 0 && (lowest == 0 || rev < lowest) {
-				lowest = rev
-			}
-		}
-	}
-	return lowest
-}
-
 // plan returns a response that says which branch the transaction takes. Of its operations, only the nested transactions have
-// a response yet: their own plan. All comparisons use the state before the transaction. plan fails if an operation would
+// a response yet: their own plan. All comparisons use the state before the transaction. The reading fails if an operation would
 // fail, so that transactions are atomic.
-func (s *Store) plan(r *reading, t *pb.TxnRequest) (_ *pb.TxnResponse, err error) {
-	plan := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: true}
-	for i := 0; plan.Succeeded && i < len(t.Compare); i++ {
-		if plan.Succeeded, err = r.holds(t.Compare[i]); err != nil {
-			return nil, err
-		}
-	}
+func (s *Store) plan(r *reading, t *pb.TxnRequest) *pb.TxnResponse {
+	plan := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: !slices.ContainsFunc(t.Compare, r.fails)}
 	plan.Responses = make([]*pb.ResponseOp, len(branch(t, plan)))
 	for i, op := range branch(t, plan) {
 		switch req := requestOf(op).(type) {
 		case *pb.RangeRequest:
-			err = r.checkRevision(cmp.Or(req.Revision, r.revision))
+			r.readable(cmp.Or(req.Revision, r.revision))
 		case *pb.PutRequest:
-			err = s.checkPut(req)
+			r.ok(s.checkPut(req))
 		case *pb.DeleteRangeRequest:
-			err = checkDelete(req)
+			r.ok(checkDelete(req))
 		case *pb.TxnRequest:
-			nested := new(pb.ResponseOp_ResponseTxn)
-			nested.ResponseTxn, err = s.plan(r, req)
-			plan.Responses[i] = &pb.ResponseOp{Response: nested}
+			plan.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: s.plan(r, req)}}
 		default:
-			err = fmt.Errorf("%w: empty operation", ErrMalformed)
-		}
-		if err != nil {
-			return nil, err
+			r.ok(fmt.Errorf("%w: empty operation", ErrMalformed))
 		}
 	}
-	return plan, nil
+	return plan
 }
 
 func branch(t *pb.TxnRequest, plan *pb.TxnResponse) []*pb.RequestOp {
@@ -114,31 +79,22 @@ func branch(t *pb.TxnRequest, plan *pb.TxnResponse) []*pb.RequestOp {
 	return t.Failure
 }
 
-// holds reports whether a comparison is true for every key in its range. An empty range
+// fails reports whether a comparison is false for a key in its range. An empty range
 // compares like a key with zero fields, but a comparison of its value is false.
-func (r *reading) holds(c *pb.Compare) (bool, error) {
+func (r *reading) fails(c *pb.Compare) bool {
 	empty := true
 	for k := range r.index.Ascend(c.GetKey(), c.GetRangeEnd(), r.revision) {
 		empty = false
-		if ok, err := r.holdsFor(c, k); !ok || err != nil {
-			return false, err
+		kv := mvccpb.KeyValue{Version: k.Version, CreateRevision: k.Created, ModRevision: k.Modified.Main}
+		if c.Target == pb.Compare_VALUE || c.Target == pb.Compare_LEASE {
+			data, _ := r.find(k.Modified, false)
+			r.decode(&kv, k.Modified, data)
+		}
+		if !compareResult(c, compareTarget(c, &kv)) {
+			return true
 		}
 	}
-	return !empty || c.GetTarget() != pb.Compare_VALUE && compareResult(c, compareTarget(c, &mvccpb.KeyValue{})), nil
-}
-
-func (r *reading) holdsFor(c *pb.Compare, k index.Key) (bool, error) {
-	kv := mvccpb.KeyValue{Version: k.Version, CreateRevision: k.Created, ModRevision: k.Modified.Main}
-	if c.Target == pb.Compare_VALUE || c.Target == pb.Compare_LEASE {
-		data, _, err := r.find(k.Modified, false)
-		if err != nil {
-			return false, err
-		}
-		if err := decodeKeyValue(&kv, data); err != nil {
-			return false, err
-		}
-	}
-	return compareResult(c, compareTarget(c, &kv)), nil
+	return empty && (c.GetTarget() == pb.Compare_VALUE || !compareResult(c, compareTarget(c, &mvccpb.KeyValue{})))
 }
 
 func compareTarget(c *pb.Compare, kv *mvccpb.KeyValue) int {
@@ -173,19 +129,16 @@ func compareResult(c *pb.Compare, order int) bool {
 	}
 }
 
-func (r *reading) rangeOp(ctx context.Context, req *pb.RangeRequest) (*pb.ResponseOp, error) {
-	response, err := r.rangeKeys(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: response}}, nil
+func (s *Store) rangeOp(ctx context.Context, r *reading, req *pb.RangeRequest) *pb.ResponseOp {
+	s.counts.Ranges.Add(bit(r.err == nil))
+	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r.rangeKeys(ctx, req)}}
 }
 
 func (s *Store) applyTxn(req *pb.TxnRequest) (*pb.TxnResponse, error) {
 	s.counts.Txns.Add(1)
 	r := s.reading()
-	response, err := s.plan(r, req)
-	r.close()
+	response := s.plan(r, req)
+	err := r.close()
 	if err == nil && len(s.current.limits.all) > 0 {
 		err = s.checkLimits(changesIn(req, response)...)
 	}
@@ -203,12 +156,9 @@ func (s *Store) execute(t *pb.TxnRequest, response *pb.TxnResponse) {
 	for i, op := range branch(t, response) {
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			s.counts.Ranges.Add(1)
 			r := s.reading()
-			answer, err := r.rangeOp(context.Background(), op.RequestRange)
-			r.close()
-			must(err)
-			response.Responses[i] = answer
+			response.Responses[i] = s.rangeOp(context.Background(), r, op.RequestRange)
+			must(r.close())
 		case *pb.RequestOp_RequestPut:
 			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: s.put(op.RequestPut)}}
 		case *pb.RequestOp_RequestDeleteRange:

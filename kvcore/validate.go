@@ -1,6 +1,7 @@
 package kvcore
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 
@@ -117,7 +118,7 @@ func writeSetOf(ops []*pb.RequestOp) (*writeSet, error) {
 	for _, op := range ops {
 		if put := op.GetRequestPut(); put != nil {
 			key := string(put.Key)
-			if all.puts[key] || all.deletesKey(key) {
+			if all.changes(key) {
 				return nil, ErrDuplicateKey
 			}
 			all.puts[key] = true
@@ -126,35 +127,21 @@ func writeSetOf(ops []*pb.RequestOp) (*writeSet, error) {
 	return all, nil
 }
 
-func (c *writeSet) deletesKey(key string) (found bool) {
+func (c *writeSet) changes(key string) (found bool) {
 	c.deleted.stab([]byte(key), func(struct{}) { found = true })
-	return found
+	return found || c.puts[key]
 }
 
 func (c *writeSet) addNested(t *pb.TxnRequest) error {
-	nested, err := writeSetOf(t.Success)
-	if err != nil {
-		return err
-	}
-	failure, err := writeSetOf(t.Failure)
-	if err != nil {
+	nested, errSuccess := writeSetOf(t.Success)
+	failure, errFailure := writeSetOf(t.Failure)
+	if err := cmp.Or(errSuccess, errFailure); err != nil {
 		return err
 	}
 	nested.join(failure)
-	few, many := c.puts, nested.puts
-	if len(few) > len(many) {
-		few, many = many, few
-	}
-	for key := range few {
-		if many[key] {
+	for key := range nested.puts {
+		if c.changes(key) {
 			return ErrDuplicateKey
-		}
-	}
-	if len(c.deletes) > 0 {
-		for key := range nested.puts {
-			if c.deletesKey(key) {
-				return ErrDuplicateKey
-			}
 		}
 	}
 	c.join(nested)

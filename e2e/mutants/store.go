@@ -5,7 +5,7 @@ var storeModel = test{modelTest, "./kvcore/kvtest", "TestStoreIsModel"}
 // stores are defects of the state machine, its backend and the v2 API. The numbers are issues of etcd with the same defect.
 var stores = []mutant{
 	mutate("kv/txn-half", "a transaction applies its first puts before it checks the others", storeModel,
-		edit{"kvcore/txn.go", `			err = s.checkPut(req)
+		edit{"kvcore/txn.go", `			r.ok(s.checkPut(req))
 `, ``}),
 	mutate("kv/revision-reused", "after the last tombstone is compacted, a restart reuses revisions (#17780)", storeModel,
 		edit{"kvcore/load_keys.go", `st.revision = max(1, st.compact)`, `st.revision = 1`},
@@ -15,9 +15,8 @@ var stores = []mutant{
 	mutate("kv/expire-in-another-term", "a deposed leader's proposal expires a lease that the new leader renewed", storeModel,
 		edit{"kvcore/leases.go", `if r.Term != s.current.applied.term {`, `if false {`}),
 	mutate("kv/removed-member-returns", "the ID of a removed member can be added again", storeModel,
-		edit{"kvcore/members.go", `	if c.Removed(one.GetId()) {
+		edit{"kvcore/members.go", `	case c.Removed(one.Id):
 		return ErrMemberRemoved
-	}
 `, ``}),
 	mutate("kv/position-first", "the applied index is committed before the data (etcd 3.5's postmortem, #13766)", storeModel,
 		edit{"kvcore/flush.go", `	b := v.backend.Begin(v.applied.index, v.applied.term)
@@ -38,17 +37,15 @@ var stores = []mutant{
 		edit{"kvcore/cursor.go", `return min(max(wake, c.next)-1, c.store.view.Load().revision)`, `return c.store.view.Load().revision`}),
 	mutate("watch/starved", "a watch behind a compaction continues without an error (#17529)", storeModel,
 		edit{"kvcore/cursor.go", `	case sc.from < sc.compact:
-		return ErrCompacted
+		sc.err = ErrCompacted
 `, ``}),
 	mutate("watch/splits-revisions", "a watch splits a transaction into two responses", storeModel,
-		edit{"kvcore/cursor.go", `	if rev > sc.from {
-		if sc.budget`, `	if rev >= sc.from {
-		if sc.budget`}),
+		edit{"kvcore/cursor.go", `between := rev > sc.from`, `between := rev >= sc.from`}),
 	mutate("auth/old-revision", "a request is checked against permissions that have changed since", storeModel,
 		edit{"kvcore/auth/table.go", `case id.Revision < t.revision:`, `case false:`}),
 	mutate("kv/torn-read", "a read at a revision that is compacted meanwhile returns only a part",
 		test{unitTest, "./kvcore", "TestCompactionOvertakesReader"},
-		edit{"kvcore/read.go", `if r.store != nil && r.store.view.Load().compact > r.lowest {`, `if false {`}),
+		edit{"kvcore/read.go", `r.store != nil && r.store.view.Load().compact != r.compact {`, `false {`}),
 	mutate("kv/flushed-too-much", "changes that are applied during a flush count as flushed",
 		test{crashTest, "./kvcore", "TestFlushBesideApply"},
 		edit{"kvcore/flush.go", `s.flushed, s.journal = v.tail.next, journal`, `s.flushed, s.journal = s.current.tail.next, journal`}),

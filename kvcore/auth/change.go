@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/binary"
-	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // Save receives each record that a change writes; a nil value deletes the record.
@@ -20,7 +20,7 @@ type Save func(bucket backend.Bucket, key, value []byte)
 
 // Apply applies one of the Auth service's requests that change users or roles. It returns
 // the new table and the response, which contains header. A failed request changes and
-// saves nothing. Apply does not check who makes the request. It panics on other requests.
+// saves nothing. Apply does not check who makes the request. Other requests get no response.
 func (t *Table) Apply(req proto.Message, header *pb.ResponseHeader, save Save) (*Table, proto.Message, error) {
 	saved := false
 	c := &change{Table: *t, save: func(bucket backend.Bucket, key, value []byte) {
@@ -54,7 +54,7 @@ func (t *Table) Apply(req proto.Message, header *pb.ResponseHeader, save Save) (
 	case *pb.AuthRoleRevokePermissionRequest:
 		response, err = &pb.AuthRoleRevokePermissionResponse{Header: header}, c.revokePermission(r)
 	default:
-		panic(fmt.Sprintf("auth: a %T changes no users", req))
+		return t, nil, nil
 	}
 	if err != nil {
 		return nil, nil, err
@@ -98,12 +98,12 @@ func (c *change) disable() error {
 
 func (c *change) putUser(record *authpb.User) {
 	c.users.Set(string(record.Name), &user{User: record})
-	c.save(backend.AuthUsers, record.Name, encode(record))
+	c.save(backend.AuthUsers, record.Name, coordpb.Canonical(record))
 }
 
 func (c *change) putRole(record *authpb.Role) {
 	c.roles.Set(string(record.Name), record)
-	c.save(backend.AuthRoles, record.Name, encode(record))
+	c.save(backend.AuthRoles, record.Name, coordpb.Canonical(record))
 }
 
 func (c *change) addUser(r *pb.AuthUserAddRequest) error {

@@ -46,12 +46,3 @@ func Load(r *backend.Reader) (*Table, error) {
 	}
 	return t, nil
 }
-
-// encode encodes a record as etcd does, with the same bytes on every member.
-func encode(record proto.Message) []byte {
-	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(record)
-	if err != nil {
-		panic(fmt.Sprintf("auth: encode %v: %v", record, err))
-	}
-	return b
-}

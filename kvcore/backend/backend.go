@@ -48,12 +48,7 @@ const (
 var Names = [Buckets]string{"key", "meta", "lease", "members", "alarm", "auth", "authUsers", "authRoles", "cluster", "members_removed"}
 
 // String returns the bucket's name in the file.
-func (b Bucket) String() string {
-	if b >= Buckets {
-		return fmt.Sprintf("Bucket(%d)", uint8(b))
-	}
-	return Names[b]
-}
+func (b Bucket) String() string { return Names[b] }
 
 // Keys of the applied index and term in bucket Meta; values are 8 bytes big-endian.
 var (
@@ -107,7 +102,6 @@ func decodeUint64(b []byte) uint64 {
 type Batch struct {
 	index, term uint64
 	changes     []Change
-	bytes       int
 }
 
 // Change sets one key, or deletes it if Value is nil.
@@ -130,20 +124,8 @@ func (b *Batch) Delete(bucket Bucket, key []byte) {
 	b.Add(Change{bucket, key, nil})
 }
 
-// Add adds a change, as Put or Delete does.
-func (b *Batch) Add(c Change) {
-	if c.Bucket >= Buckets {
-		panic(fmt.Sprintf("backend: change of key %q in unknown %v", c.Key, c.Bucket))
-	}
-	b.changes = append(b.changes, c)
-	b.bytes += len(c.Key) + len(c.Value)
-}
-
-// Len returns the number of changes, without those of the applied position.
-func (b *Batch) Len() int { return len(b.changes) }
-
-// Bytes returns the size of all keys and values in the batch.
-func (b *Batch) Bytes() int { return b.bytes }
+// Add adds changes, as Put or Delete does.
+func (b *Batch) Add(changes ...Change) { b.changes = append(b.changes, changes...) }
 
 // all returns the changes that Commit writes, also those of the applied position.
 func (b *Batch) all() ([]Change, error) {

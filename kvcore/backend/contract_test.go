@@ -138,9 +138,6 @@ func testBatch(t *testing.T, s store) {
 	batch.Put(Key, []byte("gone"), []byte("x"))
 	batch.Delete(Key, []byte("gone"))
 	batch.Delete(Key, []byte("never there"))
-	if batch.Len() != 7 || batch.Bytes() != len("aoldanewemptyaother bucketgonexgonenever there") {
-		t.Errorf("Len = %d, Bytes = %d", batch.Len(), batch.Bytes())
-	}
 	mustCommit(t, b, batch)
 	check := func() {
 		t.Helper()

@@ -1,6 +1,11 @@
 package coordpb
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
 
 // Field is one field of an encoded message. Only the value of its wire type is set.
 type Field struct {
@@ -30,4 +35,13 @@ func EachField(message []byte, visit func(Field)) error {
 		message = message[size:]
 	}
 	return nil
+}
+
+// Canonical encodes a message with the same bytes on every member.
+func Canonical(m proto.Message) []byte {
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		panic(fmt.Sprintf("coordpb: encode %v: %v", m, err))
+	}
+	return data
 }
