@@ -86,14 +86,10 @@ var stores = []mutant{
 	mutate("backend/visible-before-durable", "changes are visible although their commit failed",
 		test{modelTest, "./kvcore/backend", "TestContract"},
 		edit{"kvcore/backend/memory.go", `	changes, err := b.all()
-	if err != nil {
-		return fmt.Errorf("backend: commit to memory: %w", err)
-	}
 `, `	changes, err := b.all()
 	if err != nil {
-		changes = b.changes
+		changes, err = b.changes, nil
 	}
-	defer func() { _ = err }()
 `}),
 	mutate("disk/named-before-durable", "a received store gets its name before its data are durable",
 		test{crashTest, "./coordd/snap", "TestCrashAtEveryOperation"},

@@ -23,6 +23,17 @@ var (
 	ErrNoRoom  = errors.New("disk has no room for a copy of the store")
 )
 
+func damaged(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))
+}
+
+// describe adds to an error, if there is one, what was done to which store. Defer it.
+func describe(err *error, action, store string) {
+	if *err != nil {
+		*err = fmt.Errorf("backend: %s %s: %w", action, store, *err)
+	}
+}
+
 // MaxKeyBytes is the length of the longest key in a bucket. It is bbolt's limit.
 const MaxKeyBytes = 32768
 

@@ -113,7 +113,7 @@ func BenchmarkDigest(b *testing.B) {
 	seed := seedOf([]byte(Key.String()))
 	b.ReportAllocs()
 	for b.Loop() {
-		d.add(seed, key, value)
+		d.change(seed, key, nil, value)
 	}
 }
 

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -80,11 +81,7 @@ func OpenBoltReadOnly(path string) (Backend, error) { return openVerified(path, 
 
 // openVerified opens a file that check accepts, for reading only if growth is 0.
 func openVerified(path string, growth int, check func(tally) error) (b *bolt, err error) {
-	defer func() {
-		if err != nil {
-			b, err = nil, fmt.Errorf("backend: open %s: %w", path, err)
-		}
-	}()
+	defer describe(&err, "open", path)
 	found, err := verifyFile(path, check)
 	if err != nil {
 		return nil, err
@@ -105,9 +102,9 @@ func openVerified(path string, growth int, check func(tally) error) (b *bolt, er
 		err = b.publish() // last: db.Close would wait for the reader
 	}
 	if err != nil {
-		err = errors.Join(err, db.Close())
+		return nil, errors.Join(err, db.Close())
 	}
-	return b, err
+	return b, nil
 }
 
 // prepare syncs the last commit, deletes an unfinished copy, and adds missing buckets.
@@ -231,23 +228,21 @@ func syncDir(name string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-func (b *bolt) Commit(batch *Batch) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("backend: commit to %s: %w", b.path, err)
-		}
-	}()
-	changes, err := batch.all()
-	if err != nil {
-		return err
-	}
-	b.commit.Lock()
-	defer b.commit.Unlock()
+// usable returns why nothing may be written. The caller holds commit.
+func (b *bolt) usable() error {
 	if b.newest.Load() == nil {
 		return ErrClosed
 	}
-	if b.failed != nil {
-		return b.failed
+	return b.failed
+}
+
+func (b *bolt) Commit(batch *Batch) (err error) {
+	defer describe(&err, "commit to", b.path)
+	b.commit.Lock()
+	defer b.commit.Unlock()
+	changes, err := batch.all()
+	if err := cmp.Or(err, b.usable()); err != nil {
+		return err
 	}
 	db, next := b.file.db, b.digest
 	free := db.Stats()
@@ -302,11 +297,10 @@ func write(tx *bbolt.Tx, changes []Change, d *digest) error {
 	return nil
 }
 
-func (b *bolt) Close() error {
-	if b.readers.Close(); b.file.err != nil {
-		return fmt.Errorf("backend: close %s: %w", b.path, b.file.err)
-	}
-	return nil
+func (b *bolt) Close() (err error) {
+	defer describe(&err, "close", b.path)
+	b.readers.Close()
+	return b.file.err
 }
 
 // publish shows the last committed state to new readers.
@@ -382,12 +376,9 @@ func (s *boltState) Ascend(bucket Bucket, from, to []byte) iter.Seq2[[]byte, []b
 
 func (s *boltState) Size() int64 { return s.tx.Size() }
 
-func (s *boltState) WriteTo(w io.Writer) (int64, error) {
-	n, err := s.tx.WriteTo(w)
-	if err != nil {
-		return n, fmt.Errorf("backend: write store %s: %w", s.file.db.Path(), err)
-	}
-	return n, nil
+func (s *boltState) WriteTo(w io.Writer) (_ int64, err error) {
+	defer describe(&err, "write store", s.file.db.Path())
+	return s.tx.WriteTo(w)
 }
 
 func (s *boltState) end() {

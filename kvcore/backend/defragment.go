@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,11 +42,7 @@ type defragmentation struct {
 }
 
 func (b *bolt) Defragment(ctx context.Context, progress func(done, total int64)) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("backend: defragment %s: %w", b.path, err)
-		}
-	}()
+	defer describe(&err, "defragment", b.path)
 	d, err := b.beginCopy()
 	if err != nil {
 		return err
@@ -72,13 +69,8 @@ func (b *bolt) Defragment(ctx context.Context, progress func(done, total int64))
 func (b *bolt) beginCopy() (*defragmentation, error) {
 	b.commit.Lock()
 	defer b.commit.Unlock()
-	switch {
-	case b.newest.Load() == nil:
-		return nil, ErrClosed
-	case b.failed != nil:
-		return nil, b.failed
-	case b.copying != nil:
-		return nil, ErrBusy
+	if err := b.usable(); err != nil || b.copying != nil {
+		return nil, cmp.Or(err, ErrBusy)
 	}
 	total, _ := b.Size()
 	db, err := openEmpty(b.path+defragSuffix, int(total)+b.growth)

@@ -64,7 +64,7 @@ func WriteDelta(w io.Writer, c Content, from []byte) (written int64, err error) 
 func ReadDelta(r io.Reader, record func(bucket Bucket, key, value []byte) error) error {
 	err := readRecords(bufio.NewReader(r), record)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = fmt.Errorf("%w: it ends early", ErrDamaged)
+		err = damaged("it ends early")
 	}
 	if err != nil {
 		return fmt.Errorf("backend: read delta: %w", err)
@@ -76,7 +76,7 @@ func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) 
 	sum := crc32.New(castagnoli)
 	in, head := io.TeeReader(r, sum), make([]byte, recordBytes)
 	if magic, err := readBytes(in, uint32(len(deltaMagic))); err != nil || string(magic) != deltaMagic {
-		return cmp.Or(err, fmt.Errorf("%w: starts with %q", ErrDamaged, magic))
+		return cmp.Or(err, damaged("starts with %q", magic))
 	}
 	for {
 		switch _, err := io.ReadFull(in, head[:1]); {
@@ -85,7 +85,7 @@ func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) 
 		case head[0] == endOfDelta:
 			return checkEnd(r, sum.Sum(nil))
 		case Bucket(head[0]) >= Buckets:
-			return fmt.Errorf("%w: bucket %d", ErrDamaged, head[0])
+			return damaged("bucket %d", head[0])
 		}
 		if _, err := io.ReadFull(in, head[1:]); err != nil {
 			return err
@@ -117,11 +117,11 @@ func readBytes(r io.Reader, n uint32) ([]byte, error) {
 func checkEnd(r *bufio.Reader, sum []byte) error {
 	switch rest, err := r.Peek(len(sum) + 1); {
 	case err == nil:
-		return fmt.Errorf("%w: goes on after its end", ErrDamaged)
+		return damaged("goes on after its end")
 	case len(rest) < len(sum) || !errors.Is(err, io.EOF):
 		return err
 	case !bytes.Equal(rest, sum):
-		return fmt.Errorf("%w: checksum %x, content has %x", ErrDamaged, rest, sum)
+		return damaged("checksum %x, content has %x", rest, sum)
 	}
 	return nil
 }

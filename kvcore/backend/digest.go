@@ -40,11 +40,10 @@ const digestBytes = 24
 
 // VerifyBolt verifies the store in the file at path, and changes nothing. It fails with
 // ErrDamaged as OpenBolt does, and with ErrInUse while the file is open for writing.
-func VerifyBolt(path string) error {
-	if _, err := verifyFile(path, tally.compareOurs); err != nil {
-		return fmt.Errorf("backend: verify %s: %w", path, err)
-	}
-	return nil
+func VerifyBolt(path string) (err error) {
+	defer describe(&err, "verify", path)
+	_, err = verifyFile(path, tally.compareOurs)
+	return err
 }
 
 // digest is the digest of a set of records.
@@ -63,11 +62,6 @@ func hashOf(bucket uint64, key, value []byte) uint64 {
 // seedOf returns a bucket's hash seed: equal records of two buckets have different hashes.
 func seedOf(bucket []byte) uint64 { return xxhash.Sum64(bucket) }
 
-func (d *digest) add(bucket uint64, key, value []byte) {
-	d.sum += hashOf(bucket, key, value)
-	d.records++
-}
-
 // change updates the digest for a key whose value changes; nil means that it is absent.
 func (d *digest) change(bucket uint64, key, old, value []byte) {
 	if old != nil {
@@ -75,7 +69,8 @@ func (d *digest) change(bucket uint64, key, old, value []byte) {
 		d.records--
 	}
 	if value != nil {
-		d.add(bucket, key, value)
+		d.sum += hashOf(bucket, key, value)
+		d.records++
 	}
 }
 
@@ -110,7 +105,7 @@ type savedDigest struct {
 
 func decodeDigest(key, value []byte) (*savedDigest, error) {
 	if !bytes.Equal(key, digestKey) || len(value) != digestBytes {
-		return nil, fmt.Errorf("%w: %q of %d bytes is no digest", ErrDamaged, key, len(value))
+		return nil, damaged("%q of %d bytes is no digest", key, len(value))
 	}
 	n := func(i int) uint64 { return binary.BigEndian.Uint64(value[8*i:]) }
 	return &savedDigest{digest{n(0), n(1)}, n(2)}, nil
@@ -141,9 +136,9 @@ func (t tally) compare() error {
 func (t tally) compareOurs() error {
 	switch {
 	case t.saved == nil:
-		return fmt.Errorf("%w: it has no digest of its %d records", ErrDamaged, t.records)
+		return damaged("it has no digest of its %d records", t.records)
 	case !t.ours():
-		return fmt.Errorf("%w: the digest of its records is of transaction %d, the file is of %d", ErrDamaged, t.saved.transaction, t.transaction)
+		return damaged("the digest of its records is of transaction %d, the file is of %d", t.saved.transaction, t.transaction)
 	}
 	return t.compare()
 }

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -48,15 +49,12 @@ func RestoreMemory(r io.Reader) (Backend, error) {
 }
 
 func (m *memory) Commit(b *Batch) error {
-	changes, err := b.all()
-	if err != nil {
-		return fmt.Errorf("backend: commit to memory: %w", err)
-	}
 	m.commit.Lock()
 	defer m.commit.Unlock()
+	changes, err := b.all()
 	newest := m.newest.Load()
-	if newest == nil {
-		return fmt.Errorf("backend: commit to memory: %w", ErrClosed)
+	if err != nil || newest == nil {
+		return fmt.Errorf("backend: commit to memory: %w", cmp.Or(err, ErrClosed))
 	}
 	next := *newest.Content.(*memoryState)
 	next.tree = next.tree.Copy() // in constant time

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -20,14 +21,11 @@ import (
 //	page    id (8), flags (2), element count (2), overflow pages (4), elements, bytes
 //	branch  element: offset of key from the element (4), key length (4), page id (8)
 //	leaf    element: flags (4), offset of key (4), key length (4), value length (4)
-//	meta    magic (4), version (4), page size (4), flags (4), root page (8),
-//	        sequence (8), freelist page (8), pages (8), transaction (8), checksum (8)
 //	bucket  a leaf value: root page (8), sequence (8); root 0: a leaf page follows
 const (
 	headerBytes  = 16
 	elementBytes = 16
 	bucketBytes  = 16
-	metaBytes    = 64
 
 	branchPage   = 0x01
 	leafPage     = 0x02
@@ -41,30 +39,25 @@ const (
 // verifyFile verifies the structure of the bbolt file at path, and checks the digest of its
 // records. It returns ErrDamaged if the structure is invalid, and ErrInUse if the file is
 // open for writing. It does not use bbolt, which trusts the meta pages.
-func verifyFile(path string, check func(tally) error) (t tally, err error) {
+func verifyFile(path string, check func(tally) error) (tally, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return tally{}, err
 	}
 	defer file.Close() // it was only read
-	if err := lockShared(file); err != nil {
+	errLock := lockShared(file)
+	info, err := file.Stat()
+	if err := cmp.Or(errLock, err); err != nil {
 		return tally{}, err
 	}
-	m, err := newestMeta(file)
+	m, err := newestMeta(file, info.Size())
 	if err != nil {
 		return tally{}, err
 	}
-	v := verifier{
-		file: file, pageBytes: m.pageBytes, pages: m.pages, seen: make([]atomic.Uint64, m.pages/64+1),
-		found: tally{transaction: m.transaction, fileBytes: m.fileBytes},
-	}
-	if err := v.tree(m.root, span{}, 0); err != nil {
-		return tally{}, err
-	}
-	if err := v.freelist(m.freelist); err != nil {
-		return tally{}, err
-	}
-	return v.found, check(v.found)
+	v := verifier{file: file, pageBytes: uint64(m.PageBytes), pages: m.Pages, seen: make([]atomic.Uint64, m.Pages/64+1)}
+	v.found = tally{transaction: m.Transaction, fileBytes: info.Size()}
+	err = cmp.Or(v.tree(m.Root, span{}, 0), v.freelist(m.Freelist))
+	return v.found, cmp.Or(err, check(v.found))
 }
 
 // verifier walks the pages of a file. The verifiers of its parts share the fields above found.
@@ -76,7 +69,6 @@ type verifier struct {
 	found     tally
 	window    []byte // the pages read last, from page begin on
 	begin     uint64
-	long      []byte // the last page with an overflow
 
 	inBucket bool   // the current tree is that of one bucket, not that of all buckets
 	inDigest bool   // the current bucket is the digest's
@@ -90,11 +82,11 @@ type span struct{ from, to []byte }
 // claim marks a page as used. It fails if the page is already marked.
 func (v *verifier) claim(id uint64) error {
 	if id < 2 || id >= v.pages {
-		return fmt.Errorf("%w: page %d of %d", ErrDamaged, id, v.pages)
+		return damaged("page %d of %d", id, v.pages)
 	}
 	bit := uint64(1) << (id % 64)
 	if v.seen[id/64].Or(bit)&bit != 0 {
-		return fmt.Errorf("%w: page %d is used twice", ErrDamaged, id)
+		return damaged("page %d is used twice", id)
 	}
 	return nil
 }
@@ -104,53 +96,45 @@ func (v *verifier) read(id uint64) ([]byte, error) {
 	if err := v.claim(id); err != nil {
 		return nil, err
 	}
-	page, err := v.look(id)
+	page, err := v.look(id, 1)
 	if err != nil {
 		return nil, err
 	}
 	if got := binary.NativeEndian.Uint64(page); got != id {
-		return nil, fmt.Errorf("%w: page %d at offset %d says it is %d", ErrDamaged, id, id*v.pageBytes, got)
+		return nil, damaged("page %d at offset %d says it is %d", id, id*v.pageBytes, got)
 	}
 	overflow := uint64(binary.NativeEndian.Uint32(page[12:]))
-	if overflow == 0 {
-		return page, nil
-	}
 	if overflow >= v.pages-id {
-		return nil, fmt.Errorf("%w: page %d goes on for %d pages, of %d", ErrDamaged, id, overflow, v.pages)
+		return nil, damaged("page %d goes on for %d pages, of %d", id, overflow, v.pages)
 	}
 	for next := id + 1; next <= id+overflow; next++ {
 		if err := v.claim(next); err != nil {
 			return nil, err
 		}
 	}
-	size := int((1 + overflow) * v.pageBytes)
-	v.long = slices.Grow(v.long[:0], size)[:size]
-	_, err = v.file.ReadAt(v.long, int64(id*v.pageBytes))
-	return v.long, err
+	return v.look(id, 1+overflow)
 }
 
 // windowPages are read at a time: neighbours in the tree are mostly neighbours in the file.
 const windowPages = 16
 
-// look returns a page without its overflow.
-func (v *verifier) look(id uint64) ([]byte, error) {
-	if id < v.begin || id >= v.begin+uint64(len(v.window))/v.pageBytes {
-		size := int(min(windowPages, v.pages-id) * v.pageBytes)
+// look returns n pages from id on.
+func (v *verifier) look(id, n uint64) ([]byte, error) {
+	if id < v.begin || id+n > v.begin+uint64(len(v.window))/v.pageBytes {
+		size := int(min(max(windowPages, n), v.pages-id) * v.pageBytes)
 		v.window = slices.Grow(v.window[:0], size)[:size]
-		n, err := v.file.ReadAt(v.window, int64(id*v.pageBytes))
-		v.begin, v.window = id, v.window[:uint64(n)/v.pageBytes*v.pageBytes]
-		if len(v.window) == 0 {
+		got, err := v.file.ReadAt(v.window, int64(id*v.pageBytes))
+		if v.begin, v.window = id, v.window[:got]; uint64(got) < n*v.pageBytes {
 			return nil, err
 		}
 	}
-	from := (id - v.begin) * v.pageBytes
-	return v.window[from : from+v.pageBytes : from+v.pageBytes], nil
+	return slices.Clip(v.window[(id-v.begin)*v.pageBytes:][:n*v.pageBytes]), nil
 }
 
 // tree verifies page id and all pages below it.
 func (v *verifier) tree(id uint64, within span, depth int) error {
 	if depth > maxDepth {
-		return fmt.Errorf("%w: page %d is nested too deep", ErrDamaged, id)
+		return damaged("page %d is nested too deep", id)
 	}
 	page, err := v.read(id)
 	if err != nil {
@@ -166,7 +150,7 @@ func (v *verifier) tree(id uint64, within span, depth int) error {
 	case branchPage:
 		err = v.branch(page, within, depth)
 	default:
-		err = fmt.Errorf("%w: flags %#x", ErrDamaged, flags)
+		err = damaged("flags %#x", flags)
 	}
 	if err != nil {
 		return fmt.Errorf("page %d at offset %d: %w", id, id*v.pageBytes, err)
@@ -187,7 +171,7 @@ type element struct {
 func elementsOf(page []byte, within span, leaf bool) ([]element, error) {
 	count := int(binary.NativeEndian.Uint16(page[10:]))
 	if headerBytes+count*elementBytes > len(page) {
-		return nil, fmt.Errorf("%w: %d elements in %d bytes", ErrDamaged, count, len(page))
+		return nil, damaged("%d elements in %d bytes", count, len(page))
 	}
 	all := make([]element, count)
 	for i := range all {
@@ -200,13 +184,13 @@ func elementsOf(page []byte, within span, leaf bool) ([]element, error) {
 			e.page = binary.NativeEndian.Uint64(body[8:])
 		}
 		if offset+keyBytes+valueBytes > uint64(len(body)) {
-			return nil, fmt.Errorf("%w: element %d lies outside of the page", ErrDamaged, i)
+			return nil, damaged("element %d lies outside of the page", i)
 		}
 		e.key, e.value = body[offset:][:keyBytes], body[offset+keyBytes:][:valueBytes]
 		if i == 0 && within.from != nil && !bytes.Equal(e.key, within.from) ||
 			i > 0 && bytes.Compare(e.key, all[i-1].key) <= 0 ||
 			within.to != nil && bytes.Compare(e.key, within.to) >= 0 {
-			return nil, fmt.Errorf("%w: element %d is out of order", ErrDamaged, i)
+			return nil, damaged("element %d is out of order", i)
 		}
 	}
 	return all, nil
@@ -218,7 +202,7 @@ func (v *verifier) branch(page []byte, within span, depth int) error {
 		return err
 	}
 	if len(all) == 0 {
-		return fmt.Errorf("%w: branch without elements", ErrDamaged)
+		return damaged("branch without elements")
 	}
 	below := func(v *verifier, i int) error {
 		within := span{from: all[i].key, to: within.to}
@@ -248,7 +232,7 @@ func (v *verifier) share(n int, verify func(part *verifier, i int) error) error 
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range parts {
 		parts[i] = *v
-		parts[i].isPart, parts[i].found, parts[i].window, parts[i].long = true, tally{}, nil, nil
+		parts[i].isPart, parts[i].found, parts[i].window = true, tally{}, nil
 		g.Go(func() error { return verify(&parts[i], i) })
 	}
 	err := g.Wait()
@@ -264,13 +248,15 @@ func (v *verifier) leaf(page []byte, within span, depth int) error {
 	for _, e := range all {
 		switch {
 		case e.isBucket == v.inBucket: // etcd's schema has one level of buckets, and no records beside them
-			err = fmt.Errorf("%w: entry %q is at the wrong level", ErrDamaged, e.key)
+			err = damaged("entry %q is at the wrong level", e.key)
 		case e.isBucket:
 			if err = v.bucket(e.key, e.value, depth); err != nil {
 				err = fmt.Errorf("bucket %q: %w", e.key, err)
 			}
+		case v.inDigest:
+			v.found.saved, err = decodeDigest(e.key, e.value)
 		default:
-			err = v.record(e.key, e.value)
+			v.found.change(v.seed, e.key, nil, e.value)
 		}
 		if err != nil {
 			return err
@@ -279,30 +265,19 @@ func (v *verifier) leaf(page []byte, within span, depth int) error {
 	return err
 }
 
-// record adds a record to the computed digest, or decodes the stored digest.
-func (v *verifier) record(key, value []byte) (err error) {
-	if v.inDigest {
-		v.found.saved, err = decodeDigest(key, value)
-		return err
-	}
-	v.found.add(v.seed, key, value)
-	return nil
-}
-
 // bucket verifies a bucket. value is its header, followed by its only page if root is 0.
 func (v *verifier) bucket(name, value []byte, depth int) error {
-	v.inDigest, v.seed = bytes.Equal(name, digestBucket), seedOf(name)
-	v.inBucket = true
+	v.inBucket, v.inDigest, v.seed = true, bytes.Equal(name, digestBucket), seedOf(name)
 	defer func() { v.inBucket = false }()
 	if len(value) < bucketBytes {
-		return fmt.Errorf("%w: header of %d bytes", ErrDamaged, len(value))
+		return damaged("header of %d bytes", len(value))
 	}
 	if root := binary.NativeEndian.Uint64(value); root != 0 {
 		return v.tree(root, span{}, depth+1)
 	}
 	page := value[bucketBytes:]
-	if len(page) < headerBytes || binary.NativeEndian.Uint16(page[8:]) != leafPage || depth > maxDepth {
-		return fmt.Errorf("%w: no page inside", ErrDamaged)
+	if len(page) < headerBytes || binary.NativeEndian.Uint16(page[8:]) != leafPage {
+		return damaged("no page inside")
 	}
 	return v.leaf(page, span{}, depth+1)
 }
@@ -317,7 +292,7 @@ func (v *verifier) freelist(id uint64) error {
 		return fmt.Errorf("freelist: %w", err)
 	}
 	if flags := binary.NativeEndian.Uint16(page[8:]); flags != freelistPage {
-		return fmt.Errorf("%w: freelist page %d has flags %#x", ErrDamaged, id, flags)
+		return damaged("freelist page %d has flags %#x", id, flags)
 	}
 	ids := page[headerBytes:]
 	count := uint64(binary.NativeEndian.Uint16(page[10:]))
@@ -325,7 +300,7 @@ func (v *verifier) freelist(id uint64) error {
 		count, ids = binary.NativeEndian.Uint64(ids), ids[8:]
 	}
 	if count > uint64(len(ids))/8 {
-		return fmt.Errorf("%w: freelist of %d pages in %d bytes", ErrDamaged, count, len(ids))
+		return damaged("freelist of %d pages in %d bytes", count, len(ids))
 	}
 	for i := range count {
 		if err := v.claim(binary.NativeEndian.Uint64(ids[8*i:])); err != nil {

@@ -1,9 +1,9 @@
 package backend
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/fnv"
 	"io"
 	"math"
@@ -13,92 +13,65 @@ import (
 const (
 	metaMagic   = 0xED0CDAED
 	metaVersion = 2
+	metaBytes   = 64
 
 	// Bounds of the page size. bbolt looks for the second meta page within them.
 	minPageBytes = 1 << 10
 	maxPageBytes = 16 << 20
 )
 
-var errNoMeta = fmt.Errorf("%w: it has no meta page", ErrDamaged)
-
-// meta is the content of a meta page.
+// meta is the content of a meta page, after the page's header.
 type meta struct {
-	pageBytes, root, freelist, pages, transaction uint64
-	fileBytes                                     int64
+	Magic, Version, PageBytes, Flags uint32
+	Root, Sequence, Freelist         uint64
+	Pages, Transaction, Checksum     uint64
 }
 
 // newestMeta returns the meta page that bbolt uses: the one with the later transaction
 // among those with a correct checksum. The file must have all pages that it lists.
-func newestMeta(file *os.File) (meta, error) {
-	info, err := file.Stat()
-	if err != nil {
-		return meta{}, err
+func newestMeta(file *os.File, fileBytes int64) (*meta, error) {
+	// The first page tells the page size. If a crash tore it, the second one does, at any possible offset.
+	first, err := readMeta(file, 0)
+	sized := first
+	for at := int64(minPageBytes); sized == nil && err == nil && at <= maxPageBytes; at *= 2 {
+		sized, err = readMeta(file, at)
 	}
-	first, err := firstMeta(file)
-	if err != nil {
-		return meta{}, err
+	if sized == nil {
+		return nil, cmp.Or(err, damaged("it has no meta page"))
 	}
-	pageBytes := first.pageBytes
+	pageBytes := sized.PageBytes
 	if pageBytes < minPageBytes || pageBytes > maxPageBytes || pageBytes&(pageBytes-1) != 0 {
-		return meta{}, fmt.Errorf("%w: pages of %d bytes", ErrDamaged, pageBytes)
+		return nil, damaged("pages of %d bytes", pageBytes)
 	}
-	var newest meta
-	for page := range uint64(2) {
-		m, ok, err := readMeta(file, int64(page*pageBytes))
-		if err != nil {
-			return meta{}, err
-		}
-		if ok && (newest == meta{} || m.transaction > newest.transaction) {
-			newest = m
-		}
+	newest, err := readMeta(file, int64(pageBytes))
+	if newest == nil || first != nil && first.Transaction >= newest.Transaction {
+		newest = first
 	}
 	switch {
-	case newest == meta{}:
-		return meta{}, errNoMeta
-	case newest.pageBytes != pageBytes:
-		return meta{}, fmt.Errorf("%w: pages of %d bytes and of %d", ErrDamaged, pageBytes, newest.pageBytes)
-	case newest.pages > uint64(info.Size())/pageBytes:
-		return meta{}, fmt.Errorf("%w: it has %d bytes and should have %d pages of %d", ErrDamaged, info.Size(), newest.pages, pageBytes)
-	case newest.transaction > math.MaxInt64: // the next number would overflow to 0, and bbolt would use the older meta page
-		return meta{}, fmt.Errorf("%w: transaction %d", ErrDamaged, newest.transaction)
+	case err != nil || newest == nil:
+		return nil, cmp.Or(err, damaged("it has no meta page"))
+	case newest.PageBytes != pageBytes:
+		return nil, damaged("pages of %d bytes and of %d", pageBytes, newest.PageBytes)
+	case newest.Pages > uint64(fileBytes)/uint64(pageBytes):
+		return nil, damaged("it has %d bytes and should have %d pages of %d", fileBytes, newest.Pages, pageBytes)
+	case newest.Transaction > math.MaxInt64: // the next number would overflow to 0, and bbolt would use the older meta page
+		return nil, damaged("transaction %d", newest.Transaction)
 	}
-	newest.fileBytes = info.Size()
 	return newest, nil
 }
 
-// firstMeta returns the meta page that tells bbolt the page size. This is the first page
-// or, if a crash tore that, the second, at any possible offset.
-func firstMeta(file *os.File) (meta, error) {
-	m, ok, err := readMeta(file, 0)
-	for at := int64(minPageBytes); !ok && err == nil && at <= maxPageBytes; at *= 2 {
-		m, ok, err = readMeta(file, at)
-	}
-	if err == nil && !ok {
-		err = errNoMeta
-	}
-	return m, err
-}
-
-// readMeta returns the meta page at an offset. ok is false if there is none or it is torn.
-func readMeta(file *os.File, at int64) (m meta, ok bool, err error) {
-	page := make([]byte, headerBytes+metaBytes)
-	if _, err := file.ReadAt(page, at); errors.Is(err, io.EOF) {
-		return meta{}, false, nil
+// readMeta returns the meta page at an offset, or nil if there is none or it is torn.
+func readMeta(file *os.File, at int64) (*meta, error) {
+	data := make([]byte, metaBytes)
+	if _, err := file.ReadAt(data, at+headerBytes); errors.Is(err, io.EOF) {
+		return nil, nil
 	} else if err != nil {
-		return meta{}, false, err
+		return nil, err
 	}
-	data := page[headerBytes:]
-	sum := fnv.New64a()
+	m, sum := new(meta), fnv.New64a()
 	sum.Write(data[:metaBytes-8])
-	ne := binary.NativeEndian
-	if ne.Uint32(data) != metaMagic || ne.Uint32(data[4:]) != metaVersion || ne.Uint64(data[56:]) != sum.Sum64() {
-		return meta{}, false, nil
+	if _, err := binary.Decode(data, binary.NativeEndian, m); err != nil || m.Magic != metaMagic || m.Version != metaVersion || m.Checksum != sum.Sum64() {
+		return nil, err
 	}
-	return meta{
-		pageBytes:   uint64(ne.Uint32(data[8:])),
-		root:        ne.Uint64(data[16:]),
-		freelist:    ne.Uint64(data[32:]),
-		pages:       ne.Uint64(data[40:]),
-		transaction: ne.Uint64(data[48:]),
-	}, true, nil
+	return m, nil
 }

@@ -187,11 +187,11 @@ func TestFreePagesAreListed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := newestMeta(file)
+		m, err := newestMeta(file, math.MaxInt64)
 		if err := errors.Join(err, file.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if listed := m.freelist != noFreelist; listed != (free < listedPages) {
+		if listed := m.Freelist != noFreelist; listed != (free < listedPages) {
 			t.Errorf("%d free pages: the file has a freelist: %v", free, listed)
 		}
 		if b, err = openOrCreate(path, 1<<26); err != nil {
