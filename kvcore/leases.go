@@ -12,14 +12,12 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// maxLeaseTTLSeconds is the limit that etcd has.
-const maxLeaseTTLSeconds = 9_000_000_000
 
 func (s *Store) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if r.ID == 0 {
 		return nil, fmt.Errorf("%w: lease 0", ErrMalformed)
 	}
-	if r.TTL > maxLeaseTTLSeconds {
+	if r.TTL > lease.MaxTTLSeconds {
 		return nil, ErrLeaseTTLTooLarge
 	}
 	ttl := max(r.TTL, 1)

@@ -37,8 +37,8 @@ func (t *timers) Pop() any {
 	return x
 }
 
-// maxTTLSeconds keeps a TTL within the range of time.Duration.
-const maxTTLSeconds = 9_000_000_000
+// MaxTTLSeconds is the limit that etcd has. It keeps a TTL within the range of time.Duration.
+const MaxTTLSeconds = 9_000_000_000
 
 func (e *entry) ttl() time.Duration { return duration(e.TTLSeconds) }
 
@@ -51,7 +51,7 @@ func (e *entry) recorded() time.Duration {
 }
 
 func duration(seconds int64) time.Duration {
-	return time.Duration(min(seconds, maxTTLSeconds)) * time.Second
+	return time.Duration(min(seconds, MaxTTLSeconds)) * time.Second
 }
 
 // wait sets the deadline of an entry of a promoted table.

@@ -203,10 +203,8 @@ func (t *Table) Keys(id ID) []string {
 
 // Has reports whether there is a lease with this ID and life.
 func (t *Table) Has(id ID, life uint64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	e := t.leases[id]
-	return e != nil && e.is(life)
+	l, ok := t.Lookup(id)
+	return ok && l.is(life)
 }
 
 // Len returns the number of leases.
