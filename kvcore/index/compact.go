@@ -13,40 +13,28 @@ import "slices"
 // those of one key come oldest first.
 func (t *Tree) Compact(rev int64, from []byte, limit int, drop func(rev Revision, tombstone bool)) (next []byte) {
 	var after []byte
-	for left := limit; left > 0; {
-		it, ok := t.nextStale(from)
-		if !ok {
-			return nil
+	it, ok := t.nextStale(from)
+	for left := limit; ok && left > 0; it, ok = t.nextStale(after) {
+		obsolete := it.obsolete(rev)
+		if obsolete > 0 {
+			t.forget(it, min(obsolete, left), drop)
 		}
-		dropped, done := t.compactKey(it, rev, left, drop)
-		if !done {
-			return it.key
+		if left -= max(obsolete, 1); left < 0 {
+			break
 		}
-		left -= max(dropped, 1)
 		after = append(append(after[:0], it.key...), 0) // the next possible key
-		from = after
 	}
-	if _, ok := t.nextStale(from); !ok {
-		return nil
-	}
-	return from
+	return it.key
 }
 
-// compactKey forgets at most limit revisions of a key. done is false if more are obsolete.
-func (t *Tree) compactKey(it item, rev int64, limit int, drop func(Revision, bool)) (dropped int, done bool) {
-	obsolete := it.obsolete(rev)
-	if obsolete == 0 {
-		return 0, true
-	}
-	dropped, done = min(obsolete, limit), obsolete <= limit
-	before := it
-	it.forget(dropped, drop)
-	t.locate(it.key, false)
+// forget forgets the oldest n revisions of a key.
+func (t *Tree) forget(it item, n int, drop func(Revision, bool)) {
+	before := t.locate(it.key, false)
+	it.forget(n, drop)
 	t.update(before, it)
 	if it.fresh() {
 		t.removeLocated()
 	}
-	return dropped, done
 }
 
 // removeLocated removes the key last located. Then small neighbouring nodes merge.

@@ -13,13 +13,13 @@ type Bounds struct {
 
 // Admit reports whether the revisions of a key are within the bounds.
 func (b *Bounds) Admit(k Key) bool {
-	return b.overlap(k.Created, k.Created, k.Modified.Main, k.Modified.Main)
+	return b.overlap(&summary{live: 1, minCreate: k.Created, maxCreate: k.Created, minModify: k.Modified.Main, maxModify: k.Modified.Main})
 }
 
-// overlap reports whether a key with revisions in these intervals may be within the bounds.
-func (b *Bounds) overlap(minCreate, maxCreate, minModify, maxModify int64) bool {
-	return maxCreate >= b.MinCreate && (b.MaxCreate == 0 || minCreate <= b.MaxCreate) &&
-		maxModify >= b.MinModify && (b.MaxModify == 0 || minModify <= b.MaxModify)
+// overlap reports whether a live key of the summary may be within the bounds.
+func (b *Bounds) overlap(s *summary) bool {
+	return s.live > 0 && s.maxCreate >= b.MinCreate && (b.MaxCreate == 0 || s.minCreate <= b.MaxCreate) &&
+		s.maxModify >= b.MinModify && (b.MaxModify == 0 || s.minModify <= b.MaxModify)
 }
 
 // ExtremeQuery asks for the first or last key in the order of creation or of newest changes.
@@ -93,8 +93,7 @@ func (e *search) node(n *node, b span) {
 	var room [fanOut]candidate
 	queue := room[:0]
 	for i := first; i < last; i++ {
-		s := &n.kids[i].summary
-		if s.live > 0 && e.query.overlap(s.minCreate, s.maxCreate, s.minModify, s.maxModify) {
+		if s := &n.kids[i].summary; e.query.overlap(s) {
 			queue = append(queue, candidate{i, e.query.rank(s)})
 		}
 	}
@@ -112,7 +111,7 @@ func (e *search) node(n *node, b span) {
 // offer makes a key the best one if it satisfies the query and is better than the others.
 func (e *search) offer(it item) {
 	s := it.summary()
-	if s.live == 0 || !e.query.overlap(s.minCreate, s.maxCreate, s.minModify, s.maxModify) {
+	if !e.query.overlap(&s) {
 		return
 	}
 	rank := e.query.rank(&s)

@@ -3,7 +3,6 @@ package index
 import (
 	"bytes"
 	"cmp"
-	"container/heap"
 	"encoding/binary"
 	"runtime"
 	"slices"
@@ -27,13 +26,14 @@ type Loader struct {
 	runs   runs // the last one still grows
 }
 
-// run is a list of changes with their keys. The changes before next are already merged.
+// run is a list of changes with their keys.
 type run struct {
 	names   []byte
 	records []record
-	next    int
 	common  []byte // prefix of all keys
 }
+
+type runs []*run
 
 type record struct {
 	from, to uint32 // position of the key within names
@@ -72,8 +72,12 @@ func (l *Loader) Join(o *Loader) {
 	}
 }
 
-// sort sorts each run. All keys begin with the same prefix bytes.
-func (h runs) sort(prefix int) {
+// sort sorts each run.
+func (h runs) sort() {
+	prefix := len(h[0].common) // of all keys
+	for _, r := range h {
+		prefix = min(prefix, shared(h[0].common, r.common))
+	}
 	var sorting sync.WaitGroup
 	for _, r := range h {
 		sorting.Go(func() {
@@ -112,13 +116,10 @@ func (r *run) key(of record) []byte { return r.names[of.from:of.to] }
 
 // Tree returns the tree of all added changes. Do not use the Loader afterwards.
 func (l *Loader) Tree() *Tree {
-	if len(l.runs) > 0 {
-		common := l.runs[0].common
-		for _, r := range l.runs {
-			common = common[:shared(common, r.common)]
-		}
-		l.runs.sort(len(common))
+	if len(l.runs) == 0 {
+		return New()
 	}
+	l.runs.sort()
 	parts := l.runs.divide(min(len(l.runs), runtime.GOMAXPROCS(0)))
 	merged := make([][]placed, len(parts))
 	var merging sync.WaitGroup
@@ -131,16 +132,11 @@ func (l *Loader) Tree() *Tree {
 		})
 	}
 	merging.Wait()
-	t := New()
-	t.newest = l.newest
 	level := slices.Concat(merged...)
 	for len(level) > 1 {
 		level = above(level)
 	}
-	if len(level) > 0 {
-		t.top = level[0].kid
-	}
-	return t
+	return &Tree{top: level[0].kid, newest: l.newest}
 }
 
 // samples is how many keys of each run divide reads to estimate the distribution of keys.
@@ -174,12 +170,29 @@ func (h runs) divide(parts int) []runs {
 	return divided
 }
 
-// merge returns leaves with all keys of the runs. The runs must not be used afterwards.
+// merge returns leaves with all keys of the runs. It empties the runs.
 func (h runs) merge() []placed {
-	heap.Init(&h)
+	byFirst := func(i, j int) int { return compare(h[i], &h[i].records[0], h[j], &h[j].records[0]) }
+	var order []int // of the runs that have changes left, by the first of them
+	for i := range h {
+		order = append(order, i)
+	}
+	slices.SortFunc(order, byFirst)
 	var l leaves
-	for len(h) > 0 {
-		l.add(h.next())
+	for len(order) > 0 {
+		it := item{key: h[order[0]].first()}
+		for len(order) > 0 && bytes.Equal(h[order[0]].first(), it.key) {
+			i, r := order[0], h[order[0]]
+			it.change(r.records[0].state)
+			if r.records = r.records[1:]; len(r.records) == 0 {
+				order = order[1:]
+				continue
+			}
+			at, _ := slices.BinarySearchFunc(order[1:], i, byFirst)
+			copy(order, order[1:at+1])
+			order[at] = i
+		}
+		l.add(it)
 	}
 	if l.open.len() > 0 {
 		l.close()
@@ -187,39 +200,7 @@ func (h runs) merge() []placed {
 	return l.done
 }
 
-// runs is a heap. Its first run has the oldest change of the smallest key not merged yet.
-type runs []*run
-
-func (r *run) first() []byte { return r.key(r.records[r.next]) }
-func (r *run) head() uint64  { return r.records[r.next].head }
-
-func (h runs) Len() int      { return len(h) }
-func (h runs) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h runs) Less(i, j int) bool {
-	a, b := h[i], h[j]
-	return compare(a, &a.records[a.next], b, &b.records[b.next]) < 0
-}
-func (h *runs) Push(r any) { *h = append(*h, r.(*run)) }
-func (h *runs) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
-
-// next removes the next key from the runs, and returns it with all its changes.
-func (h *runs) next() item {
-	it, head := item{key: (*h)[0].first()}, (*h)[0].head()
-	for len(*h) > 0 && (*h)[0].head() == head && bytes.Equal((*h)[0].first(), it.key) {
-		r := (*h)[0]
-		it.change(r.records[r.next].state)
-		if r.next++; r.next < len(r.records) {
-			heap.Fix(h, 0)
-		} else {
-			heap.Pop(h)
-		}
-	}
-	return it
-}
+func (r *run) first() []byte { return r.key(r.records[0]) }
 
 // placed is a kid whose keys start at low.
 type placed struct {
@@ -242,13 +223,12 @@ func (l *leaves) add(it item) {
 
 func (l *leaves) close() {
 	n := &node{items: l.open.part(0, l.open.len())}
-	n.measure()
 	low := n.items.name(0)
 	if len(l.done) > 0 {
 		before := &l.done[len(l.done)-1].node.items
 		low = separator(before.name(before.len()-1), low)
 	}
-	l.done = append(l.done, placed{low, kid{node: n, summary: n.summarize()}})
+	l.done = append(l.done, placed{low, n.asKid()})
 	l.open = items{names: l.open.names[:0], slots: l.open.slots[:0]}
 }
 
@@ -259,8 +239,7 @@ func above(level []placed) (inner []placed) {
 		for i, k := range below {
 			n.insertKid(i, k.low, k.kid)
 		}
-		n.measure()
-		inner = append(inner, placed{below[0].low, kid{node: n, summary: n.summarize()}})
+		inner = append(inner, placed{below[0].low, n.asKid()})
 	}
 	return inner
 }

@@ -238,7 +238,7 @@ func verify(t *testing.T, tree *Tree) {
 	var visit func(n *node, level int, low string) summary
 	visit = func(n *node, level int, low string) summary {
 		measured := *n
-		if measured.measure(); measured.bytes != n.bytes || measured.history != n.history || measured.slashes > n.slashes {
+		if measured.asKid(); measured.bytes != n.bytes || measured.history != n.history || measured.slashes > n.slashes {
 			t.Fatalf("node with sizes %+v, want %+v", n.sizes, measured.sizes)
 		}
 		if n.len() > fanOut || n.len() == 0 && level > 0 {

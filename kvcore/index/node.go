@@ -91,10 +91,8 @@ func (n *node) split(i int, key []byte) {
 		left.kids, right.kids = fitted(left.kids[:at]), fitted(left.kids[at:])
 	}
 	left.items, right.items = left.items.part(0, at), left.items.part(at, left.len())
-	left.measure()
-	right.measure()
-	n.kids[i].summary = left.summarize()
-	n.insertKid(i+1, low, kid{node: right, summary: right.summarize()})
+	n.kids[i] = left.asKid()
+	n.insertKid(i+1, low, right.asKid())
 }
 
 // separator returns the shortest name that is above left and not above right.

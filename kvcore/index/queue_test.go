@@ -115,7 +115,7 @@ func TestQueueIsNotWalked(t *testing.T) {
 func extremeByWalk(s Snapshot, q ExtremeQuery) (created int64) {
 	for k := range s.Ascend(queueStart, queueEnd, s.newest) {
 		c := k.Created
-		if q.overlap(c, c, c, c) && (created == 0 || q.Largest == (c > created)) {
+		if q.Admit(k) && (created == 0 || q.Largest == (c > created)) {
 			created = c
 		}
 	}

@@ -63,8 +63,8 @@ func (it *item) sizes() sizes {
 
 func slashesIn(key []byte) int { return bytes.Count(key, []byte{'/'}) }
 
-// measure computes the sizes of the node from its slots.
-func (n *node) measure() {
+// asKid computes the sizes and the summary of the node from its slots.
+func (n *node) asKid() kid {
 	n.sizes = sizes{}
 	for i := range n.len() {
 		if n.leaf() {
@@ -74,6 +74,7 @@ func (n *node) measure() {
 			n.sizes = n.plus(n.kids[i].node.sizes)
 		}
 	}
+	return kid{n, n.summarize()}
 }
 
 func (k *kid) usage(b span) (all Usage) {
