@@ -12,7 +12,6 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-
 func (s *Store) grant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if r.ID == 0 {
 		return nil, fmt.Errorf("%w: lease 0", ErrMalformed)
