@@ -5,16 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/locksmith/slots"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // answer is a response. One that refuses a request is also its error.
@@ -82,18 +82,6 @@ func answerTo(err error) answer {
 	if a.Kind == kindInternal { // a fault of the server, which may name files, only goes to its log
 		a.Value = "internal error; see the server's log"
 	}
-	return a
-}
-
-// refuse returns the response for an error and logs the error. Only faults of the server
-// are warnings: clients learn of their own errors, and anybody can cause any number of
-// them.
-func (h *Handler) refuse(operation string, err error) answer {
-	a, level := answerTo(err), slog.LevelDebug
-	if a.status >= http.StatusInternalServerError && !errors.Is(err, context.Canceled) {
-		level = slog.LevelWarn
-	}
-	h.Logger.Log(context.Background(), level, "FleetLock request refused", "operation", operation, "kind", a.Kind, "error", err)
 	return a
 }
 

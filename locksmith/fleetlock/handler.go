@@ -17,6 +17,7 @@ package fleetlock
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -103,7 +104,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.write(w)
 }
 
-// answer recovers from panics, so that the client gets an answer.
+// answer recovers from panics, so that the client gets an answer. It logs errors, and only faults of the
+// server as warnings: clients learn of their own errors, and anybody can cause any number of them.
 func (h *Handler) answer(w http.ResponseWriter, r *http.Request, name string, run operation) (a answer) {
 	defer func() {
 		if why := recover(); why != nil {
@@ -113,10 +115,16 @@ func (h *Handler) answer(w http.ResponseWriter, r *http.Request, name string, ru
 	}()
 	ctx, cancel := context.WithTimeout(r.Context(), h.Timeout)
 	defer cancel()
-	if err := h.serve(ctx, w, r, run); err != nil {
-		return h.refuse(name, err)
+	err := h.serve(ctx, w, r, run)
+	if err == nil {
+		return answer{status: http.StatusOK}
 	}
-	return answer{status: http.StatusOK}
+	a, level := answerTo(err), slog.LevelDebug
+	if a.status >= http.StatusInternalServerError && !errors.Is(err, context.Canceled) {
+		level = slog.LevelWarn
+	}
+	h.Logger.Log(ctx, level, "FleetLock request refused", "operation", name, "kind", a.Kind, "error", err)
+	return a
 }
 
 // serve checks a request, from its path to its body, and executes it.

@@ -59,36 +59,27 @@ func Hidden(text string) error {
 	return nil
 }
 
+// hiddenNames has the common characters that people do not see.
+var hiddenNames = map[rune]string{
+	'\t': "a tab", '\n': "a line break", '\r': "a carriage return",
+	'\u00a0': "a no-break space", '\u202f': "a no-break space",
+	'\u200b': "a zero-width space", '\u2060': "a zero-width space",
+	'\u00ad': "a soft hyphen", '\ufeff': "a byte-order mark",
+}
+
 // hidden returns what people call a character that they do not see, or "".
 func hidden(text []rune, i int) string {
-	const latin = '\u024f' // the last letter
+	const latin = '\u024f'                                // the last letter
+	const blankLetters = "\u2800\u3164\uffa0\u115f\u1160" // Unicode counts them as letters and symbols
+	isNeeded := i > 0 && text[i-1] > latin                // emoji and other scripts need formatting characters
 	switch r := text[i]; {
-	case r == ' ':
-		return ""
-	case r == '\t':
-		return "a tab"
-	case r == '\n':
-		return "a line break"
-	case r == '\r':
-		return "a carriage return"
-	case r == '\u00a0', r == '\u202f':
-		return "a no-break space"
-	case r == '\u00ad':
-		return "a soft hyphen"
-	case r == '\u200b', r == '\u2060':
-		return "a zero-width space"
-	case r == '\ufeff':
-		return "a byte-order mark"
+	case r == ' ', hiddenNames[r] != "":
+		return hiddenNames[r]
 	case unicode.IsControl(r):
 		return "a control character"
 	case unicode.IsSpace(r):
 		return "a special blank"
-	case r == '\u2800', r == '\u3164', r == '\uffa0', r == '\u115f', r == '\u1160': // counted as letters and symbols
-		return "an invisible character"
-	case unicode.In(r, unicode.Cf, unicode.Variation_Selector):
-		if i > 0 && text[i-1] > latin { // emoji and other scripts need them
-			return ""
-		}
+	case strings.ContainsRune(blankLetters, r), !isNeeded && unicode.In(r, unicode.Cf, unicode.Variation_Selector):
 		return "an invisible character"
 	}
 	return ""

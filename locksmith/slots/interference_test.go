@@ -116,6 +116,27 @@ func TestDeadHolderComesBack(t *testing.T) {
 	}
 }
 
+// TestDryRun: changes write nothing, and a dead holder that is never released does not make Acquire repeat.
+func TestDryRun(t *testing.T) {
+	g := newGroupAlone(t, newClient(t, coorddtest.Start(t)))
+	setPolicy(t, g, Policy{DeadHolder: ReleaseAfter, DeadAfterSeconds: 60})
+	dead, next := acquire(t, g, "dead"), enqueue(t, g, Record{ID: "next"})
+	before, err := g.State(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.DryRun()
+	if _, err := g.AcquireInTurn(t.Context(), next, dead.Record.PhaseSince.Add(time.Hour)); !errors.Is(err, ErrFull) {
+		t.Errorf("AcquireInTurn returned %v, want ErrFull", err)
+	}
+	if err := errors.Join(dead.Release(t.Context()), g.Fleet.Pause(t.Context(), Pause{})); err != nil {
+		t.Error(err)
+	}
+	if after, err := g.State(t.Context()); err != nil || after.Revision != before.Revision {
+		t.Errorf("the group is %+v, %v, want revision %d", after, err, before.Revision)
+	}
+}
+
 // losesAnswer executes the first conditional write, calls f, and drops the answer.
 func losesAnswer(f func()) grpc.DialOption {
 	var writes atomic.Int32

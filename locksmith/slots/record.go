@@ -3,6 +3,7 @@ package slots
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -135,10 +136,7 @@ func checkName(what, name string) error {
 	err := setting.Name(name)
 	if err == nil && strings.ContainsFunc(name, func(c rune) bool { return !unicode.IsGraphic(c) }) {
 		// Characters for the text direction would change how people read the rest of a line.
-		err = fmt.Errorf("%q has hidden characters", name)
-		if hidden := setting.Hidden(name); hidden != nil {
-			err = fmt.Errorf("%q: %w", name, hidden)
-		}
+		err = fmt.Errorf("%q: %w", name, cmp.Or(setting.Hidden(name), errors.New("it has hidden characters")))
 	}
 	if err != nil {
 		return fmt.Errorf("slots: %s: %w: %w", what, ErrName, err)

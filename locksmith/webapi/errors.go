@@ -51,7 +51,10 @@ func failureOf(err error) failure {
 		return fail(codes.FailedPrecondition, "%v: give the machine id", err)
 	}
 	if damaged, ok := errors.AsType[*slots.DamagedError](err); ok {
-		return fail(codes.FailedPrecondition, "%v: %s", err, remedy(damaged))
+		if damaged.ID != "" {
+			return fail(codes.FailedPrecondition, "%v: check the machine, and then unlock it with force", err)
+		}
+		return fail(codes.FailedPrecondition, "%v: if no newer version wrote it, delete the key and set the limits again", err)
 	}
 	if errors.Is(err, slots.ErrName) || errors.Is(err, slots.ErrMax) { // their texts say what is allowed
 		return invalid("%v", err)
@@ -77,11 +80,4 @@ func failureOf(err error) failure {
 		return fail(e.Code(), "%v", err)
 	}
 	return fail(status.Code(err), "%v", err)
-}
-
-func remedy(d *slots.DamagedError) string {
-	if d.ID != "" {
-		return "check the machine, and then unlock it with force"
-	}
-	return "if no newer version wrote it, delete the key and set the limits again"
 }
