@@ -191,7 +191,7 @@ const (
 	mostRecent = 16384
 	mostStored = 2048
 	// With fewer revisions to process, a single-key cursor scans the tail, not the index.
-	scanFew = 16
+	fewRevisions = 16
 )
 
 // scan is one pass of a cursor through the revision log.
@@ -207,7 +207,7 @@ type scan struct {
 func (sc *scan) run() {
 	recent := sc.from >= sc.tail.floor
 	switch {
-	case sc.end == "" && sc.from > sc.compact && !(recent && sc.revision-sc.from < scanFew):
+	case sc.end == "" && sc.from > sc.compact && !(recent && sc.revision-sc.from < fewRevisions):
 		sc.scanIndex()
 	case recent:
 		sc.scanTail()

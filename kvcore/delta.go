@@ -2,14 +2,13 @@ package kvcore
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
 	"math"
-	"sort"
 
 	"github.com/coordd/coordd/kvcore/backend"
-	"github.com/coordd/coordd/kvcore/index"
 )
 
 // A delta brings a lagging store to a later log position P. The store has reported that
@@ -35,19 +34,6 @@ func (s Snapshot) Held() Held {
 	last := lastRevision(s.Reader)
 	return Held{Revision: last, Digest: revisionDigest(s.Reader, last)}
 }
-
-// lastRevision returns the highest main revision in bucket key, 0 if it is empty.
-func lastRevision(r *backend.Reader) int64 {
-	return int64(sort.Search(math.MaxInt64, func(rev int) bool {
-		for range r.Ascend(backend.Key, revisionKey(int64(rev)+1), nil) {
-			return false
-		}
-		return true
-	}))
-}
-
-// revisionKey returns the backend key where the records of a main revision begin.
-func revisionKey(rev int64) []byte { return appendRevision(nil, index.Revision{Main: rev}, false) }
 
 func revisionDigest(r *backend.Reader, rev int64) []byte {
 	sum, some := sha256.New(), false
@@ -127,9 +113,9 @@ func MergeDelta(b backend.Backend, delta io.ReadSeeker) error {
 	err := backend.ReadDelta(delta, func(bucket backend.Bucket, key, value []byte) error {
 		switch {
 		case bucket == backend.Meta && bytes.Equal(key, timesKey):
-			times = bytes.Clone(value)
+			times = value
 		case bucket == backend.Meta && bytes.Equal(key, backend.IndexKey):
-			applied = bytes.Clone(value)
+			applied = value
 		}
 		return nil
 	})
@@ -150,9 +136,10 @@ func MergeDelta(b backend.Backend, delta io.ReadSeeker) error {
 type merging struct {
 	backend.Backend
 	batch      []backend.Change
-	bytes      int  // of batch
-	last       bool // the last batch has begun
-	ownJournal bool // an earlier release wrote the delta: the store keeps its own journal
+	bytes      int   // of batch
+	last       bool  // the last batch has begun
+	ownJournal bool  // an earlier release wrote the delta: the store keeps its own journal
+	err        error // of the first commit that failed. No other one follows
 }
 
 func (m *merging) run(delta io.Reader) error {
@@ -163,62 +150,46 @@ func (m *merging) run(delta io.Reader) error {
 	defer r.Release()
 	for bucket := range backend.Buckets {
 		if bucket != backend.Key && bucket != backend.Meta {
-			if err := m.clear(r, bucket); err != nil {
-				return err
-			}
+			m.clear(r, bucket)
 		}
 	}
 	err := backend.ReadDelta(delta, func(bucket backend.Bucket, key, value []byte) error {
 		if bucket == backend.Meta && !m.last { // it comes last, and one batch replaces it
-			if err := m.commit(); err != nil {
-				return err
-			}
+			m.commit()
 			m.last = true
-			if err := m.clear(r, bucket); err != nil {
-				return err
-			}
+			m.clear(r, bucket)
 		}
-		if m.keeps(bucket, key) {
-			return nil
-		}
-		return m.add(backend.Change{Bucket: bucket, Key: key, Value: value})
+		m.add(backend.Change{Bucket: bucket, Key: key, Value: value})
+		return m.err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		m.commit()
 	}
-	return m.commit()
+	return cmp.Or(m.err, err)
 }
 
 // clear deletes all keys of a bucket that the store does not keep.
-func (m *merging) clear(r *backend.Reader, bucket backend.Bucket) error {
+func (m *merging) clear(r *backend.Reader, bucket backend.Bucket) {
 	for k := range r.Ascend(bucket, nil, nil) {
-		if !m.keeps(bucket, k) {
-			if err := m.add(backend.Change{Bucket: bucket, Key: k}); err != nil {
-				return err
-			}
-		}
+		m.add(backend.Change{Bucket: bucket, Key: k})
 	}
-	return nil
 }
 
-// keeps reports whether a merge must keep the store's own value of a key. One is its progress of physical compaction, so
-// that the store runs a compaction that the delta has scheduled.
-func (m *merging) keeps(bucket backend.Bucket, key []byte) bool {
-	return bucket == backend.Meta && bytes.Equal(key, finishedCompactKey) || m.ownJournal && isJournal(bucket, key)
-}
-
-// add adds a change to the batch, and commits a full one.
-func (m *merging) add(c backend.Change) error {
+// add adds a change to the batch, and commits a full one. The store keeps its own progress of physical compaction, so
+// that it runs a compaction that the delta has scheduled.
+func (m *merging) add(c backend.Change) {
+	if c.Bucket == backend.Meta && bytes.Equal(c.Key, finishedCompactKey) || m.ownJournal && isJournal(c.Bucket, c.Key) {
+		return
+	}
 	m.batch, m.bytes = append(m.batch, c), m.bytes+len(c.Key)+len(c.Value)
-	if m.last || m.bytes < mergeBytes && len(m.batch) < mergeChanges {
-		return nil
+	if !m.last && (m.bytes >= mergeBytes || len(m.batch) >= mergeChanges) {
+		m.commit()
 	}
-	return m.commit()
 }
 
-func (m *merging) commit() error {
-	batch := m.Begin(0, 0)
-	batch.Add(m.batch...)
+func (m *merging) commit() {
+	if m.err == nil {
+		m.err = m.Commit(m.Begin(0, 0).Add(m.batch...))
+	}
 	m.batch, m.bytes = nil, 0
-	return m.Commit(batch)
 }

@@ -2,13 +2,12 @@ package kvcore
 
 import (
 	"bytes"
-	"context"
-	"fmt"
 	"math"
 	"strconv"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore/auth"
@@ -40,49 +39,37 @@ func (s *Store) EpochDue() bool { return s.view.Load().cluster.epochDue != 0 }
 // rise counts as 0. The last request raises EpochKey; after it, no epoch is due. The
 // others are for clients with a namespace: they raise keys that end in EpochKey and hold
 // a number. They are requests of user root, which all releases apply in the same way.
-func (s *Store) NextEpochs(ctx context.Context, unixMicro uint64) ([]proto.Message, error) {
-	var requests []proto.Message
-	for _, key := range s.epochs.below(s.view.Load()) {
-		epoch, revision, isNumber, err := s.epochAfter(ctx, key, unixMicro)
-		if err != nil {
-			return nil, err
+func (s *Store) NextEpochs(unixMicro uint64) ([]proto.Message, error) {
+	return read(s, ReadOptions{}, func(r *reading) (requests []proto.Message) {
+		for _, key := range s.epochs.below(r.view) {
+			kv := r.get(key, r.revision)
+			if epoch, isNumber := nextEpoch(kv, unixMicro); isNumber {
+				unchanged := &pb.Compare_ModRevision{ModRevision: kv.ModRevision}
+				request, err := coordpb.OnBehalf(auth.Root, r.auth.Revision(), &pb.TxnRequest{
+					Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: unchanged}},
+					Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: putEpoch(key, epoch)}}},
+				})
+				r.ok(err)
+				requests = append(requests, request)
+			}
 		}
-		if !isNumber {
-			continue
-		}
-		request, err := coordpb.OnBehalf(auth.Root, s.Auth().Revision(), &pb.TxnRequest{
-			Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: revision}}},
-			Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{
-				RequestPut: &pb.PutRequest{Key: key, Value: strconv.AppendUint(nil, epoch, 10)},
-			}}},
-		})
-		if err != nil {
-			return nil, err
-		}
-		requests = append(requests, request)
-	}
-	epoch, revision, _, err := s.epochAfter(ctx, []byte(EpochKey), unixMicro)
-	if err != nil {
-		return nil, err
-	}
-	return append(requests, &coordpb.EpochRaiseRequest{Epoch: epoch, ModRevision: revision}), nil
+		kv := r.get([]byte(EpochKey), r.revision)
+		epoch, _ := nextEpoch(kv, unixMicro)
+		return append(requests, &coordpb.EpochRaiseRequest{Epoch: epoch, ModRevision: kv.GetModRevision()})
+	})
 }
 
-// epochAfter returns the next epoch for a key, its mod revision, and whether it holds a number.
-func (s *Store) epochAfter(ctx context.Context, key []byte, unixMicro uint64) (next uint64, revision int64, isNumber bool, err error) {
-	found, err := s.Range(ctx, &pb.RangeRequest{Key: key})
-	if err != nil {
-		return 0, 0, false, fmt.Errorf("kvcore: read the epoch %s: %w", key, err)
+// nextEpoch returns the next epoch for a key, which may be nil, and whether the key holds a number.
+func nextEpoch(kv *mvccpb.KeyValue, unixMicro uint64) (next uint64, isNumber bool) {
+	epoch, err := strconv.ParseUint(string(kv.GetValue()), 10, 64)
+	if err != nil || epoch == math.MaxUint64 {
+		epoch = 0
 	}
-	next = max(unixMicro, 1)
-	for _, kv := range found.GetKvs() {
-		epoch, err := strconv.ParseUint(string(kv.GetValue()), 10, 64)
-		revision, isNumber = kv.GetModRevision(), err == nil
-		if isNumber && epoch < math.MaxUint64 {
-			next = max(next, epoch+1)
-		}
-	}
-	return next, revision, isNumber, nil
+	return max(unixMicro, epoch+1), err == nil
+}
+
+func putEpoch(key []byte, epoch uint64) *pb.PutRequest {
+	return &pb.PutRequest{Key: key, Value: strconv.AppendUint(nil, epoch, 10)}
 }
 
 // epochKeys caches the keys that may be epochs of namespaces. The search visits all keys,
@@ -113,7 +100,7 @@ func (s *Store) raiseEpoch(r *coordpb.EpochRaiseRequest) *coordpb.EpochRaiseResp
 	if s.get([]byte(EpochKey)).GetModRevision() != r.ModRevision {
 		return &coordpb.EpochRaiseResponse{}
 	}
-	put := &pb.PutRequest{Key: []byte(EpochKey), Value: strconv.AppendUint(nil, r.Epoch, 10)}
+	put := putEpoch([]byte(EpochKey), r.Epoch)
 	_ = s.checkLimits(put) // it counts, but no limit applies
 	s.put(put)
 	if due := s.current.cluster.epochDue; due != 0 && s.current.applied.index > due {

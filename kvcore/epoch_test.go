@@ -170,7 +170,7 @@ func TestEpochsOfNamespacesRise(t *testing.T) {
 
 func raisesOf(t *testing.T, s *Store, unixMicro uint64) []proto.Message {
 	t.Helper()
-	raises, err := s.NextEpochs(t.Context(), unixMicro)
+	raises, err := s.NextEpochs(unixMicro)
 	if err != nil {
 		t.Fatal(err)
 	}

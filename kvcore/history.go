@@ -76,6 +76,7 @@ func (r *reading) written(revision int64) stamp {
 	return found
 }
 
+// stampOf is written without the ceilings of the timeline.
 func (r *reading) stampOf(revision int64) stamp {
 	none := stamp{author: author{kind: unknown}}
 	if i := r.tail.search(index.Revision{Main: revision + 1}); revision >= r.tail.floor && i > r.tail.first {

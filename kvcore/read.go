@@ -84,7 +84,8 @@ func (r *reading) open() bool {
 	return r.err == nil
 }
 
-// stored yields the backend's records of the main revisions [from, to).
+// stored yields the backend's records of the main revisions [from, to). It fails if the reader is stale, because it
+// could not tell what is missing.
 func (r *reading) stored(from, to int64) iter.Seq2[[]byte, []byte] {
 	if !r.open() || !r.ok(r.stale) {
 		return func(func(k, v []byte) bool) {}

@@ -152,3 +152,31 @@ func TestUncountedRangeStopsAtItsLimit(t *testing.T) {
 		t.Errorf("Range with Uncounted = %v, %v; want 3 keys and More", uncounted, err)
 	}
 }
+
+// TestReadBesideCompaction checks a reader whose view is older than a compaction. A record
+// that is still there needs no second try. A scan does, because it cannot tell what is missing.
+func TestReadBesideCompaction(t *testing.T) {
+	s, err := Open(backend.NewMemory(), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	puts := []proto.Message{&pb.PutRequest{Key: []byte("k"), Value: []byte("v")}}
+	for range 2 * chunkEntries {
+		puts = append(puts, &pb.PutRequest{Key: []byte("other")})
+	}
+	s.Apply(1, 1, puts)
+	flush(t, s)
+	r := reading{view: s.view.Load(), store: s}
+	s.Apply(2, 1, []proto.Message{&pb.CompactionRequest{Revision: s.Revision()}})
+	for more := true; more; _, more = s.CompactStep(100) {
+	}
+	flush(t, s)
+	if kv := r.get([]byte("k"), 2); string(kv.GetValue()) != "v" || r.reader == nil || r.err != nil {
+		t.Errorf("got %v, %v; want the value from the backend", kv, r.err)
+	}
+	r.sum(r.revision)
+	if err := r.close(); !errors.Is(err, errStale) {
+		t.Errorf("the hash ended with %v, want errStale", err)
+	}
+}

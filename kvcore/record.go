@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
+	"sort"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -54,6 +56,19 @@ func appendRevision(dst []byte, rev index.Revision, tombstone bool) []byte {
 	}
 	return dst
 }
+
+// lastRevision returns the highest main revision in bucket key, 0 if it is empty.
+func lastRevision(r *backend.Reader) int64 {
+	return int64(sort.Search(math.MaxInt64, func(rev int) bool {
+		for range r.Ascend(backend.Key, revisionKey(int64(rev)+1), nil) {
+			return false
+		}
+		return true
+	}))
+}
+
+// revisionKey returns the backend key where the records of a main revision begin.
+func revisionKey(rev int64) []byte { return appendRevision(nil, index.Revision{Main: rev}, false) }
 
 // ParseRevision parses a key of bucket key.
 func ParseRevision(b []byte) (rev index.Revision, tombstone bool, err error) {

@@ -54,12 +54,16 @@ func (r Release) versions() []backend.Change {
 	if r == Etcd35 {
 		storage = nil
 	}
-	return []backend.Change{{Bucket: backend.Meta, Key: storageVersionKey, Value: storage}, {Bucket: backend.Cluster, Key: clusterVersionKey, Value: cluster}}
+	return []backend.Change{
+		{Bucket: backend.Meta, Key: storageVersionKey, Value: storage},
+		{Bucket: backend.Cluster, Key: clusterVersionKey, Value: cluster},
+	}
 }
 
 // loadVersions finds the versions that are missing or different in the backend.
 func loadVersions(st *loaded, r *backend.Reader) error {
-	st.outdated = slices.DeleteFunc(ownRelease.versions(), func(v backend.Change) bool { return bytes.Equal(r.Get(v.Bucket, v.Key), v.Value) })
+	isStored := func(v backend.Change) bool { return bytes.Equal(r.Get(v.Bucket, v.Key), v.Value) }
+	st.outdated = slices.DeleteFunc(ownRelease.versions(), isStored)
 	return nil
 }
 
@@ -77,7 +81,5 @@ func ReleaseOf(b backend.Backend) Release {
 
 // MarkRelease makes a store one that members of an etcd release start on.
 func MarkRelease(b backend.Backend, r Release) error {
-	batch := b.Begin(0, 0)
-	batch.Add(r.versions()...)
-	return b.Commit(batch)
+	return b.Commit(b.Begin(0, 0).Add(r.versions()...))
 }

@@ -90,31 +90,28 @@ func (r *reading) fails(c *pb.Compare) bool {
 			data, _ := r.find(k.Modified, false)
 			r.decode(&kv, k.Modified, data)
 		}
-		if !compareResult(c, compareTarget(c, &kv)) {
+		if !holds(c, &kv) {
 			return true
 		}
 	}
-	return empty && (c.GetTarget() == pb.Compare_VALUE || !compareResult(c, compareTarget(c, &mvccpb.KeyValue{})))
+	return empty && (c.GetTarget() == pb.Compare_VALUE || !holds(c, &mvccpb.KeyValue{}))
 }
 
-func compareTarget(c *pb.Compare, kv *mvccpb.KeyValue) int {
+// holds reports whether a comparison is true for a record. An unknown target is equal, and an unknown result is true.
+func holds(c *pb.Compare, kv *mvccpb.KeyValue) bool {
+	order := 0
 	switch c.GetTarget() {
 	case pb.Compare_VALUE:
-		return bytes.Compare(kv.Value, c.GetValue())
+		order = bytes.Compare(kv.Value, c.GetValue())
 	case pb.Compare_CREATE:
-		return cmp.Compare(kv.CreateRevision, c.GetCreateRevision())
+		order = cmp.Compare(kv.CreateRevision, c.GetCreateRevision())
 	case pb.Compare_MOD:
-		return cmp.Compare(kv.ModRevision, c.GetModRevision())
+		order = cmp.Compare(kv.ModRevision, c.GetModRevision())
 	case pb.Compare_VERSION:
-		return cmp.Compare(kv.Version, c.GetVersion())
+		order = cmp.Compare(kv.Version, c.GetVersion())
 	case pb.Compare_LEASE:
-		return cmp.Compare(kv.Lease, c.GetLease())
-	default:
-		return 0
+		order = cmp.Compare(kv.Lease, c.GetLease())
 	}
-}
-
-func compareResult(c *pb.Compare, order int) bool {
 	switch c.GetResult() {
 	case pb.Compare_EQUAL:
 		return order == 0
@@ -124,9 +121,8 @@ func compareResult(c *pb.Compare, order int) bool {
 		return order > 0
 	case pb.Compare_LESS:
 		return order < 0
-	default:
-		return true
 	}
+	return true
 }
 
 func (s *Store) rangeOp(ctx context.Context, r *reading, req *pb.RangeRequest) *pb.ResponseOp {

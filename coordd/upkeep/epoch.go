@@ -16,7 +16,7 @@ import (
 // and the alarm can be disarmed.
 func (m *Member) RaiseEpoch(ctx context.Context) error {
 	for m.Store.EpochDue() {
-		raises, err := m.Store.NextEpochs(ctx, uint64(max(m.Now().UnixMicro(), 0)))
+		raises, err := m.Store.NextEpochs(uint64(max(m.Now().UnixMicro(), 0)))
 		if err != nil {
 			return err
 		}

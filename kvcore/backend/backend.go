@@ -135,8 +135,11 @@ func (b *Batch) Delete(bucket Bucket, key []byte) {
 	b.Add(Change{bucket, key, nil})
 }
 
-// Add adds changes, as Put or Delete does.
-func (b *Batch) Add(changes ...Change) { b.changes = append(b.changes, changes...) }
+// Add adds changes, as Put or Delete does. It returns b.
+func (b *Batch) Add(changes ...Change) *Batch {
+	b.changes = append(b.changes, changes...)
+	return b
+}
 
 // all returns the changes that Commit writes, also those of the applied position.
 func (b *Batch) all() ([]Change, error) {

@@ -70,7 +70,8 @@ func readMeta(file *os.File, at int64) (*meta, error) {
 	}
 	m, sum := new(meta), fnv.New64a()
 	sum.Write(data[:metaBytes-8])
-	if _, err := binary.Decode(data, binary.NativeEndian, m); err != nil || m.Magic != metaMagic || m.Version != metaVersion || m.Checksum != sum.Sum64() {
+	_, err := binary.Decode(data, binary.NativeEndian, m)
+	if err != nil || m.Magic != metaMagic || m.Version != metaVersion || m.Checksum != sum.Sum64() {
 		return nil, err
 	}
 	return m, nil

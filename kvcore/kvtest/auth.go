@@ -207,7 +207,9 @@ func (u *Users) rolesOf(name string) map[string]bool { return cmp.Or(u.Users[nam
 // permission returns the position of the permission for exactly this range, or -1. The role must exist.
 func (u *Users) permission(role string, key, end []byte) int {
 	refuse(!has(u.Roles, role), auth.ErrRoleNotFound)
-	return slices.IndexFunc(u.Roles[role], func(p *authpb.Permission) bool { return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, end) })
+	return slices.IndexFunc(u.Roles[role], func(p *authpb.Permission) bool {
+		return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, end)
+	})
 }
 
 func (u *User) setPassword(hashed string) {

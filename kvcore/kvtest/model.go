@@ -144,8 +144,8 @@ func (m *Model) checkLimits(req proto.Message) {
 	if _, own := req.(*coordpb.EpochRaiseRequest); own {
 		return
 	}
-	changes := m.Log[len(m.before.Log):]
-	if len(changes) == 1 && changes[0].PrevKv != nil && bytes.HasSuffix(changes[0].Kv.Key, []byte(kvcore.EpochKey)) && len(changes[0].Kv.Value) <= 20 {
+	if changes := m.Log[len(m.before.Log):]; len(changes) == 1 &&
+		bytes.HasSuffix(changes[0].PrevKv.GetKey(), []byte(kvcore.EpochKey)) && len(changes[0].Kv.Value) <= 20 {
 		return
 	}
 	for prefix, limit := range m.Limits {
@@ -272,11 +272,12 @@ func requestOf(op *pb.RequestOp) proto.Message {
 // fails reports whether a comparison is false for a key of its range.
 func (m *Model) fails(c *pb.Compare) bool {
 	given := &mvccpb.KeyValue{
-		Value: c.GetValue(), Version: c.GetVersion(), CreateRevision: c.GetCreateRevision(), ModRevision: c.GetModRevision(), Lease: c.GetLease(),
+		Value: c.GetValue(), Version: c.GetVersion(), Lease: c.GetLease(),
+		CreateRevision: c.GetCreateRevision(), ModRevision: c.GetModRevision(),
 	}
 	fails := func(kv *mvccpb.KeyValue) bool {
 		o := order(c.Target, kv, given)
-		return ![...]bool{pb.Compare_EQUAL: o == 0, pb.Compare_NOT_EQUAL: o != 0, pb.Compare_GREATER: o > 0, pb.Compare_LESS: o < 0}[c.Result]
+		return !map[string]bool{"EQUAL": o == 0, "NOT_EQUAL": o != 0, "GREATER": o > 0, "LESS": o < 0}[c.Result.String()]
 	}
 	if kvs := inRange(m.Now, c.Key, c.RangeEnd); len(kvs) > 0 {
 		return slices.ContainsFunc(kvs, fails)

@@ -79,7 +79,8 @@ func (m *Model) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	}
 	outside := func(rev, least, most int64) bool { return rev < least || most != 0 && rev > most }
 	all = slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool {
-		return outside(kv.ModRevision, r.MinModRevision, r.MaxModRevision) || outside(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
+		return outside(kv.ModRevision, r.MinModRevision, r.MaxModRevision) ||
+			outside(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
 	})
 	slices.SortStableFunc(all, func(a, b *mvccpb.KeyValue) int {
 		if r.SortOrder == pb.RangeRequest_DESCEND {
