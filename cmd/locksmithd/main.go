@@ -12,12 +12,7 @@ import (
 	"syscall"
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
-	"github.com/spf13/cobra"
-
-	"github.com/coordd/coordd/cmd/build"
-	"github.com/coordd/coordd/cmd/environment"
 	"github.com/coordd/coordd/cmd/reach"
-	"github.com/coordd/coordd/locksmith/config"
 )
 
 func main() {
@@ -32,56 +27,4 @@ func main() {
 		}
 		os.Exit(1)
 	}
-}
-
-func newCommand(environ []string) *cobra.Command {
-	var logFormat string
-	cmd := withSettings(&cobra.Command{
-		Use:   "locksmithd",
-		Short: "Reboot this machine when it gets a slot",
-		Long: `locksmithd reboots this machine when something requests a reboot, a window is open, nothing
-blocks the reboot, and the machine's group has a free slot.
-
-It then warns logged-in users, runs the hooks, checks everything once more and asks logind to
-reboot. After the reboot it runs the health checks. When they pass, it releases the slot and the
-next machine reboots. A machine that does not return, or is not healthy, keeps its slot until
-'locksmithctl unlock'.
-
-Settings come from /etc/locksmith/locksmithd.yaml and its drop-ins, CoreOS's and Flatcar's
-update.conf, the environment and the command line. Later ones override earlier ones. An invalid
-setting stops the agent at the start.
-
-The names of coordctl's flags work too: --cacert, --cert and --key.
-
-  locksmithd config   shows all settings and where each comes from
-  locksmithd check    shows what the agent would do now
-
-SIGTERM ends the agent. It keeps a slot that the machine holds, but leaves the queue.
-
-Exit codes:
-  0  it was told to end, the machine shuts down, or the strategy is off
-  1  it could not start`,
-		Example: `  locksmithd --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379
-  locksmithd --group web --set expected_duration=10m --set metrics.listen=127.0.0.1:9104
-  locksmithd check`,
-		Version:       build.Version(),
-		SilenceErrors: true,
-		SilenceUsage:  true,
-	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
-		log, err := newLog(cmd.ErrOrStderr(), logFormat)
-		if err != nil {
-			return err
-		}
-		for _, warning := range loaded.Warnings {
-			log.Warn(warning)
-		}
-		return run(cmd.Context(), &loaded.Config, log)
-	})
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return fmt.Errorf("locksmithd: %w; see %s --help", err, cmd.CommandPath())
-	})
-	cmd.Flags().StringVar(&logFormat, "log-format", "text", "text or json; has no effect if the output goes to the journal")
-	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ))
-	environment.Spellings(cmd)
-	return cmd
 }

@@ -95,7 +95,8 @@ func Answer(ctx context.Context, method string, call *dbus.Call, results ...any)
 
 // allProperties returns the properties of all interfaces of an object, and stores some of
 // them in values, by name. If one of these is missing, that is an error.
-func allProperties(ctx context.Context, service string, path dbus.ObjectPath, values map[string]any) (all map[string]dbus.Variant, err error) {
+func allProperties(ctx context.Context, service string, path dbus.ObjectPath, values map[string]any) (map[string]dbus.Variant, error) {
+	var all map[string]dbus.Variant
 	if err := (object{service, path, properties, nil}).ask(ctx, "GetAll", []any{""}, &all); err != nil {
 		return nil, err
 	}

@@ -56,7 +56,8 @@ func (d *decoder) files(root string) (found []string) {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(first)) { // begins with the file
-		if info, err := os.Stat(first[name]); err != nil || info.Mode()&fs.ModeDevice == 0 { // a link to /dev/null hides; as in systemd, every device counts
+		// A link to /dev/null hides; as in systemd, every device counts. Load reports what cannot be read.
+		if info, err := os.Stat(first[name]); err != nil || info.Mode()&fs.ModeDevice == 0 {
 			found = append(found, first[name])
 		}
 	}
@@ -92,7 +93,8 @@ func isMisnamed(name string) bool {
 	if stem != "locksmith" && stem != "locksmithd" || name+"/" == dropIns {
 		return false
 	}
-	return slices.ContainsFunc([]string{"yaml", "yml", "conf", "json", "toml"}, func(kind string) bool { return strings.HasPrefix(ending, kind) }) || ending == "d"
+	isKind := func(kind string) bool { return strings.HasPrefix(ending, kind) }
+	return ending == "d" || slices.ContainsFunc([]string{"yaml", "yml", "conf", "json", "toml"}, isKind)
 }
 
 // isLeftover reports whether a file is a leftover of an editor or a package manager, or documentation.

@@ -105,7 +105,8 @@ func (t *task) readPages() (*Snapshot, error) {
 	}
 	for _, part := range []string{termsOfGroups, holders, queues, agents} {
 		for from, end := t.prefix+part, clientv3.GetPrefixRangeEnd(t.prefix+part); ; {
-			page, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithLimit(snapshotPage), clientv3.WithRev(all.Revision)))
+			page, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end),
+				clientv3.WithLimit(snapshotPage), clientv3.WithRev(all.Revision)))
 			if err != nil {
 				return nil, err
 			}

@@ -117,7 +117,8 @@ func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 			if err != nil {
 				return nil, err
 			}
-			ops = append(ops, putJSON(t.standingKey(), terms.Standing.fail(terms.Policy, r.Name()+": "+why, now)), t.noteOf(r, Failed, "", why, now))
+			standing := terms.Standing.fail(terms.Policy, r.Name()+": "+why, now)
+			ops = append(ops, putJSON(t.standingKey(), standing), t.noteOf(r, Failed, "", why, now))
 		}
 		r.Failed = why
 		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
@@ -189,7 +190,8 @@ func (g *Group) RemoveDamaged(ctx context.Context, damage *DamagedError, by, rea
 	return t.change(func() ([]clientv3.Op, error) {
 		switch kv, err := t.get(damage.Key); {
 		case kv != nil && kv.ModRevision == damage.modified:
-			return []clientv3.Op{clientv3.OpDelete(damage.Key), g.noteOf(Record{ID: damage.ID, Fence: kv.CreateRevision}, Unlocked, by, reason, now)}, nil
+			note := g.noteOf(Record{ID: damage.ID, Fence: kv.CreateRevision}, Unlocked, by, reason, now)
+			return []clientv3.Op{clientv3.OpDelete(damage.Key), note}, nil
 		case err != nil, t.lost != nil: // an earlier commit took place
 			return nil, err
 		}

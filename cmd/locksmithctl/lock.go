@@ -4,45 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
-
-func newStatusCommand(s *session) *cobra.Command {
-	return s.command(&cobra.Command{
-		Use:   "status",
-		Short: "Show how many slots are free and which machines hold one",
-		Long: `status shows the number of free slots, the limit, and the ids of the machines that hold a slot.
--o json shows the complete records with phase, boot id and reason.`,
-		Example: `  locksmithctl status
-  locksmithctl status -o json`,
-		Args: cobra.NoArgs,
-	}, "getting status", func(ctx context.Context, _ []string) error {
-		state, err := s.group.State(ctx)
-		if err != nil {
-			return err
-		}
-		if p := state.Pause; p != nil && !s.json() { // scripts read the output, and do not know pauses
-			fmt.Fprintf(s.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
-		}
-		return s.show(state, func(w io.Writer) {
-			fmt.Fprintf(w, "Available: %d\nMax: %d\n", state.Available, state.Max)
-			if len(state.Holders) > 0 {
-				fmt.Fprint(w, "\nMACHINE ID\n")
-			}
-			for _, r := range state.Holders {
-				fmt.Fprintln(w, r.ID)
-			}
-		})
-	})
-}
 
 func newLockCommand(s *session) *cobra.Command {
 	return s.command(&cobra.Command{

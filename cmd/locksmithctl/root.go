@@ -1,0 +1,171 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/cmd/build"
+	"github.com/coordd/coordd/cmd/environment"
+	"github.com/coordd/coordd/locksmith/host"
+	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+func newRootCommand(environ []string) *cobra.Command {
+	s := &session{euid: os.Geteuid, stateDir: host.DefaultStateDir}
+	root := &cobra.Command{
+		Use:   "locksmithctl",
+		Short: "Show and change the reboot slots of a group of machines",
+		Long: `locksmithctl shows and changes the reboot slots of a group of machines.
+
+A machine needs a slot of its group to reboot. A group has one slot by default, so one machine
+is down at a time. A slot has no time limit: its machine keeps it until it is back and healthy, or
+until somebody unlocks it. 'plan' shows which machine is next, 'explain' why a machine waits.
+
+Flags take one dash or two. Each has an environment variable: LOCKSMITHCTL_ETCD_CAFILE is
+--etcd-cafile. The flag overrides the variable. coordctl's names work too:
+--endpoints, --cacert, --cert, --key and -w.
+
+Exit codes:
+  0  done
+  1  failed or refused
+  2  wrong command line
+
+Errors are text on standard error, also with -o json. Standard output is then empty.`,
+		Example: `  locksmithctl status
+  locksmithctl plan
+  locksmithctl explain web-7
+  locksmithctl pause --reason 'the new kernel does not boot'
+  locksmithctl --endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 --etcd-cafile ca.pem set-max 2
+  locksmithctl unlock 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1`,
+		Version:       build.Version(),
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			if s.cmd = cmd; cmd.Name() == cobra.ShellCompRequestCmd {
+				return nil // the flags of the line to complete override the environment, and are not read yet
+			}
+			unknown, err := environment.Set(cmd.Flags(), "LOCKSMITHCTL_", environ)
+			for _, name := range unknown {
+				fmt.Fprintf(cmd.ErrOrStderr(), "Warning: ignoring %s: locksmithctl has no such flag\n", name)
+			}
+			if err == nil && !slices.Contains([]string{"text", "json", "simple", "table"}, s.output) {
+				err = fmt.Errorf("locksmithctl: output %q is neither text nor json", s.output)
+			}
+			if err == nil && s.client.Timeout <= 0 {
+				err = fmt.Errorf("locksmithctl: timeout %v: it must be above 0", s.client.Timeout)
+			}
+			return cmp.Or(err, s.clean(args))
+		},
+	}
+	root.SetVersionTemplate("locksmithctl version {{.Version}}\n")
+	s.bind(root.PersistentFlags())
+	addGroup(root, "look", "Show state:", newStatusCommand(s), newPlanCommand(s), newExplainCommand(s),
+		newWatchCommand(s), newHistoryCommand(s), newSimulateCommand(s))
+	addGroup(root, "change", "Change state:", newLockCommand(s), newUnlockCommand(s), newSetMaxCommand(s),
+		newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s),
+		linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
+	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
+	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
+	s.completeFlags(root)
+	environment.Spellings(root)
+	return root
+}
+
+// clean removes hidden characters from the names of machines, units and groups, and from the password.
+func (s *session) clean(args []string) (err error) {
+	if s.client.Password, err = setting.Exact(s.client.Password); err != nil {
+		return fmt.Errorf("locksmithctl: etcd-password: %w", err)
+	}
+	if s.groupFlag, err = setting.Clean(s.groupFlag); err != nil {
+		return fmt.Errorf("locksmithctl: group: %w", err)
+	}
+	for i, arg := range args {
+		if args[i], err = setting.Clean(arg); err != nil {
+			return fmt.Errorf("locksmithctl: %q: %w", arg, err)
+		}
+	}
+	return nil
+}
+
+// linuxOnly makes a command that needs systemd fail on other systems.
+func linuxOnly(cmd *cobra.Command) *cobra.Command {
+	if runtime.GOOS != "linux" {
+		cmd.RunE = func(*cobra.Command, []string) error {
+			return &failure{text: "Error: " + cmd.Name() + " works only on Linux.", hint: "Run it on the machine that it is meant for."}
+		}
+	}
+	return cmd
+}
+
+func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, c := range commands {
+		c.GroupID = id
+		root.AddCommand(c)
+	}
+}
+
+func (s *session) bind(f *pflag.FlagSet) {
+	f.SortFlags = false
+	f.StringSliceVar(&s.client.Endpoints, "endpoint", []string{"http://127.0.0.1:2379"}, "URLs of the store's members, separated by commas")
+	f.StringVar(&s.groupFlag, "group", "", "group of machines (default \""+slots.DefaultGroup+"\")")
+	f.StringVar(&s.client.CAFile, "etcd-cafile", "", "PEM file of the CAs that signed the store's certificates")
+	f.StringVar(&s.client.CertFile, "etcd-certfile", "", "PEM file of this client's certificate")
+	f.StringVar(&s.client.KeyFile, "etcd-keyfile", "", "PEM file of this client's key")
+	f.StringVar(&s.client.Username, "etcd-username", "", "user of the store")
+	f.StringVar(&s.client.Password, "etcd-password", "", "password of the user; ps shows it, so prefer LOCKSMITHCTL_ETCD_PASSWORD")
+	f.DurationVar(&s.client.Timeout, "timeout", 5*time.Second, "how long to wait for the store")
+	f.StringVarP(&s.output, "output", "o", "text", "text or json; coordctl's simple and table are text")
+	f.BoolVar(&s.dryRun, "dry-run", false, "show what would happen, and change nothing")
+	f.BoolVar(&s.debug, "debug", false, "log to standard error")
+	f.Bool("version", false, "print the version")
+}
+
+// doubleDashes converts -endpoint to --endpoint, because pflag would read it as -e
+// ndpoint. It also keeps negative numbers from being read as flags, unless they are the
+// value of one.
+func doubleDashes(root *cobra.Command, args []string) []string {
+	lookup := func(name string) *pflag.Flag {
+		if name == "help" {
+			return &pflag.Flag{NoOptDefVal: "true"}
+		}
+		for _, c := range append(root.Commands(), root) {
+			if f := c.Flag(name); f != nil && len(name) > 1 {
+				return f
+			}
+		}
+		return nil
+	}
+	var out, numbers []string
+	takesNext := false
+	for i, arg := range args {
+		if arg == "--" {
+			return append(append(out, "--"), append(numbers, args[i+1:]...)...)
+		}
+		if _, err := strconv.Atoi(arg); err == nil && strings.HasPrefix(arg, "-") && !takesNext {
+			numbers = append(numbers, arg)
+			continue
+		}
+		name, _, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		flag := lookup(name)
+		if strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--") && flag != nil && !takesNext {
+			arg = "-" + arg
+		}
+		takesNext = !takesNext && strings.HasPrefix(arg, "--") && flag != nil && flag.NoOptDefVal == "" && !hasValue
+		out = append(out, arg)
+	}
+	if len(numbers) > 0 {
+		out = append(append(out, "--"), numbers...)
+	}
+	return out
+}
