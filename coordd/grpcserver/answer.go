@@ -214,12 +214,10 @@ func (call *Call) end(code int, err error) {
 
 // finish removes a call whose last frame is queued. The caller holds conn.mu.
 func (call *Call) finish() {
-	c := call.conn
 	if !call.received { // the client need not send the rest of its request
-		_ = c.framer.WriteRSTStream(call.id, http2.ErrCodeNo) // the queue accepts every frame
+		_ = call.conn.framer.WriteRSTStream(call.id, http2.ErrCodeNo) // the queue accepts every frame
 	}
 	call.remove()
-	c.closeIfDone()
 }
 
 // listBytes is the size from which unknown fields of a response are sent without a copy.

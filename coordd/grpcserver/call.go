@@ -42,12 +42,11 @@ type Call struct {
 	sendable        int64
 	receivable      int                // bytes that the client may still send
 	owed            int                // received bytes for which the client has no new window yet
-	running         bool               // a goroutine serves the call
-	cancel          context.CancelFunc // cancels the handler's context; nil: the handler does not wait
+	cancel          context.CancelFunc // cancels the handler's context; nil: no goroutine serves the call
 	header, trailer metadata.MD
-	building        int      // memory of body
-	waiting         int      // bytes of complete messages that the handler has not received
-	request         *partial // counts their memory; nil: not counted
+	building        int   // memory of body
+	waiting         int   // bytes of complete messages that the handler has not received
+	request         *held // counts their memory; nil: not counted
 
 	canceled atomic.Bool // by the client or the end of the connection; set with conn.mu held
 	stream   *stream     // nil if the client sends exactly one message
@@ -70,9 +69,7 @@ func (call *Call) Err() error {
 // Run answers the call with what handler returns. The handler has its own goroutine and may wait. Its context ends with
 // the call.
 func (call *Call) Run(handler func(ctx context.Context) (response any, err error)) {
-	call.run(func() {
-		ctx, done := call.blocking()
-		defer done()
+	call.run(grpc.NewContextWithServerTransportStream(call, &call.Reply), func(ctx context.Context) {
 		response, err := handler(ctx)
 		if message, _ := response.(proto.Message); call.answerNow(message, err) {
 			call.conn.flushSoon()
@@ -82,14 +79,10 @@ func (call *Call) Run(handler func(ctx context.Context) (response any, err error
 	})
 }
 
-// blocking returns a context for a handler that may wait. The context ends with the call. The caller must call done when
-// the handler returns.
-func (call *Call) blocking() (ctx context.Context, done func()) {
-	return call.cancelable(grpc.NewContextWithServerTransportStream(call, &call.Reply))
-}
-
-// cancelable returns a child of a context that ends with the call.
-func (call *Call) cancelable(parent context.Context) (ctx context.Context, done func()) {
+// run serves the call in a goroutine, with a child of parent that ends with the call. The call counts toward the client's
+// limit of streams until handler returns.
+func (call *Call) run(parent context.Context, handler func(context.Context)) {
+	var ctx context.Context
 	var cancel context.CancelFunc
 	if call.deadline.IsZero() {
 		ctx, cancel = context.WithCancel(parent)
@@ -100,24 +93,15 @@ func (call *Call) cancelable(parent context.Context) (ctx context.Context, done 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if call.cancel = cancel; call.canceled.Load() {
+		c.orphans++
 		cancel()
 	}
-	return ctx, cancel
-}
-
-// run serves the call in a goroutine. The call counts toward the client's limit of streams until handler returns.
-func (call *Call) run(handler func()) {
-	c := call.conn
-	c.mu.Lock()
-	if call.running = true; call.canceled.Load() {
-		c.orphans++
-	}
-	c.mu.Unlock()
 	go func() {
-		handler()
+		handler(ctx)
+		cancel()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if call.running = false; call.canceled.Load() {
+		if call.cancel = nil; call.canceled.Load() {
 			c.orphans--
 			c.changed.Broadcast()
 		}
@@ -127,10 +111,8 @@ func (call *Call) run(handler func()) {
 // abandon cancels a call without waiting for its handler. The caller holds conn.mu.
 func (call *Call) abandon() {
 	call.canceled.Store(true)
-	if call.running {
-		call.conn.orphans++
-	}
 	if call.cancel != nil {
+		call.conn.orphans++
 		call.cancel()
 	}
 	call.remove()
@@ -140,9 +122,7 @@ func (call *Call) abandon() {
 func (call *Call) remove() {
 	call.ended = true
 	delete(call.conn.calls, call.id)
-	if call.request != nil {
-		call.noteRequest()
-	}
+	call.noteRequest()
 	if call.sending {
 		call.conn.wakeAll()
 	}
@@ -208,19 +188,12 @@ func (call *Call) receive(data []byte, ended bool) {
 
 // collect stores an incomplete message and lets the client send more.
 func (call *Call) collect(body []byte, more int) {
-	call.body = body
 	call.giveBack(more)
-	call.builds(cap(body))
 	call.unfinished()
-}
-
-// builds records the memory of an incomplete message.
-func (call *Call) builds(bytes int) {
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()
-	if call.building = bytes; call.request != nil {
-		call.noteRequest()
-	}
+	call.body, call.building = body, cap(body)
+	call.noteRequest()
 }
 
 // errCutOff says that the client ended its request in the middle of a message.
@@ -252,9 +225,9 @@ func (call *Call) next(data []byte) (message, rest []byte, err error) {
 
 // serve handles a complete request.
 func (call *Call) serve(message []byte) {
-	s := call.server
-	if len(call.body) > 0 {
-		call.builds(0)
+	s, owned := call.server, len(call.body) > 0
+	if owned {
+		call.collect(nil, 0)
 	}
 	if call.method.unary != nil { // a stream counts each message when its handler receives it
 		s.Received.Add(uint64(len(message)))
@@ -263,10 +236,9 @@ func (call *Call) serve(message []byte) {
 		call.method.quick(call, message)
 		return
 	}
-	if len(call.body) == 0 { // message is in the reader's buffer, which is reused
+	if !owned { // message is in the reader's buffer, which is reused
 		message = bytes.Clone(message)
 	}
-	call.body = nil
 	if call.method.stream != nil {
 		call.serveStream(message)
 		return

@@ -11,11 +11,13 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 )
@@ -41,7 +43,9 @@ type conn struct {
 	ctx    context.Context // contains the peer; ends with the connection
 	cancel context.CancelFunc
 	secure *tls.ConnectionState // nil without TLS
-	turn   chan struct{}        // capacity 1; held by the connection's one call that competes for room: see Reply.InTurn
+	turn   *semaphore.Weighted  // held by the connection's one call that competes for room: see Reply.InTurn
+
+	written atomic.Int64 // bytes that the socket has accepted
 
 	// Owned by the reader.
 	input    *input
@@ -66,7 +70,7 @@ type conn struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	c := &conn{server: s, nc: nc, calls: map[uint32]*Call{}, turn: make(chan struct{}, 1)}
+	c := &conn{server: s, nc: nc, calls: map[uint32]*Call{}, turn: semaphore.NewWeighted(1)}
 	client := &peer.Peer{Addr: nc.RemoteAddr(), LocalAddr: nc.LocalAddr()}
 	if secured, ok := nc.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		c.secure = new(secured.ConnectionState())
@@ -160,25 +164,26 @@ func (c *conn) one() error {
 	return c.handle(frame)
 }
 
+// malformed returns the error for a request that violates RFC 9113, section 8.
+func malformed(id uint32) error { return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol} }
+
 // judge reports a protocol error to the client. It returns nil if the connection can continue.
 func (c *conn) judge(err error) error {
-	if err == nil {
+	switch e := err.(type) { // neither the framer nor this package wraps errors
+	case http2.ConnectionError:
+		return c.leave(http2.ErrCode(e), "")
+	case http2.StreamError:
+		if e.StreamID > c.last { // the stream is idle, so it cannot be reset
+			return c.leave(e.Code, "")
+		}
+		c.reset(e.StreamID, e.Code)
 		return nil
 	}
-	var stream http2.StreamError
-	var connection http2.ConnectionError
-	switch {
-	case errors.As(err, &stream) && stream.StreamID <= c.last:
-		c.reset(stream.StreamID, stream.Code)
-		return nil
-	case errors.As(err, &stream): // the stream is idle, so it cannot be reset
-		return c.leave(stream.Code, "")
-	case errors.Is(err, http2.ErrFrameTooLarge):
+	switch err {
+	case http2.ErrFrameTooLarge:
 		return c.leave(http2.ErrCodeFrameSize, "")
-	case errors.Is(err, errTooManyPings):
+	case errTooManyPings:
 		return c.leave(http2.ErrCodeEnhanceYourCalm, "too_many_pings")
-	case errors.As(err, &connection):
-		return c.leave(http2.ErrCode(connection), "")
 	}
 	return err
 }
@@ -202,7 +207,7 @@ func (c *conn) handle(frame http2.Frame) error {
 		c.forget(f.StreamID)
 	case *http2.PriorityFrame:
 		if f.StreamDep == f.StreamID {
-			return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeProtocol}
+			return malformed(f.StreamID)
 		}
 	case *http2.PushPromiseFrame:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
@@ -281,14 +286,12 @@ func (c *conn) headers(f *http2.HeadersFrame) error {
 		return c.trailers(id, block, ended)
 	}
 	c.last = id
-	head, err := c.heads.decode(block)
+	head, err := c.heads.decode(id, block)
 	switch {
-	case errors.Is(err, errTooLarge):
-		return http2.StreamError{StreamID: id, Code: http2.ErrCodeFrameSize}
-	case errors.Is(err, errMalformed) || err == nil && dependsOnItself:
-		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 	case err != nil:
 		return err
+	case dependsOnItself || ended && head.length > 0:
+		return malformed(id)
 	}
 	return c.begin(id, head, ended)
 }
@@ -302,12 +305,12 @@ func (c *conn) trailers(id uint32, block []byte, ended bool) error {
 	case err != nil && slices.ContainsFunc(c.heads.fields, hpack.HeaderField.IsPseudo): // a new request
 		return http2.ConnectionError(http2.ErrCodeStreamClosed)
 	case !ended:
-		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
+		return malformed(id)
 	case err != nil: // these trailers may have been on their way when the call ended
 		return err
 	}
 	if slices.ContainsFunc(c.heads.fields, func(f hpack.HeaderField) bool { return f.IsPseudo() || !wellFormedField(f) }) || !call.expects(0, true) {
-		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
+		return malformed(id)
 	}
 	call.receive(nil, true)
 	return nil
@@ -333,14 +336,11 @@ func (c *conn) receiving(id uint32, bytes int, ended bool) (*Call, error) {
 
 // begin starts a call. It answers a refused call without waiting for the request.
 func (c *conn) begin(id uint32, h *head, ended bool) error {
-	if ended && h.length > 0 {
-		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
-	}
 	call := &Call{
 		Context: h.ctx, conn: c, id: id, compressor: h.compressor, length: h.length, large: h.large, receivable: windowBytes, received: ended,
 	}
 	call.Reply = Reply{server: c.server, method: h.method, call: call, caller: h.ctx}
-	if h.timed {
+	if h.timeout > 0 {
 		call.deadline = time.Now().Add(h.timeout)
 	}
 	c.mu.Lock()
@@ -352,11 +352,10 @@ func (c *conn) begin(id uint32, h *head, ended bool) error {
 	call.sendable = c.initial
 	c.calls[id] = call
 	c.mu.Unlock()
-	if h.refusal != nil {
+	switch {
+	case h.refusal != nil:
 		call.refuse(h.code, h.refusal)
 		return nil
-	}
-	switch {
 	case h.plain != nil:
 		call.serveHTTP(h.plain)
 	case h.method.IsClientStream:
@@ -384,7 +383,7 @@ func (c *conn) data(f *http2.DataFrame) error {
 	}
 	data := f.Data()
 	if !call.expects(len(data), f.StreamEnded()) {
-		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeProtocol}
+		return malformed(f.StreamID)
 	}
 	call.giveBack(int(f.Length) - len(data)) // padding
 	call.receive(data, f.StreamEnded())
@@ -435,7 +434,7 @@ func (c *conn) close() {
 	}
 }
 
-// cut closes the connection at once. The kernel drops unsent data.
+// cut closes the connection at once. The kernel drops unsent data. It takes no lock and does not wait.
 func (c *conn) cut() {
 	if tcp, ok := clientconn.TCP(c.nc); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection has ended
@@ -462,16 +461,4 @@ func (c *conn) drained() {
 		return f.WriteGoAway(c.last, http2.ErrCodeNo, nil)
 	})
 	c.flush()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closeIfDone()
-}
-
-// closeIfDone closes a connection without calls that gets no new ones. It first gives the client time to close it.
-// The caller holds c.mu.
-func (c *conn) closeIfDone() {
-	if c.final && !c.leaving && len(c.calls) == 0 && !c.writing && len(c.queue) == 0 {
-		c.leaving = true
-		_ = c.nc.SetReadDeadline(time.Now().Add(farewell)) // fails only if the connection has ended
-	}
 }

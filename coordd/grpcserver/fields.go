@@ -2,13 +2,13 @@ package grpcserver
 
 import (
 	"encoding/base64"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -36,15 +36,10 @@ func appendField(block []byte, name, value string) []byte {
 // appendString appends a string as in RFC 7541, section 5.2, without Huffman coding.
 func appendString(block []byte, s string) []byte {
 	const most = 1<<7 - 1 // largest length in the first byte
-	n := len(s)
-	if n < most {
-		return append(append(block, byte(n)), s...)
+	if block = append(block, byte(min(len(s), most))); len(s) >= most {
+		block = binary.AppendUvarint(block, uint64(len(s)-most))
 	}
-	block = append(block, most)
-	for n -= most; n >= 1<<7; n >>= 7 {
-		block = append(block, byte(n)|1<<7)
-	}
-	return append(append(block, byte(n)), s...)
+	return append(block, s...)
 }
 
 // appendMetadata appends metadata as fields.
@@ -86,13 +81,11 @@ func appendEnd(block []byte, err error, trailer metadata.MD) []byte {
 // escape encodes a message for grpc-message: it percent-encodes the UTF-8 bytes of everything except printable ASCII.
 func escape(message string) string {
 	var b strings.Builder
-	for _, r := range message {
-		if r >= ' ' && r <= '~' && r != '%' {
-			b.WriteRune(r)
-			continue
-		}
-		for _, octet := range utf8.AppendRune(nil, r) {
-			fmt.Fprintf(&b, "%%%02X", octet)
+	for _, c := range []byte(string([]rune(message))) { // the conversion replaces invalid UTF-8
+		if c >= ' ' && c <= '~' && c != '%' {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, "%%%02X", c)
 		}
 	}
 	return b.String()

@@ -125,8 +125,8 @@ func FuzzHeaders(f *testing.F) {
 		remembers, forgets := newHeads(s, context.Background()), newHeads(s, context.Background())
 		for i, block := range [][]byte{one, other, other, one, other, other, one} {
 			clear(forgets.known)
-			got, err := remembers.decode(block)
-			want, wantErr := forgets.decode(block)
+			got, err := remembers.decode(1, block)
+			want, wantErr := forgets.decode(1, block)
 			if describeHead(got, err) != describeHead(want, wantErr) {
 				t.Fatalf("block %d: %s, want %s", i, describeHead(got, err), describeHead(want, wantErr))
 			}
@@ -145,7 +145,7 @@ func describeHead(h *head, err error) string {
 		return err.Error()
 	}
 	md, _ := metadata.FromIncomingContext(h.ctx)
-	return fmt.Sprint(md, h.method, h.timed, h.timeout, h.length, h.refusal, h.code)
+	return fmt.Sprint(md, h.method, h.timeout, h.length, h.refusal, h.code)
 }
 
 // TestRememberedHeadersAreBounded checks that the cache of header blocks is limited, whatever the client sends.
@@ -154,11 +154,11 @@ func TestRememberedHeadersAreBounded(t *testing.T) {
 	cfg.MaxHeaderBytes = 1 << 20
 	h, w := newHeads(New(cfg), context.Background()), newWire(t, nil)
 	large := field("x", strings.Repeat("x", 3000))
-	if _, err := h.decode(w.encode(fieldsOfCall("UnaryCall", large)...)); err != nil {
+	if _, err := h.decode(1, w.encode(fieldsOfCall("UnaryCall", large)...)); err != nil {
 		t.Fatal(err)
 	}
 	for n := range 300 {
-		if _, err := h.decode(w.encode(fieldsOfCall("UnaryCall", slices.Repeat([]hpack.HeaderField{large}, n)...)...)); err != nil {
+		if _, err := h.decode(1, w.encode(fieldsOfCall("UnaryCall", slices.Repeat([]hpack.HeaderField{large}, n)...)...)); err != nil {
 			t.Fatal(err)
 		}
 	}

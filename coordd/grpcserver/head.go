@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -25,9 +24,8 @@ import (
 // head is the content of a request's headers.
 type head struct {
 	method     *method
-	ctx        context.Context // of the connection, with the request's metadata
-	timed      bool
-	timeout    time.Duration
+	ctx        context.Context     // of the connection, with the request's metadata
+	timeout    time.Duration       // 0: none
 	length     int64               // content-length; negative: unknown
 	compressor encoding.Compressor // of the request's messages; nil: none
 	large      int                 // size in bytes if it counts toward MaxUnfinished, else 0
@@ -60,14 +58,8 @@ func newHeads(s *Server, ctx context.Context) *heads {
 	return h
 }
 
-// errTooLarge says that the headers of a request are larger than MaxHeaderBytes.
-var errTooLarge = errors.New("grpcserver: headers too large")
-
-// errMalformed says that the headers of a request violate RFC 9113, section 8.
-var errMalformed = errors.New("grpcserver: malformed headers")
-
-// decode returns the head of a request, errTooLarge, errMalformed, or an error that ends the connection.
-func (h *heads) decode(block []byte) (*head, error) {
+// decode returns the head of a stream's request, or an error for judge.
+func (h *heads) decode(id uint32, block []byte) (*head, error) {
 	if known := h.known[string(block)]; known != nil {
 		return known, nil
 	}
@@ -75,11 +67,11 @@ func (h *heads) decode(block []byte) (*head, error) {
 		return nil, err
 	}
 	if h.size > int(h.server.MaxHeaderBytes) {
-		return nil, errTooLarge
+		return nil, http2.StreamError{StreamID: id, Code: http2.ErrCodeFrameSize}
 	}
 	length, ok := contentLength(h.fields)
 	if !ok || !wellFormed(h.fields) {
-		return nil, errMalformed
+		return nil, malformed(id)
 	}
 	var result *head
 	if h.server.HTTP != nil && isPlainHTTP(h.fields) {
@@ -203,8 +195,8 @@ func (h *heads) interpret() *head {
 	r := &head{}
 	md := make(metadata.MD, len(h.fields))
 	var verb, path, contentType, compression string
-	var isGRPC bool
-	var malformed error
+	var isGRPC, timed bool
+	var invalid error
 	for _, f := range h.fields {
 		switch f.Name {
 		case ":method":
@@ -220,9 +212,9 @@ func (h *heads) interpret() *head {
 			compression = f.Value
 		case "grpc-timeout":
 			var err error
-			r.timed = true
+			timed = true
 			if r.timeout, err = parseTimeout(f.Value); err != nil {
-				malformed = fmt.Errorf("malformed grpc-timeout: %w", err)
+				invalid = fmt.Errorf("malformed grpc-timeout: %w", err)
 			}
 		default:
 			if isReserved(f.Name) && f.Name != ":authority" && f.Name != "user-agent" {
@@ -230,7 +222,7 @@ func (h *heads) interpret() *head {
 			}
 			value, err := decodeValue(f)
 			if err != nil {
-				malformed = fmt.Errorf("malformed binary metadata %q in header %q: %w", f.Value, f.Name, err)
+				invalid = fmt.Errorf("malformed binary metadata %q in header %q: %w", f.Value, f.Name, err)
 				continue
 			}
 			md[f.Name] = append(md[f.Name], value)
@@ -246,8 +238,8 @@ func (h *heads) interpret() *head {
 		return refuse(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(md[":authority"]), len(md["host"]))
 	case !isGRPC:
 		return refuse(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %q", contentType)
-	case malformed != nil:
-		return refuse(http.StatusBadRequest, codes.Internal, "%v", malformed)
+	case invalid != nil:
+		return refuse(http.StatusBadRequest, codes.Internal, "%v", invalid)
 	case len(md[":authority"])+len(md["host"]) == 0:
 		return refuse(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
 	case verb != http.MethodPost:
@@ -257,7 +249,7 @@ func (h *heads) interpret() *head {
 		md[":authority"] = md["host"]
 	}
 	delete(md, "host")
-	if r.timed && r.timeout <= 0 {
+	if timed && r.timeout <= 0 {
 		return refuse(http.StatusOK, codes.DeadlineExceeded, "%v", context.DeadlineExceeded)
 	}
 	r.code = http.StatusOK
@@ -330,9 +322,10 @@ func (c *conn) block(f *http2.HeadersFrame) ([]byte, error) {
 		return f.HeaderBlockFragment(), nil
 	}
 	block, taken := bytes.Clone(f.HeaderBlockFragment()), 0 // taken counts empty frames too
-	memory := c.server.partial.note(nil, c, cap(block))
-	defer func() { c.server.partial.forget(memory) }()
+	memory := c.server.requests.prepare(c, "")
+	defer memory.release()
 	for {
+		memory.resize(cap(block))
 		frame, err := c.frames.ReadFrame()
 		if err != nil {
 			return nil, err
@@ -342,7 +335,6 @@ func (c *conn) block(f *http2.HeadersFrame) ([]byte, error) {
 		if taken += frameHeaderBytes; len(block)+taken > 2*int(c.server.MaxHeaderBytes) {
 			return nil, http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 		}
-		c.server.partial.note(memory, c, cap(block))
 		if more.HeadersEnded() {
 			return block, nil
 		}

@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -12,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/net/http/httpguts"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 )
@@ -26,14 +26,12 @@ func isPlainHTTP(fields []hpack.HeaderField) bool {
 
 // serveHTTP passes a request that is not a gRPC call to Config.HTTP.
 func (call *Call) serveHTTP(fields []hpack.HeaderField) {
+	call.stream = newStream(call)
+	call.stream.plain = true
+	request, err := newRequest(call, fields)
 	// The context has nothing of the connection: a handler gets the caller's identity from the request.
-	ctx, done := call.cancelable(context.Background())
-	st := newStream(call, ctx)
-	st.plain = true
-	call.stream = st
-	request, err := newRequest(call, st, fields)
-	call.run(func() {
-		defer done()
+	call.run(context.Background(), func(ctx context.Context) {
+		call.stream.ctx = ctx
 		w := &response{call: call, ctx: ctx, request: request, header: http.Header{}}
 		w.buffer = bufio.NewWriter(sender{w})
 		defer w.end()
@@ -41,13 +39,13 @@ func (call *Call) serveHTTP(fields []hpack.HeaderField) {
 			http.Error(w, "invalid path", http.StatusBadRequest)
 			return
 		}
-		call.conn.server.HTTP.ServeHTTP(w, request)
+		call.server.HTTP.ServeHTTP(w, request.WithContext(ctx))
 	})
 }
 
-func newRequest(call *Call, st *stream, fields []hpack.HeaderField) (r *http.Request, err error) {
+func newRequest(call *Call, fields []hpack.HeaderField) (r *http.Request, err error) {
 	r = &http.Request{
-		Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, Body: &requestBody{stream: st},
+		Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, Body: &requestBody{stream: call.stream},
 		ContentLength: call.length, RemoteAddr: call.conn.nc.RemoteAddr().String(), TLS: call.conn.secure,
 	}
 	if call.received {
@@ -60,9 +58,7 @@ func newRequest(call *Call, st *stream, fields []hpack.HeaderField) (r *http.Req
 		case ":path":
 			r.RequestURI = f.Value
 		case ":authority", "host":
-			if r.Host == "" {
-				r.Host = f.Value
-			}
+			r.Host = cmp.Or(r.Host, f.Value)
 		case "cookie": // may be in several fields
 			r.Header.Set("Cookie", strings.TrimPrefix(r.Header.Get("Cookie")+"; "+f.Value, "; "))
 		default:
@@ -72,7 +68,7 @@ func newRequest(call *Call, st *stream, fields []hpack.HeaderField) (r *http.Req
 		}
 	}
 	r.URL, err = url.ParseRequestURI(r.RequestURI)
-	return r.WithContext(st.ctx), err
+	return r, err
 }
 
 // requestBody is the body of an HTTP request.
@@ -205,7 +201,7 @@ func (w *response) head(first []byte, last bool) {
 	for name, values := range w.final {
 		name = strings.ToLower(name)
 		for _, value := range values {
-			if f := (hpack.HeaderField{Name: name, Value: value}); name != "trailer" && httpguts.ValidHeaderFieldName(name) && wellFormedField(f) {
+			if f := (hpack.HeaderField{Name: name, Value: value}); name != "trailer" && !f.IsPseudo() && wellFormedField(f) {
 				block = appendField(block, name, value)
 			}
 		}

@@ -2,8 +2,10 @@ package grpcserver
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/net/http2"
 )
@@ -28,7 +30,6 @@ type output struct {
 	buffer  *[]byte         // buffer of queue, from queues
 	writing bool            // a goroutine writes, and will also write frames that are queued meanwhile
 	soon    bool            // a goroutine will flush soon
-	written int64           // bytes that the socket has accepted
 	answers int64           // response frames so far
 
 	sendable int64 // send window of the connection
@@ -113,8 +114,8 @@ func (c *conn) flushNow() (rest func()) {
 		if c.raw != nil {
 			c.mu.Unlock()
 			n = writeNow(c.raw, data)
+			c.written.Add(int64(n))
 			c.mu.Lock()
-			c.written += int64(n)
 		}
 		if n < len(data) {
 			return func() { c.write(data, n, buffer) }
@@ -159,52 +160,45 @@ func recycle(data []byte, buffer *[]byte) {
 	}
 }
 
-// wrote records that no goroutine writes. The caller holds c.mu.
+// wrote records that no goroutine writes. It ends a connection without calls that gets no new ones, but first gives the
+// client time to close it. The caller holds c.mu.
 func (c *conn) wrote() {
 	c.writing = false
 	c.space.Broadcast()
-	c.closeIfDone()
+	if c.final && !c.leaving && len(c.calls) == 0 {
+		c.leaving = true
+		_ = c.nc.SetReadDeadline(time.Now().Add(farewell)) // fails only if the connection has ended
+	}
 }
 
 // write writes data from offset n, and then what is queued meanwhile, as fast as the client reads.
 func (c *conn) write(data []byte, n int, buffer *[]byte) {
-	for {
-		held := c.server.room.prepare(c, "").force(len(data) - n)
+	for ; ; n = 0 {
 		err := c.writeAll(data[n:])
-		held.release()
+		recycle(data, buffer)
 		if err != nil {
 			c.nc.Close() // the reader ends the calls
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.closed = true
-			c.wrote()
-			c.wakeAll()
-			return
 		}
-		recycle(data, buffer)
 		c.mu.Lock()
-		if len(c.queue) == 0 {
-			defer c.mu.Unlock()
+		if c.closed = c.closed || err != nil; c.closed || len(c.queue) == 0 {
 			c.wrote()
+			c.mu.Unlock()
 			return
 		}
 		data, buffer = c.takeQueue()
-		n = 0
 		c.space.Broadcast()
 		c.mu.Unlock()
 	}
 }
 
+// writeAll counts the memory of data until the socket has accepted them.
 func (c *conn) writeAll(data []byte) error {
-	for len(data) > 0 {
-		n, err := c.nc.Write(data[:min(len(data), queueBytes)])
-		data = data[n:]
-		c.mu.Lock()
-		c.written += int64(n)
-		c.mu.Unlock()
-		if err != nil {
+	defer c.server.responses.prepare(c, "").force(len(data)).release()
+	for part := range slices.Chunk(data, queueBytes) {
+		if _, err := c.nc.Write(part); err != nil {
 			return err
 		}
+		c.written.Add(int64(len(part)))
 	}
 	return nil
 }

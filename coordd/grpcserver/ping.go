@@ -65,11 +65,7 @@ type keepalive struct {
 }
 
 // heard records that the client has sent data.
-func (c *conn) heard() {
-	if c.server.PingInterval > 0 {
-		c.keepalive.heard.Store(time.Now().UnixNano())
-	}
-}
+func (c *conn) heard() { c.keepalive.heard.Store(time.Now().UnixNano()) }
 
 // watchSilence makes checkSilence run after the given time, unless the connection has ended or needs no checks.
 func (c *conn) watchSilence(after time.Duration) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -88,9 +89,9 @@ func (m *Reply) memory() *held {
 	}
 	m.client = cmp.Or(m.client, "local")
 	if m.call == nil {
-		return m.server.room.prepare(nil, m.client)
+		return m.server.responses.prepare(nil, m.client)
 	}
-	return m.server.room.prepare(m.call.conn, m.client)
+	return m.server.responses.prepare(m.call.conn, m.client)
 }
 
 // take waits for room for a message of a stream. Small messages need none.
@@ -98,26 +99,25 @@ func (m *Reply) take(ctx context.Context, bytes int) error {
 	if bytes < smallBytes || m.held != nil {
 		return nil
 	}
-	r, h := m.server.room, m.memory()
-	return r.await(ctx, func() bool {
-		if r.taken < r.bound || r.admits(h.whose, bytes) {
-			m.held = h.grow(bytes)
-		}
-		return m.held != nil
-	})
+	r, h := m.server.responses, m.memory()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err := r.await(ctx, func() bool { return r.taken < r.bound || r.admits(h.whose, bytes) })
+	if err == nil {
+		m.held = h.grow(bytes)
+	}
+	return err
 }
 
 func (m *Reply) release() {
-	if m.held != nil {
-		m.held.release()
-		m.held = nil
-	}
+	m.held.release()
+	m.held = nil
 }
 
 // Reserve counts memory for a part of the response to a unary call, until the client has the response. It does not
 // wait: if there is no room, it returns ErrNoRoom.
 func (m *Reply) Reserve(bytes int) error {
-	r, h := m.server.room, m.memory()
+	r, h := m.server.responses, m.memory()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.exceeds != m && !r.admits(h.whose, bytes) {
@@ -132,47 +132,30 @@ func (m *Reply) Reserve(bytes int) error {
 // other connections, and only one of a client with other clients, so that many calls do not delay the others.
 func (m *Reply) InTurn(ctx context.Context, respond func() error) error {
 	m.release()
-	r, whose := m.server.room, m.memory().whose
-	waits := func(calls int) *sharer {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.count(whose, 0, calls)
-	}
-	own := waits(1)
-	defer waits(-1)
-	turns := []chan struct{}{own.turn}
+	r, whose := m.server.responses, m.memory().whose
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	own := r.count(whose, 0, 1)
+	defer r.count(whose, 0, -1)
+	turns := []*semaphore.Weighted{own.turn}
 	if m.call != nil {
-		turns = []chan struct{}{m.call.conn.turn, own.turn}
+		turns = []*semaphore.Weighted{m.call.conn.turn, own.turn}
 	}
 	for _, turn := range turns {
-		select {
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := r.unlocked(func() error { return turn.Acquire(ctx, 1) }); err != nil {
+			return err
 		}
+		defer turn.Release(1)
 	}
-	return m.exceed(ctx, own, respond)
-}
-
-// exceed lets the call compete with those of other clients. own is the record of its client.
-func (m *Reply) exceed(ctx context.Context, own *sharer, respond func() error) error {
-	r := m.server.room
-	if err := r.await(ctx, func() bool {
-		if r.exceeds == nil && (r.taken < r.bound || own.taken == 0) {
-			r.exceeds = m
-		}
-		return r.exceeds == m
-	}); err != nil {
+	if err := r.await(ctx, func() bool { return r.exceeds == nil && (r.taken < r.bound || own.taken == 0) }); err != nil {
 		return err
 	}
-	failed := respond()
+	r.exceeds = m
+	failed := r.unlocked(respond)
 	// Other clients do not delay a client's only response.
 	only := func() bool { return own.taken == 0 || m.held != nil && own.taken == m.held.bytes }
 	err := r.await(ctx, func() bool { return r.taken <= r.bound*3/2 || only() && r.taken == own.taken })
-	r.mu.Lock()
 	r.exceeds = nil
 	r.wake()
-	r.mu.Unlock()
 	return cmp.Or(failed, err, r.await(ctx, func() bool { return r.taken <= r.bound || only() }))
 }

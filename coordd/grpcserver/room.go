@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/clientconn"
+	"golang.org/x/sync/semaphore"
 )
 
 const (
@@ -23,8 +24,9 @@ const (
 // ErrNoRoom says that the unread responses of all clients take as much memory as the server allows.
 var ErrNoRoom = errors.New("grpcserver: no room for the response")
 
-// room bounds the memory of responses until clients have read them. While there is no room, it disconnects clients
-// that do not read. Others still get room if one client takes everything: see clientconn.Fair.
+// room bounds the memory of requests (see resize), or of responses until clients have read them. While there is no room
+// for responses, it disconnects clients that do not read.
+// Others still get room if one client takes everything: see clientconn.Fair.
 type room struct {
 	bound int
 
@@ -41,25 +43,31 @@ type room struct {
 type sharer struct {
 	taken   int
 	waiting int
-	turn    chan struct{} // capacity 1; held by the call that competes with other clients
+	turn    *semaphore.Weighted // held by the call that competes with other clients
 }
 
-// held is the memory of one response.
+// held is the memory of one request or response.
 type held struct {
 	room    *room
 	conn    *conn  // nil for a call in this process
-	whose   string // "" for small responses that share a write
+	whose   string // "" for requests, and for small responses that share a write
 	bytes   int
 	since   time.Time
 	written int64 // bytes written to the connection before
 	at      *list.Element
 }
 
+func (r *room) size() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.taken
+}
+
 // count changes the record of a client, which exists only while it counts something. The caller holds mu.
 func (r *room) count(whose string, taken, waiting int) *sharer {
 	c := r.clients[whose]
 	if c == nil {
-		c = &sharer{turn: make(chan struct{}, 1)}
+		c = &sharer{turn: semaphore.NewWeighted(1)}
 		r.clients[whose] = c
 	}
 	c.taken += taken
@@ -78,11 +86,11 @@ func (r *room) admits(whose string, bytes int) bool {
 	return clientconn.Fair(r.bound, bytes, has, r.taken)
 }
 
-// prepare returns memory that is not counted yet. The caller holds no lock.
+// prepare returns memory that is not counted yet.
 func (r *room) prepare(to *conn, whose string) *held {
 	h := &held{room: r, conn: to, whose: whose}
 	if to != nil {
-		h.written = to.progress()
+		h.written = to.written.Load()
 	}
 	return h
 }
@@ -107,7 +115,11 @@ func (h *held) grow(bytes int) *held {
 	return h
 }
 
+// release ends the counting. h may be nil.
 func (h *held) release() {
+	if h == nil {
+		return
+	}
 	r := h.room
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,64 +136,50 @@ func (r *room) wake() {
 	}
 }
 
-// await waits until ready returns true. It calls ready with r.mu held.
+// await waits until ready returns true. The caller holds mu, and so does ready.
 func (r *room) await(ctx context.Context, ready func() bool) error {
-	for {
-		r.mu.Lock()
-		done := ready()
-		if !done && r.freed == nil {
+	for !ready() {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		r.cutIdle()
+		if r.freed == nil {
 			r.freed = make(chan struct{})
 		}
 		freed := r.freed
 		r.mu.Unlock()
-		if done {
-			return nil
-		}
-		r.cutIdle()
 		select {
 		case <-freed:
 		case <-time.After(lookInterval):
 		case <-ctx.Done():
-			return ctx.Err()
 		}
+		r.mu.Lock()
 	}
+	return nil
 }
 
-// cutIdle disconnects clients that read too slowly.
+// unlocked calls f without mu, which the caller holds.
+func (r *room) unlocked(f func() error) error {
+	r.mu.Unlock()
+	defer r.mu.Lock()
+	return f()
+}
+
+// cutIdle disconnects clients that read too slowly. The caller holds mu.
 func (r *room) cutIdle() {
-	r.mu.Lock()
-	now := time.Now()
-	if now.Sub(r.looked) < lookInterval {
-		r.mu.Unlock()
+	if time.Since(r.looked) < lookInterval {
 		return
 	}
-	r.looked = now
-	var old []held // copies, because the originals may grow
+	r.looked = time.Now()
 	for at := r.all.Front(); at != nil; at = at.Next() {
 		h := at.Value.(*held)
-		if now.Sub(h.since) < patience {
+		age := r.looked.Sub(h.since)
+		if age < patience {
 			break // the rest is newer
 		}
-		if h.conn != nil {
-			old = append(old, *h)
-		}
-	}
-	r.mu.Unlock()
-	for _, h := range old {
-		if h.tooSlow(now.Sub(h.since)) {
+		late := age >= patience+time.Duration(h.bytes/readRate)*time.Second
+		if h.conn != nil && (late || h.conn.written.Load()-h.written < int64(age.Seconds()*readRate)) {
 			h.conn.cut()
 		}
 	}
-}
-
-func (h *held) tooSlow(age time.Duration) bool {
-	idle := h.conn.progress()-h.written < int64(age.Seconds()*readRate)
-	return idle || age >= patience+time.Duration(h.bytes/readRate)*time.Second
-}
-
-// progress returns how many bytes the connection's socket has accepted.
-func (c *conn) progress() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.written
 }

@@ -37,8 +37,8 @@ type Config struct {
 	MaxRequestBytes int    // limit for one message
 	MaxHeaderBytes  uint32 // limit for the headers of one request
 	MaxStreams      uint32 // per connection; 0: no limit
-	MaxUnfinished   int64  // limit in bytes for requests that are incomplete or not yet read by their handler, and for large headers
-	MaxUnsent       int64  // limit in bytes for responses that clients have not read
+	MaxUnfinished   int    // limit in bytes for requests that are incomplete or not yet read by their handler, and for large headers
+	MaxUnsent       int    // limit in bytes for responses that clients have not read
 
 	PingInterval    time.Duration // a connection that is silent for this long is pinged; 0: never
 	PingTimeout     time.Duration // limit for the answer to a ping
@@ -52,10 +52,9 @@ type Server struct {
 	Config
 	Received, Sent atomic.Uint64 // bytes of messages so far
 
-	services []string
-	methods  map[string]*method // by full name
-	room     *room
-	partial  *unfinished
+	services            []string
+	methods             map[string]*method // by full name
+	responses, requests *room
 
 	mu        sync.Mutex // guards all below
 	stopped   bool
@@ -67,27 +66,19 @@ type Server struct {
 // New returns a server without services. Register all services before Serve and InProcess.
 func New(cfg Config) *Server {
 	return &Server{
-		Config:  cfg,
-		methods: map[string]*method{},
-		room:    &room{bound: int(cfg.MaxUnsent), clients: map[string]*sharer{}},
-		partial: &unfinished{bound: cfg.MaxUnfinished},
-		conns:   map[*conn]struct{}{},
+		Config:    cfg,
+		methods:   map[string]*method{},
+		responses: &room{bound: cfg.MaxUnsent, clients: map[string]*sharer{}},
+		requests:  &room{bound: cfg.MaxUnfinished},
+		conns:     map[*conn]struct{}{},
 	}
 }
 
 // Unsent returns the memory of responses that clients have not read, in bytes. It excludes small responses.
-func (s *Server) Unsent() int64 {
-	s.room.mu.Lock()
-	defer s.room.mu.Unlock()
-	return int64(s.room.taken)
-}
+func (s *Server) Unsent() int { return s.responses.size() }
 
 // Unfinished returns the memory of incomplete and unread requests, in bytes.
-func (s *Server) Unfinished() int64 {
-	s.partial.mu.Lock()
-	defer s.partial.mu.Unlock()
-	return s.partial.taken
-}
+func (s *Server) Unfinished() int { return s.requests.size() }
 
 // Serve accepts connections until the listener fails or the server stops. It returns nil after Stop. With TLS, the
 // listener must do the handshake.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -40,23 +41,22 @@ const messageBytes = 64
 
 func (m inbound) bytes() int { return len(m.data) + messageBytes }
 
-func newStream(call *Call, ctx context.Context) *stream {
-	return &stream{handlerEnd: handlerEnd{&call.Reply, ctx}, ready: make(chan struct{}, 1)}
+// newStream returns a stream that still needs its context.
+func newStream(call *Call) *stream {
+	return &stream{handlerEnd: handlerEnd{Reply: &call.Reply}, ready: make(chan struct{}, 1)}
 }
 
 // serveStream starts the handler of a stream. message is the request if the method takes exactly one.
 func (call *Call) serveStream(message []byte) {
-	s, m := call.conn.server, call.method
-	ctx, done := call.blocking()
-	st := newStream(call, ctx)
-	if !m.IsClientStream {
-		st.messages, st.failed = []inbound{{data: message}}, io.EOF
-	} else {
+	st := newStream(call)
+	if call.method.IsClientStream {
 		call.stream = st
+	} else {
+		st.messages, st.failed = []inbound{{data: message}}, io.EOF
 	}
-	call.run(func() {
-		defer done()
-		call.endAndFlush(m.serveStream(st, s.Stream))
+	call.run(grpc.NewContextWithServerTransportStream(call, &call.Reply), func(ctx context.Context) {
+		st.ctx = ctx
+		call.endAndFlush(call.method.serveStream(st, call.server.Stream))
 	})
 }
 
@@ -177,9 +177,7 @@ func (st *stream) poll() (m inbound, err error) {
 	if call.stream != nil {
 		call.waiting -= m.bytes()
 	}
-	if call.request != nil {
-		call.noteRequest()
-	}
+	call.noteRequest()
 	return m, nil
 }
 

@@ -1,56 +1,17 @@
 package grpcserver
 
-import (
-	"container/list"
-	"sync"
-)
-
 // callBytes is the approximate memory of a call before its request arrives.
 const callBytes = 1 << 10
 
-// unfinished bounds the memory of incomplete requests and of messages that handlers have not received. Above the
-// bound, it disconnects the client whose request has waited longest. That is a client that has stalled, not one that
-// sends much.
-type unfinished struct {
-	bound int64
-
-	mu    sync.Mutex // guards all below
-	taken int64
-	all   list.List // *partial, oldest first
-}
-
-// partial is one such request.
-type partial struct {
-	conn  *conn
-	bytes int64
-	at    *list.Element
-}
-
-// note records the memory of a request. p is nil for a request that was not recorded before.
-func (u *unfinished) note(p *partial, c *conn, bytes int) *partial {
-	u.mu.Lock()
-	if p == nil {
-		p = &partial{conn: c}
-		p.at = u.all.PushBack(p)
+// resize sets the memory of an incomplete request, or of messages that a handler has not received. Above the bound, it
+// disconnects the client whose request has waited longest. That is a client that has stalled, not one that sends much.
+func (h *held) resize(bytes int) {
+	r := h.room
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h.grow(bytes - h.bytes); r.taken > r.bound {
+		r.all.Front().Value.(*held).conn.cut()
 	}
-	u.taken += int64(bytes) - p.bytes
-	p.bytes = int64(bytes)
-	var oldest *conn
-	if u.taken > u.bound {
-		oldest = u.all.Front().Value.(*partial).conn
-	}
-	u.mu.Unlock()
-	if oldest != nil {
-		oldest.cut()
-	}
-	return p
-}
-
-func (u *unfinished) forget(p *partial) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.all.Remove(p.at)
-	u.taken -= p.bytes
 }
 
 // unfinished makes pause count the memory of the call's request.
@@ -68,7 +29,9 @@ func (c *conn) pause() (space bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, call := range c.begun {
-		call.begun = false
+		if call.begun = false; call.request == nil && call.requestBytes() > 0 {
+			call.request = c.server.requests.prepare(c, "")
+		}
 		call.noteRequest()
 	}
 	clear(c.begun)
@@ -85,18 +48,27 @@ func (c *conn) awaitSpace() {
 	}
 }
 
-// noteRequest records the memory of the call's request. The caller holds conn.mu.
+// noteRequest updates the memory of the call's request, if pause has begun to count it. The caller holds conn.mu.
 func (call *Call) noteRequest() {
+	if call.request == nil {
+		return
+	}
+	if bytes := call.requestBytes(); bytes > 0 {
+		call.request.resize(bytes)
+		return
+	}
+	call.request.release()
+	call.request = nil
+}
+
+// requestBytes returns the memory that counts toward MaxUnfinished. The caller holds conn.mu.
+func (call *Call) requestBytes() int {
 	bytes := call.building + call.waiting + call.large
-	if call.stream == nil && !call.received {
-		bytes += callBytes
-	}
-	u := call.conn.server.partial
 	switch {
-	case bytes > 0 && !call.ended:
-		call.request = u.note(call.request, call.conn, bytes)
-	case call.request != nil:
-		u.forget(call.request)
-		call.request = nil
+	case call.ended:
+		return 0
+	case call.stream == nil && !call.received:
+		return bytes + callBytes
 	}
+	return bytes
 }
