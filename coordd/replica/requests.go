@@ -8,14 +8,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/peer"
+	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
 func (r *Replica) newPeerServer() *peer.Server {
 	return &peer.Server{
-		Self: r.self, PeerServer: requests{replica: r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
+		Self: r.self, PeerServer: requests{r.services.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
 		Meet: r.meet, Called: r.calledBy, HungUp: r.hungUp, Removed: r.Store.RemovedPermanently,
 		Node: r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
 	}
@@ -32,7 +32,7 @@ func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
 
 // requests answers the requests of other members. peer.proto documents the methods.
 type requests struct {
-	coordpb.UnimplementedPeerServer
+	rpc.Peer
 	replica *Replica
 }
 
@@ -50,29 +50,9 @@ func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordp
 	return &coordpb.MembersResponse{ClusterId: r.replica.ClusterID, Members: r.replica.Store.Members()}, nil
 }
 
-func (r requests) MemberPromote(ctx context.Context, q *coordpb.MemberPromoteRequest) (*coordpb.MemberPromoteResponse, error) {
-	members, err := r.replica.services.PromoteForPeer(ctx, q.GetId())
-	return &coordpb.MemberPromoteResponse{Members: members}, err
-}
-
 func (r requests) MemberRemove(ctx context.Context, _ *coordpb.MemberRemoveRequest) (*coordpb.MemberRemoveResponse, error) {
-	members, err := r.replica.services.RemoveForPeer(ctx, peer.Caller(ctx))
-	return &coordpb.MemberRemoveResponse{Members: members}, err
-}
-
-func (r requests) MemberReplace(ctx context.Context, q *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
-	id, members, err := r.replica.services.Replace(ctx, q.GetId(), q.GetPeerUrls())
-	return &coordpb.MemberReplaceResponse{Id: id, Members: members}, err
-}
-
-func (r requests) LeaseRenew(ctx context.Context, q *coordpb.LeaseRenewRequest) (*coordpb.LeaseRenewResponse, error) {
-	ttl, err := r.replica.services.LeaderLeases().Renew(ctx, q.GetId())
-	return &coordpb.LeaseRenewResponse{TtlSeconds: ttl}, err
-}
-
-func (r requests) LeaseTimeToLive(ctx context.Context, q *coordpb.LeaseTimeToLiveRequest) (*coordpb.LeaseTimeToLiveResponse, error) {
-	remaining, granted, err := r.replica.services.LeaderLeases().TimeToLive(ctx, q.GetId())
-	return &coordpb.LeaseTimeToLiveResponse{RemainingTtlSeconds: remaining, GrantedTtlSeconds: granted}, err
+	err := r.replica.services.Remove(ctx, peer.Caller(ctx))
+	return &coordpb.MemberRemoveResponse{Members: r.replica.Store.Members()}, err
 }
 
 func (r requests) HashKV(ctx context.Context, q *coordpb.HashKVRequest) (*coordpb.HashKVResponse, error) {
@@ -96,19 +76,4 @@ func (r requests) Link(ctx context.Context, q *coordpb.LinkRequest) (*coordpb.Li
 	}
 	l, err := r.replica.Store.LinkAt(q.GetIndex())
 	return &coordpb.LinkResponse{Chain: l.Chain, First: l.First, TimeMillis: time.Now().UnixMilli()}, err
-}
-
-func (r requests) State(ctx context.Context, q *coordpb.StateRequest) (*coordv1.MemberState, error) {
-	if q.GetId() != 0 {
-		return r.replica.Transport.Member(q.GetId()).State(ctx, &coordpb.StateRequest{})
-	}
-	return r.replica.services.State(), nil
-}
-
-func (r requests) MoveLeader(ctx context.Context, q *coordpb.MoveLeaderRequest) (*coordpb.MoveLeaderResponse, error) {
-	return &coordpb.MoveLeaderResponse{}, r.replica.services.MoveLeaderForPeer(ctx, q)
-}
-
-func (r requests) Defragment(ctx context.Context, q *coordpb.DefragmentRequest) (*coordpb.DefragmentResponse, error) {
-	return &coordpb.DefragmentResponse{}, r.replica.services.DefragmentForPeer(ctx, q)
 }

@@ -64,14 +64,7 @@ func (r *Replica) Collectors() []prometheus.Collector {
 func (r *Replica) keepVoters(ctx context.Context) {
 	v := r.Voters
 	v.Observe, v.Heard, v.Add = r.services.Members, r.services.Heard, r.services.Admit
-	v.Promote = func(ctx context.Context, id uint64) error {
-		_, err := r.services.PromoteForPeer(ctx, id)
-		return err
-	}
-	v.Remove = func(ctx context.Context, id uint64) error {
-		_, err := r.services.RemoveForPeer(ctx, id)
-		return err
-	}
+	v.Promote, v.Remove = r.services.Promote, r.services.Remove
 	v.Run(ctx)
 }
 

@@ -78,7 +78,8 @@ func (s *etcdServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest
 // might not know that the removal is committed, and in a cluster of two the remaining member could never lead.
 func (s *etcdServer) removeMember(ctx context.Context, id uint64) ([]*coordpb.Member, error) {
 	if id != s.MemberID || slices.Equal(s.Store.ConfState().GetVoters(), []uint64{id}) {
-		return s.dropMember(ctx, id)
+		err := s.dropMember(ctx, id)
+		return s.Store.Members(), err
 	}
 	to := s.Node.Status().Leader
 	if to == s.MemberID {
@@ -114,7 +115,8 @@ func (s *etcdServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteReque
 	var refusal error
 	err := s.askLeader(ctx, func(ctx context.Context, leader uint64) (err error) {
 		if leader == s.MemberID {
-			members, err = s.promote(ctx, r.GetID())
+			err = s.Promote(ctx, r.GetID())
+			members = s.Store.Members()
 		} else {
 			var response *coordpb.MemberPromoteResponse
 			response, err = s.Member(leader).MemberPromote(ctx, &coordpb.MemberPromoteRequest{Id: r.GetID()})

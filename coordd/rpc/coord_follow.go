@@ -30,7 +30,7 @@ var (
 )
 
 // Follow feeds a continuous backup.
-func (s *coordHistory) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreamingServer[coordv1.FollowResponse]) error {
+func (s *coordServer) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreamingServer[coordv1.FollowResponse]) error {
 	ctx := stream.Context()
 	if _, err := s.prepare(ctx, &pb.SnapshotRequest{}, false); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (s *coordHistory) Follow(r *coordv1.FollowRequest, stream grpc.ServerStream
 	return err
 }
 
-func (s *coordHistory) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowResponse]) *backup.Feed {
+func (s *coordServer) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowResponse]) *backup.Feed {
 	ctx, pace := stream.Context(), s.newPacer()
 	return &backup.Feed{
 		Cluster: s.ClusterID, Store: s.Store, Entries: s.Node.Entries,
@@ -80,7 +80,7 @@ func (s *coordHistory) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowR
 }
 
 // follow sends files until the stream ends.
-func (s *coordHistory) follow(ctx context.Context, feed *backup.Feed) error {
+func (s *coordServer) follow(ctx context.Context, feed *backup.Feed) error {
 	for {
 		for begun := time.Now(); time.Since(begun) < fileInterval; {
 			if err := feed.Continue(); err != nil {
@@ -98,7 +98,7 @@ func (s *coordHistory) follow(ctx context.Context, feed *backup.Feed) error {
 
 // confirm returns a time before which the cluster has acknowledged nothing that this member has not applied. It fails on a
 // member that is cut off, so that the backup goes to another one.
-func (s *coordHistory) confirm(ctx context.Context) (millis int64, err error) {
+func (s *coordServer) confirm(ctx context.Context) (millis int64, err error) {
 	now := s.Node.Time()
 	bounded, cancel := context.WithTimeout(ctx, s.ElectionTimeout)
 	defer cancel()

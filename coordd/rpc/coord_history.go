@@ -21,13 +21,7 @@ const (
 	changesBytes   = 1 << 20 // of values, and one more value
 )
 
-// coordHistory implements coord.v1.History.
-type coordHistory struct {
-	coordv1.UnimplementedHistoryServer
-	*Server
-}
-
-func (s *coordHistory) Changes(ctx context.Context, r *coordv1.ChangesRequest) (*coordv1.ChangesResponse, error) {
+func (s *coordServer) Changes(ctx context.Context, r *coordv1.ChangesRequest) (*coordv1.ChangesResponse, error) {
 	if len(r.GetKey()) == 0 || r.GetLimit() < 0 {
 		return nil, invalid("give a key, and a limit that is not negative")
 	}
@@ -47,7 +41,7 @@ func (s *coordHistory) Changes(ctx context.Context, r *coordv1.ChangesRequest) (
 	return response, err
 }
 
-func (s *coordHistory) Moment(ctx context.Context, r *coordv1.MomentRequest) (*coordv1.MomentResponse, error) {
+func (s *coordServer) Moment(ctx context.Context, r *coordv1.MomentRequest) (*coordv1.MomentResponse, error) {
 	response := &coordv1.MomentResponse{Revision: r.GetRevision()}
 	err := s.read(ctx, &pb.StatusRequest{}, false, func() (err error) {
 		switch {

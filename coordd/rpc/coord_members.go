@@ -11,7 +11,6 @@ import (
 
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/kvcore"
-	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,13 +23,7 @@ import (
 // viewInterval is the time between two requests for the state of all members. A member may take as long to answer.
 const viewInterval = time.Second
 
-// coordMembers implements coord.v1.Members. It forwards requests that are for other members.
-type coordMembers struct {
-	coordv1.UnimplementedMembersServer
-	*Server
-}
-
-func (s *coordMembers) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
+func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
 	ctx := stream.Context()
 	var shown *coordv1.ObserveMembersResponse
 	var shownAt time.Time
@@ -84,7 +77,7 @@ func (s *Server) askMembers(latest *coordv1.ObserveMembersResponse) (now *coordv
 
 func (s *Server) askMember(ctx context.Context, view *coordv1.MemberView) {
 	if view.Id == s.MemberID {
-		view.Answered, view.State = true, s.State()
+		view.Answered, view.State = true, s.state()
 		return
 	}
 	state, err := s.Member(view.Id).State(ctx, &coordpb.StateRequest{})
@@ -117,7 +110,7 @@ func (s *Server) requireFormat(format uint32, what string) error {
 	return nil
 }
 
-func (s *coordMembers) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderRequest) (*coordv1.MoveLeaderResponse, error) {
+func (s *coordServer) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderRequest) (*coordv1.MoveLeaderResponse, error) {
 	by, err := s.vouch(ctx, &pb.MoveLeaderRequest{})
 	if err != nil {
 		return nil, err
@@ -127,14 +120,14 @@ func (s *coordMembers) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderRequ
 	case 0:
 		err = raftnode.ErrNoLeader
 	case s.MemberID:
-		err = s.MoveLeaderForPeer(ctx, request)
+		_, err = s.Peer().MoveLeader(ctx, request)
 	default:
 		_, err = s.Member(leader).MoveLeader(ctx, request)
 	}
 	return &coordv1.MoveLeaderResponse{}, passedOn(err)
 }
 
-func (s *coordMembers) Defragment(ctx context.Context, r *coordv1.DefragmentRequest) (*coordv1.DefragmentResponse, error) {
+func (s *coordServer) Defragment(ctx context.Context, r *coordv1.DefragmentRequest) (*coordv1.DefragmentResponse, error) {
 	by, err := s.vouch(ctx, &pb.DefragmentRequest{})
 	if err != nil {
 		return nil, err
@@ -142,7 +135,7 @@ func (s *coordMembers) Defragment(ctx context.Context, r *coordv1.DefragmentRequ
 	request := &coordpb.DefragmentRequest{Caller: by}
 	switch id := r.GetMemberId(); {
 	case id == s.MemberID:
-		err = s.DefragmentForPeer(ctx, request)
+		_, err = s.Peer().Defragment(ctx, request)
 	case s.record(id) != nil:
 		_, err = s.Member(id).Defragment(ctx, request)
 	default:
@@ -151,15 +144,11 @@ func (s *coordMembers) Defragment(ctx context.Context, r *coordv1.DefragmentRequ
 	return &coordv1.DefragmentResponse{}, passedOn(err)
 }
 
-// errOnlyFromClients is the error if another member runs an older release that accepts the request only from its own
-// clients.
-var errOnlyFromClients = status.Error(codes.FailedPrecondition,
-	"coordd: that member runs an older release, which takes this from its own clients only; ask it at its client URL")
-
-// passedOn replaces the error of another member that does not know the request.
+// passedOn replaces the error of another member whose older release does not know the request.
 func passedOn(err error) error {
 	if status.Code(err) == codes.Unimplemented {
-		return errOnlyFromClients
+		return status.Error(codes.FailedPrecondition,
+			"coordd: that member runs an older release, which takes this from its own clients only; ask it at its client URL")
 	}
 	return err
 }
@@ -172,33 +161,9 @@ func (s *Server) vouch(ctx context.Context, r proto.Message) (*coordpb.Caller, e
 	return &coordpb.Caller{User: o.by.User, AuthRevision: o.by.Revision}, err
 }
 
-// handleVouched calls a handler for a caller whose identity another member has checked, if the caller may make the request.
-// Its errors are in the form that clients get.
-func handleVouched[Q proto.Message, R any](ctx context.Context, s *Server, c *coordpb.Caller, handle func(context.Context, Q) (R, error), r Q) error {
-	table := s.Store.Auth()
-	if table.Enabled() && c.GetUser() != "" && c.GetAuthRevision() < table.Revision() {
-		return wireError(auth.ErrOldRevision)
-	}
-	err := s.Store.Permit(table, auth.Identity{User: c.GetUser(), Revision: c.GetAuthRevision()}, r)
-	if err == nil {
-		_, err = handle(ctx, r)
-	}
-	return wireError(err)
-}
-
-// MoveLeaderForPeer transfers the leadership for a client of another member. It runs on the leader.
-func (s *Server) MoveLeaderForPeer(ctx context.Context, r *coordpb.MoveLeaderRequest) error {
-	return handleVouched(ctx, s, r.GetCaller(), s.etcd.MoveLeader, &pb.MoveLeaderRequest{TargetID: r.GetTargetId()})
-}
-
-// DefragmentForPeer defragments this member's store for a client of another member.
-func (s *Server) DefragmentForPeer(ctx context.Context, r *coordpb.DefragmentRequest) error {
-	return handleVouched(ctx, s, r.GetCaller(), s.etcd.Defragment, &pb.DefragmentRequest{})
-}
-
-// State returns this member's own view of its state. Its requests are the unary calls that have ended, without those that
+// state returns this member's own view of its state. Its requests are the unary calls that have ended, without those that
 // wait for other clients or maintain members.
-func (s *Server) State() *coordv1.MemberState {
+func (s *Server) state() *coordv1.MemberState {
 	state := &coordv1.MemberState{Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format}
 	s.AddState(state)
 	var took time.Duration

@@ -165,8 +165,8 @@ func TestForwardedCallerIsChecked(t *testing.T) {
 		{&coordpb.Caller{User: "root", AuthRevision: now - 1}, rpctypes.ErrAuthOldRevision},
 		{&coordpb.Caller{User: "root", AuthRevision: now}, nil},
 	} {
-		moved := r.server.MoveLeaderForPeer(t.Context(), &coordpb.MoveLeaderRequest{Caller: c.by, TargetId: testMember})
-		defragmented := r.server.DefragmentForPeer(t.Context(), &coordpb.DefragmentRequest{Caller: c.by})
+		_, moved := r.server.Peer().MoveLeader(t.Context(), &coordpb.MoveLeaderRequest{Caller: c.by, TargetId: testMember})
+		_, defragmented := r.server.Peer().Defragment(t.Context(), &coordpb.DefragmentRequest{Caller: c.by})
 		if !errors.Is(rpctypes.Error(moved), c.want) || !errors.Is(rpctypes.Error(defragmented), c.want) {
 			t.Errorf("caller %v: MoveLeader: %v, Defragment: %v; want %v", c.by, moved, defragmented, c.want)
 		}

@@ -9,13 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// coordSpace implements coord.v1.Space.
-type coordSpace struct {
-	coordv1.UnimplementedSpaceServer
-	*Server
-}
-
-func (s *coordSpace) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) (*coordv1.GetUsageResponse, error) {
+func (s *coordServer) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) (*coordv1.GetUsageResponse, error) {
 	response := &coordv1.GetUsageResponse{}
 	key, end := kvcore.PrefixRange(r.GetPrefix())
 	return response, s.read(ctx, &pb.RangeRequest{Key: key, RangeEnd: end}, false, func() error {
@@ -34,7 +28,7 @@ func (s *coordSpace) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) (
 	})
 }
 
-func (s *coordSpace) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coordv1.LimitResponse, error) {
+func (s *coordServer) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coordv1.LimitResponse, error) {
 	if r.GetMaxKeys() < 0 || r.GetMaxBytes() < 0 {
 		return nil, invalid("a limit is negative")
 	}

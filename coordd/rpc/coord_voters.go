@@ -10,15 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// coordVoters implements coord.v1.Voters.
-type coordVoters struct {
-	coordv1.UnimplementedVotersServer
-	*Server
-}
-
 // Keep proposes the change as a command of its own, not within a UserRequest: members of an earlier release would refuse
 // that one and continue, with another policy than the others.
-func (s *coordVoters) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
+func (s *coordServer) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
 	if _, err := s.prepare(ctx, r, false); err != nil {
 		return nil, err
 	}
@@ -35,7 +29,7 @@ func (s *coordVoters) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv
 	return kept, err
 }
 
-func (s *coordVoters) Plan(ctx context.Context, _ *coordv1.PlanRequest) (*coordv1.PlanResponse, error) {
+func (s *coordServer) Plan(ctx context.Context, _ *coordv1.PlanRequest) (*coordv1.PlanResponse, error) {
 	if _, _, err := s.authorize(ctx, &pb.StatusRequest{}); err != nil {
 		return nil, err
 	}
@@ -63,13 +57,6 @@ func (s *Server) barRemoved(ctx context.Context, id uint64) error {
 		return nil
 	}
 	_, err := s.Node.ProposeTimed(ctx, &coordv1.KeepRequest{Bar: []string{name}}, timesOf(ctx))
-	return err
-}
-
-// Admit adds an observer as a learner. There is no limit: the learners of an operator must not prevent that a lost voter is
-// replaced.
-func (s *Server) Admit(ctx context.Context, observer *coordpb.Member) error {
-	_, err := s.add(ctx, &coordpb.MemberAddRequest{Member: observer})
 	return err
 }
 

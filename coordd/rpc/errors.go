@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"errors"
 	"strings"
 
@@ -145,7 +144,7 @@ type statusError interface {
 }
 
 // wireError returns err as clients get it. A gRPC status in err stays as it is, an error in wireErrors becomes its
-// entry, and a context error becomes its gRPC code.
+// entry, a context error becomes its gRPC code, and any other one Unknown.
 func wireError(err error) error {
 	if err == nil {
 		return nil
@@ -165,8 +164,5 @@ func wireError(err error) error {
 			return e.wire
 		}
 	}
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return status.FromContextError(err).Err()
-	}
-	return status.Error(codes.Unknown, err.Error())
+	return status.FromContextError(err).Err()
 }

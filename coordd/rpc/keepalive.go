@@ -98,7 +98,7 @@ func (s *etcdServer) keepAlive(ctx context.Context, r *pb.LeaseKeepAliveRequest)
 	response := &pb.LeaseKeepAliveResponse{Header: s.header(s.Store.Revision()), ID: id}
 	err := s.askLeader(ctx, func(ctx context.Context, leader uint64) (err error) {
 		if leader == s.MemberID {
-			response.TTL, err = s.LeaderLeases().Renew(ctx, id)
+			response.TTL, err = s.leaderLeases().Renew(ctx, id)
 		} else {
 			var renewed *coordpb.LeaseRenewResponse
 			renewed, err = s.Member(leader).LeaseRenew(ctx, &coordpb.LeaseRenewRequest{Id: id})
@@ -116,7 +116,7 @@ func (s *etcdServer) keepAliveNow(ctx context.Context, message []byte) proto.Mes
 	if !s.Node.KnowsAll() || proto.Unmarshal(message, r) != nil {
 		return nil
 	}
-	leases := s.LeaderLeases()
+	leases := s.leaderLeases()
 	if _, shortened, _ := leases.Table.Shortened(lease.ID(r.GetID())); shortened {
 		return nil
 	}

@@ -164,8 +164,8 @@ func (s *etcdServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) 
 	return propose[*pb.LeaseRevokeResponse](ctx, s.Server, r)
 }
 
-// LeaderLeases answers requests about leases if this member leads.
-func (s *Server) LeaderLeases() LeaderLeases {
+// leaderLeases answers requests about leases if this member leads.
+func (s *Server) leaderLeases() LeaderLeases {
 	return LeaderLeases{Node: s.Node, Table: s.Store.Leases(), Now: s.Now, Await: Await}
 }
 
@@ -207,7 +207,7 @@ func (s *etcdServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveR
 	response := &pb.LeaseTimeToLiveResponse{Header: s.header(s.Store.Revision()), ID: r.GetID()}
 	err := s.askLeader(ctx, func(ctx context.Context, leader uint64) (err error) {
 		if leader == s.MemberID {
-			response.TTL, response.GrantedTTL, err = s.LeaderLeases().TimeToLive(ctx, r.GetID())
+			response.TTL, response.GrantedTTL, err = s.leaderLeases().TimeToLive(ctx, r.GetID())
 		} else {
 			var theirs *coordpb.LeaseTimeToLiveResponse
 			theirs, err = s.Member(leader).LeaseTimeToLive(ctx, &coordpb.LeaseTimeToLiveRequest{Id: r.GetID()})

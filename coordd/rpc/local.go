@@ -160,8 +160,8 @@ func (l *localWatcher) serve(ctx context.Context, request *pb.WatchCreateRequest
 		default:
 		}
 	}
-	ws.forget = ws.onChange(ws.poke)
-	defer ws.end(rpctypes.ErrGRPCWatchCanceled)
+	defer ws.end()
+	defer ws.onChange(ws.poke)()
 	for err := ws.create(request); err == nil && len(ws.watchers) > 0; err = ws.serveReady() {
 		select {
 		case <-ready:

@@ -93,32 +93,28 @@ func (s *Server) record(id uint64) *coordpb.Member {
 // addMember adds a member that has not started yet. Its id comes from the URLs and the time, as in etcd.
 func (s *Server) addMember(ctx context.Context, urls []string, learner bool) (*pb.MemberAddResponse, error) {
 	id := member.ID(urls, strconv.FormatInt(s.Now().UnixNano(), 10))
-	return s.add(ctx, &coordpb.MemberAddRequest{
-		Member: &coordpb.Member{Id: id, PeerUrls: urls, IsLearner: learner}, MaxLearners: uint32(s.MaxLearners),
-	})
+	return s.add(ctx, &coordpb.Member{Id: id, PeerUrls: urls, IsLearner: learner}, s.MaxLearners)
 }
 
-func (s *Server) add(ctx context.Context, r *coordpb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+// Admit adds an observer as a learner. There is no limit: the learners of an operator must not prevent that a lost voter is
+// replaced.
+func (s *Server) Admit(ctx context.Context, observer *coordpb.Member) error {
+	_, err := s.add(ctx, observer, 0)
+	return err
+}
+
+func (s *Server) add(ctx context.Context, m *coordpb.Member, maxLearners int) (*pb.MemberAddResponse, error) {
 	if err := s.Quota.RaiseEpoch(ctx); err != nil {
 		return nil, err // the new member would not know that a raise is due
 	}
-	response, err := s.Node.ProposeConfChange(ctx, r)
+	response, err := s.Node.ProposeConfChange(ctx, &coordpb.MemberAddRequest{Member: m, MaxLearners: uint32(maxLearners)})
 	added, _ := response.(*pb.MemberAddResponse)
 	return added, err
 }
 
-// promote makes a learner a voter and returns all members after that. It must run on the leader.
-func (s *Server) promote(ctx context.Context, id uint64) ([]*coordpb.Member, error) {
-	if err := s.mayPromote(ctx, id); err != nil {
-		return nil, err
-	}
-	_, err := s.Node.ProposeConfChange(ctx, &pb.MemberPromoteRequest{ID: id})
-	return s.Store.Members(), err
-}
-
-// mayPromote refuses a learner whose log is too far behind the leader's: as a voter it would count for the quorum but
-// could not acknowledge new entries yet.
-func (s *Server) mayPromote(ctx context.Context, id uint64) error {
+// Promote makes a learner a voter. It must run on the leader. It refuses a learner whose log is too far behind the
+// leader's: as a voter it would count for the quorum but could not acknowledge new entries yet.
+func (s *Server) Promote(ctx context.Context, id uint64) error {
 	if err := s.readIndex(ctx); err != nil {
 		return err
 	}
@@ -138,17 +134,27 @@ func (s *Server) mayPromote(ctx context.Context, id uint64) error {
 	case s.StrictReconfigCheck && started+1 < quorum(voters+1):
 		return rpctypes.ErrGRPCMemberNotEnoughStarted
 	}
-	return nil
+	_, err = s.Node.ProposeConfChange(ctx, &pb.MemberPromoteRequest{ID: id})
+	return err
 }
 
-// dropMember removes a member and returns the remaining ones. If that member leads, another one first takes over the
+// Remove removes another member, if the quorum allows it. Its errors are in the form that clients get.
+func (s *Server) Remove(ctx context.Context, id uint64) error {
+	err := s.mayRemove(id)
+	if err == nil {
+		err = s.dropMember(ctx, id)
+	}
+	return wireError(err)
+}
+
+// dropMember removes a member. If that member leads, another one first takes over the
 // leadership: otherwise the others would have no leader after the removal.
-func (s *Server) dropMember(ctx context.Context, id uint64) ([]*coordpb.Member, error) {
+func (s *Server) dropMember(ctx context.Context, id uint64) error {
 	if heir := s.heir(id); id != s.MemberID && s.Node.Status().Leader == id && heir != 0 {
 		_ = s.Node.TransferLeader(ctx, heir) // if the transfer fails, the others elect a leader
 	}
 	_, err := s.Node.ProposeConfChange(ctx, &pb.MemberRemoveRequest{ID: id})
-	return s.Store.Members(), err
+	return err
 }
 
 // heir returns the voter that takes over from a leader: this member or, if it is no voter, one that is connected. It
@@ -166,36 +172,16 @@ func (s *Server) heir(leader uint64) uint64 {
 	return 0
 }
 
-// PromoteForPeer is promote for a member that forwards a client's request. Its errors are in the form that clients
-// get.
-func (s *Server) PromoteForPeer(ctx context.Context, id uint64) ([]*coordpb.Member, error) {
-	members, err := s.promote(ctx, id)
-	return members, wireError(err)
-}
-
-// RemoveForPeer removes another member at that member's request. Its errors are in the form that clients get.
-func (s *Server) RemoveForPeer(ctx context.Context, id uint64) ([]*coordpb.Member, error) {
-	if err := s.mayRemove(id); err != nil {
-		return nil, wireError(err)
-	}
-	members, err := s.dropMember(ctx, id)
-	return members, wireError(err)
-}
-
-// Replace removes the member lost, which has lost its data and must not run, and adds a learner at urls. These are two
-// separate changes. If only the first succeeds, call Replace again, here or on another member: it continues from there.
+// replace removes the member lost, which has lost its data and must not run, and adds a learner at urls. These are two
+// separate changes. If only the first succeeds, call replace again, here or on another member: it continues from there.
 // If urls already belong to a learner that has never run, it returns that learner.
 //
 // Before any change, it refuses if the voters without the lost one are no quorum as this member sees it, or the
-// learner could not be added. Its errors are gRPC statuses.
-func (s *Server) Replace(ctx context.Context, lost uint64, urls []string) (id uint64, members []*coordpb.Member, err error) {
-	if urls, err = peerURLs(urls); err == nil {
-		id, err = s.replace(ctx, lost, urls)
-	}
-	return id, s.Store.Members(), wireError(err)
-}
-
+// learner could not be added.
 func (s *Server) replace(ctx context.Context, lost uint64, urls []string) (id uint64, err error) {
+	if urls, err = peerURLs(urls); err != nil {
+		return 0, err
+	}
 	if err := s.readIndex(ctx); err != nil { // after this, the member knows the newest state of the cluster
 		return 0, err
 	}

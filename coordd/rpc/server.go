@@ -152,6 +152,16 @@ type etcdServer struct {
 	*Server
 }
 
+// coordServer implements the coord.v1 services about members and the store. Those about locks have a type each, because
+// their methods have the same names.
+type coordServer struct {
+	coordv1.UnimplementedMembersServer
+	coordv1.UnimplementedVotersServer
+	coordv1.UnimplementedSpaceServer
+	coordv1.UnimplementedHistoryServer
+	*Server
+}
+
 func (s *Server) registerServices() {
 	pb.RegisterKVServer(s.GRPC, s.etcd)
 	pb.RegisterWatchServer(s.GRPC, s.etcd)
@@ -168,11 +178,11 @@ func (s *Server) registerServices() {
 		coordv1.RegisterHoldsServer(s.GRPC, &coordHolds{Server: s})
 		coordv1.RegisterBarriersServer(s.GRPC, &coordBarriers{Server: s})
 		coordv1.RegisterTurnsServer(s.GRPC, &coordTurns{Server: s})
-		coordv1.RegisterMembersServer(s.GRPC, &coordMembers{Server: s})
-		coordv1.RegisterVotersServer(s.GRPC, &coordVoters{Server: s})
+		coordv1.RegisterMembersServer(s.GRPC, &coordServer{Server: s})
+		coordv1.RegisterVotersServer(s.GRPC, &coordServer{Server: s})
 		coordv1.RegisterPlacesServer(s.GRPC, &coordPlaces{Server: s})
-		coordv1.RegisterSpaceServer(s.GRPC, &coordSpace{Server: s})
-		coordv1.RegisterHistoryServer(s.GRPC, &coordHistory{Server: s})
+		coordv1.RegisterSpaceServer(s.GRPC, &coordServer{Server: s})
+		coordv1.RegisterHistoryServer(s.GRPC, &coordServer{Server: s})
 	}
 	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
 	s.methods = map[string]*method{}

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -42,12 +43,17 @@ func (s *etcdServer) Watch(stream pb.Watch_WatchServer) error {
 			failed(err)
 		}
 	}).Wake
-	ws.forget = ws.onChange(ws.poke)
-	defer ws.end(rpctypes.ErrGRPCWatchCanceled)
+	defer ws.end()
+	defer s.onChange(ws.poke)()
 	go ws.receive(stream.Recv) // ends with the stream, which ends with this call
 	// The random part spreads the ticks of streams that began together.
-	ws.tick(s.ProgressInterval + rand.N(s.ProgressInterval/10+1))
-	<-ctx.Done()
+	for ticks := time.Tick(s.ProgressInterval + rand.N(s.ProgressInterval/10+1)); ctx.Err() == nil; {
+		select {
+		case <-ticks:
+			ws.inTurn(ws.tick)
+		case <-ctx.Done():
+		}
+	}
 	if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -69,9 +75,7 @@ type watchStream struct {
 	failed    error      // error that ends the stream
 	watchers  map[int64]*watcher
 	permitted *auth.Table // the users that all watchers were checked with
-	forget    func()      // ends onChange
 	nextID    int64
-	ticker    *time.Timer // of tick
 	progress  progressRequest
 
 	mu    sync.Mutex // guards ready
@@ -88,7 +92,7 @@ type watcher struct {
 	queued         bool // is in the ready list; guarded by watchStream.mu
 }
 
-// newWatchStream returns a stream that still needs poke and forget. The caller must call end.
+// newWatchStream returns a stream that still needs poke, also after each change of users. The caller must call end.
 func newWatchStream(ctx context.Context, s *Server, send func(*pb.WatchResponse) error) *watchStream {
 	return &watchStream{Server: s, ctx: ctx, send: send, mayWait: func() {}, watchers: map[int64]*watcher{}}
 }
@@ -110,16 +114,12 @@ func (ws *watchStream) inTurn(f func() error) error {
 }
 
 // end ends the stream and its watchers. No watcher can be created after that.
-func (ws *watchStream) end(why error) {
+func (ws *watchStream) end() {
 	ws.turn.Lock()
 	defer ws.turn.Unlock()
-	ws.forget()
-	ws.failed = why
+	ws.failed = rpctypes.ErrGRPCWatchCanceled
 	for _, w := range ws.watchers {
 		ws.remove(w)
-	}
-	if ws.ticker != nil {
-		ws.ticker.Stop()
 	}
 }
 
@@ -128,20 +128,13 @@ func (ws *watchStream) end(why error) {
 func (ws *watchStream) receive(recv func() (*pb.WatchRequest, error)) {
 	for {
 		r, err := recv()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		if ws.inTurn(func() error {
-			if err != nil {
-				return err
-			}
-			return ws.handle(r)
-		}) != nil {
+		if errors.Is(err, io.EOF) || ws.inTurn(func() error { return cmp.Or(err, ws.handle(r)) }) != nil {
 			return
 		}
 	}
 }
 
+// handle ignores an unknown or nil request.
 func (ws *watchStream) handle(r *pb.WatchRequest) error {
 	switch {
 	case r.GetCreateRequest() != nil:

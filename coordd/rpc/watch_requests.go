@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/kvcore"
@@ -56,17 +57,14 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 		w.id = ws.nextID
 		ws.nextID++
 	}
-	options := kvcore.WatchOptions{Key: key, RangeEnd: end, StartRevision: r.GetStartRevision(), PrevKV: r.GetPrevKv(), MayWait: ws.mayWait}
-	for _, filter := range r.GetFilters() {
-		options.NoPut = options.NoPut || filter == pb.WatchCreateRequest_NOPUT
-		options.NoDelete = options.NoDelete || filter == pb.WatchCreateRequest_NODELETE
-	}
-	return ws.open(w, options)
+	return ws.open(w, kvcore.WatchOptions{
+		Key: key, RangeEnd: end, StartRevision: r.GetStartRevision(), PrevKV: r.GetPrevKv(), MayWait: ws.mayWait,
+		NoPut: slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), NoDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
+	})
 }
 
 func (ws *watchStream) open(w *watcher, options kvcore.WatchOptions) error {
-	cursor := ws.Store.Watch(options, func() { ws.markReady(w) })
-	w.cursor = cursor
+	w.cursor = ws.Store.Watch(options, func() { ws.markReady(w) })
 	ws.watchers[w.id] = w
 	created := &pb.WatchResponse{Header: ws.header(ws.Store.Revision()), WatchId: w.id, Created: true}
 	// A watcher that requests progress and starts in the past learns at once if it has missed nothing.
@@ -74,7 +72,7 @@ func (ws *watchStream) open(w *watcher, options kvcore.WatchOptions) error {
 	if options.StartRevision == 0 {
 		// A client that loses the stream before the first event resumes from this revision, so it must be the
 		// cursor's revision.
-		created.Header.Revision = cursor.Revision()
+		created.Header.Revision = w.cursor.Revision()
 	}
 	if err := ws.send(created); err != nil {
 		return err
@@ -128,24 +126,17 @@ func fragments(r *pb.WatchResponse, limit int) iter.Seq[*pb.WatchResponse] {
 	}
 }
 
-// tick requests, after every interval, a progress response from every watcher that has progress notifications and has
-// sent nothing since the last tick.
-func (ws *watchStream) tick(interval time.Duration) {
-	ws.turn.Lock()
-	defer ws.turn.Unlock()
-	ws.ticker = time.AfterFunc(interval, func() {
-		ws.inTurn(func() error {
-			for _, w := range ws.watchers {
-				if w.progressNotify && w.idle {
-					w.progressDue = true
-					ws.markReady(w)
-				}
-				w.idle = true
-			}
-			ws.ticker.Reset(interval)
-			return nil
-		})
-	})
+// tick requests a progress response from every watcher that has progress notifications and has sent nothing since the
+// last tick.
+func (ws *watchStream) tick() error {
+	for _, w := range ws.watchers {
+		if w.progressNotify && w.idle {
+			w.progressDue = true
+			ws.markReady(w)
+		}
+		w.idle = true
+	}
+	return nil
 }
 
 // progressRequest is a client's request for the revision that all watchers of its stream have reached.
