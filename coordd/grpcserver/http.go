@@ -27,11 +27,10 @@ func isPlainHTTP(fields []hpack.HeaderField) bool {
 // serveHTTP passes a request that is not a gRPC call to Config.HTTP.
 func (call *Call) serveHTTP(fields []hpack.HeaderField) {
 	call.stream = newStream(call)
-	call.stream.plain = true
 	request, err := newRequest(call, fields)
 	// The context has nothing of the connection: a handler gets the caller's identity from the request.
 	call.run(context.Background(), func(ctx context.Context) {
-		call.stream.ctx = ctx
+		call.stream.setContext(ctx)
 		w := &response{call: call, ctx: ctx, request: request, header: http.Header{}}
 		w.buffer = bufio.NewWriter(sender{w})
 		defer w.end()
@@ -77,17 +76,13 @@ type requestBody struct {
 	rest   []byte // received, but not read yet
 }
 
-func (b *requestBody) Read(p []byte) (int, error) {
+func (b *requestBody) Read(p []byte) (n int, err error) {
 	if len(b.rest) == 0 {
-		m, err := b.stream.next()
-		if err != nil {
-			return 0, err
-		}
-		b.rest = m.data
+		b.rest, err = b.stream.next()
 	}
-	n := copy(p, b.rest)
+	n = copy(p, b.rest)
 	b.rest = b.rest[n:]
-	return n, nil
+	return n, err
 }
 
 func (b *requestBody) Close() error { return nil }

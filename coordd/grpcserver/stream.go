@@ -2,9 +2,11 @@ package grpcserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"net/http"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -18,15 +20,13 @@ const smallBytes = 4 << 10
 // stream is the server's end of a call whose handler sends or receives several messages.
 type stream struct {
 	handlerEnd
-	ready chan struct{} // capacity 1; signals that a message or an error may be ready
-
-	plain  bool // the request has no messages: it is not a gRPC call
 	broken bool // the client has sent invalid data; owned by the reader
 
 	// call.conn.mu guards all below.
 	messages []inbound // complete, but not yet received by the handler
 	failed   error     // returned after messages
 	idle     bool      // the handler waits for a message
+	ready    sync.Cond // signals a message or an error
 	quick    QuickReceive
 }
 
@@ -43,7 +43,13 @@ func (m inbound) bytes() int { return len(m.data) + messageBytes }
 
 // newStream returns a stream that still needs its context.
 func newStream(call *Call) *stream {
-	return &stream{handlerEnd: handlerEnd{Reply: &call.Reply}, ready: make(chan struct{}, 1)}
+	return &stream{handlerEnd: handlerEnd{Reply: &call.Reply}, ready: sync.Cond{L: &call.conn.mu}}
+}
+
+// setContext sets the handler's context. Its end interrupts the wait for a message.
+func (st *stream) setContext(ctx context.Context) {
+	st.ctx = ctx
+	context.AfterFunc(ctx, func() { st.interrupt(statusError(ctx.Err())) })
 }
 
 // serveStream starts the handler of a stream. message is the request if the method takes exactly one.
@@ -55,7 +61,7 @@ func (call *Call) serveStream(message []byte) {
 		st.messages, st.failed = []inbound{{data: message}}, io.EOF
 	}
 	call.run(grpc.NewContextWithServerTransportStream(call, &call.Reply), func(ctx context.Context) {
-		st.ctx = ctx
+		st.setContext(ctx)
 		call.endAndFlush(call.method.serveStream(st, call.server.Stream))
 	})
 }
@@ -75,12 +81,12 @@ func (st *stream) fail(err error) {
 // receive handles a part of the client's messages. ended marks the last part. Only the reader calls it.
 func (st *stream) receive(data []byte, ended bool) {
 	call := st.call
-	if st.plain {
+	if call.method == nil { // the body of an HTTP request has no messages
 		if len(data) > 0 {
 			st.add(inbound{bytes.Clone(data), len(data)})
 		}
 		if ended {
-			st.endInput(io.EOF)
+			st.interrupt(io.EOF)
 		}
 		return
 	}
@@ -95,7 +101,7 @@ func (st *stream) receive(data []byte, ended bool) {
 		message, rest, err := call.next(data)
 		if err != nil {
 			call.body, st.broken = nil, true
-			st.endInput(err)
+			st.interrupt(err)
 			return
 		}
 		if message == nil {
@@ -113,9 +119,9 @@ func (st *stream) receive(data []byte, ended bool) {
 		data, known = rest, 0
 	}
 	if ended && len(data) > 0 {
-		st.endInput(errCutOff)
+		st.interrupt(errCutOff)
 	} else if ended {
-		st.endInput(io.EOF)
+		st.interrupt(io.EOF)
 	}
 	if known == 0 {
 		data = bytes.Clone(data) // data is in the reader's buffer, which is reused
@@ -128,85 +134,53 @@ func (st *stream) receive(data []byte, ended bool) {
 
 // add queues a message for the handler. Only the reader calls it.
 func (st *stream) add(m inbound) {
-	call := st.call
-	call.unfinished()
-	call.conn.mu.Lock()
-	st.messages = append(st.messages, m)
-	call.waiting += m.bytes()
-	call.conn.mu.Unlock()
-	st.signal()
-}
-
-// endInput is interrupt for the reader.
-func (st *stream) endInput(err error) {
 	st.call.unfinished()
-	st.interrupt(err)
+	st.call.conn.mu.Lock()
+	defer st.call.conn.mu.Unlock()
+	st.messages = append(st.messages, m)
+	st.call.waiting += m.bytes()
+	st.ready.Signal()
 }
 
 // interrupt makes the handler get an error after the messages that have arrived.
 func (st *stream) interrupt(err error) {
-	c := st.call.conn
+	st.call.conn.mu.Lock()
+	defer st.call.conn.mu.Unlock()
+	st.failed = cmp.Or(st.failed, err)
+	st.ready.Signal()
+}
+
+// next waits for a message or an error.
+func (st *stream) next() ([]byte, error) {
+	call, c := st.call, st.call.conn
 	c.mu.Lock()
-	if st.failed == nil {
-		st.failed = err
+	for st.idle = true; len(st.messages) == 0 && st.failed == nil; {
+		st.ready.Wait()
 	}
-	c.mu.Unlock()
-	st.signal()
-}
-
-func (st *stream) signal() {
-	select {
-	case st.ready <- struct{}{}:
-	default:
+	if st.idle = false; len(st.messages) == 0 {
+		defer c.mu.Unlock()
+		return nil, st.failed
 	}
-}
-
-// poll returns the next message or an error. It returns neither if nothing is ready.
-func (st *stream) poll() (m inbound, err error) {
-	call := st.call
-	call.conn.mu.Lock()
-	defer call.conn.mu.Unlock()
-	st.idle = len(st.messages) == 0 && st.failed == nil
-	if len(st.messages) == 0 {
-		return m, st.failed
-	}
-	m, st.messages = st.messages[0], st.messages[1:]
-	if len(st.messages) == 0 {
+	m := st.messages[0]
+	if st.messages = st.messages[1:]; len(st.messages) == 0 {
 		st.messages = nil
 	}
 	if call.stream != nil {
 		call.waiting -= m.bytes()
 	}
 	call.noteRequest()
-	return m, nil
-}
-
-// next waits for a message or an error.
-func (st *stream) next() (inbound, error) {
-	for {
-		m, err := st.poll()
-		if m.data != nil {
-			if st.call.giveBack(m.credit) {
-				st.call.conn.flushSoon()
-			}
-			return m, nil
-		}
-		if err != nil {
-			return m, err
-		}
-		select {
-		case <-st.ready:
-		case <-st.ctx.Done():
-			return m, statusError(st.ctx.Err())
-		}
+	c.mu.Unlock()
+	if call.giveBack(m.credit) {
+		c.flushSoon()
 	}
+	return m.data, nil
 }
 
 func (st *stream) RecvMsg(into any) error {
-	m, err := st.next()
+	message, err := st.next()
 	if err == nil {
-		st.server.Received.Add(uint64(len(m.data)))
-		err = st.server.Decode(m.data, into.(proto.Message))
+		st.server.Received.Add(uint64(len(message)))
+		err = st.server.Decode(message, into.(proto.Message))
 	}
 	if err != nil && err != io.EOF && st.ctx.Err() == nil {
 		st.fail(err)

@@ -85,17 +85,15 @@ func (q *tasks) work(t *Task) {
 // after returns the next task for the goroutine that has run t.
 func (q *tasks) after(t *Task) (next *Task) {
 	q.mu.Lock()
-	leads := q.active == t
 	if t.busy = t.woken; t.busy {
 		q.ready = append(q.ready, t)
 	}
-	if leads {
+	if q.active == t || q.active == nil { // otherwise another goroutine runs the tasks, and will flush
 		next = q.next()
-	} else if q.active == nil {
-		q.start()
 	}
+	idle := q.active == nil
 	q.mu.Unlock()
-	if leads && next == nil && t.call != nil {
+	if idle && t.call != nil {
 		if rest := t.call.conn.flushNow(); rest != nil {
 			rest() // this goroutine may wait for the client
 		}

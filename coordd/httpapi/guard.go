@@ -8,23 +8,29 @@ import (
 )
 
 // GuardOrigin decides which web pages may call the member from a user's browser. Pages of the
-// allowed origins may. Other pages can neither change anything nor read answers. Programs other
+// origins may, or all if there are none. Other pages can neither change anything nor read answers. Programs other
 // than browsers may always call. A request without TLS must use one of hosts as this member's name;
 // "*" or an empty list allows any name. This prevents DNS rebinding: an attacker's host name could
 // lead to this member, and a page under that name would have the member's own origin.
-func GuardOrigin(next http.Handler, origins Origins, hosts []string) http.Handler {
+func GuardOrigin(next http.Handler, origins, hosts []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
 		if r.TLS == nil && len(hosts) > 0 && !slices.Contains(hosts, "*") && !slices.Contains(hosts, host) {
 			http.Error(w, "this member is not known by that host name: it is not in --host-whitelist", http.StatusMisdirectedRequest)
 			return
 		}
+		allowed := "*"
+		if len(origins) > 0 {
+			allowed = r.Header.Get("Origin")
+		}
 		switch {
-		case len(origins) == 0:
-			allowOrigin(w, "*")
-		case slices.Contains(origins, originOf(r)):
-			allowOrigin(w, r.Header.Get("Origin"))
-		case !isSafe(r.Method) && isCrossOrigin(r):
+		case len(origins) == 0 || slices.Contains(origins, originOf(r)):
+			w.Header().Add("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE")
+			w.Header().Add("Access-Control-Allow-Origin", allowed)
+			w.Header().Add("Access-Control-Allow-Headers", "accept, content-type, authorization")
+		case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
+			// These change nothing. Browsers also send them for links and images, but the page cannot read the answer.
+		case isCrossOrigin(r):
 			http.Error(w, "this web page may not call the member: its origin is not in --cors", http.StatusForbidden)
 			return
 		}
@@ -34,12 +40,6 @@ func GuardOrigin(next http.Handler, origins Origins, hosts []string) http.Handle
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-func allowOrigin(w http.ResponseWriter, origin string) {
-	w.Header().Add("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE")
-	w.Header().Add("Access-Control-Allow-Origin", origin)
-	w.Header().Add("Access-Control-Allow-Headers", "accept, content-type, authorization")
 }
 
 // ProbesOnly serves only metrics and health checks. The rest of the API is not available on a port
@@ -56,13 +56,10 @@ func ProbesOnly(next http.Handler) http.Handler {
 	})
 }
 
-// Origins are the origins of the web pages that may call. If there are none, every page may.
-type Origins []string
-
 // ParseOrigins reads the values of --cors: "*" for every page, or origins such as
 // https://console.example.com:8443. It also returns the names that match no page. Those
 // names stay in the list, because an empty list would allow every page.
-func ParseOrigins(names []string) (origins Origins, unusable []string) {
+func ParseOrigins(names []string) (origins, unusable []string) {
 	if slices.Contains(names, "*") {
 		return nil, nil
 	}
@@ -121,10 +118,4 @@ func isCrossOrigin(r *http.Request) bool {
 		return !ok || own != page
 	}
 	return true
-}
-
-// isSafe reports whether a method changes nothing. Browsers also send such requests for
-// links and images, but a page cannot read an answer that the member does not allow.
-func isSafe(method string) bool {
-	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }

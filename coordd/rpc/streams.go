@@ -15,19 +15,16 @@ import (
 // costs more than waiting.
 const leaderPatience = 3
 
-// stream is the interceptor of all streams. It counts them.
-func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	m := s.methods[info.FullMethod]
+// stream is the interceptor of all streams. It counts a stream, calls handler if the stream is accepted, and ends it when
+// there is an endReason.
+func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+	m, began := s.methods[info.FullMethod], time.Now()
 	m.started.Add(1)
 	s.clients.count(stream.Context(), "stream")
-	begin := time.Now()
-	err := wireErrorOf(m.name, s.checkedStream(srv, stream, m, handler))
-	m.end(err, time.Since(begin))
-	return err
-}
-
-// checkedStream calls handler if the stream is accepted. It ends the stream when there is an endReason.
-func (s *Server) checkedStream(srv any, stream grpc.ServerStream, m *method, handler grpc.StreamHandler) error {
+	defer func() {
+		err = wireErrorOf(m.name, err)
+		m.end(err, time.Since(began))
+	}()
 	leave, err := s.accept(stream.Context(), m, nil)
 	if err != nil {
 		return err

@@ -116,15 +116,11 @@ func setPair[Private, Public any](p *signed, private, public []byte, parsePrivat
 	if err != nil {
 		return fmt.Errorf("priv-key: %w", err)
 	}
-	signer, ok := any(key).(crypto.Signer)
-	if !ok {
-		return fmt.Errorf("priv-key: a %T cannot sign", key)
-	}
-	own, ok := signer.Public().(interface{ Equal(crypto.PublicKey) bool })
-	if p.public != nil && (!ok || !own.Equal(p.public)) {
+	own := any(key).(crypto.Signer).Public() // package crypto promises this method and Equal for the keys of the standard library
+	if p.public != nil && !own.(interface{ Equal(crypto.PublicKey) bool }).Equal(p.public) {
 		return errors.New("priv-key and pub-key do not match")
 	}
-	p.private, p.public = key, signer.Public()
+	p.private, p.public = key, own
 	return nil
 }
 
