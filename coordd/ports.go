@@ -97,7 +97,8 @@ func (p *ports) open(among *[]*listener, socket, s string, grpc, http bool) (ser
 	if isSocket(u) {
 		l.network, l.address = "unix", u.Host+u.Path
 	}
-	if at := slices.IndexFunc(*among, func(o *listener) bool { return o.network == l.network && o.address == l.address }); at >= 0 && u.Port() != "0" {
+	at := slices.IndexFunc(*among, func(o *listener) bool { return o.network == l.network && o.address == l.address })
+	if at >= 0 && u.Port() != "0" {
 		l = (*among)[at]
 	} else if l.Listener, err = p.listen(socket, l.network, l.address); err != nil {
 		return "", err
@@ -187,7 +188,9 @@ func removeStaleSocket(path string) error {
 
 // serve accepts a listener's connections with the protocols of its URLs and the certificates of source. The functions
 // serve the connections of one protocol each; grpc is nil on a port for metrics.
-func (p *ports) serve(l *listener, source *tlsconfig.Source, places *clientconn.Places, grpc, http func(net.Listener) error) *clientconn.Splitter {
+func (p *ports) serve(
+	l *listener, source *tlsconfig.Source, places *clientconn.Places, grpc, http func(net.Listener) error,
+) *clientconn.Splitter {
 	if l.secure {
 		l.TLS = source.Server(l.Protocols()...)
 	}

@@ -32,21 +32,6 @@ func Origin(ip string) string {
 	return netip.PrefixFrom(parsed, min(parsed.BitLen(), ipv6Bits)).Masked().String()
 }
 
-// accepted is a connection that has a place until it is closed.
-type accepted struct {
-	net.Conn
-	address *Address
-	leave   func()
-}
-
-func (c *accepted) RemoteAddr() net.Addr { return c.address }
-func (c *accepted) NetConn() net.Conn    { return c.Conn }
-
-func (c *accepted) Close() error {
-	defer c.leave()
-	return c.Conn.Close()
-}
-
 // peek reads until it knows whether a connection begins with prefix. The returned connection delivers the read bytes
 // again.
 func peek(conn net.Conn, prefix string) (_ net.Conn, begins bool, _ error) {

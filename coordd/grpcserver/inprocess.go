@@ -49,7 +49,7 @@ func (p inProcess) end(h handlerEnd) {
 	p.server.end(nil)
 }
 
-func (p inProcess) Invoke(ctx context.Context, name string, request, response any, options ...grpc.CallOption) error {
+func (p inProcess) Invoke(ctx context.Context, name string, request, response any, _ ...grpc.CallOption) error {
 	h, err := p.begin(ctx, name)
 	if err != nil {
 		return err
@@ -63,17 +63,8 @@ func (p inProcess) Invoke(ctx context.Context, name string, request, response an
 		return statusError(err)
 	}
 	share(response, answer)
-	for _, o := range options {
-		if header, ok := o.(grpc.HeaderCallOption); ok {
-			*header.HeaderAddr = responseHeader()
-		}
-	}
 	return nil
 }
-
-// responseHeader returns what a gRPC client gets with a response of a handler that sets no headers. The JSON gateway
-// passes it on.
-func responseHeader() metadata.MD { return metadata.Pairs("content-type", "application/grpc") }
 
 // errStopped is the error that clients of a stopped grpc-go server get.
 var errStopped = status.Error(codes.Unavailable, grpc.ErrServerStopped.Error())
@@ -122,24 +113,11 @@ type clientEnd struct {
 	caller    context.Context
 	sendsOne  bool // SendMsg returns no io.EOF, because generated code gets the error from RecvMsg
 	closeOnce sync.Once
-	first     any // response that Header has received
 }
 
-func (c *clientEnd) Context() context.Context { return c.server.ctx }
-func (c *clientEnd) Trailer() metadata.MD     { return nil }
-
-// Header waits for the first response, because gRPC's headers arrive with it. As with grpc-go, only RecvMsg returns the
-// error of the stream.
-func (c *clientEnd) Header() (metadata.MD, error) {
-	if c.first == nil {
-		m, err := c.next()
-		if err != nil {
-			return nil, nil
-		}
-		c.first = m
-	}
-	return responseHeader(), nil
-}
+func (c *clientEnd) Context() context.Context     { return c.server.ctx }
+func (c *clientEnd) Header() (metadata.MD, error) { return nil, nil }
+func (c *clientEnd) Trailer() metadata.MD         { return nil }
 
 func (c *clientEnd) CloseSend() error {
 	c.closeOnce.Do(func() { close(c.server.closed) })
@@ -158,23 +136,13 @@ func (c *clientEnd) SendMsg(m any) error {
 	return io.EOF // RecvMsg returns the reason
 }
 
-func (c *clientEnd) RecvMsg(into any) (err error) {
-	m := c.first
-	if c.first = nil; m == nil {
-		if m, err = c.next(); err != nil {
-			return err
-		}
-	}
-	share(into, m)
-	return nil
-}
-
-func (c *clientEnd) next() (any, error) {
+func (c *clientEnd) RecvMsg(into any) error {
 	select {
 	case m := <-c.server.responses:
-		return m, nil
+		share(into, m)
+		return nil
 	case <-c.server.ctx.Done():
-		return nil, cmp.Or(statusError(c.caller.Err()), context.Cause(c.server.ctx))
+		return cmp.Or(statusError(c.caller.Err()), context.Cause(c.server.ctx))
 	}
 }
 

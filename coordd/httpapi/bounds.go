@@ -65,7 +65,7 @@ func (a *jsonAnswer) giveBack() {
 }
 
 // boundCalls passes a request to next, with the name of its client, unless that has too many concurrent ones.
-func boundCalls(each, all int, shareOf func(context.Context) string, next func(w http.ResponseWriter, r *http.Request, whose string)) http.Handler {
+func boundCalls(each, all int, shareOf func(context.Context) string, next func(http.ResponseWriter, *http.Request, string)) http.Handler {
 	calls := &clientconn.Shares[string]{Each: each, All: all}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		whose := shareOf(callerOf(r))

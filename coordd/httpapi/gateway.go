@@ -33,11 +33,7 @@ const bodyFactor = 2
 // Answers use the proto names and strings, and omit zero values. Bytes are base64. Streams are answered with one
 // JSON object per line.
 func newGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int) http.Handler {
-	// It is called before each message is converted to JSON, and with nil at the start of a stream.
-	reserve := func(_ context.Context, w http.ResponseWriter, m proto.Message) error {
-		return Reserve(w, proto.Size(m))
-	}
-	mux := runtime.NewServeMux(runtime.WithForwardResponseOption(reserve), runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
+	mux := runtime.NewServeMux(runtime.WithForwardResponseOption(prepare), runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
 		Marshaler: &runtime.JSONPb{
 			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
@@ -61,6 +57,15 @@ func newGateway(conn grpc.ClientConnInterface, maxRequestBytes, maxParts int) ht
 	return boundBody(mux, int64(bodyFactor*maxRequestBytes), maxParts)
 }
 
+// prepare is called before each message is converted to JSON, and with nil at the start of a stream.
+func prepare(_ context.Context, w http.ResponseWriter, m proto.Message) error {
+	if m == nil {
+		return nil
+	}
+	w.Header().Set("Grpc-Metadata-Content-Type", "application/grpc") // etcd's gateway passes on this header of gRPC
+	return Reserve(w, proto.Size(m))
+}
+
 // routeServices serves the methods of a proto package at <base><service>/<method>, like etcd's generated gateway.
 func routeServices(mux *runtime.ServeMux, conn grpc.ClientConnInterface, base string, pkg protoreflect.FullName) (err error) {
 	protoregistry.GlobalFiles.RangeFilesByPackage(pkg, func(file protoreflect.FileDescriptor) bool {
@@ -68,7 +73,8 @@ func routeServices(mux *runtime.ServeMux, conn grpc.ClientConnInterface, base st
 			service := file.Services().Get(i)
 			for j := range service.Methods().Len() {
 				m := service.Methods().Get(j)
-				err = errors.Join(err, mux.HandlePath(http.MethodPost, base+strings.ToLower(string(service.Name()+"/"+m.Name())), route{mux, conn, m}.serve))
+				path := base + strings.ToLower(string(service.Name()+"/"+m.Name()))
+				err = errors.Join(err, mux.HandlePath(http.MethodPost, path, route{mux, conn, m}.serve))
 			}
 		}
 		return true
@@ -99,11 +105,11 @@ func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http
 	if err = cmp.Or(err, decode(in, r, request)); err != nil {
 		return err
 	}
-	var md runtime.ServerMetadata
+	ctx = runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{})
 	if !t.method.IsStreamingServer() {
 		response := newMessage(t.method.Output())
-		if err = t.conn.Invoke(ctx, name, request, response, grpc.Header(&md.HeaderMD)); err == nil {
-			runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(ctx, md), t.mux, out, w, r, response, t.mux.GetForwardResponseOptions()...)
+		if err = t.conn.Invoke(ctx, name, request, response); err == nil {
+			runtime.ForwardResponseMessage(ctx, t.mux, out, w, r, response, prepare)
 		}
 		return err
 	}
@@ -112,11 +118,10 @@ func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http
 		return err
 	}
 	_, _ = stream.SendMsg(request), stream.CloseSend() // RecvMsg returns the error of the stream
-	md.HeaderMD, _ = stream.Header()
-	runtime.ForwardResponseStream(runtime.NewServerMetadataContext(ctx, md), t.mux, out, w, r, func() (proto.Message, error) {
+	runtime.ForwardResponseStream(ctx, t.mux, out, w, r, func() (proto.Message, error) {
 		response := newMessage(t.method.Output())
 		return response, stream.RecvMsg(response)
-	}, t.mux.GetForwardResponseOptions()...)
+	}, prepare)
 	return nil
 }
 

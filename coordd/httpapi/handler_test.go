@@ -166,3 +166,24 @@ func TestWaitingIsAliveButNotReady(t *testing.T) {
 		}
 	}
 }
+
+// TestGatewayHeader checks that answers have the header that etcd's gateway passes on, and errors do not.
+func TestGatewayHeader(t *testing.T) {
+	url := startMember(t)
+	for _, c := range []struct{ path, body, want string }{
+		{"/v3/kv/range", `{"key": "aw=="}`, "application/grpc"},
+		{"/v3/kv/range", `{}`, ""},
+		{"/v3/watch", `{"create_request": {"key": "aw=="}}`, "application/grpc"},
+		{"/coord.v1/locks/acquire", `{"name": "l"}`, "application/grpc"},
+		{"/coord.v1/locks/acquire", `{}`, ""},
+	} {
+		response, err := http.Post(url+c.path, "application/json", strings.NewReader(c.body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if got := response.Header.Get("Grpc-Metadata-Content-Type"); got != c.want {
+			t.Errorf("%s %s: status %d and header %q, want %q", c.path, c.body, response.StatusCode, got, c.want)
+		}
+	}
+}

@@ -98,9 +98,10 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 	close(caughtUp)
 	return rpc.Config{
 		Node: node, Store: store, ClusterID: ClusterID, MemberID: node.Status().ID, CaughtUp: caughtUp, Now: time.Now, Logger: log,
-		MaxRequestBytes: 1536 << 10, MaxTxnOps: 128, MinLeaseTTLSeconds: 2, Limits: new(rpc.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
+		MaxRequestBytes: 1536 << 10, MaxTxnOps: 128, MinLeaseTTLSeconds: 2,
+		Limits: new(rpc.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
 		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
-		Connections:         grpcserver.Config{MaxStreams: 1 << 20, MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
+		Connections:         grpcserver.Config{MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
 		StrictReconfigCheck: true, ActiveSince: nobody{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
 		Quota: &upkeep.Quota{Member: upkeep.NewMember(node, store, log), Bytes: upkeep.DefaultQuotaBytes},
 	}

@@ -164,7 +164,9 @@ func (s *Server) vouch(ctx context.Context, r proto.Message) (*coordpb.Caller, e
 // state returns this member's own view of its state. Its requests are the unary calls that have ended, without those that
 // wait for other clients or maintain members.
 func (s *Server) state() *coordv1.MemberState {
-	state := &coordv1.MemberState{Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format}
+	state := &coordv1.MemberState{
+		Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
+	}
 	s.AddState(state)
 	var took time.Duration
 	for _, m := range s.methods {

@@ -3,11 +3,9 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"sync"
 
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/kvcore/auth"
-	"github.com/coordd/coordd/kvcore/lease"
 )
 
 // Limits bound and count what users have of a member, over all their connections. A caller without a user counts by host.
@@ -67,48 +65,4 @@ func (ws *watchStream) takeWatch() bool {
 func (ws *watchStream) giveBackWatch() {
 	ws.Limits.Watches.GiveBack(ws.user, 1)
 	ws.Limits.ConnWatches.GiveBack(ws.client, 1)
-}
-
-// grants counts the leases that each client got from this member, while they exist. A lease is stored even if its user
-// may write no key. The limit keeps users from filling the store with them, and one user from taking them all. It is one
-// for the whole cluster, since all members store all leases.
-type grants struct {
-	shares *Shares
-	leases *lease.Table
-
-	mu  sync.Mutex // guards all
-	all []grant    // the next one to check is first
-}
-
-// grant is a lease that may have ended since it was last checked.
-type grant struct {
-	id    lease.ID
-	whose string // as in Server.ShareOf
-}
-
-// checkedPerGrant is how many earlier leases each grant checks. With more than one, leases that have ended are found
-// faster than new ones are added.
-const checkedPerGrant = 4
-
-// reserve counts a lease before it is granted. It returns false if the client has too many.
-func (g *grants) reserve(whose string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for range min(checkedPerGrant, len(g.all)) {
-		old := g.all[0]
-		g.all = g.all[1:]
-		if _, exists := g.leases.Lookup(old.id); exists {
-			g.all = append(g.all, old)
-		} else {
-			g.shares.GiveBack(old.whose, 1)
-		}
-	}
-	return g.shares.TakeBeside(whose, 1, g.leases.Len())
-}
-
-// granted names a lease after reserve. If the grant failed, a later reserve finds that out.
-func (g *grants) granted(id int64, whose string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.all = append(g.all, grant{lease.ID(id), whose})
 }

@@ -78,12 +78,14 @@ func (s collector) collectCalls(out samples) {
 		out.counter("grpc_server_msg_received_total", "Messages received from clients.", m.received.Load(), labels...)
 		out.counter("grpc_server_msg_sent_total", "Messages sent to clients.", m.sent.Load(), labels...)
 		for code := range m.handled {
-			out.counter("grpc_server_handled_total", "Calls that ended, by how.", m.handled[code].Load(), append(labels, "grpc_code", codes.Code(code).String())...)
+			out.counter("grpc_server_handled_total", "Calls that ended, by how.",
+				m.handled[code].Load(), append(labels, "grpc_code", codes.Code(code).String())...)
 		}
 	}
 	for key, n := range s.clients.calls.Range {
 		c := key.(clientCalls)
-		out.counter("etcd_server_client_requests_total", "Calls by the API version of the client.", n.(*atomic.Uint64).Load(), "type", c.kind, "client_api_version", c.version)
+		out.counter("etcd_server_client_requests_total", "Calls by the API version of the client.",
+			n.(*atomic.Uint64).Load(), "type", c.kind, "client_api_version", c.version)
 	}
 	watches := s.methods[pb.Watch_Watch_FullMethodName]
 	ended := watches.ended() // read it first: it must not be greater than started
@@ -98,7 +100,8 @@ func (s collector) collectLoad(out samples) {
 		out.counter("coordd_requests_refused_total", refused, g.refused.Load(), "reason", kind)
 		out.gauge("coordd_requests_under_way", "Requests for keys that are being answered.", float64(g.underWay.Load()), "kind", kind)
 		out.gauge("coordd_requests_limit", "How many of them there may be now.", float64(g.limit.Load()), "kind", kind)
-		out.gauge("coordd_requests_delay_seconds", "What the quickest of them took, in the last half second with any.", time.Duration(g.delay.Load()).Seconds(), "kind", kind)
+		out.gauge("coordd_requests_delay_seconds", "What the quickest of them took, in the last half second with any.",
+			time.Duration(g.delay.Load()).Seconds(), "kind", kind)
 	}
 	out.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of the messages received from clients.", s.GRPC.Received.Load())
 	out.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of the messages sent to clients.", s.GRPC.Sent.Load())

@@ -47,7 +47,8 @@ func (p Peer) MemberReplace(ctx context.Context, q *coordpb.MemberReplaceRequest
 }
 
 func (p Peer) MoveLeader(ctx context.Context, q *coordpb.MoveLeaderRequest) (*coordpb.MoveLeaderResponse, error) {
-	return &coordpb.MoveLeaderResponse{}, handleVouched(ctx, p.s, q.GetCaller(), p.s.etcd.MoveLeader, &pb.MoveLeaderRequest{TargetID: q.GetTargetId()})
+	move := &pb.MoveLeaderRequest{TargetID: q.GetTargetId()}
+	return &coordpb.MoveLeaderResponse{}, handleVouched(ctx, p.s, q.GetCaller(), p.s.etcd.MoveLeader, move)
 }
 
 func (p Peer) Defragment(ctx context.Context, q *coordpb.DefragmentRequest) (*coordpb.DefragmentResponse, error) {
