@@ -98,10 +98,13 @@ func complain(h *recipes.Hold, format string, args ...any) {
 func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 	held(h, since, acquired)
 	record := clientv3.OpPut(visits+h.Token().Fields().Resource, "guarded "+h.Key())
-	for range 2 {
+	defer ticking(func(ctx context.Context) { // also while the store does not answer
 		if since := now(); h.Valid() == nil {
 			held(h, since, "valid")
 		}
+		trial.Pause(ctx, 50*time.Millisecond)
+	})()
+	for range 2 {
 		since := now()
 		if resp, err := u.client.Txn(within(h.Context(), lockPatience)).If(h.Guard()).Then(record).Commit(); err == nil && resp.Succeeded {
 			held(h, since, "guarded")
