@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -26,16 +27,15 @@ func fleetFaults() []Fault {
 // loseMachine ends a machine without a word to anybody. The spare must get its vote. Only then does a new
 // machine come to that address, as the next spare.
 func loseMachine(s *server) func() {
-	connect, restart := isolate(s), s.erase()
-	return func() {
-		connect()
-		restart()
-	}
+	connect, restart := isolate(s), s.kill()
+	s.removeData()
+	return func() { endAll([]func(){restart, connect}) }
 }
 
 // wipeMachine deletes the data of a machine and starts it again. Its member must leave.
 func wipeMachine(s *server) func() {
-	restart := s.erase()
+	restart := s.kill()
+	s.removeData()
 	restart()
 	return func() {}
 }
@@ -43,9 +43,8 @@ func wipeMachine(s *server) func() {
 // ofVoter returns a fault that harms a voter, often the leader. It lasts until the fleet has replaced that voter.
 func ofVoter(h harm) begin {
 	return func(l *Lab) (string, func()) {
-		voters, err := l.awaitVoters(0)
-		if err != nil {
-			l.check(err)
+		voters := l.awaitVoters(0)
+		if voters == nil {
 			return "", func() {}
 		}
 		v := voters[l.random.IntN(len(voters))]
@@ -54,8 +53,7 @@ func ofVoter(h harm) begin {
 		}
 		end := h(l.machineOf(v))
 		return v.Name, func() {
-			_, err := l.awaitVoters(v.ID)
-			l.check(err)
+			l.awaitVoters(v.ID)
 			end()
 		}
 	}
@@ -66,37 +64,35 @@ func (l *Lab) machineOf(m *pb.Member) *server {
 }
 
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
-func (l *Lab) keepVoters(ctx context.Context) error {
+func (l *Lab) keepVoters(t *trial.T) {
 	voters := coordv1.NewVotersClient(l.first[0].admin.ActiveConnection())
-	err := insist(ctx, func(ctx context.Context) error {
+	t.Check(insist(t, func(ctx context.Context) error {
 		_, err := voters.Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))})
 		return err
-	})
-	if err == nil {
-		_, err = l.awaitVoters(0)
-	}
-	return err
+	}))
+	l.awaitVoters(0)
 }
 
-// awaitVoters waits until the fleet has the wanted voters, without the member lost, and each of them knows that.
-func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member, err error) {
+// awaitVoters waits until the fleet has the wanted voters, without the member lost, and each of them knows that. If that
+// takes too long, it complains and returns nil.
+func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
 	turn := 0
-	err = insist(lasting(replacement), func(ctx context.Context) error {
+	l.check(insist(lasting(replacement), func(ctx context.Context) error {
 		turn++
 		list, err := l.first[turn%len(l.first)].admin.MemberList(ctx)
 		if err != nil {
 			return err
 		}
-		voters = list.Members
-		if len(voters) != l.Members || slices.ContainsFunc(voters, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {
-			return fmt.Errorf("the fleet does not have %d voters without %x, but %v", l.Members, lost, voters)
+		if len(list.Members) != l.Members || slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {
+			return fmt.Errorf("the fleet does not have %d voters without %x, but %v", l.Members, lost, list.Members)
 		}
-		for _, v := range voters {
+		for _, v := range list.Members {
 			if _, err := l.machineOf(v).admin.MemberList(ctx); err != nil {
 				return err
 			}
 		}
+		voters = list.Members
 		return nil
-	})
-	return voters, err
+	}))
+	return voters
 }

@@ -83,7 +83,7 @@ func judgeJournal(j *journal, events []history.Event) []Verdict {
 		{"every change was requested once", len(j.replies), unexplained},
 		{serialChecker, len(replies), history.Serial(events, replies)},
 		{"all leases end, and none early", len(j.tenures), history.Tenures(events, j.tenures, replies)},
-		{"no key outlives its lease", len(j.tenures), history.Leases{Marks: leaseMarks}.Check(events)},
+		{"no key outlives its lease", len(j.tenures), history.Leases(events, leaseMarks)},
 	}
 }
 

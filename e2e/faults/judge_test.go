@@ -100,7 +100,7 @@ func TestStoresAreCompared(t *testing.T) {
 
 // TestJournal checks that requests with unknown outcomes are recorded, and failed ones are not.
 func TestJournal(t *testing.T) {
-	read, write := history.Reply{}, history.Reply{Deleted: []string{"k"}}
+	read, write := history.Reply{}, history.Reply{Put: map[string]string{"k": "v"}}
 	dialing := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: refused"`)
 	for _, c := range []struct {
 		request  history.Reply

@@ -67,7 +67,7 @@ func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 	}
 	l.client = l.dial(t, l.first...)
 	if l.Fleet {
-		t.Check(l.keepVoters(t))
+		l.keepVoters(t)
 	}
 	return l
 }

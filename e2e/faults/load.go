@@ -68,7 +68,7 @@ func (l *Lab) startLoad(t *trial.T) (stop func()) {
 	}
 	repeat(1400*time.Millisecond, l.operate)
 	if l.Change {
-		repeat(2*time.Second, func(ctx context.Context, _ *rand.Rand) { l.check(l.changeMembers(ctx)) })
+		repeat(2*time.Second, l.changeMembers)
 	}
 	return func() {
 		cancel()

@@ -44,7 +44,7 @@ func (l *Lab) claims() (claims []claim) {
 
 // judgeQueues replays the changes of the locks' keys. It counts the visits of the least visited lock.
 func judgeQueues(events []history.Event) Verdict {
-	v := Verdict{"locks exclude and keep the order in the store", math.MaxInt, history.Leases{Marks: sessionMarks}.Check(events)}
+	v := Verdict{"locks exclude and keep the order in the store", math.MaxInt, history.Leases(events, sessionMarks)}
 	for _, l := range locks {
 		v.Wrong = append(v.Wrong, about(l.path, l.check(events))...)
 		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+l.path })))

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -10,35 +11,25 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// changeMembers adds a member, promotes it, and removes it.
-func (l *Lab) changeMembers(ctx context.Context) error {
+// changeMembers adds a member as a learner, starts it, promotes it, and removes it.
+func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 	m, err := l.cluster.Prepare()
-	if err != nil {
-		return err
+	if l.check(err); err != nil {
+		return
 	}
 	defer l.cluster.Forget(m)
 	s := &server{Member: m, lab: l}
-	if err = l.join(ctx, s); ctx.Err() != nil {
-		err = nil
+	if l.add(ctx, s, l.client.MemberAddAsLearner) == nil { // these calls fail only when the run ends
+		l.check(s.start())
+		l.withID(ctx, s, func(ctx context.Context, id uint64) error {
+			_, err := l.client.MemberPromote(ctx, id)
+			if errors.Is(err, rpctypes.ErrMemberNotLearner) {
+				return nil // an earlier attempt has promoted it
+			}
+			return err
+		})
 	}
-	return errors.Join(err, l.remove(s)) // also when the run ends: a member that stays would count for the quorum
-}
-
-// join adds a member as a learner, starts it, and promotes it.
-func (l *Lab) join(ctx context.Context, m *server) error {
-	if err := l.add(ctx, m, l.client.MemberAddAsLearner); err != nil {
-		return err
-	}
-	if err := m.start(); err != nil {
-		return err
-	}
-	return l.withID(ctx, m, func(ctx context.Context, id uint64) error {
-		_, err := l.client.MemberPromote(ctx, id)
-		if errors.Is(err, rpctypes.ErrMemberNotLearner) {
-			return nil // an earlier attempt has promoted it
-		}
-		return err
-	})
+	l.check(l.remove(s)) // also when the run ends: a member that stays would count for the quorum
 }
 
 // add adds a member unless an earlier attempt has added it.

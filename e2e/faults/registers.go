@@ -66,25 +66,22 @@ func (u *user) request(ctx context.Context, random *rand.Rand) {
 	case n < 70:
 		op = clientv3.OpTxn(nil, gets, nil)
 	case n < 78:
-		r.Deleted, op = keys[:1], clientv3.OpDelete(keys[0], clientv3.WithPrevKV())
+		r.Put, op = map[string]string{keys[0]: ""}, clientv3.OpDelete(keys[0], clientv3.WithPrevKV())
 	default:
 		r.If, r.Put, op = seen, values, clientv3.OpTxn(unchanged, puts, gets)
 	}
 	response, err := u.client.Do(within(ctx, requestTimeout), op)
 	r.Return = u.journal.now()
-	if err != nil {
-		u.journal.note(r, err)
+	if err == nil {
+		learn(&r, keys, response)
+	}
+	if u.journal.note(r, err); err != nil {
 		return
 	}
-	learn(&r, keys, response)
-	u.journal.note(r, nil)
 	for _, learned := range []map[string]string{r.Put, r.Read} {
 		for key, value := range learned {
 			u.known.Store(key, value)
 		}
-	}
-	for _, key := range r.Deleted {
-		u.known.Store(key, "")
 	}
 }
 
@@ -106,7 +103,7 @@ func learn(r *history.Reply, keys []string, response clientv3.OpResponse) {
 	if deleted := response.Del(); deleted != nil {
 		r.Revision, r.If = deleted.Header.Revision, one(valueOf(deleted.PrevKvs))
 		if deleted.Deleted == 0 {
-			r.Deleted, r.If, r.Read = nil, nil, one("")
+			r.Put, r.If, r.Read = nil, nil, one("")
 		}
 	}
 	if txn := response.Txn(); txn != nil {

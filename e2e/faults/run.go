@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"iter"
@@ -118,18 +119,13 @@ func (l *Lab) happen(ctx context.Context, s step) {
 func (l *Lab) recover() {
 	ctx := lasting(recovery)
 	for _, m := range l.servers() {
-		if err := m.AwaitReady(ctx); err != nil {
-			l.complain("a member is not ready %v after all faults have ended: %v", recovery, err)
-			return
-		}
-	}
-	for _, m := range l.servers() {
-		err := insist(ctx, func(ctx context.Context) error {
+		write := func(ctx context.Context) error {
 			_, err := m.admin.Put(ctx, "recovery/"+m.Name, "")
 			return err
-		})
-		if err != nil {
+		}
+		if err := cmp.Or(m.AwaitReady(ctx), insist(ctx, write)); err != nil {
 			l.complain("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)
+			return
 		}
 	}
 }

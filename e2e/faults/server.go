@@ -89,13 +89,6 @@ func (s *server) kill() (restart func()) {
 	}
 }
 
-// erase is kill, and also deletes the data.
-func (s *server) erase() (restart func()) {
-	restart = s.kill()
-	s.removeData()
-	return restart
-}
-
 // removeData empties the data directory, which may be a mount point.
 func (s *server) removeData() {
 	files, _ := filepath.Glob(filepath.Join(s.DataDir, "*"))

@@ -115,7 +115,7 @@ func TestElection(t *testing.T) {
 }
 
 func TestLeases(t *testing.T) {
-	judge(t, Leases{Marks: "m/"}.Check, map[string]judgement{
+	judge(t, func(events []Event) []string { return Leases(events, "m/") }, map[string]judgement{
 		"ends with all of its keys": {story("m/1@1=", "q/a@1=", "q/b@2=", "-m/1 + -q/a", "-q/b"), ""},
 		"a key outlives it":         {story("m/1@1=", "q/a@1=", "-m/1"), "q/a outlives lease 0000000000000001"},
 		"a key on a dead lease":     {story("m/1@1=", "-m/1", "q/a@1="), "q/a is put with lease 0000000000000001"},

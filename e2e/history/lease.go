@@ -58,14 +58,9 @@ func Tenures(events []Event, tenures []*Tenure, replies []Reply) []string {
 	return wrong
 }
 
-// Leases checks that nothing uses a lease that has ended. Each session attaches a marker key below
-// Marks to its lease. The store deletes the marker with the lease, so the history shows when the
-// lease ended.
-type Leases struct{ Marks string }
-
-// Check reports every key that was put with an ended lease, and every key that outlived its lease.
-// It ignores leases without a marker.
-func (l Leases) Check(events []Event) []string {
+// Leases reports every key that was put with an ended lease, and every key that outlived its lease. It knows the end of a lease
+// from a marker key below marks, which the store deletes with it, and ignores leases without a marker.
+func Leases(events []Event, marks string) []string {
 	var wrong findings
 	ended := map[int64]bool{}
 	leaseOf := map[string]int64{} // of the live keys
@@ -73,7 +68,7 @@ func (l Leases) Check(events []Event) []string {
 		for _, ev := range changes {
 			lease := leaseOf[ev.Key]
 			switch delete(leaseOf, ev.Key); {
-			case ev.Deleted && strings.HasPrefix(ev.Key, l.Marks):
+			case ev.Deleted && strings.HasPrefix(ev.Key, marks):
 				ended[lease] = true
 			case !ev.Deleted && ended[ev.Lease]:
 				wrong.add(ev.Revision, "%s is put with lease %016x, which has ended", ev.Key, ev.Lease)

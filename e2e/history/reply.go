@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -12,9 +13,9 @@ type Reply struct {
 	Call, Return time.Duration
 	Revision     int64 // from the response header; for a write, the revision of its change; 0: no response
 
-	Put     map[string]string // written by the request
-	Deleted []string          // deleted by the request
-	Read    map[string]string // read by a request that changed nothing; "": the key does not exist
+	// In the maps, the value "" says that the key does not exist. So users put other values.
+	Put  map[string]string // written or deleted by the request
+	Read map[string]string // read by a request that changed nothing
 	// If has values that keys had just before a write. A request that changed nothing was refused because they did not
 	// all have these values.
 	If map[string]string
@@ -24,36 +25,28 @@ type Reply struct {
 }
 
 // Writes reports whether the request changes keys.
-func (r Reply) Writes() bool { return len(r.Put)+len(r.Deleted) > 0 }
+func (r Reply) Writes() bool { return len(r.Put) > 0 }
 
 // Settle finds the effects of the writes without a response. It returns the replies that have a revision, and reports
 // changes of the users' keys that no request explains, such as a write that happened twice. Every value must be unique.
 // Leave out requests that certainly changed nothing.
 func Settle(events []Event, replies []Reply) (settled []Reply, unexplained []string) {
 	type put struct{ key, value string }
-	keys, asked, deletions := map[string]bool{}, map[put]bool{}, map[string]int{}
+	keys, asked := map[string]bool{}, map[put]int{}
 	for _, r := range replies {
 		for key, value := range r.Put {
-			keys[key], asked[put{key, value}] = true, true
-		}
-		for _, key := range r.Deleted {
-			deletions[key]++
+			keys[key] = true
+			asked[put{key, value}]++
 		}
 	}
 	var wrong findings
-	written := map[put]int64{}
+	written := map[put]int64{} // deletions are not unique, so they stay unknown
 	for _, ev := range events {
-		switch p := (put{ev.Key, ev.Value}); {
-		case !keys[ev.Key]:
-		case ev.Deleted:
-			if deletions[ev.Key]--; deletions[ev.Key] < 0 {
-				wrong.add(ev.Revision, "no request explains that %s is deleted", ev.Key)
-			}
-		case !asked[p]:
+		p := put{ev.Key, ev.Value}
+		if asked[p]--; keys[ev.Key] && asked[p] < 0 {
 			wrong.add(ev.Revision, "no request explains that %s becomes %q", ev.Key, ev.Value)
-		default:
+		} else if !ev.Deleted {
 			written[p] = ev.Revision
-			delete(asked, p)
 		}
 	}
 	for _, r := range replies {
@@ -98,15 +91,17 @@ func Serial(events []Event, replies []Reply) []string {
 			}
 			continue
 		}
-		var changes []Event
+		changes := map[string]string{}
 		if len(groups) > 0 && groups[0][0].Revision == r.Revision {
-			changes = groups[0]
+			for _, ev := range groups[0] {
+				changes[ev.Key] = ev.Value
+			}
 		}
 		switch {
 		case r.Revision == written:
 			wrong.add(r.Revision, "two writes were acknowledged with this revision")
-		case !areAcknowledgedBy(changes, r):
-			wrong.add(r.Revision, "acknowledged and lost: put %v, deleted %v; the history has %+v", r.Put, r.Deleted, changes)
+		case !maps.Equal(changes, r.Put):
+			wrong.add(r.Revision, "acknowledged and lost: %q; the history has %q", r.Put, changes)
 		case !has(state, r.If):
 			wrong.add(r.Revision, "a conditional write succeeded, although the values were not %v", r.If)
 		}
@@ -133,17 +128,6 @@ func has(state, values map[string]string) bool {
 		}
 	}
 	return true
-}
-
-// areAcknowledgedBy reports whether a reply acknowledges exactly these changes.
-func areAcknowledgedBy(changes []Event, r Reply) bool {
-	for _, ev := range changes {
-		value, put := r.Put[ev.Key]
-		if ev.Deleted && !slices.Contains(r.Deleted, ev.Key) || !ev.Deleted && (!put || value != ev.Value) {
-			return false
-		}
-	}
-	return len(changes) == len(r.Put)+len(r.Deleted)
 }
 
 // realTime compares revisions with time: a call after a response must not get an older revision.

@@ -46,13 +46,8 @@ func slotsOf(value string) (slots []int64, err error) {
 		return nil, err
 	}
 	for part := range strings.SplitSeq(holder.Slots, ",") {
-		from, to, isRange := strings.Cut(part, "-")
-		if !isRange {
-			to = from
-		}
-		first, errFirst := strconv.ParseInt(from, 10, 64)
-		last, errLast := strconv.ParseInt(to, 10, 64)
-		if errFirst != nil || errLast != nil || last < first {
+		var first, last int64
+		if _, err := fmt.Sscanf(part+"-"+part, "%d-%d", &first, &last); err != nil || last < first { // "7" reads as "7-7"
 			return nil, fmt.Errorf("no slots: %q", holder.Slots)
 		}
 		for slot := first; slot <= last; slot++ {

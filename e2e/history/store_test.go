@@ -20,7 +20,7 @@ func TestSerial(t *testing.T) {
 		return Reply{Revision: revision, Read: map[string]string{key: value}}
 	}
 	old := func(r Reply) Reply { r.Serializable = true; return r }
-	deleted := Reply{Revision: 4, Deleted: []string{"a"}}
+	deleted := put(4, "a=")
 	for what, c := range map[string]struct {
 		replies []Reply
 		want    string
@@ -31,7 +31,7 @@ func TestSerial(t *testing.T) {
 		"lost at the end":                    {[]Reply{put(6, "a=5")}, "acknowledged and lost"},
 		"a partial write":                    {[]Reply{put(3, "b=2")}, "acknowledged and lost"},
 		"another value":                      {[]Reply{put(2, "a=2")}, "acknowledged and lost"},
-		"a delete instead of a put":          {[]Reply{{Revision: 2, Deleted: []string{"a"}}}, "acknowledged and lost"},
+		"a delete instead of a put":          {[]Reply{put(2, "a=")}, "acknowledged and lost"},
 		"a revision twice":                   {[]Reply{put(2, "a=1"), put(2, "a=1")}, "two writes"},
 		"a wrong value":                      {[]Reply{get(3, "a", "2")}, `a was read as "2", it was "1"`},
 		"a wrong value, past":                {[]Reply{old(get(3, "a", ""))}, `a was read as "", it was "1"`},
@@ -73,7 +73,7 @@ func TestSettle(t *testing.T) {
 		r.If = map[string]string{"x": from}
 		return r
 	}
-	remove := func(revision int64) Reply { return Reply{Revision: revision, Deleted: []string{"x"}} }
+	remove := func(revision int64) Reply { return put(revision, "") }
 	for what, c := range map[string]struct {
 		events  []Event
 		replies []Reply
@@ -93,7 +93,7 @@ func TestSettle(t *testing.T) {
 		"done before the request":             {story("x=a", "x=b"), []Reply{put(2, "a"), get(3, "b"), put(0, "b")}, "a write has this revision"},
 		"done twice":                          {story("x=a", "x=b", "x=a"), []Reply{put(0, "a"), put(3, "b")}, `revision 4: no request explains that x becomes "a"`},
 		"an unexplained write":                {story("x=a", "x=b"), []Reply{put(2, "a")}, `revision 3: no request explains that x becomes "b"`},
-		"an unexplained deletion":             {story("x=a", "-x"), []Reply{put(2, "a")}, "no request explains that x is deleted"},
+		"an unexplained deletion":             {story("x=a", "-x"), []Reply{put(2, "a")}, `no request explains that x becomes ""`},
 	} {
 		for i := range c.replies {
 			c.replies[i].Call, c.replies[i].Return = time.Duration(10*i), time.Duration(10*i+5)
