@@ -77,7 +77,7 @@ func (b *bench) compare(t *trial.T, r rig) {
 	if len(workloads) == 0 {
 		return
 	}
-	t.Check(trial.Run(t, func(t *trial.T) {
+	t.Check(trial.Run(t, func(t *trial.T) { // the clusters end before ZooKeeper starts
 		if slices.ContainsFunc(workloads, func(w *workload) bool { return w.etcd != never }) {
 			etcd = r.start(t, etcd)
 		}

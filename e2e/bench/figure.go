@@ -48,12 +48,13 @@ var figures = []figure{perSecond, cpuPerOp, p50, p99, longest, took, late, commi
 // result is one measurement.
 type result map[figure]float64
 
-// latencies adds the percentiles.
-func (r result) latencies(all []time.Duration) {
+// latencies adds the percentiles, and returns r.
+func (r result) latencies(all []time.Duration) result {
 	slices.Sort(all)
 	for f, of := range map[figure]float64{p50: 0.5, p99: 0.99, longest: 1} {
 		r[f] = all[min(int(of*float64(len(all))), len(all)-1)].Seconds() * 1000
 	}
+	return r
 }
 
 // valuesOf returns one figure from each result that has it.

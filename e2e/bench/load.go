@@ -175,8 +175,7 @@ func (r *running) result(t *trial.T, s *side, begin, end usage) result {
 	found := end.since(begin, (len(all)-failures)*max(1, r.counts))
 	found[failed] = 100 * float64(failures) / float64(len(all))
 	found[resident] = s.resident(t)
-	found.latencies(all)
-	return found
+	return found.latencies(all)
 }
 
 // fill writes every key once, with many keys per transaction.

@@ -38,28 +38,22 @@ func lockRigs() []rig {
 }
 
 // deleteOwnKeys deletes the keys of holds one after the other, on a different connection than the
-// holder's. It measures how long after the deletion the hold's context ends, and how long after the
-// reply to the deletion.
+// holder's. It measures how long after the reply to the deletion the hold's context ends.
 func deleteOwnKeys(t *trial.T, s *side) result {
 	const trials = 500
 	session := newSession(t, s.client(t))
 	defer session.Close()
 	mutex, other := recipes.NewMutex(session, "deleted", &recipes.MutexOptions{Prefix: "/bench/deletion"}), s.client(t)
-	var ends, lates []time.Duration
+	var lates []time.Duration
 	for range trials {
 		hold := trial.Must(mutex.Lock(t))
-		over, begin := make(chan time.Duration, 1), time.Now()
-		context.AfterFunc(hold.Context(), func() { over <- time.Since(begin) })
+		over := make(chan time.Time, 1)
+		context.AfterFunc(hold.Context(), func() { over <- time.Now() })
 		trial.Must(other.Delete(t, hold.Key()))
-		roundTrip := time.Since(begin)
-		ended := receive(t, over)
-		ends, lates = append(ends, ended), append(lates, max(0, ended-roundTrip))
+		replied := time.Now()
+		lates = append(lates, max(0, receive(t, over).Sub(replied)))
 	}
-	r := result{}
-	r.latencies(lates)
-	r[late] = r[p99]
-	r.latencies(ends)
-	return r
+	return result{late: result{}.latencies(lates)[p99]}
 }
 
 // expireTogether lets the leases of many lock holders expire together. It measures how long after that the last waiter

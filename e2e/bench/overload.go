@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -117,7 +118,7 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 	good := flood(t, s, times*peak, length)
 	t.Check(stalling.Wait())
 	r := result{recovered: float64(len(good) - from + 1)}
-	if i := slices.IndexFunc(good[from:], func(n int) bool { return float64(n) >= recoveredShare*peak }); i >= 0 {
+	if i := slices.IndexFunc(good[from:], func(n int64) bool { return float64(n) >= recoveredShare*peak }); i >= 0 {
 		r[recovered] = float64(i + 1)
 	}
 	const last = 9 // the seconds that count; the first one is incomplete
@@ -144,14 +145,13 @@ func (s *side) term(t *trial.T) (term uint64) {
 
 // flood sends requests at a rate per second, whether or not answers come. Half of them have a deadline of one second, and
 // half of five. It returns how many were answered in time, by the second in which the answer came.
-func flood(t *trial.T, s *side, rate float64, length time.Duration) []int {
+func flood(t *trial.T, s *side, rate float64, length time.Duration) []int64 {
 	clients := make([]*clientv3.Client, 100)
 	for i := range clients {
 		clients[i] = s.only(s.server(i)).client(t)
 	}
-	var mu sync.Mutex // guards good
 	var requests sync.WaitGroup
-	good, begin := make([]int, length/time.Second), time.Now()
+	good, begin := make([]int64, length/time.Second), time.Now()
 	for i := range int(rate * length.Seconds()) {
 		time.Sleep(time.Duration(float64(i)/rate*float64(time.Second)) - time.Since(begin))
 		t.Check(t.Err())
@@ -164,10 +164,8 @@ func flood(t *trial.T, s *side, rate float64, length time.Duration) []int {
 				op = clientv3.OpGet(key)
 			}
 			_, err := clients[i%len(clients)].Do(ctx, op)
-			mu.Lock()
-			defer mu.Unlock()
 			if second := int(time.Since(begin) / time.Second); err == nil && second < len(good) {
-				good[second]++
+				atomic.AddInt64(&good[second], 1)
 			}
 		})
 	}

@@ -116,9 +116,7 @@ func (e events) measure(t *trial.T, s *side) result {
 	w.latencies = nil
 	begin := s.usage(t)
 	rounds(s.duration)
-	r := s.usage(t).since(begin, len(w.latencies))
-	r.latencies(w.latencies)
-	return r
+	return s.usage(t).since(begin, len(w.latencies)).latencies(w.latencies)
 }
 
 // besideWatches measures puts while other parts of the key space are watched.

@@ -109,8 +109,7 @@ func (z *zookeeper) run(t *trial.T, op zkOperation, next func() (znode int, ok b
 		}
 	})
 	end, all := z.usage(t), slices.Concat(took...)
-	r := end.since(begin, len(all))
-	r.latencies(all)
+	r := end.since(begin, len(all)).latencies(all)
 	r[resident] = z.resident(t)
 	return r
 }

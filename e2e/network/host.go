@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	device       = "/dev/net/tun"
-	interfaceIs  = "eth0"
-	mostHosts    = 250
-	addressOf    = "192.0.2.%d" // reserved for documentation (RFC 5737)
-	frameAtMost  = 1 << 16
-	thisThreadIs = "/proc/thread-self/ns/net"
+	device          = "/dev/net/tun"
+	interfaceName   = "eth0"
+	maxHosts        = 250
+	addressFormat   = "192.0.2.%d" // reserved for documentation (RFC 5737)
+	maxFrameBytes   = 1 << 16
+	threadNamespace = "/proc/thread-self/ns/net"
 )
 
 // Lacking returns an error if this machine cannot run hosts.
@@ -51,11 +51,11 @@ func (n *Network) AddHost(name string) (*Host, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	number := len(n.hosts) + 1
-	if number > mostHosts {
+	if number > maxHosts {
 		return nil, errors.New("network: no free address")
 	}
 	h := &Host{
-		Name: name, Address: fmt.Sprintf(addressOf, number),
+		Name: name, Address: fmt.Sprintf(addressFormat, number),
 		mac: string([]byte{2, 0, 0, 0, 0, byte(number)}), // the 2 marks a locally administered address
 	}
 	if err := onOwnThread(h.create); err != nil {
@@ -69,7 +69,7 @@ func (n *Network) AddHost(name string) (*Host, error) {
 
 // listen forwards the frames that a host sends until it is closed.
 func (n *Network) listen(h *Host) {
-	frame := make([]byte, frameAtMost)
+	frame := make([]byte, maxFrameBytes)
 	for {
 		size, err := h.cable.Read(frame)
 		if err != nil {
@@ -84,7 +84,7 @@ func (h *Host) create() (err error) {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("unshare: %w", err)
 	}
-	if h.namespace, err = os.Open(thisThreadIs); err != nil {
+	if h.namespace, err = os.Open(threadNamespace); err != nil {
 		return err
 	}
 	if h.cable, err = openTap(); err != nil {
@@ -92,9 +92,9 @@ func (h *Host) create() (err error) {
 	}
 	for _, command := range []string{
 		"link set lo up",
-		fmt.Sprintf("link set %s address %s", interfaceIs, net.HardwareAddr(h.mac)),
-		fmt.Sprintf("addr add %s/24 dev %s", h.Address, interfaceIs),
-		"link set " + interfaceIs + " up",
+		fmt.Sprintf("link set %s address %s", interfaceName, net.HardwareAddr(h.mac)),
+		fmt.Sprintf("addr add %s/24 dev %s", h.Address, interfaceName),
+		"link set " + interfaceName + " up",
 	} {
 		if out, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput(); err != nil {
 			return fmt.Errorf("ip %s: %w: %s", command, err, out)
@@ -109,7 +109,7 @@ func openTap() (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", device, err)
 	}
-	request, err := unix.NewIfreq(interfaceIs)
+	request, err := unix.NewIfreq(interfaceName)
 	if err == nil {
 		request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
 		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
@@ -152,7 +152,7 @@ func onOwnThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		home, err := os.Open(thisThreadIs)
+		home, err := os.Open(threadNamespace)
 		if err != nil {
 			runtime.UnlockOSThread()
 			done <- fmt.Errorf("network: %w", err)

@@ -121,14 +121,11 @@ func (n *Network) sendLocked(l Link, to *Host, frame []byte) {
 			to.cable.Write(frame) // if the host does not accept it, the frame is lost
 			continue
 		}
-		late := lateFrame{time.Now().Add(delay), to, slices.Clone(frame)}
-		at, _ := slices.BinarySearchFunc(n.late, late, func(before, late lateFrame) int {
-			if before.due.After(late.due) {
-				return 1
-			}
-			return -1 // of two frames that are due at once, the earlier one stays first
-		})
-		n.late = slices.Insert(n.late, at, late)
+		due, at := time.Now().Add(delay), len(n.late)
+		for at > 0 && n.late[at-1].due.After(due) {
+			at--
+		}
+		n.late = slices.Insert(n.late, at, lateFrame{due, to, slices.Clone(frame)})
 		time.AfterFunc(delay, n.deliverDue)
 	}
 }

@@ -6,6 +6,7 @@ package wire
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -77,11 +78,7 @@ func (d Dialer) Dial(url string) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wire: %w", err)
 	}
-	raw, err := conn.(*net.TCPConn).SyscallConn()
-	if err != nil {
-		conn.Close()
-		return nil, fmt.Errorf("wire: %w", err)
-	}
+	raw, _ := conn.(*net.TCPConn).SyscallConn() // fails only without a connection
 	c := &Conn{next: 1, calls: map[uint32]*Call{}, window: initialWindow, streams: math.MaxInt}
 	c.common = []hpack.HeaderField{
 		{Name: ":method", Value: "POST"}, {Name: ":scheme", Value: scheme}, {Name: ":authority", Value: host},
@@ -138,13 +135,8 @@ func (f flushing) Read(p []byte) (n int, err error) {
 		}
 		return true
 	})
-	switch {
-	case ended != nil:
-		return 0, ended
-	case err != nil:
-		return 0, err
-	case n == 0:
-		return 0, io.EOF
+	if n <= 0 {
+		return 0, cmp.Or(ended, err, io.EOF)
 	}
 	return n, nil
 }
