@@ -135,7 +135,9 @@ func blockAt(r *backend.Reader, revision int64) (b block, runs []run, end int64,
 	// after returns the first block at or after a revision.
 	after := func(revision int64) (first int64, data []byte) {
 		for k, v := range r.Ascend(backend.Cluster, blockKey(revision), journalEnd) {
-			return int64(binary.BigEndian.Uint64(k[len(journalKey):])), v
+			if len(k) == len(journalKey)+8 { // otherwise another program has written the key
+				return int64(binary.BigEndian.Uint64(k[len(journalKey):])), v
+			}
 		}
 		return math.MaxInt64, nil
 	}

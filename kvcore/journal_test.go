@@ -33,3 +33,18 @@ func FuzzDecodeBlock(f *testing.F) {
 		}
 	})
 }
+
+// TestForeignKeyInJournal opens a store with a key that only begins like those of the journal.
+func TestForeignKeyInJournal(t *testing.T) {
+	b := backend.NewMemory()
+	batch := b.Begin(0, 0)
+	batch.Put(backend.Cluster, append(slices.Clone(journalKey), 'x'), []byte("v"))
+	if err := b.Commit(batch); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Open(b, Defaults())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Close()
+}
