@@ -51,8 +51,6 @@ func revisionDigest(r *backend.Reader, rev int64) []byte {
 
 // Delta is what another store lacks of a snapshot. It is valid until the snapshot is closed.
 type Delta struct {
-	Revisions int64 // number of missing revisions
-
 	reader *backend.Reader
 	from   []byte
 }
@@ -71,11 +69,11 @@ func (s Snapshot) DeltaAfter(revision int64) (d Delta, ok bool) {
 	if st, err := loadSome(s.Reader, loadCompaction); err != nil || revision < st.compact {
 		return Delta{}, false
 	}
-	return Delta{Revisions: lastRevision(s.Reader) - revision, reader: s.Reader, from: revisionKey(revision + 1)}, true
+	return Delta{reader: s.Reader, from: revisionKey(revision + 1)}, true
 }
 
 // All returns the whole snapshot as a delta for an empty store of any backend.
-func (s Snapshot) All() Delta { return Delta{Revisions: lastRevision(s.Reader), reader: s.Reader} }
+func (s Snapshot) All() Delta { return Delta{reader: s.Reader} }
 
 // WriteTo writes the delta in the format that Merge reads.
 func (d Delta) WriteTo(w io.Writer) (int64, error) { return backend.WriteDelta(w, d.reader, d.from) }

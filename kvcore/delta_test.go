@@ -114,8 +114,15 @@ func (p *pair) delta(h kvcore.Held) (_ []byte, ok bool) {
 	if _, err := d.WriteTo(&b); err != nil {
 		p.t.Fatal(err)
 	}
-	if want := p.leader.Revision() - h.Revision; d.Revisions != want {
-		p.t.Errorf("the delta has %d revisions, want %d", d.Revisions, want)
+	revisions := map[int64]bool{}
+	err := backend.ReadDelta(bytes.NewReader(b.Bytes()), func(bucket backend.Bucket, key, _ []byte) error {
+		if rev, _, err := kvcore.ParseRevision(key); bucket == backend.Key && err == nil {
+			revisions[rev.Main] = true
+		}
+		return nil
+	})
+	if want := int(p.leader.Revision() - h.Revision); err != nil || len(revisions) != want {
+		p.t.Errorf("the delta has %d revisions, %v; want %d", len(revisions), err, want)
 	}
 	return b.Bytes(), true
 }
