@@ -144,8 +144,9 @@ func (cfg *Config) openSide(t *TLS, side, prefix string, listen []string, log *s
 		options.Logger.Warn("using the given certificate instead of creating one", "cert-file", t.CertFile)
 	} else if t.Auto {
 		var err error
-		dir := filepath.Join(cfg.dataDir(), "fixtures", side)
-		if files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(dir, append(hosts, "localhost:0"), cfg.SelfSignedCertValidity, options.Logger); err != nil {
+		dir, hosts := filepath.Join(cfg.dataDir(), "fixtures", side), append(hosts, "localhost:0")
+		files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(dir, hosts, cfg.SelfSignedCertValidity, options.Logger)
+		if err != nil {
 			return nil, cfg.layout().AdviseAccess(err)
 		}
 		files.TrustAnyServer = true

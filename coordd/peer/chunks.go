@@ -46,7 +46,8 @@ func (s *Self) openSnapshot(atLeast uint64) (kvcore.Snapshot, error) {
 	snapshot, err := s.Store.Snapshot()
 	if err == nil && snapshot.Index < atLeast {
 		snapshot.Close()
-		err = status.Errorf(codes.FailedPrecondition, "peer: the store of this member ends at entry %d, but entry %d is needed", snapshot.Index, atLeast)
+		err = status.Errorf(codes.FailedPrecondition, "peer: the store of this member ends at entry %d, but entry %d is needed",
+			snapshot.Index, atLeast)
 	}
 	return snapshot, err
 }
@@ -117,7 +118,8 @@ func (next incoming) WriteTo(w io.Writer) (received int64, err error) {
 		case received == 0:
 			return 0, status.Error(codes.InvalidArgument, "peer: the store is empty")
 		case !bytes.Equal(sum.Sum(nil), c.GetSha256()):
-			return received, status.Errorf(codes.DataLoss, "peer: checksum mismatch in a store of %d bytes: got %x, sent %x", received, sum.Sum(nil), c.GetSha256())
+			return received, status.Errorf(codes.DataLoss, "peer: checksum mismatch in a store of %d bytes: got %x, sent %x",
+				received, sum.Sum(nil), c.GetSha256())
 		default:
 			return received, nil
 		}

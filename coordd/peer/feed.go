@@ -130,8 +130,9 @@ func (s *Server) listen(ctx context.Context, stream observeStream, observer uint
 
 // responseWith returns a message of a feed as the observer gets it.
 func (s *Server) responseWith(m *raftpb.Message) *coordpb.ObserveResponse {
-	r := &coordpb.ObserveResponse{Leads: m.GetFrom() == s.MemberID, Distance: s.Source.distance(), StoreNeeded: m.GetType() == raftpb.MsgSnap}
-	if r.StoreNeeded {
+	r := &coordpb.ObserveResponse{Leads: m.GetFrom() == s.MemberID, Distance: s.Source.distance()}
+	if m.GetType() == raftpb.MsgSnap {
+		r.StoreNeeded = true
 		return r
 	}
 	r.Messages = encode(m)

@@ -110,7 +110,8 @@ func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
 	case err != nil:
 	case cluster != s.ClusterID:
 		err = fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
-			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert", s.ClusterID, from, cluster)
+			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert",
+			s.ClusterID, from, cluster)
 	case to != s.MemberID && to != raft.None: // an observer does not know whom it calls
 		err = fmt.Errorf("this is member %x, but the caller %x expects member %x: check the peer URLs", s.MemberID, from, to)
 	case from == s.MemberID || from == raft.None || raft.IsLocalMsgTarget(from):

@@ -34,19 +34,20 @@ func (s Self) FetchStore(ctx context.Context, from *coordpb.Member, atLeast uint
 
 // AskStore asks a server for its store. It returns the description and the data, which can be written until ctx ends.
 // That fails if they do not match their checksum.
-func AskStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (first *coordpb.StoreChunk, data io.WriterTo, err error) {
+func AskStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (*coordpb.StoreChunk, io.WriterTo, error) {
 	stream, err := server.Store(ctx, r)
-	if err == nil {
-		first, err = stream.Recv()
+	if err != nil {
+		return nil, nil, err
 	}
+	first, err := stream.Recv()
 	return first, incoming(func() (chunk, error) { return stream.Recv() }), err
 }
 
 // saveStore asks a server for its store and saves the answer durably in Snaps.
-func (s *Self) saveStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (got *raftpb.SnapshotMetadata, err error) {
+func (s *Self) saveStore(ctx context.Context, from coordpb.PeerClient, r *coordpb.StoreRequest) (got *raftpb.SnapshotMetadata, err error) {
 	ctx, progress, end := untilStuck(ctx, s.StuckAfter)
 	defer end(&err)
-	first, data, err := AskStore(ctx, server, r)
+	first, data, err := AskStore(ctx, from, r)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,8 @@ func (n *Node) runFlushes() {
 			n.fail(err)
 			return
 		}
-		removals, rested = nil, time.After(3*time.Since(begin)+1) // never 0: in a bubble of synctest, that can crash the race detector of Go 1.26
+		// Never 0: in a bubble of synctest, that can crash the race detector of Go 1.26.
+		removals, rested = nil, time.After(3*time.Since(begin)+1)
 	}
 }
 

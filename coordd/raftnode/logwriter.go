@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"context"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -108,27 +107,4 @@ func (n *Node) installed(snapshot *raftpb.Snapshot) (ready bool, err error) {
 	}
 	defer n.wakeFeeds()
 	return true, n.entries.restart(snapshot)
-}
-
-// Alive checks that this member makes progress; it does not check other members. It returns after
-// the loop has run, the log writer has synced all earlier appends, and the loop has received the
-// response. While a received snapshot is being installed, which can take long for a large store, a
-// run of the loop is enough. Alive fails if ctx ends first, or with [ErrStopped].
-func (n *Node) Alive(ctx context.Context) error {
-	done := make(chan struct{})
-	n.do(func() {
-		if n.applied.Load() < n.installing.Load() {
-			close(done)
-			return
-		}
-		n.probes = append(n.probes, done)
-		// An append without entries. The loop recognizes the response by its context.
-		n.appends.enqueue(&raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), Responses: []*raftpb.Message{{
-			Type: raftpb.MsgStorageAppendResp.Enum(), To: &n.cfg.ID, Context: []byte("alive"),
-		}}})
-	})
-	if _, err := await(ctx, n, done); err != nil {
-		return fmt.Errorf("raftnode: the log writer has not answered: %w", err)
-	}
-	return nil
 }

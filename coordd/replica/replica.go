@@ -3,8 +3,8 @@
 //
 //	replica.go     Start, Run and Stop
 //	requests.go    answers to the other machines
-//	publish.go     how a member becomes ready and known to the others; observer.go for an observer
-//	membership.go  members that come and go
+//	publish.go     how a member becomes ready; observer.go for an observer
+//	membership.go  members that come and go; logs.go for those with the data of another cluster
 //	join.go        how the machines of --join stay in touch
 //	rebuild.go     the last steps of --rebuild-from-peers
 //	upkeep.go      the tasks of package upkeep

@@ -44,20 +44,20 @@ func (r *Replica) upkeep() []func(context.Context) {
 // Collectors returns the metrics of the background work and of observers.
 func (r *Replica) Collectors() []prometheus.Collector {
 	all := append(upkeep.Collectors(r.Quota, r.Comparer, r.yielder, r.Voters),
-		upkeep.Gauge("coordd_observers", "Observers that get their entries from this server, directly or from one another.",
-			func() int { return len(r.Observers.List()) }))
+		upkeep.Gauge("coordd_observers", func() int { return len(r.Observers.List()) },
+			"Observers that get their entries from this server, directly or from one another."))
 	if r.source == nil {
 		return all
 	}
 	return append(all,
-		upkeep.Gauge("coordd_observer_has_source", "Whether this observer is connected to a source: 1 or 0.", func() int {
+		upkeep.Gauge("coordd_observer_has_source", func() int {
 			if r.source.ActiveSince(0).IsZero() {
 				return 0
 			}
 			return 1
-		}),
-		upkeep.Gauge("coordd_observer_lag_entries", "Log entries that the source has applied and this observer has not.",
-			func() int64 { return max(0, int64(r.source.Newest()-r.Node.Status().Applied)) }))
+		}, "Whether this observer is connected to a source: 1 or 0."),
+		upkeep.Gauge("coordd_observer_lag_entries", func() int64 { return max(0, int64(r.source.Newest()-r.Node.Status().Applied)) },
+			"Log entries that the source has applied and this observer has not."))
 }
 
 // keepVoters keeps the wanted voters until ctx ends.

@@ -44,7 +44,8 @@ func (s *Storage) checkMoved(own *coordpb.Member) error {
 	if s.isAt(own) || slices.Equal(voters, []uint64{own.Id}) {
 		return nil
 	}
-	answers := s.answering(slices.DeleteFunc(s.Store.Members(), func(m *coordpb.Member) bool { return !slices.Contains(voters, m.Id) }), membersTimeout)
+	asked := slices.DeleteFunc(s.Store.Members(), func(m *coordpb.Member) bool { return !slices.Contains(voters, m.Id) })
+	answers := s.answering(asked, membersTimeout)
 	if len(answers) <= len(voters)/2 {
 		return fmt.Errorf("coordd: the data in %s belong to the member at %s, but this machine is at %s. It can join as an observer, but only %d of %d voters answer, so the cluster may need its vote. Start the others, or give this machine its old address. If the cluster runs on other machines by now, delete the data",
 			s.Dir.Data, strings.Join(own.PeerUrls, ","), strings.Join(s.PeerURLs, ","), len(answers), len(voters))

@@ -7,9 +7,10 @@
 //	recover.go   every later start; damage
 //	owner.go     whether the data are those of this machine
 //	force.go     --force-new-cluster
-//	observer.go  the copy of an observer; how a machine with --join begins, and changes between observer and member
+//	copy.go      the copy of an observer
+//	role.go      the first data of a machine with --join, and its changes between observer and member
 //	rebuild.go   --rebuild-from-peers with a sound log; replace.go without one
-//	snapshot.go  what replaces the file of the running store: a received one, or a defragmentation
+//	snapshot.go  stores that the running machine receives; defragment.go
 package storage
 
 import (
@@ -180,7 +181,10 @@ func (s *Storage) installer() snap.Installer {
 
 // Self returns this machine for calls to the others. The transfer of a store may make no progress for 30 seconds.
 func (s *Storage) Self() peer.Self {
-	return peer.Self{ClusterID: s.ClusterID, MemberID: s.MemberID, Logger: s.Logger, TLS: s.TLS, Store: s.Store, Snaps: s.Snaps, StuckAfter: 30 * time.Second}
+	return peer.Self{
+		ClusterID: s.ClusterID, MemberID: s.MemberID, Logger: s.Logger, TLS: s.TLS,
+		Store: s.Store, Snaps: s.Snaps, StuckAfter: 30 * time.Second,
+	}
 }
 
 // HasRun reports whether a member was ever ready: a ready member has published its client URLs.

@@ -68,28 +68,33 @@ func (m *Member) raise(ctx context.Context, alarm pb.AlarmType, member uint64) b
 }
 
 // Gauge returns a metric whose value is read when it is collected.
-func Gauge[N int | int64 | uint32 | uint64 | float64](name, help string, value func() N) prometheus.Collector {
+func Gauge[N int | int64 | uint32 | uint64 | float64](name string, value func() N, help string) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(value()) })
 }
 
 // Collectors returns the metrics of the tasks.
 func Collectors(quota *Quota, comparer *Comparer, yielder *Yielder, voters *Voters) []prometheus.Collector {
-	counter := func(name, help string, count *atomic.Uint64) prometheus.Collector {
+	counter := func(name string, count *atomic.Uint64, help string) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(count.Load()) })
 	}
 	return []prometheus.Collector{
-		Gauge("etcd_server_quota_backend_bytes", "Bytes that the backend may take; 0 where there is no bound.", func() int64 { return quota.Bytes }),
-		Gauge("coordd_limit_use_ratio", "Part of its limit, of keys or of bytes, that the fullest prefix uses; 0 without limits.", quota.fullestLimit),
-		Gauge("coordd_chain_agreed_index", "Log entry at which this member, as the leader, last found the hash chains of all members equal; 0 if it never did.",
-			comparer.Agreed),
-		counter("coordd_members_differ_total", "Comparisons in which this member, as the leader, found the members' stores to differ.", &comparer.different),
-		counter("coordd_leadership_yielded_total", "Times this member handed leadership over since it was behind with applying and another member was not.",
-			&yielder.yielded),
-		Gauge("coordd_voters_wanted", "Voters that the cluster keeps; 0 if it changes members only on request.",
-			func() uint32 { return voters.Store.VoterPolicy().GetVoters() }),
-		Gauge("coordd_voters", "Voters in the cluster.", func() int { return len(voters.Store.ConfState().GetVoters()) }),
-		Gauge("coordd_voters_answering", "Voters that answer this member, the leader, if the cluster keeps its voters; 0 on the others.", voters.answering),
-		Gauge("coordd_voter_candidates", "Observers that could replace a lost voter, as this member, the leader, sees it; 0 on the others and while replacing is paused.",
-			voters.candidates.Load),
+		Gauge("etcd_server_quota_backend_bytes", func() int64 { return quota.Bytes },
+			"Bytes that the backend may take; 0 where there is no bound."),
+		Gauge("coordd_limit_use_ratio", quota.fullestLimit,
+			"Part of its limit, of keys or of bytes, that the fullest prefix uses; 0 without limits."),
+		Gauge("coordd_chain_agreed_index", comparer.Agreed,
+			"Log entry at which this member, as the leader, last found the hash chains of all members equal; 0 if it never did."),
+		counter("coordd_members_differ_total", &comparer.different,
+			"Comparisons in which this member, as the leader, found the members' stores to differ."),
+		counter("coordd_leadership_yielded_total", &yielder.yielded,
+			"Times this member handed leadership over since it was behind with applying and another member was not."),
+		Gauge("coordd_voters_wanted", func() uint32 { return voters.Store.VoterPolicy().GetVoters() },
+			"Voters that the cluster keeps; 0 if it changes members only on request."),
+		Gauge("coordd_voters", func() int { return len(voters.Store.ConfState().GetVoters()) },
+			"Voters in the cluster."),
+		Gauge("coordd_voters_answering", voters.answering,
+			"Voters that answer this member, the leader, if the cluster keeps its voters; 0 on the others."),
+		Gauge("coordd_voter_candidates", voters.candidates.Load,
+			"Observers that could replace a lost voter, as this member, the leader, sees it; 0 on the others and while replacing is paused."),
 	}
 }

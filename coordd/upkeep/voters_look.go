@@ -10,43 +10,12 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/seats"
-	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 )
-
-// RebootSlots finds the machines that hold a reboot slot. The zero value finds none.
-type RebootSlots struct {
-	Keys, KeysEnd string // range of the keys of all slots
-	Holder        func(slot *mvccpb.KeyValue) RebootHolder
-}
-
-// RebootHolder is a machine with a reboot slot, as far as the slot tells.
-type RebootHolder struct {
-	Machine string
-	// Runs reports whether the machine runs the member or observer with a name.
-	Runs func(server string) bool
-	// Vague says that the machine may run a member even if Runs is false for all.
-	Vague bool
-}
-
-func (r RebootSlots) read(ctx context.Context, store *kvcore.Store) (all []RebootHolder, err error) {
-	if r.Holder == nil {
-		return nil, nil
-	}
-	slots, err := store.Range(ctx, &pb.RangeRequest{Key: []byte(r.Keys), RangeEnd: []byte(r.KeysEnd)})
-	if err != nil {
-		return nil, fmt.Errorf("upkeep: read the reboot slots: %w", err)
-	}
-	for _, slot := range slots.GetKvs() {
-		all = append(all, r.Holder(slot))
-	}
-	return all, nil
-}
 
 // sight is the cluster as the leader sees it in one check.
 type sight struct {
@@ -81,7 +50,9 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 			continue
 		}
 		seen.observers[o.GetId()], running = o, append(running, o.GetPeerUrls()...)
-		seen.add(o.GetName(), &seats.Machine{ID: o.GetId(), Zone: o.GetZone(), Steady: v.contacts.Steady(o.GetId()), Barred: barred(o.GetName())})
+		seen.add(o.GetName(), &seats.Machine{
+			ID: o.GetId(), Zone: o.GetZone(), Steady: v.contacts.Steady(o.GetId()), Barred: barred(o.GetName()),
+		})
 		if !barred(o.GetName()) && !seen.Paused {
 			seen.candidates++
 		}
