@@ -122,10 +122,11 @@ func checkTimeout(r request, timeout time.Duration) error {
 }
 
 func barrierEnterCommand(f *pflag.FlagSet) command {
+	o := new(runOptions)
 	parties := f.Int("parties", 0, "number of parties; all must give the same number")
-	timeout := f.Duration("timeout", 0, "give up after this time, which ends the round for all parties (default: wait without limit)")
-	ttlSeconds := f.Int64("ttl", recipes.DefaultTTLSeconds, "seconds until a crashed party counts as dead")
-	reason := f.String("reason", "", "why this party enters, shown to others")
+	f.DurationVar(&o.timeout, "timeout", 0, "give up after this time, which ends the round for all parties (default: wait without limit)")
+	f.Int64Var(&o.ttlSeconds, "ttl", recipes.DefaultTTLSeconds, "seconds until a crashed party counts as dead")
+	f.StringVar(&o.reason, "reason", "", "why this party enters, shown to others")
 	return command{
 		use:   "enter NAME --parties N [flags] [-- command [arg...]]",
 		short: "Wait for a number of parties, run a command, and wait until all parties have finished",
@@ -144,25 +145,23 @@ a new round. Once all have entered, a party that dies does not make the others f
 		formats: plainFormats,
 		args:    atLeast(1, "the name of a barrier"),
 		check: func(r request) error {
-			return cmp.Or(checkRange("--parties", int64(*parties), 1, recipes.MaxParties), checkTTL(*ttlSeconds), checkTimeout(r, *timeout))
+			return cmp.Or(checkRange("--parties", int64(*parties), 1, recipes.MaxParties), checkTTL(o.ttlSeconds), checkTimeout(r, o.timeout))
 		},
-		run: func(r request) error {
-			return enterBarrier(r, *ttlSeconds, *timeout, *parties, *reason)
-		},
+		run: func(r request) error { return o.enterBarrier(r, *parties) },
 	}
 }
 
-func enterBarrier(r request, ttlSeconds int64, timeout time.Duration, parties int, reason string) error {
+func (o *runOptions) enterBarrier(r request, parties int) error {
 	var c *child
 	if len(r.args) > 1 {
-		if c = newRunChild(r, &runOptions{}, r.args[1:]); c.Err != nil {
-			return cannotRun(c.Err) // before anyone waits for this party
+		if c = newRunChild(r, o, r.args[1:]); c.Err != nil {
+			return runExitCode(c.Err) // before anyone waits for this party
 		}
 	}
-	return r.holding(ttlSeconds, func(r request, as *recipes.Session) error {
+	return r.holding(o.ttlSeconds, func(r request, as *recipes.Session) error {
 		var round *recipes.Round
-		err := r.await(timeout, "some parties did not enter "+r.args[0], func(r request) (err error) {
-			round, err = recipes.NewDoubleBarrier(as, r.args[0], parties, &recipes.DoubleBarrierOptions{Reason: reason}).Enter(r.ctx)
+		err := r.await(o.timeout, "some parties did not enter "+r.args[0], func(r request) (err error) {
+			round, err = recipes.NewDoubleBarrier(as, r.args[0], parties, &recipes.DoubleBarrierOptions{Reason: o.reason}).Enter(r.ctx)
 			return err
 		})
 		if err != nil {
@@ -172,7 +171,7 @@ func enterBarrier(r request, ttlSeconds int64, timeout time.Duration, parties in
 			return r.print(number("Generation", round.Generation()))
 		}
 		c.Env = append(os.Environ(), "COORDD_BARRIER="+r.args[0], fmt.Sprintf("COORDD_GENERATION=%d", round.Generation()))
-		ran := cannotRun(c.run(nil, passedOn...))
+		ran := runExitCode(c.run(nil, passedOn...))
 		left := r.await(0, "", func(r request) error { return round.Leave(r.ctx) }) // also after a failure; it waits for the others
 		return cmp.Or(ran, barrierError(left))
 	})

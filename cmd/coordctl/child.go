@@ -18,15 +18,8 @@ import (
 // child is a command that runs while coordctl holds a lock or another hold.
 type child struct {
 	*exec.Cmd
-	grouped bool // it leads its own process group
-	// whole says that the child ends only when its whole process group has ended.
-	whole bool
-	// killAfter is the time between TERM and KILL if the hold is in danger. 0: no TERM.
-	killAfter time.Duration
-	// margin is how long before the hold may expire the child is killed.
-	margin time.Duration
-	// yield says that the child gets TERM when another client asks for the release of the hold.
-	yield bool
+	options *runOptions // of the hold
+	whole   bool        // it ends only when its whole process group has ended
 
 	why error  // why run has told the child to end; nil: it has not
 	did string // "terminated" or "killed"
@@ -34,15 +27,26 @@ type child struct {
 
 // newChild prepares a command that runs under the hold that o describes.
 func newChild(r request, o *runOptions, command []string) *child {
-	// The margin covers the time that the kernel needs, and late timers.
-	margin := min(max(time.Duration(o.ttlSeconds)*time.Second/20, 100*time.Millisecond), time.Second)
-	c := &child{Cmd: newCommand(command), killAfter: o.killAfter, margin: margin, yield: o.yield}
+	c := &child{Cmd: newCommand(command), options: o}
 	c.Stdout, c.Stderr = r.stdout, r.stderr
 	return c
 }
 
+// newRunChild prepares a command of coordctl run. It gets no terminal input, because its process group is not in the
+// foreground.
+func newRunChild(r request, o *runOptions, command []string) *child {
+	c := newChild(r, o, command)
+	if !isTerminal(os.Stdin) {
+		c.Stdin = r.cmd.InOrStdin()
+	}
+	c.whole = true
+	ownGroup(c.Cmd)
+	adopt(c.Cmd)
+	return c
+}
+
 // run runs the child while coordctl has the hold, and passes signals on to it. It returns childError when the child has
-// ended, or *endangeredError if it ended the child because of the hold. Without a hold, the child runs until it ends.
+// ended, or errLost if it ended the child because of the hold. Without a hold, the child runs until it ends.
 func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 	// The child must die with coordctl, but the kernel kills it when the thread that started it ends.
 	runtime.LockOSThread()
@@ -73,7 +77,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 		case <-asked:
 			asked = nil
 			tellAsked(c.Stderr, hold.Asker())
-			if c.yield {
+			if c.options.yield {
 				c.forward(syscall.SIGTERM)
 			}
 		case <-lost:
@@ -87,7 +91,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 				c.verify(hold)
 			}
 			if c.why != nil {
-				return &endangeredError{fmt.Errorf("%w; %s %s", c.why, c.did, c.Args[0])}
+				return fmt.Errorf("%w: %w; %s %s", errLost, c.why, c.did, c.Args[0])
 			}
 			return childError(err)
 		}
@@ -109,28 +113,24 @@ func (c *child) verify(hold *recipes.Hold) {
 // protect ends the child before another client can get what it holds. It returns a channel that tells when to look again
 // if the session is not renewed, or nil once it has killed the child.
 func (c *child) protect(hold *recipes.Hold) (again <-chan time.Time) {
+	// KILL comes this long before the hold may expire. That covers the time that the kernel needs, and late timers.
+	margin := min(max(time.Duration(c.options.ttlSeconds)*time.Second/20, 100*time.Millisecond), time.Second)
 	remaining := hold.Remaining()
 	late := fmt.Errorf("the cluster has not answered in time, and another client may get the lock in %v", remaining.Round(time.Millisecond))
-	if remaining <= c.margin {
+	if remaining <= margin {
 		c.why, c.did = cmp.Or(whyLost(hold), late), "killed"
 		c.forward(os.Kill)
 		return nil
 	}
-	if c.why == nil && remaining <= c.margin+c.killAfter {
+	if c.why == nil && remaining <= margin+c.options.killAfter {
 		c.why, c.did = late, "terminated"
 		c.forward(syscall.SIGTERM)
 	}
 	if c.why == nil {
-		remaining -= c.killAfter
+		remaining -= c.options.killAfter
 	}
-	return time.After(remaining - c.margin)
+	return time.After(remaining - margin)
 }
-
-// endangeredError reports that a command was ended because its hold was lost or about to be lost.
-type endangeredError struct{ why error }
-
-func (e *endangeredError) Error() string { return "lost what was held: " + e.why.Error() }
-func (e *endangeredError) Unwrap() error { return e.why }
 
 // childError converts a command's exit status into an exit code.
 func childError(err error) error {

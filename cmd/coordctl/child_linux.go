@@ -7,11 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dieWithParent makes the kernel kill the command when coordctl dies for any reason. Processes that the command has
-// started survive. Call it before the command starts.
-func dieWithParent(c *exec.Cmd) { c.SysProcAttr.Pdeathsig = syscall.SIGKILL }
-
-// adoptOrphans makes coordctl the parent of descendants whose own parent has ended, so that it can wait for them.
-func adoptOrphans() {
+// adopt makes the kernel kill the command when coordctl dies for any reason; processes that the command has started
+// survive. It also makes coordctl the parent of descendants whose own parent has ended, so that it can wait for them.
+// Call it before the command starts.
+func adopt(c *exec.Cmd) {
+	c.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // if this fails, awaitGroup polls
 }

@@ -4,6 +4,4 @@ package main
 
 import "os/exec"
 
-func dieWithParent(*exec.Cmd) {}
-
-func adoptOrphans() {}
+func adopt(*exec.Cmd) {}

@@ -18,7 +18,7 @@ func newCommand(argv []string) *exec.Cmd { return exec.Command(argv[0], argv[1:]
 func (c *child) forward(s os.Signal) {
 	switch {
 	case s == syscall.SIGTSTP: // Ctrl-Z
-	case c.grouped:
+	case c.SysProcAttr != nil && c.SysProcAttr.Setpgid:
 		syscall.Kill(-c.Process.Pid, s.(syscall.Signal)) // fails if all processes have ended, which is fine
 	case s != os.Interrupt:
 		c.Process.Signal(s)

@@ -51,7 +51,7 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 				if err := showHeld(r, leadership.Key()); err != nil {
 					return err
 				}
-				return awaitEnd(r, leadership, *yield)
+				return awaitEnd(r, leadership.Hold(), *yield)
 			})
 		},
 	}

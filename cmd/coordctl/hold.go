@@ -63,22 +63,18 @@ func interruptedOr(ctx context.Context, err error) error {
 	return err
 }
 
-// held is what coordctl holds without running a command: a *recipes.Hold or a *recipes.Leadership.
-type held interface {
-	Context() context.Context
-	ReleaseAsked() <-chan struct{}
-	Asker() *recipes.Holder
-}
+// errLost begins the error of a hold that was lost, or was about to be lost while a command ran.
+var errLost = errors.New("lost what was held")
 
 // awaitEnd waits until the request's context ends, which is no error, or the hold ends. It prints who asks for a release;
 // with yield, it then returns.
-func awaitEnd(r request, h held, yield bool) error {
+func awaitEnd(r request, h *recipes.Hold, yield bool) error {
 	for askedFor := h.ReleaseAsked(); ; {
 		select {
 		case <-r.ctx.Done():
 			return nil
 		case <-h.Context().Done():
-			return &endangeredError{whyLost(h)}
+			return fmt.Errorf("%w: %w", errLost, whyLost(h))
 		case <-askedFor:
 			askedFor = nil
 			tellAsked(r.stderr, h.Asker())
@@ -91,7 +87,7 @@ func awaitEnd(r request, h held, yield bool) error {
 
 // whyLost returns why the hold has ended, or nil if it has not. A client that breaks a lock first asks for its release,
 // with a reason.
-func whyLost(h held) error {
+func whyLost(h *recipes.Hold) error {
 	why := context.Cause(h.Context())
 	if asker := h.Asker(); asker != nil && errors.Is(why, recipes.ErrKeyDeleted) {
 		return fmt.Errorf("%w (%s)", why, asked(new(text), *asker))
@@ -108,7 +104,7 @@ func tellAsked(stderr io.Writer, asker *recipes.Holder) {
 func showHeld(r request, key string) error {
 	resp, err := r.Get(r.ctx, key)
 	if err == nil && len(resp.Kvs) == 0 {
-		err = &endangeredError{fmt.Errorf("the key %s is gone", key)}
+		err = fmt.Errorf("%w: the key %s is gone", errLost, key)
 	}
 	return r.printUnless(rangeResult((*pb.RangeResponse)(resp)), err)
 }

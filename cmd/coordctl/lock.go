@@ -52,7 +52,7 @@ func (o *runOptions) holdLock(r request, as *recipes.Session) error {
 	case err != nil:
 		return interruptedOr(r.ctx, err)
 	case len(r.args) > 1:
-		return o.runLocked(r, r.args[1:], hold)
+		return o.runLocked(r, hold)
 	case o.etcdLayout:
 		err = showHeld(r, hold.Key())
 	default:
@@ -68,12 +68,11 @@ func (o *runOptions) holdLock(r request, as *recipes.Session) error {
 // Ctrl-Z reach both, and it can read input. Any other standard input is not passed on, so that a script that reads a
 // list line by line and locks for each line does not lose the rest. runLocked returns when the command itself has
 // ended, even if its child processes still run.
-func (o *runOptions) runLocked(r request, command []string, hold *recipes.Hold) error {
-	c := newChild(r, o, command)
+func (o *runOptions) runLocked(r request, hold *recipes.Hold) error {
+	c := newChild(r, o, r.args[1:])
 	if isTerminal(os.Stdin) {
 		c.Stdin = os.Stdin
 	} else {
-		c.grouped = true
 		ownGroup(c.Cmd)
 	}
 	c.Env = os.Environ()

@@ -93,7 +93,9 @@ func (q *placesQuery) list(r request, names []string) (listings, error) {
 			kinds = append(kinds, k)
 		}
 	}
-	all, err := recipes.ListKinds(r.ctx, r.Client, kinds)
+	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
+	defer cancel()
+	all, err := recipes.ListKinds(ctx, r.Client, kinds)
 	found := listings{Listings: []listing{}, now: time.Now()}
 	for _, of := range all {
 		found.readable = append(found.readable, of.Kind)
@@ -103,7 +105,7 @@ func (q *placesQuery) list(r request, names []string) (listings, error) {
 			}
 		}
 	}
-	return found, clientv3.ContextError(r.ctx, err)
+	return found, clientv3.ContextError(ctx, err)
 }
 
 // show prints the places of the names in the arguments.
@@ -137,21 +139,19 @@ const refresh = 2 * time.Second
 
 // watch shows the list now and after each change, until interrupted.
 func (q *placesQuery) watch(r request) error {
-	w := &locksWatch{screen: isTerminal(r.stdout) && (r.format == "simple" || r.format == "table")}
+	screen := isTerminal(r.stdout) && (r.format == "simple" || r.format == "table")
+	var shown *listings
 	var changed chan struct{}
 	for refreshes := time.Tick(refresh); ; {
-		err := r.timed(func(r request) error {
-			found, err := q.list(r, r.args)
-			if err != nil {
-				return err
-			}
-			return w.show(r, found)
-		})
+		found, err := q.list(r, r.args)
+		if err == nil {
+			err = found.printAfter(r, shown, screen)
+		}
 		if err != nil {
 			return err
 		}
-		if changed == nil {
-			changed = watchKinds(r.ctx, r.Client, w.shown.readable)
+		if shown = &found; changed == nil {
+			changed = watchKinds(r.ctx, r.Client, found.readable)
 		}
 		select {
 		case <-changed:
@@ -180,24 +180,19 @@ func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.Kind) c
 	return changed
 }
 
-type locksWatch struct {
-	screen bool // redraw in place on a terminal
-	shown  *listings
-}
-
-// show prints the list if it has changed. On a screen, it always redraws the list, because the ages change.
-func (w *locksWatch) show(r request, found listings) error {
+// printAfter prints the list if it differs from the previous one, which may be nil. On a screen, it always redraws the
+// list, because the ages change.
+func (l listings) printAfter(r request, previous *listings, screen bool) error {
 	separator := ""
 	switch {
-	case w.screen:
+	case screen:
 		const home, clear = "\x1b[H", "\x1b[2J"
-		separator = home + clear + found.now.Format(time.DateTime) + "\n\n"
-	case w.shown != nil && reflect.DeepEqual(found.Listings, w.shown.Listings):
+		separator = home + clear + l.now.Format(time.DateTime) + "\n\n"
+	case previous != nil && reflect.DeepEqual(l.Listings, previous.Listings):
 		return nil
-	case w.shown != nil && r.format != "json":
+	case previous != nil && r.format != "json":
 		separator = "\n"
 	}
-	w.shown = &found
 	_, err := io.WriteString(r.stdout, separator)
-	return r.printUnless(found.result(), err)
+	return r.printUnless(l.result(), err)
 }

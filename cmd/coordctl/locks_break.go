@@ -91,11 +91,7 @@ func (a *action) check(r request) error {
 
 func (a *action) run(r request) error {
 	return r.connect(r.endpoints, func(r request) error {
-		var found listing
-		err := r.timed(func(r request) (err error) {
-			found, err = a.pick(r, r.args[0])
-			return err
-		})
+		found, err := a.pick(r, r.args[0])
 		if err == nil && a.confirms {
 			err = confirmBreak(r, found)
 		}

@@ -143,8 +143,8 @@ func TestAgeText(t *testing.T) {
 // TestLocksOnAScreen checks that the list is redrawn in place on a terminal.
 func TestLocksOnAScreen(t *testing.T) {
 	var out bytes.Buffer
-	w := &locksWatch{screen: true}
-	if err := w.show(request{session: &session{format: "simple"}, stdout: &out}, listings{now: time.Unix(0, 0)}); err != nil {
+	shown := listings{now: time.Unix(0, 0)}
+	if err := shown.printAfter(request{session: &session{format: "simple"}, stdout: &out}, &shown, true); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(out.String(), "\x1b[H\x1b[2J1970-01-01") && !strings.HasPrefix(out.String(), "\x1b[H\x1b[2J1969-12-31") {

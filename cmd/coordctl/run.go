@@ -34,10 +34,10 @@ type runOptions struct {
 	etcdLayout bool
 	reason     string
 	ttlSeconds int64
-	killAfter  time.Duration // 0: a tenth of the TTL
+	killAfter  time.Duration // between TERM and KILL if the hold is in danger; 0: no TERM
 	timeout    time.Duration // negative: wait without limit
 	oncePer    time.Duration // above 0: skip the command if it already ran for the same scheduled time
-	yield      bool
+	yield      bool          // release, or send TERM to the command, when another client asks for the release
 }
 
 func runCommand(f *pflag.FlagSet) command {
@@ -148,10 +148,11 @@ func (o *runOptions) check(r request) error {
 	return nil
 }
 
+// run runs a command while it holds what the options name.
 func (o *runOptions) run(r request, command []string) error {
 	c := newRunChild(r, o, command)
 	if c.Err != nil {
-		return cannotRun(c.Err) // before anyone waits for the lock
+		return runExitCode(c.Err) // before anyone waits for the lock
 	}
 	o.reason = cmp.Or(o.reason, command[0])
 	begun := time.Now()
@@ -160,29 +161,28 @@ func (o *runOptions) run(r request, command []string) error {
 		if err != nil {
 			return err
 		}
-		if done, err := o.hasRun(r, hold, begun); done || err != nil {
-			return err
-		}
 		c.Env = append(os.Environ(), "COORDD_TOKEN="+hold.Token().String(), "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(),
 			fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
-		err = c.run(hold, passedOn...)
-		if _, exited := errors.AsType[*exec.ExitError](err); o.oncePer > 0 && (exited || err == nil) {
-			r.ctx = context.WithoutCancel(r.ctx)
-			return cmp.Or(err, r.timed(func(r request) error { return hold.SetLastRun(r.ctx, begun) }))
+		if o.oncePer > 0 {
+			return o.runOnce(r, c, hold, begun)
 		}
-		return cannotRun(err)
+		return runExitCode(c.run(hold, passedOn...))
 	})
 }
 
-// hasRun reports whether the command already ran for the scheduled time nearest to the start of this process.
-func (o *runOptions) hasRun(r request, hold *recipes.Hold, begun time.Time) (bool, error) {
-	if o.oncePer == 0 {
-		return false, nil
-	}
+// runOnce runs the child and records that, unless it already ran for the scheduled time nearest to begun.
+func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time.Time) error {
 	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
 	defer cancel()
-	last, err := hold.LastRun(ctx)
-	return last.After(begun.Add(-o.oncePer / 2)), err
+	if last, err := hold.LastRun(ctx); err != nil || last.After(begun.Add(-o.oncePer/2)) {
+		return err
+	}
+	err := c.run(hold, passedOn...)
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
+		return runExitCode(err)
+	}
+	r.ctx = context.WithoutCancel(r.ctx)
+	return cmp.Or(err, r.timed(func(r request) error { return hold.SetLastRun(r.ctx, begun) }))
 }
 
 // acquire waits for the lock or semaphore slots that the options name.
@@ -237,27 +237,14 @@ func (o *runOptions) takeLock(ctx context.Context, as *recipes.Session, options 
 	return lock.Lock(ctx)
 }
 
-// newRunChild prepares the command. It gets no terminal input, because its process group is not in the foreground.
-func newRunChild(r request, o *runOptions, command []string) *child {
-	c := newChild(r, o, command)
-	if !isTerminal(os.Stdin) {
-		c.Stdin = r.cmd.InOrStdin()
-	}
-	c.whole, c.grouped = true, true
-	ownGroup(c.Cmd)
-	dieWithParent(c.Cmd)
-	adoptOrphans()
-	return c
-}
-
-func cannotRun(err error) error {
-	if _, lost := errors.AsType[*endangeredError](err); lost {
-		return withCode(exitLost, err)
-	}
-	if _, ran := errors.AsType[*exitCodeError](err); ran || err == nil {
+// runExitCode adds the exit code to the error of a child that was ended or did not start.
+func runExitCode(err error) error {
+	switch _, hasCode := errors.AsType[*exitCodeError](err); {
+	case hasCode:
 		return err
-	}
-	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+	case errors.Is(err, errLost):
+		return withCode(exitLost, err)
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
 		return withCode(exitNotFound, err)
 	}
 	return withCode(exitCannotRun, err)
