@@ -56,35 +56,27 @@ func CreateSchema(ctx context.Context, db *sql.DB) error {
 	return nil
 }
 
-// The rule of fence.Mark, in SQL. The parameters first appear in the order of their numbers, because SQLite takes $1
-// for a name and numbers names as they appear.
+// The rule of fence.Mark, in SQL. A shared token has the write_revision 0. The parameters appear in the order of their
+// numbers, because SQLite takes $1 for a name and numbers names as they appear.
 const (
-	admitExclusive = `INSERT INTO fence_marks AS m
+	admit = `INSERT INTO fence_marks AS m
 	(resource, slot, cluster, epoch, write_revision, write_attempt, all_revision, all_attempt)
-	VALUES ($1, $2, $3, $4, $5, $6, $5, $6)
+	VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
 ON CONFLICT (resource, slot) DO UPDATE SET
 	epoch = excluded.epoch,
-	write_revision = excluded.write_revision, write_attempt = excluded.write_attempt,
-	all_revision = excluded.all_revision, all_attempt = excluded.all_attempt
-WHERE m.cluster = excluded.cluster AND (excluded.epoch > m.epoch OR excluded.epoch = m.epoch AND (
-	excluded.all_revision > m.all_revision OR
-	excluded.all_revision = m.all_revision AND excluded.all_attempt = m.all_attempt))`
-
-	admitShared = `INSERT INTO fence_marks AS m
-	(resource, slot, cluster, epoch, write_revision, write_attempt, all_revision, all_attempt)
-	VALUES ($1, $2, $3, $4, 0, '', $5, $6)
-ON CONFLICT (resource, slot) DO UPDATE SET
-	epoch = excluded.epoch,
-	write_revision = CASE WHEN excluded.epoch > m.epoch THEN 0 ELSE m.write_revision END,
-	write_attempt = CASE WHEN excluded.epoch > m.epoch THEN '' ELSE m.write_attempt END,
+	write_revision = CASE WHEN excluded.epoch > m.epoch OR excluded.write_revision > 0
+		THEN excluded.write_revision ELSE m.write_revision END,
+	write_attempt = CASE WHEN excluded.epoch > m.epoch OR excluded.write_revision > 0
+		THEN excluded.write_attempt ELSE m.write_attempt END,
 	all_revision = CASE WHEN excluded.epoch > m.epoch OR excluded.all_revision > m.all_revision
 		THEN excluded.all_revision ELSE m.all_revision END,
 	all_attempt = CASE WHEN excluded.epoch > m.epoch OR excluded.all_revision > m.all_revision
 		THEN excluded.all_attempt ELSE m.all_attempt END
-WHERE m.cluster = excluded.cluster AND (excluded.epoch > m.epoch OR excluded.epoch = m.epoch AND
-	(excluded.all_revision > m.write_revision OR
-		excluded.all_revision = m.write_revision AND excluded.all_attempt = m.write_attempt) AND
-	(excluded.all_revision <> m.all_revision OR excluded.all_attempt = m.all_attempt))`
+WHERE m.cluster = excluded.cluster AND (excluded.epoch > m.epoch OR excluded.epoch = m.epoch AND (
+	excluded.all_revision > m.all_revision OR
+	excluded.all_revision = m.all_revision AND excluded.all_attempt = m.all_attempt OR
+	excluded.all_revision < m.all_revision AND excluded.write_revision = 0 AND (excluded.all_revision > m.write_revision OR
+		excluded.all_revision = m.write_revision AND excluded.all_attempt = m.write_attempt)))`
 
 	selectMark = `SELECT cluster, epoch, write_revision, write_attempt, all_revision, all_attempt
 FROM fence_marks WHERE resource = $1 AND slot = $2`
@@ -148,11 +140,12 @@ func (g *Guard) Admit(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	if f.Epoch > math.MaxInt64 {
 		return fmt.Errorf("fencesql: epoch %d is above what a column holds", f.Epoch)
 	}
-	statement := admitExclusive
-	if f.Mode == fence.Shared {
-		statement = admitShared
+	var write acquisition
+	if f.Mode == fence.Exclusive {
+		write = acquisition{f.Revision, t.Attempt()}
 	}
-	result, err := tx.ExecContext(ctx, statement, f.Resource, f.Slot, fmt.Sprintf("%016x", f.Cluster), int64(f.Epoch), f.Revision, t.Attempt())
+	result, err := tx.ExecContext(ctx, admit,
+		f.Resource, f.Slot, fmt.Sprintf("%016x", f.Cluster), int64(f.Epoch), write.revision, write.attempt, f.Revision, t.Attempt())
 	if err != nil {
 		return fmt.Errorf("fencesql: raise the mark: %w", err)
 	}
