@@ -126,7 +126,7 @@ var startsGoroutines = []string{
 	"locksmith/host/quorum.go",
 	"locksmith/slots/watch.go",
 	"recipes/coordtest/network.go",
-	"recipes/etcdlist.go",
+	"recipes/list.go",
 	"recipes/session.go",
 }
 

@@ -63,7 +63,7 @@ func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, 
 		}
 		attempt := strings.TrimPrefix(string(kv.Key), path+queueDir)
 		taken = request.take(taken)
-		g.only = append(g.only, createdAt(string(kv.Key), kv.CreateRevision))
+		g.when = append(g.when, createdAt(string(kv.Key), kv.CreateRevision))
 		g.puts = append(g.puts, clientv3.OpDelete(string(kv.Key), clientv3.WithPrefix()),
 			clientv3.OpPut(path+holdersDir+attempt, request.Holder.String(), clientv3.WithLease(clientv3.LeaseID(kv.Lease))))
 	}

@@ -2,6 +2,8 @@ package recipes
 
 import (
 	"context"
+	"errors"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -91,5 +93,28 @@ func TestAdmissionKeepsTheOrder(t *testing.T) {
 			t.Errorf("%s was granted before the earlier waiter %s", h.Token(), last.Token())
 		}
 		last = h
+	}
+}
+
+// With many holders, a grant trusts the list of taken slots, which omits gaps if there are too many. Still, each free
+// slot is found, and none is granted twice.
+func TestSemaphoreFindsEveryGap(t *testing.T) {
+	const limit = 2*maxCover + 20
+	f := newFixture(t)
+	s := f.semaphore(f.session, limit)
+	var holds []*Hold // by slot
+	for range limit {
+		holds = append(holds, f.must(s.TryAcquire(t.Context(), 1)))
+	}
+	for slot := 0; slot < limit; slot += 2 {
+		f.unlock(holds[slot])
+	}
+	for slot := 0; slot < limit; slot += 2 {
+		if got := f.must(s.TryAcquire(t.Context(), 1)).Token().Fields().Slot; got != strconv.Itoa(slot) {
+			t.Fatalf("slot %s is granted, want %d", got, slot)
+		}
+	}
+	if _, err := s.TryAcquire(t.Context(), 1); !errors.Is(err, ErrLocked) {
+		t.Errorf("TryAcquire of a full semaphore: %v, want ErrLocked", err)
 	}
 }

@@ -84,14 +84,14 @@ func (b *Barrier) Release(ctx context.Context) error {
 func (b *Barrier) Wait(ctx context.Context) error {
 	return b.do(ctx, "wait at", func(ctx context.Context) error {
 		key := b.cell().key
-		look := func() (revision int64, open bool, err error) {
+		look := func(ctx context.Context) (revision int64, open bool, err error) {
 			resp, err := b.session.read(ctx, clientv3.OpGet(key))
 			if err != nil {
 				return 0, false, err
 			}
-			return resp.Header.Revision, len(only(resp, 0).GetValue()) == 0, nil
+			return resp.Header.Revision, len(keyOf(resp, 0).GetValue()) == 0, nil
 		}
-		return b.session.follow(ctx, key, look, func(changes []*clientv3.Event) (open bool, err error) {
+		return b.session.follow(ctx, key, look, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
 		})
 	})

@@ -39,7 +39,7 @@ func (s cell) put(
 	if err != nil {
 		return nil, err
 	}
-	return only(resp, len(resp.Responses)-1), nil
+	return keyOf(resp, len(resp.Responses)-1), nil
 }
 
 // clear deletes the key that it finds, with or without a value, and performs the operations in with. A fill that is

@@ -98,7 +98,7 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 	if err != nil {
 		return nil, err
 	}
-	gathering := only(resp, 0)
+	gathering := keyOf(resp, 0)
 	for _, kv := range resp.Responses[1].GetResponseRange().Kvs {
 		round, attempt, isMember := strings.Cut(string(kv.Key[len(b.rounds()):]), "/"+memberDir)
 		generation, err := strconv.ParseInt(round, 16, 64)
@@ -118,28 +118,6 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 	return nil, nil
 }
 
-// await waits for the outcome of a round that this party entered or found full. It returns nil, nil if the caller must
-// try the next round.
-func (r *Round) await(ctx context.Context) (_ *Round, err error) {
-	err = r.awaitOutcome(ctx)
-	if err == nil && r.isIn() && r.outcome != roundReady {
-		_, err = r.exit(ctx)
-	}
-	if err == nil {
-		err = r.session.Valid()
-	}
-	switch {
-	case err != nil:
-		r.abandon()
-		return nil, err
-	case r.isIn() && r.outcome == roundReady:
-		return r, nil
-	case r.isIn() && !r.stale:
-		return nil, ErrBarrierBroken
-	}
-	return nil, nil
-}
-
 // gather returns the round that parties now enter, and creates it if there is none. It returns nil if the round has
 // just ended.
 func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, error) {
@@ -152,7 +130,7 @@ func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, err
 	if resp.Succeeded {
 		return b.newRound(resp.Header.Revision, attempt), b.sweep(ctx)
 	}
-	found := only(resp, 0)
+	found := keyOf(resp, 0)
 	r := b.newRound(found.CreateRevision, attempt)
 	if string(found.Value) != value {
 		return nil, r.refuse(ctx)

@@ -115,7 +115,7 @@ func (o vacancy) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 	if firstOf(read) != nil {
 		return nil, ErrLocked
 	}
-	return &grant{only: []clientv3.Cmp{absent(o.leaders).WithPrefix()}, value: o.value}, nil
+	return &grant{when: []clientv3.Cmp{absent(o.leaders).WithPrefix()}, value: o.value}, nil
 }
 
 func (o vacancy) freed() (from, to string) { return o.leaders, clientv3.GetPrefixRangeEnd(o.leaders) }
@@ -218,7 +218,7 @@ func (e *Election) look(ctx context.Context) (now LeaderState, err error) {
 	if err != nil {
 		return now, err
 	}
-	return LeaderState{KV: only(resp, 0), Header: resp.Header}, nil
+	return LeaderState{KV: keyOf(resp, 0), Header: resp.Header}, nil
 }
 
 // Observe yields the current leader and then each change: another leader, another proclaimed value, or no leader. The

@@ -148,16 +148,16 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 
 // onlyIfNew adds to t the conditions of every creation, and the reads that recognise needs.
 func (e *entry) onlyIfNew(t transaction) transaction {
-	t.only, t.otherwise = append(t.only, absent(e.key)), append(t.otherwise, clientv3.OpGet(e.key))
+	t.when, t.otherwise = append(t.when, absent(e.key)), append(t.otherwise, clientv3.OpGet(e.key))
 	if other := cmp.Or(e.mark(), e.twin); other != "" {
-		t.only, t.otherwise = append(t.only, absent(other)), append(t.otherwise, clientv3.OpGet(other, clientv3.WithKeysOnly()))
+		t.when, t.otherwise = append(t.when, absent(other)), append(t.otherwise, clientv3.OpGet(other, clientv3.WithKeysOnly()))
 	}
 	if !e.inEtcdLayout() {
-		t.only, t.otherwise = append(t.only, e.session.epoch.unchanged()), append(t.otherwise, clientv3.OpGet(EpochKey))
+		t.when, t.otherwise = append(t.when, e.session.epoch.unchanged()), append(t.otherwise, clientv3.OpGet(EpochKey))
 	}
 	if e.named { // the attempt may already have another key, as a reader instead of a writer
 		for _, key := range e.also {
-			t.only = append(t.only, absent(key))
+			t.when = append(t.when, absent(key))
 		}
 	}
 	return t
@@ -228,7 +228,7 @@ type removal func(context.Context) (held bool, err error)
 func (e *entry) remove(ctx context.Context) (held bool, err error) {
 	t := transaction{then: e.ends()}
 	if !e.inDoubt() { // else a late creation may have given the key an unknown revision, and only e uses the name
-		t.only = []clientv3.Cmp{e.guard()}
+		t.when = []clientv3.Cmp{e.guard()}
 	}
 	resp, earlier, err := e.commitRemoval(ctx, t)
 	switch {

@@ -59,11 +59,11 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 		return 0, err
 	}
 	var below []string
-	err = eachKey(ctx, kv, "\x00", "\x00", 0, []clientv3.OpOption{clientv3.WithKeysOnly(), clientv3.WithLimit(10_000)}, func(kv *mvccpb.KeyValue) {
+	_, err = eachKey(ctx, kv, "\x00", func(kv *mvccpb.KeyValue) {
 		if namespace, ok := strings.CutSuffix(string(kv.Key), EpochKey); ok && namespace != "" {
 			below = append(below, string(kv.Key))
 		}
-	})
+	}, clientv3.WithRange("\x00"), clientv3.WithKeysOnly(), clientv3.WithLimit(10_000))
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return 0, fmt.Errorf("recipes: look for the epochs of namespaces: %w", err)
 	}

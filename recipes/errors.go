@@ -108,10 +108,10 @@ func final(err error) bool {
 	return false
 }
 
-// verdict reports whether err is a definite answer from the store, which a repetition would not change.
-func verdict(err error) bool {
-	definite := []error{ErrLost, ErrLocked, ErrAttemptTaken, ErrNoCandidate, ErrKeyDeleted, ErrNotQueue, ErrInDoubt, ErrAlreadyHeld}
-	return slices.ContainsFunc(definite, func(d error) bool { return errors.Is(err, d) })
+// definite reports whether err is a definite answer from the store, which a repetition would not change.
+func definite(err error) bool {
+	answers := []error{ErrLost, ErrLocked, ErrAttemptTaken, ErrNoCandidate, ErrKeyDeleted, ErrNotQueue, ErrInDoubt, ErrAlreadyHeld}
+	return slices.ContainsFunc(answers, func(d error) bool { return errors.Is(err, d) })
 }
 
 // errReadMore is the error of an arbiter that must read more before it can decide.

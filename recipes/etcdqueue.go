@@ -102,7 +102,7 @@ func (l etcdLine) page(e *entry, from, older, limit int64) []clientv3.Op {
 
 // ahead reads further pages if it must. If e is already in the queue, each read confirms that it still is. Otherwise
 // ahead ignores the entries that come after resp: it would not see their keys in etcd's layout.
-func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *place, err error) {
+func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *predecessor, err error) {
 	read, older := e.read, e.revision-1
 	if e.revision == 0 {
 		read, older = e.session.read, resp.Header.Revision
@@ -111,16 +111,16 @@ func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespons
 		page := resp.Responses[0].GetResponseRange()
 		for _, kv := range page.GetKvs() {
 			if l.waitsFor(string(kv.Key)) && !e.isOwn(kv) {
-				return placeOf(kv, resp), nil
+				return predecessorOf(kv, resp), nil
 			}
 		}
-		switch newest := only(resp, 1); {
+		switch newest := keyOf(resp, 1); {
 		case page.GetMore():
 			from = page.Kvs[len(page.Kvs)-1].CreateRevision // the next key may have the same revision
 		case newest == nil || e.isOwn(newest):
 			return nil, nil
 		case !inBothLayouts(newest):
-			return placeOf(newest, resp), nil
+			return predecessorOf(newest, resp), nil
 		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
 			if err := e.session.deleteIf(ctx, createdAt(string(newest.Key), newest.CreateRevision), string(newest.Key)); err != nil {
 				return nil, err
@@ -133,7 +133,7 @@ func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespons
 }
 
 // free reads the queues first, because the range of etcd's queue also has the keys of locks with longer names.
-func (l etcdLine) free(ctx context.Context, e *entry) (only []clientv3.Cmp, err error) {
+func (l etcdLine) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err error) {
 	resp, err := e.session.read(ctx, l.reads(e)...)
 	if err != nil {
 		return nil, err
@@ -144,10 +144,10 @@ func (l etcdLine) free(ctx context.Context, e *entry) (only []clientv3.Cmp, err 
 	}
 	for _, prefix := range []string{l.own, l.prefix} {
 		if prefix != "" {
-			only = append(only, clientv3.Compare(clientv3.CreateRevision(prefix).WithPrefix(), "<", resp.Header.Revision+1))
+			when = append(when, clientv3.Compare(clientv3.CreateRevision(prefix).WithPrefix(), "<", resp.Header.Revision+1))
 		}
 	}
-	return only, err
+	return when, err
 }
 
 // waitsFor reports whether a key of etcd's queue is in the line. A lock does not wait for one with a longer name, as

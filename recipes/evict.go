@@ -4,11 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
+
+// AskToRelease asks the holder at a place to release what it holds. The holder sees the request by Hold.ReleaseAsked,
+// and who asks and why by Hold.Asker; it may refuse. reason has at most MaxReasonBytes. The error is ErrKeyDeleted if
+// the hold has ended meanwhile.
+func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) error {
+	switch {
+	case p.State != Holding || p.Revision < 1:
+		return fmt.Errorf("recipes: %s holds nothing", strconv.Quote(p.Key))
+	case isEtcdLock(p):
+		return fmt.Errorf("%w: %s", ErrCannotAsk, strconv.Quote(p.Key))
+	case len(reason) > MaxReasonBytes:
+		return fmt.Errorf("recipes: reason has %d bytes, at most %d", len(reason), MaxReasonBytes)
+	}
+	by := s.holder(reason)
+	return s.perform(ctx, "ask "+p.Key+" to release", func(ctx context.Context) error {
+		return s.retry(ctx, func(ctx context.Context) error { return askToRelease(ctx, s.client, p, by) })
+	})
+}
+
+// askToRelease puts the request below the holder's key, where the holder watches. The error is ErrKeyDeleted if that
+// key is gone.
+func askToRelease(ctx context.Context, kv clientv3.KV, p Place, by Holder) error {
+	resp, err := kv.Txn(ctx).
+		If(createdAt(p.Key, p.Revision)).
+		Then(clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))).Commit()
+	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !resp.Succeeded {
+		return ErrKeyDeleted
+	}
+	return err
+}
 
 // evicted is the value of an attempt's mark after Break.
 const evicted = "evicted"
@@ -105,18 +136,6 @@ func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (hel
 		resp, err = kv.Txn(ctx).If(there).Then(ops...).Commit()
 	}
 	return err == nil && resp.Succeeded, err
-}
-
-// isEtcdLock reports whether a place is only in the queue of etcd's locks.
-func isEtcdLock(p Place) bool {
-	_, lease, _, ok := splitEtcdKey(p.Key)
-	return ok && lease == p.Lease && p.Lease != clientv3.NoLease
-}
-
-// splitKey splits the key of a place.
-func splitKey(key string) (path, dir, attempt string, ok bool) {
-	path, dir, attempt, below, ok := parseKey(key)
-	return path, dir, attempt, ok && below == ""
 }
 
 // deletesOf returns the deletions of a place's key, the keys below it and the keys that end with it: for a lock the key

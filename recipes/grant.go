@@ -29,7 +29,7 @@ type arbiter interface {
 
 // grant is what a grant writes in addition to the holder's key.
 type grant struct {
-	only   []clientv3.Cmp // conditions on which the decision depends
+	when   []clientv3.Cmp // conditions on which the decision depends
 	puts   []clientv3.Op
 	value  string // of the holder's key
 	beside string // a further key of the holder, used by no other attempt, or ""
@@ -58,7 +58,7 @@ func (p *petition) begin() {
 	e := p.entryIn(queueDir, attempt, p.value)
 	e.reusable = false
 	e.also = []string{p.holding.key} // another client may grant the request while this one gives it up
-	p.waiting = &waiter{entry: e, line: prefixLine(p.path + queueDir), only: []clientv3.Cmp{absent(p.holding.key)}, puts: p.puts(e.key, e.value)}
+	p.waiting = &waiter{entry: e, line: prefixLine(p.path + queueDir), when: []clientv3.Cmp{absent(p.holding.key)}, puts: p.puts(e.key, e.value)}
 }
 
 // puts returns the puts of a key without a lock delay.
@@ -140,7 +140,7 @@ func (p *petition) granted() bool { return p.holding.revision != 0 }
 
 // write writes a grant. If something has changed since the decision, p is not granted, and read has new answers to the
 // arbiter's reads.
-func (p *petition) write(ctx context.Context, g *grant, only clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
+func (p *petition) write(ctx context.Context, g *grant, when clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
 	h, puts := p.holding, p.session.putDelayed
 	if p.about != "" {
 		puts = p.puts
@@ -148,7 +148,7 @@ func (p *petition) write(ctx context.Context, g *grant, only clientv3.Cmp, ops .
 	if h.value = g.value; h.unanswered == 0 { // else an unanswered try may have put the former keys
 		h.also = nil
 	}
-	t := transaction{only: append(g.only, only), then: slices.Concat(g.puts, ops, puts(h.key, h.value)), otherwise: p.arbiter.reads()}
+	t := transaction{when: append(g.when, when), then: slices.Concat(g.puts, ops, puts(h.key, h.value)), otherwise: p.arbiter.reads()}
 	if g.beside != "" {
 		h.alsoRemove(g.beside)
 		t.then = append(t.then, puts(g.beside, h.value)...)
@@ -193,12 +193,12 @@ func (p *petition) enqueue(ctx context.Context) error {
 }
 
 // awaitFirst waits until p is first in the queue, or granted because those ahead are silent.
-func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *place) error {
+func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *predecessor) error {
 	standing, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	started := p.session.spawn(func() {
 		defer close(ended)
-		p.standIn(standing, callCtx, ahead.line)
+		p.standIn(standing, callCtx, ahead.queued)
 	})
 	err := p.waiting.wait(ctx, ahead)
 	stop()
@@ -215,8 +215,8 @@ func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *place) error 
 // which ends ctx, so the requests that grant use callCtx.
 func (p *petition) grantAsFirst(ctx, callCtx context.Context) error {
 	p.waiting.watchOwn(p.waiting.revision, ownWatchPause)
-	look := func() (revision int64, granted bool, err error) { return p.review(ctx, callCtx) }
-	if _, granted, err := look(); granted || err != nil {
+	look := func(ctx context.Context) (revision int64, granted bool, err error) { return p.review(ctx, callCtx) }
+	if _, granted, err := look(ctx); granted || err != nil {
 		return err
 	}
 	from, to := p.arbiter.freed()

@@ -76,7 +76,7 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 		resp, err := l.session.transact(ctx,
 			[]clientv3.Cmp{unchanged(now.count), absent(key)},
 			[]clientv3.Op{clientv3.OpPut(key, "")}, []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())})
-		if err == nil && !resp.Succeeded && only(resp, 0) == nil {
+		if err == nil && !resp.Succeeded && keyOf(resp, 0) == nil {
 			return ErrNoLatch // the latch was deleted, with all that earlier tries counted
 		}
 		return err
@@ -100,7 +100,7 @@ func (l *Latch) Count(ctx context.Context) (remaining int, err error) {
 func (l *Latch) Wait(ctx context.Context) error {
 	return l.do(ctx, "wait for", func(ctx context.Context) error {
 		var now latchState
-		look := func() (revision int64, open bool, err error) {
+		look := func(ctx context.Context) (revision int64, open bool, err error) {
 			now, err = l.look(ctx)
 			return now.revision, now.remaining == 0, err
 		}
@@ -133,7 +133,7 @@ func (l *Latch) look(ctx context.Context, along ...clientv3.Op) (now latchState,
 	if err != nil {
 		return now, err
 	}
-	now.revision, now.count = resp.Header.Revision, only(resp, 0)
+	now.revision, now.count = resp.Header.Revision, keyOf(resp, 0)
 	if len(now.count.GetValue()) == 0 {
 		return now, ErrNoLatch
 	}
@@ -143,13 +143,13 @@ func (l *Latch) look(ctx context.Context, along ...clientv3.Op) (now latchState,
 	}
 	now.remaining = max(0, count-int(resp.Responses[1].GetResponseRange().Count))
 	if len(along) > 0 {
-		now.found = only(resp, 2)
+		now.found = keyOf(resp, 2)
 	}
 	return now, nil
 }
 
 // take applies changes to the state.
-func (now *latchState) take(changes []*clientv3.Event) (open bool, err error) {
+func (now *latchState) take(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 	for _, ev := range changes {
 		switch {
 		case string(ev.Kv.Key) == string(now.count.Key):

@@ -30,6 +30,9 @@ func newLeadership(h *Hold, header *pb.ResponseHeader) *Leadership {
 	return l
 }
 
+// Hold returns the hold of the leadership.
+func (l *Leadership) Hold() *Hold { return l.hold }
+
 // Revision is the create revision of Key.
 func (l *Leadership) Revision() int64 { return l.entry.revision }
 
@@ -86,7 +89,7 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	candidate, about, leader := only(found, 0), only(found, 1), only(found, 2)
+	candidate, about, leader := keyOf(found, 0), keyOf(found, 1), keyOf(found, 2)
 	switch {
 	case leader != nil:
 		return nil // an earlier try did it; its reply was lost
@@ -102,9 +105,9 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrLeaseNotFound):
 		return ErrNoCandidate // the candidate's lease has just ended
-	case err != nil || resp.Succeeded || only(resp, 0) != nil: // the last: an earlier try did it meanwhile
+	case err != nil || resp.Succeeded || keyOf(resp, 0) != nil: // the last: an earlier try did it meanwhile
 		return err
-	case only(resp, 1).GetCreateRevision() != e.revision:
+	case keyOf(resp, 1).GetCreateRevision() != e.revision:
 		return e.lost()
 	}
 	return ErrNoCandidate
@@ -144,7 +147,7 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 				l.modified = resp.Header.Revision
 				return nil
 			}
-			found := only(resp, 0)
+			found := keyOf(resp, 0)
 			if found == nil || found.CreateRevision != e.revision {
 				return e.lost()
 			}

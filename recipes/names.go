@@ -83,14 +83,11 @@ type placement struct {
 
 // Resource is the name that fencing tokens have for this resource: pass it to fence.NewGuard and similar functions. It
 // is "" if the name is invalid.
-func (p placement) Resource() string {
-	if p.path == "" {
-		return ""
-	}
-	token, err := fence.New(fence.Fields{Mode: fence.Exclusive, Revision: 1, Resource: p.path})
-	if err != nil {
-		panic("recipes: no token has the resource: " + err.Error())
-	}
+func (p placement) Resource() string { return resourceOf(p.path) }
+
+// resourceOf returns the form that a path has in tokens.
+func resourceOf(path string) string {
+	token, _ := fence.New(fence.Fields{Mode: fence.Exclusive, Revision: 1, Resource: path}) // the zero Token if path is ""
 	return token.Fields().Resource
 }
 

@@ -104,7 +104,7 @@ func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
 func (w *ownWatch) checkEtcdKey(seenDeleted bool) {
 	e := w.entry
 	resp, err := e.session.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.askable(), clientv3.WithKeysOnly()))
-	if err != nil && seenDeleted || err == nil && only(resp, 0).GetCreateRevision() != e.revision && only(resp, 1) != nil {
+	if err != nil && seenDeleted || err == nil && keyOf(resp, 0).GetCreateRevision() != e.revision && keyOf(resp, 1) != nil {
 		e.cancel(e.lost())
 	}
 }
@@ -123,8 +123,8 @@ func (e *entry) recheck() {
 	if key := e.askable(); key != "" {
 		ops = append(ops, clientv3.OpGet(key+askSuffix))
 	}
-	if resp, err := e.read(e.ctx, ops...); err == nil && only(resp, 0) != nil {
-		e.ask(only(resp, 0))
+	if resp, err := e.read(e.ctx, ops...); err == nil && keyOf(resp, 0) != nil {
+		e.ask(keyOf(resp, 0))
 	}
 }
 

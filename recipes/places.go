@@ -6,13 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -43,12 +42,35 @@ type Place struct {
 	order    int64
 }
 
-// Listing lists the holders and waiters of one name.
-type Listing struct {
-	Name   string  `json:"name"`
-	Path   string  `json:"-"`               // what its keys begin with, without the slash; "" if all are in etcd's layout
-	Limit  *int64  `json:"limit,omitempty"` // of a semaphore that has one
-	Places []Place `json:"places"`          // holders first, then waiters, in the order of their turns
+// Holder describes a holder or waiter to people. The package itself uses Weight, Slots, Item and BothLayouts.
+type Holder struct {
+	Host     string    `json:"host"`
+	PID      int       `json:"pid"`
+	Identity string    `json:"identity"`
+	Reason   string    `json:"reason,omitempty"`
+	Since    time.Time `json:"since"`            // when it began to wait, by the wall clock of Host
+	Weight   int64     `json:"weight,omitempty"` // semaphores: the requested weight
+	Slots    string    `json:"slots,omitempty"`  // semaphores: the slots held, as "0-2,7"
+	Item     string    `json:"item,omitempty"`   // queues: the claimed item
+	// BothLayouts says that a lock's holder or waiter is also in the queue of etcd's locks.
+	BothLayouts bool `json:"both_layouts,omitempty"`
+}
+
+// holder returns the session's owner as the Holder of an attempt that begins now.
+func (s *Session) holder(reason string) Holder {
+	return Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
+}
+
+// String returns h as one line of JSON.
+func (h Holder) String() string { return toJSON(h) }
+
+// toJSON returns a value of this package, which always marshals, as one line of JSON.
+func toJSON(v any) string {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic("recipes: it does not marshal: " + err.Error())
+	}
+	return string(text)
 }
 
 // Places returns the holders and waiters of the lock, in the order of their turns, at one revision.
@@ -84,80 +106,7 @@ func (p placement) places(ctx context.Context, twinPath string) ([]Place, error)
 	return arrange(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd), nil
 }
 
-const listPage = 1000
-
-// List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
-func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kvs, err := keysBelow(ctx, kv, prefix, 0)
-	if err != nil {
-		return nil, err
-	}
-	return listings(prefix, kvs, nil), nil
-}
-
-// keysBelow reads the keys of all names of a prefix at a revision; 0 means the present.
-func keysBelow(ctx context.Context, kv clientv3.KV, prefix string, at int64) (kvs []*mvccpb.KeyValue, err error) {
-	page := []clientv3.OpOption{clientv3.WithLimit(listPage)}
-	err = eachKey(ctx, kv, prefix+"/", clientv3.GetPrefixRangeEnd(prefix+"/"), at, page, func(kv *mvccpb.KeyValue) {
-		kvs = append(kvs, kv)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("recipes: list %s: %w", prefix, err)
-	}
-	return kvs, nil
-}
-
-// listings groups the keys below a prefix by name. inEtcd has keys in etcd's layout by the names of their locks;
-// listings removes the names that it finds.
-func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb.KeyValue) (all []Listing) {
-	byPath := map[string][]*mvccpb.KeyValue{}
-	for _, kv := range kvs {
-		escaped, below, isName := strings.Cut(string(kv.Key[len(prefix)+1:]), "/")
-		if !isName || "/"+below == ranKey {
-			continue // another program's key, or a lock that nobody holds or waits for
-		}
-		path := prefix + "/" + escaped
-		if byPath[path] == nil {
-			all = append(all, Listing{Name: nameOf(escaped), Path: path})
-		}
-		byPath[path] = append(byPath[path], kv)
-	}
-	for i := range all {
-		l := &all[i]
-		l.Places = arrange(byPath[l.Path], inEtcd[l.Name])
-		delete(inEtcd, l.Name)
-		for _, kv := range byPath[l.Path] {
-			if string(kv.Key) == l.Path+limitKey {
-				if limit, err := parseLimit(kv); err == nil {
-					l.Limit = &limit
-				}
-			}
-		}
-	}
-	return all
-}
-
-// eachKey calls f for each key from one to below another, at one revision; 0 means the present. page has the options of
-// each request, such as its limit.
-func eachKey(ctx context.Context, kv clientv3.KV, from, to string, at int64, page []clientv3.OpOption, f func(*mvccpb.KeyValue)) error {
-	opts := append(page[:len(page):len(page)], clientv3.WithRange(to))
-	for {
-		resp, err := kv.Get(ctx, from, append(opts, clientv3.WithRev(at))...)
-		if err != nil {
-			return err
-		}
-		for _, kv := range resp.Kvs {
-			f(kv)
-		}
-		if !resp.More {
-			return nil
-		}
-		from = string(resp.Kvs[len(resp.Kvs)-1].Key) + "\x00"
-		at = cmp.Or(at, resp.Header.Revision) // the header of a later page has the present revision
-	}
-}
-
-// arrange makes places from the keys below a path and from those of the same lock in etcd's layout.
+// arrange makes places from the sorted keys below a path and from those of the same lock in etcd's layout.
 func arrange(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 	attempts := make(map[string]*Place)
 	for _, kv := range kvs {
@@ -201,7 +150,13 @@ func parseKey(key string) (path, dir, attempt, suffix string, ok bool) {
 	return "", "", "", "", false
 }
 
-// add updates the place from one of the attempt's keys.
+// splitKey splits the key of a place.
+func splitKey(key string) (path, dir, attempt string, ok bool) {
+	path, dir, attempt, below, ok := parseKey(key)
+	return path, dir, attempt, ok && below == ""
+}
+
+// add updates the place from the attempt's next key. So a writer's own key replaces the one that it has among the readers.
 func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 	p.order = min(p.order, kv.CreateRevision)
 	if dir != readersDir {
@@ -219,9 +174,6 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 			p.Key = strings.TrimSuffix(string(kv.Key), delaySuffix)
 		}
 	case "":
-		if p.Key != "" && dir == readersDir {
-			return // a writer's key among the readers: its other key counts
-		}
 		p.Key, p.Revision, p.Lease = string(kv.Key), kv.CreateRevision, clientv3.LeaseID(kv.Lease)
 		if p.State = Waiting; dir == holdersDir {
 			p.State = Holding
@@ -235,29 +187,27 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 // markHolders sets a lock's waiters to Holding if nobody ahead in their queues excludes them: a lock has no keys for
 // holders. Other places have their state already.
 func markHolders(places []Place) {
-	var taken, written [2]bool // by queue: whether anybody is ahead, and whether an exclusive attempt is
-	for i := range places {
-		p, free := &places[i], true
-		for queue, in := range p.queues() {
-			if !in {
-				continue
-			}
-			free = free && !written[queue] && (p.Shared || !taken[queue])
-			taken[queue], written[queue] = true, written[queue] || !p.Shared
+	var own, etcd occupancy // the queue of recipes, and that of etcd's locks
+	for i, p := range places {
+		free := isEtcdLock(p) || own.admit(p.Shared)
+		if isEtcdLock(p) || p.Holder.BothLayouts && p.State != Delayed {
+			free = etcd.admit(p.Shared) && free
 		}
-		isLock := strings.Contains(p.Key, writersDir) || strings.Contains(p.Key, readersDir) || isEtcdLock(*p)
+		isLock := strings.Contains(p.Key, writersDir) || strings.Contains(p.Key, readersDir) || isEtcdLock(p)
 		if p.State == Waiting && free && isLock {
-			p.State = Holding
+			places[i].State = Holding
 		}
 	}
 }
 
-// queues reports whether a place is in recipes' queue, and whether it is in the queue of etcd's locks.
-func (p *Place) queues() [2]bool {
-	if isEtcdLock(*p) {
-		return [2]bool{false, true}
-	}
-	return [2]bool{true, p.Holder.BothLayouts && p.State != Delayed}
+// occupancy says who is in a lock's queue so far.
+type occupancy struct{ readers, writers bool }
+
+// admit adds an attempt, and reports whether nobody ahead excludes it.
+func (o *occupancy) admit(shared bool) (free bool) {
+	free = !o.writers && (shared || !o.readers)
+	o.readers, o.writers = o.readers || shared, o.writers || !shared
+	return free
 }
 
 func rank(p Place) int {
@@ -267,110 +217,16 @@ func rank(p Place) int {
 	return 0
 }
 
-// AskToRelease asks the holder at a place to release what it holds. The holder sees the request by Hold.ReleaseAsked,
-// and who asks and why by Hold.Asker; it may refuse. reason has at most MaxReasonBytes. The error is ErrKeyDeleted if
-// the hold has ended meanwhile.
-func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) error {
-	switch {
-	case p.State != Holding || p.Revision < 1:
-		return fmt.Errorf("recipes: %s holds nothing", strconv.Quote(p.Key))
-	case isEtcdLock(p):
-		return fmt.Errorf("%w: %s", ErrCannotAsk, strconv.Quote(p.Key))
-	case len(reason) > MaxReasonBytes:
-		return fmt.Errorf("recipes: reason has %d bytes, at most %d", len(reason), MaxReasonBytes)
-	}
-	by := s.holder(reason)
-	return s.perform(ctx, "ask "+p.Key+" to release", func(ctx context.Context) error {
-		return s.retry(ctx, func(ctx context.Context) error { return askToRelease(ctx, s.client, p, by) })
-	})
-}
-
-// askToRelease puts the request below the holder's key, where the holder watches. The error is ErrKeyDeleted if that
-// key is gone.
-func askToRelease(ctx context.Context, kv clientv3.KV, p Place, by Holder) error {
-	resp, err := kv.Txn(ctx).
-		If(createdAt(p.Key, p.Revision)).
-		Then(clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))).Commit()
-	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !resp.Succeeded {
-		return ErrKeyDeleted
-	}
-	return err
-}
-
-// Kind is a kind of recipe that has holders and waiters, with the prefix of its keys.
-type Kind struct{ Name, Prefix string }
-
-// Kinds returns the kinds that have holders and waiters: lock, semaphore, election and queue, with their default
-// prefixes.
-func Kinds() []Kind {
-	return []Kind{
-		{"lock", DefaultLockPrefix}, {"semaphore", DefaultSemaphorePrefix}, {"election", DefaultElectionPrefix}, {"queue", DefaultQueuePrefix},
+// etcdPlace returns the place of a key that is only in the queue of etcd's locks.
+func etcdPlace(kv *mvccpb.KeyValue) Place {
+	return Place{
+		Key: string(kv.Key), Revision: kv.CreateRevision, Lease: clientv3.LeaseID(kv.Lease), State: Waiting,
+		Value: string(kv.Value), order: kv.CreateRevision,
 	}
 }
 
-// KindListing lists the holders and waiters of one kind, by name.
-type KindListing struct {
-	Kind     Kind
-	Listings []Listing
-}
-
-// ListKinds returns the holders and waiters of the given kinds. Locks and elections with default prefixes include those
-// of etcdctl and of etcd's library. ListKinds omits the kinds that the user may not read, and fails if the user may
-// read none.
-func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []KindListing, err error) {
-	var denied error
-	locks := sync.OnceValues(func() ([]Listing, error) { return ListLocks(ctx, c) })
-	for _, k := range kinds {
-		found, err := listKind(ctx, c, k, locks)
-		switch {
-		case errors.Is(err, rpctypes.ErrPermissionDenied):
-			denied = err
-		case err != nil:
-			return nil, err
-		default:
-			all = append(all, KindListing{k, found})
-		}
-	}
-	if len(all) == 0 {
-		return nil, denied
-	}
-	return all, nil
-}
-
-// listKind reads the holders and waiters of one kind. locks returns the locks of both layouts. etcd's programs queue
-// for locks and elections in the same way, but only candidates have a value.
-func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listing, error)) (found []Listing, err error) {
-	isLock, isElection := k == Kind{"lock", DefaultLockPrefix}, k == Kind{"election", DefaultElectionPrefix}
-	if !isLock {
-		found, err = List(ctx, kv, k.Prefix)
-	}
-	if err != nil || !isLock && !isElection {
-		return found, err
-	}
-	all, err := locks()
-	if isElection && errors.Is(err, rpctypes.ErrPermissionDenied) {
-		return found, nil
-	}
-	for _, l := range all {
-		if candidates := len(l.Places) > 0 && l.Places[0].Value != ""; candidates == isElection {
-			found = append(found, l)
-		}
-	}
-	return found, err
-}
-
-// ListBarriers returns the closed barriers below a prefix such as DefaultBarrierPrefix, by name. Each has one place:
-// who closed it.
-func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kvs, err := keysBelow(ctx, kv, prefix, 0)
-	if err != nil {
-		return nil, err
-	}
-	for _, kv := range kvs {
-		path, isBarrier := strings.CutSuffix(string(kv.Key), closedKey)
-		if place, closed := barrierPlace(kv); isBarrier && closed {
-			all = append(all, Listing{Name: nameOf(path[len(prefix)+1:]), Path: path, Places: []Place{place}})
-		}
-	}
-	return all, nil
+// isEtcdLock reports whether a place is only in the queue of etcd's locks.
+func isEtcdLock(p Place) bool {
+	_, lease, _, ok := splitEtcdKey(p.Key)
+	return ok && lease == p.Lease && p.Lease != clientv3.NoLease
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
@@ -180,7 +179,7 @@ func (q *Queue) nextItem(ctx context.Context, name, value string) (*appending, e
 		a.last = kv.ModRevision
 	}
 	a.item = fmt.Sprintf("%020d-%s", number+1, name)
-	a.only = []clientv3.Cmp{modifiedAt(q.path+lastKey, a.last)}
+	a.when = []clientv3.Cmp{modifiedAt(q.path+lastKey, a.last)}
 	a.then = []clientv3.Op{clientv3.OpPut(q.path+lastKey, strconv.FormatUint(number+1, 10)), clientv3.OpPut(q.path+itemsDir+a.item, value)}
 	return a, nil
 }
@@ -195,20 +194,6 @@ func (q *Queue) Len(ctx context.Context) (items int64, err error) {
 		return 0, err
 	}
 	return resp.Responses[0].GetResponseRange().GetCount(), nil
-}
-
-// Delivery is an item that a consumer has claimed. It is safe for concurrent use.
-type Delivery struct {
-	*Hold
-	queue *Queue
-
-	// Item is the item's name in the queue.
-	Item  string
-	Value []byte
-	// Claims is how often the item was claimed, including this time. It omits interrupted claims: see Queue.Claim.
-	Claims int64
-
-	claiming context.Context // of the call of Claim
 }
 
 // Claim waits until ctx ends for an item that nobody has claimed, and claims the oldest. It takes one commit if no
@@ -261,52 +246,6 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	return d, nil
 }
 
-// fetch reads the item, which does not change while it is claimed.
-func (d *Delivery) fetch(ctx context.Context) error {
-	resp, err := d.entry.read(ctx, clientv3.OpGet(d.queue.path+itemsDir+d.Item))
-	if err != nil {
-		return err
-	}
-	item := only(resp, 0)
-	if item == nil {
-		return fmt.Errorf("item %s: %w", d.Item, ErrKeyDeleted)
-	}
-	d.Value, d.Claims = item.Value, claimsBefore(d.Item)+item.Version-1
-	return nil
-}
-
-// Ack removes the item from the queue permanently. The claim ends with the call, whatever it returns. A *LostError means
-// that the claim had ended before, and the item is delivered again. Any other error means that the store did not
-// confirm before ctx ended: the item is delivered again unless the store has removed it.
-func (d *Delivery) Ack(ctx context.Context) error {
-	if err := d.end(); err != nil {
-		return err
-	}
-	e, item := d.entry, d.queue.path+itemsDir+d.Item
-	ctx, stop := join(ctx, e.session.ctx)
-	defer stop()
-	ack := transaction{
-		only: []clientv3.Cmp{e.guard()}, then: append(e.ends(), clientv3.OpDelete(item)),
-		otherwise: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
-	}
-	err := e.session.retry(ctx, func(ctx context.Context) error {
-		resp, earlier, err := e.commitRemoval(ctx, ack)
-		switch {
-		case err != nil || resp.Succeeded:
-			return err
-		case earlier && only(resp, 0) == nil: // removed by an earlier try whose answer was lost, or by another consumer
-			return nil
-		}
-		return e.lost()
-	})
-	e.session.claimed.Delete(d)
-	if err != nil {
-		e.abandon()
-		return fmt.Errorf("recipes: queue %s: acknowledge %s: %w", d.queue.path, d.Item, err)
-	}
-	return nil
-}
-
 // firstItems is how many items a consumer reads at first to find an unclaimed one.
 const firstItems = 16
 
@@ -338,8 +277,14 @@ func (a *itemArbiter) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 		claimed[item] = true
 	}
 	for _, kv := range items.GetKvs() {
-		if item := string(kv.Key[len(a.path+itemsDir):]); !claimed[item] {
-			return a.grant(item, kv), nil
+		who := a.who
+		if who.Item = string(kv.Key[len(a.path+itemsDir):]); !claimed[who.Item] {
+			return &grant{
+				when:   []clientv3.Cmp{unchanged(kv), absent(a.path + claimsDir + who.Item + "/").WithPrefix()},
+				puts:   []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())}, // its version counts the claims
+				value:  who.String(),
+				beside: a.claimOf(who.Item),
+			}, nil
 		}
 	}
 	if items.GetMore() {
@@ -347,21 +292,6 @@ func (a *itemArbiter) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 		return nil, errReadMore
 	}
 	return nil, ErrLocked
-}
-
-// grant claims the item. It also puts the item again with the same value, so that the item's version counts the claims.
-func (a *itemArbiter) grant(item string, kv *mvccpb.KeyValue) *grant {
-	who := a.who
-	who.Item = item
-	return &grant{
-		only: []clientv3.Cmp{
-			unchanged(kv),
-			absent(a.path + claimsDir + item + "/").WithPrefix(),
-		},
-		puts:   []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())},
-		value:  who.String(),
-		beside: a.claimOf(item),
-	}
 }
 
 func (a *itemArbiter) claimOf(item string) string { return a.path + claimsDir + item + "/" + a.claim }

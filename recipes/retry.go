@@ -44,7 +44,7 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 			s.end(ErrLeaseGone)
 			return context.Cause(s.ctx)
 		}
-		if err == nil || final(err) || verdict(err) {
+		if err == nil || final(err) || definite(err) {
 			return err
 		}
 		if err := s.pause(ctx, pause); err != nil {

@@ -75,8 +75,8 @@ func (r *Round) enter(ctx context.Context) error {
 	}
 	if resp.Succeeded {
 		r.revision = resp.Header.Revision
-		r.stale = entered(only(resp, 0)) != resp.Responses[1].GetResponseRange().Count
-	} else if found := only(resp, 0); found != nil {
+		r.stale = entered(keyOf(resp, 0)) != resp.Responses[1].GetResponseRange().Count
+	} else if found := keyOf(resp, 0); found != nil {
 		r.revision = found.CreateRevision
 	}
 	r.sent = r.isIn()
@@ -110,22 +110,38 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	if !resp.Succeeded {
 		return now, r.barrier.lost()
 	}
-	now.revision, now.round = resp.Header.Revision, only(resp, 0)
+	now.revision, now.round = resp.Header.Revision, keyOf(resp, 0)
 	if now.round.GetCreateRevision() != r.generation {
 		now.round = nil
 	}
-	now.outcome = string(only(resp, 1).GetValue())
+	now.outcome = string(keyOf(resp, 1).GetValue())
 	now.members = resp.Responses[2].GetResponseRange().Kvs
 	return now, nil
 }
 
-// awaitOutcome returns when the round has an outcome, for its parties and for those that wait for the next round.
-func (r *Round) awaitOutcome(ctx context.Context) error {
-	look := func() (int64, bool, error) { return r.look(ctx) }
-	take := func(changes []*clientv3.Event) (bool, error) { return r.take(ctx, changes) }
-	return r.session.follow(ctx, r.dir, look, take, clientv3.WithPrefix())
+// await waits for the outcome of a round that this party entered or found full. It returns nil, nil if the caller must
+// try the next round.
+func (r *Round) await(ctx context.Context) (_ *Round, err error) {
+	err = r.session.follow(ctx, r.dir, r.look, r.take, clientv3.WithPrefix())
+	if err == nil && r.isIn() && r.outcome != roundReady {
+		_, err = r.exit(ctx)
+	}
+	if err == nil {
+		err = r.session.Valid()
+	}
+	switch {
+	case err != nil:
+		r.abandon()
+		return nil, err
+	case r.isIn() && r.outcome == roundReady:
+		return r, nil
+	case r.isIn() && !r.stale:
+		return nil, ErrBarrierBroken
+	}
+	return nil, nil
 }
 
+// look reads the round, and gives it an outcome if one is due.
 func (r *Round) look(ctx context.Context) (revision int64, done bool, err error) {
 	now, err := r.read(ctx)
 	switch {
@@ -146,6 +162,7 @@ func (r *Round) look(ctx context.Context) (revision int64, done bool, err error)
 	return now.revision, done, err
 }
 
+// take looks for the outcome among changes, and breaks the round if a party is gone.
 func (r *Round) take(ctx context.Context, changes []*clientv3.Event) (done bool, err error) {
 	died := false
 	for _, ev := range changes {
@@ -249,15 +266,15 @@ func (r *Round) Leave(ctx context.Context) error {
 func (r *Round) awaitDeparture(ctx context.Context) error {
 	var behind int64 // parties that have not left
 	cleared := false // by the last party
-	look := func() (revision int64, done bool, err error) {
+	look := func(ctx context.Context) (revision int64, done bool, err error) {
 		resp, err := r.session.read(ctx, clientv3.OpGet(r.dir+outcomeKey), clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 		if err != nil {
 			return 0, false, err
 		}
-		cleared, behind = only(resp, 0) == nil, resp.Responses[1].GetResponseRange().Count
+		cleared, behind = keyOf(resp, 0) == nil, resp.Responses[1].GetResponseRange().Count
 		return resp.Header.Revision, cleared || behind == 0, nil
 	}
-	take := func(deleted []*clientv3.Event) (done bool, err error) {
+	take := func(_ context.Context, deleted []*clientv3.Event) (done bool, err error) {
 		cleared, behind = mentions(deleted, r.dir+outcomeKey), behind-int64(len(deleted))
 		return cleared || behind <= 0, nil
 	}

@@ -30,7 +30,7 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 			}
 			return err
 		}
-		if again, err := s.runOnce(ctx, f); !again || ctx.Err() != nil {
+		if again, err := s.runAndClose(ctx, f); !again || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -39,8 +39,8 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 // renewPause is the pause between attempts to get another session.
 const renewPause = time.Second
 
-// runOnce runs f and ends the session. It reports whether f ended because of a loss.
-func (s *Session) runOnce(ctx context.Context, f func(context.Context, *Session) error) (lost bool, err error) {
+// runAndClose runs f and ends the session. It reports whether f ended because of a loss.
+func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Session) error) (lost bool, err error) {
 	inSession, stop := join(ctx, s.Context())
 	defer stop()
 	defer s.Close() // also when f panics

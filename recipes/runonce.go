@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -36,21 +35,15 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 	if m.inEtcdLayout() {
 		return false, errors.New("recipes: there is no RunOnce in etcd's layout")
 	}
-	found, err := m.session.get(ctx, m.path+ranKey)
-	if err != nil {
-		return false, fmt.Errorf("recipes: last run of %s: %w", m.path, err)
-	}
-	last, err := parseRan(found)
-	if due, err := m.isDue(scheduled, last, err); !due {
+	if due, err := m.isDue(ctx, m.session.read, scheduled); !due {
 		return false, err
 	}
 	err = m.WithHold(ctx, func(ctx context.Context, h *Hold) error {
-		last, err := h.LastRun(ctx)
-		if due, err := m.isDue(scheduled, last, err); !due {
+		if due, err := m.isDue(ctx, h.entry.read, scheduled); !due {
 			return err
 		}
 		ran = true
-		err = f(ctx, h)
+		err := f(ctx, h)
 		if ctx.Err() != nil {
 			return errors.Join(err, fmt.Errorf("recipes: the run of %s was interrupted: %w", m.path, context.Cause(ctx)))
 		}
@@ -61,9 +54,9 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 	return ran, err
 }
 
-// isDue reports whether the job has not run for the scheduled time, given the result of reading the last run.
-func (m *Mutex) isDue(scheduled, last time.Time, err error) (bool, error) {
-	switch {
+// isDue reports whether the job has not run for the scheduled time.
+func (m *Mutex) isDue(ctx context.Context, read reader, scheduled time.Time) (bool, error) {
+	switch last, err := m.lastRun(ctx, read); {
 	case err != nil || scheduled.After(last):
 		return err == nil, err
 	case last.After(scheduled) && time.Until(last) > maxAhead:
@@ -75,11 +68,7 @@ func (m *Mutex) isDue(scheduled, last time.Time, err error) (bool, error) {
 // LastRun returns the time that SetLastRun last stored for the lock, or the zero time if there is none. Do not use
 // either in etcd's layout.
 func (h *Hold) LastRun(ctx context.Context) (time.Time, error) {
-	resp, err := h.entry.read(ctx, clientv3.OpGet(h.entry.path+ranKey))
-	if err != nil {
-		return time.Time{}, fmt.Errorf("recipes: last run of %s: %w", h.entry.path, err)
-	}
-	return parseRan(only(resp, 0))
+	return h.entry.lastRun(ctx, h.entry.read)
 }
 
 // SetLastRun stores the scheduled time for which the lock's job has run. That time outlives the lock. The error is a
@@ -97,13 +86,13 @@ func (h *Hold) SetLastRun(ctx context.Context, scheduled time.Time) error {
 	return nil
 }
 
-func parseRan(kv *mvccpb.KeyValue) (time.Time, error) {
-	if kv == nil {
-		return time.Time{}, nil
-	}
-	last, err := time.Parse(time.RFC3339Nano, string(kv.Value))
+func (o *object) lastRun(ctx context.Context, read reader) (last time.Time, err error) {
+	resp, err := read(ctx, clientv3.OpGet(o.path+ranKey))
 	if err != nil {
-		return time.Time{}, fmt.Errorf("recipes: the value of %s is %.40q, not a time", kv.Key, kv.Value)
+		return last, fmt.Errorf("recipes: last run of %s: %w", o.path, err)
+	}
+	if kv := keyOf(resp, 0); kv != nil && last.UnmarshalText(kv.Value) != nil {
+		return last, fmt.Errorf("recipes: the value of %s is %.40q, not a time", kv.Key, kv.Value)
 	}
 	return last, nil
 }

@@ -80,7 +80,7 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	if err == nil {
 		// The writer's key is gone. If the reader's key exists, an earlier try whose answer was lost has downgraded the
 		// hold.
-		if found := only(resp, 0); found != nil {
+		if found := keyOf(resp, 0); found != nil {
 			r.revision = found.CreateRevision
 			r.answer.Store(resp.Header)
 		} else {
@@ -151,10 +151,10 @@ func (e *entry) upgrade(ctx context.Context, w *entry) error {
 		w.revision = resp.Header.Revision
 		return nil
 	}
-	if err := e.session.sameEpoch(only(resp, 1)); err != nil {
+	if err := e.session.sameEpoch(keyOf(resp, 1)); err != nil {
 		return err
 	}
-	own, upgraded := only(resp, 0), only(resp, 2)
+	own, upgraded := keyOf(resp, 0), keyOf(resp, 2)
 	switch {
 	case own == nil || own.CreateRevision != e.revision:
 		return e.lost()

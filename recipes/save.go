@@ -84,7 +84,7 @@ func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.value = string(only(found, 0).Value)
+	e.value = string(keyOf(found, 0).Value)
 	e.watchOwn(e.revision, ownWatchPause)
 	if e.what == semaphoreKind {
 		return newSlotHold(e, nil)

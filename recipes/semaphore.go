@@ -193,7 +193,7 @@ func (a *slotArbiter) freed() (from, to string) {
 
 func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 	stored, grants, holders, waiting := firstOf(read), firstOf(read[1:]), read[2].GetResponseRange(), read[3].GetResponseRange()
-	g := grant{only: []clientv3.Cmp{modifiedAt(a.path+limitKey, stored.GetModRevision()), modifiedAt(a.path+grantsKey, grants.GetModRevision())}}
+	g := grant{when: []clientv3.Cmp{modifiedAt(a.path+limitKey, stored.GetModRevision()), modifiedAt(a.path+grantsKey, grants.GetModRevision())}}
 	limit, err := parseLimit(stored)
 	if errors.Is(err, ErrNoLimit) && a.limit > 0 {
 		limit, err = a.limit, nil

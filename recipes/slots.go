@@ -46,25 +46,12 @@ func union(sets ...slots) (all slots) {
 // maxCover is the most ranges that the value of grantsKey lists.
 const maxCover = 64
 
-// cover returns s in at most n ranges: it fills the smallest gaps.
+// cover returns s in at most n ranges. It fills the highest gaps, because a grant takes the lowest free slots.
 func (s slots) cover(n int) slots {
 	if len(s) <= n {
 		return s
 	}
-	gaps := make([]int64, 0, len(s)-1)
-	for i, r := range s[1:] {
-		gaps = append(gaps, r.first-s[i].last)
-	}
-	slices.Sort(gaps)
-	smallest, covered := gaps[len(s)-1-n], slots{s[0]}
-	for _, r := range s[1:] {
-		if last := &covered[len(covered)-1]; r.first-last.last <= smallest {
-			last.last = r.last
-		} else {
-			covered = append(covered, r)
-		}
-	}
-	return covered
+	return append(slices.Clone(s[:n-1]), slotRange{s[n-1].first, s[len(s)-1].last})
 }
 
 func (s slots) count() (n int64) {

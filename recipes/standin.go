@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -91,16 +92,12 @@ func (p *petition) watchFree(ctx, callCtx context.Context) (pause time.Duration)
 	watching, stop := context.WithTimeout(ctx, max(p.session.ttl, standInPatience)) // one ahead may leave without an event
 	defer stop()
 	from, to := p.arbiter.freed()
-	seen := int64(0)
-	for resp := range p.session.watchFor(watching, from, clientv3.WithRange(to)) {
-		if !resp.Created && resp.Header.Revision <= seen {
-			continue
-		}
-		if seen, pause = p.replaceSilent(ctx, callCtx); pause > 0 {
-			return pause
-		}
+	look := func(context.Context) (seen int64, done bool, err error) {
+		seen, pause = p.replaceSilent(ctx, callCtx)
+		return seen, pause > 0, nil
 	}
-	return rewatchPause
+	_ = p.session.follow(watching, from, look, nil, clientv3.WithRange(to)) // fails only when watching ends
+	return cmp.Or(pause, rewatchPause)
 }
 
 // replaceSilent grants the request if something is free that nobody ahead takes. It returns the revision that it read

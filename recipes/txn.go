@@ -8,25 +8,28 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// transaction performs then if all conditions in only hold, and otherwise if not.
+// transaction is an If, Then and Else of etcd.
 type transaction struct {
-	only            []clientv3.Cmp
+	when            []clientv3.Cmp
 	then, otherwise []clientv3.Op
 }
 
 // commit sends t once.
 func (t transaction) commit(ctx context.Context, kv clientv3.KV) (*clientv3.TxnResponse, error) {
-	return kv.Txn(ctx).If(t.only...).Then(t.then...).Else(t.otherwise...).Commit()
+	return kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
 }
 
 // transact commits a transaction that is safe to repeat, until it is answered.
-func (s *Session) transact(ctx context.Context, only []clientv3.Cmp, then, otherwise []clientv3.Op) (resp *clientv3.TxnResponse, err error) {
+func (s *Session) transact(ctx context.Context, when []clientv3.Cmp, then, otherwise []clientv3.Op) (resp *clientv3.TxnResponse, err error) {
 	err = s.retry(ctx, func(ctx context.Context) (err error) {
-		resp, err = transaction{only, then, otherwise}.commit(ctx, s.client)
+		resp, err = transaction{when, then, otherwise}.commit(ctx, s.client)
 		return err
 	})
 	return resp, err
 }
+
+// reader is Session.read or entry.read.
+type reader = func(context.Context, ...clientv3.Op) (*clientv3.TxnResponse, error)
 
 // read performs reads in one snapshot.
 func (s *Session) read(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
@@ -39,7 +42,7 @@ func (s *Session) get(ctx context.Context, key string) (*mvccpb.KeyValue, error)
 	if err != nil {
 		return nil, err
 	}
-	return only(resp, 0), nil
+	return keyOf(resp, 0), nil
 }
 
 // put returns the put of a key that ends with the session.
@@ -71,8 +74,8 @@ func modifiedAt(key string, revision int64) clientv3.Cmp {
 // unchanged compares that the key has not changed since kv was read.
 func unchanged(kv *mvccpb.KeyValue) clientv3.Cmp { return modifiedAt(string(kv.Key), kv.ModRevision) }
 
-// only returns the first key that the i-th response of a transaction found, or nil.
-func only(resp *clientv3.TxnResponse, i int) *mvccpb.KeyValue { return firstOf(resp.Responses[i:]) }
+// keyOf returns the first key that the i-th response of a transaction found, or nil.
+func keyOf(resp *clientv3.TxnResponse, i int) *mvccpb.KeyValue { return firstOf(resp.Responses[i:]) }
 
 func firstOf(answers []*pb.ResponseOp) *mvccpb.KeyValue {
 	if len(answers) == 0 || len(answers[0].GetResponseRange().GetKvs()) == 0 {

@@ -20,7 +20,7 @@ import (
 type waiter struct {
 	*entry
 	line   line
-	only   []clientv3.Cmp // conditions for entering
+	when   []clientv3.Cmp // conditions for entering
 	puts   []clientv3.Op  // of all its keys; one transaction applies them, so the keys have the same create revision
 	joined bool           // an attached session found the key of its lease in the queue
 	waits  bool           // whether Notify was told so
@@ -31,21 +31,21 @@ type line interface {
 	// reads returns the reads for ahead.
 	reads(e *entry) []clientv3.Op
 	// ahead returns the entry directly ahead of e, or nil. resp begins with the answers to reads.
-	ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*place, error)
+	ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error)
 	// free returns conditions that are true only while e would not wait. The error may be ErrLocked.
 	free(ctx context.Context, e *entry) ([]clientv3.Cmp, error)
 }
 
-// place is another attempt's key in the queue.
-type place struct {
+// predecessor is the key in the queue that a waiter waits for.
+type predecessor struct {
 	key      string
 	revision int64
 	seen     int64 // a revision at which the key existed
-	line     int64 // number of keys in the queue then, 0 if unknown
+	queued   int64 // number of keys in the queue then, 0 if unknown
 }
 
-func placeOf(kv *mvccpb.KeyValue, resp *clientv3.TxnResponse) *place {
-	return &place{key: string(kv.Key), revision: kv.CreateRevision, seen: resp.Header.Revision}
+func predecessorOf(kv *mvccpb.KeyValue, resp *clientv3.TxnResponse) *predecessor {
+	return &predecessor{key: string(kv.Key), revision: kv.CreateRevision, seen: resp.Header.Revision}
 }
 
 // prefixLine is all older keys with a prefix.
@@ -56,9 +56,9 @@ func (l prefixLine) reads(e *entry) []clientv3.Op {
 	return []clientv3.Op{clientv3.OpGet(string(l), newest...)}
 }
 
-func (l prefixLine) ahead(_ context.Context, e *entry, resp *clientv3.TxnResponse) (*place, error) {
-	if newest := only(resp, 0); newest != nil && !e.isOwn(newest) {
-		return placeOf(newest, resp), nil
+func (l prefixLine) ahead(_ context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error) {
+	if newest := keyOf(resp, 0); newest != nil && !e.isOwn(newest) {
+		return predecessorOf(newest, resp), nil
 	}
 	return nil, nil
 }
@@ -87,12 +87,12 @@ func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
 
 // enqueue enters the queue and returns the entry directly ahead, nil if there is none. With onlyIfFree it enters only
 // an empty queue and returns ErrLocked otherwise.
-func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer) (ahead *place, err error) {
+func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer) (ahead *predecessor, err error) {
 	_, plain := w.line.(prefixLine)
 	for {
-		t := transaction{only: w.only, then: append(w.line.reads(w.entry), w.puts...)}
+		t := transaction{when: w.when, then: append(w.line.reads(w.entry), w.puts...)}
 		if onlyIfFree {
-			if t.only, err = w.line.free(ctx, w.entry); err != nil {
+			if t.when, err = w.line.free(ctx, w.entry); err != nil {
 				return nil, err
 			}
 		}
@@ -119,7 +119,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 }
 
 // aheadAtEntry returns the entry that w waits for when it has entered the queue. It uses what the creation has read.
-func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*place, error) {
+func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*predecessor, error) {
 	switch {
 	case !created.Succeeded: // the key was there
 		w.joined = w.session.attached
@@ -130,13 +130,13 @@ func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*place, error
 	}
 	ahead, err := w.line.ahead(ctx, w.entry, created.TxnResponse)
 	if _, plain := w.line.(prefixLine); plain && ahead != nil {
-		ahead.line = created.Responses[0].GetResponseRange().GetCount() // of all keys, whatever the limit
+		ahead.queued = created.Responses[0].GetResponseRange().GetCount() // of all keys, whatever the limit
 	}
 	return ahead, err
 }
 
 // ahead reads which entry w waits for. If w has left the queue, the error is a *LostError.
-func (w *waiter) ahead(ctx context.Context) (*place, error) {
+func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 	resp, err := w.read(ctx, w.line.reads(w.entry)...)
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (w *waiter) ahead(ctx context.Context) (*place, error) {
 }
 
 // settle waits until w is first. After an error, it abandons w.
-func (w *waiter) settle(ctx context.Context, ahead *place, err error) error {
+func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) error {
 	if err == nil && ahead != nil {
 		w.notifyWaiting()
 		err = w.wait(ctx, ahead)
@@ -172,10 +172,10 @@ const longestTurn = time.Minute
 
 // wait returns nil when w is first in the queue. It watches only the entry directly ahead, so a release wakes one
 // waiter.
-func (w *waiter) wait(ctx context.Context, ahead *place) (err error) {
+func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 	if w.hasTurns() {
 		call, cancel := context.WithTimeout(ctx, longestTurn)
-		told, _ := w.untilTurn(longestTurn*3/4)(call, transaction{only: []clientv3.Cmp{w.guard()}}) // a read follows an error
+		told, _ := w.untilTurn(longestTurn*3/4)(call, transaction{when: []clientv3.Cmp{w.guard()}}) // a read follows an error
 		cancel()
 		if told.turn != nil {
 			w.answer.Store(told.turn)
@@ -184,7 +184,7 @@ func (w *waiter) wait(ctx context.Context, ahead *place) (err error) {
 		ahead, err = w.ahead(ctx)
 	}
 	for ahead != nil && err == nil {
-		if gone, err := w.awaitGone(ctx, *ahead); err != nil || gone && ahead.line == 1 {
+		if gone, err := w.awaitGone(ctx, *ahead); err != nil || gone && ahead.queued == 1 {
 			return err
 		}
 		ahead, err = w.ahead(ctx)
@@ -203,7 +203,7 @@ func (w *waiter) hasTurns() bool {
 // first in its queue, or without a turn after the longest wait.
 func (w *waiter) untilTurn(longest time.Duration) committer {
 	return func(ctx context.Context, t transaction) (reply, error) {
-		var written request
+		var written txnRecorder
 		client := w.session.client
 		_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
 		answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
@@ -217,23 +217,23 @@ func (w *waiter) untilTurn(longest time.Duration) committer {
 	}
 }
 
-// request is a KVClient that only keeps the transaction which it is to send: clientv3 converts its operations in no
+// txnRecorder is a KVClient that only keeps the transaction which it is to send: clientv3 converts its operations in no
 // other way.
-type request struct {
+type txnRecorder struct {
 	pb.KVClient // nil: no other method is called
 	txn         *pb.TxnRequest
 	options     []grpc.CallOption
 }
 
 // Txn keeps the request.
-func (r *request) Txn(_ context.Context, txn *pb.TxnRequest, options ...grpc.CallOption) (*pb.TxnResponse, error) {
+func (r *txnRecorder) Txn(_ context.Context, txn *pb.TxnRequest, options ...grpc.CallOption) (*pb.TxnResponse, error) {
 	r.txn, r.options = txn, options
 	return &pb.TxnResponse{}, nil
 }
 
 // awaitGone waits until p was seen deleted or the watch broke. gone reports that p did not exist at a revision at which
 // w did; otherwise the caller must read again.
-func (w *waiter) awaitGone(ctx context.Context, p place) (gone bool, err error) {
+func (w *waiter) awaitGone(ctx context.Context, p predecessor) (gone bool, err error) {
 	from, to := w.watchRange(p)
 	opts, coordd := []clientv3.OpOption{clientv3.WithRange(to), clientv3.WithFilterPut()}, w.session.onCoordd.Load()
 	if coordd {
@@ -243,7 +243,7 @@ func (w *waiter) awaitGone(ctx context.Context, p place) (gone bool, err error) 
 		// If the revisions are equal, p existed when the watch began.
 		if resp.Err() == nil && resp.Created && !coordd && resp.Header.Revision != p.seen {
 			now, err := w.read(ctx, clientv3.OpGet(p.key, clientv3.WithKeysOnly()))
-			if err != nil || only(now, 0).GetCreateRevision() != p.revision {
+			if err != nil || keyOf(now, 0).GetCreateRevision() != p.revision {
 				return err == nil, err
 			}
 		}
@@ -269,11 +269,11 @@ const (
 // arrive in order: the time begins each attempt's name, so few keys are between the two, and never more than the queue
 // had. Otherwise to is "", and w's key gets a watch of its own. In a long line that would double the cost of waiting, so
 // the longer the line, the later it begins. The waiter sees the loss of its place at the latest when p is gone.
-func (w *waiter) watchRange(p place) (from, to string) {
+func (w *waiter) watchRange(p predecessor) (from, to string) {
 	switch {
-	case p.line > shortLine:
-		w.watchOwn(0, min(time.Duration(p.line)*ownWatchPause, longestUnwatched))
-	case p.line == 0 || w.inEtcdLayout() || !strings.HasPrefix(p.key, strings.TrimSuffix(w.key, w.attempt())):
+	case p.queued > shortLine:
+		w.watchOwn(0, min(time.Duration(p.queued)*ownWatchPause, longestUnwatched))
+	case p.queued == 0 || w.inEtcdLayout() || !strings.HasPrefix(p.key, strings.TrimSuffix(w.key, w.attempt())):
 		w.watchOwn(w.revision, ownWatchPause)
 	default:
 		return min(p.key, w.key), max(p.key, w.key) + "\x00"

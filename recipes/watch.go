@@ -68,23 +68,23 @@ func (s *Session) watchFor(ctx context.Context, key string, opts ...clientv3.OpO
 // The watch starts at the present and the look follows it, because a watch from a past revision waits until the store
 // catches it up: 100 ms on etcd. A watch that is broken or refused says nothing about the keys, so a look follows that too.
 func (s *Session) follow(
-	ctx context.Context, key string, look func() (revision int64, done bool, err error),
-	take func(changes []*clientv3.Event) (done bool, err error), opts ...clientv3.OpOption,
+	ctx context.Context, key string, look func(context.Context) (revision int64, done bool, err error),
+	take func(ctx context.Context, changes []*clientv3.Event) (done bool, err error), opts ...clientv3.OpOption,
 ) (err error) {
 	var looked int64
 	for done := false; err == nil; err = s.pause(ctx, rewatchPause) {
 		for resp := range s.watchFor(ctx, key, opts...) {
 			if news := after(looked, resp.Events); resp.Created || len(news) > 0 && take == nil {
-				looked, done, err = look()
+				looked, done, err = look(ctx)
 			} else if len(news) > 0 {
-				done, err = take(news)
+				done, err = take(ctx, news)
 			}
 			if done || err != nil {
 				return err
 			}
 		}
 		if ctx.Err() == nil {
-			looked, done, err = look()
+			looked, done, err = look(ctx)
 		}
 		if done || err != nil {
 			return err

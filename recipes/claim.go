@@ -63,13 +63,7 @@ func pathOfToken(t fence.Fields, name string) (path string, ok bool) {
 		if name == "" && strings.HasPrefix(t.Resource, prefix+"/") && !strings.Contains(t.Resource[len(prefix)+1:], "/") {
 			return t.Resource, true
 		}
-		path, err := pathOf(prefix, name)
-		if err != nil {
-			continue
-		}
-		whole := t
-		whole.Resource = path
-		if canonical, err := fence.New(whole); err == nil && canonical.Fields().Resource == t.Resource {
+		if path, err := pathOf(prefix, name); err == nil && resourceOf(path) == t.Resource {
 			return path, true
 		}
 	}
@@ -114,13 +108,13 @@ func (c *Claim) look(ctx context.Context) (s Standing, held Place, err error) {
 	if err != nil {
 		return Stale, held, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
 	}
-	key := only(resp, 0)
+	key := keyOf(resp, 0)
 	switch {
 	case resp.Header.ClusterId != c.token.Cluster:
 		return OtherCluster, held, nil
-	case !c.isEpoch(only(resp, 1)):
+	case !c.isEpoch(keyOf(resp, 1)):
 		return OtherEpoch, held, nil
-	case key == nil || key.CreateRevision > c.token.Revision || !c.hasSlot(key), c.line != "" && !c.isTurn(only(resp, 2)):
+	case key == nil || key.CreateRevision > c.token.Revision || !c.hasSlot(key), c.line != "" && !c.isTurn(keyOf(resp, 2)):
 		return Stale, held, nil
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
@@ -240,6 +234,3 @@ func (h *Hold) GivenUp(ctx context.Context) (bool, error) {
 	}
 	return len(resp.Kvs) > 0 && string(resp.Kvs[0].Value) != evicted, nil
 }
-
-// Hold returns the hold of the leadership.
-func (l *Leadership) Hold() *Hold { return l.hold }

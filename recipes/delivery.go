@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -11,6 +12,66 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
+
+// Delivery is an item that a consumer has claimed. It is safe for concurrent use.
+type Delivery struct {
+	*Hold
+	queue *Queue
+
+	// Item is the item's name in the queue.
+	Item  string
+	Value []byte
+	// Claims is how often the item was claimed, including this time. It omits interrupted claims: see Queue.Claim.
+	Claims int64
+
+	claiming context.Context // of the call of Claim
+}
+
+// fetch reads the item, which does not change while it is claimed.
+func (d *Delivery) fetch(ctx context.Context) error {
+	resp, err := d.entry.read(ctx, clientv3.OpGet(d.queue.path+itemsDir+d.Item))
+	if err != nil {
+		return err
+	}
+	item := keyOf(resp, 0)
+	if item == nil {
+		return fmt.Errorf("item %s: %w", d.Item, ErrKeyDeleted)
+	}
+	d.Value, d.Claims = item.Value, claimsBefore(d.Item)+item.Version-1
+	return nil
+}
+
+// Ack removes the item from the queue permanently. The claim ends with the call, whatever it returns. A *LostError means
+// that the claim had ended before, and the item is delivered again. Any other error means that the store did not
+// confirm before ctx ended: the item is delivered again unless the store has removed it.
+func (d *Delivery) Ack(ctx context.Context) error {
+	if err := d.end(); err != nil {
+		return err
+	}
+	e, item := d.entry, d.queue.path+itemsDir+d.Item
+	ctx, stop := join(ctx, e.session.ctx)
+	defer stop()
+	ack := transaction{
+		when: []clientv3.Cmp{e.guard()}, then: append(e.ends(), clientv3.OpDelete(item)),
+		otherwise: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
+	}
+	err := e.session.retry(ctx, func(ctx context.Context) error {
+		resp, earlier, err := e.commitRemoval(ctx, ack)
+		switch {
+		case err != nil || resp.Succeeded:
+			return err
+		case earlier && keyOf(resp, 0) == nil: // removed by an earlier try whose answer was lost, or by another consumer
+			return nil
+		}
+		return e.lost()
+	})
+	e.session.claimed.Delete(d)
+	if err != nil {
+		e.abandon()
+		return fmt.Errorf("recipes: queue %s: acknowledge %s: %w", d.queue.path, d.Item, err)
+	}
+	return nil
+}
 
 // claimsMark separates the name of an item that was given back from the number of its earlier claims.
 const claimsMark = "."
@@ -60,7 +121,7 @@ func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		next.only, next.otherwise = append(next.only, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
+		next.when, next.otherwise = append(next.when, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
 		next.then = slices.Concat(e.ends(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
 		if delay != clientv3.NoLease {
 			next.then = append(next.then, clientv3.OpPut(to.path+claimsDir+next.item+"/"+newAttemptID(), e.value, clientv3.WithLease(delay)))
@@ -69,7 +130,7 @@ func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if resp.Succeeded || only(resp, 0).GetCreateRevision() != e.revision { // else another item was put meanwhile
+		if resp.Succeeded || keyOf(resp, 0).GetCreateRevision() != e.revision { // else another item was put meanwhile
 			e.session.claimed.Delete(d)
 			return resp.Succeeded || earlier, nil
 		}

@@ -1,0 +1,252 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+)
+
+// Listing lists the holders and waiters of one name.
+type Listing struct {
+	Name   string  `json:"name"`
+	Path   string  `json:"-"`               // what its keys begin with, without the slash; "" if all are in etcd's layout
+	Limit  *int64  `json:"limit,omitempty"` // of a semaphore that has one
+	Places []Place `json:"places"`          // holders first, then waiters, in the order of their turns
+}
+
+// Kind is a kind of recipe that has holders and waiters, with the prefix of its keys.
+type Kind struct{ Name, Prefix string }
+
+// Kinds returns the kinds that have holders and waiters: lock, semaphore, election and queue, with their default
+// prefixes.
+func Kinds() []Kind {
+	return []Kind{
+		{"lock", DefaultLockPrefix}, {"semaphore", DefaultSemaphorePrefix}, {"election", DefaultElectionPrefix}, {"queue", DefaultQueuePrefix},
+	}
+}
+
+// KindListing lists the holders and waiters of one kind, by name.
+type KindListing struct {
+	Kind     Kind
+	Listings []Listing
+}
+
+// ListKinds returns the holders and waiters of the given kinds. Locks and elections with default prefixes include those
+// of etcdctl and of etcd's library. ListKinds omits the kinds that the user may not read, and fails if the user may
+// read none.
+func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []KindListing, err error) {
+	var denied error
+	locks := sync.OnceValues(func() ([]Listing, error) { return ListLocks(ctx, c) })
+	for _, k := range kinds {
+		found, err := listKind(ctx, c, k, locks)
+		switch {
+		case errors.Is(err, rpctypes.ErrPermissionDenied):
+			denied = err
+		case err != nil:
+			return nil, err
+		default:
+			all = append(all, KindListing{k, found})
+		}
+	}
+	if len(all) == 0 {
+		return nil, denied
+	}
+	return all, nil
+}
+
+// listKind reads the holders and waiters of one kind. locks returns the locks of both layouts. etcd's programs queue
+// for locks and elections in the same way, but only candidates have a value.
+func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listing, error)) (found []Listing, err error) {
+	isLock, isElection := k == Kind{"lock", DefaultLockPrefix}, k == Kind{"election", DefaultElectionPrefix}
+	if !isLock {
+		found, err = List(ctx, kv, k.Prefix)
+	}
+	if err != nil || !isLock && !isElection {
+		return found, err
+	}
+	all, err := locks()
+	if isElection && errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return found, nil
+	}
+	for _, l := range all {
+		if candidates := len(l.Places) > 0 && l.Places[0].Value != ""; candidates == isElection {
+			found = append(found, l)
+		}
+	}
+	return found, err
+}
+
+// ListBarriers returns the closed barriers below a prefix such as DefaultBarrierPrefix, by name. Each has one place:
+// who closed it.
+func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
+	kvs, _, err := keysBelow(ctx, kv, prefix)
+	if err != nil {
+		return nil, err
+	}
+	for _, kv := range kvs {
+		path, isBarrier := strings.CutSuffix(string(kv.Key), closedKey)
+		if place, closed := barrierPlace(kv); isBarrier && closed {
+			all = append(all, Listing{Name: nameOf(path[len(prefix)+1:]), Path: path, Places: []Place{place}})
+		}
+	}
+	return all, nil
+}
+
+// List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
+func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
+	kvs, _, err := keysBelow(ctx, kv, prefix)
+	if err != nil {
+		return nil, err
+	}
+	return listings(prefix, kvs, nil), nil
+}
+
+const listPage = 1000
+
+// keysBelow reads the keys of all names of a prefix, at one revision.
+func keysBelow(ctx context.Context, kv clientv3.KV, prefix string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
+	collect := func(kv *mvccpb.KeyValue) { kvs = append(kvs, kv) }
+	revision, err = eachKey(ctx, kv, prefix+"/", collect, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix+"/")), clientv3.WithLimit(listPage))
+	if err != nil {
+		return nil, 0, fmt.Errorf("recipes: list %s: %w", prefix, err)
+	}
+	return kvs, revision, nil
+}
+
+// eachKey calls f for each key of a range, at one revision. opts give the end of the range and the limit of a page.
+func eachKey(ctx context.Context, kv clientv3.KV, from string, f func(*mvccpb.KeyValue), opts ...clientv3.OpOption) (revision int64, err error) {
+	for {
+		resp, err := kv.Get(ctx, from, append(opts, clientv3.WithRev(revision))...)
+		if err != nil {
+			return 0, err
+		}
+		revision = cmp.Or(revision, resp.Header.Revision) // the header of a later page has the present revision
+		for _, kv := range resp.Kvs {
+			f(kv)
+		}
+		if !resp.More {
+			return revision, nil
+		}
+		from = string(resp.Kvs[len(resp.Kvs)-1].Key) + "\x00"
+	}
+}
+
+// listings groups the sorted keys below a prefix by name. inEtcd has keys in etcd's layout by the names of their locks;
+// listings removes the names that it finds.
+func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb.KeyValue) (all []Listing) {
+	byPath := map[string][]*mvccpb.KeyValue{}
+	for _, kv := range kvs {
+		escaped, below, isName := strings.Cut(string(kv.Key[len(prefix)+1:]), "/")
+		if !isName || "/"+below == ranKey {
+			continue // another program's key, or a lock that nobody holds or waits for
+		}
+		path := prefix + "/" + escaped
+		if byPath[path] == nil {
+			all = append(all, Listing{Name: nameOf(escaped), Path: path})
+		}
+		byPath[path] = append(byPath[path], kv)
+		if "/"+below != limitKey {
+			continue
+		}
+		if limit, err := parseLimit(kv); err == nil {
+			all[len(all)-1].Limit = &limit
+		}
+	}
+	for i, l := range all {
+		all[i].Places = arrange(byPath[l.Path], inEtcd[l.Name])
+		delete(inEtcd, l.Name)
+	}
+	return all
+}
+
+// ListLocks returns all locks, by name and as of one revision: those of recipes, and those of etcdctl lock, etcd's lock
+// library and its lock service. Elections in etcd's layout look the same, but their places have a Value. In etcd's
+// layout a lock's key can have any name, so ListLocks finds these keys by their leases and does not read other keys. It
+// omits locks whose lease has keys that the user may not read.
+func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
+	keys, err := etcdLockKeys(ctx, c)
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil, fmt.Errorf("recipes: list the keys of leases: %w", err)
+	}
+	kvs, revision, err := keysBelow(ctx, c, DefaultLockPrefix)
+	if err != nil {
+		return nil, err
+	}
+	inEtcd, err := readLocks(ctx, c, keys, revision)
+	if err != nil {
+		return nil, fmt.Errorf("recipes: list locks in etcd's layout: %w", err)
+	}
+	all := listings(DefaultLockPrefix, kvs, inEtcd)
+	for name, kvs := range inEtcd {
+		all = append(all, Listing{Name: name, Places: arrange(nil, kvs)})
+	}
+	slices.SortFunc(all, func(a, b Listing) int { return cmp.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+// leasesAtATime bounds how many leases are queried for their keys concurrently.
+const leasesAtATime = 32
+
+// etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
+func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err error) {
+	leases, err := c.Leases(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex // guards keys
+	asked, ctx := errgroup.WithContext(ctx)
+	asked.SetLimit(leasesAtATime)
+	for _, lease := range leases.Leases {
+		asked.Go(func() error {
+			found, err := c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
+			if errors.Is(err, rpctypes.ErrPermissionDenied) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, key := range found.Keys {
+				if isEtcdLock(Place{Key: string(key), Lease: lease.ID}) {
+					keys = append(keys, string(key))
+				}
+			}
+			return nil
+		})
+	}
+	return keys, asked.Wait()
+}
+
+const keysAtATime = 100
+
+// readLocks reads the keys as of a revision and groups them by lock name.
+func readLocks(ctx context.Context, kv clientv3.KV, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
+	found := map[string][]*mvccpb.KeyValue{}
+	for some := range slices.Chunk(keys, keysAtATime) {
+		var ops []clientv3.Op
+		for _, key := range some {
+			ops = append(ops, clientv3.OpGet(key, clientv3.WithRev(at)))
+		}
+		resp, err := kv.Txn(ctx).Then(ops...).Commit()
+		if err != nil {
+			return nil, err
+		}
+		for i, key := range some {
+			if kv := keyOf(resp, i); kv != nil {
+				name, _, _, _ := splitEtcdKey(key)
+				found[name] = append(found[name], kv)
+			}
+		}
+	}
+	return found, nil
+}
