@@ -112,6 +112,7 @@ var startsGoroutines = []string{
 	"coordd/rpc/coord_voters.go",
 	"coordd/rpc/coord_members.go",
 	"coordd/rpc/etcdlocks.go",
+	"coordd/rpc/local.go",
 	"coordd/rpc/keepalive.go",
 	"coordd/rpc/server.go",
 	"coordd/rpc/watch.go",
@@ -125,7 +126,6 @@ var startsGoroutines = []string{
 	"locksmith/host/probe.go",
 	"locksmith/host/quorum.go",
 	"locksmith/slots/watch.go",
-	"recipes/coordtest/network.go",
 	"recipes/list.go",
 	"recipes/session.go",
 }

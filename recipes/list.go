@@ -115,7 +115,8 @@ const listPage = 1000
 // keysBelow reads the keys of all names of a prefix, at one revision.
 func keysBelow(ctx context.Context, kv clientv3.KV, prefix string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
 	collect := func(kv *mvccpb.KeyValue) { kvs = append(kvs, kv) }
-	revision, err = eachKey(ctx, kv, prefix+"/", collect, clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix+"/")), clientv3.WithLimit(listPage))
+	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix + "/"))
+	revision, err = eachKey(ctx, kv, prefix+"/", collect, end, clientv3.WithLimit(listPage))
 	if err != nil {
 		return nil, 0, fmt.Errorf("recipes: list %s: %w", prefix, err)
 	}
@@ -123,7 +124,9 @@ func keysBelow(ctx context.Context, kv clientv3.KV, prefix string) (kvs []*mvccp
 }
 
 // eachKey calls f for each key of a range, at one revision. opts give the end of the range and the limit of a page.
-func eachKey(ctx context.Context, kv clientv3.KV, from string, f func(*mvccpb.KeyValue), opts ...clientv3.OpOption) (revision int64, err error) {
+func eachKey(
+	ctx context.Context, kv clientv3.KV, from string, f func(*mvccpb.KeyValue), opts ...clientv3.OpOption,
+) (revision int64, err error) {
 	for {
 		resp, err := kv.Get(ctx, from, append(opts, clientv3.WithRev(revision))...)
 		if err != nil {

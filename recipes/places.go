@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -40,37 +38,6 @@ type Place struct {
 	Value    string           `json:"value,omitempty"`    // of an election: the proclaimed value
 	AskedBy  *Holder          `json:"asked_by,omitempty"` // who asks the holder to release
 	order    int64
-}
-
-// Holder describes a holder or waiter to people. The package itself uses Weight, Slots, Item and BothLayouts.
-type Holder struct {
-	Host     string    `json:"host"`
-	PID      int       `json:"pid"`
-	Identity string    `json:"identity"`
-	Reason   string    `json:"reason,omitempty"`
-	Since    time.Time `json:"since"`            // when it began to wait, by the wall clock of Host
-	Weight   int64     `json:"weight,omitempty"` // semaphores: the requested weight
-	Slots    string    `json:"slots,omitempty"`  // semaphores: the slots held, as "0-2,7"
-	Item     string    `json:"item,omitempty"`   // queues: the claimed item
-	// BothLayouts says that a lock's holder or waiter is also in the queue of etcd's locks.
-	BothLayouts bool `json:"both_layouts,omitempty"`
-}
-
-// holder returns the session's owner as the Holder of an attempt that begins now.
-func (s *Session) holder(reason string) Holder {
-	return Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
-}
-
-// String returns h as one line of JSON.
-func (h Holder) String() string { return toJSON(h) }
-
-// toJSON returns a value of this package, which always marshals, as one line of JSON.
-func toJSON(v any) string {
-	text, err := json.Marshal(v)
-	if err != nil {
-		panic("recipes: it does not marshal: " + err.Error())
-	}
-	return string(text)
 }
 
 // Places returns the holders and waiters of the lock, in the order of their turns, at one revision.
