@@ -22,12 +22,9 @@ type Record struct {
 // Inspection is what Inspect has found. After an error it covers the part before the
 // damage.
 type Inspection struct {
-	Metadata  []byte
+	Recovered // without entries
 	Segments  []Segment
-	HardState *raftpb.HardState
-	Snapshot  Position // as in Recovered
 	Last      Position // of the last entry
-	TornBytes int64    // of an interrupted write, which Open will zero
 }
 
 // Inspect reads the log in dir and changes nothing, not even a torn write. It visits the
@@ -49,9 +46,5 @@ func Inspect(dir fs.FS, visit func(Record)) (*Inspection, error) {
 	if err == nil {
 		err = r.replay(names, func(name string) ([]byte, error) { return fs.ReadFile(dir, name) })
 	}
-	report := &Inspection{Segments: r.log.segments, HardState: r.hard.message(), Snapshot: r.base, Last: r.last, TornBytes: r.torn}
-	if r.log.header != nil {
-		report.Metadata = r.log.header.metadata
-	}
-	return report, err
+	return &Inspection{r.recovered(), r.log.segments, r.last}, err
 }

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,7 +23,7 @@ type Recovered struct {
 	Snapshot Position
 	// Entries follow Snapshot without a gap.
 	Entries []*raftpb.Entry
-	// TornBytes is the length of a torn write after the last whole frame. Open has zeroed it.
+	// TornBytes is the length of a torn write after the last whole frame. Open zeroes it.
 	TornBytes int64
 }
 
@@ -45,7 +46,7 @@ func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("wal: open: %w", err)
 	}
-	l := o.newLog(fsys, dir)
+	l := &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics()}
 	r := &reader{log: l}
 	var data []byte
 	err = r.replay(names, func(name string) ([]byte, error) {
@@ -66,14 +67,13 @@ func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 		return nil, nil, errors.Join(err, l.file.Close())
 	}
 	l.written, l.pending = r.state, r.state
-	return l, &Recovered{
-		ID:        l.header.Salt,
-		Metadata:  bytes.Clone(l.header.metadata),
-		HardState: r.hard.message(),
-		Snapshot:  r.base,
-		Entries:   r.entries,
-		TornBytes: r.torn,
-	}, nil
+	return l, new(r.recovered()), nil
+}
+
+// recovered returns what r has read so far.
+func (r *reader) recovered() Recovered {
+	h := cmp.Or(r.log.header, &header{})
+	return Recovered{ID: h.Salt, Metadata: bytes.Clone(h.metadata), HardState: r.hard.message(), Snapshot: r.base, Entries: r.entries, TornBytes: r.torn}
 }
 
 // syncEnd makes the end of the last segment durable. The data there may be only in the page
@@ -89,7 +89,7 @@ func (r *reader) syncEnd(data []byte) error {
 	}
 	_, err := l.file.WriteAt(data[r.newest:l.end], r.newest)
 	if err == nil {
-		err = fillZeros(l.file, l.end, l.end+r.torn, nil)
+		err = l.fillZeros(l.file, l.end, l.end+r.torn)
 	}
 	if err != nil {
 		return fmt.Errorf("wal: sync the end of %s: %w", l.name, err)

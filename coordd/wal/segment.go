@@ -33,37 +33,24 @@ func parseSegmentName(name string) (sequence, first uint64, ok bool) {
 	return sequence, first, err == nil && segmentName(sequence, first) == name
 }
 
-var errStopped = errors.New("wal: stopped")
-
-// prepared is a segment before its first use: durable zeros under a temporary name.
-type prepared struct {
-	file disk.File
-	name string // path
-	err  error
-}
-
-// prepare creates a segment of zeros. It fails with errStopped once stop is closed.
-func (l *Log) prepare(sequence uint64, stop <-chan struct{}) prepared {
-	name := path.Join(l.dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt))
-	file, err := l.fs.Create(name)
+// prepare creates a segment of durable zeros, under a temporary name.
+func (l *Log) prepare(sequence uint64) (*disk.Draft, error) {
+	draft, err := disk.NewDraft(l.fs, path.Join(l.dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt)))
 	if err != nil {
-		return prepared{err: fmt.Errorf("wal: prepare segment: %w", err)}
+		return nil, err
 	}
-	p := prepared{file: file, name: name}
-	if err := fillZeros(file, 0, l.options.segmentSize(sequence), stop); err != nil {
-		return prepared{err: errors.Join(fmt.Errorf("wal: prepare segment: %w", err), p.discard(l.fs))}
+	if err := l.fillZeros(draft, 0, l.options.segmentSize(sequence)); err != nil {
+		return nil, errors.Join(err, draft.Abort())
 	}
-	return p
+	return draft, nil
 }
 
-// fillZeros writes zeros between two offsets and syncs the file. It fails with errStopped once stop is closed.
-func fillZeros(file disk.File, from, to int64, stop <-chan struct{}) error {
+// fillZeros writes zeros between two offsets and syncs the file. Close interrupts it.
+func (l *Log) fillZeros(file disk.File, from, to int64) error {
 	zeros := make([]byte, min(zeroChunk, to-from))
 	for off := from; off < to; off += zeroChunk {
-		select {
-		case <-stop:
-			return errStopped
-		default:
+		if l.closed.Load() {
+			return ErrClosed
 		}
 		if _, err := file.WriteAt(zeros[:min(zeroChunk, to-off)], off); err != nil {
 			return err
@@ -72,48 +59,31 @@ func fillZeros(file disk.File, from, to int64, stop <-chan struct{}) error {
 	return file.Sync()
 }
 
-func (p *prepared) discard(fs disk.FS) error {
-	return errors.Join(p.file.Close(), fs.Remove(p.name))
-}
-
 // prepareNext lets a goroutine prepare the next segment while the log still fills the active
 // one.
 func (l *Log) prepareNext() {
 	if l.next != nil || !l.options.Background {
 		return
 	}
-	next, sequence := make(chan prepared, 1), l.header.Sequence+1
+	next, sequence := make(chan *disk.Draft, 1), l.header.Sequence+1
 	l.next = next
-	go func() { next <- l.prepare(sequence, l.stopped) }()
+	go func() {
+		draft, _ := l.prepare(sequence) // after an error, roll tries again: a full disk may have room by then
+		next <- draft
+	}()
 }
 
-// discardNext deletes a prepared segment that was not used.
-func (l *Log) discardNext() error {
-	if l.next == nil {
-		return nil
+// takeNext waits for prepareNext. It returns nil if that was not called, or has failed.
+func (l *Log) takeNext() (draft *disk.Draft) {
+	if l.next != nil {
+		draft, l.next = <-l.next, nil
 	}
-	made := <-l.next
-	if made.err == nil {
-		return made.discard(l.fs)
-	}
-	if errors.Is(made.err, errStopped) {
-		return nil
-	}
-	return made.err
+	return draft
 }
 
 // roll begins a new segment with room for a frame of frameSize bytes.
 func (l *Log) roll(frameSize int64) error {
-	sequence, made := l.header.Sequence+1, prepared{err: errStopped}
-	if l.next != nil {
-		made, l.next = <-l.next, nil
-	}
-	if made.err != nil { // nobody prepared it, or that failed: a full disk may have room again
-		made = l.prepare(sequence, nil)
-	}
-	if made.err != nil {
-		return made.err
-	}
+	sequence := l.header.Sequence + 1
 	h := &header{metadata: l.header.metadata, fixedHeader: fixedHeader{
 		Salt:        l.header.Salt,
 		Sequence:    sequence,
@@ -125,11 +95,12 @@ func (l *Log) roll(frameSize int64) error {
 		Chain:       l.chain,
 	}}
 	name := path.Join(l.dir, segmentName(h.Sequence, h.Before.Index+1))
-	if err := l.activate(made, h, name); err != nil {
-		return errors.Join(fmt.Errorf("wal: begin segment %s: %w", name, err), made.file.Close())
+	file, err := l.createSegment(name, h)
+	if err != nil {
+		return fmt.Errorf("wal: begin segment %s: %w", name, err)
 	}
 	old := l.file
-	l.file = made.file
+	l.file = file
 	l.use(name, h)
 	if old == nil { // in Create
 		return nil
@@ -137,23 +108,27 @@ func (l *Log) roll(frameSize int64) error {
 	return old.Close()
 }
 
-// activate gives a prepared segment its size, then its header, and then its name, each durably.
-func (l *Log) activate(p prepared, h *header, name string) error {
-	if filled := l.options.segmentSize(h.Sequence); h.Size > filled {
-		if err := fillZeros(p.file, filled, h.Size, nil); err != nil {
-			return err
+// createSegment gives a segment its zeros, then its header, and then its name, each durably.
+func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
+	draft := l.takeNext()
+	if draft == nil {
+		if draft, err = l.prepare(h.Sequence); err != nil {
+			return nil, err
 		}
 	}
-	if _, err := p.file.WriteAt(h.encode(), 0); err != nil {
-		return err
+	defer draft.Abort()
+	if filled := l.options.segmentSize(h.Sequence); h.Size > filled {
+		if err := l.fillZeros(draft, filled, h.Size); err != nil {
+			return nil, err
+		}
 	}
-	if err := p.file.Sync(); err != nil {
-		return err
+	if _, err := draft.WriteAt(h.encode(), 0); err != nil {
+		return nil, err
 	}
-	if err := l.fs.Rename(p.name, name); err != nil {
-		return err
+	if err := draft.Commit(name); err != nil {
+		return nil, err
 	}
-	return l.fs.SyncDir(l.dir)
+	return l.fs.Open(name)
 }
 
 // use makes an empty segment the active one.

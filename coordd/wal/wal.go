@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -45,7 +46,7 @@ type Log struct {
 	dir     string
 	options Options
 	metrics metrics
-	stopped chan struct{} // closed by Close
+	closed  atomic.Bool // Close has written the last frame
 
 	releasing sync.Mutex // held by Release and Close, taken before mu
 
@@ -55,11 +56,11 @@ type Log struct {
 	name     string  // path of file
 	header   *header // of the active segment
 	framing  framing
-	end      int64         // bytes of the active segment in use
-	number   uint64        // of the next frame
-	chain    uint32        // of the last frame
-	segments []Segment     // oldest first, the active one last
-	next     chan prepared // gets the next segment; nil unless that was requested
+	end      int64            // bytes of the active segment in use
+	number   uint64           // of the next frame
+	chain    uint32           // of the last frame
+	segments []Segment        // oldest first, the active one last
+	next     chan *disk.Draft // see prepareNext
 	// written is the state recorded in the frames on disk. pending is the state after the
 	// next frame.
 	written, pending state
@@ -112,7 +113,7 @@ func (o Options) Create(fsys disk.FS, dir string, metadata []byte, snap Position
 	}
 	var salt [8]byte
 	rand.Read(salt[:])
-	l := o.newLog(fsys, dir)
+	l := &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics()}
 	l.header = &header{metadata: metadata, fixedHeader: fixedHeader{Salt: binary.LittleEndian.Uint64(salt[:])}}
 	l.written = state{hard: stateOf(hs), base: snap, last: snap}
 	l.written.hard.Commit = max(l.written.hard.Commit, snap.Index)
@@ -121,10 +122,6 @@ func (o Options) Create(fsys disk.FS, dir string, metadata []byte, snap Position
 		return nil, err
 	}
 	return l, nil
-}
-
-func (o Options) newLog(fsys disk.FS, dir string) *Log {
-	return &Log{fs: fsys, dir: dir, options: o, metrics: newMetrics(), stopped: make(chan struct{})}
 }
 
 // Exists reports whether dir has a log, intact or damaged.
@@ -336,14 +333,17 @@ func (l *Log) Close() error {
 	defer l.releasing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if errors.Is(l.err, ErrClosed) {
+	if l.closed.Load() {
 		return ErrClosed
 	}
-	var flushErr error
+	var err error
 	if l.err == nil {
-		flushErr = l.flush()
+		err = l.flush()
 	}
 	l.err = ErrClosed
-	close(l.stopped)
-	return errors.Join(flushErr, l.discardNext(), l.file.Close())
+	l.closed.Store(true)
+	if unused := l.takeNext(); unused != nil {
+		err = errors.Join(err, unused.Abort())
+	}
+	return errors.Join(err, l.file.Close())
 }
