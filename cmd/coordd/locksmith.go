@@ -1,16 +1,12 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"log/slog"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/coordd/keysv2"
@@ -22,21 +18,7 @@ import (
 // openRebootLock connects the reboot lock of the v2 API to the slots of locksmith.
 func openRebootLock(client *clientv3.Client) keysv2.RebootLock {
 	lock := slots.Semaphores{Client: client}
-	return keysv2.RebootLock{
-		Read: func(ctx context.Context, group string) (string, int64, error) {
-			value, index, err := lock.Read(ctx, group)
-			return value, index, asStatus(err)
-		},
-		Swap: func(ctx context.Context, group string, index int64, value string) (int64, string, error) {
-			now, refusal, err := lock.Swap(ctx, group, index, value)
-			return now, refusal, asStatus(err)
-		},
-		Groups: func(ctx context.Context) ([]string, error) {
-			groups, err := lock.Groups(ctx)
-			return groups, asStatus(err)
-		},
-		Keys: slots.SemaphoreKeys,
-	}
+	return keysv2.RebootLock{Read: lock.Read, Swap: lock.Swap, Groups: lock.Groups, Keys: slots.SemaphoreKeys}
 }
 
 // rebootSlots finds the machines that hold a slot of locksmith.
@@ -52,14 +34,6 @@ func rebootSlots() upkeep.RebootSlots {
 			return upkeep.RebootHolder{Machine: r.Name(), Runs: r.Runs, Vague: r.Member == "" && r.Hostname == ""}
 		},
 	}
-}
-
-// asStatus converts an error of the client into the gRPC status that it came from.
-func asStatus(err error) error {
-	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		return status.Error(e.Code(), e.Error())
-	}
-	return err
 }
 
 // openFleetLock returns the FleetLock handler of a member, and its metrics.

@@ -61,7 +61,7 @@ func errorOf(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
-	text := status.Convert(err).Message()
+	text := statusOf(err).Message()
 	switch {
 	case isUnauthorized(err):
 		return fail(codeUnauthorized, "Insufficient credentials", 0)
@@ -75,14 +75,14 @@ func errorOf(err error) *Error {
 
 // isUnauthorized reports whether an error concerns the caller's identity or permissions.
 func isUnauthorized(err error) bool {
-	code := status.Code(err)
+	code := statusOf(err).Code()
 	return code == codes.PermissionDenied || code == codes.Unauthenticated ||
 		says(err, rpctypes.ErrGRPCUserEmpty) || says(err, rpctypes.ErrGRPCAuthFailed)
 }
 
 // isRefusal reports whether an error proves that nothing was written.
 func isRefusal(err error) bool {
-	switch status.Code(err) {
+	switch statusOf(err).Code() {
 	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted, codes.FailedPrecondition:
 		return true
 	}
@@ -90,8 +90,16 @@ func isRefusal(err error) bool {
 	return isOurs
 }
 
+// statusOf returns the gRPC status of an error. Those of [RebootLock] may come from etcd's client.
+func statusOf(err error) *status.Status {
+	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		return status.New(e.Code(), e.Error())
+	}
+	return status.Convert(err)
+}
+
 // says reports whether an error has the message of a known one. Codes are not enough, because many
 // errors share one.
 func says(err, known error) bool {
-	return err != nil && status.Convert(err).Message() == status.Convert(known).Message()
+	return err != nil && statusOf(err).Message() == status.Convert(known).Message()
 }

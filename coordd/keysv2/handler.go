@@ -6,6 +6,7 @@ package keysv2
 
 import (
 	"context"
+	"expvar"
 	"net"
 	"net/http"
 	"slices"
@@ -54,7 +55,8 @@ type Handler struct {
 	leases  pb.LeaseClient
 	cluster pb.ClusterClient
 	auth    pb.AuthClient
-	stats   *stats
+	started time.Time
+	stats   *expvar.Map
 	mux     routes.Mux
 
 	turn     *semaphore.Weighted // one request at a time changes a semaphore, or updates all for watchers
@@ -69,7 +71,8 @@ func New(cfg Config) *Handler {
 		leases:  pb.NewLeaseClient(cfg.Conn),
 		cluster: pb.NewClusterClient(cfg.Conn),
 		auth:    pb.NewAuthClient(cfg.Conn),
-		stats:   newStats(cfg.Now()),
+		started: cfg.Now(),
+		stats:   newStats(),
 		turn:    semaphore.NewWeighted(1),
 	}
 	h.mux.HandleFunc(Root, h.serveKeys)

@@ -39,7 +39,7 @@ func (h *Handler) serveKeys(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, q: q, w: w}
 	if err == nil {
 		if err = c.serve(r); err != nil {
-			h.stats.count(q, false)
+			c.count(false)
 		}
 	}
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *call) reply(done *result) error {
 	if c.q.noValue {
 		done.Node, done.PrevNode = nil, nil
 	}
-	c.stats.count(c.q, true)
+	c.count(true)
 	c.setIndex(done.header)
 	_ = c.cfg.Reserve(c.w, 0) // one node needs no room
 	return c.send(status, done.Event)
@@ -158,7 +158,7 @@ func (c *call) getOnce(member context.Context) error {
 		return err
 	}
 	listing(node, q.path, content.Kvs, now)
-	c.stats.count(q, true)
+	c.count(true)
 	c.setIndex(l.ResponseHeader)
 	return c.send(http.StatusOK, &Event{Action: actionGet, Node: node})
 }

@@ -30,16 +30,8 @@ func nodeKey(p string) string {
 
 // nodePath returns the path of the node with this key.
 func nodePath(key string) (p string, ok bool) {
-	rest, ok := strings.CutPrefix(key, Root)
-	if !ok || !strings.HasPrefix(rest, "/") {
-		return "", false
-	}
-	at := strings.LastIndex(rest, "//")
-	if at < 0 {
-		return "", false
-	}
-	p = rest[:at] + rest[at+1:]
-	return p, p != "/" && path.Clean(p) == p && nodeKey(p) == key
+	p = path.Clean("/" + strings.TrimPrefix(key, Root))
+	return p, p != "/" && nodeKey(p) == key
 }
 
 // keyRange is a half-open range of keys.
@@ -47,33 +39,23 @@ type keyRange struct{ from, to string }
 
 // below returns the range of all descendants of a directory.
 func below(dir string) keyRange {
-	if dir == "/" {
-		dir = ""
-	}
+	dir = strings.TrimSuffix(dir, "/")
 	return keyRange{Root + dir + "/", Root + dir + "0"} // '0' follows '/'
 }
 
 // directlyBelow returns the range of a directory's direct children.
 func directlyBelow(dir string) keyRange {
-	if dir == "/" {
-		dir = ""
-	}
+	dir = strings.TrimSuffix(dir, "/")
 	return keyRange{Root + dir + "//", Root + dir + "/0"}
 }
 
 // pathsTo returns the path and those of all directories above it, except the root, from top to
 // bottom.
 func pathsTo(p string) []string {
-	var paths []string
-	for i := 1; i < len(p); i++ {
-		if p[i] == '/' {
-			paths = append(paths, p[:i])
-		}
+	if p == "/" {
+		return nil
 	}
-	if p != "/" {
-		paths = append(paths, p)
-	}
-	return paths
+	return append(pathsTo(path.Dir(p)), p)
 }
 
 // isUnder reports whether p is below dir.

@@ -90,7 +90,7 @@ func TestOtherValues(t *testing.T) {
 }
 
 func TestPatterns(t *testing.T) {
-	for _, pattern := range []string{"/*", "/a", "/a/b", "/a/*", "/a/b/*", "/a*", "/a/b*"} {
+	for _, pattern := range []string{"/*", "/a", "/a/b", "/a/*", "/a/b/*", "/a*", "/a/b*", "/.*", "/a/.*"} {
 		ranges := rangesOf(pattern)
 		if got, ok := patternOf(ranges[0]); !ok || got != pattern {
 			t.Errorf("%s is read as %s, %v", pattern, got, ok)

@@ -48,13 +48,11 @@ const (
 func shown(p string, s *stored, now time.Time) *Node {
 	n := &Node{Key: p, Dir: s.dir, ModifiedIndex: s.modified, CreatedIndex: s.created}
 	if !s.dir {
-		value := string(s.value)
-		n.Value = &value
+		n.Value = new(string(s.value))
 	}
 	if !s.expires.IsZero() {
-		expires := s.expires.UTC()
-		n.Expiration = &expires
-		n.TTL = max(0, int64((expires.Sub(now)+time.Second-1)/time.Second))
+		n.Expiration = new(s.expires.UTC())
+		n.TTL = max(0, int64((s.expires.Sub(now)+time.Second-1)/time.Second))
 	}
 	return n
 }
@@ -102,15 +100,11 @@ const headline = "#v2"
 func decode(kv *mvccpb.KeyValue) *stored {
 	s := &stored{created: kv.ModRevision, modified: kv.ModRevision, value: kv.Value}
 	line, value, ok := bytes.Cut(kv.Value, []byte("\n"))
-	if !ok {
-		return s
-	}
-	words := strings.Split(string(line), " ")
-	if words[0] != headline {
+	if first, _, _ := bytes.Cut(line, []byte(" ")); !ok || string(first) != headline {
 		return s
 	}
 	d := &stored{created: s.created, modified: s.modified, value: value}
-	for _, word := range words[1:] {
+	for _, word := range strings.Split(string(line), " ")[1:] {
 		name, text, _ := strings.Cut(word, "=")
 		var err error
 		switch name {

@@ -38,28 +38,17 @@ func prefix(p string) keyRange { return keyRange{p, clientv3.GetPrefixRangeEnd(p
 
 // patternOf returns the pattern whose first range is r.
 func patternOf(r keyRange) (pattern string, ok bool) {
-	rest, ok := strings.CutPrefix(r.from, Root)
-	switch {
-	case !ok || rest == "" || r.to == "":
-		return "", false
-	case r.to == r.from+"\x00":
-		return nodePath(r.from)
-	case rest == "/":
-		return "/*", r == below("/")
-	case strings.HasSuffix(rest, "/"):
-		dir := strings.TrimSuffix(rest, "/")
-		return rest + "*", r == below(dir)
+	begin := strings.Replace(strings.TrimPrefix(r.from, Root), "//", "/", 1)
+	for _, pattern := range []string{begin, begin + "*"} {
+		if !isInvalid(pattern) && rangesOf(pattern)[0] == r {
+			return pattern, true
+		}
 	}
-	p, ok := nodePath(r.from)
-	return p + "*", ok && r == prefix(r.from)
+	return "", false
 }
 
 // may is the access that a v3 permission allows.
 type may struct{ read, write bool }
-
-func mayOf(t authpb.Permission_Type) may {
-	return may{t != authpb.WRITE, t != authpb.READ}
-}
 
 var permissionTypes = map[may]authpb.Permission_Type{
 	{read: true}:              authpb.READ,
@@ -74,7 +63,7 @@ func grantsOf(perms []*authpb.Permission) grants {
 	g := grants{}
 	for _, p := range perms {
 		if strings.HasPrefix(string(p.Key), Root) {
-			g[keyRange{string(p.Key), string(p.RangeEnd)}] = mayOf(p.PermType)
+			g[keyRange{string(p.Key), string(p.RangeEnd)}] = may{read: p.PermType != authpb.WRITE, write: p.PermType != authpb.READ}
 		}
 	}
 	return g
@@ -95,13 +84,10 @@ func (g grants) patterns() patterns {
 	p := patterns{[]string{}, []string{}}
 	for r := range g {
 		pattern, ok := patternOf(r)
-		if !ok {
-			continue
-		}
-		if g.of(pattern).read {
+		if ok && g.of(pattern).read {
 			p.Read = append(p.Read, pattern)
 		}
-		if g.of(pattern).write {
+		if ok && g.of(pattern).write {
 			p.Write = append(p.Write, pattern)
 		}
 	}

@@ -44,8 +44,7 @@ func parse(r *http.Request) (*request, error) {
 	q.noValue = f.bool("noValueOnSuccess")
 	q.ttl = f.ttl()
 	if r.Form.Has("prevExist") {
-		exist := f.bool("prevExist")
-		q.prevExist = &exist
+		q.prevExist = new(f.bool("prevExist"))
 	}
 	q.refresh = f.bool("refresh")
 	switch {
@@ -128,8 +127,6 @@ func (f *form) ttl() *time.Duration {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n > maxTTLSeconds {
 		f.fail(codeTTLNaN, `invalid value for "ttl"`)
-		return nil
 	}
-	d := time.Duration(n) * time.Second
-	return &d
+	return new(time.Duration(n) * time.Second)
 }

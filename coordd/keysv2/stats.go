@@ -2,26 +2,22 @@ package keysv2
 
 import (
 	"context"
-	"maps"
+	"encoding/json"
+	"expvar"
 	"net/http"
-	"sync"
 	"time"
 )
 
-// stats counts this member's requests since its start, with etcd's names. There is no count of
+// newStats returns the counters of this member's requests since its start, with etcd's names. There is no count of
 // expired nodes.
-type stats struct {
-	started time.Time
-	mu      sync.Mutex
-	counts  map[string]int64
-}
-
-func newStats(started time.Time) *stats {
-	s := &stats{started: started, counts: map[string]int64{"watchers": 0}}
+func newStats() *expvar.Map {
+	stats := new(expvar.Map)
+	stats.Add("watchers", 0)
 	for _, action := range []string{actionGet, actionSet, actionDelete, actionUpdate, actionCreate, actionCompareAndSwap, actionCompareAndDelete} {
-		s.counts[statOf(action, true)], s.counts[statOf(action, false)] = 0, 0
+		stats.Add(statOf(action, true), 0)
+		stats.Add(statOf(action, false), 0)
 	}
-	return s
+	return stats
 }
 
 func statOf(action string, ok bool) string {
@@ -34,13 +30,7 @@ func statOf(action string, ok bool) string {
 	return action + "Fail"
 }
 
-func (s *stats) add(name string, n int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.counts[name] += n
-}
-
-func (s *stats) count(q *request, ok bool) { s.add(statOf(q.action(), ok), 1) }
+func (c *call) count(ok bool) { c.stats.Add(statOf(c.q.action(), ok), 1) }
 
 type selfStats struct {
 	Name       string            `json:"name"`
@@ -59,11 +49,9 @@ func (h *Handler) answerStats(ctx context.Context, r *http.Request) (int, any, e
 	now, id := h.cfg.Node.Status(), hex(h.cfg.MemberID)
 	switch r.PathValue("of") {
 	case "store":
-		h.stats.mu.Lock()
-		defer h.stats.mu.Unlock()
-		return http.StatusOK, maps.Clone(h.stats.counts), nil
+		return http.StatusOK, json.RawMessage(h.stats.String()), nil
 	case "self":
-		s := selfStats{ID: id, State: "StateFollower", StartTime: h.stats.started, LeaderInfo: map[string]string{"leader": hex(now.Leader)}}
+		s := selfStats{ID: id, State: "StateFollower", StartTime: h.started, LeaderInfo: map[string]string{"leader": hex(now.Leader)}}
 		if now.IsLeader() {
 			s.State = "StateLeader"
 		}

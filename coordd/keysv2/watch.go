@@ -51,8 +51,8 @@ func (c *call) watch() (err error) {
 	if compacted := w.nodes.CompactRevision(); compacted > 0 {
 		return fail(codeIndexCleared, fmt.Sprintf("the requested history has been cleared [%d/%d]", compacted, c.q.waitIndex), compacted)
 	}
-	c.stats.add("watchers", 1)
-	defer c.stats.add("watchers", -1)
+	c.stats.Add("watchers", 1)
+	defer c.stats.Add("watchers", -1)
 	c.setIndex(now.ResponseHeader)
 	c.w.Header().Set("Content-Type", "application/json")
 	c.w.WriteHeader(http.StatusOK)
