@@ -4,6 +4,7 @@ package tlsconfig
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -42,17 +43,10 @@ type Options struct {
 	Logger                 *slog.Logger
 }
 
-type settings struct {
-	Config
-	Options
-}
-
-// clientCerts reports whether clients must send a certificate.
-func (c *Config) clientCerts() bool { return c.ClientCertAuth || c.TrustedCAFile != "" }
-
 // Source provides TLS configurations from the files. It is safe for concurrent use.
 type Source struct {
-	config settings
+	config  Config
+	options Options
 
 	mu       sync.Mutex
 	current  *material
@@ -61,16 +55,45 @@ type Source struct {
 
 // Open reads the files for the first time. It fails with an [fs.PathError] for the first file that cannot be used.
 func Open(c Config, o Options) (*Source, error) {
-	s := &Source{config: settings{c, o}}
-	read, err := s.read()
-	if err != nil {
+	s := &Source{config: c, options: o}
+	if err := s.refresh(); err != nil {
 		return nil, err
 	}
-	if s.current, err = read.parse(&s.config); err != nil {
-		return nil, err
-	}
-	s.current.warnOfExpiry(&s.config, time.Now())
 	return s, nil
+}
+
+// load returns the current content of the files. If the files cannot be read or used, it returns
+// the previous content. That happens, for example, while only one file of a pair has been
+// replaced.
+func (s *Source) load() *material {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.refresh(); err == nil {
+		s.reported = ""
+	} else if err.Error() != s.reported {
+		s.reported = err.Error()
+		s.options.Logger.Warn("cannot use the changed certificate files; keeping the previous certificates", "error", err)
+	}
+	return s.current
+}
+
+// refresh reads the files, and replaces current if they have changed.
+func (s *Source) refresh() error {
+	read, err := s.read()
+	if err != nil || s.current != nil && maps.EqualFunc(read, s.current.read, bytes.Equal) {
+		return err
+	}
+	m, err := read.parse(&s.config)
+	if err != nil {
+		return err
+	}
+	if s.current != nil {
+		s.options.Logger.Info("reloaded certificate files", "cert-file", s.config.CertFile, "trusted-ca-file", s.config.TrustedCAFile)
+	}
+	s.current = m
+	s.warnOfExpiry(m.cert, s.config.CertFile)
+	s.warnOfExpiry(m.client, s.config.ClientCertFile)
+	return nil
 }
 
 // contents is the content of the files, by name.
@@ -105,16 +128,13 @@ type material struct {
 	revoked      map[string]bool  // serial numbers
 }
 
-func (c contents) parse(config *settings) (m *material, err error) {
+func (c contents) parse(config *Config) (m *material, err error) {
 	m = &material{read: c}
 	if m.cert, err = c.pair(config.CertFile, config.KeyFile); err != nil {
 		return nil, err
 	}
 	if m.client, err = c.pair(config.ClientCertFile, config.ClientKeyFile); err != nil {
 		return nil, err
-	}
-	if m.client == nil {
-		m.client = m.cert
 	}
 	if name := config.TrustedCAFile; name != "" {
 		m.authorities = x509.NewCertPool()
@@ -156,53 +176,19 @@ func parseCRL(data []byte) (map[string]bool, error) {
 	return revoked, nil
 }
 
-// warnOfExpiry logs certificates that are not valid yet, have expired or have less than a tenth of their lifetime left.
-func (m *material) warnOfExpiry(c *settings, now time.Time) {
-	warn := func(cert *tls.Certificate, file string) {
-		life, left := cert.Leaf.NotAfter.Sub(cert.Leaf.NotBefore), cert.Leaf.NotAfter.Sub(now)
-		switch {
-		case left <= 0:
-			c.Logger.Error("a certificate has expired; replace the file", "cert-file", file, "not-after", cert.Leaf.NotAfter)
-		case cert.Leaf.NotBefore.After(now):
-			c.Logger.Error("a certificate is not valid yet; correct the clock, or replace the file", "cert-file", file, "not-before", cert.Leaf.NotBefore)
-		case left < life/10:
-			c.Logger.Warn("a certificate expires soon", "cert-file", file, "not-after", cert.Leaf.NotAfter)
-		}
+// warnOfExpiry logs a certificate that is not valid yet, has expired or has less than a tenth of its lifetime left.
+func (s *Source) warnOfExpiry(cert *tls.Certificate, file string) {
+	if cert == nil {
+		return
 	}
-	if m.cert != nil {
-		warn(m.cert, c.CertFile)
+	switch log, begin, end := s.options.Logger, cert.Leaf.NotBefore, cert.Leaf.NotAfter; {
+	case time.Until(end) <= 0:
+		log.Error("a certificate has expired; replace the file", "cert-file", file, "not-after", end)
+	case time.Until(begin) > 0:
+		log.Error("a certificate is not valid yet; correct the clock, or replace the file", "cert-file", file, "not-before", begin)
+	case time.Until(end) < end.Sub(begin)/10:
+		log.Warn("a certificate expires soon", "cert-file", file, "not-after", end)
 	}
-	if c.ClientCertFile != "" {
-		warn(m.client, c.ClientCertFile)
-	}
-}
-
-// load returns the current content of the files. If the files cannot be read or used, it returns
-// the previous content. That happens, for example, while only one file of a pair has been
-// replaced.
-func (s *Source) load() *material {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	read, err := s.read()
-	if err == nil && maps.EqualFunc(read, s.current.read, bytes.Equal) {
-		s.reported = ""
-		return s.current
-	}
-	var m *material
-	if err == nil {
-		m, err = read.parse(&s.config)
-	}
-	if err != nil {
-		if text := err.Error(); text != s.reported {
-			s.reported = text
-			s.config.Logger.Warn("cannot use the changed certificate files; keeping the previous certificates", "error", err)
-		}
-		return s.current
-	}
-	s.current, s.reported = m, ""
-	s.config.Logger.Info("reloaded certificate files", "cert-file", s.config.CertFile, "trusted-ca-file", s.config.TrustedCAFile)
-	m.warnOfExpiry(&s.config, time.Now())
-	return m
 }
 
 // NotAfter returns when the server's certificate expires. It is zero without a certificate.
@@ -217,33 +203,28 @@ func (s *Source) NotAfter() (t time.Time) {
 // It stays valid when the files change.
 func (s *Source) Server(protocols ...string) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, // the minimum that GetConfigForClient can choose
-		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			return s.load().server(&s.config, hello, protocols), nil
-		},
+		MinVersion:         tls.VersionTLS12, // the minimum that GetConfigForClient can choose
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) { return s.server(hello, protocols), nil },
 	}
 }
 
 // server returns the configuration for one handshake.
-func (m *material) server(c *settings, hello *tls.ClientHelloInfo, protocols []string) *tls.Config {
-	config := m.base(c)
+func (s *Source) server(hello *tls.ClientHelloInfo, protocols []string) *tls.Config {
+	m, config := s.load(), s.base()
 	config.NextProtos = protocols
 	config.Certificates = []tls.Certificate{*m.cert}
 	// A resumed session would still accept a certificate whose authority is no longer trusted.
 	config.SessionTicketsDisabled = true
-	if !c.clientCerts() {
+	if !s.config.ClientCertAuth && s.config.TrustedCAFile == "" {
 		return config
 	}
 	config.ClientAuth = tls.RequireAndVerifyClientCert
 	config.ClientCAs = m.authorities
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		if err := m.accept(c, state); err != nil {
+		if err := m.accept(&s.config, state); err != nil || !s.options.CheckClientAddress {
 			return err
 		}
-		if c.CheckClientAddress {
-			return checkAddress(hello.Context(), state.PeerCertificates[0], hello.Conn.RemoteAddr())
-		}
-		return nil
+		return checkAddress(hello.Context(), state.PeerCertificates[0], hello.Conn.RemoteAddr())
 	}
 	return config
 }
@@ -251,12 +232,11 @@ func (m *material) server(c *settings, hello *tls.ClientHelloInfo, protocols []s
 // Client returns the configuration for one connection to the server with this name or address. It
 // uses the current content of the files.
 func (s *Source) Client(serverName string) *tls.Config {
-	m := s.load()
-	config := m.base(&s.config)
+	m, config := s.load(), s.base()
 	config.ServerName = serverName
 	config.RootCAs = m.authorities
-	if m.client != nil {
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.client, nil }
+	if cert := cmp.Or(m.client, m.cert); cert != nil {
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
 	if s.config.TrustAnyServer {
 		config.InsecureSkipVerify = true
@@ -266,16 +246,16 @@ func (s *Source) Client(serverName string) *tls.Config {
 	return config
 }
 
-func (m *material) base(c *settings) *tls.Config {
-	config := &tls.Config{MinVersion: max(c.MinVersion, tls.VersionTLS12), MaxVersion: c.MaxVersion}
-	if len(c.CipherSuites) > 0 { // an empty list that is not nil would allow no suite of TLS 1.2
-		config.CipherSuites = c.CipherSuites
+func (s *Source) base() *tls.Config {
+	config := &tls.Config{MinVersion: max(s.options.MinVersion, tls.VersionTLS12), MaxVersion: s.options.MaxVersion}
+	if len(s.options.CipherSuites) > 0 { // an empty list that is not nil would allow no suite of TLS 1.2
+		config.CipherSuites = s.options.CipherSuites
 	}
 	return config
 }
 
 // accept rejects a verified certificate that is revoked or not allowed.
-func (m *material) accept(c *settings, state tls.ConnectionState) error {
+func (m *material) accept(c *Config, state tls.ConnectionState) error {
 	for _, cert := range state.PeerCertificates {
 		if m.revoked[cert.SerialNumber.String()] {
 			return fmt.Errorf("certificate of %s with serial number %x is revoked", cert.Subject, cert.SerialNumber)
