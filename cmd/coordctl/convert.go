@@ -45,23 +45,22 @@ one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.
 			if *walDir != "" && len(r.args) > 1 {
 				return badArguments("--wal-dir works only with one data directory, but there are %d", len(r.args))
 			}
-			dirs := make([]datadir.Layout, len(r.args))
-			for i, arg := range r.args {
-				dirs[i] = datadir.Layout{Data: arg, WAL: *walDir}
+			var found []restore.EtcdMember
+			for _, dir := range r.args {
+				m, err := restore.OpenEtcd(datadir.Layout{Data: dir, WAL: *walDir})
+				if err != nil {
+					return err
+				}
+				defer m.Close() // its lock protected only reads
+				if found = append(found, m); m.Cluster != found[0].Cluster {
+					return fmt.Errorf("%s is of cluster %x, %s of cluster %x: give the directories of one cluster", found[0].Data, found[0].Cluster, dir, m.Cluster)
+				}
 			}
-			found, locks, err := restore.OpenEtcd(dirs)
-			if err != nil {
-				return err
-			}
-			defer locks.Close() // they protected only reads
 			if *to == "" {
 				showEnds(r, found)
 				return nil
 			}
-			for i := range found {
-				found[i].MaxLearners = *learners
-			}
-			return convert(r, found, *to, *newest)
+			return convert(r, found, *to, *newest, *learners)
 		},
 	}
 }
@@ -79,9 +78,9 @@ func showEnds(r request, members []restore.EtcdMember) {
 	}
 }
 
-func convert(r request, members []restore.EtcdMember, to string, newest bool) error {
+func convert(r request, members []restore.EtcdMember, to string, newest bool, maxLearners uint32) error {
 	defer r.showElapsed("Converting " + restore.Newest(members).Data)()
-	made, err := restore.Convert(members, to, newest)
+	made, err := restore.Convert(members, to, newest, maxLearners)
 	if errors.Is(err, restore.ErrOtherLogs) {
 		return fmt.Errorf("%w. Run 'coordctl convert' without --to on each machine, then with --to and --newest on the machine with the newest log", err)
 	} else if err != nil {

@@ -35,43 +35,29 @@ var (
 // EtcdMember is the directory of a stopped etcd member.
 type EtcdMember struct {
 	datadir.Layout
+	io.Closer   // lets the member start again
 	Cluster, ID uint64
 	Last        etcdlog.Position // last entry of its log
-	MaxLearners uint32           // its flag --max-learners; 0 means 1, the default of etcd
 }
 
-// OpenEtcd finds the last log entry of each etcd member, and prevents the members from
-// starting until locks is closed. It writes nothing. The members must belong to one
-// cluster. OpenEtcd fails with [datadir.ErrRunning] if a member runs, and with
-// [etcdlog.ErrNotWhole] if a log is not whole.
-func OpenEtcd(dirs []datadir.Layout) (found []EtcdMember, locks io.Closer, err error) {
-	var held closers
-	defer func() {
-		if err != nil {
-			held.Close() // nothing was written under them
-		}
-	}()
-	for _, dir := range dirs {
-		if err := dir.RefuseEtcd(); err == nil {
-			return nil, nil, fmt.Errorf("restore: there is no log of etcd in %s: give the --data-dir of an etcd member, and its --wal-dir if it has one", dir.Log())
-		} else if !errors.Is(err, datadir.ErrEtcd) {
-			return nil, nil, err
-		}
-		lock, err := dir.LockEtcd()
-		if err != nil {
-			return nil, nil, fmt.Errorf("%s: %w", dir.Data, err)
-		}
-		held = append(held, lock)
-		log, err := readLog(dir, math.MaxUint64)
-		if err != nil {
-			return nil, nil, err
-		}
-		found = append(found, EtcdMember{Layout: dir, Cluster: log.ClusterID, ID: log.MemberID, Last: log.Last})
-		if log.ClusterID != found[0].Cluster {
-			return nil, nil, fmt.Errorf("restore: %s is of cluster %x, %s of cluster %x: give the directories of one cluster", dirs[0].Data, found[0].Cluster, dir.Data, log.ClusterID)
-		}
+// OpenEtcd finds the last log entry of an etcd member, and prevents the member from starting until the result is closed.
+// It writes nothing. It fails with [datadir.ErrRunning] if the member runs, and with [etcdlog.ErrNotWhole] if the log is not
+// whole.
+func OpenEtcd(dir datadir.Layout) (m EtcdMember, err error) {
+	if err := dir.RefuseEtcd(); err == nil {
+		return m, fmt.Errorf("restore: there is no log of etcd in %s: give the --data-dir of an etcd member, and its --wal-dir if it has one", dir.Log())
+	} else if !errors.Is(err, datadir.ErrEtcd) {
+		return m, err
 	}
-	return found, held, nil
+	lock, err := dir.LockEtcd()
+	if err != nil {
+		return m, fmt.Errorf("%s: %w", dir.Data, err)
+	}
+	log, err := readLog(dir, math.MaxUint64)
+	if err != nil {
+		return m, errors.Join(err, lock.Close())
+	}
+	return EtcdMember{Layout: dir, Closer: lock, Cluster: log.ClusterID, ID: log.MemberID, Last: log.Last}, nil
 }
 
 // readLog reads the log of an etcd member. If the log is not whole, the error says what to
@@ -85,15 +71,6 @@ func readLog(dir datadir.Layout, behind uint64) (*etcdlog.Log, error) {
 		return nil, fmt.Errorf("%s: %w. Start etcd on it to repair an interrupted write, stop it with SIGTERM, and convert again. If etcd does not start, convert another member's directory, or restore a backup with 'coordctl snapshot restore'", dir.Data, err)
 	}
 	return log, err
-}
-
-type closers []io.Closer
-
-func (c closers) Close() (err error) {
-	for _, one := range c {
-		err = errors.Join(err, one.Close())
-	}
-	return err
 }
 
 // Newest returns the member with the most up-to-date log, by the rule of Raft's leader
@@ -115,14 +92,14 @@ type Converted struct {
 }
 
 // Convert creates the directory to, with the data directories of all members of a new
-// cluster. It reads the directories that OpenEtcd has found and does not change them. The
+// cluster. It reads the members found, which must be of one cluster, and changes nothing there. The
 // new cluster has the members of the old one, and the state after the newest log. to must
 // not exist; it appears only when everything is durable.
 //
 // found must have a majority of the voters, unless newest says that no other member has a
-// later log. Convert fails with [ErrOtherLogs], [ErrInDoubt], [etcdlog.ErrNotWhole] or
-// [backend.ErrDamaged].
-func Convert(found []EtcdMember, to string, newest bool) (made []Converted, err error) {
+// later log. maxLearners is etcd's flag --max-learners; 0 means 1, its default. Convert fails with
+// [ErrOtherLogs], [ErrInDoubt], [etcdlog.ErrNotWhole] or [backend.ErrDamaged].
+func Convert(found []EtcdMember, to string, newest bool, maxLearners uint32) (made []Converted, err error) {
 	to = filepath.Clean(to)
 	building := to + ".converting"
 	if _, err := os.Lstat(to); err == nil {
@@ -142,7 +119,7 @@ func Convert(found []EtcdMember, to string, newest bool) (made []Converted, err 
 		}
 	}()
 	fsys, store := disk.OS(), filepath.Join(building, storeName)
-	members, err := convertStore(Newest(found), store)
+	members, err := convertStore(Newest(found), store, maxLearners)
 	if err == nil {
 		err = checkCompared(found, member.ConfState(members).Voters, newest)
 	}
@@ -173,7 +150,7 @@ func Convert(found []EtcdMember, to string, newest bool) (made []Converted, err 
 
 // convertStore creates the first store of a new cluster, from an etcd member's store and
 // the entries that only its log has. It returns the members.
-func convertStore(from EtcdMember, to string) (members []*coordpb.Member, err error) {
+func convertStore(from EtcdMember, to string, maxLearners uint32) (members []*coordpb.Member, err error) {
 	if err := copyStore(from.Store(), to, true); err != nil {
 		return nil, err
 	}
@@ -193,7 +170,7 @@ func convertStore(from EtcdMember, to string) (members []*coordpb.Member, err er
 	if err != nil {
 		return nil, err
 	}
-	replayer := newReplayer(store, release, max(from.MaxLearners, 1))
+	replayer := newReplayer(store, release, max(maxLearners, 1))
 	for _, e := range log.Entries {
 		if err := replayer.apply(e); err != nil {
 			return nil, fmt.Errorf("%s: %w. Start etcd on it once more and stop it with SIGTERM: then its store has that too", from.Data, err)
