@@ -14,29 +14,23 @@ import (
 
 // describeEntry describes each command in a log entry.
 func describeEntry(e *raftpb.Entry) []string {
-	switch e.GetType() {
-	case raftpb.EntryConfChange:
-		var change raftpb.ConfChange
-		if err := proto.Unmarshal(e.GetData(), &change); err != nil {
-			return []string{fmt.Sprintf("no change of the configuration: %v", err)}
-		}
-		return append(describeChanges(change.AsV2()), describeBatch(change.GetContext())...)
-	case raftpb.EntryConfChangeV2:
-		var change raftpb.ConfChangeV2
-		if err := proto.Unmarshal(e.GetData(), &change); err != nil {
-			return []string{fmt.Sprintf("no change of the configuration: %v", err)}
-		}
-		return append(describeChanges(&change), describeBatch(change.GetContext())...)
-	}
-	if len(e.GetData()) == 0 {
+	switch {
+	case e.GetType() == raftpb.EntryConfChange:
+		return describeChange(e.GetData(), new(raftpb.ConfChange))
+	case e.GetType() == raftpb.EntryConfChangeV2:
+		return describeChange(e.GetData(), new(raftpb.ConfChangeV2))
+	case len(e.GetData()) == 0:
 		return []string{"nothing: a leader's first entry"}
 	}
 	return describeBatch(e.GetData())
 }
 
-func describeChanges(change *raftpb.ConfChangeV2) []string {
-	var list []string
-	for _, c := range change.GetChanges() {
+// describeChange decodes data into change, and describes it and the commands that it carries.
+func describeChange(data []byte, change raftpb.ConfChangeI) (list []string) {
+	if err := proto.Unmarshal(data, change.(proto.Message)); err != nil {
+		return []string{fmt.Sprintf("no change of the configuration: %v", err)}
+	}
+	for _, c := range change.AsV2().GetChanges() {
 		what := map[raftpb.ConfChangeType]string{
 			raftpb.ConfChangeAddNode:        "voter",
 			raftpb.ConfChangeRemoveNode:     "no member any more",
@@ -45,7 +39,7 @@ func describeChanges(change *raftpb.ConfChangeV2) []string {
 		}[c.GetType()]
 		list = append(list, fmt.Sprintf("%s becomes %s", hexID(c.GetNodeId()), what))
 	}
-	return list
+	return append(list, describeBatch(change.AsV2().GetContext())...)
 }
 
 func describeBatch(data []byte) []string {
@@ -102,15 +96,8 @@ func describeTxn(r *pb.TxnRequest) string {
 	branch := func(ops []*pb.RequestOp) string {
 		list := make([]string, len(ops))
 		for i, op := range ops {
-			switch op := op.GetRequest().(type) {
-			case *pb.RequestOp_RequestPut:
-				list[i] = describeRequest(op.RequestPut)
-			case *pb.RequestOp_RequestDeleteRange:
-				list[i] = describeRequest(op.RequestDeleteRange)
-			case *pb.RequestOp_RequestRange:
-				list[i] = describeRequest(op.RequestRange)
-			case *pb.RequestOp_RequestTxn:
-				list[i] = describeTxn(op.RequestTxn)
+			for _, request := range op.ProtoReflect().Range { // its only field
+				list[i] = describeRequest(request.Message().Interface())
 			}
 		}
 		return "{" + strings.Join(list, ", ") + "}"

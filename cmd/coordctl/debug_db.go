@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -70,16 +71,14 @@ records with --rev and --key. Values are cut off after 64 bytes, except with --h
 
 // findBucket returns the bucket with a name; "" is the bucket key. ofKey says that the flags select records of keys.
 func findBucket(name string, ofKey bool) (backend.Bucket, error) {
-	for bucket := range backend.Buckets {
-		switch {
-		case bucket.String() != cmp.Or(name, backend.Key.String()):
-		case bucket != backend.Key && ofKey:
-			return 0, badArguments("--key and --rev work only with the bucket key, not with %s", bucket)
-		default:
-			return bucket, nil
-		}
+	i := slices.Index(backend.Names[:], cmp.Or(name, backend.Key.String()))
+	if i < 0 {
+		return 0, badArguments("there is no bucket %q; use one of %v", name, backend.Names)
 	}
-	return 0, badArguments("there is no bucket %q; use one of %v", name, backend.Names)
+	if ofKey && backend.Bucket(i) != backend.Key {
+		return 0, badArguments("--key and --rev work only with the bucket key, not with %s", name)
+	}
+	return backend.Bucket(i), nil
 }
 
 func overview(r request, b backend.Backend, store *backend.Reader) {

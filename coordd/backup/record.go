@@ -102,13 +102,6 @@ func (r *Recorder) baseDue() bool {
 
 // Add takes the next response. If that ends a file, the file is durable on return.
 func (r *Recorder) Add(m *coordv1.FollowResponse) error {
-	if err := r.save(m); err != nil {
-		return fmt.Errorf("backup: %w", err)
-	}
-	return nil
-}
-
-func (r *Recorder) save(m *coordv1.FollowResponse) (err error) {
 	if r.part == nil && m.GetKind() == kindLog && m.GetEnd() != nil && len(m.GetData()) == 0 {
 		r.idle = max(r.idle, m.GetIdleMillis())
 		return nil

@@ -147,7 +147,7 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 		silence.Stop()
 		m.IdleMillis = min(m.GetIdleMillis(), time.Now().UnixMilli()) // one of the clocks may be wrong
 		if err := recorder.Add(m); err != nil {
-			return err
+			return fmt.Errorf("backup: %w", err)
 		}
 		if m.GetEnd() != nil {
 			ended()
