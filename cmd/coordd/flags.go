@@ -26,28 +26,25 @@ type settings struct {
 
 // bindFlags binds the flags to cfg and returns them by section. The values in cfg are the defaults.
 func bindFlags(f *pflag.FlagSet, cfg *settings) (sections []section) {
-	for _, s := range []struct {
-		title string
-		bind  func(*pflag.FlagSet, *settings)
-	}{
-		{"Settings", bindSettings},
-		{"Member", bindMember},
-		{"Cluster", bindCluster},
-		{"Security", bindSecurity},
-		{"Users", bindUsers},
-		{"Limits", bindLimits},
-		{"Store", bindStore},
-		{"Replication", bindReplication},
-		{"Monitoring", bindMonitoring},
-		{"Reboots", bindReboots},
-		{"Danger", bindDanger},
-		{"Log", bindLog},
-		{"Repair", bindRepair},
-	} {
-		flags := newFlagSet()
-		s.bind(flags, cfg)
-		f.AddFlagSet(flags)
-		sections = append(sections, section{s.title, flags})
+	in := func(title string) *pflag.FlagSet {
+		sections = append(sections, section{title, newFlagSet()})
+		return sections[len(sections)-1].flags
+	}
+	in("Settings").StringVar(&cfg.configFile, "config-file", "", "configuration file in etcd's format; flags and the environment take precedence")
+	bindMember(in("Member"), cfg)
+	bindCluster(in("Cluster"), cfg)
+	bindSecurity(in("Security"), cfg)
+	bindUsers(in("Users"), cfg)
+	bindLimits(in("Limits"), cfg)
+	bindStore(in("Store"), cfg)
+	bindReplication(in("Replication"), cfg)
+	bindMonitoring(in("Monitoring"), cfg)
+	bindReboots(in("Reboots"), cfg)
+	in("Danger").BoolVar(&cfg.ForceNewCluster, "force-new-cluster", false, "start a new cluster of only this member with its data; the other members must never run again")
+	bindLog(in("Log"), cfg)
+	in("Repair").BoolVar(&cfg.rebuild, "rebuild-from-peers", false, "replace damaged or lost data of this member with data from the others, then serve; use it for one start only")
+	for _, s := range sections {
+		f.AddFlagSet(s.flags)
 	}
 	return sections
 }
@@ -56,10 +53,6 @@ func newFlagSet() *pflag.FlagSet {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.SortFlags = false
 	return f
-}
-
-func bindSettings(f *pflag.FlagSet, cfg *settings) {
-	f.StringVar(&cfg.configFile, "config-file", "", "configuration file in etcd's format; flags and the environment take precedence")
 }
 
 func bindMember(f *pflag.FlagSet, cfg *settings) {
@@ -168,19 +161,11 @@ func bindReboots(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.FleetLock.User, "fleet-lock-user", "", "user whose permissions machines have if authentication is enabled (default: the user of the machine's certificate)")
 }
 
-func bindDanger(f *pflag.FlagSet, cfg *settings) {
-	f.BoolVar(&cfg.ForceNewCluster, "force-new-cluster", false, "start a new cluster of only this member with its data; the other members must never run again")
-}
-
 func bindLog(f *pflag.FlagSet, cfg *settings) {
 	cfg.log = defaultLog()
 	f.StringVar(&cfg.log.level, "log-level", cfg.log.level, "debug, info, warn or error; SIGUSR1 switches to debug and back")
 	f.StringVar(&cfg.log.format, "log-format", cfg.log.format, "json, text (etcd's name console works too), or auto: text on a terminal, else json")
 	f.Var(&cfg.log.outputs, "log-outputs", "stderr, stdout or file names; coordd appends to files")
-}
-
-func bindRepair(f *pflag.FlagSet, cfg *settings) {
-	f.BoolVar(&cfg.rebuild, "rebuild-from-peers", false, "replace damaged or lost data of this member with data from the others, then serve; use it for one start only")
 }
 
 // list is a flag of comma-separated words. If the flag is repeated, the last value counts.

@@ -150,10 +150,7 @@ func (g *gateway) serve(ctx context.Context, l net.Listener) {
 			return
 		default:
 			g.log.Warn("cannot accept a connection", "error", err)
-			select {
-			case <-time.After(acceptRetryDelay):
-			case <-ctx.Done():
-			}
+			time.Sleep(acceptRetryDelay)
 		}
 	}
 }

@@ -125,13 +125,13 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 // unservedProxyFlags returns the flags of 'etcd grpc-proxy start' without effect.
 func unservedProxyFlags() []unserved {
 	const noRegister = "name all proxies in the --endpoints of the clients, or in DNS"
-	return eachNamed([]unserved{
-		{name: "dial-keepalive-time dial-keepalive-timeout endpoints-auto-sync-interval max-recv-bytes"},
-		{name: "permit-without-stream serializable-ordering enable-grpc-logging", isBool: true},
-		{name: "resolver-prefix", harmless: []string{""}, why: noRegister},
-		{name: "resolver-ttl", harmless: []string{"0"}, why: noRegister},
-		{name: "leasing-prefix", harmless: []string{""}, why: "reads are local without it, but other proxies with this prefix would miss writes"},
-	})
+	return []unserved{
+		{names: "dial-keepalive-time dial-keepalive-timeout endpoints-auto-sync-interval max-recv-bytes"},
+		{names: "permit-without-stream serializable-ordering enable-grpc-logging", isBool: true},
+		{names: "resolver-prefix", harmless: []string{""}, why: noRegister},
+		{names: "resolver-ttl", harmless: []string{"0"}, why: noRegister},
+		{names: "leasing-prefix", harmless: []string{""}, why: "reads are local without it, but other proxies with this prefix would miss writes"},
+	}
 }
 
 // observer returns the settings of the observer that serves the clients.

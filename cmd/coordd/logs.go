@@ -27,7 +27,7 @@ type logs struct {
 	*slog.Logger
 	level      *slog.LevelVar
 	configured slog.Level
-	files      []*os.File
+	files      []*os.File // open until the program ends
 }
 
 // open returns the logger, which writes to stderr by default.
@@ -42,7 +42,7 @@ func (l logFlags) open(stderr io.Writer) (opened *logs, err error) {
 	}
 	outputs, err := opened.openOutputs(l.outputs, stderr)
 	if err != nil {
-		return nil, errors.Join(err, opened.close())
+		return nil, err
 	}
 	var handlers []slog.Handler
 	for _, out := range outputs {
@@ -98,14 +98,6 @@ func (l *logs) openOutputs(names []string, stderr io.Writer) (all []io.Writer, e
 		return nil, errors.New("--log-outputs is empty: give stderr, stdout or file names")
 	}
 	return all, nil
-}
-
-func (l *logs) close() error {
-	var errs []error
-	for _, file := range l.files {
-		errs = append(errs, file.Close())
-	}
-	return errors.Join(errs...)
 }
 
 // reopen opens the files by name again, because logrotate may have renamed them.

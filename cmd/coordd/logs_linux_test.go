@@ -24,9 +24,6 @@ func TestEachOutputGetsItsFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Info("saved", "took", 5*time.Second)
-	if err := l.close(); err != nil {
-		t.Fatal(err)
-	}
 	if line, err := bufio.NewReader(screen).ReadString('\n'); err != nil || !strings.HasSuffix(strings.TrimSpace(line), " INFO  saved took=5s") {
 		t.Errorf("the terminal got %q, %v; want text", line, err)
 	}

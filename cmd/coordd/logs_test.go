@@ -20,9 +20,6 @@ func TestLogOutputs(t *testing.T) {
 	}
 	l.Info("too low")
 	l.Warn("high enough", "key", 1)
-	if err := l.close(); err != nil {
-		t.Fatal(err)
-	}
 	written, err := os.ReadFile(file)
 	for _, log := range []string{string(written), stderr.String()} {
 		if err != nil || strings.Count(log, "\n") != 1 || !strings.Contains(log, `msg="high enough" key=1`) {
@@ -74,7 +71,6 @@ func TestReopenReportsErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.close()
 	if err := os.Rename(dir, dir+".old"); err != nil {
 		t.Fatal(err)
 	}
@@ -105,9 +101,6 @@ func TestLogRotation(t *testing.T) {
 	}
 	l.reopen()
 	l.Info("after")
-	if err := l.close(); err != nil {
-		t.Fatal(err)
-	}
 	for name, want := range map[string]string{file + ".1": "before", file: "after"} {
 		if written, err := os.ReadFile(name); err != nil || !strings.Contains(string(written), want) {
 			t.Errorf("%s: %q, %v; want %q in it", name, written, err, want)

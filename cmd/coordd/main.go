@@ -112,7 +112,6 @@ func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Wr
 	if err != nil {
 		return err
 	}
-	defer logs.close()
 	warnUnused(logs, flags, unknown)
 	if cfg.rebuild {
 		notify(logs.Logger, "STATUS=rebuilding from the other members")

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// unserved is an etcd flag that has no effect in coordd. coordd accepts it, so that etcd's command lines work, but
+// unserved describes etcd flags that have no effect in coordd. coordd accepts them, so that etcd's command lines work, but
 // refuses values that request an unsupported function. FLAGS.md says why the other flags have no effect.
 type unserved struct {
-	name     string
+	names    string // separated by spaces
 	isBool   bool
 	harmless []string // accepted values beside those that ask for nothing; empty: all
 	why      string   // why other values are refused
@@ -20,46 +20,35 @@ type unserved struct {
 // unservedFlags returns all etcd flags without effect.
 func unservedFlags() []unserved {
 	off := []string{"false"}
-	return eachNamed([]unserved{
-		{name: "snapshot-count max-snapshots max-wals backend-bbolt-freelist-type backend-batch-interval backend-batch-limit " +
+	return []unserved{
+		{names: "snapshot-count max-snapshots max-wals backend-bbolt-freelist-type backend-batch-interval backend-batch-limit " +
 			"bootstrap-defrag-threshold-megabytes compaction-sleep-interval downgrade-check-time raft-read-timeout raft-write-timeout " +
 			"warning-apply-duration v2-deprecation logger log-rotation-config-json client-cert-file client-key-file feature-gates " +
 			"discovery-fallback discovery-dial-timeout discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout " +
 			"distributed-tracing-address distributed-tracing-service-name distributed-tracing-instance-id distributed-tracing-sampling-rate " +
 			"proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout proxy-read-timeout"},
-		{name: "initial-election-tick-advance socket-reuse-address discovery-insecure-transport discovery-insecure-skip-tls-verify " +
+		{names: "initial-election-tick-advance socket-reuse-address discovery-insecure-transport discovery-insecure-skip-tls-verify " +
 			"cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer " +
 			"max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot v vv test.coverprofile test.outputdir " +
 			"initial-corrupt-check compact-hash-check-enabled stop-grpc-service-on-defrag txn-mode-write-with-shared-buffer " +
 			"enable-lease-checkpoint enable-lease-checkpoint-persist", isBool: true},
 
-		{name: "unsafe-no-fsync", isBool: true, harmless: off, why: "coordd acknowledges a write only when it is on the disk; remove this setting"},
-		{name: "memory-mlock", isBool: true, harmless: off, why: "the store maps more addresses than there is memory; turn off swap, or set MemorySwapMax=0 for the unit"},
-		{name: "socket-reuse-port", isBool: true, harmless: off, why: "two members on one port would take each other's clients; give each its own port"},
-		{name: "enable-grpc-gateway", isBool: true, harmless: []string{"true"}, why: "the gateway is always on; remove this setting"},
-		{name: "enable-log-rotation", isBool: true, harmless: off, why: "let logrotate rename the file and send SIGHUP, or log to the journal"},
-		{name: "enable-distributed-tracing", isBool: true, harmless: off, why: "remove this setting; coordd logs slow requests with the time of each step"},
-		{name: "debug", isBool: true, harmless: off, why: "use log-level: debug"},
-		{name: "log-package-levels", harmless: []string{""}, why: "all packages have one level; use log-level"},
-		{name: "ca-file", harmless: []string{""}, why: "use trusted-ca-file, with client-cert-auth"},
-		{name: "peer-ca-file", harmless: []string{""}, why: "use peer-trusted-ca-file, with peer-client-cert-auth"},
-		{name: "enable-v2v3", harmless: []string{""}, why: "remove this setting; enable-v2 serves the v2 API"},
-		{name: "grpc-additional-server-options", harmless: []string{""}, why: "remove this setting; it is for programs that contain etcd"},
-		{name: "proxy", harmless: []string{"off"}, why: "run 'coordd grpc-proxy start'"},
-		{name: "discovery discovery-token discovery-endpoints discovery-proxy discovery-srv discovery-srv-name " +
+		{names: "unsafe-no-fsync", isBool: true, harmless: off, why: "coordd acknowledges a write only when it is on the disk; remove this setting"},
+		{names: "memory-mlock", isBool: true, harmless: off, why: "the store maps more addresses than there is memory; turn off swap, or set MemorySwapMax=0 for the unit"},
+		{names: "socket-reuse-port", isBool: true, harmless: off, why: "two members on one port would take each other's clients; give each its own port"},
+		{names: "enable-grpc-gateway", isBool: true, harmless: []string{"true"}, why: "the gateway is always on; remove this setting"},
+		{names: "enable-log-rotation", isBool: true, harmless: off, why: "let logrotate rename the file and send SIGHUP, or log to the journal"},
+		{names: "enable-distributed-tracing", isBool: true, harmless: off, why: "remove this setting; coordd logs slow requests with the time of each step"},
+		{names: "debug", isBool: true, harmless: off, why: "use log-level: debug"},
+		{names: "log-package-levels", harmless: []string{""}, why: "all packages have one level; use log-level"},
+		{names: "ca-file", harmless: []string{""}, why: "use trusted-ca-file, with client-cert-auth"},
+		{names: "peer-ca-file", harmless: []string{""}, why: "use peer-trusted-ca-file, with peer-client-cert-auth"},
+		{names: "enable-v2v3", harmless: []string{""}, why: "remove this setting; enable-v2 serves the v2 API"},
+		{names: "grpc-additional-server-options", harmless: []string{""}, why: "remove this setting; it is for programs that contain etcd"},
+		{names: "proxy", harmless: []string{"off"}, why: "run 'coordd grpc-proxy start'"},
+		{names: "discovery discovery-token discovery-endpoints discovery-proxy discovery-srv discovery-srv-name " +
 			"discovery-cert discovery-key discovery-cacert discovery-user discovery-password", harmless: []string{""}, why: "name the members with --initial-cluster"},
-	})
-}
-
-// eachNamed returns one flag for each of the names in a row.
-func eachNamed(rows []unserved) (flags []unserved) {
-	for _, u := range rows {
-		for name := range strings.FieldsSeq(u.name) {
-			u.name = name
-			flags = append(flags, u)
-		}
 	}
-	return flags
 }
 
 // bindUnserved adds the flags without effect. It makes all flags accept the names of older etcd releases, and [spelled]
@@ -68,10 +57,12 @@ func bindUnserved(f *pflag.FlagSet, flags []unserved) {
 	f.VisitAll(func(flag *pflag.Flag) { flag.Value = &spelled{flag.Value, flag} })
 	f.SetNormalizeFunc(currentName)
 	for _, u := range flags {
-		flag := f.VarPF(u, u.name, "", "")
-		flag.Hidden = true
-		if u.isBool {
-			flag.NoOptDefVal = "true"
+		for name := range strings.FieldsSeq(u.names) {
+			flag := f.VarPF(u, name, "", "")
+			flag.Hidden = true
+			if u.isBool {
+				flag.NoOptDefVal = "true"
+			}
 		}
 	}
 }

@@ -47,12 +47,14 @@ func TestFlagsAreEtcds(t *testing.T) {
 	}
 	refused := []string{"| flag | accepted value | why |", "|---|---|---|"}
 	for _, u := range unservedFlags() {
-		if len(u.harmless) > 0 {
-			refused = append(refused, "| `--"+u.name+"` | "+cmp.Or(u.harmless[0], "empty")+" | "+u.why+" |")
-		} else if served[u.name] && !strings.Contains(string(page), "`--"+u.name+"`") {
-			t.Errorf("FLAGS.md does not say why --%s has no effect", u.name)
+		for name := range strings.FieldsSeq(u.names) {
+			if len(u.harmless) > 0 {
+				refused = append(refused, "| `--"+name+"` | "+cmp.Or(u.harmless[0], "empty")+" | "+u.why+" |")
+			} else if served[name] && !strings.Contains(string(page), "`--"+name+"`") {
+				t.Errorf("FLAGS.md does not say why --%s has no effect", name)
+			}
+			delete(served, name)
 		}
-		delete(served, u.name)
 	}
 	wiretest.Check(t, "FLAGS.md", "flags", servedFlags(served))
 	wiretest.Check(t, "FLAGS.md", "flags with one accepted value", refused)
