@@ -214,7 +214,7 @@ func fuzzSegment(payload []byte) []byte {
 	h := &header{fixedHeader: fixedHeader{Salt: 1, Sequence: 1, Size: size, Number: 1}}
 	frame := make([]byte, size-headerSize)
 	copy(frame[frameHeader:], payload)
-	newFraming(1, 1).seal(frame, headerSize, 1, len(payload), 0)
+	h.framing().seal(frame, len(payload))
 	return append(h.encode(), frame...)
 }
 

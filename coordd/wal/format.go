@@ -89,16 +89,13 @@ func decodeHeader(b []byte) (*header, error) {
 	if len(b) < headerSize {
 		return nil, fmt.Errorf("segment header: %d bytes, want %d", len(b), headerSize)
 	}
-	b = b[:headerSize]
+	b = bytes.Clone(b[:headerSize])
 	h := &header{}
 	if _, err := binary.Decode(b, binary.LittleEndian, &h.fixedHeader); err != nil {
 		return nil, fmt.Errorf("segment header: %w", err)
 	}
-	var zero [4]byte
-	sum := crc32.Checksum(b[:12], castagnoli)
-	sum = crc32.Update(sum, castagnoli, zero[:])
-	sum = crc32.Update(sum, castagnoli, b[16:])
-	switch {
+	clear(b[12:16]) // the place of the CRC
+	switch sum := crc32.Checksum(b, castagnoli); {
 	case string(h.Magic[:]) != segmentMagic:
 		return nil, fmt.Errorf("segment header: magic %q, want %q", h.Magic, segmentMagic)
 	case sum != h.CRC:
@@ -108,18 +105,27 @@ func decodeHeader(b []byte) (*header, error) {
 	case h.MetadataBytes > maxMetadata:
 		return nil, fmt.Errorf("segment header: %d bytes of metadata, limit %d", h.MetadataBytes, maxMetadata)
 	}
-	h.metadata = bytes.Clone(b[headerFixed:][:h.MetadataBytes])
+	h.metadata = b[headerFixed:][:h.MetadataBytes]
 	return h, nil
 }
 
-// framing computes the checksums of one segment's frames.
-type framing struct{ seed uint32 }
+// framing is the place of the next frame in a segment, and what its checksums continue.
+type framing struct {
+	seed   uint32 // the CRC of salt and sequence
+	end    int64  // bytes of the segment in use
+	number uint64 // of the next frame
+	chain  uint32 // of the last frame
+}
 
-func newFraming(salt, sequence uint64) framing {
-	var b [16]byte
-	binary.LittleEndian.PutUint64(b[:], salt)
-	binary.LittleEndian.PutUint64(b[8:], sequence)
-	return framing{crc32.Checksum(b[:], castagnoli)}
+// framing returns the place of the segment's first frame.
+func (h *header) framing() framing {
+	seed := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, h.Salt), h.Sequence)
+	return framing{crc32.Checksum(seed, castagnoli), headerSize, h.Number, h.Chain}
+}
+
+// after returns the place behind the next frame, which includes its padding.
+func (f framing) after(frame []byte) framing {
+	return framing{f.seed, f.end + int64(len(frame)), f.number + 1, crc32.Update(f.chain, castagnoli, frame[frameHeader:])}
 }
 
 // sum is the CRC of the header of the frame at offset. The offset is part of the start value,
@@ -128,17 +134,16 @@ func (f framing) sum(frame []byte, offset int64) uint32 {
 	return crc32.Update(f.seed^uint32(offset/alignment), castagnoli, frame[8:frameHeader])
 }
 
-// seal writes the header of frame and returns the new chain. The payload of length bytes and its
+// seal writes the header of the next frame, and returns the place behind it. The payload of length bytes and its
 // padding must already be in frame.
-func (f framing) seal(frame []byte, offset int64, number uint64, length int, chain uint32) uint32 {
-	le := binary.LittleEndian
-	chain = crc32.Update(chain, castagnoli, frame[frameHeader:])
+func (f framing) seal(frame []byte, length int) framing {
+	le, next := binary.LittleEndian, f.after(frame)
 	le.PutUint32(frame, frameMagic)
-	le.PutUint64(frame[8:], number)
+	le.PutUint64(frame[8:], f.number)
 	le.PutUint32(frame[16:], uint32(length))
-	le.PutUint32(frame[20:], chain)
-	le.PutUint32(frame[4:], f.sum(frame, offset))
-	return chain
+	le.PutUint32(frame[20:], next.chain)
+	le.PutUint32(frame[4:], f.sum(frame, f.end))
+	return next
 }
 
 // isHeader reports whether b begins with a frame header that was written at offset.
@@ -147,39 +152,30 @@ func (f framing) isHeader(b []byte, offset int64) bool {
 	return len(b) >= frameHeader && le.Uint32(b) == frameMagic && le.Uint32(b[4:]) == f.sum(b, offset)
 }
 
-// frame is a whole frame found in a segment.
-type frame struct {
-	payload []byte
-	size    int64 // with header and padding
-	chain   uint32
-}
-
-// parse reads the frame at the start of b. offset is the place of b in the segment. The
-// error says why the frame is not whole.
-func (f framing) parse(b []byte, offset int64, number uint64, chain uint32) (frame, error) {
-	le := binary.LittleEndian
-	if len(b) < frameHeader {
-		return frame{}, errors.New("frame header: beyond the end of the segment")
-	}
-	if got := le.Uint32(b); got != frameMagic {
-		return frame{}, fmt.Errorf("frame header: magic %08x, want %08x", got, frameMagic)
-	}
-	if !f.isHeader(b, offset) {
-		return frame{}, errors.New("frame header: checksum mismatch")
-	}
-	if got := le.Uint64(b[8:]); got != number {
-		return frame{}, fmt.Errorf("frame header: number %d, want %d", got, number)
+// parse returns the payload of the next frame in a segment, and the place behind it. The error says why the frame is
+// not whole.
+func (f framing) parse(segment []byte) (payload []byte, next framing, err error) {
+	le, b := binary.LittleEndian, segment[f.end:]
+	switch {
+	case len(b) < frameHeader:
+		return nil, f, errors.New("frame header: beyond the end of the segment")
+	case le.Uint32(b) != frameMagic:
+		return nil, f, fmt.Errorf("frame header: magic %08x, want %08x", le.Uint32(b), frameMagic)
+	case !f.isHeader(b, f.end):
+		return nil, f, errors.New("frame header: checksum mismatch")
+	case le.Uint64(b[8:]) != f.number:
+		return nil, f, fmt.Errorf("frame header: number %d, want %d", le.Uint64(b[8:]), f.number)
 	}
 	length := int64(le.Uint32(b[16:]))
 	size := frameHeader + pad(length)
 	if size > int64(len(b)) {
-		return frame{}, fmt.Errorf("frame: %d bytes, %d left in the segment", size, len(b))
+		return nil, f, fmt.Errorf("frame: %d bytes, %d left in the segment", size, len(b))
 	}
-	chain = crc32.Update(chain, castagnoli, b[frameHeader:size])
-	if want := le.Uint32(b[20:]); chain != want {
-		return frame{}, fmt.Errorf("frame: checksum %08x, want %08x", chain, want)
+	next = f.after(b[:size])
+	if want := le.Uint32(b[20:]); next.chain != want {
+		return nil, f, fmt.Errorf("frame: checksum %08x, want %08x", next.chain, want)
 	}
-	return frame{payload: b[frameHeader : frameHeader+length], size: size, chain: chain}, nil
+	return b[frameHeader : frameHeader+length], next, nil
 }
 
 func pad[T int | int64](n T) T { return (n + alignment - 1) &^ (alignment - 1) }

@@ -101,7 +101,6 @@ func (r *reader) begin(h *header, name string, size int64) error {
 	}
 	if l.header == nil {
 		r.state, r.rebased = state{h.State, h.Before, h.Before}, h.PreviousEnd == 0
-		l.number, l.chain = h.Number, h.Chain
 		return nil
 	}
 	switch {
@@ -123,13 +122,13 @@ func (r *reader) frames(data []byte) error {
 	r.newest = l.end
 	for {
 		l.active().End = l.end
-		f, err := l.framing.parse(data[l.end:], l.end, l.number, l.chain)
+		payload, next, err := l.parse(data)
 		if err != nil {
 			r.stopped = err
 			return nil
 		}
 		// Entries refer to this copy, because data is reused for the next segment.
-		for payload := bytes.Clone(f.payload); len(payload) > 0; {
+		for payload = bytes.Clone(payload); len(payload) > 0; {
 			var rec Record
 			if rec, payload, err = nextRecord(payload); err == nil {
 				err = r.apply(rec)
@@ -142,10 +141,7 @@ func (r *reader) frames(data []byte) error {
 				r.visit(rec)
 			}
 		}
-		r.newest = l.end
-		l.end += f.size
-		l.chain = f.chain
-		l.number++
+		r.newest, l.framing = l.end, next
 	}
 }
 

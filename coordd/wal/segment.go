@@ -133,6 +133,6 @@ func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
 
 // use makes an empty segment the active one.
 func (l *Log) use(name string, h *header) {
-	l.name, l.header, l.framing, l.end = name, h, newFraming(h.Salt, h.Sequence), headerSize
+	l.name, l.header, l.framing = name, h, h.framing()
 	l.segments = append(l.segments, Segment{Name: name, last: h.Before.Index})
 }

@@ -50,15 +50,12 @@ type Log struct {
 
 	releasing sync.Mutex // held by Release and Close, taken before mu
 
-	mu       sync.Mutex
-	err      error // final
-	file     disk.File
-	name     string  // path of file
-	header   *header // of the active segment
-	framing  framing
-	end      int64            // bytes of the active segment in use
-	number   uint64           // of the next frame
-	chain    uint32           // of the last frame
+	mu     sync.Mutex
+	err    error // final
+	file   disk.File
+	name   string  // path of file
+	header *header // of the active segment
+	framing
 	segments []Segment        // oldest first, the active one last
 	next     chan *disk.Draft // see prepareNext
 	// written is the state recorded in the frames on disk. pending is the state after the
@@ -270,7 +267,7 @@ func (l *Log) writeFrame() error {
 			return err
 		}
 	}
-	chain := l.framing.seal(l.buf, l.end, l.number, length, l.chain)
+	next := l.seal(l.buf, length)
 	begin := time.Now()
 	if _, err := l.file.WriteAt(l.buf, l.end); err != nil {
 		return fmt.Errorf("wal: append to %s: %w", l.name, err)
@@ -282,9 +279,7 @@ func (l *Log) writeFrame() error {
 	l.metrics.write.Observe(written.Sub(begin).Seconds())
 	l.metrics.sync.Observe(time.Since(written).Seconds())
 	l.metrics.bytes.Add(float64(size))
-	l.chain = chain
-	l.end += size
-	l.number++
+	l.framing = next
 	return nil
 }
 

@@ -25,7 +25,7 @@ var rafts = []mutant{
 `, ``}),
 	mutate("wal/chain-unchecked", "the checksum of a frame is not checked",
 		test{crashTest, "./coordd/wal", "TestEveryByteDamaged"},
-		edit{"coordd/wal/format.go", `want := le.Uint32(b[20:]); chain != want {`, `want := le.Uint32(b[20:]); false {`}),
+		edit{"coordd/wal/format.go", `want := le.Uint32(b[20:]); next.chain != want {`, `want := le.Uint32(b[20:]); false {`}),
 	mutate("wal/torn-before-proof", "damage counts as a torn write although a later frame proves otherwise",
 		test{crashTest, "./coordd/wal", "TestEveryByteDamaged"},
 		edit{"coordd/wal/replay.go", `		if l.framing.isHeader(rest[at:], l.end+at) {`, `		if false {`}),
