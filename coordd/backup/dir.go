@@ -84,7 +84,7 @@ type series struct {
 	number int
 	bases  []file        // sorted
 	steps  []file        // logs and deltas, sorted by from
-	sound  map[file]bool // see forgetDamaged
+	intact map[file]bool // see forgetDamaged
 	newest file          // the one that reaches furthest, even if it is damaged
 }
 
@@ -117,7 +117,7 @@ func (d Dir) scan() (all []*series, err error) {
 
 // seriesOf takes sorted names.
 func seriesOf(dir string, names []string) *series {
-	s := &series{dir: dir, sound: map[file]bool{}}
+	s := &series{dir: dir, intact: map[file]bool{}}
 	for _, name := range names {
 		f, ok := parseName(dir, name)
 		switch {

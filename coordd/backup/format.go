@@ -140,11 +140,11 @@ func (d Dir) read(f file, use func(content) error) error {
 // forgetDamaged checks files, makes their series forget those that cannot be read, and returns why.
 func (d Dir) forgetDamaged(s *series, files []file) (problems []error) {
 	for _, f := range files {
-		if s.sound[f] {
+		if s.intact[f] {
 			continue
 		}
 		err := d.read(f, nil)
-		if s.sound[f] = err == nil; err != nil {
+		if s.intact[f] = err == nil; err != nil {
 			problems = append(problems, err)
 			s.forget(f)
 		}

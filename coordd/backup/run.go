@@ -43,7 +43,7 @@ type Config struct {
 func Run(ctx context.Context, cfg Config) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastFileTime, stop) })()
-	r := &runner{Config: cfg, said: map[string]string{}}
+	r := &runner{Config: cfg, logged: map[string]string{}}
 	defer r.background.Wait()
 	defer stop()
 	cfg.Dir.removeParts()
@@ -66,7 +66,7 @@ func Run(ctx context.Context, cfg Config) error {
 type runner struct {
 	Config
 	failures, refusals int               // since the last response
-	said               map[string]string // the last error of each endpoint, since the last response
+	logged             map[string]string // the last error of each endpoint, since the last response
 	thinned            time.Time
 	background         sync.WaitGroup
 }
@@ -84,8 +84,8 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 			return err
 		}
 	}
-	if text := status.Convert(err).Message(); r.said[endpoint] != text {
-		r.said[endpoint] = text
+	if text := status.Convert(err).Message(); r.logged[endpoint] != text {
+		r.logged[endpoint] = text
 		r.Logger.Warn("cannot follow this member; trying again", "endpoint", endpoint, "error", text)
 	}
 	select {
@@ -114,7 +114,7 @@ func (r *runner) follow(ctx context.Context, endpoint string) error {
 	return r.record(ctx, endpoint, recorder, func() {
 		if !following {
 			following, r.failures, r.refusals = true, 0, 0
-			clear(r.said)
+			clear(r.logged)
 			r.Logger.Info("following", "endpoint", endpoint, "series", recorder.series, "revision", recorder.at.GetRevision())
 		}
 		r.saveBase(ctx, endpoint, &bases)

@@ -57,9 +57,9 @@ func (h *Handler) deleteUser(ctx context.Context, r *http.Request) (int, any, er
 	name := r.PathValue("name")
 	_, err := h.auth.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: name})
 	switch {
-	case says(err, rpctypes.ErrGRPCUserNotFound):
+	case isError(err, rpctypes.ErrGRPCUserNotFound):
 		err = problem{http.StatusNotFound, "auth: User " + name + " does not exist"}
-	case says(err, rpctypes.ErrGRPCInvalidAuthMgmt):
+	case isError(err, rpctypes.ErrGRPCInvalidAuthMgmt):
 		err = problem{http.StatusForbidden, "auth: Cannot delete root user while auth is enabled."}
 	}
 	return http.StatusOK, nil, err
@@ -80,7 +80,7 @@ func (h *Handler) putUser(ctx context.Context, r *http.Request) (int, any, error
 		return 0, nil, problem{http.StatusBadRequest, "User JSON contains both roles and grant/revoke"}
 	}
 	got, err := h.auth.UserGet(ctx, &pb.AuthUserGetRequest{Name: in.Name})
-	isNew := says(err, rpctypes.ErrGRPCUserNotFound)
+	isNew := isError(err, rpctypes.ErrGRPCUserNotFound)
 	if err != nil && (!isNew || updates) {
 		return 0, nil, err
 	}
@@ -114,15 +114,15 @@ func (h *Handler) addUser(ctx context.Context, isNew bool, in *accountChange) er
 	}
 	err := h.grantRoles(ctx, in.Name, in.Roles)
 	if err != nil { // for example, a role was deleted meanwhile
-		ctx, cancel := h.afterwards(ctx)
+		ctx, cancel := h.undoContext(ctx)
 		defer cancel()
 		_, _ = h.auth.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: in.Name}) // the first error is the answer
 	}
 	return err
 }
 
-// afterwards returns a context to undo a request whose own context may have ended.
-func (h *Handler) afterwards(ctx context.Context) (context.Context, context.CancelFunc) {
+// undoContext returns a context to undo a request whose own context may have ended.
+func (h *Handler) undoContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), h.cfg.RequestTimeout)
 }
 
@@ -154,12 +154,12 @@ func noRole(name string) problem {
 func (h *Handler) grantRoles(ctx context.Context, user string, roles []string) error {
 	for _, r := range roles {
 		if r == rootRole {
-			if _, err := h.auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: r}); err != nil && !says(err, rpctypes.ErrGRPCRoleAlreadyExist) {
+			if _, err := h.auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: r}); err != nil && !isError(err, rpctypes.ErrGRPCRoleAlreadyExist) {
 				return err
 			}
 		}
 		_, err := h.auth.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: user, Role: r})
-		if says(err, rpctypes.ErrGRPCRoleNotFound) {
+		if isError(err, rpctypes.ErrGRPCRoleNotFound) {
 			return noRole(r)
 		}
 		if err != nil {
@@ -183,7 +183,7 @@ func (h *Handler) changeUser(ctx context.Context, had []string, in *accountChang
 	}
 	for _, r := range without(had, roles) {
 		_, err := h.auth.UserRevokeRole(ctx, &pb.AuthUserRevokeRoleRequest{Name: in.Name, Role: r})
-		if err != nil && !says(err, rpctypes.ErrGRPCRoleNotGranted) {
+		if err != nil && !isError(err, rpctypes.ErrGRPCRoleNotGranted) {
 			return nil, err
 		}
 	}

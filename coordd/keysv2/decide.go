@@ -29,7 +29,7 @@ func (q *request) action() string {
 
 // decide returns the change that a request makes to the looked-up state, or the reason for its
 // rejection.
-func decide(q *request, l *look) (*change, error) {
+func decide(q *request, l *lookup) (*change, error) {
 	if q.method == http.MethodPost {
 		return decideInOrder(q, l)
 	}
@@ -86,7 +86,7 @@ func decide(q *request, l *look) (*change, error) {
 }
 
 // decideInOrder creates a node below the path, with the next in-order name.
-func decideInOrder(q *request, l *look) (*change, error) {
+func decideInOrder(q *request, l *lookup) (*change, error) {
 	n, err := l.directories(len(l.paths))
 	if err != nil {
 		return nil, err

@@ -65,9 +65,9 @@ func errorOf(err error) *Error {
 	switch {
 	case isUnauthorized(err):
 		return fail(codeUnauthorized, "Insufficient credentials", 0)
-	case says(err, rpctypes.ErrGRPCRequestTooLarge):
+	case isError(err, rpctypes.ErrGRPCRequestTooLarge):
 		return fail(codeTooLarge, text, 0)
-	case says(err, rpctypes.ErrGRPCNoLeader), says(err, rpctypes.ErrGRPCLeaderChanged):
+	case isError(err, rpctypes.ErrGRPCNoLeader), isError(err, rpctypes.ErrGRPCLeaderChanged):
 		return fail(codeLeaderElect, text, 0)
 	}
 	return fail(codeRaftInternal, text, 0)
@@ -77,7 +77,7 @@ func errorOf(err error) *Error {
 func isUnauthorized(err error) bool {
 	code := statusOf(err).Code()
 	return code == codes.PermissionDenied || code == codes.Unauthenticated ||
-		says(err, rpctypes.ErrGRPCUserEmpty) || says(err, rpctypes.ErrGRPCAuthFailed)
+		isError(err, rpctypes.ErrGRPCUserEmpty) || isError(err, rpctypes.ErrGRPCAuthFailed)
 }
 
 // isRefusal reports whether an error proves that nothing was written.
@@ -98,8 +98,8 @@ func statusOf(err error) *status.Status {
 	return status.Convert(err)
 }
 
-// says reports whether an error has the message of a known one. Codes are not enough, because many
+// isError reports whether an error has the message of a known one. Codes are not enough, because many
 // errors share one.
-func says(err, known error) bool {
+func isError(err, known error) bool {
 	return err != nil && statusOf(err).Message() == status.Convert(known).Message()
 }

@@ -119,7 +119,7 @@ func (c *call) send(status int, answer any) error {
 // meanwhile, it starts again.
 func (c *call) get() error {
 	for {
-		if err := c.asMember(c.getOnce); !says(err, rpctypes.ErrGRPCCompacted) {
+		if err := c.asMember(c.getOnce); !isError(err, rpctypes.ErrGRPCCompacted) {
 			return err
 		}
 	}

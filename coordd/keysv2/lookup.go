@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// look is the state of a node and of the directories above it at one revision.
-type look struct {
+// lookup is the state of a node and of the directories above it at one revision.
+type lookup struct {
 	*pb.ResponseHeader
 	paths    []string // from the top directory to the node
 	kvs      []*mvccpb.KeyValue
@@ -21,8 +21,8 @@ type look struct {
 // lookUp reads the state for a request. If linearizable, it first waits until this member has applied
 // everything that was acknowledged, and for a POST it finds the last in-order node. For that the store
 // must read all nodes of the directory, so only a POST whose first name was too low does it.
-func (h *Handler) lookUp(ctx context.Context, q *request, linearizable bool) (*look, error) {
-	l := &look{paths: pathsTo(q.path)}
+func (h *Handler) lookUp(ctx context.Context, q *request, linearizable bool) (*lookup, error) {
+	l := &lookup{paths: pathsTo(q.path)}
 	children := directlyBelow(q.path)
 	reads := []*pb.RangeRequest{{Key: []byte(children.from), RangeEnd: []byte(children.to), CountOnly: true}}
 	if q.method == http.MethodPost && linearizable {
@@ -66,7 +66,7 @@ func (c *call) keyAt(key string, revision int64) *mvccpb.KeyValue {
 
 // directories returns how many of the first n paths are existing directories. It fails if one of
 // them is a file.
-func (l *look) directories(n int) (int, error) {
+func (l *lookup) directories(n int) (int, error) {
 	for i, p := range l.paths[:n] {
 		if l.kvs[i] == nil {
 			return i, nil
@@ -79,7 +79,7 @@ func (l *look) directories(n int) (int, error) {
 }
 
 // node returns the requested node, or nil without an error for the root.
-func (l *look) node() (*stored, error) {
+func (l *lookup) node() (*stored, error) {
 	n := len(l.paths)
 	if n == 0 {
 		return nil, nil

@@ -81,7 +81,7 @@ func (h *Handler) check(ctx context.Context, needs ...proto.Message) error {
 // mayRead reports whether the caller may read a node. It is for data that is left out otherwise.
 func (c *call) mayRead(p string) (bool, error) {
 	err := c.check(c.caller, reads(only(p)))
-	if says(err, rpctypes.ErrGRPCPermissionDenied) {
+	if isError(err, rpctypes.ErrGRPCPermissionDenied) {
 		return false, nil
 	}
 	return err == nil, err

@@ -91,7 +91,7 @@ func (h *Handler) problemOf(r *http.Request, err error) problem {
 		rpctypes.ErrGRPCPeerURLExist:     {http.StatusConflict, "membership: peerURL exists"},
 		rpctypes.ErrGRPCMemberBadURLs:    {http.StatusBadRequest, "URL address is not host:port"},
 	} {
-		if says(err, known) {
+		if isError(err, known) {
 			return p
 		}
 	}

@@ -124,7 +124,7 @@ func (c *call) swapSemaphore(member context.Context) (*result, error) {
 		return nil, fail(codeCompareFailed, refused, l.Revision)
 	}
 	q.value = strings.Replace(q.value, `"holders":null`, `"holders":[]`, 1) // CoreOS's locksmith writes null at first
-	if done, err := c.putUnlessOvertaken(member, &q); done != nil || err != nil {
+	if done, err := c.putUnlessChanged(member, &q); done != nil || err != nil {
 		return done, err
 	}
 	// Another request has already mirrored these slots, or newer ones, in the node. If they are newer, the
@@ -140,7 +140,7 @@ func (c *call) swapSemaphore(member context.Context) (*result, error) {
 }
 
 // decideNow returns the change that the request would make to the newest state.
-func (c *call) decideNow(member context.Context) (l *look, decided *change, err error) {
+func (c *call) decideNow(member context.Context) (l *lookup, decided *change, err error) {
 	if l, err = c.lookUp(member, c.q, true); err == nil {
 		decided, err = decide(c.q, l)
 	}
@@ -151,7 +151,7 @@ func (c *call) decideNow(member context.Context) (l *look, decided *change, err 
 func (c *call) deleteSemaphores() (*result, error) {
 	groups, err := c.mirrorSemaphores()
 	if err == nil && slices.Contains(groups, "") {
-		err = c.asMember(c.expectNone)
+		err = c.asMember(c.recordRemoval)
 	}
 	if err != nil {
 		return nil, err
@@ -169,8 +169,8 @@ func (c *call) deleteSemaphores() (*result, error) {
 	})
 }
 
-// expectNone records the removal of the semaphore, unless the request will be rejected.
-func (c *call) expectNone(member context.Context) error {
+// recordRemoval records the removal of the semaphore, unless the request will be rejected.
+func (c *call) recordRemoval(member context.Context) error {
 	if _, _, err := c.decideNow(member); err != nil {
 		return err
 	}
@@ -260,14 +260,14 @@ func (h *Handler) mirror(ctx context.Context, group string, makes bool) (node *s
 		default:
 			put.prevIndex = uint64(node.modified)
 		}
-		if _, err := h.putUnlessOvertaken(ctx, put); err != nil {
+		if _, err := h.putUnlessChanged(ctx, put); err != nil {
 			return nil, 0, err
 		}
 	}
 }
 
-// putUnlessOvertaken writes a node as the member. It returns nil without an error if another request changed the node first.
-func (h *Handler) putUnlessOvertaken(member context.Context, put *request) (*result, error) {
+// putUnlessChanged writes a node as the member. It returns nil without an error if another request changed the node first.
+func (h *Handler) putUnlessChanged(member context.Context, put *request) (*result, error) {
 	done, err := (&call{Handler: h, q: put, caller: member}).run(member)
 	if isCode(err, codeCompareFailed, codeExists, codeKeyNotFound) {
 		return nil, nil
@@ -281,7 +281,7 @@ func (c *call) mirrorChanges(slots *kvcore.Cursor) {
 	var revision int64
 	for more := true; more; {
 		var events []*mvccpb.Event
-		events, more, _ = slots.Next(turnBytes)
+		events, more, _ = slots.Next(stepBytes)
 		for _, e := range events {
 			revision = e.Kv.ModRevision
 		}

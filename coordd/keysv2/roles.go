@@ -93,7 +93,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 		return 0, nil, errRootRole
 	}
 	had, present, err := h.findRole(ctx, in.Name)
-	isNew := says(err, rpctypes.ErrGRPCRoleNotFound)
+	isNew := isError(err, rpctypes.ErrGRPCRoleNotFound)
 	switch {
 	case err != nil && (!isNew || updates):
 		return 0, nil, err
@@ -117,7 +117,7 @@ func (h *Handler) addRole(ctx context.Context, in *roleChange) error {
 	}
 	err := h.regrant(ctx, in.Name, grants{}, in.Permissions.KV, in.named())
 	if err != nil {
-		ctx, cancel := h.afterwards(ctx)
+		ctx, cancel := h.undoContext(ctx)
 		defer cancel()
 		_, _ = h.auth.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: in.Name}) // the first error is the answer
 	}
@@ -180,7 +180,7 @@ func (h *Handler) regrant(ctx context.Context, name string, present grants, want
 			perm := &authpb.Permission{PermType: permissionTypes[want[r]], Key: key, RangeEnd: end}
 			_, err = h.auth.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: name, Perm: perm})
 		}
-		if err != nil && !says(err, rpctypes.ErrGRPCPermissionNotGranted) {
+		if err != nil && !isError(err, rpctypes.ErrGRPCPermissionNotGranted) {
 			return err
 		}
 		present[r] = want[r]
@@ -194,7 +194,7 @@ func (h *Handler) deleteRole(ctx context.Context, r *http.Request) (int, any, er
 		return 0, nil, errRootRole
 	}
 	_, err := h.auth.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: name})
-	if says(err, rpctypes.ErrGRPCRoleNotFound) {
+	if isError(err, rpctypes.ErrGRPCRoleNotFound) {
 		err = problem{http.StatusNotFound, "auth: Role " + name + " doesn't exist."}
 	}
 	return http.StatusOK, nil, err

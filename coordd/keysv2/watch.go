@@ -15,8 +15,8 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 )
 
-// turnBytes is the approximate size of the history that one step reads.
-const turnBytes = 256 << 10
+// stepBytes is the approximate size of the history that one step reads.
+const stepBytes = 256 << 10
 
 // watcher is a call that waits for events. It reads them with a cursor in the store, so no events pile up in memory for a
 // slow client.
@@ -38,7 +38,7 @@ func (c *call) watch() (err error) {
 			return err
 		}
 	}
-	var now *look
+	var now *lookup
 	err = c.asMember(func(member context.Context) (err error) {
 		now, err = c.lookUp(member, &request{path: "/"}, false)
 		return err
@@ -78,8 +78,8 @@ func (w *watcher) follow() {
 	}
 	for {
 		usersChanged := w.cfg.Store.Changed()
-		events, more, err := w.nodes.Next(turnBytes)
-		if err != nil || w.checkAgain() != nil || !w.tell(events) || flush.Flush() != nil {
+		events, more, err := w.nodes.Next(stepBytes)
+		if err != nil || w.checkAgain() != nil || !w.sendEvents(events) || flush.Flush() != nil {
 			return
 		}
 		if w.slots != nil {
@@ -111,8 +111,8 @@ func (w *watcher) checkAgain() error {
 	return nil
 }
 
-// tell sends the events that concern the client. It reports whether the client wants more.
-func (w *watcher) tell(changes []*mvccpb.Event) (more bool) {
+// sendEvents sends the events that concern the client. It reports whether the client wants more.
+func (w *watcher) sendEvents(changes []*mvccpb.Event) (more bool) {
 	for made, change := range recordsOf(changes) {
 		if !w.q.concerns(made.Path) {
 			continue
@@ -120,7 +120,7 @@ func (w *watcher) tell(changes []*mvccpb.Event) (more bool) {
 		// Only now, because the removal of a directory can have very many changes.
 		before := w.keyAt(string(change.Kv.Key), change.Kv.ModRevision-1)
 		e := made.event(&mvccpb.Event{Type: change.Type, Kv: change.Kv, PrevKv: before}, w.cfg.Now())
-		if w.q.hears(e) && w.maySee(e) && (json.NewEncoder(w.w).Encode(e) != nil || !w.q.stream) {
+		if w.q.wants(e) && w.maySee(e) && (json.NewEncoder(w.w).Encode(e) != nil || !w.q.stream) {
 			return false
 		}
 	}
@@ -142,8 +142,8 @@ func (q *request) concerns(p string) bool {
 	return p == q.path || isUnder(p, q.path) || isUnder(q.path, p)
 }
 
-// hears reports whether the watcher must get an event.
-func (q *request) hears(e *Event) bool {
+// wants reports whether the watcher must get an event.
+func (q *request) wants(e *Event) bool {
 	p := e.Node.Key
 	switch {
 	case p == q.path:

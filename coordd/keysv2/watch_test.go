@@ -81,7 +81,7 @@ func TestWhichEventsAWatcherGets(t *testing.T) {
 		{"/a/b/c", false, dir(actionUpdate, "/a"), false},
 		{"/a/b/c", false, file(actionDelete, "/a"), false},
 	} {
-		if got := (&request{path: c.path, recursive: c.recursive}).hears(c.event); got != c.want {
+		if got := (&request{path: c.path, recursive: c.recursive}).wants(c.event); got != c.want {
 			t.Errorf("a watcher of %s (recursive: %v) gets the event %s of %s: %v", c.path, c.recursive, c.event.Action, c.event.Node.Key, got)
 		}
 	}

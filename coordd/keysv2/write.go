@@ -25,7 +25,7 @@ func (r record) put() *pb.RequestOp {
 	return putOp(Root, value, 0)
 }
 
-// change is a write that is valid for one look.
+// change is a write that is valid in one state.
 type change struct {
 	action  string
 	path    string
@@ -38,8 +38,8 @@ type change struct {
 	empty keyRange // range without keys, as a condition of the write; none if from is ""
 }
 
-// txn makes the change if the state is still that of the look.
-func (c *change) txn(l *look, lease int64) *pb.TxnRequest {
+// txn makes the change if the state is still that of l.
+func (c *change) txn(l *lookup, lease int64) *pb.TxnRequest {
 	txn := &pb.TxnRequest{Compare: l.unchanged(), Success: c.ops(lease)}
 	if c.empty.from != "" {
 		txn.Compare = append(txn.Compare, &pb.Compare{
@@ -52,7 +52,7 @@ func (c *change) txn(l *look, lease int64) *pb.TxnRequest {
 
 // unchanged returns comparisons that hold while the node and the directories above it have not
 // changed.
-func (l *look) unchanged() []*pb.Compare {
+func (l *lookup) unchanged() []*pb.Compare {
 	compares := make([]*pb.Compare, len(l.paths))
 	for i, p := range l.paths {
 		compares[i] = &pb.Compare{Key: []byte(nodeKey(p)), Target: pb.Compare_MOD,
@@ -113,7 +113,7 @@ func queueBelow(dir string) keyRange {
 }
 
 // nextName returns a name after all names that POST assigned.
-func (l *look) nextName() string {
+func (l *lookup) nextName() string {
 	last, err := strconv.ParseInt(l.queued, 10, 64)
 	if err != nil { // no such name, or one that POST did not assign
 		last = 0
@@ -180,8 +180,8 @@ func (c *call) run(member context.Context) (*result, error) {
 	}
 }
 
-// commit writes a change. It returns nil without an error if the store has changed since the look l.
-func (c *call) commit(member context.Context, l *look, decided *change) (_ *result, err error) {
+// commit writes a change. It returns nil without an error if the store has changed since l was read.
+func (c *call) commit(member context.Context, l *lookup, decided *change) (_ *result, err error) {
 	// This is still true when the change is made: the transaction fails if users have changed since.
 	readable := true
 	if decided.prev != nil {
@@ -231,7 +231,7 @@ func (c *call) revoke(lease int64) {
 
 // sweep removes the nodes that remain after a directory has expired, unless the directory exists
 // again. They remain because only the directory's own key has the lease.
-func (c *call) sweep(member context.Context, l *look, dir string) error {
+func (c *call) sweep(member context.Context, l *lookup, dir string) error {
 	if i := slices.Index(l.paths, dir); i >= 0 && holdsDir(l.kvs[i]) {
 		return nil
 	}
