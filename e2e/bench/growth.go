@@ -10,11 +10,10 @@ import (
 
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/e2e/wire"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// growthRigs returns the workloads of -growth: the same operations with growing numbers of keys, waiters, limits, versions
-// and users.
+// growthRigs returns the workloads of -growth: the same operations with growing numbers of keys, waiters, versions and
+// users.
 func growthRigs(shrink int) (rigs []rig) {
 	const fewest = 10_000
 	for _, n := range []int{fewest, 100_000, 1_000_000, 4_000_000} {
@@ -24,9 +23,7 @@ func growthRigs(shrink int) (rigs []rig) {
 			growing("range, %s keys", fewest, n, logarithm(fewest, n), loop(1000, 100, rangeOf(keys, false)).drive),
 		}})
 	}
-	rigs = append(rigs, rig{members: 1, keys: 4_000_000 / shrink, workloads: []*workload{
-		{Name: "du of 4,000,000 keys", measure: loop(1, 1, usageOf(4_000_000/shrink)).drive, etcd: never, targets: []target{alone(p99, 10)}},
-	}})
+	rigs = append(rigs, spaceRigs(4_000_000/shrink)...)
 	locks := rig{members: 1}
 	for _, n := range []int{10, 100, 1000, 10_000} {
 		w := growing("lock handoff, %s waiters", 10, n, logarithm(10, n), contest{recipesLocks, n + 1}.measure)
@@ -36,11 +33,6 @@ func growthRigs(shrink int) (rigs []rig) {
 		locks.workloads = append(locks.workloads, w)
 	}
 	others := rig{}
-	for _, n := range []int{0, 1, 5} {
-		others.workloads = append(others.workloads, &workload{
-			Name: fmt.Sprintf("put below %d limits", n), measure: belowLimits(n, 100_000/shrink), etcd: never, targets: []target{alone(membersRatio, 1.05)},
-		})
-	}
 	for _, n := range []int{10_000, 100_000} {
 		w := growing("new keys beside one with %s versions", 10_000, n, 1.5, besideHistory(n/shrink, 200_000/shrink))
 		w.etcd = once
@@ -107,23 +99,4 @@ func besideUsers(users, changes int) measure {
 		return request(pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: name(i / 2 % users), Role: role})
 	}
 	return after(func() load { return times(users+1, create) }, func() load { return times(changes, change) })
-}
-
-// belowLimits measures puts without limits, and then while n nested limits apply to their keys; 0 shows the noise. Each gets a
-// new member: otherwise they would meet different phases of its garbage collector.
-func belowLimits(n, keys int) measure {
-	below := func(n int) measure {
-		return fresh(1, func(t *trial.T, s *side) result {
-			space, most := coordv1.NewSpaceClient(s.client(t).ActiveConnection()), int64(4<<30)
-			for i := range n {
-				trial.Must(space.Limit(t, &coordv1.LimitRequest{Prefix: keyAt(0)[:i+1], MaxKeys: &most, MaxBytes: &most}))
-			}
-			return loop(1000, 100, putOf(keys)).drive(t, s)
-		})
-	}
-	return func(t *trial.T, s *side) result {
-		before, found := below(0).apart(t, s), below(n).apart(t, s)
-		found[membersRatio] = found[cpuPerOp] / before[cpuPerOp]
-		return found
-	}
 }

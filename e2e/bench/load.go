@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -87,7 +88,7 @@ func (r *running) run(conn *wire.Conn, first, end int) error {
 			continue
 		}
 		if err := r.answered(c); err != nil {
-			return err
+			return fmt.Errorf("%w: %.200x", err, call.Message)
 		}
 		if !r.ask(conn, c) {
 			working--

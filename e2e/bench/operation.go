@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/e2e/wire"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // operation is the request that clients repeat.
@@ -59,7 +58,8 @@ func rangeOf(keys int, serializable bool) operation {
 	return operation{
 		keys: keys, request: always(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: keyAt(0), Serializable: serializable}),
 		check: func(c *client, answer []byte) error {
-			return expect(bytes.Contains(answer, c.key) && hasCount(answer, 1) && len(answer) >= len(c.key)+valueBytes, "the key with its value")
+			hasKey := bytes.Contains(answer, c.key) && hasCount(answer, 1)
+			return expect(hasKey && len(answer) >= len(c.key)+valueBytes, "the key with its value")
 		},
 	}
 }
@@ -83,17 +83,6 @@ func countOf(keys int) operation {
 	return operation{
 		request: always(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: keyAt(0)[:8], RangeEnd: []byte("bench/k0"), CountOnly: true}),
 		check:   func(_ *client, answer []byte) error { return expect(hasCount(answer, keys), "the count of all keys") },
-	}
-}
-
-// usageOf requests the sizes of the folders.
-func usageOf(keys int) operation {
-	return operation{
-		request: always(coordv1.Space_GetUsage_FullMethodName, &coordv1.GetUsageRequest{Depth: 2}),
-		check: func(_ *client, answer []byte) error {
-			var usage coordv1.GetUsageResponse
-			return expect(proto.Unmarshal(answer, &usage) == nil && len(usage.Folders) > 2 && usage.Folders[2].Keys == int64(keys), "the folder with all keys")
-		},
 	}
 }
 
@@ -128,7 +117,7 @@ func rises(c *client, answer []byte) error {
 	header, _ := protowire.ConsumeBytes(find(answer, headerField))
 	revision, _ := protowire.ConsumeVarint(find(header, revisionField))
 	if int64(revision) <= c.revision {
-		return fmt.Errorf("a write has revision %d, the one before it %d: %x", revision, c.revision, answer)
+		return fmt.Errorf("a write has revision %d, the one before it %d", revision, c.revision)
 	}
 	c.revision = int64(revision)
 	return nil

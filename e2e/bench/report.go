@@ -37,7 +37,8 @@ func (b *bench) report() report {
 		}
 		for _, f := range figures {
 			etcd, coordd := valuesOf(w.Results["etcd"], f), valuesOf(w.Results["coordd"], f)
-			line := []string{name, string(f), spread(etcd), spread(coordd), spread(ratios(coordd, etcd)), spread(valuesOf(w.Results["ZooKeeper"], f)), "", ""}
+			zookeeper := valuesOf(w.Results["ZooKeeper"], f)
+			line := []string{name, string(f), spread(etcd), spread(coordd), spread(ratios(coordd, etcd)), spread(zookeeper), "", ""}
 			if i := slices.IndexFunc(w.targets, func(t target) bool { return t.figure == f }); i >= 0 {
 				t := w.targets[i]
 				values, met := t.judge(results[cmp.Or(t.against, w.Name)][t.side], w.Results["coordd"])
@@ -60,8 +61,8 @@ func (b *bench) report() report {
 func (b *bench) facts() string {
 	commit, _ := exec.Command("git", "describe", "--always", "--dirty").Output()
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	facts := fmt.Sprintf("Commit %s, %s, %s, %s %s, %d processors.", bytes.TrimSpace(commit), time.Now().UTC().Format("2 January 2006, 15:04 UTC"),
-		runtime.Version(), runtime.GOOS, bytes.TrimSpace(kernel), runtime.NumCPU())
+	facts := fmt.Sprintf("Commit %s, %s, %s, %s %s, %d processors.", bytes.TrimSpace(commit),
+		time.Now().UTC().Format("2 January 2006, 15:04 UTC"), runtime.Version(), runtime.GOOS, bytes.TrimSpace(kernel), runtime.NumCPU())
 	if b.shrink > 1 {
 		facts += fmt.Sprintf(" The numbers of keys were divided by %d: do not compare these figures.", b.shrink)
 	}

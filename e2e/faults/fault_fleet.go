@@ -29,7 +29,10 @@ func fleetFaults() []Fault {
 func loseMachine(s *server) func() {
 	connect, restart := isolate(s), s.kill()
 	s.removeData()
-	return func() { endAll([]func(){restart, connect}) }
+	return func() {
+		connect()
+		restart()
+	}
 }
 
 // wipeMachine deletes the data of a machine and starts it again. Its member must leave.
@@ -83,7 +86,8 @@ func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
 		if err != nil {
 			return err
 		}
-		if len(list.Members) != l.Members || slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {
+		unwanted := func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }
+		if len(list.Members) != l.Members || slices.ContainsFunc(list.Members, unwanted) {
 			return fmt.Errorf("the fleet does not have %d voters without %x, but %v", l.Members, lost, list.Members)
 		}
 		for _, v := range list.Members {

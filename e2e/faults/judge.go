@@ -72,7 +72,8 @@ func (l *Lab) judge() []Verdict {
 	for i, w := range l.watches {
 		verdicts = append(verdicts, Verdict{"watch of " + w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)})
 	}
-	return append(append(verdicts, judgeJournal(l.journal, events)...), judgeQueues(events), judgeClaims(l.claims(), events), l.judgeStores(ctx, events))
+	verdicts = append(verdicts, judgeJournal(l.journal, events)...)
+	return append(verdicts, judgeQueues(events), judgeClaims(l.claims(), events), l.judgeStores(ctx, events))
 }
 
 // judgeJournal compares the users' responses with the history.
@@ -96,30 +97,6 @@ func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
 		}
 		return err
 	})
-}
-
-// endWatches puts a last key below each prefix, and returns what each watch has seen up to there.
-func (l *Lab) endWatches(ctx context.Context) (histories [][]history.Event, err error) {
-	var puts []clientv3.Op
-	for _, prefix := range prefixes {
-		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
-	}
-	var last *clientv3.TxnResponse
-	if err := insist(ctx, func(ctx context.Context) (err error) {
-		last, err = l.client.Txn(ctx).Then(puts...).Commit()
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	for _, w := range l.watches {
-		context.AfterFunc(ctx, w.Stop)
-		events, err := w.Until(last.Header.Revision)
-		if err != nil {
-			return nil, fmt.Errorf("watch of %s: %w", w.name, err)
-		}
-		histories = append(histories, events)
-	}
-	return histories, nil
 }
 
 // judgeStores compares the whole store of each server, and the history that it still has, with events. All must also have the

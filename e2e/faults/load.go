@@ -9,7 +9,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/history"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -21,26 +20,10 @@ const (
 	txnKeys  = 3
 )
 
-const keyPrefix, txnPrefix = "key/", "txn/"
-
-// prefixes are the prefixes of the load's keys.
-var prefixes = []string{keyPrefix, txnPrefix, leasePrefix}
-
-// watch records the changes of a prefix from the start of the run.
-type watch struct {
-	name, prefix string
-	*history.Recorder
-}
-
 // startLoad starts the users of the cluster, who work until stop is called. The watches continue.
 func (l *Lab) startLoad(t *trial.T) (stop func()) {
 	clients := []*clientv3.Client{l.client, l.dial(t, l.first...), l.observer.admin}
-	for _, s := range l.servers() {
-		l.watches = append(l.watches, watch{"all at " + s.Name, "", trial.Must(history.Record(t, s.admin, ""))})
-	}
-	for _, prefix := range prefixes {
-		l.watches = append(l.watches, watch{prefix + " anywhere", prefix, trial.Must(history.Record(t, l.client, prefix))})
-	}
+	l.startWatches(t)
 	l.startWorkers(t) // after the watches, which must see everything
 	ctx, cancel := context.WithCancel(t)
 	var working sync.WaitGroup

@@ -60,7 +60,9 @@ func judgeClaims(claims []claim, events []history.Event) Verdict {
 		case c.Complaint != "":
 			wrong = append(wrong, c.Complaint)
 		case c.Successor != "":
-			next := slices.IndexFunc(events, func(ev history.Event) bool { return ev.Created > c.Token && path.Dir(ev.Key) == path.Dir(c.Successor) })
+			next := slices.IndexFunc(events, func(ev history.Event) bool {
+				return ev.Created > c.Token && path.Dir(ev.Key) == path.Dir(c.Successor)
+			})
 			if next < 0 || events[next].Key != c.Successor {
 				wrong = append(wrong, fmt.Sprintf("the successor was not the next leader: %+v", c))
 			}

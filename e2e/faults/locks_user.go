@@ -83,7 +83,8 @@ func report(c claim) {
 func held(h *recipes.Hold, since time.Duration, evidence string) {
 	for token := range h.Tokens() {
 		f := token.Fields()
-		report(claim{Lock: path.Base(f.Resource), Slot: f.Slot, Token: f.Revision, Shared: f.Mode == fence.Shared, Since: since, Evidence: evidence})
+		shared := f.Mode == fence.Shared
+		report(claim{Lock: path.Base(f.Resource), Slot: f.Slot, Token: f.Revision, Shared: shared, Since: since, Evidence: evidence})
 	}
 }
 

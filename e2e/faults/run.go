@@ -111,7 +111,8 @@ func (l *Lab) happen(ctx context.Context, s step) {
 	if len(l.complaints()) == 0 {
 		l.recover()
 	}
-	l.tell("recovered after %d ms; %d requests answered, %d not", (l.journal.now() - ended).Milliseconds(), l.journal.answered.Load(), l.journal.failed.Load())
+	l.tell("recovered after %d ms; %d requests answered, %d not",
+		(l.journal.now() - ended).Milliseconds(), l.journal.answered.Load(), l.journal.failed.Load())
 }
 
 // recover waits until every member is ready and has acknowledged a write, and complains if that

@@ -10,11 +10,9 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"slices"
@@ -50,23 +48,3 @@ func main() {
 
 // all returns all mutants.
 func all() []mutant { return slices.Concat(locks, reboots, stores, rafts) }
-
-// summarize prints the mutants that were not killed, and the totals. It returns an error unless all were killed.
-func summarize(w io.Writer, results []result) error {
-	var took []float64
-	for _, r := range results {
-		if r.Verdict == killed || r.Verdict == hung {
-			took = append(took, r.Seconds)
-		} else {
-			fmt.Fprintf(w, "\n%s %s: %s\n    go run ./e2e/mutants -run '^%[2]s$'\n", r.Verdict, r.Name, cmp.Or(r.Error, r.What))
-		}
-	}
-	if slices.Sort(took); len(took) > 0 {
-		fmt.Fprintf(w, "\n%d/%d killed (%.1f %%), after a median of %.2f s and at most %.2f s\n",
-			len(took), len(results), 100*float64(len(took))/float64(len(results)), took[len(took)/2], took[len(took)-1])
-	}
-	if missed := len(results) - len(took); missed > 0 {
-		return fmt.Errorf("%d survived or could not be tried", missed)
-	}
-	return nil
-}

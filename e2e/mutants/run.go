@@ -24,17 +24,6 @@ type hunter struct {
 // slowdown is how much longer a test may take because others run at the same time.
 const slowdown = 4
 
-// result is a mutant with the result of its test.
-type result struct {
-	mutant
-	Verdict string  `json:"verdict"`
-	Seconds float64 `json:"seconds"`         // from the start of the test to its first failure
-	Error   string  `json:"error,omitempty"` // why it could not be tried
-}
-
-// The verdicts.
-const killed, hung, survived, notTried = "killed", "killed (hung)", "SURVIVED", "ERROR"
-
 // hunt first runs the tests without mutants, which must pass. Then it tries each mutant and prints a line to w, concurrently.
 func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
 	if len(mutants) == 0 {

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/trial"
+)
+
+const keyPrefix, txnPrefix = "key/", "txn/"
+
+// prefixes are the prefixes of the load's keys.
+var prefixes = []string{keyPrefix, txnPrefix, leasePrefix}
+
+// watch records the changes of a prefix from the start of the run.
+type watch struct {
+	name, prefix string
+	*history.Recorder
+}
+
+// startWatches starts a watch of all keys at each server, and one of each prefix at any member.
+func (l *Lab) startWatches(t *trial.T) {
+	for _, s := range l.servers() {
+		l.watches = append(l.watches, watch{"all at " + s.Name, "", trial.Must(history.Record(t, s.admin, ""))})
+	}
+	for _, prefix := range prefixes {
+		l.watches = append(l.watches, watch{prefix + " anywhere", prefix, trial.Must(history.Record(t, l.client, prefix))})
+	}
+}
+
+// endWatches puts a last key below each prefix, and returns what each watch has seen up to there.
+func (l *Lab) endWatches(ctx context.Context) (histories [][]history.Event, err error) {
+	var puts []clientv3.Op
+	for _, prefix := range prefixes {
+		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
+	}
+	var last *clientv3.TxnResponse
+	if err := insist(ctx, func(ctx context.Context) (err error) {
+		last, err = l.client.Txn(ctx).Then(puts...).Commit()
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	for _, w := range l.watches {
+		context.AfterFunc(ctx, w.Stop)
+		events, err := w.Until(last.Header.Revision)
+		if err != nil {
+			return nil, fmt.Errorf("watch of %s: %w", w.name, err)
+		}
+		histories = append(histories, events)
+	}
+	return histories, nil
+}
