@@ -311,8 +311,8 @@ func checkDatascaleCommand(f *pflag.FlagSet) command {
 func residentMemory(r request) (float64, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
 	defer cancel()
-	secure, _ := r.tls() // the clients use it already
-	metrics, err := reach.Get(ctx, r.endpoints[0], "/metrics", secure)
+	cfg, _ := r.shared() // the clients use it already
+	metrics, err := reach.Get(ctx, r.endpoints[0], "/metrics", cfg.TLS)
 	if err != nil {
 		return 0, err
 	}

@@ -46,24 +46,11 @@ func withFlags(define func(*pflag.FlagSet) command) command {
 	return c
 }
 
-// Annotations of commands and flags.
-const (
-	offline = "offline"
-	choices = "choices"
-)
-
-// setChoices gives a flag fixed values for shell completion.
+// setChoices gives a flag fixed values for shell completion. cobra keeps them by flag, so any command can register them.
 func setChoices(f *pflag.FlagSet, name string, values ...string) {
-	f.Lookup(name).Annotations = map[string][]string{choices: values}
-}
-
-// completeChoices registers the values of setChoices.
-func completeChoices(cmd *cobra.Command, flags *pflag.FlagSet) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		if values := f.Annotations[choices]; values != nil {
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
-		}
-	})
+	var cmd cobra.Command
+	cmd.Flags().AddFlag(f.Lookup(name))
+	_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 }
 
 // build returns a command and those below it in the form that cobra needs.
@@ -75,10 +62,6 @@ func (s *session) build(c command) *cobra.Command {
 		flags, cmd.RunE = cmd.PersistentFlags(), showGroup
 	}
 	flags.AddFlagSet(c.flags)
-	completeChoices(cmd, flags)
-	if c.offline {
-		cmd.Annotations = map[string]string{offline: "yes"}
-	}
 	if c.edit != nil {
 		c.edit(cmd)
 	}
@@ -99,9 +82,12 @@ func showGroup(cmd *cobra.Command, args []string) error {
 // execute runs the command. It fails soon if no server listens at any endpoint, unless the command is patient or has
 // --command-timeout. Its error explains why no response came; a patient command warns.
 func (c command) execute(r request) error {
-	switch {
-	case c.offline:
+	if c.offline {
 		return c.checkAndRun(r)
+	}
+	switch err := r.discover(); {
+	case err != nil:
+		return err
 	case c.patient:
 		defer time.AfterFunc(r.commandTimeout, r.warnOfObstacle).Stop()
 	case !r.changed("command-timeout"):

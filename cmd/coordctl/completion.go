@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -89,17 +88,15 @@ func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) (found []string, directive cobra.ShellCompDirective) {
 		directive = cobra.ShellCompDirectiveNoFileComp
 		cmd.SetErr(io.Discard) // warnings would disturb the command line that the user types
-		if len(args) >= len(arguments) || s.prepare(cmd, os.Environ()) != nil {
+		r := s.newRequest(cmd, args)
+		if len(args) >= len(arguments) || s.prepare(cmd) != nil || s.lacksPassword() || r.discover() != nil {
 			return nil, directive
 		}
-		if s.user != "" && s.password == "" && !strings.Contains(s.user, ":") {
-			return nil, directive
-		}
-		ctx, stop := reach.UntilRefused(cmd.Context(), s.endpoints, 0)
+		ctx, stop := reach.UntilRefused(r.ctx, s.endpoints, 0)
 		defer stop()
-		cmd.SetContext(ctx)
+		r.ctx = ctx
 		s.spec.DialTimeout, s.commandTimeout = min(s.spec.DialTimeout, completionTimeout), min(s.commandTimeout, completionTimeout)
-		_ = s.newRequest(cmd, args).call(func(r request) (err error) { // the shell cannot show an error
+		_ = r.call(func(r request) (err error) { // the shell cannot show an error
 			found, err = arguments[len(args)](r, begun)
 			return err
 		})

@@ -104,8 +104,8 @@ func (r request) askOne(endpoint string, ask func(request) error) error {
 		if _, refused := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); refused && err != nil {
 			return &reach.RefusedError{Endpoints: []string{endpoint}}
 		}
-		if secure, _ := r.tls(); err != nil && unreachable(err) { // the client uses the same configuration
-			if why := reach.Probe(r.ctx, endpoint, secure); why != nil {
+		if cfg, _ := r.shared(); err != nil && unreachable(err) { // the client uses the same configuration
+			if why := reach.Probe(r.ctx, endpoint, cfg.TLS); why != nil {
 				return &advisedError{err, fmt.Sprintf("%s: %v", endpoint, why)}
 			}
 		}

@@ -152,6 +152,14 @@ func advise(err error) string {
 	return ""
 }
 
+// ifUnknown returns instead if err says that the server does not know the request, and otherwise err.
+func ifUnknown(err, instead error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return instead
+	}
+	return err
+}
+
 // unreachable reports whether err means that no response came.
 func unreachable(err error) bool {
 	if _, answered := errors.AsType[rpctypes.EtcdError](err); answered {

@@ -12,8 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// getOptions adds the flags of get, on the command line and in a transaction.
-func getOptions(f *pflag.FlagSet) func(args []string) (key string, opts []clientv3.OpOption, err error) {
+// getOp adds the flags of get, on the command line and in a transaction.
+func getOp(f *pflag.FlagSet) opParser {
 	keys := bindKeyRange(f)
 	consistency := f.String("consistency", "l", "l: linearizable, always current; s: serializable, from one member and perhaps stale")
 	order := f.String("order", "", "ASCEND or DESCEND")
@@ -26,7 +26,7 @@ func getOptions(f *pflag.FlagSet) func(args []string) (key string, opts []client
 	maxCreate := f.Int64("max-create-rev", 0, "leave out keys created after this revision")
 	minMod := f.Int64("min-mod-rev", 0, "leave out keys last modified before this revision")
 	maxMod := f.Int64("max-mod-rev", 0, "leave out keys last modified after this revision")
-	return func(args []string) (string, []clientv3.OpOption, error) {
+	return func(args []string) (clientv3.Op, error) {
 		key, opts, err := keys.parse("get", args)
 		if err == nil && *keysOnly && *countOnly {
 			err = badArguments("get: use either --keys-only or --count-only")
@@ -38,16 +38,8 @@ func getOptions(f *pflag.FlagSet) func(args []string) (key string, opts []client
 			optionIf(*consistency == "s", clientv3.WithSerializable()),
 			optionIf(*keysOnly, clientv3.WithKeysOnly()),
 			optionIf(*countOnly, clientv3.WithCountOnly()))
-		return key, opts, cmp.Or(err, checkBounds("create", *minCreate, *maxCreate), checkBounds("mod", *minMod, *maxMod),
+		return clientv3.OpGet(key, opts...), cmp.Or(err, checkBounds("create", *minCreate, *maxCreate), checkBounds("mod", *minMod, *maxMod),
 			checkConsistency(*consistency), errSort)
-	}
-}
-
-func getOp(f *pflag.FlagSet) opParser {
-	parse := getOptions(f)
-	return func(args []string) (clientv3.Op, error) {
-		key, opts, err := parse(args)
-		return clientv3.OpGet(key, opts...), err
 	}
 }
 
@@ -91,15 +83,14 @@ func checkConsistency(flag string) error {
 }
 
 func getCommand(f *pflag.FlagSet) command {
-	parse := getOptions(f)
+	parse := getOp(f)
 	stream := f.Bool("stream", false, "receive a large range in parts (needs etcd 3.7 or coordd)")
 	at := f.String("at", "", "read the keys as they were at this time: 10m, '10 minutes ago' or 2026-12-22T10:00")
 	valueOnly := f.Bool("print-value-only", false, "print only the values (with --write-out simple)")
 	setChoices(f, "consistency", "l", "s")
 	setChoices(f, "order", "ASCEND", "DESCEND")
 	setChoices(f, "sort-by", "CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
-	var key string
-	var opts []clientv3.OpOption
+	var op clientv3.Op
 	var then time.Time
 	return command{
 		use:   "get <key> [range_end]",
@@ -112,8 +103,7 @@ func getCommand(f *pflag.FlagSet) command {
 		formats: allFormats,
 		args:    anyArguments,
 		check: func(r request) (err error) {
-			key, opts, err = parse(r.args)
-			switch op := clientv3.OpGet(key, opts...); {
+			switch op, err = parse(r.args); {
 			case err != nil:
 				return err
 			case op.IsCountOnly() && r.format == "simple":
@@ -133,38 +123,42 @@ func getCommand(f *pflag.FlagSet) command {
 				if err != nil {
 					return result{}, err
 				}
-				opts = append(opts, clientv3.WithRev(revision))
+				clientv3.WithRev(revision)(&op)
 			}
-			return get(r, key, opts, *stream, *valueOnly)
+			resp, err := get(r, op, *stream)
+			return getResult(r, (*pb.RangeResponse)(resp), *valueOnly, op.IsCountOnly()), err
 		},
 	}
 }
 
-// get reads keys. With stream, the server never holds a large response in memory at once.
-func get(r request, key string, opts []clientv3.OpOption, stream, valueOnly bool) (_ result, err error) {
-	var resp *clientv3.GetResponse
-	if !stream {
-		resp, err = r.Get(r.ctx, key, opts...)
-	} else if parts, failed := r.GetStream(r.ctx, key, opts...); failed != nil {
-		err = failed
-	} else {
-		resp, err = clientv3.GetStreamToGetResponse(parts)
-	}
-	found := rangeResult((*pb.RangeResponse)(resp))
+func getResult(r request, resp *pb.RangeResponse, valueOnly, countOnly bool) result {
 	switch {
 	case valueOnly:
-		found.text = func(t *text) {
+		return reply(resp, func(t *text) {
 			for _, kv := range resp.Kvs {
 				t.line(t.bytesOf(kv.GetValue()))
 			}
-		}
-	case r.format == "table" && clientv3.OpGet(key, opts...).IsCountOnly():
-		found.text = func(t *text) {
+		})
+	case countOnly && r.format == "table":
+		return reply(resp, func(t *text) {
 			t.table("count")
 			t.row(resp.Count)
-		}
+		})
 	}
-	return found, err
+	return rangeResult(resp)
+}
+
+// get reads keys. With stream, the server never holds a large response in memory at once.
+func get(r request, op clientv3.Op, stream bool) (*clientv3.GetResponse, error) {
+	if !stream {
+		resp, err := r.Do(r.ctx, op)
+		return resp.Get(), err
+	}
+	parts, err := r.GetStream(r.ctx, "", func(o *clientv3.Op) { *o = op })
+	if err != nil {
+		return nil, err
+	}
+	return clientv3.GetStreamToGetResponse(parts)
 }
 
 func rangeResult(resp *pb.RangeResponse) result {

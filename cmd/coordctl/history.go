@@ -2,15 +2,16 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"math"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -44,18 +45,13 @@ func changesOf(r request, key string, limit int) (found []*coordv1.Change, err e
 		page, err := coordv1.NewHistoryClient(r.ActiveConnection()).Changes(r.ctx, ask)
 		found = append(found, page.GetChanges()...)
 		if !page.GetMore() || len(found) >= limit {
-			return found, explainNoHistory(err)
+			return found, ifUnknown(err, errNoHistory)
 		}
 		ask.BeforeRevision = found[len(found)-1].GetRevision()
 	}
 }
 
-func explainNoHistory(err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("this server keeps no times of changes: it is etcd, an earlier release of coordd, or has --namespace")
-	}
-	return err
-}
+var errNoHistory = errors.New("this server keeps no times of changes: it is etcd, an earlier release of coordd, or has --namespace")
 
 func historyResult(changes []*coordv1.Change, limit int) result {
 	shown := changes[:min(limit, len(changes))]
@@ -129,13 +125,9 @@ var ago = regexp.MustCompile(`^(\d+) ?(s|m|h|d|seconds?|minutes?|hours?|days?)( 
 // parseMoment reads a time, or how long ago it was.
 func parseMoment(text string, now time.Time) (time.Time, error) {
 	if m := ago.FindStringSubmatch(text); m != nil {
-		unit := map[byte]string{'s': "s", 'm': "m", 'h': "h", 'd': "h"}[m[2][0]]
-		d, err := time.ParseDuration(m[1] + unit)
-		if m[2][0] == 'd' {
-			d *= 24
-		}
-		if err == nil {
-			return now.Add(-d), nil
+		unit := map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour}[m[2][0]]
+		if n, err := strconv.ParseInt(m[1], 10, 64); err == nil && n <= math.MaxInt64/int64(unit) {
+			return now.Add(-time.Duration(n) * unit), nil
 		}
 	}
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
@@ -153,7 +145,7 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 func revisionAt(r request, at time.Time) (int64, error) {
 	then, err := coordv1.NewHistoryClient(r.ActiveConnection()).Moment(r.ctx,
 		&coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
-	return then.GetRevision(), explainNoHistory(err)
+	return then.GetRevision(), ifUnknown(err, errNoHistory)
 }
 
 func undoCommand(f *pflag.FlagSet) command {

@@ -2,13 +2,12 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -47,21 +46,15 @@ reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 			}
 			if proto.Equal(change, &coordv1.KeepRequest{}) {
 				now, err := client.Plan(r.ctx, &coordv1.PlanRequest{})
-				return policyResult(now.GetPolicy()), onlyCoordd(err)
+				return policyResult(now.GetPolicy()), ifUnknown(err, errNoVoters)
 			}
 			now, err := client.Keep(r.ctx, change)
-			return policyResult(now.GetPolicy()), onlyCoordd(err)
+			return policyResult(now.GetPolicy()), ifUnknown(err, errNoVoters)
 		},
 	}
 }
 
-// onlyCoordd explains the error of a server that does not know the request.
-func onlyCoordd(err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return &advisedError{fmt.Errorf("this server cannot keep a number of voters"), "only coordd can; upgrade the members if they run an earlier release of it"}
-	}
-	return err
-}
+var errNoVoters = &advisedError{errors.New("this server cannot keep a number of voters"), "only coordd can; upgrade the members if they run an earlier release of it"}
 
 func policyResult(p *coordv1.VoterPolicy) result {
 	p = cmp.Or(p, &coordv1.VoterPolicy{})
@@ -95,7 +88,7 @@ func memberPlanCommand() command {
 		formats: allFormats,
 		ask: func(r request) (result, error) {
 			plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
-			return result{r.withIDs(plan), plan, func(t *text) { t.plan(plan) }}, onlyCoordd(err)
+			return result{r.withIDs(plan), plan, func(t *text) { t.plan(plan) }}, ifUnknown(err, errNoVoters)
 		},
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/version"
@@ -33,7 +32,7 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // cobra has not parsed the flags of the line to complete, which override the environment
 			}
-			err := cmp.Or(cleanNames(cmd, args), s.prepare(cmd, os.Environ()))
+			err := cmp.Or(cleanNames(cmd, args), s.prepare(cmd))
 			if s.format == "text" { // locksmithctl's name for simple
 				s.format = "simple"
 			}
@@ -44,7 +43,6 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 	root.SetVersionTemplate("coordctl version: {{.Version}}\nAPI version: " + version.APIVersion + "\n")
 	s.bind(root.PersistentFlags())
 	setChoices(root.PersistentFlags(), "write-out", allFormats.list()...)
-	completeChoices(root, root.PersistentFlags())
 	group := func(id, title string, commands ...command) {
 		root.AddGroup(&cobra.Group{ID: id, Title: title})
 		for _, c := range commands {

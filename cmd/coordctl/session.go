@@ -30,27 +30,27 @@ import (
 type session struct {
 	endpoints      []string
 	commandTimeout time.Duration
-	spec           clientv3.ConfigSpec
+	spec           clientv3.Config // only timeouts and size limits
 	secure         clientv3.SecureConfig
 	user           string
 	password       string
 	token          string
-	discovery      discovery
+	srvDomain      string
+	srvName        string
+	srvInsecure    bool
 	format         string
 	hex            bool
 	debug          bool
 
-	// Set by readOnce.
-	auth func() (*clientv3.AuthConfig, error)
-	tls  func() (*tls.Config, error) // nil: no TLS
+	shared func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
 }
 
 func (s *session) bind(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&s.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "comma-separated addresses of the cluster's members")
 	fs.DurationVar(&s.spec.DialTimeout, "dial-timeout", 2*time.Second, "longest time to log in when --user is set")
 	fs.DurationVar(&s.commandTimeout, "command-timeout", 5*time.Second, "longest time to wait for a response; watch and lease keep-alive have no limit")
-	fs.DurationVar(&s.spec.KeepAliveTime, "keepalive-time", 2*time.Second, "time between pings on an idle connection")
-	fs.DurationVar(&s.spec.KeepAliveTimeout, "keepalive-timeout", 6*time.Second, "time to wait for the answer to a ping")
+	fs.DurationVar(&s.spec.DialKeepAliveTime, "keepalive-time", 2*time.Second, "time between pings on an idle connection")
+	fs.DurationVar(&s.spec.DialKeepAliveTimeout, "keepalive-timeout", 6*time.Second, "time to wait for the answer to a ping")
 	fs.IntVar(&s.spec.MaxCallSendMsgSize, "max-request-bytes", 0, "largest request to send, in bytes; 0 means 2 MiB")
 	fs.IntVar(&s.spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "largest response to accept, in bytes; 0 means no limit")
 
@@ -63,9 +63,9 @@ func (s *session) bind(fs *pflag.FlagSet) {
 	fs.StringVar(&s.password, "password", "", "password of --user")
 	fs.StringVar(&s.token, "auth-jwt-token", "", "JWT token, instead of a user and password")
 
-	fs.StringVarP(&s.discovery.domain, "discovery-srv", "d", "", "domain with DNS SRV records of the cluster's members, instead of --endpoints")
-	fs.StringVar(&s.discovery.serviceName, "discovery-srv-name", "", "suffix of the service in the SRV records: NAME for _etcd-client-NAME._tcp")
-	fs.BoolVar(&s.discovery.insecure, "insecure-discovery", true, "accept SRV records of members without TLS; false also checks that certificates are for the domain")
+	fs.StringVarP(&s.srvDomain, "discovery-srv", "d", "", "domain with DNS SRV records of the cluster's members, instead of --endpoints")
+	fs.StringVar(&s.srvName, "discovery-srv-name", "", "suffix of the service in the SRV records: NAME for _etcd-client-NAME._tcp")
+	fs.BoolVar(&s.srvInsecure, "insecure-discovery", true, "accept SRV records of members without TLS; false also checks that certificates are for the domain")
 
 	fs.StringVarP(&s.format, "write-out", "w", "simple", "output format: fields, json, protobuf, simple or table")
 	fs.BoolVar(&s.hex, "hex", false, "print keys and values (simple, table) and IDs (fields, json member list) in hexadecimal")
@@ -73,37 +73,38 @@ func (s *session) bind(fs *pflag.FlagSet) {
 }
 
 // prepare completes the session from the environment before a command runs.
-func (s *session) prepare(cmd *cobra.Command, environ []string) error {
-	if err := s.readEnvironment(cmd, environ); err != nil {
-		return err
-	}
-	if s.debug {
+func (s *session) prepare(cmd *cobra.Command) error {
+	err := s.readEnvironment(cmd)
+	if err == nil && s.debug {
 		showDebug(cmd.ErrOrStderr(), cmd.Root().PersistentFlags())
 	}
 	s.readOnce(cmd, "Password: ")
-	if s.discovery.domain == "" || cmd.Annotations[offline] != "" {
-		return nil
-	}
-	endpoints, err := s.discovery.endpoints(cmd.ErrOrStderr())
-	s.endpoints = endpoints
-	if !s.discovery.insecure { // insecure SRV records do not say which name the members' certificates must contain
-		s.secure.ServerName = s.discovery.domain
-	}
 	return err
 }
 
 // readOnce lets all connections share the credentials and TLS files that the first one reads: the user types a missing
 // password once, after prompt, and a pipe can be read only once.
 func (s *session) readOnce(cmd *cobra.Command, prompt string) {
-	s.auth = sync.OnceValues(func() (*clientv3.AuthConfig, error) { return s.credentials(cmd, prompt) })
-	s.tls = sync.OnceValues(s.readTLS)
+	s.shared = sync.OnceValues(func() (cfg clientv3.Config, err error) {
+		cfg = s.spec
+		cfg.Logger = zap.NewNop() // the client logs retries, but the returned error already reports them
+		if s.debug {
+			encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
+			cfg.Logger = zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
+		}
+		if err = s.readCredentials(cmd, prompt); err == nil {
+			cfg.Username, cfg.Password, cfg.Token = s.user, s.password, s.token
+			cfg.TLS, err = s.readTLS()
+		}
+		return cfg, err
+	})
 }
 
-// readEnvironment sets global flags from environ, a list of NAME=value, unless the command line sets them. It warns
-// about a variable that matches no flag, because the user expects an effect.
-func (s *session) readEnvironment(cmd *cobra.Command, environ []string) error {
+// readEnvironment sets global flags from the environment, unless the command line sets them. It warns about a
+// variable that matches no flag, because the user expects an effect.
+func (s *session) readEnvironment(cmd *cobra.Command) error {
 	flags := cmd.Root().PersistentFlags()
-	set := slices.Sorted(slices.Values(environ))
+	set := slices.Sorted(slices.Values(os.Environ()))
 	set = slices.DeleteFunc(set, func(variable string) bool { return strings.HasSuffix(variable, "=") })
 	for _, prefix := range []string{"COORDCTL_", "ETCDCTL_"} { // the first that sets a flag counts
 		unknown, err := environment.Set(flags, prefix, set)
@@ -143,26 +144,9 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 }
 
 func (s *session) config(endpoints []string) (*clientv3.Config, error) {
-	spec := s.spec
-	spec.Endpoints = endpoints
-	auth, err := s.auth()
-	if err != nil {
-		return nil, err
-	}
-	spec.Auth = auth
-	// The client logs retries, but the returned error already reports them.
-	log := zap.NewNop()
-	if s.debug {
-		encoder := zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig())
-		log = zap.New(zapcore.NewCore(encoder, zapcore.Lock(os.Stderr), zap.DebugLevel))
-	}
-	cfg, err := clientv3.NewClientConfig(&spec, log)
-	if err != nil {
-		return nil, err
-	}
-	cfg.Logger = log
-	cfg.TLS, err = s.tls()
-	return cfg, err
+	cfg, err := s.shared()
+	cfg.Endpoints = endpoints
+	return &cfg, err
 }
 
 // readTLS does the same as etcd's client, but reads each file once. An error names the flag whose file caused it.
@@ -191,65 +175,58 @@ func (s *session) readTLS() (_ *tls.Config, err error) {
 	return nil, badArguments("%s: %w", flag, err)
 }
 
-// credentials returns what the user logs in with. It shows prompt to ask for a password that no flag gives.
-func (s *session) credentials(cmd *cobra.Command, prompt string) (*clientv3.AuthConfig, error) {
+// readCredentials leaves the name in user and the password in password. It shows prompt to ask for a password that no
+// flag gives.
+func (s *session) readCredentials(cmd *cobra.Command, prompt string) (err error) {
 	for flag, value := range map[string]*string{"user": &s.user, "password": &s.password, "auth-jwt-token": &s.token} {
-		clean, err := setting.Exact(*value)
-		if err != nil {
-			return nil, badArguments("--%s: %w", flag, err)
-		}
-		*value = clean
-	}
-	if s.token != "" {
-		if s.user != "" || s.password != "" {
-			return nil, badArguments("--auth-jwt-token excludes --user and --password")
-		}
-		return &clientv3.AuthConfig{Token: s.token}, nil
-	}
-	if s.user == "" {
-		if s.password != "" {
-			return nil, badArguments("--password needs --user")
-		}
-		return nil, nil
-	}
-	if s.password != "" {
-		return &clientv3.AuthConfig{Username: s.user, Password: s.password}, nil
-	}
-	name, password, ok := strings.Cut(s.user, ":")
-	if !ok {
-		var err error
-		if password, err = askPassword(cmd, prompt); err != nil {
-			return nil, badArguments("no password for user %q (%w): pass --user %s:PASSWORD, --password or COORDCTL_PASSWORD", name, err, name)
+		if *value, err = setting.Exact(*value); err != nil {
+			return badArguments("--%s: %w", flag, err)
 		}
 	}
-	return &clientv3.AuthConfig{Username: name, Password: password}, nil
+	switch {
+	case s.token != "" && s.user+s.password != "":
+		return badArguments("--auth-jwt-token excludes --user and --password")
+	case s.user == "" && s.password != "":
+		return badArguments("--password needs --user")
+	case s.lacksPassword():
+		if s.password, err = askPassword(cmd, prompt); err != nil {
+			return badArguments("no password for user %q (%w): pass --user %[1]s:PASSWORD, --password or COORDCTL_PASSWORD", s.user, err)
+		}
+	case s.password == "":
+		s.user, s.password, _ = strings.Cut(s.user, ":")
+	}
+	return nil
 }
 
-// discovery finds the cluster's members by DNS SRV records, as etcd's clients do.
-type discovery struct {
-	domain      string
-	serviceName string
-	insecure    bool
+func (s *session) lacksPassword() bool {
+	return s.user != "" && s.password == "" && !strings.Contains(s.user, ":")
 }
 
-// endpoints looks up _etcd-client-ssl._tcp and _etcd-client._tcp of the domain.
-func (d *discovery) endpoints(warnings io.Writer) ([]string, error) {
-	found, err := srv.GetClient("etcd-client", d.domain, d.serviceName)
+// discover replaces the endpoints if --discovery-srv names a domain. As etcd's clients do, it looks up the SRV records
+// _etcd-client-ssl._tcp and _etcd-client._tcp.
+func (r request) discover() error {
+	if r.srvDomain == "" {
+		return nil
+	}
+	found, err := srv.GetClient("etcd-client", r.srvDomain, r.srvName)
 	if err != nil {
-		return nil, fmt.Errorf("discover the members of %s: %w", d.domain, err)
+		return fmt.Errorf("discover the members of %s: %w", r.srvDomain, err)
 	}
-	var endpoints []string
+	r.endpoints = nil
 	for _, endpoint := range found.Endpoints {
-		if !d.insecure && strings.HasPrefix(endpoint, "http://") {
-			fmt.Fprintf(warnings, "Warning: ignoring discovered insecure endpoint %q\n", endpoint)
-			continue
+		if r.srvInsecure || !strings.HasPrefix(endpoint, "http://") {
+			r.endpoints = append(r.endpoints, endpoint)
+		} else {
+			r.notef("Warning: ignoring discovered insecure endpoint %q", endpoint)
 		}
-		endpoints = append(endpoints, endpoint)
 	}
-	if len(endpoints) == 0 {
-		return nil, fmt.Errorf("discover the members of %s: no usable endpoint", d.domain)
+	if len(r.endpoints) == 0 {
+		return fmt.Errorf("discover the members of %s: no usable endpoint", r.srvDomain)
 	}
-	return endpoints, nil
+	if !r.srvInsecure { // insecure SRV records do not say which name the members' certificates must contain
+		r.secure.ServerName = r.srvDomain
+	}
+	return nil
 }
 
 // showDebug prints the effective global flags without secrets, and turns on gRPC's log.

@@ -10,8 +10,6 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/pflag"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -126,10 +124,7 @@ func (t *text) folder(f *coordv1.Folder) {
 
 // knowsSpace adds advice if the server has no service Space.
 func knowsSpace(err error) error {
-	if status.Code(err) != codes.Unimplemented {
-		return err
-	}
-	return &advisedError{err, "etcd and earlier releases of coordd do not know this command"}
+	return ifUnknown(err, &advisedError{err, "etcd and earlier releases of coordd do not know this command"})
 }
 
 // byteSize is a flag with a number of bytes, such as 100MB.

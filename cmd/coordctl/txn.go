@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -152,9 +153,7 @@ func parseCompare(line string) (clientv3.Cmp, error) {
 	}
 	rest = strings.TrimSpace(rest)
 	operator := rest[:len(rest)-len(strings.TrimLeft(rest, "=!<>"))]
-	switch operator {
-	case "=", "!=", "<", ">":
-	default:
+	if !slices.Contains([]string{"=", "!=", "<", ">"}, operator) {
 		return clientv3.Cmp{}, errors.New("the operator must be =, !=, < or >")
 	}
 	value, rest, err := cutQuoted(rest[len(operator):])
