@@ -66,7 +66,7 @@ var mayImport = map[string][]string{
 	"cmd/locksmithctl":  {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach"},
 	"e2e":               {"cmd/local", "coordd/tlsconfig/certs"},
 	"e2e/bench":         {"proto/coordv1", "recipes", "e2e/cluster", "cmd/local/ports", "cmd/local/proxy", "e2e/trial", "e2e/wire"},
-	"e2e/demo":          {"proto/coordv1", "locksmith/slots", "e2e/cluster", "e2e/history", "e2e/machines", "e2e/trial"},
+	"e2e/demo":          {"cmd/local", "proto/coordv1", "locksmith/slots", "e2e/cluster", "e2e/history", "e2e/machines", "e2e/trial"},
 	"e2e/disks":         {"coordd/disk/memfs", "e2e/isolate"},
 	"e2e/forgetfs":      {"coordd/disk/memfs", "e2e/disks"},
 	"e2e/faults":        {"proto/coordv1", "recipes", "e2e/cluster", "e2e/disks", "e2e/history", "e2e/network", "e2e/trial"},

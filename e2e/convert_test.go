@@ -132,7 +132,7 @@ func TestEtcdDirectoriesAreNotChanged(t *testing.T) {
 	refuseConversion(t, m.DataDir, to, "stop it")
 	m.Stop()
 	before := digest(t, m.DataDir)
-	m.Upgrade(program(t, coordd))
+	m.Program = program(t, coordd)
 	for _, flags := range [][]string{nil, {"--rebuild-from-peers"}, {"--force-new-cluster"}} {
 		must(t, m.Start(flags...))
 		expectExit(t, m, "coordctl convert "+m.DataDir)
@@ -184,7 +184,7 @@ func refuseConversion(t *testing.T, from, to, why string) {
 func checkConverted(t *testing.T, c *cluster.Cluster, dir string, want held, members []*pb.Member) {
 	t.Helper()
 	for _, m := range c.Members {
-		m.Upgrade(program(t, coordd))
+		m.Program = program(t, coordd)
 		m.Flags = append(m.Flags, "--data-dir", filepath.Join(dir, m.Name))
 	}
 	startAll(t, c.Members...)

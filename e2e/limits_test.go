@@ -45,9 +45,9 @@ func TestLimitsAndReleases(t *testing.T) {
 
 	back := c.Members[2]
 	back.Stop()
-	back.Upgrade(program(t, released))
+	back.Program = program(t, released)
 	expectRefusal(t, back, "coorddChain: 17 bytes, not 16")
-	back.Upgrade(program(t, coordd))
+	back.Program = program(t, coordd)
 	startReady(t, back)
 	if _, err := newClient(t, back.ClientURL).Put(within(t, patience), "team/again", ""); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a put at the member that came back: %v, want ResourceExhausted", err)

@@ -159,6 +159,14 @@ func TestEtcdctlChangesMembers(t *testing.T) {
 	id := func(m *cluster.Member) string { return fmt.Sprintf("%x", memberID(t, client, m)) }
 
 	operate("Leadership transferred from "+id(leader)+" to "+id(followers[0]), "move-leader", id(followers[0]))
+	// coordctl also takes a name. It must find the leader behind another endpoint, and the member that has the name.
+	for _, move := range [][2]*cluster.Member{{followers[0], followers[1]}, {followers[1], leader}} {
+		from, to := move[0], move[1]
+		out := mustRun(t, coordctl, "move-leader", to.Name, "--endpoints", to.ClientURL+","+from.ClientURL)
+		if now, _ := splitLeader(t, c); now != to || !strings.Contains(out, "from "+id(from)+" to "+id(to)) {
+			t.Fatalf("after coordctl move-leader %s, %s leads:\n%s", to.Name, now.Name, out)
+		}
+	}
 	operate("updated in cluster", "member", "update", id(followers[1]), "--peer-urls", followers[1].PeerURL+",http://127.0.0.1:1")
 	operate("http://127.0.0.1:1,", "member", "list")
 	operate("updated in cluster", "member", "update", id(followers[1]), "--peer-urls", followers[1].PeerURL)

@@ -203,7 +203,7 @@ func TestRebuildDuringUpgrade(t *testing.T) {
 	before := memberID(t, newClient(t, m.ClientURL), m)
 	m.Kill()
 	remove(t, m.DataDir)
-	m.Upgrade(program(t, coordd))
+	m.Program = program(t, coordd)
 	if rebuild(t, c, m) == before {
 		t.Errorf("the member has lost its log, but still has the ID %x", before)
 	}

@@ -48,7 +48,7 @@ func upgrade(t *testing.T, m *cluster.Member) {
 func restartWith(t *testing.T, m *cluster.Member, path string) {
 	t.Helper()
 	m.Stop()
-	m.Upgrade(program(t, path))
+	m.Program = program(t, path)
 	startReady(t, m)
 }
 

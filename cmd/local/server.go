@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // Server is one server process, which can be stopped and started again.
@@ -46,19 +47,36 @@ func (s *Server) MemberFlags(members []*Server, token, state string) []string {
 
 // JoinFlags returns the flags of a machine that finds its cluster at the listed ones. The cluster decides whether it votes.
 func (s *Server) JoinFlags(listed []*Server) []string {
+	return append(s.ownFlags(), "--join", peerURLs(listed))
+}
+
+// ObserverFlags returns the flags of an observer of these servers, with its copy in memory.
+func (s *Server) ObserverFlags(sources []*Server) []string {
+	return append(s.listenFlags(), "--observe", peerURLs(sources))
+}
+
+func peerURLs(servers []*Server) string {
 	var urls []string
-	for _, m := range listed {
-		urls = append(urls, m.PeerURL)
+	for _, s := range servers {
+		urls = append(urls, s.PeerURL)
 	}
-	return append(s.ownFlags(), "--join", strings.Join(urls, ","))
+	return strings.Join(urls, ",")
+}
+
+// Endpoints returns the client URLs of servers.
+func Endpoints(servers []*Server) (urls []string) {
+	for _, s := range servers {
+		urls = append(urls, s.ClientURL)
+	}
+	return urls
 }
 
 func (s *Server) ownFlags() []string {
-	return []string{
-		"--name", s.Name, "--data-dir", s.DataDir,
-		"--listen-client-urls", s.ClientURL, "--advertise-client-urls", s.ClientURL,
-		"--listen-peer-urls", s.PeerListen, "--initial-advertise-peer-urls", s.PeerURL,
-	}
+	return append(s.listenFlags(), "--data-dir", s.DataDir, "--initial-advertise-peer-urls", s.PeerURL)
+}
+
+func (s *Server) listenFlags() []string {
+	return []string{"--name", s.Name, "--listen-client-urls", s.ClientURL, "--advertise-client-urls", s.ClientURL, "--listen-peer-urls", s.PeerListen}
 }
 
 // Start starts the server, with additional flags for this start only. The output is appended to LogFile. The server must
@@ -106,6 +124,23 @@ func (s *Server) Output() (string, error) {
 	return string(log[min(s.process.Load().output, len(log)):]), nil
 }
 
+// AwaitReady waits until the running process has logged that it serves clients.
+func (s *Server) AwaitReady(ctx context.Context) error {
+	const member, grpcProxy = "ready to serve client requests", "started gRPC proxy"
+	for exited := s.Exited(); ; {
+		if output, err := s.Output(); err != nil || strings.Contains(output, member) || strings.Contains(output, grpcProxy) {
+			return err
+		}
+		select {
+		case <-exited:
+			return fmt.Errorf("%s ended before it was ready; see %s", s.Name, s.LogFile)
+		case <-ctx.Done():
+			return fmt.Errorf("wait for %s: %w; see %s", s.Name, ctx.Err(), s.LogFile)
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+}
+
 // Exited returns a channel that is closed when the current process has ended.
 func (s *Server) Exited() <-chan struct{} { return s.process.Load().ctx.Done() }
 
@@ -123,9 +158,8 @@ func (s *Server) Signal(sig syscall.Signal) {
 }
 
 func (s *Server) end(sig syscall.Signal) {
-	if p := s.process.Load(); p != nil {
-		p.cmd.Process.Signal(sig) // fails only if the process has ended
-		<-p.ctx.Done()
+	if s.Signal(sig); s.Started() {
+		<-s.Exited()
 	}
 }
 

@@ -258,9 +258,4 @@ func (p *Playground) servers() (all []*local.Server) {
 }
 
 // endpoints returns the client URLs of the members.
-func (p *Playground) endpoints() (urls []string) {
-	for _, s := range p.servers() {
-		urls = append(urls, s.ClientURL)
-	}
-	return urls
-}
+func (p *Playground) endpoints() []string { return local.Endpoints(p.servers()) }

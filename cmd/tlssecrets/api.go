@@ -61,53 +61,49 @@ type secret struct {
 	Data pair   `json:"data"`
 }
 
-// get fails with errMissing if there is no such Secret.
-func (a *API) get(ctx context.Context, name string) (pair, error) {
+// ensure returns the content of a Secret. If the Secret is missing, it stores what create returns.
+func (a *API) ensure(ctx context.Context, name string, create func() (pair, error)) (pair, error) {
 	var s secret
-	answer, err := a.call(ctx, http.MethodGet, a.secrets.JoinPath(name), nil)
+	err := a.call(ctx, http.MethodGet, name, nil, &s)
 	if err == nil {
-		err = json.Unmarshal(answer, &s)
-	}
-	if err != nil {
+		return s.Data, nil
+	} else if !errors.Is(err, errMissing) {
 		return pair{}, fmt.Errorf("read Secret %s: %w", name, err)
+	}
+	s.Metadata.Name, s.Type = name, "kubernetes.io/tls"
+	if s.Data, err = create(); err != nil {
+		return pair{}, fmt.Errorf("make the certificate for Secret %s: %w", name, err)
+	}
+	body, _ := json.Marshal(s)                                          // it has only strings and bytes
+	if err := a.call(ctx, http.MethodPost, "", body, nil); err != nil { // also if the Secret exists now
+		return pair{}, fmt.Errorf("create Secret %s: %w", name, err)
 	}
 	return s.Data, nil
 }
 
-// create fails if the Secret exists.
-func (a *API) create(ctx context.Context, name string, data pair) error {
-	s := secret{Type: "kubernetes.io/tls", Data: data}
-	s.Metadata.Name = name
-	body, err := json.Marshal(s)
-	if err == nil {
-		_, err = a.call(ctx, http.MethodPost, a.secrets, body)
-	}
+// call sends a request for one Secret, or for all if name is empty. It decodes the answer into found, unless that is nil.
+func (a *API) call(ctx context.Context, method, name string, body []byte, found *secret) error {
+	request, err := http.NewRequestWithContext(ctx, method, a.secrets.JoinPath(name).String(), bytes.NewReader(body))
 	if err != nil {
-		return fmt.Errorf("create Secret %s: %w", name, err)
-	}
-	return nil
-}
-
-func (a *API) call(ctx context.Context, method string, to *url.URL, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(body))
-	if err != nil {
-		return nil, err
+		return err
 	}
 	request.Header.Set("Authorization", "Bearer "+a.token)
 	request.Header.Set("Content-Type", "application/json")
 	response, err := a.client.Do(request)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(response.Body, answerBytes))
+	answer := json.NewDecoder(io.LimitReader(response.Body, answerBytes))
 	switch {
-	case err != nil || response.StatusCode < http.StatusMultipleChoices:
-		return answer, err
 	case response.StatusCode == http.StatusNotFound:
-		return nil, errMissing
+		return errMissing
+	case response.StatusCode >= http.StatusMultipleChoices:
+		var status struct{ Message string }
+		_ = answer.Decode(&status) // a proxy may answer with other text
+		return fmt.Errorf("the API server answers: %s", cmp.Or(status.Message, response.Status))
+	case found != nil:
+		return answer.Decode(found)
 	}
-	var status struct{ Message string }
-	_ = json.Unmarshal(answer, &status) // a proxy may answer with other text
-	return nil, fmt.Errorf("the API server answers: %s", cmp.Or(status.Message, response.Status))
+	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 
@@ -27,22 +26,23 @@ type Config struct {
 func Create(ctx context.Context, api *API, c Config) error {
 	server, client := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
 	for _, wanted := range []struct {
-		name, authority string
-		subject
+		name, authority, commonName string
+		hosts                       []string
+		usages                      []x509.ExtKeyUsage
 	}{
-		{"-peer", "-peer-ca", subject{"coordd member", c.PeerHosts, []x509.ExtKeyUsage{server, client}}},
-		{"-server", "-ca", subject{"coordd", c.Hosts, []x509.ExtKeyUsage{server}}},
-		{"-client", "-ca", subject{"root", nil, []x509.ExtKeyUsage{client}}},
+		{"-peer", "-peer-ca", "coordd member", c.PeerHosts, []x509.ExtKeyUsage{server, client}},
+		{"-server", "-ca", "coordd", c.Hosts, []x509.ExtKeyUsage{server}},
+		{"-client", "-ca", "root", nil, []x509.ExtKeyUsage{client}},
 	} {
 		name, authority := c.Prefix+wanted.name, c.Prefix+wanted.authority
 		outcome := "exists"
-		_, err := ensure(ctx, api, name, func() (pair, error) {
+		_, err := api.ensure(ctx, name, func() (pair, error) {
 			outcome = "created"
-			issuer, err := ensure(ctx, api, authority, func() (pair, error) { return newAuthority(authority) })
+			issuer, err := api.ensure(ctx, authority, func() (pair, error) { return newAuthority(authority) })
 			if err != nil {
 				return pair{}, err
 			}
-			return issuer.issue(wanted.subject)
+			return issuer.issue(wanted.commonName, wanted.hosts, wanted.usages)
 		})
 		if err != nil {
 			return err
@@ -52,31 +52,11 @@ func Create(ctx context.Context, api *API, c Config) error {
 	return nil
 }
 
-// ensure returns the content of a Secret. If the Secret is missing, it stores what create returns.
-func ensure(ctx context.Context, api *API, name string, create func() (pair, error)) (pair, error) {
-	stored, err := api.get(ctx, name)
-	if !errors.Is(err, errMissing) {
-		return stored, err
-	}
-	created, err := create()
-	if err != nil {
-		return pair{}, fmt.Errorf("make the certificate for Secret %s: %w", name, err)
-	}
-	return created, api.create(ctx, name, created)
-}
-
 // pair is the data of a Secret, as PEM.
 type pair struct {
 	Cert      []byte `json:"tls.crt"`
 	Key       []byte `json:"tls.key"`
 	Authority []byte `json:"ca.crt"`
-}
-
-// subject is whom a certificate is for.
-type subject struct {
-	commonName string
-	hosts      []string
-	usages     []x509.ExtKeyUsage
 }
 
 func newAuthority(name string) (p pair, err error) {
@@ -89,15 +69,15 @@ func newAuthority(name string) (p pair, err error) {
 }
 
 // issue returns a new certificate that the authority p has signed.
-func (p pair) issue(s subject) (issued pair, err error) {
+func (p pair) issue(commonName string, hosts []string, usages []x509.ExtKeyUsage) (issued pair, err error) {
 	issuer, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
 		return issued, fmt.Errorf("read its authority: %w", err)
 	}
 	authority := certs.Authority{Cert: issuer.Leaf, Pair: issuer}
-	signed, err := authority.Issue(s.commonName, func(c *x509.Certificate) {
-		c.ExtKeyUsage = s.usages
-		certs.SetHosts(c, s.hosts...)
+	signed, err := authority.Issue(commonName, func(c *x509.Certificate) {
+		c.ExtKeyUsage = usages
+		certs.SetHosts(c, hosts...)
 	})
 	if err == nil {
 		issued.Cert, issued.Key, err = certs.Encode(signed)

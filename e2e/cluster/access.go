@@ -26,9 +26,6 @@ import (
 	"github.com/coordd/coordd/coordd/tlsconfig/certs"
 )
 
-// Plainly is the environment variable that makes every cluster plain.
-const Plainly = "E2E_PLAIN"
-
 // The user that clusters have, who may do everything.
 const userName, userPassword = "root", "correct horse"
 
@@ -80,9 +77,9 @@ func Credentials(url string) credentials.TransportCredentials {
 // Environ returns the variables with which coordctl, etcdctl and locksmithctl reach members as clients with [Config] do. For curl,
 // they contain the certificates, but no user. It writes files to dir.
 func Environ(dir string) ([]string, error) {
-	f, err := writeCerts(dir, "client", issue(nil))
+	f := filesOf(dir, "client")
 	curl := fmt.Sprintf("cacert = %q\ncert = %q\nkey = %q\n", f.ca, f.cert, f.key)
-	err = errors.Join(err, os.WriteFile(filepath.Join(dir, ".curlrc"), []byte(curl), 0o600))
+	err := errors.Join(f.write(issue(nil)), os.WriteFile(filepath.Join(dir, ".curlrc"), []byte(curl), 0o600))
 	return []string{
 		"CURL_HOME=" + dir,
 		"ETCDCTL_CACERT=" + f.ca, "ETCDCTL_CERT=" + f.cert, "ETCDCTL_KEY=" + f.key, "ETCDCTL_USER=" + userName + ":" + userPassword,
@@ -106,35 +103,37 @@ func Equip(dir string) error {
 // certFiles are the files of a certificate with its key and its authority.
 type certFiles struct{ ca, cert, key string }
 
-func writeCerts(dir, name string, pair tls.Certificate) (certFiles, error) {
-	f := certFiles{filepath.Join(dir, name+"-ca.pem"), filepath.Join(dir, name+".pem"), filepath.Join(dir, name+"-key.pem")}
-	if err := errors.Join(certs.WriteCert(f.ca, authority().Cert), certs.WritePair(f.cert, f.key, pair)); err != nil {
-		return f, fmt.Errorf("cluster: %w", err)
-	}
-	return f, nil
+func filesOf(dir, name string) certFiles {
+	return certFiles{filepath.Join(dir, name+"-ca.pem"), filepath.Join(dir, name+".pem"), filepath.Join(dir, name+"-key.pem")}
+}
+
+func (f certFiles) write(pair tls.Certificate) error {
+	return errors.Join(certs.WriteCert(f.ca, authority().Cert), certs.WritePair(f.cert, f.key, pair))
 }
 
 // certify writes a member's certificate, unless the cluster uses none.
-func (s *Spec) certify(name, address string) (certFiles, error) {
+func (s *Spec) certify(name, address string) error {
 	if s.ClientScheme != "" && s.PeerScheme != "" {
-		return certFiles{}, nil
+		return nil
 	}
-	return writeCerts(s.Dir, name, issue(func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(address)) }))
+	return filesOf(s.Dir, name).write(issue(func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(address)) }))
 }
 
-// certFlags returns the flags of a member for the ports that use the cluster's certificates.
-func (s *Spec) certFlags(f certFiles) (flags []string) {
+// flags returns the flags of a member for the ports that use the cluster's certificates, and then those of the spec.
+func (s *Spec) flags(m *Member) (flags []string) {
+	f := filesOf(s.Dir, m.Name)
 	if s.ClientScheme == "" {
 		flags = append(flags, "--cert-file", f.cert, "--key-file", f.key, "--trusted-ca-file", f.ca, "--client-cert-auth")
 	}
 	if s.PeerScheme == "" {
 		flags = append(flags, "--peer-cert-file", f.cert, "--peer-key-file", f.key, "--peer-trusted-ca-file", f.ca, "--peer-client-cert-auth")
 	}
-	return flags
+	return append(flags, s.Flags...)
 }
 
-// proxyFlags is certFlags for etcd's gRPC proxy.
-func (s *Spec) proxyFlags(f certFiles) (flags []string) {
+// proxyFlags returns the flags for the certificates of etcd's gRPC proxy.
+func (s *Spec) proxyFlags(p *Member) (flags []string) {
+	f := filesOf(s.Dir, p.Name)
 	if s.ClientScheme == "" {
 		flags = append(flags, "--cert-file", f.cert, "--key-file", f.key, "--trusted-ca-file", f.ca)
 	}

@@ -28,7 +28,7 @@ type Spec struct {
 
 	// Members verify the certificates of clients and of each other, and clients need a user, unless a spec asks for
 	// less. [Config] returns what clients need.
-	Plain   bool // neither TLS nor users, as members without flags
+	Plain   bool // neither TLS nor users, as members without flags; the variable E2E_PLAIN sets it for all
 	NoUsers bool // the test creates its own ones
 	// Schemes of the URLs if Flags name other certificates or none. Another ClientScheme implies NoUsers.
 	ClientScheme, PeerScheme string
@@ -50,6 +50,9 @@ type Host struct {
 // The ports of a member with its own address.
 const clientPort, peerPort = 2379, 2380
 
+// Member is one server process of a cluster.
+type Member = local.Server
+
 // Cluster is a set of members that know each other. Methods of different members may be called
 // concurrently.
 type Cluster struct {
@@ -69,18 +72,15 @@ func Start(ctx context.Context, spec Spec) (*Cluster, error) {
 		return nil, err
 	}
 	for _, m := range c.Members {
-		if err := m.Start(); err != nil {
-			c.Kill()
-			return nil, err
-		}
+		err = cmp.Or(err, m.Start())
 	}
-	for _, m := range c.Members {
-		if err := m.AwaitReady(ctx); err != nil {
-			c.Kill()
-			return nil, err
-		}
+	for i := 0; i < len(c.Members) && err == nil; i++ {
+		err = c.Members[i].AwaitReady(ctx)
 	}
-	if err := c.EnableUsers(ctx); err != nil {
+	if err == nil {
+		err = c.EnableUsers(ctx)
+	}
+	if err != nil {
 		c.Kill()
 		return nil, err
 	}
@@ -92,20 +92,18 @@ func Plan(spec Spec) (*Cluster, error) {
 	if !spec.Plain {
 		spec.Flags = append([]string{"--bcrypt-cost", "4"}, spec.Flags...) // the minimum, because clients log in often
 	}
-	if spec.Plain || os.Getenv(Plainly) != "" {
+	if spec.Plain || os.Getenv("E2E_PLAIN") != "" {
 		spec.ClientScheme, spec.PeerScheme = cmp.Or(spec.ClientScheme, "http"), cmp.Or(spec.PeerScheme, "http")
 	}
 	spec.NoUsers = spec.NoUsers || spec.ClientScheme != ""
 	c := &Cluster{spec: spec}
 	for range spec.Size {
-		m, err := c.newMember()
-		if err != nil {
+		if _, err := c.Prepare(); err != nil {
 			return nil, err
 		}
-		c.Members = append(c.Members, m)
 	}
-	for _, m := range c.Members {
-		m.Flags = c.flags(m, "new")
+	for _, m := range c.Members { // now all of them are known
+		m.Flags = c.memberFlags(m, "new")
 	}
 	return c, nil
 }
@@ -113,41 +111,32 @@ func Plan(spec Spec) (*Cluster, error) {
 // Prepare adds a member that will join the existing ones, but does not start it. Before the start,
 // add it to the running cluster with its PeerURL.
 func (c *Cluster) Prepare() (*Member, error) {
-	m, err := c.newMember()
-	if err != nil {
-		return nil, err
-	}
-	c.Members = append(c.Members, m)
-	m.Flags = c.flags(m, "existing")
-	return m, nil
+	return c.newMember(func(m *Member) []string {
+		c.Members = append(c.Members, m)
+		return c.memberFlags(m, "existing")
+	})
 }
 
 // Joiner returns a machine that joins all members with --join, but does not start it. It is not among Members.
 func (c *Cluster) Joiner() (*Member, error) {
-	m, err := c.newMember()
-	if err != nil {
-		return nil, err
-	}
-	m.Flags = slices.Concat(m.JoinFlags(c.servers()), c.spec.certFlags(m.files), c.spec.Flags)
-	return m, nil
+	return c.newMember(func(m *Member) []string { return append(m.JoinFlags(c.Members), c.spec.flags(m)...) })
 }
 
 // Observer returns an observer of all members with additional flags, but does not start it. It is not among Members.
 // Its copy is in memory, unless the flags include --data-dir.
 func (c *Cluster) Observer(flags ...string) (*Member, error) {
-	o, err := c.newMember()
-	if err != nil {
-		return nil, err
-	}
-	var sources []string
-	for _, m := range c.Members {
-		sources = append(sources, m.PeerURL)
-	}
-	o.Flags = slices.Concat([]string{
-		"--name", o.Name, "--observe", strings.Join(sources, ","),
-		"--listen-client-urls", o.ClientURL, "--advertise-client-urls", o.ClientURL, "--listen-peer-urls", o.PeerListen,
-	}, c.spec.certFlags(o.files), c.spec.Flags, flags)
-	return o, nil
+	return c.newMember(func(o *Member) []string { return slices.Concat(o.ObserverFlags(c.Members), c.spec.flags(o), flags) })
+}
+
+// Proxy returns a gRPC proxy of the current members with additional flags, but does not start it. It is not among
+// Members.
+func (c *Cluster) Proxy(flags ...string) (*Member, error) {
+	return c.newMember(func(p *Member) []string {
+		_, address, _ := strings.Cut(p.ClientURL, "://")
+		return slices.Concat([]string{
+			"grpc-proxy", "start", "--endpoints", strings.Join(c.Endpoints(), ","), "--listen-addr", address, "--advertise-client-url", p.ClientURL,
+		}, c.spec.proxyFlags(p), flags)
+	})
 }
 
 // Forget removes a member from the list after its removal from the cluster. Members that are
@@ -156,8 +145,8 @@ func (c *Cluster) Forget(m *Member) {
 	c.Members = slices.DeleteFunc(c.Members, func(other *Member) bool { return other == m })
 }
 
-// newMember returns a member with a new name, on loopback at two free ports or where the spec says.
-func (c *Cluster) newMember() (*Member, error) {
+// newMember returns a member with a new name and these flags, on loopback at two free ports or where the spec says.
+func (c *Cluster) newMember(flags func(*Member) []string) (*Member, error) {
 	c.placed++
 	name := fmt.Sprintf("n%d", c.placed)
 	var host Host
@@ -174,51 +163,31 @@ func (c *Cluster) newMember() (*Member, error) {
 			return nil, err
 		}
 	}
-	files, err := c.spec.certify(name, host.Address)
-	if err != nil {
-		return nil, err
-	}
-	peerListen := fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.PeerScheme, "https"), host.Address, at[1])
-	peerURL := peerListen
-	if c.spec.PeerFront != nil {
-		peerURL = c.spec.PeerFront(peerListen)
-	}
-	return &Member{files: files, Server: local.Server{
+	m := &Member{
 		Name:       name,
 		ClientURL:  fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.ClientScheme, "https"), host.Address, at[0]),
-		PeerListen: peerListen,
-		PeerURL:    peerURL,
+		PeerListen: fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.PeerScheme, "https"), host.Address, at[1]),
 		DataDir:    filepath.Join(c.spec.Dir, name),
 		LogFile:    filepath.Join(c.spec.Dir, name+".log"),
 		Program:    c.spec.Program,
 		Launch:     host.Do,
-	}}, nil
+	}
+	if m.PeerURL = m.PeerListen; c.spec.PeerFront != nil {
+		m.PeerURL = c.spec.PeerFront(m.PeerListen)
+	}
+	m.Flags = flags(m)
+	return m, c.spec.certify(name, host.Address)
 }
 
-func (c *Cluster) flags(m *Member, state string) []string {
-	flags := m.MemberFlags(c.servers(), "e2e", state)
+func (c *Cluster) memberFlags(m *Member, state string) []string {
 	if c.spec.Join > 0 {
-		flags = m.JoinFlags(c.servers()[:c.spec.Join])
+		return append(m.JoinFlags(c.Members[:min(c.spec.Join, len(c.Members))]), c.spec.flags(m)...)
 	}
-	return slices.Concat(flags, c.spec.certFlags(m.files), c.spec.Flags)
-}
-
-func (c *Cluster) servers() []*local.Server {
-	servers := make([]*local.Server, len(c.Members))
-	for i, m := range c.Members {
-		servers[i] = &m.Server
-	}
-	return servers
+	return append(m.MemberFlags(c.Members, "e2e", state), c.spec.flags(m)...)
 }
 
 // Endpoints returns the members' client URLs.
-func (c *Cluster) Endpoints() []string {
-	urls := make([]string, len(c.Members))
-	for i, m := range c.Members {
-		urls[i] = m.ClientURL
-	}
-	return urls
-}
+func (c *Cluster) Endpoints() []string { return local.Endpoints(c.Members) }
 
 // Kill ends every member with SIGKILL.
 func (c *Cluster) Kill() {
@@ -252,21 +221,4 @@ func (c *Cluster) Leader(ctx context.Context, client *clientv3.Client) (*Member,
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
-}
-
-// proxyReadyLine appears in the log of etcd's gRPC proxy when it is ready.
-const proxyReadyLine = "started gRPC proxy"
-
-// Proxy returns a gRPC proxy of the current members with additional flags, but does not start it. It is not among
-// Members.
-func (c *Cluster) Proxy(flags ...string) (*Member, error) {
-	p, err := c.newMember()
-	if err != nil {
-		return nil, err
-	}
-	_, address, _ := strings.Cut(p.ClientURL, "://")
-	p.Flags = slices.Concat([]string{
-		"grpc-proxy", "start", "--endpoints", strings.Join(c.Endpoints(), ","), "--listen-addr", address, "--advertise-client-url", p.ClientURL,
-	}, c.spec.proxyFlags(p.files), flags)
-	return p, nil
 }

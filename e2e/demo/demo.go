@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fatih/color"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
@@ -29,7 +30,7 @@ const (
 
 // demo is the running demonstration.
 type demo struct {
-	*timeline
+	start       time.Time
 	dir, agent  string // for all files; the agent's executable
 	store       *cluster.Cluster
 	spare, lost *cluster.Member // the machine that may get a vote, and the one that is killed
@@ -44,7 +45,7 @@ func (d *demo) run(t *trial.T, server string) []claim {
 	d.store, err = cluster.Start(t, cluster.Spec{Program: server, Size: memberCount, Dir: d.dir, Plain: true})
 	t.Check(err)
 	defer d.store.Kill()
-	d.line(plain, "cluster", "%d members of %s serve", memberCount, filepath.Base(server))
+	d.line(color.Reset, "cluster", "%d members of %s serve", memberCount, filepath.Base(server))
 	d.client, err = slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()})
 	t.Check(err)
 	defer d.client.Close()
@@ -54,7 +55,7 @@ func (d *demo) run(t *trial.T, server string) []claim {
 	recorder, err := history.Record(t, d.client, "")
 	t.Check(err)
 	defer recorder.Stop()
-	d.line(plain, "fleet", "%d machines want to reboot now, %d may be down", machineCount, slots.DefaultMax)
+	d.line(color.Reset, "fleet", "%d machines want to reboot now, %d may be down", machineCount, slots.DefaultMax)
 	tasks, working := errgroup.WithContext(t)
 	working, done := context.WithCancel(working)
 	defer done()
@@ -95,7 +96,7 @@ func (d *demo) write(ctx context.Context) error {
 				Call: begin, Return: time.Since(d.start), Revision: resp.Header.Revision, Put: map[string]string{counterKey: value},
 			})
 			if gap := time.Since(last); gap > 400*time.Millisecond {
-				d.line(magenta, "writer", "acknowledged again, after %.1fs", gap.Seconds())
+				d.line(color.FgMagenta, "writer", "acknowledged again, after %.1fs", gap.Seconds())
 			}
 			last = time.Now()
 		}
@@ -112,7 +113,7 @@ func (d *demo) follow(ctx context.Context, holders string, tasks *errgroup.Group
 		for _, e := range resp.Events {
 			id := string(e.Kv.Key[len(holders):])
 			if e.Type == clientv3.EventTypeDelete {
-				d.line(cyan, id, "gives its slot back")
+				d.line(color.FgCyan, id, "gives its slot back")
 				if down[id] {
 					back++
 				}
@@ -122,7 +123,7 @@ func (d *demo) follow(ctx context.Context, holders string, tasks *errgroup.Group
 			if err != nil {
 				return err
 			}
-			d.line(cyan, id, "%s, under boot ID %s", r.Phase, r.BootID)
+			d.line(color.FgCyan, id, "%s, under boot ID %s", r.Phase, r.BootID)
 			if r.Phase == slots.Rebooting {
 				if len(down) == 0 {
 					tasks.Go(func() error { return d.replaceLeader(ctx) })

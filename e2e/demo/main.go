@@ -10,9 +10,10 @@ import (
 	"os"
 	"os/signal"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
+
+	"github.com/fatih/color"
 
 	"github.com/coordd/coordd/e2e/trial"
 )
@@ -27,63 +28,34 @@ func main() {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		os.Exit(1)
 	}
-	d := &demo{timeline: newTimeline(), dir: dir, agent: "bin/locksmithd"}
+	d := &demo{start: time.Now(), dir: dir, agent: "bin/locksmithd"}
 	var claims []claim
 	err = trial.Run(ctx, func(t *trial.T) { claims = d.run(t, "bin/coordd") })
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 	}
-	if err != nil || !d.conclude(claims) {
+	if err != nil || !conclude(claims) {
 		fmt.Fprintln(os.Stderr, "Logs:", dir)
 		os.Exit(1)
 	}
 	os.RemoveAll(dir)
 }
 
-// Colors of terminals.
-const (
-	yellow  = "33"
-	cyan    = "36"
-	magenta = "35"
-	green   = "32"
-	red     = "1;31"
-	plain   = "0"
-)
-
-// timeline prints one line for each event.
-type timeline struct {
-	start time.Time
-	color bool
-	mu    sync.Mutex // held while a line is printed
+// line prints an event. On a terminal, who has the color c.
+func (d *demo) line(c color.Attribute, who, format string, args ...any) {
+	fmt.Printf("%6.2fs  %s  %s\n", time.Since(d.start).Seconds(), color.New(c).Sprintf("%-7s", who), fmt.Sprintf(format, args...))
 }
 
-func newTimeline() *timeline {
-	info, err := os.Stdout.Stat()
-	terminal := err == nil && info.Mode()&os.ModeCharDevice != 0
-	return &timeline{start: time.Now(), color: terminal && os.Getenv("NO_COLOR") == ""}
-}
-
-func (t *timeline) line(color, who, format string, args ...any) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	fmt.Printf("%6.2fs  %s  %s\n", time.Since(t.start).Seconds(), t.paint(color, fmt.Sprintf("%-7s", who)), fmt.Sprintf(format, args...))
-}
-
-func (t *timeline) paint(color, s string) string {
-	if !t.color {
-		return s
-	}
-	return "\x1b[" + color + "m" + s + "\x1b[0m"
-}
+var alarming = color.New(color.Bold, color.FgRed)
 
 // conclude prints the claims and reports whether all are true.
-func (t *timeline) conclude(claims []claim) (good bool) {
+func conclude(claims []claim) (good bool) {
 	fmt.Println("\nVerdict, from the store's history:")
 	good = true
 	for _, c := range claims {
-		result := t.paint(green, "ok    ")
+		result := color.GreenString("ok    ")
 		if len(c.wrong) > 0 {
-			good, result = false, t.paint(red, "FAILED")
+			good, result = false, alarming.Sprint("FAILED")
 		}
 		fmt.Printf("  %s  %s\n", result, strings.Join(append([]string{c.what}, c.wrong...), "\n          "))
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fatih/color"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/e2e/trial"
@@ -19,13 +20,13 @@ func (d *demo) startSpare(t *trial.T) {
 	policy := &coordv1.KeepRequest{Voters: new(uint32(memberCount)), WaitSeconds: new(uint32(waitSeconds))}
 	_, err := coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy)
 	t.Check(err)
-	d.line(plain, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
+	d.line(color.Reset, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
 	d.spare, err = d.store.Joiner()
 	t.Check(err)
 	t.Check(d.spare.Start())
 	t.Cleanup(d.spare.Kill)
 	t.Check(d.spare.AwaitReady(t))
-	d.line(yellow, d.spare.Name, "started with --join: an observer without a vote")
+	d.line(color.FgYellow, d.spare.Name, "started with --join: an observer without a vote")
 }
 
 // replaceLeader kills the leader and deletes its data. It shows the steps of the new leader until the spare machine has
@@ -34,7 +35,7 @@ func (d *demo) replaceLeader(ctx context.Context) (err error) {
 	if d.lost, err = d.store.Leader(ctx, d.client); err != nil {
 		return err
 	}
-	d.line(yellow, d.lost.Name, "%s, the leader: nobody will start it again", d.paint(red, "killed permanently"))
+	d.line(color.FgYellow, d.lost.Name, "%s, the leader: nobody will start it again", alarming.Sprint("killed permanently"))
 	d.lost.Kill()
 	if err := os.RemoveAll(d.lost.DataDir); err != nil {
 		return err
@@ -46,10 +47,10 @@ func (d *demo) replaceLeader(ctx context.Context) (err error) {
 		cancel()
 		if plan := answer.GetPlan(); plan.GetStep() != "" && plan.GetStep() != shown {
 			shown = plan.GetStep()
-			d.line(yellow, "leader", "%s: %s", shown, plan.GetReason())
+			d.line(color.FgYellow, "leader", "%s: %s", shown, plan.GetReason())
 		}
 		if err == nil && len(judgeVoters(members.Members, d.lost.Name, d.spare.Name).wrong) == 0 {
-			d.line(yellow, d.spare.Name, "%s, and no operator did anything", d.paint(green, "votes"))
+			d.line(color.FgYellow, d.spare.Name, "%s, and no operator did anything", color.GreenString("votes"))
 			return nil
 		}
 		if err := trial.Pause(ctx, 200*time.Millisecond); err != nil {
