@@ -61,7 +61,7 @@ var mayImport = map[string][]string{
 	"cmd/reach":         {},
 	"cmd/play":          {"recipes", "proto", "locksmith/slots", "cmd/local"},
 	"cmd/coordd":        {"coordd", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach", "locksmith/fleetlock", "locksmith/setting", "locksmith/slots", "locksmith/webapi"},
-	"cmd/coordctl":      {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/build", "cmd/environment", "cmd/play", "cmd/reach", "cmd/tlssecrets", "proto", "kvcore", "coordd/disk", "coordd/wal", "coordd/snap", "coordd/datadir", "coordd/damage", "coordd/restore", "coordd/backup"},
+	"cmd/coordctl":      {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/build", "cmd/environment", "cmd/logging", "cmd/play", "cmd/reach", "cmd/tlssecrets", "proto", "kvcore", "coordd/disk", "coordd/wal", "coordd/snap", "coordd/datadir", "coordd/damage", "coordd/restore", "coordd/backup"},
 	"cmd/locksmithd":    {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach"},
 	"cmd/locksmithctl":  {"locksmith", "recipes", "cmd/build", "cmd/environment", "cmd/logging", "cmd/reach"},
 	"e2e":               {"cmd/local", "coordd/tlsconfig/certs"},

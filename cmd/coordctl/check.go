@@ -199,17 +199,15 @@ func (p *putting) spread() (slowest, stddev time.Duration) {
 	return slowest, time.Duration(math.Sqrt(squares / n))
 }
 
-// failures lists the errors, "" if there are none.
-func (p *putting) failures() string {
-	if len(p.errors) == 0 {
-		return ""
+// reportErrors lists the errors, and returns whether there are any.
+func (p *putting) reportErrors(w io.Writer) bool {
+	if len(p.errors) > 0 {
+		fmt.Fprintln(w, "FAIL: too many errors")
 	}
-	var b strings.Builder
-	b.WriteString("FAIL: too many errors\n")
 	for text, n := range p.errors {
-		fmt.Fprintf(&b, "FAIL: ERROR(%s) -> %d\n", cmp.Or(text, "unknown"), n)
+		fmt.Fprintf(w, "FAIL: ERROR(%s) -> %d\n", cmp.Or(text, "unknown"), n)
 	}
-	return b.String()
+	return len(p.errors) > 0
 }
 
 func checkPerfCommand(f *pflag.FlagSet) command {
@@ -248,7 +246,7 @@ deviation is at most 100 ms.`,
 
 // reportPerf writes the verdict and returns whether the check passed.
 func reportPerf(w io.Writer, p *putting, wantPerSecond float64, took time.Duration) (passed bool) {
-	passed = true
+	passed = !p.reportErrors(w)
 	verdict := func(ok bool, pass, fail string, value any) {
 		if ok {
 			fmt.Fprintf(w, "PASS: "+pass+"\n", value)
@@ -256,10 +254,6 @@ func reportPerf(w io.Writer, p *putting, wantPerSecond float64, took time.Durati
 			fmt.Fprintf(w, fail+"\n", value)
 			passed = false
 		}
-	}
-	if failures := p.failures(); failures != "" {
-		fmt.Fprint(w, failures)
-		passed = false
 	}
 	rate := float64(len(p.latencies)) / took.Seconds()
 	slowest, stddev := p.spread()
@@ -297,8 +291,7 @@ func checkDatascaleCommand(f *pflag.FlagSet) command {
 				return withCode(exitInterrupted, errors.New("interrupted"))
 			case memoryErr != nil:
 				return fmt.Errorf("memory after the check: %w", memoryErr)
-			case len(measured.errors) > 0:
-				fmt.Fprint(r.stdout, measured.failures())
+			case measured.reportErrors(r.stdout):
 				return errReported
 			}
 			fmt.Fprintf(r.stdout, "PASS: Approximate system memory used : %.2f MB.\n", (after-before)/(1<<20))

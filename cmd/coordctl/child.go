@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -36,7 +37,7 @@ func newChild(r request, o *runOptions, command []string) *child {
 // foreground.
 func newRunChild(r request, o *runOptions, command []string) *child {
 	c := newChild(r, o, command)
-	if !isTerminal(os.Stdin) {
+	if !logging.IsTerminal(os.Stdin) {
 		c.Stdin = r.cmd.InOrStdin()
 	}
 	c.whole = true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -70,7 +71,7 @@ func (o *runOptions) holdLock(r request, as *recipes.Session) error {
 // ended, even if its child processes still run.
 func (o *runOptions) runLocked(r request, hold *recipes.Hold) error {
 	c := newChild(r, o, r.args[1:])
-	if isTerminal(os.Stdin) {
+	if logging.IsTerminal(os.Stdin) {
 		c.Stdin = os.Stdin
 	} else {
 		ownGroup(c.Cmd)

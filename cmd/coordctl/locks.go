@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -139,7 +140,7 @@ const refresh = 2 * time.Second
 
 // watch shows the list now and after each change, until interrupted.
 func (q *placesQuery) watch(r request) error {
-	screen := isTerminal(r.stdout) && (r.format == "simple" || r.format == "table")
+	screen := logging.IsTerminal(r.stdout) && (r.format == "simple" || r.format == "table")
 	var shown *listings
 	var changed chan struct{}
 	for refreshes := time.Tick(refresh); ; {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -154,7 +155,7 @@ func (a *action) apply(r request, places []recipes.Place) ([]recipes.Place, erro
 
 // confirmBreak shows what will be broken and asks for confirmation on the terminal.
 func confirmBreak(r request, l listing) error {
-	if !isTerminal(r.cmd.InOrStdin()) {
+	if !logging.IsTerminal(r.cmd.InOrStdin()) {
 		return badArguments("break needs --force without a terminal")
 	}
 	shown, _ := listings{Listings: []listing{l}, now: time.Now()}.result().encode("simple", false) // only other formats fail

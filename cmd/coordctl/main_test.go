@@ -4,10 +4,12 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,6 +23,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))) // the tests often wait; a flag on the command line still counts
 	testscript.Main(m, map[string]func(){"coordctl": main})
 }
 
@@ -81,7 +84,7 @@ func startEtcd(t testing.TB) (endpoint string) {
 	defer cancel()
 	etcd, err := cluster.Start(ctx, cluster.Spec{
 		Program: "../../e2e/peers/bin/etcd", Size: 1, Dir: t.TempDir(), Plain: true,
-		Flags: []string{"--initial-advertise-peer-urls", peer, "--initial-cluster", "n1=" + peer},
+		Flags: []string{"--initial-advertise-peer-urls", peer, "--initial-cluster", "n1=" + peer, "--bcrypt-cost", "4"},
 	})
 	if err != nil {
 		t.Fatal(err)

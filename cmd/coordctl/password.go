@@ -6,10 +6,10 @@ import (
 	"io"
 	"os"
 
-	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
@@ -17,7 +17,7 @@ import (
 // next line.
 func askPassword(cmd *cobra.Command, prompt string) (string, error) {
 	in := cmd.InOrStdin()
-	if !isTerminal(in) {
+	if !logging.IsTerminal(in) {
 		return readPassword(in, '\n')
 	}
 	fmt.Fprint(cmd.ErrOrStderr(), prompt)
@@ -84,10 +84,4 @@ func readPassword(in io.Reader, enter byte) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("it is longer than %d bytes", maxPassword)
-}
-
-// isTerminal reports whether a reader or writer is a terminal.
-func isTerminal(stream any) bool {
-	file, ok := stream.(*os.File)
-	return ok && isatty.IsTerminal(file.Fd())
 }

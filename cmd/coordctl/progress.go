@@ -5,11 +5,13 @@ import (
 	"io"
 
 	"github.com/cheggaaa/pb/v3"
+
+	"github.com/coordd/coordd/cmd/logging"
 )
 
 // showElapsed shows on a terminal how long an operation has been running, until stop. Elsewhere it shows nothing.
 func (r request) showElapsed(what string) (stop func()) {
-	if !isTerminal(r.stderr) {
+	if !logging.IsTerminal(r.stderr) {
 		return func() {}
 	}
 	bar := pb.ProgressBarTemplate(`{{string . "what"}} … {{etime .}}`).New(0)
@@ -20,7 +22,7 @@ func (r request) showElapsed(what string) (stop func()) {
 // showProgress shows how much of a known amount of work is done: a bar on a terminal, elsewhere one line per tenth.
 // Call step after each unit of work.
 func showProgress(w io.Writer, total int, unit string) (step, finish func()) {
-	if isTerminal(w) {
+	if logging.IsTerminal(w) {
 		bar := pb.New(total).SetWriter(w).Start()
 		return func() { bar.Increment() }, func() { bar.Finish() }
 	}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/restore"
 	"github.com/coordd/coordd/kvcore"
@@ -187,7 +188,7 @@ func receiveSnapshot(ctx context.Context, c *clientv3.Client, file *os.File, sta
 	}
 	defer snapshot.Snapshot.Close() // it was only read
 	bar := pb.New64(0).SetWriter(status).Set(pb.Bytes, true)
-	if isTerminal(status) {
+	if logging.IsTerminal(status) {
 		defer bar.Start().Finish()
 	}
 	if member, err := c.Status(ctx, c.Endpoints()[0]); err == nil {

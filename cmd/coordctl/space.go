@@ -2,7 +2,7 @@ package main
 
 import (
 	"cmp"
-	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -37,9 +37,9 @@ take: coordctl compaction frees it.`,
 var optionalPrefix = between(0, 1, "at most one prefix")
 
 func limitCommand(f *pflag.FlagSet) command {
-	var size byteSize
 	keys := f.Int64("keys", 0, "most keys; 0: no limit")
-	f.Var(&size, "bytes", "most bytes, such as 100MB; 0: no limit")
+	bytes := f.String("bytes", "", "most bytes, a `size` such as 100MB; 0: no limit")
+	var size uint64
 	return command{
 		use:   "limit [PREFIX]",
 		short: "Show or set what the keys with a prefix may take",
@@ -55,8 +55,10 @@ are refused until the next compaction.`,
   coordctl limit`,
 		formats: allFormats,
 		args:    optionalPrefix,
-		check: func(r request) error {
-			switch {
+		check: func(r request) (err error) {
+			switch size, err = humanize.ParseBytes(*bytes); {
+			case r.changed("bytes") && (err != nil || size > math.MaxInt64):
+				return usageError(r.cmd, fmt.Errorf("--bytes is %q: give a size such as 100MB, 1GiB or 5000", *bytes))
 			case len(r.args) == 0 && (r.changed("keys") || r.changed("bytes")):
 				return badArguments(`limit needs a prefix; "" limits all keys together`)
 			case *keys < 0:
@@ -125,20 +127,4 @@ func (t *text) folder(f *coordv1.Folder) {
 // knowsSpace adds advice if the server has no service Space.
 func knowsSpace(err error) error {
 	return ifUnknown(err, &advisedError{err, "etcd and earlier releases of coordd do not know this command"})
-}
-
-// byteSize is a flag with a number of bytes, such as 100MB.
-type byteSize int64
-
-func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
-
-func (b *byteSize) Type() string { return "size" }
-
-func (b *byteSize) Set(text string) error {
-	n, err := humanize.ParseBytes(text)
-	if err != nil || n > math.MaxInt64 {
-		return errors.New("give a size such as 100MB, 1GiB or 5000")
-	}
-	*b = byteSize(n)
-	return nil
 }

@@ -2,7 +2,6 @@ package play
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -60,11 +59,9 @@ func (m message) campaigns(old, won uint64) bool {
 	return false
 }
 
-// traffic keeps the Raft messages of the last seconds, and finds the elections in them.
+// traffic keeps the Raft messages of the last seconds, and finds the elections in them. Playground.mu guards it.
 type traffic struct {
-	began time.Time
-
-	mu       sync.Mutex
+	began    time.Time
 	messages []message
 	names    map[uint64]string // by member ID
 	term     uint64            // of the last election
@@ -74,23 +71,12 @@ func newTraffic(began time.Time) *traffic { return &traffic{began: began, names:
 
 // note records a message to the member with this name.
 func (t *traffic) note(to string, m *raftpb.Message) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.names[m.GetTo()] = to
 	t.messages = append(t.messages, message{time.Since(t.began), m.GetFrom(), m.GetTo(), m.GetType(), m.GetTerm(), m.GetReject()})
 }
 
-// name records the ID of a member that may never get a message.
-func (t *traffic) name(id uint64, name string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.names[id] = name
-}
-
 // election returns the next election that has ended, or nil. It forgets old messages.
 func (t *traffic) election(now time.Time) *Election {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	passed := now.Sub(t.began)
 	won := slices.IndexFunc(t.messages, func(m message) bool { return m.leads() && m.term > t.term })
 	if won < 0 {

@@ -31,7 +31,7 @@ func TestElectionsInTraffic(t *testing.T) {
 			traffic.note(string(to), &raftpb.Message{
 				From: new(uint64(from)), To: new(uint64(to)), Type: raftpb.MessageType(raftpb.MessageType_value["Msg"+kind]).Enum(), Term: &term,
 			})
-			traffic.name(uint64(from), string(from))
+			traffic.names[uint64(from)] = string(from)
 			if line[0] != '-' {
 				want = append(want, line)
 			}

@@ -71,7 +71,7 @@ func (p *Playground) open(n *node) (*proxy.Proxy, error) {
 	host := func(url string) string { return strings.TrimPrefix(url, "http://") }
 	return proxy.StartAt(host(n.PeerURL), host(n.PeerListen), func(ctx context.Context, target io.Writer, caller net.Conn) {
 		in := bufio.NewReaderSize(&link{p: p, ctx: ctx, pair: pair{to: n.Name}, caller: caller, target: target}, 32<<10)
-		tap(in, func(m *raftpb.Message) { p.traffic.note(n.Name, m) })
+		tap(in, func(m *raftpb.Message) { p.locked(func() { p.traffic.note(n.Name, m) }) })
 		io.Copy(io.Discard, in)
 	})
 }

@@ -47,7 +47,6 @@ type Playground struct {
 	dir     *os.File     // contains all data
 	http    http.Server
 	record  *recorder
-	traffic *traffic
 	client  *clientv3.Client
 
 	changing sync.Mutex // held during a membership change; allows one at a time
@@ -56,6 +55,7 @@ type Playground struct {
 	mu        sync.Mutex // guards the fields below
 	now       Moment     // the next one; observe adds its members, links and election
 	nodes     []*node    // in the order in which they were added
+	traffic   *traffic
 	faults    map[pair]fault
 	sent      map[pair]int // bytes since the last moment
 	lastWrite time.Time    // time of the last acknowledged write

@@ -88,7 +88,7 @@ func (p *Playground) watch(n *node) {
 		} else {
 			n.seen = sight{time.Now(), status.Header.MemberId, status.Leader, status.IsLearner, n.seen.campaign, n.seen.listed}
 			n.view.Term, n.view.Index = status.RaftTerm, status.RaftIndex
-			p.traffic.name(n.seen.id, n.Name)
+			p.traffic.names[n.seen.id] = n.Name // it may never get a message
 		}
 		for _, line := range lines {
 			if strings.Contains(line, `"raft state"`) {
