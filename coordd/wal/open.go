@@ -73,7 +73,14 @@ func (o Options) Open(fsys disk.FS, dir string) (*Log, *Recovered, error) {
 // recovered returns what r has read so far.
 func (r *reader) recovered() Recovered {
 	h := cmp.Or(r.log.header, &header{})
-	return Recovered{ID: h.Salt, Metadata: bytes.Clone(h.metadata), HardState: r.hard.message(), Snapshot: r.base, Entries: r.entries, TornBytes: r.torn}
+	return Recovered{
+		ID:        h.Salt,
+		Metadata:  bytes.Clone(h.metadata),
+		HardState: r.hard.message(),
+		Snapshot:  r.base,
+		Entries:   r.entries,
+		TornBytes: r.torn,
+	}
 }
 
 // syncEnd makes the end of the last segment durable. The data there may be only in the page

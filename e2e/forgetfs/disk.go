@@ -102,7 +102,8 @@ func (d *disk) hit(op, at string) (all disks.Fault) {
 		d.stats.Seen[i]++
 		if before := d.stats.Seen[i] - max(f.Nth, 1); before >= 0 && (f.Times == 0 || before < f.Times) {
 			d.stats.Hits[i]++
-			all = disks.Fault{Error: cmp.Or(f.Error, all.Error), Lie: f.Lie || all.Lie, Delay: f.Delay + all.Delay, Stall: f.Stall || all.Stall}
+			all.Error, all.Delay = cmp.Or(f.Error, all.Error), all.Delay+f.Delay
+			all.Lie, all.Stall = all.Lie || f.Lie, all.Stall || f.Stall
 		}
 	}
 	return all

@@ -111,8 +111,9 @@ func (i *inode) Mkdir(ctx context.Context, name string, _ uint32, out *fuse.Entr
 	return child, errno
 }
 
-func (i *inode) Create(ctx context.Context, name string, _, _ uint32, out *fuse.EntryOut) (child *fs.Inode, _ fs.FileHandle, _ uint32, errno syscall.Errno) {
-	errno = i.do("create", name, func() { child = i.inodeOf(ctx, i.disk.tree.Create(i.link(name), false), out) })
+func (i *inode) Create(ctx context.Context, name string, _, _ uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
+	var child *fs.Inode
+	errno := i.do("create", name, func() { child = i.inodeOf(ctx, i.disk.tree.Create(i.link(name), false), out) })
 	return child, nil, 0, errno
 }
 
