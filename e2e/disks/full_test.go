@@ -66,7 +66,8 @@ func TestNoRoomForAReceivedStore(t *testing.T) {
 	need(t)
 	t.Parallel()
 	r := forgetfulRig(t, 3, "--snapshot-catchup-entries", "10")
-	lagging := (r.leader(t) + 1) % 3
+	leader := r.leader(t)
+	lagging := (leader + 1) % 3
 	d := r.disks[lagging]
 	l := startLoad(t, 6, r.Endpoints()...)
 	l.await(t, 20)
@@ -74,6 +75,13 @@ func TestNoRoomForAReceivedStore(t *testing.T) {
 	fault := Fault{Op: "write", Path: "receive-*", Error: "ENOSPC"}
 	inject(t, d, fault)
 	l.await(t, 400)
+	// The leader drops entries only after a flush of its store. A snapshot waits for one.
+	flushed, err := newClient(t, r.Members[leader].ClientURL).SnapshotWithVersion(within(t, time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	flushed.Snapshot.Close()
+	l.await(t, 20)
 	if err := r.Members[lagging].Start(); err != nil {
 		t.Fatal(err)
 	}
