@@ -59,7 +59,7 @@ func openJWT(o Options, now func() time.Time) (*signed, error) {
 		err = p.setKeys(private, public)
 	}
 	if err == nil && p.private != nil { // detect a key that does not fit the method, such as one for another curve
-		_, err = p.sign(jwt.MapClaims{})
+		_, err = jwt.New(p.method).SignedString(p.private)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: keys for %s: %w", ErrOption, o.method, err)
@@ -129,20 +129,12 @@ func (p *signed) Issue(user string, users *auth.Table) (token string, err error)
 		return "", ErrVerifyOnly
 	}
 	login, _ := users.Login(user)
-	return p.sign(jwt.MapClaims{
+	return jwt.NewWithClaims(p.method, jwt.MapClaims{
 		claimUser:     user,
 		claimRevision: users.Revision(),
 		claimLogin:    login,
 		"exp":         p.now().Add(p.ttl).Unix(),
-	})
-}
-
-func (p *signed) sign(claims jwt.MapClaims) (token string, err error) {
-	token, err = jwt.NewWithClaims(p.method, claims).SignedString(p.private)
-	if err != nil {
-		return "", fmt.Errorf("token: sign: %w", err)
-	}
-	return token, nil
+	}).SignedString(p.private)
 }
 
 func (p *signed) Replicated() bool { return false }
@@ -170,12 +162,9 @@ func (p *signed) verify(token string) (jwt.MapClaims, error) {
 
 func (p *signed) Identify(token string, users *auth.Table) (user string, err error) {
 	claims, err := p.verify(token)
-	if err != nil {
-		return "", auth.ErrInvalidToken
-	}
 	user, isText := claims[claimUser].(string)
 	revision, isNumber := claims[claimRevision].(float64)
-	if !isText || !isNumber || !(revision >= 0 && revision <= maxRevision) {
+	if err != nil || !isText || !isNumber || !(revision >= 0 && revision <= maxRevision) {
 		return "", auth.ErrInvalidToken
 	}
 	login, exists := users.Login(user)

@@ -49,22 +49,17 @@ const defaultTTL = 5 * time.Minute
 // ttl=duration. It reads no file. It fails with ErrOption.
 func Parse(setting string) (Options, error) {
 	words := strings.Split(setting, ",")
-	switch words[0] {
-	case "simple":
-		if len(words) > 1 {
-			return Options{}, fmt.Errorf("%w: simple tokens have no options", ErrOption)
-		}
+	switch {
+	case setting == "simple":
 		return Options{}, nil
-	case "jwt":
-		return parseJWT(words[1:])
+	case words[0] == "simple":
+		return Options{}, fmt.Errorf("%w: simple tokens have no options", ErrOption)
+	case words[0] != "jwt":
+		return Options{}, fmt.Errorf("%w: unknown kind %q; give simple or jwt", ErrOption, words[0])
 	}
-	return Options{}, fmt.Errorf("%w: unknown kind %q; give simple or jwt", ErrOption, words[0])
-}
-
-func parseJWT(pairs []string) (Options, error) {
 	o := Options{ttl: defaultTTL}
 	var seen []string
-	for _, pair := range pairs {
+	for _, pair := range words[1:] {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || value == "" || slices.Contains(seen, name) {
 			return Options{}, fmt.Errorf("%w: %q; give each option once, as name=value", ErrOption, pair)
