@@ -39,10 +39,8 @@ func (s *etcdServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 			// Users changed after the check, perhaps this password too: check again.
 		case errors.Is(err, raftnode.ErrLeaderChanged):
 			// The token may be lost. A second one does no harm.
-		case err != nil && ctx.Err() != nil:
-			return nil, context.Cause(ctx)
 		default:
-			return &pb.AuthenticateResponse{Header: s.header(s.Store.Revision()), Token: text}, err
+			return &pb.AuthenticateResponse{Header: s.header(s.Store.Revision()), Token: text}, explain(ctx, err)
 		}
 	}
 }

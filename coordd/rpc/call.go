@@ -72,27 +72,24 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err != nil {
 		return nil, err
 	}
-	c := &unaryCall{place: in, server: s, method: s.methods[info.FullMethod], request: req.(proto.Message)}
-	prefix := s.namespaceOf(c.method)
-	c.request = prefix.add(c.request)
+	m := s.methods[info.FullMethod]
+	c := &unaryCall{place: in, server: s, method: m, request: m.prefix.add(req.(proto.Message))}
 	c.begin(ctx)
 	response, err := c.answer(ctx, handler)
 	if c.end(ctx, err); err != nil {
 		return nil, err
 	}
-	return prefix.remove(response.(proto.Message)), nil
+	return m.prefix.remove(response.(proto.Message)), nil
 }
 
 // answer calls the handler if the call is accepted. Its errors are in wire form. Handlers may return a response with an
 // error: the client gets only the error.
-func (c *unaryCall) answer(ctx context.Context, handler grpc.UnaryHandler) (any, error) {
+func (c *unaryCall) answer(ctx context.Context, handler grpc.UnaryHandler) (response any, err error) {
 	ctx = scope{scopeOf(ctx).login, c}.in(ctx)
-	leave, err := c.server.accept(ctx, c.method, c.request)
-	if err != nil {
-		return nil, wireError(err)
-	}
-	defer leave()
-	response, err := handler(ctx, c.request)
+	err = c.server.accept(ctx, c.method, c.request, func() (err error) {
+		response, err = handler(ctx, c.request)
+		return err
+	})
 	return response, wireErrorOf(c.method.name, err)
 }
 
@@ -116,34 +113,40 @@ func (c *unaryCall) end(ctx context.Context, err error) {
 	}
 }
 
-// accept refuses a call that this member may not answer now, or its caller may not make. It counts a call that may last
-// long, such as a stream or a wait for a lock, until leave is called. For a stream, the request is nil: it is not read yet.
-func (s *Server) accept(ctx context.Context, m *method, request proto.Message) (leave func(), err error) {
+// accept calls serve, unless this member may not answer the call now, or its caller may not make it. Meanwhile it counts a
+// call that may last long, such as a stream or a wait for a lock. For a stream, the request is nil: it is not read yet.
+func (s *Server) accept(ctx context.Context, m *method, request proto.Message, serve func() error) error {
 	if !m.health {
 		if err := s.awaitOpening(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	r, _ := request.(*pb.RangeRequest)
 	if err := s.serves(ctx, m.byLearner || r.GetSerializable(), m.data); err != nil {
-		return nil, err
+		return err
 	}
-	whose := ""
 	switch request.(type) {
 	case *pb.RangeRequest, *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest: // admission limits them
-	default:
-		whose = s.ShareOf(ctx)
+		return serve()
 	}
+	whose := s.ShareOf(ctx)
 	if !s.Limits.Calls.Take(whose, 1) {
-		return nil, raftnode.ErrTooManyRequests
+		return raftnode.ErrTooManyRequests
 	}
-	leave = func() { s.Limits.Calls.GiveBack(whose, 1) }
-	if m.admin {
-		if _, err = s.prepare(ctx, request, !needsNewestUsers(request)); err != nil {
-			leave()
+	defer s.Limits.Calls.GiveBack(whose, 1)
+	switch {
+	case m.admin:
+		if _, err := s.prepare(ctx, request, !needsNewestUsers(request)); err != nil {
+			return err
 		}
+	case m.acquires:
+		leave, ok := s.acquires(ctx)
+		if !ok {
+			return errTooManyStreams
+		}
+		defer leave()
 	}
-	return leave, err
+	return serve()
 }
 
 // needsNewestUsers reports whether a request is a change whose permission is not checked again when it is applied. So the

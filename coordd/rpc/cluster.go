@@ -42,11 +42,8 @@ func (s *etcdServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb
 	if _, err := s.prepare(ctx, r, false); err != nil {
 		return nil, err
 	}
-	response, err := s.addMember(ctx, urls, r.GetIsLearner())
-	if err == nil {
-		response.Header = s.header(0)
-	}
-	return response, err
+	added, err := s.addMember(ctx, urls, r.GetIsLearner())
+	return &pb.MemberAddResponse{Header: s.header(0), Member: added.GetMember(), Members: added.GetMembers()}, err
 }
 
 // peerURLs returns URLs in the form that the store keeps.
@@ -101,12 +98,8 @@ func (s *etcdServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest
 		return nil, err
 	}
 	response, err := s.Node.ProposeTimed(ctx, &pb.MemberUpdateRequest{ID: r.GetID(), PeerURLs: urls}, timesOf(ctx))
-	if err != nil {
-		return nil, err
-	}
-	updated := response.(*pb.MemberUpdateResponse)
-	updated.Header = s.header(0)
-	return updated, nil
+	updated, _ := response.(*pb.MemberUpdateResponse)
+	return &pb.MemberUpdateResponse{Header: s.header(0), Members: updated.GetMembers()}, err
 }
 
 // MemberPromote asks the leader, which decides.

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/coordd/raftnode"
@@ -76,7 +77,6 @@ var wireErrors = []struct{ inside, wire error }{
 	{backend.ErrNoRoom, status.Error(codes.FailedPrecondition, "coordd: not enough free disk space for a copy of the store")},
 
 	{lease.ErrNotFound, rpctypes.ErrGRPCLeaseNotFound},
-	{lease.ErrExists, rpctypes.ErrGRPCLeaseExist},
 	{lease.ErrNotPromoted, rpctypes.ErrGRPCLeaderChanged},
 
 	{raftnode.ErrTransferFailed, status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")},
@@ -103,39 +103,29 @@ func invalid(why string) error {
 	return status.Error(codes.InvalidArgument, "rpc: invalid request: "+why)
 }
 
-// coordErrors maps errors to codes for coord.v1, which is not part of etcd's API. The text is the text of the error.
-// The first match counts.
-var coordErrors = []struct {
-	inside error
-	code   codes.Code
-}{
-	{recipes.ErrInvalidName, codes.InvalidArgument},
-	{recipes.ErrWrongToken, codes.InvalidArgument},
-	{fence.ErrMalformed, codes.InvalidArgument},
-	{recipes.ErrLocked, codes.AlreadyExists},
-	{recipes.ErrAttemptTaken, codes.AlreadyExists},
-	{recipes.ErrWeightExceedsLimit, codes.FailedPrecondition},
-	{recipes.ErrNoLimit, codes.FailedPrecondition},
-	{recipes.ErrNoCandidate, codes.NotFound},
-	{recipes.ErrNoLeader, codes.NotFound},
-	{recipes.ErrLost, codes.Aborted},
-	{recipes.ErrLeaseGone, codes.Aborted},
-	{recipes.ErrKeyDeleted, codes.NotFound},
-}
-
-// wireErrorOf returns the error of a method as clients get it.
+// wireErrorOf returns the error of a method as clients get it. coord.v1 is not part of etcd's API: its errors keep their
+// text.
 func wireErrorOf(method string, err error) error {
 	switch {
 	case strings.HasPrefix(method, "/v3electionpb.") && errors.Is(err, recipes.ErrLost):
 		return status.Error(codes.Unknown, "election: not leader")
-	case strings.HasPrefix(method, "/coord.v1."):
-		for _, e := range coordErrors {
-			if errors.Is(err, e.inside) {
-				return status.Error(e.code, err.Error())
-			}
-		}
+	case !strings.HasPrefix(method, "/coord.v1."):
+	case isAny(err, recipes.ErrInvalidName, recipes.ErrWrongToken, fence.ErrMalformed):
+		return status.Error(codes.InvalidArgument, err.Error())
+	case isAny(err, recipes.ErrLocked, recipes.ErrAttemptTaken):
+		return status.Error(codes.AlreadyExists, err.Error())
+	case isAny(err, recipes.ErrWeightExceedsLimit, recipes.ErrNoLimit):
+		return status.Error(codes.FailedPrecondition, err.Error())
+	case isAny(err, recipes.ErrLost, recipes.ErrLeaseGone): // before ErrKeyDeleted, which may be its cause
+		return status.Error(codes.Aborted, err.Error())
+	case isAny(err, recipes.ErrNoCandidate, recipes.ErrNoLeader, recipes.ErrKeyDeleted):
+		return status.Error(codes.NotFound, err.Error())
 	}
 	return wireError(err)
+}
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
 type statusError interface {

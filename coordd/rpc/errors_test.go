@@ -46,6 +46,7 @@ func TestEverySentinelIsInTheTable(t *testing.T) {
 		"kvcore.ErrNoLink":       true, // for other members only
 		"kvcore.ErrLimit":        true, // clients get the text of the LimitError
 		"kvcore.ErrNoTime":       true, // see explainHistory
+		"lease.ErrExists":        true, // the store returns ErrLeaseExists instead
 		"raftnode.ErrForgotten":  true, // stops the member
 	}
 	ast.Inspect(parseFile(t, "errors.go"), func(n ast.Node) bool {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/coordd/coordd/coordd/clientconn"
@@ -204,6 +203,5 @@ func (s *Server) authorize(ctx context.Context, r proto.Message) (auth.Identity,
 // isRefusal reports whether an error says that the caller has no permission. After other errors, the permission is
 // unknown.
 func isRefusal(err error) bool {
-	refusals := []error{auth.ErrDenied, auth.ErrInvalidToken, auth.ErrOldRevision, auth.ErrUserEmpty, auth.ErrUserNotFound}
-	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
+	return isAny(err, auth.ErrDenied, auth.ErrInvalidToken, auth.ErrOldRevision, auth.ErrUserEmpty, auth.ErrUserNotFound)
 }

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -29,29 +30,25 @@ func (s *etcdServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error 
 		return err
 	}
 	var waits atomic.Int64 // requests without an answer yet
+	var failed error       // of Recv; set before renewals is closed
 	renewals := make(chan func() (*pb.LeaseKeepAliveResponse, error), keptTogether)
 	go func() { // ends with the stream, which ends with this call
 		defer close(renewals)
 		for {
 			r, err := stream.Recv()
-			if errors.Is(err, io.EOF) {
+			if err != nil {
+				if !errors.Is(err, io.EOF) {
+					failed = err
+				}
 				return
 			}
-			renew := sync.OnceValues(func() (*pb.LeaseKeepAliveResponse, error) {
-				if err != nil {
-					return nil, err
-				}
-				return s.keepAlive(ctx, r)
-			})
+			renew := sync.OnceValues(func() (*pb.LeaseKeepAliveResponse, error) { return s.keepAlive(ctx, r) })
 			if waits.Add(1) > 1 {
 				go renew()
 			}
 			select {
 			case renewals <- renew:
 			case <-ctx.Done():
-				return
-			}
-			if err != nil {
 				return
 			}
 		}
@@ -72,7 +69,7 @@ func (s *etcdServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error 
 		select {
 		case renew, ok := <-renewals:
 			if !ok {
-				return ctx.Err()
+				return cmp.Or(failed, ctx.Err())
 			}
 			response, err := renew()
 			if err == nil {

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -144,10 +145,7 @@ func (s *Server) awaitCompaction(ctx context.Context, revision int64) error {
 	if err == nil {
 		err = s.Node.AwaitFlush(ctx)
 	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 func (s *etcdServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {

@@ -52,8 +52,7 @@ func (l LeaderLeases) Renew(ctx context.Context, id int64) (ttlSeconds int64, er
 	// decides.
 	for range 2 {
 		var found bool
-		err := l.asLeader(ctx, func(term uint64) error {
-			var err error
+		err := l.asLeader(ctx, func(term uint64) (err error) {
 			ttlSeconds, err = l.Table.Renew(lease.ID(id), l.Now())
 			if found = err == nil; errors.Is(err, lease.ErrNotFound) {
 				return nil

@@ -49,8 +49,8 @@ func (s *Server) acquires(ctx context.Context) (leave func(), ok bool) {
 	return func() { s.Limits.Acquisitions.GiveBack(whose, 1) }, s.Limits.Acquisitions.Take(whose, 1)
 }
 
-// takeWatch counts one more watch of the stream's user and of its connection, or returns false if one of the limits is
-// reached. A stream that comes through the gateway has no client connection, and one in this process neither.
+// takeWatch counts one more watch of the stream's user and of its connection, until remove. It returns false if a limit
+// is reached. A stream that comes through the gateway has no client connection, and one in this process neither.
 func (ws *watchStream) takeWatch() bool {
 	if !ws.Limits.Watches.Take(ws.user, 1) {
 		return false
@@ -60,9 +60,4 @@ func (ws *watchStream) takeWatch() bool {
 		return false
 	}
 	return true
-}
-
-func (ws *watchStream) giveBackWatch() {
-	ws.Limits.Watches.GiveBack(ws.user, 1)
-	ws.Limits.ConnWatches.GiveBack(ws.client, 1)
 }

@@ -74,13 +74,8 @@ func (s *etcdServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRe
 	if err := s.readIndex(ctx); err != nil {
 		return nil, err
 	}
-	response := &pb.AlarmResponse{Header: s.header(s.Store.Revision())}
-	for _, a := range s.Store.Alarms() {
-		if r.GetAlarm() == pb.AlarmType_NONE || r.GetAlarm() == a.Alarm {
-			response.Alarms = append(response.Alarms, a)
-		}
-	}
-	return response, nil
+	isOther := func(a *pb.AlarmMember) bool { return r.GetAlarm() != pb.AlarmType_NONE && r.GetAlarm() != a.Alarm }
+	return &pb.AlarmResponse{Header: s.header(s.Store.Revision()), Alarms: slices.DeleteFunc(s.Store.Alarms(), isOther)}, nil
 }
 
 // deadlineSlack is how long before its deadline a call may end and still count as timed out.
@@ -141,19 +136,15 @@ var releases = regexp.MustCompile(`^(\d{1,9}\.\d{1,9})(\.\d{1,9}([-+].*)?)?$`)
 
 // Downgrade answers as etcd does until a downgrade would start.
 func (s *etcdServer) Downgrade(ctx context.Context, r *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	switch r.GetAction() {
-	case pb.DowngradeRequest_VALIDATE, pb.DowngradeRequest_ENABLE:
-		m := releases.FindStringSubmatch(r.GetVersion())
-		switch {
-		case m == nil:
-			return nil, rpctypes.ErrGRPCWrongDowngradeVersionFormat
-		case m[1] != downgradeVersion:
-			return nil, rpctypes.ErrGRPCInvalidDowngradeTargetVersion
-		}
-		return nil, errNoDowngrade
-	case pb.DowngradeRequest_CANCEL: // etcd also accepts this if there is no downgrade to cancel
+	switch release := releases.FindStringSubmatch(r.GetVersion()); {
+	case r.GetAction() == pb.DowngradeRequest_CANCEL: // etcd also accepts this if there is no downgrade to cancel
 		return &pb.DowngradeResponse{Header: s.header(s.Store.Revision()), Version: ClusterVersion}, nil
-	default:
+	case r.GetAction() != pb.DowngradeRequest_VALIDATE && r.GetAction() != pb.DowngradeRequest_ENABLE:
 		return nil, status.Error(codes.Unknown, "etcdserver: unknown method")
+	case release == nil:
+		return nil, rpctypes.ErrGRPCWrongDowngradeVersionFormat
+	case release[1] != downgradeVersion:
+		return nil, rpctypes.ErrGRPCInvalidDowngradeTargetVersion
 	}
+	return nil, errNoDowngrade
 }

@@ -3,6 +3,7 @@ package rpc
 import (
 	"path"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -26,9 +27,11 @@ type method struct {
 	upkeep    bool // it maintains members
 	byLearner bool // a learner may answer, as in etcd
 	waits     bool // it may wait for other clients
+	acquires  bool // its calls count as Limits.Acquisitions
 	// data says that its answers depend on keys and leases. A member serves no data while a CORRUPT alarm names it or names
 	// no member. It still serves what an operator needs to examine and repair it.
-	data bool
+	data   bool
+	prefix namespace // of the keys in its messages
 
 	started        atomic.Uint64
 	received, sent atomic.Uint64
@@ -42,17 +45,21 @@ var kinds = map[[2]bool]string{
 	{false, false}: "unary", {true, false}: "client_stream", {false, true}: "server_stream", {true, true}: "bidi_stream",
 }
 
-func newMethod(info grpc.StreamServerInfo) *method {
+func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 	m := &method{name: info.FullMethod, service: path.Dir(info.FullMethod[1:]), kind: kinds[[2]bool{info.IsClientStream, info.IsServerStream}]}
 	isOneOf := func(names ...string) bool { return slices.Contains(names, m.service) || slices.Contains(names, m.name) }
 	m.health = isOneOf("grpc.health.v1.Health")
 	m.admin = isOneOf("etcdserverpb.Cluster", "etcdserverpb.Maintenance")
 	m.upkeep = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters")
 	m.data = !m.health && !m.admin && !m.upkeep && !isOneOf("etcdserverpb.Auth")
+	if m.data {
+		m.prefix = prefix
+	}
 	m.byLearner = isOneOf(pb.Maintenance_Status_FullMethodName, pb.Maintenance_Snapshot_FullMethodName,
 		coordv1.Members_Observe_FullMethodName, coordv1.Voters_Plan_FullMethodName)
 	m.waits = isOneOf(v3lockpb.Lock_Lock_FullMethodName, v3electionpb.Election_Campaign_FullMethodName,
 		coordv1.Barriers_Wait_FullMethodName, coordv1.Turns_Enter_FullMethodName)
+	m.acquires = strings.HasPrefix(m.service, "coord.v1.") && m.kind != "unary"
 	return m
 }
 

@@ -90,7 +90,7 @@ func (s collector) collectCalls(out samples) {
 	watches := s.methods[pb.Watch_Watch_FullMethodName]
 	ended := watches.ended() // read it first: it must not be greater than started
 	out.gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams that are open.", float64(watches.started.Load()-ended))
-	out.counter("coordd_slow_requests_total", "Unary calls slower than --warning-unary-request-duration.", s.slow.count.Load())
+	out.counter("coordd_slow_requests_total", "Unary calls slower than --warning-unary-request-duration.", s.slowCalls.Load())
 }
 
 func (s collector) collectLoad(out samples) {

@@ -32,7 +32,7 @@ func slowRig(t *testing.T) (*rig, *bytes.Buffer) {
 // lastSlow returns the last line of the log, and allows the next line at once.
 func (r *rig) lastSlow(t *testing.T, log *bytes.Buffer) map[string]any {
 	t.Helper()
-	r.server.slow.lines = clientconn.Sparse{}
+	r.server.slowLines = clientconn.Sparse{}
 	defer r.changed()
 	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
 	line := map[string]any{}

@@ -13,13 +13,6 @@ import (
 // backups and hashes.
 type namespace string
 
-func (s *Server) namespaceOf(m *method) namespace {
-	if !m.data {
-		return ""
-	}
-	return namespace(s.Namespace)
-}
-
 // add returns a client's message with whole keys.
 func (n namespace) add(m proto.Message) proto.Message {
 	if n == "" {

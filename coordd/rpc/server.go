@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/token"
@@ -104,7 +105,8 @@ type Server struct {
 	methods    map[string]*method // by full name; immutable
 	clients    clientVersions
 	rangeTimes map[bool]prometheus.Observer // by success
-	slow       slowLog
+	slowCalls  atomic.Uint64
+	slowLines  clientconn.Sparse // of the log
 	health     *health.Server
 	leaderless atomic.Bool // there has been no leader for leaderPatience
 	bcrypt     *passwords
@@ -187,7 +189,7 @@ func (s *Server) registerServices() {
 	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
 	s.methods = map[string]*method{}
 	for _, info := range s.GRPC.Methods() {
-		s.methods[info.FullMethod] = newMethod(info)
+		s.methods[info.FullMethod] = newMethod(info, namespace(s.Namespace))
 	}
 }
 

@@ -2,10 +2,8 @@ package rpc
 
 import (
 	"fmt"
-	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/clientconn"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -18,31 +16,25 @@ const (
 	shownKeyBytes = 128
 )
 
-type slowLog struct {
-	count atomic.Uint64
-	lines clientconn.Sparse
-}
-
 func (c *unaryCall) logSlow(err error, took time.Duration) {
-	l, t := &c.server.slow, c.times
-	l.count.Add(1)
-	skipped, ok := l.lines.Turn(time.Now(), slowLogInterval)
+	c.server.slowCalls.Add(1)
+	skipped, ok := c.server.slowLines.Turn(time.Now(), slowLogInterval)
 	if !ok {
 		return
 	}
 	attrs := []any{"method", c.method.name, "took", took, "request", summary(c.request), "bytes", proto.Size(c.request)}
 	rest := took
-	for _, part := range []struct {
-		name string
-		time time.Duration
-	}{
-		{"queue", t.Queue}, {"replicate", t.Replicate}, {"apply", t.Apply}, {"read_index", t.ReadIndex}, {"unsettled", t.Unsettled},
-	} {
-		if part.time > 0 {
-			attrs = append(attrs, part.name, part.time)
-			rest -= part.time
+	part := func(name string, d time.Duration) {
+		if d > 0 {
+			attrs = append(attrs, name, d)
+			rest -= d
 		}
 	}
+	part("queue", c.times.Queue)
+	part("replicate", c.times.Replicate)
+	part("apply", c.times.Apply)
+	part("read_index", c.times.ReadIndex)
+	part("unsettled", c.times.Unsettled)
 	attrs = append(attrs, "rest", rest)
 	if err != nil {
 		attrs = append(attrs, "error", err)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"crypto/sha256"
-	"hash"
 	"io"
 	"slices"
 	"time"
@@ -39,16 +38,17 @@ func (s *etcdServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreaming
 	if _, _, err := s.authorize(ctx, r); err != nil { // the users must not be older than the sent data
 		return err
 	}
-	w := &snapshotWriter{stream: stream, sum: sha256.New(), left: file.Bytes, pacer: s.newPacer()}
+	w := &snapshotWriter{stream: stream, left: file.Bytes, pacer: s.newPacer()}
 	s.Logger.Info("sending a snapshot", "index", file.Index, "bytes", w.left)
 	chunks := bufio.NewWriterSize(w, snapshotChunkBytes) // it joins small writes
-	if _, err := file.WriteTo(chunks); err != nil {
+	sum := sha256.New()
+	if _, err := file.WriteTo(io.MultiWriter(sum, chunks)); err != nil {
 		return err
 	}
 	if err := chunks.Flush(); err != nil {
 		return err
 	}
-	err = stream.Send(&pb.SnapshotResponse{Blob: w.sum.Sum(nil), Version: kvcore.StorageVersion})
+	err = stream.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: kvcore.StorageVersion})
 	if err == nil {
 		s.Logger.Info("sent a snapshot", "index", file.Index)
 	}
@@ -91,7 +91,6 @@ func (s *etcdServer) catchUp(ctx context.Context) error {
 // snapshotWriter sends the written data in chunks. Write blocks while the client is slower.
 type snapshotWriter struct {
 	stream grpc.ServerStreamingServer[pb.SnapshotResponse]
-	sum    hash.Hash
 	left   int64 // bytes not sent yet
 	pacer
 }
@@ -101,7 +100,6 @@ func (w *snapshotWriter) Write(b []byte) (written int, err error) {
 		if err := w.stream.Context().Err(); err != nil {
 			return written, err
 		}
-		w.sum.Write(chunk)
 		w.left -= int64(len(chunk))
 		response := &pb.SnapshotResponse{
 			Blob: slices.Clone(chunk), RemainingBytes: uint64(max(w.left, 0)), Version: kvcore.StorageVersion,

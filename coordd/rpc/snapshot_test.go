@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"crypto/sha256"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,7 +40,7 @@ func TestSnapshotPausesForOtherRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				w := &snapshotWriter{stream: slowStream{ctx: t.Context(), takes: c.takes}, sum: sha256.New(), pacer: pacer{busy: func() bool { return c.busy }, began: began}}
+				w := &snapshotWriter{stream: slowStream{ctx: t.Context(), takes: c.takes}, pacer: pacer{busy: func() bool { return c.busy }, began: began}}
 				if _, err := w.Write(make([]byte, stints*stintBytes)); err != nil {
 					t.Fatal(err)
 				}

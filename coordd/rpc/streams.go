@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
@@ -17,36 +16,29 @@ const leaderPatience = 3
 
 // stream is the interceptor of all streams. It counts a stream, calls handler if the stream is accepted, and ends it when
 // there is an endReason.
-func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	m, began := s.methods[info.FullMethod], time.Now()
 	m.started.Add(1)
 	s.clients.count(stream.Context(), "stream")
-	defer func() {
-		err = wireErrorOf(m.name, err)
-		m.end(err, time.Since(began))
-	}()
-	leave, err := s.accept(stream.Context(), m, nil)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	if strings.HasPrefix(m.name, "/coord.v1.") {
-		leave, ok := s.acquires(stream.Context())
-		if !ok {
-			return errTooManyStreams
+	err := s.accept(stream.Context(), m, nil, func() error {
+		ctx, cancel := context.WithCancelCause(s.LongCall(stream.Context()))
+		defer cancel(nil)
+		look := func() {
+			if why := s.endReason(ctx, m); why != nil {
+				cancel(why)
+			}
 		}
-		defer leave()
-	}
-	ctx, cancel := context.WithCancelCause(s.LongCall(stream.Context()))
-	defer cancel(nil)
-	look := func() {
-		if why := s.endReason(ctx, m); why != nil {
-			cancel(why)
-		}
-	}
-	defer s.onChange(look)()
-	look() // something may have changed since the check
-	err = handler(srv, &servedStream{stream, ctx, m, s.namespaceOf(m)})
+		defer s.onChange(look)()
+		look() // something may have changed since the check
+		return explain(ctx, handler(srv, &servedStream{stream, ctx, m}))
+	})
+	err = wireErrorOf(m.name, err)
+	m.end(err, time.Since(began))
+	return err
+}
+
+// explain replaces an error with the reason why ctx has ended, if it has.
+func explain(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -80,13 +72,12 @@ type servedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
 	method *method
-	prefix namespace
 }
 
 func (s *servedStream) Context() context.Context { return s.ctx }
 
 func (s *servedStream) SendMsg(m any) error {
-	err := s.ServerStream.SendMsg(s.prefix.remove(m.(proto.Message)))
+	err := s.ServerStream.SendMsg(s.method.prefix.remove(m.(proto.Message)))
 	if err == nil {
 		s.method.sent.Add(1)
 	}
@@ -98,8 +89,8 @@ func (s *servedStream) RecvMsg(into any) error {
 		return err
 	}
 	s.method.received.Add(1)
-	if m := into.(proto.Message); s.prefix != "" {
-		whole := s.prefix.add(m)
+	if m := into.(proto.Message); s.method.prefix != "" {
+		whole := s.method.prefix.add(m)
 		proto.Reset(m)
 		proto.Merge(m, whole)
 	}

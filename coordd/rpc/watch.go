@@ -217,23 +217,15 @@ func (ws *watchStream) serve(w *watcher) error {
 	reached := w.cursor.Revision()
 	if len(events) > 0 {
 		w.idle, w.progressDue = false, false
-		return ws.sendEvents(w, &pb.WatchResponse{Header: ws.header(reached), WatchId: w.id, Events: events})
+		response := &pb.WatchResponse{Header: ws.header(reached), WatchId: w.id, Events: events}
+		if w.fragment {
+			return sendFragments(ws.send, response, ws.MaxRequestBytes)
+		}
+		return ws.send(response)
 	}
 	if w.progressDue && !more && reached >= w.cursor.StartRevision() {
 		w.progressDue = false
 		return ws.send(&pb.WatchResponse{Header: ws.header(reached), WatchId: w.id})
-	}
-	return nil
-}
-
-func (ws *watchStream) sendEvents(w *watcher, r *pb.WatchResponse) error {
-	if !w.fragment {
-		return ws.send(r)
-	}
-	for part := range fragments(r, ws.MaxRequestBytes) {
-		if err := ws.send(part); err != nil {
-			return err
-		}
 	}
 	return nil
 }
@@ -262,5 +254,6 @@ func (ws *watchStream) cancelForbidden() error {
 func (ws *watchStream) remove(w *watcher) {
 	delete(ws.watchers, w.id)
 	w.cursor.Close()
-	ws.giveBackWatch()
+	ws.Limits.Watches.GiveBack(ws.user, 1)
+	ws.Limits.ConnWatches.GiveBack(ws.client, 1)
 }

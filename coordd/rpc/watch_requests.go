@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bytes"
-	"iter"
 	"math"
 	"slices"
 	"time"
@@ -105,25 +104,21 @@ func (ws *watchStream) cancel(id int64) error {
 	return ws.answerProgress() // a progress request may have waited for this watcher
 }
 
-// fragments splits the events of a response into parts of approximately limit bytes at most. Each part has at least
+// sendFragments sends the events of a response in parts of approximately limit bytes at most. Each part has at least
 // one event. All parts except the last have Fragment set.
-func fragments(r *pb.WatchResponse, limit int) iter.Seq[*pb.WatchResponse] {
-	return func(yield func(*pb.WatchResponse) bool) {
-		limit -= proto.Size(&pb.WatchResponse{Header: r.GetHeader(), WatchId: r.GetWatchId(), Fragment: true})
-		for events := r.GetEvents(); ; {
-			n := 0
-			for size := 0; n < len(events); n++ {
-				size += 1 + protowire.SizeBytes(proto.Size(events[n]))
-				if size > limit && n > 0 {
-					break
-				}
+func sendFragments(send func(*pb.WatchResponse) error, r *pb.WatchResponse, limit int) error {
+	limit -= proto.Size(&pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Fragment: true})
+	first, size := 0, 0 // of the next part
+	for i, event := range r.Events {
+		more := 1 + protowire.SizeBytes(proto.Size(event))
+		if size += more; size > limit && i > first {
+			if err := send(&pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Events: r.Events[first:i], Fragment: true}); err != nil {
+				return err
 			}
-			part := &pb.WatchResponse{Header: r.GetHeader(), WatchId: r.GetWatchId(), Events: events[:n:n], Fragment: n < len(events)}
-			if events = events[n:]; !yield(part) || !part.Fragment {
-				return
-			}
+			first, size = i, more
 		}
 	}
+	return send(&pb.WatchResponse{Header: r.Header, WatchId: r.WatchId, Events: r.Events[first:]})
 }
 
 // tick requests a progress response from every watcher that has progress notifications and has sent nothing since the

@@ -295,7 +295,14 @@ func TestFragments(t *testing.T) {
 	}
 	header := &pb.ResponseHeader{ClusterId: 1 << 63, MemberId: 1 << 63, Revision: 1 << 40, RaftTerm: 1 << 20}
 	var joined []*mvccpb.Event
-	parts := slices.Collect(fragments(&pb.WatchResponse{Header: header, WatchId: 7, Events: events}, limit))
+	fragments := func(r *pb.WatchResponse) (parts []*pb.WatchResponse) {
+		_ = sendFragments(func(part *pb.WatchResponse) error {
+			parts = append(parts, part)
+			return nil
+		}, r, limit)
+		return parts
+	}
+	parts := fragments(&pb.WatchResponse{Header: header, WatchId: 7, Events: events})
 	for i, part := range parts {
 		if size := proto.Size(part); size > limit && len(part.Events) > 1 {
 			t.Errorf("part %d has %d bytes, want at most %d", i, size, limit)
@@ -308,7 +315,7 @@ func TestFragments(t *testing.T) {
 	if !slices.Equal(joined, events) {
 		t.Errorf("the parts have %d events, want all %d in order", len(joined), len(events))
 	}
-	if whole := slices.Collect(fragments(&pb.WatchResponse{Header: header, Events: events[:1]}, limit)); len(whole) != 1 || whole[0].Fragment {
+	if whole := fragments(&pb.WatchResponse{Header: header, Events: events[:1]}); len(whole) != 1 || whole[0].Fragment {
 		t.Errorf("a small response was split into fragments: %d parts", len(whole))
 	}
 }
