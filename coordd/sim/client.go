@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +42,7 @@ func (w *world) startClient(id int) {
 	w.spawn(func(p *process) {
 		for !w.healed {
 			p.sleep(time.Duration(c.random.ExpFloat64() * float64(w.config.think)))
-			oneOf(c.random, w.config.operations...).run(c, p)
+			oneOf(c.random, w.config.Operations...).run(c, p)
 		}
 	})
 }
@@ -104,9 +105,7 @@ func (c *client) judge(what string, r kvcore.Result, floor int64) bool {
 		return r.Err == nil
 	}
 	rev := response.GetHeader().GetRevision()
-	if rev < floor {
-		w.violate("%s of client %d is of revision %d, but %d was acknowledged before it began", what, c.id, rev, floor)
-	}
+	w.require(rev >= floor, "%s of client %d is of revision %d, but %d was acknowledged before it began", what, c.id, rev, floor)
 	w.acknowledged = max(w.acknowledged, rev)
 	return true
 }
@@ -140,13 +139,10 @@ func (c *client) settled(tag string, r kvcore.Result, wrote bool) {
 	switch outcome := outcomeOf(r.Err); {
 	case outcome == "refused" || outcome == "done" && !wrote:
 		w.truth.refused[tag] = true
-		if written {
-			w.violate("client %d was told that %s is not written (%v), but it is, at revision %d", c.id, tag, r.Err, rev)
-		}
+		w.require(!written, "client %d was told that %s is not written (%v), but it is, at revision %d", c.id, tag, r.Err, rev)
 	case outcome == "done":
-		if told := r.Response.(headed).GetHeader().GetRevision(); !written || rev != told {
-			w.violate("client %d was told that %s is written at revision %d: it is at %d", c.id, tag, told, rev)
-		}
+		told := r.Response.(headed).GetHeader().GetRevision()
+		w.require(written && rev == told, "client %d was told that %s is written at revision %d: it is at %d", c.id, tag, told, rev)
 	}
 }
 
@@ -174,23 +170,15 @@ func (c *client) read(p *process, req *pb.RangeRequest) {
 // compareRange compares a response with the model at the response's revision.
 func (c *client) compareRange(req *pb.RangeRequest, got *pb.RangeResponse) {
 	w := c.world
-	at := got.Header.Revision
-	if req.Revision == 0 {
-		req = proto.CloneOf(req)
-		req.Revision = at
-	}
+	req = proto.CloneOf(req)
+	req.Revision = cmp.Or(req.Revision, got.Header.Revision)
 	if req.Revision < w.truth.model.Compact {
 		return // the model has compacted this revision
 	}
 	want, err := w.truth.model.Range(req)
-	if err != nil {
-		w.violate("client %d has a range at revision %d, where the model says %v", c.id, req.Revision, err)
-		return
-	}
-	want.Header.Revision = at
-	if !proto.Equal(got, want) {
-		w.violate("client %d reads at revision %d\n%v\nand not\n%v", c.id, req.Revision, got, want)
-	}
+	w.require(err == nil, "client %d has a range at revision %d, where the model says %v", c.id, req.Revision, err)
+	want.Header.Revision = got.Header.Revision
+	w.require(proto.Equal(got, want), "client %d reads at revision %d\n%v\nand not\n%v", c.id, req.Revision, got, want)
 }
 
 // keepAlive renews a lease through the leader, as package rpc does. It reports whether an answer
@@ -203,11 +191,10 @@ func (c *client) keepAlive(p *process, id int64) (answered bool) {
 		return kvcore.Result{Response: &pb.LeaseKeepAliveResponse{TTL: ttl}, Err: err}
 	})
 	w.note("keepalive "+outcomeOf(r.Err), uint64(c.id))
-	if r.Err != nil {
-		return false
+	if r.Err == nil {
+		c.renewed(id, r.Response.(*pb.LeaseKeepAliveResponse).TTL, sent)
 	}
-	c.renewed(id, r.Response.(*pb.LeaseKeepAliveResponse).TTL, sent)
-	return true
+	return r.Err == nil
 }
 
 // renewed checks the answer to a renewal that was sent at the given time. A TTL of 0 means that the

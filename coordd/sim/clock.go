@@ -26,7 +26,7 @@ func (m *machine) setClock() {
 // chains.
 func (m *machine) compareClocks(p *process) {
 	for {
-		m.rest(p, clockInterval)
+		p.sleep(clockInterval)
 		for _, other := range m.world.machines {
 			if m.seen.IsLeader() && other != m && other.observing == nil && m.talksTo(other) {
 				m.node.HeardClock(other.id, other.now())
@@ -40,18 +40,14 @@ func (w *world) rightClocks() {
 	if !w.config.wrongClock || w.fleet != nil {
 		return
 	}
-	done := false
 	c := w.newClient(3000, "clocks")
-	w.spawn(func(p *process) {
+	writer := w.spawn(func(p *process) {
 		for range 3 {
 			c.probe(p, w.members()[0], false)
 			p.sleep(time.Minute + clockInterval)
 		}
-		done = true
 	})
-	if !w.awaitHealed(3*recoveryTime+4*time.Minute, func() bool { return done }) {
-		w.violate("a member does not serve writes after all faults ended: %s", w.state())
-	}
+	w.expect(3*recoveryTime+4*time.Minute, "a member does not serve writes", func() bool { return writer.ended })
 }
 
 // mostClocksRight reports whether the members always had a majority of right clocks.
@@ -70,10 +66,7 @@ func (t *truth) compareTimes(m *machine) {
 			key = "probe"
 		}
 		changes, _, err := m.store.History([]byte(key), 0, 1<<20, 1<<30)
-		if err != nil {
-			t.world.violate("member %d has no history of %s: %v", m.id, key, err)
-			return
-		}
+		t.world.require(err == nil, "member %d has no history of %s: %v", m.id, key, err)
 		history := ""
 		for _, one := range changes {
 			at := time.UnixMilli(one.TimeMillis).Sub(beginning)
@@ -84,9 +77,8 @@ func (t *truth) compareTimes(m *machine) {
 				t.world.violate("member %d says that revision %d was written at %v, but that was %v", m.id, one.KV.ModRevision, at, written)
 			}
 		}
-		if before, ok := t.histories[key]; ok && before != history {
-			t.world.violate("member %d has the history%s of %s, others%s", m.id, history, key, before)
-		}
+		before, known := t.histories[key]
+		t.world.require(!known || before == history, "member %d has the history%s of %s, others%s", m.id, history, key, before)
 		t.histories[key] = history
 	}
 }

@@ -189,7 +189,7 @@ func TestChecksComplain(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w, m := history(t)
-			c.plant(w, m, &client{world: w, random: w.stream("planted")})
+			catch[violated](func() { c.plant(w, m, &client{world: w, random: w.stream("planted")}) })
 			if !strings.Contains(w.violation, c.want) {
 				t.Errorf("violation %q, want one with %q", w.violation, c.want)
 			}
@@ -206,7 +206,7 @@ func found(t *testing.T, seeds uint64, spoil func(w *world)) (violation string) 
 		w.config.members = 3
 		w.truth = newTruth(w)
 		spoil(w)
-		w.play()
+		catch[violated](w.play)
 		w.end()
 		if w.violation != "" {
 			return fmt.Sprintf("seed %d: %s", seed, w.violation)
@@ -221,7 +221,7 @@ func TestLostQuorumsAreFound(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
 		w := newWorld(Options{Seed: seed, Length: time.Minute})
 		w.chooseFleet()
-		w.fleet.rests, w.config.kinds = true, fleetKinds[:1]
+		w.fleet.rests, w.config.Kinds = true, fleetKinds[:1]
 		c := w.newClient(-2, "planted")
 		w.after(time.Second, func() {
 			w.spawn(func(p *process) {
@@ -230,7 +230,7 @@ func TestLostQuorumsAreFound(t *testing.T) {
 				}
 			})
 		})
-		w.play()
+		catch[violated](w.play)
 		w.end()
 		if w.counts[quorumsLost] > 0 {
 			t.Logf("seed %d: %s", seed, w.violation)

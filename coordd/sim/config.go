@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -21,9 +20,9 @@ type config struct {
 	watchers, keys    int
 	think             time.Duration   // average pause of a client between operations
 	callTimeout       time.Duration   // a client gives up after it
-	operations        []operation     // operations of the clients
+	Operations        []operation     // of the clients; exported, like Kinds, so that fmt prints the names
 	membership        bool            // members are added and removed
-	kinds             []kind          // kinds of faults
+	Kinds             []kind          // kinds of faults
 	calm              time.Duration   // average time between faults
 	netDelay          time.Duration   // average, one way
 	syncDelay         time.Duration   // average time of a log write
@@ -69,8 +68,8 @@ func newConfig(r *rand.Rand) config {
 		pretendUnflushed:  r.IntN(4) == 0,
 		preferWholeStores: r.IntN(3) == 0,
 	}
-	c.operations = some(r, allOperations)
-	c.kinds = some(r, allKinds)
+	c.Operations = some(r, allOperations)
+	c.Kinds = some(r, allKinds)
 	c.observers = r.IntN(maxObservers + 1)
 	c.wrongClock = r.IntN(3) == 0
 	return c
@@ -82,11 +81,4 @@ func some[T any](r *rand.Rand, all []T) (part []T) {
 		part = where(all, func(T) bool { return r.IntN(2) == 0 })
 	}
 	return part
-}
-
-func (c config) String() string {
-	type plain config // without this method
-	rest := plain(c)
-	rest.operations, rest.kinds = nil, nil
-	return fmt.Sprintf("%+v, clients do %v, faults are %v", rest, c.operations, c.kinds)
 }

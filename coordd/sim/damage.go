@@ -51,10 +51,9 @@ func endedWrite(r *rand.Rand, powerCut bool) damage {
 }
 
 // failing returns a fault that makes one of the next disk operations of these kinds fail.
-func failing(kinds ...disk.Kind) func(*world, fault, *machine) func() {
-	return func(_ *world, f fault, m *machine) func() {
+func failing(kinds ...disk.Kind) func(fault, *machine) {
+	return func(f fault, m *machine) {
 		m.damage = damage{err: errDisk, after: f.random.IntN(30), match: func(op disk.Op) bool { return slices.Contains(kinds, op.Kind) }}
-		return nil
 	}
 }
 

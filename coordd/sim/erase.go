@@ -13,18 +13,18 @@ import (
 // erase loses the data of a machine, and starts it again with the same settings, while no other machine can tell it that
 // it has run before. Such a member must not vote: it does not know what it has acknowledged. The simulation erases only
 // one member, and only if nobody removes others, because a majority must remain.
-func erase(w *world, f fault, m *machine) func() {
+func erase(f fault, m *machine) {
+	w := m.world
 	if m.observing == nil {
 		isErased := func(m *machine) bool { return m.erased }
 		if w.config.membership || w.config.members < 3 || slices.ContainsFunc(w.machines, isErased) || !w.isKnown(m) {
-			return nil
+			return
 		}
 		m.erased = true
 	}
 	m.wipe()
-	join := w.network.isolate(m.id)
 	w.after(f.length/2, m.start)
-	return join
+	f.atEnd(w.network.isolate(m.id))
 }
 
 // wipe ends the process and gives the machine an empty disk.
@@ -51,9 +51,8 @@ func (m *machine) recordOf(id uint64) *coordpb.Member { return member.ByID(m.sto
 // remembered reports whether another member can tell this one, which has no data, that it has run before. If nobody
 // can be reached, it starts like a founder.
 func (m *machine) remembered() bool {
-	n := &m.world.network
 	return slices.ContainsFunc(m.world.machines, func(o *machine) bool {
-		return o != m && !o.hung && n.cuts(m.id, o.id)+n.cuts(o.id, m.id) == 0 && o.knows(m)
+		return o != m && !o.hung && m.linkedTo(o) && o.knows(m)
 	})
 }
 
@@ -61,7 +60,7 @@ func (m *machine) remembered() bool {
 func (m *machine) publish(p *process) {
 	for name := m.record().Name; m.recordOf(m.id).GetLogId() != m.logID || m.recordOf(m.id).GetName() != name; {
 		m.nodeFor(p).propose(&coordpb.MemberPublishRequest{Id: m.id, Name: name, LogId: m.logID})
-		m.rest(p, 100*time.Millisecond)
+		p.sleep(100 * time.Millisecond)
 	}
 }
 

@@ -12,95 +12,93 @@ import (
 	"github.com/coordd/coordd/coordd/disk"
 )
 
-// kind is a kind of fault. begin starts it, if necessary on a victim, and returns the function that ends it, or nil.
+// kind is a kind of fault. begin starts it, if necessary on a victim.
 type kind struct {
 	name  string
-	begin func(w *world, f fault, victim *machine) (end func())
+	begin func(f fault, victim *machine)
 }
 
 func (k kind) String() string { return k.name }
 
 var allKinds = []kind{
-	{"crash", func(_ *world, _ fault, m *machine) func() { m.crash(); return m.start }},
-	{"crash all", func(w *world, f fault, _ *machine) func() { return w.crashAll(f, (*machine).crash) }},
+	{"crash", func(f fault, m *machine) { m.crash(); f.atEnd(m.start) }},
+	{"crash all", onAll((*machine).crash)},
 	// Data that was not synced is lost, fully or partly.
-	{"power cut", func(_ *world, _ fault, m *machine) func() { m.cutPower(); return m.start }},
-	{"power cut all", func(w *world, f fault, _ *machine) func() { return w.crashAll(f, (*machine).cutPower) }},
+	{"power cut", func(f fault, m *machine) { m.cutPower(); f.atEnd(m.start) }},
+	{"power cut all", onAll((*machine).cutPower)},
 	// A machine loses power, or a process is killed, during a disk operation.
-	{"torn write", func(_ *world, f fault, m *machine) func() { m.damage = endedWrite(f.random, true); return nil }},
-	{"killed write", func(_ *world, f fault, m *machine) func() { m.damage = endedWrite(f.random, false); return nil }},
+	{"torn write", func(f fault, m *machine) { m.damage = endedWrite(f.random, true) }},
+	{"killed write", func(f fault, m *machine) { m.damage = endedWrite(f.random, false) }},
 	{"sync error", failing(disk.Sync, disk.SyncDir)},
 	{"write error", failing(disk.Write, disk.Create, disk.Rename)},
 	// A process is killed, or loses power, while it installs a store.
-	{"installing", func(w *world, f fault, _ *machine) func() {
-		for _, m := range w.hosts() {
+	{"installing", func(f fault, _ *machine) {
+		for _, m := range f.hosts() {
 			m.doomed = f.random
 		}
-		return nil
 	}},
 	{"restarts", restarts},
 	{"campaigns", campaigns},
 	{"forgotten", forgotten},
 	{"erased", erase},
-	{"hang", func(_ *world, _ fault, m *machine) func() { return m.hang() }},
-	{"hang leader", func(w *world, f fault, m *machine) func() { return w.leaderOr(f.random, m).hang() }},
-	{"slow disk", func(_ *world, f fault, m *machine) func() {
-		return set(&m.slow, between(f.random, 10*time.Millisecond, 2*time.Second))
-	}},
-	{"stalled disk", func(w *world, f fault, m *machine) func() { m.stalled = w.now + f.length; return nil }},
+	{"hang", hang},
+	{"hang leader", func(f fault, m *machine) { hang(f, f.leaderOr(f.random, m)) }},
+	{"slow disk", func(f fault, m *machine) { set(f, &m.slow, between(f.random, 10*time.Millisecond, 2*time.Second)) }},
+	{"stalled disk", func(f fault, m *machine) { m.stalled = f.now + f.length }},
 	// Two groups of machines cannot communicate.
-	{"partition", func(w *world, f fault, _ *machine) func() {
+	{"partition", func(f fault, _ *machine) {
 		mask := uint64(0x5555555555555555)
 		if f.random.IntN(2) == 0 {
 			mask = f.random.Uint64()
 		}
-		return w.network.cutWhere(func(a, b uint64) bool { return mask>>a&1 != mask>>b&1 })
+		f.atEnd(f.network.cutWhere(func(a, b uint64) bool { return mask>>a&1 != mask>>b&1 }))
 	}},
-	{"isolate leader", func(w *world, f fault, m *machine) func() { return w.network.isolate(w.leaderOr(f.random, m).id) }},
+	{"isolate leader", func(f fault, m *machine) { f.atEnd(f.network.isolate(f.leaderOr(f.random, m).id)) }},
 	// A machine cannot send, or cannot receive.
-	{"one way", func(w *world, f fault, m *machine) func() {
+	{"one way", func(f fault, m *machine) {
 		hears := f.random.IntN(2) == 0
-		return w.network.cutWhere(func(a, b uint64) bool { return hears && a == m.site || !hears && b == m.site })
+		f.atEnd(f.network.cutWhere(func(a, b uint64) bool { return hears && a == m.site || !hears && b == m.site }))
 	}},
 	// Only one machine can communicate with both groups.
-	{"bridge", func(w *world, f fault, m *machine) func() {
+	{"bridge", func(f fault, m *machine) {
 		mask := f.random.Uint64()
-		return w.network.cutWhere(func(a, b uint64) bool { return a != m.site && b != m.site && mask>>a&1 != mask>>b&1 })
+		f.atEnd(f.network.cutWhere(func(a, b uint64) bool { return a != m.site && b != m.site && mask>>a&1 != mask>>b&1 }))
 	}},
-	{"flap", func(_ *world, f fault, m *machine) func() { return flap(f, m, 0, 2*time.Second, 2*time.Second) }},
-	{"loss", func(w *world, f fault, _ *machine) func() { return set(&w.network.loss, f.random.Float64()*0.3) }},
-	{"slow network", func(w *world, f fault, _ *machine) func() {
-		return set(&w.network.slow, between(f.random, time.Millisecond, time.Second))
-	}},
-	{"reorder", func(w *world, f fault, _ *machine) func() { return set(&w.network.shakes, f.random.Float64()*0.3) }},
-	{"duplicates", func(w *world, f fault, _ *machine) func() { return set(&w.network.duplicates, f.random.Float64()*0.3) }},
+	{"flap", func(f fault, m *machine) { flap(f, m, 0, 2*time.Second, 2*time.Second) }},
+	{"loss", func(f fault, _ *machine) { set(f, &f.network.loss, f.random.Float64()*0.3) }},
+	{"slow network", func(f fault, _ *machine) { set(f, &f.network.slow, between(f.random, time.Millisecond, time.Second)) }},
+	{"reorder", func(f fault, _ *machine) { set(f, &f.network.shakes, f.random.Float64()*0.3) }},
+	{"duplicates", func(f fault, _ *machine) { set(f, &f.network.duplicates, f.random.Float64()*0.3) }},
 	// Clients cannot reach a machine.
-	{"clients cut", func(w *world, _ fault, m *machine) func() {
-		w.network.clients[m.site]++
-		return func() { w.network.clients[m.site]-- }
+	{"clients cut", func(f fault, m *machine) {
+		f.network.clients[m.site]++
+		f.atEnd(func() { f.network.clients[m.site]-- })
 	}},
 }
 
-// set changes a field and returns the function that resets it.
-func set[T any](field *T, to T) (reset func()) {
+// set changes a field until the fault ends.
+func set[T any](f fault, field *T, to T) {
 	*field = to
-	return func() { *field = *new(T) }
+	f.atEnd(func() { *field = *new(T) })
 }
 
 // fault is one fault for a limited time. It has its own random source, so that it stays
 // the same when other faults are left out.
 type fault struct {
+	*world
 	length time.Duration
 	random *rand.Rand
 }
+
+func (f fault) atEnd(run func()) { f.unlessHealed(f.length, run) }
 
 // scheduleFaults chooses all faults of a run, and schedules those that the options select.
 func (w *world) scheduleFaults() {
 	r := w.stream("faults")
 	for at := between(r, 0, 5*time.Second); at < w.config.length; at += time.Duration(r.ExpFloat64() * float64(w.config.calm)) {
 		length := oneOf(r, between(r, time.Millisecond, time.Second), between(r, time.Second, 20*time.Second))
-		number, k := len(w.faults), oneOf(r, w.config.kinds...)
-		f := fault{min(length, w.config.length-at), w.stream(fmt.Sprint("fault", number))}
+		number, k := len(w.faults), oneOf(r, w.config.Kinds...)
+		f := fault{w, min(length, w.config.length-at), w.stream(fmt.Sprint("fault", number))}
 		w.faults = append(w.faults, fmt.Sprintf("%d: %s at %v for %v", number, k, at.Round(time.Millisecond), f.length.Round(time.Millisecond)))
 		if w.options.Faults != nil && !slices.Contains(w.options.Faults, number) {
 			continue
@@ -108,27 +106,28 @@ func (w *world) scheduleFaults() {
 		w.unlessHealed(at-w.now, func() {
 			w.note("fault "+k.name, uint64(number))
 			w.counts["fault "+k.name]++
-			w.unlessHealed(f.length, k.begin(w, f, oneOf(f.random, w.hosts()...)))
+			k.begin(f, oneOf(f.random, w.hosts()...))
 		})
 	}
 }
 
-// unlessHealed runs a function after d, unless it is nil or all faults have ended by then.
+// unlessHealed runs a function after d, unless all faults have ended by then.
 func (w *world) unlessHealed(d time.Duration, run func()) {
 	w.after(d, func() {
-		if run != nil && !w.healed {
+		if !w.healed {
 			run()
 		}
 	})
 }
 
-// crashAll ends all processes, and starts them again at different times.
-func (w *world) crashAll(f fault, end func(*machine)) func() {
-	for _, m := range w.hosts() {
-		end(m)
-		w.after(between(f.random, 0, f.length), m.start)
+// onAll returns a fault that ends all processes, and starts them again at different times.
+func onAll(end func(*machine)) func(fault, *machine) {
+	return func(f fault, _ *machine) {
+		for _, m := range f.hosts() {
+			end(m)
+			f.after(between(f.random, 0, f.length), m.start)
+		}
 	}
-	return nil
 }
 
 func (m *machine) cutPower() {
@@ -137,19 +136,18 @@ func (m *machine) cutPower() {
 }
 
 // repeat repeats do until the fault ends. do returns the pause before the next time.
-func (w *world) repeat(f fault, do func(p *process) (pause time.Duration)) (end func()) {
-	until := w.now + f.length
-	w.spawn(func(p *process) {
-		for w.now < until && !w.healed {
+func (f fault) repeat(do func(p *process) (pause time.Duration)) {
+	until := f.now + f.length
+	f.spawn(func(p *process) {
+		for f.now < until && !f.healed {
 			p.sleep(do(p))
 		}
 	})
-	return nil
 }
 
 // restarts kills a process repeatedly.
-func restarts(w *world, f fault, m *machine) func() {
-	return w.repeat(f, func(p *process) time.Duration {
+func restarts(f fault, m *machine) {
+	f.repeat(func(p *process) time.Duration {
 		m.crash()
 		p.sleep(between(f.random, 0, 300*time.Millisecond))
 		m.start()
@@ -160,9 +158,9 @@ func restarts(w *world, f fault, m *machine) func() {
 // campaigns repeatedly makes two members campaign in the same term, as if their leader had asked both.
 // It also kills a third member while that one may be about to vote. The member restarts at
 // once, so the second vote request may reach the new process.
-func campaigns(w *world, f fault, _ *machine) func() {
-	r, c := f.random, &w.config
-	return w.repeat(f, func(*process) time.Duration {
+func campaigns(f fault, _ *machine) {
+	w, r, c := f.world, f.random, &f.config
+	f.repeat(func(*process) time.Duration {
 		up := running(w.machines)
 		r.Shuffle(len(up), func(i, j int) { up[i], up[j] = up[j], up[i] })
 		if len(up) >= 3 {
@@ -192,9 +190,9 @@ func (m *machine) urge() {
 // forgotten repeatedly makes a member campaign while its disk is stalled, kills it when it may just have
 // been elected, and makes it campaign again. The new process does not know what the old
 // one had not written.
-func forgotten(w *world, f fault, _ *machine) func() {
-	r, c := f.random, &w.config
-	return w.repeat(f, func(*process) time.Duration {
+func forgotten(f fault, _ *machine) {
+	w, r, c := f.world, f.random, &f.config
+	f.repeat(func(*process) time.Duration {
 		lasts := between(r, 0, 6*(c.netDelay+c.syncDelay))
 		m := oneOf(r, w.machines...)
 		if m.node != nil && !m.seen.IsLeader() {
@@ -214,26 +212,25 @@ func forgotten(w *world, f fault, _ *machine) func() {
 }
 
 // flap repeatedly cuts and restores the links of a machine. Both last at least shortest.
-func flap(f fault, m *machine, shortest, longestCut, longestPause time.Duration) func() {
-	w := m.world
-	return w.repeat(f, func(p *process) time.Duration {
-		join := w.network.isolate(m.id)
-		if p.sleep(between(f.random, shortest, longestCut)); !w.healed {
+func flap(f fault, m *machine, shortest, longestCut, longestPause time.Duration) {
+	f.repeat(func(p *process) time.Duration {
+		join := f.network.isolate(m.id)
+		if p.sleep(between(f.random, shortest, longestCut)); !f.healed {
 			join()
 		}
 		return between(f.random, shortest, longestPause)
 	})
 }
 
-// hang makes a process stop running. The returned function lets it continue.
-func (m *machine) hang() (end func()) {
+// hang stops a process from running until the fault ends.
+func hang(f fault, m *machine) {
 	process := m.process
 	m.hung = true
-	return func() {
+	f.atEnd(func() {
 		if m.process == process {
 			m.resumeAll()
 		}
-	}
+	})
 }
 
 // resumeAll lets a hanging process continue with the events that it missed. It gets only

@@ -48,9 +48,9 @@ func (w *world) chooseFleet() {
 	if w.options.Length == 0 {
 		c.length *= 2
 	}
-	c.kinds = slices.DeleteFunc(c.kinds, func(k kind) bool { return k.name == "erased" })
-	for others := len(c.kinds); len(c.kinds) <= 2*others; {
-		c.kinds = append(c.kinds, some(r, fleetKinds)...)
+	c.Kinds = slices.DeleteFunc(c.Kinds, func(k kind) bool { return k.name == "erased" })
+	for others := len(c.Kinds); len(c.Kinds) <= 2*others; {
+		c.Kinds = append(c.Kinds, some(r, fleetKinds)...)
 	}
 	w.fleet, w.counts[quorumsLost] = f, 0
 	w.counts["fleets"]++
@@ -78,22 +78,16 @@ func (f *fleet) begin() {
 func (m *machine) zone() string { return fmt.Sprint(int(m.site) % m.world.fleet.zones) }
 
 // takeRole reads from the disk what the starting process is. Each process of an observer has a new ID.
-func (m *machine) takeRole() error {
-	if err := m.disk.MkdirAll(layout.Member()); err != nil {
-		return err
+func (m *machine) takeRole() {
+	check(m.disk.MkdirAll(layout.Member()))
+	observes, hasLog := must(layout.Observes(m.disk)) != 0, must(wal.Exists(m.disk, walDir))
+	if !observes && !hasLog && m.joins {
+		check(layout.BecomeObserver(m.disk, 1))
+		observes = true
 	}
-	cluster, err := layout.Observes(m.disk)
-	if err != nil {
-		return err
-	}
-	hasLog, err := wal.Exists(m.disk, walDir)
-	if err == nil && cluster == 0 && !hasLog && m.joins {
-		cluster, err = 1, layout.BecomeObserver(m.disk, 1)
-	}
-	if m.observing = nil; cluster != 0 {
+	if m.observing = nil; observes {
 		m.observing, m.id = &observing{}, m.site+sites*uint64(m.process)
 	}
-	return err
 }
 
 // checkAdmitted makes an observer a member when its copy says so.
@@ -134,13 +128,10 @@ func (w *world) checkKept() {
 	if f == nil {
 		return
 	}
-	kept := func() bool {
+	w.expect(keepingTime, "the fleet does not have its voters", func() bool {
 		members := w.truth.members()
 		return len(w.members()) < f.voters ||
 			len(members) == f.voters && !slices.ContainsFunc(members, func(m *coordpb.Member) bool { return m.IsLearner || w.isLost(m.Id) })
-	}
-	if !w.until(w.now+keepingTime, kept) {
-		w.violate("the fleet does not have its voters %v after all faults ended, but %v: %s", keepingTime, w.truth.members(), w.state())
-	}
+	})
 	f.rests = true
 }

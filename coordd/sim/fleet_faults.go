@@ -4,56 +4,50 @@ import "time"
 
 // fleetKinds are the faults that only a fleet has. Some last longer than it waits for a voter.
 var fleetKinds = []kind{
-	{"lost permanently", func(w *world, f fault, m *machine) func() {
-		w.fleet.strike(f, m, func(m *machine) {
-			if len(w.members()) >= w.fleet.voters {
-				w.counts["machines lost permanently"]++
-				m.leave()
-			}
-		})
-		return nil
+	{"lost permanently", destroying(func(f fault, m *machine) {
+		if len(f.members()) >= f.fleet.voters {
+			f.counts["machines lost permanently"]++
+			m.leave()
+		}
+	})},
+	{"erased", destroying(func(f fault, m *machine) {
+		m.wipe()
+		m.joins, m.id = true, m.site+sites*uint64(m.process)
+		f.later(m.start)
+	})},
+	{"renamed", func(f fault, m *machine) { m.crash(); m.renames++; f.atEnd(m.start) }},
+	{"away", func(f fault, m *machine) { m.crash(); f.later(m.start) }},
+	{"flapping", func(f fault, m *machine) {
+		f.length = 4 * f.fleet.wait
+		flap(f, m, time.Second, 20*time.Second, 10*time.Second)
 	}},
-	{"erased", func(w *world, f fault, m *machine) func() {
-		w.fleet.strike(f, m, func(m *machine) {
-			m.wipe()
-			m.joins, m.id = true, m.site+sites*uint64(m.process)
-			w.fleet.later(f, m.start)
-		})
-		return nil
-	}},
-	{"renamed", func(_ *world, _ fault, m *machine) func() { m.crash(); m.renames++; return m.start }},
-	{"away", func(w *world, f fault, m *machine) func() { m.crash(); w.fleet.later(f, m.start); return nil }},
-	{"flapping", func(w *world, f fault, m *machine) func() {
-		f.length = 4 * w.fleet.wait
-		return flap(f, m, time.Second, 20*time.Second, 10*time.Second)
-	}},
-	{"zone cut off", func(w *world, f fault, m *machine) func() {
-		in := func(site uint64) bool { return w.machines[site-1].zone() == m.zone() }
-		w.fleet.later(f, w.network.cutWhere(func(a, b uint64) bool { return in(a) != in(b) }))
-		return nil
+	{"zone cut off", func(f fault, m *machine) {
+		in := func(site uint64) bool { return f.machines[site-1].zone() == m.zone() }
+		f.later(f.network.cutWhere(func(a, b uint64) bool { return in(a) != in(b) }))
 	}},
 }
 
 // later ends a fault at some time, often after a silent voter was replaced.
-func (f *fleet) later(one fault, end func()) {
-	f.world.unlessHealed(between(one.random, 0, 3*f.wait+10*time.Second), end)
+func (f fault) later(end func()) {
+	f.unlessHealed(between(f.random, 0, 3*f.fleet.wait+10*time.Second), end)
 }
 
-// strike destroys the data of a machine, often the leader's, at the first moment at which an operator's cluster would
-// survive that.
-func (f *fleet) strike(one fault, m *machine, destroy func(*machine)) {
-	w := f.world
-	if one.random.IntN(3) == 0 {
-		m = w.leaderOr(one.random, m)
-	}
-	w.spawn(func(p *process) {
-		for until := w.now + 2*f.wait; w.now < until && !w.healed && !m.left; p.sleep(200 * time.Millisecond) {
-			if f.survives(m) {
-				f.struck = w.now
-				destroy(m)
-				f.checkQuorum()
-				return
-			}
+// destroying returns a fault that destroys the data of a machine, often the leader's, at the first moment at which an
+// operator's cluster would survive that.
+func destroying(destroy func(fault, *machine)) func(fault, *machine) {
+	return func(f fault, m *machine) {
+		if f.random.IntN(3) == 0 {
+			m = f.leaderOr(f.random, m)
 		}
-	})
+		f.spawn(func(p *process) {
+			for until := f.now + 2*f.fleet.wait; f.now < until && !f.healed && !m.left; p.sleep(200 * time.Millisecond) {
+				if f.fleet.survives(m) {
+					f.fleet.struck = f.now
+					destroy(f, m)
+					f.fleet.checkQuorum()
+					return
+				}
+			}
+		})
+	}
 }

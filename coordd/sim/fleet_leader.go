@@ -61,7 +61,7 @@ func (n taskNode) view() *coordv1.ObserveMembersResponse {
 			}
 		}
 	}
-	m.rest(n.process, took)
+	n.process.sleep(took)
 	return view
 }
 
@@ -79,7 +79,7 @@ func (n taskNode) heardByOthers(_ context.Context, silent []uint64) map[uint64]b
 			return m.answers(voter) && m.world.machine(voter).answers(id)
 		})
 	}
-	m.rest(n.process, time.Second)
+	n.process.sleep(time.Second)
 	return heard
 }
 

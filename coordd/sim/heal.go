@@ -24,10 +24,7 @@ const (
 func (w *world) heal() {
 	w.note("heal")
 	w.healed = true
-	n := &w.network
-	clear(n.cut)
-	clear(n.clients)
-	n.loss, n.duplicates, n.shakes, n.slow = 0, 0, 0, 0
+	w.network.networkFaults = networkFaults{}
 	w.follow()
 	for _, m := range w.machines {
 		if m.erased {
@@ -42,45 +39,36 @@ func (w *world) heal() {
 	}
 }
 
-// awaitHealed waits for a condition after the faults. The addition of a member may be applied at any time after them, so it
-// starts such a member meanwhile.
-func (w *world) awaitHealed(limit time.Duration, done func() bool) bool {
-	return w.until(w.now+limit, func() bool {
+// expect reports a violation unless a condition holds within a time limit. The addition of a member may be applied at any
+// time after the faults, so it starts such a member meanwhile.
+func (w *world) expect(limit time.Duration, otherwise string, done func() bool) {
+	met := w.until(w.now+limit, func() bool {
 		w.follow()
 		return done()
 	})
+	w.require(met, "all faults have ended, but after %v, %s: %s", limit, otherwise, w.state())
 }
 
 // checkAlive checks that each member serves a write or a read, and that each lease can be renewed,
 // within recoveryTime.
 func (w *world) checkAlive() {
-	members, leases := 0, 0 // without an answer
+	var probes, renewals []*process
 	for _, m := range w.members() {
-		members++
 		c := w.newClient(1000+int(m.id), fmt.Sprint("prober", m.id))
 		learner := w.truth.model.Members[m.id].GetIsLearner()
-		w.spawn(func(p *process) {
-			c.probe(p, m, learner)
-			members--
-		})
+		probes = append(probes, w.spawn(func(p *process) { c.probe(p, m, learner) }))
 	}
 	c := w.newClient(2000, "keeper")
 	for _, id := range slices.Sorted(maps.Keys(w.truth.model.Leases)) {
-		leases++
-		w.spawn(func(p *process) {
+		renewals = append(renewals, w.spawn(func(p *process) {
 			for !c.keepAlive(p, id) { // the answer may be that the lease has ended
 				p.sleep(100 * time.Millisecond)
 			}
-			leases--
-		})
+		}))
 	}
-	w.awaitHealed(recoveryTime, func() bool { return members+leases == 0 })
-	if members > 0 {
-		w.violate("%d members do not serve %v after all faults ended: %s", members, recoveryTime, w.state())
-	}
-	if leases > 0 {
-		w.violate("%d leases can not be renewed %v after all faults ended: %s", leases, recoveryTime, w.state())
-	}
+	deadline := w.now + recoveryTime
+	w.expect(recoveryTime, "some members do not serve", func() bool { return !slices.ContainsFunc(probes, (*process).runs) })
+	w.expect(deadline-w.now, "some leases can not be renewed", func() bool { return !slices.ContainsFunc(renewals, (*process).runs) })
 }
 
 // members returns the machines of the present members, without an erased one, and of all observers. In a fleet, these are all
@@ -113,17 +101,11 @@ func (c *client) probe(p *process, m *machine, learner bool) {
 // checkEnd waits until all leases have ended, all members have applied everything, and all watchers
 // have seen it. Then it compares the members' stores with the model.
 func (w *world) checkEnd() {
-	if !w.awaitHealed(leaseTime, func() bool { return len(w.truth.model.Leases) == 0 }) {
-		w.violate("%d leases that nobody renews have not ended %v after all faults did", len(w.truth.model.Leases), leaseTime)
-	}
+	w.expect(leaseTime, "leases that nobody renews have not ended", func() bool { return len(w.truth.model.Leases) == 0 })
 	w.rightClocks()
-	if !w.awaitHealed(recoveryTime, w.settled) {
-		w.violate("not all members and watchers have come to entry %d and revision %d: %s", w.truth.last(), w.truth.model.Revision, w.state())
-	}
+	w.expect(recoveryTime, "not all members and watchers have come to entry and revision of the model", w.settled)
 	for _, m := range w.members() {
-		if w.violation == "" {
-			w.truth.compareStore(m)
-		}
+		w.truth.compareStore(m)
 	}
 }
 
@@ -133,8 +115,10 @@ func (w *world) settled() bool {
 		!slices.ContainsFunc(w.watchers, func(c *watcher) bool { return c.next <= w.truth.model.Revision })
 }
 
-// state describes the members and watchers.
-func (w *world) state() (s string) {
+// state describes the model, the members and the watchers.
+func (w *world) state() string {
+	s := fmt.Sprintf("\nmodel: entry %d, revision %d, leases %v", w.truth.last(), w.truth.model.Revision, w.truth.model.Leases)
+	s += fmt.Sprintf(", members %v", w.truth.members())
 	for _, m := range w.hosts() {
 		if m.node == nil {
 			s += fmt.Sprintf("\nmember %d: no process", m.id)

@@ -38,8 +38,7 @@ func (m *machine) checkHeard() {
 			near++
 		}
 	}
-	if near <= len(voters)/2 {
-		m.world.violate("member %d leads term %d, but of its %d voters there are %d, itself counted, that it has heard from in %d ticks",
-			m.id, m.seen.Term, len(voters), near, h.ticks-oldest)
-	}
+	m.world.require(near > len(voters)/2,
+		"member %d leads term %d, but of its %d voters there are %d, itself counted, that it has heard from in %d ticks",
+		m.id, m.seen.Term, len(voters), near, h.ticks-oldest)
 }

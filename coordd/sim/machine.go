@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -130,7 +131,7 @@ func (m *machine) start() {
 		return
 	}
 	m.disk.SetFault(m.damage.strike)
-	if err := m.open(); err != nil {
+	if err := catch[failed](m.open).error; err != nil {
 		m.world.note("start failed", m.id)
 		m.end(err)
 		return
@@ -159,10 +160,6 @@ func (m *machine) end(err error) {
 	for _, p := range m.tasks {
 		p.kill()
 	}
-	if m.stopLead != nil {
-		m.stopLead()
-		m.stopLead = nil
-	}
 	if m.node != nil {
 		m.node.Stop()
 	}
@@ -172,10 +169,7 @@ func (m *machine) end(err error) {
 	if err == nil {
 		return
 	}
-	if !m.damage.excuses(err) {
-		m.world.violate("member %d stopped: %v", m.id, err)
-		return
-	}
+	m.world.require(m.damage.excuses(err), "member %d stopped: %v", m.id, err)
 	m.world.note("stopped", m.id)
 	if m.damage.powerCut {
 		m.losePower()
@@ -235,7 +229,7 @@ func (m *machine) apply(p *process) {
 	m.applier = p
 	for {
 		m.await(p, func() bool { return m.node.Due().Apply })
-		m.rest(p, between(m.random, 0, 2*time.Millisecond))
+		p.sleep(between(m.random, 0, 2*time.Millisecond))
 		m.node.Apply()
 	}
 }
@@ -249,15 +243,15 @@ func (m *machine) runFlusher(p *process) {
 		m.flushing = p
 		m.node.Flush()
 		m.endFlush()
-		m.rest(p, 0) // tasks that wait for the store get it before the next flush
+		p.sleep(0) // tasks that wait for the store get it before the next flush
 	}
 }
 
-// awaitFlush waits until no flush locks the store of the machine of, which may be m itself.
-// A goroutine would wait for the lock, but a task must not block.
-func (m *machine) awaitFlush(p *process, of *machine) {
-	for of.flushing != nil {
-		p.wait(func(resume func()) { of.flushed = append(of.flushed, func() { m.after(0, resume) }) })
+// awaitFlush makes a process, also one of another machine, wait until no flush locks the store.
+// A goroutine would wait for the lock, but a process must not block.
+func (m *machine) awaitFlush(p *process) {
+	for m.flushing != nil {
+		p.wait(func(resume func()) { m.flushed = append(m.flushed, func() { p.after(0, resume) }) })
 	}
 }
 
@@ -313,23 +307,17 @@ func (m *machine) observe() {
 	if m.stopLead != nil {
 		m.stopLead()
 	}
-	if status.Term < m.seen.Term {
-		m.world.violate("member %d went back from term %d to %d", m.id, m.seen.Term, status.Term)
-	}
+	m.world.require(status.Term >= m.seen.Term, "member %d went back from term %d to %d", m.id, m.seen.Term, status.Term)
 	m.seen = status
 	m.world.note("leader", m.id, status.Term, status.Leader)
 	if !status.IsLeader() {
 		return
 	}
 	now := reign{m.id, m.process}
-	switch before, ok := m.world.leaders[status.Term]; {
-	case !ok:
-		m.world.leaders[status.Term] = now
-	case before.member != m.id:
-		m.world.violate("members %d and %d both lead term %d", before.member, m.id, status.Term)
-	case before != now:
-		m.world.violate("member %d leads term %d again after a restart", m.id, status.Term)
-	}
+	before := cmp.Or(m.world.leaders[status.Term], now)
+	m.world.require(before.member == m.id, "members %d and %d both lead term %d", before.member, m.id, status.Term)
+	m.world.require(before == now, "member %d leads term %d again after a restart", m.id, status.Term)
+	m.world.leaders[status.Term] = now
 }
 
 // reign identifies the leader of a term: a member and its process. No other process may lead the same term,
@@ -341,20 +329,18 @@ type reign struct {
 
 // resume resumes the waiters whose condition holds. Each one continues in a new event.
 func (m *machine) resume() {
-	rest := m.waiting[:0]
-	for _, w := range m.waiting {
-		if w.holds() {
+	m.waiting = slices.DeleteFunc(m.waiting, func(w waiter) bool {
+		holds := w.holds()
+		if holds {
 			m.after(0, w.resume)
-		} else {
-			rest = append(rest, w)
 		}
-	}
-	m.waiting = rest
+		return holds
+	})
 }
 
-// task starts sequential code that ends with the process.
+// task starts sequential code that sleeps by the machine's clock and ends with the process.
 func (m *machine) task(body func(p *process)) {
-	p := m.world.spawn(body)
+	p := m.world.spawnWith(m.after, body)
 	m.tasks = append(slices.DeleteFunc(m.tasks, func(p *process) bool { return p.ended }), p)
 }
 
@@ -363,11 +349,6 @@ func (m *machine) await(p *process, holds func() bool) {
 	if !holds() {
 		p.wait(func(resume func()) { m.waiting = append(m.waiting, waiter{holds, resume}) })
 	}
-}
-
-// rest makes a task sleep by the machine's clock.
-func (m *machine) rest(p *process, d time.Duration) {
-	p.wait(func(resume func()) { m.after(d, resume) })
 }
 
 // expireLeases runs the expiry of leases while this machine is leader.

@@ -1,6 +1,9 @@
 package sim
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Minimize searches for a shorter run with fewer faults that still has a violation, and returns its
 // options and report. try runs a simulation; apart from the options, all runs must have the same
@@ -36,10 +39,7 @@ func Minimize(o Options, try func(Options) *Report) (Options, *Report) {
 	}
 	for range 8 {
 		short := o
-		if short.Length == 0 {
-			short.Length = report.Time
-		}
-		short.Length = short.Length * 3 / 4
+		short.Length = cmp.Or(o.Length, report.Time) * 3 / 4
 		if !keep(short) {
 			break
 		}

@@ -21,35 +21,37 @@ import (
 type network struct {
 	world  *world
 	random *rand.Rand
+	last   map[[2]uint64]time.Duration // when the last message of each stream arrives
+	networkFaults
+}
 
-	cut                      map[[2]uint64]int // number of faults that cut a direction between two sites
-	clients                  map[uint64]int    // number of faults that cut clients off from a site
+type networkFaults struct {
+	cut                      [sites][sites]int // number of faults that cut a direction between two sites
+	clients                  [sites]int        // number of faults that cut clients off from a site
 	loss, duplicates, shakes float64           // probability that a message is lost, duplicated or reordered
 	slow                     time.Duration     // added to the delay of each message
-	last                     map[[2]uint64]time.Duration
 }
 
-func newNetwork(w *world) network {
-	return network{world: w, random: w.stream("network"), cut: map[[2]uint64]int{}, clients: map[uint64]int{}, last: map[[2]uint64]time.Duration{}}
-}
+// isCut reports whether a fault cuts the direction between the machines with two IDs.
+func (n *network) isCut(from, to uint64) bool { return n.cut[from%sites][to%sites] > 0 }
 
-// cuts returns how many faults cut the direction between the machines with two IDs.
-func (n *network) cuts(from, to uint64) int { return n.cut[[2]uint64{from % sites, to % sites}] }
+// linkedTo reports whether no fault cuts either direction between two machines.
+func (m *machine) linkedTo(other *machine) bool {
+	return !m.world.network.isCut(m.id, other.id) && !m.world.network.isCut(other.id, m.id)
+}
 
 func (n *network) delay() time.Duration {
 	return time.Duration(n.random.ExpFloat64()*float64(n.world.config.netDelay)) + n.slow
 }
 
-// arrival returns the arrival time of a message that is sent now.
-func (n *network) arrival(from, to uint64) time.Duration {
+// send runs arrive when a message that is sent now arrives. It tells arrive whether the direction is cut then.
+func (n *network) send(from, to uint64, arrive func(cut bool)) {
 	at := n.world.now + n.delay()
-	stream := [2]uint64{from, to}
-	if n.random.Float64() < n.shakes {
-		return at
+	if stream := [2]uint64{from, to}; n.random.Float64() >= n.shakes {
+		at = max(at, n.last[stream])
+		n.last[stream] = at
 	}
-	at = max(at, n.last[stream])
-	n.last[stream] = at
-	return at
+	n.world.after(at-n.world.now, func() { arrive(n.isCut(from, to)) })
 }
 
 // carry delivers a message to another machine. The message may get lost or duplicated.
@@ -67,15 +69,15 @@ func (n *network) carry(m *raftpb.Message, deliver func(*raftpb.Message)) {
 
 func (n *network) deliver(m *raftpb.Message) {
 	w, from, to := n.world, m.GetFrom(), m.GetTo()
-	w.after(n.arrival(from, to)-w.now, func() {
-		target := w.machine(to)
-		if n.cuts(from, to) > 0 || target == nil || target.node == nil {
-			if sender := w.machine(from); sender != nil && sender.node != nil && !sender.hung {
+	n.send(from, to, func(cut bool) {
+		sender, target := w.machine(from), w.machine(to)
+		if cut || target == nil || target.node == nil {
+			if sender != nil && sender.node != nil && !sender.hung {
 				sender.do(func() { sender.node.ReportUnreachable(to) })
 			}
 			return
 		}
-		if sender := w.machine(from); target.store.RemovedPermanently(from) || sender != nil && strangers(sender, target) {
+		if target.store.RemovedPermanently(from) || sender != nil && strangers(sender, target) {
 			return // the receiver's server rejects it: see machine.checkMember and meet in package coordd
 		}
 		target.after(0, func() {
@@ -91,9 +93,8 @@ func (n *network) deliver(m *raftpb.Message) {
 // step passes a message to the node, and notes that in the trace.
 func (m *machine) step(what string, from uint64, msg *raftpb.Message) {
 	m.world.note(what, from, m.id, uint64(msg.GetType()), msg.GetTerm(), msg.GetIndex(), msg.GetCommit(), uint64(len(msg.GetEntries())))
-	if err := m.node.Step(context.Background(), msg); err != nil {
-		m.world.violate("member %d refuses a message: %v", m.id, err)
-	}
+	err := m.node.Step(context.Background(), msg)
+	m.world.require(err == nil, "member %d refuses a message: %v", m.id, err)
 }
 
 // hangUp closes the connections of an ended process. The other machines find that it refuses new
@@ -104,7 +105,7 @@ func (n *network) hangUp(gone *machine) {
 			continue
 		}
 		n.world.after(n.delay(), func() {
-			if gone.node == nil && m.node != nil && n.cuts(gone.id, m.id)+n.cuts(m.id, gone.id) == 0 {
+			if gone.node == nil && m.node != nil && m.linkedTo(gone) {
 				m.after(0, func() { m.node.ReportGone(gone.id) })
 			}
 		})
@@ -113,12 +114,10 @@ func (n *network) hangUp(gone *machine) {
 
 // machine returns the machine of a member, or nil if it does not exist.
 func (w *world) machine(id uint64) *machine {
-	site := id % sites
-	if site == 0 || site > uint64(len(w.machines)) {
-		return nil
-	}
-	if m := w.machines[site-1]; m.id == id && m.observing == nil {
-		return m
+	for _, m := range w.machines {
+		if m.id == id && m.observing == nil {
+			return m
+		}
 	}
 	return nil
 }
@@ -172,11 +171,11 @@ func (m *machine) sendStore(msg *raftpb.Message) {
 func (m *machine) transfer(p *process, msg *raftpb.Message) bool {
 	w, n := m.world, &m.world.network
 	target := w.machine(msg.GetTo())
-	m.rest(p, n.delay())
+	p.sleep(n.delay())
 	if !n.reaches(m, target) {
 		return false
 	}
-	held, err := m.heldBy(p, target)
+	held, err := target.holds(p)
 	if err != nil {
 		return false
 	}
@@ -185,7 +184,7 @@ func (m *machine) transfer(p *process, msg *raftpb.Message) bool {
 		return false
 	}
 	msg.Snapshot = sent.snapshot
-	m.rest(p, n.delay())
+	p.sleep(n.delay())
 	if !n.reaches(m, w.machine(msg.GetTo())) {
 		return false
 	}
@@ -206,7 +205,7 @@ const storeTimeout = 10 * time.Second
 
 // reaches reports whether the process of one machine can send to that of another.
 func (n *network) reaches(from, to *machine) bool {
-	return to != nil && to.node != nil && !to.hung && from.node != nil && n.cuts(from.id, to.id) == 0 && !strangers(from, to)
+	return to != nil && to.node != nil && !to.hung && from.node != nil && !n.isCut(from.id, to.id) && !strangers(from, to)
 }
 
 // talksTo reports whether two machines reach each other.
@@ -214,13 +213,13 @@ func (m *machine) talksTo(other *machine) bool {
 	return m.world.network.reaches(m, other) && m.world.network.reaches(other, m)
 }
 
-// heldBy returns what the store of a machine, perhaps m itself, holds durably.
-func (m *machine) heldBy(p *process, of *machine) (kvcore.Held, error) {
-	m.awaitFlush(p, of)
-	if of.node == nil {
+// holds returns what the store holds durably.
+func (m *machine) holds(p *process) (kvcore.Held, error) {
+	m.awaitFlush(p)
+	if m.node == nil {
 		return kvcore.Held{}, errLost
 	}
-	snapshot, err := of.store.Snapshot()
+	snapshot, err := m.store.Snapshot()
 	if err != nil {
 		return kvcore.Held{}, err
 	}
@@ -239,7 +238,7 @@ type sentStore struct {
 // that, else the whole store. It takes the time for sending about 1 MB/s.
 func (m *machine) pack(p *process, held kvcore.Held, toObserver bool) *sentStore {
 	w := m.world
-	m.awaitFlush(p, m)
+	m.awaitFlush(p)
 	snapshot, err := m.store.Snapshot()
 	if err != nil {
 		return nil
@@ -260,7 +259,7 @@ func (m *machine) pack(p *process, held kvcore.Held, toObserver bool) *sentStore
 		return nil
 	}
 	sent.data = b.Bytes()
-	m.rest(p, time.Duration(b.Len())*time.Microsecond)
+	p.sleep(time.Duration(b.Len()) * time.Microsecond)
 	return sent
 }
 
@@ -276,7 +275,7 @@ func (m *machine) receive(p *process, msg *raftpb.Message, sent *sentStore) (wan
 		if _, err := receiver.Write(chunk); err != nil {
 			return false, err
 		}
-		m.rest(p, m.diskDelay(m.world.config.syncDelay))
+		p.sleep(m.diskDelay(m.world.config.syncDelay))
 	}
 	for m.deciding { // as in package peer: two received stores may have the same position
 		m.await(p, func() bool { return !m.deciding })
@@ -305,18 +304,16 @@ func (n *network) isolate(id uint64) (join func()) {
 // cutWhere cuts connections in the selected directions between sites, and returns the function that
 // restores them.
 func (n *network) cutWhere(where func(from, to uint64) bool) (join func()) {
-	var cut [][2]uint64
-	for _, a := range n.world.hosts() {
-		for _, b := range n.world.hosts() {
-			if a != b && where(a.site, b.site) {
-				cut = append(cut, [2]uint64{a.site, b.site})
-				n.cut[[2]uint64{a.site, b.site}]++
+	hosts := n.world.hosts()
+	count := func(change int) {
+		for _, a := range hosts {
+			for _, b := range hosts {
+				if a != b && where(a.site, b.site) {
+					n.cut[a.site][b.site] += change
+				}
 			}
 		}
 	}
-	return func() {
-		for _, c := range cut {
-			n.cut[c]--
-		}
-	}
+	count(1)
+	return func() { count(-1) }
 }

@@ -55,13 +55,13 @@ func (m *machine) followSources(p *process) {
 			sources = append(sources, w.machines[i])
 		}
 		for _, source := range sources {
-			m.rest(p, w.network.delay())
+			p.sleep(w.network.delay())
 			if source.node != nil && source != m && (w.fleet == nil || source.observing == nil) {
 				s := &stream{observer: m, source: source, observing: m.process, serving: source.process}
 				s.follow(p)
 			}
 		}
-		m.rest(p, 100*time.Millisecond)
+		p.sleep(100 * time.Millisecond)
 	}
 }
 
@@ -95,9 +95,8 @@ func (s *stream) over() bool {
 
 // send runs a function on the machine to, unless the connection ends before.
 func (s *stream) send(from, to *machine, arrive func()) {
-	n := &to.world.network
-	n.world.after(n.arrival(from.id, to.id)-n.world.now, func() {
-		s.stalled = s.stalled || n.cuts(from.id, to.id) > 0
+	to.world.network.send(from.id, to.id, func(cut bool) {
+		s.stalled = s.stalled || cut
 		if s.stalled || s.over() {
 			return
 		}
@@ -119,10 +118,7 @@ func (s *stream) serve(p *process, at kvcore.Link) {
 		}
 	}
 	index, err := peer.FeedAfter(m.store.Store, at)
-	if err != nil {
-		m.world.violate("%d does not feed the observer %d after entry %d: %v", m.id, s.observer.id, at.Index, err)
-		return
-	}
+	m.world.require(err == nil, "%d does not feed the observer %d after entry %d: %v", m.id, s.observer.id, at.Index, err)
 	feed := m.node.Feed(s.observer.id, index)
 	defer feed.Close()
 	s.feed = feed
@@ -138,11 +134,10 @@ func (s *stream) serve(p *process, at kvcore.Link) {
 
 func (s *stream) beat() {
 	s.source.after(s.source.world.config.node.Tick, func() {
-		if s.over() {
-			return
+		if !s.over() {
+			s.toObserver(s.feed.Heartbeat())
+			s.beat()
 		}
-		s.toObserver(s.feed.Heartbeat())
-		s.beat()
 	})
 }
 
@@ -156,9 +151,7 @@ func (s *stream) toObserver(msg *raftpb.Message) {
 		s.send(s.source, m, func() { s.read(func() { s.needsStore = true }) })
 		return
 	}
-	if msg.GetFrom() == raft.None || msg.GetTerm() == 0 {
-		w.violate("%d sends observer %d a message that it refuses: %v", s.source.id, m.id, msg)
-	}
+	w.require(msg.GetFrom() != raft.None && msg.GetTerm() != 0, "%d sends observer %d a message that it refuses: %v", s.source.id, m.id, msg)
 	w.network.carry(proto.CloneOf(msg), func(msg *raftpb.Message) {
 		s.send(s.source, m, func() { s.read(func() { m.step("fed", s.source.id, msg) }) })
 	})
@@ -166,13 +159,12 @@ func (s *stream) toObserver(msg *raftpb.Message) {
 
 // read handles something that has arrived at the observer, later if the observer gets a store now.
 func (s *stream) read(handle func()) {
-	o := s.observer.observing
 	if s.needsStore {
 		s.unread = append(s.unread, func() { s.read(handle) })
 		return
 	}
 	s.heard = s.observer.now()
-	o.stream = s
+	s.observer.observing.stream = s
 	handle()
 }
 
@@ -198,7 +190,7 @@ func (s *stream) answer(msg *raftpb.Message) {
 // getStore gets the source's store, or what the observer lacks of it. It reports whether raft installs it.
 func (s *stream) getStore(p *process) bool {
 	m := s.observer
-	held, err := m.heldBy(p, m)
+	held, err := m.holds(p)
 	if err != nil {
 		return false
 	}

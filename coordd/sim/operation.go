@@ -151,7 +151,7 @@ func (c *client) transfer(p *process) {
 	to := oneOf(c.random, c.world.machines...).id
 	c.call(p, c.leader(), func(n taskNode) kvcore.Result {
 		n.machine.heard.transfers()
-		n.machine.node.BeginTransfer(to)
+		n.BeginTransfer(to)
 		return kvcore.Result{}
 	})
 }

@@ -1,20 +1,15 @@
 package sim
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
-
 	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
-	"github.com/coordd/coordd/kvcore/kvtest"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -98,11 +93,8 @@ func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {
 		Cluster: 1, Store: store, Entries: m.node.Entries,
 		Snapshot: func() (kvcore.Snapshot, error) {
 			for applied, _ := store.Applied(); m.process == process; p.sleep(100 * time.Millisecond) {
-				if m.flushing != nil { // on a slow disk, one flush follows the other
-					p.wait(func(resume func()) { m.flushed = append(m.flushed, func() { w.after(0, resume) }) })
-				}
-				if m.flushing != nil || m.process != process {
-					continue
+				if m.awaitFlush(p); m.process != process {
+					break
 				}
 				snapshot, err := store.Snapshot()
 				if err != nil || snapshot.Index >= applied {
@@ -133,45 +125,23 @@ func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {
 func (s *saver) checkEnd() {
 	w := s.world
 	s.pace = 100 * time.Millisecond
-	if !w.until(w.now+recoveryTime, func() bool { return s.saved.GetIndex() == w.truth.last() }) {
-		w.violate("the backup ends at entry %d, not %d", s.saved.GetIndex(), w.truth.last())
-		return
-	}
+	w.expect(recoveryTime, "the backup lacks entries", func() bool { return s.saved.GetIndex() == w.truth.last() })
 	s.disk.SetFault(nil)
 	ranges, problems, err := s.dir.Verify(backend.RestoreMemory)
-	if err := errors.Join(append(problems, err)...); err != nil {
-		w.violate("the backup: %v", err)
-		return
-	}
-	err = s.checkMoment(s.dir, backup.Moment{})
+	w.require(err == nil && len(problems) == 0, "the backup: %v", errors.Join(append(problems, err)...))
+	s.checkRevision(s.dir, 0)
 	for range 2 {
 		r := oneOf(s.random, ranges...)
 		series := backup.Dir{FS: s.disk, Path: s.dir.Path + "/" + r.Series}
-		err = errors.Join(err, s.checkMoment(series, backup.Moment{Revision: r.FirstRevision + s.random.Int64N(r.LastRevision-r.FirstRevision+1)}))
-	}
-	if err != nil {
-		w.violate("the backup: %v", err)
+		s.checkRevision(series, r.FirstRevision+s.random.Int64N(r.LastRevision-r.FirstRevision+1))
 	}
 }
 
-func (s *saver) checkMoment(dir backup.Dir, at backup.Moment) error {
-	store, _, err := dir.Restore(at, backend.RestoreMemory)
-	if err != nil {
-		return err
-	}
+// checkRevision restores a revision, or with 0 the newest state, and compares it with the model.
+func (s *saver) checkRevision(dir backup.Dir, rev int64) {
+	store, _, err := dir.Restore(backup.Moment{Revision: rev}, backend.RestoreMemory)
+	s.world.require(err == nil, "the backup: %v", err)
 	defer store.Close()
-	model := s.world.truth.model
-	if at.Revision == 0 {
-		if err := kvtest.CompareState(store, model); err != nil {
-			return err
-		}
-		at.Revision = model.Revision
-	}
-	want := model.At(at.Revision)
-	got, err := store.Range(context.Background(), everything(false))
-	differs := func(kv *mvccpb.KeyValue) bool { return !proto.Equal(kv, want[string(kv.Key)]) }
-	if err == nil && (store.Revision() != at.Revision || len(got.Kvs) != len(want) || slices.ContainsFunc(got.Kvs, differs)) {
-		err = errors.New(at.String() + " is restored with other keys")
-	}
-	return err
+	err = s.world.truth.compareAt(store, rev)
+	s.world.require(err == nil, "the backup at revision %d: %v", rev, err)
 }

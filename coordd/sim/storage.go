@@ -22,69 +22,43 @@ import (
 
 const walDir, snapDir = "wal", "snap"
 
-// open opens the disk like a starting member, and starts the node.
-func (m *machine) open() (err error) {
-	if m.snaps, err = snap.Open(m.disk, snapDir); err != nil {
-		return err
-	}
+// open opens the disk like a starting member, and starts the node. It panics with failed.
+func (m *machine) open() {
+	m.snaps = must(snap.Open(m.disk, snapDir))
 	if m.world.fleet != nil {
-		if err := m.takeRole(); err != nil {
-			return err
-		}
+		m.takeRole()
 	}
 	var recovered *wal.Recovered
 	var store *kvcore.Store
 	if m.observing != nil {
-		store, err = m.installer().OpenCopy(m.world.truth.members(), m.world.config.node.Logger)
+		store = must(m.installer().OpenCopy(m.world.truth.members(), m.world.config.node.Logger))
 	} else {
-		store, recovered, err = m.openMember()
+		recovered = m.openLog()
+		store = must(m.installer().OpenStore(recovered.Snapshot))
 	}
-	if err != nil {
-		return err
-	}
-	if err := m.snaps.Clean(); err != nil {
-		return err
-	}
+	check(m.snaps.Clean())
 	m.store = &observed{Store: store, machine: m}
 	c := m.world.config.node
 	c.ID, c.Observer, c.Log, c.Recovered, c.StateMachine = m.id, m.observing != nil, m.log, recovered, m.store
 	c.Transport, c.Now, c.InstallSnapshot, c.Fatal = link{m}, m.now, m.install, func(err error) { m.failure = err }
-	m.node, err = raftnode.StartStepped(c)
-	return err
+	m.node = must(raftnode.StartStepped(c))
 }
 
-// openMember opens the log and the store of a member, and creates them for a new one.
-func (m *machine) openMember() (*kvcore.Store, *wal.Recovered, error) {
-	exists, err := wal.Exists(m.disk, walDir)
-	if err == nil && !exists {
-		err = m.bootstrap()
+// openLog opens the log of a member. For a new member, it first creates the store and then the log.
+func (m *machine) openLog() *wal.Recovered {
+	options := m.world.config.log
+	if !must(wal.Exists(m.disk, walDir)) {
+		members, first := m.world.founders(), datadir.Beginning
+		if m.joins {
+			members, first = m.world.truth.members(), wal.Position{}
+		}
+		check(m.installer().Create(members, first))
+		check(datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, options))
 	}
-	if err != nil {
-		return nil, nil, err
-	}
-	log, recovered, err := m.world.config.log.Open(m.disk, walDir)
-	if err != nil {
-		return nil, nil, err
-	}
-	identity, err := datadir.DecodeIdentity(recovered.Metadata)
-	if err != nil {
-		return nil, nil, err
-	}
-	m.id, m.log, m.logID = identity.Member, log, recovered.ID
-	store, err := m.installer().OpenStore(recovered.Snapshot)
-	return store, recovered, err
-}
-
-// bootstrap creates the store and then the log of a new member.
-func (m *machine) bootstrap() error {
-	members, first := m.world.founders(), datadir.Beginning
-	if m.joins {
-		members, first = m.world.truth.members(), wal.Position{}
-	}
-	if err := m.installer().Create(members, first); err != nil {
-		return err
-	}
-	return datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, m.world.config.log)
+	log, recovered, err := options.Open(m.disk, walDir)
+	check(err)
+	m.id, m.log, m.logID = must(datadir.DecodeIdentity(recovered.Metadata)).Member, log, recovered.ID
+	return recovered
 }
 
 // founders returns the first members of the cluster.
@@ -171,7 +145,7 @@ func (b fallible) Commit(batch *backend.Batch) error {
 // pause makes a flush wait for the disk. The process may end during the pause.
 func (b fallible) pause() {
 	if m := b.machine; m.flushing != nil {
-		m.rest(m.flushing, m.diskDelay(m.world.config.commitDelay/2))
+		m.flushing.sleep(m.diskDelay(m.world.config.commitDelay / 2))
 	}
 }
 
@@ -186,7 +160,7 @@ func (m *machine) installer() snap.Installer {
 // but in simulated time: see fallible.pause.
 func (m *machine) install(meta *raftpb.SnapshotMetadata) error {
 	p := snap.PositionOf(meta)
-	m.awaitFlush(m.applier, m)
+	m.awaitFlush(m.applier)
 	m.world.note("install", m.id, p.Index)
 	return m.installer().Install(m.store.Store, p)
 }

@@ -13,35 +13,29 @@ import (
 
 // taskNode is the node for sequential code: its methods wait for results.
 type taskNode struct {
-	upkeep.Node // nil: only the methods below work
-	machine     *machine
-	process     *process
+	*raftnode.Stepped // the methods below replace some that block; do not call the others that do
+	machine           *machine
+	process           *process
 }
 
-func (m *machine) nodeFor(p *process) taskNode { return taskNode{machine: m, process: p} }
+func (m *machine) nodeFor(p *process) taskNode { return taskNode{m.node, m, p} }
 
 // member returns what a background task of package upkeep needs. After each sleep, goesOn tells it whether to continue.
 func (n taskNode) member(goesOn func(context.Context) bool) upkeep.Member {
 	m := n.machine
 	return upkeep.Member{Node: n, Store: m.store.Store, Now: m.now, Logger: m.world.config.node.Logger, Sleep: func(ctx context.Context, d time.Duration) bool {
-		m.rest(n.process, d)
+		n.process.sleep(d)
 		return goesOn(ctx)
 	}}
 }
 
-func (n taskNode) Status() raftnode.Status { return n.machine.node.Status() }
-
-func (n taskNode) KnowsAll() bool { return n.machine.node.KnowsAll() }
-
-func (n taskNode) Lag() raftnode.Lag { return n.machine.node.Lag() }
-
 func (n taskNode) ReadIndex(ctx context.Context) error {
-	begun, err := n.machine.node.BeginRead()
+	begun, err := n.BeginRead()
 	return n.wait(ctx, begun, err).Err
 }
 
 func (n taskNode) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
-	begun, err := n.machine.node.BeginPropose(ctx, req)
+	begun, err := n.BeginPropose(ctx, req)
 	r := n.wait(ctx, begun, err)
 	return r.Response, r.Err
 }
@@ -52,10 +46,10 @@ func (n taskNode) propose(req proto.Message) (r kvcore.Result) {
 }
 
 func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
-	begun, err := n.machine.node.BeginConfChange(proto.CloneOf(req))
+	begun, err := n.BeginConfChange(proto.CloneOf(req))
 	result := n.wait(context.Background(), begun, err)
 	if err == nil {
-		n.machine.await(n.process, n.machine.node.BeginFlush())
+		n.machine.await(n.process, n.BeginFlush())
 	}
 	return result
 }

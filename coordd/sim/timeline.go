@@ -3,6 +3,7 @@ package sim
 import (
 	"iter"
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -11,6 +12,7 @@ import (
 type timeline struct {
 	now    time.Duration // since the start of the run
 	events []event       // the next one last
+	atOnce int           // number of events since the clock last advanced
 }
 
 type event struct {
@@ -20,14 +22,9 @@ type event struct {
 
 // after runs a function after d.
 func (t *timeline) after(d time.Duration, run func()) {
-	e := event{t.now + max(d, 0), run}
-	i, _ := slices.BinarySearchFunc(t.events, e, func(other, e event) int {
-		if other.at > e.at {
-			return -1
-		}
-		return 1
-	})
-	t.events = slices.Insert(t.events, i, e)
+	at := t.now + max(d, 0)
+	i := sort.Search(len(t.events), func(i int) bool { return t.events[i].at <= at })
+	t.events = slices.Insert(t.events, i, event{at, run})
 }
 
 // next runs the next event. It returns false if there is none before until.
@@ -39,15 +36,16 @@ func (t *timeline) next(until time.Duration) bool {
 	}
 	e := t.events[last]
 	t.events = slices.Delete(t.events, last, last+1) // also frees what the function holds
-	t.now = e.at
+	if t.atOnce++; e.at != t.now {
+		t.now, t.atOnce = e.at, 0
+	}
 	e.run()
 	return true
 }
 
-// process is sequential code that waits by the world's clock. It is a
-// coroutine; only one runs at a time.
+// process is sequential code that waits in simulated time. It is a coroutine; only one runs at a time.
 type process struct {
-	world *world
+	after func(time.Duration, func()) // its clock: that of the world or of a machine
 	next  func() (struct{}, bool)
 	kill  func() // ends a waiting process; no effect after its end
 	yield func(struct{}) bool
@@ -55,26 +53,22 @@ type process struct {
 	waits uint64 // number of waits; an event for an earlier wait is ignored
 }
 
-// killed is the panic value that ends a process.
-type killed struct{}
+// spawn creates a process that sleeps by the world's clock, and runs it until its first wait.
+func (w *world) spawn(body func(p *process)) *process { return w.spawnWith(w.after, body) }
 
-// spawn creates a process and runs it until its first wait.
-func (w *world) spawn(body func(p *process)) *process {
-	p := &process{world: w}
+func (w *world) spawnWith(after func(time.Duration, func()), body func(p *process)) *process {
+	p := &process{after: after}
 	p.next, p.kill = iter.Pull(func(yield func(struct{}) bool) {
-		defer func() {
-			p.ended = true
-			if r := recover(); r != nil && r != (killed{}) {
-				panic(r)
-			}
-		}()
 		p.yield = yield
-		body(p)
+		catch[killed](func() { body(p) })
+		p.ended = true
 	})
 	w.processes = append(slices.DeleteFunc(w.processes, func(p *process) bool { return p.ended }), p)
 	p.next()
 	return p
 }
+
+func (p *process) runs() bool { return !p.ended }
 
 // end ends all processes. A waiting process would never free its memory.
 func (w *world) end() {
@@ -100,5 +94,5 @@ func (p *process) wait(arm func(resume func())) {
 }
 
 func (p *process) sleep(d time.Duration) {
-	p.wait(func(resume func()) { p.world.after(d, resume) })
+	p.wait(func(resume func()) { p.after(d, resume) })
 }

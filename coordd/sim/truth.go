@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/fnv"
@@ -25,8 +26,7 @@ import (
 type truth struct {
 	world   *world
 	model   *kvtest.Model
-	first   uint64 // index of entries[0]
-	entries []applied
+	entries []applied        // from firstEntry on
 	tags    map[string]int64 // revision of each tagged write
 	refused map[string]bool  // tags whose clients were told that nothing was written
 	ended   map[int64]ending // leases that have ended
@@ -52,12 +52,14 @@ type ending struct {
 	at      time.Duration
 }
 
-// hashEvery is the number of entries between comparisons of the members' stores.
-const hashEvery = 32
+const (
+	firstEntry = 2  // follows datadir.Beginning
+	hashEvery  = 32 // number of entries between comparisons of the members' stores
+)
 
 func newTruth(w *world) *truth {
 	t := &truth{
-		world: w, model: kvtest.NewModel(), first: 2, tags: map[string]int64{}, refused: map[string]bool{},
+		world: w, model: kvtest.NewModel(), tags: map[string]int64{}, refused: map[string]bool{},
 		ended: map[int64]ending{}, hashes: map[uint64]kvcore.Hash{}, promised: map[int64]time.Duration{},
 		written: map[int64]time.Duration{}, histories: map[string]string{},
 	}
@@ -68,7 +70,7 @@ func newTruth(w *world) *truth {
 }
 
 // last returns the index of the newest known entry.
-func (t *truth) last() uint64 { return t.first + uint64(len(t.entries)) - 1 }
+func (t *truth) last() uint64 { return firstEntry + uint64(len(t.entries)) - 1 }
 
 // members returns the current members, as a joining member learns them.
 func (t *truth) members() (members []*coordpb.Member) {
@@ -82,18 +84,10 @@ func (t *truth) members() (members []*coordpb.Member) {
 func (t *truth) applied(m *machine, index, term uint64, reqs []proto.Message, results []kvcore.Result) {
 	w := t.world
 	w.note("apply", m.id, index, term, uint64(len(reqs)))
-	if index > t.last()+1 {
-		w.violate("member %d applies entry %d, but nobody has applied %d", m.id, index, t.last()+1)
-		return
-	}
-	if index == t.last()+1 && m.observing != nil {
-		w.violate("observer %d applies entry %d before any member", m.id, index)
-		return
-	}
+	w.require(index <= t.last()+1, "member %d applies entry %d, but nobody has applied %d", m.id, index, t.last()+1)
+	w.require(index <= t.last() || m.observing == nil, "observer %d applies entry %d before any member", m.id, index)
 	link, err := m.store.LinkAt(index)
-	if err != nil {
-		w.violate("member %d has no chain at entry %d: %v", m.id, index, err)
-	}
+	w.require(err == nil, "member %d has no chain at entry %d: %v", m.id, index, err)
 	got := applied{term, digest(reqs), link.Chain, results}
 	if index == t.last()+1 {
 		t.entries = append(t.entries, got)
@@ -107,18 +101,13 @@ func (t *truth) applied(m *machine, index, term uint64, reqs []proto.Message, re
 }
 
 func (t *truth) compare(m *machine, index uint64, got applied) {
-	want := t.entries[index-t.first]
-	if got.term != want.term || got.digest != want.digest {
-		t.world.violate("member %d applies another entry %d than others: of term %d, and theirs is of term %d", m.id, index, got.term, want.term)
-		return
-	}
-	if got.chain != want.chain {
-		t.world.violate("member %d has the chain %x at entry %d, others %x", m.id, got.chain, index, want.chain)
-	}
+	w, want := t.world, t.entries[index-firstEntry]
+	w.require(got.term == want.term && got.digest == want.digest,
+		"member %d applies another entry %d than others: of term %d, and theirs is of term %d", m.id, index, got.term, want.term)
+	w.require(got.chain == want.chain, "member %d has the chain %x at entry %d, others %x", m.id, got.chain, index, want.chain)
 	for i := range got.results {
-		if err := kvtest.Compare(got.results[i], want.results[i]); err != nil {
-			t.world.violate("member %d comes to another result of request %d in entry %d: %v", m.id, i, index, err)
-		}
+		err := kvtest.Compare(got.results[i], want.results[i])
+		w.require(err == nil, "member %d comes to another result of request %d in entry %d: %v", m.id, i, index, err)
 	}
 }
 
@@ -129,11 +118,8 @@ func (t *truth) extend(term uint64, reqs []proto.Message, results []kvcore.Resul
 			continue // the model has no policy for voters
 		}
 		from := len(t.model.Log)
-		want := t.model.Apply(term, req)
-		if err := kvtest.Compare(results[i], want); err != nil {
-			t.world.violate("%T in entry %d: %v", req, t.last(), err)
-			return
-		}
+		err := kvtest.Compare(results[i], t.model.Apply(term, req))
+		t.world.require(err == nil, "%T in entry %d: %v", req, t.last(), err)
 		for _, c := range t.model.Log[from:] {
 			t.written[c.Kv.ModRevision] = t.world.now
 			if c.Type == mvccpb.Event_PUT {
@@ -154,12 +140,9 @@ func (t *truth) tagged(kv *mvccpb.KeyValue) {
 	if !strings.HasPrefix(tag, "c") {
 		return
 	}
-	if rev, ok := t.tags[tag]; ok && rev != kv.ModRevision {
-		t.world.violate("%s is written at revision %d and again at %d", tag, rev, kv.ModRevision)
-	}
-	if t.refused[tag] {
-		t.world.violate("%s is written at revision %d, but its client was told that it is not", tag, kv.ModRevision)
-	}
+	rev, written := t.tags[tag]
+	t.world.require(!written || rev == kv.ModRevision, "%s is written at revision %d and again at %d", tag, rev, kv.ModRevision)
+	t.world.require(!t.refused[tag], "%s is written at revision %d, but its client was told that it is not", tag, kv.ModRevision)
 	t.tags[tag] = kv.ModRevision
 }
 
@@ -173,46 +156,43 @@ func (t *truth) endLeases(req proto.Message, result kvcore.Result) {
 	case *coordpb.LeaseExpireRequest:
 		for _, id := range result.Response.(*coordpb.LeaseExpireResponse).Expired {
 			t.ended[id] = ending{expired: true, at: t.world.now}
-			if early := t.promised[id] - t.world.now; early > 0 {
-				t.world.violate("lease %x ends %v too early", id, early)
-			}
+			t.world.require(t.promised[id] <= t.world.now, "lease %x ends %v too early", id, t.promised[id]-t.world.now)
 		}
 	}
 }
 
 func (t *truth) compareHash(m *machine, index uint64) {
 	got, err := m.store.HashKV(0)
-	if err != nil {
-		t.world.violate("member %d has no hash at entry %d: %v", m.id, index, err)
-		return
-	}
-	if want, ok := t.hashes[index]; ok && got != want {
-		t.world.violate("member %d holds something else after entry %d: hash %+v, others %+v", m.id, index, got, want)
-	}
+	t.world.require(err == nil, "member %d has no hash at entry %d: %v", m.id, index, err)
+	want, known := t.hashes[index]
+	t.world.require(!known || got == want, "member %d holds something else after entry %d: hash %+v, others %+v", m.id, index, got, want)
 	t.hashes[index] = got
 }
 
 // compareStore compares the whole store of a member with the model. The member must have
 // applied everything.
 func (t *truth) compareStore(m *machine) {
-	got, err := m.store.Range(context.Background(), everything(false))
-	want, _ := t.model.Range(everything(false))
-	keys := kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: want})
-	if err := errors.Join(kvtest.CompareState(m.store.Store, t.model), keys); err != nil {
-		t.world.violate("member %d at the end: %v", m.id, err)
-	}
+	err := t.compareAt(m.store.Store, 0)
+	t.world.require(err == nil, "member %d at the end: %v", m.id, err)
 	t.compareTimes(m)
+}
+
+// compareAt compares a store with the keys that the model had at a revision, or with 0 with the whole model.
+func (t *truth) compareAt(store *kvcore.Store, rev int64) error {
+	then := kvtest.Model{Now: t.model.At(rev), Revision: cmp.Or(rev, t.model.Revision)}
+	got, err := store.Range(context.Background(), everything(false))
+	err = kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: must(then.Range(everything(false)))})
+	if rev == 0 {
+		err = errors.Join(err, kvtest.CompareState(store, t.model))
+	}
+	return err
 }
 
 func digest(reqs []proto.Message) uint64 {
 	h := fnv.New64a()
 	for _, r := range reqs {
-		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
-		if err != nil {
-			panic(err)
-		}
 		h.Write([]byte(r.ProtoReflect().Descriptor().FullName()))
-		h.Write(b)
+		h.Write(must(proto.MarshalOptions{Deterministic: true}.Marshal(r)))
 	}
 	return h.Sum64()
 }
@@ -222,8 +202,7 @@ func digest(reqs []proto.Message) uint64 {
 func (t *truth) promise(id int64, ttlSeconds int64, sent time.Duration) {
 	fastest := float64(time.Duration(ttlSeconds)*time.Second) / (1 + t.world.config.drift)
 	until := sent + time.Duration(fastest) - time.Millisecond
-	if end := t.ended[id]; end.expired && end.at < until {
-		t.world.violate("lease %x was renewed at %v for %d s, but it had ended at %v", id, sent, ttlSeconds, end.at)
-	}
+	end := t.ended[id]
+	t.world.require(!end.expired || end.at >= until, "lease %x was renewed at %v for %d s, but it had ended at %v", id, sent, ttlSeconds, end.at)
 	t.promised[id] = max(t.promised[id], until)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -73,10 +74,7 @@ func (c *watcher) follow(p *process, m *machine, pause func() time.Duration) {
 			c.lose(cursor.CompactRevision())
 			return
 		}
-		if err != nil {
-			c.world.violate("watch from %d on member %d: %v", c.next, m.id, err)
-			return
-		}
+		c.world.require(err == nil, "watch from %d on member %d: %v", c.next, m.id, err)
 		c.see(m, events, cursor.Revision())
 	}
 }
@@ -85,12 +83,8 @@ func (c *watcher) follow(p *process, m *machine, pause func() time.Duration) {
 func (c *watcher) see(m *machine, got []*mvccpb.Event, progress int64) {
 	want := c.world.truth.model.Events(c.options, c.next, progress)
 	c.world.note("watched", m.id, uint64(c.next), uint64(progress), uint64(len(got)))
-	for i := range max(len(got), len(want)) {
-		if i >= len(got) || i >= len(want) || !proto.Equal(got[i], want[i]) {
-			c.world.violate("watch on member %d from revision %d to %d shows %d events\n%v\nand not %d\n%v", m.id, c.next, progress, len(got), got, len(want), want)
-			return
-		}
-	}
+	c.world.require(slices.EqualFunc(got, want, func(a, b *mvccpb.Event) bool { return proto.Equal(a, b) }),
+		"watch on member %d from revision %d to %d shows %d events\n%v\nand not %d\n%v", m.id, c.next, progress, len(got), got, len(want), want)
 	c.next = max(c.next, progress+1)
 }
 

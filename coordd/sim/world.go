@@ -63,8 +63,11 @@ func Run(o Options) *Report {
 	w := newWorld(o)
 	defer w.end()
 	w.chooseFleet()
-	w.play()
-	return w.report()
+	catch[violated](w.play)
+	w.counts["entries"] = len(w.truth.entries)
+	r := &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Faults: w.faults, Counts: w.counts}
+	r.Config = fmt.Sprintf("%+v, fleet: %v", w.config, w.fleet)
+	return r
 }
 
 // world is the state of a simulation.
@@ -81,14 +84,11 @@ type world struct {
 	watchers  []*watcher
 	faults    []string // all that the seed chose
 
-	moment       time.Duration    // time of the last call of checkProgress
-	busy         int              // number of its calls at that time
 	acknowledged int64            // newest revision that a client was told
 	leaders      map[uint64]reign // by term
 	healed       bool
 	violation    string
 	trace        hash.Hash64
-	scratch      []byte // of note
 	counts       map[string]int
 }
 
@@ -98,7 +98,7 @@ func newWorld(o Options) *world {
 	if o.Length > 0 {
 		w.config.length = o.Length
 	}
-	w.network = newNetwork(w)
+	w.network = network{world: w, random: w.stream("network"), last: map[[2]uint64]time.Duration{}}
 	w.truth = newTruth(w)
 	return w
 }
@@ -136,11 +136,11 @@ func (w *world) play() {
 	saver := newSaver(w)
 	w.scheduleFaults()
 	w.until(w.config.length, func() bool { return false })
-	for _, phase := range []func(){w.heal, w.checkAlive, w.checkKept, w.checkEnd, saver.checkEnd} {
-		if w.violation == "" {
-			phase()
-		}
-	}
+	w.heal()
+	w.checkAlive()
+	w.checkKept()
+	w.checkEnd()
+	saver.checkEnd()
 }
 
 // addMachine adds the machine of the next member. Only the founders do not join.
@@ -151,59 +151,26 @@ func (w *world) addMachine() *machine {
 	return m
 }
 
-// until runs events until there is a violation, enough returns true, or the time is reached.
+// until runs events until enough returns true or the time is reached. It returns the last result of enough.
 func (w *world) until(at time.Duration, enough func() bool) bool {
-	for w.violation == "" && !enough() {
-		w.checkProgress()
+	for !enough() {
 		if !w.next(at) {
 			return enough()
 		}
+		if w.atOnce > 100_000 {
+			w.violate("%d events without time passing: %s", w.atOnce, w.state())
+		}
 	}
-	return w.violation == ""
-}
-
-// checkProgress reports a violation if the cluster runs very many events without any time passing.
-func (w *world) checkProgress() {
-	if w.now != w.moment {
-		w.moment, w.busy = w.now, 0
-	}
-	if w.busy++; w.busy > 100_000 {
-		w.violate("%d events without time passing: %s", w.busy, w.state())
-	}
-}
-
-// violate records a violation. Only the first one is kept.
-func (w *world) violate(format string, args ...any) {
-	if w.violation != "" {
-		return
-	}
-	w.violation = fmt.Sprintf("at %v: ", w.now) + fmt.Sprintf(format, args...)
-	w.note("violation")
-	if w.options.Trace != nil {
-		fmt.Fprintf(w.options.Trace, "VIOLATION %s\n", w.violation)
-	}
+	return true
 }
 
 // note adds an event to the trace.
 func (w *world) note(what string, values ...uint64) {
-	w.scratch = append(binary.LittleEndian.AppendUint64(w.scratch[:0], uint64(w.now)), what...)
-	for _, v := range values {
-		w.scratch = binary.LittleEndian.AppendUint64(w.scratch, v)
-	}
-	w.trace.Write(w.scratch)
+	io.WriteString(w.trace, what)
+	binary.Write(w.trace, binary.LittleEndian, append(values, uint64(w.now)))
 	if w.options.Trace != nil {
 		fmt.Fprintf(w.options.Trace, "%12.6f %s %d\n", w.now.Seconds(), what, values)
 	}
-}
-
-// report returns the results of the run.
-func (w *world) report() *Report {
-	r := &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Config: w.config.String(), Faults: w.faults, Counts: w.counts}
-	if w.fleet != nil {
-		r.Config += "; " + w.fleet.String()
-	}
-	w.counts["entries"] = len(w.truth.entries)
-	return r
 }
 
 // hosts returns the machines of members and observers.
