@@ -54,7 +54,10 @@ reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 	}
 }
 
-var errNoVoters = &advisedError{errors.New("this server cannot keep a number of voters"), "only coordd can; upgrade the members if they run an earlier release of it"}
+var errNoVoters = &advisedError{
+	errors.New("this server cannot keep a number of voters"),
+	"only coordd can; upgrade the members if they run an earlier release of it",
+}
 
 func policyResult(p *coordv1.VoterPolicy) result {
 	p = cmp.Or(p, &coordv1.VoterPolicy{})

@@ -76,7 +76,10 @@ func (s *Server) ownFlags() []string {
 }
 
 func (s *Server) listenFlags() []string {
-	return []string{"--name", s.Name, "--listen-client-urls", s.ClientURL, "--advertise-client-urls", s.ClientURL, "--listen-peer-urls", s.PeerListen}
+	return []string{
+		"--name", s.Name, "--listen-peer-urls", s.PeerListen,
+		"--listen-client-urls", s.ClientURL, "--advertise-client-urls", s.ClientURL,
+	}
 }
 
 // Start starts the server, with additional flags for this start only. The output is appended to LogFile. The server must

@@ -66,23 +66,23 @@ type Entry struct {
 func (p *Playground) startLedger(tokens bool) error {
 	ctx, cancel := context.WithCancel(p.ctx)
 	l := &Ledger{Tokens: tokens, record: p.record, close: cancel, guard: fence.NewGuard(recipes.DefaultLockPrefix + "/" + lockName)}
-	p.setLedger(l)
 	for _, name := range []string{"w1", "w2", "w3"} {
 		cmd := exec.CommandContext(ctx, p.config.Worker[0], slices.Concat(p.config.Worker[1:], []string{name}, p.endpoints())...)
 		cmd.SysProcAttr = local.Apart()
 		answers, errIn := cmd.StdinPipe()
 		requests, errOut := cmd.StdoutPipe()
 		if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
-			p.setLedger(nil)
+			cancel()
 			return fmt.Errorf("playground: start a worker: %w", err)
 		}
 		w := &Worker{name, waits, cmd.Process}
-		p.locked(func() { l.Workers = append(l.Workers, w) })
+		l.Workers = append(l.Workers, w)
 		p.spawn(func() {
 			p.serveWorker(l, w, requests, answers)
 			cmd.Wait()
 		})
 	}
+	p.setLedger(l) // only now: the page expects its workers
 	return nil
 }
 

@@ -134,7 +134,8 @@ func (c *Cluster) Proxy(flags ...string) (*Member, error) {
 	return c.newMember(func(p *Member) []string {
 		_, address, _ := strings.Cut(p.ClientURL, "://")
 		return slices.Concat([]string{
-			"grpc-proxy", "start", "--endpoints", strings.Join(c.Endpoints(), ","), "--listen-addr", address, "--advertise-client-url", p.ClientURL,
+			"grpc-proxy", "start", "--endpoints", strings.Join(c.Endpoints(), ","),
+			"--listen-addr", address, "--advertise-client-url", p.ClientURL,
 		}, c.spec.proxyFlags(p), flags)
 	})
 }
