@@ -2,6 +2,7 @@ package window
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"sort"
 	"strconv"
@@ -35,29 +36,26 @@ func (d days) contains(day time.Time) bool {
 // first sat, or what systemd.time(7) has before the time of day: weekdays, a date, or
 // both, such as Sat *-*-1..7.
 func parseDays(text string) (days, error) {
-	wrong := fmt.Errorf("%q is not a day such as mon, first sat or Sat *-*-1..7", text)
-	fields := strings.Fields(text)
-	if len(fields) == 0 || len(fields) > 2 {
-		return days{}, wrong
-	}
-	d, ok := days{weekdays: allWeekdays, months: allMonths, dates: allDates}, true
-	first, last := fields[0], fields[len(fields)-1]
-	week := slices.Index([]string{"first", "second", "third", "fourth", "last"}, strings.ToLower(first))
+	d := days{weekdays: allWeekdays, months: allMonths, dates: allDates}
+	fields := strings.Fields(strings.ToLower(text))
+	weeks := []string{"first", "second", "third", "fourth", "last"}
 	switch {
-	case len(fields) == 2 && week >= 0:
+	case len(fields) == 2 && slices.Contains(weeks, fields[0]):
+		week := slices.Index(weeks, fields[0])
 		d.dates, d.fromEnd = 0b1111_1110<<(7*(week%4)), week == 4
-		d.weekdays, ok = parseWeekdays(last)
+		d.weekdays = parseWeekdays(fields[1])
 	case len(fields) == 2:
-		if d.weekdays, ok = parseWeekdays(first); ok {
-			ok = d.parseDate(last)
-		}
-	case strings.ContainsAny(first, "*0123456789"):
-		ok = d.parseDate(first)
+		d = parseDate(fields[1])
+		d.weekdays = parseWeekdays(fields[0])
+	case len(fields) != 1:
+		d = days{}
+	case strings.ContainsAny(text, "*0123456789"):
+		d = parseDate(fields[0])
 	default:
-		d.weekdays, ok = parseWeekdays(first)
+		d.weekdays = parseWeekdays(fields[0])
 	}
-	if !ok {
-		return days{}, wrong
+	if d.weekdays == 0 || d.months == 0 || d.dates == 0 {
+		return days{}, fmt.Errorf("%q is not a day such as mon, first sat or Sat *-*-1..7", text)
 	}
 	return d, d.checkExist(text)
 }
@@ -73,86 +71,78 @@ func (d days) checkExist(text string) error {
 	return fmt.Errorf("%q never occurs", text)
 }
 
-// parseWeekdays parses weekdays such as Mon, or Mon..Thu,Sat.
-func parseWeekdays(text string) (set uint32, ok bool) {
+// parseWeekdays parses weekdays such as mon, or mon..thu,saturday. Like the parsers below, it returns an empty set
+// for an invalid text.
+func parseWeekdays(text string) (set uint32) {
+	weekday := func(name string) int {
+		all := []string{"sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"}
+		return slices.IndexFunc(all, func(full string) bool { return name == full || name == full[:3] })
+	}
 	for part := range strings.SplitSeq(text, ",") {
-		from, to, isRange := strings.Cut(part, "..")
-		if !isRange {
-			to = from
+		first, last := parseRange(part, weekday)
+		if first < 0 || last < 0 {
+			return 0
 		}
-		first, isDay := weekday(from)
-		end, isToo := weekday(to)
-		if !isDay || !isToo {
-			return 0, false
-		}
-		for day := first; ; day = (day + 1) % 7 {
-			set |= 1 << day
-			if day == end {
-				break
-			}
+		for i := range (last-first+7)%7 + 1 { // a range may continue in the next week
+			set |= 1 << ((first + i) % 7)
 		}
 	}
-	return set, true
+	return set
 }
 
-// parseDate parses *-*-1..7, and *-*~1, which counts the days from the end of the month.
+// datePattern matches *-*-1..7, and *-*~1, which counts the days from the end of the month.
 // The year must be * or missing.
-func (d *days) parseDate(text string) (ok bool) {
-	if strings.Count(text, "-")+strings.Count(text, "~") == 2 {
-		if text, ok = strings.CutPrefix(text, "*-"); !ok {
-			return false
-		}
+var datePattern = regexp.MustCompile(`^(?:\*-)?([^-~]+)([-~])([^-~]+)$`)
+
+func parseDate(text string) days {
+	parts := datePattern.FindStringSubmatch(text)
+	if parts == nil {
+		return days{}
 	}
-	months, dates, ok := strings.Cut(text, "-")
-	if !ok {
-		if months, dates, d.fromEnd = strings.Cut(text, "~"); !d.fromEnd {
-			return false
-		}
-	}
-	if d.months, ok = parseNumbers(months, 12, false); ok {
-		d.dates, ok = parseNumbers(dates, 31, d.fromEnd)
-	}
-	return ok
+	fromEnd := parts[2] == "~"
+	return days{allWeekdays, parseNumbers(parts[1], 12, false), parseNumbers(parts[3], 31, fromEnd), fromEnd}
 }
 
 // parseNumbers parses *, and numbers, ranges and steps such as 1,8..14,20/2. A step
 // without an end continues to the end of the month, which is 1 if the days count from
 // there.
-func parseNumbers(text string, most int, fromEnd bool) (set uint32, ok bool) {
+func parseNumbers(text string, most int, fromEnd bool) (set uint32) {
 	if text == "*" {
 		text = fmt.Sprintf("1..%d", most)
 	}
+	number := func(text string) int {
+		n, _ := strconv.ParseUint(text, 10, 8) // an error gives a number out of range
+		return int(n)
+	}
 	for part := range strings.SplitSeq(text, ",") {
 		part, by, hasStep := strings.Cut(part, "/")
-		from, to, isRange := strings.Cut(part, "..")
-		if !isRange {
-			to = from
+		first, last := parseRange(part, number)
+		step := 1
+		if hasStep {
+			step = number(by)
 		}
-		if !hasStep {
-			by = "1"
-		}
-		first, ok1 := number(from, most)
-		last, ok2 := number(to, most)
-		step, ok3 := number(by, most)
-		if !ok1 || !ok2 || !ok3 || last < first {
-			return 0, false
-		}
-		if hasStep && !isRange {
+		switch {
+		case min(first, step) < 1, max(last, step) > most, last < first:
+			return 0
+		case !hasStep, strings.Contains(part, ".."):
+		case fromEnd:
+			step = -step
+		default:
 			last = most
-			if fromEnd {
-				last, step = first, -step
-			}
 		}
 		for n := first; 1 <= n && n <= last; n += step {
 			set |= 1 << n
 		}
 	}
-	return set, true
+	return set
 }
 
-func number(text string, most int) (n int, ok bool) {
-	u, err := strconv.ParseUint(text, 10, 8)
-	return int(u), err == nil && 1 <= int(u) && int(u) <= most
+// parseRange parses first..last, or one value that is both.
+func parseRange(text string, parse func(string) int) (first, last int) {
+	if from, to, isRange := strings.Cut(text, ".."); isRange {
+		return parse(from), parse(to)
+	}
+	return parse(text), parse(text)
 }
 
 // furthest is a limit for the offset of a zone from UTC. No zone changes its clocks twice

@@ -5,17 +5,15 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
 const (
-	MaxLength      = 7 * 24 * time.Hour // of a window, so that it cannot overlap its next occurrence
-	MaxJitter      = 24 * time.Hour
-	MaxWindows     = 100
-	MaxBlackouts   = 1000
-	maxReasonBytes = 256
+	MaxLength    = 7 * 24 * time.Hour // of a window, so that it cannot overlap its next occurrence
+	MaxJitter    = 24 * time.Hour
+	MaxWindows   = 100
+	MaxBlackouts = 1000
 )
 
 // Config says when a reboot may start.
@@ -105,8 +103,7 @@ func (b *Blackout) compile(f *setting.Faults, prefix string, local *time.Locatio
 	f.Add(prefix+"to", toErr)
 	f.If(fromErr == nil && toErr == nil && !start.Before(end),
 		prefix+"to", "%s must be after from (%s); it is the first moment after the blackout", b.To, b.From)
-	f.If(len(b.Reason) > maxReasonBytes || strings.ContainsFunc(b.Reason, unicode.IsControl),
-		prefix+"reason", "it must be one line of at most %d bytes", maxReasonBytes)
+	f.Add(prefix+"reason", setting.Text(b.Reason))
 	return span{start, end, loc, b.Reason}
 }
 
@@ -120,15 +117,6 @@ func zone(name string, local *time.Location) (*time.Location, error) {
 		return nil, fmt.Errorf("%q is not a time zone such as Europe/Berlin or UTC", name)
 	}
 	return loc, nil
-}
-
-func weekday(name string) (time.Weekday, bool) {
-	for day := time.Sunday; day <= time.Saturday; day++ {
-		if full := day.String(); strings.EqualFold(name, full) || strings.EqualFold(name, full[:3]) {
-			return day, true
-		}
-	}
-	return 0, false
 }
 
 // splitStart splits a start into its days, "" for every day, and its time.
@@ -154,23 +142,19 @@ func timeOfDay(text string) (hour, minute int, err error) {
 
 // moment parses a date, a local time in a zone, or RFC 3339.
 func moment(text string, loc *time.Location, isLast bool) (time.Time, error) {
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
-		return t, checkYear(t)
-	}
-	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
-		if wall, err := time.Parse(layout, text); err == nil {
-			t, _ := atWall(wall, loc, isLast)
-			return t, checkYear(wall)
+	for _, layout := range []string{time.RFC3339, time.DateOnly, "2006-01-02 15:04", time.DateTime} {
+		t, err := time.Parse(layout, text)
+		switch {
+		case err != nil:
+			continue
+		case t.Year() < 1970 || t.Year() > 9000:
+			return t, fmt.Errorf("the year %d is out of range", t.Year())
+		case layout != time.RFC3339:
+			t, _ = atWall(t, loc, isLast)
 		}
+		return t, nil
 	}
 	return time.Time{}, fmt.Errorf("%q is not a time such as 2026-12-20, 2026-12-20 18:00 or 2026-12-20T18:00:00+01:00", text)
-}
-
-func checkYear(t time.Time) error {
-	if t.Year() < 1970 || t.Year() > 9000 {
-		return fmt.Errorf("the year %d is out of range", t.Year())
-	}
-	return nil
 }
 
 // ParseCoreOS parses REBOOT_WINDOW_START, such as "Thu 23:00" or "23:00", and

@@ -37,10 +37,10 @@ type span struct {
 
 // Verdict is what a schedule says about one moment.
 type Verdict struct {
-	Open  bool      `json:"open"`
-	Until time.Time `json:"until,omitzero"` // if open: the first moment at which it is closed; zero: no end for weeks
-	Next  time.Time `json:"next,omitzero"`  // if closed: the first moment at which it is open; zero: none for twenty years
-	Why   string    `json:"why"`            // for people, with the time zone
+	Open  bool
+	Until time.Time // if open: the first moment at which it is closed; zero: no end for weeks
+	Next  time.Time // if closed: the first moment at which it is open; zero: none for twenty years
+	Why   string    // for people, with the time zone
 }
 
 const (
@@ -69,17 +69,16 @@ func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 				break
 			}
 			first, end, ok := s.turn(o, now, wantedSince)
-			if !ok || !now.Before(end) {
-				continue
-			}
-			if now.Before(first) {
+			switch {
+			case !ok:
+			case now.Before(first):
 				why := fmt.Sprintf("closed: %s; opens %s, in %s", reason, clock(first, o.zone), rough(first.Sub(now)))
 				return Verdict{Next: first, Why: why}
-			}
-			if !o.end.Before(to) {
+			case o.end.Before(to):
+				return Verdict{Open: true, Until: end, Why: "open: a reboot may start until " + clock(end, o.zone)}
+			default:
 				return Verdict{Open: true, Why: "open"}
 			}
-			return Verdict{Open: true, Until: end, Why: "open: a reboot may start until " + clock(end, o.zone)}
 		}
 		from = from.Add(chunk / 2)
 		for b := s.lastBlackout(from); b != nil; b = s.lastBlackout(from) {
@@ -89,7 +88,7 @@ func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 	return Verdict{Why: "closed: " + reason + "; no window opens for many years"}
 }
 
-// turn returns when this machine's part of an opening begins and ends.
+// turn returns when this machine's part of an opening begins and ends. ok says that it is not empty and not over.
 func (s *Schedule) turn(o span, now, wantedSince time.Time) (first, end time.Time, ok bool) {
 	first, end = o.start, o.end.Add(-s.expected)
 	key := strconv.FormatInt(o.start.Unix(), 10)
@@ -99,7 +98,7 @@ func (s *Schedule) turn(o span, now, wantedSince time.Time) (first, end time.Tim
 		first, key = wantedSince, "wanted"
 	}
 	room := end.Sub(first)
-	if room <= 0 {
+	if room <= 0 || !now.Before(end) {
 		return first, end, false
 	}
 	return first.Add(s.delay(key, min(s.jitter, room))), end, true
@@ -199,7 +198,7 @@ func (s *Schedule) closedBecause(now, wantedSince time.Time, openings []span) st
 		if now.Before(o.start) || !now.Before(o.end) {
 			continue
 		}
-		if _, end, ok := s.turn(o, now, wantedSince); !ok || !now.Before(end) {
+		if _, _, ok := s.turn(o, now, wantedSince); !ok {
 			return fmt.Sprintf("a reboot takes %s, which does not fit before %s", rough(s.expected), clock(o.end, o.zone))
 		}
 		return "waiting for the jitter"
