@@ -17,8 +17,6 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-const checkTimeout = 2 * time.Minute
-
 // newCheckCommand runs the checks of the agent once, and changes nothing.
 func newCheckCommand(environ []string) *cobra.Command {
 	return withSettings(&cobra.Command{
@@ -35,7 +33,7 @@ prints each result. The exit code is 0 whatever the results are, and 1 if a sett
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Minute)
 		defer cancel()
 		p.check(ctx, cmd.OutOrStdout())
 		return nil

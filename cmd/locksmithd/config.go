@@ -33,7 +33,7 @@ func withSettings(cmd *cobra.Command, environ []string, run func(*cobra.Command,
 		}
 		return set(setting, value, "--set")
 	})
-	for _, s := range config.Shortcuts() {
+	for _, s := range config.Shortcuts {
 		f.Func(s.Name, s.Help+" ("+s.Setting+")", func(text string) error { return set(s.Setting, text, "--"+s.Name) })
 	}
 	return cmd
@@ -58,18 +58,13 @@ flag. There, write a list as a,b or [a, b]; a command is split at spaces.`,
 		for _, warning := range loaded.Warnings {
 			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", warning)
 		}
-		text, err := []byte(nil), fmt.Errorf("locksmithd: --output: %q must be yaml or json", output)
 		switch output {
 		case "yaml":
-			text, err = loaded.YAML()
+			return loaded.WriteYAML(cmd.OutOrStdout())
 		case "json":
-			text, err = loaded.JSON()
+			return loaded.WriteJSON(cmd.OutOrStdout())
 		}
-		if err != nil {
-			return err
-		}
-		_, err = cmd.OutOrStdout().Write(text)
-		return err
+		return fmt.Errorf("locksmithd: --output: %q must be yaml or json", output)
 	})
 	cmd.Flags().StringVar(&output, "output", "yaml", "yaml or json")
 	return cmd

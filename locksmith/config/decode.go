@@ -38,8 +38,10 @@ func (d *decoder) fail(place, format string, args ...any) {
 	d.errs = append(d.errs, fmt.Errorf("%s: %w", place, fmt.Errorf(format, args...)))
 }
 
+func at(file string, line int) string { return file + ":" + strconv.Itoa(line) }
+
 func (d *decoder) file(name string, data []byte) {
-	d.place = func(n *yaml.Node) string { return name + ":" + strconv.Itoa(n.Line) }
+	d.place = func(n *yaml.Node) string { return at(name, n.Line) }
 	top, err := parseYAML(data)
 	switch {
 	case err != nil:
@@ -50,7 +52,7 @@ func (d *decoder) file(name string, data []byte) {
 		if hidden := hiddenIn(data, line); hidden != nil { // the parser does not name it
 			text = fmt.Sprintf("%s; %v", text, hidden)
 		}
-		d.fail(fmt.Sprintf("%s:%d", name, line), "%s", text)
+		d.fail(at(name, line), "%s", text)
 	case top == nil:
 	case top.Kind != yaml.MappingNode:
 		d.fail(d.place(top), "%w", cmp.Or(setting.Hidden(top.Value), errors.New("expected settings such as poll: 5s")))
@@ -77,7 +79,7 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 		if line++; !isUTF16 && !utf8.Valid(text) {
 			return nil, fmt.Errorf("line %d: it is not UTF-8: save the file as UTF-8", line)
 		}
-		if i := bytes.IndexFunc(text, isForbidden); !isUTF16 && i >= 0 {
+		if !isUTF16 && bytes.ContainsFunc(text, isForbidden) {
 			return nil, fmt.Errorf("line %d: control characters are not allowed", line)
 		}
 	}

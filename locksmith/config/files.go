@@ -18,17 +18,12 @@ import (
 const (
 	maxFileBytes = 1 << 20
 	maxDropIns   = 256
+	mainFile     = "locksmithd.yaml"
+	dropIns      = mainFile + ".d/"
 )
 
 // folders are the configuration folders, the one with the highest priority first (man systemd.unit has the same order).
 var folders = []string{"/etc/locksmith", "/run/locksmith", "/usr/lib/locksmith"}
-
-// files returns the file and the drop-ins to read, in order. The error joins one error for each that cannot be used, and
-// for each non-empty file or folder that looks like settings but has a name that is not read.
-const (
-	mainFile = "locksmithd.yaml"
-	dropIns  = mainFile + ".d/"
-)
 
 // files returns the file and the drop-ins to read, in order. It reports those that cannot be used.
 func (d *decoder) files(root string) (found []string) {
@@ -37,7 +32,7 @@ func (d *decoder) files(root string) (found []string) {
 		for _, below := range []string{"", dropIns} {
 			path := filepath.Join(root, folder, below)
 			entries, err := os.ReadDir(path)
-			if err != nil && (!errors.Is(err, fs.ErrNotExist) || isLink(path)) {
+			if err != nil && !isMissing(path) {
 				d.fail("config", "%w", err)
 			}
 			for _, e := range entries {
@@ -111,10 +106,10 @@ func isLeftover(name string) bool {
 		slices.ContainsFunc(endings, func(ending string) bool { return strings.HasSuffix(lower, ending) })
 }
 
-// isLink reports whether path is a link. Callers use it to tell a dangling link from a missing file.
-func isLink(path string) bool {
-	info, err := os.Lstat(path)
-	return err == nil && info.Mode()&fs.ModeSymlink != 0
+// isMissing reports whether there is nothing at path, not even a dangling link.
+func isMissing(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // readBounded reads a regular file of at most limit bytes.

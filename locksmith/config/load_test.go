@@ -1,8 +1,10 @@
 package config
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -272,11 +274,11 @@ func TestSecretsAreNotShown(t *testing.T) {
 	if len(l.Warnings) != 1 || !strings.Contains(l.Warnings[0], "store.password: "+root+"/"+etc) {
 		t.Errorf("the warnings are %q, want one about the file's mode", l.Warnings)
 	}
-	yaml, err := l.YAML()
+	yaml, err := written(l.WriteYAML)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := l.JSON()
+	text, err := written(l.WriteJSON)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,12 +320,18 @@ func TestPasswordFile(t *testing.T) {
 	}
 }
 
+func written(write func(io.Writer) error) ([]byte, error) {
+	var out bytes.Buffer
+	err := write(&out)
+	return out.Bytes(), err
+}
+
 // TestShown: the output is a valid file with the same configuration, and it
 // names the origin of each setting.
 func TestShown(t *testing.T) {
 	root := tree(t, map[string]string{etc: "store:\n  endpoints: [http://a:1]\nwindows:\n- {start: 02:00, length: 2h}\npoll: 10s\n"})
 	l := load(t, Input{Root: root, Environ: []string{"REBOOT_STRATEGY=off"}})
-	shown, err := l.YAML()
+	shown, err := written(l.WriteYAML)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +350,7 @@ func TestShown(t *testing.T) {
 	if len(again.Origins) != len(Settings()) {
 		t.Errorf("the output has %d settings, want %d", len(again.Origins), len(Settings()))
 	}
-	text, err := l.JSON()
+	text, err := written(l.WriteJSON)
 	if err != nil {
 		t.Fatal(err)
 	}

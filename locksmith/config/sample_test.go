@@ -83,7 +83,7 @@ func TestVariables(t *testing.T) {
 		names[name] = setting
 	}
 	old := 0
-	for name, setting := range settingsByVariable() {
+	for name, setting := range settingsByVariable {
 		if names[name] == "" {
 			old++
 		}

@@ -1,36 +1,35 @@
 package config
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
+	"io"
 	"net/url"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// YAML returns the configuration as a file, with the origin of each setting in
+// WriteYAML writes the configuration as a file, with the origin of each setting in
 // a comment. Secrets are hidden.
-func (l *Loaded) YAML() ([]byte, error) {
+func (l *Loaded) WriteYAML(w io.Writer) error {
 	n := l.node()
 	l.comment(n, "")
-	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
+	encoder := yaml.NewEncoder(w)
 	encoder.SetIndent(2)
-	err := encoder.Encode(n)
-	return out.Bytes(), err
+	return encoder.Encode(n)
 }
 
-// JSON returns an object with the configuration, in the form of the file, and
+// WriteJSON writes an object with the configuration, in the form of the file, and
 // the origin of each setting that is not the default.
-func (l *Loaded) JSON() ([]byte, error) {
+func (l *Loaded) WriteJSON(w io.Writer) error {
 	var settings any
 	if err := l.node().Decode(&settings); err != nil {
-		return nil, err
+		return err
 	}
-	out, err := json.MarshalIndent(map[string]any{"config": settings, "origins": l.Origins}, "", "  ")
-	return append(out, '\n'), err
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(map[string]any{"config": settings, "origins": l.Origins})
 }
 
 func (l *Loaded) node() *yaml.Node {

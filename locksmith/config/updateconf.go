@@ -33,28 +33,22 @@ func (d *decoder) readVariables(root, name string) []variable {
 	data, err := readBounded(path, maxFileBytes)
 	text := strings.TrimPrefix(string(data), "\ufeff")
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && !isLink(path):
-		return nil
+	case err != nil && isMissing(path):
 	case errors.Is(err, fs.ErrPermission) && name == unitVariables: // it may hold a password
 		d.Warnings = append(d.Warnings, fmt.Sprintf("this user cannot read %s; only its settings in the environment apply", path))
-		return nil
 	case err != nil:
 		d.fail("config", "%w", err)
-		return nil
 	case strings.Contains(text, "\x00"):
 		d.fail(path, "it contains zero bytes: save it as UTF-8")
-		return nil
+	default:
+		return d.parseVariables(path, strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text))
 	}
-	all, err := parseVariables(path, strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text))
-	d.errs = append(d.errs, err)
-	return all
+	return nil
 }
 
 // parseVariables finds our settings among NAME=value lines. It parses them like systemd's EnvironmentFile= (man
-// systemd.exec), and "export NAME=value" like a shell. The error joins one error for each setting that would be lost.
-func parseVariables(path, text string) (all []variable, err error) {
-	var errs []error
-	known := settingsByVariable()
+// systemd.exec), and "export NAME=value" like a shell. It reports each setting that would be lost.
+func (d *decoder) parseVariables(path, text string) (all []variable) {
 	for line := 1; text != ""; {
 		statement, _, _ := strings.Cut(text, "\n")
 		name, _, assigns := strings.Cut(statement, "=")
@@ -65,7 +59,7 @@ func parseVariables(path, text string) (all []variable, err error) {
 		if assigns {
 			value, length, err := parseValue(text[len(name)+1:])
 			if err != nil {
-				errs = append(errs, fmt.Errorf("%s:%d: %s: %w", path, line, strings.TrimSpace(name), err))
+				d.fail(at(path, line), "%s: %w", strings.TrimSpace(name), err)
 				break // the rest may or may not be in the quotes
 			}
 			statement = text[:len(name)+1+length]
@@ -74,17 +68,17 @@ func parseVariables(path, text string) (all []variable, err error) {
 				name = words[len(words)-1]
 			}
 			if isOurs(name) {
-				all = append(all, variable{name, value, fmt.Sprintf("%s in %s:%d", name, path, line)})
+				all = append(all, variable{name, value, name + " in " + at(path, line)})
 				start = value
 			}
 		}
-		if lost, below := mentioned(start, known); lost != "" {
-			errs = append(errs, fmt.Errorf("%s:%d: %s: not set here: write %[3]s=value on a separate line, and close the quotes before it", path, line+below, lost))
+		if lost, below := mentioned(start); lost != "" {
+			d.fail(at(path, line+below), "%s: not set here: write %[1]s=value on a separate line, and close the quotes before it", lost)
 		}
 		line += strings.Count(statement, "\n") + 1
 		text = strings.TrimPrefix(text[len(statement):], "\n")
 	}
-	return all, errors.Join(errs...)
+	return all
 }
 
 // isOurs reports whether only an agent like this one reads the variable.
@@ -92,13 +86,13 @@ func isOurs(name string) bool {
 	return strings.HasPrefix(name, variablePrefix) || strings.HasPrefix(name, "REBOOT_")
 }
 
-// mentioned returns the first of the known names in a text, in any case, and its line, counted from 0. It ignores what
+// mentioned returns the first of our variables in a text, in any case, and its line, counted from 0. It ignores what
 // follows a #.
-func mentioned(text string, known map[string]string) (name string, line int) {
+func mentioned(text string) (name string, line int) {
 	for i, part := range strings.Split(text, "\n") {
 		part, _, _ = strings.Cut(" "+part, " #")
 		for _, word := range strings.FieldsFunc(part, func(r rune) bool { return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) }) {
-			if word = strings.ToUpper(word); known[word] != "" {
+			if word = strings.ToUpper(word); settingsByVariable[word] != "" {
 				return word, i
 			}
 		}

@@ -33,46 +33,44 @@ const (
 // and the variable LOCKSMITHD_ENDPOINT.
 type Shortcut struct{ Name, Setting, Help string }
 
-// Shortcuts returns all short names.
-func Shortcuts() []Shortcut {
-	return []Shortcut{
-		{"endpoint", "store.endpoints", "URLs of the store's members, separated by commas"},
-		{"endpoints", "store.endpoints", "the same"},
-		{"group", "machine.group", "group of machines that share slots"},
-		{"machine-id", "machine.id", "id of this machine"},
-		{"machine-id-file", "machine.id_file", "file with the id of this machine"},
-		{"boot-id-file", "machine.boot_id_file", "file whose content changes with every boot"},
-		{"zone", "machine.zone", "failure domain of this machine, such as its rack"},
-		{"strategy", "strategy", "etcd-lock, reboot or off"},
-		{"sentinel-file", "triggers.sentinel_file", "file that requests a reboot while it exists; something must delete it during the reboot"},
-		{"reason", "reboot.reason", "reason of the reboot, shown to users"},
-		{"reboot-command", "reboot.command", "command that reboots the machine instead of logind; split at spaces"},
-		{"poll", "poll", "time between two checks of the machine"},
-		{"back-off", "reboot.back_off", "time to wait after a failed reboot"},
-		{"etcd-cafile", "store.ca_file", "PEM file of the CAs that signed the store's certificates"},
-		{"etcd-certfile", "store.cert_file", "PEM file of this machine's certificate"},
-		{"etcd-keyfile", "store.key_file", "PEM file of this machine's key"},
-		{"etcd-username", "store.username", "user of the store"},
-		{"etcd-password", "store.password", "password of the user; ps shows it, so prefer store.password_file"},
-	}
+// Shortcuts are all short names.
+var Shortcuts = []Shortcut{
+	{"endpoint", "store.endpoints", "URLs of the store's members, separated by commas"},
+	{"endpoints", "store.endpoints", "the same"},
+	{"group", "machine.group", "group of machines that share slots"},
+	{"machine-id", "machine.id", "id of this machine"},
+	{"machine-id-file", "machine.id_file", "file with the id of this machine"},
+	{"boot-id-file", "machine.boot_id_file", "file whose content changes with every boot"},
+	{"zone", "machine.zone", "failure domain of this machine, such as its rack"},
+	{"strategy", "strategy", "etcd-lock, reboot or off"},
+	{"sentinel-file", "triggers.sentinel_file", "file that requests a reboot while it exists; something must delete it during the reboot"},
+	{"reason", "reboot.reason", "reason of the reboot, shown to users"},
+	{"reboot-command", "reboot.command", "command that reboots the machine instead of logind; split at spaces"},
+	{"poll", "poll", "time between two checks of the machine"},
+	{"back-off", "reboot.back_off", "time to wait after a failed reboot"},
+	{"etcd-cafile", "store.ca_file", "PEM file of the CAs that signed the store's certificates"},
+	{"etcd-certfile", "store.cert_file", "PEM file of this machine's certificate"},
+	{"etcd-keyfile", "store.key_file", "PEM file of this machine's key"},
+	{"etcd-username", "store.username", "user of the store"},
+	{"etcd-password", "store.password", "password of the user; ps shows it, so prefer store.password_file"},
 }
 
 // settingsByVariable maps variables to settings, or to the parts of CoreOS's window. The names that begin with REBOOT_
 // are those of CoreOS and Flatcar.
-func settingsByVariable() map[string]string {
+var settingsByVariable = func() map[string]string {
 	all := map[string]string{
 		coreOSStart: coreOSStart, "REBOOT_WINDOW_START": coreOSStart,
 		coreOSLength: coreOSLength, "REBOOT_WINDOW_LENGTH": coreOSLength,
 		"REBOOT_STRATEGY": "strategy",
 	}
-	for _, s := range Shortcuts() {
+	for _, s := range Shortcuts {
 		all[Variable(s.Name)] = s.Setting
 	}
 	for _, setting := range Settings() {
 		all[Variable(setting)] = setting
 	}
 	return all
-}
+}()
 
 // variables returns our variables: one layer for each file, and the environment as the last. An empty variable counts as
 // not set.
@@ -107,26 +105,24 @@ var ofKubernetes = regexp.MustCompile(`^(LOCKSMITHD|REBOOT)_(PORT|SERVICE_)`)
 // layer applies the variables of one file or of the environment. Two names of the same setting must agree. An unknown
 // variable is an error, because it may be misspelt.
 func (d *decoder) layer(variables []variable) {
-	known, chosen := settingsByVariable(), map[string]variable{}
+	chosen := map[string]variable{}
 	for _, v := range variables {
-		setting := known[v.name]
+		setting := settingsByVariable[v.name]
 		before, again := chosen[setting]
 		switch {
 		case v.value == "", slices.Contains([]string{variableConfig, "LOCKSMITHD_DEBUG", "LOCKSMITHD_VERSION"}, v.name):
-			continue
 		case setting == "" && ofKubernetes.MatchString(v.name):
 			d.Warnings = append(d.Warnings, v.origin+" is ignored: it looks like a service variable of Kubernetes")
-			continue
 		case setting == "":
 			d.fail(v.origin, "there is no such setting")
-			continue
-		case again && before.value != v.value && before.name != v.name:
+		case !again || before.value == v.value:
+			chosen[setting] = v
+		case before.name != v.name:
 			d.fail(v.origin, "it is %q, but %s is %q: remove one", v.value, before.origin, before.value)
-			continue
-		case again && before.value != v.value:
+		default:
 			d.Warnings = append(d.Warnings, v.origin+" overrides "+before.origin)
+			chosen[setting] = v
 		}
-		chosen[setting] = v
 	}
 	d.coreOSWindow(chosen)
 	for _, setting := range Settings() {

@@ -251,9 +251,10 @@ func TestUpdateConf(t *testing.T) {
 	text := "# REBOOT_A=x\n;REBOOT_A=1\n  \nREBOOT_A=plain\nREBOOT_B=\"double \\\"quoted\\\" \\n$\"\nREBOOT_C='single \"x\" \\'\n\tREBOOT_D = spaces at both ends \t\n" +
 		"no assignment\nexport REBOOT_E=1\nREBOOT_F=two\\\nlines\nREBOOT_G=\"quoted\nlines\"\nREBOOT_H=\nREBOOT_I=a\\ b\\\nJ\nREBOOT_K=\"a\"'b' c # no comment\n" +
 		"REBOOT_M=Anna's\nREBOOT_N=19\" rack\nREBOOT_O='Anna's server'\nGROUP='x\ny'\n# ends with \\\nREBOOT_P=x\\\\\nREBOOT_L=last"
-	variables, err := parseVariables("f", text)
-	if err != nil {
-		t.Fatal(err)
+	var d decoder
+	variables := d.parseVariables("f", text)
+	if len(d.errs) > 0 {
+		t.Fatal(d.errs)
 	}
 	got := ""
 	for _, v := range variables {
@@ -265,8 +266,9 @@ lines@12|H=@14|I=a bJ@15|K=abc # no comment@17|M=Anna's@18|N=19" rack@19|O=Annas
 		t.Errorf("parseVariables returned\n%s, want\n%s", got, want)
 	}
 	for _, open := range []string{"A='x", "A=\"x\nB=1\n", "A=\"x\\"} {
-		if _, err := parseVariables("f", open); err == nil || !strings.HasPrefix(err.Error(), "f:1: A: ") {
-			t.Errorf("parseVariables returned %v for the open quote in %q", err, open)
+		var d decoder
+		if d.parseVariables("f", open); len(d.errs) == 0 || !strings.HasPrefix(d.errs[0].Error(), "f:1: A: ") {
+			t.Errorf("parseVariables reported %v for the open quote in %q", d.errs, open)
 		}
 	}
 }
@@ -392,10 +394,10 @@ func FuzzLoad(f *testing.F) {
 				t.Errorf("at %v the answer is %+v, but the window is closed at Next", now, v)
 			}
 		}
-		if _, err := l.YAML(); err != nil {
+		if _, err := written(l.WriteYAML); err != nil {
 			t.Error(err)
 		}
-		if _, err := l.JSON(); err != nil {
+		if _, err := written(l.WriteJSON); err != nil {
 			t.Error(err)
 		}
 	})
