@@ -61,8 +61,8 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	if cmd.ProcessState == nil {
 		return Result{ExitCode: -1}, fmt.Errorf("command: wait for %s: %w", argv[0], waitErr)
 	}
-	lines.flush(&stdout)
-	lines.flush(&stderr)
+	stdout.flush()
+	stderr.flush()
 	r := Result{ExitCode: cmd.ProcessState.ExitCode(), Stdout: stdout.kept.String(), Stderr: stderr.kept.String()}
 	if cmd.ProcessState.Exited() {
 		return r, nil

@@ -72,32 +72,25 @@ type lineWriter struct {
 
 func (c *capture) Write(p []byte) (int, error) {
 	c.kept.Write(p[:min(len(p), MaxOutput-c.kept.Len())])
-	w := c.lines
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for rest := p; w.line != nil && w.told < MaxLines && len(rest) > 0; {
-		line, after, ended := bytes.Cut(rest, []byte("\n"))
-		c.partial = append(c.partial, line[:min(len(line), MaxLine-len(c.partial))]...)
-		if ended {
-			w.tell(c)
+	for text := range bytes.Lines(p) {
+		c.partial = append(c.partial, text[:min(len(text), MaxLine-len(c.partial))]...)
+		if text[len(text)-1] == '\n' {
+			c.flush()
 		}
-		rest = after
 	}
 	return len(p), nil
 }
 
-// flush passes on a last line without an end. Both streams must have ended.
-func (w *lineWriter) flush(c *capture) {
-	if len(c.partial) > 0 && w.told < MaxLines {
-		w.tell(c)
-	}
-}
-
-func (w *lineWriter) tell(c *capture) {
-	w.line(strings.TrimRight(line.Printable(string(c.partial)), " "))
-	w.told++
-	if w.told == MaxLines {
-		w.line("(output truncated)")
+// flush passes on the line that has begun, if there is one.
+func (c *capture) flush() {
+	w := c.lines
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.line != nil && w.told < MaxLines && len(c.partial) > 0 {
+		w.line(strings.TrimRight(line.Printable(string(c.partial)), " "))
+		if w.told++; w.told == MaxLines {
+			w.line("(output truncated)")
+		}
 	}
 	c.partial = c.partial[:0]
 }

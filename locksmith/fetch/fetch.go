@@ -23,34 +23,18 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
-// ErrTooLong says that a body is longer than the request allows.
-var ErrTooLong = errors.New("the answer is too long")
-
 // Request says what to get.
 type Request struct {
 	URL       string
 	CAFile    string // PEM; empty: the system's certificate authorities
 	TokenFile string // its content is sent as the bearer token; empty: none
-	MaxBody   int64  // bytes; a longer body is ErrTooLong. 0: the body is not read
+	MaxBody   int64  // bytes; a longer body is an error. 0: the body is not read
 }
 
 // Get gets a document from the requested server, with any status. It may be a redirect. Get
 // uses no proxy and keeps no connection.
 func Get(ctx context.Context, r Request) (status int, body []byte, err error) {
-	req, err := r.http(ctx)
-	if err != nil {
-		return 0, nil, fmt.Errorf("fetch: %w", err)
-	}
-	authorities, err := Authorities(r.CAFile)
-	if err != nil {
-		return 0, nil, fmt.Errorf("fetch: %w", err)
-	}
-	transport := http.Transport{
-		TLSClientConfig:        &tls.Config{RootCAs: authorities, MinVersion: tls.VersionTLS12},
-		DisableKeepAlives:      true,
-		MaxResponseHeaderBytes: 64 << 10,
-	}
-	resp, err := transport.RoundTrip(req)
+	resp, err := r.send(ctx)
 	if err != nil {
 		return 0, nil, fmt.Errorf("fetch: %w", err)
 	}
@@ -63,12 +47,12 @@ func Get(ctx context.Context, r Request) (status int, body []byte, err error) {
 		return 0, nil, fmt.Errorf("fetch: read the answer: %w", err)
 	}
 	if int64(len(body)) > r.MaxBody {
-		return 0, nil, fmt.Errorf("fetch: %w: more than %d bytes", ErrTooLong, r.MaxBody)
+		return 0, nil, fmt.Errorf("fetch: the answer is too long: more than %d bytes", r.MaxBody)
 	}
 	return resp.StatusCode, body, nil
 }
 
-func (r *Request) http(ctx context.Context) (*http.Request, error) {
+func (r *Request) send(ctx context.Context) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL, nil)
 	if err != nil {
 		return nil, err
@@ -89,7 +73,16 @@ func (r *Request) http(ctx context.Context) (*http.Request, error) {
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	return req, nil
+	authorities, err := Authorities(r.CAFile)
+	if err != nil {
+		return nil, err
+	}
+	transport := http.Transport{
+		TLSClientConfig:        &tls.Config{RootCAs: authorities, MinVersion: tls.VersionTLS12},
+		DisableKeepAlives:      true,
+		MaxResponseHeaderBytes: 64 << 10,
+	}
+	return transport.RoundTrip(req)
 }
 
 // Authorities reads certificate authorities from a PEM file. Without a file it returns nil,

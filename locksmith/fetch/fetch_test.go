@@ -92,7 +92,7 @@ func TestGetFails(t *testing.T) {
 	}{
 		"an endless body":            {Request{URL: server.URL + "/drip", MaxBody: 1 << 20}, context.DeadlineExceeded, ""},
 		"silence":                    {Request{URL: server.URL + "/silent"}, context.DeadlineExceeded, ""},
-		"a long body":                {Request{URL: server.URL + "/long", MaxBody: 1 << 10}, ErrTooLong, "1024"},
+		"a long body":                {Request{URL: server.URL + "/long", MaxBody: 1 << 10}, nil, "too long: more than 1024 bytes"},
 		"long headers":               {Request{URL: server.URL + "/headers"}, nil, "header"},
 		"a truncated body":           {Request{URL: server.URL + "/broken", MaxBody: 1 << 10}, nil, "EOF"},
 		"no server":                  {Request{URL: closed.URL}, nil, "refused"},

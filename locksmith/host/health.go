@@ -94,11 +94,10 @@ func lookHTTP(ctx context.Context, h config.HTTPCheck) error {
 
 func lookTCP(ctx context.Context, address string) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return err
+	if err == nil {
+		conn.Close() // an accepted connection is enough
 	}
-	conn.Close() // an accepted connection is enough
-	return nil
+	return err
 }
 
 func inactive(u *bus.Unit) error {

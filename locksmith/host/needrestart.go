@@ -29,7 +29,7 @@ const freshness = time.Minute
 // know the expected kernel, there is neither a request nor an error. In a container, where
 // it reports nothing about the kernel, there is an error.
 func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
-	if n.last.status != "" && time.Since(n.since) < freshness {
+	if time.Since(n.since) < freshness {
 		return Request{Why: n.last.why}, nil
 	}
 	asked := time.Now()
@@ -48,18 +48,13 @@ func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
 	return Request{Why: k.why}, nil
 }
 
-// Values of NEEDRESTART-KSTA, from needrestart's README.batch.md.
-const (
-	kernelUnknown      = "0"
-	kernelCurrent      = "1"
-	kernelRebuilt      = "2" // another build of the same version is installed
-	kernelOtherVersion = "3"
-)
+const kernelUnknown = "0"
 
 // kernel is an answer of needrestart.
 type kernel struct {
-	status, running string
-	why             string // it needs a reboot; "": it does not
+	status  string // NEEDRESTART-KSTA, as in needrestart's README.batch.md
+	running string
+	why     string // it needs a reboot; "": it does not
 }
 
 func parseKernel(out string) (kernel, error) {
@@ -72,16 +67,17 @@ func parseKernel(out string) (kernel, error) {
 		}
 		values[key] = value
 	}
-	status, running := values["NEEDRESTART-KSTA"], values["NEEDRESTART-KCUR"]
-	switch status {
-	case kernelUnknown, kernelCurrent:
-		return kernel{status, running, ""}, nil
-	case kernelRebuilt:
-		return kernel{status, running, line.Of("kernel "+running+" is running, a newer build is installed", maxWhy)}, nil
-	case kernelOtherVersion:
-		return kernel{status, running, line.Of("kernel "+running+" is running, "+values["NEEDRESTART-KEXP"]+" is installed", maxWhy)}, nil
+	k := kernel{status: values["NEEDRESTART-KSTA"], running: values["NEEDRESTART-KCUR"]}
+	switch k.status {
+	case kernelUnknown, "1": // 1: it is the expected kernel
+	case "2":
+		k.why = line.Of("kernel "+k.running+" is running, a newer build is installed", maxWhy)
+	case "3":
+		k.why = line.Of("kernel "+k.running+" is running, "+values["NEEDRESTART-KEXP"]+" is installed", maxWhy)
 	case "":
 		return kernel{}, errors.New("its output has no NEEDRESTART-KSTA")
+	default:
+		return kernel{}, fmt.Errorf("NEEDRESTART-KSTA is %s", line.Of(strconv.Quote(k.status), maxWhy))
 	}
-	return kernel{}, fmt.Errorf("NEEDRESTART-KSTA is %s", line.Of(strconv.Quote(status), maxWhy))
+	return k, nil
 }

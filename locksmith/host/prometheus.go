@@ -27,12 +27,9 @@ const firing = `ALERTS{alertstate="firing"}`
 // to be ignored by name.
 func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
 	p := &h.Settings.Blockers.Prometheus
-	server, urlErr := url.Parse(p.URL)
-	ignore, ignoreErr := config.Whole(p.Ignore)
-	only, onlyErr := config.Whole(cmp.Or(p.Only, ".*"))
-	if err := cmp.Or(urlErr, ignoreErr, onlyErr); err != nil {
-		return nil, err
-	}
+	server, _ := url.Parse(p.URL) // Validate has checked these three
+	ignore, _ := config.Whole(p.Ignore)
+	only, _ := config.Whole(cmp.Or(p.Only, ".*"))
 	query := server.JoinPath("api/v1/query")
 	parameters := query.Query()
 	parameters.Set("query", firing)

@@ -36,10 +36,7 @@ func OtherRebooters(root string) (notes []string) {
 func (r *rebooter) find(root string) (place string) {
 	files, _ := filepath.Glob(filepath.Join(root, r.files)) // the pattern is valid
 	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			continue // the agent works without the note
-		}
+		text, _ := os.ReadFile(file) // the agent works without the note
 		for i, line := range strings.Split(string(text), "\n") {
 			value := r.setting.FindStringSubmatch(line)
 			switch {

@@ -15,6 +15,11 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
+const (
+	maxText = 16 << 10 // bytes that are read from a file: its text is only for people
+	maxWhy  = 300      // bytes of a reason
+)
+
 // Request is a request for a reboot. The zero Request asks for none.
 type Request struct {
 	Why  string    // one line of at most 300 bytes
@@ -34,13 +39,13 @@ func (h *Host) Wanted(ctx context.Context) (requests []Request, err error) {
 		}
 	}
 	if c.SentinelFile != "" {
-		ask("sentinel file "+c.SentinelFile, sentinelFile(c.SentinelFile).Wanted)
+		ask("sentinel file "+c.SentinelFile, h.askSentinelFile)
 	}
 	if c.UpdateEngine {
 		ask("update_engine", h.engine.Wanted)
 	}
 	if len(c.SentinelCommand) > 0 {
-		ask("sentinel command "+c.SentinelCommand[0], sentinelCommand(c.SentinelCommand).Wanted) // the arguments may be secret
+		ask("sentinel command "+c.SentinelCommand[0], h.askSentinelCommand) // the arguments may be secret
 	}
 	if c.Needrestart {
 		ask("needrestart", h.needrestart.Wanted)
@@ -48,17 +53,10 @@ func (h *Host) Wanted(ctx context.Context) (requests []Request, err error) {
 	return requests, err
 }
 
-// commandTimeout limits how long a program may run. needrestart reads every
-// kernel image of the machine.
-const commandTimeout = time.Minute
-
-// sentinelCommand is a program whose exit status says whether a reboot is
-// needed.
-type sentinelCommand []string
-
-// Wanted runs the program. The reason is the first line of its output.
-func (c sentinelCommand) Wanted(ctx context.Context) (Request, error) {
-	r, err := run(ctx, c)
+// askSentinelCommand runs the program whose exit status says whether a reboot is needed. The reason is the first
+// line of its output.
+func (h *Host) askSentinelCommand(ctx context.Context) (Request, error) {
+	r, err := run(ctx, h.Settings.Triggers.SentinelCommand)
 	switch {
 	case err != nil:
 		return Request{}, err
@@ -72,7 +70,7 @@ func (c sentinelCommand) Wanted(ctx context.Context) (Request, error) {
 
 // run runs a program with a limit for its time and for its output.
 func run(ctx context.Context, argv []string) (command.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // needrestart reads every kernel image of the machine
 	defer cancel()
 	r, err := command.Run(ctx, argv, command.Options{})
 	if err == nil && len(r.Stdout) >= command.MaxOutput {
@@ -81,20 +79,18 @@ func run(ctx context.Context, argv []string) (command.Result, error) {
 	return r, err
 }
 
-// sentinelFile is a file that requests a reboot while it exists.
-type sentinelFile string
-
-// Wanted checks whether the file exists. The request was made when the file, or the list
+// askSentinelFile checks the file that requests a reboot while it exists. The request was made when the file, or the list
 // of packages beside it, was last written or touched.
-func (f sentinelFile) Wanted(context.Context) (Request, error) {
-	text, made, err := fetch.File(string(f), maxText)
+func (h *Host) askSentinelFile(context.Context) (Request, error) {
+	file := h.Settings.Triggers.SentinelFile
+	text, made, err := fetch.File(file, maxText)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Request{}, nil
 	}
 	if err != nil {
 		return Request{}, err
 	}
-	packages, added, err := fetch.File(string(f)+".pkgs", maxText)
+	packages, added, err := fetch.File(file+".pkgs", maxText)
 	if err != nil {
 		packages = nil // the list is only for people
 	} else if added.After(made) {
@@ -106,7 +102,11 @@ func (f sentinelFile) Wanted(context.Context) (Request, error) {
 // whyFile returns the list of packages, as Debian's and Ubuntu's packages write it, or
 // else the first line of the file.
 func whyFile(text, packages string) string {
-	if why := line.Of(packageList(packages), maxWhy); why != "" {
+	if len(packages) == maxText { // the last name may be cut off
+		packages = packages[:strings.LastIndexByte(packages, '\n')+1]
+	}
+	names := slices.Compact(slices.Sorted(strings.FieldsSeq(packages))) // they are often repeated
+	if why := line.Of(strings.Join(names, ", "), maxWhy); why != "" {
 		return why
 	}
 	for first := range strings.Lines(text) {
@@ -116,19 +116,3 @@ func whyFile(text, packages string) string {
 	}
 	return "it exists"
 }
-
-// maxText limits how many bytes are read from a file: its text is only for people.
-const maxText = 16 << 10
-
-// packageList joins the names of packages, one per line and often repeated, to one line.
-func packageList(text string) string {
-	if len(text) == maxText { // the last name may be cut off
-		text = text[:strings.LastIndexByte(text, '\n')+1]
-	}
-	names := strings.Fields(text)
-	slices.Sort(names)
-	return strings.Join(slices.Compact(names), ", ")
-}
-
-// maxWhy is the size limit of a reason in bytes.
-const maxWhy = 300

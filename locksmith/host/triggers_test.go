@@ -40,6 +40,14 @@ func checkReason(t *testing.T, why string) {
 	}
 }
 
+func withFile(name string) *Host {
+	return &Host{Settings: &config.Config{Triggers: config.Triggers{SentinelFile: name}}}
+}
+
+func withScript(script string) *Host {
+	return &Host{Settings: &config.Config{Triggers: config.Triggers{SentinelCommand: []string{"/bin/sh", "-c", script}}}}
+}
+
 func TestSentinelFile(t *testing.T) {
 	for name, c := range map[string]struct{ text, packages, want string }{
 		"empty":             {"", "", "it exists"},
@@ -56,7 +64,7 @@ func TestSentinelFile(t *testing.T) {
 			if c.packages != "" {
 				write(t, f+".pkgs", c.packages)
 			}
-			r, err := sentinelFile(f).Wanted(t.Context())
+			r, err := withFile(f).askSentinelFile(t.Context())
 			why := r.Why
 			checkReason(t, why)
 			if err != nil || why != c.want {
@@ -78,7 +86,7 @@ func TestSentinelFileIsTouched(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if r, err := sentinelFile(f).Wanted(t.Context()); err != nil || r.Why != "linux-image" || r.Made.Unix() != c.made {
+		if r, err := withFile(f).askSentinelFile(t.Context()); err != nil || r.Why != "linux-image" || r.Made.Unix() != c.made {
 			t.Errorf("%+v: Wanted returned %q made at %v, %v", c, r, r.Made, err)
 		}
 	}
@@ -118,7 +126,7 @@ func TestNoSentinelFile(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			write(t, filepath.Join(dir, "only.pkgs"), "linux")
-			r, err := sentinelFile(c.file).Wanted(t.Context())
+			r, err := withFile(c.file).askSentinelFile(t.Context())
 			if r != (Request{}) || (err != nil) != c.fail {
 				t.Errorf("Wanted returned %q, %v, want no request and an error: %t", r, err, c.fail)
 			}
@@ -139,7 +147,7 @@ func TestSentinelCommand(t *testing.T) {
 		"10 MB, not wanted": {"head -c 10000000 /dev/zero; exit 1", "", "too long"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, err := sentinelCommand{"/bin/sh", "-c", c.script}.Wanted(t.Context())
+			r, err := withScript(c.script).askSentinelCommand(t.Context())
 			why := r.Why
 			checkReason(t, why)
 			if c.fails == "" && (err != nil || c.why == "" && why != "" || !strings.HasPrefix(why, c.why)) {
@@ -157,7 +165,7 @@ func TestSentinelCommand(t *testing.T) {
 func TestSentinelCommandHangs(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	r, err := sentinelCommand{"/bin/sh", "-c", `trap "" TERM; sleep 600 & echo wanted; wait`}.Wanted(ctx)
+	r, err := withScript(`trap "" TERM; sleep 600 & echo wanted; wait`).askSentinelCommand(ctx)
 	if r.Why != "" || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Wanted returned %q, %v, want DeadlineExceeded", r, err)
 	}

@@ -25,8 +25,6 @@ const (
 
 	callTimeout = 10 * time.Second // of one question
 	retryPause  = time.Second      // between two attempts to listen
-	// ignoredInterval is the minimum time between two log messages about ignored requests.
-	ignoredInterval = time.Minute
 )
 
 // updateEngine asks update_engine of CoreOS and Flatcar for its status. A reboot is
@@ -183,7 +181,11 @@ func (u *updateEngine) handle(ctx context.Context, conn *dbus.Conn, s signal) er
 		var uid uint32
 		err := bus.Call(ctx, conn.BusObject(), theBus+".GetConnectionUnixUser", []any{s.sender}, &uid)
 		if err != nil || !mayRequest(uid) {
-			u.ignore(s.sender, uid, err)
+			if time.Since(u.ignored) >= time.Minute { // any user can send thousands of requests
+				u.ignored = time.Now()
+				u.log.Warn("ignored a reboot request: only root and the agent's user may send one",
+					"connection", s.sender, "uid", uid, "error", err)
+			}
 			return nil
 		}
 		u.requested.Store(new(time.Now()))
@@ -192,40 +194,25 @@ func (u *updateEngine) handle(ctx context.Context, conn *dbus.Conn, s signal) er
 	return nil
 }
 
-// ignore logs a request that does not count, at most once per ignoredInterval, because any
-// user can send thousands of them.
-func (u *updateEngine) ignore(sender string, uid uint32, err error) {
-	if now := time.Now(); u.ignored.IsZero() || now.Sub(u.ignored) >= ignoredInterval {
-		u.ignored = now
-		u.log.Warn("ignored a reboot request: only root and the agent's user may send one",
-			"connection", sender, "uid", uid, "error", err)
-	}
-}
-
 // mayRequest reports whether a user may reboot this machine by a signal: root, or the
 // user of this process.
 func mayRequest(uid uint32) bool { return uid == 0 || uid == uint32(os.Geteuid()) }
-
-// lingering is how long the sender of a request stays on the bus, so that listeners can
-// ask the bus for its user.
-const lingering = time.Second
 
 // SendNeedReboot sends the signal with which update_engine reports an installed update,
 // like the locksmithctl of CoreOS and Flatcar. It does not know whether an agent listens.
 // The call takes a second, or until ctx ends.
 func SendNeedReboot(ctx context.Context) error {
 	conn, err := bus.Connect(ctx)
-	if err != nil {
-		return fmt.Errorf("trigger: send need-reboot: %w", err)
+	if err == nil {
+		defer conn.Close()
+		err = conn.Emit(enginePath, engineManager+".StatusUpdate", int64(0), float64(0), needReboot, "", int64(0))
 	}
-	defer conn.Close()
-	err = conn.Emit(enginePath, engineManager+".StatusUpdate", int64(0), float64(0), needReboot, "", int64(0))
 	if err == nil { // the bus answers after it has forwarded the signal
 		err = bus.Call(ctx, conn.BusObject(), theBus+".GetId", nil)
 	}
 	if err != nil {
 		return fmt.Errorf("trigger: send need-reboot: %w", err)
 	}
-	sleep(ctx, lingering)
+	sleep(ctx, time.Second) // stay on the bus, so that listeners can ask it for the sender's user
 	return nil
 }

@@ -42,16 +42,13 @@ func (f *Faults) Between(setting string, d, least, most time.Duration) {
 	f.If(d < least || d > most, setting, "%v must be from %v to %v", d, least, most)
 }
 
-// MaxTimeout limits the timeout of each check of the machine, because the agent runs the
-// checks every few seconds.
-const MaxTimeout = 2 * time.Minute
-
-// Timeout adds a fault if the timeout of a check is out of range.
+// Timeout adds a fault if the timeout of a check of the machine is out of range.
 func (f *Faults) Timeout(setting string, d time.Duration) {
-	f.If(d <= 0 || d > MaxTimeout, setting, "%v must be above 0s and at most %v", d, MaxTimeout)
+	const most = 2 * time.Minute // the agent runs the checks every few seconds
+	f.If(d <= 0 || d > most, setting, "%v must be above 0s and at most %v", d, most)
 }
 
-// MaxTextBytes limits names; package slots has the same limit.
+// MaxTextBytes limits names, also those in the store.
 const MaxTextBytes = 256
 
 // Text rejects a value that cannot be a name in the store or a line for people.
