@@ -110,7 +110,7 @@ func (f *fed) exchange() {
 		again = false
 		f.source.work()
 		for m, begun := range f.reads {
-			if _, done := begun.Done(); done {
+			if len(begun) > 0 {
 				delete(f.reads, m)
 				f.give(f.Step(m))
 			}
@@ -292,8 +292,8 @@ func TestFeedOfObserver(t *testing.T) {
 	exchange()
 	written := far.write(t, "a")
 	exchange()
-	if r, done := written.Done(); !done || r.Err != nil {
-		t.Fatalf("a write at the second observer: answered %t, %v", done, r.Err)
+	if len(written) == 0 || (<-written).Err != nil {
+		t.Fatal("a write at the second observer has not succeeded")
 	}
 	source.write(t, "b")
 	read, err := far.BeginRead()
@@ -302,8 +302,8 @@ func TestFeedOfObserver(t *testing.T) {
 	}
 	far.work()
 	exchange()
-	if r, done := read.Done(); !done || r.Err != nil {
-		t.Errorf("a read at the second observer: answered %t, %v", done, r.Err)
+	if len(read) == 0 || (<-read).Err != nil {
+		t.Error("a read at the second observer has not succeeded")
 	}
 	far.same(t, source)
 }

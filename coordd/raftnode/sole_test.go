@@ -28,8 +28,7 @@ func reads(t *testing.T, n *raftnode.Stepped) (atOnce bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, done := begun.Done()
-	return done
+	return len(begun) > 0
 }
 
 // The only voter need not ask others after it has applied the entries of earlier terms. An earlier
@@ -62,7 +61,7 @@ func TestManyBytesAreAppliedWithoutATick(t *testing.T) {
 		}
 	}
 	c.settle()
-	if _, done := last.Done(); !done {
+	if len(last) == 0 {
 		t.Error("the last entry was not applied without a tick")
 	}
 }

@@ -79,11 +79,8 @@ func (s *Stepped) step(wake <-chan struct{}, worker func() error) {
 	}
 }
 
-// Begun is a request in progress.
+// Begun is a request in progress. It receives the outcome.
 type Begun <-chan kvcore.Result
-
-// Done returns the outcome of the request once it has ended. Do not call it again after that.
-func (b Begun) Done() (r kvcore.Result, done bool) { return poll(b) }
 
 // BeginPropose is Propose without waiting.
 func (s *Stepped) BeginPropose(ctx context.Context, req proto.Message) (Begun, error) {
@@ -107,11 +104,8 @@ func (s *Stepped) BeginRead() (Begun, error) {
 	return c.result, s.enqueueRead(c)
 }
 
-// BeginFlush is AwaitFlush without waiting.
-func (s *Stepped) BeginFlush() (done func() bool) {
-	flushed := s.requestFlush(s.flushNow)
-	return func() bool { _, done := poll(flushed); return done }
-}
+// BeginFlush is AwaitFlush without waiting; the channel is closed after the flush.
+func (s *Stepped) BeginFlush() (flushed <-chan struct{}) { return s.requestFlush(s.flushNow) }
 
 // BeginSnapshot is StepSnapshot without waiting; the channel receives its answer.
 func (s *Stepped) BeginSnapshot(m *raftpb.Message) (wanted <-chan bool) { return s.stepSnapshot(m) }

@@ -226,7 +226,7 @@ func TestFollowerThatReadsConfirmsTheLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.settle()
-		if _, done := begun.Done(); !done {
+		if len(begun) == 0 {
 			t.Errorf("%d voters: the follower got no answer", size)
 		}
 		if asked := c.beats > before; asked != asks {

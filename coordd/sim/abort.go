@@ -6,7 +6,7 @@ import "fmt"
 type (
 	violated struct{}        // ends the run
 	killed   struct{}        // ends a process
-	failed   struct{ error } // ends a sequence of disk operations
+	failed   struct{ error } // ends a start, the transfer of a store, or the recording of a backup
 )
 
 // catch runs f and returns its panic of type T, or the zero value. Other panics continue.

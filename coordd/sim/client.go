@@ -63,16 +63,13 @@ func (c *client) call(p *process, m *machine, serve func(n taskNode) kvcore.Resu
 	p.wait(func(resume func()) {
 		w.after(w.config.callTimeout, resume)
 		w.after(w.network.delay(), func() {
-			if w.network.clients[m.site] > 0 {
-				return
-			}
-			if m.node == nil {
+			switch {
+			case w.network.clients[m.site] > 0: // the call is lost
+			case m.node == nil:
 				answer(kvcore.Result{Err: errRefused}, resume)
-				return
-			}
-			m.after(0, func() {
+			default:
 				m.task(func(p *process) { answer(serve(m.nodeFor(p)), resume) })
-			})
+			}
 		})
 	})
 	return result
@@ -113,15 +110,12 @@ func (c *client) judge(what string, r kvcore.Result, floor int64) bool {
 // outcomeOf classifies an error. After "done" and "refused" the outcome is certain; after "unknown"
 // the request may have been applied.
 func outcomeOf(err error) string {
-	for _, open := range []error{errLost, raftnode.ErrTimeout, raftnode.ErrLeaderChanged, raftnode.ErrStopped} {
-		if errors.Is(err, open) {
-			return "unknown"
-		}
-	}
-	for _, never := range []error{errRefused, raftnode.ErrNoLeader, raftnode.ErrTooManyRequests, raftnode.ErrTooLarge} {
-		if errors.Is(err, never) {
-			return "refused"
-		}
+	is := func(target error) bool { return errors.Is(err, target) }
+	switch {
+	case is(errLost), is(raftnode.ErrTimeout), is(raftnode.ErrLeaderChanged), is(raftnode.ErrStopped):
+		return "unknown"
+	case is(errRefused), is(raftnode.ErrNoLeader), is(raftnode.ErrTooManyRequests), is(raftnode.ErrTooLarge):
+		return "refused"
 	}
 	return "done" // the state machine's own errors are answers
 }

@@ -39,11 +39,7 @@ func history(t *testing.T) (*world, *machine) {
 			t.Fatal(err)
 		}
 		m.settle()
-		done := false
-		w.until(w.now+time.Second, func() bool {
-			_, done = begun.Done()
-			return done
-		})
+		w.until(w.now+time.Second, func() bool { return len(begun) > 0 })
 	}
 	w.until(w.now+10*time.Second, func() bool { return w.truth.ended[7].expired })
 	if w.violation != "" || !w.truth.ended[7].expired {

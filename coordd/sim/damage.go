@@ -40,9 +40,6 @@ func (d *damage) strike(op disk.Op) error {
 	return d.err
 }
 
-// excuses reports whether this fault explains that a member stopped with err.
-func (d *damage) excuses(err error) bool { return d.struck && errors.Is(err, d.err) }
-
 // endedWrite ends a process at one of its next disk operations.
 func endedWrite(r *rand.Rand, powerCut bool) damage {
 	return damage{err: errEnded, after: r.IntN(30), last: true, powerCut: powerCut, match: func(op disk.Op) bool {

@@ -202,9 +202,7 @@ func forgotten(f fault, _ *machine) {
 				m.crash()
 				m.stalled = w.now
 				m.start()
-				if m.node != nil {
-					m.urge()
-				}
+				m.urge()
 			})
 		}
 		return between(r, lasts, lasts+time.Second)

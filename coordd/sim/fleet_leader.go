@@ -48,7 +48,7 @@ func (n taskNode) view() *coordv1.ObserveMembersResponse {
 		one := &coordv1.MemberView{Id: r.Id, Answered: m.answers(r.Id)}
 		view.Members = append(view.Members, one)
 		if !one.Answered {
-			w.fleet.missed(r.Id)
+			w.fleet.silences[r.Id] = silence{w.fleet.silences[r.Id].times + 1, w.now}
 			took = time.Second
 			continue
 		}
@@ -67,8 +67,7 @@ func (n taskNode) view() *coordv1.ObserveMembersResponse {
 
 // follows reports whether this machine is an observer whose connection to source has not ended.
 func (m *machine) follows(source *machine) bool {
-	o := m.observing
-	return o != nil && o.stream != nil && o.stream.source == source && !o.stream.over()
+	return m.stream != nil && m.stream.source == source && !m.stream.over()
 }
 
 // heardByOthers returns which of the silent members answer another voter.

@@ -37,8 +37,6 @@ const (
 	decisionTime = 30 * time.Second
 )
 
-func (f *fleet) missed(id uint64) { f.silences[id] = silence{f.silences[id].times + 1, f.world.now} }
-
 // isLost reports whether no machine has the data of a member.
 func (w *world) isLost(id uint64) bool {
 	m := w.machines[id%sites-1]

@@ -33,7 +33,6 @@ func (w *world) heal() {
 	}
 	for _, m := range w.hosts() {
 		m.damage, m.doomed, m.slow, m.stalled = damage{}, nil, 0, 0
-		m.disk.SetFault(nil)
 		m.resumeAll()
 		w.after(between(m.random, 0, time.Second), m.start)
 	}

@@ -3,6 +3,8 @@ package sim
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -48,8 +50,7 @@ type machine struct {
 	logID    uint64
 	store    *observed
 	node     *raftnode.Stepped
-	failure  error // why the node stopped
-	busy     raftnode.Work
+	failure  error    // why the node stopped
 	applier  *process // task of the node's applier
 	flushing *process // the flusher's task while it locks the store
 	flushed  []func() // resume the tasks that wait for the end of the flush
@@ -62,6 +63,7 @@ type machine struct {
 	heard    heard
 	stopLead context.CancelFunc // stops the expiry of leases when leadership ends
 	sending  map[uint64]bool    // members that are receiving a store from it
+	stream   *stream            // of an observer to its source; nil while it has none
 	deciding bool               // raft decides whether it wants a received store
 }
 
@@ -73,7 +75,7 @@ type waiter struct {
 
 func newMachine(w *world, id uint64) *machine {
 	m := &machine{
-		world: w, site: id, id: id, random: w.stream("machine" + string(rune('0'+id))),
+		world: w, site: id, id: id, random: w.stream(fmt.Sprint("machine", id)),
 		disk: disk.NewMemory(), stores: map[string]backend.Backend{},
 	}
 	m.rate = 1 + w.config.drift*(2*m.random.Float64()-1)
@@ -88,25 +90,20 @@ func (m *machine) now() time.Time {
 	return beginning.Add(time.Duration(float64(m.world.now)*m.rate) + m.ahead)
 }
 
-// after runs a function in this process after d by the machine's clock. It does nothing if
-// the process has ended by then.
+// after runs a function in this process after d by the machine's clock, and handles its consequences. It does
+// nothing if no process runs, or if it has ended by then.
 func (m *machine) after(d time.Duration, run func()) {
 	process := m.process
 	m.world.after(time.Duration(float64(d)/m.rate), func() {
 		switch {
-		case m.process != process:
+		case m.process != process || m.node == nil:
 		case m.hung:
 			m.held = append(m.held, run)
 		default:
-			m.do(run)
+			run()
+			m.settle()
 		}
 	})
-}
-
-// do runs a function in the process and handles its consequences.
-func (m *machine) do(run func()) {
-	run()
-	m.settle()
 }
 
 // start starts a process. If a disk fault prevents that, end schedules another attempt.
@@ -116,14 +113,11 @@ func (m *machine) start() {
 	}
 	m.process++
 	m.setClock()
-	m.refused, m.busy, m.hung, m.failure = false, raftnode.Work{}, false, nil
-	m.sending, m.seen = map[uint64]bool{}, raftnode.Status{}
+	m.refused, m.hung, m.failure = false, false, nil
+	m.sending, m.seen, m.stream = map[uint64]bool{}, raftnode.Status{}, nil
 	m.heard = heard{from: map[uint64]int{}}
-	if o := m.observing; o != nil {
-		o.stream = nil
-		if o.inMemory {
-			m.disk, m.stores = disk.NewVolatile(), map[string]backend.Backend{}
-		}
+	if m.observing != nil && m.observing.inMemory {
+		m.disk, m.stores = disk.NewVolatile(), map[string]backend.Backend{}
 	}
 	if exists, _ := wal.Exists(m.disk, walDir); m.erased && !exists && m.remembered() {
 		m.world.note("refused to start", m.id)
@@ -138,20 +132,28 @@ func (m *machine) start() {
 	}
 	m.world.note("start", m.id)
 	m.world.counts["starts"]++
-	m.tick()
-	m.task(m.apply)
+	m.startTasks()
+}
+
+// startTasks starts what a real process has goroutines for.
+func (m *machine) startTasks() {
+	n, c := m.node, &m.world.config
+	m.task(m.tick)
+	brief := func() time.Duration { return between(m.random, 0, time.Millisecond) }
+	m.worker(n.Loop, func() bool { return n.Due().Loop }, brief)
+	m.worker(n.WriteLog, func() bool { return n.Due().Log }, func() time.Duration { return m.diskDelay(c.syncDelay) })
+	m.applier = m.worker(n.Apply, func() bool { return n.Due().Apply }, func() time.Duration { return 2 * brief() })
 	m.task(m.runFlusher)
-	if m.observing == nil {
-		m.task(m.expireLeases)
-		m.task(m.compareClocks)
-		m.task(m.publish)
-		if m.world.fleet != nil {
-			m.task(m.keepVoters)
-		}
-	} else {
+	if m.observing != nil {
 		m.task(m.followSources)
+		return
 	}
-	m.settle()
+	m.task(m.expireLeases)
+	m.task(m.compareClocks)
+	m.task(m.publish)
+	if m.world.fleet != nil {
+		m.task(m.keepVoters)
+	}
 }
 
 // end ends the process. An err other than nil means that the process failed.
@@ -169,13 +171,12 @@ func (m *machine) end(err error) {
 	if err == nil {
 		return
 	}
-	m.world.require(m.damage.excuses(err), "member %d stopped: %v", m.id, err)
+	m.world.require(m.damage.struck && errors.Is(err, m.damage.err), "member %d stopped: %v", m.id, err)
 	m.world.note("stopped", m.id)
 	if m.damage.powerCut {
 		m.losePower()
 	}
 	m.damage = damage{}
-	m.disk.SetFault(nil)
 	m.world.after(between(m.random, 10*time.Millisecond, 3*time.Second), m.start)
 }
 
@@ -196,15 +197,15 @@ func (m *machine) losePower() {
 	m.disk.Crash(m.random.Uint64())
 }
 
-// tick schedules the next tick of the node.
-func (m *machine) tick() {
-	m.after(m.world.config.node.Tick, func() {
+// tick runs the ticks of the node.
+func (m *machine) tick(p *process) {
+	for {
+		p.sleep(m.world.config.node.Tick)
 		m.node.Tick()
 		m.checkHeard()
 		m.checkMember()
 		m.checkAdmitted()
-		m.tick()
-	})
+	}
 }
 
 // checkMember stops a removed member permanently, one election timeout after another member
@@ -224,14 +225,15 @@ func (m *machine) checkMember() {
 	}
 }
 
-// apply runs the node's applier. It is a task because an installation may have to wait.
-func (m *machine) apply(p *process) {
-	m.applier = p
-	for {
-		m.await(p, func() bool { return m.node.Due().Apply })
-		p.sleep(between(m.random, 0, 2*time.Millisecond))
-		m.node.Apply()
-	}
+// worker starts a task that runs a step of the node whenever it is due, after a delay.
+func (m *machine) worker(step func(), due func() bool, delay func() time.Duration) *process {
+	return m.task(func(p *process) {
+		for {
+			m.await(p, due)
+			p.sleep(delay())
+			step()
+		}
+	})
 }
 
 // runFlusher runs the node's flusher. Other tasks continue while it commits: see
@@ -263,8 +265,7 @@ func (m *machine) endFlush() {
 	m.flushed = nil
 }
 
-// settle handles the consequences of a step: a failure, a new leader, and work for other
-// workers and tasks.
+// settle handles the consequences of a step: a failure, a new leader, and tasks that can continue.
 func (m *machine) settle() {
 	if m.node == nil {
 		return
@@ -274,21 +275,12 @@ func (m *machine) settle() {
 		return
 	}
 	m.observe()
-	due, c := m.node.Due(), &m.world.config
-	m.give(due.Loop, &m.busy.Loop, between(m.random, 0, time.Millisecond), m.node.Loop)
-	m.give(due.Log, &m.busy.Log, m.diskDelay(c.syncDelay), m.node.WriteLog)
-	m.resume()
-}
-
-// give schedules a worker's step if the worker is due and not busy.
-func (m *machine) give(due bool, busy *bool, delay time.Duration, step func()) {
-	if !due || *busy {
-		return
-	}
-	*busy = true
-	m.after(delay, func() {
-		*busy = false
-		step()
+	m.waiting = slices.DeleteFunc(m.waiting, func(w waiter) bool {
+		holds := w.holds()
+		if holds {
+			m.after(0, w.resume)
+		}
+		return holds
 	})
 }
 
@@ -327,24 +319,17 @@ type reign struct {
 	process int
 }
 
-// resume resumes the waiters whose condition holds. Each one continues in a new event.
-func (m *machine) resume() {
-	m.waiting = slices.DeleteFunc(m.waiting, func(w waiter) bool {
-		holds := w.holds()
-		if holds {
-			m.after(0, w.resume)
-		}
-		return holds
+// task starts sequential code in a new event. It sleeps by the machine's clock and ends with the process.
+func (m *machine) task(body func(p *process)) *process {
+	p := m.world.spawnWith(m.after, func(p *process) {
+		p.sleep(0)
+		body(p)
 	})
-}
-
-// task starts sequential code that sleeps by the machine's clock and ends with the process.
-func (m *machine) task(body func(p *process)) {
-	p := m.world.spawnWith(m.after, body)
 	m.tasks = append(slices.DeleteFunc(m.tasks, func(p *process) bool { return p.ended }), p)
+	return p
 }
 
-// await makes a task wait for a condition of this process.
+// await makes a task wait for a condition of this process. The task continues in a new event.
 func (m *machine) await(p *process, holds func() bool) {
 	if !holds() {
 		p.wait(func(resume func()) { m.waiting = append(m.waiting, waiter{holds, resume}) })

@@ -20,11 +20,10 @@ func Minimize(o Options, try func(Options) *Report) (Options, *Report) {
 	}
 	keep := func(next Options) bool {
 		r := try(next)
-		if r.Violation == "" {
-			return false
+		if r.Violation != "" {
+			o, report = next, r
 		}
-		o, report = next, r
-		return true
+		return r.Violation != ""
 	}
 	// Remove half of the faults, then quarters, and so on, down to single faults (Zeller,
 	// Simplifying and Isolating Failure-Inducing Input, 2002).

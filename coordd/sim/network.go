@@ -72,8 +72,8 @@ func (n *network) deliver(m *raftpb.Message) {
 	n.send(from, to, func(cut bool) {
 		sender, target := w.machine(from), w.machine(to)
 		if cut || target == nil || target.node == nil {
-			if sender != nil && sender.node != nil && !sender.hung {
-				sender.do(func() { sender.node.ReportUnreachable(to) })
+			if sender != nil && !sender.hung {
+				sender.after(0, func() { sender.node.ReportUnreachable(to) })
 			}
 			return
 		}
@@ -104,9 +104,9 @@ func (n *network) hangUp(gone *machine) {
 		if m == gone || gone.observing != nil || m.observing != nil {
 			continue
 		}
-		n.world.after(n.delay(), func() {
-			if gone.node == nil && m.node != nil && m.linkedTo(gone) {
-				m.after(0, func() { m.node.ReportGone(gone.id) })
+		m.after(n.delay(), func() {
+			if gone.node == nil && m.linkedTo(gone) {
+				m.node.ReportGone(gone.id)
 			}
 		})
 	}
@@ -133,8 +133,8 @@ func (l link) Send(msgs []*raftpb.Message) {
 			l.from.sendStore(m)
 		case o == nil:
 			n.carry(m, n.deliver)
-		case o.stream != nil:
-			o.stream.toSource(m)
+		case l.from.stream != nil:
+			l.from.stream.toSource(m)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (l link) Send(msgs []*raftpb.Message) {
 // connected.
 func (l link) ActiveSince(member uint64) time.Time {
 	m, o := l.from.world.machine(member), l.from.observing
-	if o != nil && o.stream == nil || o == nil && (m == nil || m.node == nil) {
+	if o != nil && l.from.stream == nil || o == nil && (m == nil || m.node == nil) {
 		return time.Time{}
 	}
 	return time.Unix(0, 0)
@@ -156,51 +156,47 @@ func (m *machine) sendStore(msg *raftpb.Message) {
 		return
 	}
 	m.sending[to] = true
-	m.after(0, func() {
-		m.task(func(p *process) {
-			ok := m.transfer(p, msg)
-			delete(m.sending, to)
-			m.world.note(fmt.Sprintf("store sent: %t", ok), m.id, to)
-			m.node.ReportSnapshot(to, ok)
-		})
+	m.task(func(p *process) {
+		ok := m.transfer(p, msg)
+		delete(m.sending, to)
+		m.world.note(fmt.Sprintf("store sent: %t", ok), m.id, to)
+		m.node.ReportSnapshot(to, ok)
 	})
 }
 
 // transfer returns true after the receiver has the store durably and has passed the message to its
 // raft.
 func (m *machine) transfer(p *process, msg *raftpb.Message) bool {
-	w, n := m.world, &m.world.network
-	target := w.machine(msg.GetTo())
-	p.sleep(n.delay())
-	if !n.reaches(m, target) {
+	var held kvcore.Held
+	if !m.ask(p, m.world.machine(msg.GetTo()), func(n taskNode) { held = n.held() }) {
 		return false
 	}
-	held, err := target.holds(p)
-	if err != nil {
-		return false
-	}
-	sent := m.pack(p, held, false)
-	if sent == nil || sent.snapshot.Metadata.GetIndex() < msg.GetSnapshot().GetMetadata().GetIndex() {
+	sent := m.nodeFor(p).pack(held, false)
+	if sent.snapshot.Metadata.GetIndex() < msg.GetSnapshot().GetMetadata().GetIndex() {
 		return false
 	}
 	msg.Snapshot = sent.snapshot
-	p.sleep(n.delay())
-	if !n.reaches(m, w.machine(msg.GetTo())) {
-		return false
-	}
-	answered, ok := false, false
-	m.after(storeTimeout, func() { answered = true })
-	target.do(func() {
-		target.task(func(p *process) {
-			_, err := target.receive(p, msg, sent)
-			m.after(0, func() { answered, ok = true, err == nil })
-		})
-	})
-	m.await(p, func() bool { return answered })
-	return ok && n.reaches(target, m)
+	return m.ask(p, m.world.machine(msg.GetTo()), func(n taskNode) { n.receive(msg, sent) })
 }
 
-// storeTimeout is how long the sender waits until a member has received a store.
+// ask lets another machine serve a call about a store. It reports whether serve has succeeded and the answer came.
+func (m *machine) ask(p *process, other *machine, serve func(taskNode)) (answered bool) {
+	n := &m.world.network
+	if !n.reaches(m, other) {
+		return false
+	}
+	p.wait(func(resume func()) {
+		p.after(storeTimeout, resume)
+		other.task(func(server *process) {
+			defer p.after(n.delay(), resume) // also if the other process ends
+			server.sleep(n.delay())
+			answered = catch[failed](func() { serve(other.nodeFor(server)) }).error == nil
+		})
+	})
+	return answered && n.reaches(other, m)
+}
+
+// storeTimeout is how long a machine waits for the answer to a call about a store.
 const storeTimeout = 10 * time.Second
 
 // reaches reports whether the process of one machine can send to that of another.
@@ -213,18 +209,16 @@ func (m *machine) talksTo(other *machine) bool {
 	return m.world.network.reaches(m, other) && m.world.network.reaches(other, m)
 }
 
-// holds returns what the store holds durably.
-func (m *machine) holds(p *process) (kvcore.Held, error) {
-	m.awaitFlush(p)
-	if m.node == nil {
-		return kvcore.Held{}, errLost
-	}
-	snapshot, err := m.store.Snapshot()
-	if err != nil {
-		return kvcore.Held{}, err
-	}
+// snapshot returns the durable part of the store.
+func (n taskNode) snapshot() kvcore.Snapshot {
+	n.machine.awaitFlush(n.process)
+	return must(n.machine.store.Snapshot())
+}
+
+func (n taskNode) held() kvcore.Held {
+	snapshot := n.snapshot()
 	defer snapshot.Close()
-	return snapshot.Held(), nil
+	return snapshot.Held()
 }
 
 // sentStore is a store on its way.
@@ -234,15 +228,10 @@ type sentStore struct {
 	data     []byte
 }
 
-// pack returns the store of the machine for a receiver, or nil after an error: a delta if what the receiver holds allows
+// pack returns the store of the machine for a receiver: a delta if what the receiver holds allows
 // that, else the whole store. It takes the time for sending about 1 MB/s.
-func (m *machine) pack(p *process, held kvcore.Held, toObserver bool) *sentStore {
-	w := m.world
-	m.awaitFlush(p)
-	snapshot, err := m.store.Snapshot()
-	if err != nil {
-		return nil
-	}
+func (n taskNode) pack(held kvcore.Held, toObserver bool) *sentStore {
+	w, snapshot := n.machine.world, n.snapshot()
 	defer snapshot.Close()
 	sent := &sentStore{kind: snap.Whole, snapshot: &raftpb.Snapshot{
 		Metadata: &raftpb.SnapshotMetadata{Index: &snapshot.Index, Term: &snapshot.Term, ConfState: snapshot.ConfState},
@@ -255,26 +244,20 @@ func (m *machine) pack(p *process, held kvcore.Held, toObserver bool) *sentStore
 		sent.kind, content = snap.Delta, delta
 	}
 	var b bytes.Buffer
-	if _, err := content.WriteTo(&b); err != nil {
-		return nil
-	}
+	must(content.WriteTo(&b))
 	sent.data = b.Bytes()
-	p.sleep(time.Duration(b.Len()) * time.Microsecond)
+	n.process.sleep(time.Duration(b.Len()) * time.Microsecond)
 	return sent
 }
 
 // receive is the receiver's side. It makes the store durable before it tells raft. It reports whether raft installs the
-// store.
-func (m *machine) receive(p *process, msg *raftpb.Message, sent *sentStore) (wanted bool, err error) {
-	receiver, err := m.snaps.Receive()
-	if err != nil {
-		return false, err
-	}
+// store, and panics with failed after an error of the disk.
+func (n taskNode) receive(msg *raftpb.Message, sent *sentStore) (wanted bool) {
+	m, p := n.machine, n.process
+	receiver := must(m.snaps.Receive())
 	defer receiver.Abort()
 	for chunk := range slices.Chunk(sent.data, 4<<10) {
-		if _, err := receiver.Write(chunk); err != nil {
-			return false, err
-		}
+		must(receiver.Write(chunk))
 		p.sleep(m.diskDelay(m.world.config.syncDelay))
 	}
 	for m.deciding { // as in package peer: two received stores may have the same position
@@ -283,17 +266,15 @@ func (m *machine) receive(p *process, msg *raftpb.Message, sent *sentStore) (wan
 	m.deciding = true
 	defer func() { m.deciding = false }()
 	position := snap.PositionOf(msg.GetSnapshot().GetMetadata())
-	if err := receiver.Commit(position, sent.kind); err != nil {
-		return false, err
-	}
+	check(receiver.Commit(position, sent.kind))
 	m.world.counts["received "+map[snap.Kind]string{snap.Whole: "stores", snap.Delta: "deltas"}[sent.kind]]++
 	m.doom()
 	answer := m.node.BeginSnapshot(msg)
 	m.await(p, func() bool { return poll(answer, &wanted) })
 	if !wanted {
-		return false, m.snaps.Discard(position)
+		check(m.snaps.Discard(position))
 	}
-	return true, nil
+	return wanted
 }
 
 // isolate cuts all connections of a machine.

@@ -17,9 +17,8 @@ const maxObservers = 3
 
 // observing is what the machine of an observer has besides that of a member.
 type observing struct {
-	inMemory bool    // its copy does not survive the process
-	prefers  int     // the observer that it asks first to be its source; itself: it asks members only
-	stream   *stream // to its source; nil while it has none
+	inMemory bool // its copy does not survive the process
+	prefers  int  // the observer that it asks first to be its source; itself: it asks members only
 }
 
 // newObserver returns the machine of an observer. No member ever gets its ID. It prefers an earlier observer, so that
@@ -34,13 +33,11 @@ func newObserver(w *world, number int) *machine {
 // peer.Server.Observe on the other.
 type stream struct {
 	observer, source   *machine
-	observing, serving int            // the processes that it connects
-	feed               *raftnode.Feed // nil until the source has accepted the observer
-	heard              time.Time      // when the observer last got a message
-	stalled            bool           // a cut has lost a message, so later ones do not arrive
-	closed             bool           // the observer has given it up
-	needsStore         bool           // the observer is getting the source's store
-	unread             []func()       // messages that have arrived since then
+	observing, serving int               // the processes that it connects
+	feed               *raftnode.Feed    // nil until the source has accepted the observer
+	stalled            bool              // a cut has lost a message, so later ones do not arrive
+	closed             bool              // the observer has given it up
+	unread             []*raftpb.Message // have arrived at the observer
 }
 
 // followSources keeps an observer connected to one source after the other.
@@ -71,19 +68,23 @@ func (s *stream) follow(p *process) {
 	patience := 2 * time.Duration(c.node.ElectionTicks) * c.node.Tick
 	at := m.store.LastLink()
 	s.send(m, s.source, func() { s.source.task(func(p *process) { s.serve(p, at) }) })
-	for working := true; working; {
-		s.heard = m.now()
-		for _, read := range s.unread {
-			m.after(0, read)
+	for {
+		deadline := m.now().Add(patience)
+		m.await(p, func() bool { return s.over() || len(s.unread) > 0 || m.now().After(deadline) })
+		if s.over() || len(s.unread) == 0 {
+			break
 		}
-		s.unread = nil
-		m.await(p, func() bool { return s.over() || s.needsStore || m.now().Sub(s.heard) > patience })
-		working = s.needsStore && !s.over() && s.getStore(p)
-		s.needsStore = false
+		msg := s.unread[0]
+		s.unread, m.stream = s.unread[1:], s
+		if msg.GetType() != raftpb.MsgSnap {
+			m.step("fed", s.source.id, msg)
+		} else if catch[failed](func() { s.getStore(p) }).error != nil {
+			break
+		}
 	}
 	s.closed = true
-	if m.observing.stream == s {
-		m.observing.stream = nil
+	if m.stream == s {
+		m.stream = nil
 		m.node.FeedLost()
 	}
 }
@@ -111,18 +112,20 @@ func (s *stream) send(from, to *machine, arrive func()) {
 // serve sends the observer the entries after at, its last one.
 func (s *stream) serve(p *process, at kvcore.Link) {
 	m := s.source
-	if applied, _ := m.store.Applied(); applied < at.Index {
-		if err := m.nodeFor(p).ReadIndex(context.Background()); err != nil {
-			s.send(m, s.observer, func() { s.closed = true })
-			return
-		}
+	if applied, _ := m.store.Applied(); applied < at.Index && m.nodeFor(p).ReadIndex(context.Background()) != nil {
+		s.send(m, s.observer, func() { s.closed = true })
+		return
 	}
 	index, err := peer.FeedAfter(m.store.Store, at)
 	m.world.require(err == nil, "%d does not feed the observer %d after entry %d: %v", m.id, s.observer.id, at.Index, err)
 	feed := m.node.Feed(s.observer.id, index)
 	defer feed.Close()
 	s.feed = feed
-	s.beat()
+	m.task(func(p *process) {
+		for p.sleep(m.world.config.node.Tick); !s.over(); p.sleep(m.world.config.node.Tick) {
+			s.toObserver(feed.Heartbeat())
+		}
+	})
 	for !s.over() {
 		for next := feed.Next(); next != nil; next = feed.Next() {
 			s.toObserver(next)
@@ -132,40 +135,19 @@ func (s *stream) serve(p *process, at kvcore.Link) {
 	}
 }
 
-func (s *stream) beat() {
-	s.source.after(s.source.world.config.node.Tick, func() {
-		if !s.over() {
-			s.toObserver(s.feed.Heartbeat())
-			s.beat()
-		}
-	})
-}
-
 // toObserver sends a message unless it is nil.
 func (s *stream) toObserver(msg *raftpb.Message) {
 	m, w := s.observer, s.observer.world
 	if msg == nil {
 		return
 	}
+	send := func(msg *raftpb.Message) { s.send(s.source, m, func() { s.unread = append(s.unread, msg) }) }
 	if msg.GetType() == raftpb.MsgSnap { // it is no raft message on the wire, and never lost
-		s.send(s.source, m, func() { s.read(func() { s.needsStore = true }) })
+		send(msg)
 		return
 	}
 	w.require(msg.GetFrom() != raft.None && msg.GetTerm() != 0, "%d sends observer %d a message that it refuses: %v", s.source.id, m.id, msg)
-	w.network.carry(proto.CloneOf(msg), func(msg *raftpb.Message) {
-		s.send(s.source, m, func() { s.read(func() { m.step("fed", s.source.id, msg) }) })
-	})
-}
-
-// read handles something that has arrived at the observer, later if the observer gets a store now.
-func (s *stream) read(handle func()) {
-	if s.needsStore {
-		s.unread = append(s.unread, func() { s.read(handle) })
-		return
-	}
-	s.heard = s.observer.now()
-	s.observer.observing.stream = s
-	handle()
+	w.network.carry(proto.CloneOf(msg), send)
 }
 
 func (s *stream) toSource(msg *raftpb.Message) {
@@ -187,33 +169,21 @@ func (s *stream) answer(msg *raftpb.Message) {
 	})
 }
 
-// getStore gets the source's store, or what the observer lacks of it. It reports whether raft installs it.
-func (s *stream) getStore(p *process) bool {
-	m := s.observer
-	held, err := m.holds(p)
-	if err != nil {
-		return false
-	}
+// getStore gets the source's store, or what the observer lacks of it. Unless raft installs it, the connection ends.
+func (s *stream) getStore(p *process) {
+	m, n := s.observer, s.observer.nodeFor(p)
+	held := n.held()
 	var got *sentStore
-	late := false
-	s.send(m, s.source, func() {
-		s.source.task(func(p *process) {
-			if sent := s.source.pack(p, held, true); sent != nil {
-				s.send(s.source, m, func() { got = sent })
-			}
-		})
-	})
-	m.after(storeTimeout, func() { late = true })
-	m.await(p, func() bool { return got != nil || late || s.over() })
-	if got == nil || len(got.snapshot.Metadata.ConfState.GetVoters()) == 0 {
-		return false
+	answered := !s.over() && m.ask(p, s.source, func(source taskNode) { got = source.pack(held, true) })
+	if !answered || len(got.snapshot.Metadata.ConfState.GetVoters()) == 0 {
+		s.closed = true
+		return
 	}
 	meta := got.snapshot.Metadata
-	wanted, err := m.receive(p, &raftpb.Message{
-		Type: raftpb.MsgSnap.Enum(), From: &meta.ConfState.Voters[0], To: &m.id, Term: meta.Term, Snapshot: got.snapshot,
-	}, got)
-	if err == nil && !wanted && meta.GetIndex() > m.node.Status().Committed {
-		m.world.violate("observer %d refuses a store that ends at entry %d: %+v", m.id, meta.GetIndex(), m.node.Status())
+	msg := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &meta.ConfState.Voters[0], To: &m.id, Term: meta.Term, Snapshot: got.snapshot}
+	if !n.receive(msg, got) {
+		s.closed = true
+		m.world.require(meta.GetIndex() <= n.Status().Committed,
+			"observer %d refuses a store that ends at entry %d: %+v", m.id, meta.GetIndex(), n.Status())
 	}
-	return wanted && err == nil
 }

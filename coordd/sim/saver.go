@@ -40,7 +40,8 @@ func newSaver(w *world) *saver {
 				cut := damage{err: errSaverPower, after: s.random.IntN(100), last: true, match: func(disk.Op) bool { return true }}
 				s.disk.SetFault(cut.strike)
 			}
-			if err := s.follow(p); err != nil && !errors.Is(err, errSaverPower) && !errors.Is(err, errSourceGone) && !errors.Is(err, backup.ErrCannotContinue) {
+			err := catch[failed](func() { s.follow(p) }).error
+			if err != nil && !errors.Is(err, errSaverPower) && !errors.Is(err, errSourceGone) && !errors.Is(err, backup.ErrCannotContinue) {
 				w.violate("the backup fails: %v", err)
 			}
 			s.disk.Crash(s.random.Uint64())
@@ -52,39 +53,36 @@ func newSaver(w *world) *saver {
 	return s
 }
 
-// follow records some files from a machine that has applied everything, as one has after a read index.
-func (s *saver) follow(p *process) error {
+// follow records some files from a machine that has applied everything, as one has after a read index. It
+// panics with failed.
+func (s *saver) follow(p *process) {
 	w := s.world
 	current := slices.DeleteFunc(running(w.hosts()), func(m *machine) bool {
 		index, _ := m.store.Applied()
 		return index != w.truth.last() || m.store.EpochDue()
 	})
 	if len(current) == 0 {
-		return nil
+		return
 	}
 	m := oneOf(s.random, current...)
 	process := m.process
-	recorder, err := s.dir.Record(w.config.node.Logger)
-	if err != nil {
-		return err
-	}
+	recorder := must(s.dir.Record(w.config.node.Logger))
 	feed := s.feed(p, m, recorder)
-	err = feed.Start(recorder.Request())
-	for steps := s.random.IntN(40); err == nil && steps > 0; steps-- {
+	check(feed.Start(recorder.Request()))
+	for range s.random.IntN(40) {
 		if p.sleep(between(s.random, 0, s.pace)); m.process != process {
-			return nil
+			return
 		}
 		switch s.random.IntN(20) {
 		case 0:
 			base := recorder.ForBase()
-			err = s.feed(p, m, base).Start(base.Request())
+			check(s.feed(p, m, base).Start(base.Request()))
 		case 1, 2, 3, 4, 5:
-			err = feed.Continue()
+			check(feed.Continue())
 		default:
-			err = feed.EndFile(func() (int64, error) { return 0, nil })
+			check(feed.EndFile(func() (int64, error) { return 0, nil }))
 		}
 	}
-	return err
 }
 
 func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {

@@ -109,17 +109,14 @@ func (m *machine) openStore(string) (backend.Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := m.stores[content]
-	if b == nil && strings.HasPrefix(content, "store ") {
-		b = backend.NewMemory()
+	switch {
+	case m.stores[content] != nil:
+	case strings.HasPrefix(content, "store "):
+		m.stores[content] = backend.NewMemory()
+	default:
+		m.stores[content], err = backend.RestoreMemory(strings.NewReader(content))
 	}
-	if b == nil {
-		if b, err = backend.RestoreMemory(strings.NewReader(content)); err != nil {
-			return nil, err
-		}
-	}
-	m.stores[content] = b
-	return fallible{b, m}, nil
+	return fallible{m.stores[content], m}, err
 }
 
 // fallible is a store whose commits can fail like the disk. Commits of a flush also take

@@ -49,7 +49,7 @@ func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
 	begun, err := n.BeginConfChange(proto.CloneOf(req))
 	result := n.wait(context.Background(), begun, err)
 	if err == nil {
-		n.machine.await(n.process, n.BeginFlush())
+		n.await(context.Background(), n.BeginFlush())
 	}
 	return result
 }
@@ -59,11 +59,9 @@ func (n taskNode) wait(ctx context.Context, begun raftnode.Begun, err error) (re
 	if err != nil {
 		return kvcore.Result{Err: err}
 	}
-	n.machine.await(n.process, func() (done bool) {
-		if result, done = begun.Done(); !done && ctx.Err() != nil {
-			result, done = kvcore.Result{Err: ctx.Err()}, true
-		}
-		return done
+	n.machine.await(n.process, func() bool {
+		result.Err = ctx.Err()
+		return poll(begun, &result) || result.Err != nil
 	})
 	return result
 }

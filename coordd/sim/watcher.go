@@ -90,8 +90,8 @@ func (c *watcher) see(m *machine, got []*mvccpb.Event, progress int64) {
 
 // lose handles a compaction of events that the watcher has not seen.
 func (c *watcher) lose(compact int64) {
-	if model := c.world.truth.model; c.next >= compact || compact > model.Compact {
-		c.world.violate("a watch at revision %d is told that it is compacted up to %d; the model is, up to %d", c.next, compact, model.Compact)
-	}
+	limit := c.world.truth.model.Compact
+	c.world.require(c.next < compact && compact <= limit,
+		"a watch at revision %d is told that it is compacted up to %d; the model is, up to %d", c.next, compact, limit)
 	c.next = compact
 }

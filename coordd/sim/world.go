@@ -24,6 +24,7 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash"
@@ -95,9 +96,7 @@ type world struct {
 func newWorld(o Options) *world {
 	w := &world{options: o, leaders: map[uint64]reign{}, counts: map[string]int{}, trace: fnv.New64a()}
 	w.config = newConfig(w.stream("config"))
-	if o.Length > 0 {
-		w.config.length = o.Length
-	}
+	w.config.length = cmp.Or(o.Length, w.config.length)
 	w.network = network{world: w, random: w.stream("network"), last: map[[2]uint64]time.Duration{}}
 	w.truth = newTruth(w)
 	return w
