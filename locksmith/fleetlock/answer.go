@@ -28,61 +28,45 @@ func (a *answer) Error() string { return a.Value }
 
 // Errors in requests that package slots does not check.
 var (
-	errNotFound  = &answer{http.StatusNotFound, "not_found", "not found: use /v1/pre-reboot or /v1/steady-state below the base URL"}
-	errMethod    = &answer{http.StatusMethodNotAllowed, "method_not_allowed", "use POST"}
-	errToken     = &answer{http.StatusUnauthorized, "unauthorized", "a valid token is required, as bearer token or as password of basic authentication"}
-	errTokenFile = &answer{http.StatusInternalServerError, kindInternal, "cannot read the token file"}
-	errHeader    = &answer{http.StatusBadRequest, "missing_fleet_lock_header", "the header fleet-lock-protocol: true is missing"}
-	errTooLarge  = &answer{http.StatusRequestEntityTooLarge, "invalid_request", "the request body is too large"}
-	errBody      = &answer{http.StatusBadRequest, "invalid_request", "invalid FleetLock request"}
-	errGroup     = &answer{http.StatusBadRequest, "unknown_group", "unknown group"}
+	errNotFound = &answer{http.StatusNotFound, "not_found", "not found: use /v1/pre-reboot or /v1/steady-state below the base URL"}
+	errMethod   = &answer{http.StatusMethodNotAllowed, "method_not_allowed", "use POST"}
+	errToken    = &answer{http.StatusUnauthorized, "unauthorized", "a valid token is required, as bearer token or as password of basic authentication"}
+	errHeader   = &answer{http.StatusBadRequest, "missing_fleet_lock_header", "the header fleet-lock-protocol: true is missing"}
+	errTooLarge = &answer{http.StatusRequestEntityTooLarge, "invalid_request", "the request body is too large"}
+	errBody     = &answer{http.StatusBadRequest, "invalid_request", "invalid FleetLock request"}
+	errGroup    = &answer{http.StatusBadRequest, "unknown_group", "unknown group"}
 )
 
 const (
-	kindUnavailable = "store_unavailable"
-	kindInternal    = "internal_error"
-
 	maxValueBytes  = 1 << 10 // of the text in a response
 	maxNamedHolder = 5       // holders that a response names
 )
 
-// refusals maps other errors to responses; the first match counts. There are few kinds,
-// because clients use them as labels of metrics.
-var refusals = []struct {
-	answer
-	of []error
-}{
-	{answer{http.StatusBadRequest, "invalid_request", ""}, []error{slots.ErrName}},
-	{answer{http.StatusConflict, "failed_lock_semaphore_full", ""}, []error{slots.ErrFull}},
-	{answer{http.StatusConflict, "failed_lock_refused", ""}, []error{slots.ErrRefused}},
-	{answer{http.StatusForbidden, "permission_denied", ""}, []error{
-		rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound,
-		rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed,
-	}},
-	{answer{http.StatusServiceUnavailable, kindUnavailable, ""}, []error{
-		rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt, rpctypes.ErrNoSpace,
-		context.DeadlineExceeded, context.Canceled,
-	}},
-}
-
+// answerTo converts an error to a response. There are few kinds, because clients use them as labels of metrics.
 func answerTo(err error) answer {
-	a := answer{http.StatusInternalServerError, kindInternal, ""}
-	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok && e.Code() == codes.Unavailable || status.Code(err) == codes.Unavailable {
-		a = answer{http.StatusServiceUnavailable, kindUnavailable, ""} // the client cannot reach the store
+	is := func(known ...error) bool {
+		return slices.ContainsFunc(known, func(target error) bool { return errors.Is(err, target) })
 	}
-	for _, r := range slices.Backward(refusals) {
-		if slices.ContainsFunc(r.of, func(known error) bool { return errors.Is(err, known) }) {
-			a = r.answer
-		}
+	text := line.Of(err.Error(), maxValueBytes)
+	ofStore, _ := errors.AsType[rpctypes.EtcdError](err)
+	switch refused, ok := errors.AsType[*answer](err); {
+	case ok:
+		return answer{refused.status, refused.Kind, text}
+	case is(slots.ErrName):
+		return answer{http.StatusBadRequest, "invalid_request", text}
+	case is(slots.ErrFull):
+		return answer{http.StatusConflict, "failed_lock_semaphore_full", text}
+	case is(slots.ErrRefused):
+		return answer{http.StatusConflict, "failed_lock_refused", text}
+	case is(rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound),
+		is(rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed):
+		return answer{http.StatusForbidden, "permission_denied", text}
+	case is(rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt, rpctypes.ErrNoSpace),
+		is(context.DeadlineExceeded, context.Canceled), ofStore.Code() == codes.Unavailable, status.Code(err) == codes.Unavailable:
+		return answer{http.StatusServiceUnavailable, "store_unavailable", text}
 	}
-	if refused, ok := errors.AsType[*answer](err); ok {
-		a = *refused
-	}
-	a.Value = line.Of(err.Error(), maxValueBytes)
-	if a.Kind == kindInternal { // a fault of the server, which may name files, only goes to its log
-		a.Value = "internal error; see the server's log"
-	}
-	return a
+	// A fault of the server, which may name files, only goes to its log.
+	return answer{http.StatusInternalServerError, "internal_error", "internal error; see the server's log"}
 }
 
 func (a answer) write(w http.ResponseWriter) {

@@ -75,9 +75,6 @@ func New(c Config) (*Handler, error) {
 			return nil, fmt.Errorf("fleetlock: %w", err)
 		}
 	}
-	if c.Timeout < 0 {
-		return nil, fmt.Errorf("fleetlock: a timeout of %v is below 0", c.Timeout)
-	}
 	if _, err := readTokens(c.TokenFile); c.TokenFile != "" && err != nil {
 		return nil, err
 	}
@@ -87,50 +84,39 @@ func New(c Config) (*Handler, error) {
 	}, []string{"operation", "result"})}, nil
 }
 
-type operation func(*Handler, context.Context, *slots.Group, string) error
-
-var operations = map[string]operation{"v1/pre-reboot": (*Handler).preReboot, "v1/steady-state": (*Handler).steadyState}
+// operations maps a path to its name in metrics and logs.
+var operations = map[string]string{"v1/pre-reboot": "pre-reboot", "v1/steady-state": "steady-state"}
 
 // ServeHTTP answers every request with JSON. It accepts a doubled slash before
 // the path, because clients add one even if the base URL ends in a slash.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	path := strings.TrimLeft(r.URL.Path, "/")
-	run, name := operations[path], strings.TrimPrefix(path, "v1/")
-	if run == nil {
-		name = "unknown" // in the metrics
+	operation := cmp.Or(operations[strings.TrimLeft(r.URL.Path, "/")], "unknown")
+	a := answer{status: http.StatusOK}
+	if err := h.serve(w, r, operation); err != nil {
+		// Only faults of the server are warnings: clients learn of their own errors, and anybody can cause any number of them.
+		level := slog.LevelDebug
+		if a = answerTo(err); a.status >= http.StatusInternalServerError && !errors.Is(err, context.Canceled) {
+			level = slog.LevelWarn
+		}
+		h.Logger.Log(r.Context(), level, "FleetLock request refused", "operation", operation, "kind", a.Kind, "error", err)
 	}
-	a := h.answer(w, r, name, run)
-	h.requests.WithLabelValues(name, cmp.Or(a.Kind, "ok")).Inc()
+	h.requests.WithLabelValues(operation, cmp.Or(a.Kind, "ok")).Inc()
 	a.write(w)
 }
 
-// answer recovers from panics, so that the client gets an answer. It logs errors, and only faults of the
-// server as warnings: clients learn of their own errors, and anybody can cause any number of them.
-func (h *Handler) answer(w http.ResponseWriter, r *http.Request, name string, run operation) (a answer) {
+// serve checks a request, from its path to its body, and executes it. It recovers from panics, so that the
+// client gets an answer.
+func (h *Handler) serve(w http.ResponseWriter, r *http.Request, operation string) (err error) {
 	defer func() {
 		if why := recover(); why != nil {
-			h.Logger.Error("FleetLock request failed", "operation", name, "panic", why, "stack", string(debug.Stack()))
-			a = answerTo(fmt.Errorf("fleetlock: %v", why))
+			h.Logger.Error("FleetLock request failed", "operation", operation, "panic", why, "stack", string(debug.Stack()))
+			err = fmt.Errorf("fleetlock: %v", why)
 		}
 	}()
 	ctx, cancel := context.WithTimeout(r.Context(), h.Timeout)
 	defer cancel()
-	err := h.serve(ctx, w, r, run)
-	if err == nil {
-		return answer{status: http.StatusOK}
-	}
-	a, level := answerTo(err), slog.LevelDebug
-	if a.status >= http.StatusInternalServerError && !errors.Is(err, context.Canceled) {
-		level = slog.LevelWarn
-	}
-	h.Logger.Log(ctx, level, "FleetLock request refused", "operation", name, "kind", a.Kind, "error", err)
-	return a
-}
-
-// serve checks a request, from its path to its body, and executes it.
-func (h *Handler) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, run operation) error {
 	switch {
-	case run == nil:
+	case operation == "unknown":
 		return errNotFound
 	case r.Method != http.MethodPost:
 		return errMethod
@@ -145,11 +131,14 @@ func (h *Handler) serve(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	if err != nil {
 		return err
 	}
-	group, err := slots.NewGroup(h.Client, h.Prefix, name)
-	if err != nil {
+	switch group, err := slots.NewGroup(h.Client, h.Prefix, name); {
+	case err != nil:
 		return err
+	case operation == "pre-reboot":
+		return h.preReboot(ctx, group, id)
+	default:
+		return h.steadyState(ctx, group, id)
 	}
-	return run(h, ctx, group, id)
 }
 
 func (h *Handler) preReboot(ctx context.Context, g *slots.Group, id string) error {

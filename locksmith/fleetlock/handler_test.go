@@ -1,6 +1,7 @@
 package fleetlock
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 )
@@ -193,7 +195,7 @@ func testGroups(t *testing.T, h *Handler) {
 	}
 	for _, c := range []Config{
 		{Groups: []string{"a b"}}, {Groups: []string{""}}, {Groups: []string{"../x"}}, {Groups: []string{strings.Repeat("a", 257)}},
-		{Timeout: -1}, {TokenFile: "/nonexistent"},
+		{TokenFile: "/nonexistent"},
 	} {
 		if _, err := New(c); err == nil {
 			t.Errorf("New accepts %+v", c)
@@ -481,18 +483,25 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("docs/FLEETLOCK.md has no row for %s with %d", kind, status)
 		}
 	}
-	for _, r := range []*answer{errNotFound, errMethod, errToken, errTokenFile, errHeader, errTooLarge, errBody, errGroup} {
+	for _, r := range []*answer{errNotFound, errMethod, errToken, errHeader, errTooLarge, errBody, errGroup} {
 		check(r, r.status, r.Kind)
 	}
-	for _, r := range refusals {
-		for _, err := range r.of {
-			check(err, r.status, r.Kind)
-		}
+	check(slots.ErrName, 400, "invalid_request")
+	check(slots.ErrFull, 409, "failed_lock_semaphore_full")
+	check(slots.ErrRefused, 409, "failed_lock_refused")
+	for _, err := range []error{
+		rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed,
+	} {
+		check(err, 403, "permission_denied")
 	}
+	for _, err := range []error{
+		rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt, rpctypes.ErrNoSpace,
+		rpctypes.ErrNoLeader, rpctypes.ErrGRPCNoLeader, context.DeadlineExceeded, context.Canceled,
+	} {
+		check(err, 503, "store_unavailable")
+	}
+	check(errors.New("anything"), 500, "internal_error")
 	if len(kinds) > 12 {
 		t.Errorf("there are %d kinds, but the protocol recommends few", len(kinds))
-	}
-	if a := answerTo(errors.New("anything")); a.status != 500 || a.Kind != kindInternal {
-		t.Errorf("the answer to an unknown error is %+v, want 500", a)
 	}
 }

@@ -28,10 +28,10 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) (id, group string
 	connection := http.NewResponseController(w)
 	_ = connection.SetReadDeadline(time.Now().Add(h.Timeout))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+		return "", "", errTooLarge
+	}
 	if err != nil {
-		if _, large := errors.AsType[*http.MaxBytesError](err); large {
-			return "", "", errTooLarge
-		}
 		return "", "", fmt.Errorf("%w: %w", errBody, err)
 	}
 	_ = connection.SetReadDeadline(time.Time{}) // net/http continues to read, to notice that the client leaves
@@ -68,18 +68,16 @@ func (h *Handler) authorize(r *http.Request) error {
 	}
 	tokens, err := readTokens(h.TokenFile)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errTokenFile, err)
+		return fmt.Errorf("cannot read the token file: %w", err)
 	}
 	shown := sha256.Sum256([]byte(tokenOf(r)))
-	known := 0
 	for _, token := range tokens {
 		sum := sha256.Sum256([]byte(token)) // equal lengths, so that the comparison reveals nothing about the tokens
-		known |= subtle.ConstantTimeCompare(shown[:], sum[:])
+		if subtle.ConstantTimeCompare(shown[:], sum[:]) == 1 {
+			return nil
+		}
 	}
-	if known == 0 {
-		return errToken
-	}
-	return nil
+	return errToken
 }
 
 // tokenOf returns a bearer token or the password of basic authentication. Zincati and
