@@ -18,7 +18,7 @@ type Groups struct {
 	Revision int64                 `json:"revision"`
 }
 
-func (h *Handler) groups(ctx context.Context, q *request) (any, error) {
+func (q *request) groups(ctx context.Context) (any, error) {
 	s, err := q.in.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -26,29 +26,29 @@ func (h *Handler) groups(ctx context.Context, q *request) (any, error) {
 	return &Groups{s.States(), s.Terms, s.Damaged, s.Revision}, nil
 }
 
-func (h *Handler) plan(ctx context.Context, q *request) (any, error) {
+func (q *request) plan(ctx context.Context) (any, error) {
 	return plan.Read(ctx, q.in)
 }
 
-func (h *Handler) turns(ctx context.Context, q *request) (any, error) {
+func (q *request) turns(ctx context.Context) (any, error) {
 	return plan.ReadForecast(ctx, q.in, time.Now())
 }
 
-func (h *Handler) explain(ctx context.Context, q *request) (any, error) {
+func (q *request) explain(ctx context.Context) (any, error) {
 	if q.Machine == "" {
 		return nil, errNoMachine
 	}
 	return plan.Explain(ctx, q.in, q.Machine, time.Now())
 }
 
-func (h *Handler) history(ctx context.Context, q *request) (any, error) {
+func (q *request) history(ctx context.Context) (any, error) {
 	if q.Lines < 1 {
 		return nil, invalid("lines is %d: give at least 1", q.Lines)
 	}
 	return q.of.History(ctx, q.Lines)
 }
 
-func (h *Handler) pause(ctx context.Context, q *request) (any, error) {
+func (q *request) pause(ctx context.Context) (any, error) {
 	if q.Reason == "" {
 		return nil, errNoReason
 	}
@@ -56,7 +56,7 @@ func (h *Handler) pause(ctx context.Context, q *request) (any, error) {
 	return p, q.of.Pause(ctx, p)
 }
 
-func (h *Handler) resume(ctx context.Context, q *request) (any, error) {
+func (q *request) resume(ctx context.Context) (any, error) {
 	t, err := q.of.Terms(ctx)
 	was := t.Standing
 	if err != nil || was.Pause == nil && was.Failures == 0 {
@@ -65,7 +65,7 @@ func (h *Handler) resume(ctx context.Context, q *request) (any, error) {
 	return was, q.of.Resume(ctx, q.by, time.Now())
 }
 
-func (h *Handler) setMax(ctx context.Context, q *request) (any, error) {
+func (q *request) setMax(ctx context.Context) (any, error) {
 	if q.Max == nil {
 		return nil, invalid("max is missing: give the number of machines that may be down at once")
 	}
@@ -73,7 +73,7 @@ func (h *Handler) setMax(ctx context.Context, q *request) (any, error) {
 	return map[string]int{"old_max": old, "max": *q.Max}, err
 }
 
-func (h *Handler) unlock(ctx context.Context, q *request) (any, error) {
+func (q *request) unlock(ctx context.Context) (any, error) {
 	switch {
 	case q.Machine == "":
 		return nil, errNoMachine

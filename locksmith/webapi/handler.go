@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
@@ -55,21 +56,21 @@ func New(c Config) *Handler {
 type route struct {
 	methods string // separated by ", "
 	fields  string // that a request may have, separated by blanks
-	answer  func(*Handler, context.Context, *request) (any, error)
+	answer  func(*request, context.Context) (any, error)
 }
 
 // routes maps the path after base to its route. The answer to watch is a stream.
 var routes = map[string]route{
-	"groups":  {"GET, POST", "", (*Handler).groups},
-	"plan":    {"GET, POST", "group", (*Handler).plan},
+	"groups":  {"GET, POST", "", (*request).groups},
+	"plan":    {"GET, POST", "group", (*request).plan},
 	"watch":   {"GET, POST", "group", nil},
-	"turns":   {"GET, POST", "group", (*Handler).turns},
-	"explain": {"GET, POST", "group machine", (*Handler).explain},
-	"history": {"GET, POST", "group cluster lines", (*Handler).history},
-	"pause":   {"POST", "group cluster reason", (*Handler).pause},
-	"resume":  {"POST", "group cluster", (*Handler).resume},
-	"set-max": {"POST", "group max", (*Handler).setMax},
-	"unlock":  {"POST", "group machine reason fence force", (*Handler).unlock},
+	"turns":   {"GET, POST", "group", (*request).turns},
+	"explain": {"GET, POST", "group machine", (*request).explain},
+	"history": {"GET, POST", "group cluster lines", (*request).history},
+	"pause":   {"POST", "group cluster reason", (*request).pause},
+	"resume":  {"POST", "group cluster", (*request).resume},
+	"set-max": {"POST", "group max", (*request).setMax},
+	"unlock":  {"POST", "group machine reason fence force", (*request).unlock},
 }
 
 // Patterns returns the patterns of all routes for http.ServeMux.
@@ -117,19 +118,12 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	if route.answer == nil {
 		return h.watch(r.Context(), w, q)
 	}
-	var text []byte
-	err = h.inTurn(r.Context(), func(ctx context.Context) (err error) {
+	return h.respond(r.Context(), w, func(ctx context.Context) (any, error) {
 		if q.by, err = h.operator(r); err != nil {
-			return err
+			return nil, err
 		}
-		document, err := route.answer(h, ctx, q)
-		text = encode(document)
-		return err
+		return route.answer(q, ctx)
 	})
-	if err != nil {
-		return err
-	}
-	return h.send(w, text)
 }
 
 // operator returns who makes a request, for the history.
@@ -143,8 +137,9 @@ func (h *Handler) operator(r *http.Request) (string, error) {
 	return user + "@" + address, nil
 }
 
-// inTurn calls f for at most readers requests at once. A request without permission to read does not wait.
-func (h *Handler) inTurn(ctx context.Context, f func(context.Context) error) error {
+// respond sends the document that answer returns, unless it is nil. At most readers requests make their documents at
+// once. A request without permission to read does not wait for that.
+func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer func(context.Context) (any, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if _, err := h.Client.Get(ctx, keys, clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil {
@@ -153,8 +148,15 @@ func (h *Handler) inTurn(ctx context.Context, f func(context.Context) error) err
 	if err := h.reading.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer h.reading.Release(1)
-	return f(ctx)
+	release := sync.OnceFunc(func() { h.reading.Release(1) })
+	defer release()
+	document, err := answer(ctx)
+	if err != nil || document == nil {
+		return err
+	}
+	text := encode(document)
+	release() // a slow client must not hold up others
+	return h.send(w, text)
 }
 
 // encode returns a document as one line.

@@ -38,24 +38,21 @@ func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.
 	}
 	defer stop()
 	rested := time.After(rest)
-	said, text := *shown, []byte(nil)
-	err = h.inTurn(ctx, func(ctx context.Context) error {
-		plan, err := plan.Read(ctx, group)
+	var digest string
+	err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
+		p, err := plan.Read(ctx, group)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if said = plan.Digest(); said != *shown {
-			text = encode(plan)
+		if digest = p.Digest(); digest == *shown {
+			return nil, nil
 		}
-		return nil
+		return p, nil
 	})
-	if err == nil && text != nil {
-		err = h.send(w, text)
-	}
 	if err != nil {
 		return err
 	}
-	*shown = said
+	*shown = digest
 	_ = http.NewResponseController(w).Flush() // an error means that the client has gone
 	select {
 	case <-changed:
