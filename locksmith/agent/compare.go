@@ -20,68 +20,51 @@ const (
 	leave                  // nothing: somebody else has the slot, and an operator must decide
 )
 
-// here is what a machine knows about itself.
-type here struct {
-	state    State // of its agent
-	hostname string
-	bootID   string
-	boots    []string // boot ids that it has had
-	claims   []string // of slots that it has had, see slots.Record.Claim
-	drained  bool     // programs before a reboot may have run, and those after it have not
-}
-
 // owns reports whether a slot with the machine's id belongs to this machine, and not to a
 // clone. The machine recognizes its boots and its claims. Host names change, and clones may
 // share them. So they only count when an agent starts, and for a record without a claim, such
 // as one of another program.
-func (h *here) owns(r *slots.Record) bool {
+func (a *Agent) owns(r *slots.Record) bool {
 	switch {
-	case r.BootID != "" && r.BootID == h.bootID:
+	case r.BootID != "" && r.BootID == a.bootID:
 		return true
 	case r.Claim != "":
-		return slices.Contains(h.claims, r.Claim)
-	case r.BootID != "" && slices.Contains(h.boots, r.BootID):
+		return r.Claim == a.claim || slices.Contains(a.memory.Claims, r.Claim)
+	case r.BootID != "" && slices.Contains(slices.Concat(a.memory.Boots, a.Boots), r.BootID):
 		return true
 	}
-	return h.state == Starting && (r.Hostname == "" || slots.SameHost(r.Hostname, h.hostname))
+	return a.state == Starting && (r.Hostname == "" || slots.SameHost(r.Hostname, a.Self.Hostname))
 }
 
 // compare compares the machine with the record of its slot; nil is no slot. why is for people.
 // TestCompare has the table of all combinations.
-func compare(h *here, r *slots.Record) (do answer, why string) {
+func (a *Agent) compare(r *slots.Record) (do answer, why string) {
 	switch {
-	case r == nil && h.drained:
+	case r == nil && a.isDrained():
 		return undrain, "the machine is drained, and somebody has released its slot"
 	case r == nil:
 		return carryOn, ""
 	}
-	sameBoot := r.BootID == h.bootID
+	sameBoot := r.BootID == a.bootID
 	isBack := r.Phase == slots.Back || r.Phase == slots.Verifying
 	byAgent := r.TakenBy == slots.TakenByAgent
 	switch {
 	case !byAgent && !isBack && (sameBoot || r.Phase != slots.Rebooting):
 		why = fmt.Sprintf("%s holds the slot of this machine: %s", r.TakenBy, r.Reason)
-	case !h.owns(r):
+	case !a.owns(r):
 		why = fmt.Sprintf("%s has the same machine id and holds a slot: %s", r.Name(), r.Reason)
 	case isBack, !sameBoot:
 		return comeBack, "the machine has booted"
-	case r.Claim == "" && h.state != Starting && h.state != Queued: // locksmithctl reboot may be running
+	case r.Claim == "" && a.state != Starting && a.state != Queued: // locksmithctl reboot may be running
 		why = fmt.Sprintf("another program has taken the slot of this machine: %s", r.Reason)
 	default:
 		return resume, "only the agent was restarted"
 	}
 	why += "; " + r.HowToRelease()
-	if h.drained {
+	if a.isDrained() {
 		return undrain, why
 	}
 	return leave, why
-}
-
-func (a *Agent) here() *here {
-	return &here{
-		state: a.state, hostname: a.Self.Hostname, bootID: a.bootID,
-		boots: slices.Concat(a.memory.Boots, a.Boots), claims: append(slices.Clone(a.memory.Claims), a.claim), drained: a.isDrained(),
-	}
 }
 
 // find reads the slots with this machine's id and compares. If its group has none of its own, a slot
@@ -96,11 +79,11 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do answer, why strin
 		return nil, carryOn, "", err
 	}
 	a.foreign = ""
-	do, why = compare(a.here(), nil)
+	do, why = a.compare(nil)
 	for _, slot := range found {
 		r := &slot.Record
 		isInGroup := r.Group == a.Group.Name()
-		switch answer, because := compare(a.here(), r); {
+		switch answer, because := a.compare(r); {
 		case (answer == resume || answer == comeBack) && (isInGroup || r.TakenBy == slots.TakenByAgent && r.Hostname != ""):
 			return slot, answer, because, nil
 		case isInGroup:
@@ -172,7 +155,7 @@ func (a *Agent) releaseOld(ctx context.Context, slot *slots.Slot, now time.Time)
 // foreignInQueue returns why the agent must not use a slot that was granted to its
 // machine id while it waits, or "".
 func (a *Agent) foreignInQueue(r slots.Record) string {
-	do, why := compare(a.here(), &r)
+	do, why := a.compare(&r)
 	if do == resume {
 		return ""
 	}

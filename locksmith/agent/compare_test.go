@@ -88,7 +88,11 @@ func combinations() (all []combination) {
 func TestCompare(t *testing.T) {
 	used := map[int]bool{}
 	for _, c := range combinations() {
-		h := &here{state: c.state, hostname: "web-3", bootID: "this", boots: []string{"earlier", "this"}, claims: []string{"own"}, drained: c.drained}
+		a := &Agent{state: c.state, bootID: "this", memory: memory{Boots: []string{"earlier", "this"}, Claims: []string{"own"}}}
+		a.Self.Hostname = "web-3"
+		if c.drained {
+			a.memory.Drained = "earlier"
+		}
 		var r *slots.Record
 		if c.slot {
 			r = &slots.Record{ID: "m1", Group: "web", TakenBy: c.program, Phase: c.phase, BootID: c.boot, Claim: c.claim, Hostname: "web-3.example.com", Reason: "a new kernel"}
@@ -108,7 +112,7 @@ func TestCompare(t *testing.T) {
 		if c.drained && (want == carryOn || want == leave) {
 			want = undrain
 		}
-		got, why := compare(h, r)
+		got, why := a.compare(r)
 		if got != want {
 			t.Errorf("%+v: the answer is %d, want %d: %s", c, got, want, answers[row].store)
 		}
