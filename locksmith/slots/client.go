@@ -88,22 +88,14 @@ func (c *ClientConfig) TLS() (*tls.Config, error) {
 func nameCause(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	err := invoke(ctx, method, req, reply, conn, opts...)
 	_, why, ok := strings.Cut(status.Convert(err).Message(), "latest balancer error: ")
-	if ok && status.Code(err) == codes.DeadlineExceeded {
-		return fmt.Errorf("%w: %s", context.DeadlineExceeded, innermost(why))
+	if !ok || status.Code(err) != codes.DeadlineExceeded {
+		return err
 	}
-	return err
-}
-
-// innermost returns the innermost error description: gRPC quotes descriptions inside others.
-func innermost(text string) string {
-	for {
-		_, quoted, ok := strings.Cut(text, "desc = ")
-		if !ok {
-			return strings.TrimPrefix(text, "transport: ")
-		}
-		text = quoted
-		if inner, err := strconv.Unquote(quoted); err == nil {
-			text = inner
+	for strings.Contains(why, "desc = ") { // gRPC quotes descriptions inside others; the innermost is the cause
+		_, why, _ = strings.Cut(why, "desc = ")
+		if inner, err := strconv.Unquote(why); err == nil {
+			why = inner
 		}
 	}
+	return fmt.Errorf("%w: %s", context.DeadlineExceeded, strings.TrimPrefix(why, "transport: "))
 }

@@ -27,7 +27,7 @@ type Snapshot struct {
 	Damaged  []*DamagedError       // values that could not be read; they are not in Groups
 	Revision int64
 
-	modified int64 // revision of the last change to a policy, a standing or the history
+	modified int64 // revision of the last change to a policy, a standing or the history; 1 if there was none
 	more     bool  // a limited read has left out keys
 	counted  int64 // keys in the range of the last read
 }
@@ -127,7 +127,7 @@ func (t *task) look(ops ...clientv3.Op) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	seen := &Snapshot{Groups: map[string]*GroupView{}, Revision: revision}
+	seen := &Snapshot{Groups: map[string]*GroupView{}, Revision: revision, modified: 1}
 	for _, answer := range answers {
 		seen.add(t.prefix, answer)
 	}

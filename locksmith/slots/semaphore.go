@@ -40,7 +40,7 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 	if err != nil {
 		return "", 0, err
 	}
-	v, index, err := g.begin(ctx, "read semaphore").readIndexed(g.HoldersPrefix())
+	v, err := g.begin(ctx, "read semaphore").view(g.HoldersPrefix(), g.lastEvent())
 	if err != nil {
 		return "", 0, err
 	}
@@ -53,18 +53,12 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 		shown.Holders = append(shown.Holders, r.ID)
 	}
 	b, err := json.Marshal(shown)
-	return string(b), index, err
+	return string(b), v.modified, err
 }
 
-// readIndexed reads a view, and the revision of the last change to the group's holders, policy or
-// standing, or to the terms of the cluster; 1 if there was none. The transaction that adds or removes
-// a holder also writes to the history.
-func (t *task) readIndexed(holders string) (v *Snapshot, index int64, err error) {
-	if v, err = t.view(holders, t.newest(1, clientv3.WithKeysOnly())); err != nil {
-		return nil, 0, err
-	}
-	return v, max(1, v.modified), nil
-}
+// lastEvent is the read that makes Snapshot.modified the index of a group's semaphore: the transaction
+// that adds or removes a holder also writes to the history.
+func (g *Group) lastEvent() clientv3.Op { return g.newest(1, clientv3.WithKeysOnly()) }
 
 // Groups returns the groups whose semaphores differ from a new one or cannot be read.
 func (s Semaphores) Groups(ctx context.Context) (groups []string, err error) {
@@ -97,13 +91,13 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		if t.lost != nil { // a second swap would undo later changes by others
 			return nil, t.lost
 		}
-		var v *Snapshot
-		if v, changed, err = t.readIndexed(g.allHolders()); err != nil {
+		v, err := t.view(g.allHolders(), g.lastEvent())
+		if err != nil {
 			return nil, err
 		}
 		t.require(g.noGrantSince(v))
 		t.require(clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
-		if index != 0 && index != changed {
+		if changed = v.modified; index != 0 && index != changed {
 			refusal = fmt.Sprintf("[%d != %d]", index, changed)
 		} else if ops, err = g.swap(v, to, time.Now()); err != nil {
 			refusal = err.Error()

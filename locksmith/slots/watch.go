@@ -50,11 +50,14 @@ func offer(changed chan<- error, err error) {
 func (g *Group) watchOnce(t *task, changed chan<- error) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(t.ctx))
 	defer cancel()
+	makesRoom := func(e *clientv3.Event) bool {
+		return e.Type == clientv3.EventTypeDelete || !strings.HasPrefix(string(e.Kv.Key), g.allHolders())
+	}
 	for resp := range g.client.Watch(ctx, g.prefix+"/slots/", clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 		if err := resp.Err(); err != nil {
 			return err
 		}
-		if resp.Created || slices.ContainsFunc(resp.Events, g.makesRoom) {
+		if resp.Created || slices.ContainsFunc(resp.Events, makesRoom) {
 			t.pause = firstPause
 			offer(changed, nil)
 		}
@@ -64,9 +67,4 @@ func (g *Group) watchOnce(t *task, changed chan<- error) error {
 	}
 	// The client closes the channel without an error when it gives up its stream.
 	return fmt.Errorf("the watch has ended: %w", rpctypes.ErrNoLeader)
-}
-
-// makesRoom reports whether the event may let a waiting machine go.
-func (g *Group) makesRoom(e *clientv3.Event) bool {
-	return e.Type == clientv3.EventTypeDelete || !strings.HasPrefix(string(e.Kv.Key), g.allHolders())
 }
