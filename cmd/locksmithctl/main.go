@@ -19,8 +19,9 @@ import (
 
 // Exit codes. Success is 0.
 const (
-	exitError = 1 // the command failed
-	exitUsage = 2 // wrong command line
+	exitError       = 1   // the command failed
+	exitUsage       = 2   // wrong command line
+	exitNotAcquired = 124 // no slot in time, as with the commands of coordctl that wait
 )
 
 func main() {

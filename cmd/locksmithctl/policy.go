@@ -13,53 +13,42 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-type policyFlags struct {
-	max, perZone, zones, breaker int
-	deadHolder                   string
-	deadAfter, soak              time.Duration
-}
-
-func (p *policyFlags) bind(f *pflag.FlagSet) {
-	f.IntVar(&p.max, "max", slots.DefaultMax, "most machines down at once; 0 stops all reboots")
-	f.IntVar(&p.perZone, "per-zone", 0, "most machines down at once in one zone; 0: no limit")
-	f.IntVar(&p.zones, "zones", 0, "most zones with machines down at once; 0: no limit")
-	f.StringVar(&p.deadHolder, "dead-holder", string(slots.Hold), "what happens to the slot of a machine that does not return: hold, release-after or release-if-absent")
-	f.DurationVar(&p.deadAfter, "dead-after", 0, "when release-after and release-if-absent release the slot, counted from the machine's last change of phase")
-	f.IntVar(&p.breaker, "breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
-	f.DurationVar(&p.soak, "soak", 0, "time between the last return of a stage and the start of the next stage")
-}
-
-// apply changes a policy according to the flags that were given, if any.
-func (p *policyFlags) apply(f *pflag.FlagSet, to *slots.Policy) (given bool) {
-	for _, flag := range []struct {
-		name string
-		set  func()
-	}{
-		{"dead-holder", func() {
-			if to.DeadHolder = slots.DeadHolder(p.deadHolder); to.DeadHolder == slots.Hold {
-				to.DeadAfterSeconds = 0
+// policyFlags adds a flag for each setting of a policy. apply changes a policy by the flags that were given, if any.
+func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
+	most := f.Int("max", slots.DefaultMax, "most machines down at once; 0 stops all reboots")
+	perZone := f.Int("per-zone", 0, "most machines down at once in one zone; 0: no limit")
+	zones := f.Int("zones", 0, "most zones with machines down at once; 0: no limit")
+	deadHolder := f.String("dead-holder", string(slots.Hold), "what happens to the slot of a machine that does not return: hold, release-after or release-if-absent")
+	deadAfter := f.Duration("dead-after", 0, "when release-after and release-if-absent release the slot, counted from the machine's last change of phase")
+	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
+	soak := f.Duration("soak", 0, "time between the last return of a stage and the start of the next stage")
+	return func(p *slots.Policy) (given bool) {
+		with := func(flag string, change func()) {
+			if f.Changed(flag) {
+				change()
+				given = true
 			}
-		}},
-		{"max", func() { to.Max = &p.max }},
-		{"per-zone", func() { to.PerZone = p.perZone }},
-		{"zones", func() { to.Zones = p.zones }},
-		{"dead-after", func() { to.DeadAfterSeconds = seconds(p.deadAfter) }},
-		{"breaker", func() { to.Breaker = &p.breaker }},
-		{"soak", func() { to.SoakSeconds = seconds(p.soak) }},
-	} {
-		if f.Changed(flag.name) {
-			flag.set()
-			given = true
 		}
+		with("dead-holder", func() {
+			if p.DeadHolder = slots.DeadHolder(*deadHolder); p.DeadHolder == slots.Hold {
+				p.DeadAfterSeconds = 0
+			}
+		})
+		with("max", func() { p.Max = most })
+		with("per-zone", func() { p.PerZone = *perZone })
+		with("zones", func() { p.Zones = *zones })
+		with("dead-after", func() { p.DeadAfterSeconds = seconds(*deadAfter) })
+		with("breaker", func() { p.Breaker = breaker })
+		with("soak", func() { p.SoakSeconds = seconds(*soak) })
+		return given
 	}
-	return given
 }
 
 // seconds rounds up, so that a short time does not become 0.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
 
 func newPolicyCommand(s *session) *cobra.Command {
-	flags := &policyFlags{}
+	var apply func(*slots.Policy) bool
 	var cluster bool
 	cmd := s.command(&cobra.Command{
 		Use:   "policy",
@@ -82,15 +71,15 @@ that an operator took, are never released this way.`,
 		what, _ := s.scope(cluster)
 		t, err := what.Terms(ctx)
 		p := t.Policy
-		if flags.apply(s.cmd.Flags(), &p) && err == nil {
-			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { flags.apply(s.cmd.Flags(), p) })
+		if apply(&p) && err == nil {
+			_, p, err = what.ChangePolicy(ctx, func(p *slots.Policy) { apply(p) })
 		}
 		if err != nil {
 			return err
 		}
 		return s.show(p, func(w io.Writer) { printPolicy(w, p, cluster) })
 	})
-	flags.bind(cmd.Flags())
+	apply = policyFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "limits of all groups together")
 	return cmd
 }

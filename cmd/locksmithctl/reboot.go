@@ -117,9 +117,14 @@ func (r *reboot) run(ctx context.Context) error {
 	if r.dryRun {
 		return r.say(r.want, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", r.want.ID)
 	}
-	slot, err := r.takeSlot(ctx)
+	short, cancel := context.WithTimeout(ctx, r.client.Timeout)
+	defer cancel()
+	slot, err := r.group.Acquire(short, r.want)
 	if err != nil {
 		return err
+	}
+	if err := slot.SetPhase(short, slots.Rebooting, r.want.BootID, r.want.Reason); err != nil {
+		return r.giveBack(ctx, slot, err)
 	}
 	fmt.Fprintln(r.cmd.ErrOrStderr(), "The hooks before a reboot do not run.")
 	if err := agent.RememberBoot(r.stateDir, r.want.BootID); err != nil && !errors.Is(err, fs.ErrPermission) { // the host name usually suffices
@@ -134,21 +139,6 @@ func (r *reboot) run(ctx context.Context) error {
 		return r.explain("rebooting", r.giveBack(ctx, slot, err))
 	}
 	return r.say(map[string]any{"id": r.want.ID, "fence": slot.Fence()}, "")
-}
-
-// takeSlot takes the slot and records that the machine goes down. If it cannot record
-// that, it releases the slot.
-func (r *reboot) takeSlot(ctx context.Context) (*slots.Slot, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.client.Timeout)
-	defer cancel()
-	slot, err := r.group.Acquire(ctx, r.want)
-	if err != nil {
-		return nil, err
-	}
-	if err := slot.SetPhase(ctx, slots.Rebooting, r.want.BootID, r.want.Reason); err != nil {
-		return nil, r.giveBack(ctx, slot, err)
-	}
-	return slot, nil
 }
 
 // giveBack releases the slot that was taken for a reboot that did not happen, even if the

@@ -20,9 +20,6 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// exitNotAcquired is also the exit code of coordctl's commands that wait.
-const exitNotAcquired = 124
-
 func newRestartCommand(s *session) *cobra.Command {
 	var c restart.Config
 	var check string

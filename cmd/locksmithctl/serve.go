@@ -209,10 +209,7 @@ type shares struct {
 
 // observe is the ConnState of an http.Server.
 func (s *shares) observe(conn net.Conn, state http.ConnState) {
-	from, _, err := net.SplitHostPort(conn.RemoteAddr().String())
-	if err != nil {
-		return
-	}
+	from, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // a TCP address always has a port
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch state {

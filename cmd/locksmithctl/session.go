@@ -157,8 +157,11 @@ func (s *session) explain(doing string, err error) error {
 		}
 	case errors.Is(err, slots.ErrNotHeld):
 		text = "holder does not exist"
+	case isDamaged && damaged.ID != "":
+		hint = "No machine gets a slot until this record is removed. Check the machine first, then run:\n" +
+			fmt.Sprintf("  locksmithctl -group '%s' unlock --force --reason WHY '%s'", damaged.Group, damaged.ID)
 	case isDamaged:
-		hint = s.remedy(damaged)
+		hint = fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", damaged.Key)
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		hint = "Check -etcd-username and -etcd-password."
 	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrUserEmpty):
@@ -177,13 +180,6 @@ func (s *session) explain(doing string, err error) error {
 		hint = reach.Advise(err)
 	}
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
-}
-
-func (s *session) remedy(d *slots.DamagedError) string {
-	if d.ID != "" {
-		return fmt.Sprintf("No machine gets a slot until this record is removed. Check the machine first, then run:\n  locksmithctl -group '%s' unlock --force --reason WHY '%s'", d.Group, d.ID)
-	}
-	return fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", d.Key)
 }
 
 // scope returns the group or, with --cluster, all groups. name is its name for people.

@@ -26,7 +26,7 @@ const (
 )
 
 func newSimulateCommand(s *session) *cobra.Command {
-	flags := &policyFlags{}
+	var apply func(*slots.Policy) bool
 	var fleetFile string
 	var each time.Duration
 	cmd := &cobra.Command{
@@ -49,7 +49,7 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 			if err != nil {
 				return err
 			}
-			flags.apply(cmd.Flags(), &rules.Group)
+			apply(&rules.Group)
 			if err := rules.Group.Check(true); err != nil {
 				return &failure{text: "Error simulating: " + err.Error()}
 			}
@@ -60,7 +60,7 @@ an id and optional hostname, zone, stage, priority and member for each. --fleet 
 			return s.show(rollout, func(w io.Writer) { printRollout(w, rollout, len(machines)) })
 		},
 	}
-	flags.bind(cmd.Flags())
+	apply = policyFlags(cmd.Flags())
 	cmd.Flags().StringVar(&fleetFile, "fleet", "", "file with machines, - for standard input")
 	cmd.Flags().DurationVar(&each, "each", 5*time.Minute, "how long each machine is down")
 	return cmd

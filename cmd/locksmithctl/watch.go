@@ -35,8 +35,7 @@ change.`,
 
 func (s *session) watch(ctx context.Context, interval time.Duration) error {
 	inPlace := logging.IsTerminal(s.cmd.OutOrStdout()) && !s.json()
-	look := time.NewTicker(interval)
-	defer look.Stop()
+	look := time.Tick(interval)
 	for shown := ""; ; {
 		looking, cancel := context.WithTimeout(ctx, s.client.Timeout)
 		p, err := plan.Read(looking, s.group)
@@ -63,7 +62,7 @@ func (s *session) watch(ctx context.Context, interval time.Duration) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
+		case <-look:
 		}
 	}
 }

@@ -36,7 +36,11 @@ func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, fr
 	rollout := &Rollout{}
 	for back, goes := range s.steps {
 		rollout.Took = s.now.Sub(from)
-		rollout.Steps = append(rollout.Steps, Step{After: rollout.Took, Back: back, Goes: namesOf(goes), Down: len(s.down)})
+		step := Step{After: rollout.Took, Back: back, Down: len(s.down)}
+		for _, r := range goes {
+			step.Goes = append(step.Goes, r.Name())
+		}
+		rollout.Steps = append(rollout.Steps, step)
 	}
 	turns := s.rules.Turns(s.down, s.now)
 	for _, r := range s.queue {
@@ -44,13 +48,6 @@ func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, fr
 		rollout.Never = append(rollout.Never, waiting(*r, nil, refused))
 	}
 	return rollout
-}
-
-func namesOf(machines []slots.Record) (names []string) {
-	for _, r := range machines {
-		names = append(names, r.Name())
-	}
-	return names
 }
 
 type simulation struct {

@@ -13,8 +13,7 @@ const lookInterval = 500 * time.Millisecond
 // awaitStable returns nil when the unit has been active for StableFor without another
 // start, and the check passes.
 func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
-	look := time.NewTicker(lookInterval)
-	defer look.Stop()
+	look := time.Tick(lookInterval)
 	why := fmt.Errorf("%s was not stable for %v", c.Unit, c.StableFor)
 	var since time.Time // when the unit was first seen active
 	var invocation string
@@ -44,7 +43,7 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 			}
 		}
 		select {
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return fmt.Errorf("%w, within %v", why, c.Deadline)
 		}
