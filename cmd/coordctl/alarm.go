@@ -5,31 +5,29 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func alarmCommand() command {
-	return command{
-		use:   "alarm",
-		short: "List or clear the alarms of the members",
-		long: `List or clear the alarms of the members.
+var alarmCommand = command{
+	use:   "alarm",
+	short: "List or clear the alarms of the members",
+	long: `List or clear the alarms of the members.
 
   NOSPACE  the store of a member has reached its quota; the cluster refuses writes
   CORRUPT  the data of a member differ from those of the other members
 
 An alarm stays active until you clear it with disarm.`,
-		example: `  coordctl alarm list
+	example: `  coordctl alarm list
   coordctl alarm disarm                     # after freeing space with del, compaction and defrag`,
-		sub: []command{{
-			use:     "list",
-			short:   "List the active alarms",
-			example: `  coordctl alarm list`,
-			ask:     func(r request) (result, error) { return alarms(r.AlarmList(r.ctx)) },
-		}, {
-			use:     "disarm",
-			short:   "Clear all alarms",
-			long:    `Clear all alarms and print them. An alarm comes back if its cause still exists.`,
-			example: `  coordctl alarm disarm`,
-			ask:     func(r request) (result, error) { return alarms(r.AlarmDisarm(r.ctx, &clientv3.AlarmMember{})) },
-		}},
-	}
+	sub: []command{{
+		use:     "list",
+		short:   "List the active alarms",
+		example: `  coordctl alarm list`,
+		ask:     func(r request) (result, error) { return alarms(r.AlarmList(r.ctx)) },
+	}, {
+		use:     "disarm",
+		short:   "Clear all alarms",
+		long:    `Clear all alarms and print them. An alarm comes back if its cause still exists.`,
+		example: `  coordctl alarm disarm`,
+		ask:     func(r request) (result, error) { return alarms(r.AlarmDisarm(r.ctx, &clientv3.AlarmMember{})) },
+	}},
 }
 
 func alarms(resp *clientv3.AlarmResponse, err error) (result, error) {

@@ -9,47 +9,45 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func authCommand() command {
-	return command{
-		use:   "auth",
-		short: "Enable or disable authentication",
-		example: `  coordctl user add root
+var authCommand = command{
+	use:   "auth",
+	short: "Enable or disable authentication",
+	example: `  coordctl user add root
   coordctl auth enable
   coordctl --user root auth disable`,
-		sub: []command{{
-			use:   "enable",
-			short: "Enable authentication",
-			long: `Enable authentication: from now on the cluster accepts only requests of known users.
+	sub: []command{{
+		use:   "enable",
+		short: "Enable authentication",
+		long: `Enable authentication: from now on the cluster accepts only requests of known users.
 
 Create the user root first, with a password. If root does not have the role root, which permits everything, this command
 creates and grants it. Without a password, root needs a TLS client certificate with the common name root.`,
-			example: `  coordctl user add root
+		example: `  coordctl user add root
   coordctl auth enable`,
-			formats: allFormats,
-			run:     func(r request) error { return r.call(enableAuth) },
-		}, {
-			use:     "disable",
-			short:   "Disable authentication: every client may do everything",
-			example: `  coordctl --user root auth disable`,
-			formats: allFormats,
-			ask: func(r request) (result, error) {
-				resp, err := r.AuthDisable(r.ctx)
-				return done((*pb.AuthDisableResponse)(resp), "Authentication Disabled"), err
-			},
-		}, {
-			use:     "status",
-			short:   "Show whether authentication is enabled",
-			example: `  coordctl auth status`,
-			ask: func(r request) (result, error) {
-				resp, err := r.AuthStatus(r.ctx)
-				return reply((*pb.AuthStatusResponse)(resp), func(t *text) {
-					t.linef("Authentication Status: %t\nAuthRevision: %d", resp.Enabled, resp.AuthRevision)
-					t.field("Enabled", resp.Enabled)
-					t.field("AuthRevision", resp.AuthRevision)
-				}), err
-			},
-		}},
-	}
+		formats: allFormats,
+		run:     func(r request) error { return r.call(enableAuth) },
+	}, {
+		use:     "disable",
+		short:   "Disable authentication: every client may do everything",
+		example: `  coordctl --user root auth disable`,
+		formats: allFormats,
+		ask: func(r request) (result, error) {
+			resp, err := r.AuthDisable(r.ctx)
+			return done((*pb.AuthDisableResponse)(resp), "Authentication Disabled"), err
+		},
+	}, {
+		use:     "status",
+		short:   "Show whether authentication is enabled",
+		example: `  coordctl auth status`,
+		ask: func(r request) (result, error) {
+			resp, err := r.AuthStatus(r.ctx)
+			return reply((*pb.AuthStatusResponse)(resp), func(t *text) {
+				t.linef("Authentication Status: %t\nAuthRevision: %d", resp.Enabled, resp.AuthRevision)
+				t.field("Enabled", resp.Enabled)
+				t.field("AuthRevision", resp.AuthRevision)
+			}), err
+		},
+	}},
 }
 
 // enableAuth also warns if root cannot log in with a password, or if its password is empty. Only a login attempt shows

@@ -18,42 +18,40 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-func backupCommand() command {
-	return command{
-		use:   "backup <command>",
-		short: "Keep a continuous backup, from which any moment can be restored",
-		long: `Keep a continuous backup in a directory: a base, which is an ordinary backup, and then logs with every change.
+var backupCommand = command{
+	use:   "backup <command>",
+	short: "Keep a continuous backup, from which any moment can be restored",
+	long: `Keep a continuous backup in a directory: a base, which is an ordinary backup, and then logs with every change.
 coordctl snapshot restore restores any moment from it.`,
-		example: `  coordctl backup run /backup/coordd --keep 7d
+	example: `  coordctl backup run /backup/coordd --keep 7d
   coordctl backup list /backup/coordd
   coordctl snapshot restore /backup/coordd --at '10 minutes ago' --data-dir /var/lib/coordd`,
-		sub: []command{withFlags(backupRunCommand), withFlags(backupThinCommand), {
-			use:   "list <directory>",
-			short: "Show which moments can be restored",
-			long: `Show the ranges of revisions and times that can be restored, oldest first. What lies between two ranges cannot. This
+	sub: []command{withFlags(backupRunCommand), withFlags(backupThinCommand), {
+		use:   "list <directory>",
+		short: "Show which moments can be restored",
+		long: `Show the ranges of revisions and times that can be restored, oldest first. What lies between two ranges cannot. This
 command reads only the names of the files; backup verify checks their content.`,
-			example: `  coordctl backup list /backup/coordd -w table`,
-			offline: true,
-			formats: tableFormats,
-			args:    backupDirectory,
-			ask: func(r request) (result, error) {
-				ranges, err := backup.OSDir(r.args[0]).List()
-				return rangesResult(ranges), err
-			},
-		}, {
-			use:   "verify <directory>",
-			short: "Check every file by a trial restore",
-			long: `Check every file, apply all logs to copies of the bases, and compare the results with the hashes of the cluster. Then show
+		example: `  coordctl backup list /backup/coordd -w table`,
+		offline: true,
+		formats: tableFormats,
+		args:    backupDirectory,
+		ask: func(r request) (result, error) {
+			ranges, err := backup.OSDir(r.args[0]).List()
+			return rangesResult(ranges), err
+		},
+	}, {
+		use:   "verify <directory>",
+		short: "Check every file by a trial restore",
+		long: `Check every file, apply all logs to copies of the bases, and compare the results with the hashes of the cluster. Then show
 what can be restored. The exit code is 6 if a file is damaged or missing. Missing newest files look like an earlier end.
 
 The copy takes as much space in $TMPDIR as the store of a member.`,
-			example: `  coordctl backup verify /backup/coordd`,
-			offline: true,
-			formats: tableFormats,
-			args:    backupDirectory,
-			run:     verifyBackup,
-		}},
-	}
+		example: `  coordctl backup verify /backup/coordd`,
+		offline: true,
+		formats: tableFormats,
+		args:    backupDirectory,
+		run:     verifyBackup,
+	}},
 }
 
 var backupDirectory = oneFilled("the directory of the backup")
@@ -105,7 +103,7 @@ With users enabled, the command needs role root, and fails when the user loses i
 			if len(r.endpoints) == 0 {
 				return clientv3.ErrNoAvailableEndpoints
 			}
-			if _, err := r.config(r.endpoints); err != nil { // Run would try wrong flags again and again
+			if _, err := r.shared(); err != nil { // Run would try wrong flags again and again
 				return err
 			}
 			defer r.untilInterrupted()()

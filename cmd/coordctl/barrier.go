@@ -16,11 +16,10 @@ import (
 // barrierTTLSeconds is how long waiting commands continue while the cluster does not respond.
 const barrierTTLSeconds = 60
 
-func barrierCommand() command {
-	return command{
-		use:   "barrier",
-		short: "Make processes wait for each other",
-		long: `Make processes wait for each other. hold closes a barrier, release opens it, and wait waits until it is open. A barrier
+var barrierCommand = command{
+	use:   "barrier",
+	short: "Make processes wait for each other",
+	long: `Make processes wait for each other. hold closes a barrier, release opens it, and wait waits until it is open. A barrier
 stays closed even if the process that closed it dies.
 
 A double barrier lets a number of parties start and end together: see barrier enter. Double barriers have their own names.
@@ -31,21 +30,18 @@ Exit codes:
   124  no success within --timeout; or interrupted; or hold found the barrier closed
   125  a party died or gave up before all had entered, or the session was lost
   128  wrong arguments`,
-		example: `  coordctl barrier hold upgrade
+	example: `  coordctl barrier hold upgrade
   coordctl barrier wait upgrade --timeout 10m && start-service
   coordctl barrier release upgrade
   coordctl barrier enter step-1 --parties 3`,
-		sub: []command{withFlags(barrierHoldCommand), withFlags(barrierWaitCommand), withFlags(barrierEnterCommand), {
-			use:     "release NAME",
-			short:   "Open a barrier",
-			long:    `Open a barrier, even if another process closed it. If the barrier is already open, nothing happens.`,
-			example: `  coordctl barrier release upgrade`,
-			args:    barrierName,
-			run: atOnce(func(r request, as *recipes.Session) error {
-				return recipes.NewBarrier(as, r.args[0], nil).Release(r.ctx)
-			}),
-		}},
-	}
+	sub: []command{withFlags(barrierHoldCommand), withFlags(barrierWaitCommand), withFlags(barrierEnterCommand), {
+		use:     "release NAME",
+		short:   "Open a barrier",
+		long:    `Open a barrier, even if another process closed it. If the barrier is already open, nothing happens.`,
+		example: `  coordctl barrier release upgrade`,
+		args:    barrierName,
+		run:     atOnce(func(r request) error { return recipes.NewBarrier(r.owner, r.args[0], nil).Release(r.ctx) }),
+	}},
 }
 
 var barrierName = exactly(1, "the name of a barrier")
@@ -58,8 +54,8 @@ func barrierHoldCommand(f *pflag.FlagSet) command {
 		long:    `Close a barrier. It stays closed until coordctl barrier release. The exit code is 124 if it is already closed.`,
 		example: `  coordctl barrier hold upgrade --reason "schema 42"`,
 		args:    barrierName,
-		run: atOnce(func(r request, as *recipes.Session) error {
-			err := recipes.NewBarrier(as, r.args[0], &recipes.BarrierOptions{Reason: *reason}).Hold(r.ctx)
+		run: atOnce(func(r request) error {
+			err := recipes.NewBarrier(r.owner, r.args[0], &recipes.BarrierOptions{Reason: *reason}).Hold(r.ctx)
 			if errors.Is(err, recipes.ErrLocked) {
 				return withCode(exitNotAcquired, fmt.Errorf("%s is already closed", r.args[0]))
 			}
@@ -77,33 +73,30 @@ func barrierWaitCommand(f *pflag.FlagSet) command {
   coordctl barrier wait upgrade --timeout 10m`,
 		patient: true,
 		args:    barrierName,
-		run:     waiting(f, "was not open", func(r request, as *recipes.Session) error { return recipes.NewBarrier(as, r.args[0], nil).Wait(r.ctx) }),
+		run:     waiting(f, "was not open", func(r request) error { return recipes.NewBarrier(r.owner, r.args[0], nil).Wait(r.ctx) }),
 	}
 }
 
-// atOnce returns the run of a command that calls f with a session, within the command timeout.
-func atOnce(f withSession) func(request) error {
-	return func(r request) error {
-		return r.holding(barrierTTLSeconds, func(r request, as *recipes.Session) error {
-			return barrierError(r.await(0, "", func(r request) error {
-				return r.timed(func(r request) error { return f(r, as) })
-			}))
-		})
-	}
+// atOnce returns the run of a command that calls f with an owner, within the command timeout.
+func atOnce(f func(request) error) func(request) error {
+	return func(r request) error { return r.atBarrier(0, "", func(r request) error { return r.timed(f) }) }
 }
 
-// waiting adds --timeout, and returns the run of a command that calls wait with a session. If the time is over, the error
+// waiting adds --timeout, and returns the run of a command that calls wait with an owner. If the time is over, the error
 // is the first argument and late.
-func waiting(f *pflag.FlagSet, late string, wait withSession) func(request) error {
+func waiting(f *pflag.FlagSet, late string, wait func(request) error) func(request) error {
 	timeout := f.Duration("timeout", 0, "give up after this time (default: wait without limit)")
 	return func(r request) error {
 		if err := checkTimeout(r, *timeout); err != nil {
 			return err
 		}
-		return r.holding(barrierTTLSeconds, func(r request, as *recipes.Session) error {
-			return barrierError(r.await(*timeout, r.args[0]+" "+late, func(r request) error { return wait(r, as) }))
-		})
+		return r.atBarrier(*timeout, r.args[0]+" "+late, wait)
 	}
+}
+
+// atBarrier is await with an owner, and with the exit codes of barriers.
+func (r request) atBarrier(timeout time.Duration, late string, f func(request) error) error {
+	return r.holding(barrierTTLSeconds, func(r request) error { return barrierError(r.await(timeout, late, f)) })
 }
 
 // barrierError adds the exit code to the error of a broken barrier.
@@ -158,10 +151,10 @@ func (o *runOptions) enterBarrier(r request, parties int) error {
 			return runExitCode(c.Err) // before anyone waits for this party
 		}
 	}
-	return r.holding(o.ttlSeconds, func(r request, as *recipes.Session) error {
+	return r.holding(o.ttlSeconds, func(r request) error {
 		var round *recipes.Round
 		err := r.await(o.timeout, "some parties did not enter "+r.args[0], func(r request) (err error) {
-			round, err = recipes.NewDoubleBarrier(as, r.args[0], parties, &recipes.DoubleBarrierOptions{Reason: o.reason}).Enter(r.ctx)
+			round, err = recipes.NewDoubleBarrier(r.owner, r.args[0], parties, &recipes.DoubleBarrierOptions{Reason: o.reason}).Enter(r.ctx)
 			return err
 		})
 		if err != nil {
@@ -207,21 +200,21 @@ Exit codes:
 				}
 				return nil
 			},
-			run: atOnce(func(r request, as *recipes.Session) error { return r.latch(as).Set(r.ctx, count) }),
+			run: atOnce(func(r request) error { return r.latch().Set(r.ctx, count) }),
 		}, {
 			use:     "count-down NAME OPERATION",
 			short:   "Report that an operation is done",
 			long:    `Report that an operation is done. After an error, report it again: it counts only once.`,
 			example: `  coordctl latch count-down index shard-a`,
 			args:    exactly(2, "a name and an operation"),
-			run:     atOnce(func(r request, as *recipes.Session) error { return r.latch(as).CountDown(r.ctx, r.args[1]) }),
+			run:     atOnce(func(r request) error { return r.latch().CountDown(r.ctx, r.args[1]) }),
 		}, {
 			use:     "delete NAME",
 			short:   "Delete a latch and its count",
 			long:    `Delete a latch and its count. Commands that wait for it fail.`,
 			example: `  coordctl latch delete index`,
 			args:    latchName,
-			run:     atOnce(func(r request, as *recipes.Session) error { return r.latch(as).Delete(r.ctx) }),
+			run:     atOnce(func(r request) error { return r.latch().Delete(r.ctx) }),
 		}, {
 			use:   "count NAME",
 			short: "Show how many operations remain",
@@ -229,8 +222,8 @@ Exit codes:
   coordctl latch count index -w json`,
 			formats: plainFormats,
 			args:    latchName,
-			run: atOnce(func(r request, as *recipes.Session) error {
-				n, err := r.latch(as).Count(r.ctx)
+			run: atOnce(func(r request) error {
+				n, err := r.latch().Count(r.ctx)
 				return r.printUnless(number("Remaining", n), err)
 			}),
 		}},
@@ -240,9 +233,7 @@ Exit codes:
 var latchName = exactly(1, "the name of a latch")
 
 // latch returns the latch that the first argument names.
-func (r request) latch(as *recipes.Session) *recipes.Latch {
-	return recipes.NewLatch(as, r.args[0], nil)
-}
+func (r request) latch() *recipes.Latch { return recipes.NewLatch(r.owner, r.args[0], nil) }
 
 func latchWaitCommand(f *pflag.FlagSet) command {
 	return command{
@@ -252,6 +243,6 @@ func latchWaitCommand(f *pflag.FlagSet) command {
   coordctl latch wait index --timeout 1h`,
 		patient: true,
 		args:    latchName,
-		run:     waiting(f, "did not open", func(r request, as *recipes.Session) error { return r.latch(as).Wait(r.ctx) }),
+		run:     waiting(f, "did not open", func(r request) error { return r.latch().Wait(r.ctx) }),
 	}
 }

@@ -19,15 +19,13 @@ import (
 	"github.com/coordd/coordd/cmd/reach"
 )
 
-func checkCommand() command {
-	return command{
-		use:   "check",
-		short: "Test the performance of a cluster, or check the data of a member for damage",
-		example: `  coordctl check perf --load m
+var checkCommand = command{
+	use:   "check",
+	short: "Test the performance of a cluster, or check the data of a member for damage",
+	example: `  coordctl check perf --load m
   coordctl check datascale --load s --auto-compact --auto-defrag
   coordctl check data --data-dir /var/lib/coordd`,
-		sub: []command{withFlags(checkPerfCommand), withFlags(checkDatascaleCommand), withFlags(checkDataCommand)},
-	}
+	sub: []command{withFlags(checkPerfCommand), withFlags(checkDatascaleCommand), withFlags(checkDataCommand)},
 }
 
 // loadNames maps the long names of the loads to the short ones.
@@ -94,12 +92,11 @@ func (l *load) checkUnused(r request) error {
 func (l *load) clean(r request) error {
 	r.ctx = context.WithoutCancel(r.ctx)
 	defer r.untilInterrupted()()
-	ctx, look := reach.UntilRefused(r.ctx, r.endpoints, reach.Patience) // the check may end because the server did
-	defer look()
+	defer r.untilRefused(reach.Patience, r.endpoints...)() // the check may end because the server did
 	stop := r.showElapsed("Deleting the keys of the check")
-	deleted, err := r.Delete(ctx, l.prefix, clientv3.WithPrefix())
+	deleted, err := r.Delete(r.ctx, l.prefix, clientv3.WithPrefix())
 	stop()
-	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(ctx)); ok {
+	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); ok {
 		err = refused
 	}
 	if err != nil {
@@ -108,7 +105,7 @@ func (l *load) clean(r request) error {
 	if l.autoCompact {
 		rev := deleted.Header.GetRevision()
 		fmt.Fprintf(r.stdout, "Compacting with revision %d\n", rev)
-		if _, err := r.Compact(ctx, rev, clientv3.WithCompactPhysical()); err != nil {
+		if _, err := r.Compact(r.ctx, rev, clientv3.WithCompactPhysical()); err != nil {
 			return fmt.Errorf("compact: %w", err)
 		}
 		fmt.Fprintf(r.stdout, "Compacted with revision %d\n", rev)
@@ -118,7 +115,7 @@ func (l *load) clean(r request) error {
 	}
 	for _, endpoint := range r.endpoints {
 		fmt.Fprintf(r.stdout, "Defragmenting %q\n", endpoint)
-		if _, err := r.Defragment(ctx, endpoint); err != nil {
+		if _, err := r.Defragment(r.ctx, endpoint); err != nil {
 			return fmt.Errorf("defragment %s: %w", endpoint, err)
 		}
 		fmt.Fprintf(r.stdout, "Defragmented %q\n", endpoint)
@@ -192,11 +189,10 @@ func (p *putting) spread() (slowest, stddev time.Duration) {
 	for _, l := range p.latencies {
 		slowest = max(slowest, l)
 		sum += float64(l)
+		squares += float64(l) * float64(l)
 	}
-	for _, l := range p.latencies {
-		squares += math.Pow(float64(l)-sum/n, 2)
-	}
-	return slowest, time.Duration(math.Sqrt(squares / n))
+	variance := squares/n - math.Pow(sum/n, 2)
+	return slowest, time.Duration(math.Sqrt(max(variance, 0))) // rounding can make it negative
 }
 
 // reportErrors lists the errors, and returns whether there are any.
@@ -302,10 +298,9 @@ func checkDatascaleCommand(f *pflag.FlagSet) command {
 
 // residentMemory returns the resident memory of the first endpoint's process, in bytes.
 func residentMemory(r request) (float64, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, 30*time.Second)
-	defer cancel()
+	defer r.within(30 * time.Second)()
 	cfg, _ := r.shared() // the clients use it already
-	metrics, err := reach.Get(ctx, r.endpoints[0], "/metrics", cfg.TLS)
+	metrics, err := reach.Get(r.ctx, r.endpoints[0], "/metrics", cfg.TLS)
 	if err != nil {
 		return 0, err
 	}

@@ -26,19 +26,16 @@ Exit codes:
 		offline: true,
 		formats: recordFormats,
 		run: func(r request) error {
-			lock, err := lockForReading(dir, dir.Data, "no data to check, see --data-dir")
-			if err != nil {
-				return err
-			}
-			defer lock.Close() // it protected only reads
-			report, err := damage.Examine(*dir)
-			if err != nil {
-				return err
-			}
-			if showReport(r, report); report.Verdict() != damage.Sound {
-				return withCode(exitDamaged, errReported)
-			}
-			return nil
+			return whileLocked(dir, dir.Data, "no data to check, see --data-dir", func() error {
+				report, err := damage.Examine(*dir)
+				if err != nil {
+					return err
+				}
+				if showReport(r, report); report.Verdict() != damage.Sound {
+					return withCode(exitDamaged, errReported)
+				}
+				return nil
+			})
 		},
 	}
 }

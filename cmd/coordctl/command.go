@@ -20,8 +20,8 @@ import (
 type command struct {
 	use, short, long, example string
 	sub                       []command
-	flags                     *pflag.FlagSet       // see withFlags
-	edit                      func(*cobra.Command) // sets what few commands need
+	define                    func(*pflag.FlagSet) command // see withFlags
+	edit                      func(*cobra.Command)         // sets what few commands need
 
 	offline bool // it talks to no server
 	patient bool // it waits for events, for its turn or for input, so also for a cluster that does not run yet
@@ -38,13 +38,9 @@ type command struct {
 	run func(request) error
 }
 
-// withFlags returns a command whose definition needs flags. Those of a group belong to all its commands.
-func withFlags(define func(*pflag.FlagSet) command) command {
-	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	c := define(flags)
-	c.flags = flags
-	return c
-}
+// withFlags returns a command that is defined together with its flags, anew for each run. The flags of a group belong to
+// all its commands.
+func withFlags(define func(*pflag.FlagSet) command) command { return command{define: define} }
 
 // setChoices gives a flag fixed values for shell completion. cobra keeps them by flag, so any command can register them.
 func setChoices(f *pflag.FlagSet, name string, values ...string) {
@@ -55,13 +51,17 @@ func setChoices(f *pflag.FlagSet, name string, values ...string) {
 
 // build returns a command and those below it in the form that cobra needs.
 func (s *session) build(c command) *cobra.Command {
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	if c.define != nil {
+		c = c.define(own)
+	}
 	cmd := &cobra.Command{Use: c.use, Short: c.short, Long: c.long, Example: c.example}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.execute(s.newRequest(cmd, args)) }
 	flags := cmd.Flags()
 	if c.ask == nil && c.run == nil {
 		flags, cmd.RunE = cmd.PersistentFlags(), showGroup
 	}
-	flags.AddFlagSet(c.flags)
+	flags.AddFlagSet(own)
 	if c.edit != nil {
 		c.edit(cmd)
 	}
@@ -91,10 +91,8 @@ func (c command) execute(r request) error {
 	case c.patient:
 		defer time.AfterFunc(r.commandTimeout, r.warnOfObstacle).Stop()
 	case !r.changed("command-timeout"):
-		ctx, stop := reach.UntilRefused(r.ctx, r.endpoints, reach.Patience)
-		defer stop()
-		r.ctx = ctx
-		r.cmd.SetContext(ctx)
+		defer r.untilRefused(reach.Patience, r.endpoints...)()
+		r.cmd.SetContext(r.ctx)
 	}
 	return r.explain(c.checkAndRun(r))
 }

@@ -12,7 +12,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/reach"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -92,9 +91,7 @@ func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
 		if len(args) >= len(arguments) || s.prepare(cmd) != nil || s.lacksPassword() || r.discover() != nil {
 			return nil, directive
 		}
-		ctx, stop := reach.UntilRefused(r.ctx, s.endpoints, 0)
-		defer stop()
-		r.ctx = ctx
+		defer r.untilRefused(0, s.endpoints...)()
 		s.spec.DialTimeout, s.commandTimeout = min(s.spec.DialTimeout, completionTimeout), min(s.commandTimeout, completionTimeout)
 		_ = r.call(func(r request) (err error) { // the shell cannot show an error
 			found, err = arguments[len(args)](r, begun)

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/spf13/pflag"
@@ -13,19 +12,17 @@ import (
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
-func debugCommand() command {
-	return command{
-		use:   "debug <command>",
-		short: "Show the contents of a data directory without a server",
-		long: `Show the contents of a member's data directory without a server. These commands change nothing and repair nothing. Stop
+var debugCommand = command{
+	use:   "debug <command>",
+	short: "Show the contents of a data directory without a server",
+	long: `Show the contents of a member's data directory without a server. These commands change nothing and repair nothing. Stop
 the member first, or use a copy of its directory or a backup.
 
 The output has one line per record, or with --write-out json one JSON object per line, for less, grep and jq.`,
-		example: `  coordctl debug wal --data-dir /var/lib/coordd | tail
+	example: `  coordctl debug wal --data-dir /var/lib/coordd | tail
   coordctl debug db backup.db --key /config/
   coordctl debug hash backup.db`,
-		sub: []command{withFlags(debugWALCommand), withFlags(debugDBCommand), withFlags(debugSnapCommand), withFlags(debugHashCommand)},
-	}
+	sub: []command{withFlags(debugWALCommand), withFlags(debugDBCommand), withFlags(debugSnapCommand), withFlags(debugHashCommand)},
 }
 
 // bindDataDir adds the flag that selects a member's data directory.
@@ -39,14 +36,17 @@ func bindWALDir(f *pflag.FlagSet, dir *datadir.Layout) {
 	f.StringVar(&dir.WAL, "wal-dir", "", "the log's directory, if it is not in the data directory")
 }
 
-// lockForReading keeps a member away from its directory. If path does not exist, the error begins with missing.
-func lockForReading(dir *datadir.Layout, path, missing string) (io.Closer, error) {
+// whileLocked runs read while it keeps a member away from its directory. If path does not exist, the error begins with missing.
+func whileLocked(dir *datadir.Layout, path, missing string, read func() error) error {
 	lock, err := dir.LockForReading()
-	if _, absent := os.Stat(path); err == nil && absent != nil {
-		lock.Close()
-		return nil, fmt.Errorf("%s: %w", missing, absent)
+	if err != nil {
+		return err
 	}
-	return lock, err
+	defer lock.Close() // it protected only reads
+	if _, err := os.Stat(path); err != nil {
+		return fmt.Errorf("%s: %w", missing, err)
+	}
+	return read()
 }
 
 var optionalFile = between(0, 1, "at most one file name")
@@ -87,24 +87,19 @@ of the keys as a member.`,
 			if err != nil {
 				return result{}, errors.Join(err, b.Close())
 			}
-			hash, err := store.HashKV(*rev)
-			return fileHashResult(hash), errors.Join(err, store.Close())
+			h, err := store.HashKV(*rev)
+			shown := struct { // with etcdutl's names
+				Hash            uint32 `json:"hash"`
+				HashRevision    int64  `json:"hashRevision"`
+				CompactRevision int64  `json:"compactRevision"`
+			}{h.Hash, h.HashRevision, h.CompactRevision}
+			return result{json: shown, text: func(t *text) {
+				t.table("hash", "hash revision", "compact revision")
+				t.rowAndLine(h.Hash, h.HashRevision, h.CompactRevision)
+				t.field("Hash", h.Hash)
+				t.field("Hash revision", h.HashRevision)
+				t.field("Compact revision", h.CompactRevision)
+			}}, errors.Join(err, store.Close())
 		},
 	}
-}
-
-// fileHashResult has etcdutl's names.
-func fileHashResult(h kvcore.Hash) result {
-	shown := struct {
-		Hash            uint32 `json:"hash"`
-		HashRevision    int64  `json:"hashRevision"`
-		CompactRevision int64  `json:"compactRevision"`
-	}{h.Hash, h.HashRevision, h.CompactRevision}
-	return result{json: shown, text: func(t *text) {
-		t.table("hash", "hash revision", "compact revision")
-		t.rowAndLine(h.Hash, h.HashRevision, h.CompactRevision)
-		t.field("Hash", h.Hash)
-		t.field("Hash revision", h.HashRevision)
-		t.field("Compact revision", h.CompactRevision)
-	}}
 }

@@ -42,7 +42,7 @@ func describeChange(data []byte, change raftpb.ConfChangeI) (list []string) {
 	return append(list, describeBatch(change.AsV2().GetContext())...)
 }
 
-func describeBatch(data []byte) []string {
+func describeBatch(data []byte) (list []string) {
 	if len(data) == 0 {
 		return nil
 	}
@@ -50,9 +50,8 @@ func describeBatch(data []byte) []string {
 	if err != nil {
 		return []string{fmt.Sprintf("not decodable: %v", err)}
 	}
-	list := make([]string, len(requests))
-	for i, r := range requests {
-		list[i] = describeRequest(r)
+	for _, r := range requests {
+		list = append(list, describeRequest(r))
 	}
 	return list
 }
@@ -110,16 +109,15 @@ func describeFields(m protoreflect.Message) string {
 	text := strings.TrimSuffix(string(m.Descriptor().Name()), "Request")
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
-		f := fields.Get(i)
-		if !m.Has(f) || strings.Contains(strings.ToLower(string(f.Name())), "password") {
-			continue
+		if f := fields.Get(i); m.Has(f) && !strings.Contains(strings.ToLower(string(f.Name())), "password") {
+			text += fmt.Sprintf(" %s=%s", f.Name(), describeValue(f, m.Get(f)))
 		}
-		text += fmt.Sprintf(" %s=%s", f.Name(), describeValue(f, m.Get(f)))
 	}
 	return text
 }
 
 func describeValue(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
+	isID := strings.HasSuffix(strings.ToLower(string(f.Name())), "id")
 	switch {
 	case f.IsList():
 		list, separator := make([]string, v.List().Len()), " "
@@ -137,13 +135,10 @@ func describeValue(f protoreflect.FieldDescriptor, v protoreflect.Value) string 
 		if value := f.Enum().Values().ByNumber(v.Enum()); value != nil {
 			return string(value.Name())
 		}
-	case strings.HasSuffix(strings.ToLower(string(f.Name())), "id"):
-		if f.Kind() == protoreflect.Uint64Kind {
-			return hexID(v.Uint())
-		}
-		if f.Kind() == protoreflect.Int64Kind {
-			return fmt.Sprintf("%016x", v.Int())
-		}
+	case isID && f.Kind() == protoreflect.Uint64Kind:
+		return hexID(v.Uint())
+	case isID && f.Kind() == protoreflect.Int64Kind:
+		return fmt.Sprintf("%016x", v.Int())
 	}
 	return v.String()
 }

@@ -48,9 +48,12 @@ records with --rev and --key. Values are cut off after 64 bytes, except with --h
 		args:    optionalFile,
 		run: func(r request) error {
 			ofKey := filter.key != "" || filter.rev != 0
-			bucket, err := findBucket(*name, ofKey)
-			if err != nil {
-				return err
+			i := slices.Index(backend.Names[:], cmp.Or(*name, backend.Key.String()))
+			switch {
+			case i < 0:
+				return badArguments("there is no bucket %q; use one of %v", *name, backend.Names)
+			case ofKey && backend.Bucket(i) != backend.Key:
+				return badArguments("--key and --rev work only with the bucket key, not with %s", *name)
 			}
 			b, err := openForReading(r, dir)
 			if err != nil {
@@ -62,23 +65,11 @@ records with --rev and --key. Values are cut off after 64 bytes, except with --h
 			if *name == "" && !ofKey {
 				overview(r, b, store)
 			} else {
-				filter.list(r, store, bucket, r.hex)
+				filter.list(r, store, backend.Bucket(i), r.hex)
 			}
 			return nil
 		},
 	}
-}
-
-// findBucket returns the bucket with a name; "" is the bucket key. ofKey says that the flags select records of keys.
-func findBucket(name string, ofKey bool) (backend.Bucket, error) {
-	i := slices.Index(backend.Names[:], cmp.Or(name, backend.Key.String()))
-	if i < 0 {
-		return 0, badArguments("there is no bucket %q; use one of %v", name, backend.Names)
-	}
-	if ofKey && backend.Bucket(i) != backend.Key {
-		return 0, badArguments("--key and --rev work only with the bucket key, not with %s", name)
-	}
-	return backend.Bucket(i), nil
 }
 
 func overview(r request, b backend.Backend, store *backend.Reader) {
@@ -91,12 +82,7 @@ func overview(r request, b backend.Backend, store *backend.Reader) {
 		Term  uint64 `json:"term"`
 	}{total, inUse, index, term}, "file    %s, %s in use; up to entry %d of term %d", humanBytes(total), humanBytes(inUse), index, term)
 	for bucket := range backend.Buckets {
-		u := measure(store, bucket)
-		revisions := ""
-		if u.FirstRevision != "" {
-			revisions = fmt.Sprintf(", revisions %s to %s", u.FirstRevision, u.LastRevision)
-		}
-		r.record(u, "bucket  %-16s %10d entries, %s%s", u.Bucket, u.Entries, humanBytes(u.Bytes), revisions)
+		showUse(r, store, bucket)
 	}
 	entryFilter{}.list(r, store, backend.Meta, false)
 }
@@ -110,19 +96,20 @@ type bucketUse struct {
 	LastRevision  string `json:"lastRevision,omitempty"`
 }
 
-func measure(r *backend.Reader, bucket backend.Bucket) bucketUse {
-	u := bucketUse{Bucket: bucket.String()}
-	for k, v := range r.Ascend(bucket, nil, nil) {
+func showUse(r request, store *backend.Reader, bucket backend.Bucket) {
+	u, revisions := bucketUse{Bucket: bucket.String()}, ""
+	for k, v := range store.Ascend(bucket, nil, nil) {
 		u.Entries++
 		u.Bytes += int64(len(k) + len(v))
 		if bucket == backend.Key {
 			u.LastRevision = revisionText(k)
-			if u.Entries == 1 {
-				u.FirstRevision = u.LastRevision
-			}
+			u.FirstRevision = cmp.Or(u.FirstRevision, u.LastRevision)
 		}
 	}
-	return u
+	if u.FirstRevision != "" {
+		revisions = fmt.Sprintf(", revisions %s to %s", u.FirstRevision, u.LastRevision)
+	}
+	r.record(u, "bucket  %-16s %10d entries, %s%s", u.Bucket, u.Entries, humanBytes(u.Bytes), revisions)
 }
 
 // revisionText formats a key of the bucket key, or a revision stored in the bucket meta, as main.sub.
@@ -159,11 +146,9 @@ func (f entryFilter) list(r request, store *backend.Reader, bucket backend.Bucke
 		}
 		shown++
 		means := explain(bucket, k, v)
-		text := means
+		text := cmp.Or(means, shortened(k)+" = "+shortened(v))
 		if hex {
 			text = fmt.Sprintf("%x = %x", k, v)
-		} else if text == "" {
-			text = shortened(k) + " = " + shortened(v)
 		}
 		r.record(stored{bucket.String(), k, v, means}, "%-7s %s", bucket, text)
 	}

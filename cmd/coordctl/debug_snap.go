@@ -26,21 +26,18 @@ func debugSnapCommand(f *pflag.FlagSet) command {
 		offline: true,
 		formats: recordFormats,
 		run: func(r request) error {
-			lock, err := lockForReading(dir, dir.Snap(), "no store to show, see --data-dir")
-			if err != nil {
-				return err
-			}
-			defer lock.Close() // it protected only reads
-			entries, err := os.ReadDir(dir.Snap())
-			for _, e := range entries {
-				info, err := e.Info()
-				if err != nil {
-					return err
+			return whileLocked(dir, dir.Snap(), "no store to show, see --data-dir", func() error {
+				entries, err := os.ReadDir(dir.Snap())
+				for _, e := range entries {
+					info, err := e.Info()
+					if err != nil {
+						return err
+					}
+					file := describeFile(filepath.Join(dir.Snap(), e.Name()), info.Size())
+					r.record(file, "%s", file)
 				}
-				file := describeFile(filepath.Join(dir.Snap(), e.Name()), info.Size())
-				r.record(file, "%s  %s  %s%s", file.Name, humanBytes(file.Size), file.Is, file.detail())
-			}
-			return err
+				return err
+			})
 		},
 	}
 }
@@ -98,10 +95,10 @@ func positionOf(path string) (at wal.Position, err error) {
 	return at, b.Close()
 }
 
-func (f *snapFile) detail() string {
-	text := ""
+func (f snapFile) String() string {
+	text := fmt.Sprintf("%s  %s  %s", f.Name, humanBytes(f.Size), f.Is)
 	if f.Index > 0 {
-		text = fmt.Sprintf(", up to entry %d of term %d", f.Index, f.Term)
+		text += fmt.Sprintf(", up to entry %d of term %d", f.Index, f.Term)
 	}
 	if f.Unsound != "" {
 		text += ": UNSOUND: " + f.Unsound

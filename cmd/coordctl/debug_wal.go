@@ -35,14 +35,15 @@ the file and offset, explains the consequence, and ends with exit code 1.`,
 		offline: true,
 		formats: recordFormats,
 		run: func(r request) error {
-			lock, err := lockForReading(dir, dir.Log(), "no log to show, see --data-dir and --wal-dir")
-			if err != nil {
+			return whileLocked(dir, dir.Log(), "no log to show, see --data-dir and --wal-dir", func() error {
+				report, err := wal.Inspect(disk.Dir(dir.Log()), func(record wal.Record) { l.show(r, record) })
+				summarizeLog(r, report)
+				if errors.Is(err, wal.ErrCorrupt) {
+					return fmt.Errorf("%w\nThe log is undamaged up to entry %d of term %d. Later entries were saved, but are damaged now, so coordd does not start. `coordctl check data` shows how to repair it",
+						err, report.Last.Index, report.Last.Term)
+				}
 				return err
-			}
-			defer lock.Close() // it protected only reads
-			report, err := wal.Inspect(disk.Dir(dir.Log()), func(record wal.Record) { l.show(r, record) })
-			summarizeLog(r, report)
-			return explainDamage(report, err)
+			})
 		},
 	}
 }
@@ -148,13 +149,4 @@ func summarizeLog(out request, r *wal.Inspection) {
 		out.record(nil, "torn: %d bytes behind offset %d of %s are of a write that was interrupted and never acknowledged; coordd cuts them off when it starts",
 			r.TornBytes, r.Segments[len(r.Segments)-1].End, r.Segments[len(r.Segments)-1].Name)
 	}
-}
-
-// explainDamage adds the consequence for the member to an error about damage.
-func explainDamage(r *wal.Inspection, err error) error {
-	if !errors.Is(err, wal.ErrCorrupt) {
-		return err
-	}
-	return fmt.Errorf("%w\nThe log is undamaged up to entry %d of term %d. Later entries were saved, but are damaged now, so coordd does not start. `coordctl check data` shows how to repair it",
-		err, r.Last.Index, r.Last.Term)
 }

@@ -42,9 +42,9 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 			case *listen:
 				return r.follow(func(r request) error { return observeLeaders(r, &options) })
 			}
-			return r.holding(electTTL, func(r request, as *recipes.Session) error {
+			return r.holding(electTTL, func(r request) error {
 				defer r.untilInterrupted()()
-				leadership, err := recipes.NewElection(as, r.args[0], &options).Campaign(r.ctx, r.args[1])
+				leadership, err := recipes.NewElection(r.owner, r.args[0], &options).Campaign(r.ctx, r.args[1])
 				if err != nil {
 					return interruptedOr(r.ctx, err)
 				}

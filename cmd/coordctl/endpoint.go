@@ -96,13 +96,11 @@ func (r request) reportFailure(err error, format string, args ...any) error {
 func (r request) askOne(endpoint string, ask func(request) error) error {
 	return r.connect([]string{endpoint}, func(r request) error {
 		if !r.changed("command-timeout") {
-			ctx, stop := reach.UntilRefused(r.ctx, []string{endpoint}, reach.Patience)
-			defer stop()
-			r.ctx = ctx
+			defer r.untilRefused(reach.Patience, endpoint)()
 		}
 		err := r.timed(func(r request) error { return clientv3.ContextError(r.ctx, ask(r)) })
-		if _, refused := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); refused && err != nil {
-			return &reach.RefusedError{Endpoints: []string{endpoint}}
+		if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); ok && err != nil {
+			return refused
 		}
 		if cfg, _ := r.shared(); err != nil && unreachable(err) { // the client uses the same configuration
 			if why := reach.Probe(r.ctx, endpoint, cfg.TLS); why != nil {

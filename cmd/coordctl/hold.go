@@ -13,19 +13,15 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// withSession is what a command does with a session of recipes.
-type withSession = func(r request, as *recipes.Session) error
-
-// holding runs f with a lease that is kept alive. After f it revokes the lease, which releases everything f acquired.
-func (r request) holding(ttlSeconds int64, f withSession) error {
-	return r.connect(r.endpoints, func(r request) error {
+// holding runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
+func (r request) holding(ttlSeconds int64, f func(request) error) error {
+	return r.connect(r.endpoints, func(r request) (err error) {
 		ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
 		defer cancel()
-		as, err := recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: ttlSeconds})
-		if err != nil {
+		if r.owner, err = recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {
 			return err
 		}
-		return cmp.Or(f(r, as), as.Close())
+		return cmp.Or(f(r), r.owner.Close())
 	})
 }
 
@@ -42,9 +38,7 @@ func (r request) await(timeout time.Duration, late string, f func(request) error
 	defer r.untilInterrupted()()
 	interrupted := r.ctx
 	if timeout > 0 {
-		ctx, cancel := context.WithTimeout(r.ctx, timeout)
-		defer cancel()
-		r.ctx = ctx
+		defer r.within(timeout)()
 	}
 	switch err := f(r); {
 	case err == nil || r.ctx.Err() == nil:

@@ -46,9 +46,9 @@ The command can read from a terminal, but gets no other standard input. Use coor
 	}
 }
 
-func (o *runOptions) holdLock(r request, as *recipes.Session) error {
+func (o *runOptions) holdLock(r request) error {
 	defer r.untilInterrupted()()
-	hold, err := o.take(r, as)
+	hold, err := o.take(r)
 	switch {
 	case err != nil:
 		return interruptedOr(r.ctx, err)

@@ -94,9 +94,8 @@ func (q *placesQuery) list(r request, names []string) (listings, error) {
 			kinds = append(kinds, k)
 		}
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
-	defer cancel()
-	all, err := recipes.ListKinds(ctx, r.Client, kinds)
+	defer r.within(r.commandTimeout)()
+	all, err := recipes.ListKinds(r.ctx, r.Client, kinds)
 	found := listings{Listings: []listing{}, now: time.Now()}
 	for _, of := range all {
 		found.readable = append(found.readable, of.Kind)
@@ -106,7 +105,7 @@ func (q *placesQuery) list(r request, names []string) (listings, error) {
 			}
 		}
 	}
-	return found, clientv3.ContextError(ctx, err)
+	return found, clientv3.ContextError(r.ctx, err)
 }
 
 // show prints the places of the names in the arguments.

@@ -99,15 +99,14 @@ func (a *action) run(r request) error {
 		if err != nil {
 			return err
 		}
-		return r.timed(func(r request) error {
-			changed, err := a.apply(r, found.Places)
-			return errors.Join(r.print(result{json: map[string][]recipes.Place{a.verb: changed}, text: func(t *text) {
-				for _, p := range changed {
-					t.linef("%s %s %s", a.verb, p.Key, who(t, p.Holder))
-					t.place(p)
-				}
-			}}), err)
-		})
+		defer r.within(r.commandTimeout)()
+		changed, err := a.apply(r, found.Places)
+		return errors.Join(r.print(result{json: map[string][]recipes.Place{a.verb: changed}, text: func(t *text) {
+			for _, p := range changed {
+				t.linef("%s %s %s", a.verb, p.Key, who(t, p.Holder))
+				t.place(p)
+			}
+		}}), err)
 	})
 }
 

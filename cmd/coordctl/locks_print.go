@@ -34,14 +34,14 @@ func (r listings) result() result {
 }
 
 func (t *text) listing(l listing, now time.Time) {
-	name, limit := t.cell([]byte(l.Name)), ""
-	t.linef("%s %s%s", l.Kind, name, l.usage())
+	name, limit, usage := t.cell([]byte(l.Name)), "", ""
 	t.quoted("Kind", l.Kind)
 	t.quoted("Name", l.Name)
 	if l.Limit != nil {
-		limit = fmt.Sprint(*l.Limit)
+		limit, usage = fmt.Sprint(*l.Limit), fmt.Sprintf(", %d of %d taken", l.taken(), *l.Limit)
 		t.field("Limit", limit)
 	}
+	t.linef("%s %s%s", l.Kind, name, usage)
 	if len(l.Places) == 0 {
 		t.row(l.Kind, name, limit, "free", "", "", "")
 	}
@@ -57,18 +57,14 @@ func (t *text) listing(l listing, now time.Time) {
 	}
 }
 
-// usage returns how many slots of a semaphore are taken, "" for other kinds.
-func (l *listing) usage() string {
-	if l.Limit == nil {
-		return ""
-	}
-	taken := int64(0)
+// taken returns how many slots of a semaphore are taken.
+func (l listing) taken() (slots int64) {
 	for _, p := range l.Places {
 		if p.State != recipes.Waiting {
-			taken += p.Holder.Weight
+			slots += p.Holder.Weight
 		}
 	}
-	return fmt.Sprintf(", %d of %d taken", taken, *l.Limit)
+	return slots
 }
 
 // ageText rounds a duration to a readable precision.
@@ -96,11 +92,20 @@ func who(t *text, h recipes.Holder) string {
 	return fmt.Sprintf("%s (%s)", t.cell([]byte(h.Identity)), t.cell([]byte(at)))
 }
 
-// details returns the remaining information about a place.
+// details describes what a place holds or waits for (slots, an item, a proclaimed value or a shared lock), and the rest.
 func details(t *text, kind string, p recipes.Place, now time.Time) string {
 	var parts []string
-	if has := has(t, kind, p); has != "" {
-		parts = append(parts, has)
+	switch {
+	case p.Holder.Slots != "":
+		parts = append(parts, "slots "+t.cell([]byte(p.Holder.Slots)))
+	case p.Holder.Weight > 0:
+		parts = append(parts, fmt.Sprintf("weight %d", p.Holder.Weight))
+	case p.Holder.Item != "":
+		parts = append(parts, "item "+t.cell([]byte(p.Holder.Item)))
+	case p.Value != "":
+		parts = append(parts, "value "+strconv.Quote(p.Value))
+	case kind == "lock" && p.Shared:
+		parts = append(parts, "shared")
 	}
 	if p.Holder.Reason != "" {
 		parts = append(parts, strconv.Quote(p.Holder.Reason))
@@ -112,23 +117,6 @@ func details(t *text, kind string, p recipes.Place, now time.Time) string {
 		parts = append(parts, "its clock is ahead by "+ageText(ahead)+" or more")
 	}
 	return strings.Join(parts, ", ")
-}
-
-// has describes what a place holds or waits for: a shared lock, slots, a proclaimed value or an item.
-func has(t *text, kind string, p recipes.Place) string {
-	switch {
-	case p.Holder.Slots != "":
-		return "slots " + t.cell([]byte(p.Holder.Slots))
-	case p.Holder.Weight > 0:
-		return fmt.Sprintf("weight %d", p.Holder.Weight)
-	case p.Holder.Item != "":
-		return "item " + t.cell([]byte(p.Holder.Item))
-	case p.Value != "":
-		return "value " + strconv.Quote(p.Value)
-	case kind == "lock" && p.Shared:
-		return "shared"
-	}
-	return ""
 }
 
 // asked names the client that asks for a release, and its reason.
@@ -148,6 +136,9 @@ func (t *text) place(p recipes.Place) {
 	t.field("Shared", p.Shared)
 	t.quoted("Value", p.Value)
 	t.holder("", p.Holder)
+	t.field("Weight", p.Holder.Weight)
+	t.quoted("Slots", p.Holder.Slots)
+	t.quoted("Item", p.Holder.Item)
 	if p.AskedBy != nil {
 		t.holder("AskedBy", *p.AskedBy)
 	}
@@ -159,9 +150,4 @@ func (t *text) holder(prefix string, h recipes.Holder) {
 	t.field(prefix+"PID", h.PID)
 	t.field(prefix+"Since", h.Since.Format(time.RFC3339Nano))
 	t.quoted(prefix+"Reason", h.Reason)
-	if prefix == "" {
-		t.field("Weight", h.Weight)
-		t.quoted("Slots", h.Slots)
-		t.quoted("Item", h.Item)
-	}
 }

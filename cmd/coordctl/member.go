@@ -15,41 +15,39 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func memberCommand() command {
-	return command{
-		use:   "member",
-		short: "List, add, remove and change members",
-		example: `  coordctl member list -w table
+var memberCommand = command{
+	use:   "member",
+	short: "List, add, remove and change members",
+	example: `  coordctl member list -w table
   coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
   coordctl member promote 8e9e05c52164694d`,
-		sub: []command{
-			withFlags(memberListCommand), withFlags(memberAddCommand), withFlags(memberUpdateCommand), withFlags(memberKeepCommand), memberPlanCommand(),
-			{
-				use:   "remove <memberID>",
-				short: "Remove a member permanently",
-				long: `Remove a member permanently. Its server stops. To use the machine again, delete its data directory and add it as a new member.
+	sub: []command{
+		withFlags(memberListCommand), withFlags(memberAddCommand), withFlags(memberUpdateCommand), withFlags(memberKeepCommand), memberPlanCommand,
+		{
+			use:   "remove <memberID>",
+			short: "Remove a member permanently",
+			long: `Remove a member permanently. Its server stops. To use the machine again, delete its data directory and add it as a new member.
 
 If the machine was started with --join, it becomes an observer. It gets no vote until 'coordctl member keep --allow NAME'.`,
-				example: `  coordctl member remove 8e9e05c52164694d`,
-				args:    oneMember,
-				check:   checkMember,
-				ask: func(r request) (result, error) {
-					resp, err := r.MemberRemove(r.ctx, r.member())
-					return memberChanged(r, (*pb.MemberRemoveResponse)(resp), "removed from"), err
-				},
-			}, {
-				use:     "promote <memberID>",
-				short:   "Turn a learner into a voting member",
-				long:    "Turn a learner into a voting member. The cluster refuses until the learner has caught up with the leader.",
-				example: `  coordctl member promote 8e9e05c52164694d`,
-				args:    oneMember,
-				check:   checkMember,
-				ask: func(r request) (result, error) {
-					resp, err := r.MemberPromote(r.ctx, r.member())
-					return memberChanged(r, (*pb.MemberPromoteResponse)(resp), "promoted in"), err
-				},
-			}},
-	}
+			example: `  coordctl member remove 8e9e05c52164694d`,
+			args:    oneMember,
+			check:   checkMember,
+			ask: func(r request) (result, error) {
+				resp, err := r.MemberRemove(r.ctx, r.member())
+				return memberChanged(r, (*pb.MemberRemoveResponse)(resp), "removed from"), err
+			},
+		}, {
+			use:     "promote <memberID>",
+			short:   "Turn a learner into a voting member",
+			long:    "Turn a learner into a voting member. The cluster refuses until the learner has caught up with the leader.",
+			example: `  coordctl member promote 8e9e05c52164694d`,
+			args:    oneMember,
+			check:   checkMember,
+			ask: func(r request) (result, error) {
+				resp, err := r.MemberPromote(r.ctx, r.member())
+				return memberChanged(r, (*pb.MemberPromoteResponse)(resp), "promoted in"), err
+			},
+		}},
 }
 
 var oneMember = exactly(1, "a member ID")
@@ -159,27 +157,20 @@ func (t *text) member(m *pb.Member) {
 	t.gap()
 }
 
-// withIDs returns the JSON value of a message, with the IDs of members as --hex says.
+var idInJSON = regexp.MustCompile(`"(cluster_id|member_id|ID|id)":\d+`)
+
+// withIDs returns the JSON value of a message about members. With --hex, their IDs are hexadecimal strings: many JSON
+// readers parse numbers as floating point, which loses the low digits of an ID.
 func (r request) withIDs(m proto.Message) any {
-	if r.hex {
-		return withHexIDs{m}
+	encoded, err := json.Marshal(m)
+	if !r.hex || err != nil {
+		return m
 	}
-	return m
-}
-
-// withHexIDs is a response about members with hexadecimal strings as IDs in JSON. Many JSON readers parse numbers as
-// floating point, which loses the low digits of an ID.
-type withHexIDs struct{ proto.Message }
-
-var idInJSON = regexp.MustCompile(`"(?:cluster_id|member_id|ID|id)":\d+`)
-
-func (r withHexIDs) MarshalJSON() ([]byte, error) {
-	encoded, err := json.Marshal(r.Message)
-	return idInJSON.ReplaceAllFunc(encoded, func(field []byte) []byte {
+	return json.RawMessage(idInJSON.ReplaceAllFunc(encoded, func(field []byte) []byte {
 		name, number, _ := strings.Cut(string(field), ":")
 		id, _ := strconv.ParseUint(number, 10, 64)
 		return fmt.Appendf(nil, `%s:"%x"`, name, id)
-	}), err
+	}))
 }
 
 func memberAddCommand(f *pflag.FlagSet) command {
@@ -216,18 +207,16 @@ keeps its majority even if the new server does not start.`,
 }
 
 func checkMemberName(args []string) error {
-	switch {
-	case len(args) == 0:
+	switch len(args) {
+	case 0:
 		return badArguments("member name not provided")
-	case len(args) > 1:
-		for _, arg := range args {
-			if strings.HasPrefix(strings.ToLower(arg), "http") {
-				return badArguments("too many arguments, did you mean --peer-urls=%s", arg)
-			}
-		}
-		return badArguments("too many arguments %q: give one name", args)
+	case 1:
+		return nil
 	}
-	return nil
+	if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(strings.ToLower(arg), "http") }); i >= 0 {
+		return badArguments("too many arguments, did you mean --peer-urls=%s", args[i])
+	}
+	return badArguments("too many arguments %q: give one name", args)
 }
 
 // settings writes what a new member needs to start.
@@ -253,17 +242,15 @@ func (t *text) settings(added *pb.MemberAddResponse, name, urls string) {
 	t.linef("ETCD_INITIAL_CLUSTER_STATE=%q", "existing")
 }
 
-func moveLeaderCommand() command {
-	return command{
-		use:   "move-leader <member ID or name>",
-		short: "Make another member the leader",
-		long: `Make another member the leader, for example before you stop the machine of the current leader. The current leader must be
+var moveLeaderCommand = command{
+	use:   "move-leader <member ID or name>",
+	short: "Make another member the leader",
+	long: `Make another member the leader, for example before you stop the machine of the current leader. The current leader must be
 in --endpoints.`,
-		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader n2`,
-		formats: messageFormats,
-		args:    oneFilled("the ID or the name of a member"),
-		run:     func(r request) error { return r.timed(moveLeader) },
-	}
+	example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader n2`,
+	formats: messageFormats,
+	args:    oneFilled("the ID or the name of a member"),
+	run:     func(r request) error { return r.timed(moveLeader) },
 }
 
 // findMember returns the ID of the member that the argument names. Anything else must be an ID itself.

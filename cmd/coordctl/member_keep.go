@@ -81,19 +81,17 @@ func policyResult(p *coordv1.VoterPolicy) result {
 	}}
 }
 
-func memberPlanCommand() command {
-	return command{
-		use:   "plan",
-		short: "Show what the cluster does next to keep its voters, and why",
-		long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers that may become members.
+var memberPlanCommand = command{
+	use:   "plan",
+	short: "Show what the cluster does next to keep its voters, and why",
+	long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers that may become members.
 'coordctl member keep' sets how many voters there are.`,
-		example: `  coordctl member plan`,
-		formats: allFormats,
-		ask: func(r request) (result, error) {
-			plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
-			return result{r.withIDs(plan), plan, func(t *text) { t.plan(plan) }}, ifUnknown(err, errNoVoters)
-		},
-	}
+	example: `  coordctl member plan`,
+	formats: allFormats,
+	ask: func(r request) (result, error) {
+		plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
+		return result{r.withIDs(plan), plan, func(t *text) { t.plan(plan) }}, ifUnknown(err, errNoVoters)
+	},
 }
 
 func (t *text) plan(r *coordv1.PlanResponse) {

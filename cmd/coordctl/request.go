@@ -7,16 +7,21 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/recipes"
 )
 
 // request is one run of a command. Methods that add a client or a time limit pass on a copy.
 type request struct {
 	*session
-	*clientv3.Client // nil outside of connect
+	*clientv3.Client                  // nil outside of connect
+	owner            *recipes.Session // of what the command acquires; nil outside of holding
 	ctx              context.Context
 	cmd              *cobra.Command
 	args             []string
@@ -52,9 +57,7 @@ func (r request) connect(endpoints []string, f func(request) error) (err error) 
 
 // timed runs f with a context that ends after the command timeout.
 func (r request) timed(f func(request) error) error {
-	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
-	defer cancel()
-	r.ctx = ctx
+	defer r.within(r.commandTimeout)()
 	return f(r)
 }
 
@@ -72,6 +75,18 @@ func (r request) follow(f func(request) error) error {
 		}
 		return nil
 	})
+}
+
+// within lets the context end after d, or with stop.
+func (r *request) within(d time.Duration) (stop func()) {
+	r.ctx, stop = context.WithTimeout(r.ctx, d)
+	return stop
+}
+
+// untilRefused lets the context end if no server has listened at any endpoint for patience, or with stop.
+func (r *request) untilRefused(patience time.Duration, endpoints ...string) (stop func()) {
+	r.ctx, stop = reach.UntilRefused(r.ctx, endpoints, patience)
+	return stop
 }
 
 // untilInterrupted lets SIGINT and SIGTERM cancel the context, until stop.

@@ -72,10 +72,25 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 }
 
 // restoreMoment restores a moment of a continuous backup.
-func restoreMoment(r request, cfg restore.Config, at string, revision int64) error {
-	m, err := chosenMoment(r, cfg, at, revision)
-	if err != nil {
-		return err
+func restoreMoment(r request, cfg restore.Config, at string, revision int64) (err error) {
+	m := backup.Moment{Revision: revision}
+	byTime, byRevision := r.changed("at"), r.changed("rev")
+	if byTime {
+		if m.Time, err = parseMoment(at, time.Now()); err != nil {
+			return err
+		}
+	}
+	switch info, err := os.Stat(cfg.Snapshot); {
+	case err == nil && !info.IsDir():
+		return badArguments("--at and --rev need the directory of `coordctl backup run`, but %s is a file", cfg.Snapshot)
+	case byTime && byRevision:
+		return badArguments("give --at or --rev, not both")
+	case byRevision && revision < 1 || byTime && m.Time.Unix() < 0:
+		return badArguments("--rev must be at least 1, and --at after 1970")
+	case cfg.SkipHashCheck:
+		return badArguments("--skip-hash-check works only with a file, such as a base of this directory")
+	case hasOthers(cfg) && !byRevision && (!byTime || isRelative(at)):
+		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
 	}
 	stop := r.showElapsed("Restoring " + cfg.Snapshot)
 	restored, err := restore.Moment(cfg, m)
@@ -90,29 +105,6 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) err
 	}
 	r.notef("Restored revision %d of %s to %s, as member %s", restored.Revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
 	return nil
-}
-
-func chosenMoment(r request, cfg restore.Config, at string, revision int64) (m backup.Moment, err error) {
-	byTime, byRevision := r.changed("at"), r.changed("rev")
-	if byTime {
-		if m.Time, err = parseMoment(at, time.Now()); err != nil {
-			return m, err
-		}
-	}
-	m.Revision = revision
-	switch info, err := os.Stat(cfg.Snapshot); {
-	case err == nil && !info.IsDir():
-		return m, badArguments("--at and --rev need the directory of `coordctl backup run`, but %s is a file", cfg.Snapshot)
-	case byTime && byRevision:
-		return m, badArguments("give --at or --rev, not both")
-	case byRevision && revision < 1 || byTime && m.Time.Unix() < 0:
-		return m, badArguments("--rev must be at least 1, and --at after 1970")
-	case cfg.SkipHashCheck:
-		return m, badArguments("--skip-hash-check works only with a file, such as a base of this directory")
-	case hasOthers(cfg) && !byRevision && (!byTime || isRelative(at)):
-		return m, badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
-	}
-	return m, nil
 }
 
 // hasOthers reports whether the new cluster has more than one member.

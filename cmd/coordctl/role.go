@@ -12,48 +12,46 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func roleCommand() command {
-	return command{
-		use:   "role",
-		short: "Manage roles and their permissions",
-		example: `  coordctl role add readers
+var roleCommand = command{
+	use:   "role",
+	short: "Manage roles and their permissions",
+	example: `  coordctl role add readers
   coordctl role grant-permission --prefix readers read /config/
   coordctl role get readers`,
-		sub: []command{withFlags(roleGrantCommand), withFlags(roleRevokeCommand), {
-			use:     "add <role name>",
-			short:   "Add a role without permissions",
-			example: `  coordctl role add readers`,
-			args:    oneRole,
-			ask: func(r request) (result, error) {
-				resp, err := r.RoleAdd(r.ctx, r.args[0])
-				return done((*pb.AuthRoleAddResponse)(resp), "Role %s created", r.args[0]), err
-			},
-		}, {
-			use:     "delete <role name>",
-			short:   "Delete a role and take it from all users",
-			example: `  coordctl role delete readers`,
-			args:    oneRole,
-			ask: func(r request) (result, error) {
-				resp, err := r.RoleDelete(r.ctx, r.args[0])
-				return done((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", r.args[0]), err
-			},
-		}, {
-			use:     "list",
-			short:   "List the roles",
-			example: `  coordctl role list`,
-			ask: func(r request) (result, error) {
-				resp, err := r.RoleList(r.ctx)
-				roles := (*pb.AuthRoleListResponse)(resp)
-				return nameList(roles, "Roles", roles.GetRoles()), err
-			},
-		}, {
-			use:     "get <role name>",
-			short:   "Show the permissions of a role",
-			example: `  coordctl role get readers`,
-			args:    oneRole,
-			ask:     func(r request) (result, error) { return getRole(r, r.args[0]) },
-		}},
-	}
+	sub: []command{withFlags(roleGrantCommand), withFlags(roleRevokeCommand), {
+		use:     "add <role name>",
+		short:   "Add a role without permissions",
+		example: `  coordctl role add readers`,
+		args:    oneRole,
+		ask: func(r request) (result, error) {
+			resp, err := r.RoleAdd(r.ctx, r.args[0])
+			return done((*pb.AuthRoleAddResponse)(resp), "Role %s created", r.args[0]), err
+		},
+	}, {
+		use:     "delete <role name>",
+		short:   "Delete a role and take it from all users",
+		example: `  coordctl role delete readers`,
+		args:    oneRole,
+		ask: func(r request) (result, error) {
+			resp, err := r.RoleDelete(r.ctx, r.args[0])
+			return done((*pb.AuthRoleDeleteResponse)(resp), "Role %s deleted", r.args[0]), err
+		},
+	}, {
+		use:     "list",
+		short:   "List the roles",
+		example: `  coordctl role list`,
+		ask: func(r request) (result, error) {
+			resp, err := r.RoleList(r.ctx)
+			roles := (*pb.AuthRoleListResponse)(resp)
+			return nameList(roles, "Roles", roles.GetRoles()), err
+		},
+	}, {
+		use:     "get <role name>",
+		short:   "Show the permissions of a role",
+		example: `  coordctl role get readers`,
+		args:    oneRole,
+		ask:     func(r request) (result, error) { return getRole(r, r.args[0]) },
+	}},
 }
 
 var oneRole = exactly(1, "a role name")

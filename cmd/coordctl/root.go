@@ -56,50 +56,46 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 		withFlags(historyCommand), withFlags(undoCommand), leaseCommand(), withFlags(compactionCommand),
 		withFlags(duCommand), withFlags(limitCommand))
 	group("cluster", "Cluster:",
-		withFlags(endpointCommand), memberCommand(), moveLeaderCommand(), alarmCommand(), withFlags(defragCommand),
-		downgradeCommand(), snapshotCommand(), backupCommand(), withFlags(convertCommand), debugCommand())
+		withFlags(endpointCommand), memberCommand, moveLeaderCommand, alarmCommand, withFlags(defragCommand),
+		downgradeCommand, snapshotCommand, backupCommand, withFlags(convertCommand), debugCommand)
 	group("coordination", "Coordination:",
-		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand(),
-		latchCommand(), withFlags(locksCommand), epochCommand())
-	group("auth", "Users and roles:", authCommand(), userCommand(), roleCommand(), withFlags(tlsSecretsCommand))
+		withFlags(lockCommand), withFlags(electCommand), withFlags(runCommand), semaphoreCommand(), barrierCommand,
+		latchCommand(), withFlags(locksCommand), epochCommand)
+	group("auth", "Users and roles:", authCommand, userCommand, roleCommand, withFlags(tlsSecretsCommand))
 	group("other", "Other:",
-		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand(), optionsCommand(), completionCommand(), versionCommand())
+		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand, optionsCommand, completionCommand(), versionCommand)
 	root.SetHelpCommandGroupID("other")
 	s.addSuggestions(root)
 	environment.Spellings(root)
 	return root
 }
 
-func optionsCommand() command {
-	return command{
-		use:     "options",
-		short:   "Print the global flags",
-		example: `  coordctl options`,
-		offline: true,
-		run: func(r request) error {
-			_, err := fmt.Fprintf(r.stdout, "The following options can be passed to any command:\n\n%s", r.cmd.Root().PersistentFlags().FlagUsages())
-			return err
-		},
-	}
+var optionsCommand = command{
+	use:     "options",
+	short:   "Print the global flags",
+	example: `  coordctl options`,
+	offline: true,
+	run: func(r request) error {
+		_, err := fmt.Fprintf(r.stdout, "The following options can be passed to any command:\n\n%s", r.cmd.Root().PersistentFlags().FlagUsages())
+		return err
+	},
 }
 
-func versionCommand() command {
-	return command{
-		use:     "version",
-		short:   "Print the version of coordctl and of the API it speaks",
-		example: `  coordctl version`,
-		offline: true,
-		formats: allFormats,
-		ask: func(request) (result, error) {
-			shown := struct {
-				Version    string `json:"version"`
-				APIVersion string `json:"api_version"`
-			}{build.Version(), version.APIVersion}
-			return result{json: shown, text: func(t *text) {
-				t.linef("coordctl version: %s\nAPI version: %s", shown.Version, shown.APIVersion)
-				t.quoted("Version", shown.Version)
-				t.quoted("APIVersion", shown.APIVersion)
-			}}, nil
-		},
-	}
+var versionCommand = command{
+	use:     "version",
+	short:   "Print the version of coordctl and of the API it speaks",
+	example: `  coordctl version`,
+	offline: true,
+	formats: allFormats,
+	ask: func(request) (result, error) {
+		shown := struct {
+			Version    string `json:"version"`
+			APIVersion string `json:"api_version"`
+		}{build.Version(), version.APIVersion}
+		return result{json: shown, text: func(t *text) {
+			t.linef("coordctl version: %s\nAPI version: %s", shown.Version, shown.APIVersion)
+			t.quoted("Version", shown.Version)
+			t.quoted("APIVersion", shown.APIVersion)
+		}}, nil
+	},
 }

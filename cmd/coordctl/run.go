@@ -156,8 +156,8 @@ func (o *runOptions) run(r request, command []string) error {
 	}
 	o.reason = cmp.Or(o.reason, command[0])
 	begun := time.Now()
-	return r.holding(o.ttlSeconds, func(r request, as *recipes.Session) error {
-		hold, err := o.acquire(r, as)
+	return r.holding(o.ttlSeconds, func(r request) error {
+		hold, err := o.acquire(r)
 		if err != nil {
 			return err
 		}
@@ -186,9 +186,9 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 }
 
 // acquire waits for the lock or semaphore slots that the options name.
-func (o *runOptions) acquire(r request, as *recipes.Session) (hold *recipes.Hold, err error) {
+func (o *runOptions) acquire(r request) (hold *recipes.Hold, err error) {
 	err = r.await(o.timeout, o.lock+" was not free", func(r request) (err error) {
-		hold, err = o.take(r, as)
+		hold, err = o.take(r)
 		return err
 	})
 	if errors.Is(err, recipes.ErrLocked) {
@@ -199,22 +199,19 @@ func (o *runOptions) acquire(r request, as *recipes.Session) (hold *recipes.Hold
 
 // take acquires the semaphore's slots, or the lock in both layouts, so that it excludes all clients that lock this
 // name. A user without the permission for that gets the lock in one layout, and a warning.
-func (o *runOptions) take(r request, as *recipes.Session) (*recipes.Hold, error) {
+func (o *runOptions) take(r request) (*recipes.Hold, error) {
 	if o.weight > 0 {
-		semaphore := recipes.NewSemaphore(as, o.lock, &recipes.SemaphoreOptions{Reason: o.reason, Limit: o.limit})
+		semaphore := recipes.NewSemaphore(r.owner, o.lock, &recipes.SemaphoreOptions{Reason: o.reason, Limit: o.limit})
 		if o.timeout == 0 {
 			return semaphore.TryAcquire(r.ctx, o.weight)
 		}
 		return semaphore.Acquire(r.ctx, o.weight)
 	}
-	options := recipes.MutexOptions{Reason: o.reason, EtcdLayout: o.etcdLayout, BothLayouts: true}
-	hold, err := o.takeLock(r.ctx, as, &options)
+	hold, err := o.takeLock(r, true)
 	if !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return hold, err
 	}
-	options.BothLayouts = false
-	hold, err = o.takeLock(r.ctx, as, &options)
-	if err == nil {
+	if hold, err = o.takeLock(r, false); err == nil {
 		others, keys := "etcdctl lock and etcd's lock library", o.lock+"/"
 		if o.etcdLayout {
 			others, keys = "coordctl run and programs with coordd's recipes", recipes.DefaultLockPrefix+"/"
@@ -224,17 +221,18 @@ func (o *runOptions) take(r request, as *recipes.Session) (*recipes.Hold, error)
 	return hold, err
 }
 
-func (o *runOptions) takeLock(ctx context.Context, as *recipes.Session, options *recipes.MutexOptions) (*recipes.Hold, error) {
-	lock, shared := recipes.NewMutex(as, o.lock, options), recipes.NewRWMutex(as, o.lock, options)
+func (o *runOptions) takeLock(r request, bothLayouts bool) (*recipes.Hold, error) {
+	options := &recipes.MutexOptions{Reason: o.reason, EtcdLayout: o.etcdLayout, BothLayouts: bothLayouts}
+	lock, shared := recipes.NewMutex(r.owner, o.lock, options), recipes.NewRWMutex(r.owner, o.lock, options)
 	switch {
 	case o.shared && o.timeout == 0:
-		return shared.TryRLock(ctx)
+		return shared.TryRLock(r.ctx)
 	case o.shared:
-		return shared.RLock(ctx)
+		return shared.RLock(r.ctx)
 	case o.timeout == 0:
-		return lock.TryLock(ctx)
+		return lock.TryLock(r.ctx)
 	}
-	return lock.Lock(ctx)
+	return lock.Lock(r.ctx)
 }
 
 // runExitCode adds the exit code to the error of a child that was ended or did not start.

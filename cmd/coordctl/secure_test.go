@@ -40,7 +40,7 @@ func TestPipesAreReadOnce(t *testing.T) {
 	}}
 	s.readOnce(nil, "")
 	for range 2 {
-		cfg, err := s.config([]string{"https://127.0.0.1:1"})
+		cfg, err := s.shared()
 		if err != nil {
 			t.Fatal(err)
 		}

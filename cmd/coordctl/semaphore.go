@@ -95,9 +95,9 @@ Exit codes without a command:
 	}
 }
 
-func (o *runOptions) holdSlots(r request, as *recipes.Session) error {
+func (o *runOptions) holdSlots(r request) error {
 	defer r.untilInterrupted()()
-	hold, err := o.acquire(r, as)
+	hold, err := o.acquire(r)
 	if err == nil {
 		err = r.print(holdResult(hold))
 	}

@@ -132,21 +132,16 @@ func (s *session) readEnvironment(cmd *cobra.Command) error {
 
 // client returns a client for the given endpoints. It does not wait for a connection. The caller closes it.
 func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
-	cfg, err := s.config(endpoints)
+	cfg, err := s.shared()
 	if err != nil {
 		return nil, err
 	}
-	c, err := clientv3.New(*cfg)
+	cfg.Endpoints = endpoints
+	c, err := clientv3.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})
 	}
 	return c, nil
-}
-
-func (s *session) config(endpoints []string) (*clientv3.Config, error) {
-	cfg, err := s.shared()
-	cfg.Endpoints = endpoints
-	return &cfg, err
 }
 
 // readTLS does the same as etcd's client, but reads each file once. An error names the flag whose file caused it.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"github.com/cheggaaa/pb/v3"
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/coordd/disk"
@@ -20,28 +18,26 @@ import (
 	"github.com/coordd/coordd/kvcore"
 )
 
-func snapshotCommand() command {
-	return command{
-		use:   "snapshot <command>",
-		short: "Save, check and restore backups",
-		long: `Save, check and restore backups. A backup contains the keys with their history, the leases, users and roles. coordd and
+var snapshotCommand = command{
+	use:   "snapshot <command>",
+	short: "Save, check and restore backups",
+	long: `Save, check and restore backups. A backup contains the keys with their history, the leases, users and roles. coordd and
 etcd have the same format: coordctl snapshot restore reads backups of etcd, and etcdutl those of coordd.
 coordctl backup keeps a continuous backup.`,
-		example: `  coordctl --endpoints 10.0.0.1:2379 snapshot save backup.db
+	example: `  coordctl --endpoints 10.0.0.1:2379 snapshot save backup.db
   coordctl snapshot status backup.db -w table
   coordctl snapshot restore backup.db --data-dir /var/lib/coordd`,
-		sub: []command{withFlags(snapshotSaveCommand), withFlags(snapshotRestoreCommand), {
-			use:   "status <filename>",
-			short: "Check a backup and show what it contains",
-			long: `Check a backup and show its hash, revision, number of keys, size without the checksum, and the etcd release of its
+	sub: []command{withFlags(snapshotSaveCommand), withFlags(snapshotRestoreCommand), {
+		use:   "status <filename>",
+		short: "Check a backup and show what it contains",
+		long: `Check a backup and show its hash, revision, number of keys, size without the checksum, and the etcd release of its
 format (empty before 3.6). The file can also be the store of a stopped member: member/snap/db in its data directory.`,
-			example: `  coordctl snapshot status backup.db -w table`,
-			offline: true,
-			formats: tableFormats,
-			args:    oneFile,
-			ask:     inspectSnapshot,
-		}},
-	}
+		example: `  coordctl snapshot status backup.db -w table`,
+		offline: true,
+		formats: tableFormats,
+		args:    oneFile,
+		ask:     inspectSnapshot,
+	}},
 }
 
 var oneFile = oneFilled("a file name")
@@ -62,6 +58,7 @@ func inspectSnapshot(r request) (result, error) {
 
 func snapshotSaveCommand(f *pflag.FlagSet) command {
 	forEtcd := f.String("for-etcd", "", "release of etcd that must start on the backup: 3.5, 3.6 or 3.7")
+	var release kvcore.Release
 	return command{
 		use:   "save <filename>",
 		short: "Save a member's state to a file",
@@ -75,12 +72,20 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
   coordctl snapshot save /dev/stdout | gzip > coordd.db.gz
   coordctl snapshot save --for-etcd 3.6 to-etcd.db`,
 		args: oneFile,
+		check: func(r request) (err error) {
+			if *forEtcd == "" {
+				return nil
+			}
+			if isStream(r.args[0]) {
+				return badArguments("--for-etcd changes the backup when it is complete, so it needs a file, but %s is none", r.args[0])
+			}
+			if release, err = kvcore.ParseRelease(*forEtcd); err != nil {
+				return badArguments("--for-etcd must be 3.5, 3.6 or 3.7, not %q", *forEtcd)
+			}
+			return nil
+		},
 		run: func(r request) error {
 			path := r.args[0]
-			release, err := releaseFor(*forEtcd, path)
-			if err != nil {
-				return err
-			}
 			version, err := saveSnapshot(r, path, release)
 			if err != nil {
 				return withCode(exitInterrupted, r.explain(err))
@@ -101,39 +106,22 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
 	}
 }
 
-// releaseFor returns the release that --for-etcd names, or "" without the flag.
-func releaseFor(forEtcd, path string) (kvcore.Release, error) {
-	if forEtcd == "" {
-		return "", nil
-	}
-	if isStream(path) {
-		return "", badArguments("--for-etcd changes the backup when it is complete, so it needs a file, but %s is none", path)
-	}
-	release, err := kvcore.ParseRelease(forEtcd)
-	if err != nil {
-		return "", badArguments("--for-etcd must be 3.5, 3.6 or 3.7, not %q", forEtcd)
-	}
-	return release, nil
-}
-
 // saveSnapshot saves to path, for an etcd release unless it is "". It returns the version of the store's layout, or "" if
 // the server does not report it.
 func saveSnapshot(r request, path string, release kvcore.Release) (version string, err error) {
 	if len(r.endpoints) != 1 {
 		return "", fmt.Errorf("a snapshot is the state of one member: --endpoints must name one, not %v", r.endpoints)
 	}
-	save := func(r request) error {
+	err = r.connect(r.endpoints, func(r request) error {
+		if r.changed("command-timeout") {
+			defer r.within(r.commandTimeout)()
+		}
 		defer r.untilInterrupted()()
 		return saveFile(path, release, func(file *os.File) (err error) {
-			version, err = receiveSnapshot(r.ctx, r.Client, file, r.stderr)
+			version, err = receiveSnapshot(r, file)
 			return errors.Join(err, file.Close())
 		})
-	}
-	if r.changed("command-timeout") {
-		err = r.call(save)
-	} else {
-		err = r.connect(r.endpoints, save)
-	}
+	})
 	return version, err
 }
 
@@ -181,17 +169,17 @@ func isStream(path string) bool {
 }
 
 // receiveSnapshot writes a snapshot to file, durably.
-func receiveSnapshot(ctx context.Context, c *clientv3.Client, file *os.File, status io.Writer) (version string, err error) {
-	snapshot, err := c.SnapshotWithVersion(ctx)
+func receiveSnapshot(r request, file *os.File) (version string, err error) {
+	snapshot, err := r.SnapshotWithVersion(r.ctx)
 	if err != nil {
 		return "", rpctypes.Error(err) // it is the status of the call
 	}
 	defer snapshot.Snapshot.Close() // it was only read
-	bar := pb.New64(0).SetWriter(status).Set(pb.Bytes, true)
-	if logging.IsTerminal(status) {
+	bar := pb.New64(0).SetWriter(r.stderr).Set(pb.Bytes, true)
+	if logging.IsTerminal(r.stderr) {
 		defer bar.Start().Finish()
 	}
-	if member, err := c.Status(ctx, c.Endpoints()[0]); err == nil {
+	if member, err := r.Status(r.ctx, r.endpoints[0]); err == nil {
 		bar.SetTotal(member.DbSize)
 	}
 	if _, err := io.Copy(file, bar.NewProxyReader(snapshot.Snapshot)); err != nil {

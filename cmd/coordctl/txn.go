@@ -60,8 +60,15 @@ func txnResult(resp *pb.TxnResponse) result {
 		Succeeded bool               `json:"succeeded,omitempty"`
 		Responses []operation        `json:"responses,omitempty"`
 	}{Header: resp.GetHeader(), Succeeded: resp.GetSucceeded()}
-	for _, op := range resp.GetResponses() {
-		name, one := opResult(op)
+	var results []result
+	for _, op := range resp.GetResponses() { // txn sends no nested transactions, so it gets none
+		name, one := "response_range", rangeResult(op.GetResponseRange())
+		if put := op.GetResponsePut(); put != nil {
+			name, one = "response_put", putResult(put)
+		} else if del := op.GetResponseDeleteRange(); del != nil {
+			name, one = "response_delete_range", deleteResult(del)
+		}
+		results = append(results, one)
 		shown.Responses = append(shown.Responses, operation{map[string]any{name: one.json}})
 	}
 	return result{shown, resp, func(t *text) {
@@ -72,23 +79,11 @@ func txnResult(resp *pb.TxnResponse) result {
 		} else {
 			t.line("FAILURE")
 		}
-		for _, op := range resp.GetResponses() {
-			_, one := opResult(op)
+		for _, one := range results {
 			t.line("")
 			one.text(t)
 		}
 	}}
-}
-
-// opResult returns the result of one operation, and its name in JSON. txn sends no nested transactions, so it gets none.
-func opResult(op *pb.ResponseOp) (name string, _ result) {
-	switch {
-	case op.GetResponsePut() != nil:
-		return "response_put", putResult(op.GetResponsePut())
-	case op.GetResponseDeleteRange() != nil:
-		return "response_delete_range", deleteResult(op.GetResponseDeleteRange())
-	}
-	return "response_range", rangeResult(op.GetResponseRange())
 }
 
 type txnScript struct {
@@ -225,20 +220,14 @@ func newLineFlags() *pflag.FlagSet {
 func splitWords(line string) (words []string, err error) {
 	for rest := strings.TrimSpace(line); rest != ""; rest = strings.TrimSpace(rest) {
 		var word string
-		switch rest[0] {
-		case '"', '\'':
-			if word, rest, err = cutQuoted(rest); err != nil {
-				return nil, err
-			}
-			if rest != "" && rest[0] != ' ' && rest[0] != '\t' {
-				return nil, fmt.Errorf("no space after the quoted word %q", word)
-			}
-		default:
-			end := strings.IndexAny(rest, " \t")
-			if end < 0 {
-				end = len(rest)
-			}
+		if rest[0] != '"' && rest[0] != '\'' {
+			end := strings.IndexAny(rest+" ", " \t")
 			word, rest = rest[:end], rest[end:]
+		} else if word, rest, err = cutQuoted(rest); err != nil {
+			return nil, err
+		}
+		if rest != "" && rest[0] != ' ' && rest[0] != '\t' {
+			return nil, fmt.Errorf("no space after the quoted word %q", word)
 		}
 		words = append(words, word)
 	}

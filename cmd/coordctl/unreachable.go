@@ -61,8 +61,8 @@ func canceled(err error) bool {
 }
 
 // obstacle returns why no response can arrive: no connection, or no leader. It returns "" if it finds neither.
-func (s *session) obstacle(ctx context.Context) string {
-	cfg, err := s.config(s.endpoints)
+func (s *session) obstacle(ctx context.Context) (why string) {
+	cfg, err := s.shared()
 	if err != nil {
 		return "" // the same settings worked before
 	}
@@ -70,29 +70,21 @@ func (s *session) obstacle(ctx context.Context) string {
 	if len(answering) == 0 {
 		return obstacles + "; check --endpoints"
 	}
-	cfg.Username, cfg.Password = "", "" // a login needs a quorum
-	if !hasLeader(ctx, *cfg, answering) {
-		return noLeaderAdvice
-	}
-	return ""
-}
-
-// hasLeader reports whether a server knows a leader. It returns true if no server responds.
-func hasLeader(ctx context.Context, cfg clientv3.Config, endpoints []string) bool {
+	cfg.Endpoints, cfg.Username, cfg.Password = s.endpoints, "", "" // a login needs a quorum
 	c, err := clientv3.New(cfg)
 	if err != nil {
-		return true
+		return ""
 	}
 	defer c.Close()
-	leaderless := false
-	for _, endpoint := range endpoints {
+	for _, endpoint := range answering {
 		ctx, cancel := context.WithTimeout(ctx, adviceTime)
 		member, err := c.Status(ctx, endpoint)
 		cancel()
 		if err == nil && member.Leader != 0 {
-			return true
+			return ""
+		} else if err == nil {
+			why = noLeaderAdvice
 		}
-		leaderless = leaderless || err == nil
 	}
-	return !leaderless
+	return why
 }

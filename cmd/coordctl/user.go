@@ -10,52 +10,50 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func userCommand() command {
-	return command{
-		use:   "user",
-		short: "Manage users and their roles",
-		example: `  coordctl user add alice
+var userCommand = command{
+	use:   "user",
+	short: "Manage users and their roles",
+	example: `  coordctl user add alice
   coordctl role add readers
   coordctl role grant-permission --prefix readers read /config/
   coordctl user grant-role alice readers`,
-		sub: []command{withFlags(userAddCommand), withFlags(userGetCommand), withFlags(userPasswdCommand), {
-			use:     "delete <user name>",
-			short:   "Delete a user",
-			example: `  coordctl user delete alice`,
-			args:    oneUser,
-			ask: func(r request) (result, error) {
-				resp, err := r.UserDelete(r.ctx, r.args[0])
-				return done((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", r.args[0]), err
-			},
-		}, {
-			use:     "list",
-			short:   "List the users",
-			example: `  coordctl user list`,
-			ask: func(r request) (result, error) {
-				resp, err := r.UserList(r.ctx)
-				users := (*pb.AuthUserListResponse)(resp)
-				return nameList(users, "Users", users.GetUsers()), err
-			},
-		}, {
-			use:     "grant-role <user name> <role name>",
-			short:   "Give a user a role",
-			example: `  coordctl user grant-role alice readers`,
-			args:    exactly(2, "a user name and a role name"),
-			ask: func(r request) (result, error) {
-				resp, err := r.UserGrantRole(r.ctx, r.args[0], r.args[1])
-				return done((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", r.args[1], r.args[0]), err
-			},
-		}, {
-			use:     "revoke-role <user name> <role name>",
-			short:   "Take a role from a user",
-			example: `  coordctl user revoke-role alice readers`,
-			args:    exactly(2, "a user name and a role name"),
-			ask: func(r request) (result, error) {
-				resp, err := r.UserRevokeRole(r.ctx, r.args[0], r.args[1])
-				return done((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", r.args[1], r.args[0]), err
-			},
-		}},
-	}
+	sub: []command{withFlags(userAddCommand), withFlags(userGetCommand), withFlags(userPasswdCommand), {
+		use:     "delete <user name>",
+		short:   "Delete a user",
+		example: `  coordctl user delete alice`,
+		args:    oneUser,
+		ask: func(r request) (result, error) {
+			resp, err := r.UserDelete(r.ctx, r.args[0])
+			return done((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", r.args[0]), err
+		},
+	}, {
+		use:     "list",
+		short:   "List the users",
+		example: `  coordctl user list`,
+		ask: func(r request) (result, error) {
+			resp, err := r.UserList(r.ctx)
+			users := (*pb.AuthUserListResponse)(resp)
+			return nameList(users, "Users", users.GetUsers()), err
+		},
+	}, {
+		use:     "grant-role <user name> <role name>",
+		short:   "Give a user a role",
+		example: `  coordctl user grant-role alice readers`,
+		args:    exactly(2, "a user name and a role name"),
+		ask: func(r request) (result, error) {
+			resp, err := r.UserGrantRole(r.ctx, r.args[0], r.args[1])
+			return done((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", r.args[1], r.args[0]), err
+		},
+	}, {
+		use:     "revoke-role <user name> <role name>",
+		short:   "Take a role from a user",
+		example: `  coordctl user revoke-role alice readers`,
+		args:    exactly(2, "a user name and a role name"),
+		ask: func(r request) (result, error) {
+			resp, err := r.UserRevokeRole(r.ctx, r.args[0], r.args[1])
+			return done((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", r.args[1], r.args[0]), err
+		},
+	}},
 }
 
 var oneUser = exactly(1, "a user name")
