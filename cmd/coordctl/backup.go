@@ -58,19 +58,10 @@ var backupDirectory = oneFilled("the directory of the backup")
 
 // parseKeep reads the value of --keep.
 func parseKeep(text string) (time.Duration, error) {
-	now := time.Now()
-	oldest, err := parseMoment(text, now)
-	if err != nil || !isRelative(text) || !oldest.Before(now) {
-		return 0, badArguments("--keep must say how long to keep, such as 7d or 36h, not %q", text)
+	if d, ok := parseAgo(text); ok && d > 0 {
+		return d, nil
 	}
-	return now.Sub(oldest), nil
-}
-
-// isRelative reports whether a valid moment depends on the current time.
-func isRelative(text string) bool {
-	one, _ := parseMoment(text, time.Unix(0, 0))
-	other, _ := parseMoment(text, time.Unix(1, 0))
-	return !one.Equal(other)
+	return 0, badArguments("--keep must say how long to keep, such as 7d or 36h, not %q", text)
 }
 
 func backupRunCommand(f *pflag.FlagSet) command {

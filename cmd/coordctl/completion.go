@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -145,10 +146,7 @@ func printable(names []string) []string {
 
 // keys suggests keys like file names: up to the next slash. With an error, it returns those found before.
 func keys(r request, begun string) (found []string, err error) {
-	from, end := begun, clientv3.GetPrefixRangeEnd(begun)
-	if begun == "" {
-		from, end = "\x00", "\x00" // all keys
-	}
+	from, end := cmp.Or(begun, openEnd), clientv3.GetPrefixRangeEnd(begun)
 	for range maxKeys {
 		resp, err := r.Get(r.ctx, from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
 		if err != nil || len(resp.Kvs) == 0 {

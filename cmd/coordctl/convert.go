@@ -56,25 +56,21 @@ one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.
 					return fmt.Errorf("%s is of cluster %x, %s of cluster %x: give the directories of one cluster", found[0].Data, found[0].Cluster, dir, m.Cluster)
 				}
 			}
-			if *to == "" {
-				showEnds(r, found)
-				return nil
+			if *to != "" {
+				return convert(r, found, *to, *newest, *learners)
 			}
-			return convert(r, found, *to, *newest, *learners)
+			for _, m := range found {
+				r.record(struct {
+					DataDir   string `json:"dataDir"`
+					ClusterID string `json:"clusterID"`
+					MemberID  string `json:"memberID"`
+					Term      uint64 `json:"term"`
+					Index     uint64 `json:"index"`
+				}{m.Data, hexID(m.Cluster), hexID(m.ID), m.Last.Term, m.Last.Index},
+					"%s: the log of etcd member %s ends at term %d, entry %d", m.Data, hexID(m.ID), m.Last.Term, m.Last.Index)
+			}
+			return nil
 		},
-	}
-}
-
-func showEnds(r request, members []restore.EtcdMember) {
-	for _, m := range members {
-		r.record(struct {
-			DataDir   string `json:"dataDir"`
-			ClusterID string `json:"clusterID"`
-			MemberID  string `json:"memberID"`
-			Term      uint64 `json:"term"`
-			Index     uint64 `json:"index"`
-		}{m.Data, hexID(m.Cluster), hexID(m.ID), m.Last.Term, m.Last.Index},
-			"%s: the log of etcd member %s ends at term %d, entry %d", m.Data, hexID(m.ID), m.Last.Term, m.Last.Index)
 	}
 }
 

@@ -19,8 +19,8 @@ func delOp(f *pflag.FlagSet) opParser {
 	prevKV := f.Bool("prev-kv", false, "also print the deleted keys and values")
 	f.Bool("range", false, "confirm that the second argument is the end of a range, and delete without a pause")
 	return func(args []string) (clientv3.Op, error) {
-		key, opts, err := keys.parse("del", args)
-		return clientv3.OpDelete(key, append(opts, optionIf(*prevKV, clientv3.WithPrevKV()))...), err
+		err := keys.parse("del", args)
+		return clientv3.OpDelete(keys.key, clientv3.WithRange(keys.end), optionIf(*prevKV, clientv3.WithPrevKV())), err
 	}
 }
 

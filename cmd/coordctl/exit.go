@@ -62,7 +62,10 @@ func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 		return 0
 	}
 	if !errors.Is(err, errReported) {
-		text, advice := textOf(err), advise(err)
+		text, advice := err.Error(), advise(err)
+		if answer, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // not errors.As: wrapping errors say more
+			text = answer.GRPCStatus().Message()
+		}
 		fmt.Fprintln(stderr, "Error:", text)
 		for _, hint := range []string{advice, reach.Advise(err), environment.Origins(flags, text+" "+advice)} {
 			if hint != "" {
@@ -77,14 +80,6 @@ func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 		return exitBadArguments
 	}
 	return exitError
-}
-
-// textOf returns an error's text. For an unwrapped gRPC error, it returns only the server's message.
-func textOf(err error) string {
-	if answer, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // not errors.As: wrapping errors say more
-		return answer.GRPCStatus().Message()
-	}
-	return err.Error()
 }
 
 // advisedError is an error with advice for the user.

@@ -27,18 +27,18 @@ func getOp(f *pflag.FlagSet) opParser {
 	minMod := f.Int64("min-mod-rev", 0, "leave out keys last modified before this revision")
 	maxMod := f.Int64("max-mod-rev", 0, "leave out keys last modified after this revision")
 	return func(args []string) (clientv3.Op, error) {
-		key, opts, err := keys.parse("get", args)
+		err := keys.parse("get", args)
 		if err == nil && *keysOnly && *countOnly {
 			err = badArguments("get: use either --keys-only or --count-only")
 		}
 		sort, errSort := parseSort(*sortBy, *order)
-		opts = append(opts, sort, clientv3.WithLimit(*limit), clientv3.WithRev(*rev),
+		op := clientv3.OpGet(keys.key, clientv3.WithRange(keys.end), sort, clientv3.WithLimit(*limit), clientv3.WithRev(*rev),
 			clientv3.WithMinCreateRev(*minCreate), clientv3.WithMaxCreateRev(*maxCreate),
 			clientv3.WithMinModRev(*minMod), clientv3.WithMaxModRev(*maxMod),
 			optionIf(*consistency == "s", clientv3.WithSerializable()),
 			optionIf(*keysOnly, clientv3.WithKeysOnly()),
 			optionIf(*countOnly, clientv3.WithCountOnly()))
-		return clientv3.OpGet(key, opts...), cmp.Or(err, checkBounds("create", *minCreate, *maxCreate), checkBounds("mod", *minMod, *maxMod),
+		return op, cmp.Or(err, checkBounds("create", *minCreate, *maxCreate), checkBounds("mod", *minMod, *maxMod),
 			checkConsistency(*consistency), errSort)
 	}
 }
@@ -113,7 +113,7 @@ func getCommand(f *pflag.FlagSet) command {
 			case *at != "" && op.Rev() != 0:
 				return badArguments("get: use either --at or --rev")
 			case *at != "":
-				then, err = parseMoment(*at, time.Now())
+				then, err = parseMoment(*at)
 			}
 			return err
 		},
@@ -180,9 +180,13 @@ func rangeResult(resp *pb.RangeResponse) result {
 // keyRange selects the keys for get, del and watch: one key, the keys from one key up to but not including another, all
 // keys with a prefix, or all keys from one key on.
 type keyRange struct {
-	prefix  bool
-	fromKey bool
+	prefix   bool
+	fromKey  bool
+	key, end string // set by parse; without an end, it is one key
 }
+
+// openEnd is the end of a range that has all keys from its first one on. It is also the lowest key.
+const openEnd = "\x00"
 
 func (r *keyRange) bindPrefix(fs *pflag.FlagSet) {
 	fs.BoolVar(&r.prefix, "prefix", false, "select all keys with this prefix; an empty prefix selects all keys")
@@ -196,23 +200,25 @@ func bindKeyRange(f *pflag.FlagSet) *keyRange {
 	return r
 }
 
-// parse returns the first key, and the option for the range if there is one.
-func (r *keyRange) parse(command string, args []string) (key string, opts []clientv3.OpOption, err error) {
+// parse reads the range from the arguments of a command.
+func (r *keyRange) parse(command string, args []string) error {
 	switch {
 	case len(args) == 0 || len(args) > 2:
-		return "", nil, badArguments("%s needs a key, or the first key of a range and the key after its last; it has %d arguments", command, len(args))
+		return badArguments("%s needs a key, or the first key of a range and the key after its last; it has %d arguments", command, len(args))
 	case r.prefix && r.fromKey:
-		return "", nil, badArguments("%s: use either --prefix or --from-key", command)
+		return badArguments("%s: use either --prefix or --from-key", command)
 	case len(args) == 2 && r.prefix:
-		return "", nil, badArguments("%s: --prefix takes one key, without a range end", command)
+		return badArguments("%s: --prefix takes one key, without a range end", command)
 	case len(args) == 2 && r.fromKey:
-		return "", nil, badArguments("%s: --from-key takes one key, without a range end", command)
+		return badArguments("%s: --from-key takes one key, without a range end", command)
 	case len(args) == 2:
-		opts = append(opts, clientv3.WithRange(args[1]))
+		r.key, r.end = args[0], args[1]
 	case r.prefix:
-		opts = append(opts, clientv3.WithPrefix())
+		r.key, r.end = cmp.Or(args[0], openEnd), clientv3.GetPrefixRangeEnd(args[0])
 	case r.fromKey:
-		opts = append(opts, clientv3.WithFromKey())
+		r.key, r.end = cmp.Or(args[0], openEnd), openEnd
+	default:
+		r.key = args[0]
 	}
-	return args[0], opts, nil
+	return nil
 }

@@ -122,16 +122,21 @@ func linesOf(value []byte) []string {
 // ago matches "10 minutes ago" and "90s".
 var ago = regexp.MustCompile(`^(\d+) ?(s|m|h|d|seconds?|minutes?|hours?|days?)( ago)?$`)
 
-// parseMoment reads a time, or how long ago it was.
-func parseMoment(text string, now time.Time) (time.Time, error) {
+// parseAgo reads how long ago a time was. ok is false for a date, and for any other text.
+func parseAgo(text string) (_ time.Duration, ok bool) {
 	if m := ago.FindStringSubmatch(text); m != nil {
 		unit := map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour}[m[2][0]]
-		if n, err := strconv.ParseInt(m[1], 10, 64); err == nil && n <= math.MaxInt64/int64(unit) {
-			return now.Add(-time.Duration(n) * unit), nil
-		}
+		n, err := strconv.ParseInt(m[1], 10, 64)
+		return time.Duration(n) * unit, err == nil && n <= math.MaxInt64/int64(unit)
 	}
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
-		return now.Add(-d), nil
+	d, err := time.ParseDuration(text)
+	return d, err == nil && d >= 0
+}
+
+// parseMoment reads a time, or how long ago it was.
+func parseMoment(text string) (time.Time, error) {
+	if d, ok := parseAgo(text); ok {
+		return time.Now().Add(-d), nil
 	}
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
 		if at, err := time.ParseInLocation(layout, text, time.Local); err == nil {
@@ -164,7 +169,7 @@ changes the key meanwhile, nothing is written.`,
 			if *to == "" {
 				return badArguments("undo needs one key, and --to")
 			}
-			at, err = parseMoment(*to, time.Now())
+			at, err = parseMoment(*to)
 			return err
 		},
 		ask: func(r request) (result, error) { return undo(r, r.args[0], at) },

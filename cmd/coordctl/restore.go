@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -76,10 +75,11 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 	m := backup.Moment{Revision: revision}
 	byTime, byRevision := r.changed("at"), r.changed("rev")
 	if byTime {
-		if m.Time, err = parseMoment(at, time.Now()); err != nil {
+		if m.Time, err = parseMoment(at); err != nil {
 			return err
 		}
 	}
+	_, relative := parseAgo(at)
 	switch info, err := os.Stat(cfg.Snapshot); {
 	case err == nil && !info.IsDir():
 		return badArguments("--at and --rev need the directory of `coordctl backup run`, but %s is a file", cfg.Snapshot)
@@ -89,7 +89,7 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 		return badArguments("--rev must be at least 1, and --at after 1970")
 	case cfg.SkipHashCheck:
 		return badArguments("--skip-hash-check works only with a file, such as a base of this directory")
-	case hasOthers(cfg) && !byRevision && (!byTime || isRelative(at)):
+	case hasOthers(cfg) && !byRevision && (!byTime || relative):
 		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
 	}
 	stop := r.showElapsed("Restoring " + cfg.Snapshot)

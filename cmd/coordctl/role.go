@@ -82,8 +82,6 @@ func getRole(r request, name string) (result, error) {
 	}), err
 }
 
-const openEnd = "\x00"
-
 // permissionLines writes the permissions that include kind.
 func permissionLines(t *text, permissions []*authpb.Permission, kind authpb.Permission_Type) {
 	for _, p := range permissions {
@@ -94,14 +92,13 @@ func permissionLines(t *text, permissions []*authpb.Permission, kind authpb.Perm
 }
 
 func permittedKeys(key, end string) string {
-	if end == "" {
+	switch {
+	case end == "":
 		return key
+	case key != "" && clientv3.GetPrefixRangeEnd(key) == end:
+		return fmt.Sprintf("%s (prefix %s)", rangeOf(key, end), key)
 	}
-	keys := rangeOf(key, end)
-	if key != "" && clientv3.GetPrefixRangeEnd(key) == end {
-		keys += fmt.Sprintf(" (prefix %s)", key)
-	}
-	return keys
+	return rangeOf(key, end)
 }
 
 func rangeOf(key, end string) string {
@@ -112,7 +109,8 @@ func rangeOf(key, end string) string {
 }
 
 func roleGrantCommand(f *pflag.FlagSet) command {
-	p := &permission{keyRange: bindKeyRange(f)}
+	p := bindKeyRange(f)
+	var kind clientv3.PermissionType
 	return command{
 		use:   "grant-permission <role name> <permission type> <key> [endkey]",
 		short: "Give a role the permission to read, write or readwrite keys",
@@ -121,20 +119,20 @@ func roleGrantCommand(f *pflag.FlagSet) command {
   coordctl role grant-permission writers readwrite a f   # a and all keys after it that come before f`,
 		args: between(3, 4, "a role name, a permission type, a key and optionally an end key"),
 		check: func(r request) (err error) {
-			if p.kind, err = clientv3.StrToPermissionType(r.args[1]); err != nil {
+			if kind, err = clientv3.StrToPermissionType(r.args[1]); err != nil {
 				return badArguments("unknown permission type %q; use read, write or readwrite", r.args[1])
 			}
 			return p.parse("role grant-permission", r.args[2:])
 		},
 		ask: func(r request) (result, error) {
-			resp, err := r.RoleGrantPermission(r.ctx, r.args[0], p.key, p.end, p.kind)
+			resp, err := r.RoleGrantPermission(r.ctx, r.args[0], cmp.Or(p.key, openEnd), p.end, kind)
 			return done((*pb.AuthRoleGrantPermissionResponse)(resp), "Role %s updated", r.args[0]), err
 		},
 	}
 }
 
 func roleRevokeCommand(f *pflag.FlagSet) command {
-	p := &permission{keyRange: bindKeyRange(f)}
+	p := bindKeyRange(f)
 	return command{
 		use:   "revoke-permission <role name> <key> [endkey]",
 		short: "Take a permission from a role",
@@ -144,7 +142,7 @@ func roleRevokeCommand(f *pflag.FlagSet) command {
 		args:  between(2, 3, "a role name, a key and optionally an end key"),
 		check: func(r request) error { return p.parse("role revoke-permission", r.args[1:]) },
 		ask: func(r request) (result, error) {
-			resp, err := r.RoleRevokePermission(r.ctx, r.args[0], p.key, p.end)
+			resp, err := r.RoleRevokePermission(r.ctx, r.args[0], cmp.Or(p.key, openEnd), p.end)
 			keys := "key " + r.args[1]
 			if p.end != "" {
 				keys = "range " + rangeOf(r.args[1], p.end)
@@ -152,21 +150,4 @@ func roleRevokeCommand(f *pflag.FlagSet) command {
 			return done((*pb.AuthRoleRevokePermissionResponse)(resp), "Permission of %s is revoked from role %s", keys, r.args[0]), err
 		},
 	}
-}
-
-// permission is what a role command gives or takes. "\x00" means an empty first key, or an open end.
-type permission struct {
-	*keyRange
-	kind     clientv3.PermissionType
-	key, end string
-}
-
-func (p *permission) parse(command string, args []string) error {
-	key, opts, err := p.keyRange.parse(command, args)
-	if err != nil {
-		return err
-	}
-	keys := clientv3.OpGet(key, opts...)
-	p.key, p.end = cmp.Or(string(keys.KeyBytes()), openEnd), string(keys.RangeBytes())
-	return nil
 }

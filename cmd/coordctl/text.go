@@ -151,7 +151,7 @@ func (t *text) cell(b []byte) string {
 // memberID formats a member's or cluster's ID for the fields format.
 func (t *text) memberID(id uint64) string {
 	if t.hex {
-		return strconv.FormatUint(id, 16)
+		return hexID(id)
 	}
 	return strconv.FormatUint(id, 10)
 }

@@ -65,8 +65,6 @@ type watch struct {
 	prevKV, progress bool
 
 	// Set by parse.
-	key     string
-	opts    []clientv3.OpOption
 	from    time.Time // of since
 	command []string  // runs for each change; may be empty
 }
@@ -98,13 +96,12 @@ func (w *watch) parse(args []string, dash int) error {
 	if len(keys) > 0 && len(args) > 0 {
 		return badArguments("watch: give the key either in the environment (%q) or as an argument (%q)", keys[0], args)
 	}
-	w.key, w.opts, err = w.keys.parse("watch", slices.Concat(args, keys))
-	switch {
+	switch err = w.keys.parse("watch", slices.Concat(args, keys)); {
 	case err != nil || w.since == "":
 	case w.rev != 0:
 		err = badArguments("watch: use either --since or --rev")
 	default:
-		w.from, err = parseMoment(w.since, time.Now())
+		w.from, err = parseMoment(w.since)
 	}
 	return err
 }
@@ -134,9 +131,10 @@ func (w *watch) follow(r request) error {
 		}
 		w.rev = revision + 1
 	}
-	opts := append(w.opts, clientv3.WithRev(w.rev), optionIf(w.prevKV, clientv3.WithPrevKV()), optionIf(w.progress, clientv3.WithProgressNotify()))
+	changes := r.Watch(clientv3.WithRequireLeader(r.ctx), w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithRev(w.rev),
+		optionIf(w.prevKV, clientv3.WithPrevKV()), optionIf(w.progress, clientv3.WithProgressNotify()))
 	canceled := errors.New("no reason given")
-	for resp := range r.Watch(clientv3.WithRequireLeader(r.ctx), w.key, opts...) {
+	for resp := range changes {
 		if r.ctx.Err() != nil {
 			return nil
 		}
