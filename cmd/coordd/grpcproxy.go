@@ -156,7 +156,7 @@ func (s *proxySettings) observer(ctx context.Context, log *slog.Logger) (cfg coo
 	if !strings.Contains(cfg.AdvertiseClientURLs[0], "://") {
 		cfg.AdvertiseClientURLs[0] = scheme + cfg.AdvertiseClientURLs[0]
 	}
-	cfg.Observe = endpoints // until the members tell their peer URLs
+	cfg.Observe = coordd.Defaults().InitialAdvertisePeerURLs // only for Validate: the members tell their peer URLs below
 	if err := cfg.Validate(); err != nil {
 		return cfg, proxyError{err}
 	}
