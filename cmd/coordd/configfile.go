@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -75,11 +74,9 @@ func flagOf(block, key string) string {
 
 // setAll sets the flags of one block of the file at path.
 func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) error {
-	for _, key := range currentFirst(slices.Collect(maps.Keys(settings))) {
+	for _, key := range currentFirst(settings) {
 		value := settings[key]
-		if isBlock := slices.Contains(blocks, block+key); isBlock && (value == nil || value == "") {
-			continue
-		} else if values, ok := value.(map[string]any); ok && isBlock {
+		if values, ok := value.(map[string]any); slices.Contains(blocks, block+key) && (ok || value == nil || value == "") {
 			if err := setAll(values, flags, path, block+key+"."); err != nil {
 				return err
 			}
@@ -106,16 +103,14 @@ func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) e
 	return nil
 }
 
-// currentFirst sorts keys so that the current name of a setting takes precedence over an older one.
-func currentFirst(keys []string) []string {
-	age := func(key string) int {
-		if string(currentName(nil, key)) == key {
-			return 0
-		}
-		return 1
+// currentFirst returns the keys in an order in which the current name of a setting takes precedence over an older one.
+func currentFirst(settings map[string]any) []string {
+	byIsCurrent := map[bool][]string{}
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		isCurrent := string(currentName(nil, key)) == key
+		byIsCurrent[isCurrent] = append(byIsCurrent[isCurrent], key)
 	}
-	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(cmp.Compare(age(a), age(b)), cmp.Compare(a, b)) })
-	return keys
+	return append(byIsCurrent[true], byIsCurrent[false]...)
 }
 
 // textOf returns a value of the file as text for its flag. A duration without a unit is in nanoseconds, as in etcd.
@@ -123,9 +118,7 @@ func textOf(value any, isDuration bool) (string, error) {
 	switch v := value.(type) {
 	case nil:
 		return "", nil
-	case string:
-		return v, nil
-	case bool:
+	case string, bool:
 		return fmt.Sprint(v), nil
 	case json.Number:
 		if n, err := v.Int64(); err == nil && isDuration {

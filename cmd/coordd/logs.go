@@ -25,16 +25,18 @@ func defaultLog() logFlags { return logFlags{level: "info", format: "auto", outp
 // logs is the program's logger. Its level can change while the program runs.
 type logs struct {
 	*slog.Logger
-	level      *slog.LevelVar
+	level      slog.LevelVar
 	configured slog.Level
 	files      []*os.File // open until the program ends
 }
 
 // open returns the logger, which writes to stderr by default.
-func (l logFlags) open(stderr io.Writer) (opened *logs, err error) {
-	opened = &logs{level: new(slog.LevelVar)}
-	if opened.configured, err = parseLevel(l.level); err != nil {
-		return nil, err
+func (l logFlags) open(stderr io.Writer) (*logs, error) {
+	opened := &logs{}
+	if slices.Contains([]string{"dpanic", "panic", "fatal"}, l.level) { // etcd's levels above error
+		opened.configured = slog.LevelError
+	} else if opened.configured.UnmarshalText([]byte(l.level)) != nil {
+		return nil, fmt.Errorf("--log-level %q: give debug, info, warn or error", l.level)
 	}
 	opened.level.Set(opened.configured)
 	if !slices.Contains([]string{"auto", "json", "text", "console"}, l.format) {
@@ -47,25 +49,14 @@ func (l logFlags) open(stderr io.Writer) (opened *logs, err error) {
 	var handlers []slog.Handler
 	for _, out := range outputs {
 		if l.format == "json" || l.format == "auto" && !logging.IsTerminal(out) {
-			handlers = append(handlers, slog.NewJSONHandler(out, &slog.HandlerOptions{Level: opened.level}))
+			handlers = append(handlers, slog.NewJSONHandler(out, &slog.HandlerOptions{Level: &opened.level}))
 		} else {
-			handlers = append(handlers, logging.NewText(out, opened.level))
+			handlers = append(handlers, logging.NewText(out, &opened.level))
 		}
 	}
 	// If one output fails, such as a pipe without a reader, the others still get all lines.
 	opened.Logger = slog.New(slog.NewMultiHandler(handlers...))
 	return opened, nil
-}
-
-// parseLevel reads a level. etcd's levels above error mean error.
-func parseLevel(name string) (level slog.Level, err error) {
-	if slices.Contains([]string{"dpanic", "panic", "fatal"}, name) {
-		return slog.LevelError, nil
-	}
-	if err := level.UnmarshalText([]byte(name)); err != nil {
-		return level, fmt.Errorf("--log-level %q: give debug, info, warn or error", name)
-	}
-	return level, nil
 }
 
 func (l *logs) openOutputs(names []string, stderr io.Writer) (all []io.Writer, err error) {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -210,14 +211,13 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 
 // doubleDashes replaces -name by --name if that is a flag, because etcd accepts both.
 func doubleDashes(args []string, flags *pflag.FlagSet) []string {
-	out := make([]string, len(args))
+	out := slices.Clone(args)
 	for i, arg := range args {
 		name, single := strings.CutPrefix(arg, "-")
 		name, _, _ = strings.Cut(name, "=")
 		if single && len(name) > 1 && flags.Lookup(name) != nil {
-			arg = "-" + arg
+			out[i] = "-" + arg
 		}
-		out[i] = arg
 	}
 	return out
 }
@@ -227,7 +227,9 @@ func serve(ctx context.Context, cfg coordd.Config, flags *pflag.FlagSet, logs *l
 	if cfg.Sockets, err = inheritedSockets(); err != nil {
 		return err
 	}
-	logs.Info("starting", "version", build.Version(), "api", rpc.Version, "settings", given(flags))
+	var given []string
+	flags.Visit(func(f *pflag.Flag) { given = append(given, f.Name+"="+f.Value.String()) })
+	logs.Info("starting", "version", build.Version(), "api", rpc.Version, "settings", given)
 	for {
 		if cfg.Sockets, err = serveOnce(ctx, cfg, logs); !errors.Is(err, coordd.ErrRestart) {
 			return err
@@ -282,11 +284,4 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 			return nil, nil
 		}
 	}
-}
-
-// given lists the flags that were set, as name=value.
-func given(flags *pflag.FlagSet) []string {
-	var all []string
-	flags.Visit(func(f *pflag.Flag) { all = append(all, f.Name+"="+f.Value.String()) })
-	return all
 }

@@ -43,9 +43,7 @@ func watchdog(ctx context.Context, alive func(context.Context) error, log *slog.
 	if patience == 0 {
 		return
 	}
-	ticker := time.NewTicker(max(patience/3, time.Millisecond))
-	defer ticker.Stop()
-	for {
+	for tick := time.Tick(max(patience/3, time.Millisecond)); ; {
 		probe, cancel := context.WithTimeout(ctx, patience/2)
 		err := alive(probe)
 		cancel()
@@ -55,7 +53,7 @@ func watchdog(ctx context.Context, alive func(context.Context) error, log *slog.
 			log.Error("this member makes no progress; not notifying the systemd watchdog", "error", err)
 		}
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

@@ -2,6 +2,7 @@ package reach
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
@@ -17,10 +18,8 @@ func proxyFor(endpoint string) *url.URL {
 	if strings.HasPrefix(endpoint, "unix") {
 		return nil
 	}
-	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: Address(endpoint)}})
-	if err != nil {
-		return nil // the client ignores it, too
-	}
+	// The client ignores an error, too.
+	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: Address(endpoint)}})
 	return proxy
 }
 
@@ -36,11 +35,8 @@ func dialThrough(ctx context.Context, proxy *url.URL, address string) (net.Conn,
 }
 
 func connect(ctx context.Context, proxy *url.URL, address string) (net.Conn, error) {
-	at := proxy.Host
-	if proxy.Port() == "" {
-		at = net.JoinHostPort(proxy.Hostname(), "443") // as gRPC does
-	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", at)
+	port := cmp.Or(proxy.Port(), "443") // as gRPC does
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(proxy.Hostname(), port))
 	if err != nil {
 		return nil, err
 	}
@@ -50,12 +46,8 @@ func connect(ctx context.Context, proxy *url.URL, address string) (net.Conn, err
 		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(u.Username()+":"+password)))
 	}
 	deadline, _ := ctx.Deadline() // zero is none
-	err = conn.SetDeadline(deadline)
-	if err == nil {
-		err = request.Write(conn)
-	}
 	answer := bufio.NewReader(conn)
-	if err == nil {
+	if err = cmp.Or(conn.SetDeadline(deadline), request.Write(conn)); err == nil {
 		var response *http.Response
 		if response, err = http.ReadResponse(answer, request); err == nil && response.StatusCode != http.StatusOK {
 			err = fmt.Errorf("its answer is %s", response.Status)

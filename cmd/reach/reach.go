@@ -3,6 +3,7 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,10 +37,7 @@ func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
 	}
 	defer conn.Close() // nothing else is sent on it
 	if isEncrypted(endpoint, secure) {
-		config := secure.Clone()
-		if config == nil {
-			config = new(tls.Config)
-		}
+		config := cmp.Or(secure.Clone(), new(tls.Config))
 		if config.ServerName == "" {
 			config.ServerName, _, _ = net.SplitHostPort(Address(endpoint)) // the address has a port: dial succeeded
 		}
@@ -125,24 +123,21 @@ func greet(conn net.Conn, address string) error {
 
 // adviseTLS adds to a handshake error which flag or address to correct.
 func adviseTLS(err error) error {
-	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w: give the authority's certificate with --cacert", err)
-	}
-	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return fmt.Errorf("%w: the server does not use TLS; write http:// and leave out the TLS flags", err)
-	}
-	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-		return fmt.Errorf("%w: renew the server's certificate, or correct the clock of this machine", err)
-	}
-	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return fmt.Errorf("%w: connect to a name or address of the certificate, or give the server one for this address", err)
-	}
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	alert, isAlert := errors.AsType[*net.OpError](err)
 	isAlert = isAlert && alert.Op == "remote error"
-	if isAlert && strings.Contains(err.Error(), "expired certificate") {
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return fmt.Errorf("%w: give the authority's certificate with --cacert", err)
+	case errors.As(err, new(tls.RecordHeaderError)):
+		return fmt.Errorf("%w: the server does not use TLS; write http:// and leave out the TLS flags", err)
+	case isInvalid && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w: renew the server's certificate, or correct the clock of this machine", err)
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w: connect to a name or address of the certificate, or give the server one for this address", err)
+	case isAlert && strings.Contains(err.Error(), "expired certificate"):
 		return fmt.Errorf("%w: renew the certificate of --cert, or correct the clock of this machine", err)
-	}
-	if isAlert && strings.Contains(err.Error(), "certificate") {
+	case isAlert && strings.Contains(err.Error(), "certificate"):
 		return fmt.Errorf("%w: give a client certificate that the server trusts, with --cert and --key", err)
 	}
 	return err
@@ -167,13 +162,12 @@ const lookInterval = 250 * time.Millisecond
 func UntilRefused(ctx context.Context, endpoints []string, patience time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		look := time.NewTicker(min(lookInterval, max(patience, time.Millisecond)))
-		defer look.Stop()
+		look := time.Tick(min(lookInterval, max(patience, time.Millisecond)))
 		for start := time.Now(); ; {
 			select {
 			case <-ctx.Done():
 				return
-			case now := <-look.C:
+			case now := <-look:
 				if !allRefuse(ctx, endpoints) {
 					return
 				}
