@@ -1,8 +1,9 @@
 // Package recipes provides locks, semaphores, elections, barriers, latches and queues on an etcd v3 store: coordd or
 // etcd. They survive lost replies, changes of leaders and crashed holders, and report when ownership is lost.
 //
-// The four programs below are complete, and a newcomer needs no more than they use. On SIGTERM, ctx ends, the work
-// returns, and the next program continues at once. After a crash it continues when the lease has ended.
+// A newcomer needs no more than the four examples below. The first is a complete program; the others replace the body of
+// the function that it passes to Run. On SIGTERM, ctx ends, the work returns, and the next program continues at once.
+// After a crash it continues when the lease has ended.
 //
 // # A lock: one program works at a time
 //
@@ -43,116 +44,31 @@
 //
 // # A leader that others can find
 //
-//	package main
-//
-//	import (
-//		"context"
-//		"log"
-//		"os/signal"
-//		"syscall"
-//
-//		clientv3 "go.etcd.io/etcd/client/v3"
-//
-//		"github.com/coordd/coordd/recipes"
-//	)
-//
-//	func main() {
-//		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-//		defer stop()
-//		client, err := clientv3.New(clientv3.Config{Endpoints: []string{"127.0.0.1:2379"}})
-//		if err != nil {
-//			log.Fatal(err)
-//		}
-//		defer client.Close()
-//
-//		err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
-//			election := recipes.NewElection(session, "scheduler", nil)
-//			return election.RunForever(ctx, "10.0.0.7:9000", func(ctx context.Context, term *recipes.Leadership) error {
-//				log.Print("this program leads, and others find it at 10.0.0.7:9000")
-//				<-ctx.Done() // your work
-//				return nil
-//			})
-//		})
-//		if err != nil && ctx.Err() == nil {
-//			log.Print(err)
-//		}
-//	}
+//	election := recipes.NewElection(session, "scheduler", nil)
+//	return election.RunForever(ctx, "10.0.0.7:9000", func(ctx context.Context, term *recipes.Leadership) error {
+//		log.Print("this program leads, and others find it at 10.0.0.7:9000")
+//		<-ctx.Done() // your work
+//		return nil
+//	})
 //
 // # A job that runs once, although every host starts it
 //
-//	package main
-//
-//	import (
-//		"context"
-//		"log"
-//		"os/signal"
-//		"syscall"
-//		"time"
-//
-//		clientv3 "go.etcd.io/etcd/client/v3"
-//
-//		"github.com/coordd/coordd/recipes"
-//	)
-//
-//	func main() {
-//		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-//		defer stop()
-//		client, err := clientv3.New(clientv3.Config{Endpoints: []string{"127.0.0.1:2379"}})
-//		if err != nil {
-//			log.Fatal(err)
-//		}
-//		defer client.Close()
-//
-//		err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
-//			today := time.Now().UTC().Truncate(24 * time.Hour) // the same on every host
-//			ran, err := recipes.NewMutex(session, "cleanup", nil).RunOnce(ctx, today, func(ctx context.Context, hold *recipes.Hold) error {
-//				log.Print("cleaning up") // your work; return early when ctx ends
-//				return nil
-//			})
-//			log.Print("it ran on this host: ", ran)
-//			return err
-//		})
-//		if err != nil && ctx.Err() == nil {
-//			log.Print(err)
-//		}
-//	}
+//	today := time.Now().UTC().Truncate(24 * time.Hour) // the same on every host
+//	ran, err := recipes.NewMutex(session, "cleanup", nil).RunOnce(ctx, today, func(ctx context.Context, hold *recipes.Hold) error {
+//		log.Print("cleaning up") // your work; return early when ctx ends
+//		return nil
+//	})
+//	log.Print("it ran on this host: ", ran)
+//	return err
 //
 // # A semaphore: at most three programs work at a time
 //
-//	package main
-//
-//	import (
-//		"context"
-//		"log"
-//		"os/signal"
-//		"syscall"
-//
-//		clientv3 "go.etcd.io/etcd/client/v3"
-//
-//		"github.com/coordd/coordd/recipes"
-//	)
-//
-//	func main() {
-//		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-//		defer stop()
-//		client, err := clientv3.New(clientv3.Config{Endpoints: []string{"127.0.0.1:2379"}})
-//		if err != nil {
-//			log.Fatal(err)
-//		}
-//		defer client.Close()
-//
-//		err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
-//			downloads := recipes.NewSemaphore(session, "downloads", &recipes.SemaphoreOptions{Limit: 3})
-//			return downloads.WithHold(ctx, 1, func(ctx context.Context, hold *recipes.Hold) error {
-//				log.Print("at most two other programs download")
-//				<-ctx.Done() // your work
-//				return nil
-//			})
-//		})
-//		if err != nil && ctx.Err() == nil {
-//			log.Print(err)
-//		}
-//	}
+//	downloads := recipes.NewSemaphore(session, "downloads", &recipes.SemaphoreOptions{Limit: 3})
+//	return downloads.WithHold(ctx, 1, func(ctx context.Context, hold *recipes.Hold) error {
+//		log.Print("at most two other programs download")
+//		<-ctx.Done() // your work
+//		return nil
+//	})
 //
 // # Sessions and holds
 //

@@ -119,8 +119,16 @@ func build(t *testing.T, files map[string]string, flags ...string) string {
 	return string(said)
 }
 
-// The four programs of the manual, which go doc shows too, do their work, end cleanly when they are told to stop, and
-// leave nothing locked.
+// splitProgram returns the body of the function that a program passes to Run, not indented, and the rest of its main.
+func splitProgram(code string) (body, rest string) {
+	_, main, _ := strings.Cut(code, "func main() {")
+	before, body, _ := strings.Cut(main, "session *recipes.Session) error {")
+	body, after, _ := strings.Cut(body, "\n\t})\n")
+	return strings.ReplaceAll(body, "\n\t\t", "\n"), before + after
+}
+
+// The four programs of the manual do their work, end cleanly when they are told to stop, and leave nothing locked. go doc
+// shows the first, and what differs in the others.
 func TestProgramsOfTheManual(t *testing.T) {
 	programs, _ := goBlocks(t, "RECIPES.md")
 	if len(programs) != 4 {
@@ -132,8 +140,16 @@ func TestProgramsOfTheManual(t *testing.T) {
 	}
 	shown := strings.ReplaceAll(strings.ReplaceAll(string(doc), "\n//\t", "\n"), "\n//\n", "\n\n")
 	files := map[string]string{}
+	_, common := splitProgram(programs[0])
 	for i, code := range programs {
-		if !strings.Contains(shown, code) {
+		want, rest := splitProgram(code)
+		if i == 0 {
+			want = code
+		}
+		if rest != common {
+			t.Errorf("program %d of RECIPES.md differs from the first outside of the function that it passes to Run", i+1)
+		}
+		if want == "" || !strings.Contains(shown, want) {
 			t.Errorf("go doc lacks program %d of RECIPES.md", i+1)
 		}
 		anywhere := strings.NewReplacer(`"127.0.0.1:2379"`, `os.Getenv("STORE")`, `"os/signal"`, "\"os\"\n\t\"os/signal\"")
