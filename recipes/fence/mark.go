@@ -69,30 +69,22 @@ func (m Mark) IsZero() bool { return m == Mark{} }
 // token with a revision that was admitted before passes only if it is of the same acquisition: if its Attempt is the
 // same.
 func (m Mark) Admit(t Token) (Mark, error) {
-	if err := m.knows(t); err != nil {
-		return m, err
-	}
 	switch {
-	case m.IsZero() || t.f.Epoch > m.all.f.Epoch:
+	case t.IsZero():
+		return m, fmt.Errorf("%w: no token", ErrIncomparable)
+	case m.IsZero():
+		return m.raised(t), nil
+	case t.f.Cluster != m.all.f.Cluster:
+		return m, fmt.Errorf("%w: cluster %016x, the mark is of %016x", ErrIncomparable, t.f.Cluster, m.all.f.Cluster)
+	case t.f.Resource != m.all.f.Resource || t.f.Slot != m.all.f.Slot:
+		return m, fmt.Errorf("%w: slot %q of %s, the mark is of slot %q of %s",
+			ErrIncomparable, t.f.Slot, t.f.Resource, m.all.f.Slot, m.all.f.Resource)
+	case t.f.Epoch > m.all.f.Epoch:
 		return Mark{}.raised(t), nil
 	case t.f.Epoch < m.all.f.Epoch || !m.passes(t):
 		return m, &StaleError{Token: t, Mark: m}
 	}
 	return m.raised(t), nil
-}
-
-func (m Mark) knows(t Token) error {
-	switch {
-	case t.IsZero():
-		return fmt.Errorf("%w: no token", ErrIncomparable)
-	case m.IsZero():
-		return nil
-	case t.f.Cluster != m.all.f.Cluster:
-		return fmt.Errorf("%w: cluster %016x, the mark is of %016x", ErrIncomparable, t.f.Cluster, m.all.f.Cluster)
-	case t.f.Resource != m.all.f.Resource || t.f.Slot != m.all.f.Slot:
-		return fmt.Errorf("%w: slot %q of %s, the mark is of slot %q of %s", ErrIncomparable, t.f.Slot, t.f.Resource, m.all.f.Slot, m.all.f.Resource)
-	}
-	return nil
 }
 
 // passes applies the rule of Admit within one epoch.

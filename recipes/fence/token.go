@@ -190,18 +190,15 @@ func Parse(text string) (Token, error) {
 // canonical returns part itself if it fits the text form, and its digest otherwise. It returns a digest unchanged, so
 // the parts of a token make the same token again.
 func canonical(part string, limit int) string {
-	if isCanonical(part, limit) {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._/%-"
+	fits := len(part) <= limit && strings.Trim(part, plain) == ""
+	if digest, ok := strings.CutPrefix(part, digestMark); ok {
+		_, err := base64.RawURLEncoding.Strict().DecodeString(digest)
+		fits = err == nil && len(part) == digestBytes
+	}
+	if fits {
 		return part
 	}
 	sum := sha256.Sum256([]byte(part))
 	return digestMark + base64.RawURLEncoding.EncodeToString(sum[:])
-}
-
-func isCanonical(part string, limit int) bool {
-	if digest, ok := strings.CutPrefix(part, digestMark); ok {
-		_, err := base64.RawURLEncoding.Strict().DecodeString(digest)
-		return err == nil && len(part) == digestBytes
-	}
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._/%-"
-	return len(part) <= limit && strings.Trim(part, plain) == ""
 }

@@ -68,9 +68,6 @@ func (f File) Do(ctx context.Context, t fence.Token, write func() error) (err er
 	return write()
 }
 
-// retryInterval is how often acquire tries to get a lock that another process has, because flock(2) has no timeout.
-const retryInterval = 5 * time.Millisecond
-
 // acquire waits for the lock. The lock ends when the file is closed, also when the process dies.
 func acquire(ctx context.Context, name string) (*os.File, error) {
 	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666)
@@ -86,7 +83,7 @@ func acquire(ctx context.Context, name string) (*os.File, error) {
 			return nil, errors.Join(fmt.Errorf("fencefile: lock %s: %w", name, err), file.Close())
 		}
 		select {
-		case <-time.After(retryInterval):
+		case <-time.After(5 * time.Millisecond): // flock(2) has no timeout
 		case <-ctx.Done():
 			return nil, errors.Join(fmt.Errorf("fencefile: lock %s: %w", name, context.Cause(ctx)), file.Close())
 		}
@@ -111,19 +108,17 @@ func (f File) admit(t fence.Token) error {
 }
 
 // readMark returns the zero Mark if there is no file. An empty file is an error, because it was damaged.
-func readMark(name string) (fence.Mark, error) {
+func readMark(name string) (mark fence.Mark, err error) {
 	data, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fence.Mark{}, nil
-	} else if err != nil {
-		return fence.Mark{}, err
+	switch text, whole := strings.CutSuffix(string(data), "\n"); {
+	case errors.Is(err, fs.ErrNotExist):
+		return mark, nil
+	case err == nil && whole && text != "":
+		err = mark.UnmarshalText([]byte(text))
+	case err == nil:
+		err = fmt.Errorf("%w: not one line", fence.ErrMalformed)
 	}
-	var mark fence.Mark
-	text, whole := strings.CutSuffix(string(data), "\n")
-	if !whole || text == "" {
-		return fence.Mark{}, fmt.Errorf("%w: not one line", fence.ErrMalformed)
-	}
-	return mark, mark.UnmarshalText([]byte(text))
+	return mark, err
 }
 
 // replace replaces the content of name in one step, and returns when it is on disk. The caller holds the lock, so
@@ -143,13 +138,10 @@ func replace(name string, data []byte, perm fs.FileMode) (err error) {
 		return err
 	}
 	_, err = file.Write(data)
-	if err == nil {
-		err = file.Sync()
+	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
+		err = os.Rename(temporary, name)
 	}
-	if err := errors.Join(err, file.Close()); err != nil {
-		return errors.Join(err, os.Remove(temporary))
-	}
-	if err := os.Rename(temporary, name); err != nil {
+	if err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
 	return syncDir(name)

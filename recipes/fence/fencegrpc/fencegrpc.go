@@ -144,10 +144,8 @@ func send(ctx context.Context) context.Context {
 	if !ok {
 		return ctx
 	}
-	md, _ := metadata.FromOutgoingContext(ctx) // a copy
-	if md == nil {
-		md = metadata.MD{}
-	}
+	given, _ := metadata.FromOutgoingContext(ctx)
+	md := metadata.Join(given) // never nil
 	md.Set(MetadataKey, token.String())
 	return metadata.NewOutgoingContext(ctx, md)
 }

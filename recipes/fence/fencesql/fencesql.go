@@ -109,7 +109,11 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 	if err != nil {
 		return fmt.Errorf("fencesql: begin: %w", err)
 	}
-	defer func() { err = errors.Join(err, rollback(tx)) }() // does nothing after a commit
+	defer func() {
+		if failed := tx.Rollback(); failed != nil && !errors.Is(failed, sql.ErrTxDone) { // done after a commit
+			err = errors.Join(err, fmt.Errorf("fencesql: roll back: %w", failed))
+		}
+	}()
 	if err := g.Admit(ctx, tx, t); err != nil {
 		return err
 	}
@@ -118,13 +122,6 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 	}
 	if err := tx.Commit(); err != nil {
 		return fmt.Errorf("fencesql: commit: %w", err)
-	}
-	return nil
-}
-
-func rollback(tx *sql.Tx) error {
-	if err := tx.Rollback(); err != nil && !errors.Is(err, sql.ErrTxDone) {
-		return fmt.Errorf("fencesql: roll back: %w", err)
 	}
 	return nil
 }
@@ -180,10 +177,7 @@ func readMark(ctx context.Context, tx *sql.Tx, f fence.Fields) (fence.Mark, erro
 	if err := row.Scan(&clusterText, &epoch, &write.revision, &write.attempt, &all.revision, &all.attempt); err != nil {
 		return fence.Mark{}, err
 	}
-	id, err := strconv.ParseUint(clusterText, 16, 64)
-	if err != nil {
-		return fence.Mark{}, err
-	}
+	id, errCluster := strconv.ParseUint(clusterText, 16, 64)
 	f.Cluster, f.Epoch = id, uint64(epoch)
 	highest := fence.Shared
 	if all == write {
@@ -191,7 +185,7 @@ func readMark(ctx context.Context, tx *sql.Tx, f fence.Fields) (fence.Mark, erro
 	}
 	writeToken, errWrite := tokenOf(f, fence.Exclusive, write)
 	allToken, errAll := tokenOf(f, highest, all)
-	if err := errors.Join(errWrite, errAll); err != nil {
+	if err := errors.Join(errCluster, errWrite, errAll); err != nil {
 		return fence.Mark{}, err
 	}
 	return fence.NewMark(writeToken, allToken)
