@@ -64,9 +64,8 @@ func (e *entry) recall() (gone bool) {
 	period := e.session.ttl / 3
 	e.reusable = false // a late try would delete a later attempt with the name
 	for waited := time.Duration(0); waited < longestSilence; waited += period {
-		resp, err := e.session.transact(e.session.ctx, []clientv3.Cmp{there}, e.deletes(), nil)
-		if err != nil || resp.Succeeded || sent == nil {
-			return err == nil && resp.Succeeded
+		if removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...); err != nil || removed || sent == nil {
+			return removed
 		}
 		select {
 		case <-sent.answered:

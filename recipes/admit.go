@@ -31,10 +31,10 @@ func (w *Holder) take(taken slots) slots {
 	return union(taken, mine)
 }
 
-// readOldest reads the oldest waiters: the first in the queue and those that it may admit.
-func readOldest(path string) clientv3.Op {
-	return clientv3.OpGet(path+queueDir, clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend),
-		clientv3.WithLimit(maxAdmitted+1))
+// readOldest reads the oldest waiters of a queue, in their order.
+func readOldest(path string, limit int64, opts ...clientv3.OpOption) clientv3.Op {
+	oldestFirst := clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend)
+	return clientv3.OpGet(path+queueDir, append(opts, clientv3.WithPrefix(), oldestFirst, clientv3.WithLimit(limit))...)
 }
 
 // heaviest returns the largest weight of the given waiters, whose values are in queue.

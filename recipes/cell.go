@@ -49,6 +49,6 @@ func (s cell) clear(ctx context.Context, with ...clientv3.Op) error {
 	if err != nil || found == nil {
 		return err
 	}
-	_, err = s.session.transact(ctx, []clientv3.Cmp{unchanged(found)}, append(with, clientv3.OpDelete(s.key)), nil)
+	_, err = s.session.applyIf(ctx, unchanged(found), append(with, clientv3.OpDelete(s.key))...)
 	return err
 }

@@ -37,7 +37,9 @@ func (d *Delivery) fetch(ctx context.Context) error {
 	if item == nil {
 		return fmt.Errorf("item %s: %w", d.Item, ErrKeyDeleted)
 	}
-	d.Value, d.Claims = item.Value, claimsBefore(d.Item)+item.Version-1
+	_, claims, _ := strings.Cut(d.Item, claimsMark)
+	before, _ := strconv.ParseInt(claims, 10, 64) // 0 for an item that was never given back
+	d.Value, d.Claims = item.Value, before+item.Version-1
 	return nil
 }
 
@@ -75,12 +77,6 @@ func (d *Delivery) Ack(ctx context.Context) error {
 
 // claimsMark separates the name of an item that was given back from the number of its earlier claims.
 const claimsMark = "."
-
-func claimsBefore(item string) int64 {
-	_, claims, _ := strings.Cut(item, claimsMark)
-	n, _ := strconv.ParseInt(claims, 10, 64) // 0 for an item that was never given back
-	return n
-}
 
 // interrupted reports whether the consumer was told to stop while it had the item.
 func (d *Delivery) interrupted() bool {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -63,11 +61,9 @@ func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []
 		}
 		there := hold.entry.session == s
 		if !there { // an attempt's key is unique
-			resp, err := s.transact(ctx, []clientv3.Cmp{hold.Guard()}, nil, nil)
-			if err != nil {
+			if there, err = s.applyIf(ctx, hold.Guard()); err != nil {
 				return nil, err
 			}
-			there = resp.Succeeded
 		}
 		if there {
 			held = append(held, hold)
@@ -87,13 +83,4 @@ func (l *lock) checkNested(ctx context.Context, mode fence.Mode) error {
 		err = ErrAlreadyHeld
 	}
 	return err
-}
-
-// nestedWeight returns how much of the semaphore the enclosing calls of do hold.
-func (s *Semaphore) nestedWeight(ctx context.Context) (weight int64, err error) {
-	held, err := s.session.nestedOn(ctx, func(hold *Hold) bool { return hold.entry.path == s.path })
-	for _, hold := range held {
-		weight += hold.slots.count()
-	}
-	return weight, err
 }

@@ -154,8 +154,7 @@ func (b *DoubleBarrier) sweep(ctx context.Context) error {
 		dir, isOutcome := strings.CutSuffix(string(kv.Key), outcomeKey)
 		if isOutcome && !strings.HasPrefix(previous, dir) { // the keys of parties come before the outcome
 			empty := absent(dir + memberDir).WithPrefix()
-			_, err := b.session.transact(ctx, []clientv3.Cmp{empty}, []clientv3.Op{clientv3.OpDelete(dir, clientv3.WithPrefix())}, nil)
-			if err != nil {
+			if _, err := b.session.applyIf(ctx, empty, deletePrefixes(dir)...); err != nil {
 				return err
 			}
 		}

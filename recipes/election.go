@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -71,11 +70,6 @@ type LeaderState struct {
 	Header *pb.ResponseHeader
 }
 
-// same reports whether both states have the same proclamation, or both have no leader.
-func (s LeaderState) same(o LeaderState) bool {
-	return string(s.KV.GetKey()) == string(o.KV.GetKey()) && s.KV.GetModRevision() == o.KV.GetModRevision()
-}
-
 // Campaign enters the election with a value of at most MaxValueBytes and returns when elected. Each call is a separate
 // candidate. It takes one commit if there is no leader and no candidate, and two otherwise. It repeats requests that
 // fail temporarily, as Mutex.Lock does. After an error the candidacy is withdrawn, at once or as soon as the store
@@ -87,7 +81,7 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	if e.inEtcdLayout() {
 		return e.campaignInEtcdLayout(ctx, value)
 	}
-	p := &petition{placement: &e.placement, arbiter: vacancy{e, value}, value: value, about: e.session.holder(e.reason).String()}
+	p := &petition{placement: &e.placement, arbiter: e, value: value, about: e.session.holder(e.reason).String()}
 	if err := p.acquire(ctx, false); err != nil {
 		return nil, err
 	}
@@ -101,24 +95,19 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	return l, nil
 }
 
-// vacancy is the arbiter that grants the leadership while there is no leader.
-type vacancy struct {
-	*Election
-	value string
+// reads, decide and freed make an Election the arbiter that grants the leadership while there is no leader.
+func (e *Election) reads() []clientv3.Op {
+	return []clientv3.Op{clientv3.OpGet(e.leaders, clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly())}
 }
 
-func (o vacancy) reads() []clientv3.Op {
-	return []clientv3.Op{clientv3.OpGet(o.leaders, clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly())}
-}
-
-func (o vacancy) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
+func (e *Election) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 	if firstOf(read) != nil {
 		return nil, ErrLocked
 	}
-	return &grant{when: []clientv3.Cmp{absent(o.leaders).WithPrefix()}, value: o.value}, nil
+	return &grant{when: []clientv3.Cmp{absent(e.leaders).WithPrefix()}}, nil
 }
 
-func (o vacancy) freed() (from, to string) { return o.leaders, clientv3.GetPrefixRangeEnd(o.leaders) }
+func (e *Election) freed() (from, to string) { return e.leaders, clientv3.GetPrefixRangeEnd(e.leaders) }
 
 func (e *Election) campaignInEtcdLayout(ctx context.Context, value string) (*Leadership, error) {
 	if err := errors.Join(e.session.Valid(), ctx.Err()); err != nil {
@@ -152,13 +141,12 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 func (e *Election) RunForever(ctx context.Context, value string, lead func(context.Context, *Leadership) error) error {
 	for candidacy := *e; ; candidacy.attempt = "" { // only the first candidacy has the given attempt
 		l, err := candidacy.Campaign(ctx, value)
-		if err != nil && e.session.Valid() == nil && ctx.Err() == nil && errors.Is(err, ErrKeyDeleted) {
+		if err == nil {
+			err = l.run(ctx, lead)
+		} else if errors.Is(err, ErrKeyDeleted) && e.session.Valid() == nil && ctx.Err() == nil {
 			continue
 		}
 		if err != nil {
-			return err
-		}
-		if err := l.run(ctx, lead); err != nil {
 			return err
 		}
 	}
@@ -176,10 +164,8 @@ func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leader
 	switch {
 	case lost != nil:
 		return l.entry.session.Valid()
-	case err != nil:
+	case err != nil || errors.Is(resigned, ErrLost):
 		return err
-	case errors.Is(resigned, ErrLost):
-		return nil
 	}
 	return resigned
 }
@@ -195,26 +181,20 @@ func (e *Election) Resume(key string, revision int64) *Leadership {
 
 // Leader returns the leader, linearizably, or ErrNoLeader.
 func (e *Election) Leader(ctx context.Context) (LeaderState, error) {
-	if e.err != nil {
-		return LeaderState{}, e.err
-	}
-	now, err := e.look(ctx)
-	switch {
-	case err != nil:
-		return LeaderState{}, fmt.Errorf("recipes: leader of %s: %w", e.path, err)
-	case now.KV == nil:
+	now, err := e.look(ctx, "leader of")
+	if err == nil && now.KV == nil {
 		return LeaderState{}, ErrNoLeader
 	}
-	return now, nil
+	return now, err
 }
 
 // look reads the leader's key: the oldest key in etcd's layout, otherwise the only one.
-func (e *Election) look(ctx context.Context) (now LeaderState, err error) {
+func (e *Election) look(ctx context.Context, what string) (now LeaderState, err error) {
 	opts := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithLimit(1)}
 	if e.inEtcdLayout() {
 		opts = clientv3.WithFirstCreate()
 	}
-	resp, err := e.session.read(ctx, clientv3.OpGet(e.leaders, opts...))
+	resp, err := e.query(ctx, what, clientv3.OpGet(e.leaders, opts...))
 	if err != nil {
 		return now, err
 	}
@@ -227,23 +207,20 @@ func (e *Election) look(ctx context.Context) (now LeaderState, err error) {
 // then it yields the error and ends.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 	return func(yield func(LeaderState, error) bool) {
-		if e.err != nil {
-			yield(LeaderState{}, e.err)
-			return
-		}
 		var last LeaderState
 		tell := func(now LeaderState) (more bool) {
-			known := last.Header != nil && now.same(last)
+			same := string(now.KV.GetKey()) == string(last.KV.GetKey()) && now.KV.GetModRevision() == last.KV.GetModRevision()
+			known := same && last.Header != nil
 			last = now
 			return known || yield(now, nil)
 		}
-		now, err := e.look(ctx)
-		for ; err == nil; now, err = e.look(ctx) {
+		now, err := e.look(ctx, "observe")
+		for ; err == nil; now, err = e.look(ctx, "observe") {
 			if !tell(now) || !e.follow(ctx, now, tell) {
 				return
 			}
 		}
-		yield(LeaderState{}, fmt.Errorf("recipes: observe %s: %w", e.path, err))
+		yield(LeaderState{}, err)
 	}
 }
 
@@ -252,7 +229,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 func (e *Election) follow(ctx context.Context, now LeaderState, tell func(LeaderState) bool) (more bool) {
 	key, to := string(now.KV.GetKey()), ""
 	if now.KV == nil {
-		key, to = e.leaders, clientv3.GetPrefixRangeEnd(e.leaders)
+		key, to = e.freed()
 	}
 	for resp := range e.session.watchFor(ctx, key, clientv3.WithRange(to), clientv3.WithRev(now.Header.Revision+1)) {
 		for _, event := range resp.Events {

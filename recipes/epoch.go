@@ -35,17 +35,14 @@ func getEpoch(ctx context.Context, kv clientv3.KV, key string) (epoch, error) {
 	if err != nil {
 		return epoch{}, fmt.Errorf("recipes: read the epoch: %w", err)
 	}
-	if len(resp.Kvs) == 0 {
-		return epoch{seen: resp.Header.Revision, cluster: resp.Header.ClusterId}, nil
+	e := epoch{seen: resp.Header.Revision, cluster: resp.Header.ClusterId}
+	for _, found := range resp.Kvs {
+		e.text, e.revision = string(found.Value), found.ModRevision
+		if e.number, err = strconv.ParseUint(e.text, 10, 64); err != nil {
+			return epoch{}, fmt.Errorf("recipes: the value of %s is %.40q, %w", key, e.text, errNoEpoch)
+		}
 	}
-	found := resp.Kvs[0]
-	number, err := strconv.ParseUint(string(found.Value), 10, 64)
-	if err != nil {
-		return epoch{}, fmt.Errorf("recipes: the value of %s is %.40q, %w", key, found.Value, errNoEpoch)
-	}
-	return epoch{
-		number: number, text: string(found.Value), revision: found.ModRevision, seen: resp.Header.Revision, cluster: resp.Header.ClusterId,
-	}, nil
+	return e, nil
 }
 
 // BumpEpoch raises the epoch and returns it: the Unix time in microseconds or, if that is not greater, the old epoch
@@ -174,21 +171,20 @@ func (s *Session) listen() {
 		return // the session has no key that it surely may watch
 	}
 	end := s.watchEpoch(s.epoch.seen)
-	period := time.NewTicker(min(s.ttl, longestSilence))
-	defer period.Stop()
-	for begun := time.Now(); ; begun = time.Now() {
-		for again := false; !again; {
-			select {
-			case <-s.ctx.Done():
-				return
-			case <-s.reconnected:
-				again = true
-			case <-period.C:
-				again = time.Since(begun) > s.patience()-s.ttl/2 // ticks are not exact
+	period := time.Tick(min(s.ttl, longestSilence))
+	for begun := time.Now(); ; {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.reconnected:
+		case <-period:
+			if time.Since(begun) <= s.patience()-s.ttl/2 { // ticks are not exact
+				continue
 			}
 		}
 		former := end
 		end = s.watchEpoch(0)
+		begun = time.Now()
 		former()
 	}
 }

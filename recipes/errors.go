@@ -80,11 +80,7 @@ func (e *LostError) Unwrap() error { return e.Err }
 // the request, or may still apply it. That includes "no space": etcd also returns it for a request that it has just
 // applied.
 func refused(err error) bool {
-	var e rpctypes.EtcdError
-	if !errors.As(err, &e) {
-		return false
-	}
-	switch e.Code() {
+	switch answer, _ := errors.AsType[rpctypes.EtcdError](err); answer.Code() {
 	case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied, codes.FailedPrecondition, codes.Unauthenticated:
 		return true
 	}
@@ -94,11 +90,8 @@ func refused(err error) bool {
 // final reports whether a repetition of the request would fail with err again, whatever this try has done.
 // ErrTooManyRequests is not final.
 func final(err error) bool {
-	if errors.Is(err, rpctypes.ErrTooManyRequests) {
-		return false
-	}
 	if refused(err) || errors.Is(err, rpctypes.ErrNoSpace) {
-		return true
+		return !errors.Is(err, rpctypes.ErrTooManyRequests)
 	}
 	// Other errors come from the client's connection or from a proxy: the request is too large, for example.
 	switch status.Code(err) {

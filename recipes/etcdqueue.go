@@ -122,7 +122,8 @@ func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespons
 		case !inBothLayouts(newest):
 			return predecessorOf(newest, resp), nil
 		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
-			if err := e.session.deleteIf(ctx, createdAt(string(newest.Key), newest.CreateRevision), string(newest.Key)); err != nil {
+			key := string(newest.Key)
+			if _, err := e.session.applyIf(ctx, createdAt(key, newest.CreateRevision), deletePrefixes(key)...); err != nil {
 				return nil, err
 			}
 		}
@@ -164,26 +165,16 @@ func inBothLayouts(kv *mvccpb.KeyValue) bool {
 	return isEntry && json.Unmarshal(kv.Value, &h) == nil && h.BothLayouts
 }
 
-// deleteIf deletes an entry of recipes' queue if a condition holds.
-func (s *Session) deleteIf(ctx context.Context, condition clientv3.Cmp, entry string) error {
-	_, err := s.transact(ctx, []clientv3.Cmp{condition}, deletePrefixes(entry), nil)
-	return err
-}
-
 // EtcdLockKeys returns the keys to delete to release the holder of a key in etcd's layout: key itself and, if its name
 // has the form <name>/<lease> or <name>/<lease>-<attempt>, the key that MutexOptions.BothLayouts puts with it.
 func EtcdLockKeys(key string) []string {
-	keys := []string{key}
 	name, lease, attempt, ok := splitEtcdKey(key)
-	if !ok {
-		return keys
-	}
 	attempt = cmp.Or(attempt, leaseAttempt(lease))
 	path, err := pathOf(DefaultLockPrefix, name)
-	if err != nil || !isAttemptID(attempt) {
-		return keys
+	if !ok || err != nil || !isAttemptID(attempt) {
+		return []string{key}
 	}
-	return append(keys, path+writersDir+attempt)
+	return []string{key, path + writersDir + attempt}
 }
 
 // splitEtcdKey splits the key of a lock in etcd's layout. attempt is "" in the keys of etcd's own programs.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,9 +17,9 @@ import (
 func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) error {
 	switch {
 	case p.State != Holding || p.Revision < 1:
-		return fmt.Errorf("recipes: %s holds nothing", strconv.Quote(p.Key))
+		return fmt.Errorf("recipes: %q holds nothing", p.Key)
 	case isEtcdLock(p):
-		return fmt.Errorf("%w: %s", ErrCannotAsk, strconv.Quote(p.Key))
+		return fmt.Errorf("%w: %q", ErrCannotAsk, p.Key)
 	case len(reason) > MaxReasonBytes:
 		return fmt.Errorf("recipes: reason has %d bytes, at most %d", len(reason), MaxReasonBytes)
 	}
@@ -118,14 +118,18 @@ func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (hel
 	path, dir, attempt, ok := splitKey(p.Key)
 	var ops []clientv3.Op
 	switch {
+	case ok && (dir == writersDir || dir == readersDir): // with the key in the other mode
+		ops = deletePrefixes(path+writersDir+attempt, path+readersDir+attempt)
+	case ok && dir == holdersDir && p.Holder.Item != "": // with the claim of the item
+		ops = deletePrefixes(p.Key, path+claimsDir+p.Holder.Item)
 	case ok:
-		ops = deletesOf(path, dir, attempt, p.Holder.Item)
+		ops = deletePrefixes(p.Key)
 	case isEtcdLock(p), strings.HasSuffix(p.Key, closedKey):
 		ops = []clientv3.Op{clientv3.OpDelete(p.Key)}
 	default:
 		return false, fmt.Errorf("recipes: %q is not the key of a place", p.Key)
 	}
-	all := append(ops[:len(ops):len(ops)], twinOf(p.Key, p.Lease, p.Holder)...)
+	all := slices.Concat(ops, twinOf(p.Key, p.Lease, p.Holder))
 	if ok && p.Lease != clientv3.NoLease { // a late duplicate of the creation must not restore it
 		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, mark, clientv3.WithLease(p.Lease)))
 	}
@@ -136,16 +140,4 @@ func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (hel
 		resp, err = kv.Txn(ctx).If(there).Then(ops...).Commit()
 	}
 	return err == nil && resp.Succeeded, err
-}
-
-// deletesOf returns the deletions of a place's key, the keys below it and the keys that end with it: for a lock the key
-// in the other mode, for a queue's item the claim.
-func deletesOf(path, dir, attempt, item string) []clientv3.Op {
-	switch {
-	case dir == writersDir || dir == readersDir:
-		return deletePrefixes(path+writersDir+attempt, path+readersDir+attempt)
-	case dir == holdersDir && item != "":
-		return deletePrefixes(path+dir+attempt, path+claimsDir+item)
-	}
-	return deletePrefixes(path + dir + attempt)
 }

@@ -31,7 +31,7 @@ type arbiter interface {
 type grant struct {
 	when   []clientv3.Cmp // conditions on which the decision depends
 	puts   []clientv3.Op
-	value  string // of the holder's key
+	value  string // of the holder's key; "" keeps that of the petition
 	beside string // a further key of the holder, used by no other attempt, or ""
 }
 
@@ -145,7 +145,7 @@ func (p *petition) write(ctx context.Context, g *grant, when clientv3.Cmp, ops .
 	if p.about != "" {
 		puts = p.puts
 	}
-	if h.value = g.value; h.unanswered == 0 { // else an unanswered try may have put the former keys
+	if h.value = cmp.Or(g.value, p.value); h.unanswered == 0 { // else an unanswered try may have put the former keys
 		h.also = nil
 	}
 	t := transaction{when: append(g.when, when), then: slices.Concat(g.puts, ops, puts(h.key, h.value)), otherwise: p.arbiter.reads()}
@@ -215,26 +215,23 @@ func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *predecessor) 
 // which ends ctx, so the requests that grant use callCtx.
 func (p *petition) grantAsFirst(ctx, callCtx context.Context) error {
 	p.waiting.watchOwn(p.waiting.revision, ownWatchPause)
-	look := func(ctx context.Context) (revision int64, granted bool, err error) { return p.review(ctx, callCtx) }
+	look := func(ctx context.Context) (revision int64, granted bool, err error) {
+		for err == nil && !p.granted() {
+			var g *grant
+			if g, revision, err = p.decideAsFirst(ctx); err == nil {
+				err = p.writeAsWaiter(callCtx, g)
+			}
+		}
+		if errors.Is(err, ErrLocked) { // too little is free
+			err = nil
+		}
+		return revision, p.granted(), err
+	}
 	if _, granted, err := look(ctx); granted || err != nil {
 		return err
 	}
 	from, to := p.arbiter.freed()
 	return p.session.follow(ctx, from, look, nil, clientv3.WithRange(to))
-}
-
-// review reads the store and writes the grant if enough is free. It returns the revision that it read last.
-func (p *petition) review(ctx, callCtx context.Context) (revision int64, granted bool, err error) {
-	for err == nil && !p.granted() {
-		var g *grant
-		if g, revision, err = p.decideAsFirst(ctx); err == nil {
-			err = p.writeAsWaiter(callCtx, g)
-		}
-	}
-	if errors.Is(err, ErrLocked) {
-		err = nil
-	}
-	return revision, p.granted(), err
 }
 
 // decideAsFirst reads the store, and decides as if the request were first in the queue.

@@ -180,17 +180,13 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		held, err = h.remove(ctx)
 		return err
 	})
-	switch {
-	case errors.Is(err, ErrLost):
-		h.released, h.result = true, err
-	case err != nil:
+	if err == nil && !held {
+		err = e.lost()
+	} else if err != nil && !errors.Is(err, ErrLost) {
 		h.removeLater()
 		return fmt.Errorf("recipes: unlock %s is not confirmed: %w", e.path, err)
-	case held:
-		h.released = true
-	default:
-		h.released, h.result = true, e.lost()
 	}
+	h.released, h.result = true, err
 	if e.mayReturn() {
 		h.removeLater()
 	}

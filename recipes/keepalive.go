@@ -106,16 +106,13 @@ func (s *Session) exchange(lease clientv3.LeaseID) (ttlSeconds int64, err error)
 	return reply.GetTTL(), err
 }
 
-// leaseCheckTime bounds how long checkLease takes, because the owner hears of a loss only afterwards.
-const leaseCheckTime = 500 * time.Millisecond
-
 // checkLease is Valid for a session that has just lost a key. It also asks the store for the lease, and ends the session
 // if that is gone: the end of a lease deletes its keys before the next keepalive tells the session.
 func (s *Session) checkLease() error {
 	if err := s.Valid(); err != nil || s.attached {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, leaseCheckTime)
+	ctx, cancel := context.WithTimeout(s.ctx, 500*time.Millisecond) // short: the owner hears of the loss only afterwards
 	defer cancel()
 	resp, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
 	if err == nil && resp.TTL <= 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) {

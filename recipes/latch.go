@@ -142,9 +142,7 @@ func (l *Latch) look(ctx context.Context, along ...clientv3.Op) (now latchState,
 		return now, fmt.Errorf("value of %s: %.40q is no number from 1 to %d", now.count.Key, now.count.Value, MaxLatchCount)
 	}
 	now.remaining = max(0, count-int(resp.Responses[1].GetResponseRange().Count))
-	if len(along) > 0 {
-		now.found = keyOf(resp, 2)
-	}
+	now.found = keyOf(resp, 2)
 	return now, nil
 }
 

@@ -89,25 +89,19 @@ func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listi
 // who closed it.
 func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
 	kvs, _, err := keysBelow(ctx, kv, prefix)
-	if err != nil {
-		return nil, err
-	}
 	for _, kv := range kvs {
 		path, isBarrier := strings.CutSuffix(string(kv.Key), closedKey)
 		if place, closed := barrierPlace(kv); isBarrier && closed {
 			all = append(all, Listing{Name: nameOf(path[len(prefix)+1:]), Path: path, Places: []Place{place}})
 		}
 	}
-	return all, nil
+	return all, err
 }
 
 // List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
 func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
 	kvs, _, err := keysBelow(ctx, kv, prefix)
-	if err != nil {
-		return nil, err
-	}
-	return listings(prefix, kvs, nil), nil
+	return listings(prefix, kvs, nil), err
 }
 
 const listPage = 1000
@@ -196,19 +190,16 @@ func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
 	return all, nil
 }
 
-// leasesAtATime bounds how many leases are queried for their keys concurrently.
-const leasesAtATime = 32
-
 // etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
 func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err error) {
 	leases, err := c.Leases(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var mu sync.Mutex // guards keys
+	byLease := make([][]string, len(leases.Leases))
 	asked, ctx := errgroup.WithContext(ctx)
-	asked.SetLimit(leasesAtATime)
-	for _, lease := range leases.Leases {
+	asked.SetLimit(32)
+	for i, lease := range leases.Leases {
 		asked.Go(func() error {
 			found, err := c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
 			if errors.Is(err, rpctypes.ErrPermissionDenied) {
@@ -217,25 +208,22 @@ func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err e
 			if err != nil {
 				return err
 			}
-			mu.Lock()
-			defer mu.Unlock()
 			for _, key := range found.Keys {
 				if isEtcdLock(Place{Key: string(key), Lease: lease.ID}) {
-					keys = append(keys, string(key))
+					byLease[i] = append(byLease[i], string(key))
 				}
 			}
 			return nil
 		})
 	}
-	return keys, asked.Wait()
+	err = asked.Wait()
+	return slices.Concat(byLease...), err
 }
-
-const keysAtATime = 100
 
 // readLocks reads the keys as of a revision and groups them by lock name.
 func readLocks(ctx context.Context, kv clientv3.KV, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
 	found := map[string][]*mvccpb.KeyValue{}
-	for some := range slices.Chunk(keys, keysAtATime) {
+	for some := range slices.Chunk(keys, 100) { // by default a store accepts 128 operations in a transaction
 		var ops []clientv3.Op
 		for _, key := range some {
 			ops = append(ops, clientv3.OpGet(key, clientv3.WithRev(at)))

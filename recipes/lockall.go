@@ -41,7 +41,9 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 			err = held.Valid() // another hold may have ended meanwhile
 		}
 		if err != nil {
-			return nil, errors.Join(err, held.giveUp(ctx))
+			release, cancel := context.WithTimeout(context.WithoutCancel(ctx), sorted[0].session.requestTime())
+			defer cancel()
+			return nil, errors.Join(err, held.Unlock(release))
 		}
 		var stop context.CancelFunc
 		all, stop = join(withNested(all, hold), hold.Context())
@@ -62,16 +64,6 @@ func (m *Mutex) isSame(ctx context.Context, other *Mutex) bool {
 	defer cancel()
 	found, err := o.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
 	return err == nil && found.TTL > 0
-}
-
-// giveUp unlocks all after a failure, even if ctx has ended.
-func (h Holds) giveUp(ctx context.Context) error {
-	if len(h) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h[0].entry.session.requestTime())
-	defer cancel()
-	return h.Unlock(ctx)
 }
 
 // Valid returns nil while all locks are owned, else the first loss. See Hold.Valid.

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -61,6 +63,18 @@ func (o *object) do(ctx context.Context, verb string, call func(context.Context)
 		return o.err
 	}
 	return o.session.perform(ctx, verb+" "+o.what+" "+o.path, call)
+}
+
+// query performs the reads of a call that also works after the session has ended. what names the call in errors.
+func (o *object) query(ctx context.Context, what string, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	if o.err != nil {
+		return nil, o.err
+	}
+	resp, err := o.session.read(ctx, reads...)
+	if err != nil {
+		return nil, fmt.Errorf("recipes: %s %s: %w", what, o.path, err)
+	}
+	return resp, nil
 }
 
 // failed adds the object to an error.
@@ -205,10 +219,8 @@ func nameOf(escaped string) string {
 	return escaped // another program's key
 }
 
-// unreserved are the bytes of a name that its path has unchanged.
-const unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-
 func escape(name string) string {
+	const unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 	var b strings.Builder
 	for i := range len(name) {
 		if c := name[i]; strings.IndexByte(unreserved, c) >= 0 {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -48,20 +47,17 @@ func (p placement) Places(ctx context.Context) ([]Place, error) { return p.place
 
 // places reads the holders and waiters. Unless twinPath is "", it also reads those in that queue of etcd's locks.
 func (p placement) places(ctx context.Context, twinPath string) ([]Place, error) {
-	switch {
-	case p.err != nil:
-		return nil, p.err
-	case p.inEtcdLayout():
-		return nil, errors.New("recipes: there are no places in etcd's layout")
+	if p.inEtcdLayout() {
+		return nil, cmp.Or(p.err, errors.New("recipes: there are no places in etcd's layout"))
 	}
 	// One range covers the holders and, after them, the queue.
 	ops := []clientv3.Op{clientv3.OpGet(p.path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+queueDir)))}
 	if twinPath != "" {
 		ops = append(ops, clientv3.OpGet(twinPath, clientv3.WithPrefix()))
 	}
-	resp, err := p.session.read(ctx, ops...)
+	resp, err := p.query(ctx, "places of", ops...)
 	if err != nil {
-		return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
+		return nil, err
 	}
 	var inEtcd []*mvccpb.KeyValue
 	if twinPath != "" {
@@ -88,7 +84,7 @@ func arrange(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 		}
 		p.add(dir, suffix, kv)
 	}
-	places := make([]Place, 0, len(attempts))
+	var places []Place
 	for _, p := range attempts {
 		places = append(places, *p)
 	}
@@ -98,9 +94,7 @@ func arrange(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 		}
 	}
 	slices.SortFunc(places, func(a, b Place) int { return cmp.Compare(a.order, b.order) })
-	markHolders(places)
-	slices.SortStableFunc(places, func(a, b Place) int { return cmp.Compare(rank(a), rank(b)) })
-	return places
+	return holdersFirst(places)
 }
 
 // parseKey splits the key of a place, or a key below it: then suffix is not empty.
@@ -151,20 +145,27 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 	}
 }
 
-// markHolders sets a lock's waiters to Holding if nobody ahead in their queues excludes them: a lock has no keys for
-// holders. Other places have their state already.
-func markHolders(places []Place) {
+// holdersFirst moves the waiters to the end. A lock has no keys for holders, so its waiters become Holding if nobody
+// ahead in their queues excludes them. Other places have their state already.
+func holdersFirst(places []Place) []Place {
 	var own, etcd occupancy // the queue of recipes, and that of etcd's locks
-	for i, p := range places {
+	holders, waiters := []Place{}, []Place{}
+	for _, p := range places {
 		free := isEtcdLock(p) || own.admit(p.Shared)
 		if isEtcdLock(p) || p.Holder.BothLayouts && p.State != Delayed {
 			free = etcd.admit(p.Shared) && free
 		}
 		isLock := strings.Contains(p.Key, writersDir) || strings.Contains(p.Key, readersDir) || isEtcdLock(p)
 		if p.State == Waiting && free && isLock {
-			places[i].State = Holding
+			p.State = Holding
+		}
+		if p.State == Waiting {
+			waiters = append(waiters, p)
+		} else {
+			holders = append(holders, p)
 		}
 	}
+	return append(holders, waiters...)
 }
 
 // occupancy says who is in a lock's queue so far.
@@ -175,13 +176,6 @@ func (o *occupancy) admit(shared bool) (free bool) {
 	free = !o.writers && (shared || !o.readers)
 	o.readers, o.writers = o.readers || shared, o.writers || !shared
 	return free
-}
-
-func rank(p Place) int {
-	if p.State == Waiting {
-		return 1
-	}
-	return 0
 }
 
 // etcdPlace returns the place of a key that is only in the queue of etcd's locks.

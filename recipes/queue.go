@@ -105,57 +105,45 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 	if err := q.session.checkValue(string(value)); err != nil {
 		return "", err
 	}
-	put := &itemPut{Queue: q, attempt: newAttemptID(), value: string(value)}
-	err = q.do(ctx, "put in", func(ctx context.Context) error { return q.session.retry(ctx, put.try) })
-	if err != nil {
-		return "", err
-	}
-	return put.item, nil
-}
-
-type itemPut struct {
-	*Queue
-	attempt string
-	value   string
-	item    string
-	doubted *appending // a transaction of unknown outcome that may have put item, or nil
-}
-
-func (p *itemPut) try(ctx context.Context) error {
-	for {
-		next, err := p.nextItem(ctx, p.attempt, p.value)
-		if err != nil {
-			return err
-		}
-		if p.doubted != nil && p.doubted.last != next.last {
-			if put, err := p.settle(ctx); put || err != nil {
+	attempt := newAttemptID()
+	var doubted *appending // a transaction of unknown outcome that may have put item, or nil
+	try := func(ctx context.Context) error {
+		for {
+			next, err := q.nextItem(ctx, attempt, string(value))
+			if err != nil {
+				return err
+			}
+			if doubted != nil && doubted.last != next.last {
+				if put, err := q.wasPut(ctx, item); put || err != nil {
+					return err
+				}
+				doubted = nil
+			}
+			item = next.item
+			resp, err := next.commit(ctx, q.session.client)
+			if err != nil && !refused(err) {
+				doubted = next
+			}
+			if err != nil || resp.Succeeded {
 				return err
 			}
 		}
-		p.item = next.item
-		resp, err := next.commit(ctx, p.session.client)
-		if err != nil && !refused(err) {
-			p.doubted = next
-		}
-		if err != nil || resp.Succeeded {
-			return err
-		}
 	}
+	if err := q.do(ctx, "put in", func(ctx context.Context) error { return q.session.retry(ctx, try) }); err != nil {
+		return "", err
+	}
+	return item, nil
 }
 
-// settle finds out whether the item in doubt was put. lastKey has changed since, so some item got its number: if it
+// wasPut finds out whether an item in doubt was put. lastKey has changed since, so some item got its number: if it
 // still exists, its name tells whether it is this one.
-func (p *itemPut) settle(ctx context.Context) (put bool, err error) {
-	number, _, _ := strings.Cut(p.item, "-")
-	resp, err := p.session.client.Get(ctx, p.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-	switch {
-	case err != nil:
-		return false, err
-	case len(resp.Kvs) == 0:
-		return false, ErrInDoubt
+func (q *Queue) wasPut(ctx context.Context, item string) (bool, error) {
+	number, _, _ := strings.Cut(item, "-")
+	resp, err := q.session.client.Get(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	if err != nil || len(resp.Kvs) == 0 {
+		return false, cmp.Or(err, ErrInDoubt)
 	}
-	p.doubted = nil
-	return string(resp.Kvs[0].Key) == p.path+itemsDir+p.item, nil
+	return string(resp.Kvs[0].Key) == q.path+itemsDir+item, nil
 }
 
 // appending is a transaction that puts an item at the end of a queue, unless another one comes first.
@@ -186,10 +174,7 @@ func (q *Queue) nextItem(ctx context.Context, name, value string) (*appending, e
 
 // Len counts the items that are not acknowledged.
 func (q *Queue) Len(ctx context.Context) (items int64, err error) {
-	if q.err != nil {
-		return 0, q.err
-	}
-	resp, err := q.session.read(ctx, clientv3.OpGet(q.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	resp, err := q.query(ctx, "length of", clientv3.OpGet(q.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	if err != nil {
 		return 0, err
 	}

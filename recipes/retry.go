@@ -13,10 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// maxRequestTime limits one try of a request, so that the next try can leave a silent endpoint. The limit is a third of
-// the TTL if that is less.
-const maxRequestTime = 5 * time.Second
-
 // perform runs one call of a recipe, which ends with the session at the latest. what names the call in errors.
 func (s *Session) perform(ctx context.Context, what string, call func(context.Context) error) error {
 	err := errors.Join(s.Valid(), ctx.Err())
@@ -76,16 +72,13 @@ func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) er
 	}
 }
 
-// explainTime bounds how long explain takes.
-const explainTime = 50 * time.Millisecond
-
 // explain adds to a timeout error why there is no connection: etcd's client retries without reporting the reason.
 func (s *Session) explain(err error) error {
 	conn := s.client.ActiveConnection()
 	if conn == nil || conn.GetState() == connectivity.Ready || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), explainTime)
+	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	_, why := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(EpochKey), Serializable: true})
 	if status.Code(why) != codes.Unavailable {
@@ -110,12 +103,13 @@ func (s *Session) try(ctx context.Context, op func(context.Context) error) error
 	return op(ctx)
 }
 
-// requestTime limits one try of a request. It is long for an attached session, whose callers have limits of their own.
+// requestTime limits one try of a request, so that the next try can leave a silent endpoint. It is long for an attached
+// session, whose callers have limits of their own.
 func (s *Session) requestTime() time.Duration {
 	if s.attached {
 		return time.Hour
 	}
-	return min(s.ttl/3, maxRequestTime)
+	return min(s.ttl/3, 5*time.Second)
 }
 
 // sleep waits for d and reports whether ctx is still alive.

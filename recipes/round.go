@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -126,10 +127,7 @@ func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 	if err == nil && r.isIn() && r.outcome != roundReady {
 		_, err = r.exit(ctx)
 	}
-	if err == nil {
-		err = r.session.Valid()
-	}
-	switch {
+	switch err = cmp.Or(err, r.session.Valid()); {
 	case err != nil:
 		r.abandon()
 		return nil, err
@@ -251,19 +249,13 @@ func (r *Round) abandon() {
 // Leave reports that this party has finished the round, and waits until all others have left or died. It takes one
 // commit. After an error that is not a *LostError it can be repeated; if ctx ended, this party may have left. When the
 // session ends, its parties leave all rounds.
-func (r *Round) Leave(ctx context.Context) error {
-	return r.barrier.do(ctx, "leave", func(ctx context.Context) error {
-		last, err := r.exit(ctx)
-		if last || err != nil {
-			return err
-		}
-		return r.awaitDeparture(ctx)
-	})
-}
+func (r *Round) Leave(ctx context.Context) error { return r.barrier.do(ctx, "leave", r.leave) }
 
-// awaitDeparture waits until the other parties have left. It deletes what remains of the round if the last party died
-// instead of leaving.
-func (r *Round) awaitDeparture(ctx context.Context) error {
+// leave also deletes what remains of the round if the last party died instead of leaving.
+func (r *Round) leave(ctx context.Context) error {
+	if last, err := r.exit(ctx); last || err != nil {
+		return err
+	}
 	var behind int64 // parties that have not left
 	cleared := false // by the last party
 	look := func(ctx context.Context) (revision int64, done bool, err error) {

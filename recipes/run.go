@@ -49,7 +49,8 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 	unconfirmed := s.Close()
 	switch {
 	case errors.Is(ended, ErrSessionClosed): // by f
-		return err == nil || isCancelled(err) || errors.Is(err, ErrLost), err
+		cancelled := errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled
+		return err == nil || cancelled || errors.Is(err, ErrLost), err
 	case ended != nil:
 		return true, err
 	case errors.Is(err, ErrLost): // somebody took away what f held, and may do so each time
@@ -57,9 +58,4 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 		return true, err
 	}
 	return false, errors.Join(err, unconfirmed)
-}
-
-// isCancelled reports whether err comes from a call whose context was cancelled.
-func isCancelled(err error) bool {
-	return errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled
 }

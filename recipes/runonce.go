@@ -76,8 +76,8 @@ func (h *Hold) LastRun(ctx context.Context) (time.Time, error) {
 func (h *Hold) SetLastRun(ctx context.Context, scheduled time.Time) error {
 	e := h.entry
 	put := clientv3.OpPut(e.path+ranKey, scheduled.UTC().Format(time.RFC3339Nano))
-	resp, err := e.session.transact(ctx, []clientv3.Cmp{e.guard()}, []clientv3.Op{put}, nil)
-	if err == nil && !resp.Succeeded {
+	stored, err := e.session.applyIf(ctx, e.guard(), put)
+	if err == nil && !stored {
 		err = e.lost()
 	}
 	if err != nil {

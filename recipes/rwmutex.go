@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -167,10 +168,7 @@ func (e *entry) upgrade(ctx context.Context, w *entry) error {
 
 // changed completes a change of mode: to now holds what from held. After an error it removes both keys.
 func changed(from, to *entry, err error, mode fence.Mode, granted int64) (*Hold, error) {
-	if err == nil {
-		err = from.session.Valid()
-	}
-	if err != nil {
+	if err = cmp.Or(err, from.session.Valid()); err != nil {
 		to.cancel(ErrUnlocked)
 		from.abandon()
 		return nil, from.failed(err)

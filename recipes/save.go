@@ -50,10 +50,7 @@ func (h *Hold) Save() string {
 func ResumeHold(ctx context.Context, client *clientv3.Client, saved string, o *SessionOptions) (*Session, *Hold, error) {
 	var was savedHold
 	text, err := base64.RawURLEncoding.DecodeString(saved)
-	if err == nil {
-		err = json.Unmarshal(text, &was)
-	}
-	if err != nil || !was.valid() {
+	if err != nil || json.Unmarshal(text, &was) != nil || !was.valid() {
 		return nil, nil, ErrNotSaved
 	}
 	s, err := ResumeSession(ctx, client, was.Lease, o)

@@ -94,13 +94,16 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	if weight < 1 {
 		return nil, fmt.Errorf("recipes: semaphore %s: weight %d is below 1", s.path, weight)
 	}
-	nested, err := s.nestedWeight(ctx)
+	nested, err := s.session.nestedOn(ctx, func(hold *Hold) bool { return hold.entry.path == s.path })
 	if err != nil {
 		return nil, s.failed(err)
 	}
 	who := s.session.holder(s.reason)
 	who.Weight = weight
-	arbiter := &slotArbiter{Semaphore: s, who: who, nested: nested}
+	arbiter := &slotArbiter{Semaphore: s, who: who}
+	for _, hold := range nested {
+		arbiter.nested += hold.slots.count()
+	}
 	request := slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}
 	p := &petition{placement: &s.placement, arbiter: arbiter, value: toJSON(request)}
 	if err := p.acquire(ctx, onlyIfFree); err != nil {
@@ -116,14 +119,11 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 
 // Limit returns the limit, or ErrNoLimit.
 func (s *Semaphore) Limit(ctx context.Context) (limit int64, err error) {
-	if s.err != nil {
-		return 0, s.err
-	}
-	found, err := s.session.get(ctx, s.path+limitKey)
+	resp, err := s.query(ctx, "semaphore", clientv3.OpGet(s.path+limitKey))
 	if err != nil {
-		return 0, s.failed(err)
+		return 0, err
 	}
-	return parseLimit(found)
+	return parseLimit(keyOf(resp, 0))
 }
 
 // SetLimit sets the limit, 0 to MaxLimit. A higher limit admits waiters at once. A lower limit revokes nothing: nobody
@@ -140,8 +140,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 				return err
 			}
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
-			resp, err := s.session.transact(ctx, []clientv3.Cmp{modifiedAt(key, old.GetModRevision())}, []clientv3.Op{put}, nil)
-			if err != nil || resp.Succeeded {
+			if set, err := s.session.applyIf(ctx, modifiedAt(key, old.GetModRevision()), put); set || err != nil {
 				return err
 			}
 		}
@@ -172,18 +171,15 @@ type slotArbiter struct {
 }
 
 func (a *slotArbiter) reads() []clientv3.Op {
-	holders, queue := clientv3.WithLimit(firstHolders), clientv3.WithCountOnly()
+	most, queue := int64(firstHolders), clientv3.OpGet(a.path+queueDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if a.allHolders {
-		holders = clientv3.WithLimit(0)
-	}
-	ops := []clientv3.Op{
-		clientv3.OpGet(a.path + limitKey), clientv3.OpGet(a.path + grantsKey),
-		clientv3.OpGet(a.path+holdersDir, clientv3.WithPrefix(), holders), clientv3.OpGet(a.path+queueDir, clientv3.WithPrefix(), queue),
+		most = 0
 	}
 	if a.queue {
-		ops[3] = readOldest(a.path)
+		queue = readOldest(a.path, maxAdmitted+1) // the first and those that it may admit
 	}
-	return ops
+	holders := clientv3.OpGet(a.path+holdersDir, clientv3.WithPrefix(), clientv3.WithLimit(most))
+	return []clientv3.Op{clientv3.OpGet(a.path + limitKey), clientv3.OpGet(a.path + grantsKey), holders, queue}
 }
 
 // freed returns a range that covers the holders and, after them, the limit.
@@ -240,16 +236,26 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 	return &g, nil
 }
 
-// taken returns the slots that the holders have. If not all holders were read, it may include free ones.
-func (a *slotArbiter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (slots, error) {
-	if !holders.GetMore() {
-		return takenSlots(a.path, holders.GetKvs())
+// taken returns the slots that the holders have, including slots that only a lock delay still keeps. If not all holders
+// were read, it may include free ones.
+func (a *slotArbiter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (taken slots, err error) {
+	if holders.GetMore() {
+		if taken, err = parseSlots(string(grants.GetValue())); err != nil {
+			a.allHolders, err = true, errReadMore
+		}
+		return taken, err
 	}
-	if taken, err := parseSlots(string(grants.GetValue())); err == nil {
-		return taken, nil
+	for _, kv := range holders.GetKvs() {
+		if strings.HasSuffix(string(kv.Key), askSuffix) {
+			continue
+		}
+		has, err := slotsOf(string(kv.Value))
+		if err != nil {
+			return nil, fmt.Errorf("recipes: semaphore %s: holder %s: %w", a.path, kv.Key, err)
+		}
+		taken = append(taken, has...)
 	}
-	a.allHolders = true
-	return nil, errReadMore
+	return union(taken), nil
 }
 
 func parseLimit(kv *mvccpb.KeyValue) (int64, error) {
@@ -261,20 +267,4 @@ func parseLimit(kv *mvccpb.KeyValue) (int64, error) {
 		return 0, fmt.Errorf("recipes: semaphore limit %q in %s is no number from 0 to %d", kv.Value, kv.Key, MaxLimit)
 	}
 	return limit, nil
-}
-
-// takenSlots returns the slots that the holders have, including slots that only a lock delay still keeps.
-func takenSlots(path string, holders []*mvccpb.KeyValue) (slots, error) {
-	taken := make([]slots, 0, len(holders))
-	for _, kv := range holders {
-		if strings.HasSuffix(string(kv.Key), askSuffix) {
-			continue
-		}
-		has, err := slotsOf(string(kv.Value))
-		if err != nil {
-			return nil, fmt.Errorf("recipes: semaphore %s: holder %s: %w", path, kv.Key, err)
-		}
-		taken = append(taken, has)
-	}
-	return union(taken...), nil
 }

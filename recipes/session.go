@@ -219,18 +219,11 @@ func (s *Session) grant(ctx context.Context) error {
 	if s.options.LockDelay == 0 {
 		return nil
 	}
-	delayed, err := s.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: s.delayedTTLSeconds()})
-	if err != nil {
-		return clientv3.ContextError(ctx, err) // the first lease holds nothing yet and expires
-	}
-	s.delayLease = clientv3.LeaseID(delayed.ID)
-	return nil
-}
-
-// delayedTTLSeconds returns a TTL with which the second lease outlives the first by the lock delay, whichever clock is
-// faster.
-func (s *Session) delayedTTLSeconds() int64 {
-	return int64(math.Ceil((s.ttl + s.options.LockDelay).Seconds() * (1 + s.options.MaxDrift)))
+	// The second lease outlives the first by the lock delay, whichever clock is faster.
+	ttlSeconds := math.Ceil((s.ttl + s.options.LockDelay).Seconds() * (1 + s.options.MaxDrift))
+	delayed, err := s.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(ttlSeconds)})
+	s.delayLease = clientv3.LeaseID(delayed.GetID())
+	return clientv3.ContextError(ctx, err) // after an error, the first lease holds nothing yet and expires
 }
 
 func (s *Session) granted(lease clientv3.LeaseID, sent time.Duration, ttlSeconds int64) {
@@ -370,9 +363,6 @@ func (s *Session) end(why error) {
 }
 
 func hostname() string {
-	name, err := os.Hostname()
-	if err != nil {
-		return "unknown"
-	}
-	return name
+	name, _ := os.Hostname()
+	return cmp.Or(name, "unknown")
 }

@@ -65,13 +65,12 @@ type creation struct {
 func (o *ownStream) send(stream pb.Watch_WatchClient) {
 	defer close(o.creating)
 	defer o.end()
-	test := time.NewTicker(min(3*o.session.ttl, longestSilence))
-	defer test.Stop()
+	test := time.Tick(min(3*o.session.ttl, longestSilence))
 	for err := error(nil); err == nil; {
 		select {
 		case own := <-o.added:
 			err = o.create(stream, own, &pb.WatchCreateRequest{Key: []byte(own.key), RangeEnd: []byte(own.to), StartRevision: own.from})
-		case <-test.C:
+		case <-test:
 			err = o.create(stream, nil, &pb.WatchCreateRequest{Key: []byte(EpochKey)})
 		case id := <-o.unwanted:
 			err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}})

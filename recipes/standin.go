@@ -104,15 +104,17 @@ func (p *petition) watchFree(ctx, callCtx context.Context) (pause time.Duration)
 // last, and a pause if the request should not watch now.
 func (p *petition) replaceSilent(ctx, callCtx context.Context) (seen int64, pause time.Duration) {
 	next := "" // who could have taken something at the previous look
+	allAhead := readOldest(p.path, mostAhead, clientv3.WithKeysOnly(), clientv3.WithMaxCreateRev(p.waiting.revision-1))
+	isMine := func(kv *mvccpb.KeyValue) bool { return kv.Lease == int64(p.session.lease) }
 	for wait := time.Duration(0); sleep(ctx, wait); {
-		read, err := p.waiting.read(ctx, append(p.arbiter.reads(), p.waiting.getAllAhead())...)
+		read, err := p.waiting.read(ctx, append(p.arbiter.reads(), allAhead)...)
 		if err != nil {
 			return seen, rewatchPause
 		}
 		seen = read.Header.Revision
 		queue := read.Responses[len(read.Responses)-1].GetResponseRange().GetKvs()
-		switch mine, sessions := p.session.isIn(queue), countLeases(queue); {
-		case mine && queue[0].Lease == int64(p.session.lease): // this session is first, and alive
+		switch mine, sessions := slices.ContainsFunc(queue, isMine), countLeases(queue); {
+		case mine && isMine(queue[0]): // this session is first, and alive
 			return seen, 0
 		case mine: // its older waiter is to stand in
 			return seen, rewatchPause
@@ -131,7 +133,9 @@ func (p *petition) replaceSilent(ctx, callCtx context.Context) (seen int64, paus
 			next, wait = string(ahead[0].Key), standInPatience+time.Duration(countLeases(ahead))*standInStep
 			continue
 		}
-		p.session.ignore(ahead, seen)
+		for _, kv := range ahead {
+			p.session.silent.Store(kv.Lease, silence{seen, p.session.now() + p.session.ttl})
+		}
 		if err = p.writeAsWaiter(callCtx, g); p.granted() {
 			p.waiting.cancel(ErrUnlocked) // ends the wait
 		}
@@ -143,17 +147,6 @@ func (p *petition) replaceSilent(ctx, callCtx context.Context) (seen int64, paus
 	return seen, rewatchPause
 }
 
-// getAllAhead reads the keys of the waiters ahead of e, the oldest first.
-func (e *entry) getAllAhead() clientv3.Op {
-	return clientv3.OpGet(e.path+queueDir, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(mostAhead),
-		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithMaxCreateRev(e.revision-1))
-}
-
-// isIn reports whether another waiter of the session is in the queue.
-func (s *Session) isIn(queue []*mvccpb.KeyValue) bool {
-	return slices.ContainsFunc(queue, func(kv *mvccpb.KeyValue) bool { return kv.Lease == int64(s.lease) })
-}
-
 func countLeases(kvs []*mvccpb.KeyValue) int {
 	leases := map[int64]bool{}
 	for _, kv := range kvs {
@@ -162,17 +155,10 @@ func countLeases(kvs []*mvccpb.KeyValue) int {
 	return len(leases)
 }
 
-// silence is what a session remembers of the lease of a silent waiter.
+// silence is what a session remembers of the lease of a silent waiter, for one TTL.
 type silence struct {
 	revision int64         // of the store when the waiter was found silent
 	until    time.Duration // on the session's clock
-}
-
-// ignore remembers that waiters are silent, for one TTL.
-func (s *Session) ignore(waiters []*mvccpb.KeyValue, revision int64) {
-	for _, kv := range waiters {
-		s.silent.Store(kv.Lease, silence{revision, s.now() + s.ttl})
-	}
 }
 
 // awake returns the waiters of a queue that may still take their turn. A lease with a newer key than its silence is alive.

@@ -28,6 +28,12 @@ func (s *Session) transact(ctx context.Context, when []clientv3.Cmp, then, other
 	return resp, err
 }
 
+// applyIf is transact with one condition, for a caller that needs only to know whether it held.
+func (s *Session) applyIf(ctx context.Context, when clientv3.Cmp, then ...clientv3.Op) (applied bool, err error) {
+	resp, err := s.transact(ctx, []clientv3.Cmp{when}, then, nil)
+	return err == nil && resp.Succeeded, err
+}
+
 // reader is Session.read or entry.read.
 type reader = func(context.Context, ...clientv3.Op) (*clientv3.TxnResponse, error)
 

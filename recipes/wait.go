@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -109,7 +110,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 		case onlyIfFree: // another entry came after the read of free: try again
 		case w.session.attached && w.twin != "":
 			// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
-			if err := w.session.deleteIf(ctx, absent(w.key), w.twin); err != nil {
+			if _, err := w.session.applyIf(ctx, absent(w.key), deletePrefixes(w.twin)...); err != nil {
 				return nil, err
 			}
 		default:
@@ -153,13 +154,7 @@ func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) erro
 	if err == nil && !w.session.attached {
 		w.watchOwn(w.revision, ownWatchPause)
 	}
-	if err == nil {
-		err = w.session.Valid()
-	}
-	if err == nil {
-		err = context.Cause(ctx) // whether the caller has given up
-	}
-	if err != nil {
+	if err = cmp.Or(err, w.session.Valid(), context.Cause(ctx)); err != nil { // the last: the caller has given up
 		w.giveUp()
 		return w.failed(err)
 	}

@@ -24,22 +24,16 @@ const (
 // and keepalives, do not count; they break with the connection.
 func (l *Line) DropReplies(n int, how Loss) { l.network.set(func() { l.drops, l.loss = n, how }) }
 
-// takeDrop reports whether the answer to a call that begins is lost, and how, and counts it.
-func (l *Line) takeDrop() (how Loss, drop bool) {
-	l.network.mu.Lock()
-	defer l.network.mu.Unlock()
-	if l.drops > 0 {
-		l.drops--
-		return l.loss, true
-	}
-	return l.loss, l.drops < 0
-}
-
 // loseReply is the client's interceptor for every unary call. The server executes the call before its answer is lost.
 func (l *Line) loseReply(
 	ctx context.Context, method string, r, answer any, conn *grpc.ClientConn, call grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
-	how, drop := l.takeDrop()
+	l.network.mu.Lock()
+	how, drop := l.loss, l.drops != 0
+	if l.drops > 0 {
+		l.drops--
+	}
+	l.network.mu.Unlock()
 	err := call(ctx, method, r, answer, conn, options...)
 	switch {
 	case !drop:
