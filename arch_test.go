@@ -37,7 +37,7 @@ var mayImport = map[string][]string{
 	"coordd/peer":       {"proto", "kvcore", "coordd/raftnode", "coordd/snap", "coordd/member", "coordd/tlsconfig", "coordd/clientconn", "coordd/wal", "coordd/retry"},
 	"coordd/firststart": {"proto", "coordd/peer", "coordd/member", "coordd/retry"},
 	"coordd/token":      {"kvcore"},
-	"coordd/rpc":        {"proto", "kvcore", "coordd/backup", "coordd/raftnode", "coordd/member", "coordd/token", "coordd/upkeep", "coordd/clientconn", "coordd/grpcserver", "recipes"},
+	"coordd/rpc":        {"proto", "kvcore", "coordd/backup", "coordd/raftnode", "coordd/member", "coordd/retry", "coordd/token", "coordd/upkeep", "coordd/clientconn", "coordd/grpcserver", "recipes"},
 	"coordd/keysv2":     {"kvcore", "coordd/raftnode", "coordd/routes"},
 	"coordd/console":    {},
 	"coordd/httpapi":    {"proto", "kvcore", "coordd/raftnode", "coordd/routes", "coordd/rpc", "coordd/clientconn", "coordd/console"},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -86,8 +87,8 @@ func (s *coordServer) follow(ctx context.Context, feed *backup.Feed) error {
 			if err := feed.Continue(); err != nil {
 				return err
 			}
-			if err := pause(ctx, followInterval); err != nil {
-				return err
+			if !retry.Sleep(ctx, followInterval) {
+				return ctx.Err()
 			}
 		}
 		if err := feed.EndFile(func() (int64, error) { return s.confirm(ctx) }); err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -27,7 +28,7 @@ func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.Serv
 	ctx := stream.Context()
 	var shown *coordv1.ObserveMembersResponse
 	var shownAt time.Time
-	for {
+	for ctx.Err() == nil {
 		now, next, _ := s.members.look(s.askMembers)
 		if _, _, err := s.authorize(ctx, &pb.StatusRequest{}); err != nil {
 			return err
@@ -38,10 +39,9 @@ func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.Serv
 			}
 			shown, shownAt = now, time.Now()
 		}
-		if err := pause(ctx, time.Until(next)); err != nil {
-			return err
-		}
+		retry.Sleep(ctx, time.Until(next))
 	}
+	return ctx.Err()
 }
 
 // Members returns the state of all members and observers, at most a second old.
@@ -177,16 +177,6 @@ func (s *Server) state() *coordv1.MemberState {
 	}
 	state.RequestSeconds = took.Seconds()
 	return state
-}
-
-// pause returns nil after the given time, or the cause if ctx ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // viewSilence is the longest time without a message on a stream that shows the cluster. Callers use it to detect a

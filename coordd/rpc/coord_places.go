@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -39,7 +40,7 @@ func (s *coordPlaces) Break(ctx context.Context, r *coordv1.BreakRequest) (*coor
 
 func (s *coordPlaces) Observe(_ *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {
 	o := placeObserver{Server: s.Server, stream: stream}
-	for {
+	for stream.Context().Err() == nil {
 		now, next, err := s.view.look(s.readPlaces)
 		if err == nil {
 			err = o.show(now)
@@ -47,10 +48,10 @@ func (s *coordPlaces) Observe(_ *coordv1.ObservePlacesRequest, stream grpc.Serve
 		if err != nil {
 			return err
 		}
-		if err := o.awaitChange(now.revision, next); err != nil {
-			return err
-		}
+		o.awaitChange(now.revision)
+		retry.Sleep(stream.Context(), max(settleTime, time.Until(next)))
 	}
+	return stream.Context().Err()
 }
 
 type placeObserver struct {
@@ -135,15 +136,13 @@ func partOf(l *coordv1.Listing, mayRead func(prefix string) bool) *coordv1.Listi
 	return part
 }
 
-// awaitChange returns when a key or the users have changed after a revision, or a keepalive message is due, but not
-// before next. It does not watch only the keys of recipes: locks that etcd's programs made can have any name.
-func (o *placeObserver) awaitChange(since int64, next time.Time) error {
-	call := o.stream.Context()
-	ctx, cancel := context.WithDeadline(call, o.told.Add(viewSilence))
+// awaitChange returns when a key or the users have changed after a revision, or a keepalive message is due. It does not
+// watch only the keys of recipes: locks that etcd's programs made can have any name.
+func (o *placeObserver) awaitChange(since int64) {
+	ctx, cancel := context.WithDeadline(o.stream.Context(), o.told.Add(viewSilence))
 	defer cancel()
 	defer o.onChange(cancel)()
 	if o.Store.Auth() == o.users {
 		o.awaitEvent(ctx, kvcore.WatchOptions{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: since + 1})
 	}
-	return pause(call, max(settleTime, time.Until(next)))
 }

@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/url"
 	"path"
 	"slices"
@@ -39,19 +40,11 @@ type placeView struct {
 }
 
 // changed returns the sorted paths whose listings are not the same messages as before.
-func (v placeView) changed(before placeView) (paths []string) {
-	for path, l := range v.listings {
-		if before.listings[path] != l {
-			paths = append(paths, path)
-		}
-	}
-	for path := range before.listings {
-		if v.listings[path] == nil {
-			paths = append(paths, path)
-		}
-	}
+func (v placeView) changed(before placeView) []string {
+	paths := slices.AppendSeq(slices.Collect(maps.Keys(v.listings)), maps.Keys(before.listings))
+	paths = slices.DeleteFunc(paths, func(path string) bool { return v.listings[path] == before.listings[path] })
 	slices.Sort(paths)
-	return paths
+	return slices.Compact(paths)
 }
 
 // readPlaces reads the places again if the store has changed. Listings that have not changed are the same messages as

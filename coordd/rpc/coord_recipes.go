@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 )
 
@@ -44,11 +42,9 @@ func (s *coordLocks) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreaming
 
 func (s *coordLocks) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
 	return s.list(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) ([]recipes.Place, error) {
-		places, err := recipes.NewMutex(session, r.GetName(), &recipes.MutexOptions{BothLayouts: true}).Places(ctx)
-		if errors.Is(err, rpctypes.ErrPermissionDenied) {
-			return recipes.NewMutex(session, r.GetName(), nil).Places(ctx)
-		}
-		return places, err
+		return inBothLayouts(recipes.MutexOptions{}, func(o *recipes.MutexOptions) ([]recipes.Place, error) {
+			return recipes.NewMutex(session, r.GetName(), o).Places(ctx)
+		})
 	})
 }
 
@@ -183,11 +179,6 @@ func (s *coordBarriers) Release(ctx context.Context, r *coordv1.ReleaseBarrierRe
 }
 
 func (s *coordBarriers) Wait(ctx context.Context, r *coordv1.WaitBarrierRequest) (*coordv1.WaitBarrierResponse, error) {
-	leave, ok := s.acquires(ctx)
-	if !ok {
-		return nil, errTooManyStreams
-	}
-	defer leave()
 	return &coordv1.WaitBarrierResponse{}, s.barrier(ctx, r.GetName(), nil, (*recipes.Barrier).Wait)
 }
 
@@ -197,13 +188,9 @@ func (s *coordBarriers) barrier(ctx context.Context, name string, o *recipes.Bar
 	})
 }
 
-// coordHolds has the requests that need only a token or a session.
-type coordHolds struct {
-	coordv1.UnimplementedHoldsServer
-	*Server
-}
+// The service Holds has the requests that need only a token or a session.
 
-func (s *coordHolds) Release(ctx context.Context, r *coordv1.ReleaseRequest) (*coordv1.ReleaseResponse, error) {
+func (s *coordServer) Release(ctx context.Context, r *coordv1.ReleaseRequest) (*coordv1.ReleaseResponse, error) {
 	response := &coordv1.ReleaseResponse{}
 	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) (err error) {
 		response.Released, err = c.Release(ctx)
@@ -218,7 +205,7 @@ var standings = map[recipes.Standing]coordv1.Standing{
 	recipes.OtherEpoch:   coordv1.Standing_STANDING_OTHER_EPOCH,
 }
 
-func (s *coordHolds) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*coordv1.VerifyResponse, error) {
+func (s *coordServer) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*coordv1.VerifyResponse, error) {
 	response := &coordv1.VerifyResponse{}
 	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
 		standing, _, err := c.Standing(ctx)
@@ -227,7 +214,7 @@ func (s *coordHolds) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*coo
 	})
 }
 
-func (s *coordHolds) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseRequest) (*coordv1.AskToReleaseResponse, error) {
+func (s *coordServer) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseRequest) (*coordv1.AskToReleaseResponse, error) {
 	by, err := s.asker(ctx, r.GetIdentity(), r.GetReason())
 	if err != nil {
 		return nil, err
@@ -237,7 +224,7 @@ func (s *coordHolds) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseRe
 	})
 }
 
-func (s *coordHolds) Abandon(ctx context.Context, r *coordv1.AbandonRequest) (*coordv1.AbandonResponse, error) {
+func (s *coordServer) Abandon(ctx context.Context, r *coordv1.AbandonRequest) (*coordv1.AbandonResponse, error) {
 	if r.GetSession() == 0 {
 		return nil, invalid("no session")
 	}

@@ -10,14 +10,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-type coordTurns struct {
-	coordv1.UnimplementedTurnsServer
-	*Server
-}
-
 // Enter commits a transaction and waits for the caller's turn. If the wait fails, Enter still succeeds: the client
 // must get the result of its transaction.
-func (s *coordTurns) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coordv1.EnterResponse, error) {
+func (s *coordServer) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coordv1.EnterResponse, error) {
 	if r.GetTxn() == nil || len(r.GetQueue()) == 0 || len(r.GetKey()) == 0 {
 		return nil, invalid("the turn has no queue, key or transaction")
 	}
@@ -34,9 +29,8 @@ func (s *coordTurns) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coord
 
 // awaitTurn returns the header of a revision at which it was the caller's turn, or nil. The key ahead of the caller
 // cannot return to the queue. So awaitTurn looks again only when that key or the caller's own key was deleted.
-func (s *coordTurns) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *pb.ResponseHeader {
-	wait := time.Duration(r.GetWaitMs()) * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, wait)
+func (s *coordServer) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *pb.ResponseHeader {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
 	own, err := s.etcd.Range(ctx, &pb.RangeRequest{Key: r.GetKey(), KeysOnly: true, Serializable: true})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/raftnode"
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/proto/v3lockpb"
@@ -35,16 +36,16 @@ func (s *etcdServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (respons
 	return response, err
 }
 
-// inBothLayouts locks in both layouts. If the caller has no permission for that, it locks only in the layout that the
+// inBothLayouts uses a lock in both layouts. If the caller has no permission for that, it uses only the layout that the
 // options name.
-func inBothLayouts(o recipes.MutexOptions, lock func(*recipes.MutexOptions) (*recipes.Hold, error)) (*recipes.Hold, error) {
+func inBothLayouts[T any](o recipes.MutexOptions, use func(*recipes.MutexOptions) (T, error)) (T, error) {
 	o.BothLayouts = true
-	hold, err := lock(&o)
+	result, err := use(&o)
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		o.BothLayouts = false
-		return lock(&o)
+		return use(&o)
 	}
-	return hold, err
+	return result, err
 }
 
 // Unlock deletes the key of a lock, even if another client holds it, as etcd does. It also deletes the holder's key
@@ -83,38 +84,34 @@ func (s *etcdServer) Campaign(ctx context.Context, r *v3electionpb.CampaignReque
 	return response, err
 }
 
-// lead calls f with the leadership that the request describes. If the request has no lease, the key keeps its own:
-// without a lease, the leadership would not end when the leader fails.
-func (s *etcdServer) lead(ctx context.Context, leader *v3electionpb.LeaderKey, f func(context.Context, *recipes.Leadership) error) error {
+// lead calls f with the leadership that the request describes, and returns its header. If the request has no lease, the key
+// keeps its own: without a lease, the leadership would not end when the leader fails.
+func (s *etcdServer) lead(ctx context.Context, leader *v3electionpb.LeaderKey, f func(*recipes.Leadership, context.Context) error) (*pb.ResponseHeader, error) {
 	if leader == nil {
-		return status.Error(codes.Unknown, `"leader" field must be provided`)
+		return nil, status.Error(codes.Unknown, `"leader" field must be provided`)
 	}
-	return s.session(ctx, leader.GetLease(), func(ctx context.Context, session *recipes.Session) error {
-		return f(ctx, recipes.NewElection(session, string(leader.GetName()), etcdLayout).Resume(string(leader.GetKey()), leader.GetRev()))
+	var header *pb.ResponseHeader
+	err := s.session(ctx, leader.GetLease(), func(ctx context.Context, session *recipes.Session) error {
+		l := recipes.NewElection(session, string(leader.GetName()), etcdLayout).Resume(string(leader.GetKey()), leader.GetRev())
+		defer func() { header = l.Header() }()
+		return f(l, ctx)
 	})
+	return header, err
 }
 
 func (s *etcdServer) Proclaim(ctx context.Context, r *v3electionpb.ProclaimRequest) (*v3electionpb.ProclaimResponse, error) {
-	response := &v3electionpb.ProclaimResponse{}
-	return response, s.lead(ctx, r.GetLeader(), func(ctx context.Context, l *recipes.Leadership) error {
-		err := l.Proclaim(ctx, string(r.GetValue()))
-		response.Header = l.Header()
-		return err
-	})
+	proclaim := func(l *recipes.Leadership, ctx context.Context) error { return l.Proclaim(ctx, string(r.GetValue())) }
+	header, err := s.lead(ctx, r.GetLeader(), proclaim)
+	return &v3electionpb.ProclaimResponse{Header: header}, err
 }
 
 // Resign ends the leadership. It succeeds if the leadership has already ended.
 func (s *etcdServer) Resign(ctx context.Context, r *v3electionpb.ResignRequest) (*v3electionpb.ResignResponse, error) {
-	response := &v3electionpb.ResignResponse{}
-	err := s.lead(ctx, r.GetLeader(), func(ctx context.Context, l *recipes.Leadership) error {
-		err := l.Resign(ctx)
-		response.Header = l.Header()
-		return err
-	})
+	header, err := s.lead(ctx, r.GetLeader(), (*recipes.Leadership).Resign)
 	if errors.Is(err, recipes.ErrLost) {
 		err = nil
 	}
-	return response, err
+	return &v3electionpb.ResignResponse{Header: header}, err
 }
 
 func (s *etcdServer) Leader(ctx context.Context, r *v3electionpb.LeaderRequest) (response *v3electionpb.LeaderResponse, err error) {
@@ -151,11 +148,7 @@ func (s *Server) session(ctx context.Context, lease int64, f func(context.Contex
 	defer client.Close()
 	session := recipes.AttachSession(ctx, client, clientv3.LeaseID(lease))
 	defer session.Close()
-	err := f(ctx, session)
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
+	return explain(ctx, f(ctx, session))
 }
 
 const (
@@ -183,7 +176,7 @@ func (s *Server) acquire(ctx context.Context, lease int64, name []byte, f func(c
 	err := s.session(ctx, lease, func(ctx context.Context, session *recipes.Session) error {
 		begin := s.Now()
 		go func() { // ends with the session's context
-			for pause(ctx, renewalInterval) == nil {
+			for retry.Sleep(ctx, renewalInterval) {
 				_ = s.etcd.renew(ctx, lease) // if the lease is lost, its key is deleted, and f notices that
 			}
 		}()

@@ -107,13 +107,9 @@ func asCaller(ctx context.Context) func(context.Context) context.Context {
 
 // isRead reports whether a request of recipes changes nothing.
 func isRead(req any) bool {
-	switch r := req.(type) {
-	case *pb.RangeRequest:
-		return true
-	case *pb.TxnRequest:
-		return kvcore.IsReadOnly(r)
-	}
-	return false
+	_, isRange := req.(*pb.RangeRequest)
+	txn, isTxn := req.(*pb.TxnRequest)
+	return isRange || isTxn && kvcore.IsReadOnly(txn)
 }
 
 // localWatcher gives recipes the watches of this member without etcd's client, which needs several goroutines for each.

@@ -59,7 +59,7 @@ func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 		coordv1.Members_Observe_FullMethodName, coordv1.Voters_Plan_FullMethodName)
 	m.waits = isOneOf(v3lockpb.Lock_Lock_FullMethodName, v3electionpb.Election_Campaign_FullMethodName,
 		coordv1.Barriers_Wait_FullMethodName, coordv1.Turns_Enter_FullMethodName)
-	m.acquires = strings.HasPrefix(m.service, "coord.v1.") && m.kind != "unary"
+	m.acquires = strings.HasPrefix(m.service, "coord.v1.") && m.kind != "unary" || isOneOf(coordv1.Barriers_Wait_FullMethodName)
 	return m
 }
 

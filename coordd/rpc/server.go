@@ -154,13 +154,15 @@ type etcdServer struct {
 	*Server
 }
 
-// coordServer implements the coord.v1 services about members and the store. Those about locks have a type each, because
-// their methods have the same names.
+// coordServer implements most services of coord.v1. The others have a type each, because their methods have the same
+// names.
 type coordServer struct {
 	coordv1.UnimplementedMembersServer
 	coordv1.UnimplementedVotersServer
 	coordv1.UnimplementedSpaceServer
 	coordv1.UnimplementedHistoryServer
+	coordv1.UnimplementedHoldsServer
+	coordv1.UnimplementedTurnsServer
 	*Server
 }
 
@@ -177,9 +179,9 @@ func (s *Server) registerServices() {
 		coordv1.RegisterLocksServer(s.GRPC, &coordLocks{Server: s})
 		coordv1.RegisterSemaphoresServer(s.GRPC, &coordSemaphores{Server: s})
 		coordv1.RegisterElectionsServer(s.GRPC, &coordElections{Server: s})
-		coordv1.RegisterHoldsServer(s.GRPC, &coordHolds{Server: s})
+		coordv1.RegisterHoldsServer(s.GRPC, &coordServer{Server: s})
 		coordv1.RegisterBarriersServer(s.GRPC, &coordBarriers{Server: s})
-		coordv1.RegisterTurnsServer(s.GRPC, &coordTurns{Server: s})
+		coordv1.RegisterTurnsServer(s.GRPC, &coordServer{Server: s})
 		coordv1.RegisterMembersServer(s.GRPC, &coordServer{Server: s})
 		coordv1.RegisterVotersServer(s.GRPC, &coordServer{Server: s})
 		coordv1.RegisterPlacesServer(s.GRPC, &coordPlaces{Server: s})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -129,7 +130,7 @@ func (p *pacer) sent(ctx context.Context, bytes int) {
 		return
 	}
 	if took := time.Since(p.began); took < slowStint && p.busy() {
-		_ = pause(ctx, 4*took) // the next Send returns the error
+		retry.Sleep(ctx, 4*took) // if ctx ends, the next Send fails
 	}
 	p.began, p.stint = time.Now(), 0
 }
