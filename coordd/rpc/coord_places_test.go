@@ -191,6 +191,12 @@ func TestBreakPlace(t *testing.T) {
 	}
 	seen, places := r.observePlaces(t, ctx), coordv1.NewPlacesClient(r.conn)
 	seen.await("barrier b holding ", "lock l holding ", "lock theirs holding ")
+	// The holder begins to watch its key a moment after the grant. It has begun once it hears a request.
+	ask := &coordv1.AskToReleaseRequest{Token: hold.Token().String(), Name: "l", Reason: "are you there?"}
+	if _, err := coordv1.NewHoldsClient(r.conn).AskToRelease(ctx, ask); err != nil {
+		t.Fatal(err)
+	}
+	<-hold.ReleaseAsked()
 	for _, l := range seen.all {
 		request := &coordv1.BreakRequest{Key: l.Places[0].Key, CreateRevision: l.Places[0].CreateRevision, Reason: "it burnt down"}
 		if _, err := places.Break(ctx, request); err != nil {
