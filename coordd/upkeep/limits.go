@@ -34,12 +34,15 @@ type recentWrites struct {
 // prefix may take no more than its limit of bytes. Only the member that gets a write can decide that. The members compact
 // at different times, so their histories differ.
 func (q *Quota) CheckHistory(req proto.Message) (err error) {
-	charged := false
-	q.Store.Charge(req, func(limit *coordpb.Limit, _ int64) {
-		charged, err = true, cmp.Or(err, q.checkHistoryOf(limit))
+	charges := map[*coordpb.Limit]int64{} // they count only if the whole request is admitted
+	q.Store.Charge(req, func(limit *coordpb.Limit, bytes int64) {
+		charges[limit] += bytes
+		err = cmp.Or(err, q.checkHistoryOf(limit))
 	})
-	if charged && err == nil {
-		q.Store.Charge(req, func(limit *coordpb.Limit, bytes int64) { q.recent.add(limit, bytes) })
+	if err == nil {
+		for limit, bytes := range charges {
+			q.recent.add(limit, bytes)
+		}
 	}
 	return err
 }
@@ -103,14 +106,13 @@ func (q *Quota) AwaitWrites(ctx context.Context) error {
 
 // fullestLimit returns the largest part of its limit that a prefix uses.
 func (q *Quota) fullestLimit() (fullest float64) {
-	part := func(used, limit int64) float64 {
-		if limit == 0 {
-			return 0
-		}
-		return float64(used) / float64(limit)
-	}
 	for _, f := range q.Store.Limited(nil) {
-		fullest = max(fullest, part(f.Keys, f.Limit.Keys), part(f.Bytes, f.Limit.Bytes))
+		if f.Limit.Keys > 0 {
+			fullest = max(fullest, float64(f.Keys)/float64(f.Limit.Keys))
+		}
+		if f.Limit.Bytes > 0 {
+			fullest = max(fullest, float64(f.Bytes)/float64(f.Limit.Bytes))
+		}
 	}
 	return fullest
 }
