@@ -24,11 +24,6 @@ const (
 	// reservedFiles is the number of file descriptors kept from clients, for the log, the store and
 	// the other members. It is etcd's number.
 	reservedFiles = 150
-	// pingInterval, pingTimeout and minPingInterval are gRPC's defaults. As in etcd, they replace
-	// settings of 0.
-	pingInterval    = 2 * time.Hour
-	pingTimeout     = 20 * time.Second
-	minPingInterval = 5 * time.Minute
 	// maxClients limits the connections if the system sets no limit.
 	maxClients = 1 << 20
 )
@@ -130,9 +125,10 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
-			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, pingInterval),
-			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, pingTimeout),
-			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, minPingInterval),
+			// As in etcd, gRPC's defaults replace settings of 0.
+			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, 2*time.Hour),
+			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, 20*time.Second),
+			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, 5*time.Minute),
 		},
 	}), nil
 }

@@ -231,10 +231,8 @@ func (c *Config) validateNumbers() error {
 func (c *Config) observes() bool { return len(c.Observe) > 0 }
 
 func (c *Config) validateObserver() error {
-	if !c.observes() {
-		return nil
-	}
 	switch {
+	case !c.observes():
 	case c.ForceNewCluster:
 		return fmt.Errorf("%w: --observe with --force-new-cluster: an observer is no member", ErrConfig)
 	case c.WALDir != "":

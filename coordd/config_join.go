@@ -34,7 +34,7 @@ func (c *Config) settle() error {
 
 func (c *Config) settleJoin() (err error) {
 	switch {
-	case len(c.Observe) > 0:
+	case c.observes():
 		return fmt.Errorf("%w: --join with --observe: --join makes this machine an observer by itself, or a member if the cluster needs its vote", ErrConfig)
 	case c.InitialCluster != "":
 		return fmt.Errorf("%w: --join with --initial-cluster: give one of them", ErrConfig)
@@ -67,8 +67,7 @@ func (c *Config) settleURLs(listed []*url.URL) error {
 	}
 	for _, side := range []struct {
 		listen, advertise *[]string
-		scheme            string
-		port              string
+		scheme, port      string
 	}{
 		{&c.ListenPeerURLs, &c.InitialAdvertisePeerURLs, c.PeerTLS.scheme(), cmp.Or(listed[0].Port(), peerPort)},
 		{&c.ListenClientURLs, &c.AdvertiseClientURLs, c.ClientTLS.scheme(), clientPort},

@@ -77,12 +77,6 @@ func (c *Config) layout() datadir.Layout { return datadir.Layout{Data: c.dataDir
 
 // initialCluster returns InitialCluster or its default, this member alone.
 func (c *Config) initialCluster() string {
-	if c.InitialCluster != "" {
-		return c.InitialCluster
-	}
-	pairs := make([]string, len(c.InitialAdvertisePeerURLs))
-	for i, u := range c.InitialAdvertisePeerURLs {
-		pairs[i] = c.Name + "=" + u
-	}
-	return strings.Join(pairs, ",")
+	own := c.Name + "=" // before each URL
+	return cmp.Or(c.InitialCluster, own+strings.Join(c.InitialAdvertisePeerURLs, ","+own))
 }

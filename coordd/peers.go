@@ -39,8 +39,3 @@ func servePeers(p *ports, options []grpc.ServerOption, service coordpb.PeerServe
 	}
 	return s
 }
-
-func (s *peers) stop() {
-	s.grpc.Stop()
-	s.http.Close()
-}

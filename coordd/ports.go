@@ -159,9 +159,6 @@ func sameAddress(have net.Addr, network, address string) bool {
 	return err == nil && wanted.Unmap() == ip
 }
 
-// staleSocketTimeout limits the attempt to connect to an existing local socket.
-const staleSocketTimeout = time.Second
-
 // removeStaleSocket removes the socket file of a killed process, on which nobody listens. It
 // removes nothing else.
 func removeStaleSocket(path string) error {
@@ -175,7 +172,7 @@ func removeStaleSocket(path string) error {
 	if info.Mode()&fs.ModeSocket == 0 {
 		return fmt.Errorf("%s exists and is not a socket; remove it, or give another path", path)
 	}
-	conn, err := net.DialTimeout("unix", path, staleSocketTimeout)
+	conn, err := net.DialTimeout("unix", path, time.Second)
 	if err == nil {
 		conn.Close()
 		return fmt.Errorf("another process listens on %s; stop it, or give another path", path)

@@ -146,7 +146,8 @@ func (s *Server) Stop() {
 		s.clients.stop()
 	}
 	if s.peers != nil {
-		s.peers.stop()
+		s.peers.grpc.Stop()
+		s.peers.http.Close()
 	}
 	if s.replica != nil {
 		s.replica.Stop()

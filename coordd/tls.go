@@ -69,15 +69,10 @@ func (t *TLS) validate(prefix string) error {
 		return fmt.Errorf("give both --%sclient-cert-file and --%sclient-key-file, or neither", prefix, prefix)
 	case len(t.AllowedCN) > 0 && len(t.AllowedHostname) > 0:
 		return fmt.Errorf("give --%scert-allowed-cn or --%scert-allowed-hostname, not both", prefix, prefix)
-	}
-	checks := t.verifies()
-	if asks := checks || t.CRLFile != "" || len(t.AllowedCN)+len(t.AllowedHostname) > 0; !asks {
-		return nil
-	}
-	switch {
+	case !t.verifies() && t.CRLFile == "" && len(t.AllowedCN)+len(t.AllowedHostname) == 0: // no check is requested
 	case t.Auto && t.CertFile == "":
 		return fmt.Errorf("--%sauto-tls cannot verify certificates: use --%scert-file and --%skey-file instead", prefix, prefix, prefix)
-	case !checks:
+	case !t.verifies():
 		return fmt.Errorf("allowed names and revocation lists need --%strusted-ca-file or --%sclient-cert-auth", prefix, prefix)
 	case t.CertFile == "" && t.ClientCertAuth:
 		return fmt.Errorf("--%sclient-cert-auth needs --%scert-file and --%skey-file", prefix, prefix, prefix)

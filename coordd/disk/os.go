@@ -58,13 +58,12 @@ func (osFS) Rename(oldName, newName string) error { return os.Rename(oldName, ne
 func (o osFS) MkdirAll(dir string) error {
 	dir = filepath.Clean(dir)
 	info, err := os.Stat(dir)
-	if err == nil {
-		if !info.IsDir() {
-			return &fs.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR}
-		}
+	switch {
+	case err == nil && info.IsDir():
 		return o.syncName(dir)
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	case err == nil:
+		return &fs.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR}
+	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
 	parent := filepath.Dir(dir)
@@ -101,7 +100,7 @@ func (osFS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-func (osFS) SyncDir(dir string) (err error) {
+func (osFS) SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil // it cannot sync a directory
 	}
@@ -109,8 +108,7 @@ func (osFS) SyncDir(dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, d.Close()) }()
-	return d.Sync()
+	return errors.Join(d.Sync(), d.Close())
 }
 
 func (osFS) Lock(name string) (io.Closer, error) { return openLocked(name, os.O_RDWR|os.O_CREATE) }

@@ -19,15 +19,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-const (
-	// headerTimeout limits how long a client may take to send the request header.
-	headerTimeout = 10 * time.Second
-	// headerBytes limits the size of a request header.
-	headerBytes = 64 << 10
-	// idleTimeout is how long an idle connection stays open.
-	idleTimeout = 5 * time.Minute
-)
-
 // connKey is in the context of each request: net/http gives a handler its connection in no other way.
 type connKey struct{}
 
@@ -35,9 +26,9 @@ type connKey struct{}
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
 		Handler:           handler,
-		ReadHeaderTimeout: headerTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    headerBytes,
+		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       5 * time.Minute,
+		MaxHeaderBytes:    64 << 10,
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug), // errors that clients cause
 	}

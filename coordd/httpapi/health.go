@@ -16,13 +16,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-var (
-	errLearner     = errors.New("not supported for learner") // etcd's text, which people search for
-	errCorrupt     = errors.New("alarm activated: CORRUPT")
-	errNotCaughtUp = errors.New("this member has not caught up with the cluster yet")
-	errAwaitsVote  = errors.New("the cluster needs the vote of this machine, which is still an observer; see coordctl member plan")
-)
-
 // healthHandler answers health checks. Its metrics have etcd's names.
 type healthHandler struct {
 	Config
@@ -45,23 +38,10 @@ func serveHealth(mux *routes.Mux, cfg Config) {
 	mux.Handle("/health", onlyGet(h.serve))
 	h.serveChecks(mux, "livez", []check{{"serializable_read", h.readHere}})
 	h.serveChecks(mux, "readyz", []check{
-		{"data_corruption", func(context.Context) error {
-			if slices.ContainsFunc(h.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_CORRUPT }) {
-				return errCorrupt
-			}
-			return nil
-		}},
+		{"data_corruption", h.sound},
 		{"serializable_read", h.readHere},
 		{"linearizable_read", func(ctx context.Context) error { return h.readEverywhere(ctx, h.MaxLag) }},
-		{"non_learner", func(context.Context) error {
-			if h.Node.Status().Learner {
-				return errLearner
-			}
-			if h.AwaitsVote() {
-				return errAwaitsVote
-			}
-			return nil
-		}},
+		{"non_learner", h.votes},
 	})
 }
 
@@ -125,6 +105,24 @@ type check struct {
 	run  func(context.Context) error
 }
 
+func (h *healthHandler) sound(context.Context) error {
+	if slices.ContainsFunc(h.Store.Alarms(), func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_CORRUPT }) {
+		return errors.New("alarm activated: CORRUPT")
+	}
+	return nil
+}
+
+// votes checks that this machine has its vote, if it is meant to have one.
+func (h *healthHandler) votes(context.Context) error {
+	switch {
+	case h.Node.Status().Learner:
+		return errors.New("not supported for learner") // etcd's text, which people search for
+	case h.AwaitsVote():
+		return errors.New("the cluster needs the vote of this machine, which is still an observer; see coordctl member plan")
+	}
+	return nil
+}
+
 func (h *healthHandler) readHere(ctx context.Context) error {
 	_, err := h.Store.Range(ctx, &pb.RangeRequest{Key: []byte{0}, Limit: 1, KeysOnly: true})
 	return err
@@ -138,7 +136,7 @@ func (h *healthHandler) readEverywhere(ctx context.Context, timeout time.Duratio
 	select {
 	case <-h.CaughtUp:
 	default:
-		return errNotCaughtUp
+		return errors.New("this member has not caught up with the cluster yet")
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -37,18 +37,14 @@ func callerOf(r *http.Request) context.Context {
 	return metadata.NewIncomingContext(r.Context(), caller)
 }
 
-const fleetLockBase = "/fleetlock"
-
 // withFleetLock serves FleetLock before next sees the path. Some clients send a doubled slash, and
 // the redirect of ServeMux would lose the method and body of their requests. It also serves /v1/…,
 // because Zincati uses these paths if the base URL does not end with a slash.
 func withFleetLock(next, fleetLock http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		path := r.URL.Path
-		below, ok := strings.CutPrefix(path, fleetLockBase)
-		switch {
-		case ok && (below == "" || below[0] == '/'):
-			http.StripPrefix(fleetLockBase, fleetLock).ServeHTTP(w, withCertificate(r))
+		switch path := r.URL.Path; {
+		case path == "/fleetlock" || strings.HasPrefix(path, "/fleetlock/"):
+			http.StripPrefix("/fleetlock", fleetLock).ServeHTTP(w, withCertificate(r))
 		case path == "/v1/pre-reboot" || path == "/v1/steady-state":
 			fleetLock.ServeHTTP(w, withCertificate(r))
 		default:

@@ -11,9 +11,6 @@ import (
 	"github.com/coordd/coordd/coordd/retry"
 )
 
-// publishLogPause limits how often a member publishes its log: a member that is catching up calls often.
-const publishLogPause = 10 * time.Second
-
 // logs returns the logs that this member knows. An observer has none.
 func (r *Replica) logs() member.Logs {
 	return member.KnownLogs(r.Store.Members(), r.MemberID, r.Recovered.ID)
@@ -59,7 +56,7 @@ func (r *Replica) publishLog(ctx context.Context) {
 		if _, err := r.Node.Propose(ctx, r.record()); err != nil {
 			r.logLacks()
 		}
-		retry.Sleep(ctx, publishLogPause)
+		retry.Sleep(ctx, 10*time.Second) // a member that is catching up calls often
 	}
 }
 

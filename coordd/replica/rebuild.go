@@ -14,10 +14,6 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// completeRetryInterval is the pause between attempts to complete a rebuild: a lagging learner must
-// catch up first.
-const completeRetryInterval = 200 * time.Millisecond
-
 // errStillDiffers reports that the store received from another member still differs from the
 // leader's.
 var errStillDiffers = errors.New("coordd: the store still differs from the leader's; the alarm CORRUPT remains")
@@ -42,7 +38,7 @@ func (r *Replica) completeRebuild(ctx context.Context) {
 		return
 	}
 	said := ""
-	retry.Until(ctx, completeRetryInterval, func() bool {
+	retry.Until(ctx, 200*time.Millisecond, func() bool { // a lagging learner must catch up first
 		err := r.complete(ctx, under)
 		if err != nil && !errors.Is(err, errStillDiffers) {
 			if err.Error() != said {

@@ -23,16 +23,13 @@ func (r *Replica) connectTasks() {
 	r.yielder = &upkeep.Yielder{Member: own, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
 }
 
-// tokenExpiryInterval is how much longer than TokenTTL a token may live.
-const tokenExpiryInterval = time.Second
-
 // upkeep returns the tasks that members and observers run alike.
 func (r *Replica) upkeep() []func(context.Context) {
 	own := r.Quota.Member
 	expireTokens := func(context.Context) { r.Store.Tokens().Expire(time.Now(), r.TokenTTL) }
 	all := []func(context.Context){
 		(&upkeep.Expirer{Member: own}).Run, r.Quota.Run, r.Comparer.Run, r.yielder.Run,
-		func(ctx context.Context) { own.Repeat(ctx, tokenExpiryInterval, expireTokens) },
+		func(ctx context.Context) { own.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
 		func(ctx context.Context) { own.Repeat(ctx, r.ElectionTimeout, r.yieldDamaged) },
 	}
 	if r.Compaction != nil {

@@ -15,9 +15,6 @@ import (
 	"github.com/coordd/coordd/kvcore"
 )
 
-// hashTimeout limits how long one member may take: it reads its whole store.
-const hashTimeout = 5 * time.Minute
-
 // Comparer compares the members' stores while its member is the leader. It asks the other members in
 // two ways. The hash chain over applied entries costs almost nothing and is compared every few
 // seconds: it shows which member applied something else. The checksum of the revision log reads
@@ -96,7 +93,7 @@ func (c *Comparer) compare(ctx context.Context, revision int64) (all bool, err e
 		return false, err
 	}
 	found := c.collect(uint64(own.Hash), func(member uint64) (uint64, bool) {
-		ctx, cancel := context.WithTimeout(ctx, hashTimeout)
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // the member reads its whole store
 		defer cancel()
 		h, err := c.HashKV(ctx, member, revision)
 		if err != nil {

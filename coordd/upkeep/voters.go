@@ -87,9 +87,6 @@ func (v *Voters) check(ctx context.Context) {
 	v.candidates.Store(seen.candidates)
 }
 
-// errOvertaken: another leader, or an earlier step that got no answer, has changed the members.
-var errOvertaken = errors.New("upkeep: the leader or the members have changed during the check")
-
 func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) error {
 	if step.Do == seats.None {
 		return nil
@@ -98,7 +95,8 @@ func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) erro
 		return err
 	}
 	if !v.Node.Status().IsLeader() || !proto.Equal(v.Store.ConfState(), seen.confState) {
-		return errOvertaken
+		// Another leader has changed them, or an earlier step that got no answer.
+		return errors.New("upkeep: the leader or the members have changed during the check")
 	}
 	switch step.Do {
 	case seats.Admit:

@@ -18,15 +18,15 @@ type journal struct {
 	changing      bool            // there was a step since the cluster last had its voters
 }
 
-// quiet is how long a member must be silent until the log says it.
-const quiet = 10 * time.Second
+// quietSeconds is how long a member must be silent until the log says it.
+const quietSeconds = 10
 
 func (j *journal) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan) {
 	keeping := fmt.Sprintf("keeping %d voters: ", policy.GetVoters())
 	silent, voters, complete := map[uint64]bool{}, []string(nil), true
 	for _, m := range plan.GetMembers() {
 		id := m.GetId()
-		silent[id] = !m.GetAnswers() && !m.GetIsLearner() && (j.silent[id] || m.GetSilentSeconds() >= uint32(quiet/time.Second))
+		silent[id] = !m.GetAnswers() && !m.GetIsLearner() && (j.silent[id] || m.GetSilentSeconds() >= quietSeconds)
 		switch {
 		case silent[id] && !j.silent[id]:
 			then := fmt.Sprintf("another machine gets its vote after %v of silence", time.Duration(policy.GetWaitSeconds())*time.Second)

@@ -42,18 +42,14 @@ func (y *Yielder) check(ctx context.Context) {
 	if !before.IsLeader() || !y.Node.Lag().Behind {
 		return
 	}
-	y.try(ctx)
+	// Propose an entry that changes nothing, and wait up to an Interval until it is applied.
+	attempt, cancel := context.WithTimeout(ctx, y.Interval)
+	defer cancel()
+	if _, err := y.Node.Propose(attempt, &coordpb.LeaseCheckpointRequest{}); err != nil {
+		<-attempt.Done()
+	}
 	if y.Node.Status().Applied == before.Applied {
 		y.yield(ctx, before)
-	}
-}
-
-// try proposes an entry that changes nothing, and waits up to an Interval until it is applied.
-func (y *Yielder) try(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, y.Interval)
-	defer cancel()
-	if _, err := y.Node.Propose(ctx, &coordpb.LeaseCheckpointRequest{}); err != nil {
-		<-ctx.Done()
 	}
 }
 
