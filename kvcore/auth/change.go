@@ -88,11 +88,10 @@ func (c *change) enable() error {
 }
 
 func (c *change) disable() error {
-	if !c.enabled {
-		return nil
+	if c.enabled {
+		c.enabled = false
+		c.save(backend.Auth, enabledKey, []byte{0})
 	}
-	c.enabled = false
-	c.save(backend.Auth, enabledKey, []byte{0})
 	return nil
 }
 
@@ -158,13 +157,11 @@ func (c *change) grantRole(user, role string) error {
 	case role != Root && c.role(role) == nil:
 		return ErrRoleNotFound
 	}
-	i, granted := slices.BinarySearch(u.Roles, role)
-	if granted {
-		return nil
+	if i, granted := slices.BinarySearch(u.Roles, role); !granted {
+		record := proto.CloneOf(u.User)
+		record.Roles = slices.Insert(record.Roles, i, role)
+		c.putUser(record)
 	}
-	record := proto.CloneOf(u.User)
-	record.Roles = slices.Insert(record.Roles, i, role)
-	c.putUser(record)
 	return nil
 }
 
@@ -178,14 +175,10 @@ func (c *change) revokeRole(user, role string) error {
 	case !slices.Contains(u.Roles, role):
 		return ErrRoleNotGranted
 	}
-	c.putUser(without(u.User, role))
+	record := proto.CloneOf(u.User)
+	record.Roles = slices.DeleteFunc(record.Roles, func(r string) bool { return r == role })
+	c.putUser(record)
 	return nil
-}
-
-func without(u *authpb.User, role string) *authpb.User {
-	u = proto.CloneOf(u)
-	u.Roles = slices.DeleteFunc(u.Roles, func(r string) bool { return r == role })
-	return u
 }
 
 func (c *change) addRole(name string) error {
@@ -211,9 +204,7 @@ func (c *change) deleteRole(name string) error {
 	c.roles.Delete(name)
 	c.save(backend.AuthRoles, []byte(name), nil)
 	for _, user := range c.Users() {
-		if u := c.user(user); slices.Contains(u.Roles, name) {
-			c.putUser(without(u.User, name))
-		}
+		_ = c.revokeRole(user, name) // fails only if the user does not have the role
 	}
 	return nil
 }
@@ -223,13 +214,13 @@ func (c *change) grantPermission(name string, p *authpb.Permission) error {
 	switch {
 	case p == nil:
 		return ErrPermissionNotGiven
-	case !isRange(p.Key, p.RangeEnd):
+	case len(p.Key) == 0 || rangeOf(p.Key, p.RangeEnd).isEmpty():
 		return ErrInvalidManagement
 	case role == nil:
 		return ErrRoleNotFound
 	}
 	role = proto.CloneOf(role)
-	i := slices.IndexFunc(role.KeyPermission, func(o *authpb.Permission) bool { return sameKeys(o, p) })
+	i := slices.IndexFunc(role.KeyPermission, hasKeys(p.Key, p.RangeEnd))
 	if i >= 0 {
 		role.KeyPermission[i].PermType = p.PermType
 	} else {
@@ -249,22 +240,17 @@ func (c *change) revokePermission(r *pb.AuthRoleRevokePermissionRequest) error {
 	if role == nil {
 		return ErrRoleNotFound
 	}
-	role = proto.CloneOf(role)
-	before := len(role.KeyPermission)
-	given := &authpb.Permission{Key: r.Key, RangeEnd: r.RangeEnd}
-	role.KeyPermission = slices.DeleteFunc(role.KeyPermission, func(o *authpb.Permission) bool { return sameKeys(o, given) })
-	if len(role.KeyPermission) == before {
+	revoked := hasKeys(r.Key, r.RangeEnd)
+	if !slices.ContainsFunc(role.KeyPermission, revoked) {
 		return ErrPermissionNotGranted
 	}
+	role = proto.CloneOf(role)
+	role.KeyPermission = slices.DeleteFunc(role.KeyPermission, revoked)
 	c.putRole(role)
 	return nil
 }
 
-func sameKeys(a, b *authpb.Permission) bool {
-	return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.RangeEnd, b.RangeEnd)
-}
-
-// isRange reports whether key is not empty and its range can contain a key.
-func isRange(key, rangeEnd []byte) bool {
-	return len(key) > 0 && (len(rangeEnd) == 0 || isUnbounded(rangeEnd) || bytes.Compare(key, rangeEnd) < 0)
+// hasKeys matches the permissions for exactly this range.
+func hasKeys(key, rangeEnd []byte) func(*authpb.Permission) bool {
+	return func(p *authpb.Permission) bool { return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, rangeEnd) }
 }

@@ -21,9 +21,7 @@ var (
 // Load returns the table that a backend holds.
 func Load(r *backend.Reader) (*Table, error) {
 	t := &Table{revision: 1, users: new(btree.Map[string, *user]), roles: new(btree.Map[string, *authpb.Role])}
-	if v := r.Get(backend.Auth, enabledKey); len(v) == 1 && v[0] == 1 {
-		t.enabled = true
-	}
+	t.enabled = string(r.Get(backend.Auth, enabledKey)) == "\x01"
 	if v := r.Get(backend.Auth, revisionKey); v != nil {
 		if len(v) != 8 {
 			return nil, fmt.Errorf("auth: load: revision %x is not 8 bytes", v)

@@ -21,6 +21,13 @@ type rights struct {
 	read, write ranges
 }
 
+func (r *rights) allow(kind authpb.Permission_Type, key, rangeEnd []byte) bool {
+	if kind == authpb.Permission_WRITE {
+		return r.root || r.write.covers(rangeOf(key, rangeEnd))
+	}
+	return r.root || r.read.covers(rangeOf(key, rangeEnd))
+}
+
 // rightsBy returns the user's rights by a table. It computes them on demand, so that the
 // change of a role does no work for each user with that role.
 func (u *user) rightsBy(t *Table) *rights {
@@ -52,13 +59,13 @@ func rangeOf(key, rangeEnd []byte) keyRange {
 	switch {
 	case len(rangeEnd) == 0:
 		return keyRange{string(key), string(key) + "\x00"}
-	case isUnbounded(rangeEnd):
+	case string(rangeEnd) == "\x00":
 		return keyRange{start: string(key)}
 	}
 	return keyRange{string(key), string(rangeEnd)}
 }
 
-func isUnbounded(rangeEnd []byte) bool { return len(rangeEnd) == 1 && rangeEnd[0] == 0 }
+func (r keyRange) isEmpty() bool { return r.end != "" && r.end <= r.start }
 
 // reaches reports whether end is at or after other. An empty end means no upper bound.
 func reaches(end, other string) bool { return end == "" || other != "" && end >= other }
@@ -70,11 +77,8 @@ type ranges []keyRange
 func merge(all []keyRange) ranges {
 	slices.SortFunc(all, func(a, b keyRange) int { return cmp.Compare(a.start, b.start) })
 	var merged ranges
-	for _, r := range all {
-		last := len(merged) - 1
-		switch {
-		case r.end != "" && r.end <= r.start:
-			// contains no key
+	for _, r := range slices.DeleteFunc(all, keyRange.isEmpty) {
+		switch last := len(merged) - 1; {
 		case last < 0 || !reaches(merged[last].end, r.start):
 			merged = append(merged, r)
 		case reaches(r.end, merged[last].end):

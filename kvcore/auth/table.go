@@ -108,19 +108,7 @@ func (t *Table) Permit(id Identity, kind authpb.Permission_Type, key, rangeEnd [
 	case id.Revision < t.revision:
 		return ErrOldRevision
 	}
-	u := t.user(id.User)
-	if u == nil {
-		return ErrDenied
-	}
-	rights := u.rightsBy(t)
-	if rights.root {
-		return nil
-	}
-	permitted := rights.read
-	if kind == authpb.Permission_WRITE {
-		permitted = rights.write
-	}
-	if !permitted.covers(rangeOf(key, rangeEnd)) {
+	if u := t.user(id.User); u == nil || !u.rightsBy(t).allow(kind, key, rangeEnd) {
 		return ErrDenied
 	}
 	return nil
@@ -129,14 +117,11 @@ func (t *Table) Permit(id Identity, kind authpb.Permission_Type, key, rangeEnd [
 // CheckAdmin checks whether a user may do what requires role root. It fails with
 // ErrUserEmpty, ErrUserNotFound or ErrDenied.
 func (t *Table) CheckAdmin(id Identity) error {
-	switch {
+	switch u := t.user(id.User); {
 	case !t.enabled:
 		return nil
 	case id.User == "":
 		return ErrUserEmpty
-	}
-	u := t.user(id.User)
-	switch {
 	case u == nil:
 		return ErrUserNotFound
 	case !slices.Contains(u.Roles, Root):

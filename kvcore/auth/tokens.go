@@ -110,9 +110,8 @@ func (t *Tokens) Clear() {
 }
 
 func (t *Tokens) remove(e *list.Element) {
-	old := e.Value.(*token)
+	old := t.order.Remove(e).(*token)
 	delete(t.byHash, old.hash)
-	t.order.Remove(e)
 	if t.ofUser[old.user]--; t.ofUser[old.user] == 0 {
 		delete(t.ofUser, old.user)
 	}
