@@ -100,7 +100,7 @@ type Backend interface {
 	Close() error
 }
 
-// decodeUint64 decodes a part of the applied position. A missing key counts as 0.
+// decodeUint64 decodes a stored number. A missing key counts as 0.
 func decodeUint64(b []byte) uint64 {
 	if len(b) != 8 {
 		return 0

@@ -305,9 +305,16 @@ func (b *bolt) Close() (err error) {
 
 // publish shows the last committed state to new readers.
 func (b *bolt) publish() error {
-	s, err := newBoltState(b.file)
+	tx, err := b.file.db.Begin(false)
 	if err != nil {
 		return err
+	}
+	b.file.states.Add(1)
+	s := &boltState{file: b.file, tx: tx}
+	for bucket, name := range Names {
+		if open := tx.Bucket([]byte(name)); open != nil {
+			s.cursors[bucket].New = func() any { return open.Cursor() }
+		}
 	}
 	if last := b.newest.Load(); last != nil { // nil at open: the caller then reads the whole store anyway
 		populate(b.file.db, last.total, s.Size())
@@ -323,31 +330,14 @@ func (b *bolt) publish() error {
 type boltState struct {
 	file    *boltFile
 	tx      *bbolt.Tx
-	buckets [Buckets]*bbolt.Bucket // nil if a read-only file lacks the bucket
-	cursors [Buckets]sync.Pool     // of *bbolt.Cursor: a new one grows its stack at each use
-}
-
-func newBoltState(file *boltFile) (*boltState, error) {
-	tx, err := file.db.Begin(false)
-	if err != nil {
-		return nil, err
-	}
-	file.states.Add(1)
-	s := &boltState{file: file, tx: tx}
-	for bucket := range Buckets {
-		if open := tx.Bucket([]byte(bucket.String())); open != nil {
-			s.buckets[bucket] = open
-			s.cursors[bucket].New = func() any { return open.Cursor() }
-		}
-	}
-	return s, nil
+	cursors [Buckets]sync.Pool // of *bbolt.Cursor: a new one grows its stack at each use
 }
 
 func (s *boltState) Get(bucket Bucket, key []byte) []byte {
-	if s.buckets[bucket] == nil {
+	c, ok := s.cursors[bucket].Get().(*bbolt.Cursor)
+	if !ok { // a read-only file may lack the bucket
 		return nil
 	}
-	c := s.cursors[bucket].Get().(*bbolt.Cursor)
 	k, v := c.Next() // keys are often read in the order in which they were written
 	if !bytes.Equal(k, key) {
 		k, v = c.Seek(key)
@@ -361,10 +351,10 @@ func (s *boltState) Get(bucket Bucket, key []byte) []byte {
 
 func (s *boltState) Ascend(bucket Bucket, from, to []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
-		if s.buckets[bucket] == nil {
+		c, ok := s.cursors[bucket].Get().(*bbolt.Cursor)
+		if !ok {
 			return
 		}
-		c := s.cursors[bucket].Get().(*bbolt.Cursor)
 		defer s.cursors[bucket].Put(c)
 		for k, v := c.Seek(from); k != nil; k, v = c.Next() {
 			if to != nil && bytes.Compare(k, to) >= 0 || !yield(k, v) {

@@ -97,35 +97,31 @@ func (d digest) save(tx *bbolt.Tx) error {
 	return bucket.Put(digestKey, value)
 }
 
-// savedDigest is a digest that was read from a file.
-type savedDigest struct {
-	digest
-	transaction uint64
-}
-
-func decodeDigest(key, value []byte) (*savedDigest, error) {
-	if !bytes.Equal(key, digestKey) || len(value) != digestBytes {
-		return nil, damaged("%q of %d bytes is no digest", key, len(value))
-	}
-	n := func(i int) uint64 { return binary.BigEndian.Uint64(value[8*i:]) }
-	return &savedDigest{digest{n(0), n(1)}, n(2)}, nil
-}
-
 // tally is the result of verifying a file.
 type tally struct {
 	fileBytes   int64
-	digest      // of all records in the file
-	saved       *savedDigest
-	transaction uint64 // of the newest meta page
+	digest              // of all records in the file
+	transaction uint64  // of the newest meta page
+	saved       *digest // nil if the file has none
+	savedBy     uint64  // the transaction that wrote saved
+}
+
+// readSaved decodes the record of the digest's bucket.
+func (t *tally) readSaved(key, value []byte) error {
+	if !bytes.Equal(key, digestKey) || len(value) != digestBytes {
+		return damaged("%q of %d bytes is no digest", key, len(value))
+	}
+	t.saved, t.savedBy = &digest{decodeUint64(value[:8]), decodeUint64(value[8:16])}, decodeUint64(value[16:])
+	return nil
 }
 
 // ours reports whether the last transaction was ours.
-func (t tally) ours() bool { return t.saved != nil && t.saved.transaction == t.transaction }
+func (t tally) ours() bool { return t.saved != nil && t.savedBy == t.transaction }
 
 // compare returns ErrDamaged if the records are not the committed ones. It accepts a file
 // that etcd or one of its tools changed last, because its digest is outdated or missing.
 func (t tally) compare() error {
-	if t.ours() && t.saved.digest != t.digest {
+	if t.ours() && *t.saved != t.digest {
 		return fmt.Errorf("%w: its %d records, with digest %016x, are not the %d committed, with %016x",
 			ErrDamaged, t.records, t.sum, t.saved.records, t.saved.sum)
 	}
@@ -138,7 +134,7 @@ func (t tally) compareOurs() error {
 	case t.saved == nil:
 		return damaged("it has no digest of its %d records", t.records)
 	case !t.ours():
-		return damaged("the digest of its records is of transaction %d, the file is of %d", t.saved.transaction, t.transaction)
+		return damaged("the digest of its records is of transaction %d, the file is of %d", t.savedBy, t.transaction)
 	}
 	return t.compare()
 }

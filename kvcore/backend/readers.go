@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"iter"
@@ -96,16 +97,12 @@ func (r *readers) Reader() *Reader {
 	}
 }
 
-func (r *readers) Applied() (index, term uint64) {
-	if newest := r.newest.Load(); newest != nil {
-		return newest.Applied()
-	}
-	return 0, 0
-}
+// last returns the newest reader without holding it, or an empty one after Close.
+func (r *readers) last() *Reader { return cmp.Or(r.newest.Load(), &Reader{}) }
+
+func (r *readers) Applied() (index, term uint64) { return r.last().Applied() }
 
 func (r *readers) Size() (total, inUse int64) {
-	if newest := r.newest.Load(); newest != nil {
-		return newest.total, newest.inUse
-	}
-	return 0, 0
+	last := r.last()
+	return last.total, last.inUse
 }

@@ -198,11 +198,8 @@ func elementsOf(page []byte, within span, leaf bool) ([]element, error) {
 
 func (v *verifier) branch(page []byte, within span, depth int) error {
 	all, err := elementsOf(page, within, false)
-	if err != nil {
-		return err
-	}
 	if len(all) == 0 {
-		return damaged("branch without elements")
+		return cmp.Or(err, damaged("branch without elements"))
 	}
 	below := func(v *verifier, i int) error {
 		within := span{from: all[i].key, to: within.to}
@@ -254,7 +251,7 @@ func (v *verifier) leaf(page []byte, within span, depth int) error {
 				err = fmt.Errorf("bucket %q: %w", e.key, err)
 			}
 		case v.inDigest:
-			v.found.saved, err = decodeDigest(e.key, e.value)
+			err = v.found.readSaved(e.key, e.value)
 		default:
 			v.found.change(v.seed, e.key, nil, e.value)
 		}
