@@ -222,7 +222,7 @@ func fuzzSegment(payload []byte) []byte {
 func FuzzOpen(f *testing.F) {
 	s := newSample(f)
 	f.Add(readFile(f, s.disk, s.names[0]), false)
-	payload := appendEntry(nil, entry(1, 1))
+	payload := appendEntry(nil, entry(1, 1))[frameHeader:]
 	payload = appendState(payload, hardState{1, 2, 3})
 	payload = appendSnapshot(payload, Position{Index: 9, Term: 1})
 	f.Add(appendEntry(payload, entry(10, 1)), true)

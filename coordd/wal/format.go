@@ -61,8 +61,7 @@ func stateOf(hs *raftpb.HardState) hardState {
 	return hardState{hs.GetTerm(), hs.GetVote(), hs.GetCommit()}
 }
 
-// sameVote reports whether s and other have the same term and vote. Raft must remember only
-// these.
+// sameVote reports whether s and other have the same term and vote. Raft must remember only these.
 func (s hardState) sameVote(other hardState) bool {
 	return s.Term == other.Term && s.Vote == other.Vote
 }
@@ -76,9 +75,7 @@ func (h *header) encode() []byte {
 	f := h.fixedHeader
 	copy(f.Magic[:], segmentMagic)
 	f.Version, f.CRC, f.MetadataBytes = version, 0, uint32(len(h.metadata))
-	if _, err := binary.Encode(b, binary.LittleEndian, &f); err != nil {
-		panic(fmt.Sprintf("wal: encode a header: %v", err))
-	}
+	_, _ = binary.Encode(b, binary.LittleEndian, &f) // cannot fail: f has a fixed size, and fits
 	copy(b[headerFixed:], h.metadata)
 	binary.LittleEndian.PutUint32(b[12:], crc32.Checksum(b, castagnoli))
 	return b
@@ -91,10 +88,8 @@ func decodeHeader(b []byte) (*header, error) {
 	}
 	b = bytes.Clone(b[:headerSize])
 	h := &header{}
-	if _, err := binary.Decode(b, binary.LittleEndian, &h.fixedHeader); err != nil {
-		return nil, fmt.Errorf("segment header: %w", err)
-	}
-	clear(b[12:16]) // the place of the CRC
+	_, _ = binary.Decode(b, binary.LittleEndian, &h.fixedHeader) // cannot fail: b is long enough
+	clear(b[12:16])                                              // the place of the CRC
 	switch sum := crc32.Checksum(b, castagnoli); {
 	case string(h.Magic[:]) != segmentMagic:
 		return nil, fmt.Errorf("segment header: magic %q, want %q", h.Magic, segmentMagic)
@@ -180,8 +175,12 @@ func (f framing) parse(segment []byte) (payload []byte, next framing, err error)
 
 func pad[T int | int64](n T) T { return (n + alignment - 1) &^ (alignment - 1) }
 
-// appendRecord appends a record. a and b are term and index, or term and vote.
+// appendRecord appends a record to a frame. An empty frame first gets room for its header.
+// a and b are term and index, or term and vote.
 func appendRecord(dst []byte, kind recordKind, entryType uint8, a, b uint64, data []byte) []byte {
+	if len(dst) == 0 {
+		dst = append(dst, make([]byte, frameHeader)...)
+	}
 	dst = append(dst, byte(kind), entryType, 0, 0)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(data)))
 	dst = binary.LittleEndian.AppendUint64(dst, a)
@@ -194,9 +193,7 @@ func appendEntry(dst []byte, e *raftpb.Entry) []byte {
 }
 
 func appendState(dst []byte, s hardState) []byte {
-	var commit [8]byte
-	binary.LittleEndian.PutUint64(commit[:], s.Commit)
-	return appendRecord(dst, stateRecord, 0, s.Term, s.Vote, commit[:])
+	return appendRecord(dst, stateRecord, 0, s.Term, s.Vote, binary.LittleEndian.AppendUint64(make([]byte, 0, 8), s.Commit))
 }
 
 func appendSnapshot(dst []byte, p Position) []byte {

@@ -98,12 +98,8 @@ func (r *reader) begin(h *header, name string, size int64) error {
 		return corrupt(name, 0, "the header is of %s", segmentName(h.Sequence, h.Before.Index+1))
 	case h.Size != size:
 		return corrupt(name, 0, "%d bytes long, %d in the header", size, h.Size)
-	}
-	if l.header == nil {
+	case l.header == nil:
 		r.state, r.rebased = state{h.State, h.Before, h.Before}, h.PreviousEnd == 0
-		return nil
-	}
-	switch {
 	case h.Salt != l.header.Salt:
 		return corrupt(name, 0, "of another log than the segment before")
 	case h.PreviousEnd != l.end || h.Number != l.number || h.Chain != l.chain:

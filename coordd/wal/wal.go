@@ -162,7 +162,6 @@ func (l *Log) Save(hs *raftpb.HardState, entries []*raftpb.Entry, sync bool) err
 	}
 	if len(entries) > 0 {
 		l.checkContiguous(entries)
-		l.reserve()
 		for _, e := range entries {
 			l.buf = appendEntry(l.buf, e)
 		}
@@ -202,7 +201,6 @@ func (l *Log) SaveSnapshot(p Position) error {
 	if p.Index < l.pending.base.Index {
 		panic(fmt.Sprintf("wal: snapshot at index %d on a log that starts after %d", p.Index, l.pending.base.Index))
 	}
-	l.reserve()
 	l.buf = appendSnapshot(l.buf, p)
 	l.pending.base, l.pending.last = p, p
 	l.pending.hard.Commit = max(l.pending.hard.Commit, p.Index)
@@ -222,17 +220,9 @@ func (l *Log) voidAfter(index uint64) {
 
 func (l *Log) active() *Segment { return &l.segments[len(l.segments)-1] }
 
-// reserve makes room for a frame header at the start of an empty buffer.
-func (l *Log) reserve() {
-	if len(l.buf) == 0 {
-		l.buf = append(l.buf, make([]byte, frameHeader)...)
-	}
-}
-
 // flush writes everything pending as one frame and syncs it.
 func (l *Log) flush() error {
 	if l.pending.hard != l.written.hard {
-		l.reserve()
 		l.buf = appendState(l.buf, l.pending.hard)
 	}
 	if len(l.buf) == 0 {
@@ -290,11 +280,13 @@ func (l *Log) Release(index uint64) error {
 	l.releasing.Lock()
 	defer l.releasing.Unlock()
 	for {
-		name, err := l.releasable(index)
-		if err != nil || name == "" {
+		l.mu.Lock()
+		oldest, isActive, err := l.segments[0], len(l.segments) == 1, l.err
+		l.mu.Unlock()
+		if err != nil || isActive || oldest.last > index {
 			return err
 		}
-		if err := l.fs.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(oldest.Name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("wal: release: %w", err)
 		}
 		// Sync after each removal: a crash must not bring back an older segment without
@@ -306,19 +298,6 @@ func (l *Log) Release(index uint64) error {
 		l.segments = l.segments[1:]
 		l.mu.Unlock()
 	}
-}
-
-// releasable returns the path of the oldest segment if it can be deleted, else "".
-func (l *Log) releasable(index uint64) (string, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.err != nil {
-		return "", l.err
-	}
-	if oldest := l.segments[0]; len(l.segments) > 1 && oldest.last <= index {
-		return oldest.Name, nil
-	}
-	return "", nil
 }
 
 // Close writes and syncs everything that was saved without sync, and closes the log. After a
