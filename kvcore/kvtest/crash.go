@@ -9,25 +9,19 @@ import (
 )
 
 // CrashMemory closes a store with a backend in memory, and returns that backend as of the last flush.
-func CrashMemory(s *kvcore.Store) (backend.Backend, error) {
-	b, err := copyMemory(s)
-	if err != nil {
+func CrashMemory(s *kvcore.Store) (b backend.Backend, err error) {
+	if err := catch(func() { b = copyMemory(s) }); err != nil {
 		return nil, err
 	}
 	return b, s.Close()
 }
 
-func copyMemory(s *kvcore.Store) (backend.Backend, error) {
-	snapshot, err := s.Snapshot()
-	if err != nil {
-		return nil, err
-	}
+func copyMemory(s *kvcore.Store) backend.Backend {
+	snapshot := must(s.Snapshot())
 	defer snapshot.Close()
 	var b bytes.Buffer
-	if _, err := snapshot.WriteTo(&b); err != nil {
-		return nil, err
-	}
-	return backend.RestoreMemory(&b)
+	must(snapshot.WriteTo(&b))
+	return must(backend.RestoreMemory(&b))
 }
 
 // ErrDisk is the error of a Failing backend.

@@ -251,7 +251,7 @@ func (r *Run) install() {
 		r.generate()
 	}
 	r.durable = must(r.twin.Flush())
-	r.disk, r.path = &Failing{must(copyMemory(r.twin)), math.MaxInt}, ""
+	r.disk, r.path = &Failing{copyMemory(r.twin), math.MaxInt}, ""
 	check(r.store.Restore(r.disk))
 	r.compareState()
 	r.compareChain(r.durable)

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"container/heap"
 	"time"
 )
@@ -43,12 +44,7 @@ const MaxTTLSeconds = 9_000_000_000
 func (e *entry) ttl() time.Duration { return duration(e.TTLSeconds) }
 
 // recorded returns how long the lease lives under a new leader, which knows only the log.
-func (e *entry) recorded() time.Duration {
-	if e.RemainingSeconds == 0 {
-		return e.ttl()
-	}
-	return duration(e.RemainingSeconds)
-}
+func (e *entry) recorded() time.Duration { return duration(cmp.Or(e.RemainingSeconds, e.TTLSeconds)) }
 
 func duration(seconds int64) time.Duration {
 	return time.Duration(min(seconds, MaxTTLSeconds)) * time.Second
@@ -148,14 +144,11 @@ func (t *Table) Remaining(id ID, now time.Time) (time.Duration, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e, err := t.promotedEntry(id)
-	if err != nil {
+	switch {
+	case err != nil || e.state == due:
 		return 0, err
-	}
-	switch e.state {
-	case idle:
+	case e.state == idle:
 		return e.recorded(), nil
-	case due:
-		return 0, nil
 	}
 	return max(0, e.deadline.at.Sub(now)), nil
 }

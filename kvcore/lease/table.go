@@ -174,13 +174,11 @@ func (t *Table) link(id ID, key string) {
 }
 
 func (t *Table) unlink(key string) {
-	id, ok := t.keys[key]
-	if !ok {
-		return
-	}
-	delete(t.keys, key)
-	if delete(t.keysOf[id], key); len(t.keysOf[id]) == 0 {
-		delete(t.keysOf, id)
+	if id, ok := t.keys[key]; ok {
+		delete(t.keys, key)
+		if delete(t.keysOf[id], key); len(t.keysOf[id]) == 0 {
+			delete(t.keysOf, id)
+		}
 	}
 }
 
