@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -34,7 +35,7 @@ func startBackup(t *testing.T, dir string, endpoints []string, flags ...string) 
 	log, err := os.Create(b.logFile)
 	must(t, err)
 	defer log.Close()
-	b.Stderr, b.SysProcAttr = log, cluster.Apart()
+	b.Stderr, b.SysProcAttr = log, local.Apart()
 	must(t, b.Start())
 	go func() { b.Wait(); close(b.ended) }()
 	t.Cleanup(func() {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -77,7 +77,7 @@ func (f *fleet) start(m *fleetMachine) {
 	must(f.t, err)
 	defer log.Close()
 	m.cmd = exec.Command(program(f.t, coordd), "--name", m.Name, "--data-dir", filepath.Join(f.dir, m.Name), "--join", strings.Join(listed, ","))
-	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = log, log, cluster.Apart()
+	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = log, log, local.Apart()
 	must(f.t, m.Do(m.cmd.Start))
 	f.t.Cleanup(func() { f.lose(m) })
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 )
 
@@ -41,7 +42,7 @@ func program(t *testing.T, path string) string {
 func command(t *testing.T, path string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(within(t, patience), program(t, path), args...)
-	cmd.SysProcAttr = cluster.Apart()
+	cmd.SysProcAttr = local.Apart()
 	return cmd
 }
 

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -20,8 +19,9 @@ type usage struct {
 func (s *side) usage(t *trial.T) usage {
 	u := usage{at: time.Now()}
 	for _, m := range s.Members {
-		stat := trial.Must(cluster.StatOf(m.PID()))
-		var user, system time.Duration // in ticks of 10 ms
+		line := string(trial.Must(os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.PID()))))
+		stat := strings.Fields(line[strings.LastIndexByte(line, ')')+1:]) // after the name, which may contain spaces
+		var user, system time.Duration                                    // in ticks of 10 ms
 		trial.Must(fmt.Sscan(stat[11]+" "+stat[12], &user, &system))
 		u.cpu += (user + system) * 10 * time.Millisecond
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/cmd/local"
 )
 
 // clients lists the programs, one for each language or gRPC library. All commands run in dir; build fails if
@@ -52,6 +52,6 @@ func command(ctx context.Context, dir, line string, env ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+line)
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), env...)
-	cmd.SysProcAttr = cluster.Apart()
+	cmd.SysProcAttr = local.Apart()
 	return cmd
 }

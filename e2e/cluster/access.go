@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/coordd/coordd/coordd/tlsconfig/certs"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // The user that clusters have, who may do everything.
@@ -32,21 +33,13 @@ const userName, userPassword = "root", "correct horse"
 // authority returns the authority of all certificates. Its key is public, so that every process of a test can make
 // certificates that the others accept.
 func authority() *certs.Authority {
-	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32))
-	a, errCert := certs.NewAuthority("e2e", key)
-	if err := errors.Join(err, errCert); err != nil {
-		panic("cluster: authority: " + err.Error())
-	}
-	return a
+	key := trial.Must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32)))
+	return trial.Must(certs.NewAuthority("e2e", key))
 }
 
 // issue returns a certificate without a common name: etcd would take it for the user, and refuse it in its gateway.
 func issue(edit func(*x509.Certificate)) tls.Certificate {
-	pair, err := authority().Issue("", edit)
-	if err != nil {
-		panic("cluster: certificate: " + err.Error())
-	}
-	return pair
+	return trial.Must(authority().Issue("", edit))
 }
 
 // TLS returns the configuration of clients. Their certificate names no user.
@@ -145,23 +138,19 @@ func (s *Spec) proxyFlags(p *Member) (flags []string) {
 
 // EnableUsers creates the user of [Config], and makes the members refuse clients without a user. [Start] does this, but
 // after [Plan] it is up to the caller.
-func (c *Cluster) EnableUsers(ctx context.Context, dial ...grpc.DialOption) error {
+func (c *Cluster) EnableUsers(ctx context.Context, dial ...grpc.DialOption) (err error) {
+	defer trial.Catch(&err)
 	if c.spec.NoUsers {
 		return nil
 	}
 	config := Config(c.Endpoints()...)
 	config.DialOptions = dial
-	client, err := clientv3.New(config)
-	if err != nil {
-		return fmt.Errorf("cluster: %w", err)
-	}
+	client := trial.Must(clientv3.New(config))
 	defer client.Close()
 	_, errUser := client.UserAdd(ctx, userName, userPassword)
 	_, errRole := client.UserGrantRole(ctx, userName, "root")
 	_, errEnable := client.AuthEnable(ctx)
-	if err := errors.Join(errUser, errRole, errEnable); err != nil {
-		return fmt.Errorf("cluster: enable users: %w", err)
-	}
+	trial.Step("cluster: enable users", errors.Join(errUser, errRole, errEnable))
 	return nil
 }
 
@@ -175,17 +164,13 @@ func (c *Cluster) Login(ctx context.Context) (token string, err error) {
 
 // Login is [Cluster.Login] for the URL of a member.
 func Login(ctx context.Context, url string) (token string, err error) {
-	client, err := clientv3.New(Config(url))
-	if err != nil {
-		return "", fmt.Errorf("cluster: %w", err)
-	}
+	defer trial.Catch(&err)
+	client := trial.Must(clientv3.New(Config(url)))
 	defer client.Close()
 	login, err := client.Authenticate(ctx, userName, userPassword)
 	if errors.Is(err, rpctypes.ErrAuthNotEnabled) {
 		return "", nil
 	}
-	if err != nil {
-		return "", fmt.Errorf("cluster: log in: %w", err)
-	}
+	trial.Step("cluster: log in", err)
 	return login.Token, nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Spec describes the cluster to run.
@@ -147,24 +148,19 @@ func (c *Cluster) Forget(m *Member) {
 }
 
 // newMember returns a member with a new name and these flags, on loopback at two free ports or where the spec says.
-func (c *Cluster) newMember(flags func(*Member) []string) (*Member, error) {
+func (c *Cluster) newMember(flags func(*Member) []string) (m *Member, err error) {
+	defer trial.Catch(&err)
 	c.placed++
 	name := fmt.Sprintf("n%d", c.placed)
 	var host Host
-	at := []int{clientPort, peerPort}
-	var err error
 	if c.spec.Host != nil {
-		if host, err = c.spec.Host(name); err != nil {
-			return nil, err
-		}
+		host = trial.Must(c.spec.Host(name))
 	}
+	at := []int{clientPort, peerPort}
 	if host.Address == "" {
-		host.Address = "127.0.0.1"
-		if at, err = ports.Take(2); err != nil {
-			return nil, err
-		}
+		host.Address, at = "127.0.0.1", trial.Must(ports.Take(2))
 	}
-	m := &Member{
+	m = &Member{
 		Name:       name,
 		ClientURL:  fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.ClientScheme, "https"), host.Address, at[0]),
 		PeerListen: fmt.Sprintf("%s://%s:%d", cmp.Or(c.spec.PeerScheme, "https"), host.Address, at[1]),
@@ -216,10 +212,8 @@ func (c *Cluster) Leader(ctx context.Context, client *clientv3.Client) (*Member,
 		if leader != nil && len(leaders) == 1 {
 			return leader, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil, fmt.Errorf("cluster: no leader: %w", context.Cause(ctx))
-		case <-time.After(50 * time.Millisecond):
+		if err := trial.Pause(ctx, 50*time.Millisecond); err != nil {
+			return nil, fmt.Errorf("cluster: no leader: %w", err)
 		}
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/fatih/color"
@@ -31,7 +31,7 @@ const (
 // demo is the running demonstration.
 type demo struct {
 	start       time.Time
-	dir, agent  string // for all files; the agent's executable
+	dir         string // for all files
 	store       *cluster.Cluster
 	spare, lost *cluster.Member // the machine that may get a vote, and the one that is killed
 	client      *clientv3.Client
@@ -40,55 +40,50 @@ type demo struct {
 
 // run runs the whole demo and returns its result. When it returns, every process that it started has
 // ended.
-func (d *demo) run(t *trial.T, server string) []claim {
-	var err error
-	d.store, err = cluster.Start(t, cluster.Spec{Program: server, Size: memberCount, Dir: d.dir, Plain: true})
-	t.Check(err)
+func (d *demo) run(t *trial.T) []claim {
+	d.store = trial.Must(cluster.Start(t, cluster.Spec{Program: "bin/coordd", Size: memberCount, Dir: d.dir, Plain: true}))
 	defer d.store.Kill()
-	d.line(color.Reset, "cluster", "%d members of %s serve", memberCount, filepath.Base(server))
-	d.client, err = slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()})
-	t.Check(err)
+	d.line(color.Reset, "cluster", "%d members of coordd serve", memberCount)
+	d.client = trial.Must(slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()}))
 	defer d.client.Close()
 	d.startSpare(t)
-	group, err := slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup)
-	t.Check(err)
-	recorder, err := history.Record(t, d.client, "")
-	t.Check(err)
+	group := trial.Must(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
+	recorder := trial.Must(history.Record(t, d.client, ""))
 	defer recorder.Stop()
 	d.line(color.Reset, "fleet", "%d machines want to reboot now, %d may be down", machineCount, slots.DefaultMax)
 	tasks, working := errgroup.WithContext(t)
 	working, done := context.WithCancel(working)
 	defer done()
-	tasks.Go(func() error { return d.write(working) })
+	spawn(working, tasks, d.write)
 	var down [machineCount][]machines.Outage
 	for i := range machineCount {
-		tasks.Go(func() (err error) {
-			down[i], err = d.runMachine(working, machineID(i))
-			return err
-		})
+		spawn(working, tasks, func(t *trial.T) { down[i] = d.runMachine(t, machineID(i)) })
 	}
 	shown, showing := errgroup.WithContext(working)
-	shown.Go(func() error { return d.follow(showing, group.HoldersPrefix(), shown) })
+	killLeader := sync.OnceFunc(func() { spawn(showing, shown, d.replaceLeader) })
+	spawn(showing, shown, func(t *trial.T) { d.follow(t, group.HoldersPrefix(), killLeader) })
 	tasks.Go(func() error {
 		defer done()
 		return shown.Wait()
 	})
 	t.Check(tasks.Wait())
-	members, err := d.client.MemberList(t)
-	t.Check(err)
-	last, err := d.client.Put(t, "demo/end", "")
-	t.Check(err)
-	events, err := recorder.Until(last.Header.Revision)
-	t.Check(err)
+	members := trial.Must(d.client.MemberList(t))
+	last := trial.Must(d.client.Put(t, "demo/end", ""))
+	events := trial.Must(recorder.Until(last.Header.Revision))
 	return append(judge(events, d.writes, group.HoldersPrefix(), down), judgeVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
-// write counts up until ctx ends. It never repeats a failed write, which may be in the store or not.
-func (d *demo) write(ctx context.Context) error {
+// spawn runs a trial as a task of a group.
+func spawn(ctx context.Context, tasks *errgroup.Group, do func(*trial.T)) {
+	tasks.Go(func() error { return trial.Run(ctx, do) })
+}
+
+// write counts up until t ends. It never repeats a failed write, which may be in the store or not.
+func (d *demo) write(t *trial.T) {
 	last := time.Now()
-	for n := 1; ctx.Err() == nil; n++ {
+	for n := 1; t.Err() == nil; n++ {
 		value, begin := strconv.Itoa(n), time.Since(d.start)
-		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		attempt, cancel := context.WithTimeout(t, time.Second)
 		resp, err := d.client.Put(attempt, counterKey, value)
 		cancel()
 		if err == nil {
@@ -102,14 +97,12 @@ func (d *demo) write(ctx context.Context) error {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	return nil
 }
 
-// follow shows what the machines do until all have rebooted. When the first goes down, it starts the task
-// that kills the leader.
-func (d *demo) follow(ctx context.Context, holders string, tasks *errgroup.Group) error {
+// follow shows what the machines do until all have rebooted. It calls goesDown for each reboot.
+func (d *demo) follow(t *trial.T, holders string, goesDown func()) {
 	down, back := map[string]bool{}, 0
-	for resp := range d.client.Watch(ctx, holders, clientv3.WithPrefix(), clientv3.WithRev(1)) {
+	for resp := range d.client.Watch(t, holders, clientv3.WithPrefix(), clientv3.WithRev(1)) {
 		for _, e := range resp.Events {
 			id := string(e.Kv.Key[len(holders):])
 			if e.Type == clientv3.EventTypeDelete {
@@ -119,23 +112,18 @@ func (d *demo) follow(ctx context.Context, holders string, tasks *errgroup.Group
 				}
 				continue
 			}
-			r, err := slots.DecodeHolder(e.Kv)
-			if err != nil {
-				return err
-			}
+			r := trial.Must(slots.DecodeHolder(e.Kv))
 			d.line(color.FgCyan, id, "%s, under boot ID %s", r.Phase, r.BootID)
 			if r.Phase == slots.Rebooting {
-				if len(down) == 0 {
-					tasks.Go(func() error { return d.replaceLeader(ctx) })
-				}
+				goesDown()
 				down[id] = true
 			}
 		}
 		if back == machineCount {
-			return nil
+			return
 		}
 	}
-	return errors.Join(errors.New("the watch of the machines ended"), context.Cause(ctx))
+	t.Check(errors.Join(errors.New("the watch of the machines ended"), context.Cause(t)))
 }
 
 func machineID(i int) string { return fmt.Sprintf("m%d", i+1) }

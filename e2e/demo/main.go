@@ -8,9 +8,7 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/fatih/color"
@@ -19,26 +17,17 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // for a busy machine
-	defer cancel()
-	dir, err := os.MkdirTemp("", "coordd-demo-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "demo:", err)
-		os.Exit(1)
-	}
-	d := &demo{start: time.Now(), dir: dir, agent: "bin/locksmithd"}
-	var claims []claim
-	err = trial.Run(ctx, func(t *trial.T) { claims = d.run(t, "bin/coordd") })
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "demo:", err)
-	}
-	if err != nil || !conclude(claims) {
-		fmt.Fprintln(os.Stderr, "Logs:", dir)
-		os.Exit(1)
-	}
-	os.RemoveAll(dir)
+	trial.Main(func(t *trial.T) {
+		ctx, cancel := context.WithTimeout(t, 3*time.Minute) // for a busy machine
+		defer cancel()
+		d := &demo{start: time.Now(), dir: trial.Must(os.MkdirTemp("", "coordd-demo-"))}
+		trial.Step("logs in "+d.dir, trial.Run(ctx, func(t *trial.T) {
+			if !conclude(d.run(t)) {
+				t.Fatalf("a claim is false")
+			}
+		}))
+		os.RemoveAll(d.dir)
+	})
 }
 
 // line prints an event. On a terminal, who has the color c.

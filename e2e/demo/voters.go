@@ -18,11 +18,9 @@ import (
 // startSpare makes the cluster keep its voters, and starts a machine that can replace one.
 func (d *demo) startSpare(t *trial.T) {
 	policy := &coordv1.KeepRequest{Voters: new(uint32(memberCount)), WaitSeconds: new(uint32(waitSeconds))}
-	_, err := coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy)
-	t.Check(err)
+	trial.Must(coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy))
 	d.line(color.Reset, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
-	d.spare, err = d.store.Joiner()
-	t.Check(err)
+	d.spare = trial.Must(d.store.Joiner())
 	t.Check(d.spare.Start())
 	t.Cleanup(d.spare.Kill)
 	t.Check(d.spare.AwaitReady(t))
@@ -31,17 +29,13 @@ func (d *demo) startSpare(t *trial.T) {
 
 // replaceLeader kills the leader and deletes its data. It shows the steps of the new leader until the spare machine has
 // replaced the old one.
-func (d *demo) replaceLeader(ctx context.Context) (err error) {
-	if d.lost, err = d.store.Leader(ctx, d.client); err != nil {
-		return err
-	}
+func (d *demo) replaceLeader(t *trial.T) {
+	d.lost = trial.Must(d.store.Leader(t, d.client))
 	d.line(color.FgYellow, d.lost.Name, "%s, the leader: nobody will start it again", alarming.Sprint("killed permanently"))
 	d.lost.Kill()
-	if err := os.RemoveAll(d.lost.DataDir); err != nil {
-		return err
-	}
+	t.Check(os.RemoveAll(d.lost.DataDir))
 	for shown := ""; ; {
-		asking, cancel := context.WithTimeout(ctx, 2*time.Second)
+		asking, cancel := context.WithTimeout(t, 2*time.Second)
 		answer, _ := coordv1.NewVotersClient(d.client.ActiveConnection()).Plan(asking, &coordv1.PlanRequest{}) // fails during the election
 		members, err := d.client.MemberList(asking)
 		cancel()
@@ -51,11 +45,9 @@ func (d *demo) replaceLeader(ctx context.Context) (err error) {
 		}
 		if err == nil && len(judgeVoters(members.Members, d.lost.Name, d.spare.Name).wrong) == 0 {
 			d.line(color.FgYellow, d.spare.Name, "%s, and no operator did anything", color.GreenString("votes"))
-			return nil
+			return
 		}
-		if err := trial.Pause(ctx, 200*time.Millisecond); err != nil {
-			return fmt.Errorf("%s has not got the vote of %s: %w", d.spare.Name, d.lost.Name, err)
-		}
+		trial.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, trial.Pause(t, 200*time.Millisecond))
 	}
 }
 

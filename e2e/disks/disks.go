@@ -7,10 +7,7 @@
 package disks
 
 import (
-	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"syscall"
 
 	"github.com/coordd/coordd/e2e/isolate"
@@ -31,20 +28,7 @@ type Disk interface {
 
 // Lacking returns an error if this machine cannot mount the disks.
 func Lacking() error {
-	if os.Geteuid() != 0 {
-		return errors.New("disks: only root can mount")
-	}
-	for _, device := range []string{"/dev/fuse", "/dev/loop-control"} {
-		if _, err := os.Stat(device); err != nil {
-			return fmt.Errorf("disks: %w", err)
-		}
-	}
-	for _, program := range []string{"mkfs.ext4", "mount"} {
-		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("disks: %w; apt-get install e2fsprogs mount", err)
-		}
-	}
-	return nil
+	return isolate.Lacking([]string{"/dev/fuse", "/dev/loop-control"}, []string{"mkfs.ext4", "mount"}, "e2fsprogs mount")
 }
 
 // Isolated runs the calling program again in its own mount and process namespaces, and calls run there.
@@ -54,7 +38,6 @@ func Isolated(run func() int) int {
 	if os.Geteuid() != 0 {
 		return run()
 	}
-	return isolate.Run(func() (int, error) {
-		return isolate.Enter(&syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID})
-	}, isolate.Prepare, run)
+	namespaces := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID}
+	return isolate.Run(func() int { return isolate.Enter(namespaces) }, run)
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // ext4Shutdown is the ioctl EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32).
@@ -21,40 +23,20 @@ type Ext4 struct {
 	path, image string
 }
 
-var _ Disk = (*Ext4)(nil)
-
 // NewExt4 creates an image beside path and mounts it at path, which it creates. A member of coordd
 // needs up to 128 MiB for its log.
-func NewExt4(path string, mebibytes int) (*Ext4, error) {
-	d := &Ext4{path: path, image: path + ".ext4"}
-	err := errors.Join(os.Mkdir(path, 0o755), os.WriteFile(d.image, nil, 0o600), os.Truncate(d.image, int64(mebibytes)<<20),
-		// No reserve for root, and no initialization in the background.
-		runProgram("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image))
-	if err != nil {
-		return nil, fmt.Errorf("disks: ext4 on %s: %w", path, err)
-	}
+func NewExt4(path string, mebibytes int) (d *Ext4, err error) {
+	defer trial.Catch(&err)
+	d = &Ext4{path: path, image: path + ".ext4"}
+	trial.Step("create the mount point", os.Mkdir(path, 0o755))
+	// No reserve for root, and no initialization in the background.
+	options := []string{"-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"}
+	trial.Step("create the image", trial.Exec(exec.Command("mkfs.ext4", append(options, d.image, fmt.Sprint(mebibytes, "M"))...)))
 	return d, d.mount()
 }
 
-func runProgram(name string, args ...string) error {
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, out)
-	}
-	return nil
-}
-
 // mount replays the journal if necessary.
-func (d *Ext4) mount() error {
-	return d.explain("mount", runProgram("mount", "-o", "loop", d.image, d.path))
-}
-
-// explain adds to an error what has failed.
-func (d *Ext4) explain(action string, err error) error {
-	if err != nil {
-		return fmt.Errorf("disks: %s %s: %w", action, d.path, err)
-	}
-	return nil
-}
+func (d *Ext4) mount() error { return trial.Exec(exec.Command("mount", "-o", "loop", d.image, d.path)) }
 
 // Path implements Disk.
 func (d *Ext4) Path() string { return d.path }
@@ -66,44 +48,37 @@ func (d *Ext4) PowerCut(seed uint64) error {
 	how := []int{nothing, journal, nothing, everything}[seed%4]
 	dir, err := os.Open(d.path)
 	if err != nil {
-		return d.explain("shut down", err)
+		return err
 	}
 	defer dir.Close()
-	return d.explain("shut down", unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, how))
+	return os.NewSyscallError("shut down "+d.path, unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, how))
 }
 
 // Restore implements Disk.
 func (d *Ext4) Restore() error {
 	if err := unix.Unmount(d.path, 0); err != nil {
-		return d.explain("unmount", err)
+		return fmt.Errorf("unmount %s: %w", d.path, err)
 	}
 	return d.mount()
 }
 
-// Fill fills the disk except for the given number of bytes.
-func (d *Ext4) Fill(leave int64) error {
+// Fill fills the disk.
+func (d *Ext4) Fill() (err error) {
+	defer trial.Catch(&err)
 	var s unix.Statfs_t
-	if err := unix.Statfs(d.path, &s); err != nil {
-		return d.explain("fill", err)
-	}
-	size := int64(s.Bavail)*s.Bsize - leave
-	if size <= 0 {
-		return nil
-	}
-	f, err := os.Create(filepath.Join(d.path, ballast))
-	if err != nil {
-		return d.explain("fill", err)
-	}
-	for err = unix.ENOSPC; size > 0 && errors.Is(err, unix.ENOSPC); size -= 64 << 10 { // the metadata need space too
+	trial.Step("statfs "+d.path, unix.Statfs(d.path, &s))
+	f := trial.Must(os.Create(filepath.Join(d.path, ballast)))
+	err = unix.ENOSPC
+	for size := int64(s.Bavail) * s.Bsize; size > 0 && errors.Is(err, unix.ENOSPC); size -= 64 << 10 { // the metadata need space too
 		err = unix.Fallocate(int(f.Fd()), 0, 0, size)
 	}
-	return d.explain("fill", errors.Join(err, f.Sync(), f.Close()))
+	return errors.Join(os.NewSyscallError("fill "+d.path, err), f.Sync(), f.Close())
 }
 
 // Free undoes Fill.
-func (d *Ext4) Free() error { return d.explain("free", os.RemoveAll(filepath.Join(d.path, ballast))) }
+func (d *Ext4) Free() error { return os.RemoveAll(filepath.Join(d.path, ballast)) }
 
 // Close implements Disk.
 func (d *Ext4) Close() error {
-	return d.explain("close", errors.Join(unix.Unmount(d.path, unix.MNT_DETACH), os.Remove(d.image)))
+	return errors.Join(os.NewSyscallError("unmount "+d.path, unix.Unmount(d.path, unix.MNT_DETACH)), os.Remove(d.image))
 }

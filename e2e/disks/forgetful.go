@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Fault is a fault of some operations on some files.
@@ -57,19 +58,15 @@ type Forgetful struct {
 	client *rpc.Client
 }
 
-var _ Disk = (*Forgetful)(nil)
-
 // NewForgetful creates a path and mounts a new disk there. program is forgetfs, which make disks builds.
-func NewForgetful(program, path string) (*Forgetful, error) {
-	d := &Forgetful{path: path, cmd: exec.Command(program, path)}
+func NewForgetful(program, path string) (d *Forgetful, err error) {
+	defer trial.Catch(&err)
+	d = &Forgetful{path: path, cmd: exec.Command(program, path)}
 	d.cmd.Stderr = os.Stderr
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it ends with its input
-	in, errIn := d.cmd.StdinPipe()
-	out, errOut := d.cmd.StdoutPipe()
-	if err := errors.Join(errIn, errOut, os.Mkdir(path, 0o755), d.cmd.Start()); err != nil {
-		return nil, fmt.Errorf("disks: forgetfs on %s: %w", path, err)
-	}
-	d.client = rpc.NewClient(Pipes{out, in})
+	d.client = rpc.NewClient(Pipes{trial.Must(d.cmd.StdoutPipe()), trial.Must(d.cmd.StdinPipe())})
+	trial.Step("create the mount point", os.Mkdir(path, 0o755))
+	trial.Step("start forgetfs", d.cmd.Start())
 	if _, err := d.Stats(); err != nil { // it answers when it is mounted
 		return nil, errors.Join(err, d.cmd.Wait())
 	}

@@ -16,7 +16,7 @@ func TestFullDisk(t *testing.T) {
 	l := startLoad(t, 6, r.Endpoints()...)
 	l.await(t, 20)
 	full := r.leader(t)
-	if err := r.disks[full].Fill(0); err != nil {
+	if err := r.disks[full].Fill(); err != nil {
 		t.Fatal(err)
 	}
 	words := awaitExit(t, r.Members[full])

@@ -9,4 +9,7 @@ require (
 	github.com/hanwen/go-fuse/v2 v2.12.1
 )
 
-require golang.org/x/sys v0.49.0 // indirect
+require (
+	golang.org/x/sync v0.24.0 // indirect
+	golang.org/x/sys v0.49.0 // indirect
+)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 func main() {
@@ -32,25 +33,19 @@ func main() {
 	}
 }
 
-func run(mountpoint string) error {
+func run(mountpoint string) (err error) {
+	defer trial.Catch(&err)
 	d := newDisk()
 	root := &inode{disk: d, node: d.tree.Root}
-	_, err := fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
+	_, err = fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
 		DirectMountStrict: true, AllowOther: true, FsName: "forgetfs", Name: "forgetfs",
 		MaxWrite: 1 << 20, DisableXAttrs: true, DisableReadDirPlus: true, DisableSplice: true,
 	}})
-	if err != nil {
-		return fmt.Errorf("mount on %s: %w", mountpoint, err)
-	}
-	calls := rpc.NewServer()
-	if err := calls.RegisterName("Disk", d); err != nil {
-		return err
-	}
-	calls.ServeConn(disks.Pipes{Reader: os.Stdin, WriteCloser: os.Stdout})
+	trial.Step("mount on "+mountpoint, err)
+	trial.Step("serve calls", rpc.RegisterName("Disk", d))
+	rpc.ServeConn(disks.Pipes{Reader: os.Stdin, WriteCloser: os.Stdout})
 	d.Cut(disks.Cut{Keep: memfs.KeepNone}, nil) // hanging calls fail; an error means that it is cut already
 	// Lazily, because files may be open. The kernel's side ends with this process.
-	if err := syscall.Unmount(mountpoint, syscall.MNT_DETACH); err != nil {
-		return fmt.Errorf("unmount %s: %w", mountpoint, err)
-	}
+	trial.Step("unmount "+mountpoint, syscall.Unmount(mountpoint, syscall.MNT_DETACH))
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/coordd/tlsconfig/certs"
-	"github.com/coordd/coordd/e2e/cluster"
 )
 
 const (
@@ -89,7 +89,7 @@ func (p *controlPlane) start(t *testing.T, program string, args ...string) {
 	check(t, err)
 	defer log.Close()
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, []string{}, log, log, cluster.Apart()
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, []string{}, log, log, local.Apart()
 	check(t, p.control.Do(cmd.Start))
 	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
 }

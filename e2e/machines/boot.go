@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"syscall"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 // Start boots the machine, which must be off. It boots again after each reboot.
 func (m *Machine) Start() {
 	hosts := "127.0.0.1 localhost\n"
-	for _, other := range m.fleet.machines {
+	for _, other := range m.fleet.Machines {
 		hosts += other.IP + " " + other.Name + "\n"
 	}
 	m.WriteFile("/etc/hosts", hosts)
@@ -46,20 +48,17 @@ func (m *Machine) awaitEnd(cmd *exec.Cmd, err error) (how string) {
 }
 
 // powerOn starts the machine in its own control group. It returns no command if the machine must stay off.
-func (m *Machine) powerOn() (*exec.Cmd, error) {
+func (m *Machine) powerOn() (cmd *exec.Cmd, err error) {
+	defer trial.Catch(&err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stay {
 		return nil, nil
 	}
 	m.fleet.record(m.Name, Booting, "")
-	log, errLog := os.OpenFile(filepath.Join(m.fleet.logs, m.Name+".console"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	errGroup := os.Mkdir(m.group(), 0o755)
-	group, errOpen := os.Open(m.group())
-	if err := errors.Join(errLog, errGroup, errOpen); err != nil {
-		return nil, err
-	}
+	log := trial.Must(os.OpenFile(filepath.Join(m.fleet.logs, m.Name+".console"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644))
 	defer log.Close()
+	group := newGroup(m.group())
 	defer group.Close()
 	args := []string{
 		"--quiet", "--boot", "--register=no", "--keep-unit", "--console=pipe",
@@ -69,7 +68,7 @@ func (m *Machine) powerOn() (*exec.Cmd, error) {
 	for inside, outside := range m.spec.Programs {
 		args = append(args, "--bind-ro="+outside+":"+inside)
 	}
-	cmd := exec.Command("systemd-nspawn", args...)
+	cmd = exec.Command("systemd-nspawn", args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd()), Setpgid: true}
 	return cmd, cmd.Start()

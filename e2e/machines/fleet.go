@@ -44,11 +44,12 @@ const (
 // Fleet is a set of machines on one bridge. Only one fleet may exist at a time. Its methods and those of its
 // machines are safe for concurrent use.
 type Fleet struct {
-	t        testing.TB // ends with the first error
-	logs     string     // directory for the consoles of the machines
-	machines []*Machine
-	pipe     *os.File       // to which all machines report their state, so that the events have one order
-	reader   sync.WaitGroup // of the pipe
+	Machines []*Machine // in the order in which they were added
+
+	t      testing.TB     // ends with the first error
+	logs   string         // directory for the consoles of the machines
+	pipe   *os.File       // to which all machines report their state, so that the events have one order
+	reader sync.WaitGroup // of the pipe
 
 	mu     sync.Mutex
 	events []Event       // guarded by mu
@@ -105,23 +106,20 @@ type Spec struct {
 // other's names.
 func (f *Fleet) Add(spec Spec) *Machine {
 	f.t.Helper()
-	n := firstIP + len(f.machines)
+	n := firstIP + len(f.Machines)
 	m := &Machine{
 		Name: spec.Name, IP: fmt.Sprintf(ipFormat, n), ID: fmt.Sprintf("%032x", n),
 		fleet: f, spec: spec, dir: filepath.Join(stateDir, spec.Name),
 	}
 	m.install()
-	f.machines = append(f.machines, m)
+	f.Machines = append(f.Machines, m)
 	return m
 }
-
-// Machines returns all machines in the order in which they were added.
-func (f *Fleet) Machines() []*Machine { return f.machines }
 
 // Start boots all machines.
 func (f *Fleet) Start() {
 	f.t.Helper()
-	for _, m := range f.machines {
+	for _, m := range f.Machines {
 		m.Start()
 	}
 }
@@ -129,7 +127,7 @@ func (f *Fleet) Start() {
 // Close cuts the power of all machines and removes their files.
 func (f *Fleet) Close() error {
 	var errs []error
-	for _, m := range f.machines {
+	for _, m := range f.Machines {
 		errs = append(errs, m.kill(), syscall.Unmount(m.path("usr"), syscall.MNT_DETACH), os.RemoveAll(m.dir))
 	}
 	errs = append(errs, f.pipe.Close())

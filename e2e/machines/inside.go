@@ -2,6 +2,7 @@ package machines
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -58,26 +59,21 @@ func (m *Machine) Journal(ctx context.Context, unit string) (string, error) {
 }
 
 // WaitJournal waits until a unit has logged a line that contains text, in this boot or an earlier one, and
-// returns the line.
-func (m *Machine) WaitJournal(ctx context.Context, unit, text string) (string, error) {
-	ctx, cancel := context.WithCancel(ctx)
+// returns the line. It fails the test if ctx ends before.
+func (m *Machine) WaitJournal(ctx context.Context, unit, text string) string {
+	m.fleet.t.Helper()
 	cmd := m.journalctl(ctx, "--follow", "--lines=all", "--output=cat", "--unit="+unit)
 	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		cancel()
-		return "", fmt.Errorf("machines: journal of %s: %w", m.Name, err)
-	}
+	m.fleet.check(cmp.Or(err, cmd.Start()))
 	defer cmd.Wait()
-	defer cancel() // kills it
+	defer cmd.Process.Kill()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.Contains(lines.Text(), text) {
-			return lines.Text(), nil
+			return lines.Text()
 		}
 	}
-	return "", fmt.Errorf("machines: %s of %s has not logged %q: %w", unit, m.Name, text, ctx.Err())
+	m.fleet.check(fmt.Errorf("%s of %s has not logged %q: %w", unit, m.Name, text, ctx.Err()))
+	return ""
 }
 
 func (m *Machine) journalctl(ctx context.Context, args ...string) *exec.Cmd {

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // hostFiles are the files of the host's /etc that a machine gets a copy of. They include no units, so
@@ -71,14 +73,16 @@ func (m *Machine) install() {
 	}
 	layers := fmt.Sprintf("lowerdir=/usr,upperdir=%s/upper,workdir=%[1]s/work", m.dir)
 	check(syscall.Mount("overlay", m.path("usr"), "overlay", 0, layers))
-	present := slices.DeleteFunc(slices.Clone(hostFiles), func(name string) bool {
-		_, err := os.Lstat(filepath.Join("/etc", name))
-		return err != nil
-	})
-	check(runIn("/etc", "cp", append([]string{"-a", "-t", m.path("etc")}, present...)...))
+	cp := exec.Command("cp", "-a", "-t", m.path("etc"))
+	for _, name := range hostFiles {
+		if _, err := os.Lstat("/etc/" + name); err == nil {
+			cp.Args = append(cp.Args, "/etc/"+name)
+		}
+	}
+	check(trial.Exec(cp))
 	m.writeFiles()
 	// As the scripts of packages do after the installation.
-	check(runIn("", "systemd-sysusers", "--root="+m.path()))
+	check(trial.Exec(exec.Command("systemd-sysusers", "--root="+m.path())))
 	check(os.Link(pipePath, m.path("harness/events")))
 }
 

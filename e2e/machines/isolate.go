@@ -15,91 +15,74 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/isolate"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // stateDir contains the machines' files. It is a tmpfs that only this program sees.
 const stateDir = "/run/machines"
 
 // Lacking returns an error if this host cannot run machines.
-func Lacking() error {
-	if os.Geteuid() != 0 {
-		return errors.New("machines: only root can boot machines")
-	}
-	for _, program := range []string{"systemd-nspawn", "systemd-sysusers", "journalctl", "dbus-daemon", "ip", "nsenter", "setpriv"} {
-		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("machines: %w; apt-get install systemd-container dbus iproute2", err)
-		}
-	}
-	_, err := unifiedHierarchy()
-	return err
+func Lacking() (err error) {
+	defer trial.Catch(&err)
+	programs := []string{"systemd-nspawn", "systemd-sysusers", "journalctl", "dbus-daemon", "ip", "nsenter", "setpriv"}
+	trial.Step("machines", isolate.Lacking(nil, programs, "systemd-container dbus iproute2"))
+	unifiedHierarchy()
+	return nil
 }
 
 // Isolated runs the calling program again in its own namespaces, and calls run there. It returns the exit code
 // in both programs. Call it on the main goroutine.
-func Isolated(run func() int) int { return isolate.Run(enter, prepare, run) }
+func Isolated(run func() int) int {
+	return isolate.Run(enter, func() int {
+		prepare()
+		return run()
+	})
+}
 
 // enter runs this program in its own control group and namespaces.
-func enter() (code int, err error) {
-	hierarchy, err := unifiedHierarchy()
-	if err != nil {
-		return 0, err
-	}
+func enter() (code int) {
+	hierarchy := unifiedHierarchy()
 	sweep(hierarchy)
-	group := filepath.Join(hierarchy, fmt.Sprintf("%s%d", groupPrefix, os.Getpid()))
-	made := os.Mkdir(group, 0o755)
-	dir, err := os.Open(group)
-	if err := cmp.Or(made, err); err != nil {
-		return 0, fmt.Errorf("machines: %w", err)
-	}
-	defer func() { err = errors.Join(err, dir.Close(), removeGroup(group)) }()
+	group := newGroup(filepath.Join(hierarchy, fmt.Sprint(groupPrefix, os.Getpid())))
+	defer group.Close()
+	defer func() { trial.Step("remove the control group", removeGroup(group.Name())) }()
 	return isolate.Enter(&syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWCGROUP,
-		UseCgroupFD: true, CgroupFD: int(dir.Fd()),
+		UseCgroupFD: true, CgroupFD: int(group.Fd()),
 	})
 }
 
 // prepare prepares the namespaces so that machines can boot.
-func prepare() error {
-	if err := isolate.Prepare(); err != nil {
-		return err
-	}
+func prepare() {
 	// The same hierarchy cannot be mounted on itself, with another root.
-	if err := syscall.Unmount(groupRoot, syscall.MNT_DETACH); err != nil && !errors.Is(err, syscall.EINVAL) {
-		return fmt.Errorf("machines: unmount %s: %w", groupRoot, err)
+	if err := syscall.Unmount(groupRoot, syscall.MNT_DETACH); !errors.Is(err, syscall.EINVAL) {
+		trial.Step("unmount "+groupRoot, err)
 	}
-	for _, m := range []struct{ kind, at, options string }{
-		{"tmpfs", "/run", "mode=755"},
-		{"cgroup2", groupRoot, ""},
-		{"tmpfs", stateDir, "mode=755"},
-	} {
-		if err := cmp.Or(os.MkdirAll(m.at, 0o755), syscall.Mount(m.kind, m.at, m.kind, 0, m.options)); err != nil {
-			return fmt.Errorf("machines: mount %s: %w", m.at, err)
-		}
+	mount := func(kind, at, options string) {
+		trial.Step("mount "+at, cmp.Or(os.MkdirAll(at, 0o755), syscall.Mount(kind, at, kind, 0, options)))
 	}
-	return ip("link set lo up")
+	mount("tmpfs", "/run", "mode=755")
+	mount("cgroup2", groupRoot, "")
+	mount("tmpfs", stateDir, "mode=755")
+	trial.Step("loopback", ip("link set lo up"))
 }
 
 // ip runs the program ip. Its arguments must not contain blanks.
-func ip(command string) error { return runIn("", "ip", strings.Fields(command)...) }
-
-// runIn runs a program in a directory.
-func runIn(dir, name string, args ...string) error {
-	cmd := exec.Command(name, args...)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args, " "), err, out)
-	}
-	return nil
-}
+func ip(command string) error { return trial.Exec(exec.Command("ip", strings.Fields(command)...)) }
 
 // unifiedHierarchy returns the mount point of the unified control groups.
-func unifiedHierarchy() (string, error) {
-	mounts, err := os.ReadFile("/proc/self/mounts")
-	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(mounts, -1)
+func unifiedHierarchy() string {
+	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(trial.Must(os.ReadFile("/proc/self/mounts")), -1)
 	if len(found) == 0 {
-		return "", errors.Join(errors.New("machines: no cgroup2 is mounted on this host"), err)
+		trial.Step("machines", errors.New("no cgroup2 is mounted on this host"))
 	}
-	return string(found[len(found)-1][1]), nil // the last one may cover an earlier one
+	return string(found[len(found)-1][1]) // the last one may cover an earlier one
+}
+
+// newGroup creates a control group and opens it.
+func newGroup(path string) *os.File {
+	trial.Step("create a control group", os.Mkdir(path, 0o755))
+	return trial.Must(os.Open(path))
 }
 
 // sweep removes the control groups of programs that were killed.
@@ -135,7 +118,7 @@ func removeGroup(group string) error {
 	}
 	const pause, patience = 10 * time.Millisecond, 10 * time.Second
 	for tries := patience / pause; ; tries-- {
-		err := runIn("", "find", group, "-depth", "-type", "d", "-delete")
+		err := trial.Exec(exec.Command("find", group, "-depth", "-type", "d", "-delete"))
 		if _, gone := os.Stat(group); errors.Is(gone, fs.ErrNotExist) {
 			return nil
 		}

@@ -66,7 +66,7 @@ func tell(t *testing.T, f *Fleet) {
 	for _, e := range f.Events() {
 		t.Log(e)
 	}
-	for _, m := range f.Machines() {
+	for _, m := range f.Machines {
 		journal, err := m.Journal(ctx, "")
 		if err != nil {
 			t.Log(err)
@@ -107,16 +107,16 @@ func bootMachines(t *testing.T, f *Fleet, n int) []*Machine {
 	}
 	start := time.Now()
 	f.Start()
-	for _, m := range f.Machines() {
+	for _, m := range f.Machines {
 		m.WaitBoots(within(t, time.Minute), 1)
 	}
 	took := time.Since(start)
 	var memory int
-	for _, m := range f.Machines() {
+	for _, m := range f.Machines {
 		memory += proportionalKiB(m)
 	}
 	t.Logf("%d machines up in %v; the processes of each have %d KiB", n, took.Round(10*time.Millisecond), memory/n)
-	return f.Machines()
+	return f.Machines
 }
 
 // proportionalKiB returns the memory of all processes of a machine. Each shared page counts in part.

@@ -27,7 +27,7 @@ func stayed(t *testing.T, m *Machine) {
 func TestInhibitor(t *testing.T) {
 	r := newRollout(t, 3, 1)
 	w := r.startWriter()
-	inhibited, free := r.Machines()[1], r.Machines()[2]
+	inhibited, free := r.Machines[1], r.Machines[2]
 	inhibit(t, inhibited, "block")
 	r.wantReboots(inhibited)
 	r.awaitAgent(inhibited, "blocked", "backup")
@@ -49,7 +49,7 @@ func TestLogindRefuses(t *testing.T) {
 			}
 		})
 	w := r.startWriter()
-	refused, free := r.Machines()[1], r.Machines()[2]
+	refused, free := r.Machines[1], r.Machines[2]
 	r.wantReboots(refused)
 	r.awaitAgent(refused, "backing off", "")
 	r.wantReboots(free)
@@ -65,7 +65,7 @@ func TestUnhealthyMachine(t *testing.T) {
 	const well = "/var/lib/well"
 	r := newRollout(t, 3, 1, settings("m2", "health: {exec: [[test, -e, "+well+"]], deadline: 2s}\n"))
 	w := r.startWriter()
-	ill, next := r.Machines()[1], r.Machines()[2]
+	ill, next := r.Machines[1], r.Machines[2]
 	r.wantReboots(ill)
 	ill.WaitBoots(within(t, rolloutTime), 2)
 	r.wantReboots(next)
@@ -85,7 +85,7 @@ func TestWindowCloses(t *testing.T) {
 	const open = 10 * time.Second // enough for its agent to start and to enter the queue
 	r := newRollout(t, 3, 1)
 	w := r.startWriter()
-	late, free := r.Machines()[1], r.Machines()[2]
+	late, free := r.Machines[1], r.Machines[2]
 	now := time.Now().UTC()
 	start := now.Truncate(time.Minute)
 	late.WriteFile("/etc/locksmith/locksmithd.yaml", fmt.Sprintf(

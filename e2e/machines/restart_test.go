@@ -85,8 +85,7 @@ func (r *restarts) awaitDone(n int) {
 // awaitWaiting waits until a machine reports that it waits, and why.
 func (r *restarts) awaitWaiting(m *Machine, why string) {
 	r.Helper()
-	line, err := m.WaitJournal(within(r.T, rolloutTime), lockRestart, "waits: "+why)
-	must(r.T, err)
+	line := m.WaitJournal(within(r.T, rolloutTime), lockRestart, "waits: "+why)
 	status, err := m.Exec(within(r.T, rolloutTime), "systemctl", "status", lockRestart)
 	if want := fmt.Sprintf("Status: %q", line); !strings.Contains(status, want) {
 		r.Errorf("%s waits, but its status does not contain %s (%v):\n%s", m.Name, want, err, status)
@@ -109,7 +108,7 @@ func show(t *testing.T, m *Machine, unit, property string) string {
 func (r *restarts) outages() (all []Outage, times map[string]int) {
 	r.Helper()
 	times = map[string]int{}
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		execute(r.T, m, "journalctl", "--sync")
 		journal, err := m.Journal(within(r.T, time.Minute), "x.service")
 		must(r.T, err)
@@ -125,7 +124,7 @@ func (r *restarts) outages() (all []Outage, times map[string]int) {
 // and with interrupted waits.
 func TestRestartLocks(t *testing.T) {
 	r := newRestarts(t, 3)
-	r.begin(r.Machines()...)
+	r.begin(r.Machines...)
 	r.awaitDone(3)
 	r.awaitFree()
 
@@ -137,7 +136,7 @@ func TestRestartLocks(t *testing.T) {
 	for _, wrong := range rules.Judge(outages, r.changes()) {
 		t.Error(wrong)
 	}
-	for i, m := range r.Machines() {
+	for i, m := range r.Machines {
 		if want := []int{2, 2, 3}[i]; times[m.Name] != want {
 			t.Errorf("x was down %d times on %s, want %d", times[m.Name], m.Name, want)
 		}
@@ -148,21 +147,19 @@ func TestRestartLocks(t *testing.T) {
 // testBadRelease checks that a bad release stops at the first machine. After the repair, all continue.
 func (r *restarts) testBadRelease() (stopped *Machine) {
 	r.Helper()
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		m.WriteFile(badRelease, "")
 	}
-	r.begin(r.Machines()...)
+	r.begin(r.Machines...)
 	end := <-r.ends
 	if stopped = end.machine; end.err == nil {
 		r.Fatalf("the restart on %s succeeded with a bad release", stopped.Name)
 	}
-	if _, err := stopped.WaitJournal(within(r.T, rolloutTime), lockRestart, "keeps its slot of unit-x.service"); err != nil {
-		r.Error(err)
-	}
+	stopped.WaitJournal(within(r.T, rolloutTime), lockRestart, "keeps its slot of unit-x.service")
 	if code := show(r.T, stopped, lockRestart, "ExecMainStatus"); code != "1" {
 		r.Errorf("the failed restart ended with exit code %s, want 1", code)
 	}
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		if m != stopped {
 			r.awaitWaiting(m, stopped.Name+" holds the slot: restart of x.service: failed; the unit is failed, exit-code, status 3")
 			execute(r.T, m, "systemctl", "is-active", "x.service") // the old process still runs
@@ -171,7 +168,7 @@ func (r *restarts) testBadRelease() (stopped *Machine) {
 	r.awaitHolders("only the failed machine to hold a slot", func(phases map[string]string) bool {
 		return len(phases) == 1 && phases[stopped.Name] == "rebooting"
 	})
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		execute(r.T, m, "rm", badRelease)
 	}
 	r.begin(stopped)
@@ -184,7 +181,7 @@ func (r *restarts) testBadRelease() (stopped *Machine) {
 // longer than TimeoutStartSec=.
 func (r *restarts) testEndsOfWaiting() {
 	r.Helper()
-	m1, m2, m3 := r.Machines()[0], r.Machines()[1], r.Machines()[2]
+	m1, m2, m3 := r.Machines[0], r.Machines[1], r.Machines[2]
 	m2.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_WAIT=6s\n")
 	r.locksmithctl("-group", "unit-x.service", "lock", "operator")
 	const why = "operator holds the slot: taken by "

@@ -78,7 +78,7 @@ func newRollout(t *testing.T, size, members int, adjust ...func(*Spec)) *rollout
 func (r *rollout) boot() {
 	r.Helper()
 	r.Start()
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		m.WaitBoots(within(r.T, rolloutTime), 1)
 	}
 }
@@ -234,7 +234,7 @@ func (r *rollout) follow(prefix string, seen func(history.Event) bool, failed fu
 // names returns the names of the machines by machine ID.
 func (r *rollout) names() Names {
 	names := Names{}
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		names[m.ID] = m.Name
 	}
 	return names
@@ -343,11 +343,11 @@ func TestAllWantToReboot(t *testing.T) {
 	r := newRollout(t, 5, 3)
 	w := r.startWriter()
 	start := time.Now()
-	r.wantReboots(r.Machines()...)
-	r.awaitReboots(r.Machines()...)
+	r.wantReboots(r.Machines...)
+	r.awaitReboots(r.Machines...)
 	t.Logf("5 machines rebooted in %v", time.Since(start).Round(100*time.Millisecond))
 	r.conclude(w, Rules{MaxDown: 1})
-	for _, m := range r.Machines() {
+	for _, m := range r.Machines {
 		if got := m.Boots(); len(got) != 2 {
 			t.Errorf("the machine %s has the boots %v, want two", m.Name, got)
 		}
@@ -374,7 +374,7 @@ func TestMachineThatDoesNotReturn(t *testing.T) {
 func testLost(t *testing.T, resolve func(*rollout, *Machine) Rules) {
 	r := newRollout(t, 4, 3)
 	w := r.startWriter()
-	lost, others := r.Machines()[3], r.Machines()[:3]
+	lost, others := r.Machines[3], r.Machines[:3]
 	lost.StayOff()
 	r.wantReboots(lost)
 	lost.WaitEnd(within(t, rolloutTime))
@@ -400,7 +400,7 @@ func TestLimitOfTwo(t *testing.T) {
 	r := newRollout(t, 3, 1)
 	w := r.startWriter()
 	r.locksmithctl("set-max", "2")
-	lost := r.Machines()[1:]
+	lost := r.Machines[1:]
 	for _, m := range lost {
 		m.StayOff()
 	}
@@ -424,7 +424,7 @@ func TestLimitOfTwo(t *testing.T) {
 func TestMachineThatIsCutOff(t *testing.T) {
 	r := newRollout(t, 4, 3)
 	w := r.startWriter()
-	others, apart := r.Machines()[:3], r.Machines()[3]
+	others, apart := r.Machines[:3], r.Machines[3]
 	r.locksmithctl("lock", "operator")
 	r.wantReboots(apart)
 	r.awaitAgent(apart, "queued", "")

@@ -99,7 +99,7 @@ func TestExamplesInTheSandbox(t *testing.T) {
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")
 	})
-	m := r.Machines()[0]
+	m := r.Machines[0]
 	for setting, block := range examples(t) {
 		m.WriteFile(examplesDir+"50-"+setting+".yaml", strings.ReplaceAll(block, "https://prometheus.example.com/", prometheus(t)))
 	}

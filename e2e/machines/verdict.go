@@ -1,7 +1,6 @@
 package machines
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -49,8 +48,8 @@ func outages(events []Event) (out []Outage, wrong []string) {
 // outagesOfService returns the outages of a service from its journal in the format short-iso-precise.
 func outagesOfService(machine, journal string) (out []Outage, err error) {
 	var events []Event
-	for lines := bufio.NewScanner(strings.NewReader(journal)); lines.Scan(); {
-		stamp, rest, _ := strings.Cut(lines.Text(), " ")
+	for line := range strings.Lines(journal) {
+		stamp, rest, _ := strings.Cut(line, " ")
 		_, said, bySystemd := strings.Cut(rest, " systemd[1]: ")
 		if !bySystemd {
 			continue

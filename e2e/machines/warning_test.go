@@ -24,7 +24,7 @@ func await(t *testing.T, m *Machine, command string) {
 // a restarted logind would execute it.
 func TestWarning(t *testing.T) {
 	r := newRollout(t, 2, 1, settings("m2", "blockers: {users: {grace: 4m}}\n"))
-	m := r.Machines()[1]
+	m := r.Machines[1]
 	terminal := logIn(t, m)
 	r.wantReboots(m)
 	r.awaitAgent(m, "holding", "logged in: root")

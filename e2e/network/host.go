@@ -10,7 +10,11 @@ import (
 	"runtime"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/coordd/coordd/e2e/isolate"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 const (
@@ -23,18 +27,7 @@ const (
 )
 
 // Lacking returns an error if this machine cannot run hosts.
-func Lacking() error {
-	if os.Geteuid() != 0 {
-		return errors.New("network: only root can make network namespaces")
-	}
-	if _, err := os.Stat(device); err != nil {
-		return fmt.Errorf("network: %w", err)
-	}
-	if _, err := exec.LookPath("ip"); err != nil {
-		return fmt.Errorf("network: %w; apt-get install iproute2", err)
-	}
-	return nil
-}
+func Lacking() error { return isolate.Lacking([]string{device}, []string{"ip"}, "iproute2") }
 
 // Host is a network namespace with its own address. It is safe for concurrent use.
 type Host struct {
@@ -81,44 +74,30 @@ func (n *Network) listen(h *Host) {
 
 // create moves the calling thread to a new namespace and creates its interface.
 func (h *Host) create() (err error) {
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("unshare: %w", err)
-	}
-	if h.namespace, err = os.Open(threadNamespace); err != nil {
-		return err
-	}
-	if h.cable, err = openTap(); err != nil {
-		return err
-	}
+	defer trial.Catch(&err)
+	trial.Step("unshare", unix.Unshare(unix.CLONE_NEWNET))
+	h.namespace = trial.Must(os.Open(threadNamespace))
+	h.openTap()
 	for _, command := range []string{
 		"link set lo up",
 		fmt.Sprintf("link set %s address %s", interfaceName, net.HardwareAddr(h.mac)),
 		fmt.Sprintf("addr add %s/24 dev %s", h.Address, interfaceName),
 		"link set " + interfaceName + " up",
 	} {
-		if out, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", command, err, out)
-		}
+		trial.Step("configure", trial.Exec(exec.Command("ip", strings.Fields(command)...)))
 	}
 	return nil
 }
 
 // openTap creates the interface in the namespace of the calling thread.
-func openTap() (*os.File, error) {
+func (h *Host) openTap() {
+	request := trial.Must(unix.NewIfreq(interfaceName))
+	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
 	fd, err := unix.Open(device, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", device, err)
-	}
-	request, err := unix.NewIfreq(interfaceName)
-	if err == nil {
-		request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
-		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
-	}
-	if err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("%s: %w", device, err)
-	}
-	return os.NewFile(uintptr(fd), device), nil
+	trial.Step(device, err)
+	err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
+	h.cable = os.NewFile(uintptr(fd), device) // it can be polled only after the ioctl
+	trial.Step(device, err)
 }
 
 func (h *Host) close() {
@@ -149,24 +128,22 @@ func (h *Host) Dial(ctx context.Context, address string) (c net.Conn, err error)
 // onOwnThread calls f, which may change the namespace of its thread, and then restores the namespace. If
 // that fails, Go ends the thread, because its goroutine ends while it is locked to the thread.
 func onOwnThread(f func() error) error {
-	done := make(chan error, 1)
-	go func() {
+	var thread errgroup.Group
+	thread.Go(func() error {
 		runtime.LockOSThread()
 		home, err := os.Open(threadNamespace)
 		if err != nil {
 			runtime.UnlockOSThread()
-			done <- fmt.Errorf("network: %w", err)
-			return
+			return fmt.Errorf("network: %w", err)
 		}
 		defer home.Close()
 		err = f()
 		if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
 			// Processes that f started end with the thread.
-			done <- errors.Join(err, fmt.Errorf("network: return from a host: %w", back))
-			return
+			return errors.Join(err, fmt.Errorf("network: return from a host: %w", back))
 		}
 		runtime.UnlockOSThread()
-		done <- err
-	}()
-	return <-done
+		return err
+	})
+	return thread.Wait()
 }

@@ -49,17 +49,27 @@ func Run(ctx context.Context, do func(t *T)) error {
 type failure struct{ error }
 
 func catch(do func()) (err error) {
-	defer func() {
-		switch value := recover().(type) {
-		case nil:
-		case failure:
-			err = value.error
-		default:
-			panic(value)
-		}
-	}()
+	defer Catch(&err)
 	do()
 	return nil
+}
+
+// Catch makes a function a trial of its own: deferred there, it sets *err to the error that has ended the function.
+func Catch(err *error) {
+	switch value := recover().(type) {
+	case nil:
+	case failure:
+		*err = value.error
+	default:
+		panic(value)
+	}
+}
+
+// Step ends the trial if err is not nil. The error then begins with the name of the step.
+func Step(name string, err error) {
+	if err != nil {
+		panic(failure{fmt.Errorf("%s: %w", name, err)})
+	}
 }
 
 // Must returns v. It ends the trial if err is not nil.
@@ -100,9 +110,15 @@ func (t *T) Each(n int, do func(i int)) {
 func (t *T) Command(variables []string, name string, args ...string) {
 	cmd := exec.CommandContext(t, name, args...)
 	cmd.Env = append(os.Environ(), variables...)
+	t.Check(Exec(cmd))
+}
+
+// Exec runs a command. An error includes the output.
+func Exec(cmd *exec.Cmd) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %w: %s", cmd, err, out)
+		return fmt.Errorf("%v: %w: %s", cmd, err, out)
 	}
+	return nil
 }
 
 // Pause waits for d. It ends the trial if the context ends before.
