@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/pflag"
 
@@ -24,26 +25,19 @@ func (v *typed) Set(text string) error {
 	}
 	if err == nil {
 		err = v.Value.Set(clean)
-		if want := wanted(v.Type()); err != nil && want != "" {
+		if want := wanted[strings.TrimRightFunc(v.Type(), unicode.IsDigit)]; err != nil && want != "" {
 			err = errors.New(want)
 		}
 	}
 	return err
 }
 
-// wanted says what to write as a value of this type, in place of an error of package strconv or time.
-func wanted(kind string) string {
-	switch kind {
-	case "bool":
-		return "give true or false"
-	case "int", "int32", "int64":
-		return "give a whole number"
-	case "uint", "uint32", "uint64":
-		return "give a whole number, 0 or larger"
-	case "duration":
-		return "give a time with its unit, such as 30s or 5m"
-	}
-	return ""
+// wanted says what to write as a value of a type of any size, in place of an error of package strconv or time.
+var wanted = map[string]string{
+	"bool":     "give true or false",
+	"int":      "give a whole number",
+	"uint":     "give a whole number, 0 or larger",
+	"duration": "give a time with its unit, such as 30s or 5m",
 }
 
 // cleanValues makes flags refuse hidden characters, except for keys, text for people and secrets. pflag's errors would
