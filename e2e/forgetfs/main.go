@@ -9,6 +9,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"net/rpc"
 	"os"
@@ -27,17 +28,16 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: forgetfs MOUNTPOINT")
 		os.Exit(2)
 	}
-	if err := run(os.Args[1]); err != nil {
+	if err := trial.Run(context.Background(), func(*trial.T) { run(os.Args[1]) }); err != nil {
 		fmt.Fprintln(os.Stderr, "forgetfs:", err)
 		os.Exit(1)
 	}
 }
 
-func run(mountpoint string) (err error) {
-	defer trial.Catch(&err)
+func run(mountpoint string) {
 	d := newDisk()
 	root := &inode{disk: d, node: d.tree.Root}
-	_, err = fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
+	_, err := fs.Mount(mountpoint, root, &fs.Options{NullPermissions: true, MountOptions: fuse.MountOptions{
 		DirectMountStrict: true, AllowOther: true, FsName: "forgetfs", Name: "forgetfs",
 		MaxWrite: 1 << 20, DisableXAttrs: true, DisableReadDirPlus: true, DisableSplice: true,
 	}})
@@ -47,5 +47,4 @@ func run(mountpoint string) (err error) {
 	d.Cut(disks.Cut{Keep: memfs.KeepNone}, nil) // hanging calls fail; an error means that it is cut already
 	// Lazily, because files may be open. The kernel's side ends with this process.
 	trial.Step("unmount "+mountpoint, syscall.Unmount(mountpoint, syscall.MNT_DETACH))
-	return nil
 }

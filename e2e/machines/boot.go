@@ -86,15 +86,12 @@ func (m *Machine) StayOff() {
 func (m *Machine) PowerCut() {
 	m.fleet.record(m.Name, Cut, "")
 	ip("link set " + m.cable() + " down") // fails if the machine is off
-	m.fleet.check(m.kill())
+	m.kill()
 }
 
 // kill kills the machine, if it is on, and waits for its end. The machine stays off.
-func (m *Machine) kill() error {
+func (m *Machine) kill() {
 	m.StayOff()
-	if err := killGroup(m.group()); err != nil {
-		return err
-	}
+	m.fleet.check(killGroup(m.group()))
 	m.running.Wait()
-	return nil
 }

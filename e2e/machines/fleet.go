@@ -38,7 +38,7 @@ const (
 	hostIP   = "192.0.2.1"
 	firstIP  = 11
 	ipFormat = "192.0.2.%d"
-	pipePath = stateDir + "/events"
+	pipePath = stateDir + "/events" // to which all machines report their state, so that the events have one order
 )
 
 // Fleet is a set of machines on one bridge. Only one fleet may exist at a time. Its methods and those of its
@@ -46,17 +46,15 @@ const (
 type Fleet struct {
 	Machines []*Machine // in the order in which they were added
 
-	t      testing.TB     // ends with the first error
-	logs   string         // directory for the consoles of the machines
-	pipe   *os.File       // to which all machines report their state, so that the events have one order
-	reader sync.WaitGroup // of the pipe
+	t    testing.TB // ends with the first error
+	logs string     // directory for the consoles of the machines
 
 	mu     sync.Mutex
 	events []Event       // guarded by mu
 	news   chan struct{} // there is another event
 }
 
-// NewFleet returns a fleet without machines, for a test. Their consoles are written to files in logs.
+// NewFleet returns a fleet without machines, which ends with the test. Their consoles are written to files in logs.
 func NewFleet(t testing.TB, logs string) *Fleet {
 	t.Helper()
 	f := &Fleet{t: t, logs: logs, news: make(chan struct{}, 1)}
@@ -64,11 +62,19 @@ func NewFleet(t testing.TB, logs string) *Fleet {
 	f.check(ip("addr add " + hostIP + "/24 dev " + bridge))
 	f.check(ip("link set " + bridge + " up"))
 	f.check(syscall.Mkfifo(pipePath, 0o600))
-	var err error
-	f.pipe, err = os.OpenFile(pipePath, os.O_RDWR, 0) // also open for writing, so that reading never ends
+	pipe, err := os.OpenFile(pipePath, os.O_RDWR, 0) // also open for writing, so that reading never ends
 	f.check(err)
-	f.reader.Go(func() {
-		for lines := bufio.NewScanner(f.pipe); lines.Scan(); {
+	var reader sync.WaitGroup
+	t.Cleanup(reader.Wait)
+	t.Cleanup(func() { f.check(errors.Join(pipe.Close(), ip("link del "+bridge), os.Remove(pipePath))) })
+	t.Cleanup(func() {
+		for _, m := range f.Machines {
+			m.kill()
+			f.check(errors.Join(syscall.Unmount(m.path("usr"), syscall.MNT_DETACH), os.RemoveAll(m.dir)))
+		}
+	})
+	reader.Go(func() {
+		for lines := bufio.NewScanner(pipe); lines.Scan(); {
 			var e Event
 			var at int64 // ns since 1970
 			if n, _ := fmt.Sscan(lines.Text(), &e.Machine, &e.What, &e.Boot, &at); n == 4 {
@@ -122,18 +128,6 @@ func (f *Fleet) Start() {
 	for _, m := range f.Machines {
 		m.Start()
 	}
-}
-
-// Close cuts the power of all machines and removes their files.
-func (f *Fleet) Close() error {
-	var errs []error
-	for _, m := range f.Machines {
-		errs = append(errs, m.kill(), syscall.Unmount(m.path("usr"), syscall.MNT_DETACH), os.RemoveAll(m.dir))
-	}
-	errs = append(errs, f.pipe.Close())
-	f.reader.Wait()
-	errs = append(errs, ip("link del "+bridge), os.Remove(pipePath))
-	return errors.Join(errs...)
 }
 
 // What is the kind of an event.

@@ -103,9 +103,8 @@ const (
 
 // killGroup kills all processes in a control group and below.
 func killGroup(group string) error {
-	err := os.WriteFile(filepath.Join(group, "cgroup.kill"), []byte("1"), 0)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("machines: %w", err)
+	if err := os.WriteFile(filepath.Join(group, "cgroup.kill"), []byte("1"), 0); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return nil
 }

@@ -51,9 +51,6 @@ func newFleet(t *testing.T) *Fleet {
 		if t.Failed() {
 			tell(t, f)
 		}
-		if err := f.Close(); err != nil {
-			t.Error(err)
-		}
 	})
 	return f
 }
