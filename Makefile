@@ -145,7 +145,7 @@ bench-locks: build peers ## locks on coordd and on etcd, side by side, against w
 bench-fanout: build peers ## many connections and watches, with observers and with etcd's gRPC proxies: bin/fanout.html; SHRINK=10 for a quick run
 	$(GO) run ./e2e/bench -fanout -pairs 1 -shrink $(or $(SHRINK),1) -json bin/fanout.json -html bin/fanout.html
 
-overload: ## ten times what a member can do, and appliers that stall for 30 s: what comes back, and when; eight minutes
+overload: ## ten times what a member can do, and appliers that stall for 30 s: what comes back, and when; four minutes
 	$(GO) run ./e2e/bench -overload -check
 	$(GO) run ./e2e/bench -overload -check -members 3
 

@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
@@ -35,17 +35,18 @@ func (c contest) measure(t *trial.T, s *side) result {
 	s.rest(t)
 	t.Check(field[0].lock(t))
 	var acquired atomic.Int64
-	ctx, stop := context.WithCancel(t)
-	defer stop()
-	g, running := errgroup.WithContext(ctx)
+	running, stop := context.WithCancelCause(t)
+	defer stop(nil)
+	var competing sync.WaitGroup
 	compete := func(f contender) {
-		g.Go(func() error {
+		competing.Go(func() {
 			for ; running.Err() == nil; acquired.Add(1) {
-				if err := f.pass(running); err != nil && running.Err() == nil {
-					return err
+				if err := f.lock(running); err != nil {
+					stop(err)
+				} else if err := f.unlock(running); err != nil {
+					stop(err)
 				}
 			}
-			return nil
 		})
 	}
 	for _, f := range field[1:] {
@@ -64,8 +65,9 @@ func (c contest) measure(t *trial.T, s *side) result {
 	if c.contenders == 1 { // rounded, because the two counts end at different moments
 		r[commits] = math.Round(float64(revision(t, client)-first)/float64(max(n, 1))*10) / 10
 	}
-	stop()
-	t.Check(g.Wait())
+	t.Check(context.Cause(running))
+	stop(nil)
+	competing.Wait()
 	return r
 }
 
@@ -93,7 +95,6 @@ func ownLocks(contenders int) measure {
 
 // library is an implementation of locks.
 type library struct {
-	name  string
 	queue string // prefix of the keys of all holders and waiters
 	enter func(t *trial.T, client *clientv3.Client) contender
 }
@@ -104,23 +105,15 @@ type contender struct {
 	leave        func() error
 }
 
-// pass acquires the lock and releases it.
-func (c contender) pass(ctx context.Context) error {
-	if err := c.lock(ctx); err != nil {
-		return err
-	}
-	return c.unlock(ctx)
-}
-
 // etcdLocks are the locks of etcd's client library.
-var etcdLocks = library{"concurrency.Mutex", "bench/concurrency/", func(_ *trial.T, client *clientv3.Client) contender {
+var etcdLocks = library{"bench/concurrency/", func(_ *trial.T, client *clientv3.Client) contender {
 	session := trial.Must(concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds)))
 	mutex := concurrency.NewMutex(session, "bench/concurrency")
 	return contender{mutex.Lock, mutex.Unlock, session.Close}
 }}
 
 // recipesLocks are coordd's recipes.
-var recipesLocks = library{"recipes.Mutex", recipes.DefaultLockPrefix + "/bench/q/", func(t *trial.T, client *clientv3.Client) contender {
+var recipesLocks = library{recipes.DefaultLockPrefix + "/bench/q/", func(t *trial.T, client *clientv3.Client) contender {
 	session := newSession(t, client)
 	mutex := recipes.NewMutex(session, "bench", nil)
 	var hold *recipes.Hold

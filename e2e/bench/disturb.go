@@ -9,22 +9,18 @@ import (
 	"github.com/coordd/coordd/e2e/trial"
 )
 
-// beside measures puts alone, and then while other runs.
+// beside measures puts while other runs, and how much slower they are than before.
 func beside(puts load, other func(t *trial.T, s *side)) measure {
-	return func(t *trial.T, s *side) result { return puts.disturb(t, s, puts.drive(t, s), other) }
-}
-
-// disturb measures a load while other runs, and how much worse that is than quiet.
-func (l load) disturb(t *trial.T, s *side, quiet result, other func(t *trial.T, s *side)) result {
-	var lasted time.Duration
-	r := l.driveWhile(t, s, func() {
-		begin := time.Now()
-		other(t, s)
-		lasted = time.Since(begin)
-	})
-	r[took], r[slower] = lasted.Seconds(), r[p99]/quiet[p99]
-	r[lost] = 100 * max(0, 1-r[perSecond]/quiet[perSecond])
-	return r
+	return func(t *trial.T, s *side) result {
+		quiet, lasted := puts.drive(t, s), time.Duration(0)
+		r := puts.driveWhile(t, s, func() {
+			begin := time.Now()
+			other(t, s)
+			lasted = time.Since(begin)
+		})
+		r[took], r[slower] = lasted.Seconds(), r[p99]/quiet[p99]
+		return r
+	}
 }
 
 func defragment(t *trial.T, s *side) { trial.Must(s.client(t).Defragment(t, s.Members[0].ClientURL)) }

@@ -19,7 +19,16 @@ func writeGap(signal syscall.Signal) measure {
 		for _, m := range s.followers(t) {
 			go writeSteadily(t, s.only(m).client(t), acknowledged)
 		}
-		gap := longestGap(t, acknowledged, func() { leader.Signal(signal) })
+		t.Pause(500 * time.Millisecond)
+		for len(acknowledged) > 0 {
+			<-acknowledged
+		}
+		last, gap := time.Now(), time.Duration(0)
+		leader.Signal(signal)
+		for sent, signaled := last, time.Now(); !sent.After(signaled); last = time.Now() {
+			sent = receive(t, acknowledged)
+			gap = max(gap, time.Since(last))
+		}
 		leader.Kill()
 		launch(t, leader)
 		s.leader(t)
@@ -29,32 +38,14 @@ func writeGap(signal syscall.Signal) measure {
 
 // writeSteadily sends a write every 5 ms, without waiting for the previous ones.
 func writeSteadily(ctx context.Context, client *clientv3.Client, acknowledged chan<- time.Time) {
-	for ctx.Err() == nil {
+	for trial.Pause(ctx, 5*time.Millisecond) == nil {
 		sent := time.Now()
 		go func() {
 			if _, err := client.Put(ctx, "bench/gap", ""); err == nil {
 				acknowledged <- sent
 			}
 		}()
-		trial.Pause(ctx, 5*time.Millisecond)
 	}
-}
-
-// longestGap calls hurt after a while, and waits until a write that was sent after that is
-// acknowledged.
-func longestGap(t *trial.T, acknowledged <-chan time.Time, hurt func()) (gap time.Duration) {
-	t.Pause(500 * time.Millisecond)
-	for len(acknowledged) > 0 {
-		<-acknowledged
-	}
-	last := time.Now()
-	hurt()
-	hurtAt := time.Now()
-	for sent := last; !sent.After(hurtAt); last = time.Now() {
-		sent = receive(t, acknowledged)
-		gap = max(gap, time.Since(last))
-	}
-	return gap
 }
 
 // receive waits for a value, or ends the trial with its context.
@@ -78,6 +69,6 @@ func restart(t *trial.T, s *side) result {
 		t.Fatalf("a key is missing after a restart")
 	}
 	lasted := time.Since(begin)
-	s.rest(t)
-	return result{took: lasted.Seconds(), resident: s.resident(t)}
+	s.rest(t) // for the next measurement
+	return result{took: lasted.Seconds()}
 }

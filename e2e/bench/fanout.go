@@ -30,10 +30,9 @@ func putsBesideFronts(connections int) measure {
 		puts := paced(100, 50*time.Millisecond, putOf(keys))
 		s.duration *= 2
 		before := puts.drive(t, s)
-		watch(t, fronts, connections, perStream, 1, watchOfKey)
+		watch(t, fronts, connections, perStream, 1, keyAt)
 		s.only(slices.Concat(s.Members, fronts.Members)...).rest(t)
-		during := puts.drive(t, s)
-		return result{membersCPU: during[cpuPerOp], membersRatio: during[cpuPerOp] / before[cpuPerOp]}
+		return result{membersRatio: puts.drive(t, s)[cpuPerOp] / before[cpuPerOp]}
 	}
 }
 
@@ -48,8 +47,8 @@ func readsAtFront(keys int) measure {
 			r := loop(1000, 100, rangeOf(keys, false)).driveWhile(t, at, func() { busy = s.cpuDuring(t, s.duration) })
 			return (busy - idle).Seconds() * 1e6 / (r[perSecond] * s.duration.Seconds())
 		}
-		before, during := perRead(s.only(s.followers(t)[0])), perRead(front)
-		return result{membersCPU: during, membersRatio: during / before}
+		before := perRead(s.only(s.followers(t)[0]))
+		return result{membersRatio: perRead(front) / before}
 	}
 }
 
@@ -61,7 +60,7 @@ func eventsAtFront(t *trial.T, s *side) result {
 		directly = append(directly, one.apart(t, follower)[p99])
 		later = append(later, one.apart(t, front)[p99])
 	}
-	return result{lateDirectly: median(directly), p99: median(later), laterByFronts: median(later) - median(directly)}
+	return result{laterByFronts: median(later) - median(directly)}
 }
 
 // eventRate counts the events that one server in front sends. All watches are of one key, which is put again when all

@@ -16,11 +16,9 @@ const (
 	resident  figure = "resident, MB"      // anonymous memory
 	p50       figure = "p50, ms"
 	p99       figure = "p99, ms"
-	longest   figure = "longest, ms"
 	failed    figure = "failed, %"
 	took      figure = "took, s"
 	slower    figure = "p99 ÷ before"
-	lost      figure = "lost, %"
 	received  figure = "received ÷ store, %"
 	clientCPU figure = "client CPU/op, µs" // of this program
 	commits   figure = "commits/op"
@@ -34,16 +32,13 @@ const (
 
 	connMemory    figure = "memory/connection, kB" // the figures of -fanout
 	watchMemory   figure = "memory/watch, B"
-	membersCPU    figure = "members' CPU/op, µs" // without observers and proxies
-	membersRatio  figure = "members' CPU/op ÷ before"
-	lateDirectly  figure = "p99 at a follower, ms"
+	membersRatio  figure = "members' CPU/op ÷ before" // without observers and proxies
 	laterByFronts figure = "p99 later, ms"
 )
 
 // figures defines the order of output.
-var figures = []figure{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, slower, lost, received, resident, failed, clientCPU,
-	ofPeak, recovered, highWater, elections, leasesLost,
-	connMemory, watchMemory, membersCPU, membersRatio, lateDirectly, laterByFronts}
+var figures = []figure{perSecond, cpuPerOp, p50, p99, took, late, commits, slower, received, resident, failed, clientCPU,
+	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
 
 // result is one measurement.
 type result map[figure]float64
@@ -51,9 +46,7 @@ type result map[figure]float64
 // latencies adds the percentiles, and returns r.
 func (r result) latencies(all []time.Duration) result {
 	slices.Sort(all)
-	for f, of := range map[figure]float64{p50: 0.5, p99: 0.99, longest: 1} {
-		r[f] = all[min(int(of*float64(len(all))), len(all)-1)].Seconds() * 1000
-	}
+	r[p50], r[p99] = all[len(all)/2].Seconds()*1000, all[len(all)*99/100].Seconds()*1000
 	return r
 }
 

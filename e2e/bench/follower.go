@@ -40,14 +40,13 @@ func behind(keys int, observer bool) measure {
 		late.Kill()
 		each(keys/100, func(k int) *pb.RequestOp { return putOp(keyAt(k*100), value, 0) }).exhaust(t, s.only(leader))
 		t.Pause(2 * time.Second) // a flush of the store truncates the log
-		before, begin := carried(links), time.Now()
+		before := carried(links)
 		launch(t, late)
 		size := all.agree(t)
-		lasted := time.Since(begin)
 		if !strings.Contains(trial.Must(late.Output()), "received a store") {
 			t.Fatalf("the server caught up from the log, without a store")
 		}
-		return result{took: lasted.Seconds(), received: 100 * float64(carried(links)-before) / float64(size)}
+		return result{received: 100 * float64(carried(links)-before) / float64(size)}
 	}
 }
 

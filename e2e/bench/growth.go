@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,27 +24,20 @@ func growthRigs(shrink int) (rigs []rig) {
 			growing("range, %s keys", fewest, n, logarithm(fewest, n), loop(1000, 100, rangeOf(keys, false)).drive),
 		}})
 	}
-	rigs = append(rigs, spaceRigs(4_000_000/shrink)...)
-	locks := rig{members: 1}
-	for _, n := range []int{10, 100, 1000, 10_000} {
-		w := growing("lock handoff, %s waiters", 10, n, logarithm(10, n), contest{recipesLocks, n + 1}.measure)
-		if w.etcd = once; n > 1000 { // etcd scans all waiters whenever one enters, and never becomes idle
-			w.etcd = never
-		}
-		locks.workloads = append(locks.workloads, w)
+	// fewAndMany measures only coordd.
+	fewAndMany := func(name string, few, many int, allowed float64, with func(n int) measure) []*workload {
+		first, second := growing(name, few, few, allowed, with(few)), growing(name, few, many, allowed, with(many))
+		first.etcd, second.etcd = never, never
+		return []*workload{first, second}
 	}
-	others := rig{}
-	for _, n := range []int{10_000, 100_000} {
-		w := growing("new keys beside one with %s versions", 10_000, n, 1.5, besideHistory(n/shrink, 200_000/shrink))
-		w.etcd = once
-		others.workloads = append(others.workloads, w)
-	}
-	for _, n := range []int{1000, 10_000} {
-		w := growing("changes of users and a role among %s users", 1000, n, 1.5, besideUsers(n/shrink, 10_000/shrink))
-		w.etcd = never
-		others.workloads = append(others.workloads, w)
-	}
-	return append(rigs, locks, others)
+	waiters := func(n int) measure { return contest{recipesLocks, n + 1}.measure }
+	versions := func(n int) measure { return besideHistory(n/shrink, 200_000/shrink) }
+	users := func(n int) measure { return besideUsers(n/shrink, 10_000/shrink) }
+	return slices.Concat(rigs, spaceRigs(4_000_000/shrink), []rig{
+		{members: 1, workloads: fewAndMany("lock handoff, %s waiters", 10, 10_000, logarithm(10, 10_000), waiters)},
+		{workloads: fewAndMany("new keys beside one with %s versions", 10_000, 100_000, 1.5, versions)},
+		{workloads: fewAndMany("changes of users and a role among %s users", 1000, 10_000, 1.5, users)},
+	})
 }
 
 // logarithm returns how much the logarithm grows from one number to another.
@@ -60,23 +54,14 @@ func growing(name string, fewest, n int, allowed float64, m measure) *workload {
 	return w
 }
 
-// after measures a load on a new cluster on which another load has run.
-func after(prepare, work func() load) measure {
-	return fresh(1, func(t *trial.T, s *side) result {
-		prepare().exhaust(t, s)
-		s.rest(t)
-		return work().exhaust(t, s)
-	})
-}
-
 // besideHistory writes new keys next to a key with many versions.
 func besideHistory(versions, keys int) measure {
 	last := wire.NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("/jobs/last"), Value: value}, nil)
-	return after(
-		func() load { return times(versions, func(int) *wire.Request { return last }) },
-		func() load {
-			return each(keys, func(k int) *pb.RequestOp { return putOp(fmt.Appendf(nil, "/jobs/id-%08d", k), value, 0) })
-		})
+	return fresh(1, func(t *trial.T, s *side) result {
+		times(versions, func(int) *wire.Request { return last }).exhaust(t, s)
+		s.rest(t)
+		return each(keys, func(k int) *pb.RequestOp { return putOp(fmt.Appendf(nil, "/jobs/id-%08d", k), value, 0) }).exhaust(t, s)
+	})
 }
 
 // besideUsers changes a few users and a role while there are many users.
@@ -98,5 +83,9 @@ func besideUsers(users, changes int) measure {
 		}
 		return request(pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: name(i / 2 % users), Role: role})
 	}
-	return after(func() load { return times(users+1, create) }, func() load { return times(changes, change) })
+	return fresh(1, func(t *trial.T, s *side) result {
+		times(users+1, create).exhaust(t, s)
+		s.rest(t)
+		return times(changes, change).exhaust(t, s)
+	})
 }

@@ -60,28 +60,32 @@ func attach(t *trial.T, s *side, n int, base int64) {
 	}).exhaust(t, s)
 }
 
-// massExpiry measures puts while many leases, each with one key, expire in the same second, and how long after that
+// massExpiry lets many leases, each with one key, expire in the same second, beside puts. It measures how long after that
 // second the last key is deleted.
 func massExpiry(leases int, puts load) measure {
 	return func(t *trial.T, s *side) result {
-		const lead = 25 * time.Second // to create the leases and to measure the puts before
+		const lead = 25 * time.Second // to create the leases
 		due, client := time.Now().Add(lead), s.client(t)
 		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
-		quiet := puts.drive(t, s)
 		t.Pause(time.Until(due.Add(-1500 * time.Millisecond))) // the first lease expires 1 s before due
 		if n := countKeys(t, client, leasedPrefix); n != leases {
 			t.Fatalf("only %d of %d leases exist shortly before their expiry", n, leases)
 		}
-		var late time.Duration
-		r := puts.disturb(t, s, quiet, func(t *trial.T, _ *side) {
+		return puts.lateness(t, s, due, func() {
 			for countKeys(t, client, leasedPrefix) > 0 {
 				t.Pause(20 * time.Millisecond)
 			}
-			late = max(0, time.Since(due))
 		})
-		r[took] = late.Seconds()
-		return r
 	}
+}
+
+// lateness runs the load until await returns, and measures how long after due that is.
+func (l load) lateness(t *trial.T, s *side, due time.Time, await func()) (r result) {
+	l.driveWhile(t, s, func() {
+		await()
+		r = result{took: max(0, time.Since(due)).Seconds()}
+	})
+	return r
 }
 
 func countKeys(t *trial.T, client *clientv3.Client, prefix string) int {

@@ -40,7 +40,6 @@ type client struct {
 	revision int64  // of its last write
 
 	latencies []time.Duration // of the counted requests
-	failures  int
 }
 
 // running is a load in progress.
@@ -50,6 +49,7 @@ type running struct {
 	group         errgroup.Group
 	insists       bool // repeat requests that the server refused without executing them
 	counting, end atomic.Bool
+	failures      atomic.Int64 // of the counted requests
 }
 
 // start connects to the members in turn and starts the clients. With all, they count every
@@ -119,7 +119,7 @@ func (r *running) answered(c *client) error {
 	if r.counting.Load() {
 		c.latencies = append(c.latencies, time.Since(c.call.Begun))
 		if !good {
-			c.failures++
+			r.failures.Add(1)
 		}
 	}
 	if !good || r.check == nil {
@@ -144,7 +144,7 @@ func (l load) driveWhile(t *trial.T, s *side, other func()) result {
 	end := s.usage(t)
 	r.end.Store(true)
 	t.Check(r.group.Wait())
-	return r.result(t, s, begin, end)
+	return r.result(t, begin, end)
 }
 
 // exhaust runs the load until its clients have nothing left to do.
@@ -152,7 +152,7 @@ func (l load) exhaust(t *trial.T, s *side) result {
 	begin := s.usage(t)
 	r := l.start(t, s, true)
 	t.Check(r.group.Wait())
-	found := r.result(t, s, begin, s.usage(t))
+	found := r.result(t, begin, s.usage(t))
 	if found[failed] > 0 {
 		t.Fatalf("%.2g %% of the requests failed", found[failed])
 	}
@@ -160,12 +160,11 @@ func (l load) exhaust(t *trial.T, s *side) result {
 }
 
 // result summarizes the requests counted between two moments.
-func (r *running) result(t *trial.T, s *side, begin, end usage) result {
+func (r *running) result(t *trial.T, begin, end usage) result {
 	var all []time.Duration
-	failures := 0
+	failures := int(r.failures.Load())
 	for _, c := range r.all {
 		all = append(all, c.latencies...)
-		failures += c.failures
 	}
 	if len(all) == 0 { // no request was answered: use the whole time as the only latency
 		all = append(all, end.at.Sub(begin.at))
@@ -175,7 +174,6 @@ func (r *running) result(t *trial.T, s *side, begin, end usage) result {
 	}
 	found := end.since(begin, (len(all)-failures)*max(1, r.counts))
 	found[failed] = 100 * float64(failures) / float64(len(all))
-	found[resident] = s.resident(t)
 	return found.latencies(all)
 }
 

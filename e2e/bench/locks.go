@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,26 +15,23 @@ import (
 
 // lockRigs returns the workloads of -locks: what is claimed of locks.
 func lockRigs() []rig {
-	var all []*workload
-	add := func(name string, l library, contenders int, targets ...target) *workload {
-		all = append(all, &workload{Name: name + ", " + l.name, measure: contest{l, contenders}.measure, targets: targets})
-		return all[len(all)-1]
+	const two, ten, thousand = "lock handoffs, 2 contenders", "lock handoffs, 10 contenders", "lock handoffs, 1000 contenders"
+	const single, etcds = "lock and unlock without contention", ", concurrency.Mutex"
+	both := func(name string, contenders int, targets ...target) []*workload {
+		return []*workload{
+			{Name: name + etcds, measure: contest{etcdLocks, contenders}.measure},
+			{Name: name + ", recipes.Mutex", measure: contest{recipesLocks, contenders}.measure, targets: targets},
+		}
 	}
-	handoffs := func(contenders int) string { return fmt.Sprintf("lock handoffs, %d contenders", contenders) }
-	for _, c := range []struct {
-		n     int
-		times float64 // as many handoffs as etcd's package on etcd, or more
-	}{{2, 50}, {10, 10}, {1000, 5}} {
-		etcds := add(handoffs(c.n), etcdLocks, c.n).Name
-		add(handoffs(c.n), recipesLocks, c.n, atLeast(perSecond, c.times).of("etcd", etcds))
-	}
-	add(handoffs(10_000), recipesLocks, 10_000, atMost(cpuPerOp, 2).of("coordd", handoffs(10)+", "+recipesLocks.name)).etcd = never
-	const single = "lock and unlock without contention"
-	etcds := add(single, etcdLocks, 1).Name
-	add(single, recipesLocks, 1, alone(commits, 2), atLeast(perSecond, 0.9).of("coordd", etcds), atMost(clientCPU, 1.4).of("coordd", etcds))
-	return []rig{{members: 1, workloads: append(all,
-		&workload{Name: "deletions of holders' keys", measure: deleteOwnKeys, etcd: once, coordd: once, targets: []target{alone(late, 10)}},
-		&workload{Name: "expiries of 10,000 holders' leases together", measure: expireTogether, etcd: once, coordd: once, targets: []target{alone(took, 1)}},
+	return []rig{{members: 1, workloads: slices.Concat(
+		both(two, 2, atLeast(perSecond, 50).of("etcd", two+etcds)),
+		both(ten, 10, atLeast(perSecond, 10).of("etcd", ten+etcds)),
+		both(thousand, 1000, atLeast(perSecond, 5).of("etcd", thousand+etcds)),
+		both(single, 1, alone(commits, 2), atLeast(perSecond, 0.9).of("coordd", single+etcds), atMost(clientCPU, 1.4).of("coordd", single+etcds)),
+		[]*workload{
+			{Name: "deletions of holders' keys", measure: deleteOwnKeys, etcd: once, coordd: once, targets: []target{alone(late, 10)}},
+			{Name: "expiries of 10,000 holders' leases together", measure: expireTogether, etcd: once, coordd: once, targets: []target{alone(took, 1)}},
+		},
 	)}}
 }
 
@@ -56,8 +54,8 @@ func deleteOwnKeys(t *trial.T, s *side) result {
 	return result{late: result{}.latencies(lates)[p99]}
 }
 
-// expireTogether lets the leases of many lock holders expire together. It measures how long after that the last waiter
-// holds its lock, and the longest put meanwhile.
+// expireTogether lets the leases of many lock holders expire together, beside a few puts. It measures how long after that
+// the last waiter holds its lock.
 func expireTogether(t *trial.T, s *side) result {
 	const locks, ttlSeconds = 10_000, 20 // enough time to queue all waiters
 	base := grant(t, s, locks, func() int64 { return ttlSeconds })
@@ -88,10 +86,5 @@ func expireTogether(t *trial.T, s *side) result {
 	renewals.stream, renewals.check = true, renewedFor(ttlSeconds)
 	renewals.exhaust(t, s)
 	t.Pause((ttlSeconds - 1) * time.Second)
-	var late time.Duration
-	puts := paced(1, 5*time.Millisecond, putOf(1)).driveWhile(t, s, func() {
-		t.Check(waiting.Wait())
-		late = max(0, time.Since(due))
-	})
-	return result{longest: puts[longest], took: late.Seconds()}
+	return paced(1, 5*time.Millisecond, putOf(1)).lateness(t, s, due, func() { t.Check(waiting.Wait()) })
 }

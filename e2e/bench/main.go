@@ -35,8 +35,7 @@ type bench struct {
 
 func run(t *trial.T) {
 	b := &bench{etcd: side{name: "etcd"}, coordd: side{name: "coordd"}, only: *regexp.MustCompile("")}
-	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure")
-	flag.StringVar(&b.etcd.program, "etcd", cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "the etcd to compare with; or ETCD in the environment")
+	b.etcd.program, b.coordd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "bin/coordd"
 	flag.IntVar(&b.pairs, "pairs", 5, "how often each side is measured")
 	flag.DurationVar(&b.coordd.duration, "duration", 2*time.Second, "length of one measurement")
 	flag.TextVar(&b.only, "run", &b.only, "measure only workloads whose names match this regular expression")

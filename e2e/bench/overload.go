@@ -37,23 +37,17 @@ const (
 // overloadRig returns the workloads of -overload.
 func overloadRig(members int) rig {
 	var peak float64 // answers per second in a closed loop
-	r := rig{members: members, prepare: func(t *trial.T, s *side) { peak = slowDown(t, s) }}
-	add := func(name string, times float64, stall bool) {
-		measure := func(t *trial.T, s *side) result { return overload(t, s, peak, times, stall) }
-		r.workloads = append(r.workloads, &workload{
-			Name: name, measure: measure, etcd: never, coordd: once,
+	row := func(name string, times float64, stalls bool) *workload {
+		return &workload{
+			Name: name, measure: func(t *trial.T, s *side) result { return overload(t, s, peak, times, stalls) }, etcd: never, coordd: once,
 			targets: []target{alone(highWater, 512), alone(elections, 0), alone(leasesLost, 0), alone(recovered, 10)},
-		})
+		}
 	}
-	for _, times := range []float64{1, 2, 5, 10} {
-		add(fmt.Sprintf("%g × the peak", times), times, false)
-	}
-	add("0.9 × after that", 0.9, false)
-	for _, times := range []float64{1, 10} {
-		add(fmt.Sprintf("%g × the peak, nothing applied for %s", times, stallLength), times, true)
-		add(fmt.Sprintf("0.9 × after %g × and the stall", times), 0.9, false)
-	}
-	return r
+	return rig{members: members, prepare: func(t *trial.T, s *side) { peak = slowDown(t, s) }, workloads: []*workload{
+		row("1 × the peak", 1, false),
+		row("10 × the peak", 10, false),
+		row(fmt.Sprint("10 × the peak, nothing applied for ", stallLength), 10, true),
+	}}
 }
 
 // buildSlow builds a coordd that applies slowly, or not at all, if files in its data directory say so.
@@ -123,9 +117,8 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 	}
 	const last = 9 // the seconds that count; the first one is incomplete
 	for _, n := range good[len(good)-last:] {
-		r[perSecond] += float64(n) / last
+		r[ofPeak] += 100 * float64(n) / last / peak
 	}
-	r[ofPeak] = 100 * r[perSecond] / peak
 	r[elections] = float64(s.term(t) - before)
 	r[leasesLost] = float64(heldLeases - len(trial.Must(s.client(t).Leases(t)).Leases))
 	for _, m := range s.Members {

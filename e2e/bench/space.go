@@ -45,8 +45,7 @@ func belowLimits(n, keys int) measure {
 		})
 	}
 	return func(t *trial.T, s *side) result {
-		before, found := below(0).apart(t, s), below(n).apart(t, s)
-		found[membersRatio] = found[cpuPerOp] / before[cpuPerOp]
-		return found
+		before := below(0).apart(t, s)
+		return result{membersRatio: below(n).apart(t, s)[cpuPerOp] / before[cpuPerOp]}
 	}
 }

@@ -33,9 +33,6 @@ func (s *side) usage(t *trial.T) usage {
 
 // since returns what each of n operations used between two moments.
 func (u usage) since(begin usage, n int) result {
-	if n == 0 {
-		return result{}
-	}
 	each := func(d time.Duration) float64 { return d.Seconds() * 1e6 / float64(n) }
 	return result{
 		perSecond: float64(n) / u.at.Sub(begin.at).Seconds(),

@@ -23,20 +23,17 @@ type watchers struct {
 	latencies []time.Duration
 }
 
-// sharing is how many streams usually share a connection.
-const sharing = 10
-
-// watch opens the streams, creates the watches that of returns, and waits until all are confirmed. The watches end with
+// watch opens the streams, watches the keys that keyOf returns, and waits until all are confirmed. The watches end with
 // the trial.
-func watch(t *trial.T, s *side, streams, perStream, perConn int, of func(i int) *pb.WatchCreateRequest) *watchers {
+func watch(t *trial.T, s *side, streams, perStream, perConn int, keyOf func(i int) []byte) *watchers {
 	w := &watchers{done: make(chan error, streams+1), missing: streams * perStream}
 	for first := 0; first < streams; first += perConn {
 		conn := s.dial(t, first/perConn)
 		for i := first; i < min(first+perConn, streams); i++ {
 			call := &wire.Call{Stream: true}
 			for j := range perStream {
-				create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: of(i*perStream + j)}}
-				conn.Send(call, wire.NewRequest(pb.Watch_Watch_FullMethodName, create, nil), nil)
+				create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: keyOf(i*perStream + j)}}
+				conn.Send(call, wire.NewRequest(pb.Watch_Watch_FullMethodName, &pb.WatchRequest{RequestUnion: create}, nil), nil)
 			}
 		}
 		go func() { w.done <- w.receive(conn) }()
@@ -44,9 +41,6 @@ func watch(t *trial.T, s *side, streams, perStream, perConn int, of func(i int) 
 	t.Check(<-w.done)
 	return w
 }
-
-// watchOfKey returns the watch of the i-th key.
-func watchOfKey(i int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: keyAt(i)} }
 
 // receive counts what the streams of a connection receive.
 func (w *watchers) receive(conn *wire.Conn) error {
@@ -100,8 +94,9 @@ type events struct {
 
 // measure puts the key again each time all watches have received the event.
 func (e events) measure(t *trial.T, s *side) result {
+	const perConn = 10
 	key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
-	w := watch(t, s, e.streams, e.perStream, sharing, func(int) *pb.WatchCreateRequest { return &pb.WatchCreateRequest{Key: []byte(key)} })
+	w := watch(t, s, e.streams, e.perStream, perConn, func(int) []byte { return []byte(key) })
 	client := cmp.Or(e.puts, s).client(t)
 	rounds := func(d time.Duration) {
 		for begin := time.Now(); time.Since(begin) < d; {
@@ -119,25 +114,12 @@ func (e events) measure(t *trial.T, s *side) result {
 	return s.usage(t).since(begin, len(w.latencies)).latencies(w.latencies)
 }
 
-// besideWatches measures puts while other parts of the key space are watched.
-func besideWatches(puts load, watches int) measure {
-	return func(t *trial.T, s *side) result {
-		const perStream = 100
-		watch(t, s, watches/perStream, perStream, sharing, func(i int) *pb.WatchCreateRequest {
-			prefix := fmt.Sprintf("bench/w/%06d/", i)
-			return &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefix[:len(prefix)-1] + "0")}
-		})
-		return puts.drive(t, s)
-	}
-}
-
 // idleWatches measures what a new member needs for connections with watches, all of different keys, that receive nothing.
 func idleWatches(connections, perConn int) measure {
 	return fresh(1, func(t *trial.T, s *side) result {
-		before, begin := s.resident(t), s.usage(t)
-		watch(t, s, connections, perConn, 1, watchOfKey)
-		cpu := s.usage(t).since(begin, connections*perConn)[cpuPerOp]
+		before := s.resident(t)
+		watch(t, s, connections, perConn, 1, keyAt)
 		s.rest(t)
-		return result{cpuPerOp: cpu, resident: s.resident(t) - before}
+		return result{resident: s.resident(t) - before}
 	})
 }

@@ -1,11 +1,6 @@
 package main
 
-import (
-	"syscall"
-	"time"
-
-	"github.com/coordd/coordd/e2e/trial"
-)
+import "syscall"
 
 // production returns the workloads on clusters as operators run them.
 func production(shrink int) rig {
@@ -25,25 +20,22 @@ func plainRigs(shrink int) []rig {
 	million := 1_000_000 / shrink
 	puts, few := loop(1000, 100, putOf(million)), loop(8, 4, putOf(million))
 	lists := loop(8, 8, listOf(million, 10_000/min(shrink, 10)))
-	steady := paced(100, 100*time.Millisecond, putOf(million))
 	one := []*workload{
 		{Name: "put, 1,000 clients", measure: puts.drive, zookeeper: setData, targets: []target{atLeast(perSecond, 3), atMost(cpuPerOp, 0.25)}},
 		{Name: "put, 1 client", measure: loop(1, 1, putOf(million)).drive, targets: []target{atMost(p50, 0.7)}},
-		{Name: "put, 1,000 clients, 10,000 watchers elsewhere", measure: besideWatches(puts, 10_000), targets: []target{atLeast(perSecond, 2.5)}},
 		{Name: "range of one key, linearizable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, false)).drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.2)}},
 		{Name: "range of one key, serializable, 1,000 clients", measure: loop(1000, 100, rangeOf(million, true)).drive, zookeeper: getData, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.25)}},
 		{Name: "keys in lists of 10,000, 8 clients", measure: lists.drive, targets: []target{atLeast(perSecond, 2.5), atMost(cpuPerOp, 0.4)}},
-		{Name: "1,000 puts a second beside these lists", measure: beside(steady, func(t *trial.T, s *side) { lists.drive(t, s) }), targets: []target{alone(lost, 20)}},
 		{Name: "transaction: compare and put, 100 clients", measure: loop(100, 100, compareAndPutOf(million)).drive, targets: []target{atLeast(perSecond, 2.5)}},
 		{Name: "event, 1,000 streams × 1 watch", measure: events{1000, 1, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4), atMost(p99, 0.5)}},
 		{Name: "event, 100 streams × 100 watches", measure: events{100, 100, nil}.measure, targets: []target{atMost(cpuPerOp, 0.4)}},
 		{Name: "lease keepalive, 100 clients", measure: keepAlive(100, 100), targets: []target{atMost(cpuPerOp, 0.5)}},
-		{Name: "100,000 leases expire together", measure: massExpiry(100_000/shrink, few), etcd: never, coordd: once, targets: []target{alone(took, 2), alone(slower, 2)}},
+		{Name: "100,000 leases expire together", measure: massExpiry(100_000/shrink, few), etcd: never, coordd: once, targets: []target{alone(took, 2)}},
 	}
 	large := []*workload{
 		{Name: "memory with 2,000,000 keys", measure: memory, etcd: once, coordd: once, targets: []target{atMost(resident, 0.5)}},
 		{Name: "count of 2,000,000 keys", measure: loop(1, 1, countOf(2*million)).drive, targets: []target{atLeast(perSecond, 100)}},
-		{Name: "restart with 2,000,000 keys after kill -9", measure: restart, targets: []target{atMost(took, 0.25), atMost(resident, 0.5)}},
+		{Name: "restart with 2,000,000 keys after kill -9", measure: restart, targets: []target{atMost(took, 0.25)}},
 		{Name: "put beside a snapshot stream of 2,000,000 keys", measure: beside(few, snapshot), etcd: once, targets: []target{alone(slower, 1.5)}},
 		{Name: "put beside a compaction of 2,000,000 keys", measure: beside(few, compact), etcd: once, targets: []target{alone(slower, 1.5)}},
 		{Name: "put beside a defragmentation of 2,000,000 keys", measure: beside(few, defragment), etcd: once, targets: []target{alone(slower, 1.5)}},

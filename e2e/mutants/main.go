@@ -25,9 +25,6 @@ func main() {
 	only := regexp.MustCompile("")
 	flag.TextVar(only, "run", only, "only mutants whose names match this regular expression")
 	list := flag.Bool("list", false, "list the mutants and try none")
-	h := hunter{root: "."}
-	flag.DurationVar(&h.timeout, "timeout", 20*time.Second, "a test that hangs for this long has failed")
-	flag.IntVar(&h.atOnce, "j", 2, "number of mutants that are tried at a time")
 	file := flag.String("json", "", "write the results to this file, for other programs")
 	flag.Parse()
 	chosen := slices.DeleteFunc(all(), func(m mutant) bool { return !only.MatchString(m.Name) })
@@ -38,7 +35,7 @@ func main() {
 		return
 	}
 	trial.Main(func(t *trial.T) {
-		results := h.hunt(t, os.Stdout, chosen)
+		results := hunter{root: ".", timeout: 20 * time.Second}.hunt(t, os.Stdout, chosen)
 		if *file != "" {
 			t.Check(os.WriteFile(*file, trial.Must(json.MarshalIndent(results, "", "  ")), 0o644))
 		}

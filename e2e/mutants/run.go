@@ -18,11 +18,12 @@ import (
 type hunter struct {
 	root    string        // of the module
 	timeout time.Duration // for a test that hangs, in addition to slowdown times its usual duration
-	atOnce  int           // number of mutants that are tried at a time
 }
 
-// slowdown is how much longer a test may take because others run at the same time.
-const slowdown = 4
+const (
+	atOnce   = 2 // number of mutants that are tried at a time
+	slowdown = 4 // how much longer a test may take because others run at the same time
+)
 
 // hunt first runs the tests without mutants, which must pass. Then it tries each mutant and prints a line to w, concurrently.
 func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
@@ -39,7 +40,6 @@ func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
 		}
 	}
 	results := make([]result, len(mutants))
-	atOnce := max(h.atOnce, 1)
 	t.Each(atOnce, func(first int) {
 		for i := first; i < len(mutants); i += atOnce {
 			m, o := mutants[i], outcome{verdict: notTried}

@@ -12,15 +12,10 @@
 package main
 
 import (
-	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"text/tabwriter"
 
 	"github.com/coordd/coordd/e2e/trial"
@@ -28,18 +23,10 @@ import (
 )
 
 func main() {
-	only := regexp.MustCompile("")
-	bin := flag.String("bin", "bin", "folder of the executables coordd and coordctl")
-	server := flag.String("server", "", "another server to test, with etcd's flags (default: coordd in the folder of -bin)")
-	flag.TextVar(only, "run", only, "run only the experiments whose names match this regular expression")
-	locks := flag.Int("trials", 100, "locks in each experiment")
-	flag.Parse()
 	trial.Main(func(t *trial.T) {
-		chosen := slices.DeleteFunc(arms(*locks), func(a *arm) bool { return !only.MatchString(a.name) })
-		p := programs{server: cmp.Or(*server, filepath.Join(*bin, "coordd")), ctl: filepath.Join(*bin, "coordctl")}
-		dir := trial.Must(os.MkdirTemp("", "coordd-prove-"))
-		prove(t, p, dir, chosen)
-		if !tabulate(os.Stdout, chosen) {
+		all, dir := arms(100), trial.Must(os.MkdirTemp("", "coordd-prove-"))
+		prove(t, "bin", dir, all)
+		if !tabulate(os.Stdout, all) {
 			t.Fatalf("an experiment differs from the expectation; logs: %s", dir)
 		}
 		os.RemoveAll(dir)
@@ -80,9 +67,9 @@ const (
 	steadyTTLSeconds  = 600 // of holders without faults
 )
 
-// prove runs the arms concurrently. They share a cluster.
-func prove(t *trial.T, p programs, dir string, arms []*arm) {
-	s := newStage(t, p, dir, 3)
+// prove runs the arms concurrently. They share a cluster. bin is the folder of coordd and coordctl.
+func prove(t *trial.T, bin, dir string, arms []*arm) {
+	s := newStage(t, bin, dir, 3)
 	t.Each(len(arms), func(i int) { arms[i].try(t, s, fmt.Sprint("arm", i)) })
 }
 

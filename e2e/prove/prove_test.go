@@ -22,11 +22,10 @@ func TestArms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := programs{server: filepath.Join(bin, "coordd"), ctl: filepath.Join(bin, "coordctl")}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	all, dir := arms(8), t.TempDir()
-	err = trial.Run(ctx, func(t *trial.T) { prove(t, p, dir, all) })
+	err = trial.Run(ctx, func(t *trial.T) { prove(t, bin, dir, all) })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 // the resource refuses. Without epoch, it deletes the epoch that the restored store has raised.
 func restore(epoch bool) experiment {
 	return func(t *trial.T, of *stage, name string, n int, _ int64) int {
-		s, counters := newStage(t, of.programs, of.in(name), 1), make([]counter, n)
+		s, counters := newStage(t, of.bin, of.in(name), 1), make([]counter, n)
 		s.backUp(t)
 		for range 3 {
 			if s.lockAndRead(t, counters) > 0 {
@@ -45,7 +45,7 @@ func (s *stage) lockAndRead(t *trial.T, counters []counter) int {
 }
 
 func (s *stage) backUp(t *trial.T) {
-	t.Command(s.access, s.ctl, "--endpoints", s.store.Members[0].ClientURL, "snapshot", "save", s.in("backup"))
+	t.Command(s.access, s.bin+"/coordctl", "--endpoints", s.store.Members[0].ClientURL, "snapshot", "save", s.in("backup"))
 }
 
 // restore stops the only member and starts it again with the backup.
@@ -53,7 +53,7 @@ func (s *stage) restore(t *trial.T) {
 	m := s.store.Members[0]
 	m.Kill()
 	t.Check(os.Rename(m.DataDir, s.in("before")))
-	t.Command(s.access, s.ctl, "snapshot", "restore", s.in("backup"), "--data-dir", m.DataDir, "--name", m.Name,
+	t.Command(s.access, s.bin+"/coordctl", "snapshot", "restore", s.in("backup"), "--data-dir", m.DataDir, "--name", m.Name,
 		"--initial-advertise-peer-urls", m.PeerURL, "--initial-cluster", m.Name+"="+m.PeerURL, "--initial-cluster-token", "e2e")
 	t.Check(m.Start())
 	t.Check(m.AwaitReady(t))
@@ -62,7 +62,7 @@ func (s *stage) restore(t *trial.T) {
 // restoreUnderLoad restores a backup while two holders of each lock take turns to write. A violation is a lost update.
 // The experiment fails if the holders of a lock cannot write afterwards, even with the longest leases.
 func restoreUnderLoad(t *trial.T, of *stage, name string, n int, ttlSeconds int64) int {
-	s, counters := newStage(t, of.programs, of.in(name), 1), make([]counter, n)
+	s, counters := newStage(t, of.bin, of.in(name), 1), make([]counter, n)
 	client, options := newClient(t, s.store.Endpoints()), &recipes.SessionOptions{TTLSeconds: ttlSeconds}
 	for i := range 2 * n {
 		go func() {

@@ -13,23 +13,20 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// programs are the executables that the arms run.
-type programs struct{ server, ctl string }
-
 // stage is a cluster with its files.
 type stage struct {
-	programs
+	bin    string // folder of coordd and coordctl
 	dir    string
 	store  *cluster.Cluster
 	access []string // variables of coordctl
 }
 
 // newStage starts a new cluster in a folder, which it creates. The cluster ends with the trial.
-func newStage(t *trial.T, p programs, dir string, size int) *stage {
+func newStage(t *trial.T, bin, dir string, size int) *stage {
 	t.Check(os.MkdirAll(dir, 0o700))
-	store := trial.Must(cluster.Start(t, cluster.Spec{Program: p.server, Size: size, Dir: dir}))
+	store := trial.Must(cluster.Start(t, cluster.Spec{Program: filepath.Join(bin, "coordd"), Size: size, Dir: dir}))
 	t.Cleanup(store.Kill)
-	return &stage{p, dir, store, trial.Must(cluster.Environ(dir))}
+	return &stage{bin, dir, store, trial.Must(cluster.Environ(dir))}
 }
 
 // in returns a path in the stage's folder.
