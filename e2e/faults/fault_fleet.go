@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -69,10 +67,8 @@ func (l *Lab) machineOf(m *pb.Member) *server {
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
 func (l *Lab) keepVoters(t *trial.T) {
 	voters := coordv1.NewVotersClient(l.first[0].admin.ActiveConnection())
-	t.Check(insist(t, func(ctx context.Context) error {
-		_, err := voters.Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))})
-		return err
-	}))
+	policy := &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))}
+	t.Check(insist(t, func(t *trial.T) { trial.Must(voters.Keep(t, policy)) }))
 	l.awaitVoters(0)
 }
 
@@ -80,23 +76,16 @@ func (l *Lab) keepVoters(t *trial.T) {
 // takes too long, it complains and returns nil.
 func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
 	turn := 0
-	l.check(insist(lasting(replacement), func(ctx context.Context) error {
+	l.check(insist(lasting(replacement), func(t *trial.T) {
 		turn++
-		list, err := l.first[turn%len(l.first)].admin.MemberList(ctx)
-		if err != nil {
-			return err
+		listed := trial.Must(l.first[turn%len(l.first)].admin.MemberList(t)).Members
+		if len(listed) != l.Members || slices.ContainsFunc(listed, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {
+			t.Fatalf("the fleet does not have %d voters without %x, but %v", l.Members, lost, listed)
 		}
-		unwanted := func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }
-		if len(list.Members) != l.Members || slices.ContainsFunc(list.Members, unwanted) {
-			return fmt.Errorf("the fleet does not have %d voters without %x, but %v", l.Members, lost, list.Members)
+		for _, v := range listed {
+			trial.Must(l.machineOf(v).admin.MemberList(t))
 		}
-		for _, v := range list.Members {
-			if _, err := l.machineOf(v).admin.MemberList(ctx); err != nil {
-				return err
-			}
-		}
-		voters = list.Members
-		return nil
+		voters = listed
 	}))
 	return voters
 }

@@ -67,8 +67,7 @@ func restartLoop(s *server) func() {
 // refuse to start, and joins as a new member after the old one was removed.
 func wipe(s *server) func() {
 	l := s.lab
-	s.expectEnd()
-	s.Kill()
+	s.end()
 	s.removeData()
 	return func() {
 		l.check(s.Start())

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -14,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // Verdict is the result of one checker for a run.
@@ -90,12 +90,10 @@ func judgeJournal(j *journal, events []history.Event) []Verdict {
 
 // awaitNone waits until no key with a prefix remains.
 func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
-	return insist(ctx, func(ctx context.Context) error {
-		resp, err := l.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if err == nil && resp.Count > 0 {
-			return fmt.Errorf("%d keys below %s still exist", resp.Count, prefix)
+	return insist(ctx, func(t *trial.T) {
+		if n := trial.Must(l.client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count; n > 0 {
+			t.Fatalf("%d keys below %s still exist", n, prefix)
 		}
-		return err
 	})
 }
 
@@ -106,14 +104,14 @@ func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
 	var wrong []string
 	for _, s := range l.servers() {
 		var hash *clientv3.HashKVResponse
-		var store *clientv3.GetResponse
-		var alarms *clientv3.AlarmResponse
-		if err := insist(ctx, func(ctx context.Context) error {
-			var errs [3]error
-			hash, errs[0] = s.admin.HashKV(ctx, s.ClientURL, last)
-			store, errs[1] = s.admin.Get(ctx, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last))
-			alarms, errs[2] = s.admin.AlarmList(ctx)
-			return errors.Join(errs[:]...)
+		var found []string
+		if err := insist(ctx, func(t *trial.T) {
+			hash = trial.Must(s.admin.HashKV(t, s.ClientURL, last))
+			store := trial.Must(s.admin.Get(t, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last)))
+			found = compareState(events, store)
+			if alarms := trial.Must(s.admin.AlarmList(t)).Alarms; len(alarms) > 0 {
+				found = append(found, fmt.Sprint("it has the alarms ", alarms))
+			}
 		}); err != nil {
 			wrong = append(wrong, fmt.Sprintf("%s: read at revision %d: %v", s.Name, last, err))
 			continue
@@ -122,11 +120,7 @@ func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
 		from := max(1, hash.CompactRevision)
 		past, _ := history.RecordAfter(ctx, s.admin, "", from-1).Until(last) // Watched reports what is missing
 		kept := events[slices.IndexFunc(events, func(ev history.Event) bool { return ev.Revision >= from }):]
-		found := append(compareState(events, store), history.Watched(kept, past, "")...)
-		if len(alarms.Alarms) > 0 {
-			found = append(found, fmt.Sprint("it has the alarms ", alarms.Alarms))
-		}
-		wrong = append(wrong, about(s.Name, found)...)
+		wrong = append(wrong, about(s.Name, append(found, history.Watched(kept, past, "")...))...)
 	}
 	if len(hashes) > 1 {
 		wrong = append(wrong, fmt.Sprintf("hashes at revision %d differ: %v", last, hashes))

@@ -63,9 +63,9 @@ func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 	l.observer = l.launch(t, false, trial.Must(l.cluster.Observer(flags...)))[0]
 	t.Check(l.cluster.EnableUsers(t, grpc.WithContextDialer(l.connect)))
 	for _, s := range l.servers() {
-		s.admin = l.dial(t, s)
+		s.admin = l.dial(t, s.ClientURL)
 	}
-	l.client = l.dial(t, l.first...)
+	l.client = l.dial(t, l.cluster.Endpoints()...)
 	if l.Fleet {
 		l.keepVoters(t)
 	}
@@ -101,18 +101,11 @@ func (l *Lab) launch(t *trial.T, withDisks bool, members ...*cluster.Member) (se
 // servers returns the initial members and the observer.
 func (l *Lab) servers() []*server { return append(slices.Clone(l.first), l.observer) }
 
-// dial returns a client on the users' host that connects to these servers. It ends with the trial.
-func (l *Lab) dial(t *trial.T, servers ...*server) *clientv3.Client {
-	client := trial.Must(newClient(endpoints(servers), grpc.WithContextDialer(l.connect)))
+// dial returns a client on the users' host that connects to these endpoints. It ends with the trial.
+func (l *Lab) dial(t *trial.T, endpoints ...string) *clientv3.Client {
+	client := trial.Must(newClient(endpoints, grpc.WithContextDialer(l.connect)))
 	t.Cleanup(func() { go client.Close() }) // it may wait for responses until the network is closed
 	return client
-}
-
-func endpoints(servers []*server) (urls []string) {
-	for _, s := range servers {
-		urls = append(urls, s.ClientURL)
-	}
-	return urls
 }
 
 func newClient(endpoints []string, opts ...grpc.DialOption) (*clientv3.Client, error) {
@@ -163,10 +156,10 @@ func within(ctx context.Context, d time.Duration) context.Context {
 // lasting returns a context that ends after d, whether or not the run has ended before.
 func lasting(d time.Duration) context.Context { return within(context.Background(), d) }
 
-// insist repeats do until it succeeds or ctx ends.
-func insist(ctx context.Context, do func(context.Context) error) error {
+// insist repeats a trial, each time for up to requestTimeout, until it succeeds or ctx ends.
+func insist(ctx context.Context, do func(t *trial.T)) error {
 	for {
-		if err := do(within(ctx, requestTimeout)); err == nil || trial.Pause(ctx, 50*time.Millisecond) != nil {
+		if err := trial.Run(within(ctx, requestTimeout), do); err == nil || trial.Pause(ctx, 50*time.Millisecond) != nil {
 			return err
 		}
 	}

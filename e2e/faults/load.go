@@ -22,7 +22,7 @@ const (
 
 // startLoad starts the users of the cluster, who work until stop is called. The watches continue.
 func (l *Lab) startLoad(t *trial.T) (stop func()) {
-	clients := []*clientv3.Client{l.client, l.dial(t, l.first...), l.observer.admin}
+	clients := []*clientv3.Client{l.client, l.dial(t, l.cluster.Endpoints()...), l.observer.admin}
 	l.startWatches(t)
 	l.startWorkers(t) // after the watches, which must see everything
 	ctx, cancel := context.WithCancel(t)

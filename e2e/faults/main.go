@@ -53,15 +53,14 @@ type Options struct {
 
 func main() {
 	workIfWorker()
-	o := Options{Only: regexp.MustCompile("")}
-	flag.StringVar(&o.Bin, "bin", "bin", "folder of the executable coordd")
+	o := Options{Bin: "bin", Only: regexp.MustCompile("")}
 	flag.TextVar(o.Only, "run", o.Only, "only faults whose names match this regular expression")
 	flag.Uint64Var(&o.Seed, "seed", 0, "seed of the first run; 0: random")
 	flag.DurationVar(&o.Duration, "duration", time.Minute, "duration of a run")
 	flag.IntVar(&o.Members, "members", 3, "members of the cluster")
 	flag.BoolVar(&o.Change, "change", false, "add and remove members continuously")
 	flag.BoolVar(&o.Fleet, "fleet", false, "the cluster keeps its voters, with a spare machine; machines are lost permanently")
-	flag.BoolVar(&o.Disks, "disks", false, "members have disks that fail and lose power; needs forgetfs in the folder of -bin")
+	flag.BoolVar(&o.Disks, "disks", false, "members have disks that fail and lose power; needs bin/forgetfs")
 	flag.BoolVar(&o.Each, "each", false, "every fault once, instead of random ones")
 	matrix := flag.Bool("matrix", false, "every fault once, and then random ones, on clusters of 1, 3 and 5 members; then a fleet")
 	hours := flag.Float64("hours", 0, "runs with rising seeds for this many hours")

@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // changeMembers adds a member as a learner, starts it, promotes it, and removes it.
@@ -21,12 +23,10 @@ func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 	s := &server{Member: m, lab: l}
 	if l.add(ctx, s, l.client.MemberAddAsLearner) == nil { // these calls fail only when the run ends
 		l.check(s.start())
-		l.withID(ctx, s, func(ctx context.Context, id uint64) error {
-			_, err := l.client.MemberPromote(ctx, id)
-			if errors.Is(err, rpctypes.ErrMemberNotLearner) {
-				return nil // an earlier attempt has promoted it
+		l.withID(ctx, s, func(t *trial.T, id uint64) {
+			if _, err := l.client.MemberPromote(t, id); !errors.Is(err, rpctypes.ErrMemberNotLearner) { // or an earlier attempt has promoted it
+				t.Check(err)
 			}
-			return err
 		})
 	}
 	l.check(l.remove(s)) // also when the run ends: a member that stays would count for the quorum
@@ -34,11 +34,10 @@ func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 
 // add adds a member unless an earlier attempt has added it.
 func (l *Lab) add(ctx context.Context, m *server, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
-	return l.withID(ctx, m, func(ctx context.Context, id uint64) (err error) {
+	return l.withID(ctx, m, func(t *trial.T, id uint64) {
 		if id == 0 {
-			_, err = add(ctx, []string{m.PeerURL})
+			trial.Must(add(t, []string{m.PeerURL}))
 		}
-		return err
 	})
 }
 
@@ -48,27 +47,22 @@ func (l *Lab) remove(m *server) error {
 		m.expectEnd()
 		defer m.Kill()
 	}
-	return l.withID(lasting(time.Minute), m, func(ctx context.Context, id uint64) (err error) {
+	return l.withID(lasting(time.Minute), m, func(t *trial.T, id uint64) {
 		if id != 0 {
-			_, err = l.client.MemberRemove(ctx, id)
+			trial.Must(l.client.MemberRemove(t, id))
 		}
-		return err
 	})
 }
 
 // withID calls do with the ID of a member, or 0 if the cluster does not have it, until do succeeds.
-func (l *Lab) withID(ctx context.Context, m *server, do func(ctx context.Context, id uint64) error) error {
-	return insist(ctx, func(ctx context.Context) error {
-		list, err := l.client.MemberList(ctx)
-		if err != nil {
-			return err
-		}
+func (l *Lab) withID(ctx context.Context, m *server, do func(t *trial.T, id uint64)) error {
+	return insist(ctx, func(t *trial.T) {
 		id := uint64(0)
-		for _, other := range list.Members {
+		for _, other := range trial.Must(l.client.MemberList(t)).Members {
 			if slices.Contains(other.PeerURLs, m.PeerURL) {
 				id = other.ID
 			}
 		}
-		return do(ctx, id)
+		do(t, id)
 	})
 }

@@ -120,10 +120,7 @@ func (l *Lab) happen(ctx context.Context, s step) {
 func (l *Lab) recover() {
 	ctx := lasting(recovery)
 	for _, m := range l.servers() {
-		write := func(ctx context.Context) error {
-			_, err := m.admin.Put(ctx, "recovery/"+m.Name, "")
-			return err
-		}
+		write := func(t *trial.T) { trial.Must(m.admin.Put(t, "recovery/"+m.Name, "")) }
 		if err := cmp.Or(m.AwaitReady(ctx), insist(ctx, write)); err != nil {
 			l.complain("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)
 			return

@@ -59,6 +59,12 @@ func (s *server) awaitLine(ctx context.Context, line string) {
 // expectEnd marks that the current process may end.
 func (s *server) expectEnd() { s.mayEnd.Store(s.Exited(), true) }
 
+// end kills the process without a complaint.
+func (s *server) end() {
+	s.expectEnd()
+	s.Kill()
+}
+
 // awaitFailure waits until a member that cannot work has ended with an error, and complains if it does not do that.
 func (s *server) awaitFailure(why string) {
 	select {
@@ -72,21 +78,29 @@ func (s *server) awaitFailure(why string) {
 	}
 }
 
-// kill kills the process, and returns the function that starts a new one. If two faults kill the same server, the one that
-// ends last starts it.
-func (s *server) kill() (restart func()) {
+// overlap begins a fault of which several may be active, and counts them. Only the one that ends last calls end.
+func (s *server) overlap(active *int, begin, end func()) func() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.down++
-	s.expectEnd()
-	s.Kill()
+	*active++
+	begin()
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.down--; s.down == 0 {
-			s.lab.check(s.start())
+		if *active--; *active == 0 {
+			end()
 		}
 	}
+}
+
+// kill kills the process, and returns the function that starts a new one.
+func (s *server) kill() (restart func()) {
+	return s.overlap(&s.down, s.end, func() { s.lab.check(s.start()) })
+}
+
+// stop is like kill, with SIGSTOP and SIGCONT.
+func (s *server) stop() (resume func()) {
+	return s.overlap(&s.stopped, func() { s.Signal(syscall.SIGSTOP) }, func() { s.Signal(syscall.SIGCONT) })
 }
 
 // removeData empties the data directory, which may be a mount point.
@@ -94,20 +108,5 @@ func (s *server) removeData() {
 	files, _ := filepath.Glob(filepath.Join(s.DataDir, "*"))
 	for _, file := range files {
 		s.lab.check(os.RemoveAll(file))
-	}
-}
-
-// stop is like kill, with SIGSTOP and SIGCONT.
-func (s *server) stop() (resume func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stopped++
-	s.Signal(syscall.SIGSTOP)
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.stopped--; s.stopped == 0 {
-			s.Signal(syscall.SIGCONT)
-		}
 	}
 }

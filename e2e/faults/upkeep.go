@@ -9,6 +9,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // upkeepPatience limits defragmentations and snapshots, which take longer than requests.
@@ -27,7 +29,7 @@ func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
 	case 1:
 		_, err = s.admin.Defragment(within(ctx, upkeepPatience), s.ClientURL)
 	case 2:
-		err = l.snapshot(within(ctx, upkeepPatience), s)
+		err = trial.Run(within(ctx, upkeepPatience), s.snapshot)
 	case 3:
 		_, err = l.client.Put(within(ctx, requestTimeout), semaphore+"/limit", fmt.Sprint(1+random.IntN(4)))
 	}
@@ -35,19 +37,12 @@ func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
 }
 
 // snapshot downloads a snapshot and verifies the checksum at its end.
-func (l *Lab) snapshot(ctx context.Context, m *server) error {
-	r, err := m.admin.Snapshot(ctx)
-	if err != nil {
-		return err
-	}
+func (s *server) snapshot(t *trial.T) {
+	r := trial.Must(s.admin.Snapshot(t))
 	defer r.Close()
-	backup, err := io.ReadAll(r)
-	if err != nil {
-		return err
-	}
+	backup := trial.Must(io.ReadAll(r))
 	store := backup[:max(0, len(backup)-sha256.Size)]
 	if sum := sha256.Sum256(store); !bytes.Equal(sum[:], backup[len(store):]) {
-		l.complain("a snapshot of %s of %d bytes does not have its checksum", m.Name, len(backup))
+		s.lab.complain("a snapshot of %s of %d bytes does not have its checksum", s.Name, len(backup))
 	}
-	return nil
 }

@@ -37,16 +37,13 @@ func (l *Lab) endWatches(ctx context.Context) (histories [][]history.Event, err 
 	for _, prefix := range prefixes {
 		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
 	}
-	var last *clientv3.TxnResponse
-	if err := insist(ctx, func(ctx context.Context) (err error) {
-		last, err = l.client.Txn(ctx).Then(puts...).Commit()
-		return err
-	}); err != nil {
+	var last int64
+	if err := insist(ctx, func(t *trial.T) { last = trial.Must(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
 		return nil, err
 	}
 	for _, w := range l.watches {
 		context.AfterFunc(ctx, w.Stop)
-		events, err := w.Until(last.Header.Revision)
+		events, err := w.Until(last)
 		if err != nil {
 			return nil, fmt.Errorf("watch of %s: %w", w.name, err)
 		}

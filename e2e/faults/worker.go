@@ -37,15 +37,15 @@ const (
 // worker is a process of this program whose users acquire one lock after the other. They share a session, and get a
 // new one if it is lost. Its arguments are its name and the endpoints.
 type worker struct {
-	name     string
-	options  recipes.SessionOptions
-	shortens int64        // seconds by which the store expires leases too early on this worker's clock
-	stuck    sync.RWMutex // read-locked by each stuck request until the store has answered it
+	name    string
+	options recipes.SessionOptions
+	store   fastStore    // expires leases too early on this worker's clock
+	stuck   sync.RWMutex // read-locked by each stuck request until the store has answered it
 }
 
 // For the first worker, the store's clock runs fast by the allowed drift. The second one uses a lock delay.
 var workers = []*worker{
-	{name: usersHost + "-1", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds + 1, MaxDrift: 0.25}, shortens: 1},
+	{name: usersHost + "-1", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds + 1, MaxDrift: 0.25}, store: fastStore{seconds: 1}},
 	{name: usersHost + "-2", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds, LockDelay: time.Second}},
 	{name: usersHost + "-3", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds}},
 }
@@ -55,7 +55,7 @@ func (l *Lab) startWorkers(t *trial.T) {
 	for _, w := range workers {
 		s := &server{Member: new(cluster.Member), lab: l}
 		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), trial.Must(l.Net.AddHost(w.name)).Do
-		s.Program, s.Flags = trial.Must(os.Executable()), append([]string{w.name}, endpoints(l.first)...)
+		s.Program, s.Flags = trial.Must(os.Executable()), append([]string{w.name}, l.cluster.Endpoints()...)
 		t.Cleanup(s.Kill)
 		t.Check(s.start())
 		l.workers = append(l.workers, s)
@@ -101,7 +101,7 @@ func workIfWorker() {
 // session runs the users in one session. If ctx ends, it leaves the session open, because its end
 // would delete keys that the users failed to release.
 func (w *worker) session(ctx context.Context, endpoints []string) {
-	client, err := newClient(endpoints, append(fastStore(w.shortens), w.stuckRequests(ctx))...)
+	client, err := newClient(endpoints, grpc.WithDefaultCallOptions(grpc.ForceCodec(w.store)), w.stuckRequests(ctx))
 	if err != nil {
 		return
 	}

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"context"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -19,38 +17,25 @@ func now() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// fastStore simulates a store whose clock runs fast. A lease that lasts 99 s behaves like a lease
-// of 100 s in a store that is one percent fast. So each request asks for a TTL that is shorter by
-// seconds, and the client is told that it got the requested TTL.
-func fastStore(seconds int64) []grpc.DialOption {
-	return []grpc.DialOption{
-		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			grant, ok := req.(*pb.LeaseGrantRequest)
-			if !ok {
-				return invoke(ctx, method, req, reply, cc, opts...)
-			}
-			less := proto.Clone(grant).(*pb.LeaseGrantRequest)
-			less.TTL -= seconds
-			err := invoke(ctx, method, less, reply, cc, opts...)
-			reply.(*pb.LeaseGrantResponse).TTL += seconds
-			return err
-		}),
-		grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			stream, err := open(ctx, desc, cc, method, opts...)
-			return fastStream{stream, seconds}, err
-		}),
+// fastStore is a codec that simulates a store whose clock runs fast. A lease that lasts 99 s behaves like a lease of 100 s in
+// a store that is one percent fast. So each request asks for a shorter TTL, and the client is told that it got the requested one.
+type fastStore struct{ seconds int64 }
+
+func (fastStore) Name() string { return "proto" }
+
+func (s fastStore) Marshal(request any) ([]byte, error) {
+	if grant, ok := request.(*pb.LeaseGrantRequest); ok {
+		request = &pb.LeaseGrantRequest{ID: grant.ID, TTL: grant.TTL - s.seconds}
 	}
+	return proto.Marshal(request.(proto.Message))
 }
 
-type fastStream struct {
-	grpc.ClientStream
-	seconds int64
-}
-
-func (s fastStream) RecvMsg(m any) error {
-	err := s.ClientStream.RecvMsg(m)
-	if reply, ok := m.(*pb.LeaseKeepAliveResponse); ok && err == nil && reply.TTL > 0 {
-		reply.TTL += s.seconds
+func (s fastStore) Unmarshal(data []byte, reply any) error {
+	err := proto.Unmarshal(data, reply.(proto.Message))
+	if granted, ok := reply.(*pb.LeaseGrantResponse); ok {
+		granted.TTL += s.seconds
+	} else if renewed, ok := reply.(*pb.LeaseKeepAliveResponse); ok && renewed.TTL > 0 {
+		renewed.TTL += s.seconds
 	}
 	return err
 }
