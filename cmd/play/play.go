@@ -128,19 +128,6 @@ const dirPattern = "coordd-play-*"
 // newDir creates the folder of a playground and locks it for the playground's lifetime. It also removes the unlocked
 // folders of killed playgrounds.
 func newDir() (*os.File, error) {
-	removeKilled()
-	name, err := os.MkdirTemp("", dirPattern)
-	if err != nil {
-		return nil, fmt.Errorf("playground: %w", err)
-	}
-	dir, err := lockDir(name)
-	if err != nil {
-		return nil, fmt.Errorf("playground: lock its folder: %w", err)
-	}
-	return dir, nil
-}
-
-func removeKilled() {
 	found, _ := filepath.Glob(filepath.Join(os.TempDir(), dirPattern)) // the pattern is well formed
 	for _, name := range found {
 		if content, err := os.ReadDir(name); err != nil || len(content) == 0 {
@@ -151,6 +138,15 @@ func removeKilled() {
 			dir.Close()
 		}
 	}
+	name, err := os.MkdirTemp("", dirPattern)
+	if err != nil {
+		return nil, fmt.Errorf("playground: %w", err)
+	}
+	dir, err := lockDir(name)
+	if err != nil {
+		return nil, fmt.Errorf("playground: lock its folder: %w", err)
+	}
+	return dir, nil
 }
 
 func lockDir(name string) (*os.File, error) {

@@ -20,22 +20,15 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 // mostActionBytes limits the body of an action.
 const mostActionBytes = 1 << 10
 
-// handler serves the page, its moments and its actions.
+// handler serves the page, its moments and its actions. It refuses requests for any host name except the server's own
+// address. Otherwise any web page could act here through a host name that resolves to loopback (DNS rebinding).
 func (p *Playground) handler() http.Handler {
-	files, err := fs.Sub(page, "page")
-	if err != nil {
-		panic("playground: " + err.Error()) // cannot fail: the folder is embedded
-	}
+	files, _ := fs.Sub(page, "page") // cannot fail: the folder is embedded
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /moments", p.serveMoments)
 	mux.HandleFunc("POST /do", p.serveAction)
-	return p.guard(http.NewCrossOriginProtection().Handler(mux))
-}
-
-// guard refuses requests for any host name except the server's own address. Otherwise any web page could act here
-// through a host name that resolves to loopback (DNS rebinding).
-func (p *Playground) guard(next http.Handler) http.Handler {
+	next := http.NewCrossOriginProtection().Handler(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if "http://"+r.Host+"/" != p.URL {
 			http.Error(w, "the playground is at "+p.URL, http.StatusMisdirectedRequest)

@@ -60,7 +60,7 @@ func (r rig) start(t *trial.T, s *side, flags ...string) *side {
 	if r.members == 0 {
 		return s
 	}
-	progress("%s: %d member(s), %s keys", s.name, r.members, thousands(r.keys))
+	progress("%s: %d member(s), %d keys", s.name, r.members, r.keys)
 	s = s.start(t, cluster.Spec{Size: r.members, Plain: !r.secure, Flags: flags})
 	leader := slices.Index(s.Members, s.leader(t))
 	slices.Reverse(s.Members[:leader+1]) // a single client calls the first member: on both sides the leader

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // figure is a measured quantity with its unit.
@@ -67,18 +69,9 @@ func write(v float64) string {
 		return strconv.FormatFloat(v, 'f', -1, 64)
 	}
 	if math.Abs(v) >= 99.95 {
-		return thousands(int(math.Round(v)))
+		return humanize.Comma(int64(math.Round(v)))
 	}
 	return strconv.FormatFloat(v, 'f', 2-int(math.Floor(math.Log10(math.Abs(v)))), 64)
-}
-
-// thousands formats a number with commas.
-func thousands(n int) string {
-	text := strconv.Itoa(n)
-	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
 }
 
 // spread returns the median with the lowest and highest measurement.

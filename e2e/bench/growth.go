@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/dustin/go-humanize"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -46,9 +47,9 @@ func logarithm(from, to int) float64 { return math.Log(float64(to)) / math.Log(f
 // growing returns a workload with n things. With more than fewest, an operation on coordd may cost at most allowed times
 // as much as with fewest.
 func growing(name string, fewest, n int, allowed float64, m measure) *workload {
-	w := &workload{Name: fmt.Sprintf(name, thousands(n)), measure: m}
+	w := &workload{Name: fmt.Sprintf(name, humanize.Comma(int64(n))), measure: m}
 	if n > fewest {
-		against := fmt.Sprintf(name, thousands(fewest))
+		against := fmt.Sprintf(name, humanize.Comma(int64(fewest)))
 		w.targets = []target{atMost(cpuPerOp, allowed).of("coordd", against), atLeast(perSecond, 1/allowed).of("coordd", against)}
 	}
 	return w

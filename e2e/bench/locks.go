@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -45,11 +44,10 @@ func deleteOwnKeys(t *trial.T, s *side) result {
 	var lates []time.Duration
 	for range trials {
 		hold := trial.Must(mutex.Lock(t))
-		over := make(chan time.Time, 1)
-		context.AfterFunc(hold.Context(), func() { over <- time.Now() })
 		trial.Must(other.Delete(t, hold.Key()))
 		replied := time.Now()
-		lates = append(lates, max(0, receive(t, over).Sub(replied)))
+		receive(t, hold.Context().Done())
+		lates = append(lates, time.Since(replied))
 	}
 	return result{late: result{}.latencies(lates)[p99]}
 }

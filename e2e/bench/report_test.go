@@ -9,14 +9,6 @@ import (
 	"testing"
 )
 
-func TestThousands(t *testing.T) {
-	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", -1000: "-1,000", -999: "-999", 12345678: "12,345,678"} {
-		if got := thousands(n); got != want {
-			t.Errorf("thousands(%d) = %q", n, got)
-		}
-	}
-}
-
 // TestPageIsWellFormed parses pages, one of them with special characters in every text.
 func TestPageIsWellFormed(t *testing.T) {
 	const nasty = `<script>alert("1")</script> & '</pre>`

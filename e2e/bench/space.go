@@ -21,10 +21,8 @@ func spaceRigs(keys int) []rig {
 		request: always(coordv1.Space_GetUsage_FullMethodName, &coordv1.GetUsageRequest{Depth: 2}),
 		check: func(_ *client, answer []byte) error {
 			var usage coordv1.GetUsageResponse
-			if err := proto.Unmarshal(answer, &usage); err != nil || len(usage.Folders) < 3 || usage.Folders[2].Keys != int64(keys) {
-				return fmt.Errorf("the folder of %d keys is not in the answer: %v, %v", keys, &usage, err)
-			}
-			return nil
+			err := proto.Unmarshal(answer, &usage)
+			return expect(err == nil && len(usage.Folders) >= 3 && usage.Folders[2].Keys == int64(keys), "the folder with all keys")
 		},
 	}
 	return []rig{limits, {members: 1, keys: keys, workloads: []*workload{

@@ -57,10 +57,10 @@ type zookeeper struct {
 
 // startZooKeeper starts a server until the end of the trial.
 func startZooKeeper(t *trial.T) *zookeeper {
-	port, dir, server := trial.Must(ports.Take(1))[0], t.TempDir(), new(cluster.Member)
+	port, dir := trial.Must(ports.Take(1))[0], t.TempDir()
 	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
 	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
-	server.Name, server.Program, server.LogFile = "ZooKeeper", "java", dir+"/log"
+	server := &cluster.Member{Name: "ZooKeeper", Program: "java", LogFile: dir + "/log"}
 	t.Check(server.Start("-cp", zookeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", dir+"/config"))
 	t.Cleanup(server.Kill)
 	z, deadline := &zookeeper{side: side{}.only(server)}, time.Now().Add(time.Minute)

@@ -46,7 +46,7 @@ func (l *Lab) claims() (claims []claim) {
 func judgeQueues(events []history.Event) Verdict {
 	v := Verdict{"locks exclude and keep the order in the store", math.MaxInt, history.Leases(events, sessionMarks)}
 	for _, l := range locks {
-		v.Wrong = append(v.Wrong, about(l.path, l.check(events))...)
+		v.Wrong = append(v.Wrong, about(l.path, l.check(events, l.path))...)
 		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+l.path })))
 	}
 	return v

@@ -37,22 +37,24 @@ const (
 type lock struct {
 	path  string
 	use   func(u lockUser, ctx context.Context, name string) // acquires the lock in any way, visits it and releases it
-	check func([]history.Event) []string
+	check func(events []history.Event, path string) []string
 }
 
 var locks = []lock{
-	queued(recipes.DefaultLockPrefix+"/"+mutex0, "/q/", lockUser.lockMutex),
-	queued(recipes.DefaultLockPrefix+"/"+mutex1, "/q/", lockUser.lockMutex),
-	queued(recipes.DefaultLockPrefix+"/"+bothLayouts, "/q/", lockUser.lockMutex),
-	queued(bothLayouts+"/", "", lockUser.lockMutex), // the same lock in etcd's layout
-	queued(recipes.DefaultLockPrefix+"/r0", "/q/", lockUser.readOrWrite),
-	{semaphore, lockUser.takeSlots, history.Semaphore{Path: semaphore}.Check},
-	{election, lockUser.lead, history.Election{Path: election}.Check},
+	{recipes.DefaultLockPrefix + "/" + mutex0, lockUser.lockMutex, queuedIn("/q/")},
+	{recipes.DefaultLockPrefix + "/" + mutex1, lockUser.lockMutex, queuedIn("/q/")},
+	{recipes.DefaultLockPrefix + "/" + bothLayouts, lockUser.lockMutex, queuedIn("/q/")},
+	{bothLayouts + "/", lockUser.lockMutex, queuedIn("")}, // the same lock in etcd's layout
+	{recipes.DefaultLockPrefix + "/r0", lockUser.readOrWrite, queuedIn("/q/")},
+	{semaphore, lockUser.takeSlots, history.Semaphore},
+	{election, lockUser.lead, history.Election},
 }
 
-// queued returns a lock whose holders stay in a queue below its path.
-func queued(path, queue string, use func(lockUser, context.Context, string)) lock {
-	return lock{path, use, history.Lock{Queue: path + queue, Visits: visits + path}.Check}
+// queuedIn returns the check of a lock whose holders stay in a queue below its path.
+func queuedIn(queue string) func([]history.Event, string) []string {
+	return func(events []history.Event, path string) []string {
+		return history.Lock{Queue: path + queue, Visits: visits + path}.Check(events)
+	}
 }
 
 // lockUser acquires locks, and prints a claim whenever it learns that it holds one.

@@ -90,7 +90,7 @@ func TestLock(t *testing.T) {
 }
 
 func TestSemaphore(t *testing.T) {
-	judge(t, Semaphore{Path: "s"}.Check, map[string]judgement{
+	judge(t, func(events []Event) []string { return Semaphore(events, "s") }, map[string]judgement{
 		"up to the limit, in order": {story("s/limit=2", "s/h/a=#0-1", "s/q/b=", "s/q/c=", "-s/h/a", "s/h/b=#0 + -s/q/b", "s/h/c=#1 + -s/q/c",
 			"-s/h/b", "-s/h/c"), ""},
 		"beyond the limit":            {story("s/limit=2", "s/h/a=#0-1", "s/h/b=#2"), "b is granted slots [2], which makes 3 of 2"},
@@ -106,7 +106,7 @@ func TestSemaphore(t *testing.T) {
 }
 
 func TestElection(t *testing.T) {
-	judge(t, Election{Path: "e"}.Check, map[string]judgement{
+	judge(t, func(events []Event) []string { return Election(events, "e") }, map[string]judgement{
 		"in turn":         {story("e/h/a=", "e/q/b=", "e/q/c=", "e/h/a=other", "-e/h/a", "e/h/b= + -e/q/b", "-e/h/b", "e/h/c= + -e/q/c", "-e/h/c"), ""},
 		"a transfer":      {story("e/h/a=", "e/q/b=", "e/q/c=", "-e/h/a + e/h/c= + -e/q/c", "-e/h/c", "e/h/b= + -e/q/b", "-e/h/b"), ""},
 		"two leaders":     {story("e/h/a=", "e/h/b="), "b leads beside others: a, b"},

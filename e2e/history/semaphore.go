@@ -9,17 +9,12 @@ import (
 	"strings"
 )
 
-// Semaphore checks a semaphore. The holders' keys contain the slots that they were granted.
-type Semaphore struct {
-	Path string // prefix of queue, holders and limit
-}
-
-// Check reports every grant beyond the limit or of an occupied slot, and attempts that never stop
-// waiting or holding. It does not check the order: a waiter may pass others that do not answer, and
-// the history does not tell who answers.
-func (s Semaphore) Check(events []Event) []string {
-	return checkGrants(events, s.Path, func(id string, holding, store map[string]string) error {
-		limit, err := strconv.Atoi(store[s.Path+"/limit"])
+// Semaphore checks the semaphore whose queue, holders and limit are below path. The holders' keys contain the slots that they
+// were granted. It reports every grant beyond the limit or of an occupied slot, and attempts that never stop waiting or holding.
+// It does not check the order: a waiter may pass others that do not answer, and the history does not tell who answers.
+func Semaphore(events []Event, path string) []string {
+	return checkGrants(events, path, func(id string, holding, store map[string]string) error {
+		limit, err := strconv.Atoi(store[path+"/limit"])
 		if err != nil {
 			return fmt.Errorf("is granted without a limit: %w", err)
 		}
@@ -57,15 +52,10 @@ func slotsOf(value string) (slots []int64, err error) {
 	return slots, nil
 }
 
-// Election checks an election. The holder of the leader's key leads.
-type Election struct {
-	Path string // prefix of the keys of candidates and leader
-}
-
-// Check reports every second leader, and candidates and leaders that never end. As for a semaphore,
-// it does not check the order.
-func (e Election) Check(events []Event) []string {
-	return checkGrants(events, e.Path, func(_ string, holding, _ map[string]string) error {
+// Election checks the election whose candidates and leader are below path. It reports every second leader, and candidates and
+// leaders that never end. As for a semaphore, it does not check the order.
+func Election(events []Event, path string) []string {
+	return checkGrants(events, path, func(_ string, holding, _ map[string]string) error {
 		if len(holding) > 1 {
 			return errors.New("leads beside others: " + list(holding))
 		}

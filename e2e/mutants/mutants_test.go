@@ -201,8 +201,8 @@ func TestFirstFailureIsTimed(t *testing.T) {
 {"Time":"2026-01-01T00:00:04Z","Action":"fail","Test":"TestA/x"}
 {"Time":"2026-01-01T00:00:09Z","Action":"fail","Test":"TestA"}
 {"Time":"2026-01-01T00:00:09Z","Action":"fail"}`
-	o, ran := outcomeOf("TestA", []byte(events))
-	if !ran || o.took != 3*time.Second || o.output != "more" {
-		t.Errorf("outcomeOf returns %+v, ran: %t", o, ran)
+	r := result{mutant: sum("TestA", "", "")}
+	if ran := r.read([]byte(events)); !ran || r.Seconds != 3 || r.output != "more" {
+		t.Errorf("read gives %+v, ran: %t", r, ran)
 	}
 }

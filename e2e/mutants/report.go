@@ -11,8 +11,9 @@ import (
 type result struct {
 	mutant
 	Verdict string  `json:"verdict"`
-	Seconds float64 `json:"seconds"`         // from the start of the test to its first failure
+	Seconds float64 `json:"seconds"`         // from the start of the test to its first failure, or to its end
 	Error   string  `json:"error,omitempty"` // why it could not be tried
+	output  string
 }
 
 // The verdicts.

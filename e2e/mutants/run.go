@@ -33,36 +33,28 @@ func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
 	usual := map[test]time.Duration{}
 	for _, m := range mutants {
 		if _, known := usual[m.test]; !known {
-			o := h.run(t, mutant{test: m.test}, time.Hour)
-			if usual[m.test] = o.took; o.verdict != survived {
-				t.Fatalf("%s of %s fails without a mutant\n%s", m.Function, m.Package, o.output)
+			r := h.run(t, mutant{test: m.test}, time.Hour)
+			if usual[m.test] = time.Duration(r.Seconds * float64(time.Second)); r.Verdict != survived {
+				t.Fatalf("%s of %s fails without a mutant\n%s", m.Function, m.Package, r.output)
 			}
 		}
 	}
 	results := make([]result, len(mutants))
 	t.Each(atOnce, func(first int) {
 		for i := first; i < len(mutants); i += atOnce {
-			m, o := mutants[i], outcome{verdict: notTried}
-			if err := trial.Run(t, func(t *trial.T) { o = h.run(t, m, h.timeout+slowdown*usual[m.test]) }); err != nil {
+			m, r := mutants[i], &results[i]
+			if err := trial.Run(t, func(t *trial.T) { *r = h.run(t, m, h.timeout+slowdown*usual[m.test]) }); err != nil {
 				t.Check(t.Err())
-				results[i].Error = err.Error()
+				*r = result{mutant: m, Verdict: notTried, Error: err.Error()}
 			}
-			results[i].mutant, results[i].Verdict, results[i].Seconds = m, o.verdict, o.took.Seconds()
-			fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", o.verdict, o.took.Seconds(), m.Name, m.What)
+			fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", r.Verdict, r.Seconds, m.Name, m.What)
 		}
 	})
 	return results
 }
 
-// outcome is the result of a test that ran.
-type outcome struct {
-	verdict string
-	took    time.Duration // until the first test or subtest failed, or until the end
-	output  string
-}
-
 // run runs the test of a mutant with the mutant in the code. It ends the trial if the test does not run.
-func (h hunter) run(t *trial.T, m mutant, timeout time.Duration) outcome {
+func (h hunter) run(t *trial.T, m mutant, timeout time.Duration) result {
 	dir, replace := t.TempDir(), map[string]string{}
 	for file, text := range trial.Must(m.mutated(h.root)) {
 		with := filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
@@ -78,22 +70,20 @@ func (h hunter) run(t *trial.T, m mutant, timeout time.Duration) outcome {
 	cmd.Dir, cmd.Stderr = h.root, os.Stderr
 	events, err := cmd.Output()
 	t.Check(t.Err())
-	o, ran := outcomeOf(m.Function, events)
-	switch {
+	r := result{mutant: m, Verdict: killed}
+	switch ran := r.read(events); {
 	case !ran:
-		t.Fatalf("%s of %s did not run\n%s", m.Function, m.Package, o.output)
+		t.Fatalf("%s of %s did not run\n%s", m.Function, m.Package, r.output)
 	case err == nil:
-		o.verdict = survived
-	case strings.Contains(o.output, "panic: test timed out"):
-		o.verdict = hung
-	default:
-		o.verdict = killed
+		r.Verdict = survived
+	case strings.Contains(r.output, "panic: test timed out"):
+		r.Verdict = hung
 	}
-	return o
+	return r
 }
 
-// outcomeOf reads the output of go test -json. It also reports whether the test ran and was not skipped.
-func outcomeOf(function string, events []byte) (o outcome, ran bool) {
+// read takes the duration and the output from the events of go test -json. It reports whether the test ran and was not skipped.
+func (r *result) read(events []byte) (ran bool) {
 	var began time.Time
 	for d := json.NewDecoder(bytes.NewReader(events)); ; {
 		var e struct {
@@ -101,16 +91,16 @@ func outcomeOf(function string, events []byte) (o outcome, ran bool) {
 			Action, Test, Output string
 		}
 		if d.Decode(&e) != nil {
-			return o, ran
+			return ran
 		}
-		o.output += e.Output
+		r.output += e.Output
 		switch {
-		case e.Test == function && e.Action == "run":
+		case e.Test == r.Function && e.Action == "run":
 			began, ran = e.Time, true
-		case e.Test == function && e.Action == "skip":
+		case e.Test == r.Function && e.Action == "skip":
 			ran = false
-		case o.took == 0 && (e.Action == "fail" || e.Action == "pass" && e.Test == ""):
-			o.took = e.Time.Sub(began)
+		case r.Seconds == 0 && (e.Action == "fail" || e.Action == "pass" && e.Test == ""):
+			r.Seconds = e.Time.Sub(began).Seconds()
 		}
 	}
 }
