@@ -26,7 +26,8 @@ func lockRigs() []rig {
 		both(two, 2, atLeast(perSecond, 50).of("etcd", two+etcds)),
 		both(ten, 10, atLeast(perSecond, 10).of("etcd", ten+etcds)),
 		both(thousand, 1000, atLeast(perSecond, 5).of("etcd", thousand+etcds)),
-		both(single, 1, alone(commits, 2), atLeast(perSecond, 0.9).of("coordd", single+etcds), atMost(clientCPU, 1.4).of("coordd", single+etcds)),
+		both(single, 1, alone(commits, 2), atLeast(perSecond, 0.9).of("coordd", single+etcds),
+			atMost(clientCPU, 1.4).of("coordd", single+etcds)),
 		[]*workload{
 			{Name: "deletions of holders' keys", measure: deleteOwnKeys, etcd: once, coordd: once, targets: []target{alone(late, 10)}},
 			{Name: "expiries of 10,000 holders' leases together", measure: expireTogether, etcd: once, coordd: once, targets: []target{alone(took, 1)}},

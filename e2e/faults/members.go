@@ -24,7 +24,8 @@ func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 	if l.add(ctx, s, l.client.MemberAddAsLearner) == nil { // these calls fail only when the run ends
 		l.check(s.start())
 		l.withID(ctx, s, func(t *trial.T, id uint64) {
-			if _, err := l.client.MemberPromote(t, id); !errors.Is(err, rpctypes.ErrMemberNotLearner) { // or an earlier attempt has promoted it
+			_, err := l.client.MemberPromote(t, id)
+			if !errors.Is(err, rpctypes.ErrMemberNotLearner) { // otherwise an earlier attempt has promoted it
 				t.Check(err)
 			}
 		})
