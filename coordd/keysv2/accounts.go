@@ -22,21 +22,29 @@ func (h *Handler) findUser(ctx context.Context, name string) (*account, error) {
 	if err != nil {
 		return nil, err
 	}
-	roles, err := h.rolesNamed(ctx, got.Roles)
+	roles, err := findAll(ctx, got.Roles, h.findRole)
 	return &account{name, roles}, err
 }
 
 func (h *Handler) listUsers(ctx context.Context, _ *http.Request) (int, any, error) {
 	list, err := h.auth.UserList(ctx, &pb.AuthUserListRequest{})
-	var accounts []*account
-	for _, name := range list.GetUsers() {
-		a, err := h.findUser(ctx, name)
-		if err != nil {
-			return 0, nil, err
-		}
-		accounts = append(accounts, a)
+	if err != nil {
+		return 0, nil, err
 	}
-	return http.StatusOK, map[string]any{"users": accounts}, err
+	accounts, err := findAll(ctx, list.Users, h.findUser)
+	return http.StatusOK, map[string][]*account{"users": accounts}, err
+}
+
+// findAll returns the users or the roles with these names.
+func findAll[T any](ctx context.Context, names []string, find func(context.Context, string) (T, error)) (all []T, err error) {
+	for _, name := range names {
+		one, err := find(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, one)
+	}
+	return all, nil
 }
 
 // accountChange is the JSON form of a user in requests.
@@ -46,11 +54,6 @@ type accountChange struct {
 	Roles    []string `json:"roles"`
 	Grant    []string `json:"grant,omitempty"`
 	Revoke   []string `json:"revoke,omitempty"`
-}
-
-func (h *Handler) getUser(ctx context.Context, r *http.Request) (int, any, error) {
-	u, err := h.findUser(ctx, r.PathValue("name"))
-	return http.StatusOK, u, err
 }
 
 func (h *Handler) deleteUser(ctx context.Context, r *http.Request) (int, any, error) {
@@ -198,12 +201,9 @@ func (h *Handler) changeUser(ctx context.Context, had []string, in *accountChang
 
 // merge returns the roles that a user has after a change, sorted.
 func (c *accountChange) merge(had []string) ([]string, error) {
-	roles := append([]string{}, had...)
-	for _, r := range c.Grant {
-		if slices.Contains(roles, r) {
-			return nil, problem{http.StatusConflict, fmt.Sprintf("auth: Granting duplicate role %s for user %s", r, c.Name)}
-		}
-		roles = append(roles, r)
+	roles, err := merge(had, c.Grant, nil, func(r string) string { return "role " + r + " for user " + c.Name })
+	if err != nil {
+		return nil, err
 	}
 	for _, r := range c.Revoke {
 		i := slices.Index(roles, r)
@@ -215,7 +215,6 @@ func (c *accountChange) merge(had []string) ([]string, error) {
 		}
 		roles = slices.Delete(roles, i, i+1)
 	}
-	slices.Sort(roles)
 	if c.Password == "" && slices.Equal(roles, had) {
 		return nil, problem{http.StatusBadRequest, "auth: User not updated. Use grant/revoke/password to update the user."}
 	}

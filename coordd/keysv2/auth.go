@@ -20,8 +20,8 @@ func (h *Handler) routeAuth() {
 		}
 		h.plainAuth(h.enable)(w, r)
 	})
-	h.routeNamed("/v2/auth/users", h.listUsers, map[string]answer{http.MethodGet: h.getUser, http.MethodPut: h.putUser, http.MethodDelete: h.deleteUser})
-	h.routeNamed("/v2/auth/roles", h.listRoles, map[string]answer{http.MethodGet: h.getRole, http.MethodPut: h.putRole, http.MethodDelete: h.deleteRole})
+	routeNamed(h, "/v2/auth/users", h.listUsers, h.findUser, h.putUser, h.deleteUser)
+	routeNamed(h, "/v2/auth/roles", h.listRoles, h.findRole, h.putRole, h.deleteRole)
 }
 
 // plainAuth is plain for requests that only role root may make, except those that read.
@@ -29,13 +29,17 @@ func (h *Handler) plainAuth(a answer) http.HandlerFunc { return h.plain(&pb.Auth
 
 // routeNamed serves the users or the roles: all of them at the path base, and each at the path below it that is its name.
 // The answers find the name in the path value "name".
-func (h *Handler) routeNamed(base string, list answer, one map[string]answer) {
+func routeNamed[T any](h *Handler, base string, list answer, find func(context.Context, string) (T, error), put, remove answer) {
+	get := func(ctx context.Context, r *http.Request) (int, any, error) {
+		found, err := find(ctx, r.PathValue("name"))
+		return http.StatusOK, found, err
+	}
+	one := map[string]answer{http.MethodGet: get, http.MethodPut: put, http.MethodDelete: remove}
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		name := strings.TrimPrefix(strings.TrimPrefix(path.Clean(r.URL.Path), base), "/")
 		switch {
 		case strings.Contains(name, "/"):
-			wrong := problem{http.StatusBadRequest, "Invalid path"}
-			sendPlain(w, wrong.status, wrong.body())
+			sendPlain(w, http.StatusBadRequest, problem{Text: "Invalid path"})
 		case name == "":
 			if allow(w, r, http.MethodGet) {
 				h.plainAuth(list)(w, r)

@@ -33,17 +33,17 @@ func decide(q *request, l *lookup) (*change, error) {
 	if q.method == http.MethodPost {
 		return decideInOrder(q, l)
 	}
-	c := &change{action: q.action(), path: q.path}
+	c := &change{record: record{q.action(), q.path}}
 	prev, err := l.node()
-	makes := c.action == actionCreate || c.action == actionSet
-	if err != nil && (!makes || q.refresh && c.action == actionSet || !isCode(err, codeKeyNotFound)) {
+	makes := c.Action == actionCreate || c.Action == actionSet
+	if err != nil && (!makes || q.refresh && c.Action == actionSet || !isCode(err, codeKeyNotFound)) {
 		return nil, err
 	}
 	if prev != nil {
 		c.prev, c.before = prev, l.kvs[len(l.kvs)-1]
 	}
 	isDir := prev != nil && prev.dir
-	switch c.action {
+	switch c.Action {
 	case actionCreate:
 		if prev != nil {
 			return nil, fail(codeExists, q.path, l.Revision)
@@ -60,12 +60,12 @@ func decide(q *request, l *lookup) (*change, error) {
 		c.empty = directlyBelow(q.path)
 		return c, nil
 	default:
-		if isDir && (c.action != actionUpdate || q.value != "") { // an update may change the TTL of a directory
+		if isDir && (c.Action != actionUpdate || q.value != "") { // an update may change the TTL of a directory
 			return nil, fail(codeNotFile, q.path, l.Revision)
 		}
 	}
-	if c.action == actionCompareAndSwap || c.action == actionCompareAndDelete {
-		if err := compare(q, prev, l.Revision); err != nil || c.action == actionCompareAndDelete {
+	if c.Action == actionCompareAndSwap || c.Action == actionCompareAndDelete {
+		if err := compare(q, prev, l.Revision); err != nil || c.Action == actionCompareAndDelete {
 			return c, err
 		}
 	}
@@ -92,7 +92,7 @@ func decideInOrder(q *request, l *lookup) (*change, error) {
 		return nil, err
 	}
 	name := l.nextName()
-	c := &change{action: actionCreate, path: path.Join(q.path, name), node: q.node(), parents: l.paths[n:]}
+	c := &change{record: record{actionCreate, path.Join(q.path, name)}, node: q.node(), parents: l.paths[n:]}
 	c.empty = below(c.topmost())
 	if len(c.parents) == 0 {
 		// No node may have this name or a later one: earlier nodes have lower names.

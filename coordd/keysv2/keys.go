@@ -32,10 +32,7 @@ func (h *Handler) serveKeys(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, int64(bodyFactor*h.cfg.MaxRequestBytes))
-	q, err := parse(r)
-	if err == nil && len(q.value)+len(q.path) > h.cfg.MaxRequestBytes {
-		err = fail(codeTooLarge, "the value is larger than a request may be", 0)
-	}
+	q, err := parse(r, h.cfg.MaxRequestBytes)
 	c := &call{Handler: h, q: q, w: w}
 	if err == nil {
 		if err = c.serve(r); err != nil {

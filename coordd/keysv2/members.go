@@ -25,15 +25,12 @@ type member struct {
 // members returns the members if the caller may list them.
 func (h *Handler) members(ctx context.Context) ([]member, error) {
 	found, err := h.cluster.MemberList(ctx, &pb.MemberListRequest{})
-	if err != nil {
-		return nil, err
-	}
 	var list []member
-	for _, m := range found.Members {
+	for _, m := range found.GetMembers() {
 		list = append(list, member{hex(m.ID), m.Name, append([]string{}, m.PeerURLs...), append([]string{}, m.ClientURLs...)})
 	}
 	slices.SortFunc(list, func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
-	return list, nil
+	return list, err
 }
 
 func hex(id uint64) string { return strconv.FormatUint(id, 16) }

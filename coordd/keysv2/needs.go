@@ -66,11 +66,11 @@ func (c *change) needs(q *request) []proto.Message {
 	ends := wasDir && (c.node == nil || !c.prev.expires.IsZero()) || isDir && q.ttl != nil
 	switch {
 	case ends:
-		return []proto.Message{writes(only(c.path)), writes(below(c.path))} // everything below ends with the directory
-	case isDir && c.prev == nil && c.path == q.path:
+		return []proto.Message{writes(only(c.Path)), writes(below(c.Path))} // everything below ends with the directory
+	case isDir && c.prev == nil && c.Path == q.path:
 		return nil // the permission for everything below is enough
 	}
-	return []proto.Message{writes(only(c.path))}
+	return []proto.Message{writes(only(c.Path))}
 }
 
 // check fails if the caller may not make these v3 requests.

@@ -2,10 +2,8 @@ package keysv2
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -58,22 +56,20 @@ func shown(p string, s *stored, now time.Time) *Node {
 }
 
 // listing adds nodes to the tree below top, which is the directory dir. It leaves out hidden nodes
-// and those whose directory has expired.
+// and those whose directory has expired. kvs is sorted, so the nodes of each directory are too.
 func listing(top *Node, dir string, kvs []*mvccpb.KeyValue, now time.Time) {
-	nodes := make(map[string]*Node, len(kvs)+1)
-	nodes[dir] = top
+	dirs, children := map[string]*Node{dir: top}, map[string][]*Node{}
 	for _, kv := range kvs {
 		if p, ok := nodePath(string(kv.Key)); ok && !hiddenFrom(dir, p) {
-			nodes[p] = shown(p, decode(kv), now)
+			n, parent := shown(p, decode(kv), now), path.Dir(p)
+			children[parent] = append(children[parent], n)
+			if n.Dir {
+				dirs[p] = n
+			}
 		}
 	}
-	for p, n := range nodes {
-		if parent := nodes[path.Dir(p)]; n != top && parent != nil && parent.Dir {
-			parent.Nodes = append(parent.Nodes, n)
-		}
-	}
-	for _, n := range nodes {
-		slices.SortFunc(n.Nodes, func(a, b *Node) int { return cmp.Compare(a.Key, b.Key) })
+	for p, n := range dirs {
+		n.Nodes = children[p]
 	}
 }
 

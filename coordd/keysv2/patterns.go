@@ -99,7 +99,7 @@ func (g grants) patterns() patterns {
 	return p
 }
 
-// outdated returns permissions that only earlier releases granted: for Root and for the
+// outdated returns the keys that only earlier releases may have granted: Root and the
 // directories above the patterns. Those releases made each write as the user. A role with
 // the permission for Root is from such a release.
 func (g grants) outdated() []keyRange {
@@ -110,9 +110,7 @@ func (g grants) outdated() []keyRange {
 	found := []keyRange{root}
 	for _, pattern := range g.patterns().all() {
 		for _, dir := range pathsTo(path.Dir(strings.TrimSuffix(pattern, "*") + "x")) {
-			if _, ok := g[only(dir)]; ok && !slices.Contains(found, only(dir)) {
-				found = append(found, only(dir))
-			}
+			found = append(found, only(dir))
 		}
 	}
 	return found

@@ -15,12 +15,10 @@ import (
 // problem is an error answer outside of /v2/keys.
 type problem struct {
 	status int
-	text   string
+	Text   string `json:"message"`
 }
 
-func (p problem) Error() string { return p.text }
-
-func (p problem) body() any { return map[string]string{"message": p.text} }
+func (p problem) Error() string { return p.Text }
 
 var errInvalidJSON = problem{http.StatusBadRequest, "Invalid JSON in request body."}
 
@@ -46,7 +44,7 @@ func (h *Handler) plain(admin proto.Message, answer answer) http.HandlerFunc {
 		}
 		if err != nil {
 			p := h.problemOf(r, err)
-			status, body = p.status, p.body()
+			status, body = p.status, p
 		}
 		sendPlain(w, status, body)
 	}

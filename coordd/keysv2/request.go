@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/kvcore/lease"
 )
 
 // request is a parsed request for keys.
@@ -17,7 +19,7 @@ type request struct {
 
 	contents bool // the path ended in a slash: see needs
 
-	dir, recursive, sorted, quorum bool
+	dir, recursive, quorum         bool
 	wait, stream, refresh, noValue bool
 	prevExist                      *bool
 	prevValue                      string
@@ -26,14 +28,14 @@ type request struct {
 }
 
 // parse reads a request. Parameters in the body override those in the query.
-func parse(r *http.Request) (*request, error) {
+func parse(r *http.Request, maxBytes int) (*request, error) {
 	if err := r.ParseForm(); err != nil {
 		return nil, fail(codeInvalidForm, err.Error(), 0)
 	}
 	q := &request{method: r.Method, value: r.FormValue("value"), prevValue: r.FormValue("prevValue")}
 	f := form{values: r.Form}
 	q.prevIndex, q.waitIndex = f.index("prevIndex"), f.index("waitIndex")
-	q.recursive, q.sorted, q.wait = f.bool("recursive"), f.bool("sorted"), f.bool("wait")
+	q.recursive, _, q.wait = f.bool("recursive"), f.bool("sorted"), f.bool("wait") // listings are always sorted
 	q.dir, q.quorum, q.stream = f.bool("dir"), f.bool("quorum"), f.bool("stream")
 	if q.wait && r.Method != http.MethodGet {
 		f.fail(codeInvalidField, `"wait" can only be used with GET requests`)
@@ -55,16 +57,16 @@ func parse(r *http.Request) (*request, error) {
 	}
 	q.path = f.path(strings.TrimPrefix(r.URL.Path, Root))
 	q.contents = strings.HasSuffix(r.URL.Path, "/")
-	if f.err != nil {
-		return nil, f.err
+	if len(q.value)+len(q.path) > maxBytes {
+		f.fail(codeTooLarge, "the value is larger than a request may be")
 	}
-	return q, nil
+	return q, f.err
 }
 
 // form reads parameters and keeps the first error.
 type form struct {
 	values url.Values
-	err    *Error
+	err    error
 }
 
 func (f *form) fail(code errorCode, cause string) {
@@ -75,9 +77,8 @@ func (f *form) fail(code errorCode, cause string) {
 
 // path returns the path of a node. ServeMux redirects clients to the clean path before, unless they
 // have escaped the part that is not clean.
-func (f *form) path(p string) string {
-	given := p
-	p = path.Clean("/" + p)
+func (f *form) path(given string) string {
+	p := path.Clean("/" + given)
 	switch {
 	case strings.TrimSuffix(given, "/") != strings.TrimSuffix(p, "/"):
 		f.fail(codeInvalidField, "the key is not clean")
@@ -90,22 +91,16 @@ func (f *form) path(p string) string {
 }
 
 func (f *form) index(name string) uint64 {
-	if !f.values.Has(name) {
-		return 0
-	}
 	n, err := strconv.ParseUint(f.values.Get(name), 10, 64)
-	if err != nil {
+	if err != nil && f.values.Has(name) {
 		f.fail(codeIndexNaN, `invalid value for "`+name+`"`)
 	}
 	return n
 }
 
 func (f *form) bool(name string) bool {
-	if !f.values.Has(name) {
-		return false
-	}
 	b, err := strconv.ParseBool(f.values.Get(name))
-	if err != nil {
+	if err != nil && f.values.Has(name) {
 		shown := strconv.Quote(name)
 		if name == "prevExist" || name == "refresh" {
 			shown = name // as in etcd
@@ -115,9 +110,6 @@ func (f *form) bool(name string) bool {
 	return b
 }
 
-// maxTTLSeconds is the maximum TTL of a lease.
-const maxTTLSeconds = 9_000_000_000
-
 // ttl returns nil if there is no TTL or if it is empty.
 func (f *form) ttl() *time.Duration {
 	text := f.values.Get("ttl")
@@ -125,7 +117,7 @@ func (f *form) ttl() *time.Duration {
 		return nil
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || n > maxTTLSeconds {
+	if err != nil || n > lease.MaxTTLSeconds {
 		f.fail(codeTTLNaN, `invalid value for "ttl"`)
 	}
 	return new(time.Duration(n) * time.Second)

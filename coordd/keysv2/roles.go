@@ -1,9 +1,9 @@
 package keysv2
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"path"
 	"slices"
@@ -22,6 +22,7 @@ type permissions struct {
 type role struct {
 	Name        string      `json:"role"`
 	Permissions permissions `json:"permissions"`
+	grants      grants      // its v3 permissions under Root
 }
 
 // roleChange is the JSON form of a role in requests.
@@ -35,18 +36,14 @@ const rootRole = "root"
 
 var errRootRole = problem{http.StatusForbidden, "auth: Cannot modify role root: is root role."}
 
-// findRole returns a role and its v3 permissions under Root.
-func (h *Handler) findRole(ctx context.Context, name string) (*role, grants, error) {
+func (h *Handler) findRole(ctx context.Context, name string) (*role, error) {
 	if name == rootRole {
 		all := []string{"/*"}
-		return &role{Name: name, Permissions: permissions{patterns{all, all}}}, nil, h.check(ctx, &pb.AuthRoleGetRequest{Role: name})
+		return &role{Name: name, Permissions: permissions{patterns{all, all}}}, h.check(ctx, &pb.AuthRoleGetRequest{Role: name})
 	}
 	got, err := h.auth.RoleGet(ctx, &pb.AuthRoleGetRequest{Role: name})
-	if err != nil {
-		return nil, nil, err
-	}
-	g := grantsOf(got.Perm)
-	return &role{Name: name, Permissions: permissions{g.patterns()}}, g, nil
+	g := grantsOf(got.GetPerm())
+	return &role{name, permissions{g.patterns()}, g}, err
 }
 
 func (h *Handler) listRoles(ctx context.Context, _ *http.Request) (int, any, error) {
@@ -56,24 +53,8 @@ func (h *Handler) listRoles(ctx context.Context, _ *http.Request) (int, any, err
 	}
 	names := append(list.Roles, rootRole)
 	slices.Sort(names)
-	roles, err := h.rolesNamed(ctx, slices.Compact(names))
+	roles, err := findAll(ctx, slices.Compact(names), h.findRole)
 	return http.StatusOK, map[string][]*role{"roles": roles}, err
-}
-
-func (h *Handler) rolesNamed(ctx context.Context, names []string) (roles []*role, err error) {
-	for _, name := range names {
-		r, _, err := h.findRole(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		roles = append(roles, r)
-	}
-	return roles, nil
-}
-
-func (h *Handler) getRole(ctx context.Context, r *http.Request) (int, any, error) {
-	got, _, err := h.findRole(ctx, r.PathValue("name"))
-	return http.StatusOK, got, err
 }
 
 // putRole creates a role, or changes one according to the request's grant and revoke. Like putUser, it first refuses
@@ -92,7 +73,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 	case in.Name == rootRole:
 		return 0, nil, errRootRole
 	}
-	had, present, err := h.findRole(ctx, in.Name)
+	had, err := h.findRole(ctx, in.Name)
 	isNew := isError(err, rpctypes.ErrGRPCRoleNotFound)
 	switch {
 	case err != nil && (!isNew || updates):
@@ -108,7 +89,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 	if err != nil {
 		return 0, nil, err
 	}
-	return http.StatusOK, role{Name: in.Name, Permissions: permissions{now}}, h.regrant(ctx, in.Name, present, now, in.named())
+	return http.StatusOK, role{Name: in.Name, Permissions: permissions{now}}, h.regrant(ctx, in.Name, had.grants, now, in.named())
 }
 
 func (h *Handler) addRole(ctx context.Context, in *roleChange) error {
@@ -135,27 +116,24 @@ func isInvalid(pattern string) bool {
 }
 
 // merge returns the patterns that a role has after a request.
-func (c *roleChange) merge(had patterns) (now patterns, err error) {
-	if now.Read, err = merge("read", had.Read, c.Grant.KV.Read, c.Revoke.KV.Read); err != nil {
-		return now, err
-	}
-	if now.Write, err = merge("write", had.Write, c.Grant.KV.Write, c.Revoke.KV.Write); err != nil {
-		return now, err
-	}
-	if slices.Equal(had.Read, now.Read) && slices.Equal(had.Write, now.Write) {
+func (c *roleChange) merge(had patterns) (patterns, error) {
+	read, errRead := merge(had.Read, c.Grant.KV.Read, c.Revoke.KV.Read, func(p string) string { return "read permission " + p })
+	write, errWrite := merge(had.Write, c.Grant.KV.Write, c.Revoke.KV.Write, func(p string) string { return "write permission " + p })
+	err := cmp.Or(errRead, errWrite)
+	if err == nil && slices.Equal(had.Read, read) && slices.Equal(had.Write, write) {
 		err = problem{http.StatusBadRequest, "auth: Role not updated. Use grant/revoke to update the role."}
 	}
-	return now, err
+	return patterns{read, write}, err
 }
 
-// merge returns the patterns of one kind, read or write, that a role has after a request.
-func merge(kind string, had, grant, revoke []string) ([]string, error) {
+// merge returns the sorted roles of a user, or patterns of a role, after a request. describe names one of them in an error.
+func merge(had, grant, revoke []string, describe func(string) string) ([]string, error) {
 	now := append([]string{}, had...) // not nil, which would be null in JSON
-	for _, pattern := range grant {
-		if slices.Contains(now, pattern) {
-			return nil, problem{http.StatusConflict, fmt.Sprintf("auth: Granting duplicate %s permission %s", kind, pattern)}
+	for _, one := range grant {
+		if slices.Contains(now, one) {
+			return nil, problem{http.StatusConflict, "auth: Granting duplicate " + describe(one)}
 		}
-		now = append(now, pattern)
+		now = append(now, one)
 	}
 	now = without(now, revoke)
 	slices.Sort(now)

@@ -27,8 +27,7 @@ func (r record) put() *pb.RequestOp {
 
 // change is a write that is valid in one state.
 type change struct {
-	action  string
-	path    string
+	record
 	node    *stored  // new node; nil: delete the node
 	parents []string // directories to create
 	prev    *stored
@@ -67,27 +66,27 @@ func (c *change) topmost() string {
 	case len(c.parents) > 0:
 		return c.parents[0]
 	case c.node != nil && c.node.dir && (c.prev == nil || !c.prev.dir):
-		return c.path
+		return c.Path
 	}
 	return ""
 }
 
 // ops returns the store operations of the change.
 func (c *change) ops(lease int64) []*pb.RequestOp {
-	ops := []*pb.RequestOp{record{c.action, c.path}.put()}
+	ops := []*pb.RequestOp{c.record.put()}
 	if c.quiet {
-		ops[0] = record{Path: c.path}.put()
+		ops[0] = record{Path: c.Path}.put()
 	}
 	dir := &stored{dir: true}
 	for _, p := range c.parents {
 		ops = append(ops, putOp(nodeKey(p), dir.encode(), 0))
 	}
 	if c.node != nil {
-		return append(ops, putOp(nodeKey(c.path), c.node.encode(), lease))
+		return append(ops, putOp(nodeKey(c.Path), c.node.encode(), lease))
 	}
-	ops = append(ops, deleteOp(only(c.path)))
+	ops = append(ops, deleteOp(only(c.Path)))
 	if c.prev.dir {
-		ops = append(ops, deleteOp(below(c.path)))
+		ops = append(ops, deleteOp(below(c.Path)))
 	}
 	return ops
 }
@@ -134,7 +133,7 @@ func (c *change) result(revision int64, header *pb.ResponseHeader, now time.Time
 	if c.node != nil {
 		made.Type, made.Kv.Value = mvccpb.Event_PUT, c.node.encode()
 	}
-	return &result{*record{c.action, c.path}.event(made, now), c.prev == nil, header}
+	return &result{*c.event(made, now), c.prev == nil, header}
 }
 
 // write changes a node if the caller has the permission. A rejected request leaves no changes.
@@ -185,7 +184,7 @@ func (c *call) commit(member context.Context, l *lookup, decided *change) (_ *re
 	// This is still true when the change is made: the transaction fails if users have changed since.
 	readable := true
 	if decided.prev != nil {
-		readable, err = c.mayRead(decided.path)
+		readable, err = c.mayRead(decided.Path)
 	}
 	if err == nil && c.q.ttl != nil && decided.node != nil {
 		err = c.grant()
