@@ -45,6 +45,7 @@ type part struct {
 	kind kind
 	from uint64
 	sum  hash.Hash // of a log or a delta; a base brings its own
+	err  error     // of the first write that failed
 }
 
 // begin creates a file that continues after an entry with a chain.
@@ -53,20 +54,22 @@ func (d Dir) begin(dir string, of kind, from, chain uint64) (*part, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &part{draft, dir, of, from, sha256.New()}
+	p := &part{Draft: draft, dir: dir, kind: of, from: from, sum: sha256.New()}
 	if of != kindBase {
-		if _, err := p.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), from), chain)); err != nil {
-			return nil, errors.Join(err, p.Abort())
-		}
+		p.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), from), chain))
 	}
 	return p, nil
 }
 
-func (p *part) Write(data []byte) (int, error) {
+// Write keeps its first error. Later calls and finish return it too.
+func (p *part) Write(data []byte) (n int, _ error) {
 	if p.kind != kindBase {
 		p.sum.Write(data)
 	}
-	return p.Draft.Write(data)
+	if p.err == nil {
+		n, p.err = p.Draft.Write(data)
+	}
+	return n, p.err
 }
 
 // finish makes the file durable under its name. After an error, the file is gone or complete.
@@ -76,26 +79,17 @@ func (p *part) finish(end *coordv1.Point) (f file, err error) {
 		f.from = f.to
 		err = f.checkSum(io.NewSectionReader(p, 0, p.Written()))
 	} else {
-		err = p.writeEnd(end)
+		data, _ := proto.Marshal(end) // numbers cannot fail
+		p.Write(binary.BigEndian.AppendUint32(data, uint32(len(data))))
+		p.Write(p.sum.Sum(nil))
 	}
-	if err == nil {
+	if err = cmp.Or(p.err, err); err == nil {
 		err = p.Commit(f.path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		err = errVanished
 	}
 	return f, err
-}
-
-func (p *part) writeEnd(end *coordv1.Point) error {
-	data, err := proto.Marshal(end)
-	if err == nil {
-		_, err = p.Write(binary.BigEndian.AppendUint32(data, uint32(len(data))))
-	}
-	if err == nil {
-		_, err = p.Write(p.sum.Sum(nil))
-	}
-	return err
 }
 
 // EndsWithSum reports whether a file ends with the SHA-256 of all before, as each file of a backup does.

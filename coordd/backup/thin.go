@@ -144,7 +144,7 @@ func (t *thinning) join(s *series, logs path) (err error) {
 	case len(logs) == 1: // an earlier Thin was interrupted
 		err = t.read(joined, nil)
 	default:
-		err = t.writeJoined(logs)
+		err = t.read(logs[0], func(first content) error { return t.writeJoined(first, logs) })
 	}
 	if err != nil {
 		return err
@@ -152,12 +152,9 @@ func (t *thinning) join(s *series, logs path) (err error) {
 	return t.remove(s, within, &t.Joined)
 }
 
-func (t *thinning) writeJoined(logs path) error {
-	var p *part
-	err := t.read(logs[0], func(c content) (err error) {
-		p, err = t.begin(c.dir, kindLog, c.from, c.chain)
-		return err
-	})
+// writeJoined writes the entries of consecutive logs into one, which begins like the first.
+func (t *thinning) writeJoined(first content, logs path) error {
+	p, err := t.begin(first.dir, kindLog, first.from, first.chain)
 	if err != nil {
 		return err
 	}
@@ -179,9 +176,7 @@ func (t *thinning) writeJoined(logs path) error {
 			return err
 		}
 	}
-	if err := w.Flush(); err != nil {
-		return err
-	}
+	_ = w.Flush() // finish returns the error
 	_, err = p.finish(end)
 	return err
 }
