@@ -93,17 +93,17 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
 	}
 	stop := r.showElapsed("Restoring " + cfg.Snapshot)
-	restored, err := restore.Moment(cfg, m)
+	revision, avoided, err := restore.Moment(cfg, m)
 	stop()
 	if errors.Is(err, backup.ErrNoMoment) {
 		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends at the last write"}
 	} else if err != nil {
 		return err
 	}
-	for _, why := range restored.Avoided {
+	for _, why := range avoided {
 		r.notef("Warning: used other files, because %v", why)
 	}
-	r.notef("Restored revision %d of %s to %s, as member %s", restored.Revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
+	r.notef("Restored revision %d of %s to %s, as member %s", revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
 	return nil
 }
 

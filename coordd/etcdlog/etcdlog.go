@@ -46,8 +46,6 @@ type Log struct {
 	// Entries are the entries after the index behind of Read, up to Last, without those
 	// that a later leader has replaced.
 	Entries []*raftpb.Entry
-
-	behind uint64 // index before the first of Entries
 }
 
 // Record types.
@@ -107,34 +105,33 @@ func Read(dir fs.FS, behind uint64) (*Log, error) {
 	if len(names) == 0 {
 		return nil, fmt.Errorf("%w: there is none", ErrNotWhole)
 	}
-	r := reader{log: Log{behind: behind}}
+	r := reader{behind: behind}
 	for i, name := range names {
-		var sequence uint64
-		if _, err := fmt.Sscanf(name, "%016x-", &sequence); err != nil {
+		previous := r.sequence
+		if _, err := fmt.Sscanf(name, "%016x-", &r.sequence); err != nil {
 			return nil, fmt.Errorf("%w: %s has no name of etcd's", ErrNotWhole, name)
 		}
-		if i > 0 && sequence != r.sequence+1 {
+		if i > 0 && r.sequence != previous+1 {
 			return nil, fmt.Errorf("%w: the file before %s is missing", ErrNotWhole, name)
 		}
-		r.sequence = sequence
 		if err := r.segment(dir, name); err != nil {
 			return nil, err
 		}
 	}
-	if r.log.MemberID == 0 {
+	switch last := r.Last.Index; {
+	case r.MemberID == 0:
 		return nil, fmt.Errorf("%w: it names no member and no cluster", ErrNotWhole)
-	}
-	if r.commit > r.log.Last.Index {
-		return nil, fmt.Errorf("%w: it ends at entry %d, but says that entry %d is committed", ErrNotWhole, r.log.Last.Index, r.commit)
-	}
-	if last := r.log.Last.Index; last > behind && last-behind != uint64(len(r.log.Entries)) {
+	case r.commit > last:
+		return nil, fmt.Errorf("%w: it ends at entry %d, but says that entry %d is committed", ErrNotWhole, last, r.commit)
+	case last > behind && last-behind != uint64(len(r.Entries)):
 		return nil, fmt.Errorf("%w: it lacks entries between %d and %d", ErrNotWhole, behind, last)
 	}
-	return &r.log, nil
+	return &r.Log, nil
 }
 
 type reader struct {
-	log      Log
+	Log
+	behind   uint64 // index before the first of Entries
 	sequence uint64
 	crc      uint32
 	commit   uint64 // may be lower than the last acknowledged entry
@@ -202,20 +199,19 @@ func (r *reader) record(b []byte) error {
 	case typeMetadata:
 		var m pb.Metadata
 		err = proto.Unmarshal(data, &m)
-		r.log.ClusterID, r.log.MemberID = m.GetClusterID(), m.GetNodeID()
+		r.ClusterID, r.MemberID = m.GetClusterID(), m.GetNodeID()
 	case typeEntry:
 		e := new(raftpb.Entry)
-		if err := proto.Unmarshal(data, e); err != nil {
-			return err
+		if err = proto.Unmarshal(data, e); err == nil {
+			err = r.add(e)
 		}
-		return r.log.add(e)
 	case typeSnapshot:
 		index, term, _, err := parse(data)
 		if err != nil {
 			return err
 		}
-		if index > r.log.Last.Index { // the leader has sent its store: the log restarts after it
-			r.log.Last, r.log.Entries = Position{Term: term, Index: index}, nil
+		if index > r.Last.Index { // the leader has sent its store: the log restarts after it
+			r.Last, r.Entries = Position{Term: term, Index: index}, nil
 		}
 	case typeState:
 		var state raftpb.HardState
@@ -228,31 +224,27 @@ func (r *reader) record(b []byte) error {
 }
 
 // add appends an entry. It replaces all entries from its index on.
-func (l *Log) add(e *raftpb.Entry) error {
-	l.Last = Position{Term: e.GetTerm(), Index: e.GetIndex()}
-	if e.GetIndex() <= l.behind {
-		l.Entries = nil
+func (r *reader) add(e *raftpb.Entry) error {
+	r.Last = Position{Term: e.GetTerm(), Index: e.GetIndex()}
+	if e.GetIndex() <= r.behind {
+		r.Entries = nil
 		return nil
 	}
-	keep := e.GetIndex() - l.behind - 1
-	if keep > uint64(len(l.Entries)) {
-		return fmt.Errorf("entry %d is missing before entry %d", l.behind+uint64(len(l.Entries))+1, e.GetIndex())
+	keep := e.GetIndex() - r.behind - 1
+	if keep > uint64(len(r.Entries)) {
+		return fmt.Errorf("entry %d is missing before entry %d", r.behind+uint64(len(r.Entries))+1, e.GetIndex())
 	}
-	l.Entries = append(l.Entries[:keep], e)
+	r.Entries = append(r.Entries[:keep], e)
 	return nil
 }
 
 // parse reads a record, or the position of a snapshot: both have two numbers and a message.
 func parse(b []byte) (first, second uint64, third []byte, err error) {
+	var fields [4]coordpb.Field
 	err = coordpb.EachField(b, func(f coordpb.Field) {
-		switch f.Number {
-		case 1:
-			first = f.Varint
-		case 2:
-			second = f.Varint
-		case 3:
-			third = f.Bytes
+		if int(f.Number) < len(fields) {
+			fields[f.Number] = f
 		}
 	})
-	return first, second, third, err
+	return fields[1].Varint, fields[2].Varint, fields[3].Bytes, err
 }

@@ -53,24 +53,19 @@ func Restore(cfg Config) error {
 	return restoreFrom(cfg, func(store string) error { return copyStore(cfg.Snapshot, store, cfg.SkipHashCheck) })
 }
 
-// Restored tells what [Moment] has restored.
-type Restored struct {
-	Revision int64
-	Avoided  []error // files that cannot be read, but that others have replaced
-}
-
 // Moment is [Restore] for a moment of the continuous backup in the directory cfg.Snapshot. It needs about as much memory as
-// a member. It also fails with [backup.ErrNoMoment] and [backup.ErrDamaged].
-func Moment(cfg Config, m backup.Moment) (r Restored, err error) {
+// a member. It returns the revision of the moment, and the files that cannot be read but that others have replaced. It also
+// fails with [backup.ErrNoMoment] and [backup.ErrDamaged].
+func Moment(cfg Config, m backup.Moment) (revision int64, avoided []error, err error) {
 	err = restoreFrom(cfg, func(path string) error {
-		store, avoided, err := backup.OSDir(cfg.Snapshot).Restore(m, backup.BoltAt(path))
+		store, damaged, err := backup.OSDir(cfg.Snapshot).Restore(m, backup.BoltAt(path))
 		if err != nil {
 			return err
 		}
-		r = Restored{store.Revision(), avoided}
+		revision, avoided = store.Revision(), damaged
 		return store.Close()
 	})
-	return r, err
+	return revision, avoided, err
 }
 
 func restoreFrom(cfg Config, makeStore func(path string) error) error {

@@ -47,11 +47,7 @@ func Inspect(path string) (Status, error) {
 		return Status{}, fmt.Errorf("restore: open %s: %w", path, err)
 	}
 	var status Status
-	err = db.View(func(tx *bbolt.Tx) (err error) {
-		status, err = count(tx)
-		return err
-	})
-	if err := errors.Join(err, db.Close()); err != nil {
+	if err := errors.Join(db.View(status.count), db.Close()); err != nil {
 		return Status{}, fmt.Errorf("restore: read %s: %w", path, err)
 	}
 	return status, nil
@@ -59,8 +55,7 @@ func Inspect(path string) (Status, error) {
 
 // count reads all buckets, including unknown ones. It counts live keys by their hash: for a hundred
 // million keys, the chance that two of them share a hash is one in four thousand.
-func count(tx *bbolt.Tx) (Status, error) {
-	status := Status{TotalSize: tx.Size()}
+func (status *Status) count(tx *bbolt.Tx) error {
 	if meta := tx.Bucket([]byte(backend.Meta.String())); meta != nil {
 		status.Version = string(meta.Get([]byte("storageVersion")))
 	}
@@ -92,6 +87,6 @@ func count(tx *bbolt.Tx) (Status, error) {
 			return nil
 		})
 	})
-	status.Hash, status.TotalKey = sum.Sum32(), len(live)
-	return status, err
+	status.Hash, status.TotalKey, status.TotalSize = sum.Sum32(), len(live), tx.Size()
+	return err
 }
