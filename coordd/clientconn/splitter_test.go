@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/tlsconfig"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -39,7 +38,7 @@ func startSplitterIn(t *testing.T, places *Places, accepts Accepts, set func(*Sp
 	}
 	s := NewSplitter(l, accepts, places, slog.New(slog.DiscardHandler))
 	set(s)
-	rpc := grpc.NewServer(grpc.Creds(tlsconfig.Handshaken()))
+	rpc := grpc.NewServer()
 	grpc_health_v1.RegisterHealthServer(rpc, health.NewServer())
 	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

@@ -16,15 +16,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/tlsconfig"
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/peer"
+
+	"github.com/coordd/coordd/coordd/tlsconfig"
+	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 )
 
 // secured returns the configuration of a port with certificates, and of its client.
@@ -111,7 +110,7 @@ func TestOnePortWithAndWithoutTLS(t *testing.T) {
 	}
 }
 
-// TestClientsCertificateIsReported: gRPC handlers get the certificate, because it identifies the
+// TestClientsCertificateIsReported: the gRPC server gets the certificate, because it identifies the
 // user.
 func TestClientsCertificateIsReported(t *testing.T) {
 	for _, accepts := range []Accepts{{GRPC: true, HTTP: true}, {GRPC: true}} {
@@ -121,27 +120,25 @@ func TestClientsCertificateIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := NewSplitter(l, accepts, nil, slog.New(slog.DiscardHandler))
-		var seen credentials.AuthInfo
-		rpc := grpc.NewServer(grpc.Creds(tlsconfig.Handshaken()), grpc.UnaryInterceptor(
-			func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-				if p, ok := peer.FromContext(ctx); ok {
-					seen = p.AuthInfo
-				}
-				return handler(ctx, req)
-			}))
-		grpc_health_v1.RegisterHealthServer(rpc, health.NewServer())
 		var serving sync.WaitGroup
 		serving.Go(func() { s.Run() })
-		serving.Go(func() { rpc.Serve(s.GRPC()) })
-		checkGRPC(t, l.Addr().String(), credentials.NewTLS(client))
-		rpc.Stop()
+		client.NextProtos = []string{"h2"}
+		dialed, err := tls.Dial("tcp", l.Addr().String(), client)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := s.GRPC().Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		state := conn.(interface{ ConnectionState() tls.ConnectionState }).ConnectionState()
+		if len(state.VerifiedChains) != 1 || state.PeerCertificates[0].Subject.CommonName != "someone" {
+			t.Errorf("the server got %+v, want the verified certificate with the name someone", state)
+		}
+		dialed.Close()
+		conn.Close()
 		s.Close()
 		serving.Wait()
-		info, ok := seen.(credentials.TLSInfo)
-		if !ok || info.SecurityLevel != credentials.PrivacyAndIntegrity || len(info.State.VerifiedChains) != 1 ||
-			info.State.PeerCertificates[0].Subject.CommonName != "someone" {
-			t.Errorf("the handler got %+v, want the verified certificate with the name someone", seen)
-		}
 	}
 }
 

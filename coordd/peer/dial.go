@@ -20,7 +20,6 @@ import (
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/retry"
-	"github.com/coordd/coordd/coordd/tlsconfig"
 )
 
 const (
@@ -54,10 +53,9 @@ func ServerOptions() []grpc.ServerOption {
 }
 
 // ConnectionOptions returns the options for the connections between members. The server's listeners do the TLS
-// handshakes.
+// handshakes and verify the certificates, so it needs no credentials.
 func ConnectionOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.Creds(tlsconfig.Handshaken()),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
