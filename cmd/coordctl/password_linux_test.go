@@ -8,12 +8,17 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/coordd/coordd/cmd/terminaltest"
+	"github.com/creack/pty"
 )
 
 // TestPasswordOnATerminal checks that the Enter key ends a password, and that the terminal is as before afterwards.
 func TestPasswordOnATerminal(t *testing.T) {
-	keyboard, terminal := terminaltest.Open(t)
+	keyboard, terminal, err := pty.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer keyboard.Close()
+	defer terminal.Close()
 	settings := func() unix.Termios {
 		s, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
 		if err != nil {

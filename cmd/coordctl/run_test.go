@@ -16,7 +16,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/terminaltest"
+	"github.com/creack/pty"
+
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/recipes/fence"
@@ -77,7 +78,12 @@ func TestRunsOfOneLockFollowEachOther(t *testing.T) {
 func TestLockedCommandReadsTheTerminal(t *testing.T) {
 	t.Parallel()
 	x, _ := runner(t, coorddtest.Start(t))
-	keyboard, terminal := terminaltest.Open(t)
+	keyboard, terminal, err := pty.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer keyboard.Close()
+	defer terminal.Close()
 	if _, err := keyboard.WriteString("hello\n"); err != nil {
 		t.Fatal(err)
 	}

@@ -9,13 +9,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/terminaltest"
+	"github.com/creack/pty"
 )
 
 // TestEachOutputGetsItsFormat checks the default formats: text on a terminal, otherwise JSON, with
 // durations in nanoseconds.
 func TestEachOutputGetsItsFormat(t *testing.T) {
-	screen, terminal := terminaltest.Open(t)
+	screen, terminal, err := pty.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer screen.Close()
+	defer terminal.Close()
 	file := filepath.Join(t.TempDir(), "log")
 	flags := defaultLog()
 	flags.outputs = list{"stderr", file}

@@ -12,11 +12,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/terminaltest"
+	"github.com/creack/pty"
 )
 
 func TestTerminalGetsReadableText(t *testing.T) {
-	screen, terminal := terminaltest.Open(t)
+	screen, terminal, err := pty.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer screen.Close()
+	defer terminal.Close()
 	log := slog.New(NewText(terminal, slog.LevelInfo)).With("member", "a")
 	log.Debug("hidden")
 	log.Warn("slow write", "took", 4979101377*time.Nanosecond, "entries", 3, "error", errors.New("disk \x1b[2J full"))

@@ -122,7 +122,7 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 	r[elections] = float64(s.term(t) - before)
 	r[leasesLost] = float64(heldLeases - len(trial.Must(s.client(t).Leases(t)).Leases))
 	for _, m := range s.Members {
-		r[highWater] = max(r[highWater], float64(field(t, m.PID(), "VmHWM"))/1024)
+		r[highWater] = max(r[highWater], float64(statusOf(m.PID()).VmHWM)/(1<<20))
 	}
 	return r
 }

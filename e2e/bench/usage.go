@@ -1,11 +1,10 @@
 package main
 
 import (
-	"fmt"
-	"os"
-	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/coordd/coordd/e2e/trial"
 )
@@ -19,11 +18,8 @@ type usage struct {
 func (s *side) usage(t *trial.T) usage {
 	u := usage{at: time.Now()}
 	for _, m := range s.Members {
-		line := string(trial.Must(os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.PID()))))
-		stat := strings.Fields(line[strings.LastIndexByte(line, ')')+1:]) // after the name, which may contain spaces
-		var user, system time.Duration                                    // in ticks of 10 ms
-		trial.Must(fmt.Sscan(stat[11]+" "+stat[12], &user, &system))
-		u.cpu += (user + system) * 10 * time.Millisecond
+		stat := trial.Must(trial.Must(procfs.NewProc(m.PID())).Stat())
+		u.cpu += time.Duration(stat.CPUTime() * float64(time.Second))
 	}
 	var own syscall.Rusage
 	t.Check(syscall.Getrusage(syscall.RUSAGE_SELF, &own))
@@ -43,7 +39,7 @@ func (u usage) since(begin usage, n int) result {
 // resident returns the anonymous memory of the members, in MB.
 func (s *side) resident(t *trial.T) (total float64) {
 	for _, m := range s.Members {
-		total += float64(field(t, m.PID(), "RssAnon")) * 1024 / 1e6
+		total += float64(statusOf(m.PID()).RssAnon) / 1e6
 	}
 	return total
 }
@@ -54,11 +50,8 @@ func memory(t *trial.T, s *side) result {
 	return result{resident: s.resident(t)}
 }
 
-// field returns a number of kB from a process's status.
-func field(t *trial.T, pid int, name string) (kB int64) {
-	_, rest, _ := strings.Cut(string(trial.Must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))), "\n"+name+":")
-	trial.Must(fmt.Sscan(rest, &kB))
-	return kB
+func statusOf(pid int) procfs.ProcStatus {
+	return trial.Must(trial.Must(procfs.NewProc(pid)).NewStatus())
 }
 
 // cpuDuring waits for d, and returns the processor time that the members have used meanwhile.
