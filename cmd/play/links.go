@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/cmd/local/proxy"
+	"github.com/coordd/coordd/coordd/retry"
 )
 
 // fault is a fault in one direction of the connection between two members.
@@ -97,10 +98,10 @@ func (l *link) Read(b []byte) (int, error) {
 		l.from = l.p.callerOf(l.caller)
 	}
 	for l.fault() == cut && l.ctx.Err() == nil {
-		sleep(l.ctx, askInterval)
+		retry.Sleep(l.ctx, askInterval)
 	}
 	if l.fault() == slow {
-		sleep(l.ctx, slowLink)
+		retry.Sleep(l.ctx, slowLink)
 	}
 	l.p.locked(func() { l.p.sent[l.pair] += n })
 	return n, cmp.Or(err, l.ctx.Err())

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/cmd/local/proxy"
+	"github.com/coordd/coordd/coordd/retry"
 )
 
 // process is the state of a member's process.
@@ -232,18 +233,10 @@ func (n *node) in(list *clientv3.MemberListResponse) *pb.Member {
 // whenHealthy repeats a membership change while the cluster refuses it because some member has been connected for only
 // a few seconds.
 func whenHealthy[M, R any](ctx context.Context, change func(context.Context, M) (R, error), member M) error {
-	for end := time.Now().Add(unhealthyWait); ; sleep(ctx, askInterval) {
+	for end := time.Now().Add(unhealthyWait); ; retry.Sleep(ctx, askInterval) {
 		if _, err := change(ctx, member); !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
 			return err
 		}
-	}
-}
-
-// sleep returns after d or when ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

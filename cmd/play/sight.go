@@ -10,6 +10,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/retry"
 )
 
 const (
@@ -77,7 +79,7 @@ func (p *Playground) watch(n *node) {
 	}
 	defer client.Close()
 	conn := client.ActiveConnection()
-	for ; n.ctx.Err() == nil; sleep(n.ctx, askInterval) {
+	for ; n.ctx.Err() == nil; retry.Sleep(n.ctx, askInterval) {
 		lines := log.read()
 		ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 		status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -88,10 +89,7 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 		r.logged[endpoint] = text
 		r.Logger.Warn("cannot follow this member; trying again", "endpoint", endpoint, "error", text)
 	}
-	select {
-	case <-time.After(min(time.Duration(r.failures)*retryStep, longestRetry)):
-	case <-ctx.Done():
-	}
+	retry.Sleep(ctx, min(time.Duration(r.failures)*retryStep, longestRetry))
 	return nil
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/trial"
 )
 
 // resumePause is the pause before a broken watch is restarted.
@@ -68,11 +70,7 @@ func (r *Recorder) follow(ctx context.Context, client *clientv3.Client, prefix s
 			}
 		})
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(resumePause):
-	}
-	return context.Cause(ctx)
+	return trial.Pause(ctx, resumePause)
 }
 
 func (r *Recorder) change(f func()) {
