@@ -62,16 +62,7 @@ func (n *Node) Collectors() []prometheus.Collector {
 	m := &n.metrics
 	pending := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "etcd_server_proposals_pending",
 		Help: "Proposals of this member that are not applied yet."}, func() float64 { return float64(n.proposals.pending()) })
-	leaderChanges := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "etcd_server_leader_changes_seen_total",
-		Help: "Times this member saw another leader, the first one too."}, func() float64 { return float64(n.Status().LeaderChanges) })
-	behind := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "coordd_apply_behind",
-		Help: "Whether something has been committed for longer than a second and is not applied: 1 or 0."}, func() float64 {
-		if n.Lag().Behind {
-			return 1
-		}
-		return 0
-	})
-	return append(n.cfg.Log.Collectors(), pending, behind, leaderChanges, m.proposalsFailed, m.readsFailed, m.readsSlow, m.appliesSlow,
+	return append(n.cfg.Log.Collectors(), pending, m.proposalsFailed, m.readsFailed, m.readsSlow, m.appliesSlow,
 		m.heartbeatsLate, m.apply, m.flush, m.installing, m.roundTrip, m.sentBytes, m.receivedBytes)
 }
 

@@ -3,9 +3,10 @@ package raftnode_test
 import (
 	"testing"
 
-	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/raftnode"
 )
 
 func TestTimesSayWhereARequestWas(t *testing.T) {
@@ -38,7 +39,7 @@ func TestElectionsAreCounted(t *testing.T) {
 	old := n.leader()
 	n.setCut(old.id, true)
 	next := n.leader(old.id)
-	if got := counter(t, next.node, "etcd_server_leader_changes_seen_total"); got < 2 {
+	if got := next.node.Status().LeaderChanges; got < 2 {
 		t.Errorf("%v leader changes counted, want at least 2", got)
 	}
 }

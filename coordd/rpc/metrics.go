@@ -133,6 +133,9 @@ func (s collector) collectMember(out samples) {
 	out.gauge("etcd_debugging_mvcc_keys_total", "Keys there are.", float64(s.Store.Keys()))
 	out.gauge("etcd_debugging_mvcc_watcher_total", "Watchers that are open.", float64(s.Store.Watchers()))
 	out.gauge("etcd_server_has_leader", "Whether this member knows a leader: 1 or 0.", number(status.Leader != 0))
+	out.counter("etcd_server_leader_changes_seen_total", "Times this member saw another leader, the first one too.", status.LeaderChanges)
+	out.gauge("coordd_apply_behind", "Whether something has been committed for longer than a second and is not applied: 1 or 0.",
+		number(s.Node.Lag().Behind))
 	out.gauge("etcd_server_is_leader", "Whether this member leads: 1 or 0.", number(status.IsLeader()))
 	out.gauge("etcd_server_is_learner", "Whether this member is a learner: 1 or 0.", number(status.Learner))
 	out.gauge("etcd_server_proposals_committed_total", "Index of the last log entry this member knows to be committed.", float64(status.Committed))
