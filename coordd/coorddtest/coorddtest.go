@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -17,23 +16,11 @@ import (
 // returns its client URL. Its log is shown where the test fails.
 func Start(t testing.TB) (endpoint string) {
 	t.Helper()
-	dir := t.TempDir()
-	log, err := os.Create(filepath.Join(dir, "log"))
+	server, err := Run(t.TempDir(), t.Output())
 	if err != nil {
 		t.Fatal(err)
 	}
-	server, err := Run(dir, log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		server.Stop()
-		log.Close()
-		if t.Failed() {
-			text, err := os.ReadFile(log.Name())
-			t.Logf("log of the server (%v):\n%s", err, text)
-		}
-	})
+	t.Cleanup(server.Stop)
 	return server.ClientURLs()[0]
 }
 

@@ -43,23 +43,16 @@ func Invoke(ctx context.Context, conn *grpc.ClientConn, method protoreflect.Meth
 	if err != nil {
 		return nil, err
 	}
-	path := "/" + string(method.Parent().FullName()) + "/" + string(method.Name())
-	if !method.IsStreamingServer() {
-		return response, conn.Invoke(ctx, path, request, response)
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: method.IsStreamingClient()}, path)
+	kind := &grpc.StreamDesc{ServerStreams: method.IsStreamingServer(), ClientStreams: method.IsStreamingClient()}
+	stream, err := conn.NewStream(ctx, kind, "/"+string(method.Parent().FullName())+"/"+string(method.Name()))
 	if err != nil {
 		return nil, err
 	}
+	// gRPC ends the requests by itself if the method takes only one.
 	if err := stream.SendMsg(request); err != nil && !errors.Is(err, io.EOF) { // the reason comes with RecvMsg
 		return nil, err
-	}
-	if !method.IsStreamingClient() {
-		if err := stream.CloseSend(); err != nil {
-			return nil, err
-		}
 	}
 	for {
 		if err := stream.RecvMsg(response); err != nil || skip == nil || !skip(response) {

@@ -36,13 +36,10 @@ func Check(t testing.TB, page, name string, rows []string) {
 // replace returns the page with these rows between the marks of a table.
 func replace(page, name string, rows []string) (string, error) {
 	begin, end := "<!-- table of "+name+" -->\n", "<!-- end of "+name+" -->\n"
-	before, rest, ok := strings.Cut(page, begin)
-	if !ok {
-		return "", fmt.Errorf("no line %q", strings.TrimSpace(begin))
-	}
+	before, rest, _ := strings.Cut(page, begin)
 	_, after, ok := strings.Cut(rest, end)
 	if !ok {
-		return "", fmt.Errorf("no line %q", strings.TrimSpace(end))
+		return "", fmt.Errorf("no lines %q and %q", strings.TrimSpace(begin), strings.TrimSpace(end))
 	}
 	return before + begin + strings.Join(rows, "\n") + "\n" + end + after, nil
 }
