@@ -65,7 +65,7 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 # Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults, attacks, etcd's v2 API, and Kubernetes.
 LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2 kubernetes)
 
-test: build peers disks released ## the tests of each change; under 15 minutes on two cores (some need root)
+test: build peers disks released ## the tests of each change; under ten minutes on two cores (some need root)
 	$(GO) test -count=1 -timeout 30m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
 
 test-long: build peers disks ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn or root)
