@@ -94,6 +94,8 @@ func boundJSON(next http.Handler, shareOf func(context.Context) string) http.Han
 	room := &clientconn.Shares[string]{All: JSONBytes}
 	return boundCalls(JSONCallsOfUser, JSONCalls, shareOf, func(w http.ResponseWriter, r *http.Request, whose string) {
 		if r.ContentLength != 0 {
+			// Change a copy. net/http needs its own body to let a client that still sends read a refusal.
+			r = r.WithContext(r.Context())
 			control := http.NewResponseController(w)
 			_ = control.SetReadDeadline(time.Now().Add(bodyTimeout)) // fails only if there is no connection, as in tests
 			r.Body = &timedBody{r.Body, control}

@@ -74,6 +74,17 @@ func TestGatewayBoundsBodies(t *testing.T) {
 	}
 }
 
+// net/http looks at the body of its own request to learn that the client still sends. If it finds another body there, it
+// closes the connection at once, and the client may get a reset instead of the refusal.
+func TestRefusalLeavesTheRequestAlone(t *testing.T) {
+	w := httptest.NewRecorder()
+	r := httptest.NewRequest(http.MethodPost, "/v3/kv/put", strings.NewReader(strings.Repeat(" ", 1<<20)))
+	body := r.Body
+	if newEcho().ServeHTTP(w, r); w.Code != http.StatusRequestEntityTooLarge || r.Body != body {
+		t.Errorf("got status %d, and the request has a body of type %T; want 413 and %T", w.Code, r.Body, body)
+	}
+}
+
 // The decoding of a body with empty objects must not need many times its size.
 func TestGatewayCountsObjects(t *testing.T) {
 	h := newEcho()
