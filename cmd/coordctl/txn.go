@@ -221,8 +221,8 @@ func splitWords(line string) (words []string, err error) {
 	for rest := strings.TrimSpace(line); rest != ""; rest = strings.TrimSpace(rest) {
 		var word string
 		if rest[0] != '"' && rest[0] != '\'' {
-			end := strings.IndexAny(rest+" ", " \t")
-			word, rest = rest[:end], rest[end:]
+			after := strings.TrimLeftFunc(rest, func(r rune) bool { return r != ' ' && r != '\t' })
+			word, rest = rest[:len(rest)-len(after)], after
 		} else if word, rest, err = cutQuoted(rest); err != nil {
 			return nil, err
 		}

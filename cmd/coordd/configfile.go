@@ -105,12 +105,15 @@ func setAll(settings map[string]any, flags *pflag.FlagSet, path, block string) e
 
 // currentFirst returns the keys in an order in which the current name of a setting takes precedence over an older one.
 func currentFirst(settings map[string]any) []string {
-	byIsCurrent := map[bool][]string{}
+	var current, older []string
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		isCurrent := string(currentName(nil, key)) == key
-		byIsCurrent[isCurrent] = append(byIsCurrent[isCurrent], key)
+		if string(currentName(nil, key)) == key {
+			current = append(current, key)
+		} else {
+			older = append(older, key)
+		}
 	}
-	return append(byIsCurrent[true], byIsCurrent[false]...)
+	return append(current, older...)
 }
 
 // textOf returns a value of the file as text for its flag. A duration without a unit is in nanoseconds, as in etcd.

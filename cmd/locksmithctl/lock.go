@@ -46,7 +46,7 @@ func (s *session) lock(ctx context.Context, want slots.Record) error {
 		return err
 	case !s.dryRun:
 		return s.say(map[string]any{"id": want.ID, "fence": slot.Fence()}, "")
-	case slot.Fence() != 0:
+	case slot.Fence() != 0: // a slot that a dry run grants has no fence
 		return s.say(slot.Record, "%s already holds a slot.\n", want.ID)
 	}
 	return s.say(want, "%s would get a slot.\n", want.ID)
