@@ -78,6 +78,11 @@ func (s *standIn) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (
 	return nil, ctx.Err()
 }
 
+// DeleteRange refuses at once, like a member that has just started.
+func (s *standIn) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+	return nil, status.Error(codes.Unavailable, "not caught up")
+}
+
 func (s *standIn) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	return &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1}, Leader: s.leader}, nil
 }

@@ -42,11 +42,13 @@ func (r request) explain(err error) error {
 	if r.ctx.Err() != nil || !unreachable(err) {
 		return err
 	}
-	slow := fmt.Sprintf("the server did not finish within %v, but may still do so; allow more time with --command-timeout", r.commandTimeout)
-	if _, ok := errors.AsType[loginError](err); ok {
-		slow = fmt.Sprintf("the login took longer than %v; allow more time with --dial-timeout", r.spec.DialTimeout)
+	likely := fmt.Sprintf("the server did not finish within %v, but may still do so; allow more time with --command-timeout", r.commandTimeout)
+	if status.Code(err) == codes.Unavailable { // the time was not over
+		likely = "a member refuses or drops requests while it starts or stops; wait a moment, or use another member"
+	} else if _, ok := errors.AsType[loginError](err); ok {
+		likely = fmt.Sprintf("the login took longer than %v; allow more time with --dial-timeout", r.spec.DialTimeout)
 	}
-	return &advisedError{err, cmp.Or(r.obstacle(r.ctx), slow)}
+	return &advisedError{err, cmp.Or(r.obstacle(r.ctx), likely)}
 }
 
 func (r request) warnOfObstacle() {

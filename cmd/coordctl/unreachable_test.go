@@ -15,6 +15,7 @@ func TestHints(t *testing.T) {
 		{"--endpoints " + slowAt + " --command-timeout 100ms put a b", "--command-timeout"},
 		{"--endpoints " + slowAt + " --command-timeout 100ms lease timetolive 1", "--command-timeout"},
 		{"--endpoints " + slowAt + " --dial-timeout 100ms --user u:p put a b", "--dial-timeout"},
+		{"--endpoints " + slowAt + " del a", "starts or stops"},
 		{"--endpoints " + leaderlessAt + " --command-timeout 100ms put a b", "no leader"},
 		{"--endpoints " + leaderlessAt + " --dial-timeout 100ms --user u:p put a b", "no leader"},
 		{"--endpoints 127.0.0.1:1," + leaderlessAt + " --command-timeout 1s put a b", "no leader"},
@@ -27,7 +28,7 @@ func TestHints(t *testing.T) {
 		if code == 0 || !strings.Contains(hint, c.want) {
 			t.Errorf("%s: exit code %d, want a hint with %q:\n%s", c.line, code, c.want, stderr)
 		}
-		for _, other := range []string{"--command-timeout", "--dial-timeout", "TLS", "no leader"} {
+		for _, other := range []string{"--command-timeout", "--dial-timeout", "TLS", "no leader", "starts or stops"} {
 			if !strings.Contains(c.want, other) && strings.Contains(hint, other) {
 				t.Errorf("%s: the hint also names %s:\n%s", c.line, other, stderr)
 			}
