@@ -20,8 +20,9 @@ import (
 var helpers = map[string]string{
 	// nobody PROGRAM … runs it without any permission.
 	"nobody": `exec setpriv --reuid=65534 --regid=65534 --clear-groups "$@"`,
-	// works PROGRAM … fails unless a client can write to the member that it starts.
-	"works": `"$@" & coordctl --command-timeout 1m put key value; code=$?; kill -INT $!; wait $! && exit $code`,
+	// works PROGRAM … fails unless a client can write to the member that it starts. The read waits until the member
+	// is ready. It ends by TERM, because a program in the background of a shell ignores INT until it has its own handler.
+	"works": `"$@" & coordctl --command-timeout 1m get key && coordctl --command-timeout 1m put key value; code=$?; kill $!; wait $! && exit $code`,
 }
 
 func TestMessages(t *testing.T) {
