@@ -18,6 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -40,7 +41,7 @@ func login(t *testing.T, name, password string, endpoints ...string) *clientv3.C
 
 func connect(t *testing.T, config clientv3.Config) *clientv3.Client {
 	t.Helper()
-	config.DialTimeout = patience
+	config.DialTimeout, config.Logger = patience, zap.NewNop()
 	c := repeated(t, func(context.Context) (*clientv3.Client, error) { return clientv3.New(config) })
 	t.Cleanup(func() { c.Close() })
 	return c
