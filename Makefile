@@ -65,8 +65,9 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 # Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults, attacks, etcd's v2 API, and Kubernetes.
 LONG := $(addprefix ./e2e/,conformance machines disks faults hostile keysv2 kubernetes)
 
-test: build peers disks released ## the tests of each change; under ten minutes on two cores (some need root)
-	$(GO) test -count=1 -timeout 30m $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
+# Many tests wait for elections and leases, so one more package runs than there are processors. make lint runs go vet.
+test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)
+	$(GO) test -count=1 -timeout 30m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
 
 test-long: build peers disks ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn or root)
 	$(GO) test -count=1 -timeout 30m $(LONG)
