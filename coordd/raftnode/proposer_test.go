@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -35,6 +36,21 @@ func TestOnlyEarlierTermsAreGivenUp(t *testing.T) {
 		}
 	default:
 		t.Error("the request was not given up in the next term")
+	}
+}
+
+// Each process counts its batches from 1. The entry of another process with the same number must not answer a request.
+func TestEntryOfAnotherProcessIsNoAnswer(t *testing.T) {
+	p := newProposals()
+	if err := p.add(&request{ctx: t.Context(), command: []byte("x")}); err != nil {
+		t.Fatal(err)
+	}
+	own, _ := p.next(5, time.Unix(1, 0), time.Unix(1, 0))
+	if p.remove(coordpb.Header{Origin: p.origin + 1, Sequence: own.sequence}) != nil {
+		t.Error("the entry of another process is taken for the batch")
+	}
+	if p.remove(coordpb.Header{Origin: p.origin, Sequence: own.sequence}) != own {
+		t.Error("the entry of this process does not find its batch")
 	}
 }
 

@@ -52,7 +52,7 @@ var rafts = []mutant{
 	}
 `, ``}),
 	mutate("raft/foreign-batch", "a member takes another member's entry for its own proposal",
-		test{unitTest, "./coordd/raftnode", "TestMembersApplyTheSame"},
+		test{unitTest, "./coordd/raftnode", "TestEntryOfAnotherProcessIsNoAnswer"},
 		edit{"coordd/raftnode/proposer.go", `	if h.Origin != p.origin {
 		return nil
 	}
