@@ -73,9 +73,8 @@ func (t *truth) compareTimes(m *machine) {
 			history += fmt.Sprintf(" %d at %v (expired %t)", one.KV.ModRevision, at, one.Expired)
 			written := t.written[one.KV.ModRevision]
 			first := at < 0 && written < time.Minute // the first leader had not compared its clock yet
-			if (at-written).Abs() > clockTolerance && !first && t.mostClocksRight() {
-				t.world.violate("member %d says that revision %d was written at %v, but that was %v", m.id, one.KV.ModRevision, at, written)
-			}
+			t.world.require((at-written).Abs() <= clockTolerance || first || !t.mostClocksRight(),
+				"member %d says that revision %d was written at %v, but that was %v", m.id, one.KV.ModRevision, at, written)
 		}
 		before, known := t.histories[key]
 		t.world.require(!known || before == history, "member %d has the history%s of %s, others%s", m.id, history, key, before)

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/disk"
@@ -111,6 +112,11 @@ func TestChecksComplain(t *testing.T) {
 		}},
 		{"a wrong read", "and not", func(_ *world, _ *machine, c *client) {
 			c.compareRange(&pb.RangeRequest{Key: []byte("k00")}, &pb.RangeResponse{Header: header(3)})
+		}},
+		{"two votes", "votes for both", func(_ *world, m *machine, _ *client) {
+			for _, candidate := range []uint64{2, 3} {
+				link{m}.Send([]*raftpb.Message{{Type: raftpb.MsgVoteResp.Enum(), From: &m.id, To: &candidate, Term: new(uint64(9))}})
+			}
 		}},
 		{"two leaders", "both lead", func(w *world, m *machine, _ *client) {
 			w.leaders[m.seen.Term] = reign{member: 2}

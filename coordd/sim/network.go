@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -128,6 +129,7 @@ type link struct{ from *machine }
 func (l link) Send(msgs []*raftpb.Message) {
 	n, o := &l.from.world.network, l.from.observing
 	for _, m := range msgs {
+		n.world.checkVote(m)
 		switch m = proto.CloneOf(m); {
 		case o == nil && m.GetType() == raftpb.MsgSnap:
 			l.from.sendStore(m)
@@ -136,6 +138,15 @@ func (l link) Send(msgs []*raftpb.Message) {
 		case l.from.stream != nil:
 			l.from.stream.toSource(m)
 		}
+	}
+}
+
+// checkVote checks a sent message: a member votes for one candidate in a term, also across restarts.
+func (w *world) checkVote(m *raftpb.Message) {
+	if ballot := [2]uint64{m.GetFrom(), m.GetTerm()}; m.GetType() == raftpb.MsgVoteResp && !m.GetReject() {
+		first := cmp.Or(w.votes[ballot], m.GetTo())
+		w.require(first == m.GetTo(), "member %d votes for both %d and %d in term %d", m.GetFrom(), first, m.GetTo(), m.GetTerm())
+		w.votes[ballot] = first
 	}
 }
 

@@ -41,9 +41,8 @@ func newSaver(w *world) *saver {
 				s.disk.SetFault(cut.strike)
 			}
 			err := catch[failed](func() { s.follow(p) }).error
-			if err != nil && !errors.Is(err, errSaverPower) && !errors.Is(err, errSourceGone) && !errors.Is(err, backup.ErrCannotContinue) {
-				w.violate("the backup fails: %v", err)
-			}
+			excused := errors.Is(err, errSaverPower) || errors.Is(err, errSourceGone) || errors.Is(err, backup.ErrCannotContinue)
+			w.require(err == nil || excused, "the backup fails: %v", err)
 			s.disk.Crash(s.random.Uint64())
 			if ranges, _ := s.dir.List(); s.saved != nil && (len(ranges) == 0 || ranges[len(ranges)-1].LastRevision < s.saved.GetRevision()) {
 				w.violate("the backup had saved revision %d, but has only %v", s.saved.GetRevision(), ranges)
@@ -108,9 +107,8 @@ func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {
 			}
 			w.counts["backups of "+r.GetKind().String()]++
 			after, isBase := request.GetAfter(), r.GetKind() == coordv1.FileKind_FILE_KIND_BASE
-			if isBase && !request.GetOnlyBase() && after.GetRevision() >= max(store.CompactRevision(), 2) && after.GetEpochHash() == r.GetEnd().GetEpochHash() {
-				w.violate("%d sends a base to a backup that it can continue after revision %d", m.id, after.GetRevision())
-			}
+			continues := after.GetRevision() >= max(store.CompactRevision(), 2) && after.GetEpochHash() == r.GetEnd().GetEpochHash()
+			w.require(!isBase || request.GetOnlyBase() || !continues, "%d sends a base to a backup that it can continue after revision %d", m.id, after.GetRevision())
 			if !request.GetOnlyBase() {
 				s.saved = r.GetEnd()
 			}

@@ -85,8 +85,9 @@ type world struct {
 	watchers  []*watcher
 	faults    []string // all that the seed chose
 
-	acknowledged int64            // newest revision that a client was told
-	leaders      map[uint64]reign // by term
+	acknowledged int64                // newest revision that a client was told
+	leaders      map[uint64]reign     // by term
+	votes        map[[2]uint64]uint64 // the candidate, by voter and term
 	healed       bool
 	violation    string
 	trace        hash.Hash64
@@ -94,7 +95,7 @@ type world struct {
 }
 
 func newWorld(o Options) *world {
-	w := &world{options: o, leaders: map[uint64]reign{}, counts: map[string]int{}, trace: fnv.New64a()}
+	w := &world{options: o, leaders: map[uint64]reign{}, votes: map[[2]uint64]uint64{}, counts: map[string]int{}, trace: fnv.New64a()}
 	w.config = newConfig(w.stream("config"))
 	w.config.length = cmp.Or(o.Length, w.config.length)
 	w.network = network{world: w, random: w.stream("network"), last: map[[2]uint64]time.Duration{}}
