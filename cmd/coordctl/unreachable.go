@@ -43,8 +43,8 @@ func (r request) explain(err error) error {
 		return err
 	}
 	likely := fmt.Sprintf("the server did not finish within %v, but may still do so; allow more time with --command-timeout", r.commandTimeout)
-	if status.Code(err) == codes.Unavailable { // the time was not over
-		likely = "a member refuses or drops requests while it starts or stops; wait a moment, or use another member"
+	if status.Code(err) == codes.Unavailable { // also a timeout of the server, which --command-timeout does not change
+		likely = "a member is down or slow, or it starts or stops; a change may still take effect; `coordctl endpoint health --cluster` checks the members"
 	} else if _, ok := errors.AsType[loginError](err); ok {
 		likely = fmt.Sprintf("the login took longer than %v; allow more time with --dial-timeout", r.spec.DialTimeout)
 	}
