@@ -8,7 +8,6 @@ import (
 
 	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 )
 
 // authority issues certificates in files.
@@ -54,7 +53,7 @@ func (a authority) config(t *testing.T, own certtest.Pair) *tls.Config {
 // newTLSClient connects with TLS until the test ends.
 func newTLSClient(t *testing.T, config *tls.Config, endpoints ...string) *clientv3.Client {
 	t.Helper()
-	return connect(t, clientv3.Config{Endpoints: endpoints, TLS: config, Logger: zap.NewNop()})
+	return connect(t, clientv3.Config{Endpoints: endpoints, TLS: config})
 }
 
 // newWebClient returns an HTTP client with its own connections.
