@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -97,25 +98,30 @@ func (s *Server) Start(flags ...string) error {
 	p := &process{output: int(before.Size())}
 	p.cmd = exec.Command(s.Program, slices.Concat(s.Flags, flags)...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
-	// The server must not outlive the process that starts it. Ctrl-C must reach only that process, so that it controls the
-	// order in which processes end.
-	p.cmd.SysProcAttr = Apart()
-	if s.Launch != nil {
-		err = s.Launch(p.cmd.Start)
-	} else {
-		err = p.cmd.Start()
-	}
-	if err != nil {
+	if p.ctx, err = Start(p.cmd, s.Launch); err != nil {
 		return fmt.Errorf("start %s: %w", s.Name, err)
 	}
-	var ended context.CancelFunc
-	p.ctx, ended = context.WithCancel(context.Background())
 	s.process.Store(p)
-	go func() {
-		p.cmd.Wait()
-		ended()
-	}()
 	return nil
+}
+
+// Start starts a process that does not outlive this program. Ctrl-C reaches only this program, so that it controls the
+// order in which processes end. launch is like Server.Launch. The returned context ends when the process has.
+func Start(cmd *exec.Cmd, launch func(start func() error) error) (context.Context, error) {
+	if launch == nil {
+		launch = func(start func() error) error { return start() }
+	}
+	cmd.SysProcAttr = Apart()
+	alive, ended := context.WithCancel(context.Background())
+	started := make(chan error)
+	go func() {
+		defer ended()
+		runtime.LockOSThread() // otherwise another goroutine could end this thread, and with it the process
+		defer runtime.UnlockOSThread()
+		started <- launch(cmd.Start)
+		cmd.Wait()
+	}()
+	return alive, <-started
 }
 
 // Output returns what the current process has logged.

@@ -68,10 +68,10 @@ func (p *Playground) startLedger(tokens bool) error {
 	l := &Ledger{Tokens: tokens, record: p.record, close: cancel, guard: fence.NewGuard(recipes.DefaultLockPrefix + "/" + lockName)}
 	for _, name := range []string{"w1", "w2", "w3"} {
 		cmd := exec.CommandContext(ctx, p.config.Worker[0], slices.Concat(p.config.Worker[1:], []string{name}, p.endpoints())...)
-		cmd.SysProcAttr = local.Apart()
 		answers, errIn := cmd.StdinPipe()
 		requests, errOut := cmd.StdoutPipe()
-		if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
+		alive, err := local.Start(cmd, nil)
+		if err := errors.Join(errIn, errOut, err); err != nil {
 			cancel()
 			return fmt.Errorf("playground: start a worker: %w", err)
 		}
@@ -79,7 +79,7 @@ func (p *Playground) startLedger(tokens bool) error {
 		l.Workers = append(l.Workers, w)
 		p.spawn(func() {
 			p.serveWorker(l, w, requests, answers)
-			cmd.Wait()
+			<-alive.Done()
 		})
 	}
 	p.setLedger(l) // only now: the page expects its workers
