@@ -25,6 +25,7 @@ type Server struct {
 	Program string   // the executable
 	Flags   []string // of every start
 	// Launch calls the function that starts the process, for example in a network namespace. nil: Start calls it.
+	// Launch runs on a thread that is kept for the process. If it uses another one, that must not end before the process.
 	Launch func(start func() error) error
 
 	process atomic.Pointer[process] // the last one started; nil before the first start

@@ -1,6 +1,8 @@
 package play
 
 import (
+	"context"
+	"os"
 	"runtime"
 	"time"
 	"unsafe"
@@ -28,38 +30,18 @@ type (
 
 // attachDisk lets the playground slow down the disk of a member without root permissions. The member runs under a seccomp
 // filter that reports its fsync and fdatasync calls to the playground, which delays them before the kernel executes them;
-// see seccomp_unotify(2). An error means that this system does not support such filters.
-func (p *Playground) attachDisk(n *node) error {
-	results, starts := make(chan error), make(chan func() error)
-	// Processes inherit the filter of the thread that starts them. Linux kills them when that thread ends.
-	p.spawn(func() {
-		runtime.LockOSThread() // never unlocked, so that no other goroutine runs under the filter
-		listener, err := filterSyncs()
-		if results <- err; err != nil {
-			return
-		}
-		p.spawn(func() { delaySyncs(n, listener) })
-		for {
-			select {
-			case start := <-starts:
-				results <- start()
-			case <-n.ctx.Done():
-				return
-			}
-		}
-	})
-	if err := <-results; err != nil {
-		return err
-	}
+// see seccomp_unotify(2). On a system without such filters, the member runs without one. life ends with its next process.
+func (p *Playground) attachDisk(life context.Context, n *node) {
 	n.Launch = func(start func() error) error {
-		select {
-		case starts <- start:
-			return <-results
-		case <-n.ctx.Done():
-			return n.ctx.Err()
+		// A process inherits the filter of the thread that starts it.
+		runtime.LockOSThread() // never unlocked, so that no other goroutine runs under the filter
+		if listener, err := filterSyncs(); err != nil {
+			n.diskMillis.Store(-1)
+		} else {
+			p.spawn(func() { delaySyncs(life, n, listener) })
 		}
+		return start()
 	}
-	return nil
 }
 
 // filterSyncs installs the filter on this thread and returns the descriptor that reports the calls.
@@ -83,14 +65,17 @@ func filterSyncs() (listener int, err error) {
 	return int(fd), nil
 }
 
-// delaySyncs continues each reported call after the member's delay, until the member is gone.
-func delaySyncs(n *node, listener int) {
-	defer unix.Close(listener)
-	control := func(request uintptr, argument unsafe.Pointer) unix.Errno {
-		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), request, uintptr(argument))
+// delaySyncs continues each reported call after the member's delay, until life ends.
+func delaySyncs(life context.Context, n *node, listener int) {
+	file := os.NewFile(uintptr(listener), "seccomp")
+	defer file.Close()
+	open, _ := file.SyscallConn() // fails only for nil
+	control := func(request uintptr, argument unsafe.Pointer) (errno unix.Errno) {
+		// After Close, this does nothing: the number of the descriptor may belong to another file.
+		open.Control(func(fd uintptr) { _, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, request, uintptr(argument)) })
 		return errno
 	}
-	for n.ctx.Err() == nil {
+	for life.Err() == nil {
 		var call notification
 		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
 		unix.Poll(ready, int(askInterval.Milliseconds())) // after an error, nothing is ready

@@ -2,7 +2,7 @@
 
 package play
 
-import "errors"
+import "context"
 
-// attachDisk fails: only Linux can slow down a member's disk without root permissions.
-func (*Playground) attachDisk(*node) error { return errors.ErrUnsupported }
+// attachDisk notes that the disk stays as it is: only Linux can slow it down without root permissions.
+func (*Playground) attachDisk(_ context.Context, n *node) { n.diskMillis.Store(-1) }

@@ -79,7 +79,9 @@ func (p *Playground) startLedger(tokens bool) error {
 		l.Workers = append(l.Workers, w)
 		p.spawn(func() {
 			p.serveWorker(l, w, requests, answers)
-			<-alive.Done()
+			if <-alive.Done(); ctx.Err() == nil {
+				p.record.tell(bad, "The process of %s has ended (%s). Stop the workers and start them again.", name, cmd.ProcessState)
+			}
 		})
 	}
 	p.setLedger(l) // only now: the page expects its workers

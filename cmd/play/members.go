@@ -73,7 +73,7 @@ func (p *Playground) startMembers() (err error) {
 
 const clusterToken = "playground"
 
-// newNode returns a member with a new name, its ports and its disk. Its Flags are still missing.
+// newNode returns a member with a new name and its ports. Its Flags are still missing.
 func (p *Playground) newNode() (*node, error) {
 	at, err := ports.Take(3)
 	if err != nil {
@@ -88,9 +88,6 @@ func (p *Playground) newNode() (*node, error) {
 	}}
 	n.view = MemberView{Name: name, URL: n.ClientURL, Process: stopped}
 	n.ctx, n.cancel = context.WithCancel(p.ctx)
-	if p.attachDisk(n) != nil {
-		n.diskMillis.Store(-1)
-	}
 	return n, nil
 }
 
@@ -134,7 +131,10 @@ func (p *Playground) start(n *node) error {
 	if err != nil {
 		return err
 	}
+	life, ended := context.WithCancel(n.ctx)
+	p.attachDisk(life, n)
 	if err := n.Start(flags...); err != nil {
+		ended()
 		front.Close()
 		return fmt.Errorf("playground: %w", err)
 	}
@@ -142,6 +142,7 @@ func (p *Playground) start(n *node) error {
 	p.setProcess(n, running)
 	exited := n.Exited()
 	p.spawn(func() {
+		defer ended()
 		defer front.Close() // it must refuse connections like an ended process, so that the others notice at once
 		select {
 		case <-exited:

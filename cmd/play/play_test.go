@@ -372,6 +372,21 @@ func TestPausedWorker(t *testing.T) {
 	u.await("no workers", func(m Moment) bool { return m.Ledger == nil })
 }
 
+// TestKilledWorker checks that the page reports a worker that something else has killed, and none that the user stops.
+func TestKilledWorker(t *testing.T) {
+	t.Parallel()
+	u := startPlayground(t, 1)
+	u.do(action{Do: "work"})
+	u.do(action{Do: "rest"})
+	u.do(action{Do: "work"})
+	u.locked(func() { u.now.Ledger.Workers[1].process.Kill() })
+	u.awaitText("w2 has ended (signal: killed)")
+	u.await("a booking of another worker", func(m Moment) bool { return m.Ledger != nil && m.Ledger.Booked > 0 })
+	if u.told("w1 has ended") {
+		t.Error("the page reports a worker that the user has stopped")
+	}
+}
+
 // TestPausedMachine checks that a machine whose slot was freed stays up. If it does not compare the fence, the service
 // goes down.
 func TestPausedMachine(t *testing.T) {
