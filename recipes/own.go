@@ -89,7 +89,7 @@ func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
 	}
 	missed := resp.Created && w.from == 0 && resp.Header.GetRevision() != w.known
 	switch {
-	case !deleted && !missed:
+	case !deleted && !missed, e.ctx.Err() != nil: // an entry that has ended may still see its own removal
 		return nil
 	case e.twin != "" && w.key != e.askable():
 		return func() { w.checkEtcdKey(deleted) }
