@@ -420,7 +420,7 @@ func (kv growingKV) Get(ctx context.Context, key string, opts ...clientv3.OpOpti
 
 func TestListReadsOneRevision(t *testing.T) {
 	f := newFixture(t)
-	prefix := "/" + t.Name()
+	prefix := f.options.Prefix
 	var ops []clientv3.Op
 	for range 2*listPage + 100 {
 		ops = append(ops, clientv3.OpPut(prefix+"/one"+writersDir+newAttemptID(), ""))

@@ -13,7 +13,7 @@ import (
 )
 
 // ownEpoch returns a part of the store with a separate epoch, because all tests share the store's epoch.
-func ownEpoch(f *fixture) clientv3.KV { return namespace.NewKV(f.client.KV, f.Name()) }
+func ownEpoch(f *fixture) clientv3.KV { return namespace.NewKV(f.client.KV, f.options.Prefix) }
 
 func putEpoch(t *testing.T, kv clientv3.KV, value string) {
 	t.Helper()
