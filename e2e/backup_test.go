@@ -25,19 +25,20 @@ import (
 type backupRun struct {
 	*exec.Cmd
 	logFile string
-	ended   chan struct{}
+	ended   <-chan struct{}
 }
 
 func startBackup(t *testing.T, dir string, endpoints []string, flags ...string) *backupRun {
 	t.Helper()
 	args := append([]string{"backup", "run", dir, "--endpoints", strings.Join(endpoints, ","), "--dial-timeout", "2m"}, flags...)
-	b := &backupRun{exec.Command(program(t, coordctl), args...), filepath.Join(t.TempDir(), "log"), make(chan struct{})}
+	b := &backupRun{Cmd: exec.Command(program(t, coordctl), args...), logFile: filepath.Join(t.TempDir(), "log")}
 	log, err := os.Create(b.logFile)
 	must(t, err)
 	defer log.Close()
-	b.Stderr, b.SysProcAttr = log, local.Apart()
-	must(t, b.Start())
-	go func() { b.Wait(); close(b.ended) }()
+	b.Stderr = log
+	alive, err := local.Start(b.Cmd, nil)
+	must(t, err)
+	b.ended = alive.Done()
 	t.Cleanup(func() {
 		if b.end(t, syscall.SIGKILL); t.Failed() {
 			t.Logf("log of the backup:\n%s", read(t, b.logFile))
