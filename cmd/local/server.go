@@ -106,8 +106,9 @@ func (s *Server) Start(flags ...string) error {
 	return nil
 }
 
-// Start starts a process that does not outlive this program. Ctrl-C reaches only this program, so that it controls the
-// order in which processes end. launch is like Server.Launch. The returned context ends when the process has.
+// Start starts a process that, on Linux, does not outlive this program. Ctrl-C reaches only this program, so that it
+// controls the order in which processes end. launch is like Server.Launch, and the error is that of launch. Start sets
+// cmd.SysProcAttr and calls cmd.Wait. The returned context ends when Wait has returned.
 func Start(cmd *exec.Cmd, launch func(start func() error) error) (context.Context, error) {
 	if launch == nil {
 		launch = func(start func() error) error { return start() }
