@@ -47,6 +47,9 @@ func (s *Store) applyAlarm(r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	case lifts:
 		s.nextCluster().alarms = slices.Delete(alarms, i, i+1)
 		s.queue(backend.Alarm, coordpb.Canonical(a), nil)
+		if a.Alarm == pb.AlarmType_NOSPACE {
+			s.repayHistory(s.current.revision)
+		}
 	case !active:
 		s.nextCluster().alarms = slices.Insert(alarms, i, a)
 		s.queue(backend.Alarm, coordpb.Canonical(a), []byte{})
@@ -64,18 +67,19 @@ func compareAlarms(a, b *pb.AlarmMember) int {
 // changes of keys and leases. CORRUPT of one member does not affect the others; that
 // member rejects its clients' requests before they reach the log.
 func (s *Store) checkAlarms(req proto.Message) error {
-	if s.options.IgnoreAlarms {
-		return nil
-	}
-	for _, a := range s.current.cluster.alarms {
-		switch {
-		case a.Alarm == pb.AlarmType_NOSPACE && Cost(req) > 0:
-			return ErrNoSpace
-		case a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == 0 && IsChange(req):
-			return ErrCorrupt
-		}
+	switch c := s.current.cluster; {
+	case s.options.IgnoreAlarms:
+	case c.isFull() && Cost(req) > 0:
+		return ErrNoSpace
+	case c.HasAlarm(pb.AlarmType_CORRUPT, 0) && IsChange(req):
+		return ErrCorrupt
 	}
 	return nil
+}
+
+// isFull reports whether any member has the alarm NOSPACE.
+func (c *cluster) isFull() bool {
+	return slices.ContainsFunc(c.alarms, func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
 }
 
 // IsChange reports whether a request changes keys or leases. A member whose data are in doubt

@@ -1,7 +1,6 @@
 package kvcore
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -43,6 +42,7 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 		} else {
 			results[i].Response = response
 		}
+		s.repayDeleted()
 	}
 	s.replies = nil
 	s.extendChain(first, results)
@@ -61,7 +61,7 @@ func (s *Store) beginEntry(index, term uint64) effects {
 		panic(fmt.Sprintf("kvcore: apply entry %d after %d", index, s.current.applied.index))
 	}
 	s.current.applied.index, s.current.applied.term = index, term
-	return effects{s.current.tail.next, len(s.pending)}
+	return effects{s.current.tail.next, len(s.pending), s.current.loans}
 }
 
 // putReply holds a put response and its header in one allocation.
@@ -71,12 +71,17 @@ type putReply struct {
 }
 
 func (s *Store) applyRequest(req proto.Message) (proto.Message, error) {
-	s.author = author{}
+	s.author, s.txn = author{}, index.Revision{Main: s.current.revision + 1}
+	if r, ok := req.(*coordpb.ReserveRequest); ok {
+		return s.applyReserve(r)
+	}
 	req, err := s.admit(req)
-	if err := cmp.Or(err, s.checkAlarms(req)); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	s.txn = index.Revision{Main: s.current.revision + 1}
+	if err := s.checkAlarms(req); err != nil {
+		return nil, err
+	}
 	switch r := req.(type) {
 	case *pb.PutRequest:
 		err := s.checkPut(r)
@@ -93,7 +98,7 @@ func (s *Store) applyRequest(req proto.Message) (proto.Message, error) {
 		}
 		return s.deleteRange(r), nil
 	case *pb.TxnRequest:
-		return s.applyTxn(r)
+		return s.applyTxn(r, nil)
 	case *pb.CompactionRequest:
 		return s.applyCompaction(r)
 	case *pb.LeaseGrantRequest:
@@ -226,6 +231,7 @@ func (s *Store) delete(key []byte) {
 	}
 	s.record(&mvccpb.KeyValue{Key: key}, true)
 	s.leases.Attach(0, key)
+	s.deletedLoan = s.deletedLoan || s.current.loans.has(key)
 }
 
 func (s *Store) header() *pb.ResponseHeader {

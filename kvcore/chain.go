@@ -59,6 +59,7 @@ const (
 	inputRange
 	inputKey
 	inputValue
+	inputLoans
 )
 
 // and returns the chain after hashing three more words.
@@ -76,6 +77,7 @@ func (c chain) and(kind inputKind, x, y, z uint64) chain {
 type effects struct {
 	record uint64 // sequence number in the tail
 	change int    // within pending
+	loans  loans  // before the entry
 }
 
 // extendChain adds an applied entry to the chain: its effects, and the results.
@@ -91,6 +93,10 @@ func (s *Store) extendChain(first effects, results []Result) {
 	}
 	for _, changed := range s.pending[first.change:] {
 		c = c.and(inputChange, uint64(changed.Bucket)<<1|bit(changed.Value == nil), xxhash.Sum64(changed.Key), xxhash.Sum64(chainedValue(changed)))
+	}
+	if !slices.Equal(first.loans, s.current.loans) {
+		all := s.current.loans.total()
+		c = c.and(inputLoans, uint64(all.Keys), uint64(all.Bytes), uint64(all.History))
 	}
 	for i, r := range results {
 		if r.Err != nil {

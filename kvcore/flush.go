@@ -2,6 +2,7 @@ package kvcore
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/coordd/coordd/kvcore/backend"
 )
@@ -48,6 +49,9 @@ func (s *Store) Flush() (index uint64, err error) {
 	}
 	// Changes follow the records, because a compaction may delete some of these records.
 	b.Add(changes...)
+	if !slices.Equal(v.loans, s.saved) {
+		b.Add(v.loans.change())
+	}
 	if format := v.format(); v.applied.chain != 0 || format > 1 {
 		b.Put(backend.Meta, chainKey, encodeChain(v.applied, format))
 	}
@@ -61,7 +65,7 @@ func (s *Store) Flush() (index uint64, err error) {
 	}
 	s.unflushed.Add(-unflushed)
 	s.recent += recordBytes
-	s.flushed, s.journal = v.tail.next, journal
+	s.flushed, s.journal, s.saved = v.tail.next, journal, v.loans
 	s.trim()
 	s.publish()
 	return v.applied.index, nil

@@ -27,12 +27,20 @@ const maxLimits = 10_000
 type limits struct {
 	all   []*coordpb.Limit // by prefix
 	outer []int            // for each limit, the next one that contains its prefix, or -1
+
+	inner      map[int][]int // for a limit of bytes, the next ones of bytes within its prefix
+	byteLimits int           // how many limit bytes
 }
 
 func newLimits(all []*coordpb.Limit) *limits {
-	l := &limits{all: all}
+	l := &limits{all: all, inner: map[int][]int{}}
 	for i, limit := range all {
-		l.outer = append(l.outer, (&limits{all[:i], l.outer}).around(limit.Prefix))
+		l.outer = append(l.outer, (&limits{all: all[:i], outer: l.outer}).around(limit.Prefix))
+		if limit.Bytes > 0 {
+			outer := l.ofBytes(l.outer[i])
+			l.inner[outer] = append(l.inner[outer], i)
+			l.byteLimits++
+		}
 	}
 	return l
 }
@@ -49,6 +57,14 @@ func (l *limits) around(key []byte) int {
 		i--
 	}
 	for i >= 0 && !bytes.HasPrefix(key, l.all[i].Prefix) {
+		i = l.outer[i]
+	}
+	return i
+}
+
+// ofBytes returns the limit i, or else the next one around it, that limits bytes; -1 if there is none.
+func (l *limits) ofBytes(i int) int {
+	for i >= 0 && l.all[i].Bytes == 0 {
 		i = l.outer[i]
 	}
 	return i
@@ -106,6 +122,9 @@ func (s *Store) measure(sizes map[string]int64) error {
 	growth := map[int]index.Usage{}
 	for key, after := range sizes {
 		before := s.tree.Size([]byte(key))
+		if after < before && s.current.loans.has([]byte(key)) {
+			continue // the space returns to the reserve. If other keys could have it, the reserve would have no end
+		}
 		for i := l.around([]byte(key)); i >= 0; i = l.outer[i] {
 			g := growth[i]
 			growth[i] = index.Usage{Keys: g.Keys + int64(bit(after > 0)) - int64(bit(before > 0)), Bytes: g.Bytes + after - before}
@@ -172,11 +191,7 @@ func (s *Store) Charge(req proto.Message, charge func(limit *coordpb.Limit, byte
 	switch r := req.(type) {
 	case *pb.PutRequest:
 		v := s.view.Load()
-		i := v.limits.around(r.Key)
-		for i >= 0 && v.limits.all[i].Bytes == 0 {
-			i = v.limits.outer[i]
-		}
-		switch {
+		switch i := v.limits.ofBytes(v.limits.around(r.Key)); {
 		case i < 0:
 		case r.IgnoreValue: // it copies the value, which may grow before
 			charge(v.limits.all[i], min(v.limits.all[i].Bytes, math.MaxInt32))
@@ -188,6 +203,19 @@ func (s *Store) Charge(req proto.Message, charge func(limit *coordpb.Limit, byte
 			s.Charge(requestOf(op), charge)
 		}
 	}
+}
+
+// ChargedHistory returns the bytes of history that Charge has charged to the limit of a prefix: without those of the limits
+// within it. It also returns how many prefixes have a limit of bytes.
+func (s *Store) ChargedHistory(prefix []byte) (bytes int64, prefixes int) {
+	v := s.view.Load()
+	bytes = v.index.Usage(PrefixRange(prefix)).History
+	if i, found := v.limits.find(prefix); found {
+		for _, inner := range v.limits.inner[i] {
+			bytes -= v.index.Usage(PrefixRange(v.limits.all[inner].Prefix)).History
+		}
+	}
+	return bytes, v.limits.byteLimits
 }
 
 // changesIn returns the puts and deletions of a transaction with this plan, in order.
@@ -227,6 +255,7 @@ func (s *Store) setLimit(r *coordpb.LimitRequest) (*coordpb.LimitResponse, error
 	}
 	s.queue(backend.Meta, limitsKey, value)
 	s.useLimits(newLimits(all))
+	s.current.loans = s.current.loans.without(s.withinLimits())
 	return &coordpb.LimitResponse{}, nil
 }
 

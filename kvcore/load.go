@@ -41,7 +41,7 @@ func load(b backend.Backend) (*loaded, error) {
 		return nil, fmt.Errorf("kvcore: load: %w", backend.ErrClosed)
 	}
 	defer r.Release()
-	return loadSome(r, loadFormat, loadLimits, loadCompaction, loadKeys, loadLeases, loadMembers, loadPolicy, loadMarks, loadConfState,
+	return loadSome(r, loadFormat, loadLimits, loadLoans, loadCompaction, loadKeys, loadLeases, loadMembers, loadPolicy, loadMarks, loadConfState,
 		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadVersions)
 }
 

@@ -26,7 +26,8 @@ import (
 // member reports that it knows the number.
 //
 //   - 2: limits of prefixes, and the wanted voters.
-const Format = 2
+//   - 3: the reserve.
+const Format = 3
 
 // Options bound the memory of a store.
 type Options struct {
@@ -69,6 +70,7 @@ type Store struct {
 	// the backend, and no snapshot contains part of a merge. Lock it before mu.
 	flushing sync.Mutex
 	journal  block // the last one; guarded by flushing
+	saved    loans // those in the backend; guarded by flushing
 
 	// mu serializes the writer and the start and end of Flush. It is not held while the
 	// backend commits. It guards everything below.
@@ -82,6 +84,7 @@ type Store struct {
 	replies     []putReply       // preallocated for them
 	millis      int64            // see SetTime; owned by the writer
 	author      author           // of the current request
+	deletedLoan bool             // the current request has deleted a key that has a loan
 	stamp       *stamp           // of the last record
 	pending     []backend.Change // for the next Flush, in addition to the tail
 	flushed     uint64           // sequence number up to which the tail is in the backend
@@ -103,13 +106,17 @@ type view struct {
 	auth     *auth.Table
 	cluster  *cluster
 	limits   *limits
+	loans    loans
 	backend  backend.Backend
 	changed  chan struct{} // see Changed
 }
 
 // format returns the format that a release must know to open the store: see Format.
 func (v *view) format() byte {
-	if len(v.limits.all) > 0 {
+	switch {
+	case len(v.loans) > 0:
+		return 3
+	case len(v.limits.all) > 0:
 		return 2
 	}
 	return 1
@@ -142,6 +149,7 @@ func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.tree, s.current, s.journal, s.stamp = st.tree, st.view, st.journal, new(stamp)
 	s.current.tail, s.current.backend = tail{floor: st.revision + 1}, b
 	s.useLimits(st.limits)
+	s.saved = st.loans
 	s.pending, s.flushed, s.recent, s.recentChain = nil, 0, 0, links{}
 	if st.applied.chain != 0 {
 		s.recentChain.add(st.applied.index, st.applied.chain)
@@ -218,6 +226,7 @@ func (s *Store) Close() error {
 type Counts struct {
 	Puts, Deletes, Ranges, Txns atomic.Uint64 // including those within transactions
 	PutBytes                    atomic.Uint64 // of keys and values
+	ReserveWrites               atomic.Uint64 // transactions and leases that have used the reserve
 	LeasesGranted, LeasesEnded  atomic.Uint64
 }
 

@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // IsReadOnly reports whether the transaction contains only ranges.
@@ -130,12 +132,17 @@ func (s *Store) rangeOp(ctx context.Context, r *reading, req *pb.RangeRequest) *
 	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r.rangeKeys(ctx, req)}}
 }
 
-func (s *Store) applyTxn(req *pb.TxnRequest) (*pb.TxnResponse, error) {
+// applyTxn applies a transaction. Unless reserve is nil, it may use the reserve.
+func (s *Store) applyTxn(req *pb.TxnRequest, reserve *coordpb.ReserveRequest) (*pb.TxnResponse, error) {
 	s.counts.Txns.Add(1)
 	r := s.reading()
 	response := s.plan(r, req)
 	err := r.close()
-	if err == nil && len(s.current.limits.all) > 0 {
+	switch {
+	case err != nil:
+	case reserve != nil:
+		err = s.borrow(reserve, changesIn(req, response))
+	case len(s.current.limits.all) > 0:
 		err = s.checkLimits(changesIn(req, response)...)
 	}
 	if err != nil {

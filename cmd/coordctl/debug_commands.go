@@ -71,10 +71,12 @@ func describeRequest(request proto.Message) string {
 		return "range " + describeRange(r.Key, r.RangeEnd)
 	case *pb.TxnRequest:
 		return describeTxn(r)
+	case *coordpb.ReserveRequest:
+		return "from the reserve, " + describeRequest(r.GetRequest())
 	case *coordpb.UserRequest:
 		inner, err := coordpb.DecodeCommand(r.GetCommand())
 		if err != nil {
-			return fmt.Sprintf("by %s: not decodable: %v", r.User, err)
+			return fmt.Sprintf("by %s: not decodable: %v", r.GetUser(), err)
 		}
 		return fmt.Sprintf("by %s: %s", r.User, describeRequest(inner))
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 // InProcess returns a connection to the server's own services. Its calls use the given interceptors instead of those
-// in Config; nil means none. Handlers get the outgoing metadata of the caller's context as incoming metadata. If
-// there is none, they get the caller's incoming metadata. Headers and trailers of handlers are dropped. Messages are
+// in Config; nil means none. Handlers get the incoming metadata of the caller's context, and its outgoing metadata,
+// which take precedence. Headers and trailers of handlers are dropped. Messages are
 // not encoded: caller and handler share their contents and must not change them.
 func (s *Server) InProcess(unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) grpc.ClientConnInterface {
 	return inProcess{s, unary, stream}
@@ -38,6 +38,12 @@ func (p inProcess) begin(ctx context.Context, name string) (handlerEnd, error) {
 		return handlerEnd{}, errStopped
 	}
 	if md, _ := metadata.FromOutgoingContext(ctx); len(md) > 0 {
+		incoming, _ := metadata.FromIncomingContext(ctx)
+		for name, values := range incoming {
+			if md[name] == nil {
+				md[name] = values
+			}
+		}
 		ctx = metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
 	}
 	reply := &Reply{server: p.server, method: m, caller: ctx}

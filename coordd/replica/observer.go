@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -45,7 +46,7 @@ func (r *Replica) sourceURLs() (urls []string) {
 func (r *Replica) describe(source string) []*coordv1.Observer {
 	return append([]*coordv1.Observer{{
 		Id: r.MemberID, Name: r.Name, ClientUrls: r.ClientURLs, Source: source, AppliedIndex: r.Node.Status().Applied,
-		MayVote: r.mayVote(), PeerUrls: r.PeerURLs, Zone: r.Zone,
+		MayVote: r.mayVote(), PeerUrls: r.PeerURLs, Zone: r.Zone, Format: kvcore.Format,
 	}}, r.Observers.List()...)
 }
 

@@ -33,7 +33,7 @@ func TestProposalsFromBeforeAuthAreRefused(t *testing.T) {
 		if err := r.server.pass(&o); err != nil {
 			t.Fatal(err)
 		}
-		command, err := o.command()
+		command, err := r.server.command(&o)
 		if err != nil {
 			t.Fatal(err)
 		}

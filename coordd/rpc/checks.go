@@ -25,6 +25,9 @@ type operation struct {
 	raised  bool          // epochs were raised, unless alarms forbid it
 	by      auth.Identity // of the caller, whom users permit the operation
 	users   *auth.Table
+
+	refusal     error // for lack of space. If it is set, the write tries the reserve: see reserve.go
+	historyFull bool  // it needs the reserve for its history
 }
 
 // A check returns nil to let an operation pass, or refuses it with an error. It never waits, so the goroutine that reads
@@ -71,12 +74,21 @@ func (s *Server) pass(o *operation) error {
 }
 
 // commit takes a write through the checks and replicates it.
-func (s *Server) commit(o *operation) (response proto.Message, err error) {
+func (s *Server) commit(o *operation) (proto.Message, error) {
+	response, err := s.replicate(o)
+	if o.mayUseReserve(err) {
+		return s.commitFromReserve(o, err)
+	}
+	return response, err
+}
+
+// replicate is commit without a second try from the reserve.
+func (s *Server) replicate(o *operation) (response proto.Message, err error) {
 	for {
 		if err := s.pass(o); err != nil {
 			return nil, err
 		}
-		command, err := o.command()
+		command, err := s.command(o)
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +144,11 @@ func (s *Server) isOutdated(o *operation, err error) bool {
 
 // command returns what to propose for a write that has passed the checks. The permission is checked again when the
 // command is applied.
-func (o *operation) command() (proto.Message, error) {
+func (s *Server) command(o *operation) (proto.Message, error) {
+	if o.refusal != nil {
+		r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
+		return &coordpb.ReserveRequest{Request: r, HistoryBytes: s.Quota.ReserveBytes(), HistoryFull: o.historyFull}, err
+	}
 	// Members make some requests themselves, without a user. A client's request must not look like one of those:
 	// users may be enabled in the cluster, and this member may not know it yet.
 	switch r := o.request.(type) {
@@ -188,10 +204,17 @@ func (s *Server) hasRoom(o *operation) (wait func() error, err error) {
 	case o.reads:
 		return nil, nil
 	case s.Quota.Allows(o.request):
-		if err = s.Quota.CheckHistory(o.request); errors.Is(err, upkeep.ErrWritesUnderWay) {
+		switch err = s.Quota.CheckHistory(o.request); {
+		case errors.Is(err, upkeep.ErrWritesUnderWay):
 			return func() error { return s.Quota.AwaitWrites(o.ctx) }, nil
+		case err != nil && o.refusal != nil:
+			o.historyFull = true
+			return nil, nil
 		}
 		return nil, err
+	case o.refusal != nil:
+		o.historyFull = true // also if the alarm could not be raised
+		return nil, nil
 	case !o.current:
 		return nil, errNotCurrent
 	}

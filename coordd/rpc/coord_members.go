@@ -92,7 +92,7 @@ func (s *Server) askMember(ctx context.Context, view *coordv1.MemberView) {
 }
 
 // The formats that know a command: see kvcore.Format.
-const limitsFormat, policyFormat = 2, 2
+const limitsFormat, policyFormat, reserveFormat = 2, 2, 3
 
 // requireFormat fails unless every member knows the format. A member of an earlier release stops at a command that it
 // does not know. what is the subject of the error, such as "limits".
@@ -199,4 +199,12 @@ func (v *view[T]) look(read func(latest T) (now T, next time.Time, err error)) (
 		v.latest, v.next, v.err = read(v.latest)
 	}
 	return v.latest, v.next, v.err
+}
+
+// refresh reads the state now. It does not change when look reads next.
+func (v *view[T]) refresh(read func(latest T) (now T, next time.Time, err error)) T {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.latest, _, v.err = read(v.latest)
+	return v.latest
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -92,7 +93,8 @@ func (s *Server) clientFor(ctx context.Context) (*clientv3.Client, pb.LeaseClien
 	return client, pb.NewLeaseClient(conn)
 }
 
-// asCaller returns a function that gives another context all that identifies the caller of ctx.
+// asCaller returns a function that gives another context all that identifies the caller of ctx. The other
+// context keeps its own request for the reserve.
 func asCaller(ctx context.Context) func(context.Context) context.Context {
 	md, _ := metadata.FromIncomingContext(ctx)
 	from, outside := peer.FromContext(ctx)
@@ -100,6 +102,9 @@ func asCaller(ctx context.Context) func(context.Context) context.Context {
 	return func(other context.Context) context.Context {
 		if outside {
 			other = peer.NewContext(other, from)
+		}
+		if wantsReserve(other) {
+			return long.in(metadata.NewIncomingContext(other, metadata.Join(md, metadata.Pairs(coordv1.ReserveHeader, "true"))))
 		}
 		return long.in(metadata.NewIncomingContext(other, md))
 	}

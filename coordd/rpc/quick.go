@@ -79,6 +79,13 @@ func (c *quickCall) wait() {
 
 // handle is the handler of the four methods.
 func (c *quickCall) handle(ctx context.Context, _ any) (any, error) {
+	if refusal := c.asked.refusal; refusal != nil {
+		response, err := c.server.commitFromReserve(&operation{ctx: ctx, request: c.request}, refusal)
+		if err == nil {
+			c.server.fill(response.(headed).GetHeader())
+		}
+		return response, err
+	}
 	switch r := c.request.(type) {
 	case *pb.RangeRequest:
 		return c.server.etcd.Range(ctx, r)
@@ -105,7 +112,7 @@ func (c *quickCall) proceed() {
 	case err != nil:
 	case !c.asked.reads:
 		var command proto.Message
-		if command, err = c.asked.command(); err == nil {
+		if command, err = s.command(&c.asked); err == nil {
 			err = s.Node.ProposeThen(c.client, command, c)
 		}
 	default:
@@ -168,7 +175,13 @@ func (c *quickCall) read() {
 	}
 }
 
+// finish answers the call, unless it gets a second try from the reserve.
 func (c *quickCall) finish(response proto.Message, err error) {
+	if c.asked.mayUseReserve(err) {
+		c.asked.refusal = err
+		c.wait()
+		return
+	}
 	err = wireError(err)
 	c.end(c.client, err)
 	c.client.Answer(response, err)

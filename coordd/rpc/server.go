@@ -116,6 +116,7 @@ type Server struct {
 	long       sync.Map // of *func(): see onChange
 	grants     grants
 	members    view[*coordv1.ObserveMembersResponse]
+	formats    view[map[uint64]uint32] // by member: see allKnowReserve
 
 	stopping context.Context
 	stop     context.CancelFunc

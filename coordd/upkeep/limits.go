@@ -1,7 +1,6 @@
 package upkeep
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -30,37 +29,42 @@ type recentWrites struct {
 	bytes map[*coordpb.Limit]int64
 }
 
-// CheckHistory refuses to write the same keys again and again: while the store is more than half full, the history of a
-// prefix may take no more than its limit of bytes. Only the member that gets a write can decide that. The members compact
-// at different times, so their histories differ.
-func (q *Quota) CheckHistory(req proto.Message) (err error) {
+// CheckHistory refuses to write the same keys again and again: the history of a prefix with a limit of bytes is limited
+// too. The decision does not depend on what other prefixes take. Only the member that gets a write can make it. The members
+// compact at different times, so their histories differ.
+func (q *Quota) CheckHistory(req proto.Message) error {
+	if q.Bytes < 0 {
+		return nil
+	}
 	charges := map[*coordpb.Limit]int64{} // they count only if the whole request is admitted
-	q.Store.Charge(req, func(limit *coordpb.Limit, bytes int64) {
-		charges[limit] += bytes
-		err = cmp.Or(err, q.checkHistoryOf(limit))
-	})
-	if err == nil {
-		for limit, bytes := range charges {
-			q.recent.add(limit, bytes)
+	q.Store.Charge(req, func(limit *coordpb.Limit, bytes int64) { charges[limit] += bytes })
+	for limit := range charges {
+		if err := q.checkHistoryOf(limit); err != nil {
+			return err
 		}
 	}
-	return err
+	for limit, bytes := range charges {
+		q.recent.add(limit, bytes)
+	}
+	return nil
 }
 
 func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 	recent := q.recent.of(limit)
-	if q.allows(q.Bytes/2 + admitters*recent) {
-		return nil
-	}
-	usage, _ := q.Store.Usage(limit.Prefix, 0)
-	switch history := usage[0].History; {
-	case history+recent <= limit.Bytes:
-		return nil
-	case history <= limit.Bytes || q.allows(q.Bytes/2):
+	switch history, most := q.history(limit); {
+	case history > most:
+		return &kvcore.LimitError{Prefix: limit.Prefix, Unit: "bytes of history until the next compaction", Limit: most, Has: history}
+	case history+admitters*recent > most:
 		return ErrWritesUnderWay
-	default:
-		return &kvcore.LimitError{Prefix: limit.Prefix, Unit: "bytes of history until the next compaction", Limit: limit.Bytes, Has: history}
 	}
+	return nil
+}
+
+// history returns the bytes of history below a limit of bytes, and the most that it may have: as much as the limit, and an
+// equal share of half the quota.
+func (q *Quota) history(limit *coordpb.Limit) (bytes, most int64) {
+	bytes, prefixes := q.Store.ChargedHistory(limit.Prefix)
+	return bytes, min(limit.Bytes, q.Bytes) + q.Bytes/2/int64(max(prefixes, 1))
 }
 
 func (r *recentWrites) of(limit *coordpb.Limit) (bytes int64) {
@@ -104,7 +108,7 @@ func (q *Quota) AwaitWrites(ctx context.Context) error {
 	}
 }
 
-// fullestLimit returns the largest part of its limit that a prefix uses.
+// fullestLimit returns the largest part of its limit of keys, bytes or history that a prefix uses.
 func (q *Quota) fullestLimit() (fullest float64) {
 	for _, f := range q.Store.Limited(nil) {
 		if f.Limit.Keys > 0 {
@@ -112,6 +116,10 @@ func (q *Quota) fullestLimit() (fullest float64) {
 		}
 		if f.Limit.Bytes > 0 {
 			fullest = max(fullest, float64(f.Bytes)/float64(f.Limit.Bytes))
+		}
+		if f.Limit.Bytes > 0 && q.Bytes > 0 {
+			history, most := q.history(f.Limit)
+			fullest = max(fullest, float64(history)/float64(most))
 		}
 	}
 	return fullest

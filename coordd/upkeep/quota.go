@@ -15,6 +15,9 @@ const (
 	// quotaInterval is the time between checks for writes that came through other members. The
 	// store is flushed about as often.
 	quotaInterval = 500 * time.Millisecond
+	// The reserve for history is this part of the quota, and at least minReserveBytes.
+	reserveShare    = 16
+	minReserveBytes = 4 << 20
 )
 
 // Quota limits the size of a member's store. It refuses requests that would exceed the limit, and
@@ -32,6 +35,14 @@ type Quota struct {
 func (q *Quota) Allows(req proto.Message) bool {
 	cost := kvcore.Cost(req)
 	return cost == 0 || q.allows(int64(cost))
+}
+
+// ReserveBytes returns how much history all users together may write from the reserve.
+func (q *Quota) ReserveBytes() int64 {
+	if q.Bytes < 0 { // other members may have a quota
+		return DefaultQuotaBytes / reserveShare
+	}
+	return max(q.Bytes/reserveShare, minReserveBytes)
 }
 
 // allows reports whether this many more bytes fit. Data that are not flushed yet first fill free

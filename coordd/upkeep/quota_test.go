@@ -122,8 +122,8 @@ func check(t *testing.T, q *Quota, r proto.Message) error {
 	return kvcore.ErrNoSpace
 }
 
-// TestRewritesAreNoWayAroundALimit writes one key again and again, below a limit. While the store has much room, it may.
-// Then it must wait for a compaction, and others may write.
+// TestRewritesAreNoWayAroundALimit writes one key again and again, below a limit, until the history has its share of
+// the store. Then it must wait for a compaction, and others may write.
 func TestRewritesAreNoWayAroundALimit(t *testing.T) {
 	q, node := newQuota(t, 64<<10)
 	if _, err := node.apply(&coordpb.LimitRequest{Prefix: []byte("a"), Bytes: new(int64(5000))}); err != nil {
@@ -141,6 +141,9 @@ func TestRewritesAreNoWayAroundALimit(t *testing.T) {
 	}
 	if puts < 20 || puts > 40 {
 		t.Errorf("the key was written %d times, want 20 to 40 for half of the room", puts)
+	}
+	if got := q.fullestLimit(); got < 1 {
+		t.Errorf("the fullest prefix uses %.2f of its limit, but its history is refused", got)
 	}
 	within := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: again}}}}
 	if err := q.CheckHistory(within); !errors.Is(err, kvcore.ErrLimit) {
@@ -162,9 +165,33 @@ func TestRewritesAreNoWayAroundALimit(t *testing.T) {
 	}
 }
 
+// TestHistoryOfOnePrefixStopsNoOther lets tenants rewrite a key until they are refused, one after the other. Each gets as far as
+// the first, also the one whose prefix contains the others. Together they do not fill the store.
+func TestHistoryOfOnePrefixStopsNoOther(t *testing.T) {
+	q, node := newQuota(t, 1<<20)
+	prefixes := []string{"t/a", "t/b", "u/a", "t/c", "t/"}
+	for _, prefix := range prefixes {
+		node.mustApply(t, &coordpb.LimitRequest{Prefix: []byte(prefix), Bytes: new(int64(20 << 10))})
+	}
+	var counts []int
+	for _, prefix := range prefixes {
+		again, puts := &pb.PutRequest{Key: []byte((prefix + "xx")[:4]), Value: make([]byte, 1000)}, 0
+		for ; q.CheckHistory(again) == nil && puts < 1000; puts++ {
+			node.mustApply(t, again)
+			if err := q.AwaitWrites(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		counts = append(counts, puts)
+	}
+	if slices.Min(counts) != slices.Max(counts) || counts[0] < 100 || !q.allows(q.Bytes/4) {
+		t.Errorf("the prefixes %q got %d writes; want 100 or more for all alike, and a quarter of the store free", prefixes, counts)
+	}
+}
+
 // TestBurstsAreNoWayAroundALimit offers many writes before the first is applied. Most of them must wait.
 func TestBurstsAreNoWayAroundALimit(t *testing.T) {
-	const quota, value = 64 << 20, 100 << 10
+	const quota, value = 128 << 20, 100 << 10
 	q, node := newQuota(t, quota)
 	for _, r := range []proto.Message{
 		&coordpb.LimitRequest{Prefix: []byte("teams/"), Bytes: new(int64(20 * value))},

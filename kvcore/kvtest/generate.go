@@ -71,6 +71,7 @@ func (g *Generator) command() proto.Message {
 		{45, g.put()},
 		{10, g.deleteRange()},
 		{27, g.txn(2)},
+		{12, g.reserve()},
 		{8, g.userCommand()},
 		{g.compactions(3), &pb.CompactionRequest{Revision: g.revision()}},
 		{8, &pb.LeaseGrantRequest{ID: g.lease(), TTL: 1 + g.Int64N(60)}},
@@ -90,6 +91,15 @@ func (g *Generator) command() proto.Message {
 func (g *Generator) limit() *coordpb.LimitRequest {
 	keys, bytes := g.Int64N(5), g.Int64N(2)*g.Int64N(600)
 	return &coordpb.LimitRequest{Prefix: g.key()[:g.IntN(2)], Keys: oneOf(g, nil, &keys, &keys), Bytes: oneOf(g, nil, &bytes, &bytes)}
+}
+
+// reserve draws a request for the reserve. That of history is so small that some are refused.
+func (g *Generator) reserve() *coordpb.ReserveRequest {
+	req := draw(g, []weighted[proto.Message]{{20, g.txn(1)}, {2, &pb.LeaseGrantRequest{ID: g.lease(), TTL: 9}}, {1, g.put()}})
+	return &coordpb.ReserveRequest{
+		Request:      must(coordpb.OnBehalf(g.userName(), g.Model.Users.Revision, req)),
+		HistoryBytes: g.Int64N(4000), HistoryFull: g.IntN(3) == 0,
+	}
 }
 
 func (g *Generator) key() []byte {
@@ -224,7 +234,7 @@ func (g *Generator) watch() kvcore.WatchOptions {
 // onBehalf makes most commands requests of a user, or few while authentication is disabled.
 func (g *Generator) onBehalf(req proto.Message) proto.Message {
 	switch req.(type) {
-	case *coordpb.LeaseExpireRequest, *coordpb.MemberPublishRequest:
+	case *coordpb.LeaseExpireRequest, *coordpb.MemberPublishRequest, *coordpb.ReserveRequest:
 		return req
 	}
 	if g.IntN(20) < 18 != g.Model.Users.Enabled {

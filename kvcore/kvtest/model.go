@@ -32,6 +32,7 @@ type Model struct {
 	Removed  map[uint64]bool        // removed members
 	Alarms   []*pb.AlarmMember      // active ones, sorted by type and member
 	Limits   map[string]index.Usage // by prefix; 0: no limit
+	Loans    map[Borrower]Loan
 	Users    Users
 	Revision int64
 	Compact  int64
@@ -43,7 +44,7 @@ type Model struct {
 func NewModel() *Model {
 	return &Model{
 		Now: map[string]*mvccpb.KeyValue{}, Leases: map[int64]int64{}, Left: map[int64]int64{}, Members: map[uint64]*coordpb.Member{},
-		Removed: map[uint64]bool{}, Limits: map[string]index.Usage{},
+		Removed: map[uint64]bool{}, Limits: map[string]index.Usage{}, Loans: map[Borrower]Loan{},
 		Users:    Users{Revision: 1, Users: map[string]*User{}, Roles: map[string][]*authpb.Permission{}},
 		Revision: 1, Compact: -1,
 	}
@@ -54,15 +55,22 @@ func NewModel() *Model {
 func (m *Model) Apply(term uint64, req proto.Message) (result kvcore.Result) {
 	m.begin()
 	result.Err = catch(func() {
+		if r, ok := req.(*coordpb.ReserveRequest); ok {
+			result.Response = m.applyReserve(term, r)
+			return
+		}
 		req := m.admit(req)
 		m.checkAlarms(req)
 		response := m.apply(term, req)
-		m.checkLimits(req)
+		_, own := req.(*coordpb.EpochRaiseRequest)
+		refuse(!own && m.exceedsLimit(), kvcore.ErrLimit)
 		result.Response = response
+		m.repayAfter(req, response)
 	})
 	if result.Err != nil {
 		m.Log, m.Now, m.Revision = m.before.Log, m.before.Now, m.before.Revision
 	}
+	maps.DeleteFunc(m.Loans, func(b Borrower, _ Loan) bool { return b.Key != "" && !has(m.Now, b.Key) })
 	return result
 }
 
@@ -139,20 +147,34 @@ func has[K comparable, V any](m map[K]V, key K) bool {
 	return ok
 }
 
-// checkLimits refuses a request that has made a prefix grow beyond its limit, unless it has only changed an existing epoch.
-func (m *Model) checkLimits(req proto.Message) {
-	if _, own := req.(*coordpb.EpochRaiseRequest); own {
-		return
-	}
+// exceedsLimit reports whether a request has made a prefix grow beyond its limit, unless it has only changed an existing epoch.
+// What a key with a loan gives up is no room for others.
+func (m *Model) exceedsLimit() bool {
 	if changes := m.Log[len(m.before.Log):]; len(changes) == 1 &&
 		bytes.HasSuffix(changes[0].PrevKv.GetKey(), []byte(kvcore.EpochKey)) && len(changes[0].Kv.Value) <= 20 {
-		return
+		return false
+	}
+	after := &Model{Now: maps.Clone(m.Now)}
+	for key, kv := range m.before.Now {
+		if has(m.Loans, Borrower{Key: key}) && size(m.Now[key]) < size(kv) {
+			after.Now[key] = kv
+		}
 	}
 	for prefix, limit := range m.Limits {
-		old, now := m.before.usage(prefix), m.usage(prefix)
-		refuse(limit.Keys > 0 && now.Keys > max(limit.Keys, old.Keys), kvcore.ErrLimit)
-		refuse(limit.Bytes > 0 && now.Bytes > max(limit.Bytes, old.Bytes), kvcore.ErrLimit)
+		old, now := m.before.usage(prefix), after.usage(prefix)
+		if limit.Keys > 0 && now.Keys > max(limit.Keys, old.Keys) || limit.Bytes > 0 && now.Bytes > max(limit.Bytes, old.Bytes) {
+			return true
+		}
 	}
+	return false
+}
+
+// size returns what a key takes, or 0 for nil.
+func size(kv *mvccpb.KeyValue) int64 {
+	if kv == nil {
+		return 0
+	}
+	return index.RecordBytes(len(kv.Key), len(kv.Value))
 }
 
 // usage returns what the present keys with a prefix take.
@@ -160,7 +182,7 @@ func (m *Model) usage(prefix string) (u index.Usage) {
 	for key, kv := range m.Now {
 		if strings.HasPrefix(key, prefix) {
 			u.Keys++
-			u.Bytes += index.RecordBytes(len(key), len(kv.Value))
+			u.Bytes += size(kv)
 		}
 	}
 	return u

@@ -143,7 +143,7 @@ func DecodeBatch(data []byte) ([]proto.Message, error) {
 // was authenticated.
 func OnBehalf(user string, authRevision uint64, req proto.Message) (*UserRequest, error) {
 	kind := kindOf(req)
-	if kind == Kind_KIND_UNSPECIFIED || kind == Kind_KIND_USER_REQUEST || kind == Kind_KIND_LIMIT { // see LimitRequest
+	if kind == Kind_KIND_UNSPECIFIED || kind == Kind_KIND_USER_REQUEST || kind == Kind_KIND_LIMIT || kind == Kind_KIND_RESERVE { // see LimitRequest
 		return nil, fmt.Errorf("%w: no user's command carries a %T", ErrMalformed, req)
 	}
 	data, err := proto.Marshal(req)

@@ -90,7 +90,7 @@ func TestEveryKindHasARequest(t *testing.T) {
 			t.Errorf("%s has no request type: %v", name, err)
 			continue
 		}
-		if kind == coordpb.Kind_KIND_USER_REQUEST || kind == coordpb.Kind_KIND_LIMIT { // they are never in a UserRequest
+		if kind == coordpb.Kind_KIND_USER_REQUEST || kind == coordpb.Kind_KIND_LIMIT || kind == coordpb.Kind_KIND_RESERVE { // they are never in a UserRequest
 			continue
 		}
 		if wrapped, err := coordpb.OnBehalf("", 0, req); err != nil || wrapped.Command.Kind != kind {

@@ -39,6 +39,7 @@ const (
 	Kind_KIND_EPOCH_RAISE      Kind = 11 // EpochRaiseRequest
 	Kind_KIND_LIMIT            Kind = 12 // LimitRequest; format 2
 	Kind_KIND_KEEP             Kind = 13 // coord.v1.KeepRequest
+	Kind_KIND_RESERVE          Kind = 14 // ReserveRequest; format 3
 	Kind_KIND_MEMBER_PUBLISH   Kind = 16 // MemberPublishRequest
 	Kind_KIND_MEMBER_UPDATE    Kind = 17 // etcdserverpb.MemberUpdateRequest
 	// An entry that changes the Raft configuration has only one of these three commands. Its context
@@ -78,6 +79,7 @@ var (
 		11: "KIND_EPOCH_RAISE",
 		12: "KIND_LIMIT",
 		13: "KIND_KEEP",
+		14: "KIND_RESERVE",
 		16: "KIND_MEMBER_PUBLISH",
 		17: "KIND_MEMBER_UPDATE",
 		18: "KIND_MEMBER_ADD",
@@ -111,6 +113,7 @@ var (
 		"KIND_EPOCH_RAISE":                 11,
 		"KIND_LIMIT":                       12,
 		"KIND_KEEP":                        13,
+		"KIND_RESERVE":                     14,
 		"KIND_MEMBER_PUBLISH":              16,
 		"KIND_MEMBER_UPDATE":               17,
 		"KIND_MEMBER_ADD":                  18,
@@ -868,6 +871,195 @@ func (*LimitResponse) Descriptor() ([]byte, []int) {
 	return file_coordpb_command_proto_rawDescGZIP(), []int{12}
 }
 
+// ReserveRequest is a transaction or a lease grant that may take space from the reserve. Like LimitRequest, it is
+// never in a UserRequest.
+type ReserveRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Request *UserRequest           `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// history_bytes is the size of the reserve for history, as the proposer is configured.
+	HistoryBytes int64 `protobuf:"varint,2,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
+	// history_full says that the proposer has found the history of a prefix at its limit.
+	HistoryFull   bool `protobuf:"varint,3,opt,name=history_full,json=historyFull,proto3" json:"history_full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveRequest) Reset() {
+	*x = ReserveRequest{}
+	mi := &file_coordpb_command_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveRequest) ProtoMessage() {}
+
+func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordpb_command_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveRequest.ProtoReflect.Descriptor instead.
+func (*ReserveRequest) Descriptor() ([]byte, []int) {
+	return file_coordpb_command_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ReserveRequest) GetRequest() *UserRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *ReserveRequest) GetHistoryBytes() int64 {
+	if x != nil {
+		return x.HistoryBytes
+	}
+	return 0
+}
+
+func (x *ReserveRequest) GetHistoryFull() bool {
+	if x != nil {
+		return x.HistoryFull
+	}
+	return false
+}
+
+// Loan is space that a user has taken from the reserve.
+type Loan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// key is the key that takes the space. Without one, the space is history.
+	Key  []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// prefix is that of the innermost limit of what was written, if there is one.
+	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Bytes  int64  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// revision is that of the last write, for history.
+	Revision      int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Loan) Reset() {
+	*x = Loan{}
+	mi := &file_coordpb_command_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loan) ProtoMessage() {}
+
+func (x *Loan) ProtoReflect() protoreflect.Message {
+	mi := &file_coordpb_command_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loan.ProtoReflect.Descriptor instead.
+func (*Loan) Descriptor() ([]byte, []int) {
+	return file_coordpb_command_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Loan) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Loan) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Loan) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Loan) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Loan) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// Loans is the record of all loans in the store, by key.
+type Loans struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Loans         []*Loan                `protobuf:"bytes,1,rep,name=loans,proto3" json:"loans,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Loans) Reset() {
+	*x = Loans{}
+	mi := &file_coordpb_command_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loans) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loans) ProtoMessage() {}
+
+func (x *Loans) ProtoReflect() protoreflect.Message {
+	mi := &file_coordpb_command_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loans.ProtoReflect.Descriptor instead.
+func (*Loans) Descriptor() ([]byte, []int) {
+	return file_coordpb_command_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Loans) GetLoans() []*Loan {
+	if x != nil {
+		return x.Loans
+	}
+	return nil
+}
+
 // UserRequest is a request of a user, if authentication is enabled. Its permission is decided when
 // it is applied, with the users and roles of that moment.
 type UserRequest struct {
@@ -883,7 +1075,7 @@ type UserRequest struct {
 
 func (x *UserRequest) Reset() {
 	*x = UserRequest{}
-	mi := &file_coordpb_command_proto_msgTypes[13]
+	mi := &file_coordpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +1087,7 @@ func (x *UserRequest) String() string {
 func (*UserRequest) ProtoMessage() {}
 
 func (x *UserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[13]
+	mi := &file_coordpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +1100,7 @@ func (x *UserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserRequest.ProtoReflect.Descriptor instead.
 func (*UserRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{13}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UserRequest) GetUser() string {
@@ -951,7 +1143,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coordpb_command_proto_msgTypes[14]
+	mi := &file_coordpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1155,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[14]
+	mi := &file_coordpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1168,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{14}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetId() uint64 {
@@ -1042,7 +1234,7 @@ type MemberPublishRequest struct {
 
 func (x *MemberPublishRequest) Reset() {
 	*x = MemberPublishRequest{}
-	mi := &file_coordpb_command_proto_msgTypes[15]
+	mi := &file_coordpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1246,7 @@ func (x *MemberPublishRequest) String() string {
 func (*MemberPublishRequest) ProtoMessage() {}
 
 func (x *MemberPublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[15]
+	mi := &file_coordpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1259,7 @@ func (x *MemberPublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPublishRequest.ProtoReflect.Descriptor instead.
 func (*MemberPublishRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{15}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MemberPublishRequest) GetId() uint64 {
@@ -1107,7 +1299,7 @@ type MemberPublishResponse struct {
 
 func (x *MemberPublishResponse) Reset() {
 	*x = MemberPublishResponse{}
-	mi := &file_coordpb_command_proto_msgTypes[16]
+	mi := &file_coordpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1311,7 @@ func (x *MemberPublishResponse) String() string {
 func (*MemberPublishResponse) ProtoMessage() {}
 
 func (x *MemberPublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[16]
+	mi := &file_coordpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1324,7 @@ func (x *MemberPublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPublishResponse.ProtoReflect.Descriptor instead.
 func (*MemberPublishResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{16}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 // MemberAddRequest adds a member. The proposer has chosen its id.
@@ -1148,7 +1340,7 @@ type MemberAddRequest struct {
 
 func (x *MemberAddRequest) Reset() {
 	*x = MemberAddRequest{}
-	mi := &file_coordpb_command_proto_msgTypes[17]
+	mi := &file_coordpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1352,7 @@ func (x *MemberAddRequest) String() string {
 func (*MemberAddRequest) ProtoMessage() {}
 
 func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[17]
+	mi := &file_coordpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1365,7 @@ func (x *MemberAddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddRequest.ProtoReflect.Descriptor instead.
 func (*MemberAddRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{17}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MemberAddRequest) GetMember() *Member {
@@ -1204,7 +1396,7 @@ type TokenAssignRequest struct {
 
 func (x *TokenAssignRequest) Reset() {
 	*x = TokenAssignRequest{}
-	mi := &file_coordpb_command_proto_msgTypes[18]
+	mi := &file_coordpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1408,7 @@ func (x *TokenAssignRequest) String() string {
 func (*TokenAssignRequest) ProtoMessage() {}
 
 func (x *TokenAssignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[18]
+	mi := &file_coordpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1421,7 @@ func (x *TokenAssignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenAssignRequest.ProtoReflect.Descriptor instead.
 func (*TokenAssignRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{18}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TokenAssignRequest) GetUser() string {
@@ -1262,7 +1454,7 @@ type TokenAssignResponse struct {
 
 func (x *TokenAssignResponse) Reset() {
 	*x = TokenAssignResponse{}
-	mi := &file_coordpb_command_proto_msgTypes[19]
+	mi := &file_coordpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1466,7 @@ func (x *TokenAssignResponse) String() string {
 func (*TokenAssignResponse) ProtoMessage() {}
 
 func (x *TokenAssignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_command_proto_msgTypes[19]
+	mi := &file_coordpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1479,7 @@ func (x *TokenAssignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenAssignResponse.ProtoReflect.Descriptor instead.
 func (*TokenAssignResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_command_proto_rawDescGZIP(), []int{19}
+	return file_coordpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 var File_coordpb_command_proto protoreflect.FileDescriptor
@@ -1336,7 +1528,19 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\rauth_revision\x18\x05 \x01(\x04R\fauthRevisionB\a\n" +
 	"\x05_keysB\b\n" +
 	"\x06_bytes\"\x0f\n" +
-	"\rLimitResponse\"r\n" +
+	"\rLimitResponse\"\x88\x01\n" +
+	"\x0eReserveRequest\x12.\n" +
+	"\arequest\x18\x01 \x01(\v2\x14.coordpb.UserRequestR\arequest\x12#\n" +
+	"\rhistory_bytes\x18\x02 \x01(\x03R\fhistoryBytes\x12!\n" +
+	"\fhistory_full\x18\x03 \x01(\bR\vhistoryFull\"v\n" +
+	"\x04Loan\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x03R\brevision\",\n" +
+	"\x05Loans\x12#\n" +
+	"\x05loans\x18\x01 \x03(\v2\r.coordpb.LoanR\x05loans\"r\n" +
 	"\vUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12#\n" +
 	"\rauth_revision\x18\x02 \x01(\x04R\fauthRevision\x12*\n" +
@@ -1365,7 +1569,7 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12#\n" +
 	"\rauth_revision\x18\x03 \x01(\x04R\fauthRevision\"\x15\n" +
-	"\x13TokenAssignResponse*\xf3\x05\n" +
+	"\x13TokenAssignResponse*\x85\x06\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bKIND_PUT\x10\x01\x12\x15\n" +
@@ -1383,7 +1587,8 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\x10KIND_EPOCH_RAISE\x10\v\x12\x0e\n" +
 	"\n" +
 	"KIND_LIMIT\x10\f\x12\r\n" +
-	"\tKIND_KEEP\x10\r\x12\x17\n" +
+	"\tKIND_KEEP\x10\r\x12\x10\n" +
+	"\fKIND_RESERVE\x10\x0e\x12\x17\n" +
 	"\x13KIND_MEMBER_PUBLISH\x10\x10\x12\x16\n" +
 	"\x12KIND_MEMBER_UPDATE\x10\x11\x12\x13\n" +
 	"\x0fKIND_MEMBER_ADD\x10\x12\x12\x16\n" +
@@ -1415,7 +1620,7 @@ func file_coordpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_coordpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_coordpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_coordpb_command_proto_goTypes = []any{
 	(Kind)(0),                       // 0: coordpb.Kind
 	(*Batch)(nil),                   // 1: coordpb.Batch
@@ -1431,26 +1636,31 @@ var file_coordpb_command_proto_goTypes = []any{
 	(*Limits)(nil),                  // 11: coordpb.Limits
 	(*LimitRequest)(nil),            // 12: coordpb.LimitRequest
 	(*LimitResponse)(nil),           // 13: coordpb.LimitResponse
-	(*UserRequest)(nil),             // 14: coordpb.UserRequest
-	(*Member)(nil),                  // 15: coordpb.Member
-	(*MemberPublishRequest)(nil),    // 16: coordpb.MemberPublishRequest
-	(*MemberPublishResponse)(nil),   // 17: coordpb.MemberPublishResponse
-	(*MemberAddRequest)(nil),        // 18: coordpb.MemberAddRequest
-	(*TokenAssignRequest)(nil),      // 19: coordpb.TokenAssignRequest
-	(*TokenAssignResponse)(nil),     // 20: coordpb.TokenAssignResponse
+	(*ReserveRequest)(nil),          // 14: coordpb.ReserveRequest
+	(*Loan)(nil),                    // 15: coordpb.Loan
+	(*Loans)(nil),                   // 16: coordpb.Loans
+	(*UserRequest)(nil),             // 17: coordpb.UserRequest
+	(*Member)(nil),                  // 18: coordpb.Member
+	(*MemberPublishRequest)(nil),    // 19: coordpb.MemberPublishRequest
+	(*MemberPublishResponse)(nil),   // 20: coordpb.MemberPublishResponse
+	(*MemberAddRequest)(nil),        // 21: coordpb.MemberAddRequest
+	(*TokenAssignRequest)(nil),      // 22: coordpb.TokenAssignRequest
+	(*TokenAssignResponse)(nil),     // 23: coordpb.TokenAssignResponse
 }
 var file_coordpb_command_proto_depIdxs = []int32{
 	2,  // 0: coordpb.Batch.commands:type_name -> coordpb.Command
 	0,  // 1: coordpb.Command.kind:type_name -> coordpb.Kind
 	6,  // 2: coordpb.LeaseCheckpointRequest.checkpoints:type_name -> coordpb.LeaseCheckpoint
 	10, // 3: coordpb.Limits.limits:type_name -> coordpb.Limit
-	2,  // 4: coordpb.UserRequest.command:type_name -> coordpb.Command
-	15, // 5: coordpb.MemberAddRequest.member:type_name -> coordpb.Member
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	17, // 4: coordpb.ReserveRequest.request:type_name -> coordpb.UserRequest
+	15, // 5: coordpb.Loans.loans:type_name -> coordpb.Loan
+	2,  // 6: coordpb.UserRequest.command:type_name -> coordpb.Command
+	18, // 7: coordpb.MemberAddRequest.member:type_name -> coordpb.Member
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_coordpb_command_proto_init() }
@@ -1465,7 +1675,7 @@ func file_coordpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordpb_command_proto_rawDesc), len(file_coordpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

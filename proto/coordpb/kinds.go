@@ -24,6 +24,7 @@ var requests = map[Kind]func() proto.Message{
 	Kind_KIND_EPOCH_RAISE:                 empty[EpochRaiseRequest],
 	Kind_KIND_KEEP:                        empty[coordv1.KeepRequest],
 	Kind_KIND_LIMIT:                       empty[LimitRequest],
+	Kind_KIND_RESERVE:                     empty[ReserveRequest],
 	Kind_KIND_MEMBER_PUBLISH:              empty[MemberPublishRequest],
 	Kind_KIND_MEMBER_UPDATE:               empty[pb.MemberUpdateRequest],
 	Kind_KIND_MEMBER_ADD:                  empty[MemberAddRequest],

@@ -212,7 +212,9 @@ type Observer struct {
 	MayVote  bool     `protobuf:"varint,6,opt,name=may_vote,json=mayVote,proto3" json:"may_vote,omitempty"`
 	PeerUrls []string `protobuf:"bytes,7,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	// zone is what fails together with the machine, such as a rack or a data center; empty if unknown.
-	Zone          string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
+	Zone string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
+	// format is as in MemberState; 0 means less than 3.
+	Format        uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -301,6 +303,13 @@ func (x *Observer) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *Observer) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -1812,7 +1821,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\amembers\x18\x01 \x03(\v2\x14.coord.v1.MemberViewR\amembers\x12\x19\n" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
-	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"\xd8\x01\n" +
+	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"\xf0\x01\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -1822,7 +1831,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12\x19\n" +
 	"\bmay_vote\x18\x06 \x01(\bR\amayVote\x12\x1b\n" +
 	"\tpeer_urls\x18\a \x03(\tR\bpeerUrls\x12\x12\n" +
-	"\x04zone\x18\b \x01(\tR\x04zone\"\xcf\x01\n" +
+	"\x04zone\x18\b \x01(\tR\x04zone\x12\x16\n" +
+	"\x06format\x18\t \x01(\rR\x06format\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
