@@ -233,6 +233,15 @@ func TestShippedCodeImportsNothingFromE2E(t *testing.T) {
 	}
 }
 
+// TestOnlyE2EImportsPorcupine checks that programs do not contain the checker of linearizability.
+func TestOnlyE2EImportsPorcupine(t *testing.T) {
+	for _, p := range listPackages(t) {
+		if !within(p.ImportPath, module+"e2e") && slices.Contains(p.Imports, "github.com/anishathalye/porcupine") {
+			t.Errorf("%s imports Porcupine, which is only for tests", p.ImportPath)
+		}
+	}
+}
+
 func TestImportsAreChecked(t *testing.T) {
 	for _, c := range [][2]string{
 		{"kvcore/index", "coordd/wal"},

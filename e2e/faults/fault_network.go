@@ -21,6 +21,7 @@ type links struct {
 var (
 	cut  = network.Link{Cut: true}
 	slow = network.Link{Delay: 50 * time.Millisecond, Jitter: 10 * time.Millisecond, Loss: 0.02}
+	late = network.Link{Delay: 800 * time.Millisecond} // less than an election timeout
 
 	isolate = links{out: cut, in: cut}.harm
 )
@@ -80,7 +81,10 @@ func peerFaults() []Fault {
 		on(eitherKind, "slow link", links{out: slow, in: slow}.harm),
 		on(eitherKind, "half-open", halfOpen),
 		on(eitherKind, "flap", blinking(isolate, 20*time.Millisecond, 420*time.Millisecond)),
-		[]Fault{simple("bridge", bridge)})
+		[]Fault{
+			simple("lagging follower", aFollower.suffers(links{in: late, with: isServer}.harm)),
+			simple("bridge", bridge),
+		})
 }
 
 // halfOpen restarts a member while it is cut off. The other members then keep connections whose

@@ -110,7 +110,7 @@ func survive(t *testing.T, o Options, steps []step) {
 		t.Fatal(err)
 	}
 	for _, v := range run.Verdicts {
-		if len(v.Wrong) > 0 {
+		if !v.Good() {
 			t.Error(v)
 		}
 		if v.Judged == 0 && !testing.Short() {
@@ -150,6 +150,9 @@ func TestLostWritesAreFound(t *testing.T) {
 	for _, v := range run.Verdicts {
 		if v.Checker == serialChecker && len(v.Wrong) == 0 {
 			t.Error("the checker of replies has not found the lost writes")
+		}
+		if v.Checker == keysModel.checker && len(v.Wrong) == 0 {
+			t.Error("Porcupine has not found the lost writes")
 		}
 		if v.Checker == storesChecker && len(v.Wrong) == 0 {
 			t.Error("the checker of stores has not found the lost writes")

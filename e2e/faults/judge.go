@@ -18,18 +18,31 @@ import (
 
 // Verdict is the result of one checker for a run.
 type Verdict struct {
-	Checker string
-	Judged  int      // number of checked items
-	Wrong   []string // findings; none: no problem
+	Checker   string
+	Judged    int      // number of checked items
+	Wrong     []string // findings
+	NotJudged []string // what the checker could not decide in time
 }
+
+// verdict returns the result of a checker that always decides.
+func verdict(checker string, judged int, wrong []string) Verdict {
+	return Verdict{Checker: checker, Judged: judged, Wrong: wrong}
+}
+
+// Good reports whether the checker has judged everything and found no problem.
+func (v Verdict) Good() bool { return len(v.Wrong) == 0 && len(v.NotJudged) == 0 }
 
 // String shows the first findings.
 func (v Verdict) String() string {
-	if len(v.Wrong) == 0 {
+	if v.Good() {
 		return fmt.Sprintf("ok: %s, %d", v.Checker, v.Judged)
 	}
-	text := fmt.Sprintf("WRONG: %s, %d:", v.Checker, v.Judged)
-	for _, w := range v.Wrong[:min(len(v.Wrong), 3)] {
+	result, findings := "WRONG", slices.Concat(v.Wrong, v.NotJudged)
+	if len(v.Wrong) == 0 {
+		result = "NOT JUDGED"
+	}
+	text := fmt.Sprintf("%s: %s, %d:", result, v.Checker, v.Judged)
+	for _, w := range findings[:min(len(findings), 3)] {
 		text += fmt.Sprintf("\n         %.400s", w)
 	}
 	return text
@@ -59,7 +72,13 @@ func (l *Lab) judge() []Verdict {
 	l.check(l.awaitNone(ctx, leasePrefix))
 	histories, err := l.endWatches(ctx)
 	l.check(err)
-	verdicts := []Verdict{{"no process fails without a fault; workers, leases and watches come to their end", len(l.first), l.complaints()}}
+	claims := l.claims()
+	verdicts := []Verdict{
+		verdict("no process fails without a fault; workers, leases and watches come to their end", len(l.first), l.complaints()),
+		keysModel.judge(keyHistories(l.journal.replies), l.Dir, searchTimeout),
+		lockModel.judge(lockHistories(claims), l.Dir, searchTimeout),
+		counterModel.judge(l.counters.histories(), l.Dir, searchTimeout),
+	}
 	if err != nil {
 		return verdicts
 	}
@@ -70,21 +89,21 @@ func (l *Lab) judge() []Verdict {
 	}
 	os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the verdicts
 	for i, w := range l.watches {
-		verdicts = append(verdicts, Verdict{"watch of " + w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)})
+		verdicts = append(verdicts, verdict("watch of "+w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)))
 	}
 	verdicts = append(verdicts, judgeJournal(l.journal, events)...)
-	return append(verdicts, judgeQueues(events), judgeClaims(l.claims(), events), l.judgeStores(ctx, events))
+	return append(verdicts, judgeQueues(events), judgeClaims(claims, events), l.judgeStores(ctx, events))
 }
 
 // judgeJournal compares the users' responses with the history.
 func judgeJournal(j *journal, events []history.Event) []Verdict {
 	replies, unexplained := history.Settle(events, j.replies)
 	return []Verdict{
-		{"no revision is missing", len(events), history.Complete(events)},
-		{"every change was requested once", len(j.replies), unexplained},
-		{serialChecker, len(replies), history.Serial(events, replies)},
-		{"all leases end, and none early", len(j.tenures), history.Tenures(events, j.tenures, replies)},
-		{"no key outlives its lease", len(j.tenures), history.Leases(events, leaseMarks)},
+		verdict("no revision is missing", len(events), history.Complete(events)),
+		verdict("every change was requested once", len(j.replies), unexplained),
+		verdict(serialChecker, len(replies), history.Serial(events, replies)),
+		verdict("all leases end, and none early", len(j.tenures), history.Tenures(events, j.tenures, replies)),
+		verdict("no key outlives its lease", len(j.tenures), history.Leases(events, leaseMarks)),
 	}
 }
 
@@ -125,7 +144,7 @@ func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
 	if len(hashes) > 1 {
 		wrong = append(wrong, fmt.Sprintf("hashes at revision %d differ: %v", last, hashes))
 	}
-	return Verdict{storesChecker, len(l.servers()), wrong}
+	return verdict(storesChecker, len(l.servers()), wrong)
 }
 
 // compareState compares all keys of a store with their last changes in a history.

@@ -125,7 +125,7 @@ func TestJournal(t *testing.T) {
 }
 
 func TestVerdicts(t *testing.T) {
-	good, bad := Verdict{Checker: "good"}, Verdict{"bad", 1, []string{"lost"}}
+	good, bad := Verdict{Checker: "good"}, verdict("bad", 1, []string{"lost"})
 	for what, c := range map[string]struct {
 		verdicts []Verdict
 		good     bool

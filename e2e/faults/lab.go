@@ -36,6 +36,7 @@ type Lab struct {
 	client    *clientv3.Client // of all initial members
 	watches   []watch          // the first one, of all keys, is the history with which the others are compared
 	workers   []*server
+	counters  *counters // the resource that the workers' locks protect
 
 	mu        sync.Mutex
 	complaint []string // behavior of members that no fault explains, and errors

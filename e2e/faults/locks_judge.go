@@ -44,7 +44,7 @@ func (l *Lab) claims() (claims []claim) {
 
 // judgeQueues replays the changes of the locks' keys. It counts the visits of the least visited lock.
 func judgeQueues(events []history.Event) Verdict {
-	v := Verdict{"locks exclude and keep the order in the store", math.MaxInt, history.Leases(events, sessionMarks)}
+	v := verdict("locks exclude and keep the order in the store", math.MaxInt, history.Leases(events, sessionMarks))
 	for _, l := range locks {
 		v.Wrong = append(v.Wrong, about(l.path, l.check(events, l.path))...)
 		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+l.path })))
@@ -73,7 +73,7 @@ func judgeClaims(claims []claim, events []history.Event) Verdict {
 			}
 		}
 	}
-	return Verdict{"holders take turns in the order of their tokens, in real time", len(granted), wrong}
+	return verdict("holders take turns in the order of their tokens, in real time", len(granted), wrong)
 }
 
 // overtaken returns the claims that begin after a higher token has held the same slot, unless both are shared. If there are none,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/rpc"
 	"path"
 	"slices"
 	"strings"
@@ -22,6 +23,7 @@ import (
 const (
 	lockPatience = 5 * time.Second // for what a holder asks of the store
 	slotLimit    = 3               // initial limit of the semaphore
+	lateOneIn    = 10              // one write to a counter in this many is late
 	// Holders record their visits in a key of the lock's path below this; see history.Lock.
 	visits = "locks/visits/"
 )
@@ -59,8 +61,9 @@ func queuedIn(queue string) func([]history.Event, string) []string {
 
 // lockUser acquires locks, and prints a claim whenever it learns that it holds one.
 type lockUser struct {
-	client  *clientv3.Client
-	session *recipes.Session
+	client   *clientv3.Client
+	session  *recipes.Session
+	counters *rpc.Client
 }
 
 // work uses one lock after the other, until ctx or the session ends.
@@ -107,6 +110,9 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 		}
 		trial.Pause(ctx, 50*time.Millisecond)
 	})()
+	for token := range h.Tokens() {
+		defer u.increment(h, token)()
+	}
 	for range 2 {
 		since := now()
 		if resp, err := u.client.Txn(within(h.Context(), lockPatience)).If(h.Guard()).Then(record).Commit(); err == nil && resp.Succeeded {
@@ -115,6 +121,33 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 			complain(h, "the store refuses its guard")
 		}
 		time.Sleep(rand.N(10 * time.Millisecond))
+	}
+}
+
+// increment reads the counter of a token, and returns the function that writes the next number. That function does not
+// ask whether h is still valid, and some writes arrive long after it has returned: only the token protects the counter.
+// Holders of a shared lock only read.
+func (u lockUser) increment(h *recipes.Hold, token fence.Token) (write func()) {
+	ask := func(request CounterRequest) (reply CounterReply) {
+		if err := u.counters.Call("Counters.Access", request, &reply); err != nil {
+			report(claim{Complaint: fmt.Sprintf("the counter of %s: %v", token, err)})
+			return CounterReply{Refused: true}
+		}
+		if reply.Refused {
+			complain(h, "the counter refuses its token")
+		}
+		return reply
+	}
+	read := ask(CounterRequest{Token: token.String()})
+	next := CounterRequest{Token: token.String(), Write: read.Value + 1}
+	return func() {
+		switch {
+		case read.Refused || token.Fields().Mode == fence.Shared:
+		case rand.N(lateOneIn) == 0:
+			time.AfterFunc(rand.N(time.Second), func() { ask(next) })
+		default:
+			ask(next)
+		}
 	}
 }
 
@@ -145,7 +178,7 @@ func (u lockUser) lockMutex(ctx context.Context, name string) {
 	}
 	var holds []*recipes.Hold
 	m, since := recipes.NewMutex(u.session, name, &options), now()
-	if name != bothLayouts && rand.N(6) == 0 {
+	if (name == mutex0 || name == mutex1) && rand.N(6) == 0 {
 		holds, _ = recipes.LockAll(ctx, recipes.NewMutex(u.session, mutex1, nil), recipes.NewMutex(u.session, mutex0, nil))
 	} else if hold, err := pick(m.Lock, m.TryLock)(ctx); err == nil {
 		holds = append(holds, hold)

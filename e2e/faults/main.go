@@ -1,6 +1,7 @@
 // Command faults runs clusters of real processes on separate network hosts, injects faults of processes,
 // networks and disks, and checks every reply that the users got. The users read and write keys, hold leases,
-// watch, and use all kinds of locks.
+// watch, and use all kinds of locks, under which they increment counters that check fencing tokens. Most checkers
+// compare replies with the store's history. Porcupine judges keys, locks and counters without it.
 //
 //	faults -seed 7 -duration 60s -members 3
 //
@@ -99,7 +100,7 @@ func runAll(t *trial.T, runs iter.Seq[Options]) {
 		chronicle := trial.Must(os.Create(filepath.Join(o.Dir, "chronicle")))
 		run, err := play(t, o, o.steps(), io.MultiWriter(os.Stdout, chronicle))
 		if chronicle.Close(); err != nil || !run.Good() {
-			t.Fatalf("%w\nlogs and history: %s\nrepeat: %s", cmp.Or(err, errors.New("a checker has found a problem")), o.Dir, o.again())
+			t.Fatalf("%w\nlogs and history: %s\nrepeat: %s", cmp.Or(err, errors.New("a checker has found a problem, or could not judge")), o.Dir, o.again())
 		}
 		t.Check(os.RemoveAll(o.Dir))
 		total.Steps, total.Answered = total.Steps+run.Steps, total.Answered+run.Answered

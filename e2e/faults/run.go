@@ -93,7 +93,7 @@ type Run struct {
 
 // Good reports whether all checkers ran without findings.
 func (r Run) Good() bool {
-	return len(r.Verdicts) > 0 && !slices.ContainsFunc(r.Verdicts, func(v Verdict) bool { return len(v.Wrong) > 0 })
+	return len(r.Verdicts) > 0 && !slices.ContainsFunc(r.Verdicts, func(v Verdict) bool { return !v.Good() })
 }
 
 // happen starts the faults of a step one after the other, and ends them together.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net/rpc"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -30,17 +31,20 @@ import (
 const (
 	lockTTLSeconds = 3
 	lockUsers      = 3 // per worker
+	residents      = 4 // per worker
 	stuckOneIn     = 40
 	sessionMarks   = "locks/session/"
 )
 
 // worker is a process of this program whose users acquire one lock after the other. They share a session, and get a
-// new one if it is lost. Its arguments are its name and the endpoints.
+// new one if it is lost. Residents have their own sessions. Its arguments are its name, the socket of the counters,
+// and the endpoints of all members.
 type worker struct {
-	name    string
-	options recipes.SessionOptions
-	store   fastStore    // expires leases too early on this worker's clock
-	stuck   sync.RWMutex // read-locked by each stuck request until the store has answered it
+	name     string
+	options  recipes.SessionOptions
+	store    fastStore // expires leases too early on this worker's clock
+	counters *rpc.Client
+	stuck    sync.RWMutex // read-locked by each stuck request until the store has answered it
 }
 
 // For the first worker, the store's clock runs fast by the allowed drift. The second one uses a lock delay.
@@ -52,10 +56,12 @@ var workers = []*worker{
 
 // startWorkers starts the workers, each on its own host, until the end of the trial.
 func (l *Lab) startWorkers(t *trial.T) {
+	socket := filepath.Join(l.Dir, "counters")
+	l.counters = serveCounters(t, socket)
 	for _, w := range workers {
 		s := &server{Member: new(cluster.Member), lab: l}
 		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), trial.Must(l.Net.AddHost(w.name)).Do
-		s.Program, s.Flags = trial.Must(os.Executable()), append([]string{w.name}, l.cluster.Endpoints()...)
+		s.Program, s.Flags = trial.Must(os.Executable()), append([]string{w.name, socket}, l.cluster.Endpoints()...)
 		t.Cleanup(s.Kill)
 		t.Check(s.start())
 		l.workers = append(l.workers, s)
@@ -84,14 +90,15 @@ const startedLine, settledLine = "the users work", "the users have stopped"
 
 // workIfWorker runs the worker that the arguments of this process name, until it is killed. Otherwise it returns.
 func workIfWorker() {
-	i := slices.IndexFunc(workers, func(w *worker) bool { return len(os.Args) > 2 && w.name == os.Args[1] })
+	i := slices.IndexFunc(workers, func(w *worker) bool { return len(os.Args) > 3 && w.name == os.Args[1] })
 	if i < 0 {
 		return
 	}
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	workers[i].counters = trial.Must(rpc.Dial("unix", os.Args[2]))
 	fmt.Println(startedLine)
 	for trial.Pause(ctx, 100*time.Millisecond) == nil {
-		workers[i].session(ctx, os.Args[2:])
+		workers[i].session(ctx, os.Args[3:])
 	}
 	workers[i].stuck.Lock()
 	fmt.Println(settledLine)
@@ -114,13 +121,53 @@ func (w *worker) session(ctx context.Context, endpoints []string) {
 	if _, err := client.Put(opening, fmt.Sprintf("%s%016x", sessionMarks, int64(s.Lease())), "", clientv3.WithLease(s.Lease())); err == nil {
 		var users sync.WaitGroup
 		for range lockUsers {
-			users.Go(func() { lockUser{client, s}.work(ctx) })
+			users.Go(func() { lockUser{client, s, w.counters}.work(ctx) })
+		}
+		for i := range residents {
+			users.Go(func() {
+				for s.Valid() == nil && trial.Pause(ctx, rand.N(80*time.Millisecond)) == nil {
+					w.reside(ctx, client, fmt.Sprintf("%s-%d", w.name, i))
+				}
+			})
 		}
 		users.Wait()
 	}
 	if ctx.Err() == nil {
 		s.Close()
 		client.Close()
+	}
+}
+
+// reside holds a lock in a lasting session, while visitors ask for it, each in a new session, as commands do. When a
+// visitor asks, the resident has just released the lock and acquired it again. A member that lags has yet to report
+// that release.
+func (w *worker) reside(ctx context.Context, client *clientv3.Client, name string) {
+	resident, err := recipes.NewSession(within(ctx, lockPatience), client, &w.options)
+	if err != nil {
+		return
+	}
+	defer resident.Close()
+	lock := func() (*recipes.Hold, error) {
+		since := now()
+		hold, err := recipes.NewMutex(resident, name, nil).Lock(ctx)
+		if err == nil {
+			held(hold, since, acquired)
+		}
+		return hold, err
+	}
+	for hold, err := lock(); err == nil; {
+		var visitor *recipes.Session
+		if visitor, err = recipes.NewSession(within(ctx, lockPatience), client, &w.options); err != nil {
+			return
+		}
+		release(hold, hold.Unlock)
+		if hold, err = lock(); err == nil {
+			lockUser{client, visitor, w.counters}.lockMutex(within(ctx, time.Second), name)
+			if since := now(); hold.Valid() == nil {
+				held(hold, since, "valid")
+			}
+		}
+		visitor.Close()
 	}
 }
 
