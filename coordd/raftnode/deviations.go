@@ -14,6 +14,7 @@ import (
 // admit applies the rules to a message from another member. It returns false if raft must not get the message.
 func (n *Node) admit(m *raftpb.Message) (ok bool, err error) {
 	n.succession.heard(m)
+	n.responses.heard(m)
 	n.informCandidate(m)
 	n.backLastVoter(m)
 	return m.GetType() != raftpb.MsgReadIndex || n.canRead() && !n.answerReader(m), n.checkRemembered(m)
@@ -263,4 +264,44 @@ func (n *Node) ReportGone(id uint64) {
 // forgetLeader lets a follower answer pre-votes and hold its requests until there is a new leader.
 func (n *Node) forgetLeader() {
 	_ = n.raw.ForgetLeader() // fails only for proposals
+}
+
+// # A leader that no quorum answers falls silent
+//
+// History: a leader can send but not receive. It commits nothing, but its messages keep the others from campaigning. Raft
+// checks for a quorum once per election timeout, so the leader steps down after up to two, and the others wait for a third.
+//
+// Here it sends no heartbeats and entries once an election timeout has passed without responses of a quorum. A late
+// response ends the silence.
+//
+// Safe: any message may be lost.
+//
+// Test: TestLeaderThatCannotReceiveIsReplacedAfterTwoElectionTimeouts.
+
+// responses is what a leader knows of the members that answer it.
+type responses struct {
+	from   []uint64 // members that have answered since silent was reset
+	silent int      // ticks since a quorum last answered
+}
+
+// heard records a response to a leader.
+func (r *responses) heard(m *raftpb.Message) {
+	isResponse := m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp
+	if isResponse && !slices.Contains(r.from, m.GetFrom()) {
+		r.from = append(r.from, m.GetFrom())
+	}
+}
+
+// countUnanswered runs once per tick.
+func (n *Node) countUnanswered() {
+	r := &n.responses
+	r.silent++
+	if n.raw.BasicStatus().Lead != n.cfg.ID || isMajority(n.voters.Load(), append(r.from, n.cfg.ID)...) {
+		r.from, r.silent = r.from[:0], 0
+	}
+}
+
+// withholds reports whether a message must not be sent, because it would keep its receiver from campaigning.
+func (n *Node) withholds(m *raftpb.Message) bool {
+	return n.responses.silent >= n.cfg.ElectionTicks && (m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp)
 }

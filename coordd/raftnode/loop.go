@@ -59,6 +59,7 @@ func (n *Node) tick() {
 	}
 	n.metrics.lastTick = now
 	n.raw.Tick()
+	n.countUnanswered()
 	n.succeed()
 	n.reads.age++
 	n.proposeChange()
@@ -139,6 +140,9 @@ func (n *Node) handleReady(rd raft.Ready) {
 		case raft.LocalApplyThread:
 			n.applies.enqueue(m)
 		default:
+			if n.withholds(m) {
+				continue
+			}
 			if m.GetType() == raftpb.MsgHeartbeat && n.metrics.heartbeats[m.GetTo()].IsZero() { // else an earlier one is unanswered
 				n.metrics.heartbeats[m.GetTo()] = n.cfg.Now()
 			}
@@ -168,7 +172,7 @@ func (n *Node) publishStatus() (changed bool) {
 	}
 	clear(n.metrics.heartbeats) // these heartbeats will get no answer
 	n.cfg.Logger.Info("raft state", "state", basic.RaftState.String(), "term", now.Term, "leader", hex(now.Leader))
-	close(*n.changed.Swap(new(make(chan struct{}))))
+	n.leadership.Swap(newLeadership()).end()
 	return true
 }
 

@@ -135,6 +135,7 @@ type Node struct {
 	release   atomic.Uint64                 // the log up to this index may be deleted; set by flusher, read by logWriter
 
 	succession succession // owned by loop
+	responses  responses  // owned by loop
 
 	probes []chan struct{} // waiting Alive calls, in order; owned by loop
 
@@ -144,7 +145,7 @@ type Node struct {
 
 	voters atomic.Pointer[raftpb.ConfState] // as raft has them; written by loop
 
-	changed atomic.Pointer[chan struct{}] // loop closes and replaces it when the leader or the term changes
+	leadership atomic.Pointer[leadership] // loop ends and replaces it when the leader or the term changes
 
 	fatal sync.Once
 	stop  context.CancelFunc
@@ -242,7 +243,7 @@ func newNode(cfg Config) (*Node, error) {
 	n.answers = &answers{now: cfg.Now, metrics: &n.metrics}
 	n.proposals.answers, n.reads.answers = n.answers, n.answers
 	n.nextFlush.Store(new(make(chan struct{})))
-	n.changed.Store(new(make(chan struct{})))
+	n.leadership.Store(newLeadership())
 	n.applied.Store(applied)
 	n.reported.Store(applied)
 	n.status.Store(new(Status))
@@ -329,10 +330,6 @@ func (n *Node) Status() Status {
 	s.Learner = slices.Contains(n.cfg.StateMachine.ConfState().GetLearners(), n.cfg.ID)
 	return s
 }
-
-// Changed returns a channel that is closed at the next change of leader or term. Call Changed before Status
-// to miss no change.
-func (n *Node) Changed() <-chan struct{} { return *n.changed.Load() }
 
 // fail reports the error that stops this member, and stops it. ErrStopped is not a failure.
 func (n *Node) fail(err error) {

@@ -127,7 +127,7 @@ func (p *proposals) count() int {
 func (n *Node) proposeWaiting() {
 	for {
 		status := n.raw.BasicStatus()
-		if status.Lead == raft.None || status.Lead != n.cfg.ID && n.cfg.Transport.ActiveSince(status.Lead).IsZero() {
+		if !n.reaches(status.Lead) {
 			return
 		}
 		b, data := n.proposals.next(status.HardState.GetTerm(), n.cfg.Now(), n.Time())

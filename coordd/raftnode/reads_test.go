@@ -156,6 +156,6 @@ func newVoter(t *testing.T) (*Node, *sent) {
 		proposals: newProposals(), reads: newReads(), metrics: newMetrics(),
 	}
 	n.status.Store(new(Status))
-	n.changed.Store(new(make(chan struct{})))
+	n.leadership.Store(newLeadership())
 	return n, out
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -25,6 +26,7 @@ type clockwork struct {
 	now   time.Time
 	nodes []*raftnode.Stepped // by id, from 1
 	down  map[uint64]bool     // neither send nor receive nor tick
+	deaf  uint64              // this member receives nothing
 	lost  sent                // messages to members that have no node
 	beats int                 // heartbeats that were sent
 }
@@ -68,7 +70,7 @@ func (w wire) Send(msgs []*raftpb.Message) {
 		}
 		if int(m.GetTo()) > len(w.nodes) {
 			w.lost = append(w.lost, m)
-		} else if !w.down[w.from] && !w.down[m.GetTo()] {
+		} else if !w.down[w.from] && !w.down[m.GetTo()] && m.GetTo() != w.deaf {
 			if err := w.nodes[m.GetTo()-1].Step(w.t.Context(), proto.CloneOf(m)); err != nil {
 				w.t.Error(err)
 			}
@@ -148,6 +150,47 @@ func TestSilentLeaderIsReplacedAfterOneElectionTimeout(t *testing.T) {
 		if _, ticks := c.lead(); ticks < electionTimeout || ticks > electionTicks+1 {
 			t.Fatalf("a new leader after %d ticks, want %d to %d", ticks, electionTimeout, electionTicks+1)
 		}
+	}
+}
+
+// The fault may begin at any time between two of raft's own checks for a quorum.
+func TestLeaderThatCannotReceiveIsReplacedAfterTwoElectionTimeouts(t *testing.T) {
+	for offset := range electionTicks {
+		c := newClockwork(t, 3, true)
+		leader, _ := c.lead()
+		for range electionTicks + offset {
+			c.tick()
+		}
+		c.deaf = leader
+		for range 2*electionTicks + 2 {
+			if _, err := c.nodes[leader-1].BeginPropose(t.Context(), &pb.PutRequest{Key: []byte("k")}); err != nil {
+				t.Fatal(err)
+			}
+			c.tick()
+		}
+		if now := c.nodes[leader%3].Status().Leader; now == leader || now == 0 {
+			t.Errorf("offset %d: the others follow member %d, want the successor of %d", offset, now, leader)
+		}
+	}
+}
+
+// A quorum is enough for a leader, and so are responses that are lost for less than an election timeout.
+func TestLeaderThatAQuorumAnswersStays(t *testing.T) {
+	c := newClockwork(t, 5, true)
+	leader, _ := c.lead()
+	term := c.nodes[leader-1].Status().Term
+	c.down[leader%5+1], c.down[(leader+1)%5+1] = true, true
+	for tick := range 10 * electionTicks {
+		if c.deaf = leader; tick%(electionTicks-1) == 0 {
+			c.deaf = 0
+		}
+		before := c.beats
+		if c.tick(); c.beats == before {
+			t.Fatalf("tick %d: the leader sent no heartbeat", tick)
+		}
+	}
+	if s := c.nodes[leader-1].Status(); !s.IsLeader() || s.Term != term {
+		t.Errorf("member %d leads term %d, want member %d and term %d", s.Leader, s.Term, leader, term)
 	}
 }
 
