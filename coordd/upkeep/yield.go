@@ -15,7 +15,7 @@ import (
 // commit writes, and its heartbeats keep it leader. But only the leader renews and expires leases, and
 // it does so by the entries that it has applied.
 //
-// It transfers leadership if its member leads, lags, has applied nothing for a whole Interval,
+// It transfers leadership if its member leads, has applied nothing for a whole Interval,
 // and another voter has applied everything committed in that time. So a quorum works without this
 // member, and the new leader is fitter. If most disks hang, or if all members apply the same huge
 // transaction, leadership stays. It also stays with a disk that is only slow.
@@ -25,21 +25,26 @@ type Yielder struct {
 	MayLead func(member uint64) bool
 	// Link is that of Comparer: it returns once another member has applied the entry.
 	Link func(ctx context.Context, member, index uint64) (kvcore.Link, error)
-	// Interval is the time between two checks, and the time limit for applying an entry and for
-	// another member's response. It is the election timeout, for which followers tolerate a silent
-	// leader.
+	// Interval is the time limit for applying an entry and for another member's response. It is the
+	// election timeout, for which followers tolerate a silent leader.
 	Interval time.Duration
 
-	yielded atomic.Uint64 // number of leadership transfers
-	told    uint64        // applied index at the last warning that no voter is fitter; owned by Run
+	last    raftnode.Status // at the last check; owned by Run
+	yielded atomic.Uint64   // number of leadership transfers
+	told    uint64          // applied index at the last warning that no voter is fitter; owned by Run
 }
 
-// Run checks the member after each interval until ctx ends.
-func (y *Yielder) Run(ctx context.Context) { y.Repeat(ctx, y.Interval, y.check) }
+// checksPerInterval is high, because the leader confirms no renewals until it has handed over.
+const checksPerInterval = 5
+
+// Run checks the member until ctx ends.
+func (y *Yielder) Run(ctx context.Context) { y.Repeat(ctx, y.Interval/checksPerInterval, y.check) }
 
 func (y *Yielder) check(ctx context.Context) {
-	before := y.Node.Status()
-	if !before.IsLeader() || !y.Node.Lag().Behind {
+	last, before := y.last, y.Node.Status()
+	y.last = before
+	stopped := last.Committed > last.Applied && before.Applied == last.Applied
+	if !before.IsLeader() || !stopped {
 		return
 	}
 	// Propose an entry that changes nothing, and wait up to an Interval until it is applied.

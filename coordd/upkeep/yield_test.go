@@ -19,13 +19,13 @@ import (
 type leader struct {
 	Node      // nil: the other methods are not used
 	status    raftnode.Status
-	behind    bool
 	all       map[uint64]raftnode.Progress
 	applied   map[uint64]uint64 // by the other members; a member that has applied less does not respond
 	unfit     map[uint64]bool
 	failures  int  // of the next transfers
 	hang      bool // of all other disks: nothing is committed
 	slow      bool // it applies one entry in each interval
+	keepsUp   bool // it applies entries between all checks
 	asked     []uint64
 	meanwhile func() // happens while others are asked
 }
@@ -33,7 +33,6 @@ type leader struct {
 func newLeader() *leader {
 	return &leader{
 		status:    raftnode.Status{ID: 1, Leader: 1, Committed: 100, Applied: 50},
-		behind:    true,
 		all:       map[uint64]raftnode.Progress{1: {Match: 50}, 2: {Match: 90}, 3: {Match: 100}, 4: {Match: 100, Learner: true}},
 		applied:   map[uint64]uint64{2: 200, 3: 200, 4: 200},
 		unfit:     map[uint64]bool{},
@@ -42,7 +41,6 @@ func newLeader() *leader {
 }
 
 func (l *leader) Status() raftnode.Status { return l.status }
-func (l *leader) Lag() raftnode.Lag       { return raftnode.Lag{Behind: l.behind} }
 
 func (l *leader) Propose(ctx context.Context, _ proto.Message) (proto.Message, error) {
 	if !l.hang {
@@ -91,6 +89,9 @@ func (l *leader) drive(looks int, each func(look int)) (yielded uint64, log stri
 	y.Sleep = func(context.Context, time.Duration) bool {
 		look++
 		each(look)
+		if l.keepsUp {
+			l.status.Applied++
+		}
 		return look <= looks
 	}
 	y.Run(context.Background())
@@ -126,8 +127,8 @@ func TestLeadershipStays(t *testing.T) {
 		set  func(l *leader)
 		asks bool
 	}{
-		"keeps up":                     {set: func(l *leader) { l.behind = false }},
-		"idle":                         {set: func(l *leader) { l.behind, l.status.Applied = false, 100 }},
+		"keeps up":                     {set: func(l *leader) { l.keepsUp = true }},
+		"idle":                         {set: func(l *leader) { l.status.Applied = 100 }},
 		"behind, but makes progress":   {set: func(l *leader) { l.slow = true }},
 		"does not lead":                {set: func(l *leader) { l.status.Leader = 0 }},
 		"alone":                        {set: func(l *leader) { l.all = map[uint64]raftnode.Progress{1: {}} }},
