@@ -9,7 +9,7 @@ import (
 
 // BenchmarkAdmission measures the cost of admission per call.
 func BenchmarkAdmission(b *testing.B) {
-	a := newAdmission(func() bool { return false }, originOf)
+	a := newAdmission(keepsUp, originOf)
 	b.ReportAllocs()
 	for b.Loop() {
 		ctx, cancel := context.WithCancel(b.Context())

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/coordd/raftnode"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -18,6 +19,29 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 )
+
+func keepsUp() raftnode.Lag  { return raftnode.Lag{} }
+func isBehind() raftnode.Lag { return raftnode.Lag{Behind: true} }
+
+// TestMemberThatIsBehindRefusesOnlyUnderLoad checks that writes wait for a slow sync, and that their number is bounded even
+// if their callers give up.
+func TestMemberThatIsBehindRefusesOnlyUnderLoad(t *testing.T) {
+	lag := raftnode.Lag{Behind: true}
+	a := newAdmission(func() raftnode.Lag { return lag }, originOf)
+	for period := range 2 {
+		admitted := 0
+		for range 10 * leastUnderWay {
+			if in, err := a.enter(t.Context(), pb.KV_Put_FullMethodName); err == nil {
+				admitted++
+				in.leave(false)
+			}
+		}
+		if admitted != leastUnderWay {
+			t.Errorf("period %d behind: %d writes were admitted, want %d", period, admitted, leastUnderWay)
+		}
+		lag.Lost += 3 * time.Second
+	}
+}
 
 // TestClosedGateRefusesKeyRequests checks that a closed gate refuses requests for keys and still admits those that
 // the cluster needs.
@@ -29,7 +53,7 @@ func TestClosedGateRefusesKeyRequests(t *testing.T) {
 	}{
 		{"writes", func(a *admission) { a.writes.limit.Store(0) }, false, true},
 		{"reads", func(a *admission) { a.reads.limit.Store(0) }, true, false},
-		{"behind", func(a *admission) { a.behind = func() bool { return true } }, false, true},
+		{"behind", func(a *admission) { a.lag, a.backlog.writes = isBehind, leastUnderWay }, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, nil)
@@ -96,7 +120,7 @@ func TestEveryCallLeavesTheGate(t *testing.T) {
 
 // TestShortDeadlineIsRefusedEarlier checks that a call with a short deadline meets a shorter queue.
 func TestShortDeadlineIsRefusedEarlier(t *testing.T) {
-	a := newAdmission(func() bool { return false }, originOf)
+	a := newAdmission(keepsUp, originOf)
 	a.writes.limit.Store(1000)
 	enter := func(left time.Duration) (entered int) {
 		ctx, cancel := context.WithTimeout(t.Context(), left)
@@ -121,7 +145,7 @@ func TestShortDeadlineIsRefusedEarlier(t *testing.T) {
 // TestLateCallIsNoOverload checks that a call whose deadline has passed ends with that reason, and that it does not
 // count as refused for overload.
 func TestLateCallIsNoOverload(t *testing.T) {
-	a := newAdmission(func() bool { return true }, originOf)
+	a := newAdmission(isBehind, originOf)
 	ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 	defer cancel()
 	for _, method := range []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.Lease_LeaseGrant_FullMethodName} {

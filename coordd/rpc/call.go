@@ -197,7 +197,7 @@ func (s *Server) isOpen() bool {
 	case <-s.CaughtUp: // takes no lock
 		return true
 	default:
-		return s.HasServed && !s.Joins && s.leaderless.Load()
+		return s.HasServed && !s.Joins && s.stall.isLeaderless()
 	}
 }
 
@@ -207,7 +207,7 @@ func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 	switch status := s.Node.Status(); {
 	case status.Learner && !byLearner && !s.record(s.MemberID).GetKept():
 		return rpctypes.ErrGRPCNotSupportedForLearner
-	case status.Leader == 0 && requiresLeader(ctx):
+	case (status.Leader == 0 || s.stall.isLeaderless()) && requiresLeader(ctx):
 		return rpctypes.ErrGRPCNoLeader
 	case data && s.Store.Corrupt(s.MemberID):
 		return kvcore.ErrCorrupt

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -17,8 +18,8 @@ import (
 )
 
 // All coord.v1 streams that acquire something work the same way. This member keeps a session alive for the caller,
-// acquires, and sends events about both. If the caller disconnects or this member stops, the session and its keys
-// remain until the TTL ends. An acquisition with the same session and attempt continues from there.
+// acquires, and sends events about both. If the caller disconnects, or this member stops or stalls, the session and its
+// keys remain until the TTL ends. An acquisition with the same session and attempt continues from there.
 
 // beatsPerTTL is how many events a caller gets per TTL of its session.
 const beatsPerTTL = 4
@@ -38,10 +39,13 @@ type acquisition interface {
 type acquire func(ctx context.Context, session *recipes.Session, attempt string) (*recipes.Hold, error)
 
 type holder struct {
+	ctx     context.Context // ends with the stream, or when the caller should continue at another member
 	stream  grpc.ServerStreamingServer[coordv1.HoldEvent]
 	session *recipes.Session
 	resumed bool
 	attempt string
+	ttl     time.Duration // the validity of the session at its start
+	holds   atomic.Bool   // set after session and ttl
 	beat    <-chan time.Time
 	told    *recipes.Holder // who asked for the release, as far as the caller knows
 }
@@ -52,30 +56,38 @@ func (s *Server) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r ac
 	if err != nil {
 		return err
 	}
-	client, leases := s.clientFor(stream.Context())
+	h := holder{stream: stream, resumed: r.GetSession() != 0}
+	ctx, cancel := s.untilStalledAnd(stream.Context(), h.mustMove)
+	defer cancel()
+	client, leases := s.clientFor(ctx)
 	defer client.Close()
 	options.Leases = leases
-	h := holder{stream: stream, resumed: r.GetSession() != 0}
-	h.attempt = cmp.Or(r.GetAttempt(), fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()))
+	h.ctx, h.attempt = ctx, cmp.Or(r.GetAttempt(), fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()))
 	if h.resumed {
-		h.session, err = recipes.ResumeSession(stream.Context(), client, clientv3.LeaseID(r.GetSession()), options)
+		h.session, err = recipes.ResumeSession(ctx, client, clientv3.LeaseID(r.GetSession()), options)
 	} else {
-		h.session, err = recipes.NewSession(stream.Context(), client, options)
+		h.session, err = recipes.NewSession(ctx, client, options)
 	}
 	if err != nil {
-		return err
+		return explain(ctx, err)
 	}
 	// Detach on every return, before the client closes.
 	defer h.session.Detach()
-	defer context.AfterFunc(stream.Context(), h.session.Detach)()
-	h.beat = time.Tick(max(h.session.Remaining()/beatsPerTTL, time.Millisecond))
+	defer context.AfterFunc(ctx, h.session.Detach)()
+	h.ttl = h.session.Remaining()
+	h.beat = time.Tick(max(h.ttl/beatsPerTTL, time.Millisecond))
 	hold, err := h.acquire(try, take)
 	if err != nil {
 		h.close()
-		return err
+		return explain(ctx, err)
 	}
-	return h.follow(hold)
+	h.holds.Store(true)
+	return explain(ctx, h.follow(hold))
 }
+
+// mustMove reports whether the caller must leave a member that has stalled. A waiter leaves at once. A holder stays for half
+// of its TTL: all members may lack a leader, and not every caller can resume.
+func (h *holder) mustMove() bool { return !h.holds.Load() || h.session.Remaining() < h.ttl/2 }
 
 // checkAcquisition refuses what recipes would refuse, before a session is created.
 func (s *Server) checkAcquisition(ctx context.Context, r acquisition) (*recipes.SessionOptions, error) {
@@ -143,8 +155,8 @@ func (h *holder) follow(hold *recipes.Hold) error {
 	err := h.stream.Send(&coordv1.HoldEvent{Event: &coordv1.HoldEvent_Granted{Granted: h.granted(hold)}})
 	for asked := hold.ReleaseAsked(); err == nil; {
 		select {
-		case <-h.stream.Context().Done():
-			return context.Cause(h.stream.Context())
+		case <-h.ctx.Done():
+			return context.Cause(h.ctx)
 		case <-hold.Context().Done():
 			if err = h.releaseAsked(hold); err == nil {
 				return h.ended(hold)
@@ -172,11 +184,11 @@ func (h *holder) releaseAsked(hold *recipes.Hold) error {
 // ended returns why a hold was lost, or nil if it was released. It ends the session.
 func (h *holder) ended(hold *recipes.Hold) error {
 	lost := context.Cause(hold.Context())
-	if h.stream.Context().Err() != nil {
+	if h.ctx.Err() != nil {
 		return lost
 	}
 	if errors.Is(lost, recipes.ErrKeyDeleted) {
-		if given, err := hold.GivenUp(h.stream.Context()); err == nil && given {
+		if given, err := hold.GivenUp(h.ctx); err == nil && given {
 			lost = nil
 		}
 	}
@@ -187,7 +199,7 @@ func (h *holder) ended(hold *recipes.Hold) error {
 // close ends a session that began with this call. A resumed session stays until its TTL ends: it may hold other
 // things that this call does not know.
 func (h *holder) close() {
-	if h.stream.Context().Err() == nil && !h.resumed {
+	if h.ctx.Err() == nil && !h.resumed {
 		_ = h.session.Close() // if this fails, the session ends with its TTL
 	}
 }

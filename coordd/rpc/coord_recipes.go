@@ -131,7 +131,9 @@ func (s *coordElections) GetLeader(ctx context.Context, r *coordv1.GetLeaderRequ
 }
 
 func (s *coordElections) Observe(r *coordv1.ObserveRequest, stream grpc.ServerStreamingServer[coordv1.ObserveResponse]) error {
-	return s.look(stream.Context(), r.GetName(), func(ctx context.Context, session *recipes.Session) error {
+	ctx, cancel := s.untilStalled(stream.Context())
+	defer cancel()
+	return s.look(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
 		for now, err := range recipes.NewElection(session, r.GetName(), nil).Observe(ctx) {
 			if err != nil {
 				return err
@@ -179,6 +181,8 @@ func (s *coordBarriers) Release(ctx context.Context, r *coordv1.ReleaseBarrierRe
 }
 
 func (s *coordBarriers) Wait(ctx context.Context, r *coordv1.WaitBarrierRequest) (*coordv1.WaitBarrierResponse, error) {
+	ctx, cancel := s.untilStalled(ctx)
+	defer cancel()
 	return &coordv1.WaitBarrierResponse{}, s.barrier(ctx, r.GetName(), nil, (*recipes.Barrier).Wait)
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Enter commits a transaction and waits for the caller's turn. If the wait fails, Enter still succeeds: the client
-// must get the result of its transaction.
+// must get the result of its transaction. The wait also ends when this member stalls.
 func (s *coordServer) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coordv1.EnterResponse, error) {
 	if r.GetTxn() == nil || len(r.GetQueue()) == 0 || len(r.GetKey()) == 0 {
 		return nil, invalid("the turn has no queue, key or transaction")
@@ -63,6 +63,8 @@ func (s *coordServer) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *p
 				return nil
 			}
 			defer leave()
+			ctx, cancel = s.untilStalled(ctx)
+			defer cancel()
 		}
 		deletion := func(key []byte) kvcore.WatchOptions {
 			return kvcore.WatchOptions{Key: key, StartRevision: seen.Header.Revision + 1, NoPut: true}

@@ -162,6 +162,11 @@ const (
 // until f returns. If f succeeds, the lease then has its full TTL. If f fails, acquire revokes the lease. It grants
 // no lease if the caller may not write the key that f would create under name in etcd's layout.
 func (s *Server) acquire(ctx context.Context, lease int64, name []byte, f func(context.Context, *recipes.Session) error) error {
+	if requiresLeader(ctx) { // otherwise the caller waits on, as with etcd
+		var cancel context.CancelFunc
+		ctx, cancel = s.untilStalled(ctx)
+		defer cancel()
+	}
 	if lease != 0 {
 		return s.session(ctx, lease, f)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -20,13 +21,14 @@ import (
 // each connection.
 type admission struct {
 	reads, writes *gate
-	behind        func() bool // a committed entry has waited over a second to be applied
+	lag           func() raftnode.Lag
+	backlog       backlog
 	refusedBehind atomic.Uint64
 	shareOf       func(context.Context) string // Server.gateShareOf
 }
 
-func newAdmission(behind func() bool, shareOf func(context.Context) string) *admission {
-	return &admission{reads: newGate(time.Now()), writes: newGate(time.Now()), behind: behind, shareOf: shareOf}
+func newAdmission(lag func() raftnode.Lag, shareOf func(context.Context) string) *admission {
+	return &admission{reads: newGate(time.Now()), writes: newGate(time.Now()), lag: lag, shareOf: shareOf}
 }
 
 // enter admits a call or refuses it, without waiting. The caller must call leave on the result.
@@ -42,7 +44,7 @@ func (a *admission) enter(ctx context.Context, method string) (place, error) {
 	case pb.KV_Range_FullMethodName:
 		p.gate = a.reads
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName, coordv1.Turns_Enter_FullMethodName:
-		if a.behind() {
+		if lag := a.lag(); lag.Behind && !a.backlog.add(lag) {
 			a.refusedBehind.Add(1)
 			return p, rpctypes.ErrGRPCRequestTooManyRequests
 		}
@@ -57,6 +59,28 @@ func (a *admission) enter(ctx context.Context, method string) (place, error) {
 }
 
 func (a *admission) busy() bool { return a.reads.underWay.Load()+a.writes.underWay.Load() > 0 }
+
+// backlog counts the writes that a member has admitted since it fell behind. One slow sync is no overload, so a few writes
+// may wait for it. They count even after their callers have given up, because their entries stay in memory.
+type backlog struct {
+	mu     sync.Mutex
+	period time.Duration // identifies the period behind: Lag.Lost grows at the end of each
+	writes int
+}
+
+// add counts a write, unless the backlog is full.
+func (b *backlog) add(lag raftnode.Lag) (added bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if lag.Lost > b.period {
+		b.period, b.writes = lag.Lost, 0
+	}
+	if b.writes == leastUnderWay {
+		return false
+	}
+	b.writes++
+	return true
+}
 
 // place is the place of an admitted call.
 type place struct {

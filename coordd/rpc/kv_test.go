@@ -194,13 +194,13 @@ func TestWithoutLeader(t *testing.T) {
 
 func TestStreamsLearnThatTheLeaderIsLost(t *testing.T) {
 	led := newRig(t, nil)
-	if led.server.leaderless.Load() {
+	if led.server.stall.isLeaderless() {
 		t.Error("the server reports a lost leader, but the cluster has one")
 	}
 	alone := newRig(t, nil, 2, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	eventually(ctx, t, alone.server.leaderless.Load)
+	eventually(ctx, t, alone.server.stall.isLeaderless)
 }
 
 func TestHealthService(t *testing.T) {

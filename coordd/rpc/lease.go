@@ -168,10 +168,11 @@ func (s *Server) leaderLeases() LeaderLeases {
 	return LeaderLeases{Node: s.Node, Table: s.Store.Leases(), Now: s.Now, Await: Await}
 }
 
-// askLeader calls ask with the leader's id until ask succeeds, ctx ends, or the request timeout is over.
+// askLeader calls ask with the leader's id until ask succeeds, ctx ends, or the request timeout is over. When the leader
+// changes, it cancels the call and asks the next one.
 func (s *Server) askLeader(ctx context.Context, ask func(ctx context.Context, leader uint64) error) error {
 	if s.Node.Status().IsLeader() { // it answers in time, and a timeout would cost as much as the answer
-		if err := ask(ctx, s.MemberID); err == nil || errors.Is(err, raftnode.ErrStopped) {
+		if _, err := s.askLeaderOnce(ctx, ask); err == nil || errors.Is(err, raftnode.ErrStopped) {
 			return err
 		}
 	}
@@ -179,11 +180,7 @@ func (s *Server) askLeader(ctx context.Context, ask func(ctx context.Context, le
 	defer cancel()
 	for {
 		changed := s.Node.Changed()
-		leader := s.Node.Status().Leader
-		err := raftnode.ErrNoLeader
-		if leader != 0 {
-			err = ask(ctx, leader)
-		}
+		leader, err := s.askLeaderOnce(ctx, ask)
 		if err == nil || errors.Is(err, raftnode.ErrStopped) {
 			return err
 		}
@@ -197,6 +194,16 @@ func (s *Server) askLeader(ctx context.Context, ask func(ctx context.Context, le
 			return raftnode.ErrNoLeader
 		}
 	}
+}
+
+// askLeaderOnce calls ask with the present leader, and with a context that ends when the leader changes.
+func (s *Server) askLeaderOnce(ctx context.Context, ask func(ctx context.Context, leader uint64) error) (leader uint64, err error) {
+	ctx, cancel := s.Node.UntilChanged(ctx)
+	defer cancel()
+	if leader = s.Node.Status().Leader; leader == 0 {
+		return 0, raftnode.ErrNoLeader
+	}
+	return leader, ask(ctx, leader)
 }
 
 func (s *etcdServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {

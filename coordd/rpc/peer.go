@@ -20,13 +20,17 @@ type Peer struct {
 func (s *Server) Peer() Peer { return Peer{s: s} }
 
 func (p Peer) LeaseRenew(ctx context.Context, q *coordpb.LeaseRenewRequest) (*coordpb.LeaseRenewResponse, error) {
+	ctx, cancel := p.s.Node.UntilChanged(ctx)
+	defer cancel()
 	ttl, err := p.s.leaderLeases().Renew(ctx, q.GetId())
-	return &coordpb.LeaseRenewResponse{TtlSeconds: ttl}, err
+	return &coordpb.LeaseRenewResponse{TtlSeconds: ttl}, explain(ctx, err)
 }
 
 func (p Peer) LeaseTimeToLive(ctx context.Context, q *coordpb.LeaseTimeToLiveRequest) (*coordpb.LeaseTimeToLiveResponse, error) {
+	ctx, cancel := p.s.Node.UntilChanged(ctx)
+	defer cancel()
 	remaining, granted, err := p.s.leaderLeases().TimeToLive(ctx, q.GetId())
-	return &coordpb.LeaseTimeToLiveResponse{RemainingTtlSeconds: remaining, GrantedTtlSeconds: granted}, err
+	return &coordpb.LeaseTimeToLiveResponse{RemainingTtlSeconds: remaining, GrantedTtlSeconds: granted}, explain(ctx, err)
 }
 
 func (p Peer) State(ctx context.Context, q *coordpb.StateRequest) (*coordv1.MemberState, error) {

@@ -108,7 +108,7 @@ type Server struct {
 	slowCalls  atomic.Uint64
 	slowLines  clientconn.Sparse // of the log
 	health     *health.Server
-	leaderless atomic.Bool // there has been no leader for leaderPatience
+	stall      stall
 	bcrypt     *passwords
 	checks     []check // of reads and writes
 	admits     *admission
@@ -127,7 +127,8 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{Config: cfg, health: health.NewServer(), checks: allChecks(), bcrypt: newPasswords(cfg.BcryptCost, cfg.RequestTimeout)}
 	s.grants = grants{shares: &cfg.Limits.Leases, leases: cfg.Store.Leases()}
-	s.admits = newAdmission(func() bool { return cfg.Node.Lag().Behind }, s.gateShareOf)
+	s.stall.node = cfg.Node
+	s.admits = newAdmission(cfg.Node.Lag, s.gateShareOf)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	c := cfg.Connections
 	c.Unary, c.Stream, c.Check, c.ShareOf = s.unary, s.stream, s.checkParts, s.ShareOf

@@ -10,10 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// leaderPatience is how many election timeouts a stream that requires a leader continues without one: reconnecting
-// costs more than waiting.
-const leaderPatience = 3
-
 // stream is the interceptor of all streams. It counts a stream, calls handler if the stream is accepted, and ends it when
 // there is an endReason.
 func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
@@ -51,7 +47,7 @@ func (s *Server) endReason(ctx context.Context, m *method) error {
 	switch {
 	case s.stopping.Err() != nil:
 		return raftnode.ErrStopped
-	case s.leaderless.Load() && requiresLeader(ctx):
+	case s.stall.isLeaderless() && requiresLeader(ctx):
 		return raftnode.ErrNoLeader
 	case m.data && s.Store.Corrupt(s.MemberID):
 		return kvcore.ErrCorrupt
@@ -98,7 +94,8 @@ func (s *servedStream) RecvMsg(into any) error {
 }
 
 // onChange calls changed after each change that may concern a long call: of the leader, of alarms, and of users, roles
-// or permissions. changed must not block. It may still be called once after stop.
+// or permissions. It also calls it repeatedly during a stall. changed must not block.
+// It may still be called once after stop.
 func (s *Server) onChange(changed func()) (stop func()) {
 	s.long.Store(&changed, nil)
 	return func() { s.long.Delete(&changed) }
@@ -106,26 +103,25 @@ func (s *Server) onChange(changed func()) (stop func()) {
 
 // tellChanges calls the functions of onChange until the server stops, and then once more.
 func (s *Server) tellChanges() {
-	var patience <-chan time.Time // nil unless there is no leader
-	for last := false; !last; {
+	ticker := time.NewTicker(s.ElectionTimeout / stallChecks)
+	defer ticker.Stop()
+	for last, changed := false, true; !last; {
 		last = s.stopping.Err() != nil
 		node, store := s.Node.Changed(), s.Store.Changed()
-		if s.Node.Status().Leader != 0 {
-			patience = nil
-			s.leaderless.Store(false)
-		} else if patience == nil {
-			patience = time.After(leaderPatience * s.ElectionTimeout)
+		s.stall.check(time.Now(), stallTimeouts*s.ElectionTimeout)
+		if changed || last || s.stall.reason() != nil {
+			s.long.Range(func(tell, _ any) bool {
+				(*tell.(*func()))()
+				return true
+			})
 		}
-		s.long.Range(func(changed, _ any) bool {
-			(*changed.(*func()))()
-			return true
-		})
+		changed = true
 		select {
 		case <-node:
 		case <-store:
-		case <-patience: // it fires once: a failed election does not restart the wait
-			s.leaderless.Store(true)
 		case <-s.stopping.Done():
+		case <-ticker.C:
+			changed = false
 		}
 	}
 }

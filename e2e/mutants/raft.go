@@ -57,6 +57,18 @@ var rafts = []mutant{
 		return nil
 	}
 `, ``}),
+	mutate("ill/renewal-stays-with-old-leader", "a forwarded renewal waits for a deposed leader (#15247)",
+		test{unitTest, "./coordd/rpc", "TestRenewalLeavesTheOldLeader"},
+		edit{"coordd/rpc/lease.go", `s.Node.UntilChanged(ctx)`, `context.WithCancel(ctx)`}),
+	mutate("ill/deaf-leader-keeps-sending", "a leader that cannot receive delays the election of its successor",
+		test{unitTest, "./coordd/raftnode", "TestLeaderThatCannotReceiveIsReplacedAfterTwoElectionTimeouts"},
+		edit{"coordd/raftnode/loop.go", `if n.withholds(m) {`, `if false {`}),
+	mutate("ill/turn-awaited-without-leader", "a waiter at a member without a leader never learns of its turn",
+		test{unitTest, "./coordd/rpc", "TestTurnIsNotAwaitedWithoutLeader"},
+		edit{"coordd/rpc/coord_turns.go", `s.untilStalled(ctx)`, `context.WithCancel(ctx)`}),
+	mutate("ill/slow-sync-is-overload", "one slow sync makes an idle member refuse writes",
+		test{unitTest, "./coordd/rpc", "TestMemberThatIsBehindRefusesOnlyUnderLoad"},
+		edit{"coordd/rpc/gate.go", `lag.Behind && !a.backlog.add(lag)`, `lag.Behind`}),
 	mutate("sim/acknowledged-before-durable", "the log writer acknowledges entries before it has written them (#14370)", simulation,
 		edit{"coordd/raftnode/logwriter.go", `		for _, m := range w.msgs[:count] {
 			n.deliver(m.GetResponses())
