@@ -185,3 +185,44 @@ func TestContextCarriesToken(t *testing.T) {
 		t.Errorf("FromContext = %s, %t, want the token of the parent context", tok, ok)
 	}
 }
+
+// A token that is not kept leaves the guard as it was, even the guard that has no cluster yet.
+func TestAdvanceIfForgets(t *testing.T) {
+	real := tokenOf(t, Exclusive, 5)
+	for what, change := range map[string]func(*Fields){
+		"later epoch":   func(f *Fields) { f.Epoch++ },
+		"other cluster": func(f *Fields) { f.Cluster++ },
+	} {
+		g := NewGuard(resource)
+		err := g.AdvanceIf(changed(t, real, change), func() bool {
+			if g.Advance(real) == nil {
+				t.Errorf("%s: another token passes meanwhile", what)
+			}
+			return false
+		})
+		if err := errors.Join(err, g.Advance(real)); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
+// Requests overlap, and end in any order. Those that are kept count as if they had called Advance at their beginning.
+func TestAdvanceIfOverlaps(t *testing.T) {
+	g := NewGuard(resource)
+	err := g.AdvanceIf(tokenOf(t, Exclusive, 5), func() bool {
+		reader := g.AdvanceIf(tokenOf(t, Shared, 7), func() bool { return true })
+		forged := g.AdvanceIf(tokenOf(t, Exclusive, 99), func() bool { return false })
+		return errors.Join(reader, forged) == nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for token, want := range map[Token]error{
+		tokenOf(t, Shared, 4): ErrStale, tokenOf(t, Shared, 6): nil, tokenOf(t, Exclusive, 6): ErrStale, tokenOf(t, Exclusive, 8): nil,
+	} {
+		served := false
+		if err := g.AdvanceIf(token, func() bool { served = true; return false }); !errors.Is(err, want) || served != (want == nil) {
+			t.Errorf("%s: %v, served %t; want %v", token, err, served, want)
+		}
+	}
+}

@@ -87,6 +87,17 @@ func (m Mark) Admit(t Token) (Mark, error) {
 	return m.raised(t), nil
 }
 
+// with returns the mark that also remembers t, a token that was admitted, perhaps before others that m has.
+func (m Mark) with(t Token) Mark {
+	if raised, err := m.Admit(t); err == nil {
+		return raised
+	}
+	if t.f.Mode == Exclusive && t.f.Epoch == m.all.f.Epoch && m.write.f.Revision < t.f.Revision && t.f.Revision < m.all.f.Revision {
+		m.write = t // only readers have overtaken it
+	}
+	return m
+}
+
 // passes applies the rule of Admit within one epoch.
 func (m Mark) passes(t Token) bool {
 	if t.f.Mode == Shared {

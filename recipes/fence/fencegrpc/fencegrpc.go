@@ -41,24 +41,25 @@ var ErrMissing = errors.New("fencegrpc: no " + MetadataKey + " in the metadata")
 // UnaryServerInterceptor refuses calls whose token is missing, malformed, overtaken or of something else. The handler
 // gets the token from fence.FromContext. It raises the guard's mark to every token that it admits, on reads too, and
 // waits for a function that runs in the guard's Do. With a nil guard, it checks only that there is a well-formed token.
+//
+// Anybody can make a token that overtakes all others, so authenticate calls in an earlier interceptor. If the handler
+// returns UNAUTHENTICATED or PERMISSION_DENIED, the guard forgets the token, but it has refused lower ones meanwhile.
 func UnaryServerInterceptor(guard *fence.Guard) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		ctx, err := receive(ctx, guard)
-		if err != nil {
-			return nil, err
-		}
-		return next(ctx, request)
+	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (response any, err error) {
+		err = serve(ctx, guard, func(ctx context.Context) (err error) {
+			response, err = next(ctx, request)
+			return err
+		})
+		return response, err
 	}
 }
 
 // StreamServerInterceptor does the same for streams as UnaryServerInterceptor for calls, once, when the stream begins.
 func StreamServerInterceptor(guard *fence.Guard) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-		ctx, err := receive(stream.Context(), guard)
-		if err != nil {
-			return err
-		}
-		return next(service, &fencedStream{ServerStream: stream, ctx: ctx})
+		return serve(stream.Context(), guard, func(ctx context.Context) error {
+			return next(service, &fencedStream{ServerStream: stream, ctx: ctx})
+		})
 	}
 }
 
@@ -69,15 +70,26 @@ type fencedStream struct {
 
 func (s *fencedStream) Context() context.Context { return s.ctx }
 
-func receive(ctx context.Context, guard *fence.Guard) (context.Context, error) {
+// serve calls the handler with the call's token in its context, or refuses the token.
+func serve(ctx context.Context, guard *fence.Guard, handle func(context.Context) error) error {
 	token, err := parse(metadata.ValueFromIncomingContext(ctx, MetadataKey))
-	if err == nil && guard != nil {
-		err = guard.Advance(token)
-	}
 	if err != nil {
-		return nil, Error(err)
+		return Error(err)
 	}
-	return fence.NewContext(ctx, token), nil
+	ctx = fence.NewContext(ctx, token)
+	if guard == nil {
+		return handle(ctx)
+	}
+	var handled error
+	err = guard.AdvanceIf(token, func() bool {
+		handled = handle(ctx)
+		code := status.Code(handled)
+		return code != codes.Unauthenticated && code != codes.PermissionDenied
+	})
+	if err != nil {
+		return Error(err)
+	}
+	return handled
 }
 
 func parse(values []string) (fence.Token, error) {

@@ -32,7 +32,7 @@ func granted(resource string, revision int64) fence.Token {
 // service answers with the token that the interceptor found, in a trailer.
 type service struct {
 	grpc_health_v1.UnimplementedHealthServer
-	err error // of Check
+	err error // of each call
 }
 
 func (s *service) Check(ctx context.Context, _ *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
@@ -43,7 +43,7 @@ func (s *service) Check(ctx context.Context, _ *grpc_health_v1.HealthCheckReques
 func (s *service) Watch(_ *grpc_health_v1.HealthCheckRequest, stream grpc_health_v1.Health_WatchServer) error {
 	token, _ := fence.FromContext(stream.Context())
 	stream.SetTrailer(metadata.Pairs("found", token.String()))
-	return stream.Send(&grpc_health_v1.HealthCheckResponse{})
+	return errors.Join(s.err, stream.Send(&grpc_health_v1.HealthCheckResponse{}))
 }
 
 // dial starts a server behind the interceptors and returns a client with them.
@@ -148,5 +148,21 @@ func TestErrorOfTheHandler(t *testing.T) {
 	}
 	if err := fencegrpc.Error(nil); err != nil || fencegrpc.Reason(nil) != "" {
 		t.Errorf("Error(nil) = %v, want nil without a reason", err)
+	}
+}
+
+// A call that the service refuses to its caller leaves no mark. Any other error may have been a read.
+func TestInterceptorsForgetTheTokenOfARefusedCaller(t *testing.T) {
+	for _, stream := range []bool{false, true} {
+		for code, kept := range map[codes.Code]bool{codes.Unauthenticated: false, codes.PermissionDenied: false, codes.NotFound: true} {
+			guard := fence.NewGuard(lock)
+			client := dial(t, guard, &service{err: status.Error(code, "no")})
+			if _, err := call(fence.NewContext(t.Context(), granted(lock, 9)), client, stream); status.Code(err) != code {
+				t.Errorf("stream %t: the handler's %v arrives as %v", stream, code, err)
+			}
+			if err := guard.Check(granted(lock, 8)); (err != nil) != kept {
+				t.Errorf("stream %t: after %v, a lower token gets %v", stream, code, err)
+			}
+		}
 	}
 }

@@ -25,17 +25,30 @@ var ErrMissing = errors.New("fencehttp: no " + Header + " header")
 // malformed or there are several, and 412 if the token was overtaken or belongs to something else. It raises the
 // guard's mark to every token that it admits, on reads too, and waits for a function that runs in the guard's Do. next
 // gets the token from fence.FromContext. With a nil guard, Handler checks only that there is a well-formed token.
+//
+// Anybody can make a token that overtakes all others, so authenticate requests before they reach Handler. If next
+// answers 401 or 403, the guard forgets the token, but it has refused lower ones while next ran.
 func Handler(guard *fence.Guard, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token, err := parse(r.Header.Values(Header))
-		if err == nil && guard != nil {
-			err = guard.Advance(token)
-		}
 		if err != nil {
 			http.Error(w, err.Error(), Status(err))
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(fence.NewContext(r.Context(), token)))
+		r = r.WithContext(fence.NewContext(r.Context(), token))
+		if guard == nil {
+			next.ServeHTTP(w, r)
+			return
+		}
+		err = guard.AdvanceIf(token, func() bool {
+			response := &statusWriter{ResponseWriter: w}
+			next.ServeHTTP(response, r)
+			// Other errors count: 404, for example, is a read on which the holder's next write depends.
+			return response.status != http.StatusUnauthorized && response.status != http.StatusForbidden
+		})
+		if err != nil {
+			http.Error(w, err.Error(), Status(err))
+		}
 	})
 }
 

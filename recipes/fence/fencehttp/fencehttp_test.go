@@ -3,6 +3,7 @@ package fencehttp_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -109,5 +110,63 @@ func TestTransportSendsTheTokenOfTheContext(t *testing.T) {
 	}
 	if fenced.Header.Get(fencehttp.Header) != "an old one" {
 		t.Error("the transport changed the caller's request")
+	}
+}
+
+// A request that the service refuses to its sender leaves no mark. Any other answer may have been a read.
+func TestHandlerForgetsTheTokenOfARefusedSender(t *testing.T) {
+	for what, c := range map[string]struct {
+		answer func(http.ResponseWriter)
+		kept   bool
+	}{
+		"401":            {func(w http.ResponseWriter) { http.Error(w, "who?", http.StatusUnauthorized) }, false},
+		"103, then 403":  {func(w http.ResponseWriter) { w.WriteHeader(103); w.WriteHeader(403) }, false},
+		"no answer":      {func(http.ResponseWriter) {}, true},
+		"404":            {func(w http.ResponseWriter) { w.WriteHeader(404) }, true},
+		"500":            {func(w http.ResponseWriter) { w.WriteHeader(500) }, true},
+		"body, then 401": {func(w http.ResponseWriter) { fmt.Fprint(w, "report"); w.WriteHeader(401) }, true},
+	} {
+		guard := fence.NewGuard(lock)
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+		r.Header.Set(fencehttp.Header, granted(t, lock, 9).String())
+		fencehttp.Handler(guard, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if err := guard.Advance(granted(t, lock, 8)); !errors.Is(err, fence.ErrStale) {
+				t.Errorf("%s: the former holder writes while the next one reads: %v", what, err)
+			}
+			c.answer(w)
+		})).ServeHTTP(httptest.NewRecorder(), r)
+		if err := guard.Check(granted(t, lock, 8)); (err != nil) != c.kept {
+			t.Errorf("%s: afterwards a lower token gets %v", what, err)
+		}
+	}
+}
+
+func TestHandlersCanFlushAndHijack(t *testing.T) {
+	server := httptest.NewServer(fencehttp.Handler(fence.NewGuard(lock), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
+			t.Error(err)
+		}
+		w.WriteHeader(http.StatusAccepted)
+		w.(http.Flusher).Flush()
+		conn, _, err := w.(http.Hijacker).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		fmt.Fprint(conn, "3\r\nraw\r\n0\r\n\r\n")
+		conn.Close()
+	})))
+	defer server.Close()
+	r, err := http.NewRequestWithContext(fence.NewContext(t.Context(), granted(t, lock, 7)), http.MethodGet, server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := (&http.Client{Transport: &fencehttp.Transport{}}).Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if body, err := io.ReadAll(response.Body); response.StatusCode != http.StatusAccepted || string(body) != "raw" {
+		t.Errorf("the response is %s, %q, %v", response.Status, body, err)
 	}
 }
