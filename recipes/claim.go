@@ -53,7 +53,7 @@ func NewClaim(client *clientv3.Client, token fence.Token, name string) (*Claim, 
 	if !ok || path != c.path || dir == queueDir {
 		return nil, fmt.Errorf("%w: key %s", ErrWrongToken, c.token.Key)
 	}
-	c.line = map[string]string{writersDir: path + queueDir, readersDir: path + writersDir}[dir]
+	c.line = string(Place{Key: c.key}.ownLine())
 	return c, nil
 }
 
@@ -119,6 +119,12 @@ func (c *Claim) look(ctx context.Context) (s Standing, held Place, err error) {
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
 	_ = json.Unmarshal(key.Value, &held.Holder) // an error is fine: an election's value can be anything
+	switch waits, err := waitsInEtcdQueue(ctx, readerOf(c.client), held, resp.Header.Revision); {
+	case err != nil:
+		return Stale, Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
+	case waits:
+		return Stale, Place{}, nil
+	}
 	return Current, held, nil
 }
 

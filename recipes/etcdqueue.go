@@ -154,8 +154,9 @@ func (l etcdLine) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err 
 // waitsFor reports whether a key of etcd's queue is in the line. A lock does not wait for one with a longer name, as
 // "tree" for "tree/leaf", and a reader does not wait for readers.
 func (l etcdLine) waitsFor(key string) bool {
-	rest, reads := key[len(l.prefix):], strings.HasSuffix(l.own, writersDir)
-	return !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))
+	rest, below := strings.CutPrefix(key, l.prefix)
+	reads := strings.HasSuffix(l.own, writersDir)
+	return below && !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))
 }
 
 // inBothLayouts reports whether kv is an entry of recipes' queue that was put with a key in etcd's layout.

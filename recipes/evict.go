@@ -16,7 +16,7 @@ import (
 // the hold has ended meanwhile.
 func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) error {
 	switch {
-	case p.State != Holding || p.Revision < 1:
+	case p.State != Holding && p.State != Unknown || p.Revision < 1:
 		return fmt.Errorf("recipes: %q holds nothing", p.Key)
 	case isEtcdLock(p):
 		return fmt.Errorf("%w: %q", ErrCannotAsk, p.Key)

@@ -100,8 +100,27 @@ func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Lis
 
 // List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
 func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kvs, _, err := keysBelow(ctx, kv, prefix)
-	return listings(prefix, kvs, nil), err
+	kvs, revision, err := keysBelow(ctx, kv, prefix)
+	if err != nil {
+		return nil, err
+	}
+	return confirmed(ctx, kv, listings(prefix, kvs, nil), revision)
+}
+
+// parallelReads is how many requests of a list are in flight.
+const parallelReads = 32
+
+// confirmed returns the listings after confirmHolders.
+func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]Listing, error) {
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(parallelReads)
+	for _, l := range all {
+		reads.Go(func() error { return confirmHolders(ctx, readerOf(kv), l.Name, l.Places, at) })
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, fmt.Errorf("recipes: list the keys that locks wait for: %w", err)
+	}
+	return all, nil
 }
 
 const listPage = 1000
@@ -167,8 +186,8 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 
 // ListLocks returns all locks, by name and as of one revision: those of recipes, and those of etcdctl lock, etcd's lock
 // library and its lock service. Elections in etcd's layout look the same, but their places have a Value. In etcd's
-// layout a lock's key can have any name, so ListLocks finds these keys by their leases and does not read other keys. It
-// omits locks whose lease has keys that the user may not read.
+// layout a lock's key can have any name, so ListLocks finds these keys by their leases. It omits locks whose lease has
+// keys that the user may not read. Of other keys it reads only the names of those that a lock may wait for.
 func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
 	keys, err := etcdLockKeys(ctx, c)
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
@@ -178,7 +197,7 @@ func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	inEtcd, err := readLocks(ctx, c, keys, revision)
+	inEtcd, err := readLocks(ctx, readerOf(c), keys, revision)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: list locks in etcd's layout: %w", err)
 	}
@@ -187,7 +206,7 @@ func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
 		all = append(all, Listing{Name: name, Places: arrange(nil, kvs)})
 	}
 	slices.SortFunc(all, func(a, b Listing) int { return cmp.Compare(a.Name, b.Name) })
-	return all, nil
+	return confirmed(ctx, c, all, revision)
 }
 
 // etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
@@ -198,7 +217,7 @@ func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err e
 	}
 	byLease := make([][]string, len(leases.Leases))
 	asked, ctx := errgroup.WithContext(ctx)
-	asked.SetLimit(32)
+	asked.SetLimit(parallelReads)
 	for i, lease := range leases.Leases {
 		asked.Go(func() error {
 			found, err := c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
@@ -220,20 +239,20 @@ func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err e
 	return slices.Concat(byLease...), err
 }
 
-// readLocks reads the keys as of a revision and groups them by lock name.
-func readLocks(ctx context.Context, kv clientv3.KV, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
+// readLocks reads the keys as of a revision and groups those of locks by name.
+func readLocks(ctx context.Context, read reader, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
 	found := map[string][]*mvccpb.KeyValue{}
 	for some := range slices.Chunk(keys, 100) { // by default a store accepts 128 operations in a transaction
 		var ops []clientv3.Op
 		for _, key := range some {
 			ops = append(ops, clientv3.OpGet(key, clientv3.WithRev(at)))
 		}
-		resp, err := kv.Txn(ctx).Then(ops...).Commit()
+		resp, err := read(ctx, ops...)
 		if err != nil {
 			return nil, err
 		}
 		for i, key := range some {
-			if kv := keyOf(resp, i); kv != nil {
+			if kv := keyOf(resp, i); kv != nil && isEtcdLock(etcdPlace(kv)) {
 				name, _, _, _ := splitEtcdKey(key)
 				found[name] = append(found[name], kv)
 			}

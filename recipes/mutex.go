@@ -142,13 +142,13 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	if l.inEtcdLayout() {
 		return l.newEtcdWaiter()
 	}
-	dir, otherDir, lineDir := writersDir, readersDir, queueDir
+	dir, otherDir := writersDir, readersDir
 	if mode == fence.Shared {
-		dir, otherDir, lineDir = readersDir, writersDir, writersDir
+		dir, otherDir = readersDir, writersDir
 	}
 	attempt := l.newAttempt()
 	e := l.entryIn(dir, attempt, l.holder().String())
-	w := &waiter{entry: e, line: prefixLine(l.path + lineDir), puts: l.session.putDelayed(e.key, e.value)}
+	w := &waiter{entry: e, line: lockLine(l.path, dir), puts: l.session.putDelayed(e.key, e.value)}
 	if l.hasReaders {
 		e.also = []string{l.path + otherDir + attempt}
 	}
@@ -156,7 +156,7 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 		w.puts = append(w.puts, l.session.putDelayed(e.also[0], e.value)...)
 	}
 	if l.twinPath != "" {
-		w.line = etcdLine{prefix: l.twinPath, own: l.path + lineDir}
+		w.line = etcdLine{prefix: l.twinPath, own: string(lockLine(l.path, dir))}
 		w.addTwin(etcdKey(l.twinPath, l.session.lease, attempt, mode), "")
 	}
 	return w

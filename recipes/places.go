@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -19,7 +20,10 @@ type State string
 const (
 	Holding State = "holding"
 	Waiting State = "waiting"
-	Delayed State = "delayed" // the holder is gone, and the lock delay still keeps others out
+	Delayed State = "delayed" // the holder is gone, and the lock delay or another key of it still keeps others out
+	// Unknown is the state of a place that is first in a lock's queue and either holds the lock or waits for a key below
+	// <name>/, in etcd's layout. The user may not read those keys, they are too many, or only candidates wait for that key.
+	Unknown State = "unknown"
 
 	Lost     State = "lost"     // only in an Event
 	Released State = "released" // only in an Event
@@ -29,17 +33,21 @@ const (
 // for it.
 type Place struct {
 	Key      string           `json:"key"`
-	Revision int64            `json:"revision"` // create revision of Key; 0 if Delayed, because Key is gone
+	Revision int64            `json:"revision"` // create revision of Key; 0 if Key is gone
 	Lease    clientv3.LeaseID `json:"lease"`
 	State    State            `json:"state"`
 	Shared   bool             `json:"shared,omitempty"` // of a lock: for reading
 	Holder   Holder           `json:"holder"`
 	Value    string           `json:"value,omitempty"`    // of an election: the proclaimed value
 	AskedBy  *Holder          `json:"asked_by,omitempty"` // who asks the holder to release
-	order    int64
+	// BlockedBy is an older key that keeps the first waiter from the lock and belongs to none of its places: a plain key
+	// below <name>/, the key of a lock with a longer name, or another program's key in the queue.
+	BlockedBy string `json:"blocked_by,omitempty"`
+	order     int64  // the revision at which it entered the queue
 }
 
-// Places returns the holders and waiters of the lock, in the order of their turns, at one revision.
+// Places returns the holders and waiters of the lock, in the order of their turns, at one revision. With
+// MutexOptions.BothLayouts it includes those that are only in etcd's layout, unless <name>/ has over 16,000 keys.
 func (l *lock) Places(ctx context.Context) ([]Place, error) { return l.places(ctx, l.twinPath) }
 
 // Places returns the holders and waiters, or the leader and the candidates, in the order of their turns, at one revision.
@@ -51,25 +59,45 @@ func (p placement) places(ctx context.Context, twinPath string) ([]Place, error)
 		return nil, cmp.Or(p.err, errors.New("recipes: there are no places in etcd's layout"))
 	}
 	// One range covers the holders and, after them, the queue.
-	ops := []clientv3.Op{clientv3.OpGet(p.path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+queueDir)))}
-	if twinPath != "" {
-		ops = append(ops, clientv3.OpGet(twinPath, clientv3.WithPrefix()))
-	}
-	resp, err := p.query(ctx, "places of", ops...)
+	resp, err := p.query(ctx, "places of", clientv3.OpGet(p.path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+queueDir))))
 	if err != nil {
 		return nil, err
 	}
 	var inEtcd []*mvccpb.KeyValue
 	if twinPath != "" {
-		inEtcd = slices.DeleteFunc(resp.Responses[1].GetResponseRange().GetKvs(), func(kv *mvccpb.KeyValue) bool {
-			name, lease, _, ok := splitEtcdKey(string(kv.Key))
-			return !ok || etcdPath(name) != twinPath || int64(lease) != kv.Lease
-		})
+		if inEtcd, err = readEtcdPlaces(ctx, p.session.read, twinPath, resp.Header.Revision); err != nil {
+			return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
+		}
 	}
-	return arrange(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd), nil
+	places := arrange(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd)
+	if err := confirmHolders(ctx, p.session.read, lockName(p.path), places, resp.Header.Revision); err != nil {
+		return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
+	}
+	return places, nil
 }
 
-// arrange makes places from the sorted keys below a path and from those of the same lock in etcd's layout.
+// lockName returns the name in a path of recipes' own layout.
+func lockName(path string) string { return nameOf(path[strings.LastIndexByte(path, '/')+1:]) }
+
+// readEtcdPlaces reads the keys of the places in one of etcd's queues, as of a revision.
+func readEtcdPlaces(ctx context.Context, read reader, path string, at int64) ([]*mvccpb.KeyValue, error) {
+	kvs, _, err := readEtcdQueue(ctx, read, path, at, 0, func([]*mvccpb.KeyValue) bool { return false })
+	if err != nil {
+		return nil, err
+	}
+	var keys []string
+	for _, kv := range kvs {
+		// Without the value, etcd may omit the lease too. readLocks compares it.
+		if name, _, _, ok := splitEtcdKey(string(kv.Key)); ok && etcdPath(name) == path {
+			keys = append(keys, string(kv.Key))
+		}
+	}
+	byName, err := readLocks(ctx, read, keys, at)
+	return byName[strings.TrimSuffix(path, "/")], err
+}
+
+// arrange makes places from the sorted keys below a path and from those of the same lock in etcd's layout. The
+// holders of a lock still need confirmHolders.
 func arrange(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 	attempts := make(map[string]*Place)
 	for _, kv := range kvs {
@@ -84,17 +112,28 @@ func arrange(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 		}
 		p.add(dir, suffix, kv)
 	}
-	var places []Place
+	places := []Place{}
 	for _, p := range attempts {
-		places = append(places, *p)
+		if p.Key != "" { // otherwise only keys below the attempt's key are left
+			places = append(places, *p)
+		}
 	}
 	for _, kv := range inEtcd {
 		if _, lease, attempt, _ := splitEtcdKey(string(kv.Key)); attempts[cmp.Or(attempt, leaseAttempt(lease))] == nil {
 			places = append(places, etcdPlace(kv))
 		}
 	}
-	slices.SortFunc(places, func(a, b Place) int { return cmp.Compare(a.order, b.order) })
-	return holdersFirst(places)
+	markHolders(places, kvs, inEtcd)
+	sortPlaces(places)
+	return places
+}
+
+// sortPlaces puts places into the order of their turns, with the waiters at the end.
+func sortPlaces(places []Place) {
+	waits := map[State]int{Waiting: 1}
+	slices.SortFunc(places, func(a, b Place) int {
+		return cmp.Or(cmp.Compare(waits[a.State], waits[b.State]), cmp.Compare(a.order, b.order))
+	})
 }
 
 // parseKey splits the key of a place, or a key below it: then suffix is not empty.
@@ -145,39 +184,6 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 	}
 }
 
-// holdersFirst moves the waiters to the end. A lock has no keys for holders, so its waiters become Holding if nobody
-// ahead in their queues excludes them. Other places have their state already.
-func holdersFirst(places []Place) []Place {
-	var own, etcd occupancy // the queue of recipes, and that of etcd's locks
-	holders, waiters := []Place{}, []Place{}
-	for _, p := range places {
-		free := isEtcdLock(p) || own.admit(p.Shared)
-		if isEtcdLock(p) || p.Holder.BothLayouts && p.State != Delayed {
-			free = etcd.admit(p.Shared) && free
-		}
-		isLock := strings.Contains(p.Key, writersDir) || strings.Contains(p.Key, readersDir) || isEtcdLock(p)
-		if p.State == Waiting && free && isLock {
-			p.State = Holding
-		}
-		if p.State == Waiting {
-			waiters = append(waiters, p)
-		} else {
-			holders = append(holders, p)
-		}
-	}
-	return append(holders, waiters...)
-}
-
-// occupancy says who is in a lock's queue so far.
-type occupancy struct{ readers, writers bool }
-
-// admit adds an attempt, and reports whether nobody ahead excludes it.
-func (o *occupancy) admit(shared bool) (free bool) {
-	free = !o.writers && (shared || !o.readers)
-	o.readers, o.writers = o.readers || shared, o.writers || !shared
-	return free
-}
-
 // etcdPlace returns the place of a key that is only in the queue of etcd's locks.
 func etcdPlace(kv *mvccpb.KeyValue) Place {
 	return Place{
@@ -188,6 +194,6 @@ func etcdPlace(kv *mvccpb.KeyValue) Place {
 
 // isEtcdLock reports whether a place is only in the queue of etcd's locks.
 func isEtcdLock(p Place) bool {
-	_, lease, _, ok := splitEtcdKey(p.Key)
-	return ok && lease == p.Lease && p.Lease != clientv3.NoLease
+	_, lease, attempt, ok := splitEtcdKey(p.Key)
+	return ok && lease == p.Lease && p.Lease != clientv3.NoLease && (attempt == "" || isAttemptID(attempt))
 }

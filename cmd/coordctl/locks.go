@@ -35,6 +35,9 @@ names, coordctl shows only those. The exit code is 1 if one of them has no holde
   holding   the client holds it
   waiting   the client is in the queue
   delayed   the client crashed while it held the lock, and nobody gets the lock until its lock delay has passed
+  unknown   the client is first in the queue, but coordctl cannot tell whether it waits for a key below NAME/
+
+As in etcd, a lock also waits for older keys below NAME/ that are not locks. The list names such a key.
 
 The age is the time since the client began to wait, by the clock of its host.
 

@@ -18,7 +18,7 @@ import (
 )
 
 func locksAskCommand(f *pflag.FlagSet) command {
-	a := newAction(f, "asked", (*recipes.Session).AskToRelease, recipes.Holding)
+	a := newAction(f, "asked", (*recipes.Session).AskToRelease, recipes.Holding, recipes.Unknown)
 	return command{
 		use:   "ask NAME",
 		short: "Ask the holders of a lock, semaphore, election or queue item to release it",
@@ -35,13 +35,14 @@ break. The exit code is 1 if nobody holds NAME, and 128 if NAME exists in severa
 }
 
 func locksBreakCommand(f *pflag.FlagSet) command {
-	a := newAction(f, "broken", (*recipes.Session).Break, recipes.Holding, recipes.Delayed)
+	a := newAction(f, "broken", (*recipes.Session).Break, recipes.Holding, recipes.Delayed, recipes.Unknown)
 	force := f.Bool("force", false, "do not ask for confirmation")
 	return command{
 		use:   "break NAME|KEY",
 		short: "Take a lock, semaphore, election or queue item away from its holders",
 		long: `Take a lock, semaphore, election or queue item away from its holders. The next client in the queue gets it. This also ends
-a lock delay. With KEY, as coordctl locks -w json shows it, only that holder or waiter is removed.
+a lock delay. With KEY, as coordctl locks -w json shows it, only that holder or waiter is removed. NAME includes a
+client whose state is unknown. A plain key that blocks the lock is never deleted.
 
 A running holder notices at once, because its Hold.Context ends; coordctl run kills its command. A holder that is
 disconnected or frozen does not notice, and may still write when it continues. Resources that check fencing tokens refuse
@@ -114,7 +115,11 @@ func (a *action) run(r request) error {
 func (a *action) pick(r request, target string) (found listing, err error) {
 	all, err := a.list(r, nil)
 	var kinds []string
+	noHolder := nothingHeld(target)
 	for _, l := range all.Listings {
+		if key := l.blockedBy(); l.Name == target && key != "" {
+			noHolder = &advisedError{fmt.Errorf("nobody holds %q: it is blocked by the key %q", target, key), blockedAdvice}
+		}
 		l.Places = slices.DeleteFunc(l.Places, func(p recipes.Place) bool {
 			return p.Key != target && (l.Name != target || !slices.Contains(a.states, p.State))
 		})
@@ -126,7 +131,7 @@ func (a *action) pick(r request, target string) (found listing, err error) {
 	case err != nil || len(kinds) == 1:
 		return found, err
 	case len(kinds) == 0:
-		return found, nothingHeld(target)
+		return found, noHolder
 	}
 	return found, badArguments("%q is a %s: choose one with --kind", target, strings.Join(kinds, " and a "))
 }

@@ -50,11 +50,27 @@ func (t *text) listing(l listing, now time.Time) {
 		if !p.Holder.Since.IsZero() {
 			age = ageText(now.Sub(p.Holder.Since))
 		}
-		holder, more := who(t, p.Holder), details(t, l.Kind, p, now)
+		holder, more := who(t, p.Holder), details(t, l, p, now)
 		t.linef("  %s\t%s\t%s\t%s", p.State, age, holder, more)
 		t.row(l.Kind, name, limit, p.State, age, holder, more)
 		t.place(p)
 	}
+	if l.blockedBy() != "" {
+		t.linef("  Hint: %s", blockedAdvice)
+	}
+}
+
+// blockedAdvice says what to do about a key that blocks a lock.
+const blockedAdvice = "wait if that key belongs to another lock; otherwise move or delete it, or use another name for the lock"
+
+// blockedBy returns a key that a waiter waits for although it belongs to no place, or "".
+func (l listing) blockedBy() string {
+	for _, p := range l.Places {
+		if p.State == recipes.Waiting && p.BlockedBy != "" {
+			return p.BlockedBy
+		}
+	}
+	return ""
 }
 
 // taken returns how many slots of a semaphore are taken.
@@ -93,7 +109,7 @@ func who(t *text, h recipes.Holder) string {
 }
 
 // details describes what a place holds or waits for (slots, an item, a proclaimed value or a shared lock), and the rest.
-func details(t *text, kind string, p recipes.Place, now time.Time) string {
+func details(t *text, l listing, p recipes.Place, now time.Time) string {
 	var parts []string
 	switch {
 	case p.Holder.Slots != "":
@@ -104,11 +120,19 @@ func details(t *text, kind string, p recipes.Place, now time.Time) string {
 		parts = append(parts, "item "+t.cell([]byte(p.Holder.Item)))
 	case p.Value != "":
 		parts = append(parts, "value "+strconv.Quote(p.Value))
-	case kind == "lock" && p.Shared:
+	case l.Kind == "lock" && p.Shared:
 		parts = append(parts, "shared")
 	}
 	if p.Holder.Reason != "" {
 		parts = append(parts, strconv.Quote(p.Holder.Reason))
+	}
+	switch {
+	case p.State == recipes.Unknown && p.BlockedBy != "":
+		parts = append(parts, "may be blocked by the key "+strconv.Quote(p.BlockedBy))
+	case p.State == recipes.Unknown:
+		parts = append(parts, "first in the queue; cannot read all keys below "+strconv.Quote(l.Name+"/"))
+	case p.BlockedBy != "":
+		parts = append(parts, "blocked by the key "+strconv.Quote(p.BlockedBy))
 	}
 	if p.AskedBy != nil {
 		parts = append(parts, asked(t, *p.AskedBy))
@@ -141,6 +165,9 @@ func (t *text) place(p recipes.Place) {
 	t.quoted("Item", p.Holder.Item)
 	if p.AskedBy != nil {
 		t.holder("AskedBy", *p.AskedBy)
+	}
+	if p.BlockedBy != "" {
+		t.quoted("BlockedBy", p.BlockedBy)
 	}
 }
 

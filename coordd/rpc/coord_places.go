@@ -123,9 +123,14 @@ func partOf(l *coordv1.Listing, mayRead func(prefix string) bool) *coordv1.Listi
 		part.Limit = l.Limit
 	}
 	for _, p := range l.Places {
-		if all && strings.HasPrefix(string(p.Key), below) || mayRead(string(p.Key)) {
-			part.Places = append(part.Places, p)
+		if !(all && strings.HasPrefix(string(p.Key), below) || mayRead(string(p.Key))) {
+			continue
 		}
+		if len(p.BlockedBy) > 0 && !mayRead(string(p.BlockedBy)) {
+			p = proto.CloneOf(p)
+			p.BlockedBy = nil
+		}
+		part.Places = append(part.Places, p)
 	}
 	if len(part.Places) < len(l.Places) {
 		part.PlaceCount = int64(len(part.Places))

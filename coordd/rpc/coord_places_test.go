@@ -172,6 +172,37 @@ func TestObservePlacesPermissions(t *testing.T) {
 	whole.await("lock a holding ", "lock b holding ")
 }
 
+// TestPlacesBehindAPlainKey checks that a waiter gets no token, and that only those who may read the key learn its name.
+func TestPlacesBehindAPlainKey(t *testing.T) {
+	r := newRig(t, nil)
+	r.put(t, "blocked/state", "v")
+	s, both := r.session(t), &recipes.MutexOptions{BothLayouts: true}
+	if _, err := recipes.NewMutex(s, "free", both).Lock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.put(t, "/coordd/locks/blocked/q/w/0123456789abcdef0123456789abcdef", recipes.Holder{Host: "h", BothLayouts: true}.String())
+	r.enableAuth(t)
+	root, _ := r.withAlice(t)
+	if _, err := r.client.RoleGrantPermission(root, "role", "/coordd/", "/coordd0", clientv3.PermissionType(clientv3.PermRead)); err != nil {
+		t.Fatal(err)
+	}
+	for ctx, blocker := range map[context.Context]string{r.login(t, "root", "r"): "blocked/state", r.login(t, "alice", "a"): ""} {
+		seen := r.observePlaces(t, ctx)
+		seen.next()
+		for name, want := range map[string]string{"blocked": "PLACE_STATE_WAITING false " + blocker, "free": "PLACE_STATE_HOLDING true "} {
+			listed, err := coordv1.NewLocksClient(r.conn).List(ctx, &coordv1.ListRequest{Name: name})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, p := range []*coordv1.Place{listed.Places[0], seen.all["/coordd/locks/"+name].Places[0]} {
+				if got := fmt.Sprintf("%v %t %s", p.State, p.Token != "", p.BlockedBy); got != want {
+					t.Errorf("%s: state, token and blocker are %q, want %q", name, got, want)
+				}
+			}
+		}
+	}
+}
+
 // TestBreakPlace checks that a holder loses its place, and learns the reason if it uses recipes.
 func TestBreakPlace(t *testing.T) {
 	r := newRig(t, nil)

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -119,7 +120,10 @@ func (s *Server) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *co
 
 // storeClient returns a client that reads the store directly, without a read index and without permission checks.
 func (s *Server) storeClient(ctx context.Context, options kvcore.ReadOptions) *clientv3.Client {
+	var mu sync.Mutex // guards the budget in options
 	conn := s.GRPC.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (response any, err error) {
+		mu.Lock()
+		defer mu.Unlock()
 		switch r := req.(type) {
 		case *pb.RangeRequest:
 			response, err = s.Store.RangeWith(ctx, r, options)
@@ -161,10 +165,37 @@ func (s *Server) list(ctx context.Context, name string, places func(context.Cont
 	})
 }
 
+// resolveUnknown replaces the state Unknown in the places of a lock, for a caller who may not read the keys below its
+// name. It reveals none of those keys. The store is at least as new as the places, which were read from it.
+func (s *Server) resolveUnknown(ctx context.Context, name string, places []recipes.Place) error {
+	if !slices.ContainsFunc(places, func(p recipes.Place) bool { return p.State == recipes.Unknown }) {
+		return nil
+	}
+	client := s.storeClient(ctx, kvcore.ReadOptions{})
+	defer client.Close()
+	session := recipes.AttachSession(ctx, client, clientv3.NoLease)
+	defer session.Close()
+	known, err := recipes.NewMutex(session, name, nil).Places(ctx)
+	if err != nil {
+		return err
+	}
+	states := map[int64]recipes.State{} // by create revision
+	for _, p := range known {
+		states[p.Revision] = p.State
+	}
+	for i, p := range places {
+		if state, ok := states[p.Revision]; ok && p.State == recipes.Unknown {
+			places[i].State = state
+		}
+	}
+	return nil
+}
+
 var placeStates = map[recipes.State]coordv1.PlaceState{
 	recipes.Holding: coordv1.PlaceState_PLACE_STATE_HOLDING,
 	recipes.Waiting: coordv1.PlaceState_PLACE_STATE_WAITING,
 	recipes.Delayed: coordv1.PlaceState_PLACE_STATE_DELAYED,
+	recipes.Unknown: coordv1.PlaceState_PLACE_STATE_UNKNOWN,
 }
 
 func (s *Server) place(p recipes.Place, epoch uint64) *coordv1.Place {
@@ -172,7 +203,7 @@ func (s *Server) place(p recipes.Place, epoch uint64) *coordv1.Place {
 		Shared: p.Shared, Attempt: path.Base(p.Key), Session: int64(p.Lease), Value: strings.ToValidUTF8(p.Value, "\uFFFD"),
 		Identity: p.Holder.Identity, Host: p.Holder.Host, Reason: p.Holder.Reason,
 		Weight: p.Holder.Weight, Slots: p.Holder.Slots,
-		Key: []byte(p.Key), CreateRevision: p.Revision, State: placeStates[p.State],
+		Key: []byte(p.Key), CreateRevision: p.Revision, State: placeStates[p.State], BlockedBy: []byte(p.BlockedBy),
 	}
 	if !p.Holder.Since.IsZero() {
 		place.Since = p.Holder.Since.Format(time.RFC3339Nano)

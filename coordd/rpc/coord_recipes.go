@@ -42,9 +42,13 @@ func (s *coordLocks) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreaming
 
 func (s *coordLocks) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
 	return s.list(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) ([]recipes.Place, error) {
-		return inBothLayouts(recipes.MutexOptions{}, func(o *recipes.MutexOptions) ([]recipes.Place, error) {
+		places, err := inBothLayouts(recipes.MutexOptions{}, func(o *recipes.MutexOptions) ([]recipes.Place, error) {
 			return recipes.NewMutex(session, r.GetName(), o).Places(ctx)
 		})
+		if err != nil {
+			return nil, err
+		}
+		return places, s.resolveUnknown(ctx, r.GetName(), places)
 	})
 }
 

@@ -48,7 +48,7 @@ func awaitLine(t *testing.T, told <-chan string, texts ...string) {
 	}
 }
 
-func testLocks(t *testing.T, member string, _ *clientv3.Client) {
+func testLocks(t *testing.T, member string, client *clientv3.Client) {
 	ctx := within(t, 4*patience)
 	p := open(t, member, "#/locks/")
 	p.sees("Nobody holds anything.")
@@ -78,6 +78,16 @@ func testLocks(t *testing.T, member string, _ *clientv3.Client) {
 	awaitLine(t, next, "granted")
 	p.await(`!document.body.innerText.includes("web-1")`)
 	p.await(`/second.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
+
+	_, err := client.Put(ctx, "report/state", "monday")
+	must(t, err)
+	blocked := acquire(ctx, t, member, `{"name": "report", "identity": "third"}`)
+	p.await(`/third.* waits for [^]*Blocked by the key report\/state/.test(document.body.innerText)`)
+	p.await(`/third.* waits for ([2-9]|\d\d+) /.test(document.body.innerText)`)
+	_, err = client.Delete(ctx, "report/state")
+	must(t, err)
+	awaitLine(t, blocked, "granted")
+	p.await(`/third.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 
 	request(ctx, t, member, "/coord.v1/barriers/hold", `{"name": "migration"}`).Body.Close()
 	p.press("Open…")

@@ -33,7 +33,7 @@ var locks = []mutant{
 `, ``}),
 	mutate("locks/rw-writer-beside-readers", "a writer waits only for writers",
 		test{unitTest, "./recipes", "TestReadersShareAndWritersExclude"},
-		edit{"recipes/mutex.go", `:= writersDir, readersDir, queueDir`, `:= writersDir, readersDir, writersDir`}),
+		edit{"recipes/blockers.go", `prefixLine(path + queueDir)`, `prefixLine(path + writersDir)`}),
 	mutate("locks/semaphore-one-reading", "two grants are based on the same read of the holders",
 		test{unitTest, "./recipes", "TestSemaphoreGrantRestsOnWhatIs"},
 		edit{"recipes/semaphore.go", `, modifiedAt(a.path+grantsKey, grants.GetModRevision())`, ``}),

@@ -110,6 +110,9 @@ const (
 	// PLACE_STATE_DELAYED: the holder has ended without a release, and its lock delay keeps others
 	// out. Only Places.Observe returns these places.
 	PlaceState_PLACE_STATE_DELAYED PlaceState = 3
+	// PLACE_STATE_UNKNOWN: no other place is ahead, but the member cannot tell whether a key is, for
+	// example because there are too many below the name of the lock. The place has no token.
+	PlaceState_PLACE_STATE_UNKNOWN PlaceState = 4
 )
 
 // Enum value maps for PlaceState.
@@ -119,12 +122,14 @@ var (
 		1: "PLACE_STATE_HOLDING",
 		2: "PLACE_STATE_WAITING",
 		3: "PLACE_STATE_DELAYED",
+		4: "PLACE_STATE_UNKNOWN",
 	}
 	PlaceState_value = map[string]int32{
 		"PLACE_STATE_UNSPECIFIED": 0,
 		"PLACE_STATE_HOLDING":     1,
 		"PLACE_STATE_WAITING":     2,
 		"PLACE_STATE_DELAYED":     3,
+		"PLACE_STATE_UNKNOWN":     4,
 	}
 )
 
@@ -2047,8 +2052,11 @@ type Place struct {
 	Key            []byte     `protobuf:"bytes,13,opt,name=key,proto3" json:"key,omitempty"`
 	CreateRevision int64      `protobuf:"varint,14,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"`
 	State          PlaceState `protobuf:"varint,15,opt,name=state,proto3,enum=coord.v1.PlaceState" json:"state,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// blocked_by is set if no other place is ahead, but a key is: for example a plain key below the
+	// name of the lock. It is empty if the caller may not read that key.
+	BlockedBy     []byte `protobuf:"bytes,16,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Place) Reset() {
@@ -2184,6 +2192,13 @@ func (x *Place) GetState() PlaceState {
 		return x.State
 	}
 	return PlaceState_PLACE_STATE_UNSPECIFIED
+}
+
+func (x *Place) GetBlockedBy() []byte {
+	if x != nil {
+		return x.BlockedBy
+	}
+	return nil
 }
 
 type HoldBarrierRequest struct {
@@ -2677,7 +2692,7 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\vListRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"7\n" +
 	"\fListResponse\x12'\n" +
-	"\x06places\x18\x01 \x03(\v2\x0f.coord.v1.PlaceR\x06places\"\xaf\x03\n" +
+	"\x06places\x18\x01 \x03(\v2\x0f.coord.v1.PlaceR\x06places\"\xce\x03\n" +
 	"\x05Place\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x16\n" +
 	"\x06shared\x18\x02 \x01(\bR\x06shared\x12\x18\n" +
@@ -2694,7 +2709,9 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\rrelease_asked\x18\f \x01(\v2\x16.coord.v1.ReleaseAskedR\freleaseAsked\x12\x10\n" +
 	"\x03key\x18\r \x01(\fR\x03key\x12'\n" +
 	"\x0fcreate_revision\x18\x0e \x01(\x03R\x0ecreateRevision\x12*\n" +
-	"\x05state\x18\x0f \x01(\x0e2\x14.coord.v1.PlaceStateR\x05state\"@\n" +
+	"\x05state\x18\x0f \x01(\x0e2\x14.coord.v1.PlaceStateR\x05state\x12\x1d\n" +
+	"\n" +
+	"blocked_by\x18\x10 \x01(\fR\tblockedBy\"@\n" +
 	"\x12HoldBarrierRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x15\n" +
@@ -2718,13 +2735,14 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\x10STANDING_CURRENT\x10\x01\x12\x12\n" +
 	"\x0eSTANDING_STALE\x10\x02\x12\x1a\n" +
 	"\x16STANDING_OTHER_CLUSTER\x10\x03\x12\x18\n" +
-	"\x14STANDING_OTHER_EPOCH\x10\x04*t\n" +
+	"\x14STANDING_OTHER_EPOCH\x10\x04*\x8d\x01\n" +
 	"\n" +
 	"PlaceState\x12\x1b\n" +
 	"\x17PLACE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PLACE_STATE_HOLDING\x10\x01\x12\x17\n" +
 	"\x13PLACE_STATE_WAITING\x10\x02\x12\x17\n" +
-	"\x13PLACE_STATE_DELAYED\x10\x032w\n" +
+	"\x13PLACE_STATE_DELAYED\x10\x03\x12\x17\n" +
+	"\x13PLACE_STATE_UNKNOWN\x10\x042w\n" +
 	"\x05Locks\x127\n" +
 	"\aAcquire\x12\x15.coord.v1.LockRequest\x1a\x13.coord.v1.HoldEvent0\x01\x125\n" +
 	"\x04List\x12\x15.coord.v1.ListRequest\x1a\x16.coord.v1.ListResponse2\x87\x02\n" +

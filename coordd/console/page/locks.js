@@ -5,7 +5,7 @@ import {ask, say} from "./dialog.js";
 import {button, el, render} from "./dom.js";
 import {count, duration, many, moment, since} from "./format.js";
 import {go, link} from "./route.js";
-import {fromText, toText} from "./bytes.js";
+import {fromText, name as keyName, toText} from "./bytes.js";
 import {begin, empty, listen, load, refused, toRead} from "./state.js";
 import {events, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
@@ -131,10 +131,12 @@ function howLong(began, {came, got} = {}, waits) {
 }
 
 function row(place, kind, name, times, turn) {
-  const {identity, host, reason, value, token, state, shared, weight, since: began, release_asked: asked} = place;
+  const {identity, host, reason, value, token, state, shared, weight, since: began, release_asked: asked, blocked_by: blocker} = place;
   const delayed = state === "PLACE_STATE_DELAYED";
+  const unknown = state === "PLACE_STATE_UNKNOWN";
   return el("li", {class: turn ? "waits" : "holds", "data-key": idOf(place)},
-    el("span", {class: turn ? "turn" : delayed ? "tag warn" : "tag good"}, turn ?? (delayed ? "gone" : kind === "KIND_ELECTION" ? "leads" : kind === "KIND_BARRIER" ? "closed" : "holds")),
+    el("span", {class: turn ? "turn" : delayed || unknown ? "tag warn" : "tag good"},
+      turn ?? (delayed ? "gone" : unknown ? "first" : kind === "KIND_ELECTION" ? "leads" : kind === "KIND_BARRIER" ? "closed" : "holds")),
     el("div", {class: "who"},
       el("strong", {}, el("bdi", {}, identity || value || host || "unnamed")), host && identity && host !== identity && [" on ", el("bdi", {}, host)],
       howLong(began, times, turn),
@@ -142,6 +144,8 @@ function row(place, kind, name, times, turn) {
       reason && el("div", {}, el("bdi", {}, reason)),
       value && identity && el("div", {class: "note"}, "says: ", el("bdi", {}, value)),
       delayed && el("div", {class: "note"}, "It ended without a release. A delay keeps others out for a moment."),
+      unknown && el("div", {class: "note"}, "It holds, or it waits for a key below its name."),
+      turn && blocker && el("div", {class: "note"}, "Blocked by the key ", el("bdi", {}, keyName(atob(blocker))), ". If that is no lock, move it."),
       asked && el("div", {class: "note"}, "Asked to release by ", el("bdi", {}, asked.identity || asked.host || "somebody"), asked.reason && [": ", el("bdi", {}, asked.reason)]),
       token && el("div", {class: "note token"}, term("token"), " ", el("code", {title: token}, token))),
     !turn && el("div", {class: "actions"},
@@ -177,10 +181,10 @@ async function timesOf(place, name, signal) {
   const written = await timeOf(created, signal);
   // The key of a barrier, and one below h/, is written by the grant itself.
   if (/\/(h\/[0-9a-f]{32}|closed)$/.test(key)) return {came: Date.parse(place.since), got: written};
-  const queues = [[key.match(/^(.*\/q\/)[rw]\/[0-9a-f]{32}$/s)?.[1], /^[rw]\/[0-9a-f]{32}(\/d)?$/], [`${fromText(name)}/`, /^[0-9a-f]+(-[0-9a-f]{32})?$/]];
+  const queues = [key.match(/^(.*\/q\/)[rw]\/[0-9a-f]{32}$/s)?.[1], `${fromText(name)}/`]; // that of the recipes, and that of etcd
   let turn = 0;
-  for (const [prefix, pattern] of queues.filter(([prefix]) => prefix && written)) { // that of the recipes, and that of etcd
-    turn = Math.max(turn, await turnIn(prefix, pattern, place, signal).catch((error) => {
+  for (const prefix of queues.filter((prefix) => prefix && written)) {
+    turn = Math.max(turn, await turnIn(prefix, prefix === queues[0], place, signal).catch((error) => {
       if (error.code === 4 || error.code === 14 || signal.aborted) throw error;
       return 0; // it is compacted, or the user may not read it
     }));
@@ -188,15 +192,13 @@ async function timesOf(place, name, signal) {
   return {came: written, got: turn && await timeOf(turn, signal)};
 }
 
-// turnIn returns the revision that deleted the last key ahead of a place in a queue, or the place's own if none was
-// ahead. It returns 0 if the place is not in this queue.
-async function turnIn(prefix, pattern, place, signal) {
+// turnIn returns the revision at which a holder's turn came in a queue, or 0 if it is not in this queue.
+async function turnIn(prefix, ofRecipes, place, signal) {
   const created = Number(place.create_revision);
   const {keys} = await range({...within(prefix), revision: created, keys_only: true, limit: 10_000}, signal);
-  const queue = keys.filter(({key}) => pattern.test(key.slice(prefix.length)));
-  if (!queue.some((key) => key.created === created)) return 0;
-  const excludes = ({key}) => !place.shared || !key.startsWith(`${prefix}r/`);
-  const ahead = new Set(queue.filter((key) => key.created < created && excludes(key)).map(({key}) => key));
+  if (!keys.some((key) => key.created === created)) return 0;
+  const excludes = (rest) => ofRecipes ? !place.shared || rest.startsWith("w/") : !rest.includes("/") && !(place.shared && rest.includes("-r"));
+  const ahead = new Set(keys.filter((key) => key.created < created && excludes(key.key.slice(prefix.length))).map(({key}) => key));
   if (ahead.size === 0) return created;
   for await (const {key, revision} of events(within(prefix), created, ["NOPUT"], signal)) {
     if (ahead.delete(key) && ahead.size === 0) return revision;

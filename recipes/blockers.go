@@ -1,0 +1,209 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// No key says who holds a lock: a place holds it if its line has no older key, whoever wrote that key. This file asks
+// the lines that waiters use. It does so in two steps, because the range of etcd's queue may have any number of other
+// keys: markHolders uses the keys that were read anyway, and confirmHolders reads that range for the holders that remain.
+
+// keyFilter is the part of a line that says which keys are in it.
+type keyFilter interface{ waitsFor(key string) bool }
+
+// waitsFor reports whether a key is in the line.
+func (l prefixLine) waitsFor(key string) bool { return strings.HasPrefix(key, string(l)) }
+
+// ownLine returns the line of a lock's place in the queue of recipes, or "" if it has no key there.
+func (p Place) ownLine() prefixLine {
+	path, dir, _, ok := splitKey(p.Key)
+	if !ok || dir != writersDir && dir != readersDir {
+		return ""
+	}
+	return lockLine(path, dir)
+}
+
+// lockLine returns the line of a key in a directory of a lock: a writer waits for all, a reader for writers.
+func lockLine(path, dir string) prefixLine {
+	if dir == readersDir {
+		return prefixLine(path + writersDir)
+	}
+	return prefixLine(path + queueDir)
+}
+
+// etcdLine returns the line of a place in etcd's queue, or nil if it has no key there.
+func (p Place) etcdLine() keyFilter {
+	if own := p.ownLine(); own != "" {
+		if !p.Holder.BothLayouts {
+			return nil
+		}
+		path, _, _, _ := splitKey(p.Key)
+		return etcdLine{prefix: etcdPath(lockName(path)), own: string(own)}
+	}
+	switch name, _, attempt, _ := splitEtcdKey(p.Key); {
+	case !isEtcdLock(p):
+		return nil
+	case attempt != "" && p.Value == "": // a Mutex
+		return etcdLine{prefix: etcdPath(name)}
+	default: // etcd's library, or an Election
+		return prefixLine(etcdPath(name))
+	}
+}
+
+// oldestKeys finds the oldest of some keys in a line, once for each line.
+type oldestKeys struct {
+	kvs    []*mvccpb.KeyValue
+	byLine map[keyFilter]*mvccpb.KeyValue
+}
+
+func newOldestKeys(kvs []*mvccpb.KeyValue) oldestKeys {
+	return oldestKeys{kvs, map[keyFilter]*mvccpb.KeyValue{}}
+}
+
+// ahead returns the oldest key of a line if it is older than p, and otherwise nil.
+func (o oldestKeys) ahead(p Place, line keyFilter) *mvccpb.KeyValue {
+	oldest, known := o.byLine[line]
+	if !known {
+		for _, kv := range o.kvs {
+			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && line.waitsFor(string(kv.Key)) {
+				oldest = kv
+			}
+		}
+		o.byLine[line] = oldest
+	}
+	if oldest == nil || oldest.CreateRevision >= p.order {
+		return nil
+	}
+	return oldest
+}
+
+// markHolders makes holders of a lock's waiters that wait for none of the given keys: those below the lock's path, and
+// those of places in etcd's queue. Places of other recipes have their state already.
+func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
+	own, etcds := newOldestKeys(kvs), newOldestKeys(inEtcd)
+	attempts := map[string]bool{}
+	for _, p := range places {
+		if _, _, attempt, _ := splitKey(p.Key); p.ownLine() != "" {
+			attempts[attempt] = true
+		}
+	}
+	for i, p := range places {
+		ownLine, etcdLine := p.ownLine(), p.etcdLine()
+		if p.State != Waiting || ownLine == "" && etcdLine == nil {
+			continue
+		}
+		if etcdLine != nil && etcds.ahead(p, etcdLine) != nil {
+			continue
+		}
+		var ahead *mvccpb.KeyValue
+		if ownLine != "" {
+			ahead = own.ahead(p, ownLine)
+		}
+		if ahead == nil {
+			places[i].State = Holding
+		} else if _, _, attempt, _, _ := parseKey(string(ahead.Key)); !attempts[attempt] {
+			places[i].BlockedBy = string(ahead.Key)
+		}
+	}
+}
+
+// confirmHolders corrects the holders that markHolders has found for a name, by the other keys in etcd's queue as of a
+// revision. Then it sorts the places again.
+func confirmHolders(ctx context.Context, read reader, name string, places []Place, at int64) error {
+	var holders []*Place
+	var newest int64
+	for i, p := range places {
+		if p.State == Holding && p.etcdLine() != nil {
+			holders, newest = append(holders, &places[i]), max(newest, p.Revision)
+		}
+	}
+	if len(holders) == 0 {
+		return nil
+	}
+	kvs, complete, err := readEtcdQueue(ctx, read, etcdPath(name), at, newest, func(kvs []*mvccpb.KeyValue) bool {
+		found := newOldestKeys(kvs)
+		return !slices.ContainsFunc(holders, func(p *Place) bool { return found.ahead(*p, p.etcdLine()) == nil })
+	})
+	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return err
+	}
+	found, created := newOldestKeys(kvs), map[int64]bool{}
+	for _, kv := range kvs {
+		created[kv.CreateRevision] = true
+	}
+	for _, p := range holders {
+		switch ahead := found.ahead(*p, p.etcdLine()); {
+		case ahead != nil:
+			p.block(name, string(ahead.Key))
+		case !complete:
+			p.State = Unknown
+		case p.Holder.BothLayouts && !created[p.Revision]: // its key in etcd's layout was deleted: the lock is released
+			p.State = Delayed
+		}
+	}
+	sortPlaces(places)
+	return nil
+}
+
+// waitsInEtcdQueue reports whether a place that is first in the queue of recipes is known to wait in etcd's queue.
+func waitsInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (bool, error) {
+	path, _, _, _ := splitKey(p.Key)
+	p.State, p.order = Holding, p.Revision
+	places := []Place{p}
+	err := confirmHolders(ctx, read, lockName(path), places, at)
+	return places[0].State == Waiting, err
+}
+
+// block records that p has an older key in its line in etcd's queue. A Mutex with a reason and a candidate of an
+// Election have the same key there, but only the candidate waits for the keys of longer names.
+func (p *Place) block(name, key string) {
+	p.State, p.BlockedBy = Waiting, key
+	_, _, attempt, _ := splitEtcdKey(p.Key)
+	if isEtcdLock(*p) && attempt != "" && !(etcdLine{prefix: etcdPath(name)}).waitsFor(key) {
+		p.State = Unknown
+	}
+}
+
+// lastEtcdPage bounds readEtcdQueue: its pages double up to this size, so it reads about twice as many keys at most.
+const lastEtcdPage = 8192
+
+// readEtcdQueue reads the keys below a path in etcd's layout, without values, as of the revision at and up to the
+// create revision newest; 0 means all. Of the keys below a longer name it returns some, but at least one. It stops
+// early if the keys so far are enough, or too many: then complete is false.
+func readEtcdQueue(
+	ctx context.Context, read reader, path string, at, newest int64, enough func([]*mvccpb.KeyValue) bool,
+) (kvs []*mvccpb.KeyValue, complete bool, err error) {
+	from := path
+	for limit := int64(etcdPage); limit <= lastEtcdPage && !enough(kvs); limit *= 2 {
+		resp, err := read(ctx, clientv3.OpGet(from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(path)), clientv3.WithKeysOnly(),
+			clientv3.WithLimit(limit), clientv3.WithRev(at), clientv3.WithMaxCreateRev(newest)))
+		if err != nil {
+			return nil, false, err
+		}
+		page := resp.Responses[0].GetResponseRange()
+		kvs = append(kvs, page.GetKvs()...)
+		if !page.GetMore() {
+			return kvs, true, nil
+		}
+		last := string(kvs[len(kvs)-1].Key)
+		from = last + "\x00"
+		if longer, _, isBelow := strings.Cut(last[len(path):], "/"); isBelow {
+			from = clientv3.GetPrefixRangeEnd(etcdPath(path + longer))
+		}
+	}
+	return kvs, false, nil
+}
+
+// readerOf returns a reader that tries once.
+func readerOf(kv clientv3.KV) reader {
+	return func(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+		return kv.Txn(ctx).Then(reads...).Commit()
+	}
+}
