@@ -62,7 +62,6 @@ func (e *entry) recall() (gone bool) {
 	}
 	there := clientv3.Compare(clientv3.CreateRevision(e.key), ">", 0)
 	period := e.session.ttl / 3
-	e.reusable = false // a late try would delete a later attempt with the name
 	for waited := time.Duration(0); waited < longestSilence; waited += period {
 		if removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...); err != nil || removed || sent == nil {
 			return removed

@@ -93,6 +93,9 @@
 // that only read, such as Places and Leader, also work after the session has ended. A call whose context has no
 // deadline can wait for as long as the session lives.
 //
+// Any request can reach a member that is behind. So a watch event only wakes a waiter: a linearizable answer grants.
+// An event counts only if its revision is above that of such an answer.
+//
 // No local check can prove that a write arrives in time: the process can pause for any time between the check and the
 // write. Let the resource compare tokens, or put Hold.Guard into the transaction that writes.
 //
@@ -100,7 +103,7 @@
 //
 // The keys of a name are under <prefix>/<escaped name>. Every byte of the name other than A-Z a-z 0-9 . _ - is written
 // as %XX, so no name's range holds another name's keys. An attempt is a unique 128-bit id that begins with the time.
-// A session uses it again after a release. Keys with a star are attached to the session's lease.
+// Keys with a star are attached to the session's lease.
 //
 // Locks. The value is the Holder as JSON; the oldest key by create revision holds the lock:
 //

@@ -548,7 +548,7 @@ func TestWaiterReadsTheKeyAhead(t *testing.T) {
 	e.recheck()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if _, err := e.awaitGone(ctx, *ahead); err != nil {
+	if err := e.awaitGone(ctx, *ahead); err != nil {
 		t.Errorf("the waiter did not see that the key ahead is gone: %v", err)
 	}
 	e.abandon()

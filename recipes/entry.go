@@ -31,13 +31,12 @@ import (
 // removes an entry in doubt whenever it reappears, until the session ends.
 type entry struct {
 	*object
-	key      string
-	value    string        // of key in the store, once create has returned
-	twin     string        // key in the other layout, or "": see etcdqueue.go
-	also     []string      // removed with key: twin, and other keys that the attempt has or may get
-	named    bool          // whether another process may have begun the attempt and left a creation in doubt
-	reusable bool          // whether the attempt's name may be used again: see placement.newAttempt
-	begun    time.Duration // on the session's clock
+	key   string
+	value string        // of key in the store, once create has returned
+	twin  string        // key in the other layout, or "": see etcdqueue.go
+	also  []string      // removed with key: twin, and other keys that the attempt has or may get
+	named bool          // whether another process may have begun the attempt and left a creation in doubt
+	begun time.Duration // on the session's clock
 
 	// ctx ends with the session, when another client deletes the key, and at Unlock.
 	ctx    context.Context
@@ -241,9 +240,6 @@ func (e *entry) remove(ctx context.Context) (held bool, err error) {
 	case !resp.Succeeded: // e's key is gone or has another create revision
 		return earlier, e.removeRest(ctx)
 	case !e.inDoubt():
-		if e.reusable && !earlier {
-			e.session.names.put(e.attempt())
-		}
 		return true, nil
 	}
 	for _, kv := range resp.Responses[0].GetResponseDeleteRange().GetPrevKvs() {

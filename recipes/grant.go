@@ -56,7 +56,6 @@ func (p *petition) begin() {
 	attempt := p.newAttempt()
 	p.holding = p.entryIn(holdersDir, attempt, p.value)
 	e := p.entryIn(queueDir, attempt, p.value)
-	e.reusable = false
 	e.also = []string{p.holding.key} // another client may grant the request while this one gives it up
 	p.waiting = &waiter{entry: e, line: prefixLine(p.path + queueDir), when: []clientv3.Cmp{absent(p.holding.key)}, puts: p.puts(e.key, e.value)}
 }

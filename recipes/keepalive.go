@@ -115,7 +115,7 @@ func (s *Session) checkLease() error {
 	ctx, cancel := context.WithTimeout(s.ctx, 500*time.Millisecond) // short: the owner hears of the loss only afterwards
 	defer cancel()
 	resp, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
-	if err == nil && resp.TTL <= 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) {
+	if err == nil && resp.TTL < 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) {
 		s.end(ErrLeaseGone)
 	}
 	return s.Valid()

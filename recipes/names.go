@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -140,47 +139,18 @@ func withDefaults[O any, P interface {
 	return options
 }
 
-// newAttempt returns the attempt of the options, or else a name that no other attempt has.
-//
-// A session uses the name of an attempt again that ended without doubt. etcd keeps every key that ever existed until the
-// next compaction, and a read of a queue passes all of them. So with a new name for each attempt, a lock would become
-// slower each time. That is safe: nothing with the name is on its way any more, except for requests that compare the
-// create revision.
+// newAttempt returns the attempt of the options, or else a name that no other attempt has or had.
 func (p *placement) newAttempt() string {
 	if p.attempt != "" {
 		return p.attempt
 	}
-	return p.session.names.take()
-}
-
-// freeNames has the names of attempts that may be used again: at most as many as the session had at one time.
-type freeNames struct {
-	mu   sync.Mutex
-	free []string
-}
-
-func (n *freeNames) put(name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.free = append(n.free, name)
-}
-
-// take returns a free name, or a new one.
-func (n *freeNames) take() (name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	last := len(n.free) - 1
-	if last < 0 {
-		return newAttemptID()
-	}
-	name, n.free = n.free[last], n.free[:last]
-	return name
+	return newAttemptID()
 }
 
 // entryIn returns the entry of an attempt from newAttempt in a directory.
 func (p *placement) entryIn(dir, attempt, value string) *entry {
 	e := p.newEntry(p.path+dir+attempt, value)
-	e.named, e.reusable = p.attempt != "", p.attempt == ""
+	e.named = p.attempt != ""
 	return e
 }
 

@@ -79,7 +79,8 @@ func (w *ownWatch) broke() {
 // take tells the entry what a response says. It returns the rest of the work, which may send requests, or nil.
 func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
 	e, deleted := w.entry, false
-	for _, event := range resp.Events {
+	// A member that is behind also sends what happened to an earlier key with this name.
+	for _, event := range after(e.revision, resp.Events) {
 		switch key := string(event.Kv.Key); {
 		case event.Type == mvccpb.Event_DELETE:
 			deleted = deleted || key == w.key
@@ -119,11 +120,11 @@ func (e *entry) askable() string {
 
 // recheck ends e.ctx if e is gone, and reads whether somebody has asked to release it.
 func (e *entry) recheck() {
-	var ops []clientv3.Op
-	if key := e.askable(); key != "" {
-		ops = append(ops, clientv3.OpGet(key+askSuffix))
+	if e.askable() == "" {
+		_, _ = e.read(e.ctx) // a loss ends e.ctx
+		return
 	}
-	if resp, err := e.read(e.ctx, ops...); err == nil && keyOf(resp, 0) != nil {
+	if resp, err := e.read(e.ctx, clientv3.OpGet(e.askable()+askSuffix)); err == nil && keyOf(resp, 0) != nil {
 		e.ask(keyOf(resp, 0))
 	}
 }

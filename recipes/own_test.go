@@ -13,7 +13,7 @@ func TestOwnRemovalCostsNothing(t *testing.T) {
 	f := newFixture(t)
 	h := f.lock(f.mutex(f.session, "one"))
 	watch := &ownWatch{entry: h.entry, key: h.entry.key}
-	removal := clientv3.WatchResponse{Events: []*clientv3.Event{{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: []byte(watch.key)}}}}
+	removal := clientv3.WatchResponse{Events: []*clientv3.Event{{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: []byte(watch.key), ModRevision: h.entry.revision + 1}}}}
 	if watch.take(removal) == nil {
 		t.Error("a hold ignores the deletion of its key")
 	}

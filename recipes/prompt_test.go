@@ -65,7 +65,7 @@ func (s headedStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
 }
 
 // A release between entering the queue and watching the entry ahead is not missed, whether or not the session takes the
-// store for coordd. On coordd, the waiter reads nothing.
+// store for coordd. On coordd, the waiter reads once, to see that it is first.
 func TestReleaseBeforeTheWatchIsSeen(t *testing.T) {
 	for _, header := range []metadata.MD{nil, metadata.Pairs(coordv1.ServerHeader, "")} {
 		onEachStore(t, func(f *fixture) {
@@ -82,8 +82,8 @@ func TestReleaseBeforeTheWatchIsSeen(t *testing.T) {
 			f.unlock(held)
 			gate.open()
 			h := away.await(later)
-			if _, reads := bill.take(); header != nil && reads != 0 {
-				f.Errorf("the waiter read the store %d times on coordd, want 0", reads)
+			if _, reads := bill.take(); header != nil && reads != 1 {
+				f.Errorf("the waiter read the store %d times on coordd, want 1", reads)
 			}
 			away.unlock(h)
 		})

@@ -110,9 +110,8 @@ type Session struct {
 	mu    sync.Mutex     // orders the end of the session with renewals and with additions to tasks
 	tasks sync.WaitGroup // keepAlive, listen, the watches, and for each attempt its creation and its removal
 
-	names freeNames   // see placement.newAttempt
-	next  chan func() // tasks for the idle goroutine of work
-	idle  atomic.Bool // whether there is one
+	next chan func() // tasks for the idle goroutine of work
+	idle atomic.Bool // whether there is one
 
 	claimed  sync.Map // each *Delivery that may still have its item
 	deputies sync.Map // by path: the *deputy of the session's waiters

@@ -14,8 +14,12 @@ type transaction struct {
 	then, otherwise []clientv3.Op
 }
 
-// commit sends t once.
+// commit sends t once. The answer is linearizable.
 func (t transaction) commit(ctx context.Context, kv clientv3.KV) (*clientv3.TxnResponse, error) {
+	if len(t.then)+len(t.otherwise) == 0 && len(t.when) > 0 {
+		// An etcd member answers from its own state unless an operation asks for more, so comparisons alone may be stale.
+		t.then = []clientv3.Op{clientv3.OpGet(string(t.when[0].KeyBytes()), clientv3.WithCountOnly())}
+	}
 	return kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
 }
 

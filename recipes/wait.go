@@ -179,7 +179,7 @@ func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 		ahead, err = w.ahead(ctx)
 	}
 	for ahead != nil && err == nil {
-		if gone, err := w.awaitGone(ctx, *ahead); err != nil || gone && ahead.queued == 1 {
+		if err := w.awaitGone(ctx, *ahead); err != nil {
 			return err
 		}
 		ahead, err = w.ahead(ctx)
@@ -226,9 +226,8 @@ func (r *txnRecorder) Txn(_ context.Context, txn *pb.TxnRequest, options ...grpc
 	return &pb.TxnResponse{}, nil
 }
 
-// awaitGone waits until p was seen deleted or the watch broke. gone reports that p did not exist at a revision at which
-// w did; otherwise the caller must read again.
-func (w *waiter) awaitGone(ctx context.Context, p predecessor) (gone bool, err error) {
+// awaitGone waits until p may be gone. That is a hint: the caller must read again.
+func (w *waiter) awaitGone(ctx context.Context, p predecessor) error {
 	from, to := w.watchRange(p)
 	opts, coordd := []clientv3.OpOption{clientv3.WithRange(to), clientv3.WithFilterPut()}, w.session.onCoordd.Load()
 	if coordd {
@@ -239,20 +238,14 @@ func (w *waiter) awaitGone(ctx context.Context, p predecessor) (gone bool, err e
 		if resp.Err() == nil && resp.Created && !coordd && resp.Header.Revision != p.seen {
 			now, err := w.read(ctx, clientv3.OpGet(p.key, clientv3.WithKeysOnly()))
 			if err != nil || keyOf(now, 0).GetCreateRevision() != p.revision {
-				return err == nil, err
+				return err
 			}
 		}
-		switch { // one response has all events of a transaction
-		case mentions(resp.Events, w.key):
-			err := w.lost()
-			w.cancel(err)
-			return false, err
-		case mentions(resp.Events, p.key):
-			w.answer.Store(resp.Header)
-			return to != "", nil
+		if news := after(p.seen, resp.Events); mentions(news, p.key) || mentions(news, w.key) {
+			return nil
 		}
 	}
-	return false, w.session.pause(ctx, rewatchPause)
+	return w.session.pause(ctx, rewatchPause)
 }
 
 const (

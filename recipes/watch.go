@@ -93,6 +93,7 @@ func (s *Session) follow(
 	return err
 }
 
+// after returns the events that are newer than a revision.
 func after(revision int64, events []*clientv3.Event) []*clientv3.Event {
 	for len(events) > 0 && events[0].Kv.ModRevision <= revision {
 		events = events[1:]
