@@ -127,6 +127,7 @@ var startsGoroutines = []string{
 	"locksmith/host/probe.go",
 	"locksmith/host/quorum.go",
 	"locksmith/slots/watch.go",
+	"recipes/hedge.go",
 	"recipes/list.go",
 	"recipes/session.go",
 }

@@ -26,7 +26,7 @@ func (w *waiter) giveUp() {
 // end of the session removes the entry too, unless the lease belongs to another program.
 func (e *entry) abandon() {
 	e.cancel(ErrUnlocked)
-	if e.unanswered == 0 && e.revision == 0 {
+	if !e.mayExist() {
 		return
 	}
 	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTime)
@@ -68,14 +68,11 @@ func (e *entry) recall() (gone bool) {
 		}
 		select {
 		case <-sent.answered:
-			if sent.err != nil && !refused(sent.err) {
-				return false
-			}
-			e.unanswered = 0
+			e.answered(sent.err)
 			if sent.err == nil && sent.reply.Succeeded {
 				e.revision = sent.reply.Header.Revision
 			}
-			return e.revision == 0
+			return !e.mayExist()
 		case <-time.After(period): // the creation may be applied by now
 		case <-e.session.ctx.Done():
 			return false
@@ -100,4 +97,4 @@ func (e *entry) keepRemoving(remove removal, tried func()) {
 }
 
 // mayReturn reports whether a creation that is still on its way can restore the key after its removal.
-func (e *entry) mayReturn() bool { return e.unanswered > 0 && e.inEtcdLayout() }
+func (e *entry) mayReturn() bool { return e.unanswered > 0 && e.inEtcdLayout() || e.unmarked.Load() }

@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // DefaultBarrierPrefix is where the keys of barriers live by default.
@@ -66,7 +68,7 @@ func (b *Barrier) cell() cell { return cell{b.session, b.path + closedKey} }
 func (b *Barrier) Hold(ctx context.Context) error {
 	return b.do(ctx, "hold", func(ctx context.Context) error {
 		value := toJSON(barrierHold{newAttemptID(), json.RawMessage(b.session.holder(b.reason).String())})
-		found, err := b.cell().fill(ctx, value, b.options...)
+		found, err := b.cell().fill(coordv1.WithReserve(ctx), value, b.options...) // a barrier is a brake
 		if err == nil && string(found.Value) != value {
 			return ErrLocked
 		}

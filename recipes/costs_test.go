@@ -159,6 +159,11 @@ func chargeLocks(f *tariff) {
 	f.charge("`RLock`, free", 1, 0, into(ctx, &h, rw.RLock))
 	f.unlock(h)
 
+	due := time.Now()
+	runOnce := func() error { return second(m.RunOnce(ctx, due, func(context.Context, *Hold) error { return nil })) }
+	f.charge("`RunOnce`, due", 4, 2, runOnce)
+	f.charge("`RunOnce`, done", 0, 1, runOnce)
+
 	away := f.away()
 	held := f.lock(f.mutex(openSession(f.T, away.client, 60), "one"))
 	f.charge("`Lock`, one ahead", 1, -1, func() error {

@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Delivery is an item that a consumer has claimed. It is safe for concurrent use.
@@ -54,7 +56,7 @@ func (d *Delivery) Ack(ctx context.Context) error {
 	ctx, stop := join(ctx, e.session.ctx)
 	defer stop()
 	ack := transaction{
-		when: []clientv3.Cmp{e.guard()}, then: append(e.ends(), clientv3.OpDelete(item)),
+		when: []clientv3.Cmp{e.guard()}, then: append(e.deletes(), clientv3.OpDelete(item)),
 		otherwise: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
 	}
 	err := e.session.retry(ctx, func(ctx context.Context) error {
@@ -68,8 +70,10 @@ func (d *Delivery) Ack(ctx context.Context) error {
 		return e.lost()
 	})
 	e.session.claimed.Delete(d)
-	if err != nil {
+	if err != nil || e.mayReturn() {
 		e.abandon()
+	}
+	if err != nil {
 		return fmt.Errorf("recipes: queue %s: acknowledge %s: %w", d.queue.path, d.Item, err)
 	}
 	return nil
@@ -89,14 +93,35 @@ func (d *Delivery) interrupted() bool {
 func (s *Session) returnInterrupted(ctx context.Context) {
 	for d := range s.claimed.Range {
 		if d := d.(*Delivery); d.interrupted() {
-			_, _ = d.giveBack(ctx) // after an error, the end of the lease gives the item back, and the claim counts
+			_ = s.untilAnswered(ctx, func(ctx context.Context) error {
+				_, err := d.giveBack(ctx)
+				return err
+			}) // after an error, the end of the lease gives the item back, and the claim counts
 		}
 	}
 }
 
-// giveBack puts the item at the end of its queue, or of the queue for failed items, in the transaction that ends the
-// claim. It returns what entry.remove returns, and can be repeated in the same way.
+// giveBack is the removal of a claim. If there is no room to move the item, it stays at its place in the queue, unless
+// it has failed too often.
 func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
+	held, err = d.move(coordv1.WithReserve(ctx))
+	if !noRoom(err) || d.hasFailed() {
+		return held, err
+	}
+	if held, err = d.entry.remove(ctx); err == nil {
+		d.entry.session.claimed.Delete(d)
+	}
+	return held, err
+}
+
+// hasFailed reports whether the item goes to the queue for failed items.
+func (d *Delivery) hasFailed() bool {
+	return !d.interrupted() && d.queue.maxClaims > 0 && d.Claims >= d.queue.maxClaims
+}
+
+// move puts the item at the end of its queue, or of the queue for failed items, in the transaction that ends the claim.
+// It returns what entry.remove returns, and can be repeated in the same way.
+func (d *Delivery) move(ctx context.Context) (held bool, err error) {
 	e, to := d.entry, d.queue
 	attempt, _, _ := strings.Cut(d.Item[strings.IndexByte(d.Item, '-')+1:], claimsMark)
 	claims, delay := d.Claims, clientv3.LeaseID(clientv3.NoLease)
@@ -104,7 +129,7 @@ func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 	switch {
 	case d.interrupted():
 		name += claimsMark + strconv.FormatInt(claims-1, 10)
-	case to.maxClaims > 0 && claims >= to.maxClaims:
+	case d.hasFailed():
 		to = to.failedTo
 	default:
 		name += claimsMark + strconv.FormatInt(claims, 10)
@@ -118,7 +143,7 @@ func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 			return false, err
 		}
 		next.when, next.otherwise = append(next.when, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
-		next.then = slices.Concat(e.ends(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
+		next.then = slices.Concat(e.deletes(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
 		if delay != clientv3.NoLease {
 			next.then = append(next.then, clientv3.OpPut(to.path+claimsDir+next.item+"/"+newAttemptID(), e.value, clientv3.WithLease(delay)))
 		}
@@ -139,6 +164,8 @@ func (q *Queue) delay(ctx context.Context) (clientv3.LeaseID, error) {
 	if q.retryDelay == 0 {
 		return clientv3.NoLease, nil
 	}
-	granted, err := q.session.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(math.Ceil(q.retryDelay.Seconds()))})
+	granted, err := hedge(ctx, q.session, func(ctx context.Context, _ bool) (*pb.LeaseGrantResponse, error) {
+		return q.session.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(math.Ceil(q.retryDelay.Seconds()))})
+	})
 	return clientv3.LeaseID(granted.GetID()), clientv3.ContextError(ctx, err)
 }

@@ -17,13 +17,8 @@ func do(ctx context.Context, acquire func(context.Context) (*Hold, error), f fun
 	held, stop := join(ctx, hold.Context())
 	defer stop()
 	defer func() {
-		lost := hold.Valid()
-		release, cancel := context.WithTimeout(context.WithoutCancel(ctx), hold.entry.session.requestTime())
-		defer cancel()
-		if unlock := hold.Unlock(release); lost == nil {
-			lost = unlock
-		}
-		err = errors.Join(err, lost)
+		lost, unconfirmed := hold.finish(ctx)
+		err = errors.Join(err, lost, unconfirmed)
 	}()
 	return f(withNested(held, hold), hold)
 }
@@ -73,14 +68,16 @@ func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []
 }
 
 // checkNested returns ErrAlreadyHeld if an enclosing do holds the lock, in a mode that excludes this one: the caller
-// would wait for itself.
-func (l *lock) checkNested(ctx context.Context, mode fence.Mode) error {
-	held, err := l.session.nestedOn(ctx, func(hold *Hold) bool {
-		shared := mode == fence.Shared && hold.mode == fence.Shared
-		return !shared && hold.lock != nil && l.sharesQueue(hold.lock)
-	})
-	if err == nil && len(held) > 0 {
-		err = ErrAlreadyHeld
+// would wait for itself. reading reports that an enclosing do shares the lock with this reader.
+func (l *lock) checkNested(ctx context.Context, mode fence.Mode) (reading bool, err error) {
+	held, err := l.session.nestedOn(ctx, func(hold *Hold) bool { return hold.lock != nil && l.sharesQueue(hold.lock) })
+	if err != nil {
+		return false, err
 	}
-	return err
+	for _, hold := range held {
+		if mode != fence.Shared || hold.mode != fence.Shared {
+			return false, ErrAlreadyHeld
+		}
+	}
+	return len(held) > 0, nil
 }

@@ -110,6 +110,7 @@
 //	…/q/w/<attempt>  a writer that holds or waits, of a Mutex or an RWMutex (*)
 //	…/q/r/<attempt>  a reader that holds or waits; also the place that a writer of an RWMutex keeps as a reader (*)
 //	…/ran            the time for which Mutex.RunOnce has run its job
+//	…/ran/begun      the time of a run that has begun; it counts as run once there is no …/ran/unfinished
 //
 // Semaphores, elections and queues. The first live waiter in the queue is granted its request; the token has the create
 // revision of the holder's key:

@@ -1,10 +1,8 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -353,24 +351,25 @@ func TestNoSpaceMayHaveBeenApplied(t *testing.T) {
 	f.empty(m.path, queueDir)
 }
 
-// A limit of coordd refuses the put of a mark, as a full store does. The keys of the attempt must go nevertheless.
+// There is no room for the mark of an attempt in doubt. Its lock is released nevertheless, and the mark follows when there is
+// room, together with the removal of what the late request has put.
 func TestNoRoomForTheMark(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	m := f.mutex(f.session, "one")
-	full := status.Error(codes.ResourceExhausted, "coordd: the prefix has 1 of at most 1 keys")
+	deliver := f.holdBack(&faults, isEnqueue)
+	h := f.lock(m)
 	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
-		switch {
-		case isEnqueue(req):
-			return cmp.Or(send(ctx), full)
-		case slices.ContainsFunc(req.Success, func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil }):
-			return full
+		if puts(abandonedDir)(req) {
+			return status.Error(codes.ResourceExhausted, "coordd: the prefix has 1 of at most 1 keys")
 		}
 		return send(ctx)
 	})
-	if _, err := m.Lock(t.Context()); status.Code(err) != codes.ResourceExhausted {
-		t.Fatal(err)
-	}
+	f.unlock(h)
+	f.empty(m.path, queueDir)
+	deliver()
+	faults.set(nil)
+	f.awaitKeys(m.path+abandonedDir, 1)
 	f.empty(m.path, queueDir)
 }
 

@@ -136,8 +136,8 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 }
 
 // RunForever campaigns, calls lead when elected, resigns after lead has returned, and campaigns again. The context of
-// lead ends with ctx and with the leadership. RunForever returns an error of lead, unless the leadership was lost, or
-// the reason why the session or ctx ended.
+// lead ends with ctx and with the leadership, and carries the token, which fencehttp and fencegrpc send. RunForever
+// returns an error of lead, unless the leadership was lost, or the reason why the session or ctx ended.
 func (e *Election) RunForever(ctx context.Context, value string, lead func(context.Context, *Leadership) error) error {
 	for candidacy := *e; ; candidacy.attempt = "" { // only the first candidacy has the given attempt
 		l, err := candidacy.Campaign(ctx, value)
@@ -156,18 +156,16 @@ func (e *Election) RunForever(ctx context.Context, value string, lead func(conte
 func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leadership) error) error {
 	leading, stop := join(ctx, l.Context())
 	defer stop()
-	err := lead(leading, l)
-	lost := l.Valid()
-	release, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.entry.session.requestTime())
-	defer cancel()
-	resigned := l.Resign(release)
+	err := lead(fence.NewContext(leading, l.Token()), l)
+	lost, unconfirmed := l.hold.finish(ctx)
+	l.header.Store(l.entry.answer.Load())
 	switch {
-	case lost != nil:
+	case lost != nil, errors.Is(unconfirmed, ErrSessionExpired) && err == nil:
 		return l.entry.session.Valid()
-	case err != nil || errors.Is(resigned, ErrLost):
+	case err != nil:
 		return err
 	}
-	return resigned
+	return unconfirmed
 }
 
 // Resume returns the leadership with this key and create revision, which another process won on behalf of the session's

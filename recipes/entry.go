@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // entry is one attempt's key in the store, with its related keys. The key is a place in a queue or a grant. Its create
@@ -27,8 +23,9 @@ import (
 // entry in the store's log, or if the only try is found applied. An attempt that moves to another key, as from the
 // queue to the holders or from writing to reading, stays in doubt or leaves the mark.
 //
-// etcd's layout has no room for a mark, because every key below the name is a contender. There keepRemoving
-// removes an entry in doubt whenever it reappears, until the session ends.
+// etcd's layout has no room for a mark, because every key below the name is a contender, and a full store has none
+// either. There keepRemoving removes an entry in doubt whenever it reappears, until it can put the mark or the session
+// ends.
 type entry struct {
 	*object
 	key   string
@@ -45,11 +42,13 @@ type entry struct {
 	// Owned by the acquisition, unchanged after it.
 	revision   int64       // create revision of key, 0 until known
 	unanswered int         // creations sent whose outcome is unknown
+	unsure     bool        // a creation was refused for lack of room, which etcd also says after it has applied one
 	creating   *sending    // the last of them, if the caller did not wait for its answer
 	watch      *time.Timer // begins the watch of the entry's own keys: see watchOwn
 
 	answer   atomic.Pointer[pb.ResponseHeader] // of the store's latest reply about the entry
 	removing atomic.Bool                       // whether an earlier removal may have been applied
+	unmarked atomic.Bool                       // whether it was removed without its mark
 	asker    atomic.Pointer[Holder]            // who asks for the release
 	asked    chan struct{}                     // closed once asker is set
 }
@@ -113,7 +112,7 @@ type reply struct {
 	turn *pb.ResponseHeader // of a revision at which the entry was first in its queue; nil if the store reports none
 }
 
-// committer sends a transaction once: entry.commit, or what waiter.untilTurn returns.
+// committer sends a transaction once: entry.commit or waiter.untilTurn.
 type committer func(context.Context, transaction) (reply, error)
 
 func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
@@ -129,9 +128,7 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 	err = e.session.retry(ctx, func(try context.Context) (err error) {
 		e.unanswered++
 		last, err = e.send(ctx, try, t, commit)
-		if err == nil || refused(err) {
-			e.unanswered--
-		}
+		e.answered(err)
 		if err != nil {
 			return err
 		}
@@ -144,6 +141,17 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 	})
 	return last, err
 }
+
+// answered counts the end of a creation, unless err leaves open whether the store will still apply it.
+func (e *entry) answered(err error) {
+	if err == nil || refused(err) || noRoom(err) {
+		e.unanswered--
+	}
+	e.unsure = e.unsure || noRoom(err)
+}
+
+// mayExist reports whether the store has e's key, or may get it.
+func (e *entry) mayExist() bool { return e.revision != 0 || e.unanswered > 0 || e.unsure }
 
 // onlyIfNew adds to t the conditions of every creation, and the reads that recognise needs.
 func (e *entry) onlyIfNew(t transaction) transaction {
@@ -217,79 +225,4 @@ func (e *entry) send(caller, try context.Context, t transaction, commit committe
 		<-c.answered
 	}
 	return c.reply, c.err
-}
-
-// removal is entry.remove, or what replaces it.
-type removal func(context.Context) (held bool, err error)
-
-// remove deletes e permanently. held reports whether e existed with its revision, or may have. remove can be repeated,
-// also concurrently.
-func (e *entry) remove(ctx context.Context) (held bool, err error) {
-	t := transaction{then: e.ends()}
-	if !e.inDoubt() { // else a late creation may have given the key an unknown revision, and only e uses the name
-		t.when = []clientv3.Cmp{e.guard()}
-	}
-	resp, earlier, err := e.commitRemoval(ctx, t)
-	switch {
-	case err != nil:
-		// The store or a limit of its prefix may have no room for the mark, but the lock must not stay held.
-		if !e.inEtcdLayout() && (errors.Is(err, rpctypes.ErrNoSpace) || status.Code(err) == codes.ResourceExhausted) {
-			_, _ = e.commit(ctx, transaction{then: e.deletes()})
-		}
-		return false, err
-	case !resp.Succeeded: // e's key is gone or has another create revision
-		return earlier, e.removeRest(ctx)
-	case !e.inDoubt():
-		return true, nil
-	}
-	for _, kv := range resp.Responses[0].GetResponseDeleteRange().GetPrevKvs() {
-		held = held || string(kv.Key) == e.key && kv.CreateRevision == e.revision
-	}
-	return held || earlier, nil
-}
-
-// commitRemoval commits a transaction that removes e if it succeeds. earlier reports whether another such transaction
-// may have been applied.
-func (e *entry) commitRemoval(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, earlier bool, err error) {
-	earlier = e.removing.Swap(true)
-	if resp, err = t.commit(ctx, e.session.client); err == nil {
-		e.answer.Store(resp.Header)
-	}
-	if !earlier && (refused(err) || err == nil && !resp.Succeeded) {
-		e.removing.Store(false)
-	}
-	return resp, earlier, err
-}
-
-// ends returns the deletions and, if a creation is in doubt, the put of the mark.
-func (e *entry) ends() []clientv3.Op {
-	if e.inDoubt() && !e.inEtcdLayout() {
-		return append(e.deletes(), e.session.put(e.mark(), ""))
-	}
-	return e.deletes()
-}
-
-// deletes returns the deletions of all keys of e and of the keys below them. If e is in doubt, the answer has the keys
-// that the first one deleted.
-func (e *entry) deletes() []clientv3.Op {
-	var opts []clientv3.OpOption
-	if e.inDoubt() {
-		opts = append(opts, clientv3.WithPrevKV())
-	}
-	if !e.inEtcdLayout() { // there, keys of other attempts may begin with e.key
-		opts = append(opts, clientv3.WithPrefix())
-	}
-	return append([]clientv3.Op{clientv3.OpDelete(e.key, opts...)}, deletePrefixes(e.also...)...)
-}
-
-// removeRest deletes e's remaining keys when somebody else has deleted its key.
-func (e *entry) removeRest(ctx context.Context) error {
-	rest := e.also
-	if !e.inEtcdLayout() {
-		rest = append(slices.Clip(rest), e.key+"/")
-	} else if len(rest) == 0 || e.session.attached { // all attempts of an attached lease share these keys
-		return nil
-	}
-	_, err := e.commit(ctx, transaction{then: deletePrefixes(rest...)})
-	return err
 }

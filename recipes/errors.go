@@ -1,9 +1,11 @@
 package recipes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -84,14 +86,37 @@ func refused(err error) bool {
 	case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied, codes.FailedPrecondition, codes.Unauthenticated:
 		return true
 	}
-	return errors.Is(err, rpctypes.ErrTooManyRequests)
+	return turnedAway(err)
+}
+
+// turnedAway reports whether a member refused a request that another member, or the same one later, may accept.
+func turnedAway(err error) bool {
+	return errors.Is(err, rpctypes.ErrTooManyRequests) || errors.Is(err, rpctypes.ErrNoLeader)
+}
+
+// noRoom reports whether the store is full, or a prefix has reached its limit. The store does not apply the request
+// later, and it still accepts deletions.
+func noRoom(err error) bool {
+	answer, ok := errors.AsType[interface {
+		error
+		GRPCStatus() *status.Status
+	}](err)
+	return errors.Is(err, rpctypes.ErrNoSpace) || ok && strings.HasPrefix(answer.GRPCStatus().Message(), "coordd: the prefix ")
+}
+
+// unavailable reports whether no healthy member has answered a request.
+func unavailable(err error) bool {
+	code := status.Code(err)
+	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		code = answer.Code()
+	}
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
 }
 
 // final reports whether a repetition of the request would fail with err again, whatever this try has done.
-// ErrTooManyRequests is not final.
 func final(err error) bool {
 	if refused(err) || errors.Is(err, rpctypes.ErrNoSpace) {
-		return !errors.Is(err, rpctypes.ErrTooManyRequests)
+		return !turnedAway(err)
 	}
 	// Other errors come from the client's connection or from a proxy: the request is too large, for example.
 	switch status.Code(err) {

@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // AskToRelease asks the holder at a place to release what it holds. The holder sees the request by Hold.ReleaseAsked,
@@ -32,7 +34,7 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 // askToRelease puts the request below the holder's key, where the holder watches. The error is ErrKeyDeleted if that
 // key is gone.
 func askToRelease(ctx context.Context, kv clientv3.KV, p Place, by Holder) error {
-	resp, err := kv.Txn(ctx).
+	resp, err := kv.Txn(coordv1.WithReserve(ctx)).
 		If(createdAt(p.Key, p.Revision)).
 		Then(clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))).Commit()
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !resp.Succeeded {
@@ -45,7 +47,7 @@ func askToRelease(ctx context.Context, kv clientv3.KV, p Place, by Holder) error
 const evicted = "evicted"
 
 // Break permanently removes the holder or waiter with this key and create revision, so that others can continue when a
-// holder does not. A running holder learns who did it and why, if the user may write that. Its Hold.Context ends as soon
+// holder does not. A running holder learns who did it and why, if that can be written. Its Hold.Context ends as soon
 // as it hears of this. Until then, only resources that compare tokens refuse its writes. For a Delayed place, Break ends
 // the lock delay. The error is ErrKeyDeleted if the place is gone or the key now belongs to another attempt. Break tries
 // once: after any other error, read the places again.
@@ -57,7 +59,7 @@ func Break(ctx context.Context, kv clientv3.KV, key string, revision int64, by H
 	_, _, _, hears := splitKey(key)
 	if err == nil && hears && p.State == Holding {
 		err = askToRelease(ctx, kv, p, by)
-		if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		if errors.Is(err, rpctypes.ErrPermissionDenied) || noRoom(err) {
 			err = nil
 		}
 	}
@@ -129,12 +131,19 @@ func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (hel
 	default:
 		return false, fmt.Errorf("recipes: %q is not the key of a place", p.Key)
 	}
-	all := slices.Concat(ops, twinOf(p.Key, p.Lease, p.Holder))
+	deletes := slices.Concat(ops, twinOf(p.Key, p.Lease, p.Holder))
+	all := deletes
 	if ok && p.Lease != clientv3.NoLease { // a late duplicate of the creation must not restore it
 		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, mark, clientv3.WithLease(p.Lease)))
 	}
 	there := createdAt(p.Key, p.Revision)
-	resp, err := kv.Txn(ctx).If(there).Then(all...).Commit()
+	resp, err := kv.Txn(coordv1.WithReserve(ctx)).If(there).Then(all...).Commit()
+	if noRoom(err) { // etcd may have applied the request nevertheless, so a place that is gone now has existed
+		_, err = kv.Txn(ctx).If(there).Then(deletes...).Commit()
+		if !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			return err == nil, err
+		}
+	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) && p.Holder.BothLayouts {
 		// The user may change only this layout and attach nothing to the lease. The holder deletes its other key.
 		resp, err = kv.Txn(ctx).If(there).Then(ops...).Commit()

@@ -11,6 +11,9 @@ func ServerEndpoint() (string, error) { return plain.start() }
 // SetPlainStore sets the store of ServerEndpoint.
 func SetPlainStore(run func() (endpoint string, stop func(), err error)) { plain.run = run }
 
+// SetCoordd sets the store for tests that need coordd.
+func SetCoordd(run func() (endpoint string, stop func(), err error)) { realCoordd.run = run }
+
 // AddStore gives tests another store to run on. StopStores calls stop.
 func AddStore(name string, run func() (endpoint string, stop func(), err error)) {
 	stores[name] = &store{run: run}

@@ -183,19 +183,39 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	if err == nil && !held {
 		err = e.lost()
 	} else if err != nil && !errors.Is(err, ErrLost) {
-		h.removeLater()
-		return fmt.Errorf("recipes: unlock %s is not confirmed: %w", e.path, err)
+		h.removeLater(h.remove)
+		return fmt.Errorf("recipes: unlock %s %w: %w", e.path, errUnconfirmed, err)
 	}
 	h.released, h.result = true, err
 	if e.mayReturn() {
-		h.removeLater()
+		h.removeLater(e.remove)
 	}
 	return h.result
 }
 
+// errUnconfirmed is in the error of a release that the store has not confirmed.
+var errUnconfirmed = errors.New("is not confirmed")
+
+// finish releases a hold whose work has returned, even if ctx has ended. lost is why ownership ended before that.
+func (h *Hold) finish(ctx context.Context) (lost, unconfirmed error) {
+	lost = h.Valid()
+	ctx, cancel := closing(ctx)
+	defer cancel()
+	switch err := h.Unlock(ctx); {
+	case lost != nil:
+		return lost, nil
+	case errors.Is(err, ErrSessionExpired): // while Unlock waited, so the work had the hold to its end
+		return nil, fmt.Errorf("recipes: unlock %s %w: %w", h.entry.path, errUnconfirmed, ErrSessionExpired)
+	case errors.Is(err, ErrLost):
+		return err, nil
+	default:
+		return nil, err
+	}
+}
+
 // removeLater continues the removal in the background. An attached session leaves that to its caller.
-func (h *Hold) removeLater() {
+func (h *Hold) removeLater(remove removal) {
 	if e := h.entry; !e.session.attached && !h.removing {
-		h.removing = e.session.spawn(func() { e.keepRemoving(h.remove, func() {}) })
+		h.removing = e.session.spawn(func() { e.keepRemoving(remove, func() {}) })
 	}
 }

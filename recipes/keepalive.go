@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -16,8 +15,8 @@ import (
 // The client's own keepalive loop does not report when it sent the request that was answered. Validity must be counted
 // from that moment, because the store may have handled the request, and started the TTL, at any time since.
 
-// keepAlive renews the lease every third of its TTL, and sooner after a failure, until the session ends. It begins at
-// once, so that the stream shows from the start when the session loses its connection to the store.
+// keepAlive renews the lease after a third of its validity, and sooner after a failure, until the session ends. It begins
+// at once, so that the stream shows from the start when the session loses its connection to the store.
 func (s *Session) keepAlive() {
 	for wait := time.Duration(0); sleep(s.ctx, min(wait, s.remaining())) && s.Valid() == nil; {
 		sent := s.now()
@@ -26,13 +25,16 @@ func (s *Session) keepAlive() {
 		case errors.Is(err, ErrLeaseGone):
 			s.end(err)
 		case err != nil:
-			wait = min(s.ttl/20, time.Second)
+			wait = s.hedgeDelay()
 		default:
 			s.extend(sent, ttlSeconds)
-			wait = time.Duration(ttlSeconds) * time.Second / 3
+			wait = sent + s.validity()/3 - s.now()
 		}
 	}
 }
+
+// validity returns how long a renewal lets the session last, apart from the drift of clocks.
+func (s *Session) validity() time.Duration { return s.ttl - s.options.GracePeriod }
 
 // renew renews the leases and returns the granted TTL. It renews the lease of the lock delay first, so that this one
 // outlives the other by the delay even if a request fails in between.
@@ -56,19 +58,56 @@ type renewals struct {
 	broke  bool // the previous stream broke, and no renewal was confirmed since
 }
 
-// renewLease sends one keepalive and waits for its answer until ctx ends. After a failure the next keepalive opens
-// another stream, for which the client's balancer picks another endpoint. The error is ErrLeaseGone if the store does
-// not know the lease.
+// renewLease renews a lease and waits for the confirmation until ctx ends. The error is ErrLeaseGone if the store does not
+// know the lease.
 func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSeconds int64, err error) {
+	request := &pb.LeaseKeepAliveRequest{ID: int64(lease)}
+	reply, err := hedge(ctx, s, func(ctx context.Context, first bool) (*pb.LeaseKeepAliveResponse, error) {
+		if first {
+			return s.renewOnStream(ctx, request)
+		}
+		// On the wire, a unary call is a stream with one message. etcd's client needs no login for it.
+		reply := new(pb.LeaseKeepAliveResponse)
+		return reply, s.client.ActiveConnection().Invoke(ctx, pb.Lease_LeaseKeepAlive_FullMethodName, request, reply)
+	})
+	if err == nil {
+		err = s.confirmLeader(ctx, reply.GetHeader())
+	}
+	if err != nil {
+		s.renewals.drop()
+	}
+	if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && reply.GetTTL() <= 0 {
+		return 0, ErrLeaseGone
+	}
+	return reply.GetTTL(), err
+}
+
+// confirmLeader proves that an answer about a lease came from the current leader. coordd's leader asks a quorum before it
+// answers. etcd's does not: after a pause, it can renew a lease that its successor lets expire, or deny one that its
+// successor has granted. So on etcd a linearizable read must still have the term of the answer. A user who may not read
+// the epoch has no key for that read.
+func (s *Session) confirmLeader(ctx context.Context, answer *pb.ResponseHeader) error {
+	if s.onCoordd.Load() || s.epoch.denied != nil || answer.GetRaftTerm() == 0 { // a proxy may leave the term out
+		return nil
+	}
+	now, err := s.hedgedGet(clientv3.WithRequireLeader(ctx), EpochKey, clientv3.WithCountOnly())
+	if err == nil && now.Header.GetRaftTerm() > answer.GetRaftTerm() {
+		return rpctypes.ErrLeaderChanged
+	}
+	return err
+}
+
+// renewOnStream sends one keepalive and waits for its answer until ctx ends. A stream that owes an answer is not used
+// again: that answer would confirm the next keepalive.
+func (s *Session) renewOnStream(ctx context.Context, request *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	r := &s.renewals
 	if r.stream == nil {
 		r.ctx, r.end = context.WithCancel(s.ctx)
 	}
 	inTime := context.AfterFunc(ctx, r.end)
-	ttlSeconds, err = s.exchange(lease)
+	reply, err := s.exchange(request)
 	if !inTime() || err != nil {
-		r.end()
-		r.stream, r.broke = nil, true
+		r.drop()
 	} else if r.broke {
 		r.broke = false
 		select {
@@ -76,34 +115,36 @@ func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSe
 		default:
 		}
 	}
-	if errors.Is(err, context.Canceled) { // ctx ended during the login before the stream
-		err = cmp.Or(ctx.Err(), err)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil { // during the login before the stream
+		return nil, ctx.Err()
 	}
-	if err = clientv3.ContextError(ctx, err); errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && ttlSeconds <= 0 {
-		return 0, ErrLeaseGone
-	}
-	return ttlSeconds, err
+	return reply, err
+}
+
+// drop ends the stream. The next keepalive opens another one, for which the client's balancer picks the next endpoint.
+func (r *renewals) drop() {
+	r.end()
+	r.stream, r.broke = nil, true
 }
 
 // exchange sends one keepalive on the stream and receives the answer. The stream's header says whether the store is
 // coordd. A client without a connection is coordd's own.
-func (s *Session) exchange(lease clientv3.LeaseID) (ttlSeconds int64, err error) {
+func (s *Session) exchange(request *pb.LeaseKeepAliveRequest) (_ *pb.LeaseKeepAliveResponse, err error) {
 	r := &s.renewals
 	if r.stream == nil {
 		if r.stream, err = s.leases.LeaseKeepAlive(r.ctx); err != nil {
-			return 0, err
+			return nil, err
 		}
 	}
-	if err := r.stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease)}); err != nil {
-		return 0, err
+	if err := r.stream.Send(request); err != nil {
+		return nil, err
 	}
 	header, err := r.stream.Header() // arrives with the first reply
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	s.onCoordd.Store(len(header.Get(coordv1.ServerHeader)) > 0 || s.client.ActiveConnection() == nil)
-	reply, err := r.stream.Recv()
-	return reply.GetTTL(), err
+	return r.stream.Recv()
 }
 
 // checkLease is Valid for a session that has just lost a key. It also asks the store for the lease, and ends the session
@@ -115,17 +156,18 @@ func (s *Session) checkLease() error {
 	ctx, cancel := context.WithTimeout(s.ctx, 500*time.Millisecond) // short: the owner hears of the loss only afterwards
 	defer cancel()
 	resp, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
-	if err == nil && resp.TTL < 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) {
+	gone := resp.GetTTL() < 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) // 0 is less than a second
+	if gone && s.confirmLeader(ctx, resp.GetHeader()) == nil {
 		s.end(ErrLeaseGone)
 	}
 	return s.Valid()
 }
 
 // validUntil returns when validity ends if the store has acknowledged a request that was sent at sent. The TTL began
-// after that and runs on a clock that is at most MaxDrift faster.
+// after that and runs on a clock that is at most MaxDrift faster. The grace period must fit in before its end.
 func (s *Session) validUntil(sent time.Duration, ttlSeconds int64) time.Duration {
 	ttl := float64(min(ttlSeconds, MaxTTLSeconds)) * float64(time.Second)
-	return sent + time.Duration(ttl*(1-s.options.MaxDrift))
+	return sent + time.Duration(ttl*(1-s.options.MaxDrift)) - s.options.GracePeriod
 }
 
 func (s *Session) remaining() time.Duration {

@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Bounds and defaults of latches.
@@ -73,7 +75,7 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 		if err != nil || now.remaining == 0 || now.found != nil {
 			return err
 		}
-		resp, err := l.session.transact(ctx,
+		resp, err := l.session.transact(coordv1.WithReserve(ctx),
 			[]clientv3.Cmp{unchanged(now.count), absent(key)},
 			[]clientv3.Op{clientv3.OpPut(key, "")}, []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())})
 		if err == nil && !resp.Succeeded && keyOf(resp, 0) == nil {

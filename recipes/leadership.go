@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Leadership is one term of a leader. It is safe for concurrent use.
@@ -71,7 +73,7 @@ func (l *Leadership) Transfer(ctx context.Context, candidate string) error {
 	if err := l.hold.end(); err != nil {
 		return err
 	}
-	ctx, stop := join(ctx, e.session.ctx)
+	ctx, stop := join(coordv1.WithReserve(ctx), e.session.ctx)
 	defer stop()
 	err := e.session.retry(ctx, func(ctx context.Context) error { return e.appoint(ctx, id) })
 	if err != nil {
@@ -85,7 +87,7 @@ func (l *Leadership) Transfer(ctx context.Context, candidate string) error {
 func (e *entry) appoint(ctx context.Context, id string) error {
 	from, to := e.path+queueDir+id, e.path+holdersDir+id
 	kv := e.session.client
-	found, err := kv.Txn(ctx).Then(clientv3.OpGet(from), clientv3.OpGet(from+aboutSuffix), clientv3.OpGet(to)).Commit()
+	found, err := e.session.hedged(ctx, transaction{then: []clientv3.Op{clientv3.OpGet(from), clientv3.OpGet(from + aboutSuffix), clientv3.OpGet(to)}})
 	if err != nil {
 		return err
 	}

@@ -162,7 +162,7 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 	byPath := map[string][]*mvccpb.KeyValue{}
 	for _, kv := range kvs {
 		escaped, below, isName := strings.Cut(string(kv.Key[len(prefix)+1:]), "/")
-		if !isName || "/"+below == ranKey {
+		if !isName || strings.HasPrefix("/"+below, ranKey) {
 			continue // another program's key, or a lock that nobody holds or waits for
 		}
 		path := prefix + "/" + escaped

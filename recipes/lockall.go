@@ -41,7 +41,7 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 			err = held.Valid() // another hold may have ended meanwhile
 		}
 		if err != nil {
-			release, cancel := context.WithTimeout(context.WithoutCancel(ctx), sorted[0].session.requestTime())
+			release, cancel := closing(ctx)
 			defer cancel()
 			return nil, errors.Join(err, held.Unlock(release))
 		}

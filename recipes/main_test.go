@@ -26,6 +26,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	recipes.AddStore("coordd", runCoordd)
 	recipes.SetPlainStore(runCoordd)
+	recipes.SetCoordd(runCoordd)
 	if _, err := os.Stat(etcd); err == nil {
 		recipes.AddStore("etcd", runEtcd)
 	}

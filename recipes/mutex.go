@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -121,15 +122,21 @@ func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(l.session.Valid(), ctx.Err())
-	if err == nil && !onlyIfFree {
-		err = l.checkNested(ctx, mode)
-	}
-	if err != nil {
+	if err := errors.Join(l.session.Valid(), ctx.Err()); err != nil {
 		return nil, l.failed(err)
 	}
+	reading := false // then a writer ahead waits for the caller, so the caller must not wait
+	if !onlyIfFree {
+		if reading, err = l.checkNested(ctx, mode); err != nil {
+			return nil, l.failed(err)
+		}
+	}
 	w := l.newWaiter(mode)
-	if err := w.acquire(ctx, onlyIfFree); err != nil {
+	err = w.acquire(ctx, onlyIfFree || reading)
+	if reading && errors.Is(err, ErrLocked) {
+		return nil, l.failed(fmt.Errorf("%w: a writer waits for the enclosing reader", ErrAlreadyHeld))
+	}
+	if err != nil {
 		return nil, err
 	}
 	hold := newHold(w.entry, mode, w.revision, nil)

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -139,7 +140,7 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 // still exists, its name tells whether it is this one.
 func (q *Queue) wasPut(ctx context.Context, item string) (bool, error) {
 	number, _, _ := strings.Cut(item, "-")
-	resp, err := q.session.client.Get(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	resp, err := q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	if err != nil || len(resp.Kvs) == 0 {
 		return false, cmp.Or(err, ErrInDoubt)
 	}
@@ -155,7 +156,7 @@ type appending struct {
 
 // nextItem reads the number of the youngest item, and returns how to put the next one.
 func (q *Queue) nextItem(ctx context.Context, name, value string) (*appending, error) {
-	resp, err := q.session.client.Get(ctx, q.path+lastKey)
+	resp, err := q.session.hedgedGet(ctx, q.path+lastKey)
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +216,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	who := q.session.holder(q.reason)
 	claims := &itemArbiter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems}
 	p := &petition{placement: &q.placement, arbiter: claims, value: who.String()}
-	if err := p.acquire(ctx, onlyIfThere); err != nil {
+	if err := p.acquire(coordv1.WithReserve(ctx), onlyIfThere); err != nil { // only consumers can empty a full queue
 		return nil, err
 	}
 	var granted Holder

@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
@@ -27,14 +28,19 @@ func (s *Session) perform(ctx context.Context, what string, call func(context.Co
 	return nil
 }
 
+// Pauses between the tries of a request.
+const (
+	firstPause   = 20 * time.Millisecond
+	longestPause = 500 * time.Millisecond
+)
+
 // retry repeats a request until it is answered, refused permanently or finds ownership lost, or until ctx ends. op must be
 // safe to repeat.
 func (s *Session) retry(ctx context.Context, op func(context.Context) error) error {
 	if s.attached {
 		return op(ctx)
 	}
-	const first, most = 20 * time.Millisecond, time.Second
-	for pause := first; ; pause = min(2*pause, most) {
+	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		err := s.try(ctx, op)
 		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			s.end(ErrLeaseGone)
@@ -43,10 +49,19 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 		if err == nil || final(err) || definite(err) {
 			return err
 		}
-		if err := s.pause(ctx, pause); err != nil {
+		if err := s.pauseAfter(ctx, pause, err); err != nil {
 			return err
 		}
 	}
+}
+
+// pauseAfter is pause after a try that has failed. Its error also says if a member has turned the request away.
+func (s *Session) pauseAfter(ctx context.Context, d time.Duration, failed error) error {
+	err := s.pause(ctx, d)
+	if err != nil && turnedAway(failed) {
+		return fmt.Errorf("%w (last answer: %v)", err, failed)
+	}
+	return err
 }
 
 // pause waits for d. If ctx ends before, it returns why.
@@ -57,16 +72,15 @@ func (s *Session) pause(ctx context.Context, d time.Duration) error {
 	return s.explain(context.Cause(ctx))
 }
 
-// untilAnswered sends the requests that begin a session. It repeats a request only if nobody answered, for example
-// because the member hangs. op must be safe to repeat.
+// untilAnswered sends the requests that begin and end a session. It repeats a request only if no healthy member
+// answered, for example because the member hangs or has no leader. op must be safe to repeat.
 func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) error) error {
-	for {
+	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		err := s.try(ctx, op)
-		unanswered := errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded
-		if unanswered && ctx.Err() != nil {
-			return s.explain(err)
+		if !unavailable(err) {
+			return err
 		}
-		if !unanswered {
+		if err := s.pauseAfter(ctx, pause, err); err != nil {
 			return err
 		}
 	}
@@ -91,6 +105,7 @@ func (s *Session) explain(err error) error {
 // If all of them ran at once, a renewal would wait for each of them at every step, from the timer to the reply.
 const maxRequests = 100
 
+// try sends a request once. A member without a leader refuses it at once, so that the next try can go to another one.
 func (s *Session) try(ctx context.Context, op func(context.Context) error) error {
 	select {
 	case s.requests <- struct{}{}:
@@ -100,7 +115,7 @@ func (s *Session) try(ctx context.Context, op func(context.Context) error) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.requestTime())
 	defer cancel()
-	return op(ctx)
+	return op(clientv3.WithRequireLeader(ctx))
 }
 
 // requestTime limits one try of a request, so that the next try can leave a silent endpoint. It is long for an attached
@@ -109,7 +124,24 @@ func (s *Session) requestTime() time.Duration {
 	if s.attached {
 		return time.Hour
 	}
-	return min(s.ttl/3, 5*time.Second)
+	return min(s.validity()/3, 5*time.Second)
+}
+
+// closingTime is how long the steps that finish work continue after their caller was told to stop. It covers the
+// election of a leader and several tries.
+const closingTime = 10 * time.Second
+
+// closing returns the context for steps that finish what a call has begun. It ends closingTime after ctx.
+func closing(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		sleep(longer, closingTime)
+		cancel(context.DeadlineExceeded)
+	})
+	return longer, func() {
+		stop()
+		cancel(context.Canceled)
+	}
 }
 
 // sleep waits for d and reports whether ctx is still alive.

@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Below a round's directory are the keys of its parties and its outcome.
@@ -184,7 +186,7 @@ func (r *Round) take(ctx context.Context, changes []*clientv3.Event) (done bool,
 // end ends the gathering with an outcome, and reports whether this call did so. If the conditions do not hold, another
 // party ends it, and the watch shows that.
 func (r *Round) end(ctx context.Context, outcome string, conditions ...clientv3.Cmp) (done bool, err error) {
-	resp, err := r.session.transact(ctx, append(conditions, r.gathering()),
+	resp, err := r.session.transact(coordv1.WithReserve(ctx), append(conditions, r.gathering()),
 		[]clientv3.Op{clientv3.OpDelete(r.barrier.roundKey()), clientv3.OpPut(r.dir+outcomeKey, outcome)}, nil)
 	if err != nil || !resp.Succeeded {
 		return false, err
@@ -223,7 +225,7 @@ func (r *Round) exit(ctx context.Context) (last bool, err error) {
 // full, so that a late enter finds the round over. A full round accepts no late enter; if the party is in, the others
 // see it leave.
 func (r *Round) withdraw(ctx context.Context) error {
-	if _, err := r.end(ctx, roundBroken, r.notFull()); err != nil {
+	if _, err := r.end(ctx, roundBroken, r.notFull()); err != nil && !noRoom(err) { // a full store refuses a late enter too
 		return err
 	}
 	_, err := r.exit(ctx)

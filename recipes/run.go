@@ -6,8 +6,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // Run runs f with a session, and again with a new one after each loss, until f returns without one or ctx ends. nil
@@ -17,7 +15,8 @@ import (
 // All functions that run another function follow one rule: what it returns counts only if nothing was lost, because a
 // loss stops it in the middle, with any error. Mutex.Do and its kind return the loss, joined with the function's error.
 // Run and Election.RunForever start again. For Run, a loss is the end of the session, unless f has closed it, or an error
-// of f that is ErrLost. So a Mutex.Do or an Election.RunForever within f starts again after each loss.
+// of f that is ErrLost. So a Mutex.Do or an Election.RunForever within f starts again after each loss. Work that has
+// finished under its lock does not, even if the store never confirms the release.
 func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func(context.Context, *Session) error) error {
 	if _, err := prepareSession(client, o, localClock()); err != nil {
 		return err
@@ -48,10 +47,11 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 	ended := s.Valid()
 	unconfirmed := s.Close()
 	switch {
-	case errors.Is(ended, ErrSessionClosed): // by f
-		cancelled := errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled
-		return err == nil || cancelled || errors.Is(err, ErrLost), err
-	case ended != nil:
+	case errors.Is(ended, ErrSessionClosed) && (!errors.Is(err, ErrLost) || errors.Is(err, ErrSessionClosed)): // by f
+		return false, err
+	case errors.Is(err, errUnconfirmed) && !errors.Is(err, ErrLost): // the work was done
+		return false, err
+	case ended != nil && !errors.Is(ended, ErrSessionClosed):
 		return true, err
 	case errors.Is(err, ErrLost): // somebody took away what f held, and may do so each time
 		sleep(ctx, renewPause)

@@ -126,3 +126,20 @@ func TestJobRunByAFastClock(t *testing.T) {
 		}
 	})
 }
+
+// A job that stops because its hold has ended is not recorded, although the store still has the lease and the guard passes.
+func TestJobThatSawItsLossIsNotRecorded(t *testing.T) {
+	f := newFixture(t)
+	due, s := time.Now(), openSession(t, f.client, 60)
+	_, err := f.mutex(s, "nightly").RunOnce(t.Context(), due, func(context.Context, *Hold) error {
+		s.deadline.Store(0)
+		return nil
+	})
+	if !errors.Is(err, ErrInterrupted) || !errors.Is(err, ErrSessionExpired) {
+		t.Errorf("RunOnce: %v, want that it was interrupted by the end of the session", err)
+	}
+	s.Close()
+	if last, err := f.lock(f.mutex(f.session, "nightly")).LastRun(t.Context()); !last.IsZero() || err != nil {
+		t.Errorf("LastRun = %v, %v", last, err)
+	}
+}

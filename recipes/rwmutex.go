@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -26,7 +27,8 @@ func NewRWMutex(s *Session, name string, o *MutexOptions) *RWMutex {
 	return m
 }
 
-// RLock acquires the lock for reading. It waits only for writers that came before.
+// RLock acquires the lock for reading. It waits only for writers that came before. Within RDo of the same lock, such a
+// writer would wait for the caller: then the error is ErrAlreadyHeld. Pass the token to the inner function instead.
 func (m *RWMutex) RLock(ctx context.Context) (*Hold, error) {
 	return m.acquire(ctx, fence.Shared, false)
 }
@@ -73,6 +75,7 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	leave := []clientv3.Op{clientv3.OpGet(w.also[0]), clientv3.OpDelete(w.key, clientv3.WithPrefix())}
 	if w.inDoubt() { // a late creation must not restore the writer's key while the hold reads
 		leave = append(leave, w.session.put(w.mark(), ""))
+		ctx = coordv1.WithReserve(ctx)
 	}
 	r := w.turned()
 	ctx, stop := join(ctx, r.ctx)

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -138,6 +139,9 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 			old, err := s.session.get(ctx, key)
 			if err != nil {
 				return err
+			}
+			if was, err := parseLimit(old); err == nil && limit < was { // a brake
+				ctx = coordv1.WithReserve(ctx)
 			}
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
 			if set, err := s.session.applyIf(ctx, modifiedAt(key, old.GetModRevision()), put); set || err != nil {

@@ -20,6 +20,9 @@ var stores = map[string]*store{}
 // plain is the store of the examples.
 var plain = new(store)
 
+// realCoordd is for tests of what only coordd has, also with -on-etcd.
+var realCoordd = new(store)
+
 // coorddIsEtcd reports whether the store named "coordd" is an etcd: see TestMain.
 func coorddIsEtcd() bool { return flag.Lookup("on-etcd").Value.String() == "true" }
 

@@ -15,6 +15,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Bounds and defaults of SessionOptions.
@@ -34,6 +36,11 @@ type SessionOptions struct {
 	// MaxDrift is how much faster the store's clock may run than the local one, as a fraction above 0 and up to 0.5, by
 	// default DefaultMaxDrift. The session ends earlier than its TTL by this fraction.
 	MaxDrift float64
+	// GracePeriod is how long work has to stop when the store does not answer, up to half of the TTL; by default there is
+	// none. The session, and with it each hold's context, ends this long before the store can grant what it holds to
+	// another one. The price is a session that survives only shorter outages and renews more often. Raise the TTL by
+	// the same time to make up for that; then a crashed holder keeps its lock longer.
+	GracePeriod time.Duration
 	// Identity names the session's owner to anyone who lists holders and waiters, at most MaxIdentityBytes; by default
 	// "<host>/<pid>".
 	Identity string
@@ -59,11 +66,16 @@ func (o *SessionOptions) Defaults() {
 
 // Validate names the first field that is out of range.
 func (o *SessionOptions) Validate() error {
+	ttl := time.Duration(o.TTLSeconds) * time.Second
 	switch {
 	case o.TTLSeconds < 1 || o.TTLSeconds > MaxTTLSeconds:
 		return fmt.Errorf("recipes: session TTL of %d s is not within 1 to %d s", o.TTLSeconds, MaxTTLSeconds)
 	case math.IsNaN(o.MaxDrift) || o.MaxDrift <= 0 || o.MaxDrift > 0.5:
 		return fmt.Errorf("recipes: session clock drift %g is not above 0 and up to 0.5", o.MaxDrift)
+	case o.GracePeriod < 0 || o.GracePeriod > ttl/2:
+		return fmt.Errorf("recipes: grace period %v is not within 0 to half of the TTL, %v", o.GracePeriod, ttl/2)
+	case o.GracePeriod.Seconds()+o.MaxDrift*ttl.Seconds() > 0.6*ttl.Seconds():
+		return fmt.Errorf("recipes: grace period %v and clock drift %g leave too little of the TTL to renew it", o.GracePeriod, o.MaxDrift)
 	case len(o.Identity) > MaxIdentityBytes:
 		return fmt.Errorf("recipes: session identity has %d bytes, at most %d", len(o.Identity), MaxIdentityBytes)
 	case o.LockDelay < 0 || o.LockDelay > MaxLockDelay:
@@ -104,6 +116,8 @@ type Session struct {
 	// revision at once, and reports turns. On etcd such a watch waits until the store catches it up, up to 100 ms. So there a
 	// watch starts at the present, and a read follows it. That works on coordd too.
 	onCoordd atomic.Bool
+	// settled is a revision that the store had a while ago, so every healthy member has it too: see listen.
+	settled atomic.Int64
 	// deadline is the end of validity, on the clock now. It is written under mu and read without it.
 	deadline atomic.Int64
 
@@ -209,6 +223,7 @@ func (s *Session) isDirect() bool {
 // grant gets the leases. The lock delay's lease comes second, because its TTL depends on what the store grants to the
 // first.
 func (s *Session) grant(ctx context.Context) error {
+	ctx = coordv1.WithReserve(ctx) // a lease holds nothing, and programs that read or finish work need one too
 	sent := s.now()
 	granted, err := s.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: s.options.TTLSeconds})
 	if err != nil {
@@ -253,8 +268,8 @@ func AttachSession(ctx context.Context, client *clientv3.Client, lease clientv3.
 // not read the epoch.
 var errAttached = errors.New("recipes: an attached session acquires in etcd's layout only")
 
-// spawn starts every goroutine of this package, and Close waits for all of them. It reports false, and does nothing, once
-// the session has ended.
+// spawn starts a goroutine that outlives its caller, and Close waits for it. It reports false, and does nothing, once the
+// session has ended.
 func (s *Session) spawn(task func()) (started bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -325,7 +340,8 @@ func (s *Session) Close() error {
 		if s.attached {
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), s.requestTime())
+		// The lease soon expires by itself, but even then the revocation gets one try.
+		ctx, cancel := context.WithTimeout(context.Background(), max(s.requestTime(), min(s.remaining(), closingTime)))
 		defer cancel()
 		s.returnInterrupted(ctx)
 		s.closeErr = errors.Join(s.revoke(ctx, s.lease), s.revoke(ctx, s.delayLease))
@@ -349,8 +365,15 @@ func (s *Session) revoke(ctx context.Context, lease clientv3.LeaseID) error {
 	if lease == clientv3.NoLease {
 		return nil
 	}
-	_, err := s.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(lease)})
-	if err = clientv3.ContextError(ctx, err); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	send := func(ctx context.Context, _ bool) (*pb.LeaseRevokeResponse, error) {
+		resp, err := s.leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(lease)})
+		return resp, clientv3.ContextError(ctx, err)
+	}
+	err := s.untilAnswered(ctx, func(ctx context.Context) error {
+		_, err := hedge(ctx, s, send)
+		return err
+	})
+	if err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return fmt.Errorf("recipes: revoke lease %016x: %w", int64(lease), err)
 	}
 	return nil

@@ -2,7 +2,7 @@ package recipes
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,13 +13,15 @@ import (
 // etcd's client would need two. It is for a session that isDirect.
 type sharedWatch struct {
 	session *Session
-	begin   sync.Once
+	begun   atomic.Bool // whether run was started
 	added   chan *ownWatch
 }
 
 // add returns when a stream has taken the watch, or its entry has ended.
 func (w *sharedWatch) add(own *ownWatch) {
-	w.begin.Do(func() { w.session.spawn(w.run) })
+	if !w.begun.Swap(true) {
+		w.session.spawn(w.run)
+	}
 	select {
 	case w.added <- own:
 	case <-own.entry.ctx.Done():
@@ -54,8 +56,8 @@ type ownStream struct {
 	unwanted chan int64    // the store's numbers of watches to cancel
 }
 
-// creation is a request for a watch that is not answered yet. Without own, it only tests whether the stream answers: a
-// member that is stopped, or whose machine has failed, breaks no connection.
+// creation is a request for a watch that is not answered yet. Without own, it only tests the stream: a member that is
+// stopped or behind, or whose machine has failed, breaks no connection.
 type creation struct {
 	own      *ownWatch
 	answered func()
@@ -65,7 +67,7 @@ type creation struct {
 func (o *ownStream) send(stream pb.Watch_WatchClient) {
 	defer close(o.creating)
 	defer o.end()
-	test := time.Tick(min(3*o.session.ttl, longestSilence))
+	test := time.Tick(min(o.session.ttl, longestSilence))
 	for err := error(nil); err == nil; {
 		select {
 		case own := <-o.added:
@@ -90,6 +92,9 @@ func (o *ownStream) receive(stream pb.Watch_WatchClient) {
 	watches := map[int64]*ownWatch{} // by the store's number
 	for resp, err := stream.Recv(); err == nil; resp, err = stream.Recv() {
 		o.hear(resp.Created)
+		if resp.Created && o.session.isBehind(resp.Header) {
+			break
+		}
 		if resp.Created && len(o.creating) > 0 {
 			watches[resp.WatchId] = o.confirm(<-o.creating, resp)
 		}

@@ -23,6 +23,19 @@ func (t transaction) commit(ctx context.Context, kv clientv3.KV) (*clientv3.TxnR
 	return kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
 }
 
+// hedged commits a transaction that is safe to repeat, as one hedged try.
+func (s *Session) hedged(ctx context.Context, t transaction) (*clientv3.TxnResponse, error) {
+	return hedge(ctx, s, func(ctx context.Context, _ bool) (*clientv3.TxnResponse, error) { return t.commit(ctx, s.client) })
+}
+
+// hedgedGet is one hedged try of a read. Use it where a try has several requests: with as many requests as endpoints,
+// each try would reach the member that hangs.
+func (s *Session) hedgedGet(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	return hedge(ctx, s, func(ctx context.Context, _ bool) (*clientv3.GetResponse, error) {
+		return s.client.Get(ctx, key, opts...)
+	})
+}
+
 // transact commits a transaction that is safe to repeat, until it is answered.
 func (s *Session) transact(ctx context.Context, when []clientv3.Cmp, then, otherwise []clientv3.Op) (resp *clientv3.TxnResponse, err error) {
 	err = s.retry(ctx, func(ctx context.Context) (err error) {
@@ -36,6 +49,16 @@ func (s *Session) transact(ctx context.Context, when []clientv3.Cmp, then, other
 func (s *Session) applyIf(ctx context.Context, when clientv3.Cmp, then ...clientv3.Op) (applied bool, err error) {
 	resp, err := s.transact(ctx, []clientv3.Cmp{when}, then, nil)
 	return err == nil && resp.Succeeded, err
+}
+
+// finishIf is applyIf for a step that finishes work: its tries are hedged.
+func (s *Session) finishIf(ctx context.Context, when []clientv3.Cmp, then ...clientv3.Op) (applied bool, err error) {
+	err = s.retry(ctx, func(ctx context.Context) error {
+		resp, err := s.hedged(ctx, transaction{when: when, then: then})
+		applied = err == nil && resp.Succeeded
+		return err
+	})
+	return applied, err
 }
 
 // reader is Session.read or entry.read.

@@ -80,7 +80,7 @@ func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
 	commit, s := w.commit, w.session
 	// Notify is to learn that w waits. In a crowd, the others need the room of a request that waits.
 	if !onlyIfFree && w.hasTurns() && s.options.Notify == nil && len(s.requests) < maxRequests/2 {
-		commit = w.untilTurn(s.requestTime() * 3 / 4)
+		commit = w.untilTurn
 	}
 	ahead, err := w.enqueue(ctx, onlyIfFree, commit)
 	return w.settle(ctx, ahead, err)
@@ -161,16 +161,12 @@ func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) erro
 	return nil
 }
 
-// longestTurn limits a call that only waits, so that a silent member does not block an entry for ever. A longer wait
-// continues with a watch, which costs the store less.
-const longestTurn = time.Minute
-
 // wait returns nil when w is first in the queue. It watches only the entry directly ahead, so a release wakes one
 // waiter.
 func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 	if w.hasTurns() {
-		call, cancel := context.WithTimeout(ctx, longestTurn)
-		told, _ := w.untilTurn(longestTurn*3/4)(call, transaction{when: []clientv3.Cmp{w.guard()}}) // a read follows an error
+		call, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTime())
+		told, _ := w.untilTurn(call, transaction{when: []clientv3.Cmp{w.guard()}}) // a read follows an error
 		cancel()
 		if told.turn != nil {
 			w.answer.Store(told.turn)
@@ -194,22 +190,24 @@ func (w *waiter) hasTurns() bool {
 	return plain && w.session.onCoordd.Load() && w.session.isDirect()
 }
 
-// untilTurn returns a committer for a waiter that hasTurns. If the transaction succeeds, the answer comes when w is
-// first in its queue, or without a turn after the longest wait.
-func (w *waiter) untilTurn(longest time.Duration) committer {
-	return func(ctx context.Context, t transaction) (reply, error) {
-		var written txnRecorder
-		client := w.session.client
-		_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
-		answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
-			Txn: written.txn, Queue: []byte(w.line.(prefixLine)), Key: []byte(w.key), WaitMs: uint32(longest.Milliseconds()),
-		}, written.options...)
-		if status.Code(err) == codes.Unimplemented { // the program of this member changes, from or to another one
-			w.session.onCoordd.Store(false)
-			return w.commit(ctx, t)
-		}
-		return reply{(*clientv3.TxnResponse)(answer.GetTxn()), answer.GetTurn()}, clientv3.ContextError(ctx, err)
+// untilTurn is the committer of a waiter that hasTurns. If the transaction succeeds, the answer comes when w is first in
+// its queue, or without a turn shortly before the try ends: the member may never hear of the release. A longer wait
+// continues with a watch, whose stream the session checks.
+//
+// A turn needs no further read. It reports a revision at which the queue had w's key and no older one, and an older key
+// cannot appear later.
+func (w *waiter) untilTurn(ctx context.Context, t transaction) (reply, error) {
+	var written txnRecorder
+	client, longest := w.session.client, w.session.requestTime()*3/4
+	_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
+	answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
+		Txn: written.txn, Queue: []byte(w.line.(prefixLine)), Key: []byte(w.key), WaitMs: uint32(longest.Milliseconds()),
+	}, written.options...)
+	if status.Code(err) == codes.Unimplemented { // the program of this member changes, from or to another one
+		w.session.onCoordd.Store(false)
+		return w.commit(ctx, t)
 	}
+	return reply{(*clientv3.TxnResponse)(answer.GetTxn()), answer.GetTurn()}, clientv3.ContextError(ctx, err)
 }
 
 // txnRecorder is a KVClient that only keeps the transaction which it is to send: clientv3 converts its operations in no

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 )
@@ -21,8 +22,9 @@ const rewatchPause = 100 * time.Millisecond
 // All watches of a session share a stream. In the client of etcd 3.7.3, the end of a stream can hang for ever when
 // several watches are refused at about the same time, and later watches then wait for it. So after a refused watch the
 // session uses another stream. It does the same when it hears nothing at all while a watch waits to be created: the
-// stream's other watches would hear nothing either, so all of them break. The client creates one watch of a stream after
-// the other, so a watch can wait for many round trips, and waits on while others are created.
+// stream's other watches would hear nothing either, so all of them break. So they do if the stream's member is behind. The
+// client creates one watch of a stream after the other, so a watch can wait for many round trips, and waits on while
+// others are created.
 func (s *Session) watch(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
 	return func(yield func(clientv3.WatchResponse) bool) {
 		stream := s.stream.Load()
@@ -37,6 +39,10 @@ func (s *Session) watch(ctx context.Context, key string, opts ...clientv3.OpOpti
 		for resp := range s.client.Watch(watchCtx, key, opts...) {
 			unanswered()
 			stream.hear(resp.Created)
+			if resp.Created && s.isBehind(resp.Header) {
+				stream.end()
+				break
+			}
 			created = created || resp.Created && !resp.Canceled
 			refused = !created
 			if !yield(resp) {
@@ -50,6 +56,12 @@ func (s *Session) watch(ctx context.Context, key string, opts ...clientv3.OpOpti
 			s.stream.CompareAndSwap(stream, newWatchStream(context.WithoutCancel(s.ctx), stream.number+1))
 		}
 	}
+}
+
+// isBehind reports whether the member that has created a watch lacks changes that a healthy one has. Its events would come
+// late or never. etcd's proxy answers some creations itself, without a member or a revision.
+func (s *Session) isBehind(created *pb.ResponseHeader) bool {
+	return created.GetMemberId() != 0 && created.GetRevision() < s.settled.Load()
 }
 
 // watchFor is watch for calls that wait for its events: it counts them in waiting.

@@ -169,3 +169,33 @@ func TestResourceMatchesTheToken(t *testing.T) {
 		t.Errorf("Resource without a name = %q", r)
 	}
 }
+
+// A writer that arrives between two nested readers waits for the outer one, so the inner one must not wait for it.
+func TestNestedReaderBehindAWriter(t *testing.T) {
+	f := newFixture(t)
+	rw, m := f.rw(f.session, "one"), f.mutex(f.session, "one")
+	var writer <-chan outcome
+	err := rw.RDo(t.Context(), func(ctx context.Context, _ fence.Token) error {
+		writer = f.lockLater(t.Context(), m)
+		f.awaitQueue(m, 2)
+		return rw.RDo(ctx, func(context.Context, fence.Token) error { return nil })
+	})
+	if !errors.Is(err, ErrAlreadyHeld) {
+		t.Errorf("RDo within RDo, behind a writer: %v, want ErrAlreadyHeld", err)
+	}
+	f.unlock(f.await(writer))
+}
+
+func TestLeaderContextCarriesTheToken(t *testing.T) {
+	f := newFixture(t)
+	enough := errors.New("enough")
+	err := f.election(f.session).RunForever(t.Context(), "me", func(ctx context.Context, l *Leadership) error {
+		if token, ok := fence.FromContext(ctx); !ok || token != l.Token() {
+			t.Errorf("the context has the token %s, want %s", token, l.Token())
+		}
+		return enough
+	})
+	if !errors.Is(err, enough) {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,180 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/coordd/coordd/e2e/cluster"
+)
+
+// These tests check single rules about members that are ill, on the real stores.
+
+func TestOldDeletionEndsNoHold(t *testing.T) {
+	f := newFixture(t)
+	h := f.lock(f.mutex(f.session, "one"))
+	watch := &ownWatch{entry: h.entry, key: h.entry.key}
+	old := &mvccpb.KeyValue{Key: []byte(watch.key), ModRevision: h.entry.revision - 1}
+	if watch.take(clientv3.WatchResponse{Events: []*clientv3.Event{{Type: mvccpb.Event_DELETE, Kv: old}}}) != nil {
+		t.Error("a hold believes a deletion that is older than its key")
+	}
+}
+
+// etcd answers a transaction from the member's own state unless one of its operations is linearizable.
+func TestVerifyHasALinearizableRead(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	h := f.lock(f.mutex(f.session, "one"))
+	var sent sync.Once
+	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+		sent.Do(func() {
+			if len(req.Success) == 0 || req.Success[0].GetRequestRange().GetSerializable() {
+				t.Errorf("Verify sent %v", req)
+			}
+		})
+		return send(ctx)
+	})
+	if err := h.Verify(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// formerLeader answers keepalives as an etcd leader that has not heard of its successor.
+type formerLeader struct {
+	pb.LeaseClient
+	pb.Lease_LeaseKeepAliveClient
+	ttlSeconds int64
+}
+
+func (l formerLeader) LeaseKeepAlive(context.Context, ...grpc.CallOption) (pb.Lease_LeaseKeepAliveClient, error) {
+	return l, nil
+}
+func (formerLeader) Send(*pb.LeaseKeepAliveRequest) error { return nil }
+func (formerLeader) Header() (metadata.MD, error)         { return nil, nil }
+func (l formerLeader) Recv() (*pb.LeaseKeepAliveResponse, error) {
+	return &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{RaftTerm: 1}, TTL: l.ttlSeconds}, nil
+}
+
+func TestFormerLeaderNeitherRenewsNorEndsALease(t *testing.T) {
+	onEachStore(t, func(f *fixture) {
+		for _, ttlSeconds := range []int64{60, 0} {
+			s, err := prepareSession(f.client, &SessionOptions{Leases: formerLeader{ttlSeconds: ttlSeconds}}, localClock())
+			if err != nil {
+				f.Fatal(err)
+			}
+			if _, err := s.renewLease(f.Context(), f.session.lease); !errors.Is(err, rpctypes.ErrLeaderChanged) {
+				f.Errorf("an answer of term 1 with a TTL of %d s: %v, want that the leader has changed", ttlSeconds, err)
+			}
+			s.Detach()
+		}
+	})
+}
+
+// withThreeEndpoints returns a client that reaches the store by three proxies, once it uses all of them.
+func (f *fixture) withThreeEndpoints(opts ...grpc.DialOption) (*clientv3.Client, *tcpProxy) {
+	f.Helper()
+	endpoint := f.client.Endpoints()[0]
+	config, first := cluster.Config(endpoint), newProxy(f.T, endpoint)
+	config.Endpoints = []string{first.endpoint(), newProxy(f.T, endpoint).endpoint(), newProxy(f.T, endpoint).endpoint()}
+	config.DialOptions = opts
+	c, err := clientv3.New(config)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Cleanup(func() { c.Close() })
+	for used := map[string]bool{}; len(used) < len(config.Endpoints); {
+		var to peer.Peer
+		if _, err := clientv3.RetryKVClient(c).Range(f.Context(), &pb.RangeRequest{Key: []byte("/")}, grpc.Peer(&to)); err != nil {
+			f.Fatal(err)
+		}
+		used[to.Addr.String()] = true
+	}
+	return c, first
+}
+
+// No stream of keepalives is ever answered. The renewal succeeds by a further call.
+func TestRenewalLeavesASilentStream(t *testing.T) {
+	t.Parallel()
+	deaf := grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		if strings.HasSuffix(method, "/LeaseKeepAlive") {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return streamer(ctx, desc, cc, method, opts...)
+	})
+	onEachStore(t, func(f *fixture) {
+		c, _ := f.withThreeEndpoints(deaf)
+		ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
+		defer cancel()
+		s, err := ResumeSession(ctx, c, f.session.Lease(), nil)
+		if err != nil {
+			f.Fatal(err)
+		}
+		s.Detach()
+	})
+}
+
+// One endpoint of three freezes while jobs run. Each run is recorded and each lock released.
+func TestJobsFinishBesideAFrozenMember(t *testing.T) {
+	t.Parallel()
+	onEachStore(t, func(f *fixture) {
+		c, frozen := f.withThreeEndpoints()
+		s, due := openSession(f.T, c, 60), time.Now()
+		var running sync.WaitGroup
+		var jobs []<-chan error
+		finish := make(chan struct{})
+		for i := range 9 {
+			running.Add(1)
+			jobs = append(jobs, later(func() error {
+				return second(f.mutex(s, fmt.Sprint(i)).RunOnce(f.Context(), due, func(context.Context, *Hold) error {
+					running.Done()
+					<-finish
+					return nil
+				}))
+			}))
+		}
+		running.Wait()
+		frozen.partition(true)
+		close(finish)
+		for i, job := range jobs {
+			if err := <-job; err != nil {
+				f.Error(err)
+			}
+			ran, err := f.mutex(f.session, fmt.Sprint(i)).RunOnce(f.Context(), due, func(context.Context, *Hold) error { return nil })
+			if ran || err != nil {
+				f.Errorf("on another host, RunOnce = %t, %v", ran, err)
+			}
+		}
+		if err := s.Close(); err != nil {
+			f.Error(err)
+		}
+	})
+}
+
+// A member without a leader has changed nothing, so the attempt needs no mark, however long that member stays cut off.
+func TestMemberWithoutALeaderLeavesNoMark(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	faults.set(func(ctx context.Context, _ *pb.TxnRequest, _ func(context.Context) error) error {
+		if md, _ := metadata.FromOutgoingContext(ctx); len(md.Get(rpctypes.MetadataRequireLeaderKey)) == 0 {
+			t.Error("the request would wait at a member without a leader")
+		}
+		faults.set(nil)
+		return rpctypes.ErrGRPCNoLeader
+	})
+	m := f.mutex(f.session, "one")
+	f.unlock(f.lock(m))
+	f.empty(m.path, "/")
+}

@@ -1,0 +1,220 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// These tests check that a full store and a limit refuse the beginning of work, never its end.
+
+// fill raises the alarm NOSPACE, until free.
+func (f *fixture) fill() (free func()) {
+	f.Helper()
+	alarm := func(action pb.AlarmRequest_AlarmAction) {
+		f.Helper()
+		status, err := f.client.Status(f.Context(), f.client.Endpoints()[0])
+		if err != nil {
+			f.Fatal(err)
+		}
+		request := &pb.AlarmRequest{Action: action, Alarm: pb.AlarmType_NOSPACE, MemberID: status.Header.MemberId}
+		if _, err := pb.NewMaintenanceClient(f.client.ActiveConnection()).Alarm(f.Context(), request); err != nil {
+			f.Fatal(err)
+		}
+	}
+	alarm(pb.AlarmRequest_ACTIVATE)
+	return func() { alarm(pb.AlarmRequest_DEACTIVATE) }
+}
+
+// limitedFixture has a coordd of its own, in which the prefix of all recipes has a limit.
+func limitedFixture(t *testing.T, keys, bytes int64) *fixture {
+	t.Helper()
+	f := realCoordd.ownFixture(t)
+	limit := &coordv1.LimitRequest{Prefix: []byte(commonPrefix), MaxKeys: &keys, MaxBytes: &bytes}
+	if _, err := coordv1.NewSpaceClient(f.client.ActiveConnection()).Limit(t.Context(), limit); err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// The store becomes full while a job runs. The run is recorded, so the host that has waited does not run it again, neither
+// now nor when there is room again. The next job does not begin.
+func TestRunIsRecordedInAFullStore(t *testing.T) {
+	onEachOwnStore(t, func(f *fixture) {
+		job, due, runs := f.mutex(f.session, "nightly"), time.Now(), 0
+		count := func(context.Context, *Hold) error { runs++; return nil }
+		var waiting <-chan error
+		var free func()
+		ran, err := job.RunOnce(f.Context(), due, func(context.Context, *Hold) error {
+			waiting = later(func() error { return second(job.RunOnce(f.Context(), due, count)) })
+			f.awaitQueue(job, 2)
+			free = f.fill()
+			return nil
+		})
+		if !ran || err != nil {
+			f.Errorf("RunOnce = %t, %v", ran, err)
+		}
+		if err := <-waiting; err != nil {
+			f.Errorf("the host that waited: %v", err)
+		}
+		free()
+
+		h := f.lock(job)
+		free = f.fill()
+		next := func(ctx context.Context) error { return count(ctx, h) }
+		if _, err := h.RunOnce(f.Context(), due.Add(time.Minute), 0, next); !errors.Is(err, rpctypes.ErrNoSpace) {
+			f.Errorf("a run in a full store: %v, want no space", err)
+		}
+		free()
+
+		// A later run that is interrupted must not take the record of the first one with it.
+		stopping, stop := context.WithCancel(f.Context())
+		_, err = h.RunOnce(stopping, due.Add(time.Minute), 0, func(context.Context) error { stop(); return nil })
+		if !errors.Is(err, ErrInterrupted) {
+			f.Errorf("an interrupted run: %v", err)
+		}
+		if last, err := h.LastRun(f.Context()); err != nil || !last.Equal(due) {
+			f.Errorf("LastRun = %v, %v, want %v", last, err, due)
+		}
+		if runs != 0 {
+			f.Errorf("the job ran %d more times", runs)
+		}
+	})
+}
+
+func TestHoldsEndInAFullStore(t *testing.T) {
+	onEachOwnStore(t, func(f *fixture) {
+		ctx := f.Context()
+		named := f.lock(NewMutex(f.session, "named", &MutexOptions{Attempt: newAttemptID()}))
+		broken := f.lock(NewMutex(f.session, "broken", &MutexOptions{BothLayouts: true}))
+		released := f.lock(NewMutex(f.session, "released", nil))
+		queue := NewQueue(f.session, "mails", &QueueOptions{RetryDelay: time.Hour})
+		f.put(queue, "done", "given back")
+		done, givenBack := f.claim(queue), f.claim(queue)
+		f.fill()
+
+		held, err := f.claimOf(released.Token(), "").Release(ctx)
+		if !held || err != nil {
+			f.Errorf("Release = %t, %v", held, err)
+		}
+		for what, err := range map[string]error{
+			"Unlock of a named attempt": named.Unlock(ctx),
+			"Break":                     Break(ctx, f.client, broken.Key(), broken.entry.revision, Holder{}),
+			"Ack":                       done.Ack(ctx),
+			"Unlock of an item":         givenBack.Unlock(ctx),
+		} {
+			if err != nil {
+				f.Errorf("%s: %v", what, err)
+			}
+		}
+		for _, h := range []*Hold{named, broken, released, done.Hold, givenBack.Hold} {
+			f.empty(h.entry.path, queueDir, holdersDir)
+		}
+		f.empty("broken", "/")
+		if items, err := queue.Len(ctx); items != 1 || err != nil {
+			f.Errorf("the queue has %d items, want 1: %v", items, err)
+		}
+	})
+}
+
+// A party that gives up in a full store leaves the round.
+func TestPartyLeavesAFullStore(t *testing.T) {
+	onEachOwnStore(t, func(f *fixture) {
+		b := NewDoubleBarrier(f.session, "step", 2, nil)
+		ctx, giveUp := context.WithCancel(f.Context())
+		entered := later(func() error { return second(b.Enter(ctx)) })
+		f.awaitMembers(b, 1)
+		f.fill()
+		giveUp()
+		if err := <-entered; !errors.Is(err, context.Canceled) {
+			f.Errorf("Enter: %v", err)
+		}
+		if members := f.members(b); len(members) > 0 {
+			f.Errorf("the round still has %q", members)
+		}
+	})
+}
+
+// On coordd, brakes and the last steps of work pass although they write.
+func TestBrakesWorkInAFullStore(t *testing.T) {
+	t.Parallel()
+	f := realCoordd.ownFixture(t)
+	ctx := t.Context()
+	if err := errors.Join(NewLatch(f.session, "index", nil).Set(ctx, 1), NewSemaphore(f.session, "builders", nil).SetLimit(ctx, 3)); err != nil {
+		t.Fatal(err)
+	}
+	f.fill()
+	s := openSession(t, f.client, 60)
+	for what, err := range map[string]error{
+		"CountDown":     NewLatch(s, "index", nil).CountDown(ctx, "shard"),
+		"Barrier.Hold":  NewBarrier(s, "schema", nil).Hold(ctx),
+		"a lower limit": NewSemaphore(s, "builders", nil).SetLimit(ctx, 0),
+	} {
+		if err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	for what, err := range map[string]error{
+		"Lock":           second(NewMutex(s, "one", nil).Lock(ctx)),
+		"Campaign":       second(NewElection(s, "one", nil).Campaign(ctx, "me")),
+		"Put":            second(NewQueue(s, "one", nil).Put(ctx, nil)),
+		"a higher limit": NewSemaphore(s, "builders", nil).SetLimit(ctx, 5),
+	} {
+		if !errors.Is(err, rpctypes.ErrNoSpace) {
+			t.Errorf("%s: %v, want no space", what, err)
+		}
+	}
+}
+
+func TestRefusedLocksLeaveNothing(t *testing.T) {
+	t.Parallel()
+	const fit = 3
+	f := limitedFixture(t, fit, 0)
+	var holds Holds
+	for i := range 3 * fit {
+		h, err := NewMutex(f.session, fmt.Sprint(i), nil).Lock(t.Context())
+		if i < fit && err == nil {
+			holds = append(holds, h)
+		} else if i < fit || !noRoom(err) {
+			t.Fatalf("lock %d: %v", i, err)
+		}
+	}
+	if err := holds.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	f.session.Detach() // waits for removals in the background, and leaves the lease
+	if keys := f.below(commonPrefix); len(keys) > 0 {
+		t.Errorf("nobody holds or waits, and the store has %q", keys)
+	}
+}
+
+func TestFullQueueIsEmptied(t *testing.T) {
+	t.Parallel()
+	for what, f := range map[string]*fixture{"keys": limitedFixture(t, 10, 0), "bytes": limitedFixture(t, 0, 3000)} {
+		queue, items := NewQueue(f.session, "mails", nil), 0
+		for ; ; items++ {
+			if _, err := queue.Put(t.Context(), []byte(strings.Repeat("m", 100))); noRoom(err) {
+				break
+			} else if err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.unlock(f.claim(queue).Hold)
+		for range items {
+			f.ack(f.claim(queue))
+		}
+		left, err := f.client.Get(t.Context(), queue.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
+		if items == 0 || err != nil || left.Count != 0 {
+			t.Errorf("with a limit of %s, %v of %d items are left: %v", what, left, items, err)
+		}
+	}
+}
