@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
@@ -22,8 +23,9 @@ type child struct {
 	options *runOptions // of the hold
 	whole   bool        // it ends only when its whole process group has ended
 
-	why error  // why run has told the child to end; nil: it has not
-	did string // "terminated" or "killed"
+	why     error  // why run has told the child to end; nil: it has not
+	did     string // "terminated" or "killed"
+	yielded bool   // it got TERM because another client asked for the release
 }
 
 // newChild prepares a command that runs under the hold that o describes.
@@ -79,6 +81,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 			asked = nil
 			tellAsked(c.Stderr, hold.Asker())
 			if c.options.yield {
+				c.yielded = true
 				c.forward(syscall.SIGTERM)
 			}
 		case <-lost:
@@ -97,6 +100,17 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 			return childError(err)
 		}
 	}
+}
+
+// finished reports whether the child ran to its own end, with or without success. A crash is such an end; a signal that
+// tells it to stop is not.
+func (c *child) finished() bool {
+	if c.ProcessState == nil || c.why != nil || c.yielded {
+		return false
+	}
+	stops := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGKILL}
+	status, ok := c.ProcessState.Sys().(syscall.WaitStatus)
+	return !ok || !status.Signaled() || !slices.Contains(stops, status.Signal())
 }
 
 // verifyTime limits the delay after a command if the cluster does not answer.

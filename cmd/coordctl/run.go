@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -70,7 +71,8 @@ another client get the lock. If somebody breaks the lock, the group gets KILL at
 
 --once-per runs a job on one host, although a timer starts it on several. A job does not run if another has begun within
 half of that duration, by the hosts' clocks. The other hosts wait while it runs, and then exit with 0, even if the job has
-failed. If its host dies, another one runs the job.
+failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or one
+of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no room to record it.
 
 If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield the group also gets TERM.
 
@@ -170,19 +172,35 @@ func (o *runOptions) run(r request, command []string) error {
 	})
 }
 
-// runOnce runs the child and records that, unless it already ran for the scheduled time nearest to begun.
+// runOnce runs the child, unless it already ran for the scheduled time nearest to begun.
 func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time.Time) error {
-	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
-	defer cancel()
-	if last, err := hold.LastRun(ctx); err != nil || last.After(begun.Add(-o.oncePer/2)) {
+	defer r.untilInterrupted()()
+	ctx, interrupt := context.WithCancel(r.ctx)
+	defer interrupt()
+	var outcome error
+	ran, err := hold.RunOnce(ctx, begun, o.oncePer/2, func(context.Context) error {
+		if outcome = c.run(hold, passedOn...); !c.finished() {
+			interrupt()
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, recipes.ErrRanInFuture):
+		path, _, _ := strings.Cut(hold.Key(), "/q/")
+		return fmt.Errorf("%w; check the clocks of the hosts, then forget that run: coordctl del --prefix %s/ran", err, path)
+	case !ran && err != nil && r.ctx.Err() != nil:
+		return withCode(exitNotAcquired, interruptedOr(r.ctx, err))
+	case !ran:
 		return err
+	case err == nil, c.Process == nil: // the run is recorded, or the command did not start
+	case errors.Is(err, recipes.ErrInterrupted):
+		r.notef("coordctl: %s was interrupted, so this run does not count: the next host runs it", c.Args[0])
+	case outcome == nil:
+		return fmt.Errorf("%s has run, but another host may run it again: %w", c.Args[0], err)
+	default:
+		r.notef("coordctl: another host may run %s again: %v", c.Args[0], err)
 	}
-	err := c.run(hold, passedOn...)
-	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
-		return runExitCode(err)
-	}
-	r.ctx = context.WithoutCancel(r.ctx)
-	return cmp.Or(err, r.timed(func(r request) error { return hold.SetLastRun(r.ctx, begun) }))
+	return runExitCode(outcome)
 }
 
 // acquire waits for the lock or semaphore slots that the options name.

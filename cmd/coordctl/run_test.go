@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -283,6 +284,38 @@ func TestRunOncePer(t *testing.T) {
 		}
 		if _, err := c.Put(t.Context(), ran, at.Add(-time.Hour).Format(time.RFC3339Nano)); err != nil { // an hour later
 			t.Fatal(err)
+		}
+	}
+}
+
+// TestInterruptedRunDoesNotCount stops the job of --once-per in its middle. The host that waits then runs it.
+func TestInterruptedRunDoesNotCount(t *testing.T) {
+	t.Parallel()
+	x, _ := runner(t, coorddtest.Start(t))
+	for what, c := range map[string]struct {
+		script   string
+		coordctl bool // it gets the signal; otherwise only the job does
+	}{
+		"the host shuts down":       {"echo $$; exec sleep 300", true},
+		"the job exits with 0 then": {"trap 'exit 0' TERM; echo $$; while :; do sleep 0.1; done", true},
+		"the job is killed":         {"echo $$; exec sleep 300", false},
+	} {
+		job := []string{"run", "--lock", what, "--once-per", "1h", "--", "sh", "-c"}
+		first := x.start(t, append(job, c.script)...)
+		pid, err := strconv.Atoi(first.line(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		second := x.start(t, append(job, "exit 3")...)
+		if c.coordctl {
+			pid = first.Process.Pid
+		}
+		if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		first.end(t)
+		if code := second.end(t); code != 3 {
+			t.Errorf("%s: the second host exits with %d, want the job's 3", what, code)
 		}
 	}
 }
