@@ -178,3 +178,41 @@ func TestMemberWithoutALeaderLeavesNoMark(t *testing.T) {
 	f.unlock(f.lock(m))
 	f.empty(m.path, "/")
 }
+
+// Break takes three requests, so with three endpoints one of them always reaches the member that is frozen.
+func TestBreakBesideAFrozenMember(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	c, frozen := f.withThreeEndpoints()
+	m := f.mutex(f.session, "one")
+	h, operator := f.lock(m), openSession(t, c, 3)
+	places, err := m.Places(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	frozen.partition(true)
+	defer frozen.partition(false)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := operator.Break(ctx, places[0], "it hangs"); err != nil {
+		t.Error(err)
+	}
+	if err := h.Verify(ctx); !errors.Is(err, ErrLost) {
+		t.Errorf("Verify of the broken hold: %v", err)
+	}
+}
+
+// The removal of a lock that was lost before says so, even if it cannot tell which of its tries has found the key gone.
+func TestUnlockReportsAnEarlierLoss(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	h := f.lock(f.mutex(f.session, "one"))
+	if _, err := f.client.Delete(t.Context(), h.Key()); err != nil {
+		t.Fatal(err)
+	}
+	<-h.Context().Done()
+	f.holdBack(&faults, isRemoval)
+	if err := h.Unlock(t.Context()); !errors.Is(err, ErrLost) {
+		t.Errorf("Unlock: %v, want the loss", err)
+	}
+}

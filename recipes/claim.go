@@ -164,7 +164,7 @@ func (c *Claim) Release(ctx context.Context) (held bool, err error) {
 	if err != nil || standing != Current {
 		return false, err
 	}
-	held, err = removePlace(ctx, c.client, place, "")
+	held, err = removePlace(ctx, sendOnce(c.client), place, "")
 	if err != nil {
 		return false, fmt.Errorf("recipes: release by a token of %s: %w", c.path, err)
 	}
@@ -180,7 +180,7 @@ func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
 	}
 	err = ErrKeyDeleted
 	if standing == Current {
-		err = askToRelease(ctx, c.client, place, by)
+		err = askToRelease(ctx, sendOnce(c.client), place, by)
 	}
 	if err != nil {
 		return fmt.Errorf("recipes: ask %s to release: %w", c.key, err)

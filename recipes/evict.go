@@ -27,16 +27,17 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 	}
 	by := s.holder(reason)
 	return s.perform(ctx, "ask "+p.Key+" to release", func(ctx context.Context) error {
-		return s.retry(ctx, func(ctx context.Context) error { return askToRelease(ctx, s.client, p, by) })
+		return s.retry(ctx, func(ctx context.Context) error { return askToRelease(ctx, sendOnce(s.client), p, by) })
 	})
 }
 
 // askToRelease puts the request below the holder's key, where the holder watches. The error is ErrKeyDeleted if that
 // key is gone.
-func askToRelease(ctx context.Context, kv clientv3.KV, p Place, by Holder) error {
-	resp, err := kv.Txn(coordv1.WithReserve(ctx)).
-		If(createdAt(p.Key, p.Revision)).
-		Then(clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))).Commit()
+func askToRelease(ctx context.Context, send sender, p Place, by Holder) error {
+	resp, err := send(coordv1.WithReserve(ctx), transaction{
+		when: []clientv3.Cmp{createdAt(p.Key, p.Revision)},
+		then: []clientv3.Op{clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))},
+	})
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !resp.Succeeded {
 		return ErrKeyDeleted
 	}
@@ -52,13 +53,17 @@ const evicted = "evicted"
 // the lock delay. The error is ErrKeyDeleted if the place is gone or the key now belongs to another attempt. Break tries
 // once: after any other error, read the places again.
 func Break(ctx context.Context, kv clientv3.KV, key string, revision int64, by Holder) error {
-	p, err := placeAt(ctx, kv, key)
+	return breakPlace(ctx, sendOnce(kv), key, revision, by)
+}
+
+func breakPlace(ctx context.Context, send sender, key string, revision int64, by Holder) error {
+	p, err := placeAt(ctx, send, key)
 	if err == nil && p.Revision != revision {
 		err = ErrKeyDeleted
 	}
 	_, _, _, hears := splitKey(key)
 	if err == nil && hears && p.State == Holding {
-		err = askToRelease(ctx, kv, p, by)
+		err = askToRelease(ctx, send, p, by)
 		if errors.Is(err, rpctypes.ErrPermissionDenied) || noRoom(err) {
 			err = nil
 		}
@@ -66,22 +71,23 @@ func Break(ctx context.Context, kv clientv3.KV, key string, revision int64, by H
 	if err != nil {
 		return fmt.Errorf("recipes: break %s: %w", key, err)
 	}
-	return Evict(ctx, kv, p)
+	return evict(ctx, send, p)
 }
 
 // Break takes a place, as from Mutex.Places, away from its holder or waiter, in the name of the session's owner. See the
-// function Break.
+// function Break. Unlike that, it repeats requests that no healthy member answers.
 func (s *Session) Break(ctx context.Context, p Place, reason string) error {
-	return Break(ctx, s.client, p.Key, p.Revision, s.holder(reason))
+	return breakPlace(ctx, s.sendUntilAnswered, p.Key, p.Revision, s.holder(reason))
 }
 
 // placeAt reads the place of a key. It does not read the rest of the queue, so it reports every waiter for a lock as
 // Holding.
-func placeAt(ctx context.Context, kv clientv3.KV, key string) (Place, error) {
-	resp, err := kv.Get(ctx, key, clientv3.WithPrefix())
+func placeAt(ctx context.Context, send sender, key string) (Place, error) {
+	read, err := send(ctx, transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithPrefix())}})
 	if err != nil {
 		return Place{}, err
 	}
+	resp := read.Responses[0].GetResponseRange()
 	if _, _, _, ok := splitKey(key); ok {
 		if places := arrange(resp.Kvs, nil); len(places) == 1 {
 			return places[0], nil
@@ -104,8 +110,10 @@ func placeAt(ctx context.Context, kv clientv3.KV, key string) (Place, error) {
 // Evict is Break without a word to the holder.
 //
 // Deprecated: use Session.Break, or the function Break without a session.
-func Evict(ctx context.Context, kv clientv3.KV, p Place) error {
-	held, err := removePlace(ctx, kv, p, evicted)
+func Evict(ctx context.Context, kv clientv3.KV, p Place) error { return evict(ctx, sendOnce(kv), p) }
+
+func evict(ctx context.Context, send sender, p Place) error {
+	held, err := removePlace(ctx, send, p, evicted)
 	if errors.Is(err, rpctypes.ErrLeaseNotFound) || err == nil && !held {
 		err = ErrKeyDeleted
 	}
@@ -116,7 +124,7 @@ func Evict(ctx context.Context, kv clientv3.KV, p Place) error {
 }
 
 // removePlace deletes all keys of a place and puts its mark with a value. held reports whether the place existed.
-func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (held bool, err error) {
+func removePlace(ctx context.Context, send sender, p Place, mark string) (held bool, err error) {
 	path, dir, attempt, ok := splitKey(p.Key)
 	var ops []clientv3.Op
 	switch {
@@ -136,17 +144,17 @@ func removePlace(ctx context.Context, kv clientv3.KV, p Place, mark string) (hel
 	if ok && p.Lease != clientv3.NoLease { // a late duplicate of the creation must not restore it
 		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, mark, clientv3.WithLease(p.Lease)))
 	}
-	there := createdAt(p.Key, p.Revision)
-	resp, err := kv.Txn(coordv1.WithReserve(ctx)).If(there).Then(all...).Commit()
+	there := []clientv3.Cmp{createdAt(p.Key, p.Revision)}
+	resp, err := send(coordv1.WithReserve(ctx), transaction{when: there, then: all})
 	if noRoom(err) { // etcd may have applied the request nevertheless, so a place that is gone now has existed
-		_, err = kv.Txn(ctx).If(there).Then(deletes...).Commit()
+		_, err = send(ctx, transaction{when: there, then: deletes})
 		if !errors.Is(err, rpctypes.ErrPermissionDenied) {
 			return err == nil, err
 		}
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) && p.Holder.BothLayouts {
 		// The user may change only this layout and attach nothing to the lease. The holder deletes its other key.
-		resp, err = kv.Txn(ctx).If(there).Then(ops...).Commit()
+		resp, err = send(ctx, transaction{when: there, then: ops})
 	}
 	return err == nil && resp.Succeeded, err
 }

@@ -180,7 +180,9 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		held, err = h.remove(ctx)
 		return err
 	})
-	if err == nil && !held {
+	if why := context.Cause(e.ctx); err == nil && errors.Is(why, ErrLost) { // held may be a guess
+		err = why
+	} else if err == nil && !held {
 		err = e.lost()
 	} else if err != nil && !errors.Is(err, ErrLost) {
 		h.removeLater(h.remove)

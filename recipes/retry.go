@@ -72,8 +72,8 @@ func (s *Session) pause(ctx context.Context, d time.Duration) error {
 	return s.explain(context.Cause(ctx))
 }
 
-// untilAnswered sends the requests that begin and end a session. It repeats a request only if no healthy member
-// answered, for example because the member hangs or has no leader. op must be safe to repeat.
+// untilAnswered repeats a request only if no healthy member answered, for example because the member hangs or has no
+// leader. op must be safe to repeat.
 func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) error) error {
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		err := s.try(ctx, op)

@@ -23,6 +23,24 @@ func (t transaction) commit(ctx context.Context, kv clientv3.KV) (*clientv3.TxnR
 	return kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
 }
 
+// sender commits transactions for a call that also works without a session: sendOnce or Session.sendUntilAnswered.
+type sender func(context.Context, transaction) (*clientv3.TxnResponse, error)
+
+func sendOnce(kv clientv3.KV) sender {
+	return func(ctx context.Context, t transaction) (*clientv3.TxnResponse, error) { return t.commit(ctx, kv) }
+}
+
+func (s *Session) sendUntilAnswered(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, err error) {
+	if s.attached {
+		return t.commit(ctx, s.client)
+	}
+	err = s.untilAnswered(ctx, func(ctx context.Context) (err error) {
+		resp, err = t.commit(ctx, s.client)
+		return err
+	})
+	return resp, err
+}
+
 // hedged commits a transaction that is safe to repeat, as one hedged try.
 func (s *Session) hedged(ctx context.Context, t transaction) (*clientv3.TxnResponse, error) {
 	return hedge(ctx, s, func(ctx context.Context, _ bool) (*clientv3.TxnResponse, error) { return t.commit(ctx, s.client) })
