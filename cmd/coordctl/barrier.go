@@ -79,7 +79,11 @@ func barrierWaitCommand(f *pflag.FlagSet) command {
 
 // atOnce returns the run of a command that calls f with an owner, within the command timeout.
 func atOnce(f func(request) error) func(request) error {
-	return func(r request) error { return r.atBarrier(0, "", func(r request) error { return r.timed(f) }) }
+	return func(r request) error {
+		return r.owning(barrierTTLSeconds, func(r request) error {
+			return barrierError(r.await(0, "", func(r request) error { return r.timed(f) }))
+		})
+	}
 }
 
 // waiting adds --timeout, and returns the run of a command that calls wait with an owner. If the time is over, the error

@@ -13,9 +13,17 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// holding runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
+// holding is owning for a command that waits or holds. Its client uses all endpoints, so that it outlives any one member.
 func (r request) holding(ttlSeconds int64, f func(request) error) error {
-	return r.connect(r.endpoints, func(r request) (err error) {
+	return r.owning(ttlSeconds, func(r request) error {
+		r.SetEndpoints(r.endpoints...)
+		return f(r)
+	})
+}
+
+// owning runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
+func (r request) owning(ttlSeconds int64, f func(request) error) error {
+	return r.atHealthyMember().connect(r.endpoints, func(r request) (err error) {
 		ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
 		defer cancel()
 		if r.owner, err = recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {

@@ -92,7 +92,7 @@ func (a *action) check(r request) error {
 }
 
 func (a *action) run(r request) error {
-	return r.connect(r.endpoints, func(r request) error {
+	return r.atHealthyMember().connect(r.endpoints, func(r request) error {
 		found, err := a.pick(r, r.args[0])
 		if err == nil && a.confirms {
 			err = confirmBreak(r, found)

@@ -26,6 +26,7 @@ type request struct {
 	cmd              *cobra.Command
 	args             []string
 	stdout, stderr   io.Writer
+	needsHealthy     bool // see atHealthyMember
 }
 
 func (s *session) newRequest(cmd *cobra.Command, args []string) request {
@@ -48,7 +49,12 @@ func (r request) notef(format string, args ...any) { fmt.Fprintf(r.stderr, forma
 
 // connect runs f with a client for the endpoints.
 func (r request) connect(endpoints []string, f func(request) error) (err error) {
-	if r.Client, err = r.client(endpoints...); err != nil {
+	if r.needsHealthy && len(endpoints) > 1 {
+		r.Client, err = r.healthyClient(endpoints)
+	} else {
+		r.Client, err = r.client(endpoints...)
+	}
+	if err != nil {
 		return err
 	}
 	defer r.Close() // a broken connection does not matter once the response is here

@@ -37,13 +37,8 @@ slots of a client that crashes become free.`,
 				}
 				return nil
 			},
-			ask: func(r request) (result, error) {
-				semaphore := recipes.NewSemaphore(recipes.AttachSession(r.ctx, r.Client, clientv3.NoLease), r.args[0], nil)
-				if limit >= 0 {
-					return number("Limit", limit), semaphore.SetLimit(r.ctx, limit)
-				}
-				current, err := semaphore.Limit(r.ctx)
-				return number("Limit", current), err
+			run: func(r request) error {
+				return r.atHealthyMember().call(func(r request) error { return r.printUnless(semaphoreLimit(r, limit)) })
 			},
 		}, {
 			use:   "status NAME...",
@@ -53,9 +48,19 @@ slots of a client that crashes become free.`,
   coordctl semaphore status builders -w json`,
 			formats: tableFormats,
 			args:    atLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)"),
-			run:     func(r request) error { return r.call((&placesQuery{kind: "semaphore"}).show) },
+			run:     func(r request) error { return r.atHealthyMember().call((&placesQuery{kind: "semaphore"}).show) },
 		}},
 	}
+}
+
+// semaphoreLimit sets the limit, or reads it if limit is negative.
+func semaphoreLimit(r request, limit int64) (result, error) {
+	semaphore := recipes.NewSemaphore(recipes.AttachSession(r.ctx, r.Client, clientv3.NoLease), r.args[0], nil)
+	if limit >= 0 {
+		return number("Limit", limit), semaphore.SetLimit(r.ctx, limit)
+	}
+	current, err := semaphore.Limit(r.ctx)
+	return number("Limit", current), err
 }
 
 func semaphoreAcquireCommand(f *pflag.FlagSet) command {
