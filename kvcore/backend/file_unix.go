@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockShared takes bbolt's own lock for reading, or returns ErrInUse. Closing the file releases it.
+// lockShared takes bbolt's own lock for reading, or returns ErrInUse.
 func lockShared(file *os.File) error {
 	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		return ErrInUse

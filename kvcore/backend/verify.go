@@ -46,6 +46,7 @@ func verifyFile(path string, check func(tally) error) (tally, error) {
 	}
 	defer file.Close() // it was only read
 	errLock := lockShared(file)
+	defer unlock(file) // a child process that is just starting has a copy of the descriptor, and would keep the lock
 	info, err := file.Stat()
 	if err := cmp.Or(errLock, err); err != nil {
 		return tally{}, err
