@@ -371,3 +371,34 @@ func TestFleetLockPage(t *testing.T) {
 		}
 	}
 }
+
+// TestRebootsEndAtALimit uses the servers within a member, which must pass on both the caller and the request for the reserve.
+func TestRebootsEndAtALimit(t *testing.T) {
+	t.Parallel()
+	tokens := filepath.Join(t.TempDir(), "tokens")
+	write(t, tokens, []byte("0123456789abcdef\n"))
+	m := startSpec(t, cluster.Spec{Plain: true, Flags: []string{
+		"--fleet-lock", "--fleet-lock-user", "fleetlock", "--fleet-lock-token-file", tokens,
+	}}).Members[0]
+	mustRun(t, locksmithctl, "--endpoint", m.ClientURL, "lock", "b")
+	mustRun(t, locksmithctl, "--endpoint", m.ClientURL, "set-max", "2")
+	base := strings.Replace(m.ClientURL, "://", "://zincati:0123456789abcdef@", 1) + "/fleetlock"
+	wantAnswer(t, base, "pre-reboot", "a", "default", 200, "")
+	mustRun(t, coordctl, "--endpoints", m.ClientURL, "limit", "locksmith/", "--bytes", "1")
+	withUsers(t, newClient(t, m.ClientURL))
+
+	wantAnswer(t, base, "steady-state", "a", "default", 200, "")
+	wantAnswer(t, base, "pre-reboot", "c", "default", 503, "store_unavailable")
+	session, err := login(t, "fleetlock", "fleetlock", m.ClientURL).Authenticate(within(t, patience), "fleetlock", "fleetlock")
+	must(t, err)
+	for route, body := range map[string]string{"pause": `{"reason": "full"}`, "set-max": `{"max": 0}`, "unlock": `{"machine": "b", "reason": "full"}`} {
+		request, err := http.NewRequestWithContext(within(t, patience), "POST", m.ClientURL+"/locksmith/v1/"+route, strings.NewReader(body))
+		must(t, err)
+		request.Header = http.Header{"Authorization": {session.Token}, "Content-Type": {"application/json"}}
+		response, err := http.DefaultClient.Do(request)
+		must(t, err)
+		if response.Body.Close(); response.StatusCode != http.StatusOK {
+			t.Errorf("%s: %s", route, response.Status)
+		}
+	}
+}

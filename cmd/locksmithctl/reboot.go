@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 func newRebootCommand(s *session) *cobra.Command {
@@ -148,7 +149,7 @@ func (r *reboot) giveBack(ctx context.Context, slot *slots.Slot, why error) erro
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.client.Timeout)
 	defer cancel()
 	err := slot.SetPhase(ctx, slots.Held, r.want.BootID, "no reboot: "+why.Error())
-	if err == nil && !r.held {
+	if (err == nil || coordv1.LacksSpace(err)) && !r.held {
 		err = slot.Release(ctx)
 	}
 	if err != nil && !errors.Is(err, slots.ErrNotHeld) && !errors.Is(err, slots.ErrPhase) {

@@ -150,8 +150,15 @@ func releaseStart(ctx context.Context, client *clientv3.Client, invocation strin
 	if err != nil {
 		return err
 	}
-	if _, err := client.Revoke(ctx, id); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		return fmt.Errorf("release: %w", err)
+	for timeout := time.Second; ; timeout += time.Second { // each attempt goes to the next member
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		_, err := client.Revoke(attempt, id)
+		cancel()
+		switch {
+		case err == nil, errors.Is(err, rpctypes.ErrLeaseNotFound):
+			return nil
+		case !errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil:
+			return fmt.Errorf("release: %w", err)
+		}
 	}
-	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // retire ends an attempt to reboot. failure is why the machine stays up.
@@ -15,12 +16,24 @@ func (a *Agent) retire(now time.Time, retreat State, failure error) {
 	a.become(GivingUp, now, failure.Error())
 }
 
-// retireIfLost ends the attempt if err says that the grant has ended. It returns every other error.
+// retireIfLost ends the attempt if err says that the grant has ended, or that the store has no room for
+// the next phase. It returns every other error.
 func (a *Agent) retireIfLost(now time.Time, err error) error {
-	if errors.Is(err, slots.ErrNotHeld) {
+	if errors.Is(err, slots.ErrNotHeld) || coordv1.LacksSpace(err) {
 		a.retire(now, BackingOff, err)
+		return nil
 	}
-	return slots.UnlessEnded(err)
+	return err
+}
+
+// unlessFull returns the error of a write, or nil if the store has no room for it. It is for writes that must not
+// keep a reboot from ending.
+func (a *Agent) unlessFull(err error) error {
+	if !coordv1.LacksSpace(err) {
+		return err
+	}
+	a.warn("the store has no room to record the end of the reboot", err)
+	return nil
 }
 
 const askedPoll = time.Second // between two checks whether the machine goes down
@@ -91,7 +104,7 @@ func (a *Agent) giveBack(ctx context.Context) error {
 	if down, err := a.Machine.GoingDown(looking); err == nil && down {
 		return errors.New("a shutdown is in progress; keeping the slot")
 	}
-	if err := a.record(ctx, slots.Held, a.failure.Error()); err != nil {
+	if err := a.unlessFull(a.record(ctx, slots.Held, a.failure.Error())); err != nil {
 		return err
 	}
 	return a.inStore(ctx, a.slot.Release)

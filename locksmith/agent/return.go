@@ -62,7 +62,7 @@ func (a *Agent) verifyReturn(ctx context.Context, now time.Time, slot *slots.Slo
 	switch {
 	case slot == nil:
 	case slot.Record.BootID != a.bootID:
-		if err := a.record(ctx, slots.Back, ""); err != nil {
+		if err := a.unlessFull(a.record(ctx, slots.Back, "")); err != nil {
 			a.slot = nil
 			return err
 		}
@@ -97,7 +97,10 @@ const healthPoll = 2 * time.Second // between two checks of a machine that is no
 // verify is the step of Verifying and of Failed: one check of the machine's health.
 func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error) {
 	err := a.record(ctx, slots.Verifying, "")
-	if errors.Is(err, slots.ErrNotHeld) {
+	if errors.Is(err, slots.ErrPhase) { // the store had no room for Back
+		err = a.record(ctx, slots.Back, "")
+	}
+	if err = a.unlessFull(err); errors.Is(err, slots.ErrNotHeld) {
 		a.Log.Info("somebody has released the slot; the machine is verified without it")
 		a.slot = nil
 	} else if err != nil {
@@ -159,7 +162,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		case a.slot == nil && a.returns:
 			back := a.Self
 			back.BootID = a.bootID
-			return a.Group.ReturnWithoutSlot(ctx, back, now)
+			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, back, now))
 		case a.slot == nil:
 			return nil
 		case a.state == Failed:

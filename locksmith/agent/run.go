@@ -82,8 +82,8 @@ func (a *Agent) leaveQueue(ctx context.Context) error {
 	return a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Leave(ctx, a.Self) })
 }
 
-// byeTimeout limits the last requests of an agent that ends.
-const byeTimeout = time.Second
+// byeTimeout limits the last requests of an agent that ends. It leaves time to try another member.
+const byeTimeout = 3 * time.Second
 
 // end cleans up in the store. If the machine goes down, its status remains until the
 // lease ends. If only the agent ends, the machine leaves the queue at once.

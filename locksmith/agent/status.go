@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // memberPoll is how often the agent asks the store which member runs here. Operators who
@@ -61,6 +62,9 @@ func (a *Agent) status() slots.Status {
 func (a *Agent) report(ctx context.Context, now time.Time) (err error) {
 	if now.Sub(a.memberAt) >= memberPoll {
 		err = a.findMember(ctx, now, storeTimeout)
+	}
+	if a.slot != nil { // a holder without a status counts as absent, and may lose its slot
+		ctx = coordv1.WithReserve(ctx)
 	}
 	if s := a.status(); !a.waiter.HasReported(s) {
 		err = errors.Join(err, a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Report(ctx, s) }))

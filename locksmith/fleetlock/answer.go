@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // answer is a response. One that refuses a request is also its error.
@@ -61,7 +62,7 @@ func answerTo(err error) answer {
 	case is(rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound),
 		is(rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed):
 		return answer{http.StatusForbidden, "permission_denied", text}
-	case is(rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt, rpctypes.ErrNoSpace),
+	case is(rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt), coordv1.LacksSpace(err),
 		is(context.DeadlineExceeded, context.Canceled), ofStore.Code() == codes.Unavailable, status.Code(err) == codes.Unavailable:
 		return answer{http.StatusServiceUnavailable, "store_unavailable", text}
 	}

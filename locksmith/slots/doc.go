@@ -28,7 +28,12 @@
 // granted a slot since. See [Rules] for the decision.
 //
 // Every change is a loop of three steps: read the state, decide, and commit on
-// the condition that every key that was read is unchanged. After a lost answer to a
-// commit, the loop reads again: its own key says whether the commit took place. All
-// operations retry through the loss of members until their context ends.
+// the condition that every key that was read is unchanged. A commit without an answer is
+// sent again. If its conditions then fail, the loop reads again: its own key says whether
+// the commit took place. All operations retry through the loss of members until their
+// context ends.
+//
+// A full store, or a limit of the prefix, refuses what begins a reboot. What ends or stops
+// one uses the reserve of coordd. Without that, as on etcd, a release only deletes the
+// slot: the history and the standing do not show it.
 package slots

@@ -53,6 +53,7 @@ func (s *Scope) Terms(ctx context.Context) (Terms, error) {
 // [ErrMax] if the result is invalid.
 func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, changed Policy, err error) {
 	t := s.begin(ctx, "set policy")
+	t.purpose = ends // most settings can stop reboots
 	err = t.change(func() ([]clientv3.Op, error) {
 		was, err := t.readTerms()
 		if t.lost == nil { // otherwise an earlier attempt may have written the current policy
@@ -67,13 +68,13 @@ func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, ch
 
 // Pause stops grants until Resume. It replaces an earlier pause.
 func (s *Scope) Pause(ctx context.Context, p Pause) error {
-	return s.changeStanding(ctx, "pause", Event{Time: p.Since, Kind: Paused, By: p.By, Reason: p.Reason},
+	return s.changeStanding(ctx, "pause", ends, Event{Time: p.Since, Kind: Paused, By: p.By, Reason: p.Reason},
 		func(st *Standing) { st.Pause = &p })
 }
 
 // Resume ends a pause and resets the count of failed returns.
 func (s *Scope) Resume(ctx context.Context, by string, now time.Time) error {
-	return s.changeStanding(ctx, "resume", Event{Time: now, Kind: Resumed, By: by},
+	return s.changeStanding(ctx, "resume", begins, Event{Time: now, Kind: Resumed, By: by},
 		func(st *Standing) { st.Pause, st.Failures = nil, 0 })
 }
 
@@ -81,11 +82,12 @@ func (s *Scope) Resume(ctx context.Context, by string, now time.Time) error {
 // released. Machines of later stages wait for the soak time.
 func (g *Group) ReturnWithoutSlot(ctx context.Context, r Record, now time.Time) error {
 	event := Event{Time: now, Kind: Returned, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, Reason: "its slot had been released before"}
-	return g.changeStanding(ctx, "return", event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
+	return g.changeStanding(ctx, "return", ends, event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
 }
 
-func (s *Scope) changeStanding(ctx context.Context, what string, event Event, change func(*Standing)) error {
+func (s *Scope) changeStanding(ctx context.Context, what string, p purpose, event Event, change func(*Standing)) error {
 	t, note := s.begin(ctx, what), s.note(event)
+	t.purpose = p
 	return t.change(func() ([]clientv3.Op, error) {
 		if t.lost != nil { // a second write would undo later changes by others
 			if noted, err := t.get(string(note.KeyBytes())); noted != nil || err != nil {

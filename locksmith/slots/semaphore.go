@@ -102,6 +102,7 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		} else if ops, err = g.swap(v, to, time.Now()); err != nil {
 			refusal = err.Error()
 		}
+		t.purpose = to.purposeAfter(v.group(g.group))
 		return ops, nil
 	})
 	if err != nil || refusal != "" {
@@ -111,6 +112,19 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		t.trim()
 	}
 	return cmp.Or(t.wrote, changed), "", nil
+}
+
+// purposeAfter returns the purpose of the swap that changes a group to s.
+func (s semaphore) purposeAfter(g *GroupView) purpose {
+	for _, id := range s.Holders {
+		if _, holds := HolderOf(g.Holders, id); !holds {
+			return begins
+		}
+	}
+	if s.Max != g.Policy.MaxOr(DefaultMax) {
+		return ends
+	}
+	return releases
 }
 
 func parseSemaphore(value string) (s semaphore, err error) {

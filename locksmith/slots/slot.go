@@ -76,9 +76,13 @@ func (s *Slot) read(t *task) (Record, error) {
 
 // SetPhase records that the machine enters a phase under a boot id. note is for people and
 // may be empty. SetPhase returns [ErrNotHeld] if this grant has ended, and [ErrPhase] if
-// next must not follow the recorded phase.
+// next must not follow the recorded phase. A full store refuses Draining and Rebooting. It may refuse
+// the other phases too, but not the release: see coordv1.LacksSpace.
 func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) error {
 	t := s.group.begin(ctx, string(next)+" "+s.Record.ID)
+	if next != Draining && next != Rebooting {
+		t.purpose = ends
+	}
 	return t.change(func() (ops []clientv3.Op, err error) {
 		was, err := s.read(t)
 		r := was
@@ -107,6 +111,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 // reason. Fail returns [ErrNotHeld] if this grant has ended.
 func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 	t := s.group.begin(ctx, "fail "+s.Record.ID)
+	t.purpose = ends
 	return t.change(func() (ops []clientv3.Op, err error) {
 		r, err := s.read(t)
 		if err != nil || r.Failed == why {
@@ -159,6 +164,7 @@ func (s *Slot) end(
 	ctx context.Context, kind Kind, by, reason string, now time.Time, returns func(Standing, int, time.Time) Standing,
 ) error {
 	t := s.group.begin(ctx, "release "+s.Record.ID)
+	t.purpose = releases
 	err := t.change(func() ([]clientv3.Op, error) {
 		r, err := s.read(t)
 		if t.lost != nil && errors.Is(err, ErrNotHeld) {
@@ -187,6 +193,7 @@ func (s *Slot) end(
 // It returns [ErrNotHeld] if the record has changed since.
 func (g *Group) RemoveDamaged(ctx context.Context, damage *DamagedError, by, reason string, now time.Time) error {
 	t := g.begin(ctx, "remove the record of "+damage.ID)
+	t.purpose = releases
 	return t.change(func() ([]clientv3.Op, error) {
 		switch kv, err := t.get(damage.Key); {
 		case kv != nil && kv.ModRevision == damage.modified:

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,12 +15,24 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 const (
 	attemptTimeout = 3 * time.Second // of one request: its member may have died
+	firstTimeout   = time.Second     // of the first attempt, if there are other members to try
 	firstPause     = 50 * time.Millisecond
 	longestPause   = time.Second
+)
+
+// purpose says what a commit does if the store is full, or its prefix is at a limit.
+type purpose int
+
+const (
+	begins   purpose = iota // it is refused
+	ends                    // it uses the reserve of coordd: it ends a reboot, or stops others
+	releases                // like ends. If that is refused too, it makes only its deletions
 )
 
 // task is one operation on the store, with all its attempts.
@@ -29,6 +42,7 @@ type task struct {
 	what  string // for errors
 	pause time.Duration
 
+	purpose    purpose        // of the next commit
 	conditions []clientv3.Cmp // of the next commit
 	lost       error          // why a commit got no answer: it may have taken place
 	wrote      int64          // revision of the commit that took place
@@ -39,8 +53,8 @@ func (s *Scope) begin(ctx context.Context, what string) *task {
 }
 
 // change commits the writes that decide returns, on the condition that each single key that decide has
-// read is unchanged. For a range, decide must call require. If another writer was faster, or the commit
-// got no answer, change calls decide again. It ends when decide returns no writes.
+// read is unchanged. For a range, decide must call require. If another writer was faster, or an attempt
+// without an answer, change calls decide again. It ends when decide returns no writes.
 func (t *task) change(decide func() ([]clientv3.Op, error)) error {
 	for {
 		t.conditions = nil
@@ -48,28 +62,49 @@ func (t *task) change(decide func() ([]clientv3.Op, error)) error {
 		if err != nil || len(ops) == 0 || t.dryRun {
 			return err
 		}
-		switch resp, err := t.send(t.conditions, ops...); {
-		case err != nil:
-			t.lost = err
-			if err := t.backOff(err); err != nil {
-				return err
-			}
-		case resp.Succeeded:
+		resp, err := t.commit(ops)
+		if t.purpose == releases && coordv1.LacksSpace(err) {
+			resp, err = t.commit(slices.DeleteFunc(ops, clientv3.Op.IsPut))
+		}
+		if err != nil {
+			return err
+		}
+		if resp.Succeeded {
 			t.wrote = resp.Header.Revision
 			return nil
 		}
 	}
 }
 
+// commit sends writes until a member answers. Their conditions fail if an earlier attempt took place.
+func (t *task) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
+	ctx := t.ctx
+	if t.purpose != begins {
+		ctx = coordv1.WithReserve(ctx)
+	}
+	for attempt := 0; ; attempt++ {
+		resp, err := t.send(ctx, attempt, t.conditions, ops...)
+		if err == nil {
+			return resp, nil
+		}
+		t.lost = err
+		if err := t.backOff(err); err != nil {
+			return nil, err
+		}
+	}
+}
+
 func (t *task) require(condition clientv3.Cmp) { t.conditions = append(t.conditions, condition) }
 
-// read reads everything at one revision, linearizably.
+// read reads everything at one revision, linearizably. It needs at least one read: etcd answers a transaction
+// with only conditions from the state of one member.
 func (t *task) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
-	resp, err := t.send(nil, ops...)
-	for ; err != nil; resp, err = t.send(nil, ops...) {
+	resp, err := t.send(t.ctx, 0, nil, ops...)
+	for attempt := 1; err != nil; attempt++ {
 		if err := t.backOff(err); err != nil {
 			return nil, 0, err
 		}
+		resp, err = t.send(t.ctx, attempt, nil, ops...)
 	}
 	for i, op := range ops {
 		answers = append(answers, resp.Responses[i].GetResponseRange())
@@ -102,9 +137,14 @@ func first(found *pb.RangeResponse) *mvccpb.KeyValue {
 	return found.Kvs[0]
 }
 
-// send sends one transaction, once.
-func (t *task) send(conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, attemptTimeout)
+// send sends one transaction, once. attempt counts the earlier ones. The client asks the members in turn, so an
+// operation of a few requests meets a frozen member more than once, and must not wait long for it.
+func (t *task) send(ctx context.Context, attempt int, conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	timeout := attemptTimeout
+	if attempt == 0 && len(t.client.Endpoints()) > 1 {
+		timeout = firstTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
 }

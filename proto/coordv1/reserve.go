@@ -2,8 +2,13 @@ package coordv1
 
 import (
 	"context"
+	"errors"
+	"strings"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 )
 
 // ReserveHeader is request metadata with which a client marks a transaction or a lease grant as necessary to finish or
@@ -17,4 +22,20 @@ func WithReserve(ctx context.Context) context.Context {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, ReserveHeader, "true")
+}
+
+// LacksSpace reports whether err says that a full store or the limit of a prefix has refused a write. etcd may have applied
+// the write that made it full.
+func LacksSpace(err error) bool {
+	type answer interface {
+		error
+		GRPCStatus() *status.Status
+	}
+	if a, ok := errors.AsType[answer](err); ok {
+		err = rpctypes.Error(a)
+		if s := a.GRPCStatus(); s.Code() == codes.ResourceExhausted && strings.HasPrefix(s.Message(), "coordd: the prefix ") {
+			return true
+		}
+	}
+	return errors.Is(err, rpctypes.ErrNoSpace)
 }

@@ -1,0 +1,76 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// fullStore refuses all puts, like a full etcd.
+type fullStore struct{ pb.KVClient }
+
+func (s fullStore) Txn(ctx context.Context, r *pb.TxnRequest, opts ...grpc.CallOption) (*pb.TxnResponse, error) {
+	if slices.ContainsFunc(r.Success, func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil }) {
+		return nil, rpctypes.ErrGRPCNoSpace
+	}
+	return s.KVClient.Txn(ctx, r, opts...)
+}
+
+// fill makes the store full for this world, until free is called.
+func (w *world) fill() (free func()) {
+	kv := w.client.KV
+	w.client.KV = clientv3.NewKVFromKVClient(fullStore{pb.NewKVClient(w.client.ActiveConnection())}, w.client)
+	return func() { w.client.KV = kv }
+}
+
+// TestFullStoreBeforeTheReboot: a machine that cannot record its reboot stays up, takes its work back and frees the slot.
+func TestFullStoreBeforeTheReboot(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.steps(Idle, Queued, Holding, Draining)
+		w.fill()
+		w.steps(GivingUp, BackingOff)
+		w.why("space exceeded")
+		w.neverRebooted()
+		w.phases()
+		if want := []string{"before", "after rebooted=false"}; !slices.Equal(w.machine.calls, want) {
+			t.Errorf("the calls are %q, want %q", w.machine.calls, want)
+		}
+	})
+}
+
+// TestFullStoreAfterTheReboot: a machine is verified although it can record nothing. It frees its slot only when it is healthy.
+func TestFullStoreAfterTheReboot(t *testing.T) {
+	for _, then := range []string{"it stays full", "space is freed", "an operator unlocks"} {
+		t.Run(then, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.steps(Idle, Queued, Holding, Draining, Rebooting, Rebooting, Gone)
+				free := w.fill()
+				w.boot()
+				w.machine.sick = "no network"
+				w.steps(Verifying, Verifying)
+				w.phases(slots.Rebooting)
+				switch then {
+				case "space is freed":
+					free()
+					w.steps(Verifying, Verifying)
+					w.phases(slots.Verifying)
+				case "an operator unlocks":
+					if err := w.agent.slot.Unlock(t.Context(), "ann", "", time.Now()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				w.machine.sick = ""
+				w.steps(Idle)
+				w.phases()
+			})
+		})
+	}
+}
