@@ -89,8 +89,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A prefix uses over 90 % of its limit; it cannot grow beyond 100 %
-          action: coordctl limit shows which. Delete some of its keys, or raise the limit.
+          summary: A prefix uses over 90 % of its limit of keys, bytes or history; it cannot grow beyond 100 %
+          action: coordctl limit shows which. Delete some of its keys, compact, or raise the limit.
+      - alert: CoorddReserveInUse
+        expr: increase(coordd_reserve_writes_total[10m]) > 0 and etcd_server_is_leader == 1
+        labels: {severity: warning}
+        annotations:
+          summary: A limit or the quota is reached; work ends from the reserve, and no new work begins there
+          action: coordctl limit and coordctl alarm list show where. Delete keys, compact, or raise the limit.
       - alert: CoorddFragmented
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / (etcd_mvcc_db_total_size_in_bytes > 1e8) < 0.5
         for: 1h

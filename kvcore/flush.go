@@ -65,7 +65,8 @@ func (s *Store) Flush() (index uint64, err error) {
 	}
 	s.unflushed.Add(-unflushed)
 	s.recent += recordBytes
-	s.flushed, s.journal, s.saved = v.tail.next, journal, v.loans
+	s.flushed, s.journal = v.tail.next, journal
+	s.saved = v.loans
 	s.trim()
 	s.publish()
 	return v.applied.index, nil

@@ -193,3 +193,18 @@ func TestReserveWaitsForTheEpoch(t *testing.T) {
 	l.want(nil, &coordpb.EpochRaiseRequest{Epoch: 5})
 	l.want(nil, fromReserve("u", putOf("a", 0)))
 }
+
+// TestReserveWorksOffAQueue claims and acknowledges items far above a limit. The reserve must not run dry.
+func TestReserveWorksOffAQueue(t *testing.T) {
+	const items = 10_000
+	l := &lender{openMemory(t), t}
+	for i := range items {
+		l.want(nil, &pb.PutRequest{Key: fmt.Append(nil, "q/items/", i), Value: make([]byte, 100)})
+	}
+	l.want(nil, &coordpb.LimitRequest{Prefix: []byte("q/"), Keys: new(int64(1))})
+	for i := range items {
+		item, claim, holder := fmt.Sprint("q/items/", i), fmt.Sprint("q/claims/", i), fmt.Sprint("q/holders/", i)
+		l.want(nil, fromReserve("u", putOf(item, 100), putOf(claim, 200), putOf(holder, 200)))
+		l.want(nil, &pb.TxnRequest{Success: []*pb.RequestOp{deleteOf(item, ""), deleteOf(claim, ""), deleteOf(holder, "")}})
+	}
+}

@@ -48,8 +48,9 @@ func limitCommand(f *pflag.FlagSet) command {
 All members refuse a write that makes a prefix grow beyond its limit. Deletions and smaller values pass. Limits of
 longer and shorter prefixes apply as well. coordctl du shows the same sizes. Only role root may set limits.
 
-While the store is more than half full, --bytes limits the history of the prefix too. If that takes more, all its puts
-are refused until the next compaction.`,
+--bytes limits the history of the prefix too: to that size, plus an equal share of half the store's quota for each prefix
+with --bytes. If the history takes more, puts are refused until the next compaction. Writes that end work, such as
+those of a queue's consumer, can exceed limits by a small reserve.`,
 		example: `  coordctl limit /teams/a/ --keys 10000 --bytes 100MB
   coordctl limit /teams/a/ --keys 0 --bytes 0   # ends the limit
   coordctl limit`,

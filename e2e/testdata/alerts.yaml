@@ -25,6 +25,21 @@ tests:
               summary: A voter is missing, and no other machine can get its vote
               action: coordctl member plan says why. Repair the machine, or start another one with --join.
       - {eval_time: 21m, alertname: CoorddVoterNotReplaced}
+  # The reserve is used in minute 5 only.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_reserve_writes_total{instance="a"}', values: '0x4 3x20'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x25'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddReserveInUse}
+      - eval_time: 6m
+        alertname: CoorddReserveInUse
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A limit or the quota is reached; work ends from the reserve, and no new work begins there
+              action: coordctl limit and coordctl alarm list show where. Delete keys, compact, or raise the limit.
+      - {eval_time: 20m, alertname: CoorddReserveInUse}
   # A new cluster has no limits. A prefix is half full from minute 5 on, and nearly full from minute 15 on. Only the leader tells.
   - interval: 1m
     input_series:
@@ -40,5 +55,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: A prefix uses over 90 % of its limit; it cannot grow beyond 100 %
-              action: coordctl limit shows which. Delete some of its keys, or raise the limit.
+              summary: A prefix uses over 90 % of its limit of keys, bytes or history; it cannot grow beyond 100 %
+              action: coordctl limit shows which. Delete some of its keys, compact, or raise the limit.
