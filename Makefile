@@ -33,15 +33,16 @@ clients: ## the clients in other languages and the proxies that tests run, from 
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
 	e2e/clients/packages.sh
 
-# The first and the last commit whose users were promised that upgrades work.
-FIRST_RELEASED := ba73dfb
-RELEASED       ?= 0dd63a7
+# The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
+RELEASED        ?= 750879d
+RELEASED_first  := ba73dfb
+RELEASED_second := 0dd63a7
 
-released: bin/released/api bin/released/first/coordd ## the programs and the Go API of the last release, and coordd of the first, with which tests compare (needs the git history)
+released: bin/released/api bin/released/first/coordd bin/released/second/coordd ## the programs and the Go API of the last release, and coordd of the earlier ones, with which tests compare (needs the git history)
 
-bin/released/first/coordd: bin/released/api
+bin/released/%/coordd: bin/released/api
 	mkdir -p $(@D)/source
-	git archive $(FIRST_RELEASED) | tar x -C $(@D)/source
+	git archive $(RELEASED_$*) | tar x -C $(@D)/source
 	cd $(@D)/source && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o .. ./cmd/coordd
 	rm -r $(@D)/source
 

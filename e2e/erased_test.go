@@ -19,7 +19,7 @@ func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 		restored bool
 	}{
 		"erased":                  {coordd, false},
-		"erased after an upgrade": {released, false},
+		"erased after an upgrade": {secondReleased, false},
 		"restored from a backup":  {coordd, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestMemberOfErasedClusterStaysOut(t *testing.T) {
 			c := startSpec(t, cluster.Spec{Program: test.release, Size: 3, NoUsers: true})
 			backup := saveSnapshot(t, coordctl, c.Members[0])
 			put(t, newClient(t, c.Endpoints()...), "old", "")
-			if test.release == released {
+			if test.release == secondReleased {
 				for _, m := range c.Members {
 					upgrade(t, m)
 				}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -18,11 +19,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestLimitsAndReleases upgrades a cluster from the last release. A limit waits for the last member. After that, no
+// TestLimitsAndReleases upgrades a cluster from a release without limits. A limit waits for the last member. After that, no
 // member can go back until the limit ends: it would accept what the others refuse.
 func TestLimitsAndReleases(t *testing.T) {
 	t.Parallel()
-	c := startSpec(t, cluster.Spec{Program: released, Size: 3})
+	c := startSpec(t, cluster.Spec{Program: secondReleased, Size: 3})
 	limit := func(m *cluster.Member) (string, error) {
 		out, err := command(t, coordctl, "--endpoints", m.ClientURL, "limit", "team/", "--keys", "1").CombinedOutput()
 		return string(out), err
@@ -45,7 +46,7 @@ func TestLimitsAndReleases(t *testing.T) {
 
 	back := c.Members[2]
 	back.Stop()
-	back.Program = program(t, released)
+	back.Program = program(t, secondReleased)
 	expectRefusal(t, back, "coorddChain: 17 bytes, not 16")
 	back.Program = program(t, coordd)
 	startReady(t, back)
@@ -54,6 +55,57 @@ func TestLimitsAndReleases(t *testing.T) {
 	}
 
 	mustRun(t, coordctl, "--endpoints", back.ClientURL, "limit", "team/", "--keys", "0")
+	restartWith(t, back, secondReleased)
+	checkChains(t, c, newClient(t, c.Endpoints()...))
+}
+
+// TestReserveAndReleases upgrades a cluster that is at a limit. The reserve waits for the last member.
+// Then it works while a member is down, and a continuous backup has its writes. No member can go back while a key has a loan.
+func TestReserveAndReleases(t *testing.T) {
+	t.Parallel()
+	c, dir := startSpec(t, cluster.Spec{Program: released, Size: 3}), filepath.Join(t.TempDir(), "backup")
+	observer, m := startObserver(t, c), c.Members[0]
+	client := newClient(t, m.ClientURL)
+	mustRun(t, coordctl, "--endpoints", m.ClientURL, "limit", "team/", "--bytes", "1")
+	finish := func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		return client.Txn(coordv1.WithReserve(ctx)).Then(clientv3.OpPut("team/done", "")).Commit()
+	}
+	for _, next := range append([]*cluster.Member{observer}, c.Members...) {
+		if err := untilLimited(within(t, patience), func(int) error {
+			_, err := finish(within(t, patience))
+			if err == nil {
+				t.Fatalf("the reserve is used before the upgrade of %s", next.Name)
+			}
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+		upgrade(t, next)
+	}
+	startBackup(t, dir, []string{m.ClientURL})
+	awaitBackedUp(t, dir, client)
+	for ctx := within(t, patience); ; time.Sleep(100 * time.Millisecond) { // the member asks the others again after some seconds
+		if _, err := finish(ctx); err == nil {
+			break
+		} else if ctx.Err() != nil {
+			t.Fatalf("after the upgrade: %v", err)
+		}
+	}
+	awaitBackedUp(t, dir, client)
+	restored := startRestored(t, cluster.Spec{}, dir)
+	wantKeys(t, newClient(t, restored.Endpoints()...), "team/", 1)
+	wantKeys(t, newClient(t, observer.ClientURL), "team/", 1)
+
+	back := c.Members[2]
+	wantKeys(t, newClient(t, back.ClientURL), "team/", 1)
+	back.Stop()
+	back.Program = program(t, released)
+	expectRefusal(t, back, "the store has format 3")
+	repeated(t, func(ctx context.Context) (*clientv3.DeleteResponse, error) { return client.Delete(ctx, "team/done") })
+	repeated(t, finish)
+	mustRun(t, coordctl, "--endpoints", m.ClientURL, "limit", "team/", "--bytes", "1MB")
+	upgrade(t, back)
+	wantKeys(t, newClient(t, back.ClientURL), "team/", 1)
 	restartWith(t, back, released)
 	checkChains(t, c, newClient(t, c.Endpoints()...))
 }
@@ -63,7 +115,7 @@ func TestLimitsAndReleases(t *testing.T) {
 func TestNoUserFillsTheStore(t *testing.T) {
 	t.Parallel()
 	const quota, limit, callers = 32 << 20, 256 << 10, 300
-	ctx := within(t, 3*patience)
+	ctx := coordv1.WithReserve(within(t, 3*patience)) // it counts only for transactions
 	c := startCluster(t, 3, "--quota-backend-bytes", fmt.Sprint(quota))
 	root := newClient(t, c.Endpoints()...)
 	// user creates a user who may write the keys that begin with the name.
@@ -74,15 +126,23 @@ func TestNoUserFillsTheStore(t *testing.T) {
 		return login(t, name, name, c.Endpoints()...)
 	}
 	value := strings.Repeat("v", limit/2)
-	for _, way := range []struct {
+	ways := []struct {
 		name string
 		op   func(key string, i int) clientv3.Op
 	}{
 		{"copies", func(key string, _ int) clientv3.Op { return clientv3.OpPut(key, "", clientv3.WithIgnoreValue()) }},
 		{"rewrites", func(key string, _ int) clientv3.Op { return clientv3.OpPut(key, value) }},
 		{"new-keys", func(key string, i int) clientv3.Op { return clientv3.OpPut(fmt.Sprint(key, i), value) }},
-	} {
-		client := user(way.name)
+		{"reserve", func(key string, i int) clientv3.Op {
+			return clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut(fmt.Sprint(key, i%8), value)}, nil)
+		}},
+	}
+	other, clients := user("other"), map[string]*clientv3.Client{}
+	for _, way := range ways { // each limit makes the shares of history smaller
+		clients[way.name] = user(way.name)
+	}
+	for _, way := range ways {
+		client := clients[way.name]
 		put(t, client, way.name, value)
 		var all errgroup.Group
 		for caller := range callers {
@@ -94,7 +154,7 @@ func TestNoUserFillsTheStore(t *testing.T) {
 			t.Fatalf("%s: %v", way.name, err)
 		}
 	}
-	put(t, user("other"), "other", value)
+	put(t, other, "other", value)
 }
 
 // untilLimited repeats a write until the limit of a prefix refuses it. A busy member may refuse it meanwhile.

@@ -90,7 +90,7 @@ func furnish(t *testing.T, m *cluster.Member) clientv3.LeaseID {
 	return lease
 }
 
-// alicesPassword is also in testdata/released.tgz.
+// alicesPassword is also in testdata/released-*.tgz.
 const alicesPassword = "alice's"
 
 // checkUsers enables authentication and logs in with a password from before the move.

@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"flag"
+	"fmt"
 	"net/http"
 	"net/url"
 	"os"
@@ -15,15 +16,17 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// testdata/released.tgz holds the data directory of a member of the last release, killed while it ran, and a backup of it.
-// testdata/released.json has the last responses of that member. After 'make released', this command records both again:
+// For each released format, testdata/released-FORMAT.tgz holds the data directory of a member, killed while it ran, and a backup
+// of it. The .json has the last responses of that member. After 'make released', this command records those of the last release:
 //
 //	go test ./e2e -run TestReleasedData -record
-var record = flag.Bool("record", false, "write testdata/released.* with the programs of the last release")
+var record = flag.Bool("record", false, "write the files of releasedFormat with the programs of the last release")
 
 const (
-	releasedFiles   = "testdata/released.tgz"
-	releasedAnswers = "testdata/released.json"
+	releasedFormat  = 2 // kvcore.Format of the last release
+	releasedFiles   = "testdata/released-%d.tgz"
+	releasedAnswers = "testdata/released-%d.json"
+	releasedLimit   = "limited/" // from format 2 on, this prefix has a limit of one byte
 	releasedBackup  = "backup.db"
 	releasedSince   = "since the backup"
 	releasedMachine = "4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1" // holds a reboot slot
@@ -39,19 +42,25 @@ type answers struct {
 	Version string // of the cluster
 }
 
-// TestReleasedData opens a data directory of the last release, and restores its backup. All data must be there, and
+// TestReleasedData opens a data directory of each released format, and restores its backup. All data must be there, and
 // locks and reboot slots must still be held.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	if *record {
 		recordReleased(t)
 	}
+	for format := 1; format <= releasedFormat; format++ {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { testReleasedData(t, format) })
+	}
+}
+
+func testReleasedData(t *testing.T, format int) {
 	var want answers
-	must(t, json.Unmarshal(read(t, releasedAnswers), &want))
+	must(t, json.Unmarshal(read(t, fmt.Sprintf(releasedAnswers, format)), &want))
 	for from, since := range map[string]int{"data directory": 1, "backup": 0} { // the keys that were written after the backup
 		t.Run(from, func(t *testing.T) {
 			files := t.TempDir()
-			inRoot(t, "tar", "-xzf", "e2e/"+releasedFiles, "-C", files)
+			inRoot(t, "tar", "-xzf", "e2e/"+fmt.Sprintf(releasedFiles, format), "-C", files)
 			c := plan(t, cluster.Spec{})
 			m := c.Members[0]
 			if from == "backup" {
@@ -61,7 +70,7 @@ func TestReleasedData(t *testing.T) {
 			}
 			startReady(t, m)
 			if diff := cmp.Diff(want, answersOf(t, m, want.Held.Revision)); diff != "" {
-				t.Errorf("the content has changed (-last release +now):\n%s", diff)
+				t.Errorf("the content has changed (-release +now):\n%s", diff)
 			}
 			wantKeys(t, newClient(t, m.ClientURL), releasedSince, since)
 			for lock := range releasedLocks {
@@ -69,6 +78,9 @@ func TestReleasedData(t *testing.T) {
 			}
 			if status := mustRun(t, locksmithctl, "--endpoint", m.ClientURL, "status"); !strings.Contains(status, releasedMachine) {
 				t.Errorf("%s lost its reboot slot:\n%s", releasedMachine, status)
+			}
+			if limits := mustRun(t, coordctl, "--endpoints", m.ClientURL, "limit"); format > 1 && !strings.Contains(limits, releasedLimit) {
+				t.Errorf("%s lost its limit:\n%s", releasedLimit, limits)
 			}
 			checkUsers(t, c)
 		})
@@ -98,6 +110,7 @@ func recordReleased(t *testing.T) {
 		response.Body.Close()
 	}
 	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "semaphore", "limit", "builders", "4")
+	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "limit", releasedLimit, "--bytes", "1")
 	mustRun(t, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "set-max", "2")
 	mustRun(t, "bin/released/locksmithctl", "--endpoint", m.ClientURL, "lock", releasedMachine)
 	for lock, layout := range releasedLocks {
@@ -113,12 +126,12 @@ func recordReleased(t *testing.T) {
 
 	text, err := json.MarshalIndent(answersOf(t, m, 0), "", "\t")
 	must(t, err)
-	must(t, os.WriteFile(releasedAnswers, append(text, '\n'), 0o644))
+	must(t, os.WriteFile(fmt.Sprintf(releasedAnswers, releasedFormat), append(text, '\n'), 0o644))
 	backup := filepath.Join(t.TempDir(), releasedBackup)
 	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "snapshot", "save", backup)
 	mustRun(t, "bin/released/coordctl", "--endpoints", m.ClientURL, "put", releasedSince, "in the log alone")
 	m.Kill()
-	archive, err := filepath.Abs(releasedFiles)
+	archive, err := filepath.Abs(fmt.Sprintf(releasedFiles, releasedFormat))
 	must(t, err)
 	// Most of the log consists of zeros. tar stores them compactly only in a sparse file.
 	pack := exec.CommandContext(t.Context(), "sh", "-c", `cp -r --sparse=always "$1" "$2" . && tar --owner=0 --group=0 -czSf "$3" *`, "sh", m.DataDir, backup, archive)

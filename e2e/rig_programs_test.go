@@ -14,14 +14,15 @@ import (
 
 // The programs that 'make build peers released' builds.
 const (
-	coordd        = "bin/coordd"
-	coordctl      = "bin/coordctl"
-	locksmithctl  = "bin/locksmithctl"
-	released      = "bin/released/coordd"
-	firstReleased = "bin/released/first/coordd"
-	etcd          = "e2e/peers/bin/etcd"
-	etcdctl       = "e2e/peers/bin/etcdctl"
-	etcdutl       = "e2e/peers/bin/etcdutl"
+	coordd         = "bin/coordd"
+	coordctl       = "bin/coordctl"
+	locksmithctl   = "bin/locksmithctl"
+	released       = "bin/released/coordd"
+	firstReleased  = "bin/released/first/coordd"
+	secondReleased = "bin/released/second/coordd"
+	etcd           = "e2e/peers/bin/etcd"
+	etcdctl        = "e2e/peers/bin/etcdctl"
+	etcdutl        = "e2e/peers/bin/etcdutl"
 )
 
 // program returns the absolute path of an executable. A relative one begins at the root of the module.

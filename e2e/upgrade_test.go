@@ -16,7 +16,7 @@ import (
 // write, read and watch. Nothing may be lost, and all members must end with the same store.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	for name, release := range map[string]string{"first": firstReleased, "last": released} {
+	for name, release := range map[string]string{"first": firstReleased, "second": secondReleased, "last": released} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := startOperated(t, release, 3)
@@ -25,10 +25,10 @@ func TestRollingUpgrade(t *testing.T) {
 			for _, m := range append(followers, leader) {
 				l.rush(t)
 				upgrade(t, m)
-				// An earlier release would stop at the command, so it waits for the last member.
+				// The releases of format 1 would stop at the command, so it waits for the last member.
 				voters := coordv1.NewVotersClient(newClient(t, m.ClientURL).ActiveConnection())
 				_, err := voters.Keep(within(t, patience), &coordv1.KeepRequest{Voters: new(uint32(3))})
-				if want := map[bool]codes.Code{true: codes.OK, false: codes.FailedPrecondition}[m == leader]; status.Code(err) != want {
+				if want := map[bool]codes.Code{true: codes.OK, false: codes.FailedPrecondition}[m == leader || release == released]; status.Code(err) != want {
 					t.Errorf("after the upgrade of %s, a policy for voters: %v, want %v", m.Name, err, want)
 				}
 			}
@@ -81,14 +81,14 @@ func TestRollingUpgradeWithUsers(t *testing.T) {
 	}
 }
 
-// TestHistoryAcrossReleases upgrades a cluster, takes it back to the last release, and upgrades it again. The members always
+// TestHistoryAcrossReleases upgrades a cluster, takes it back to a release without a journal, and upgrades it again. The members always
 // agree. What the new version wrote keeps its time and user. What the release wrote has none: nothing is guessed.
 func TestHistoryAcrossReleases(t *testing.T) {
 	t.Parallel()
-	c := startSpec(t, cluster.Spec{Program: released, Size: 3})
+	c := startSpec(t, cluster.Spec{Program: secondReleased, Size: 3})
 	put := func(m *cluster.Member, value string) { put(t, newClient(t, m.ClientURL), "k", value) }
 	put(c.Members[0], "old")
-	for _, step := range []struct{ path, value string }{{coordd, "new"}, {released, "old"}, {coordd, "new"}} {
+	for _, step := range []struct{ path, value string }{{coordd, "new"}, {secondReleased, "old"}, {coordd, "new"}} {
 		for _, m := range c.Members {
 			put(m, "mixed")
 			restartWith(t, m, step.path)
