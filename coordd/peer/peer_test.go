@@ -113,15 +113,19 @@ func (r *receiver) start() {
 	coordpb.RegisterPeerServer(r.server, server)
 	accepts := clientconn.Accepts{Clear: true, GRPC: true, HTTP: true}
 	splitter := clientconn.NewSplitter(listener, accepts, nil, slog.New(slog.DiscardHandler))
+	var hijacked sync.Map // connections by their remote address
 	r.http = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if r.onlyGRPC.Load() {
 			http.Error(w, "a proxy for gRPC", http.StatusBadGateway)
 			return
 		}
 		server.ServeHTTP(w, request)
+		if conn, ok := hijacked.LoadAndDelete(request.RemoteAddr); ok {
+			r.direct <- conn.(net.Conn) // after the answer: without it, the caller stays with gRPC
+		}
 	}), ConnState: func(conn net.Conn, state http.ConnState) {
 		if state == http.StateHijacked {
-			r.direct <- conn
+			hijacked.Store(conn.RemoteAddr().String(), conn)
 		}
 	}}
 	r.running.Go(func() { splitter.Run() })
