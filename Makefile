@@ -82,8 +82,11 @@ test-long: build peers disks ## the other tests; twenty minutes (some need chrom
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, zip and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
 
-race: build peers released ## the packages' tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -count=1 -short -timeout 30m ./...
+# The packages in which most goroutines share memory. The detector does not see into the processes that e2e starts.
+RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/,clientconn grpcserver httpapi keysv2 peer raftnode replica rpc upkeep) ./locksmith/slots
+
+race: build peers ## the tests of concurrent packages under the race detector; RACE=packages for others (needs a C compiler)
+	CGO_ENABLED=1 $(GO) test -race -count=1 -timeout 20m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $(RACE)
 
 mutants: peers ## known defects put back one at a time: how many are found, and how soon. MUTANTS=regexp for some, JSON=file
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)
