@@ -1,0 +1,17 @@
+// Package seeded has only tests. They run every recipe against a model of a cluster whose members are behind, frozen,
+// cut off or killed, on the clock of testing/synctest.
+//
+// The programs use the public API of recipes and etcd's own client, with one endpoint for each of three members. So
+// the client's round robin, its retries and its resumption of watches decide where a request or a watch goes. All
+// members share one true store. Each shows it with its own delay, and answers from its own copy what etcd or coordd
+// would answer from there.
+//
+// After every step, checkers compare what the programs were told with the true store. Half of the runs have at most
+// one ill member at a time. These also check that sessions keep their leases and that calls finish.
+//
+// A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
+// or the member at which the round robin begins. So the command that a failure prints runs its seed many times.
+//
+//	go test ./recipes/internal/seeded -run TestRecipes -seeds 5000
+//	go test ./recipes/internal/seeded -run TestRecipes/queue/etcd -seeds 5000
+package seeded

@@ -1,0 +1,71 @@
+package seeded
+
+import "time"
+
+// illness says how ill a cluster is.
+type illness string
+
+const (
+	oneLagging illness = "one-lagging" // for the whole run
+	oneIll     illness = "one-ill"     // at a time, in any way
+	manyIll    illness = "many-ill"    // each member has faults of its own
+)
+
+// longestLag is that of oneLagging. It is too short for sessions to move their watches away from the member.
+const longestLag = 500 * time.Millisecond
+
+// isAvailable reports whether programs must keep their leases and finish their calls.
+func (w *world) isAvailable() bool { return w.illness != manyIll }
+
+func (w *world) beginFaults() {
+	d := w.dice("faults")
+	switch w.illness {
+	case oneLagging:
+		pick(d, w.members...).become(lagging, longestLag-d.upTo(longestLag/2))
+	case oneIll:
+		w.spawn(&w.tasks, func() { w.injectFaults(d, time.Second, w.members...) })
+	case manyIll: // with shorter pauses there would rarely be a quorum
+		for _, m := range w.members {
+			w.spawn(&w.tasks, func() { w.injectFaults(w.dice(m.String()), 12*time.Second, m) })
+		}
+	}
+}
+
+// injectFaults makes one of the members ill after the other, until the run ends.
+func (w *world) injectFaults(d dice, pause time.Duration, members ...*member) {
+	for w.sleep(w.ctx, d.upTo(pause)) {
+		m := pick(d, members...)
+		switch d.IntN(8) {
+		case 0:
+			w.logf("%s loses its connections", m)
+			m.dropConnections()
+		case 1:
+			w.logf("compaction at %d", w.store.Revision)
+			w.store.compacted = w.store.Revision
+		default:
+			m.suffer(d, pick(d, lagging, lagging, stalled, stalled, frozen, frozen, cutOff, killed))
+		}
+	}
+}
+
+// suffer makes the member ill for a while. Some illnesses outlast every bound of the checkers.
+func (m *member) suffer(d dice, h health) {
+	length := d.upTo(pick(d, 3*time.Second, 10*time.Second, 20*time.Second))
+	if m.isAvailable() && d.oneIn(3) {
+		length += callBound
+	}
+	m.become(h, d.upTo(pick(d, 300*time.Millisecond, time.Second, 3*time.Second)))
+	m.sleep(m.ctx, length)
+	if h != lagging { // it serves before it has caught up
+		m.become(stalled, m.lag)
+		m.sleep(m.ctx, d.upTo(500*time.Millisecond))
+	}
+	m.become(healthy, d.upTo(healthyLag))
+	if m.isAvailable() { // two elections in a row are two faults at once
+		m.await(m.ctx, m.reachesLeader)
+		m.sleep(m.ctx, electionTimeout)
+	}
+	if m.isAvailable() && h == killed { // for clients it is down until their backoff ends
+		m.sleep(m.ctx, length+2*time.Second)
+	}
+}

@@ -1,0 +1,80 @@
+package seeded
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var traceLines = flag.Int("trace", 60, "how many of the last steps a failure prints")
+
+// plan describes a run.
+type plan struct {
+	seed     uint64
+	product  product
+	illness  illness
+	workload workload
+	programs int
+	workers  int           // of a session, at most
+	pause    time.Duration // before a round, at most
+	workTime time.Duration // in which programs begin new rounds
+}
+
+// product is the store whose behavior the members have.
+type product string
+
+const (
+	etcd   product = "etcd"
+	coordd product = "coordd"
+)
+
+var products = []product{etcd, coordd}
+
+func (p plan) test(t *testing.T) {
+	function, _, _ := strings.Cut(t.Name(), "/")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(p)
+		w.run()
+		w.close()
+		if w.complaint != "" {
+			steps := strings.Join(w.trace[max(0, len(w.trace)-*traceLines):], "\n")
+			repeat := fmt.Sprintf("go test ./recipes/internal/seeded -run %s -seed %d -seeds 1 -count 100 -failfast", function, p.seed)
+			t.Errorf("%s\nThe last steps:\n%s\nTo repeat: %s", w.complaint, steps, repeat)
+		}
+	})
+}
+
+// run lets the programs work while members are ill.
+func (w *world) run() {
+	working, stop := context.WithTimeout(w.ctx, w.workTime)
+	defer stop()
+	w.beginFaults()
+	w.spawn(&w.tasks, func() { w.operate(working, w.dice(operator)) })
+	for i := range w.programs {
+		p := &program{world: w, name: fmt.Sprint("p", i), first: i == 0}
+		p.client = w.newClient(p.name, w.members...)
+		w.spawn(&w.tasks, func() { p.run(working) })
+	}
+	for w.sleep(w.ctx, time.Second/4) && (working.Err() == nil || w.mayBeStuck()) {
+		w.step()
+	}
+	w.checkSessions()
+	w.checkProgress()
+	w.end()
+}
+
+// mayBeStuck reports whether the run must go on after workTime, until its last calls have finished or had time to.
+func (w *world) mayBeStuck() bool {
+	return w.isAvailable() && len(w.calls)+len(w.holds) > 0 && time.Since(w.began) < w.workTime+callBound+time.Second
+}
+
+// checkProgress finds a run that has tested nothing.
+func (w *world) checkProgress() {
+	if w.isAvailable() && w.finished == 0 {
+		w.complain("no call has succeeded")
+	}
+}

@@ -1,0 +1,72 @@
+package seeded
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/recipes"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 0, "the first seed")
+	seeds     = flag.Uint64("seeds", 56, "how many seeds to run")
+)
+
+// workload is the use of one recipe, with what the checkers remember of it.
+type workload interface {
+	// round does one piece of work, and checks what the recipe answers.
+	round(*worker)
+}
+
+// recipe is a workload with its name.
+type recipe struct {
+	name string
+	workload
+}
+
+// allRecipes returns new workloads.
+func allRecipes() []recipe {
+	return []recipe{
+		{"mutex", mutexes{{}}},
+		{"mutex-in-etcds-layout", mutexes{{EtcdLayout: true}}},
+		{"mutex-in-both-layouts", mutexes{{}, {BothLayouts: true}, {EtcdLayout: true, BothLayouts: true}}},
+		{"mutex-beside-etcds", mutexes{{EtcdLayout: true}, {BothLayouts: true}, {EtcdLayout: true, BothLayouts: true}}},
+		{"rwmutex", rwMutex{}},
+		{"lockall", lockAll{}},
+		{"runonce", new(runOnce)},
+		{"semaphore", semaphore{}},
+		{"election", election{}},
+		{"election-in-etcds-layout", election{recipes.ElectionOptions{EtcdLayout: true}}},
+		{"queue", new(queue)},
+		{"barrier", barrier{}},
+		{"latch", new(latches)},
+		{"doublebarrier", &doubleBarrier{working: map[int64][]*session{}}},
+	}
+}
+
+// TestRecipes runs every recipe. Consecutive seeds go through all combinations of recipe, store and illness.
+func TestRecipes(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		all := allRecipes()
+		r, rest := all[seed%uint64(len(all))], seed/uint64(len(all))
+		p := plan{
+			seed: seed, product: products[rest%2], illness: []illness{oneIll, manyIll}[rest/2%2], workload: r.workload,
+			programs: 3, workers: 2, pause: 3 * time.Second, workTime: 20 * time.Second,
+		}
+		t.Run(fmt.Sprintf("%s/%s/%s/%d", r.name, p.product, p.illness, seed), p.test)
+	}
+}
+
+// TestHandovers lets two programs share a mutex while one member lags. A waiter then has only the holder ahead, and
+// watches report the release of the holder's previous acquisition.
+func TestHandovers(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		p := plan{
+			seed: seed, product: products[seed%2], illness: oneLagging, workload: new(relock),
+			programs: 2, workers: 1, pause: time.Second, workTime: 6 * time.Second,
+		}
+		t.Run(fmt.Sprintf("%s/%d", p.product, seed), p.test)
+	}
+}
