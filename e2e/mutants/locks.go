@@ -1,5 +1,26 @@
 package main
 
+var (
+	everyRecipe = test{seededTest, "./recipes/internal/seeded", "TestRecipes"}
+	handovers   = test{seededTest, "./recipes/internal/seeded", "TestHandovers"}
+)
+
+// withReusedNames adds to edits that a session gives the name of a released attempt to its next one. That does no harm
+// until an event is taken for one of the present key.
+func withReusedNames(edits ...edit) []edit {
+	return append(edits,
+		edit{"recipes/session.go", `type Session struct {`, `type Session struct {
+	freeName atomic.Pointer[string]`},
+		edit{"recipes/remove.go", `	case !e.inDoubt():`, `	case !e.inDoubt():
+		if !earlier {
+			e.session.freeName.Store(new(e.attempt()))
+		}`},
+		edit{"recipes/names.go", `	return newAttemptID()`, `	if name := p.session.freeName.Swap(nil); name != nil {
+		return *name
+	}
+	return newAttemptID()`})
+}
+
 // locks are defects of the packages recipes and fence.
 var locks = []mutant{
 	mutate("locks/D1-place-by-lease", "two attempts of one session share a queue entry",
@@ -19,7 +40,7 @@ var locks = []mutant{
 		edit{"recipes/own.go", `e.watchKey(e.key, known)`, ``}),
 	mutate("locks/D5-watch-is-believed", "the end of a watch counts as the end of the waiter ahead",
 		test{unitTest, "./recipes", "TestD5BrokenWatchIsNeverSuccess"},
-		edit{"recipes/wait.go", `err != nil || gone && ahead.queued == 1 {`, `err != nil || gone || ahead != nil {`}),
+		edit{"recipes/wait.go", `w.awaitGone(ctx, *ahead); err != nil {`, `w.awaitGone(ctx, *ahead); err != nil || ahead != nil {`}),
 	mutate("locks/D6-no-mark", "a delayed enqueue takes effect after its attempt was cleaned up",
 		test{unitTest, "./recipes", "TestD6DelayedEnqueueCannotFollowItsCleanUp"},
 		edit{"recipes/entry.go", `append(t.when, absent(other))`, `t.when`}),
@@ -40,6 +61,25 @@ var locks = []mutant{
 	mutate("locks/another-epoch", "a session continues after a backup was restored",
 		test{unitTest, "./recipes", "TestChangedEpochEndsSessions"},
 		edit{"recipes/entry.go", `append(t.when, e.session.epoch.unchanged())`, `t.when`}),
+	mutate("locks/old-event-grants", "a waiter takes the lock when a watch reports a deletion of the holder's key name", handovers,
+		withReusedNames(
+			edit{"recipes/wait.go", `after(p.seen, resp.Events); mentions(news, p.key) || mentions(news, w.key) {`,
+				`resp.Events; mentions(news, p.key) && p.queued == 1 {
+			return errReadMore
+		} else if mentions(news, p.key) || mentions(news, w.key) {`},
+			edit{"recipes/wait.go", `err := w.awaitGone(ctx, *ahead); err != nil {`, `err := w.awaitGone(ctx, *ahead); err == errReadMore {
+			return nil
+		} else if err != nil {`})...),
+	mutate("locks/old-event-ends-hold", "the deletion of an earlier key with its name ends a hold", handovers,
+		withReusedNames(edit{"recipes/own.go", `after(e.revision, resp.Events)`, `resp.Events`})...),
+	mutate("locks/comparison-alone", "Verify sends only a comparison, which an etcd member answers from its own copy", everyRecipe,
+		edit{"recipes/txn.go", `if len(t.then)+len(t.otherwise) == 0 &&`, `if false &&`}),
+	mutate("locks/not-hedged", "renewals and releases wait for a member that hangs", everyRecipe,
+		edit{"recipes/hedge.go", `if !s.hasSeveralEndpoints() {`, `if true {`}),
+	mutate("locks/watch-stays-behind", "watches stay with a member that applies nothing", everyRecipe,
+		edit{"recipes/watch.go", `created.GetRevision() < s.settled.Load()`, `false`}),
+	mutate("locks/turn-at-frozen-member", "a free lock stays unused while its waiter's call is at a frozen member", everyRecipe,
+		edit{"recipes/wait.go", `clientv3.WithRequireLeader(ctx), w.session.requestTime())`, `ctx, time.Minute)`}),
 	mutate("fence/writer-after-reader", "a writer's token is admitted after a later reader's",
 		test{unitTest, "./recipes/fence", "TestMarkAdmits"},
 		edit{"recipes/fence/mark.go", `return notBefore(t, m.all)`, `return notBefore(t, m.write)`}),

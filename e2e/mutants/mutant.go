@@ -30,7 +30,9 @@ const (
 	simTest   = "sim"   // a whole cluster on a virtual clock, network and disk
 	modelTest = "model" // compares with a naive model or a second instance
 	crashTest = "crash" // crashes, lost and damaged bytes
-	unitTest  = "unit"
+	// Programs that use recipes, on a virtual clock, with members that are ill. A seed does not repeat exactly.
+	seededTest = "seeded"
+	unitTest   = "unit"
 )
 
 // edit replaces a text that occurs exactly once in a file of the module.

@@ -64,8 +64,11 @@ func (h hunter) run(t *trial.T, m mutant, timeout time.Duration) result {
 	t.Check(os.WriteFile(dir+"/overlay", trial.Must(json.Marshal(struct{ Replace map[string]string }{replace})), 0o600))
 	cmd := exec.CommandContext(t, "go", "test", "-json", "-vet=off", "-count=1", "-failfast", "-ldflags=-s -w", "-overlay", dir+"/overlay",
 		"-timeout", timeout.String(), "-run", "^"+m.Function+"$", m.Package)
-	if m.Kind == simTest {
+	switch m.Kind {
+	case simTest:
 		cmd.Args = append(cmd.Args, "-args", "-seeds", "300", "-once")
+	case seededTest:
+		cmd.Args = append(cmd.Args, "-args", "-seeds", "300")
 	}
 	cmd.Dir, cmd.Stderr = h.root, os.Stderr
 	events, err := cmd.Output()

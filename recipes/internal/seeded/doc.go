@@ -6,8 +6,8 @@
 // members share one true store. Each shows it with its own delay, and answers from its own copy what etcd or coordd
 // would answer from there.
 //
-// After every step, checkers compare what the programs were told with the true store. Half of the runs have at most
-// one ill member at a time. These also check that sessions keep their leases and that calls finish.
+// After every step, checkers compare what the programs were told with the true store. Runs with at most
+// one ill member at a time also check that sessions keep their leases and that calls finish.
 //
 // A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
 // or the member at which the round robin begins. So the command that a failure prints runs its seed many times.
