@@ -52,6 +52,26 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 		if err := s.pauseAfter(ctx, pause, err); err != nil {
 			return err
 		}
+		if pause > firstPause && unavailable(err) && !turnedAway(err) {
+			s.skipSilentMember(ctx)
+		}
+	}
+}
+
+// skipSilentMember lets the next request go to the endpoint after one that does not answer. The client's other requests
+// take turns at the endpoints too, and renewals have the same period as tries. So without this, each try of a request can
+// reach the same member.
+func (s *Session) skipSilentMember(ctx context.Context) {
+	if !s.hasSeveralEndpoints() {
+		return
+	}
+	for range s.client.Endpoints() {
+		probe, cancel := context.WithTimeout(ctx, s.hedgeDelay())
+		_, err := s.client.Get(probe, EpochKey, clientv3.WithCountOnly())
+		cancel()
+		if err != nil {
+			return
+		}
 	}
 }
 
