@@ -110,7 +110,7 @@ func TestReserveAndReleases(t *testing.T) {
 	checkChains(t, c, newClient(t, c.Endpoints()...))
 }
 
-// TestNoUserFillsTheStore lets users with a limit write much more than the quota, in several ways, at all members and with
+// TestNoUserFillsTheStore lets users with a limit write much more than the quota, in several ways, at all members, at an observer and with
 // many calls at once. Another user can still write.
 func TestNoUserFillsTheStore(t *testing.T) {
 	t.Parallel()
@@ -118,12 +118,13 @@ func TestNoUserFillsTheStore(t *testing.T) {
 	ctx := coordv1.WithReserve(within(t, 3*patience)) // it counts only for transactions
 	c := startCluster(t, 3, "--quota-backend-bytes", fmt.Sprint(quota))
 	root := newClient(t, c.Endpoints()...)
+	endpoints := append(c.Endpoints(), startObserver(t, c, "--quota-backend-bytes", fmt.Sprint(quota)).ClientURL)
 	// user creates a user who may write the keys that begin with the name.
 	user := func(name string) *clientv3.Client {
 		addUser(t, root, name, name, authpb.READWRITE)
 		_, err := coordv1.NewSpaceClient(root.ActiveConnection()).Limit(ctx, &coordv1.LimitRequest{Prefix: []byte(name), MaxBytes: new(int64(limit))})
 		must(t, err)
-		return login(t, name, name, c.Endpoints()...)
+		return login(t, name, name, endpoints...)
 	}
 	value := strings.Repeat("v", limit/2)
 	ways := []struct {

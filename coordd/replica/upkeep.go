@@ -16,7 +16,7 @@ func (r *Replica) connectTasks() {
 	own := upkeep.NewMember(r.Node, r.Store, r.Logger)
 	r.Quota.Member, r.Voters.Member, r.Comparer.Member = own, own, own
 	if r.Observes() {
-		r.Quota.Bytes = -1 // the members check theirs
+		r.Quota.Observe()
 	}
 	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
 	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }

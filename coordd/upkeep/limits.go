@@ -33,7 +33,7 @@ type recentWrites struct {
 // too. The decision does not depend on what other prefixes take. Only the member that gets a write can make it. The members
 // compact at different times, so their histories differ.
 func (q *Quota) CheckHistory(req proto.Message) error {
-	if q.Bytes < 0 {
+	if q.ofMembers() < 0 {
 		return nil
 	}
 	charges := map[*coordpb.Limit]int64{} // they count only if the whole request is admitted
@@ -64,7 +64,7 @@ func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 // equal share of half the quota.
 func (q *Quota) history(limit *coordpb.Limit) (bytes, most int64) {
 	bytes, prefixes := q.Store.ChargedHistory(limit.Prefix)
-	return bytes, min(limit.Bytes, q.Bytes) + q.Bytes/2/int64(max(prefixes, 1))
+	return bytes, min(limit.Bytes, q.ofMembers()) + q.ofMembers()/2/int64(max(prefixes, 1))
 }
 
 func (r *recentWrites) of(limit *coordpb.Limit) (bytes int64) {
@@ -117,7 +117,7 @@ func (q *Quota) fullestLimit() (fullest float64) {
 		if f.Limit.Bytes > 0 {
 			fullest = max(fullest, float64(f.Bytes)/float64(f.Limit.Bytes))
 		}
-		if f.Limit.Bytes > 0 && q.Bytes > 0 {
+		if f.Limit.Bytes > 0 && q.ofMembers() > 0 {
 			history, most := q.history(f.Limit)
 			fullest = max(fullest, float64(history)/float64(most))
 		}

@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -27,8 +28,16 @@ type Quota struct {
 	Member
 	Bytes int64 // negative: no limit
 
-	recent recentWrites
+	observed int64 // on an observer, its quota before Observe
+	recent   recentWrites
 }
+
+// Observe makes this the quota of an observer. The members check their stores, but they do not check the history of the writes
+// that an observer passes on. It does that itself, and takes its own quota for theirs.
+func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
+
+// ofMembers returns the quota that the history of prefixes and the reserve are parts of; negative: none.
+func (q *Quota) ofMembers() int64 { return cmp.Or(q.observed, q.Bytes) }
 
 // Allows reports whether the store has room for a request. Requests that take no space
 // always pass. If it returns false, call Raise.
@@ -39,10 +48,10 @@ func (q *Quota) Allows(req proto.Message) bool {
 
 // ReserveBytes returns how much history all users together may write from the reserve.
 func (q *Quota) ReserveBytes() int64 {
-	if q.Bytes < 0 { // other members may have a quota
+	if q.ofMembers() < 0 { // other members may have a quota
 		return DefaultQuotaBytes / reserveShare
 	}
-	return max(q.Bytes/reserveShare, minReserveBytes)
+	return max(q.ofMembers()/reserveShare, minReserveBytes)
 }
 
 // allows reports whether this many more bytes fit. Data that are not flushed yet first fill free

@@ -189,6 +189,20 @@ func TestHistoryOfOnePrefixStopsNoOther(t *testing.T) {
 	}
 }
 
+// TestObserverChecksHistory: members do not check the writes that an observer passes on.
+func TestObserverChecksHistory(t *testing.T) {
+	q, node := newQuota(t, 64<<10)
+	q.Observe()
+	node.mustApply(t, &coordpb.LimitRequest{Prefix: []byte("a"), Bytes: new(int64(50 << 10))})
+	again := &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 40<<10)}
+	for range 4 {
+		node.mustApply(t, again)
+	}
+	if err := q.CheckHistory(again); !errors.Is(err, kvcore.ErrLimit) || !q.Allows(again) {
+		t.Errorf("the history: %v, and the store has room: %t; want ErrLimit and room", err, q.Allows(again))
+	}
+}
+
 // TestBurstsAreNoWayAroundALimit offers many writes before the first is applied. Most of them must wait.
 func TestBurstsAreNoWayAroundALimit(t *testing.T) {
 	const quota, value = 128 << 20, 100 << 10
