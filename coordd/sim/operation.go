@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // operation is a kind of client operation.
@@ -88,14 +89,20 @@ func (c *client) compareAndPut(p *process) {
 	})
 }
 
-// move writes up to two keys and reads all keys in one transaction.
+// move writes up to two keys and reads all keys in one transaction. Some of these use the reserve, so that members have loans.
 func (c *client) move(p *process) {
 	tag := c.tag()
 	ops := []*pb.RequestOp{putOp([]byte("k00"), tag), {Request: &pb.RequestOp_RequestRange{RequestRange: everything(false)}}}
 	if c.world.config.keys > 1 {
 		ops = append(ops, putOp([]byte("k01"), tag))
 	}
-	c.write(p, tag, &pb.TxnRequest{Success: ops})
+	var req proto.Message = &pb.TxnRequest{Success: ops}
+	if c.world.truth.model.Revision%4 == 0 {
+		wrapped, err := coordpb.OnBehalf("", 0, req)
+		c.world.require(err == nil, "encode a transaction: %v", err)
+		req = &coordpb.ReserveRequest{Request: wrapped, HistoryBytes: 1 << 40, HistoryFull: true}
+	}
+	c.write(p, tag, req)
 }
 
 func putOp(key []byte, value string) *pb.RequestOp {
