@@ -105,7 +105,7 @@ func (s *Session) returnInterrupted(ctx context.Context) {
 // it has failed too often.
 func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 	held, err = d.move(coordv1.WithReserve(ctx))
-	if !noRoom(err) || d.hasFailed() {
+	if !coordv1.LacksSpace(err) || d.hasFailed() {
 		return held, err
 	}
 	if held, err = d.entry.remove(ctx); err == nil {

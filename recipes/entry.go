@@ -10,6 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // entry is one attempt's key in the store, with its related keys. The key is a place in a queue or a grant. Its create
@@ -144,10 +146,10 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 
 // answered counts the end of a creation, unless err leaves open whether the store will still apply it.
 func (e *entry) answered(err error) {
-	if err == nil || refused(err) || noRoom(err) {
+	if err == nil || refused(err) || coordv1.LacksSpace(err) {
 		e.unanswered--
 	}
-	e.unsure = e.unsure || noRoom(err)
+	e.unsure = e.unsure || coordv1.LacksSpace(err)
 }
 
 // mayExist reports whether the store has e's key, or may get it.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -92,16 +91,6 @@ func refused(err error) bool {
 // turnedAway reports whether a member refused a request that another member, or the same one later, may accept.
 func turnedAway(err error) bool {
 	return errors.Is(err, rpctypes.ErrTooManyRequests) || errors.Is(err, rpctypes.ErrNoLeader)
-}
-
-// noRoom reports whether the store is full, or a prefix has reached its limit. The store does not apply the request
-// later, and it still accepts deletions.
-func noRoom(err error) bool {
-	answer, ok := errors.AsType[interface {
-		error
-		GRPCStatus() *status.Status
-	}](err)
-	return errors.Is(err, rpctypes.ErrNoSpace) || ok && strings.HasPrefix(answer.GRPCStatus().Message(), "coordd: the prefix ")
 }
 
 // unavailable reports whether no healthy member has answered a request.

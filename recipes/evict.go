@@ -64,7 +64,7 @@ func breakPlace(ctx context.Context, send sender, key string, revision int64, by
 	_, _, _, hears := splitKey(key)
 	if err == nil && hears && p.State == Holding {
 		err = askToRelease(ctx, send, p, by)
-		if errors.Is(err, rpctypes.ErrPermissionDenied) || noRoom(err) {
+		if errors.Is(err, rpctypes.ErrPermissionDenied) || coordv1.LacksSpace(err) {
 			err = nil
 		}
 	}
@@ -146,7 +146,7 @@ func removePlace(ctx context.Context, send sender, p Place, mark string) (held b
 	}
 	there := []clientv3.Cmp{createdAt(p.Key, p.Revision)}
 	resp, err := send(coordv1.WithReserve(ctx), transaction{when: there, then: all})
-	if noRoom(err) { // etcd may have applied the request nevertheless, so a place that is gone now has existed
+	if coordv1.LacksSpace(err) { // etcd may have applied the request nevertheless, so a place that is gone now has existed
 		_, err = send(ctx, transaction{when: there, then: deletes})
 		if !errors.Is(err, rpctypes.ErrPermissionDenied) {
 			return err == nil, err

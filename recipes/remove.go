@@ -44,7 +44,7 @@ func (e *entry) commitRemoval(ctx context.Context, t transaction) (resp *clientv
 	marked := t
 	marked.then = append(slices.Clip(t.then), e.session.put(e.mark(), ""))
 	resp, earlier, err = e.sendRemoval(coordv1.WithReserve(ctx), marked)
-	if !noRoom(err) {
+	if !coordv1.LacksSpace(err) {
 		if err == nil && resp.Succeeded {
 			e.unmarked.Store(false)
 		}

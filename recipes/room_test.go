@@ -184,7 +184,7 @@ func TestRefusedLocksLeaveNothing(t *testing.T) {
 		h, err := NewMutex(f.session, fmt.Sprint(i), nil).Lock(t.Context())
 		if i < fit && err == nil {
 			holds = append(holds, h)
-		} else if i < fit || !noRoom(err) {
+		} else if i < fit || !coordv1.LacksSpace(err) {
 			t.Fatalf("lock %d: %v", i, err)
 		}
 	}
@@ -202,7 +202,7 @@ func TestFullQueueIsEmptied(t *testing.T) {
 	for what, f := range map[string]*fixture{"keys": limitedFixture(t, 10, 0), "bytes": limitedFixture(t, 0, 3000)} {
 		queue, items := NewQueue(f.session, "mails", nil), 0
 		for ; ; items++ {
-			if _, err := queue.Put(t.Context(), []byte(strings.Repeat("m", 100))); noRoom(err) {
+			if _, err := queue.Put(t.Context(), []byte(strings.Repeat("m", 100))); coordv1.LacksSpace(err) {
 				break
 			} else if err != nil {
 				t.Fatal(err)

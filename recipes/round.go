@@ -225,7 +225,7 @@ func (r *Round) exit(ctx context.Context) (last bool, err error) {
 // full, so that a late enter finds the round over. A full round accepts no late enter; if the party is in, the others
 // see it leave.
 func (r *Round) withdraw(ctx context.Context) error {
-	if _, err := r.end(ctx, roundBroken, r.notFull()); err != nil && !noRoom(err) { // a full store refuses a late enter too
+	if _, err := r.end(ctx, roundBroken, r.notFull()); err != nil && !coordv1.LacksSpace(err) { // a full store refuses a late enter too
 		return err
 	}
 	_, err := r.exit(ctx)

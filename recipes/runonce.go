@@ -167,7 +167,7 @@ func (e *entry) recordRun(ctx context.Context, scheduled time.Time) error {
 	if refusal == nil && !stored {
 		return e.lost()
 	}
-	if !noRoom(refusal) {
+	if !coordv1.LacksSpace(refusal) {
 		return refusal
 	}
 	thisRun := clientv3.Compare(clientv3.Value(e.path+begunKey), "=", text)

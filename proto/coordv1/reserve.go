@@ -25,7 +25,7 @@ func WithReserve(ctx context.Context) context.Context {
 }
 
 // LacksSpace reports whether err says that a full store or the limit of a prefix has refused a write. etcd may have applied
-// the write that made it full.
+// the write that made it full, but no store applies the write later.
 func LacksSpace(err error) bool {
 	type answer interface {
 		error
