@@ -57,7 +57,8 @@ func (s *watchStream) handle(r *pb.WatchRequest) ([]*pb.WatchResponse, error) {
 // reportsProgress reports whether all watches are at the member's revision. Otherwise a request for progress gets no
 // answer.
 func (s *watchStream) reportsProgress() bool {
-	return len(s.watches) > 0 && !slices.ContainsFunc(s.watches, func(w *watch) bool { return w.unsynced || w.options.StartRevision > s.applied })
+	elsewhere := func(w *watch) bool { return w.unsynced || w.options.StartRevision > s.applied }
+	return len(s.watches) > 0 && !slices.ContainsFunc(s.watches, elsewhere)
 }
 
 func (s *watchStream) create(r *pb.WatchCreateRequest) (id int64) {
