@@ -52,7 +52,7 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 		if err := s.pauseAfter(ctx, pause, err); err != nil {
 			return err
 		}
-		if pause > firstPause && unavailable(err) && !turnedAway(err) {
+		if pause > firstPause && !turnedAway(err) {
 			s.skipSilentMember(ctx)
 		}
 	}

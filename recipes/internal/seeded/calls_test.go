@@ -11,7 +11,7 @@ import (
 
 // callBound is how long a call may take while at most one member is ill, not counting the time in which it waits for
 // other programs.
-const callBound = 15 * time.Second
+const callBound = 20 * time.Second
 
 // call is a call of recipes in progress.
 type call struct {

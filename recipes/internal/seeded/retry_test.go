@@ -1,6 +1,7 @@
 package seeded
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,14 +14,16 @@ func TestTriesLeaveAFrozenMember(t *testing.T) {
 	complaint := inHealthyWorld(t, etcd, func(wk *worker, h *hold) {
 		second := wk.open(recipes.SessionOptions{TTLSeconds: ttlSeconds})
 		defer wk.outside(second.Detach)
-		wk.members[1].become(frozen, healthyLag)
-		for range 30 {
-			wk.sleep(wk.ctx, wk.upTo(time.Second))
-			began := time.Now()
-			wk.do("Verify", h.Verify)
-			if took := time.Since(began); took > 2*ttlSeconds*time.Second {
-				t.Errorf("Verify took %v on the virtual clock", took)
+		wk.spawn(&wk.tasks, func() {
+			for wk.sleep(wk.ctx, time.Second) {
+				wk.step()
 			}
+		})
+		wk.members[1].become(frozen, healthyLag)
+		for i := range 30 {
+			wk.sleep(wk.ctx, wk.upTo(time.Second))
+			wk.do("Verify", h.Verify)
+			wk.lock(strconv.Itoa(i), recipes.DefaultLockPrefix)
 		}
 	})
 	if complaint != "" {

@@ -28,7 +28,14 @@ func (r *runOnce) round(wk *worker) {
 		})
 		return nil
 	}
-	err := wk.wait("RunOnce", wk.isHeld, func(ctx context.Context) (err error) {
+	// The checkers see a hold only once its job begins, which takes several requests. So changes of the store count too.
+	revision := wk.store.Revision
+	busy := func() bool {
+		before := revision
+		revision = wk.store.Revision
+		return wk.isHeld() || revision != before
+	}
+	err := wk.wait("RunOnce", busy, func(ctx context.Context) (err error) {
 		ran, err = recipes.NewMutex(wk.session.Session, "it", nil).RunOnce(ctx, due, job)
 		return err
 	})
