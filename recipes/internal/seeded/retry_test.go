@@ -30,3 +30,24 @@ func TestTriesLeaveAFrozenMember(t *testing.T) {
 		t.Error(complaint)
 	}
 }
+
+// TestWaiterLeavesAFrozenMember lets a waiter ask coordd for its turn, sooner or later at the member that is frozen.
+func TestWaiterLeavesAFrozenMember(t *testing.T) {
+	complaint := inHealthyWorld(t, coordd, func(wk *worker, h *hold) {
+		wk.members[1].become(frozen, healthyLag)
+		for i := 0; i < 40 && h != nil; i++ {
+			former := h
+			wk.spawn(&wk.tasks, func() {
+				wk.sleep(wk.ctx, wk.upTo(2*time.Second)+2*time.Second)
+				wk.do("Unlock", former.Unlock)
+			})
+			h = nil
+			if given := wk.lock("it", recipes.DefaultLockPrefix); given != nil {
+				h = wk.granted(given)
+			}
+		}
+	})
+	if complaint != "" {
+		t.Error(complaint)
+	}
+}

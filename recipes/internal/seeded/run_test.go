@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var traceLines = flag.Int("trace", 60, "how many of the last steps a failure prints")
+var traceLines = flag.Int("steps", 60, "how many of the last steps a failure prints")
 
 // plan describes a run.
 type plan struct {
