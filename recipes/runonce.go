@@ -135,8 +135,8 @@ func (e *entry) beginRun(ctx context.Context, r runs, scheduled time.Time) error
 		puts = append(puts, clientv3.OpPut(ran, timeText(r.last)))
 	}
 	when := []clientv3.Cmp{e.guard(), modifiedAt(ran, r.ran.GetModRevision()), modifiedAt(begun, r.begun.GetModRevision())}
-	resp, err := e.session.transact(ctx, when, puts, nil)
-	if err == nil && !resp.Succeeded { // while the lock is held, an earlier try has changed the record
+	applied, err := e.session.applyHedged(ctx, when, puts...)
+	if err == nil && !applied { // while the lock is held, an earlier try has changed the record
 		_, err = e.read(ctx)
 	}
 	return err
@@ -163,7 +163,7 @@ func (h *Hold) SetLastRun(ctx context.Context, scheduled time.Time) error {
 func (e *entry) recordRun(ctx context.Context, scheduled time.Time) error {
 	text := timeText(scheduled)
 	move := append(deletePrefixes(e.path+ranKey+"/"), clientv3.OpPut(e.path+ranKey, text))
-	stored, refusal := e.session.finishIf(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, move...)
+	stored, refusal := e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, move...)
 	if refusal == nil && !stored {
 		return e.lost()
 	}
@@ -171,7 +171,7 @@ func (e *entry) recordRun(ctx context.Context, scheduled time.Time) error {
 		return refusal
 	}
 	thisRun := clientv3.Compare(clientv3.Value(e.path+begunKey), "=", text)
-	stored, err := e.session.finishIf(ctx, []clientv3.Cmp{e.guard(), thisRun}, clientv3.OpDelete(e.path+unfinishedKey))
+	stored, err := e.session.applyHedged(ctx, []clientv3.Cmp{e.guard(), thisRun}, clientv3.OpDelete(e.path+unfinishedKey))
 	if stored || err != nil {
 		return err
 	}

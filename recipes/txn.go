@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -21,6 +22,11 @@ func (t transaction) commit(ctx context.Context, kv clientv3.KV) (*clientv3.TxnR
 		t.then = []clientv3.Op{clientv3.OpGet(string(t.when[0].KeyBytes()), clientv3.WithCountOnly())}
 	}
 	return kv.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
+}
+
+func (t transaction) onlyReads() bool {
+	writes := func(op clientv3.Op) bool { return !op.IsGet() }
+	return !slices.ContainsFunc(t.then, writes) && !slices.ContainsFunc(t.otherwise, writes)
 }
 
 // sender commits transactions for a call that also works without a session: sendOnce or Session.sendUntilAnswered.
@@ -56,8 +62,14 @@ func (s *Session) hedgedGet(ctx context.Context, key string, opts ...clientv3.Op
 
 // transact commits a transaction that is safe to repeat, until it is answered.
 func (s *Session) transact(ctx context.Context, when []clientv3.Cmp, then, otherwise []clientv3.Op) (resp *clientv3.TxnResponse, err error) {
+	t := transaction{when, then, otherwise}
+	send := func(ctx context.Context, _ bool) (*clientv3.TxnResponse, error) { return t.commit(ctx, s.client) }
 	err = s.retry(ctx, func(ctx context.Context) (err error) {
-		resp, err = transaction{when, then, otherwise}.commit(ctx, s.client)
+		if t.onlyReads() {
+			resp, err = hedgeUpTo(ctx, s, 2, send)
+		} else {
+			resp, err = send(ctx, true)
+		}
 		return err
 	})
 	return resp, err
@@ -69,8 +81,8 @@ func (s *Session) applyIf(ctx context.Context, when clientv3.Cmp, then ...client
 	return err == nil && resp.Succeeded, err
 }
 
-// finishIf is applyIf for a step that finishes work: its tries are hedged.
-func (s *Session) finishIf(ctx context.Context, when []clientv3.Cmp, then ...clientv3.Op) (applied bool, err error) {
+// applyHedged is applyIf with hedged tries, and several conditions.
+func (s *Session) applyHedged(ctx context.Context, when []clientv3.Cmp, then ...clientv3.Op) (applied bool, err error) {
 	err = s.retry(ctx, func(ctx context.Context) error {
 		resp, err := s.hedged(ctx, transaction{when: when, then: then})
 		applied = err == nil && resp.Succeeded
