@@ -57,7 +57,7 @@ func (s *Server) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r ac
 		return err
 	}
 	h := holder{stream: stream, resumed: r.GetSession() != 0}
-	ctx, cancel := s.untilStalledAnd(stream.Context(), h.mustMove)
+	ctx, cancel := s.untilStalledAnd(stream.Context(), func() bool { return h.mustMove(&s.stall) })
 	defer cancel()
 	client, leases := s.clientFor(ctx)
 	defer client.Close()
@@ -86,8 +86,11 @@ func (s *Server) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r ac
 }
 
 // mustMove reports whether the caller must leave a member that has stalled. A waiter leaves at once. A holder stays for half
-// of its TTL: all members may lack a leader, and not every caller can resume.
-func (h *holder) mustMove() bool { return !h.holds.Load() || h.session.Remaining() < h.ttl/2 }
+// of its TTL: all members may lack a leader, and not every caller can resume. It leaves then even if the leader still
+// renews its session, because a member that applies nothing would not see that the hold was broken.
+func (h *holder) mustMove(stall *stall) bool {
+	return !h.holds.Load() || h.session.Remaining() < h.ttl/2 || time.Duration(stall.stuckFor.Load()) > h.ttl/2
+}
 
 // checkAcquisition refuses what recipes would refuse, before a session is created.
 func (s *Server) checkAcquisition(ctx context.Context, r acquisition) (*recipes.SessionOptions, error) {

@@ -22,8 +22,9 @@ type stall struct {
 	node follower
 
 	// As of the last check.
-	leaderless atomic.Bool // the member reaches no leader
-	stuck      atomic.Bool // it applies nothing although entries are committed, for example because its disk hangs
+	leaderless atomic.Bool  // the member reaches no leader
+	stuck      atomic.Bool  // it applies nothing although entries are committed, for example because its disk hangs
+	stuckFor   atomic.Int64 // for how long, as a time.Duration
 
 	// Owned by Server.tellChanges.
 	leaderlessSince, stuckSince onset
@@ -41,7 +42,9 @@ type follower interface {
 func (s *stall) check(now time.Time, timeout time.Duration) {
 	applied := s.node.Status().Applied
 	s.leaderless.Store(s.leaderlessSince.lasted(!s.node.ReachesLeader(), now) >= timeout)
-	s.stuck.Store(s.stuckSince.lasted(s.node.Lag().Behind && applied == s.applied, now) >= timeout)
+	stuckFor := s.stuckSince.lasted(s.node.Lag().Behind && applied == s.applied, now)
+	s.stuckFor.Store(int64(stuckFor))
+	s.stuck.Store(stuckFor >= timeout)
 	s.applied = applied
 }
 

@@ -85,6 +85,19 @@ func waitInMember(t *trial.T, client *clientv3.Client, name string) outcome {
 	})
 }
 
+// leaveMember holds a lock of coord.v1. An ill member would not see that it is broken, so it must end the stream.
+func leaveMember(t *trial.T, client *clientv3.Client, name string) outcome {
+	request := &coordv1.LockRequest{Name: name, TtlSeconds: *ttlSeconds}
+	holder := trial.Must(coordv1.NewLocksClient(client.ActiveConnection()).Acquire(t, request))
+	for trial.Must(holder.Recv()).GetGranted() == nil {
+	}
+	return begin(t, func(t *trial.T) {
+		if err := endOf(holder.Recv); status.Code(err) != codes.Unavailable && status.Code(err) != codes.Aborted {
+			t.Fatalf("the stream ended with %v, want Unavailable, or Aborted at the end of the session", err)
+		}
+	})
+}
+
 // waitForTurn waits in a queue that never moves. An ill member must return without a turn.
 func waitForTurn(t *trial.T, client *clientv3.Client, name string) outcome {
 	queue := "queue/" + name + "/"

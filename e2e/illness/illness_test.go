@@ -135,6 +135,7 @@ func play(t *trial.T, r *rig, leads bool, ill illness) error {
 		go keepWriting(t, client)
 		checks = append(checks,
 			check{"coord.v1 waiter", m, true, waitInMember(t, client, m.Name)},
+			check{"coord.v1 holder that must leave", m, true, leaveMember(t, client, m.Name+"-holder")},
 			check{"waiter for a turn", m, true, waitForTurn(t, client, m.Name)})
 	}
 	for phase := range phases {
