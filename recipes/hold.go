@@ -186,7 +186,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		err = e.lost()
 	} else if err != nil && !errors.Is(err, ErrLost) {
 		h.removeLater(h.remove)
-		return fmt.Errorf("recipes: unlock %s %w: %w", e.path, errUnconfirmed, err)
+		return fmt.Errorf("recipes: unlock %s is not confirmed: %w", e.path, err)
 	}
 	h.released, h.result = true, err
 	if e.mayReturn() {
@@ -194,9 +194,6 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	}
 	return h.result
 }
-
-// errUnconfirmed is in the error of a release that the store has not confirmed.
-var errUnconfirmed = errors.New("is not confirmed")
 
 // finish releases a hold whose work has returned, even if ctx has ended. lost is why ownership ended before that.
 func (h *Hold) finish(ctx context.Context) (lost, unconfirmed error) {
@@ -207,7 +204,7 @@ func (h *Hold) finish(ctx context.Context) (lost, unconfirmed error) {
 	case lost != nil:
 		return lost, nil
 	case errors.Is(err, ErrSessionExpired): // while Unlock waited, so the work had the hold to its end
-		return nil, fmt.Errorf("recipes: unlock %s %w: %w", h.entry.path, errUnconfirmed, ErrSessionExpired)
+		return nil, fmt.Errorf("recipes: unlock %s is not confirmed: %w", h.entry.path, ErrSessionExpired)
 	case errors.Is(err, ErrLost):
 		return err, nil
 	default:

@@ -79,31 +79,37 @@ func TestRunIsRecordedAfterAnOutage(t *testing.T) {
 	}
 }
 
-func TestRunDoesNotRepeatFinishedWork(t *testing.T) {
-	for what, c := range map[string]struct {
-		inside func(*coordtest.Client)
-		after  func(*recipes.Session)
-		fails  bool
-	}{
-		"it closes its session":          {func(*coordtest.Client) {}, func(s *recipes.Session) { s.Close() }, false},
-		"the release is never confirmed": {func(c *coordtest.Client) { c.Partition() }, func(*recipes.Session) {}, true},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			client, runs := coordtest.Start(t).NewClient(t), 0
-			err := recipes.Run(t.Context(), client.Client, nil, func(ctx context.Context, s *recipes.Session) error {
-				if runs++; runs > 1 {
-					return errors.New("again")
-				}
-				defer client.Heal()
-				defer c.after(s)
-				return recipes.NewMutex(s, "invoice", nil).WithHold(ctx, func(context.Context, *recipes.Hold) error {
-					c.inside(client)
-					return nil
-				})
-			})
-			if runs != 1 || (err != nil) != c.fails || errors.Is(err, recipes.ErrLost) {
-				t.Errorf("%s: the work ran %d times, and Run returned %v", what, runs, err)
+func TestRunDoesNotRepeatWorkThatClosesItsSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		runs := 0
+		err := recipes.Run(t.Context(), coordtest.Start(t).NewClient(t).Client, nil, func(ctx context.Context, s *recipes.Session) error {
+			if runs++; runs > 1 {
+				return errors.New("again")
 			}
+			defer s.Close()
+			return recipes.NewMutex(s, "invoice", nil).WithHold(ctx, func(context.Context, *recipes.Hold) error { return nil })
 		})
-	}
+		if err != nil {
+			t.Errorf("the work ran %d times, and Run returned %v", runs, err)
+		}
+	})
+}
+
+// An outage begins during a release, and outlasts the session. The worker starts again afterwards.
+func TestRunContinuesAfterAnOutageDuringARelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, runs := coordtest.Start(t).NewClient(t), 0
+		err := recipes.Run(t.Context(), client.Client, nil, func(ctx context.Context, s *recipes.Session) error {
+			return recipes.NewMutex(s, "invoice", nil).WithHold(ctx, func(context.Context, *recipes.Hold) error {
+				if runs++; runs == 1 {
+					client.Partition()
+					time.AfterFunc(time.Minute, client.Heal)
+				}
+				return nil
+			})
+		})
+		if runs != 2 || err != nil {
+			t.Errorf("the work ran %d times, want 2; Run returned %v", runs, err)
+		}
+	})
 }

@@ -15,8 +15,8 @@ import (
 // All functions that run another function follow one rule: what it returns counts only if nothing was lost, because a
 // loss stops it in the middle, with any error. Mutex.Do and its kind return the loss, joined with the function's error.
 // Run and Election.RunForever start again. For Run, a loss is the end of the session, unless f has closed it, or an error
-// of f that is ErrLost. So a Mutex.Do or an Election.RunForever within f starts again after each loss. Work that has
-// finished under its lock does not, even if the store never confirms the release.
+// of f that is ErrLost. So a Mutex.Do or an Election.RunForever within f starts again after each loss. That includes a
+// session that ends while a release waits for the store, so work that must not be repeated needs Mutex.RunOnce.
 func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func(context.Context, *Session) error) error {
 	if _, err := prepareSession(client, o, localClock()); err != nil {
 		return err
@@ -48,8 +48,6 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 	unconfirmed := s.Close()
 	switch {
 	case errors.Is(ended, ErrSessionClosed) && (!errors.Is(err, ErrLost) || errors.Is(err, ErrSessionClosed)): // by f
-		return false, err
-	case errors.Is(err, errUnconfirmed) && !errors.Is(err, ErrLost): // the work was done
 		return false, err
 	case ended != nil && !errors.Is(ended, ErrSessionClosed):
 		return true, err
