@@ -80,7 +80,7 @@ func barrierWaitCommand(f *pflag.FlagSet) command {
 // atOnce returns the run of a command that calls f with an owner, within the command timeout.
 func atOnce(f func(request) error) func(request) error {
 	return func(r request) error {
-		return r.owning(barrierTTLSeconds, func(r request) error {
+		return r.holdingNothing().owning(barrierTTLSeconds, func(r request) error {
 			return barrierError(r.await(0, "", func(r request) error { return r.timed(f) }))
 		})
 	}
@@ -100,7 +100,7 @@ func waiting(f *pflag.FlagSet, late string, wait func(request) error) func(reque
 
 // atBarrier is await with an owner, and with the exit codes of barriers.
 func (r request) atBarrier(timeout time.Duration, late string, f func(request) error) error {
-	return r.holding(barrierTTLSeconds, func(r request) error { return barrierError(r.await(timeout, late, f)) })
+	return r.holdingNothing().holding(barrierTTLSeconds, func(r request) error { return barrierError(r.await(timeout, late, f)) })
 }
 
 // barrierError adds the exit code to the error of a broken barrier.

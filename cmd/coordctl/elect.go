@@ -1,11 +1,15 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -40,7 +44,7 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 			case len(r.args) == 2 && *listen:
 				return badArguments("proposal given but -l is set")
 			case *listen:
-				return r.follow(func(r request) error { return observeLeaders(r, &options) })
+				return r.atHealthyMember().follow(func(r request) error { return observeLeaders(r, &options) })
 			}
 			return r.holding(electTTL, func(r request) error {
 				defer r.untilInterrupted()()
@@ -57,17 +61,28 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 	}
 }
 
-// observeLeaders prints each new leader.
+// observeLeaders prints each new leader. With several endpoints it uses a session, which leaves a member that is ill.
 func observeLeaders(r request, options *recipes.ElectionOptions) error {
-	watching := recipes.AttachSession(r.ctx, r.Client, clientv3.NoLease)
-	defer watching.Close()
-	for state, err := range recipes.NewElection(watching, r.args[0], options).Observe(r.ctx) {
-		if err == nil && state.KV != nil {
-			err = r.print(rangeResult(&pb.RangeResponse{Header: state.Header, Kvs: []*mvccpb.KeyValue{state.KV}}))
+	var last *mvccpb.KeyValue // a new session begins with the leader that is known already
+	observe := func(ctx context.Context, s *recipes.Session) error {
+		for state, err := range recipes.NewElection(s, r.args[0], options).Observe(ctx) {
+			if err == nil && state.KV != nil && !proto.Equal(state.KV, last) {
+				last = state.KV
+				err = r.print(rangeResult(&pb.RangeResponse{Header: state.Header, Kvs: []*mvccpb.KeyValue{state.KV}}))
+			}
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil {
+		return nil
+	}
+	if len(r.endpoints) > 1 {
+		r.SetEndpoints(r.endpoints...)
+		if err := recipes.Run(r.ctx, r.Client, nil, observe); !coordv1.LacksSpace(err) {
 			return err
 		}
 	}
-	return nil
+	watching := recipes.AttachSession(r.ctx, r.Client, clientv3.NoLease)
+	defer watching.Close()
+	return observe(r.ctx, watching)
 }

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -26,11 +28,27 @@ func (r request) owning(ttlSeconds int64, f func(request) error) error {
 	return r.atHealthyMember().connect(r.endpoints, func(r request) (err error) {
 		ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
 		defer cancel()
-		if r.owner, err = recipes.NewSession(ctx, r.Client, &recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {
+		if r.owner, err = r.openSession(ctx, &recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {
 			return err
 		}
 		return cmp.Or(f(r), r.owner.Close())
 	})
+}
+
+// holdingNothing returns a request for a command that reads or ends what others hold. It works without a lease.
+func (r request) holdingNothing() request {
+	r.holdsNothing = true
+	return r
+}
+
+// openSession returns the command's session. A full etcd grants no lease: then a command that holds nothing gets a session
+// without one.
+func (r request) openSession(ctx context.Context, o *recipes.SessionOptions) (*recipes.Session, error) {
+	s, err := recipes.NewSession(ctx, r.Client, o)
+	if r.holdsNothing && coordv1.LacksSpace(err) {
+		return recipes.AttachSession(r.ctx, r.Client, clientv3.NoLease), nil
+	}
+	return s, err
 }
 
 func checkTTL(seconds int64) error {

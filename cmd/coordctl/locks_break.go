@@ -44,9 +44,10 @@ func locksBreakCommand(f *pflag.FlagSet) command {
 a lock delay. With KEY, as coordctl locks -w json shows it, only that holder or waiter is removed. NAME includes a
 client whose state is unknown. A plain key that blocks the lock is never deleted.
 
-A running holder notices at once, because its Hold.Context ends; coordctl run kills its command. A holder that is
-disconnected or frozen does not notice, and may still write when it continues. Resources that check fencing tokens refuse
-such writes. For other resources, make sure that the holder has ended before you break its lock.
+A running holder notices at once, or up to about two TTLs later while a member is ill: its Hold.Context ends, and coordctl
+run kills its command. A holder that is disconnected or frozen does not notice, and may still write when it continues.
+Resources that check fencing tokens refuse such writes. For other resources, make sure that the holder has ended before you
+break its lock.
 
 On a terminal, coordctl asks for confirmation; elsewhere it needs --force. The exit code is 1 if nothing was broken, and
 128 if NAME exists in several kinds and --kind is missing.`,
@@ -139,7 +140,7 @@ func (a *action) pick(r request, target string) (found listing, err error) {
 // apply returns the places that it has changed. It skips those that have gone in the meantime.
 func (a *action) apply(r request, places []recipes.Place) ([]recipes.Place, error) {
 	changed := []recipes.Place{}
-	as, err := recipes.NewSession(r.ctx, r.Client, &recipes.SessionOptions{Identity: operator()})
+	as, err := r.holdingNothing().openSession(r.ctx, &recipes.SessionOptions{Identity: operator()})
 	if err != nil {
 		return changed, err
 	}

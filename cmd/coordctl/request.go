@@ -27,6 +27,7 @@ type request struct {
 	args             []string
 	stdout, stderr   io.Writer
 	needsHealthy     bool // see atHealthyMember
+	holdsNothing     bool // see holdingNothing
 }
 
 func (s *session) newRequest(cmd *cobra.Command, args []string) request {
