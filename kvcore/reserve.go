@@ -35,6 +35,10 @@ const (
 	// The most that one write may put. An item of a queue fits, with the keys of its claim.
 	maxReservePuts  = 16
 	maxReserveBytes = 1<<20 + 64<<10
+
+	// Consumers of a queue write until they are refused, and without users they have the same share as the operator. So this
+	// part of the history is not for writes with a lease, such as claims. Brakes and records have none.
+	brakesShare = 4
 )
 
 // loansKey, in bucket meta, holds all loans. The store then needs format 3.
@@ -171,10 +175,19 @@ func (s *Store) borrow(r *coordpb.ReserveRequest, write []proto.Message) error {
 			wanted = append(wanted, &coordpb.Loan{User: r.Request.User, Prefix: prefix, Bytes: size + index.RecordBytes(len(key), 0), Revision: s.txn.Main})
 		}
 	}
-	if len(wanted) > 0 && !s.lend(wanted, r.HistoryBytes) {
+	historyBytes := r.HistoryBytes
+	if slices.ContainsFunc(write, isLeasedPut) {
+		historyBytes -= historyBytes / brakesShare
+	}
+	if len(wanted) > 0 && !s.lend(wanted, historyBytes) {
 		return refusal
 	}
 	return nil
+}
+
+func isLeasedPut(op proto.Message) bool {
+	put, ok := op.(*pb.PutRequest)
+	return ok && put.Lease != 0
 }
 
 // lend grants all of the loans, or none.

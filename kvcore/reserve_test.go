@@ -208,3 +208,18 @@ func TestReserveWorksOffAQueue(t *testing.T) {
 		l.want(nil, &pb.TxnRequest{Success: []*pb.RequestOp{deleteOf(item, ""), deleteOf(claim, ""), deleteOf(holder, "")}})
 	}
 }
+
+// Without users and limits, all writes have one share. Consumers that use it up leave room for a brake.
+func TestConsumersLeaveRoomForBrakes(t *testing.T) {
+	l := &lender{openMemory(t), t}
+	l.want(nil, &pb.LeaseGrantRequest{ID: 7, TTL: 60})
+	l.want(nil, noSpace(pb.AlarmRequest_ACTIVATE))
+	claim := putOf("claim", 1000)
+	claim.GetRequestPut().Lease = 7
+	for claims := 0; l.apply(fromReserve("", claim)) == nil; claims++ {
+		if claims > 10_000 {
+			t.Fatal("the reserve has no end")
+		}
+	}
+	l.want(nil, fromReserve("", putOf("pause", 1000)))
+}

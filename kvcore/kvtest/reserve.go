@@ -48,6 +48,9 @@ func (m *Model) applyReserve(term uint64, r *coordpb.ReserveRequest) proto.Messa
 	}
 	for b := range wanted {
 		left := r.HistoryBytes
+		if putsWithLease(req.(*pb.TxnRequest), response.(*pb.TxnResponse)) {
+			left -= left / 4
+		}
 		for other, loan := range loans {
 			for _, counts := range []bool{true, other.User == b.User, other.Prefix == b.Prefix} {
 				if counts {
@@ -61,6 +64,21 @@ func (m *Model) applyReserve(term uint64, r *coordpb.ReserveRequest) proto.Messa
 		m.Loans = loans
 	}
 	return response
+}
+
+// putsWithLease reports whether the branches that a transaction took have a put that names a lease.
+func putsWithLease(t *pb.TxnRequest, response *pb.TxnResponse) bool {
+	ops := t.Failure
+	if response.Succeeded {
+		ops = t.Success
+	}
+	for i, op := range ops {
+		nested := op.GetRequestTxn()
+		if op.GetRequestPut().GetLease() != 0 || nested != nil && putsWithLease(nested, response.Responses[i].GetResponseTxn()) {
+			return true
+		}
+	}
+	return false
 }
 
 func (m *Model) innermostLimit(key string) (prefix string, limited bool) {
