@@ -84,6 +84,12 @@ groups:
         annotations:
           summary: The store of {{ $labels.instance }} uses over 90 % of its quota; writes are refused at 100 %
           action: Compact and defragment, or raise --quota-backend-bytes.
+      - alert: CoorddStoreFull
+        expr: coordd_nospace_alarms > 0 and etcd_server_is_leader == 1
+        labels: {severity: page}
+        annotations:
+          summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
+          action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then run coordctl alarm disarm.
       - alert: CoorddLimitNearlyReached
         expr: coordd_limit_use_ratio > 0.9 and etcd_server_is_leader == 1
         for: 5m

@@ -61,10 +61,11 @@ func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 }
 
 // history returns the bytes of history below a limit of bytes, and the most that it may have: as much as the limit, and an
-// equal share of half the quota.
+// equal share of a sixth of the quota. A record can take twice its size in the file, because pages are not shared. So limits
+// of an eighth, as much history, and these shares together fill at most five sixths of it.
 func (q *Quota) history(limit *coordpb.Limit) (bytes, most int64) {
 	bytes, prefixes := q.Store.ChargedHistory(limit.Prefix)
-	return bytes, min(limit.Bytes, q.ofMembers()) + q.ofMembers()/2/int64(max(prefixes, 1))
+	return bytes, min(limit.Bytes, q.ofMembers()) + q.ofMembers()/6/int64(max(prefixes, 1))
 }
 
 func (r *recentWrites) of(limit *coordpb.Limit) (bytes int64) {

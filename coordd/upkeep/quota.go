@@ -90,6 +90,16 @@ func (q *Quota) Run(ctx context.Context) {
 	})
 }
 
+// alarms counts the members with the alarm NOSPACE.
+func (q *Quota) alarms() (n int64) {
+	for _, a := range q.Store.Alarms() {
+		if a.Alarm == pb.AlarmType_NOSPACE {
+			n++
+		}
+	}
+	return n
+}
+
 // writes counts the applied operations that take space.
 func (q *Quota) writes() uint64 {
 	counts := q.Store.Counts()

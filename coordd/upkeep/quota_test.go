@@ -139,8 +139,8 @@ func TestRewritesAreNoWayAroundALimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if puts < 20 || puts > 40 {
-		t.Errorf("the key was written %d times, want 20 to 40 for half of the room", puts)
+	if puts < 13 || puts > 18 {
+		t.Errorf("the key was written %d times, want 13 to 18 for its limit and a sixth of the quota", puts)
 	}
 	if got := q.fullestLimit(); got < 1 {
 		t.Errorf("the fullest prefix uses %.2f of its limit, but its history is refused", got)
@@ -184,8 +184,8 @@ func TestHistoryOfOnePrefixStopsNoOther(t *testing.T) {
 		}
 		counts = append(counts, puts)
 	}
-	if slices.Min(counts) != slices.Max(counts) || counts[0] < 100 || !q.allows(q.Bytes/4) {
-		t.Errorf("the prefixes %q got %d writes; want 100 or more for all alike, and a quarter of the store free", prefixes, counts)
+	if slices.Min(counts) != slices.Max(counts) || counts[0] < 50 || !q.allows(q.Bytes/2) {
+		t.Errorf("the prefixes %q got %d writes; want 50 or more for all alike, and half of the store free", prefixes, counts)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestObserverChecksHistory(t *testing.T) {
 
 // TestBurstsAreNoWayAroundALimit offers many writes before the first is applied. Most of them must wait.
 func TestBurstsAreNoWayAroundALimit(t *testing.T) {
-	const quota, value = 128 << 20, 100 << 10
+	const quota, value = 384 << 20, 100 << 10
 	q, node := newQuota(t, quota)
 	for _, r := range []proto.Message{
 		&coordpb.LimitRequest{Prefix: []byte("teams/"), Bytes: new(int64(20 * value))},
@@ -225,8 +225,8 @@ func TestBurstsAreNoWayAroundALimit(t *testing.T) {
 		for admitted < quota/value && q.CheckHistory(put) == nil {
 			admitted++
 		}
-		if err := q.CheckHistory(put); admitted < 10 || admitted*value > quota/8 || !errors.Is(err, ErrWritesUnderWay) {
-			t.Errorf("%s: %v after %d writes; want ErrWritesUnderWay after 10 or more, within an eighth of the quota", name, err, admitted)
+		if err := q.CheckHistory(put); admitted < 10 || admitted*value > 16<<20 || !errors.Is(err, ErrWritesUnderWay) {
+			t.Errorf("%s: %v after %d writes; want ErrWritesUnderWay after 10 or more, within 16 MiB", name, err, admitted)
 		}
 		if err := q.CheckHistory(&pb.PutRequest{Key: []byte("teams/b")}); err != nil {
 			t.Errorf("%s: another team: %v", name, err)

@@ -80,6 +80,7 @@ func Collectors(quota *Quota, comparer *Comparer, yielder *Yielder, voters *Vote
 	return []prometheus.Collector{
 		Gauge("etcd_server_quota_backend_bytes", func() int64 { return quota.Bytes },
 			"Bytes that the backend may take; 0 where there is no bound."),
+		Gauge("coordd_nospace_alarms", quota.alarms, "Members with the alarm NOSPACE. Above 0, the cluster refuses writes until it is disarmed."),
 		Gauge("coordd_limit_use_ratio", quota.fullestLimit,
 			"Part of its limit, of keys, bytes or history, that the fullest prefix uses; 0 without limits."),
 		Gauge("coordd_reserve_use_ratio", func() float64 { return quota.Store.ReserveUse(quota.ReserveBytes()) },

@@ -25,6 +25,20 @@ tests:
               summary: A voter is missing, and no other machine can get its vote
               action: coordctl member plan says why. Repair the machine, or start another one with --join.
       - {eval_time: 21m, alertname: CoorddVoterNotReplaced}
+  # The alarm NOSPACE is active from minute 5 to minute 10.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_nospace_alarms{instance="a"}', values: '0x4 1x5 0x10'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x25'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: CoorddStoreFull
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
+              action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then run coordctl alarm disarm.
+      - {eval_time: 15m, alertname: CoorddStoreFull}
   # The reserve is used in minute 5 only.
   - interval: 1m
     input_series:
