@@ -27,7 +27,7 @@ func wantRefusal(t *testing.T, err error, texts ...string) {
 
 // TestEveryMoment restores each revision and second of a backup with two recorders, a restart and several bases.
 func TestEveryMoment(t *testing.T) {
-	for _, seed := range []uint64{0, 2, 3, 4, 5} { // none changes the epoch while nobody records: that would begin a new series
+	for _, seed := range []uint64{0, 4, 7, 8, 9} { // none changes the epoch while nobody records: that would begin a new series
 		m, d := newMember(t, seed), newDir()
 		one := m.record(d)
 		one.files(4)

@@ -99,7 +99,7 @@ func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
 
 // TestDamageIsAvoided checks that a restore uses an older base, and a recorder writes a damaged last log again.
 func TestDamageIsAvoided(t *testing.T) {
-	m, d := newMember(t, 1), newDir()
+	m, d := newMember(t, 2), newDir() // with this seed, the recorder continues the series
 	r := m.record(d)
 	r.files(2)
 	r.base()
