@@ -182,7 +182,7 @@ func (r *Report) compare() {
 		r.Store.set(Damaged, r.Store.File, fmt.Sprintf("it has no record of its own member %x, so the log in %s may be another member's", r.Identity.Member, r.Log.File))
 	}
 	if r.Log.State == Whole && r.Store.State != Whole && r.Torn > 0 {
-		r.Log.set(Damaged, r.Log.File, fmt.Sprintf("it ended in %d bytes of a write that is not whole, and without the store nobody can tell whether that was acknowledged", r.Torn))
+		r.Log.set(Damaged, r.Log.File, fmt.Sprintf("it ended in %d bytes of a write that is not whole, and without the store nobody can tell whether that was acknowledged: %s cannot be used", r.Torn, r.Store.File))
 	}
 }
 
