@@ -24,7 +24,7 @@ func (s *Session) listen() {
 	if s.client.ActiveConnection() == nil {
 		return // coordd's own client has no stream to lose
 	}
-	tick := min(s.ttl/2, longestSilence)
+	tick := min(s.ttl, defaultTTL) / 2
 	period := time.Tick(tick)
 	for begun := time.Now(); ; {
 		select {
@@ -47,14 +47,25 @@ func (s *Session) listen() {
 // longestSilence bounds the time between two checks of the stream.
 const longestSilence = time.Minute
 
+const defaultTTL = DefaultTTLSeconds * time.Second
+
+// checkPeriod is the time between two checks of a stream that watches holds. If another member could serve the stream, a
+// long TTL is no reason to wait longer for one that is ill.
+func (s *Session) checkPeriod() time.Duration {
+	if s.hasSeveralEndpoints() {
+		return min(s.ttl, defaultTTL)
+	}
+	return min(s.ttl, longestSilence)
+}
+
 // checkInterval returns the time between two checks of the stream. It is shorter while a call waits for events, and
 // for a session with holds, which can be taken away.
 func (s *Session) checkInterval() time.Duration {
 	switch {
 	case s.waiting.Load() > 0:
-		return min(s.ttl/2, longestSilence)
+		return s.checkPeriod() / 2
 	case s.stream.Load().watches.Load() > 1, s.shared.begun.Load(): // one watch is the epoch's
-		return min(s.ttl, longestSilence)
+		return s.checkPeriod()
 	}
 	return longestSilence
 }

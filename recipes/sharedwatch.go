@@ -67,7 +67,7 @@ type creation struct {
 func (o *ownStream) send(stream pb.Watch_WatchClient) {
 	defer close(o.creating)
 	defer o.end()
-	test := time.Tick(min(o.session.ttl, longestSilence))
+	test := time.Tick(o.session.checkPeriod())
 	for err := error(nil); err == nil; {
 		select {
 		case own := <-o.added:

@@ -26,6 +26,7 @@ func electCommand(f *pflag.FlagSet) command {
 		short: "Stand for election and lead until interrupted, or watch who leads",
 		long: `Stand for election and lead until interrupted, or with --listen watch who leads. A leader prints its key and
 proposal; a listener prints those of each leader. etcdctl and etcd's client library can take part in the election.
+A leader that crashes is replaced after 60 s.
 
 With --etcd-layout=false, programs with recipes.NewElection take part instead. You can then ask the leader to resign, with
 coordctl locks ask NAME --kind election. It prints the request, and resigns if it has --yield.`,

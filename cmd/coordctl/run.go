@@ -65,7 +65,7 @@ all processes of the group have ended.
 
 If the cluster does not confirm the lock in time, the group gets TERM and, after --kill-after, KILL. Only then can
 another client get the lock. If somebody breaks the lock, the group gets KILL as soon as coordctl hears of it: at
-once, or up to about twice --ttl later while a member is ill. These processes can continue:
+once, or up to about 20 s later while a member is ill. These processes can continue:
   - processes that left the group, as daemons do, or that run as another user
   - child processes of the command, if coordctl is killed; on Linux, the command itself ends
   - all, while coordctl is stopped (SIGSTOP, a frozen machine); only a check of the token protects resources then
