@@ -48,6 +48,10 @@ func (o *operation) mayUseReserve(err error) bool {
 // commitFromReserve commits a write that was refused. If the reserve does not help, it returns the refusal.
 func (s *Server) commitFromReserve(o *operation, refusal error) (proto.Message, error) {
 	if !s.allKnowReserve() {
+		if _, ok := s.reserveLines.Turn(time.Now(), time.Minute); ok {
+			s.Logger.Warn("a write cannot use the reserve: a member has not answered since this one started, or a member or observer " +
+				"runs an earlier release; start or upgrade it, or free space")
+		}
 		return nil, refusal
 	}
 	o.refusal = refusal

@@ -118,6 +118,8 @@ type Server struct {
 	members    view[*coordv1.ObserveMembersResponse]
 	formats    view[map[uint64]uint32] // by member: see allKnowReserve
 
+	reserveLines clientconn.Sparse // of the log
+
 	stopping context.Context
 	stop     context.CancelFunc
 	done     sync.WaitGroup
