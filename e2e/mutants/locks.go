@@ -49,9 +49,7 @@ var locks = []mutant{
 		edit{"recipes/names.go", `prefix + "/" + escape(name)`, `prefix + "/" + name`}),
 	mutate("locks/D8-from-the-answer", "a session's validity counts from the reply, not from the request",
 		test{unitTest, "./recipes", "TestD8ValidityCountsFromTheSending"},
-		edit{"recipes/keepalive.go", `s.extend(sent, ttlSeconds)`, `s.extend(s.now(), ttlSeconds)`},
-		edit{"recipes/keepalive.go", `		sent := s.now()
-`, ``}),
+		edit{"recipes/keepalive.go", `s.extend(sent, ttlSeconds)`, `s.extend(s.now(), ttlSeconds)`}),
 	mutate("locks/rw-writer-beside-readers", "a writer waits only for writers",
 		test{unitTest, "./recipes", "TestReadersShareAndWritersExclude"},
 		edit{"recipes/blockers.go", `prefixLine(path + queueDir)`, `prefixLine(path + writersDir)`}),
