@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -76,4 +77,17 @@ func (r request) tryEndpoint(endpoint string) (*clientv3.Client, error) {
 		return nil, err
 	}
 	return client, nil
+}
+
+// getFromAnyMember reads a key with a client for all endpoints. It leaves a member that does not answer, and gives each
+// further try more time.
+func (r request) getFromAnyMember(key string) (*clientv3.GetResponse, error) {
+	for timeout := 2 * nextEndpointAfter; ; timeout += timeout / 2 {
+		try, cancel := context.WithTimeout(r.ctx, timeout)
+		resp, err := r.Get(try, key)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || r.ctx.Err() != nil {
+			return resp, err
+		}
+	}
 }

@@ -122,7 +122,7 @@ func tellAsked(stderr io.Writer, asker *recipes.Holder) {
 
 // showHeld prints the key of a hold, as etcdctl does.
 func showHeld(r request, key string) error {
-	resp, err := r.Get(r.ctx, key)
+	resp, err := r.getFromAnyMember(key)
 	if err == nil && len(resp.Kvs) == 0 {
 		err = fmt.Errorf("%w: the key %s is gone", errLost, key)
 	}
