@@ -7,13 +7,11 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/recipes"
 )
 
 // A client sends its requests to all endpoints in turn. So a command of several requests would always fail while one
 // member is cut off or waits for its disk, and that is when operators break locks. The commands for locks therefore begin
-// at a member that has just answered a linearizable read.
+// at a member that has just applied an entry of the log.
 
 // nextEndpointAfter is how long an endpoint has to answer before the next one is tried too.
 const nextEndpointAfter = 250 * time.Millisecond
@@ -65,14 +63,15 @@ func (r request) healthyClient(endpoints []string) (*clientv3.Client, error) {
 	return nil, first
 }
 
-// tryEndpoint returns a client for one endpoint once that has answered a linearizable read.
+// tryEndpoint returns a client for one endpoint once that has applied an entry. A read would not do: in a quiet cluster,
+// a member whose disk hangs answers reads until the next write.
 func (r request) tryEndpoint(endpoint string) (*clientv3.Client, error) {
 	client, err := r.client(endpoint)
 	if err != nil {
 		return nil, err
 	}
-	// A refusal comes after the read index, so it proves as much.
-	if _, err := client.Get(r.ctx, recipes.EpochKey, clientv3.WithCountOnly()); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
+	// The revocation of no lease goes through the log, changes nothing, and needs neither space nor a permission.
+	if _, err := client.Revoke(r.ctx, clientv3.NoLease); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		client.Close()
 		return nil, err
 	}
