@@ -35,7 +35,7 @@ var mayImport = map[string][]string{
 	"coordd/clientconn": {},
 	"coordd/grpcserver": {"coordd/clientconn"},
 	"coordd/peer":       {"proto", "kvcore", "coordd/raftnode", "coordd/snap", "coordd/member", "coordd/clientconn", "coordd/wal", "coordd/retry"},
-	"coordd/firststart": {"proto", "coordd/peer", "coordd/member", "coordd/retry"},
+	"coordd/firststart": {"proto", "coordd/internal/identity", "coordd/peer", "coordd/member", "coordd/retry"},
 	"coordd/token":      {"kvcore"},
 	"coordd/rpc":        {"proto", "kvcore", "coordd/backup", "coordd/raftnode", "coordd/member", "coordd/retry", "coordd/token", "coordd/upkeep", "coordd/clientconn", "coordd/grpcserver", "recipes"},
 	"coordd/keysv2":     {"kvcore", "coordd/raftnode", "coordd/routes"},
@@ -47,8 +47,8 @@ var mayImport = map[string][]string{
 	"coordd/seats":      {},
 	"coordd/upkeep":     {"proto", "kvcore", "coordd/raftnode", "coordd/seats", "coordd/retry", "coordd/member"},
 	"coordd/retry":      {},
-	"coordd/storage":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/disk", "coordd/hugepages", "coordd/member", "coordd/peer", "coordd/retry", "coordd/snap", "coordd/wal"},
-	"coordd/replica":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/member", "coordd/peer", "coordd/raftnode", "coordd/retry", "coordd/rpc", "coordd/storage", "coordd/upkeep"},
+	"coordd/storage":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/disk", "coordd/hugepages", "coordd/internal/identity", "coordd/member", "coordd/peer", "coordd/retry", "coordd/snap", "coordd/wal"},
+	"coordd/replica":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/internal/identity", "coordd/member", "coordd/peer", "coordd/raftnode", "coordd/retry", "coordd/rpc", "coordd/storage", "coordd/upkeep"},
 	"coordd":            {"proto", "kvcore", "coordd"},
 	"recipes":           {"proto/coordv1"},
 	"recipes/fence":     {},
@@ -73,6 +73,8 @@ var mayImport = map[string][]string{
 	"e2e/history":       {"e2e/trial"},
 	"e2e/mutants":       {"e2e/trial"},
 	"e2e/prove":         {"recipes", "e2e/cluster", "cmd/local/proxy", "e2e/trial"},
+
+	"coordd/internal/identity": {"proto", "coordd/member"},
 }
 
 // startsGoroutines lists the only files that may start goroutines. The goroutines of kvcore end

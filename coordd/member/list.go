@@ -39,6 +39,14 @@ func ShareURL(a, b []string) bool {
 	return slices.ContainsFunc(spelledAlike(a), func(url string) bool { return slices.Contains(b, url) })
 }
 
+// PeerURLs returns the peer URLs of all members.
+func PeerURLs(members []*coordpb.Member) (urls []string) {
+	for _, m := range members {
+		urls = append(urls, m.GetPeerUrls()...)
+	}
+	return urls
+}
+
 // Describe returns members in the form of --initial-cluster.
 func Describe(members []*coordpb.Member) string {
 	all := make([]string, len(members))

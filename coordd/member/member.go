@@ -165,6 +165,21 @@ func ClusterID(memberIDs []uint64) uint64 {
 // RandomID returns an id for a cluster, a member or an observer that does not derive it from flags.
 func RandomID() uint64 { return usable(rand.Uint64()) }
 
+// machineShift leaves the upper 40 bits of an id.
+const machineShift = 24
+
+// MachineOf returns the part of an id that a machine with --join keeps as long as it keeps its data directory, as an observer
+// and as a member.
+func MachineOf(id uint64) uint64 { return id >> machineShift }
+
+// NextID returns a new id for the machine that had previous, or for a new machine if that is 0.
+func NextID(previous uint64) uint64 {
+	if previous == 0 {
+		return RandomID()
+	}
+	return usable(previous ^ (1 + rand.Uint64N(1<<machineShift-1)))
+}
+
 // usable replaces the three values that have a special meaning in raft.
 func usable(id uint64) uint64 {
 	if id == raft.None || raft.IsLocalMsgTarget(id) {

@@ -38,6 +38,14 @@ func (r *Replica) AwaitsVote() bool {
 	return others < min(enoughVoters, int(r.Store.VoterPolicy().GetVoters()))
 }
 
+// OtherClusters returns a sentence for each address of --join at which another cluster serves.
+func (r *Replica) OtherClusters() []string {
+	if others := r.others.Load(); others != nil {
+		return *others
+	}
+	return nil
+}
+
 // keepInTouch connects the machines that have lost sight of each other, until Stop.
 func (r *Replica) keepInTouch(ctx context.Context) {
 	retry.Until(ctx, AnnounceEvery*r.ElectionTimeout, func() bool {

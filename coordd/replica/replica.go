@@ -60,6 +60,7 @@ type Replica struct {
 	differ   sync.Map                 // has the members that know other logs than this one as keys
 	lacking  chan struct{}            // capacity 1: a member does not know this one's log
 	told     atomic.Pointer[[]string] // see knownURLs
+	others   atomic.Pointer[[]string] // see OtherClusters
 	ready    chan struct{}
 
 	ctx     context.Context // of Start

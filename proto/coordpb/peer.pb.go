@@ -405,7 +405,9 @@ type MembersRequest struct {
 	// waits says that the caller waits for its cluster. Only then do other machines that wait answer.
 	Waits bool `protobuf:"varint,1,opt,name=waits,proto3" json:"waits,omitempty"`
 	// peer_urls has the URLs of the members, if a member tells a machine that may wait where its cluster is.
-	PeerUrls      []string `protobuf:"bytes,2,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	PeerUrls []string `protobuf:"bytes,2,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// caller is absent if the caller has no data.
+	Caller        *Machine `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -454,12 +456,25 @@ func (x *MembersRequest) GetPeerUrls() []string {
 	return nil
 }
 
+func (x *MembersRequest) GetCaller() *Machine {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
 type MembersResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Members   []*Member              `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	// waiting describes a machine that waits for its cluster. Then it has no cluster id and no members.
-	Waiting       *Waiting `protobuf:"bytes,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting *Waiting `protobuf:"bytes,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// machine describes the one that answers. It is absent if that has no data, or runs an earlier release.
+	Machine *Machine `protobuf:"bytes,4,opt,name=machine,proto3" json:"machine,omitempty"`
+	// removed says that the machine has the removal of the caller on its disk.
+	Removed bool `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"`
+	// callers has the peer URLs of members that have called lately. So members that have moved find each other.
+	Callers       []string `protobuf:"bytes,6,rep,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -515,6 +530,151 @@ func (x *MembersResponse) GetWaiting() *Waiting {
 	return nil
 }
 
+func (x *MembersResponse) GetMachine() *Machine {
+	if x != nil {
+		return x.Machine
+	}
+	return nil
+}
+
+func (x *MembersResponse) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *MembersResponse) GetCallers() []string {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
+// Machine is what a machine with data says about itself.
+type Machine struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// process is a random number of the process. It tells a copy of a data directory from the original.
+	Process   uint64 `protobuf:"fixed64,1,opt,name=process,proto3" json:"process,omitempty"`
+	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// id is that of the member or observer.
+	Id uint64 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
+	// log_id is 0 for an observer.
+	LogId uint64 `protobuf:"varint,4,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	Name  string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// peer_urls says where the machine is now. Its record may say something else.
+	PeerUrls []string `protobuf:"bytes,6,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// applied is the last entry in its store.
+	Applied uint64 `protobuf:"varint,7,opt,name=applied,proto3" json:"applied,omitempty"`
+	// epoch is that of the fencing tokens in its store.
+	Epoch     uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	HasLeader bool   `protobuf:"varint,9,opt,name=has_leader,json=hasLeader,proto3" json:"has_leader,omitempty"`
+	// waits says that the machine has the data of a member, but may not vote yet.
+	Waits         bool `protobuf:"varint,10,opt,name=waits,proto3" json:"waits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Machine) Reset() {
+	*x = Machine{}
+	mi := &file_coordpb_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Machine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Machine) ProtoMessage() {}
+
+func (x *Machine) ProtoReflect() protoreflect.Message {
+	mi := &file_coordpb_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Machine.ProtoReflect.Descriptor instead.
+func (*Machine) Descriptor() ([]byte, []int) {
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Machine) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *Machine) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *Machine) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Machine) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *Machine) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Machine) GetPeerUrls() []string {
+	if x != nil {
+		return x.PeerUrls
+	}
+	return nil
+}
+
+func (x *Machine) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
+}
+
+func (x *Machine) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Machine) GetHasLeader() bool {
+	if x != nil {
+		return x.HasLeader
+	}
+	return false
+}
+
+func (x *Machine) GetWaits() bool {
+	if x != nil {
+		return x.Waits
+	}
+	return false
+}
+
 // Waiting describes a machine that has no data and waits for its cluster.
 type Waiting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -529,7 +689,7 @@ type Waiting struct {
 
 func (x *Waiting) Reset() {
 	*x = Waiting{}
-	mi := &file_coordpb_peer_proto_msgTypes[10]
+	mi := &file_coordpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +701,7 @@ func (x *Waiting) String() string {
 func (*Waiting) ProtoMessage() {}
 
 func (x *Waiting) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[10]
+	mi := &file_coordpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +714,7 @@ func (x *Waiting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiting.ProtoReflect.Descriptor instead.
 func (*Waiting) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Waiting) GetProcess() uint64 {
@@ -580,7 +740,7 @@ type MemberPromoteRequest struct {
 
 func (x *MemberPromoteRequest) Reset() {
 	*x = MemberPromoteRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[11]
+	mi := &file_coordpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +752,7 @@ func (x *MemberPromoteRequest) String() string {
 func (*MemberPromoteRequest) ProtoMessage() {}
 
 func (x *MemberPromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[11]
+	mi := &file_coordpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +765,7 @@ func (x *MemberPromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPromoteRequest.ProtoReflect.Descriptor instead.
 func (*MemberPromoteRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MemberPromoteRequest) GetId() uint64 {
@@ -625,7 +785,7 @@ type MemberPromoteResponse struct {
 
 func (x *MemberPromoteResponse) Reset() {
 	*x = MemberPromoteResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[12]
+	mi := &file_coordpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +797,7 @@ func (x *MemberPromoteResponse) String() string {
 func (*MemberPromoteResponse) ProtoMessage() {}
 
 func (x *MemberPromoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[12]
+	mi := &file_coordpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +810,7 @@ func (x *MemberPromoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPromoteResponse.ProtoReflect.Descriptor instead.
 func (*MemberPromoteResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MemberPromoteResponse) GetMembers() []*Member {
@@ -668,7 +828,7 @@ type MemberRemoveRequest struct {
 
 func (x *MemberRemoveRequest) Reset() {
 	*x = MemberRemoveRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[13]
+	mi := &file_coordpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +840,7 @@ func (x *MemberRemoveRequest) String() string {
 func (*MemberRemoveRequest) ProtoMessage() {}
 
 func (x *MemberRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[13]
+	mi := &file_coordpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +853,7 @@ func (x *MemberRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRemoveRequest.ProtoReflect.Descriptor instead.
 func (*MemberRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 type MemberRemoveResponse struct {
@@ -706,7 +866,7 @@ type MemberRemoveResponse struct {
 
 func (x *MemberRemoveResponse) Reset() {
 	*x = MemberRemoveResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[14]
+	mi := &file_coordpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +878,7 @@ func (x *MemberRemoveResponse) String() string {
 func (*MemberRemoveResponse) ProtoMessage() {}
 
 func (x *MemberRemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[14]
+	mi := &file_coordpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +891,7 @@ func (x *MemberRemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRemoveResponse.ProtoReflect.Descriptor instead.
 func (*MemberRemoveResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MemberRemoveResponse) GetMembers() []*Member {
@@ -747,14 +907,16 @@ type MemberReplaceRequest struct {
 	// id is the member whose data are lost. It must not run.
 	Id uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	// peer_urls are the peer URLs of the learner. Usually they are those of the lost member.
-	PeerUrls      []string `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	PeerUrls []string `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// moved says that the caller is the machine of the member, at another address.
+	Moved         bool `protobuf:"varint,4,opt,name=moved,proto3" json:"moved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberReplaceRequest) Reset() {
 	*x = MemberReplaceRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[15]
+	mi := &file_coordpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +928,7 @@ func (x *MemberReplaceRequest) String() string {
 func (*MemberReplaceRequest) ProtoMessage() {}
 
 func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[15]
+	mi := &file_coordpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +941,7 @@ func (x *MemberReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceRequest.ProtoReflect.Descriptor instead.
 func (*MemberReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MemberReplaceRequest) GetClusterId() uint64 {
@@ -803,6 +965,13 @@ func (x *MemberReplaceRequest) GetPeerUrls() []string {
 	return nil
 }
 
+func (x *MemberReplaceRequest) GetMoved() bool {
+	if x != nil {
+		return x.Moved
+	}
+	return false
+}
+
 type MemberReplaceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id is the id of the learner. A repeated call returns the same learner until it has run.
@@ -815,7 +984,7 @@ type MemberReplaceResponse struct {
 
 func (x *MemberReplaceResponse) Reset() {
 	*x = MemberReplaceResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[16]
+	mi := &file_coordpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +996,7 @@ func (x *MemberReplaceResponse) String() string {
 func (*MemberReplaceResponse) ProtoMessage() {}
 
 func (x *MemberReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[16]
+	mi := &file_coordpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +1009,7 @@ func (x *MemberReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReplaceResponse.ProtoReflect.Descriptor instead.
 func (*MemberReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MemberReplaceResponse) GetId() uint64 {
@@ -870,7 +1039,7 @@ type StoreRequest struct {
 
 func (x *StoreRequest) Reset() {
 	*x = StoreRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[17]
+	mi := &file_coordpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +1051,7 @@ func (x *StoreRequest) String() string {
 func (*StoreRequest) ProtoMessage() {}
 
 func (x *StoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[17]
+	mi := &file_coordpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +1064,7 @@ func (x *StoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreRequest.ProtoReflect.Descriptor instead.
 func (*StoreRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StoreRequest) GetAtLeast() uint64 {
@@ -932,7 +1101,7 @@ type StoreChunk struct {
 
 func (x *StoreChunk) Reset() {
 	*x = StoreChunk{}
-	mi := &file_coordpb_peer_proto_msgTypes[18]
+	mi := &file_coordpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1113,7 @@ func (x *StoreChunk) String() string {
 func (*StoreChunk) ProtoMessage() {}
 
 func (x *StoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[18]
+	mi := &file_coordpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1126,7 @@ func (x *StoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreChunk.ProtoReflect.Descriptor instead.
 func (*StoreChunk) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StoreChunk) GetIndex() uint64 {
@@ -1018,7 +1187,7 @@ type LeaseRenewRequest struct {
 
 func (x *LeaseRenewRequest) Reset() {
 	*x = LeaseRenewRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[19]
+	mi := &file_coordpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1199,7 @@ func (x *LeaseRenewRequest) String() string {
 func (*LeaseRenewRequest) ProtoMessage() {}
 
 func (x *LeaseRenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[19]
+	mi := &file_coordpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1212,7 @@ func (x *LeaseRenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRenewRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRenewRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LeaseRenewRequest) GetId() int64 {
@@ -1063,7 +1232,7 @@ type LeaseRenewResponse struct {
 
 func (x *LeaseRenewResponse) Reset() {
 	*x = LeaseRenewResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[20]
+	mi := &file_coordpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1244,7 @@ func (x *LeaseRenewResponse) String() string {
 func (*LeaseRenewResponse) ProtoMessage() {}
 
 func (x *LeaseRenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[20]
+	mi := &file_coordpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1257,7 @@ func (x *LeaseRenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRenewResponse.ProtoReflect.Descriptor instead.
 func (*LeaseRenewResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LeaseRenewResponse) GetTtlSeconds() int64 {
@@ -1107,7 +1276,7 @@ type LeaseTimeToLiveRequest struct {
 
 func (x *LeaseTimeToLiveRequest) Reset() {
 	*x = LeaseTimeToLiveRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[21]
+	mi := &file_coordpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1288,7 @@ func (x *LeaseTimeToLiveRequest) String() string {
 func (*LeaseTimeToLiveRequest) ProtoMessage() {}
 
 func (x *LeaseTimeToLiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[21]
+	mi := &file_coordpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1301,7 @@ func (x *LeaseTimeToLiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTimeToLiveRequest.ProtoReflect.Descriptor instead.
 func (*LeaseTimeToLiveRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LeaseTimeToLiveRequest) GetId() int64 {
@@ -1153,7 +1322,7 @@ type LeaseTimeToLiveResponse struct {
 
 func (x *LeaseTimeToLiveResponse) Reset() {
 	*x = LeaseTimeToLiveResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[22]
+	mi := &file_coordpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1334,7 @@ func (x *LeaseTimeToLiveResponse) String() string {
 func (*LeaseTimeToLiveResponse) ProtoMessage() {}
 
 func (x *LeaseTimeToLiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[22]
+	mi := &file_coordpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1347,7 @@ func (x *LeaseTimeToLiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTimeToLiveResponse.ProtoReflect.Descriptor instead.
 func (*LeaseTimeToLiveResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LeaseTimeToLiveResponse) GetRemainingTtlSeconds() int64 {
@@ -1205,7 +1374,7 @@ type HashKVRequest struct {
 
 func (x *HashKVRequest) Reset() {
 	*x = HashKVRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[23]
+	mi := &file_coordpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1386,7 @@ func (x *HashKVRequest) String() string {
 func (*HashKVRequest) ProtoMessage() {}
 
 func (x *HashKVRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[23]
+	mi := &file_coordpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1399,7 @@ func (x *HashKVRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashKVRequest.ProtoReflect.Descriptor instead.
 func (*HashKVRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HashKVRequest) GetRevision() int64 {
@@ -1252,7 +1421,7 @@ type HashKVResponse struct {
 
 func (x *HashKVResponse) Reset() {
 	*x = HashKVResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[24]
+	mi := &file_coordpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1433,7 @@ func (x *HashKVResponse) String() string {
 func (*HashKVResponse) ProtoMessage() {}
 
 func (x *HashKVResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[24]
+	mi := &file_coordpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1446,7 @@ func (x *HashKVResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashKVResponse.ProtoReflect.Descriptor instead.
 func (*HashKVResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HashKVResponse) GetHash() uint32 {
@@ -1304,7 +1473,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[25]
+	mi := &file_coordpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1485,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[25]
+	mi := &file_coordpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1498,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LinkRequest) GetIndex() uint64 {
@@ -1353,7 +1522,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[26]
+	mi := &file_coordpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1534,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[26]
+	mi := &file_coordpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1547,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LinkResponse) GetChain() uint64 {
@@ -1414,7 +1583,7 @@ type Caller struct {
 
 func (x *Caller) Reset() {
 	*x = Caller{}
-	mi := &file_coordpb_peer_proto_msgTypes[27]
+	mi := &file_coordpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1426,7 +1595,7 @@ func (x *Caller) String() string {
 func (*Caller) ProtoMessage() {}
 
 func (x *Caller) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[27]
+	mi := &file_coordpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1439,7 +1608,7 @@ func (x *Caller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Caller.ProtoReflect.Descriptor instead.
 func (*Caller) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Caller) GetUser() string {
@@ -1467,7 +1636,7 @@ type StateRequest struct {
 
 func (x *StateRequest) Reset() {
 	*x = StateRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[28]
+	mi := &file_coordpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1648,7 @@ func (x *StateRequest) String() string {
 func (*StateRequest) ProtoMessage() {}
 
 func (x *StateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[28]
+	mi := &file_coordpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1661,7 @@ func (x *StateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateRequest.ProtoReflect.Descriptor instead.
 func (*StateRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StateRequest) GetId() uint64 {
@@ -1512,7 +1681,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[29]
+	mi := &file_coordpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1693,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[29]
+	mi := &file_coordpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1706,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MoveLeaderRequest) GetCaller() *Caller {
@@ -1562,7 +1731,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[30]
+	mi := &file_coordpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1743,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[30]
+	mi := &file_coordpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1756,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 type DefragmentRequest struct {
@@ -1599,7 +1768,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[31]
+	mi := &file_coordpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1780,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[31]
+	mi := &file_coordpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1793,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DefragmentRequest) GetCaller() *Caller {
@@ -1642,7 +1811,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[32]
+	mi := &file_coordpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1823,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[32]
+	mi := &file_coordpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1836,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 type ObserveRequest struct {
@@ -1686,7 +1855,7 @@ type ObserveRequest struct {
 
 func (x *ObserveRequest) Reset() {
 	*x = ObserveRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[33]
+	mi := &file_coordpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1867,7 @@ func (x *ObserveRequest) String() string {
 func (*ObserveRequest) ProtoMessage() {}
 
 func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[33]
+	mi := &file_coordpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1880,7 @@ func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveRequest.ProtoReflect.Descriptor instead.
 func (*ObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ObserveRequest) GetApplied() uint64 {
@@ -1764,7 +1933,7 @@ type ObserveResponse struct {
 
 func (x *ObserveResponse) Reset() {
 	*x = ObserveResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[34]
+	mi := &file_coordpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1945,7 @@ func (x *ObserveResponse) String() string {
 func (*ObserveResponse) ProtoMessage() {}
 
 func (x *ObserveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[34]
+	mi := &file_coordpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1958,7 @@ func (x *ObserveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveResponse.ProtoReflect.Descriptor instead.
 func (*ObserveResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ObserveResponse) GetMessages() [][]byte {
@@ -1856,15 +2025,33 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\rHasRunRequest\"Q\n" +
 	"\x0eHasRunResponse\x12\x17\n" +
 	"\ahas_run\x18\x01 \x01(\bR\x06hasRun\x12&\n" +
-	"\x0fcluster_has_run\x18\x02 \x01(\bR\rclusterHasRun\"C\n" +
+	"\x0fcluster_has_run\x18\x02 \x01(\bR\rclusterHasRun\"m\n" +
 	"\x0eMembersRequest\x12\x14\n" +
 	"\x05waits\x18\x01 \x01(\bR\x05waits\x12\x1b\n" +
-	"\tpeer_urls\x18\x02 \x03(\tR\bpeerUrls\"\x87\x01\n" +
+	"\tpeer_urls\x18\x02 \x03(\tR\bpeerUrls\x12(\n" +
+	"\x06caller\x18\x03 \x01(\v2\x10.coordpb.MachineR\x06caller\"\xe7\x01\n" +
 	"\x0fMembersResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12)\n" +
 	"\amembers\x18\x02 \x03(\v2\x0f.coordpb.MemberR\amembers\x12*\n" +
-	"\awaiting\x18\x03 \x01(\v2\x10.coordpb.WaitingR\awaiting\"9\n" +
+	"\awaiting\x18\x03 \x01(\v2\x10.coordpb.WaitingR\awaiting\x12*\n" +
+	"\amachine\x18\x04 \x01(\v2\x10.coordpb.MachineR\amachine\x12\x18\n" +
+	"\aremoved\x18\x05 \x01(\bR\aremoved\x12\x18\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\"\xff\x01\n" +
+	"\aMachine\x12\x18\n" +
+	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\x12\x15\n" +
+	"\x06log_id\x18\x04 \x01(\x04R\x05logId\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12\x1b\n" +
+	"\tpeer_urls\x18\x06 \x03(\tR\bpeerUrls\x12\x18\n" +
+	"\aapplied\x18\a \x01(\x04R\aapplied\x12\x14\n" +
+	"\x05epoch\x18\b \x01(\x04R\x05epoch\x12\x1d\n" +
+	"\n" +
+	"has_leader\x18\t \x01(\bR\thasLeader\x12\x14\n" +
+	"\x05waits\x18\n" +
+	" \x01(\bR\x05waits\"9\n" +
 	"\aWaiting\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x14\n" +
 	"\x05meets\x18\x02 \x03(\x06R\x05meets\"&\n" +
@@ -1874,12 +2061,13 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\amembers\x18\x01 \x03(\v2\x0f.coordpb.MemberR\amembers\"\x15\n" +
 	"\x13MemberRemoveRequest\"A\n" +
 	"\x14MemberRemoveResponse\x12)\n" +
-	"\amembers\x18\x01 \x03(\v2\x0f.coordpb.MemberR\amembers\"b\n" +
+	"\amembers\x18\x01 \x03(\v2\x0f.coordpb.MemberR\amembers\"x\n" +
 	"\x14MemberReplaceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\"R\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x12\x14\n" +
+	"\x05moved\x18\x04 \x01(\bR\x05moved\"R\n" +
 	"\x15MemberReplaceResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\amembers\x18\x02 \x03(\v2\x0f.coordpb.MemberR\amembers\"]\n" +
@@ -1976,7 +2164,7 @@ func file_coordpb_peer_proto_rawDescGZIP() []byte {
 	return file_coordpb_peer_proto_rawDescData
 }
 
-var file_coordpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_coordpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_coordpb_peer_proto_goTypes = []any{
 	(*MessageBatch)(nil),            // 0: coordpb.MessageBatch
 	(*MessagesEnd)(nil),             // 1: coordpb.MessagesEnd
@@ -1988,84 +2176,87 @@ var file_coordpb_peer_proto_goTypes = []any{
 	(*HasRunResponse)(nil),          // 7: coordpb.HasRunResponse
 	(*MembersRequest)(nil),          // 8: coordpb.MembersRequest
 	(*MembersResponse)(nil),         // 9: coordpb.MembersResponse
-	(*Waiting)(nil),                 // 10: coordpb.Waiting
-	(*MemberPromoteRequest)(nil),    // 11: coordpb.MemberPromoteRequest
-	(*MemberPromoteResponse)(nil),   // 12: coordpb.MemberPromoteResponse
-	(*MemberRemoveRequest)(nil),     // 13: coordpb.MemberRemoveRequest
-	(*MemberRemoveResponse)(nil),    // 14: coordpb.MemberRemoveResponse
-	(*MemberReplaceRequest)(nil),    // 15: coordpb.MemberReplaceRequest
-	(*MemberReplaceResponse)(nil),   // 16: coordpb.MemberReplaceResponse
-	(*StoreRequest)(nil),            // 17: coordpb.StoreRequest
-	(*StoreChunk)(nil),              // 18: coordpb.StoreChunk
-	(*LeaseRenewRequest)(nil),       // 19: coordpb.LeaseRenewRequest
-	(*LeaseRenewResponse)(nil),      // 20: coordpb.LeaseRenewResponse
-	(*LeaseTimeToLiveRequest)(nil),  // 21: coordpb.LeaseTimeToLiveRequest
-	(*LeaseTimeToLiveResponse)(nil), // 22: coordpb.LeaseTimeToLiveResponse
-	(*HashKVRequest)(nil),           // 23: coordpb.HashKVRequest
-	(*HashKVResponse)(nil),          // 24: coordpb.HashKVResponse
-	(*LinkRequest)(nil),             // 25: coordpb.LinkRequest
-	(*LinkResponse)(nil),            // 26: coordpb.LinkResponse
-	(*Caller)(nil),                  // 27: coordpb.Caller
-	(*StateRequest)(nil),            // 28: coordpb.StateRequest
-	(*MoveLeaderRequest)(nil),       // 29: coordpb.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),      // 30: coordpb.MoveLeaderResponse
-	(*DefragmentRequest)(nil),       // 31: coordpb.DefragmentRequest
-	(*DefragmentResponse)(nil),      // 32: coordpb.DefragmentResponse
-	(*ObserveRequest)(nil),          // 33: coordpb.ObserveRequest
-	(*ObserveResponse)(nil),         // 34: coordpb.ObserveResponse
-	(*Member)(nil),                  // 35: coordpb.Member
-	(*coordv1.Observer)(nil),        // 36: coord.v1.Observer
-	(*coordv1.MemberState)(nil),     // 37: coord.v1.MemberState
+	(*Machine)(nil),                 // 10: coordpb.Machine
+	(*Waiting)(nil),                 // 11: coordpb.Waiting
+	(*MemberPromoteRequest)(nil),    // 12: coordpb.MemberPromoteRequest
+	(*MemberPromoteResponse)(nil),   // 13: coordpb.MemberPromoteResponse
+	(*MemberRemoveRequest)(nil),     // 14: coordpb.MemberRemoveRequest
+	(*MemberRemoveResponse)(nil),    // 15: coordpb.MemberRemoveResponse
+	(*MemberReplaceRequest)(nil),    // 16: coordpb.MemberReplaceRequest
+	(*MemberReplaceResponse)(nil),   // 17: coordpb.MemberReplaceResponse
+	(*StoreRequest)(nil),            // 18: coordpb.StoreRequest
+	(*StoreChunk)(nil),              // 19: coordpb.StoreChunk
+	(*LeaseRenewRequest)(nil),       // 20: coordpb.LeaseRenewRequest
+	(*LeaseRenewResponse)(nil),      // 21: coordpb.LeaseRenewResponse
+	(*LeaseTimeToLiveRequest)(nil),  // 22: coordpb.LeaseTimeToLiveRequest
+	(*LeaseTimeToLiveResponse)(nil), // 23: coordpb.LeaseTimeToLiveResponse
+	(*HashKVRequest)(nil),           // 24: coordpb.HashKVRequest
+	(*HashKVResponse)(nil),          // 25: coordpb.HashKVResponse
+	(*LinkRequest)(nil),             // 26: coordpb.LinkRequest
+	(*LinkResponse)(nil),            // 27: coordpb.LinkResponse
+	(*Caller)(nil),                  // 28: coordpb.Caller
+	(*StateRequest)(nil),            // 29: coordpb.StateRequest
+	(*MoveLeaderRequest)(nil),       // 30: coordpb.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),      // 31: coordpb.MoveLeaderResponse
+	(*DefragmentRequest)(nil),       // 32: coordpb.DefragmentRequest
+	(*DefragmentResponse)(nil),      // 33: coordpb.DefragmentResponse
+	(*ObserveRequest)(nil),          // 34: coordpb.ObserveRequest
+	(*ObserveResponse)(nil),         // 35: coordpb.ObserveResponse
+	(*Member)(nil),                  // 36: coordpb.Member
+	(*coordv1.Observer)(nil),        // 37: coord.v1.Observer
+	(*coordv1.MemberState)(nil),     // 38: coord.v1.MemberState
 }
 var file_coordpb_peer_proto_depIdxs = []int32{
-	35, // 0: coordpb.MembersResponse.members:type_name -> coordpb.Member
-	10, // 1: coordpb.MembersResponse.waiting:type_name -> coordpb.Waiting
-	35, // 2: coordpb.MemberPromoteResponse.members:type_name -> coordpb.Member
-	35, // 3: coordpb.MemberRemoveResponse.members:type_name -> coordpb.Member
-	35, // 4: coordpb.MemberReplaceResponse.members:type_name -> coordpb.Member
-	5,  // 5: coordpb.StoreRequest.held:type_name -> coordpb.StorePositionResponse
-	27, // 6: coordpb.MoveLeaderRequest.caller:type_name -> coordpb.Caller
-	27, // 7: coordpb.DefragmentRequest.caller:type_name -> coordpb.Caller
-	36, // 8: coordpb.ObserveRequest.observers:type_name -> coord.v1.Observer
-	0,  // 9: coordpb.Peer.Messages:input_type -> coordpb.MessageBatch
-	2,  // 10: coordpb.Peer.InstallSnapshot:input_type -> coordpb.SnapshotChunk
-	4,  // 11: coordpb.Peer.StorePosition:input_type -> coordpb.StorePositionRequest
-	6,  // 12: coordpb.Peer.HasRun:input_type -> coordpb.HasRunRequest
-	8,  // 13: coordpb.Peer.Members:input_type -> coordpb.MembersRequest
-	11, // 14: coordpb.Peer.MemberPromote:input_type -> coordpb.MemberPromoteRequest
-	13, // 15: coordpb.Peer.MemberRemove:input_type -> coordpb.MemberRemoveRequest
-	15, // 16: coordpb.Peer.MemberReplace:input_type -> coordpb.MemberReplaceRequest
-	17, // 17: coordpb.Peer.Store:input_type -> coordpb.StoreRequest
-	19, // 18: coordpb.Peer.LeaseRenew:input_type -> coordpb.LeaseRenewRequest
-	21, // 19: coordpb.Peer.LeaseTimeToLive:input_type -> coordpb.LeaseTimeToLiveRequest
-	23, // 20: coordpb.Peer.HashKV:input_type -> coordpb.HashKVRequest
-	25, // 21: coordpb.Peer.Link:input_type -> coordpb.LinkRequest
-	28, // 22: coordpb.Peer.State:input_type -> coordpb.StateRequest
-	29, // 23: coordpb.Peer.MoveLeader:input_type -> coordpb.MoveLeaderRequest
-	31, // 24: coordpb.Peer.Defragment:input_type -> coordpb.DefragmentRequest
-	33, // 25: coordpb.Peer.Observe:input_type -> coordpb.ObserveRequest
-	1,  // 26: coordpb.Peer.Messages:output_type -> coordpb.MessagesEnd
-	3,  // 27: coordpb.Peer.InstallSnapshot:output_type -> coordpb.SnapshotInstalled
-	5,  // 28: coordpb.Peer.StorePosition:output_type -> coordpb.StorePositionResponse
-	7,  // 29: coordpb.Peer.HasRun:output_type -> coordpb.HasRunResponse
-	9,  // 30: coordpb.Peer.Members:output_type -> coordpb.MembersResponse
-	12, // 31: coordpb.Peer.MemberPromote:output_type -> coordpb.MemberPromoteResponse
-	14, // 32: coordpb.Peer.MemberRemove:output_type -> coordpb.MemberRemoveResponse
-	16, // 33: coordpb.Peer.MemberReplace:output_type -> coordpb.MemberReplaceResponse
-	18, // 34: coordpb.Peer.Store:output_type -> coordpb.StoreChunk
-	20, // 35: coordpb.Peer.LeaseRenew:output_type -> coordpb.LeaseRenewResponse
-	22, // 36: coordpb.Peer.LeaseTimeToLive:output_type -> coordpb.LeaseTimeToLiveResponse
-	24, // 37: coordpb.Peer.HashKV:output_type -> coordpb.HashKVResponse
-	26, // 38: coordpb.Peer.Link:output_type -> coordpb.LinkResponse
-	37, // 39: coordpb.Peer.State:output_type -> coord.v1.MemberState
-	30, // 40: coordpb.Peer.MoveLeader:output_type -> coordpb.MoveLeaderResponse
-	32, // 41: coordpb.Peer.Defragment:output_type -> coordpb.DefragmentResponse
-	34, // 42: coordpb.Peer.Observe:output_type -> coordpb.ObserveResponse
-	26, // [26:43] is the sub-list for method output_type
-	9,  // [9:26] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 0: coordpb.MembersRequest.caller:type_name -> coordpb.Machine
+	36, // 1: coordpb.MembersResponse.members:type_name -> coordpb.Member
+	11, // 2: coordpb.MembersResponse.waiting:type_name -> coordpb.Waiting
+	10, // 3: coordpb.MembersResponse.machine:type_name -> coordpb.Machine
+	36, // 4: coordpb.MemberPromoteResponse.members:type_name -> coordpb.Member
+	36, // 5: coordpb.MemberRemoveResponse.members:type_name -> coordpb.Member
+	36, // 6: coordpb.MemberReplaceResponse.members:type_name -> coordpb.Member
+	5,  // 7: coordpb.StoreRequest.held:type_name -> coordpb.StorePositionResponse
+	28, // 8: coordpb.MoveLeaderRequest.caller:type_name -> coordpb.Caller
+	28, // 9: coordpb.DefragmentRequest.caller:type_name -> coordpb.Caller
+	37, // 10: coordpb.ObserveRequest.observers:type_name -> coord.v1.Observer
+	0,  // 11: coordpb.Peer.Messages:input_type -> coordpb.MessageBatch
+	2,  // 12: coordpb.Peer.InstallSnapshot:input_type -> coordpb.SnapshotChunk
+	4,  // 13: coordpb.Peer.StorePosition:input_type -> coordpb.StorePositionRequest
+	6,  // 14: coordpb.Peer.HasRun:input_type -> coordpb.HasRunRequest
+	8,  // 15: coordpb.Peer.Members:input_type -> coordpb.MembersRequest
+	12, // 16: coordpb.Peer.MemberPromote:input_type -> coordpb.MemberPromoteRequest
+	14, // 17: coordpb.Peer.MemberRemove:input_type -> coordpb.MemberRemoveRequest
+	16, // 18: coordpb.Peer.MemberReplace:input_type -> coordpb.MemberReplaceRequest
+	18, // 19: coordpb.Peer.Store:input_type -> coordpb.StoreRequest
+	20, // 20: coordpb.Peer.LeaseRenew:input_type -> coordpb.LeaseRenewRequest
+	22, // 21: coordpb.Peer.LeaseTimeToLive:input_type -> coordpb.LeaseTimeToLiveRequest
+	24, // 22: coordpb.Peer.HashKV:input_type -> coordpb.HashKVRequest
+	26, // 23: coordpb.Peer.Link:input_type -> coordpb.LinkRequest
+	29, // 24: coordpb.Peer.State:input_type -> coordpb.StateRequest
+	30, // 25: coordpb.Peer.MoveLeader:input_type -> coordpb.MoveLeaderRequest
+	32, // 26: coordpb.Peer.Defragment:input_type -> coordpb.DefragmentRequest
+	34, // 27: coordpb.Peer.Observe:input_type -> coordpb.ObserveRequest
+	1,  // 28: coordpb.Peer.Messages:output_type -> coordpb.MessagesEnd
+	3,  // 29: coordpb.Peer.InstallSnapshot:output_type -> coordpb.SnapshotInstalled
+	5,  // 30: coordpb.Peer.StorePosition:output_type -> coordpb.StorePositionResponse
+	7,  // 31: coordpb.Peer.HasRun:output_type -> coordpb.HasRunResponse
+	9,  // 32: coordpb.Peer.Members:output_type -> coordpb.MembersResponse
+	13, // 33: coordpb.Peer.MemberPromote:output_type -> coordpb.MemberPromoteResponse
+	15, // 34: coordpb.Peer.MemberRemove:output_type -> coordpb.MemberRemoveResponse
+	17, // 35: coordpb.Peer.MemberReplace:output_type -> coordpb.MemberReplaceResponse
+	19, // 36: coordpb.Peer.Store:output_type -> coordpb.StoreChunk
+	21, // 37: coordpb.Peer.LeaseRenew:output_type -> coordpb.LeaseRenewResponse
+	23, // 38: coordpb.Peer.LeaseTimeToLive:output_type -> coordpb.LeaseTimeToLiveResponse
+	25, // 39: coordpb.Peer.HashKV:output_type -> coordpb.HashKVResponse
+	27, // 40: coordpb.Peer.Link:output_type -> coordpb.LinkResponse
+	38, // 41: coordpb.Peer.State:output_type -> coord.v1.MemberState
+	31, // 42: coordpb.Peer.MoveLeader:output_type -> coordpb.MoveLeaderResponse
+	33, // 43: coordpb.Peer.Defragment:output_type -> coordpb.DefragmentResponse
+	35, // 44: coordpb.Peer.Observe:output_type -> coordpb.ObserveResponse
+	28, // [28:45] is the sub-list for method output_type
+	11, // [11:28] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_coordpb_peer_proto_init() }
@@ -2080,7 +2271,7 @@ func file_coordpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordpb_peer_proto_rawDesc), len(file_coordpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
