@@ -120,6 +120,7 @@ var startsGoroutines = []string{
 	"coordd/rpc/server.go",
 	"coordd/rpc/watch.go",
 	"coordd/server.go",
+	"coordd/waiting.go",
 	"coordd/upkeep/compare.go",
 	"coordd/upkeep/expire.go",
 	"coordd/wal/segment.go",

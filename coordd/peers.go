@@ -21,11 +21,7 @@ type peers struct {
 
 // serveSearch answers other machines and health checks while this machine searches its cluster.
 func serveSearch(p *ports, search *firststart.Search) *peers {
-	s := servePeers(p, firststart.ServerOptions(), search, httpapi.Waiting())
-	for _, l := range p.metrics {
-		p.serve(l, p.security.client, nil, nil, s.http.Serve)
-	}
-	return s
+	return servePeers(p, firststart.ServerOptions(), search, waitingHandler(search.Reason))
 }
 
 // servePeers answers the other machines.

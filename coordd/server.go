@@ -6,6 +6,7 @@
 //	package replica  Raft, the connections to the other machines, and the background work
 //	clients.go       the gRPC services; handler.go the HTTP routes
 //	peers.go         the servers on the peer ports
+//	waiting.go       what clients get from a machine that waits for its cluster
 package coordd
 
 import (
@@ -54,6 +55,8 @@ type Server struct {
 	clients *clients
 	peers   *peers
 
+	reason func() string // why the machine waits; nil if it does not. See tellClients
+
 	failure context.Context // canceled by fail
 	fail    context.CancelCauseFunc
 	ctx     context.Context // canceled by Stop
@@ -92,7 +95,7 @@ func (s *Server) start(cfg *Config) (err error) {
 		}
 		s.peers = serveSearch(s.ports, search)
 		s.running.Go(func() { s.settle(search) })
-		return nil
+		return s.tellClients(cfg, search.Reason)
 	}
 	go debug.FreeOSMemory() // reading the log and the store needed memory that is free now
 	if s.replica, err = replica.Start(s.ctx, cfg.forReplica(s.storage, s.ports.clientURLs, s.fail)); err != nil {

@@ -89,6 +89,7 @@ func (c command) execute(r request) error {
 	case err != nil:
 		return err
 	case c.patient:
+		r.patient = true
 		defer time.AfterFunc(r.commandTimeout, r.warnOfObstacle).Stop()
 	case !r.changed("command-timeout"):
 		defer r.untilRefused(reach.Patience, r.endpoints...)()

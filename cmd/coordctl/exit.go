@@ -95,6 +95,9 @@ func advise(err error) string {
 	if advised, ok := errors.AsType[*advisedError](err); ok {
 		return advised.advice
 	}
+	if isWaitsError(err) {
+		return waitsAdvice
+	}
 	for _, a := range []struct {
 		err    error
 		advice string

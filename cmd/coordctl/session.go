@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/coordd/coordd/cmd/environment"
@@ -41,6 +42,7 @@ type session struct {
 	format         string
 	hex            bool
 	debug          bool
+	patient        bool // of the command that runs
 
 	shared func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
 }
@@ -136,7 +138,7 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.Endpoints = endpoints
+	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{passWaiting(len(endpoints), s.patient)}
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -62,7 +63,8 @@ func canceled(err error) bool {
 	return errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled
 }
 
-// obstacle returns why no response can arrive: no connection, or no leader. It returns "" if it finds neither.
+// obstacle returns why no response can arrive: no connection, no leader, or a machine that waits. It returns "" if it finds
+// none of these.
 func (s *session) obstacle(ctx context.Context) (why string) {
 	cfg, err := s.shared()
 	if err != nil {
@@ -73,6 +75,7 @@ func (s *session) obstacle(ctx context.Context) (why string) {
 		return obstacles + "; check --endpoints"
 	}
 	cfg.Endpoints, cfg.Username, cfg.Password = s.endpoints, "", "" // a login needs a quorum
+	cfg.DialOptions = []grpc.DialOption{passWaiting(1, false)}
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return ""
@@ -86,6 +89,8 @@ func (s *session) obstacle(ctx context.Context) (why string) {
 			return ""
 		} else if err == nil {
 			why = noLeaderAdvice
+		} else if isWaitsError(err) {
+			why = endpoint + ": " + err.Error()
 		}
 	}
 	return why

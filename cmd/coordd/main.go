@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
@@ -257,12 +258,18 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 	defer unwatch()
 	notify(logs.Logger, "STATUS=waiting for its cluster")
 	ready := server.Ready()
+	look, waits := time.Tick(time.Second), ""
 	for {
 		select {
+		case <-look:
+			if reason := server.Waits(); reason != waits && reason != "" {
+				waits = reason
+				notify(logs.Logger, "STATUS=waiting for its cluster: "+strings.ReplaceAll(reason, "\n", "; "))
+			}
 		case <-ready:
 			logs.Info("ready to serve client requests", "name", cfg.Name, "urls", server.ClientURLs())
 			notify(logs.Logger, daemon.SdNotifyReady+"\nSTATUS=serving")
-			ready = nil
+			ready, look = nil, nil
 		case <-toggles:
 			logs.toggle()
 		case <-hangups:

@@ -48,6 +48,25 @@ type Search struct {
 	meets  []uint64  // the processes at URLs, if all answer
 	told   []string  // URLs of the members of a cluster that has called
 	called time.Time // when it last did
+	reason string    // what the last round has waited for
+}
+
+// Reason returns what this machine waits for. It is "" until a round of calls has found no cluster.
+func (s *Search) Reason() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reason
+}
+
+// waitFor records the reason, and logs it if it is new.
+func (s *Search) waitFor(reason string) {
+	s.mu.Lock()
+	isNew := reason != s.reason
+	s.reason = reason
+	s.mu.Unlock()
+	if isNew {
+		s.Logger.Info("this machine has no data and waits for its cluster", "reason", reason)
+	}
 }
 
 // ServerOptions returns the options of the gRPC server for a [Search]. It tells everybody but machines that wait that
@@ -83,7 +102,6 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 // if ctx ends, and with [ErrTwoClusters].
 func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 	var agreed time.Time // since when this machine may found the cluster
-	var logged string
 	for {
 		answers := s.ask(ctx)
 		cluster, err := running(answers)
@@ -100,9 +118,8 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 		case time.Since(agreed) >= s.Quiet:
 			return nil, nil
 		}
-		if waitsFor != "" && waitsFor != logged {
-			logged = waitsFor
-			s.Logger.Info("this machine has no data and waits for its cluster", "reason", waitsFor)
+		if waitsFor != "" {
+			s.waitFor(waitsFor)
 		}
 		if !retry.Sleep(ctx, s.Interval) {
 			return nil, context.Cause(ctx)

@@ -62,6 +62,9 @@ func (s *Server) find(name string) (*method, error) {
 	if m := s.methods[name]; m != nil {
 		return m, nil
 	}
+	if s.Unknown != nil {
+		return nil, s.Unknown()
+	}
 	rest, rooted := strings.CutPrefix(name, "/")
 	slash := strings.LastIndexByte(rest, '/')
 	if !rooted || slash < 0 {

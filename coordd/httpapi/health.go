@@ -45,19 +45,6 @@ func serveHealth(mux *routes.Mux, cfg Config) {
 	})
 }
 
-// Waiting returns the health checks of a machine that has no data and waits for its cluster. It is alive, because a restart
-// would not help, but it is not ready.
-func Waiting() http.Handler {
-	mux := new(routes.Mux)
-	mux.Handle("/livez", onlyGet(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok\n") }))
-	for _, path := range []string{"/readyz", "/health"} {
-		mux.Handle(path, onlyGet(func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, "this machine has no data and waits for its cluster; its log says why", http.StatusServiceUnavailable)
-		}))
-	}
-	return mux
-}
-
 // serve answers load balancers and container probes. With serializable=true it checks only
 // this member, otherwise the cluster as this member sees it. A parameter such as
 // exclude=NOSPACE ignores that alarm.

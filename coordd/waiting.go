@@ -1,0 +1,84 @@
+package coordd
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/clientconn"
+	"github.com/coordd/coordd/coordd/grpcserver"
+	"github.com/coordd/coordd/coordd/httpapi"
+	"github.com/coordd/coordd/coordd/retry"
+)
+
+const (
+	// waitsPrefix begins every answer of a machine that waits. coordctl recognizes it.
+	waitsPrefix = "this machine waits for its cluster"
+	// reasonInterval is the time between two checks whether a machine knows what it waits for.
+	reasonInterval = 20 * time.Millisecond
+	// waitingHeaderBytes limits the headers of a request to a machine that waits.
+	waitingHeaderBytes = 1 << 20
+)
+
+// Waits returns why a machine with Config.Join cannot take part in its cluster yet, or "".
+func (s *Server) Waits() string {
+	if s.reason == nil {
+		return ""
+	}
+	return s.reason()
+}
+
+// tellClients answers every client with the reason why this machine waits, until Stop. So the wait must end with
+// ErrRestart. While the reason is "", the client ports accept nobody: the clients of a machine that need not wait stay in
+// the backlog for the next start, and get no error.
+func (s *Server) tellClients(cfg *Config, reason func() string) error {
+	places, err := clientPlaces(cfg)
+	if err != nil {
+		return err
+	}
+	s.reason = reason
+	s.running.Go(func() { serveWaiting(s.ctx, cfg, s.ports, places, reason) })
+	return nil
+}
+
+// serveWaiting serves the client and metrics ports until ctx ends.
+func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn.Places, reason func() string) {
+	handler := waitingHandler(reason)
+	probes := httpapi.NewServer(httpapi.ProbesOnly(handler), p.log)
+	defer probes.Close()
+	for _, l := range p.metrics {
+		defer p.serve(l, p.security.client, places, nil, probes.Serve).Close()
+	}
+	if !retry.Until(ctx, reasonInterval, func() bool { return reason() != "" }) {
+		return
+	}
+	origins, _ := httpapi.ParseOrigins(cfg.CORS) // the member warns of the others
+	web := httpapi.NewServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), p.log)
+	defer web.Close()
+	calls := grpcserver.New(grpcserver.Config{
+		Unknown: func() error { return status.Error(codes.Unavailable, waitsBecause(reason())) },
+		HTTP:    web.Handler, Logger: p.log,
+		MaxRequestBytes: cfg.MaxRequestBytes, MaxHeaderBytes: waitingHeaderBytes, MaxStreams: cfg.MaxConcurrentStreams,
+		MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
+	})
+	defer calls.Stop(ctx)
+	for _, l := range p.clients {
+		defer p.serve(l, p.security.client, places, calls.Serve, web.Serve).Close()
+	}
+	<-ctx.Done()
+}
+
+// waitingHandler returns the HTTP handler of a machine that waits.
+func waitingHandler(reason func() string) http.Handler {
+	return httpapi.Unavailable(func() string { return waitsBecause(reason()) })
+}
+
+func waitsBecause(reason string) string {
+	if reason == "" {
+		return waitsPrefix
+	}
+	return waitsPrefix + ": " + reason
+}
