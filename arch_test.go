@@ -37,7 +37,7 @@ var mayImport = map[string][]string{
 	"coordd/peer":       {"proto", "kvcore", "coordd/raftnode", "coordd/snap", "coordd/member", "coordd/clientconn", "coordd/wal", "coordd/retry"},
 	"coordd/firststart": {"proto", "coordd/internal/identity", "coordd/peer", "coordd/member", "coordd/retry"},
 	"coordd/token":      {"kvcore"},
-	"coordd/rpc":        {"proto", "kvcore", "coordd/backup", "coordd/raftnode", "coordd/member", "coordd/retry", "coordd/token", "coordd/upkeep", "coordd/clientconn", "coordd/grpcserver", "recipes"},
+	"coordd/rpc":        {"proto", "kvcore", "coordd/backup", "coordd/internal/roster", "coordd/raftnode", "coordd/member", "coordd/retry", "coordd/token", "coordd/upkeep", "coordd/clientconn", "coordd/grpcserver", "recipes"},
 	"coordd/keysv2":     {"kvcore", "coordd/raftnode", "coordd/routes"},
 	"coordd/console":    {},
 	"coordd/httpapi":    {"proto", "kvcore", "coordd/raftnode", "coordd/routes", "coordd/rpc", "coordd/clientconn", "coordd/console"},
@@ -45,10 +45,10 @@ var mayImport = map[string][]string{
 	"coordd/backup":     {"proto", "kvcore", "coordd/disk", "coordd/raftnode", "coordd/retry"},
 	"coordd/restore":    {"proto", "kvcore", "coordd/backup", "coordd/disk", "coordd/wal", "coordd/member", "coordd/datadir", "coordd/etcdlog"},
 	"coordd/seats":      {},
-	"coordd/upkeep":     {"proto", "kvcore", "coordd/raftnode", "coordd/seats", "coordd/retry", "coordd/member"},
+	"coordd/upkeep":     {"proto", "kvcore", "coordd/internal/roster", "coordd/raftnode", "coordd/seats", "coordd/retry", "coordd/member"},
 	"coordd/retry":      {},
 	"coordd/storage":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/disk", "coordd/hugepages", "coordd/internal/identity", "coordd/member", "coordd/peer", "coordd/retry", "coordd/snap", "coordd/wal"},
-	"coordd/replica":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/internal/identity", "coordd/member", "coordd/peer", "coordd/raftnode", "coordd/retry", "coordd/rpc", "coordd/storage", "coordd/upkeep"},
+	"coordd/replica":    {"proto", "kvcore", "coordd/damage", "coordd/datadir", "coordd/internal/identity", "coordd/internal/roster", "coordd/member", "coordd/peer", "coordd/raftnode", "coordd/retry", "coordd/rpc", "coordd/storage", "coordd/upkeep"},
 	"coordd":            {"proto", "kvcore", "coordd"},
 	"recipes":           {"proto/coordv1"},
 	"recipes/fence":     {},
@@ -75,6 +75,7 @@ var mayImport = map[string][]string{
 	"e2e/prove":         {"recipes", "e2e/cluster", "cmd/local/proxy", "e2e/trial"},
 
 	"coordd/internal/identity": {"proto", "coordd/member"},
+	"coordd/internal/roster":   {"proto", "coordd/member"},
 }
 
 // startsGoroutines lists the only files that may start goroutines. The goroutines of kvcore end

@@ -120,8 +120,11 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 		Quota:               c.replica.Quota,
 		Defragment:          c.replica.Defragment,
 		Logger:              c.replica.Logger,
+		Unfit:               c.replica.Unfit,
+		Survey:              c.replica.Machines,
 		AddState: func(s *coordv1.MemberState) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
+			s.Contacts, s.OtherClusters = c.replica.Voters.Contacts(), c.replica.OtherClusters()
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,

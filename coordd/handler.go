@@ -23,11 +23,16 @@ func (c *clients) handler(ctx context.Context) (http.Handler, error) {
 	if c.replica.Observes() {
 		maxLag = c.cfg.ObserveMaxLag
 	}
+	var otherClusters func() []string
+	if c.replica.Joins() {
+		otherClusters = c.replica.OtherClusters
+	}
 	return httpapi.NewHandler(httpapi.Config{
 		Server:        c.rpc,
 		PeerURLs:      c.openPeerURLs,
 		MaxLag:        maxLag,
 		AwaitsVote:    c.replica.AwaitsVote,
+		OtherClusters: otherClusters,
 		KeysV2:        c.keysV2(ctx),
 		FleetLock:     fleetLock,
 		Reboots:       c.reboots(),

@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: A voter is missing, and no other machine can get its vote
           action: coordctl member plan says why. Repair the machine, or start another one with --join.
+      - alert: CoorddOtherCluster
+        expr: coordd_other_clusters > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} finds another cluster at an address of --join, so two clusters grant locks"
+          action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
       - alert: CoorddLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[15m]) > 3
         labels: {severity: warning}

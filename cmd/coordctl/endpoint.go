@@ -29,10 +29,11 @@ func endpointCommand(f *pflag.FlagSet) command {
 			use:   "health",
 			short: "Check that each member can answer requests",
 			long: `Check that each member can serve a linearizable read, which needs a majority of the members, and that no alarm is active.
-The exit code is 1 if any member is unhealthy.`,
+The exit code is 1 if any member is unhealthy. With --cluster, it is also 1 while a cluster that keeps its voters cannot lose
+another machine, unless it has fewer than three.`,
 			example: `  coordctl endpoint health --cluster`,
 			formats: tableFormats,
-			run:     forTargets(cluster, showHealth),
+			run:     forTargets(cluster, func(r request, targets []string) error { return showHealth(r, targets, *cluster) }),
 		}, {
 			use:   "status",
 			short: "Show each member's version, size, role and progress",
@@ -120,7 +121,7 @@ type endpointHealth struct {
 }
 
 // showHealth asks all endpoints at once. Simple output has the unhealthy ones on stderr.
-func showHealth(r request, targets []string) error {
+func showHealth(r request, targets []string, cluster bool) error {
 	healths := make([]endpointHealth, len(targets))
 	var asked sync.WaitGroup
 	for i, endpoint := range targets {
@@ -142,8 +143,13 @@ func showHealth(r request, targets []string) error {
 		}
 	}})
 	unhealthy := slices.DeleteFunc(healths, func(e endpointHealth) bool { return e.Health })
-	if err != nil || len(unhealthy) == 0 {
+	switch {
+	case err != nil:
 		return err
+	case len(unhealthy) == 0 && cluster:
+		return r.call(checkRisk)
+	case len(unhealthy) == 0:
+		return nil
 	}
 	var advice []string
 	for _, e := range unhealthy {
@@ -155,6 +161,30 @@ func showHealth(r request, targets []string) error {
 		}
 	}
 	return &advisedError{errors.New("unhealthy cluster"), strings.Join(advice, "; ")}
+}
+
+// checkRisk fails if the cluster cannot lose another machine, although it has enough of them.
+func checkRisk(r request) error {
+	plan, err := askPlan(r)
+	if err != nil && !unreachable(err) {
+		return nil // such as etcd, which has no plan
+	}
+	if why := plan.GetAtRisk(); why != "" {
+		return &advisedError{errors.New("unhealthy cluster"), why + "; `coordctl member plan` shows the next step"}
+	}
+	return err
+}
+
+// checkFit fails if a member of coordd says that it is not healthy, although it answers.
+func checkFit(r request) error {
+	status, err := pb.NewMaintenanceClient(r.ActiveConnection()).Status(r.ctx, &pb.StatusRequest{})
+	if err != nil && unreachable(err) { // etcd tells its status only to root
+		return fmt.Errorf("get the status: %w", err)
+	}
+	if own := slices.DeleteFunc(status.GetErrors(), func(text string) bool { return !strings.HasPrefix(text, "coordd: ") }); len(own) > 0 {
+		return errors.New(strings.Join(own, "; "))
+	}
+	return nil
 }
 
 // checkHealth checks one endpoint. It is safe for concurrent use.
@@ -179,7 +209,7 @@ func checkHealth(r request, endpoint string) endpointHealth {
 			}
 			return errors.New(raised)
 		}
-		return nil
+		return checkFit(r)
 	})
 	if err != nil {
 		health.Error, health.advice = err.Error(), advise(err)

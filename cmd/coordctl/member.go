@@ -23,6 +23,7 @@ var memberCommand = command{
   coordctl member promote 8e9e05c52164694d`,
 	sub: []command{
 		withFlags(memberListCommand), withFlags(memberAddCommand), withFlags(memberUpdateCommand), withFlags(memberKeepCommand), memberPlanCommand,
+		memberRetireCommand,
 		{
 			use:   "remove <memberID>",
 			short: "Remove a member permanently",

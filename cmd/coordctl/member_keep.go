@@ -3,7 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
-	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -19,8 +19,8 @@ func memberKeepCommand(f *pflag.FlagSet) command {
 	wait := f.Duration("wait", 0, "how long a voter may be silent until another machine gets its vote (default 30m at first)")
 	pause := f.Bool("pause", false, "change no members until --resume")
 	resume := f.Bool("resume", false, "change members again")
-	f.StringSliceVar(&change.Bar, "bar", nil, "names of machines that must not vote")
-	f.StringSliceVar(&change.Allow, "allow", nil, "names of machines that may vote again, after --bar or 'member remove'")
+	f.StringSliceVar(&change.Bar, "bar", nil, "names or IDs of machines that must not vote")
+	f.StringSliceVar(&change.Allow, "allow", nil, "names or IDs of machines that may vote again, after --bar, 'member retire' or 'member remove'")
 	return command{
 		use:   "keep",
 		short: "Set how many members vote, and let the cluster replace lost ones",
@@ -30,11 +30,14 @@ If a voter is silent for longer than --wait, a machine that was started with --j
 reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 		example: `  coordctl member keep --voters 3 --wait 30m
   coordctl member keep --pause
-  coordctl member keep --bar n4      # take a machine out of service: another one gets its vote first
+  coordctl member keep --bar n4      # another machine gets its vote; 'member retire' waits for that
   coordctl member keep --allow n4`,
 		check: func(request) error {
 			if *pause && *resume {
 				return badArguments("--pause excludes --resume")
+			}
+			if *wait < 0 || *wait > math.MaxUint32*time.Second {
+				return badArguments("--wait is %v: give a time from 1s on, such as 30m", *wait)
 			}
 			return nil
 		},
@@ -79,70 +82,4 @@ func policyResult(p *coordv1.VoterPolicy) result {
 			t.linef("Must not vote: %s", strings.Join(p.GetBarred(), ", "))
 		}
 	}}
-}
-
-var memberPlanCommand = command{
-	use:   "plan",
-	short: "Show what the cluster does next to keep its voters, and why",
-	long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers that may become members.
-'coordctl member keep' sets how many voters there are.`,
-	example: `  coordctl member plan`,
-	formats: allFormats,
-	ask: func(r request) (result, error) {
-		plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
-		return result{r.withIDs(plan), plan, func(t *text) { t.plan(plan) }}, ifUnknown(err, errNoVoters)
-	},
-}
-
-func (t *text) plan(r *coordv1.PlanResponse) {
-	step, reason := cmp.Or(r.GetPlan().GetStep(), "none"), r.GetPlan().GetReason()
-	if r.GetPolicy() == nil {
-		step, reason = "none", "members change only on request; to let the cluster replace lost voters: coordctl member keep --voters 3"
-	} else if r.GetPlan() == nil {
-		reason = "no leader has looked at the voters yet; try again in a few seconds"
-	}
-	t.linef("Next step: %s\nReason: %s", step, reason)
-	t.quoted("Step", step)
-	t.quoted("Reason", reason)
-	if unknown := r.GetPlan().GetUnknownSlots(); len(unknown) > 0 {
-		t.linef("Reboot slots of unknown machines: %s. If one of them votes, run 'coordctl member keep --pause' while it reboots.", strings.Join(unknown, ", "))
-	}
-	t.table("Name", "Role", "State", "Zone")
-	for _, m := range r.GetPlan().GetMembers() {
-		t.row(cmp.Or(m.GetName(), hexID(m.GetId())), voterRole(m), voterState(m), m.GetZone())
-	}
-	for _, o := range r.GetCandidates() {
-		t.row(o.GetName(), "observer", "can get a vote", o.GetZone())
-	}
-	for _, row := range t.rows {
-		t.linef("  %s\t%s\t%s\t%s", row...)
-		for i, name := range t.columns {
-			t.quoted(name, fmt.Sprint(row[i]))
-		}
-	}
-	t.align(0)
-}
-
-func voterRole(m *coordv1.PlannedMember) string {
-	switch {
-	case m.GetLeads():
-		return "leader"
-	case m.GetIsLearner():
-		return "learner"
-	}
-	return "voter"
-}
-
-func voterState(m *coordv1.PlannedMember) string {
-	state := "answers"
-	if !m.GetAnswers() {
-		state = "silent for " + ageText(time.Duration(m.GetSilentSeconds())*time.Second)
-	}
-	if m.GetRebooting() {
-		state += ", has a reboot slot"
-	}
-	if m.GetErased() {
-		state += ", its machine has lost its data"
-	}
-	return state
 }

@@ -31,7 +31,7 @@ func rebootSlots() upkeep.RebootSlots {
 				r.ID = string(slot.Key)
 			}
 			// FleetLock, the v2 API and 'locksmithctl lock' know only the id.
-			return upkeep.RebootHolder{Machine: r.Name(), Runs: r.Runs, Vague: r.Member == "" && r.Hostname == ""}
+			return upkeep.RebootHolder{Machine: r.Name(), Runs: r.Runs, IsMember: r.Member != "", Vague: r.Member == "" && r.Hostname == ""}
 		},
 	}
 }

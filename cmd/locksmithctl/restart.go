@@ -33,7 +33,7 @@ unit one after another.
 
 The machines share the slots of the group unit-<UNIT>, or of -group. A group has one slot unless
 set-max changes it. Restarts of coordd and etcd also wait while another member of the store is down
-for a restart or a reboot.
+for a restart or a reboot. If coordd keeps its voters, they wait until the others are a healthy quorum.
 
 If the restart fails, the unit does not stay active, or --check does not pass within --deadline, this
 machine keeps its slot and all others wait. Repair the unit and run restart on this machine again, or
@@ -95,7 +95,9 @@ func (s *session) restart(c *restart.Config, release bool) (err error) {
 		return restart.Release(short, *c)
 	}
 	usual := map[string]string{"coordd.service": config.MemberAuto, "etcd.service": config.MemberAuto}[c.Unit]
-	if c.Member, err = host.Member(short, s.store, cmp.Or(c.Member, usual, config.MemberNone)); err != nil {
+	member := cmp.Or(c.Member, usual, config.MemberNone)
+	c.Blocked = func(ctx context.Context) ([]string, error) { return host.WhyNotRestart(ctx, s.store, member) }
+	if c.Member, err = host.Member(short, s.store, member); err != nil {
 		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 	}
 	if s.dryRun {

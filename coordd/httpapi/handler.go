@@ -37,9 +37,10 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 // Config configures the handlers.
 type Config struct {
 	*rpc.Server
-	PeerURLs   func() []string // returns the peer URLs that everybody may read
-	MaxLag     time.Duration   // /readyz fails if a linearizable read takes longer
-	AwaitsVote func() bool     // reports whether an observer is about to become a learner
+	PeerURLs      func() []string // returns the peer URLs that everybody may read
+	MaxLag        time.Duration   // /readyz fails if a linearizable read takes longer
+	AwaitsVote    func() string   // returns why a new machine is not ready, or ""
+	OtherClusters func() []string // returns a sentence for each listed address that belongs to another cluster; nil without --join
 
 	KeysV2        http.Handler // for /v2/; nil: not served
 	FleetLock     http.Handler // for /fleetlock/; nil: not served

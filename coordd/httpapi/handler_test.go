@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ func startAfter(t *testing.T, requests []proto.Message, others ...uint64) (url s
 			t.Fatal(err)
 		}
 	}
-	server := httptest.NewServer(NewHandler(Config{Server: m.Server, MaxLag: 100 * time.Millisecond, AwaitsVote: func() bool { return false }}))
+	server := httptest.NewServer(NewHandler(Config{Server: m.Server, MaxLag: 100 * time.Millisecond, AwaitsVote: func() string { return "" }}))
 	t.Cleanup(server.Close)
 	return server.URL
 }
@@ -89,6 +90,35 @@ func TestHandlers(t *testing.T) {
 	} {
 		if status, body := get(t, c.url); status != c.status || body != c.body {
 			t.Errorf("%s: %d %q, want %d %q", c.url, status, body, c.status, c.body)
+		}
+	}
+}
+
+// TestUnfit: a machine that awaits its vote or finds another cluster is alive, but neither healthy nor ready.
+func TestUnfit(t *testing.T) {
+	for check, c := range map[string]struct {
+		awaits string
+		others []string
+	}{"non_learner": {awaits: "the reason"}, "one_cluster": {others: []string{"the reason"}}} {
+		m := membertest.Start(t, membertest.Config{
+			Self: &coordpb.Member{Id: self}, Tick: 10 * time.Millisecond,
+			Change: func(c *rpc.Config) { c.Unfit = func() []string { return []string{"the reason"} } },
+		})
+		if err := m.Node.ReadIndex(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		server := httptest.NewServer(NewHandler(Config{
+			Server: m.Server, MaxLag: time.Minute, AwaitsVote: func() string { return c.awaits }, OtherClusters: func() []string { return c.others },
+		}))
+		defer server.Close()
+		for path, want := range map[string]string{
+			"/readyz": "503 [-]" + check + " failed: the reason", "/health": `503 "reason":"the reason"`,
+			"/livez": "200 ok", "/health?serializable=true": "200 true",
+		} {
+			code, text, _ := strings.Cut(want, " ")
+			if status, body := get(t, server.URL+path); strconv.Itoa(status) != code || !strings.Contains(body, text) {
+				t.Errorf("%s: %d %q, want %s", path, status, body, want)
+			}
 		}
 	}
 }

@@ -37,12 +37,16 @@ func serveHealth(mux *routes.Mux, cfg Config) {
 	}
 	mux.Handle("/health", onlyGet(h.serve))
 	h.serveChecks(mux, "livez", []check{{"serializable_read", h.readHere}})
-	h.serveChecks(mux, "readyz", []check{
+	ready := []check{
 		{"data_corruption", h.sound},
 		{"serializable_read", h.readHere},
 		{"linearizable_read", func(ctx context.Context) error { return h.readEverywhere(ctx, h.MaxLag) }},
 		{"non_learner", h.votes},
-	})
+	}
+	if h.OtherClusters != nil {
+		ready = append(ready, check{"one_cluster", h.oneCluster})
+	}
+	h.serveChecks(mux, "readyz", ready)
 }
 
 // serve answers load balancers and container probes. With serializable=true it checks only
@@ -84,7 +88,10 @@ func (h *healthHandler) reason(ctx context.Context, excluded []string, serializa
 	if err != nil {
 		return "RANGE ERROR:" + err.Error()
 	}
-	return ""
+	if serializable {
+		return ""
+	}
+	return strings.Join(h.Unfit(), "; ")
 }
 
 type check struct {
@@ -101,11 +108,19 @@ func (h *healthHandler) sound(context.Context) error {
 
 // votes checks that this machine has its vote, if it is meant to have one.
 func (h *healthHandler) votes(context.Context) error {
-	switch {
-	case h.Node.Status().Learner:
+	if h.Node.Status().Learner {
 		return errors.New("not supported for learner") // etcd's text, which people search for
-	case h.AwaitsVote():
-		return errors.New("the cluster needs the vote of this machine, which is still an observer; see coordctl member plan")
+	}
+	if why := h.AwaitsVote(); why != "" {
+		return errors.New(why)
+	}
+	return nil
+}
+
+// oneCluster checks that no address of --join belongs to another cluster.
+func (h *healthHandler) oneCluster(context.Context) error {
+	if others := h.OtherClusters(); len(others) > 0 {
+		return errors.New(strings.Join(others, "; "))
 	}
 	return nil
 }

@@ -103,6 +103,7 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
 		Connections:         grpcserver.Config{MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
 		StrictReconfigCheck: true, ActiveSince: nobody{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
+		Unfit: func() []string { return nil }, Survey: func(context.Context) []*coordpb.Machine { return nil },
 		Quota: &upkeep.Quota{Member: upkeep.NewMember(node, store, log), Bytes: upkeep.DefaultQuotaBytes},
 	}
 }

@@ -23,21 +23,6 @@ func (r *Replica) mayVote() bool {
 	return r.Joins() && (!r.VoteOnlyIfListed || member.ShareURL(r.Join, r.PeerURLs))
 }
 
-// AwaitsVote reports whether this observer must get a vote before the cluster can lose another machine. That is known only
-// with VoteOnlyIfListed: otherwise any observer may get it.
-func (r *Replica) AwaitsVote() bool {
-	if !r.Observes() || !r.VoteOnlyIfListed || !r.mayVote() {
-		return false
-	}
-	others := 0
-	for _, m := range r.Store.Members() {
-		if !m.GetIsLearner() && !member.ShareURL(m.GetPeerUrls(), r.PeerURLs) {
-			others++
-		}
-	}
-	return others < min(enoughVoters, int(r.Store.VoterPolicy().GetVoters()))
-}
-
 // OtherClusters returns a sentence for each address of --join at which another cluster serves.
 func (r *Replica) OtherClusters() []string {
 	if others := r.others.Load(); others != nil {

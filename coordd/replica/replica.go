@@ -6,6 +6,7 @@
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
 //	join.go        how the machines of --join stay in touch
+//	health.go      when a new machine is healthy
 //	rebuild.go     the last steps of --rebuild-from-peers
 //	upkeep.go      the tasks of package upkeep
 package replica
@@ -61,7 +62,10 @@ type Replica struct {
 	lacking  chan struct{}            // capacity 1: a member does not know this one's log
 	told     atomic.Pointer[[]string] // see knownURLs
 	others   atomic.Pointer[[]string] // see OtherClusters
+	awaits   atomic.Pointer[string]   // see AwaitsVote
 	ready    chan struct{}
+
+	startedEmpty bool // the store had no data at Start
 
 	ctx     context.Context // of Start
 	running sync.WaitGroup
@@ -76,6 +80,7 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 	if !r.Observes() {
 		r.self.Logs = r.logs
 	}
+	r.noteStart()
 	r.Transport = peer.New(peer.Config{
 		Self:              r.self,
 		CallsOnly:         r.Observes(),
@@ -105,7 +110,7 @@ func (r *Replica) Run(services *rpc.Server, turnAway func()) *peer.Server {
 	r.services = services
 	work := append(r.upkeep(), services.LearnFormats, func(ctx context.Context) { r.followMembers(ctx, turnAway) })
 	if r.Joins() {
-		work = append(work, r.keepInTouch)
+		work = append(work, r.keepInTouch, r.awaitSpare)
 	}
 	if r.Observes() {
 		work = append(work, r.observe, r.awaitCopy)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -53,6 +54,16 @@ func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordp
 func (r requests) MemberRemove(ctx context.Context, _ *coordpb.MemberRemoveRequest) (*coordpb.MemberRemoveResponse, error) {
 	err := r.replica.services.Remove(ctx, peer.Caller(ctx))
 	return &coordpb.MemberRemoveResponse{Members: r.replica.Store.Members()}, err
+}
+
+func (r requests) Reach(ctx context.Context, q *coordpb.ReachRequest) (*coordpb.ReachResponse, error) {
+	if q.GetObserver() == nil {
+		return nil, errors.New("no observer to call")
+	}
+	if err := r.replica.callObserver(ctx, q.GetObserver()); err != nil {
+		return &coordpb.ReachResponse{Error: err.Error()}, nil
+	}
+	return &coordpb.ReachResponse{}, nil
 }
 
 func (r requests) HashKV(ctx context.Context, q *coordpb.HashKVRequest) (*coordpb.HashKVResponse, error) {

@@ -2,10 +2,14 @@ package replica
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -42,7 +46,9 @@ func (r *Replica) upkeep() []func(context.Context) {
 func (r *Replica) Collectors() []prometheus.Collector {
 	all := append(upkeep.Collectors(r.Quota, r.Comparer, r.yielder, r.Voters),
 		upkeep.Gauge("coordd_observers", func() int { return len(r.Observers.List()) },
-			"Observers that get their entries from this server, directly or from one another."))
+			"Observers that get their entries from this server, directly or from one another."),
+		upkeep.Gauge("coordd_other_clusters", func() int { return len(r.OtherClusters()) },
+			"Addresses of --join at which another cluster serves."))
 	if r.source == nil {
 		return all
 	}
@@ -62,7 +68,20 @@ func (r *Replica) keepVoters(ctx context.Context) {
 	v := r.Voters
 	v.Observe, v.Heard, v.Add = r.services.Members, r.services.Heard, r.services.Admit
 	v.Promote, v.Remove = r.services.Promote, r.services.Remove
+	v.Reach = func(ctx context.Context, o *coordpb.Member) error { return r.services.Reach(ctx, o, r.callObserver) }
 	v.Run(ctx)
+}
+
+// callObserver fails unless an observer answers at its peer URLs.
+func (r *Replica) callObserver(ctx context.Context, observer *coordpb.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, rpc.ReachTimeout)
+	defer cancel()
+	for a := range r.self.AskHasRun(ctx, []*coordpb.Member{observer}) {
+		if a.Err != nil {
+			return fmt.Errorf("%s: %s", strings.Join(observer.GetPeerUrls(), ","), status.Convert(a.Err).Message())
+		}
+	}
+	return nil
 }
 
 // hashOf asks another member for the hash of its revisions, once that member has reached the revision.

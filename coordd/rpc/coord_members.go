@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/roster"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
@@ -64,7 +65,13 @@ func (s *Server) askMembers(latest *coordv1.ObserveMembersResponse) (now *coordv
 	}
 	asking.Wait()
 	for _, m := range now.Members {
-		now.Observers = append(now.Observers, m.GetState().GetObservers()...)
+		for _, o := range m.GetState().GetObservers() {
+			if roster.Barred(now.Policy, o.GetId(), o.GetName()) {
+				o = proto.CloneOf(o)
+				o.Barred = true
+			}
+			now.Observers = append(now.Observers, o)
+		}
 	}
 	slices.SortFunc(now.Observers, func(a, b *coordv1.Observer) int {
 		return cmp.Or(strings.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetId(), b.GetId()))

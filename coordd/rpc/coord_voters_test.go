@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -76,6 +77,7 @@ func TestRemovedMachineIsBarred(t *testing.T) {
 	r := newRig(t, func(c *Config) {
 		c.MaxLearners = 1
 		c.ActiveSince = func(uint64) time.Time { return connected }
+		c.Member = func(uint64) coordpb.PeerClient { return relay{} }
 	})
 	if _, err := r.node.Propose(t.Context(), &coordv1.KeepRequest{Voters: new(uint32(3))}); err != nil {
 		t.Fatal(err)
@@ -84,13 +86,16 @@ func TestRemovedMachineIsBarred(t *testing.T) {
 		name  string
 		since time.Time
 		want  []string
-	}{{"down", time.Time{}, nil}, {"up", time.Now(), []string{"up"}}} {
+	}{{"down", time.Time{}, nil}, {"up", time.Now(), []string{"up"}}, {"m", time.Now(), nil}} {
 		added, err := r.client.MemberAddAsLearner(t.Context(), []string{"http://127.0.0.1:3"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.node.Propose(t.Context(), &coordpb.MemberPublishRequest{Id: added.Member.ID, Name: c.name}); err != nil {
 			t.Fatal(err)
+		}
+		if c.name == r.server.record(testMember).GetName() { // a name that repeats would bar both
+			c.want = []string{fmt.Sprintf("%016x", added.Member.ID), "up"}
 		}
 		connected = c.since
 		r.changed()
@@ -124,5 +129,36 @@ func TestHeard(t *testing.T) {
 	}, 5, 6, 7, 8)
 	if heard := r.server.Heard(t.Context(), []uint64{7, 8}); !heard[7] || heard[8] {
 		t.Errorf("others hear the members %v, want only 7", heard)
+	}
+}
+
+// Reach fails for the observers that the member does not know.
+func (r relay) Reach(_ context.Context, q *coordpb.ReachRequest, _ ...grpc.CallOption) (*coordpb.ReachResponse, error) {
+	switch {
+	case r.knows == nil:
+		return nil, status.Error(codes.Unimplemented, "unknown method")
+	case !r.knows[q.GetObserver().GetId()]:
+		return &coordpb.ReachResponse{Error: "no route"}, nil
+	}
+	return &coordpb.ReachResponse{}, nil
+}
+
+// TestReach checks that the leader and most voters must reach an observer. A voter of an earlier release does not count.
+func TestReach(t *testing.T) {
+	voters := map[uint64]relay{5: {knows: map[uint64]bool{1: true, 2: true, 4: true}}, 6: {knows: map[uint64]bool{1: true, 4: true}}, 7: {}}
+	r := newRig(t, func(c *Config) {
+		c.ActiveSince = func(uint64) time.Time { return time.Now() }
+		c.Member = func(id uint64) coordpb.PeerClient { return voters[id] }
+	}, 5, 6, 7)
+	call := func(_ context.Context, o *coordpb.Member) error {
+		if o.GetId() == 4 {
+			return errors.New("no route")
+		}
+		return nil
+	}
+	for id, want := range map[uint64]bool{1: true, 2: true, 3: false, 4: false} {
+		if err := r.server.Reach(t.Context(), &coordpb.Member{Id: id}, call); (err == nil) != want {
+			t.Errorf("observer %d: %v; want reached %t", id, err, want)
+		}
 	}
 }

@@ -45,6 +45,9 @@ func (s *Server) status() *pb.StatusResponse {
 		}
 		response.Errors = append(response.Errors, text)
 	}
+	for _, why := range s.Unfit() {
+		response.Errors = append(response.Errors, "coordd: "+why) // coordctl endpoint health looks for the prefix
+	}
 	return response
 }
 

@@ -83,8 +83,12 @@ type Config struct {
 	ProxyURL string
 
 	Quota *upkeep.Quota
-	// AddState fills in what other parts know of the member's state: observers, unprotected, zone and plan.
+	// AddState fills in what other parts know of the member's state: its observers, its zone, the plan and so on.
 	AddState func(*coordv1.MemberState)
+	// Unfit returns why this machine is not healthy although it answers.
+	Unfit func() []string
+	// Survey returns the machines of this cluster that answer at any known address, including this one.
+	Survey func(context.Context) []*coordpb.Machine
 
 	// Defragment defragments the store. It fails if the store is replaced or closed meanwhile.
 	Defragment func(ctx context.Context, progress func(done, total int64)) error

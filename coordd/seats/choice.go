@@ -187,14 +187,23 @@ func (c *choice) claim(m *Machine) int {
 }
 
 // in returns the machine that should get the next vote, or nil: the learner, or else one of the zone with the fewest votes.
+// Unreachable machines take turns after all others.
 func (c *choice) in() *Machine {
 	if len(c.candidates) == 0 {
 		return nil
 	}
 	return slices.MinFunc(c.candidates, func(a, b *Machine) int {
-		return cmp.Or(cmp.Compare(b.Role, a.Role), cmp.Compare(c.votes[a.Zone], c.votes[b.Zone]),
+		return cmp.Or(cmp.Compare(b.Role, a.Role), cmp.Compare(c.rank(a), c.rank(b)),
 			cmp.Compare(b.Steady, a.Steady), cmp.Compare(a.ID, b.ID))
 	})
+}
+
+// rank orders candidates: those with the lowest one get a vote first.
+func (c *choice) rank(m *Machine) int {
+	if m.Unreachable {
+		return len(c.voters) + 1
+	}
+	return c.votes[m.Zone]
 }
 
 // calm reports whether all voters have answered for as long as a lost one must be silent.

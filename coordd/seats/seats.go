@@ -1,6 +1,6 @@
 // Package seats decides which machines vote in a cluster that keeps itself alive. All other machines are observers.
 //
-// The leader calls [Next], executes the step, and asks again. Nothing is remembered between two steps, so the next
+// The leader calls [Next], executes the step, and asks again. No step depends on the one before, so the next
 // leader continues from any state. Each step changes one member, and while a voter is silent, no step makes the failure
 // of another machine fatal:
 //
@@ -48,6 +48,8 @@ type Machine struct {
 	Leaving bool
 	// Barred says that the machine must not get a vote: it was started with --observe, or an operator has added the learner.
 	Barred bool
+	// Unreachable says that the voters could not call this observer when they last tried. It is the last choice.
+	Unreachable bool
 }
 
 // State is what the leader knows.

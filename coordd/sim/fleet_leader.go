@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -20,6 +21,7 @@ func (m *machine) keepVoters(p *process) {
 		Member:  n.member(func(context.Context) bool { return !f.rests }),
 		Observe: n.view,
 		Heard:   n.heardByOthers,
+		Reach:   n.reach,
 		Add: func(_ context.Context, learner *coordpb.Member) error {
 			return n.reconfigure(&coordpb.MemberAddRequest{Member: learner}).Err
 		},
@@ -32,6 +34,7 @@ func (m *machine) keepVoters(p *process) {
 			return n.reconfigure(&pb.MemberRemoveRequest{ID: id}).Err
 		},
 	}
+	m.voters = voters
 	voters.Run(context.Background())
 }
 
@@ -48,12 +51,17 @@ func (n taskNode) view() *coordv1.ObserveMembersResponse {
 		one := &coordv1.MemberView{Id: r.Id, Answered: m.answers(r.Id)}
 		view.Members = append(view.Members, one)
 		if !one.Answered {
-			w.fleet.silences[r.Id] = silence{w.fleet.silences[r.Id].times + 1, w.now}
+			if m.node.Status().IsLeader() {
+				w.fleet.silences[r.Id] = silence{w.fleet.silences[r.Id].times + 1, w.now}
+			}
 			took = time.Second
 			continue
 		}
 		source := w.machine(r.Id)
 		one.State = &coordv1.MemberState{Zone: source.zone()}
+		if source.voters != nil {
+			one.State.Contacts = source.voters.Contacts()
+		}
 		for _, o := range w.machines {
 			if o.follows(source) {
 				r := o.record()
@@ -68,6 +76,15 @@ func (n taskNode) view() *coordv1.ObserveMembersResponse {
 // follows reports whether this machine is an observer whose connection to source has not ended.
 func (m *machine) follows(source *machine) bool {
 	return m.stream != nil && m.stream.source == source && !m.stream.over()
+}
+
+// reach fails if this machine cannot call an observer.
+func (n taskNode) reach(_ context.Context, observer *coordpb.Member) error {
+	answers := func(o *machine) bool { return o.id == observer.Id && n.machine.talksTo(o) }
+	if !slices.ContainsFunc(n.machine.world.machines, answers) {
+		return errors.New("no answer")
+	}
+	return nil
 }
 
 // heardByOthers returns which of the silent members answer another voter.

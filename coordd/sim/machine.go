@@ -50,13 +50,14 @@ type machine struct {
 	logID    uint64
 	store    *observed
 	node     *raftnode.Stepped
-	failure  error    // why the node stopped
-	applier  *process // task of the node's applier
-	flushing *process // the flusher's task while it locks the store
-	flushed  []func() // resume the tasks that wait for the end of the flush
-	refused  bool     // it knows that it was removed, or that it gets another role
-	hung     bool     // the process does not run
-	held     []func() // events to run after the hang
+	voters   *upkeep.Voters // nil outside of a fleet
+	failure  error          // why the node stopped
+	applier  *process       // task of the node's applier
+	flushing *process       // the flusher's task while it locks the store
+	flushed  []func()       // resume the tasks that wait for the end of the flush
+	refused  bool           // it knows that it was removed, or that it gets another role
+	hung     bool           // the process does not run
+	held     []func()       // events to run after the hang
 	tasks    []*process
 	waiting  []waiter
 	seen     raftnode.Status

@@ -19,8 +19,10 @@ type RebootSlots struct {
 // RebootHolder is a machine with a reboot slot, as far as the slot tells.
 type RebootHolder struct {
 	Machine string
-	// Runs reports whether the machine runs the member or observer with a name.
+	// Runs reports whether the machine runs the member or observer with a name, or with a hexadecimal ID.
 	Runs func(server string) bool
+	// IsMember says that the machine is known to run a member.
+	IsMember bool
 	// Vague says that the machine may run a member even if Runs is false for all.
 	Vague bool
 }

@@ -3,6 +3,7 @@ package upkeep
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -21,13 +22,16 @@ type Voters struct {
 	Observe func() *coordv1.ObserveMembersResponse
 	// Heard returns which members answer another voter, of some that do not answer the leader.
 	Heard func(ctx context.Context, silent []uint64) map[uint64]bool
+	// Reach fails if the voters cannot call an observer.
+	Reach func(ctx context.Context, observer *coordpb.Member) error
 	Slots RebootSlots
 	// Add, Promote and Remove change the members.
 	Add             func(ctx context.Context, learner *coordpb.Member) error
 	Promote, Remove func(ctx context.Context, member uint64) error
 
 	plan       atomic.Pointer[coordv1.VoterPlan]
-	candidates atomic.Int64 // observers that could become voters
+	counted    atomic.Pointer[coordv1.Contacts] // see Contacts
+	candidates atomic.Int64                     // observers that could become voters
 
 	// Run owns the fields below.
 	contacts  seats.Contacts
@@ -59,7 +63,6 @@ func (v *Voters) answering() (n int) {
 }
 
 func (v *Voters) forget() {
-	v.contacts = seats.Contacts{Interval: votersInterval}
 	v.zones, v.committed, v.journal = map[uint64]string{}, 0, journal{Logger: v.Logger}
 	v.plan.Store(nil)
 	v.candidates.Store(0)
@@ -67,8 +70,13 @@ func (v *Voters) forget() {
 
 func (v *Voters) check(ctx context.Context) {
 	policy := v.Store.VoterPolicy()
-	if policy == nil || !v.Node.Status().IsLeader() {
+	if policy == nil {
 		v.forget()
+		return
+	}
+	if !v.Node.Status().IsLeader() {
+		v.forget()
+		v.recall(v.Observe())
 		return
 	}
 	seen, err := v.look(ctx, policy)
@@ -78,11 +86,12 @@ func (v *Voters) check(ctx context.Context) {
 	}
 	step := seats.Next(seen.State)
 	plan := seen.plan(step)
-	v.journal.write(policy, plan)
+	v.journal.write(policy, plan, seen.roster)
 	if err := v.execute(ctx, seen, step); err != nil {
 		v.journal.failed(ctx, err)
 		plan.Reason += "; the last attempt failed: " + err.Error()
 	}
+	v.publishContacts(seen.term)
 	v.plan.Store(plan)
 	v.candidates.Store(seen.candidates)
 }
@@ -90,6 +99,13 @@ func (v *Voters) check(ctx context.Context) {
 func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) error {
 	if step.Do == seats.None {
 		return nil
+	}
+	if step.Do == seats.Admit {
+		err := v.Reach(ctx, seen.learner(step.ID))
+		v.contacts.Called(step.ID, err == nil)
+		if err != nil {
+			return fmt.Errorf("the voters do not reach its peer port: %w", err)
+		}
 	}
 	if err := v.Node.ReadIndex(ctx); err != nil {
 		return err
@@ -100,8 +116,7 @@ func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) erro
 	}
 	switch step.Do {
 	case seats.Admit:
-		o := seen.observers[step.ID]
-		return v.Add(ctx, &coordpb.Member{Id: o.GetId(), Name: o.GetName(), PeerUrls: o.GetPeerUrls(), IsLearner: true, Kept: true})
+		return v.Add(ctx, seen.learner(step.ID))
 	case seats.Promote:
 		return v.Promote(ctx, step.ID)
 	case seats.Remove:

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/roster"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -21,7 +22,7 @@ type journal struct {
 // quietSeconds is how long a member must be silent until the log says it.
 const quietSeconds = 10
 
-func (j *journal) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan) {
+func (j *journal) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan, names roster.Roster) {
 	keeping := fmt.Sprintf("keeping %d voters: ", policy.GetVoters())
 	silent, voters, complete := map[uint64]bool{}, []string(nil), true
 	for _, m := range plan.GetMembers() {
@@ -33,12 +34,12 @@ func (j *journal) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan) {
 			if m.GetRebooting() {
 				then = "it keeps its vote, because its machine has a reboot slot"
 			}
-			j.Warn(keeping+nameOf(m)+" does not answer", "then", then)
+			j.Warn(keeping+names.Label(id)+" does not answer", "then", then)
 		case !silent[id] && j.silent[id]:
-			j.Info(keeping + nameOf(m) + " answers again")
+			j.Info(keeping + names.Label(id) + " answers again")
 		}
 		complete = complete && m.GetAnswers() && !m.GetIsLearner()
-		voters = append(voters, nameOf(m))
+		voters = append(voters, names.Label(id))
 	}
 	j.silent = silent
 	if plan.GetStep() != j.step {

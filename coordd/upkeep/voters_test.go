@@ -24,21 +24,23 @@ import (
 type fleet struct {
 	*fakeNode
 	*Voters
-	t         *testing.T
-	log       bytes.Buffer
-	now       time.Time
-	observers []*coordv1.Observer
-	silent    map[uint64]bool // to the leader
-	heard     map[uint64]bool // by others
-	behind    map[uint64]bool
-	refuse    error // of the next changes
+	t          *testing.T
+	log        bytes.Buffer
+	now        time.Time
+	observers  []*coordv1.Observer
+	silent     map[uint64]bool // to the leader
+	heard      map[uint64]bool // by others
+	behind     map[uint64]bool
+	firewalled map[uint64]bool   // observers that nobody can call
+	counts     *coordv1.Contacts // that the other members know
+	refuse     error             // of the next changes
 }
 
 func newFleet(t *testing.T, observers ...string) *fleet {
 	t.Helper()
 	f := &fleet{
 		fakeNode: newNode(t), t: t, now: time.Unix(1e9, 0),
-		silent: map[uint64]bool{}, heard: map[uint64]bool{}, behind: map[uint64]bool{},
+		silent: map[uint64]bool{}, heard: map[uint64]bool{}, behind: map[uint64]bool{}, firewalled: map[uint64]bool{},
 	}
 	var members []*coordpb.Member
 	for _, name := range []string{"a", "b", "c"} {
@@ -65,6 +67,12 @@ func newFleet(t *testing.T, observers ...string) *fleet {
 			machine, vague := strings.CutPrefix(string(slot.Value), "?")
 			return RebootHolder{Machine: machine, Vague: vague, Runs: func(server string) bool { return server == machine }}
 		}},
+		Reach: func(_ context.Context, o *coordpb.Member) error {
+			if f.firewalled[o.Id] {
+				return errors.New("no answer")
+			}
+			return nil
+		},
 		Add: func(_ context.Context, m *coordpb.Member) error {
 			return f.reconfigure(&coordpb.MemberAddRequest{Member: m, MaxLearners: 1})
 		},
@@ -96,7 +104,7 @@ func (f *fleet) view() *coordv1.ObserveMembersResponse {
 	for _, m := range f.store.Members() {
 		one := &coordv1.MemberView{Id: m.Id, Name: m.Name, Answered: !f.silent[m.Id]}
 		if one.Answered {
-			one.State = &coordv1.MemberState{}
+			one.State = &coordv1.MemberState{Contacts: f.counts}
 		}
 		view.Members = append(view.Members, one)
 	}
@@ -265,5 +273,81 @@ func TestPlanNamesProblems(t *testing.T) {
 	}
 	if f.answering() != 2 || f.candidates.Load() != 1 {
 		t.Errorf("%d voters answer, and there are %d candidates; want 2 and 1", f.answering(), f.candidates.Load())
+	}
+}
+
+// TestSilenceOutlivesLeaders: each leader has led for 8 s and has just restarted, but a lost voter is replaced in time. One
+// that has returned is forgiven.
+func TestSilenceOutlivesLeaders(t *testing.T) {
+	f := newFleet(t, "d")
+	f.keep(&coordv1.KeepRequest{Voters: new(uint32(3)), WaitSeconds: new(uint32(120))})
+	pass := func(d time.Duration) {
+		for range d / (8 * time.Second) {
+			f.counts = f.Contacts()
+			f.counted.Store(nil)
+			f.forget()
+			f.status.ID = 'a' + 'b' - f.status.ID
+			f.status.Leader, f.status.Term = f.status.ID, f.status.Term+1
+			f.pass(8 * time.Second)
+		}
+	}
+	for range 2 {
+		f.silent['c'] = true
+		pass(96 * time.Second)
+		f.want("before the wait is over", "a b c")
+		f.silent['c'] = false
+		pass(96 * time.Second)
+	}
+	f.silent['c'] = true
+	pass(160 * time.Second)
+	f.want("after the wait", "a b d")
+}
+
+// TestFollowerKeepsTheCount: a follower does not count, because it may be the one that is cut off. It keeps the newest count.
+func TestFollowerKeepsTheCount(t *testing.T) {
+	f := newFleet(t)
+	f.keep(&coordv1.KeepRequest{Voters: new(uint32(3))})
+	f.status.Leader, f.silent['c'] = 'b', true
+	newest := &coordv1.Contacts{Term: 3, Checks: 5}
+	for _, f.counts = range []*coordv1.Contacts{{Term: 3, Checks: 4}, newest, {Term: 2, Checks: 9}, nil} {
+		f.pass(time.Minute)
+	}
+	if got := f.Contacts(); !proto.Equal(got, newest) {
+		t.Errorf("the follower has the count %v, want %v", got, newest)
+	}
+}
+
+// TestUnreachableCandidates: observers behind a firewall never become members, however good their zone is. They get another turn.
+func TestUnreachableCandidates(t *testing.T) {
+	f := newFleet(t, "d", "e", "f", "g", "h", "i", "j", "k", "z")
+	for _, o := range f.observers[:8] {
+		o.Zone, f.firewalled[o.Id] = "without votes", true
+	}
+	f.keep(&coordv1.KeepRequest{Voters: new(uint32(3)), WaitSeconds: new(uint32(10))})
+	f.silent['c'] = true
+	f.pass(time.Minute)
+	f.want("a minute after the loss", "a b z")
+
+	f.silent['b'] = true
+	f.pass(time.Minute)
+	f.want("with only unreachable observers", "a b z")
+	if unreachable := f.Plan().GetUnreachable(); len(unreachable) != 8 || f.candidates.Load() != 0 {
+		t.Errorf("%c are unreachable, and there are %d candidates; want eight, and none", unreachable, f.candidates.Load())
+	}
+	f.firewalled['j'] = false
+	f.pass(time.Minute)
+	f.want("when one firewall is open", "a j z")
+}
+
+// TestSlotOfRepeatedName: the slot of an observer with the name of a lost voter does not keep that voter. One with its ID does.
+func TestSlotOfRepeatedName(t *testing.T) {
+	for holder, want := range map[string]string{"c": "a b d", "63": "a b c"} {
+		f := newFleet(t, "d")
+		f.observers = append(f.observers, &coordv1.Observer{Id: 1 << 60, Name: "c", PeerUrls: []string{"http://other"}})
+		f.keep(&coordv1.KeepRequest{Voters: new(uint32(3))})
+		f.mustApply(t, slot(holder))
+		f.silent['c'] = true
+		f.pass(time.Hour)
+		f.want("with a slot of "+holder, want)
 	}
 }

@@ -111,6 +111,7 @@ var commands = []command{
 	{"root", "coordctl move-leader $id", outcome{fails: "bad leader transferee"}},
 	{"root", "coordctl member keep --voters 2", outcome{fails: "must be 1, 3, 5 or 7"}},
 	{"root", "coordctl member plan", outcome{}},
+	{"root", "coordctl member retire nobody", outcome{fails: "no member or running observer"}},
 	{"root", "coordctl member remove $id", outcome{}},
 	{"root", "coordctl snapshot save backup.db", outcome{}},
 	{"root", "coordctl backup run backups", outcome{runs: "saved a base"}},

@@ -25,6 +25,20 @@ tests:
               summary: A voter is missing, and no other machine can get its vote
               action: coordctl member plan says why. Repair the machine, or start another one with --join.
       - {eval_time: 21m, alertname: CoorddVoterNotReplaced}
+  # Another cluster serves at a listed address from minute 5 to minute 10.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_other_clusters{instance="a"}', values: '0x4 2x5 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddOtherCluster}
+      - eval_time: 7m
+        alertname: CoorddOtherCluster
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: a finds another cluster at an address of --join, so two clusters grant locks
+              action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
+      - {eval_time: 12m, alertname: CoorddOtherCluster}
   # The alarm NOSPACE is active from minute 5 to minute 10.
   - interval: 1m
     input_series:

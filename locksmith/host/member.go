@@ -23,16 +23,24 @@ func (h *Host) Member(ctx context.Context) (string, error) {
 	return Member(ctx, h.Store, h.Settings.Machine.StoreMember)
 }
 
-// Member returns the name, or else the id, of the store's member that goes down with this
-// machine, "" if there is none or no store. setting is config.MemberAuto, config.MemberNone, or the name itself.
+// Member returns the name of the store's member that goes down with this machine, or its id if the name does not tell. It is ""
+// if there is none or no store. setting is config.MemberAuto, config.MemberNone, or the name or id itself.
 func Member(ctx context.Context, store *clientv3.Client, setting string) (name string, err error) {
 	all, ours, err := membersHere(ctx, store, setting)
 	for _, m := range all {
 		if ours[m.ID] && !m.IsLearner {
-			return nameOf(m), nil
+			return nameOf(m, all), nil
 		}
 	}
 	return "", err
+}
+
+// nameOf returns the name of a member, or its id if it has no name of its own.
+func nameOf(m *pb.Member, all []*pb.Member) string {
+	if m.Name == "" || slices.ContainsFunc(all, func(other *pb.Member) bool { return other != m && other.Name == m.Name }) {
+		return fmt.Sprintf("%x", m.ID)
+	}
+	return m.Name
 }
 
 // membersHere returns the members of the store, and the ids of those that go down with this
@@ -49,12 +57,16 @@ func membersHere(ctx context.Context, store *clientv3.Client, setting string) (a
 		ours, err = here(ctx, response.Members)
 		return response.Members, ours, err
 	}
-	for _, m := range response.Members {
-		if m.Name == setting {
-			return response.Members, map[uint64]bool{m.ID: true}, nil
-		}
+	named := slices.DeleteFunc(slices.Clone(response.Members), func(m *pb.Member) bool {
+		return m.Name != setting && fmt.Sprintf("%x", m.ID) != setting
+	})
+	switch len(named) {
+	case 0:
+		return nil, nil, fmt.Errorf("the store has no member named %q", setting)
+	case 1:
+		return response.Members, map[uint64]bool{named[0].ID: true}, nil
 	}
-	return nil, nil, fmt.Errorf("the store has no member named %q", setting)
+	return nil, nil, fmt.Errorf("%d members of the store are named %q: give %s, or the id of one", len(named), setting, config.MemberAuto)
 }
 
 type machine struct {

@@ -1,21 +1,22 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-)
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
-// maxBehind is how many log entries a healthy member may be behind the others. With a member
-// that is further behind, the quorum could not commit until it has caught up.
-const maxBehind = 5000
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/proto/coordv1"
+)
 
 // maxPatience limits the request to one member, because the client keeps asking a member
 // that is gone.
@@ -28,100 +29,90 @@ func (h *Host) askQuorum(ctx context.Context) ([]string, error) {
 	if err != nil || len(ours) == 0 {
 		return nil, err
 	}
-	patience := min(maxPatience, h.Settings.Blockers.Timeout/2)
-	members := make([]member, len(all))
-	var asking sync.WaitGroup
-	for i, m := range all {
-		asking.Go(func() { members[i] = statusOf(ctx, h.Store, m, patience) })
-	}
-	asking.Wait()
-	return judge(members, ours), nil
+	view := viewOf(ctx, h.Store, all, min(maxPatience, h.Settings.Blockers.Timeout/2))
+	return judge(view, ours), nil
 }
 
-func nameOf(m *pb.Member) string { return cmp.Or(m.Name, fmt.Sprintf("%x", m.ID)) }
+// WhyNotRestart returns why the member of the store on this machine must not restart now, or nil. setting is as for [Member].
+//
+// The rule is that of the quorum blocker. It applies only where waiting can help: to a cluster of coordd that keeps its voters,
+// and has enough machines to lose one.
+func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string) ([]string, error) {
+	if store == nil || setting == config.MemberNone {
+		return nil, nil
+	}
+	plan, err := coordv1.NewVotersClient(store.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
+	if err != nil && grpcstatus.Code(err) != codes.Unimplemented {
+		return nil, fmt.Errorf("ask the store for its voters: %w", err)
+	}
+	if plan.GetAtRisk() == "" {
+		return nil, nil
+	}
+	all, ours, err := membersHere(ctx, store, setting)
+	if err != nil || len(ours) == 0 {
+		return nil, err
+	}
+	return viewOf(ctx, store, all, maxPatience).WhyNotStop(slices.Collect(maps.Keys(ours))...), nil
+}
 
-type member struct {
-	*pb.Member
-	status *clientv3.StatusResponse
-	err    error // nil: there is a status
+// viewOf asks all members at once for their status.
+func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, patience time.Duration) *coordv1.ObserveMembersResponse {
+	view := &coordv1.ObserveMembersResponse{}
+	var asking sync.WaitGroup
+	for _, m := range all {
+		one := &coordv1.MemberView{Id: m.ID, Name: m.Name, IsLearner: m.IsLearner}
+		view.Members = append(view.Members, one)
+		asking.Go(func() {
+			if s, err := statusOf(ctx, store, m, patience); err != nil {
+				one.Error = err.Error()
+			} else {
+				one.Answered, one.State = true, &coordv1.MemberState{Status: s}
+			}
+		})
+	}
+	asking.Wait()
+	return view
 }
 
 // statusOf requests the status of a member, at one of its URLs after another.
-func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, patience time.Duration) member {
+func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, patience time.Duration) (*pb.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	err := errors.New("it has no client URL")
 	for _, url := range m.ClientURLs {
-		var status *clientv3.StatusResponse
-		status, err = store.Status(ctx, url)
+		var s *clientv3.StatusResponse
+		s, err = store.Status(ctx, url)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			err = fmt.Errorf("no answer in %v", patience)
-		case err == nil && status.Header.GetMemberId() != m.ID:
-			err = fmt.Errorf("%s belongs to another member, %x", url, status.Header.GetMemberId())
+		case err == nil && s.Header.GetMemberId() != m.ID:
+			err = fmt.Errorf("%s belongs to another member, %x", url, s.Header.GetMemberId())
 		case err == nil:
-			return member{m, status, nil}
+			return (*pb.StatusResponse)(s), nil
 		}
 	}
-	return member{m, nil, err}
+	return nil, err
 }
 
-// judge returns why the members of ours must not go down: the others are no quorum, too
-// few of them are healthy, or the store has an alarm.
-func judge(members []member, ours map[uint64]bool) []string {
-	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.IsLearner })
-	if !slices.ContainsFunc(members, func(m member) bool { return ours[m.ID] }) {
+// judge returns why the members of ours must not go down: the others are no healthy quorum, or the store has an alarm.
+func judge(view *coordv1.ObserveMembersResponse, ours map[uint64]bool) []string {
+	voters := slices.DeleteFunc(slices.Clone(view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
+	if !slices.ContainsFunc(voters, func(m *coordv1.MemberView) bool { return ours[m.GetId()] }) {
 		return nil // learners do not count for the quorum
 	}
-	var term, index uint64
-	for _, m := range members {
-		if m.err == nil {
-			term, index = max(term, m.status.RaftTerm), max(index, m.status.RaftIndex)
+	var alarms []string
+	for _, m := range voters {
+		if s := m.GetState().GetStatus(); s.GetLeader() != 0 { // a member without a leader reports only that
+			alarms = append(alarms, s.GetErrors()...)
 		}
 	}
-	left, healthy := 0, 0
-	var why, alarms []string
-	for _, m := range members {
-		if m.err == nil && m.status.Leader != 0 { // a member without a leader reports only that
-			alarms = append(alarms, m.status.Errors...)
-		}
-		if ours[m.ID] {
-			continue
-		}
-		left++
-		if fault := m.fault(term, index); fault != "" {
-			why = append(why, nameOf(m.Member)+": "+fault)
-		} else {
-			healthy++
-		}
+	why := view.WhyNotStop(slices.Collect(maps.Keys(ours))...)
+	if why == nil && len(alarms) > 0 {
+		why = []string{"the store has an alarm"}
 	}
 	slices.Sort(alarms)
 	for _, alarm := range slices.Compact(alarms) {
 		why = append(why, "the store says: "+alarm)
 	}
-	switch need := len(members)/2 + 1; {
-	case left < need:
-		return append([]string{fmt.Sprintf("without this machine only %d of %d members of the store would remain: no quorum", left, len(members))}, why...)
-	case healthy < need:
-		return append([]string{fmt.Sprintf("without this machine only %d of %d members of the store would be healthy; a quorum needs %d", healthy, len(members), need)}, why...)
-	case len(alarms) > 0:
-		return append([]string{"the store has an alarm"}, why...)
-	}
-	return nil
-}
-
-// fault returns why a member does not count as healthy, or "". term and index are the
-// highest of all members.
-func (m *member) fault(term, index uint64) string {
-	switch s := m.status; {
-	case m.err != nil:
-		return m.err.Error()
-	case s.Leader == 0:
-		return "has no leader"
-	case s.RaftTerm < term:
-		return fmt.Sprintf("is in term %d, others are in %d", s.RaftTerm, term)
-	case s.RaftAppliedIndex+maxBehind < index:
-		return fmt.Sprintf("is %d entries behind", index-s.RaftAppliedIndex)
-	}
-	return ""
+	return why
 }

@@ -15,11 +15,39 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
+// member is a member of the store with its status, or with the reason why it has none.
+type member struct {
+	*pb.Member
+	status *pb.StatusResponse
+	err    error
+}
+
+func (m member) view() *coordv1.MemberView {
+	view := &coordv1.MemberView{Id: m.ID, Name: m.Name, IsLearner: m.IsLearner}
+	if m.err != nil {
+		view.Error = m.err.Error()
+	} else {
+		view.Answered, view.State = true, &coordv1.MemberState{Status: m.status}
+	}
+	return view
+}
+
+// TestRepeatedName: a reboot slot names one member, also if all machines have the same host name.
+func TestRepeatedName(t *testing.T) {
+	all := []*pb.Member{{ID: 0xa1, Name: "localhost"}, {ID: 0xb2, Name: "localhost"}, {ID: 0xc3, Name: "c"}, {ID: 0xd4}}
+	for i, want := range []string{"a1", "b2", "c", "d4"} {
+		if got := nameOf(all[i], all); got != want {
+			t.Errorf("member %x is called %q, want %q", all[i].ID, got, want)
+		}
+	}
+}
+
 func TestJudge(t *testing.T) {
-	status := func(term, applied, committed uint64, errs ...string) *clientv3.StatusResponse {
-		return &clientv3.StatusResponse{Leader: 1, RaftTerm: term, RaftAppliedIndex: applied, RaftIndex: committed, Errors: errs}
+	status := func(term, applied, committed uint64, errs ...string) *pb.StatusResponse {
+		return &pb.StatusResponse{Leader: 1, RaftTerm: term, RaftAppliedIndex: applied, RaftIndex: committed, Errors: errs}
 	}
 	well := func(id uint64) member {
 		return member{Member: &pb.Member{ID: id, Name: fmt.Sprint("n", id)}, status: status(2, 99_990, 100_000)}
@@ -62,7 +90,11 @@ func TestJudge(t *testing.T) {
 			for _, id := range c.ours {
 				ours[id] = true
 			}
-			expect(t, judge(c.members, ours), c.want...)
+			view := &coordv1.ObserveMembersResponse{}
+			for _, m := range c.members {
+				view.Members = append(view.Members, m.view())
+			}
+			expect(t, judge(view, ours), c.want...)
 		})
 	}
 }

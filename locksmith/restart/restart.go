@@ -40,7 +40,7 @@ type Systemd interface {
 	Unit(ctx context.Context, unit string) (bus.Unit, error)
 }
 
-// Config describes one restart of one unit. Only Zone, Member and Check are
+// Config describes one restart of one unit. Only Zone, Member, Check and Blocked are
 // optional.
 type Config struct {
 	slots.Record                   // the machine: ID, Hostname, Zone, BootID, and Member if the restart takes that member down
@@ -53,6 +53,9 @@ type Config struct {
 	Deadline     time.Duration     // limit for the restart and until the unit is stable; above StableFor
 	Check        []string          // program and arguments that must exit with 0 at the end; empty: no check
 	Report       func(line string) // gets the progress for people, one line per call
+
+	// Blocked returns why the unit must not stop now, or nil. The restart waits for nil, within Wait.
+	Blocked func(context.Context) ([]string, error)
 }
 
 // GroupOf returns the default group for restarts of a unit, which all machines share.
@@ -92,7 +95,7 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 		return err
 	}
 	defer lock.Close()
-	slot, err := c.awaitTurn(waiting)
+	slot, err := c.awaitClearTurn(waiting)
 	if err != nil {
 		return err
 	}

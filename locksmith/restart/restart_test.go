@@ -125,6 +125,7 @@ func TestRun(t *testing.T) {
 		"a check that passes later":                 testCheckPasses,
 		"a check that never passes":                 testCheckFails,
 		"interrupted while waiting":                 testInterruptedWaiting,
+		"blocked before and with the slot":          testBlocked,
 		"a paused group":                            testPaused,
 		"interrupted with a kept slot":              testInterruptedTakeOver,
 		"interrupted during the restart":            testInterrupted,
@@ -624,5 +625,34 @@ func testStoreSilent(t *testing.T, f *fleet) {
 	err = Run(t.Context(), c, systemd)
 	if !errors.Is(err, ErrNoSlot) || !strings.Contains(err.Error(), "the store has not answered") || systemd.began != 0 {
 		t.Errorf("Run returned %v after %d restarts, want ErrNoSlot and 0", err, systemd.began)
+	}
+}
+
+// testBlocked: a restart waits without a slot while it is blocked, and asks again when it has got one.
+func testBlocked(t *testing.T, f *fleet) {
+	c, systemd := f.config("a"), &fake{}
+	c.Blocked = func(context.Context) ([]string, error) {
+		if f.record(c).ID == "" {
+			return nil, nil
+		}
+		return []string{"no quorum"}, nil
+	}
+	c.Wait = time.Minute
+	if err := Run(t.Context(), c, systemd); !errors.Is(err, ErrNoSlot) || !strings.Contains(err.Error(), "no quorum") || systemd.began > 0 {
+		t.Fatalf("after %d restarts, the error is %v; want none, and ErrNoSlot with the reason", systemd.began, err)
+	}
+	f.free(c)
+
+	failures := 5
+	c.Blocked = func(context.Context) ([]string, error) {
+		if failures == 0 {
+			return nil, nil
+		}
+		failures--
+		f.free(c)
+		return nil, errors.New("no answer")
+	}
+	if err := Run(t.Context(), c, systemd); err != nil || failures > 0 || systemd.began != 1 {
+		t.Fatalf("%d restarts with %d failures to come: %v; want one restart after the last", systemd.began, failures, err)
 	}
 }

@@ -55,6 +55,55 @@ func (c *Config) tryLockMachine() (*os.File, error) {
 // a machine ahead may have left the queue.
 const lookAgain = 10 * time.Second
 
+// blockedInterval is how often a blocked restart asks again.
+const blockedInterval = 2 * time.Second
+
+// awaitClearTurn is awaitTurn for a moment at which nothing blocks the restart. While it is blocked, it holds no slot: the
+// repair may be a restart on another machine.
+func (c *Config) awaitClearTurn(ctx context.Context) (*slots.Slot, error) {
+	for said := ""; ; {
+		why := c.blocked(ctx)
+		if why == "" {
+			slot, err := c.awaitTurn(ctx)
+			if errors.Is(err, ErrNoSlot) && said != "" {
+				return nil, fmt.Errorf("%w; before that: %s", err, said)
+			}
+			if err != nil || slot.Record.Phase != slots.Held { // one that an earlier restart kept came at once, and stays kept
+				return slot, err
+			}
+			if why = c.blocked(ctx); why == "" {
+				return slot, nil
+			}
+			if err := c.giveBack(ctx, slot.Release); err != nil {
+				return nil, err
+			}
+		}
+		if why != said && (said == "" || ctx.Err() == nil) {
+			said = why
+			c.Report("waits: " + why)
+		}
+		select {
+		case <-time.After(blockedInterval):
+		case <-ctx.Done():
+			return nil, c.noSlot(ctx, said)
+		}
+	}
+}
+
+// blocked returns why the unit must not stop now, or "". An error is such a reason.
+func (c *Config) blocked(ctx context.Context) string {
+	if c.Blocked == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookAgain)
+	defer cancel()
+	why, err := c.Blocked(ctx)
+	if err != nil {
+		return err.Error()
+	}
+	return strings.Join(why, "; ")
+}
+
 // awaitTurn takes a slot when it is the machine's turn, or takes over the slot that an earlier
 // restart of this unit on this machine kept.
 func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {

@@ -1671,6 +1671,95 @@ func (x *StateRequest) GetId() uint64 {
 	return 0
 }
 
+type ReachRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Observer      *Member                `protobuf:"bytes,1,opt,name=observer,proto3" json:"observer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReachRequest) Reset() {
+	*x = ReachRequest{}
+	mi := &file_coordpb_peer_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReachRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReachRequest) ProtoMessage() {}
+
+func (x *ReachRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordpb_peer_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReachRequest.ProtoReflect.Descriptor instead.
+func (*ReachRequest) Descriptor() ([]byte, []int) {
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ReachRequest) GetObserver() *Member {
+	if x != nil {
+		return x.Observer
+	}
+	return nil
+}
+
+type ReachResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// error is empty if the observer has answered.
+	Error         string `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReachResponse) Reset() {
+	*x = ReachResponse{}
+	mi := &file_coordpb_peer_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReachResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReachResponse) ProtoMessage() {}
+
+func (x *ReachResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordpb_peer_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReachResponse.ProtoReflect.Descriptor instead.
+func (*ReachResponse) Descriptor() ([]byte, []int) {
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *ReachResponse) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type MoveLeaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Caller        *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -1681,7 +1770,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[30]
+	mi := &file_coordpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1782,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[30]
+	mi := &file_coordpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1795,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MoveLeaderRequest) GetCaller() *Caller {
@@ -1731,7 +1820,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[31]
+	mi := &file_coordpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1832,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[31]
+	mi := &file_coordpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1845,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 type DefragmentRequest struct {
@@ -1768,7 +1857,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[32]
+	mi := &file_coordpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1869,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[32]
+	mi := &file_coordpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1882,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DefragmentRequest) GetCaller() *Caller {
@@ -1811,7 +1900,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[33]
+	mi := &file_coordpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1912,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[33]
+	mi := &file_coordpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1925,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 type ObserveRequest struct {
@@ -1855,7 +1944,7 @@ type ObserveRequest struct {
 
 func (x *ObserveRequest) Reset() {
 	*x = ObserveRequest{}
-	mi := &file_coordpb_peer_proto_msgTypes[34]
+	mi := &file_coordpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1956,7 @@ func (x *ObserveRequest) String() string {
 func (*ObserveRequest) ProtoMessage() {}
 
 func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[34]
+	mi := &file_coordpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +1969,7 @@ func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveRequest.ProtoReflect.Descriptor instead.
 func (*ObserveRequest) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ObserveRequest) GetApplied() uint64 {
@@ -1933,7 +2022,7 @@ type ObserveResponse struct {
 
 func (x *ObserveResponse) Reset() {
 	*x = ObserveResponse{}
-	mi := &file_coordpb_peer_proto_msgTypes[35]
+	mi := &file_coordpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2034,7 @@ func (x *ObserveResponse) String() string {
 func (*ObserveResponse) ProtoMessage() {}
 
 func (x *ObserveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordpb_peer_proto_msgTypes[35]
+	mi := &file_coordpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2047,7 @@ func (x *ObserveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveResponse.ProtoReflect.Descriptor instead.
 func (*ObserveResponse) Descriptor() ([]byte, []int) {
-	return file_coordpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_coordpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ObserveResponse) GetMessages() [][]byte {
@@ -2110,7 +2199,11 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12#\n" +
 	"\rauth_revision\x18\x02 \x01(\x04R\fauthRevision\"\x1e\n" +
 	"\fStateRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\"Y\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\";\n" +
+	"\fReachRequest\x12+\n" +
+	"\bobserver\x18\x01 \x01(\v2\x0f.coordpb.MemberR\bobserver\"%\n" +
+	"\rReachResponse\x12\x14\n" +
+	"\x05error\x18\x01 \x01(\tR\x05error\"Y\n" +
 	"\x11MoveLeaderRequest\x12'\n" +
 	"\x06caller\x18\x01 \x01(\v2\x0f.coordpb.CallerR\x06caller\x12\x1b\n" +
 	"\ttarget_id\x18\x02 \x01(\x04R\btargetId\"\x14\n" +
@@ -2129,7 +2222,7 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12\x14\n" +
 	"\x05chain\x18\x04 \x01(\x06R\x05chain\x12\x14\n" +
 	"\x05leads\x18\x05 \x01(\bR\x05leads\x12\x1a\n" +
-	"\bdistance\x18\x06 \x01(\rR\bdistance2\x8b\t\n" +
+	"\bdistance\x18\x06 \x01(\rR\bdistance2\xc3\t\n" +
 	"\x04Peer\x129\n" +
 	"\bMessages\x12\x15.coordpb.MessageBatch\x1a\x14.coordpb.MessagesEnd(\x01\x12G\n" +
 	"\x0fInstallSnapshot\x12\x16.coordpb.SnapshotChunk\x1a\x1a.coordpb.SnapshotInstalled(\x01\x12N\n" +
@@ -2145,7 +2238,8 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\x0fLeaseTimeToLive\x12\x1f.coordpb.LeaseTimeToLiveRequest\x1a .coordpb.LeaseTimeToLiveResponse\x129\n" +
 	"\x06HashKV\x12\x16.coordpb.HashKVRequest\x1a\x17.coordpb.HashKVResponse\x123\n" +
 	"\x04Link\x12\x14.coordpb.LinkRequest\x1a\x15.coordpb.LinkResponse\x125\n" +
-	"\x05State\x12\x15.coordpb.StateRequest\x1a\x15.coord.v1.MemberState\x12E\n" +
+	"\x05State\x12\x15.coordpb.StateRequest\x1a\x15.coord.v1.MemberState\x126\n" +
+	"\x05Reach\x12\x15.coordpb.ReachRequest\x1a\x16.coordpb.ReachResponse\x12E\n" +
 	"\n" +
 	"MoveLeader\x12\x1a.coordpb.MoveLeaderRequest\x1a\x1b.coordpb.MoveLeaderResponse\x12E\n" +
 	"\n" +
@@ -2164,7 +2258,7 @@ func file_coordpb_peer_proto_rawDescGZIP() []byte {
 	return file_coordpb_peer_proto_rawDescData
 }
 
-var file_coordpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_coordpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_coordpb_peer_proto_goTypes = []any{
 	(*MessageBatch)(nil),            // 0: coordpb.MessageBatch
 	(*MessagesEnd)(nil),             // 1: coordpb.MessagesEnd
@@ -2196,67 +2290,72 @@ var file_coordpb_peer_proto_goTypes = []any{
 	(*LinkResponse)(nil),            // 27: coordpb.LinkResponse
 	(*Caller)(nil),                  // 28: coordpb.Caller
 	(*StateRequest)(nil),            // 29: coordpb.StateRequest
-	(*MoveLeaderRequest)(nil),       // 30: coordpb.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),      // 31: coordpb.MoveLeaderResponse
-	(*DefragmentRequest)(nil),       // 32: coordpb.DefragmentRequest
-	(*DefragmentResponse)(nil),      // 33: coordpb.DefragmentResponse
-	(*ObserveRequest)(nil),          // 34: coordpb.ObserveRequest
-	(*ObserveResponse)(nil),         // 35: coordpb.ObserveResponse
-	(*Member)(nil),                  // 36: coordpb.Member
-	(*coordv1.Observer)(nil),        // 37: coord.v1.Observer
-	(*coordv1.MemberState)(nil),     // 38: coord.v1.MemberState
+	(*ReachRequest)(nil),            // 30: coordpb.ReachRequest
+	(*ReachResponse)(nil),           // 31: coordpb.ReachResponse
+	(*MoveLeaderRequest)(nil),       // 32: coordpb.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),      // 33: coordpb.MoveLeaderResponse
+	(*DefragmentRequest)(nil),       // 34: coordpb.DefragmentRequest
+	(*DefragmentResponse)(nil),      // 35: coordpb.DefragmentResponse
+	(*ObserveRequest)(nil),          // 36: coordpb.ObserveRequest
+	(*ObserveResponse)(nil),         // 37: coordpb.ObserveResponse
+	(*Member)(nil),                  // 38: coordpb.Member
+	(*coordv1.Observer)(nil),        // 39: coord.v1.Observer
+	(*coordv1.MemberState)(nil),     // 40: coord.v1.MemberState
 }
 var file_coordpb_peer_proto_depIdxs = []int32{
 	10, // 0: coordpb.MembersRequest.caller:type_name -> coordpb.Machine
-	36, // 1: coordpb.MembersResponse.members:type_name -> coordpb.Member
+	38, // 1: coordpb.MembersResponse.members:type_name -> coordpb.Member
 	11, // 2: coordpb.MembersResponse.waiting:type_name -> coordpb.Waiting
 	10, // 3: coordpb.MembersResponse.machine:type_name -> coordpb.Machine
-	36, // 4: coordpb.MemberPromoteResponse.members:type_name -> coordpb.Member
-	36, // 5: coordpb.MemberRemoveResponse.members:type_name -> coordpb.Member
-	36, // 6: coordpb.MemberReplaceResponse.members:type_name -> coordpb.Member
+	38, // 4: coordpb.MemberPromoteResponse.members:type_name -> coordpb.Member
+	38, // 5: coordpb.MemberRemoveResponse.members:type_name -> coordpb.Member
+	38, // 6: coordpb.MemberReplaceResponse.members:type_name -> coordpb.Member
 	5,  // 7: coordpb.StoreRequest.held:type_name -> coordpb.StorePositionResponse
-	28, // 8: coordpb.MoveLeaderRequest.caller:type_name -> coordpb.Caller
-	28, // 9: coordpb.DefragmentRequest.caller:type_name -> coordpb.Caller
-	37, // 10: coordpb.ObserveRequest.observers:type_name -> coord.v1.Observer
-	0,  // 11: coordpb.Peer.Messages:input_type -> coordpb.MessageBatch
-	2,  // 12: coordpb.Peer.InstallSnapshot:input_type -> coordpb.SnapshotChunk
-	4,  // 13: coordpb.Peer.StorePosition:input_type -> coordpb.StorePositionRequest
-	6,  // 14: coordpb.Peer.HasRun:input_type -> coordpb.HasRunRequest
-	8,  // 15: coordpb.Peer.Members:input_type -> coordpb.MembersRequest
-	12, // 16: coordpb.Peer.MemberPromote:input_type -> coordpb.MemberPromoteRequest
-	14, // 17: coordpb.Peer.MemberRemove:input_type -> coordpb.MemberRemoveRequest
-	16, // 18: coordpb.Peer.MemberReplace:input_type -> coordpb.MemberReplaceRequest
-	18, // 19: coordpb.Peer.Store:input_type -> coordpb.StoreRequest
-	20, // 20: coordpb.Peer.LeaseRenew:input_type -> coordpb.LeaseRenewRequest
-	22, // 21: coordpb.Peer.LeaseTimeToLive:input_type -> coordpb.LeaseTimeToLiveRequest
-	24, // 22: coordpb.Peer.HashKV:input_type -> coordpb.HashKVRequest
-	26, // 23: coordpb.Peer.Link:input_type -> coordpb.LinkRequest
-	29, // 24: coordpb.Peer.State:input_type -> coordpb.StateRequest
-	30, // 25: coordpb.Peer.MoveLeader:input_type -> coordpb.MoveLeaderRequest
-	32, // 26: coordpb.Peer.Defragment:input_type -> coordpb.DefragmentRequest
-	34, // 27: coordpb.Peer.Observe:input_type -> coordpb.ObserveRequest
-	1,  // 28: coordpb.Peer.Messages:output_type -> coordpb.MessagesEnd
-	3,  // 29: coordpb.Peer.InstallSnapshot:output_type -> coordpb.SnapshotInstalled
-	5,  // 30: coordpb.Peer.StorePosition:output_type -> coordpb.StorePositionResponse
-	7,  // 31: coordpb.Peer.HasRun:output_type -> coordpb.HasRunResponse
-	9,  // 32: coordpb.Peer.Members:output_type -> coordpb.MembersResponse
-	13, // 33: coordpb.Peer.MemberPromote:output_type -> coordpb.MemberPromoteResponse
-	15, // 34: coordpb.Peer.MemberRemove:output_type -> coordpb.MemberRemoveResponse
-	17, // 35: coordpb.Peer.MemberReplace:output_type -> coordpb.MemberReplaceResponse
-	19, // 36: coordpb.Peer.Store:output_type -> coordpb.StoreChunk
-	21, // 37: coordpb.Peer.LeaseRenew:output_type -> coordpb.LeaseRenewResponse
-	23, // 38: coordpb.Peer.LeaseTimeToLive:output_type -> coordpb.LeaseTimeToLiveResponse
-	25, // 39: coordpb.Peer.HashKV:output_type -> coordpb.HashKVResponse
-	27, // 40: coordpb.Peer.Link:output_type -> coordpb.LinkResponse
-	38, // 41: coordpb.Peer.State:output_type -> coord.v1.MemberState
-	31, // 42: coordpb.Peer.MoveLeader:output_type -> coordpb.MoveLeaderResponse
-	33, // 43: coordpb.Peer.Defragment:output_type -> coordpb.DefragmentResponse
-	35, // 44: coordpb.Peer.Observe:output_type -> coordpb.ObserveResponse
-	28, // [28:45] is the sub-list for method output_type
-	11, // [11:28] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	38, // 8: coordpb.ReachRequest.observer:type_name -> coordpb.Member
+	28, // 9: coordpb.MoveLeaderRequest.caller:type_name -> coordpb.Caller
+	28, // 10: coordpb.DefragmentRequest.caller:type_name -> coordpb.Caller
+	39, // 11: coordpb.ObserveRequest.observers:type_name -> coord.v1.Observer
+	0,  // 12: coordpb.Peer.Messages:input_type -> coordpb.MessageBatch
+	2,  // 13: coordpb.Peer.InstallSnapshot:input_type -> coordpb.SnapshotChunk
+	4,  // 14: coordpb.Peer.StorePosition:input_type -> coordpb.StorePositionRequest
+	6,  // 15: coordpb.Peer.HasRun:input_type -> coordpb.HasRunRequest
+	8,  // 16: coordpb.Peer.Members:input_type -> coordpb.MembersRequest
+	12, // 17: coordpb.Peer.MemberPromote:input_type -> coordpb.MemberPromoteRequest
+	14, // 18: coordpb.Peer.MemberRemove:input_type -> coordpb.MemberRemoveRequest
+	16, // 19: coordpb.Peer.MemberReplace:input_type -> coordpb.MemberReplaceRequest
+	18, // 20: coordpb.Peer.Store:input_type -> coordpb.StoreRequest
+	20, // 21: coordpb.Peer.LeaseRenew:input_type -> coordpb.LeaseRenewRequest
+	22, // 22: coordpb.Peer.LeaseTimeToLive:input_type -> coordpb.LeaseTimeToLiveRequest
+	24, // 23: coordpb.Peer.HashKV:input_type -> coordpb.HashKVRequest
+	26, // 24: coordpb.Peer.Link:input_type -> coordpb.LinkRequest
+	29, // 25: coordpb.Peer.State:input_type -> coordpb.StateRequest
+	30, // 26: coordpb.Peer.Reach:input_type -> coordpb.ReachRequest
+	32, // 27: coordpb.Peer.MoveLeader:input_type -> coordpb.MoveLeaderRequest
+	34, // 28: coordpb.Peer.Defragment:input_type -> coordpb.DefragmentRequest
+	36, // 29: coordpb.Peer.Observe:input_type -> coordpb.ObserveRequest
+	1,  // 30: coordpb.Peer.Messages:output_type -> coordpb.MessagesEnd
+	3,  // 31: coordpb.Peer.InstallSnapshot:output_type -> coordpb.SnapshotInstalled
+	5,  // 32: coordpb.Peer.StorePosition:output_type -> coordpb.StorePositionResponse
+	7,  // 33: coordpb.Peer.HasRun:output_type -> coordpb.HasRunResponse
+	9,  // 34: coordpb.Peer.Members:output_type -> coordpb.MembersResponse
+	13, // 35: coordpb.Peer.MemberPromote:output_type -> coordpb.MemberPromoteResponse
+	15, // 36: coordpb.Peer.MemberRemove:output_type -> coordpb.MemberRemoveResponse
+	17, // 37: coordpb.Peer.MemberReplace:output_type -> coordpb.MemberReplaceResponse
+	19, // 38: coordpb.Peer.Store:output_type -> coordpb.StoreChunk
+	21, // 39: coordpb.Peer.LeaseRenew:output_type -> coordpb.LeaseRenewResponse
+	23, // 40: coordpb.Peer.LeaseTimeToLive:output_type -> coordpb.LeaseTimeToLiveResponse
+	25, // 41: coordpb.Peer.HashKV:output_type -> coordpb.HashKVResponse
+	27, // 42: coordpb.Peer.Link:output_type -> coordpb.LinkResponse
+	40, // 43: coordpb.Peer.State:output_type -> coord.v1.MemberState
+	31, // 44: coordpb.Peer.Reach:output_type -> coordpb.ReachResponse
+	33, // 45: coordpb.Peer.MoveLeader:output_type -> coordpb.MoveLeaderResponse
+	35, // 46: coordpb.Peer.Defragment:output_type -> coordpb.DefragmentResponse
+	37, // 47: coordpb.Peer.Observe:output_type -> coordpb.ObserveResponse
+	30, // [30:48] is the sub-list for method output_type
+	12, // [12:30] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_coordpb_peer_proto_init() }
@@ -2271,7 +2370,7 @@ func file_coordpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordpb_peer_proto_rawDesc), len(file_coordpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ const (
 	Peer_HashKV_FullMethodName          = "/coordpb.Peer/HashKV"
 	Peer_Link_FullMethodName            = "/coordpb.Peer/Link"
 	Peer_State_FullMethodName           = "/coordpb.Peer/State"
+	Peer_Reach_FullMethodName           = "/coordpb.Peer/Reach"
 	Peer_MoveLeader_FullMethodName      = "/coordpb.Peer/MoveLeader"
 	Peer_Defragment_FullMethodName      = "/coordpb.Peer/Defragment"
 	Peer_Observe_FullMethodName         = "/coordpb.Peer/Observe"
@@ -88,6 +89,8 @@ type PeerClient interface {
 	Link(ctx context.Context, in *LinkRequest, opts ...grpc.CallOption) (*LinkResponse, error)
 	// State returns what a member reports about itself.
 	State(ctx context.Context, in *StateRequest, opts ...grpc.CallOption) (*coordv1.MemberState, error)
+	// Reach calls an observer for the leader, which is about to give it a vote.
+	Reach(ctx context.Context, in *ReachRequest, opts ...grpc.CallOption) (*ReachResponse, error)
 	// MoveLeader makes another voter the leader. The member that a client asked forwards it to the
 	// leader.
 	MoveLeader(ctx context.Context, in *MoveLeaderRequest, opts ...grpc.CallOption) (*MoveLeaderResponse, error)
@@ -261,6 +264,16 @@ func (c *peerClient) State(ctx context.Context, in *StateRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *peerClient) Reach(ctx context.Context, in *ReachRequest, opts ...grpc.CallOption) (*ReachResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReachResponse)
+	err := c.cc.Invoke(ctx, Peer_Reach_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) MoveLeader(ctx context.Context, in *MoveLeaderRequest, opts ...grpc.CallOption) (*MoveLeaderResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MoveLeaderResponse)
@@ -343,6 +356,8 @@ type PeerServer interface {
 	Link(context.Context, *LinkRequest) (*LinkResponse, error)
 	// State returns what a member reports about itself.
 	State(context.Context, *StateRequest) (*coordv1.MemberState, error)
+	// Reach calls an observer for the leader, which is about to give it a vote.
+	Reach(context.Context, *ReachRequest) (*ReachResponse, error)
 	// MoveLeader makes another voter the leader. The member that a client asked forwards it to the
 	// leader.
 	MoveLeader(context.Context, *MoveLeaderRequest) (*MoveLeaderResponse, error)
@@ -402,6 +417,9 @@ func (UnimplementedPeerServer) Link(context.Context, *LinkRequest) (*LinkRespons
 }
 func (UnimplementedPeerServer) State(context.Context, *StateRequest) (*coordv1.MemberState, error) {
 	return nil, status.Error(codes.Unimplemented, "method State not implemented")
+}
+func (UnimplementedPeerServer) Reach(context.Context, *ReachRequest) (*ReachResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Reach not implemented")
 }
 func (UnimplementedPeerServer) MoveLeader(context.Context, *MoveLeaderRequest) (*MoveLeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MoveLeader not implemented")
@@ -656,6 +674,24 @@ func _Peer_State_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Reach_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReachRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Reach(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Reach_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Reach(ctx, req.(*ReachRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_MoveLeader_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MoveLeaderRequest)
 	if err := dec(in); err != nil {
@@ -749,6 +785,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "State",
 			Handler:    _Peer_State_Handler,
+		},
+		{
+			MethodName: "Reach",
+			Handler:    _Peer_Reach_Handler,
 		},
 		{
 			MethodName: "MoveLeader",

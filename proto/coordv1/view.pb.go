@@ -214,7 +214,9 @@ type Observer struct {
 	// zone is what fails together with the machine, such as a rack or a data center; empty if unknown.
 	Zone string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
 	// format is as in MemberState; 0 means less than 3.
-	Format        uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
+	// barred says that VoterPolicy.barred names the machine. The asked member sets it.
+	Barred        bool `protobuf:"varint,10,opt,name=barred,proto3" json:"barred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,6 +312,13 @@ func (x *Observer) GetFormat() uint32 {
 		return x.Format
 	}
 	return 0
+}
+
+func (x *Observer) GetBarred() bool {
+	if x != nil {
+		return x.Barred
+	}
+	return false
 }
 
 // MemberView is what the asked member knows about another member or itself.
@@ -437,7 +446,11 @@ type MemberState struct {
 	// zone is like Observer.zone.
 	Zone string `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`
 	// plan is absent unless the member leads and the cluster has a VoterPolicy.
-	Plan          *VoterPlan `protobuf:"bytes,10,opt,name=plan,proto3" json:"plan,omitempty"`
+	Plan *VoterPlan `protobuf:"bytes,10,opt,name=plan,proto3" json:"plan,omitempty"`
+	// contacts is the newest count of a leader that the member knows. The next leader continues it.
+	Contacts *Contacts `protobuf:"bytes,11,opt,name=contacts,proto3" json:"contacts,omitempty"`
+	// other_clusters has a sentence for each address of --join at which another cluster serves.
+	OtherClusters []string `protobuf:"bytes,12,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +555,153 @@ func (x *MemberState) GetPlan() *VoterPlan {
 	return nil
 }
 
+func (x *MemberState) GetContacts() *Contacts {
+	if x != nil {
+		return x.Contacts
+	}
+	return nil
+}
+
+func (x *MemberState) GetOtherClusters() []string {
+	if x != nil {
+		return x.OtherClusters
+	}
+	return nil
+}
+
+// Contacts is how long the machines have answered the leaders, or not.
+type Contacts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// term is that of the leader that counted last, and checks the number of all counts. A higher pair is newer.
+	Term          uint64     `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Checks        uint64     `protobuf:"varint,2,opt,name=checks,proto3" json:"checks,omitempty"`
+	Machines      []*Contact `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Contacts) Reset() {
+	*x = Contacts{}
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Contacts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Contacts) ProtoMessage() {}
+
+func (x *Contacts) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Contacts.ProtoReflect.Descriptor instead.
+func (*Contacts) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Contacts) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Contacts) GetChecks() uint64 {
+	if x != nil {
+		return x.Checks
+	}
+	return 0
+}
+
+func (x *Contacts) GetMachines() []*Contact {
+	if x != nil {
+		return x.Machines
+	}
+	return nil
+}
+
+// Contact is the part of Contacts about one member or observer.
+type Contact struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// silent_millis is like PlannedMember.silent_seconds. steady_millis is how long it has answered without a break.
+	SilentMillis int64 `protobuf:"varint,2,opt,name=silent_millis,json=silentMillis,proto3" json:"silent_millis,omitempty"`
+	SteadyMillis int64 `protobuf:"varint,3,opt,name=steady_millis,json=steadyMillis,proto3" json:"steady_millis,omitempty"`
+	// unreachable says that the voters did not reach the peer port of this observer when they last tried.
+	Unreachable   bool `protobuf:"varint,4,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Contact) Reset() {
+	*x = Contact{}
+	mi := &file_coordv1_view_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Contact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Contact) ProtoMessage() {}
+
+func (x *Contact) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Contact.ProtoReflect.Descriptor instead.
+func (*Contact) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Contact) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Contact) GetSilentMillis() int64 {
+	if x != nil {
+		return x.SilentMillis
+	}
+	return 0
+}
+
+func (x *Contact) GetSteadyMillis() int64 {
+	if x != nil {
+		return x.SteadyMillis
+	}
+	return 0
+}
+
+func (x *Contact) GetUnreachable() bool {
+	if x != nil {
+		return x.Unreachable
+	}
+	return false
+}
+
 type MoveLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// target_id is the next leader. It must be a voter.
@@ -552,7 +712,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +724,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +737,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MoveLeaderRequest) GetTargetId() uint64 {
@@ -595,7 +755,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +767,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +780,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
 }
 
 type DefragmentRequest struct {
@@ -633,7 +793,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +805,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +818,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DefragmentRequest) GetMemberId() uint64 {
@@ -676,7 +836,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +848,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +861,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
 }
 
 // VoterPolicy says which machines the cluster makes voters. Without one, members change only on request.
@@ -713,7 +873,7 @@ type VoterPolicy struct {
 	WaitSeconds uint32 `protobuf:"varint,2,opt,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
 	// paused says that the cluster changes no members.
 	Paused bool `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
-	// barred has the names of the machines that must not vote.
+	// barred has the machines that must not vote: a name, or an ID of the machine as 16 hexadecimal digits.
 	Barred        []string `protobuf:"bytes,4,rep,name=barred,proto3" json:"barred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -721,7 +881,7 @@ type VoterPolicy struct {
 
 func (x *VoterPolicy) Reset() {
 	*x = VoterPolicy{}
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +893,7 @@ func (x *VoterPolicy) String() string {
 func (*VoterPolicy) ProtoMessage() {}
 
 func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +906,7 @@ func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPolicy.ProtoReflect.Descriptor instead.
 func (*VoterPolicy) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VoterPolicy) GetVoters() uint32 {
@@ -784,7 +944,8 @@ type KeepRequest struct {
 	Voters      *uint32                `protobuf:"varint,1,opt,name=voters,proto3,oneof" json:"voters,omitempty"`
 	WaitSeconds *uint32                `protobuf:"varint,2,opt,name=wait_seconds,json=waitSeconds,proto3,oneof" json:"wait_seconds,omitempty"`
 	Paused      *bool                  `protobuf:"varint,3,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
-	// bar and allow add names to VoterPolicy.barred and remove them.
+	// bar and allow add machines to VoterPolicy.barred and remove them. Each is the name of exactly one member or
+	// observer, or its ID in hexadecimal.
 	Bar           []string `protobuf:"bytes,4,rep,name=bar,proto3" json:"bar,omitempty"`
 	Allow         []string `protobuf:"bytes,5,rep,name=allow,proto3" json:"allow,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -793,7 +954,7 @@ type KeepRequest struct {
 
 func (x *KeepRequest) Reset() {
 	*x = KeepRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +966,7 @@ func (x *KeepRequest) String() string {
 func (*KeepRequest) ProtoMessage() {}
 
 func (x *KeepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +979,7 @@ func (x *KeepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepRequest.ProtoReflect.Descriptor instead.
 func (*KeepRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeepRequest) GetVoters() uint32 {
@@ -865,7 +1026,7 @@ type KeepResponse struct {
 
 func (x *KeepResponse) Reset() {
 	*x = KeepResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1038,7 @@ func (x *KeepResponse) String() string {
 func (*KeepResponse) ProtoMessage() {}
 
 func (x *KeepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1051,7 @@ func (x *KeepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepResponse.ProtoReflect.Descriptor instead.
 func (*KeepResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeepResponse) GetPolicy() *VoterPolicy {
@@ -901,14 +1062,17 @@ func (x *KeepResponse) GetPolicy() *VoterPolicy {
 }
 
 type PlanRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// user and password replace a token, which nobody can get without a majority.
+	User          string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Password      string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1084,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1097,21 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *PlanRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *PlanRequest) GetPassword() string {
+	if x != nil {
+		return x.Password
+	}
+	return ""
 }
 
 type PlanResponse struct {
@@ -943,14 +1121,21 @@ type PlanResponse struct {
 	// plan is absent if no leader has looked at the voters yet.
 	Plan *VoterPlan `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
 	// candidates has the observers that may become voters, by name.
-	Candidates    []*Observer `protobuf:"bytes,3,rep,name=candidates,proto3" json:"candidates,omitempty"`
+	Candidates []*Observer `protobuf:"bytes,3,rep,name=candidates,proto3" json:"candidates,omitempty"`
+	// at_risk says why the cluster cannot lose another machine, although it has a policy and enough machines for that.
+	AtRisk string `protobuf:"bytes,4,opt,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"`
+	// other_clusters is as in MemberState, from all members that answer.
+	OtherClusters []string `protobuf:"bytes,5,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
+	// recovery is empty unless the asked machine finds no majority. Then it has lines for people: who is missing, who has
+	// the newest data, and what to do.
+	Recovery      []string `protobuf:"bytes,6,rep,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1147,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1160,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PlanResponse) GetPolicy() *VoterPolicy {
@@ -999,6 +1184,27 @@ func (x *PlanResponse) GetCandidates() []*Observer {
 	return nil
 }
 
+func (x *PlanResponse) GetAtRisk() string {
+	if x != nil {
+		return x.AtRisk
+	}
+	return ""
+}
+
+func (x *PlanResponse) GetOtherClusters() []string {
+	if x != nil {
+		return x.OtherClusters
+	}
+	return nil
+}
+
+func (x *PlanResponse) GetRecovery() []string {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
 // VoterPlan is what the leader does next to have the voters that the VoterPolicy wants.
 type VoterPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1009,14 +1215,16 @@ type VoterPlan struct {
 	// members has all members, by name.
 	Members []*PlannedMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	// unknown_slots has the holders of reboot slots that may be members, but do not say which.
-	UnknownSlots  []string `protobuf:"bytes,4,rep,name=unknown_slots,json=unknownSlots,proto3" json:"unknown_slots,omitempty"`
+	UnknownSlots []string `protobuf:"bytes,4,rep,name=unknown_slots,json=unknownSlots,proto3" json:"unknown_slots,omitempty"`
+	// unreachable has the IDs of the observers that were passed over, because the voters do not reach their peer port.
+	Unreachable   []uint64 `protobuf:"varint,5,rep,packed,name=unreachable,proto3" json:"unreachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VoterPlan) Reset() {
 	*x = VoterPlan{}
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1236,7 @@ func (x *VoterPlan) String() string {
 func (*VoterPlan) ProtoMessage() {}
 
 func (x *VoterPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1249,7 @@ func (x *VoterPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPlan.ProtoReflect.Descriptor instead.
 func (*VoterPlan) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *VoterPlan) GetStep() string {
@@ -1072,6 +1280,13 @@ func (x *VoterPlan) GetUnknownSlots() []string {
 	return nil
 }
 
+func (x *VoterPlan) GetUnreachable() []uint64 {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
+}
+
 // PlannedMember is a member as the leader sees it.
 type PlannedMember struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1094,7 +1309,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1321,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1334,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PlannedMember) GetId() uint64 {
@@ -1193,7 +1408,7 @@ type ObservePlacesRequest struct {
 
 func (x *ObservePlacesRequest) Reset() {
 	*x = ObservePlacesRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1420,7 @@ func (x *ObservePlacesRequest) String() string {
 func (*ObservePlacesRequest) ProtoMessage() {}
 
 func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1433,7 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
 }
 
 type ObservePlacesResponse struct {
@@ -1240,7 +1455,7 @@ type ObservePlacesResponse struct {
 
 func (x *ObservePlacesResponse) Reset() {
 	*x = ObservePlacesResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1467,7 @@ func (x *ObservePlacesResponse) String() string {
 func (*ObservePlacesResponse) ProtoMessage() {}
 
 func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1480,7 @@ func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesResponse.ProtoReflect.Descriptor instead.
 func (*ObservePlacesResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ObservePlacesResponse) GetRevision() int64 {
@@ -1326,7 +1541,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1553,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1566,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Listing) GetKind() Kind {
@@ -1411,7 +1626,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1638,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1651,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -1475,7 +1690,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1702,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1715,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
 }
 
 type GetUsageRequest struct {
@@ -1518,7 +1733,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1745,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1758,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -1580,7 +1795,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1807,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1820,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -1641,7 +1856,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1868,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1881,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -1726,7 +1941,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1953,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1966,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -1783,7 +1998,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +2010,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +2023,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
 var File_coordv1_view_proto protoreflect.FileDescriptor
@@ -1821,7 +2036,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\amembers\x18\x01 \x03(\v2\x14.coord.v1.MemberViewR\amembers\x12\x19\n" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
-	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"\xf0\x01\n" +
+	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"\x88\x02\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -1832,7 +2047,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\bmay_vote\x18\x06 \x01(\bR\amayVote\x12\x1b\n" +
 	"\tpeer_urls\x18\a \x03(\tR\bpeerUrls\x12\x12\n" +
 	"\x04zone\x18\b \x01(\tR\x04zone\x12\x16\n" +
-	"\x06format\x18\t \x01(\rR\x06format\"\xcf\x01\n" +
+	"\x06format\x18\t \x01(\rR\x06format\x12\x16\n" +
+	"\x06barred\x18\n" +
+	" \x01(\bR\x06barred\"\xcf\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -1843,7 +2060,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\x8b\x03\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xe2\x03\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -1855,7 +2072,18 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06format\x18\b \x01(\rR\x06format\x12\x12\n" +
 	"\x04zone\x18\t \x01(\tR\x04zone\x12'\n" +
 	"\x04plan\x18\n" +
-	" \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\"0\n" +
+	" \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\x12.\n" +
+	"\bcontacts\x18\v \x01(\v2\x12.coord.v1.ContactsR\bcontacts\x12%\n" +
+	"\x0eother_clusters\x18\f \x03(\tR\rotherClusters\"e\n" +
+	"\bContacts\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
+	"\x06checks\x18\x02 \x01(\x04R\x06checks\x12-\n" +
+	"\bmachines\x18\x03 \x03(\v2\x11.coord.v1.ContactR\bmachines\"\x85\x01\n" +
+	"\aContact\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12#\n" +
+	"\rsilent_millis\x18\x02 \x01(\x03R\fsilentMillis\x12#\n" +
+	"\rsteady_millis\x18\x03 \x01(\x03R\fsteadyMillis\x12 \n" +
+	"\vunreachable\x18\x04 \x01(\bR\vunreachable\"0\n" +
 	"\x11MoveLeaderRequest\x12\x1b\n" +
 	"\ttarget_id\x18\x01 \x01(\x04R\btargetId\"\x14\n" +
 	"\x12MoveLeaderResponse\"0\n" +
@@ -1877,19 +2105,25 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\r_wait_secondsB\t\n" +
 	"\a_paused\"=\n" +
 	"\fKeepResponse\x12-\n" +
-	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"\r\n" +
-	"\vPlanRequest\"\x9a\x01\n" +
+	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"=\n" +
+	"\vPlanRequest\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xf6\x01\n" +
 	"\fPlanResponse\x12-\n" +
 	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12'\n" +
 	"\x04plan\x18\x02 \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\x122\n" +
 	"\n" +
 	"candidates\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\n" +
-	"candidates\"\x8f\x01\n" +
+	"candidates\x12\x17\n" +
+	"\aat_risk\x18\x04 \x01(\tR\x06atRisk\x12%\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\x12\x1a\n" +
+	"\brecovery\x18\x06 \x03(\tR\brecovery\"\xb1\x01\n" +
 	"\tVoterPlan\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x121\n" +
 	"\amembers\x18\x03 \x03(\v2\x17.coord.v1.PlannedMemberR\amembers\x12#\n" +
-	"\runknown_slots\x18\x04 \x03(\tR\funknownSlots\"\xf3\x01\n" +
+	"\runknown_slots\x18\x04 \x03(\tR\funknownSlots\x12 \n" +
+	"\vunreachable\x18\x05 \x03(\x04R\vunreachable\"\xf3\x01\n" +
 	"\rPlannedMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1982,7 +2216,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -1990,72 +2224,76 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Observer)(nil),                    // 3: coord.v1.Observer
 	(*MemberView)(nil),                  // 4: coord.v1.MemberView
 	(*MemberState)(nil),                 // 5: coord.v1.MemberState
-	(*MoveLeaderRequest)(nil),           // 6: coord.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),          // 7: coord.v1.MoveLeaderResponse
-	(*DefragmentRequest)(nil),           // 8: coord.v1.DefragmentRequest
-	(*DefragmentResponse)(nil),          // 9: coord.v1.DefragmentResponse
-	(*VoterPolicy)(nil),                 // 10: coord.v1.VoterPolicy
-	(*KeepRequest)(nil),                 // 11: coord.v1.KeepRequest
-	(*KeepResponse)(nil),                // 12: coord.v1.KeepResponse
-	(*PlanRequest)(nil),                 // 13: coord.v1.PlanRequest
-	(*PlanResponse)(nil),                // 14: coord.v1.PlanResponse
-	(*VoterPlan)(nil),                   // 15: coord.v1.VoterPlan
-	(*PlannedMember)(nil),               // 16: coord.v1.PlannedMember
-	(*ObservePlacesRequest)(nil),        // 17: coord.v1.ObservePlacesRequest
-	(*ObservePlacesResponse)(nil),       // 18: coord.v1.ObservePlacesResponse
-	(*Listing)(nil),                     // 19: coord.v1.Listing
-	(*BreakRequest)(nil),                // 20: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 21: coord.v1.BreakResponse
-	(*GetUsageRequest)(nil),             // 22: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 23: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 24: coord.v1.Folder
-	(*LimitRequest)(nil),                // 25: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 26: coord.v1.LimitResponse
-	(*etcdserverpb.StatusResponse)(nil), // 27: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 28: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 29: coord.v1.Place
+	(*Contacts)(nil),                    // 6: coord.v1.Contacts
+	(*Contact)(nil),                     // 7: coord.v1.Contact
+	(*MoveLeaderRequest)(nil),           // 8: coord.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),          // 9: coord.v1.MoveLeaderResponse
+	(*DefragmentRequest)(nil),           // 10: coord.v1.DefragmentRequest
+	(*DefragmentResponse)(nil),          // 11: coord.v1.DefragmentResponse
+	(*VoterPolicy)(nil),                 // 12: coord.v1.VoterPolicy
+	(*KeepRequest)(nil),                 // 13: coord.v1.KeepRequest
+	(*KeepResponse)(nil),                // 14: coord.v1.KeepResponse
+	(*PlanRequest)(nil),                 // 15: coord.v1.PlanRequest
+	(*PlanResponse)(nil),                // 16: coord.v1.PlanResponse
+	(*VoterPlan)(nil),                   // 17: coord.v1.VoterPlan
+	(*PlannedMember)(nil),               // 18: coord.v1.PlannedMember
+	(*ObservePlacesRequest)(nil),        // 19: coord.v1.ObservePlacesRequest
+	(*ObservePlacesResponse)(nil),       // 20: coord.v1.ObservePlacesResponse
+	(*Listing)(nil),                     // 21: coord.v1.Listing
+	(*BreakRequest)(nil),                // 22: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 23: coord.v1.BreakResponse
+	(*GetUsageRequest)(nil),             // 24: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 25: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 26: coord.v1.Folder
+	(*LimitRequest)(nil),                // 27: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 28: coord.v1.LimitResponse
+	(*etcdserverpb.StatusResponse)(nil), // 29: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 30: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 31: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
-	10, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
+	12, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
 	5,  // 3: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	27, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	28, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	29, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	30, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 6: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
-	15, // 7: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
-	10, // 8: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	10, // 9: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	15, // 10: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 11: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	16, // 12: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	19, // 13: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 14: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	29, // 15: coord.v1.Listing.places:type_name -> coord.v1.Place
-	24, // 16: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	1,  // 17: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	6,  // 18: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	8,  // 19: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	11, // 20: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	13, // 21: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	17, // 22: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	20, // 23: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	22, // 24: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	25, // 25: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 26: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	7,  // 27: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	9,  // 28: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	12, // 29: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	14, // 30: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	18, // 31: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	21, // 32: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	23, // 33: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	26, // 34: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	26, // [26:35] is the sub-list for method output_type
-	17, // [17:26] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	17, // 7: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
+	6,  // 8: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
+	7,  // 9: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	12, // 10: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	12, // 11: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	17, // 12: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 13: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	18, // 14: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	21, // 15: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 16: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	31, // 17: coord.v1.Listing.places:type_name -> coord.v1.Place
+	26, // 18: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	1,  // 19: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	8,  // 20: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	10, // 21: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	13, // 22: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	15, // 23: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	19, // 24: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	22, // 25: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	24, // 26: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	27, // 27: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 28: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	9,  // 29: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	11, // 30: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	14, // 31: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	16, // 32: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	20, // 33: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	23, // 34: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	25, // 35: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	28, // 36: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	28, // [28:37] is the sub-list for method output_type
+	19, // [19:28] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -2064,16 +2302,16 @@ func file_coordv1_view_proto_init() {
 		return
 	}
 	file_coordv1_coord_proto_init()
-	file_coordv1_view_proto_msgTypes[10].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[18].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[24].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[12].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[20].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -44,7 +44,7 @@ function member({id, name, client_urls: urls = [], is_learner: learner = false, 
     id, name: name || "(not started)", url: urls[0], learner, answered, error, known: Boolean(state?.status),
     leader: status.leader ?? "0", term: Number(status.raftTerm ?? 0), index: Number(status.raftIndex ?? 0), applied: Number(status.raftAppliedIndex ?? 0),
     size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: status.version,
-    revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
+    revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [], others: state?.other_clusters ?? [],
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
   };
 }
@@ -91,6 +91,7 @@ function view(cluster, loads) {
     summary(members),
     policy && upkeep(policy, leaderOf(members)?.plan),
     alarms(members),
+    [...new Set(members.flatMap(({others}) => others))].map((why) => el("p", {class: "summary bad"}, el("strong", {}, "There is another cluster. "), why)),
     members.flatMap(({name, unprotected}) => unprotected.map((why) => el("p", {class: "summary warn"}, el("strong", {}, `${name} is not protected. `), why))),
     el("div", {class: "charts"},
       chart("Requests per second", digits(newest("requests")), `at most ${digits(most("requests"))} in the last minutes`, points("requests")),
@@ -98,15 +99,15 @@ function view(cluster, loads) {
       chart(term("elections", "Elections"), count(loads.reduce((sum, load) => sum + load.elections, 0)), "in the last minutes", points("elections"))),
     table("members cards", ["Member", term("leader", "Leader"), term("term", "Term"), term("index", "Index"), term("lag", "Lag"),
       term("size", "Size"), term("version", "Version"), term("alarm", "Alarms"), ""], members.map((m) => row(m, cluster, leader, index))),
-    observers.length > 0 && observerTable(observers, index, policy?.barred ?? []),
+    observers.length > 0 && observerTable(observers, index),
   ];
 }
 
 // observerTable shows the read replicas, which are no members.
-function observerTable(observers, index, barred) {
+function observerTable(observers, index) {
   return [el("h2", {}, "Observers"), el("p", {class: "note"}, "They serve clients from a copy, and do not vote."),
-    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote}) => el("tr", {},
-      el("th", {scope: "row"}, el("bdi", {}, name), mayVote && el("span", {class: "tag"}, barred.includes(name) ? "must not vote" : "can get a vote"),
+    table("members cards", ["Observer", "Gets its copy from", term("index", "Index"), term("lag", "Lag")], observers.map(({name, client_urls: urls = [], source, applied_index: applied = 0, may_vote: mayVote, barred}) => el("tr", {},
+      el("th", {scope: "row"}, el("bdi", {}, name), mayVote && el("span", {class: "tag"}, barred ? "must not vote" : "can get a vote"),
         el("div", {class: "note"}, urls[0])),
       cell("Gets its copy from", source), cell("Index", count(Number(applied))), cell("Lag", count(Math.max(0, index - applied))))))];
 }

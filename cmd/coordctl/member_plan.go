@@ -1,0 +1,145 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+var memberPlanCommand = command{
+	use:   "plan",
+	short: "Show what the cluster does next to keep its voters, and why",
+	long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers that may become members.
+'coordctl member keep' sets how many voters there are.
+
+Without a majority, it shows who is missing, who has the newest data, and what to do.`,
+	example: `  coordctl member plan`,
+	formats: allFormats,
+	run: func(r request) error {
+		err := r.call(func(r request) error { return r.showPlan(askPlan(r)) })
+		if _, atLogin := errors.AsType[loginError](err); atLogin && unreachable(err) {
+			if plan, failed := askPlanWithoutLogin(r); failed == nil {
+				return r.showPlan(plan, nil)
+			}
+		}
+		return err
+	},
+}
+
+func askPlan(r request) (*coordv1.PlanResponse, error) {
+	plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
+	return plan, ifUnknown(err, errNoVoters)
+}
+
+// askPlanWithoutLogin sends the password with the request: a login needs a majority.
+func askPlanWithoutLogin(r request) (*coordv1.PlanResponse, error) {
+	cfg, err := r.shared()
+	if err != nil {
+		return nil, err
+	}
+	request := &coordv1.PlanRequest{User: cfg.Username, Password: cfg.Password}
+	cfg.Endpoints, cfg.Username, cfg.Password = r.endpoints, "", ""
+	c, err := clientv3.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	defer r.within(r.commandTimeout)()
+	return coordv1.NewVotersClient(c.ActiveConnection()).Plan(r.ctx, request)
+}
+
+func (r request) showPlan(plan *coordv1.PlanResponse, err error) error {
+	return r.printUnless(result{r.withIDs(plan), plan, func(t *text) { t.plan(plan) }}, err)
+}
+
+func (t *text) plan(r *coordv1.PlanResponse) {
+	step, reason := cmp.Or(r.GetPlan().GetStep(), "none"), r.GetPlan().GetReason()
+	if r.GetPolicy() == nil {
+		step, reason = "none", "members change only on request; to let the cluster replace lost voters: coordctl member keep --voters 3"
+	} else if r.GetPlan() == nil {
+		reason = "no leader has looked at the voters yet; try again in a few seconds"
+	}
+	t.linef("Next step: %s\nReason: %s", step, reason)
+	t.quoted("Step", step)
+	t.quoted("Reason", reason)
+	for _, why := range r.GetOtherClusters() {
+		t.linef("Warning: %s", why)
+		t.quoted("OtherCluster", why)
+	}
+	for _, line := range r.GetRecovery() {
+		t.line(line)
+		t.quoted("Recovery", line)
+	}
+	if why := r.GetAtRisk(); why != "" && len(r.GetRecovery()) == 0 {
+		t.linef("At risk: %s", why)
+		t.quoted("AtRisk", why)
+	}
+	if unknown := r.GetPlan().GetUnknownSlots(); len(unknown) > 0 {
+		t.linef("Reboot slots of unknown machines: %s. If one of them votes, run 'coordctl member keep --pause' while it reboots.", strings.Join(unknown, ", "))
+	}
+	t.table("Name", "Role", "State", "Zone")
+	for _, m := range r.GetPlan().GetMembers() {
+		t.row(label(r, m.GetId(), m.GetName()), voterRole(m), voterState(m), m.GetZone())
+	}
+	for _, o := range r.GetCandidates() {
+		state := "can get a vote"
+		if slices.Contains(r.GetPlan().GetUnreachable(), o.GetId()) {
+			state = "the voters do not reach " + strings.Join(o.GetPeerUrls(), ",")
+		}
+		t.row(label(r, o.GetId(), o.GetName()), "observer", state, o.GetZone())
+	}
+	for _, row := range t.rows {
+		t.linef("  %s\t%s\t%s\t%s", row...)
+		for i, name := range t.columns {
+			t.quoted(name, fmt.Sprint(row[i]))
+		}
+	}
+	t.align(0)
+}
+
+// label returns the name of a machine in a plan, with its ID if the name does not tell.
+func label(r *coordv1.PlanResponse, id uint64, name string) string {
+	isMember := func(m *coordv1.PlannedMember) bool { return m.GetName() == name && m.GetId() != id }
+	isObserver := func(o *coordv1.Observer) bool { return o.GetName() == name && o.GetId() != id }
+	switch {
+	case name == "":
+		return hexID(id)
+	case slices.ContainsFunc(r.GetPlan().GetMembers(), isMember), slices.ContainsFunc(r.GetCandidates(), isObserver):
+		return fmt.Sprintf("%s (%x)", name, id)
+	}
+	return name
+}
+
+func voterRole(m *coordv1.PlannedMember) string {
+	switch {
+	case m.GetLeads():
+		return "leader"
+	case m.GetIsLearner():
+		return "learner"
+	}
+	return "voter"
+}
+
+func voterState(m *coordv1.PlannedMember) string {
+	state := "answers"
+	if !m.GetAnswers() {
+		state = "silent"
+	}
+	if !m.GetAnswers() && m.GetSilentSeconds() > 0 { // only a leader counts
+		state += " for " + ageText(time.Duration(m.GetSilentSeconds())*time.Second)
+	}
+	if m.GetRebooting() {
+		state += ", has a reboot slot"
+	}
+	if m.GetErased() {
+		state += ", its machine has lost its data"
+	}
+	return state
+}

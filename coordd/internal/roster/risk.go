@@ -1,0 +1,48 @@
+package roster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// enoughVoters is the smallest number of voters that can lose one.
+const enoughVoters = 3
+
+// Candidates returns the observers that may become voters.
+func Candidates(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolicy) (all []*coordv1.Observer) {
+	seen := map[uint64]bool{}
+	for _, m := range view.GetMembers() {
+		seen[m.GetId()] = true
+	}
+	for _, o := range view.GetObservers() {
+		if o.GetMayVote() && !seen[o.GetId()] && !Barred(policy, o.GetId(), o.GetName()) {
+			all, seen[o.GetId()] = append(all, o), true
+		}
+	}
+	return all
+}
+
+// AtRisk returns why some voter must not stop now, or "". It also returns "" if waiting cannot help: the cluster has no policy,
+// or it wants one voter, or it has fewer than three machines.
+func AtRisk(view *coordv1.ObserveMembersResponse) string {
+	policy := view.GetPolicy()
+	voters := votersOf(view)
+	machines := len(view.GetMembers()) + len(Candidates(view, policy))
+	if policy == nil || len(voters) < enoughVoters && min(machines, int(policy.GetVoters())) < enoughVoters {
+		return ""
+	}
+	for _, m := range voters {
+		if why := view.WhyNotStop(m.GetId()); why != nil {
+			return cmp.Or(m.GetName(), fmt.Sprintf("%x", m.GetId())) + " must not stop: " + strings.Join(why, "; ")
+		}
+	}
+	return ""
+}
+
+func votersOf(view *coordv1.ObserveMembersResponse) []*coordv1.MemberView {
+	return slices.DeleteFunc(slices.Clone(view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
+}
