@@ -104,6 +104,7 @@ var startsGoroutines = []string{
 	"coordd/grpcserver/server.go",
 	"coordd/grpcserver/task.go",
 	"coordd/clientconn/splitter.go",
+	"coordd/moved.go",
 	"coordd/peer/ask.go",
 	"coordd/peer/feed.go",
 	"coordd/peer/sender.go",

@@ -32,6 +32,7 @@ type Config struct {
 	ForceNewCluster          bool          // start a new cluster of only this member, with its existing data
 	Join                     []string      // peer addresses of any machines of the cluster: it decides what this machine does
 	VoteOnlyIfListed         bool          // stay an observer unless Join has one of InitialAdvertisePeerURLs
+	MovedTo                  string        // the present peer address, if an operator confirms that this voter has moved and is no copy
 	Zone                     string        // what fails together with this machine, such as a rack; the cluster spreads its voters
 	Observe                  []string      // peer URLs: copy the cluster from there as an observer, which is no member
 	ObserveMaxLag            time.Duration // /readyz fails if an observer's copy is further behind
@@ -172,6 +173,9 @@ func (c *Config) validateWords() error {
 		return fmt.Errorf("%w: --vote-only-if-listed needs --join, which is the list", ErrConfig)
 	case c.Metrics != "basic" && c.Metrics != "extensive":
 		return fmt.Errorf("%w: --metrics %q: give basic or extensive", ErrConfig, c.Metrics)
+	}
+	if _, err := c.movedTo(); err != nil {
+		return err
 	}
 	if _, err := token.Parse(c.AuthToken); err != nil { // Start reads the key files
 		return fmt.Errorf("%w: --auth-token: %w", ErrConfig, err)

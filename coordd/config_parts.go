@@ -21,12 +21,14 @@ import (
 const catchUpBytes = 64 << 20
 
 func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Config {
+	movedTo, _ := c.movedTo() // Validate has parsed it
 	return storage.Config{
 		Dir: c.layout(), FS: disk.OS(), InMemory: c.inMemory(),
 		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
 		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
 		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
-		TLS: peerTLS, Logger: log,
+		MovedTo: movedTo, TLS: peerTLS, Resolve: resolve, Logger: log,
+		Network: peer.Network{TLS: peerTLS, MembersTimeout: storage.AskTimeout, ReplaceTimeout: 2 * c.requestTimeout()},
 	}
 }
 

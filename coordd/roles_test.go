@@ -77,7 +77,9 @@ func withLearner(t *testing.T) (voter, learner *joiner) {
 	voter.stop()
 	voter.Join = slices.Concat(voter.ListenPeerURLs, learner.ListenPeerURLs)
 	learner.Join = voter.Join
+	voter.ForceNewCluster = true // or it would wait for the learner
 	voter.await(false)
+	voter.ForceNewCluster = false
 	learner.await(true)
 	record := &coordpb.Member{Id: learner.server.storage.MemberID, PeerUrls: learner.ListenPeerURLs, IsLearner: true, Kept: true}
 	if err := voter.server.clients.rpc.Admit(t.Context(), record); err != nil {
@@ -101,10 +103,6 @@ func TestMemberReturnsAsObserver(t *testing.T) {
 		"it was erased, and only its own address is listed": func(_ *testing.T, _, m *joiner, _ uint64) error {
 			m.Join = m.ListenPeerURLs
 			return os.RemoveAll(m.DataDir)
-		},
-		"it has another address": func(_ *testing.T, _, m *joiner, _ uint64) error {
-			m.move()
-			return nil
 		},
 		"it is rebuilt without its log": func(t *testing.T, _, m *joiner, _ uint64) error {
 			return errors.Join(os.Truncate(firstSegment(t, m.layout()), 100), Rebuild(t.Context(), m.Config, quiet))

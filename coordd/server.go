@@ -51,7 +51,7 @@ type Server struct {
 	// The parts, in the order of their start.
 	ports   *ports
 	storage *storage.Storage
-	replica *replica.Replica // nil while a machine with Config.Join searches its cluster
+	replica *replica.Replica // nil while a machine with Config.Join searches its cluster, or may not vote
 	clients *clients
 	peers   *peers
 
@@ -96,6 +96,9 @@ func (s *Server) start(cfg *Config) (err error) {
 		s.peers = serveSearch(s.ports, search)
 		s.running.Go(func() { s.settle(search) })
 		return s.tellClients(cfg, search.Reason)
+	}
+	if s.storage.Waits {
+		return s.awaitProof(cfg)
 	}
 	go debug.FreeOSMemory() // reading the log and the store needed memory that is free now
 	if s.replica, err = replica.Start(s.ctx, cfg.forReplica(s.storage, s.ports.clientURLs, s.fail)); err != nil {

@@ -8,6 +8,9 @@
 //	<data-dir>/member/snap/*.delta    the same, but only what the store lacks
 //	<data-dir>/member/rebuilding      an unfinished rebuild from the other members
 //	<data-dir>/member/observer        the store is the copy of an observer
+//	<data-dir>/member/address         where a member with --join may vote
+//	<data-dir>/member/wal/aside-*/    a log that a machine with --join has given up
+//	<data-dir>/aside-*/               a copy that an observer has given up
 //	<data-dir>/damaged-<time>/        damaged data that a rebuild has replaced
 //	<data-dir>/member.restoring/      becomes member/ when a restore is complete
 package datadir

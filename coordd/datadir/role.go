@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
-	"strconv"
 
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/wal"
@@ -14,45 +13,59 @@ import (
 
 // The machine of a cluster that chooses its voters is a member or an observer, and changes between both with the same
 // store. The file <data-dir>/member/observer decides: while it exists, the store is the copy of an observer, and any log
-// is void. Its content is the ID of the cluster.
+// is void. Its content is an Observer: the numbers in hexadecimal, of which earlier releases write and read only the first.
+
+// Observer describes the directory of an observer.
+type Observer struct {
+	Cluster uint64
+	// Last is the last ID of the machine, as a member or an observer. A log in the directory is that of Last, and Epoch was that of
+	// the store then.
+	Last, Epoch uint64
+	// Next is the ID for the next process, if that is decided.
+	Next uint64
+}
+
+const observerFormat = "%016x %x %x %x"
 
 func (l Layout) observer() string { return filepath.Join(l.Member(), "observer") }
 
-// Observes returns the cluster that the directory has a copy of. It returns 0 for the directory of a member, and for a
-// new one.
-func (l Layout) Observes(files disk.FS) (cluster uint64, err error) {
+// Observer returns the zero Observer for the directory of a member, and for a new one.
+func (l Layout) Observer(files disk.FS) (o Observer, err error) {
 	err = files.SyncDir(l.Member()) // a process may have ended in a change of the role, which a power cut could undo
 	if err == nil {
 		err = disk.ReadFile(files, l.observer(), func(r *io.SectionReader) error {
-			text := make([]byte, 16)
-			_, err := io.ReadFull(r, text)
-			if err == nil {
-				cluster, err = strconv.ParseUint(string(text), 16, 64)
+			n, err := fmt.Fscanf(r, observerFormat, &o.Cluster, &o.Last, &o.Epoch, &o.Next)
+			if n == 1 && r.Size() == 16 { // of an earlier release
+				return nil
 			}
 			return err
 		})
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("datadir: read %s: %w", l.observer(), err)
+		return Observer{}, fmt.Errorf("datadir: read %s: %w", l.observer(), err)
 	}
-	return cluster, nil
+	return o, nil
 }
 
-// BecomeObserver makes the store of a member, or a new store, the copy of an observer.
-func (l Layout) BecomeObserver(files disk.FS, cluster uint64) error {
-	if err := save(files, l.observer(), fmt.Appendf(nil, "%016x", cluster)); err != nil {
+// BecomeObserver makes the store of a member, or a new store, the copy of an observer. It puts the log aside.
+func (l Layout) BecomeObserver(files disk.FS, o Observer) error {
+	if err := save(files, l.observer(), fmt.Appendf(nil, observerFormat, o.Cluster, o.Last, o.Epoch, o.Next)); err != nil {
 		return err
 	}
-	return wal.Remove(files, l.Log())
+	return l.PutLogAside(files, AsideLog{o.Last, o.Epoch})
 }
 
 // BecomeMember makes the copy of an observer the store of a member. Its log begins after last, the last entry of the copy.
 // Nobody may have the store open for writing.
-func (l Layout) BecomeMember(files disk.FS, id Identity, last wal.Position, o wal.Options) error {
-	if err := wal.Remove(files, l.Log()); err != nil { // a crash may have left one
+func (l Layout) BecomeMember(files disk.FS, id Identity, last wal.Position, options wal.Options) error {
+	o, err := l.Observer(files)
+	if err != nil {
 		return err
 	}
-	if err := CreateLog(files, l.Log(), id, last, o); err != nil {
+	if err := l.PutLogAside(files, AsideLog{o.Last, o.Epoch}); err != nil { // a crash may have left one
+		return err
+	}
+	if err := CreateLog(files, l.Log(), id, last, options); err != nil {
 		return err
 	}
 	return l.remove(files, l.observer())

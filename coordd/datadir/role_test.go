@@ -13,6 +13,7 @@ import (
 // must leave one of the two: an observer, or a member with its whole log.
 func TestRoles(t *testing.T) {
 	layout, id := datadir.Layout{Data: "/data"}, datadir.Identity{Cluster: 1 << 63, Member: 7}
+	observer := datadir.Observer{Cluster: id.Cluster, Last: id.Member, Epoch: 5}
 	last := wal.Position{Index: 100, Term: 3}
 	options := wal.Options{SegmentSize: 64 << 10}
 	change := func(fs disk.FS) error {
@@ -20,7 +21,7 @@ func TestRoles(t *testing.T) {
 			if err := layout.BecomeMember(fs, id, last, options); err != nil {
 				return err
 			}
-			if err := layout.BecomeObserver(fs, id.Cluster); err != nil {
+			if err := layout.BecomeObserver(fs, observer); err != nil {
 				return err
 			}
 		}
@@ -30,7 +31,7 @@ func TestRoles(t *testing.T) {
 	for operations, done := 0, false; !done; operations++ {
 		for seed := range uint64(8) {
 			fs := disk.NewMemory()
-			if err := errors.Join(fs.MkdirAll(layout.Member()), layout.BecomeObserver(fs, id.Cluster)); err != nil {
+			if err := errors.Join(fs.MkdirAll(layout.Member()), layout.BecomeObserver(fs, observer)); err != nil {
 				t.Fatal(err)
 			}
 			left := operations
@@ -43,7 +44,8 @@ func TestRoles(t *testing.T) {
 			done = change(fs) == nil
 			fs.SetFault(nil)
 			fs.Crash(seed)
-			cluster, err := layout.Observes(fs)
+			found, err := layout.Observer(fs)
+			cluster := found.Cluster
 			if err != nil || cluster != 0 && cluster != id.Cluster {
 				t.Fatalf("after %d operations and crash %d, the directory has the copy of %x: %v", operations, seed, cluster, err)
 			}

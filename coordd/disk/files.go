@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"slices"
 )
 
 // ReadFile calls read with the content of a file.
@@ -36,6 +37,30 @@ func RemoveIf(fsys FS, dir string, match func(name string) bool) error {
 		}
 	}
 	return nil
+}
+
+// MoveIf moves the matching files of a directory to another one, durably, and returns their names. It creates that directory if
+// there is such a file. It is no error if from does not exist.
+func MoveIf(fsys FS, from, to string, match func(name string) bool) (moved []string, err error) {
+	names, err := fsys.List(from)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if names = slices.DeleteFunc(names, func(name string) bool { return !match(name) }); len(names) == 0 {
+		return nil, nil
+	}
+	if err := fsys.MkdirAll(to); err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if err := fsys.Rename(path.Join(from, name), path.Join(to, name)); err != nil {
+			return nil, err
+		}
+	}
+	if err := fsys.SyncDir(to); err != nil {
+		return nil, err
+	}
+	return names, fsys.SyncDir(from)
 }
 
 // Draft is a new file that is written in order under a temporary name. It gets its own name only when it is durable. End it

@@ -69,18 +69,8 @@ func (s *Search) waitFor(reason string) {
 	}
 }
 
-// ServerOptions returns the options of the gRPC server for a [Search]. It tells everybody but machines that wait that
-// this machine has no data yet.
-func ServerOptions() []grpc.ServerOption {
-	return append(peer.ConnectionOptions(),
-		grpc.UnaryInterceptor(func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-			if info.FullMethod != coordpb.Peer_Members_FullMethodName {
-				return nil, errWaits
-			}
-			return handle(ctx, request)
-		}),
-		grpc.StreamInterceptor(func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error { return errWaits }))
-}
+// ServerOptions returns the options of the gRPC server for a [Search].
+func ServerOptions() []grpc.ServerOption { return peer.OnlyMembers(errWaits) }
 
 var errWaits = status.Error(codes.Unavailable, "firststart: this machine has no data and waits for its cluster")
 

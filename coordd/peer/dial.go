@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/coordd/clientconn"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 const (
@@ -50,6 +51,19 @@ type ClientTLS func(serverName string) *tls.Config
 // ServerOptions returns the options of the gRPC server for a [Server].
 func ServerOptions() []grpc.ServerOption {
 	return append(ConnectionOptions(), grpc.UnaryInterceptor(respond))
+}
+
+// OnlyMembers returns the options of the gRPC server of a machine that takes no part in a cluster yet. It answers all calls but
+// Members with refusal.
+func OnlyMembers(refusal error) []grpc.ServerOption {
+	return append(ConnectionOptions(),
+		grpc.UnaryInterceptor(func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+			if info.FullMethod != coordpb.Peer_Members_FullMethodName {
+				return nil, refusal
+			}
+			return handle(ctx, request)
+		}),
+		grpc.StreamInterceptor(func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error { return refusal }))
 }
 
 // ConnectionOptions returns the options for the connections between members. The server's listeners do the TLS

@@ -31,8 +31,6 @@ const (
 	// logsKey has the logs that the caller knows: the IDs of a member and of its log, 8 bytes each, and so on. Observers and
 	// earlier releases do not send it.
 	logsKey = "coordd-logs-bin"
-	// urlsKey has the caller's peer URLs; only Messages sends it.
-	urlsKey = "coordd-from-urls-bin"
 )
 
 // Self is this process in its cluster, a member or an observer.

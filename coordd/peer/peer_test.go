@@ -105,7 +105,7 @@ func (r *receiver) start() {
 		Self:         peer.Self{ClusterID: cluster, MemberID: bob, Logger: slog.New(slog.DiscardHandler), Store: r.store, Snaps: r.dir},
 		PeerServer:   requests{},
 		Step:         r.step,
-		Called:       func(from uint64, urls []string) { r.called <- call{from, urls} },
+		Called:       func(from uint64, o peer.Origin) { r.called <- call{from, o.URLs} },
 		HungUp:       func(from uint64) { r.hungUp <- from },
 		StepSnapshot: func(m *raftpb.Message) (bool, error) { return !r.refuses, r.step(r.t.Context(), m) },
 		Removed:      func(id uint64) bool { return id == eve || id == alice && r.aliceRemoved.Load() },
@@ -203,7 +203,7 @@ func newTransport(t *testing.T, change func(*peer.Config)) *transport {
 	tr := &transport{t: t, unreachable: make(chan uint64, 1<<16), snapshots: make(chan snapshotReport, 1<<10), removed: make(chan struct{}, 1<<10)}
 	c := peer.Config{
 		Self:              peer.Self{ClusterID: cluster, MemberID: alice, Logger: slog.New(slog.DiscardHandler), StuckAfter: time.Minute, Store: storeOf(t)},
-		URLs:              func() []string { return []string{"http://alice:1", "http://älice:2"} },
+		Origin:            func() peer.Origin { return peer.Origin{URLs: []string{"http://alice:1", "http://älice:2"}} },
 		ReportUnreachable: func(id uint64) { tr.unreachable <- id },
 		ReportSnapshot:    func(id uint64, ok bool) { tr.snapshots <- snapshotReport{id, ok} },
 		Removed:           func() { tr.removed <- struct{}{} },

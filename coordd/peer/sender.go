@@ -123,6 +123,9 @@ func (s *sender) connect() {
 		if errors.Is(err, ErrRemoved) {
 			s.config.Removed()
 		}
+		if errors.Is(err, ErrDisplaced) {
+			s.config.Displaced()
+		}
 		switch code := status.Code(err); {
 		case opened:
 			logged = codes.OK
@@ -140,7 +143,7 @@ func (s *sender) connect() {
 // stream opens one stream and waits until it ends. The member sends its header after it has
 // accepted the caller, and nothing else before the end.
 func (s *sender) stream() (opened bool, err error) {
-	ctx, cancel := context.WithCancelCause(metadata.NewOutgoingContext(s.ctx, metadata.MD{urlsKey: s.config.URLs()}))
+	ctx, cancel := context.WithCancelCause(metadata.NewOutgoingContext(s.ctx, s.config.Origin().metadata()))
 	defer cancel(nil)
 	stream, err := s.client.Messages(ctx)
 	if err != nil {

@@ -36,8 +36,8 @@ type Server struct {
 	StepSnapshot func(m *raftpb.Message) (wanted bool, err error)
 	// Meet is called with the logs that a calling member knows. An error refuses the call.
 	Meet func(from uint64, logs member.Logs) error
-	// Called is called when a member opens a message stream, with the peer URLs that it sent.
-	Called func(from uint64, urls []string)
+	// Called is called when a member opens a message stream, with what it says about its address.
+	Called func(from uint64, o Origin)
 	// HungUp is called when a member has broken its stream; Step gets no more messages from that stream.
 	// It may block for a while.
 	HungUp func(from uint64)
@@ -84,12 +84,16 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 	if err != nil {
 		return err
 	}
+	origin, changed := incomingOrigin(ctx), s.Self.Store.Changed()
+	if s.displaced(from, origin) {
+		return ErrDisplaced
+	}
 	ticket, offer := s.offer(ctx)
 	if err := stream.SendHeader(metadata.Pairs(ticketKey, ticket)); err != nil { // tells the caller that it is accepted
 		return err
 	}
-	if urls := metadata.ValueFromIncomingContext(ctx, urlsKey); len(urls) > 0 {
-		s.Called(from, urls)
+	if len(origin.URLs) > 0 {
+		s.Called(from, origin)
 	}
 	var batches interface {
 		Recv() (*coordpb.MessageBatch, error)
@@ -112,6 +116,13 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 		}
 		if s.Removed(from) {
 			return ErrRemoved
+		}
+		select {
+		case <-changed:
+			if changed = s.Self.Store.Changed(); s.displaced(from, origin) {
+				return ErrDisplaced
+			}
+		default:
 		}
 		for _, data := range batch.GetMessages() {
 			m, err := decodeMessage(data, from, s.MemberID)

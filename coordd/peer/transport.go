@@ -47,8 +47,8 @@ const maxCallers = 64
 type Config struct {
 	Self
 	CallsOnly bool // make requests, but open no message streams: this process is an observer
-	// URLs returns the peer URLs of this member, which it sends to the members that it calls.
-	URLs func() []string
+	// Origin returns what this member tells those that it calls.
+	Origin func() Origin
 	// ReportUnreachable is called after messages to a member were dropped or its stream broke; one call may
 	// stand for many events. ReportSnapshot is called with the result of each MsgSnap that Send got. Send
 	// may call both.
@@ -57,6 +57,8 @@ type Config struct {
 	// Removed is called, perhaps often, when another member reports that this one was removed from the
 	// cluster. It must not block.
 	Removed func()
+	// Displaced is the same for [ErrDisplaced].
+	Displaced func()
 }
 
 // Transport sends messages and requests to the other members. It is safe for concurrent use.
@@ -82,16 +84,28 @@ func (t *Transport) Add(id uint64, urls []string) error {
 }
 
 // Called adds the URLs that a member sent when it called this one. They are used together with the URLs of
-// Add: the member may have moved or joined after the end of this member's log.
-func (t *Transport) Called(id uint64, urls []string) error {
+// Add: the member may have moved or joined after the end of this member's log. Exact ones are used alone:
+// another machine may accept connections at those of Add.
+func (t *Transport) Called(id uint64, o Origin) error {
 	if t.peer(id) == nil && len(t.Peers()) >= maxCallers {
 		return fmt.Errorf("%w %x; %d unknown members have already connected", ErrUnknownPeer, id, maxCallers)
 	}
-	return t.connect(id, func(k *knownURLs) { k.told = urls })
+	return t.connect(id, func(k *knownURLs) { k.told = o })
 }
 
 // knownURLs are the URLs of a member from Add and from Called.
-type knownURLs struct{ recorded, told []string }
+type knownURLs struct {
+	recorded []string
+	told     Origin
+}
+
+func (k knownURLs) all() []string {
+	urls := k.told.URLs
+	if !k.told.Exact {
+		urls = slices.Concat(urls, k.recorded)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(urls)))
+}
 
 // connect replaces the sender of a member, unless its URLs stay the same.
 func (t *Transport) connect(id uint64, change func(*knownURLs)) error {
@@ -102,7 +116,7 @@ func (t *Transport) connect(id uint64, change func(*knownURLs)) error {
 		known = old.known
 	}
 	change(&known)
-	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(known.recorded, known.told))))
+	all := known.all()
 	s, err := old, error(nil)
 	if t.ctx.Err() != nil {
 		err = ErrStopped

@@ -91,7 +91,7 @@ func TestReconnectsToARestartedMember(t *testing.T) {
 func TestMemberThatCallsIsReached(t *testing.T) {
 	r, tr := newReceiver(t), newTransport(t, nil)
 	here, gone := []string{"http://" + r.address}, []string{"http://127.0.0.1:1"}
-	if err := tr.Called(bob, here); err != nil {
+	if err := tr.Called(bob, peer.Origin{URLs: here}); err != nil {
 		t.Fatal(err)
 	}
 	tr.connected()
@@ -106,7 +106,7 @@ func TestMemberThatCallsIsReached(t *testing.T) {
 		tr.connected()
 	}
 	since := tr.ActiveSince(bob)
-	if err := tr.Called(bob, here); err != nil || tr.ActiveSince(bob) != since {
+	if err := tr.Called(bob, peer.Origin{URLs: here}); err != nil || tr.ActiveSince(bob) != since {
 		t.Errorf("known addresses made the member reconnect (%v)", err)
 	}
 	if got := tr.Peers(); !slices.Equal(got, []uint64{bob}) {
@@ -117,7 +117,7 @@ func TestMemberThatCallsIsReached(t *testing.T) {
 		t.Errorf("peers %x after bob was removed, want none", got)
 	}
 	for id := range uint64(1000) {
-		err := tr.Called(id+1, gone)
+		err := tr.Called(id+1, peer.Origin{URLs: gone})
 		if err != nil && !errors.Is(err, peer.ErrUnknownPeer) {
 			t.Fatal(err)
 		}

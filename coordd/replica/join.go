@@ -2,13 +2,15 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/coordd/coordd/coordd/internal/identity"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/storage"
-	"github.com/coordd/coordd/proto/coordpb"
 )
 
 const (
@@ -16,6 +18,10 @@ const (
 	AnnounceEvery = 2
 	// enoughVoters keep what they acknowledge when a machine is lost.
 	enoughVoters = 3
+	// observerRounds is how much more rarely an observer with a leader calls: a fleet has many.
+	observerRounds = 15
+	// roundsBeforeFollowing keeps an observer from leaving its cluster during an election.
+	roundsBeforeFollowing = 3
 )
 
 // mayVote reports whether the cluster may make this machine a member.
@@ -31,43 +37,82 @@ func (r *Replica) OtherClusters() []string {
 	return nil
 }
 
-// keepInTouch connects the machines that have lost sight of each other, until Stop.
+func (r *Replica) hasLeader() bool {
+	return r.Node.Status().Leader != 0 && (r.source == nil || !r.source.ActiveSince(0).IsZero())
+}
+
+// keepInTouch keeps asking the listed addresses, until Stop. That connects machines that have lost sight of each other, keeps those
+// without data from founding a cluster, and finds other clusters.
 func (r *Replica) keepInTouch(ctx context.Context) {
+	var round, lonely int // lonely counts the rounds since this machine had a leader
 	retry.Until(ctx, AnnounceEvery*r.ElectionTimeout, func() bool {
-		alone := r.Node.Status().Leader == 0
-		if r.source != nil {
-			alone = r.source.ActiveSince(0).IsZero()
+		round, lonely = round+1, lonely+1
+		if r.hasLeader() {
+			lonely = 0
 		}
-		if alone || r.source == nil { // a fleet has many observers
-			r.announce(ctx)
+		switch {
+		case lonely > 0:
+			r.search(ctx, lonely >= roundsBeforeFollowing)
+		case !r.Observes() || round%observerRounds == 1 || len(r.OtherClusters()) > 0:
+			self := r.Describe(true)
+			r.report(identity.Ask(ctx, r.Network, self, r.Store.Members(), r.listedStrangers(), nil).OtherClusters(self))
 		}
-		if alone { // the members that it knows may be lost by now, or have other IDs
-			r.askIfRemoved(ctx, member.At(r.knownURLs()), storage.AskTimeout)
+		if err := r.RemoveAsideLogs(); err != nil {
+			r.Logger.Warn("cannot delete a log that is not needed anymore", "error", err)
 		}
 		return false
 	})
 }
 
-// announce tells the machines at the listed addresses where the members are. Those without data could found another
-// cluster, also at the address of a member. The others may know only members that have left.
-func (r *Replica) announce(ctx context.Context) {
-	var members []string
+// listedStrangers returns the listed URLs at which no member is connected.
+func (r *Replica) listedStrangers() []string {
 	listed := r.OthersListed()
 	for _, m := range r.Store.Members() {
-		members = append(members, m.GetPeerUrls()...)
-		if r.source == nil && !r.Transport.ActiveSince(m.GetId()).IsZero() {
+		if !r.Observes() && !r.Transport.ActiveSince(m.GetId()).IsZero() {
 			listed = slices.DeleteFunc(listed, func(url string) bool { return slices.Contains(m.GetPeerUrls(), url) })
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, storage.AskTimeout)
-	defer cancel()
-	peer.Meet(ctx, r.TLS, member.At(listed), &coordpb.MembersRequest{PeerUrls: members})
+	return listed
+}
+
+// search looks for the members: they may have moved, or have other IDs by now. An observer that may follow takes a restored
+// cluster instead of its own.
+func (r *Replica) search(ctx context.Context, mayFollow bool) {
+	self, members := r.Describe(false), r.Store.Members()
+	survey := identity.Search(ctx, r.Network, self, members, r.OthersListed(), r.knownURLs())
+	if cluster := survey.Successor(self); cluster != 0 && mayFollow && r.Observes() && !r.hasLeader() {
+		r.Logger.Warn("the cluster of this observer is gone; it follows the one that serves at the addresses of --join", "cluster", fmt.Sprintf("%x", cluster))
+		r.Fail(r.Follow(cluster))
+		<-ctx.Done() // the directory is that of another cluster now
+		return
+	}
+	r.report(survey.OtherClusters(self))
+	for _, m := range survey.Running(self, members) {
+		if !r.Observes() && r.Transport.ActiveSince(m.GetId()).IsZero() && !member.ShareURL(member.ByID(members, m.GetId()).GetPeerUrls(), m.GetPeerUrls()) {
+			r.calledBy(m.GetId(), peer.Origin{URLs: m.GetPeerUrls(), Exact: true})
+		}
+	}
+	r.askIfRemoved(ctx, member.At(r.knownURLs()), storage.AskTimeout)
+}
+
+// report sets what OtherClusters returns, and logs a change.
+func (r *Replica) report(others []string) {
+	switch {
+	case slices.Equal(others, r.OtherClusters()):
+		return
+	case len(others) == 0:
+		r.Logger.Info("no other cluster serves at the addresses of --join anymore")
+	default:
+		r.Logger.Error("another cluster serves at an address of --join, so a lock can have a holder in each. Stop the machines of one cluster and move their data away, or correct --join",
+			"found", strings.Join(others, "; "))
+	}
+	r.others.Store(&others)
 }
 
 // knownURLs returns the peer URLs of other machines: the members in the store, those that somebody has last announced, and
 // those of --join.
 func (r *Replica) knownURLs() []string {
-	urls := slices.Clone(r.Join)
+	urls := slices.Concat(r.Join, r.Callers())
 	if told := r.told.Load(); told != nil {
 		urls = append(urls, *told...)
 	}

@@ -22,6 +22,7 @@ func (r *Replica) followMembers(ctx context.Context, turnAway func()) {
 	for {
 		changed := r.Store.Changed()
 		r.connectMembers()
+		r.checkRecord()
 		if r.Joins() && r.Observes() && r.Admitted() != 0 {
 			r.Logger.Info("the cluster wants the vote of this machine; it becomes a member")
 			r.Fail(storage.ErrNewRole)
@@ -100,8 +101,8 @@ func (r *Replica) refused() {
 
 // calledBy connects to a member that has called. This member may not know yet that the caller was
 // added or has moved, and it must answer the caller to learn that.
-func (r *Replica) calledBy(id uint64, urls []string) {
-	if err := r.Transport.Called(id, urls); err != nil && r.ctx.Err() == nil {
+func (r *Replica) calledBy(id uint64, o peer.Origin) {
+	if err := r.Transport.Called(id, o); err != nil && r.ctx.Err() == nil {
 		r.Logger.Warn("cannot connect to a member that contacted this one", "member", fmt.Sprintf("%x", id), "error", err)
 	}
 }

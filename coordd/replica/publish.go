@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/coordd/retry"
@@ -46,11 +44,6 @@ func (r *Replica) publishOnce(ctx context.Context) error {
 	}
 	want := r.record()
 	own := member.ByID(r.Store.Members(), want.Id)
-	if urls := r.PeerURLs; r.Joins() && !member.ShareURL(own.GetPeerUrls(), urls) { // the only voter has moved
-		if _, err := r.Node.Propose(ctx, &pb.MemberUpdateRequest{ID: want.Id, PeerURLs: urls}); err != nil {
-			return err
-		}
-	}
 	if own.GetName() == want.Name && slices.Equal(own.GetClientUrls(), want.ClientUrls) && own.GetLogId() == want.LogId {
 		return r.Node.ReadIndex(ctx)
 	}

@@ -5,7 +5,7 @@
 //	requests.go    answers to the other machines
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
-//	join.go        how the machines of --join stay in touch
+//	join.go        how the machines of --join stay in touch; address.go for a member that has moved
 //	health.go      when a new machine is healthy
 //	rebuild.go     the last steps of --rebuild-from-peers
 //	upkeep.go      the tasks of package upkeep
@@ -65,7 +65,9 @@ type Replica struct {
 	awaits   atomic.Pointer[string]   // see AwaitsVote
 	ready    chan struct{}
 
-	startedEmpty bool // the store had no data at Start
+	startedEmpty bool        // the store had no data at Start
+	recorded     atomic.Bool // the record of this member with --join has had its present address
+	displacing   sync.Once
 
 	ctx     context.Context // of Start
 	running sync.WaitGroup
@@ -79,15 +81,17 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), lacking: make(chan struct{}, 1), self: cfg.Self()}
 	if !r.Observes() {
 		r.self.Logs = r.logs
+		r.recorded.Store(r.Joins() && r.isRecordedHere())
 	}
 	r.noteStart()
 	r.Transport = peer.New(peer.Config{
 		Self:              r.self,
 		CallsOnly:         r.Observes(),
-		URLs:              r.RecordedURLs,
+		Origin:            r.origin,
 		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
 		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
 		Removed:           r.refused,
+		Displaced:         r.displaced,
 	})
 	node := cfg.Raft
 	node.ID, node.Log, node.Recovered, node.InstallSnapshot = r.MemberID, r.Log, r.Recovered, r.Install
@@ -111,6 +115,9 @@ func (r *Replica) Run(services *rpc.Server, turnAway func()) *peer.Server {
 	work := append(r.upkeep(), services.LearnFormats, func(ctx context.Context) { r.followMembers(ctx, turnAway) })
 	if r.Joins() {
 		work = append(work, r.keepInTouch, r.awaitSpare)
+	}
+	if r.Joins() && !r.Observes() {
+		work = append(work, r.recordAddress)
 	}
 	if r.Observes() {
 		work = append(work, r.observe, r.awaitCopy)

@@ -17,8 +17,9 @@ import (
 func (r *Replica) newPeerServer() *peer.Server {
 	return &peer.Server{
 		Self: r.self, PeerServer: requests{r.services.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
-		Meet: r.meet, Called: r.calledBy, HungUp: r.hungUp, Removed: r.Store.RemovedPermanently,
-		Node: r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
+		Meet: r.meet, Called: r.calledBy, HungUp: r.hungUp,
+		Removed: func(id uint64) bool { return r.ConfirmsRemoval(id, r.hasLeader()) },
+		Node:    r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
 	}
 }
 
@@ -48,7 +49,7 @@ func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordp
 	if urls := q.GetPeerUrls(); len(urls) > 0 {
 		r.replica.told.Store(&urls)
 	}
-	return &coordpb.MembersResponse{ClusterId: r.replica.ClusterID, Members: r.replica.Store.Members()}, nil
+	return r.replica.Answer(q, r.replica.hasLeader()), nil
 }
 
 func (r requests) MemberRemove(ctx context.Context, _ *coordpb.MemberRemoveRequest) (*coordpb.MemberRemoveResponse, error) {

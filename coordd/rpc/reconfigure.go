@@ -178,14 +178,16 @@ func (s *Server) heir(leader uint64) uint64 {
 //
 // Before any change, it refuses if the voters without the lost one are no quorum as this member sees it, or the
 // learner could not be added.
-func (s *Server) replace(ctx context.Context, lost uint64, urls []string) (id uint64, err error) {
+//
+// If moved, the learner is the machine of the lost member at another address. It stays the same machine, and no limit applies.
+func (s *Server) replace(ctx context.Context, lost uint64, urls []string, moved bool) (id uint64, err error) {
 	if urls, err = peerURLs(urls); err != nil {
 		return 0, err
 	}
 	if err := s.readIndex(ctx); err != nil { // after this, the member knows the newest state of the cluster
 		return 0, err
 	}
-	present, added, err := s.checkReplacement(lost, urls)
+	present, added, err := s.checkReplacement(lost, urls, moved)
 	if err != nil || added != 0 && !present {
 		return added, err
 	}
@@ -196,10 +198,16 @@ func (s *Server) replace(ctx context.Context, lost uint64, urls []string) (id ui
 		return 0, status.Error(codes.FailedPrecondition, "coordd: no quorum without the member to replace: "+
 			"too few of the other voters have been connected to this member for five seconds")
 	}
+	record := s.record(lost)
 	if present {
 		if _, err := s.Node.ProposeConfChange(ctx, &pb.MemberRemoveRequest{ID: lost}); err != nil {
 			return 0, fmt.Errorf("remove member %x: %w", lost, err)
 		}
+	}
+	if moved {
+		kept := !record.GetIsLearner() || record.GetKept()
+		successor := &coordpb.Member{Id: member.NextID(lost), Name: record.GetName(), PeerUrls: urls, IsLearner: true, Kept: kept}
+		return successor.Id, s.Admit(ctx, successor)
 	}
 	response, err := s.addMember(ctx, urls, true)
 	return response.GetMember().GetID(), err
@@ -207,7 +215,7 @@ func (s *Server) replace(ctx context.Context, lost uint64, urls []string) (id ui
 
 // checkReplacement returns whether the lost member is still in the cluster, and the learner that has already replaced
 // it, or 0. It refuses a replacement that could not be completed.
-func (s *Server) checkReplacement(lost uint64, urls []string) (present bool, added uint64, err error) {
+func (s *Server) checkReplacement(lost uint64, urls []string, moved bool) (present bool, added uint64, err error) {
 	learners := 0
 	for _, m := range s.Store.Members() {
 		switch {
@@ -224,7 +232,7 @@ func (s *Server) checkReplacement(lost uint64, urls []string) (present bool, add
 	switch {
 	case !present && !s.Store.Removed(lost):
 		err = kvcore.ErrMemberNotFound
-	case added == 0 && learners >= s.MaxLearners:
+	case added == 0 && !moved && learners >= s.MaxLearners:
 		err = kvcore.ErrTooManyLearners
 	}
 	return present, added, err

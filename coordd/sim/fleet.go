@@ -80,9 +80,9 @@ func (m *machine) zone() string { return fmt.Sprint(int(m.site) % m.world.fleet.
 // takeRole reads from the disk what the starting process is. Each process of an observer has a new ID.
 func (m *machine) takeRole() {
 	check(m.disk.MkdirAll(layout.Member()))
-	observes, hasLog := must(layout.Observes(m.disk)) != 0, must(wal.Exists(m.disk, walDir))
+	observes, hasLog := must(layout.Observer(m.disk)).Cluster != 0, must(wal.Exists(m.disk, walDir))
 	if !observes && !hasLog && m.joins {
-		check(layout.BecomeObserver(m.disk, 1))
+		check(layout.BecomeObserver(m.disk, datadir.Observer{Cluster: 1}))
 		observes = true
 	}
 	if m.observing = nil; observes {
@@ -110,7 +110,7 @@ func (m *machine) changeRole() {
 	case err != nil:
 	case m.observing == nil:
 		m.world.counts["members that became observers"]++
-		err = layout.BecomeObserver(m.disk, 1)
+		err = layout.BecomeObserver(m.disk, datadir.Observer{Cluster: 1, Last: m.id})
 	case m.recordOf(m.id) != nil:
 		m.world.counts["observers that became members"]++
 		err = layout.BecomeMember(m.disk, datadir.Identity{Cluster: 1, Member: m.id}, wal.Position{Index: index, Term: term}, m.world.config.log)

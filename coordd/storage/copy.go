@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 
+	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/snap"
@@ -47,8 +47,10 @@ func (s *Storage) openCopy() error {
 }
 
 // openJoinedCopy opens the copy of an observer that may become a member.
-func (s *Storage) openJoinedCopy() (err error) {
-	s.MemberID = member.RandomID()
+func (s *Storage) openJoinedCopy(o datadir.Observer) (err error) {
+	if err := s.takeID(o); err != nil {
+		return err
+	}
 	if s.Store, err = s.installer().OpenCopy(nil, s.Logger); err != nil { // a new copy gets the members from its source
 		return err
 	}
@@ -61,10 +63,45 @@ func (s *Storage) openJoinedCopy() (err error) {
 	return nil
 }
 
-// DropCopy makes the next start of an observer get a new copy.
-func (s *Storage) DropCopy() error {
-	if s.InMemory {
-		return nil
+// takeID gives this process an ID that no other one gets, also not with a copy of the directory.
+func (s *Storage) takeID(o datadir.Observer) error {
+	s.ClusterID, s.MemberID = o.Cluster, o.Next
+	if o.Next == 0 {
+		s.MemberID = member.NextID(o.Last)
+		if err := s.Dir.EndRebuild(s.FS); err != nil { // the vote that it promises was for another ID
+			return err
+		}
 	}
-	return os.Remove(s.Snaps.Store())
+	if err := s.Dir.PutLogAside(s.FS, datadir.AsideLog{Member: o.Last, Epoch: o.Epoch}); err != nil { // a crash may have left one
+		return err
+	}
+	return s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: s.ClusterID, Last: s.MemberID})
+}
+
+// DropCopy makes the next start of an observer get a new copy. With Config.Join the old one is put aside: after a restore or a
+// forced start, it may be the only one with the last writes.
+func (s *Storage) DropCopy() error {
+	switch applied, _ := s.Store.Applied(); {
+	case s.InMemory:
+		return nil
+	case !s.Joins() || applied == 0:
+		return s.Snaps.RemoveStore()
+	}
+	dir, err := s.Dir.PutStoreAside(s.FS, s.ClusterID, s.epoch())
+	if err != nil {
+		return fmt.Errorf("coordd: put the copy aside: %w", err)
+	}
+	s.Logger.Warn("put the old copy of this observer aside; delete it if you do not need it", "directory", dir)
+	return nil
+}
+
+// Follow makes the next start of an observer get a copy of another cluster. It returns the reason for which the observer must end.
+func (s *Storage) Follow(cluster uint64) error {
+	if err := s.DropCopy(); err != nil {
+		return err
+	}
+	if err := s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: cluster, Last: s.MemberID}); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: this observer follows another cluster", ErrRestart)
 }

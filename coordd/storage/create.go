@@ -77,13 +77,13 @@ func (s *Storage) createMember(cluster *member.Cluster, first wal.Position) erro
 // checkNoStore refuses a store with data but without a log. It removes a store that a crash left
 // unfinished.
 func (s *Storage) checkNoStore() error {
-	store, err := backend.OpenBolt(s.Snaps.Store())
+	matters := isUsed
+	if s.Joins() { // it gets a new ID, so only records could be lost
+		matters = hasRecords
+	}
+	used, err := s.storeIs(matters)
 	if err != nil {
 		return err
-	}
-	used := isUsed(store)
-	if err := store.Close(); err != nil {
-		return fmt.Errorf("coordd: close the store: %w", err)
 	}
 	if used {
 		return fmt.Errorf("coordd: %s contains a store, but %s contains no log. Without its log a member does not know its votes and must not run. Restore the log, or give its directory with --wal-dir. If the log is lost, add %s to the flags for one start: the member returns as a new one with the data of the others. Without others, restore a backup or this store with 'coordctl snapshot restore'", s.Dir.Snap(), s.Dir.Log(), damage.RebuildFlag)
@@ -94,9 +94,14 @@ func (s *Storage) checkNoStore() error {
 // isUsed reports whether a store holds more than a new member's first write: then the member has
 // run, or the store was restored, perhaps with nothing but users.
 func isUsed(b backend.Backend) bool {
+	applied, _ := b.Applied()
+	return applied > datadir.Beginning.Index || hasRecords(b)
+}
+
+// hasRecords reports whether a store holds anything but its members.
+func hasRecords(b backend.Backend) bool {
 	r := b.Reader()
 	defer r.Release()
-	applied, _ := r.Applied()
 	for bucket := range backend.Buckets {
 		for range r.Ascend(bucket, nil, nil) {
 			if bucket != backend.Meta && bucket != backend.Members && bucket != backend.Cluster { // the first write uses these
@@ -104,7 +109,7 @@ func isUsed(b backend.Backend) bool {
 			}
 		}
 	}
-	return applied > datadir.Beginning.Index
+	return false
 }
 
 // join creates a member of the running cluster that --initial-cluster names. 'member

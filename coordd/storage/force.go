@@ -1,11 +1,14 @@
 package storage
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/internal/identity"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -34,6 +37,11 @@ func (s *Storage) force() error {
 	if err := s.Store.Force(self, s.lastIndex()); err != nil {
 		return fmt.Errorf("coordd: force a new cluster: %w", err)
 	}
+	if s.Joins() {
+		if err := s.saveAddress(datadir.Address{Proven: s.PeerURLs}); err != nil {
+			return err
+		}
+	}
 	s.Logger.Warn("started a new cluster of only this member; remove --force-new-cluster from the command line, and add other members with 'member add'")
 	return nil
 }
@@ -59,9 +67,16 @@ func (s *Storage) forceCopy() error {
 // checkAllGone fails if another member still runs: otherwise there would be two clusters with the
 // same identity.
 func (s *Storage) checkAllGone(others []*coordpb.Member) error {
-	if running := s.answering(others, AskTimeout); len(running) > 0 {
-		return fmt.Errorf("coordd: --force-new-cluster removes all other members, but at least one of %s is running: stop them first. If the new cluster exists already, remove the flag",
-			member.Describe(running[0].Response.GetMembers()))
+	self := &coordpb.Machine{Process: s.process, ClusterId: s.ClusterID}
+	for _, a := range identity.Search(context.Background(), s.Network, self, others, s.OthersListed(), nil).Answers {
+		other := a.GetMachine()
+		if a.GetClusterId() != s.ClusterID || other.GetWaits() {
+			continue
+		}
+		if other.GetHasLeader() || other.GetLogId() != 0 || other == nil && member.ShareURL(member.PeerURLs(others), []string{a.URL}) {
+			return fmt.Errorf("coordd: --force-new-cluster removes all other members, but at least one of %s is running: stop them first. If the new cluster exists already, remove the flag",
+				member.Describe(a.GetMembers()))
+		}
 	}
 	return nil
 }

@@ -1,15 +1,11 @@
 package storage
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -26,7 +22,7 @@ func (s *Storage) checkOwner() error {
 		return s.explain(fmt.Errorf("coordd: the store in %s does not contain its own member %x", s.Dir.Snap(), s.MemberID))
 	}
 	if s.Joins() {
-		return s.checkMoved(own)
+		return s.checkAddress(own)
 	}
 	if own.Name == "" || s.isAt(own) || own.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
 		return nil
@@ -34,34 +30,6 @@ func (s *Storage) checkOwner() error {
 	urls := strings.Join(s.PeerURLs, ",")
 	return fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
 		s.Dir.Data, own.Name, strings.Join(own.PeerUrls, ","), s.Name, urls, own.Name, own.Id, urls)
-}
-
-// checkMoved is checkOwner for a machine with --join. At another address, its data may be the copy of a machine that still
-// votes. So it becomes an observer, unless it is the only voter. That deletes its log, so the cluster must have a quorum
-// without it.
-func (s *Storage) checkMoved(own *coordpb.Member) error {
-	voters := s.Store.ConfState().GetVoters()
-	if s.isAt(own) || slices.Equal(voters, []uint64{own.Id}) {
-		return nil
-	}
-	asked := slices.DeleteFunc(s.Store.Members(), func(m *coordpb.Member) bool { return !slices.Contains(voters, m.Id) })
-	answers := s.answering(asked, membersTimeout)
-	if len(answers) <= len(voters)/2 {
-		return fmt.Errorf("coordd: the data in %s belong to the member at %s, but this machine is at %s. It can join as an observer, but only %d of %d voters answer, so the cluster may need its vote. Start the others, or give this machine its old address. If the cluster runs on other machines by now, delete the data",
-			s.Dir.Data, strings.Join(own.PeerUrls, ","), strings.Join(s.PeerURLs, ","), len(answers), len(voters))
-	}
-	if err := errors.Join(s.release(), s.Dir.BecomeObserver(s.FS, s.ClusterID)); err != nil {
-		return err
-	}
-	return ErrNewRole
-}
-
-// answering returns the answers of the members at whose URLs a machine of this cluster runs.
-func (s *Storage) answering(members []*coordpb.Member, timeout time.Duration) []peer.Meeting {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	answers := peer.Meet(ctx, s.TLS, members, &coordpb.MembersRequest{})
-	return slices.DeleteFunc(answers, func(a peer.Meeting) bool { return a.Response.GetClusterId() != s.ClusterID })
 }
 
 // isAt reports whether the flags have a peer URL of m. No two members of a cluster share one.

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
@@ -34,7 +34,7 @@ type rebuild struct {
 
 // Rebuild repairs the data of a stopped member from the other members: see coordd.Rebuild.
 func Rebuild(ctx context.Context, cfg Config) error {
-	r := &rebuild{Storage: &Storage{Config: cfg}, now: time.Now()}
+	r := &rebuild{Storage: newStorage(cfg), now: time.Now()}
 	if err := r.enter(); err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func Rebuild(ctx context.Context, cfg Config) error {
 }
 
 func (r *rebuild) run(ctx context.Context) (err error) {
-	if observed, err := r.Dir.Observes(r.FS); err != nil || observed != 0 {
+	if o, err := r.Dir.Observer(r.FS); err != nil || o.Cluster != 0 {
 		return err // an observer replaces a damaged copy by itself
 	}
 	if r.report, err = damage.Examine(r.Dir); err != nil {
@@ -66,7 +66,7 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 	case verdict == damage.StoreLost || verdict == damage.Differs:
 		return r.getStore(ctx, others)
 	case r.Joins():
-		return r.becomeObserver(others.ClusterId)
+		return r.rejoin(others.ClusterId)
 	}
 	return r.becomeAnother(ctx, others)
 }
@@ -184,28 +184,15 @@ func (r *rebuild) restartLog(p wal.Position) error {
 
 // putAside moves files from one directory to another, durably.
 func (r *rebuild) putAside(from, pattern, to string) error {
-	names, err := r.FS.List(from)
-	names = slices.DeleteFunc(names, func(name string) bool {
+	names, err := disk.MoveIf(r.FS, from, to, func(name string) bool {
 		matches, _ := filepath.Match(pattern, name)
-		return !matches
+		return matches
 	})
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(names) == 0 {
-		return nil
-	}
-	if err == nil {
-		err = r.FS.MkdirAll(to)
-	}
-	for _, name := range names {
-		if err == nil {
-			err = r.FS.Rename(filepath.Join(from, name), filepath.Join(to, name))
-		}
-	}
-	if err == nil {
-		err = errors.Join(r.FS.SyncDir(to), r.FS.SyncDir(from))
-	}
 	if err != nil {
 		return fmt.Errorf("coordd: move damaged data aside: %w", err)
 	}
-	r.Logger.Info("moved damaged data aside", "from", from, "files", names, "to", to)
+	if len(names) > 0 {
+		r.Logger.Info("moved damaged data aside", "from", from, "files", names, "to", to)
+	}
 	return nil
 }

@@ -20,12 +20,12 @@ import (
 
 // A member without a sound log must not vote again. Its machine returns under a new ID.
 
-// becomeObserver gives up the data of a member whose cluster keeps its voters.
-func (r *rebuild) becomeObserver(cluster uint64) error {
+// rejoin gives up the data of a member whose cluster keeps its voters.
+func (r *rebuild) rejoin(cluster uint64) error {
 	if err := r.giveUp(&datadir.Rebuild{Lost: r.MemberID, Replaced: true, Why: r.report.Where()}); err != nil {
 		return err
 	}
-	if err := r.Dir.BecomeObserver(r.FS, cluster); err != nil {
+	if err := r.Dir.BecomeObserver(r.FS, datadir.Observer{Cluster: cluster, Last: r.MemberID}); err != nil {
 		return err
 	}
 	return r.Dir.EndRebuild(r.FS)

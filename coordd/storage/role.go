@@ -27,7 +27,7 @@ func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 		return datadir.CreateLog(s.FS, s.Dir.Log(), id, first, wal.Defaults())
 	}
 	s.Logger.Info("this machine joins a running cluster", "cluster", fmt.Sprintf("%x", running.GetClusterId()))
-	return s.Dir.BecomeObserver(s.FS, running.GetClusterId())
+	return s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: running.GetClusterId()})
 }
 
 // Admitted returns the ID with which the cluster has made this observer a learner; 0 if it has not. Such a learner has
@@ -49,7 +49,7 @@ func (s *Storage) ChangeRole() error {
 		return err
 	}
 	if !s.Observes() {
-		return s.Dir.BecomeObserver(s.FS, s.ClusterID)
+		return s.becomeObserver(0)
 	}
 	id := s.Admitted()
 	if id == 0 {
@@ -59,6 +59,35 @@ func (s *Storage) ChangeRole() error {
 	return s.becomeMember(id, wal.Position{Index: index, Term: term})
 }
 
+// becomeObserver puts the log aside. next is the ID of the observer, or 0 for another one of this machine.
+func (s *Storage) becomeObserver(next uint64) error {
+	return s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: s.ClusterID, Last: s.MemberID, Epoch: s.epoch(), Next: next})
+}
+
 func (s *Storage) becomeMember(id uint64, last wal.Position) error {
+	// A new member has run nowhere else, whatever its record says.
+	if err := s.Dir.SaveAddress(s.FS, datadir.Address{Member: id, Proven: s.PeerURLs}); err != nil {
+		return err
+	}
 	return s.Dir.BecomeMember(s.FS, datadir.Identity{Cluster: s.ClusterID, Member: id}, last, wal.Defaults())
+}
+
+// RemoveAsideLogs deletes the logs that the cluster has replaced: it has removed their member, and has its voters again. After a
+// forced start or a restore, a log may have writes that the cluster lacks. Then the epoch differs, and the log stays.
+func (s *Storage) RemoveAsideLogs() error {
+	logs, err := s.Dir.AsideLogs(s.FS)
+	if err != nil {
+		return err
+	}
+	wanted := int(s.Store.VoterPolicy().GetVoters())
+	replaced := s.votes() || wanted > 0 && len(s.Store.ConfState().GetVoters()) >= wanted
+	for _, log := range logs {
+		if !replaced || !s.Store.RemovedPermanently(log.Member) || s.Store.EpochDue() || s.epoch() != log.Epoch {
+			continue
+		}
+		if err := s.Dir.RemoveAsideLog(s.FS, log); err != nil {
+			return fmt.Errorf("coordd: delete the log of member %x: %w", log.Member, err)
+		}
+	}
+	return nil
 }

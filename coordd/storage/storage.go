@@ -6,6 +6,7 @@
 //	create.go    the first start of a member with etcd's flags
 //	recover.go   every later start; damage
 //	owner.go     whether the data are those of this machine
+//	move.go      a member with --join at another address; machine.go what it tells the others
 //	force.go     --force-new-cluster
 //	copy.go      the copy of an observer
 //	role.go      the first data of a machine with --join, and its changes between observer and member
@@ -18,12 +19,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/netip"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/identity"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/snap"
@@ -55,9 +58,12 @@ type Config struct {
 	Force                               bool     // start a new cluster of only this member
 	Join                                []string // peer URLs of --join
 	Observe                             []string // peer URLs of an observer's sources; Open sets them for an observer with Join
+	MovedTo                             []string // peer URLs of --moved-to
 
-	TLS    peer.ClientTLS
-	Logger *slog.Logger
+	TLS     peer.ClientTLS
+	Network identity.Network
+	Resolve func(host string) []netip.Addr // nil for a name that is not known
+	Logger  *slog.Logger
 }
 
 // Joins reports whether the cluster decides about the role of this machine.
@@ -79,20 +85,26 @@ type Storage struct {
 	Snaps               *snap.Dir
 	Log                 *wal.Log // nil for an observer
 	Recovered           *wal.Recovered
+	Waits               bool // the data are those of a member that may not vote yet: see Reconsider
 
+	process      uint64 // random
+	address      datadir.Address
+	callers      identity.Callers
 	lock         io.Closer
 	defragmenter defragmenter
 }
 
 // Open opens the data, and creates them if they do not exist.
 func Open(cfg Config) (*Storage, error) {
-	s := &Storage{Config: cfg}
+	s := newStorage(cfg)
 	if err := s.open(); err != nil {
 		s.Close() // err is the cause; an error from Close would hide it
 		return nil, s.Dir.AdviseAccess(err)
 	}
 	return s, nil
 }
+
+func newStorage(cfg Config) *Storage { return &Storage{Config: cfg, process: member.RandomID()} }
 
 func (s *Storage) open() (err error) {
 	if s.Observes() {
@@ -105,11 +117,12 @@ func (s *Storage) open() (err error) {
 		return err
 	}
 	if s.Joins() {
-		if s.ClusterID, err = s.Dir.Observes(s.FS); err != nil {
+		o, err := s.Dir.Observer(s.FS)
+		if err != nil {
 			return err
 		}
-		if s.ClusterID != 0 {
-			return s.openJoinedCopy()
+		if o.Cluster != 0 {
+			return s.openJoinedCopy(o)
 		}
 		s.Existing = true
 	}

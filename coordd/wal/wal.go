@@ -142,6 +142,14 @@ func Remove(fsys disk.FS, dir string) error {
 	return nil
 }
 
+// Move moves the log in dir to another directory; it is no error if there is none. After a crash, each may have a part of it.
+func Move(fsys disk.FS, dir, to string) error {
+	if _, err := disk.MoveIf(fsys, dir, to, isSegment); err != nil {
+		return fmt.Errorf("wal: move the log to %s: %w", to, err)
+	}
+	return nil
+}
+
 func isSegment(name string) bool    { return path.Ext(name) == segmentExt }
 func isUnfinished(name string) bool { return path.Ext(name) == unfinishedExt }
 

@@ -1,0 +1,60 @@
+package identity
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/coordd/member"
+)
+
+// Past says how a member came to be the only voter of its cluster.
+type Past int
+
+// The pasts.
+const (
+	Joined   Past = iota // it has founded the cluster of a list, or has run under one
+	RanAlone             // it has run without --join, or only with its own address
+	Restored             // its data come from a backup, and it has not run yet
+)
+
+// decideAlone is Decide for the only voter. No majority can prove anything to it, and it never gives up its data.
+func decideAlone(m Member, s Survey) Decision {
+	const choose = "To give up these data and join the others, stop this machine and move its data directory away. " +
+		"To go on with these data, do that on the others, or start once with --force-new-cluster"
+	for _, a := range s.Answers {
+		if why := m.rivalry(a); why != "" {
+			return Decision{Why: fmt.Sprintf("this machine is the only voter of its cluster, but %s %s. %s", a.URL, why, choose)}
+		}
+	}
+	own := slices.Concat(member.ByID(m.Members, m.Self.GetId()).GetPeerUrls(), m.Proven)
+	if silent := without(s.Silent, own); m.Past == RanAlone && len(silent) > 0 {
+		return Decision{Why: fmt.Sprintf("this machine has the data of a cluster of its own, and %s of --join may have another one: no answer from there. "+
+			"Start all listed machines. %s", strings.Join(silent, ", "), choose)}
+	}
+	return Decision{Do: Vote, Why: "this machine is the only voter, and no other one that answers has its data. If a copy of them runs elsewhere, stop that"}
+}
+
+// rivalry returns why the only voter must not go on beside the machine that has answered, or "".
+func (m Member) rivalry(a Answer) string {
+	other, sameID := a.GetMachine(), a.GetClusterId() == m.Self.GetClusterId()
+	switch {
+	case a.GetClusterId() == 0: // it has no data
+		return ""
+	case m.Past == Restored && other.GetHasLeader():
+		return "belongs to a cluster that still serves"
+	case m.Past == Restored && other.GetWaits() && other.GetApplied() == m.Self.GetApplied():
+		return "was restored as a cluster of its own too"
+	case m.Past == Restored: // the rest of the old cluster may have any IDs, and has newer data
+		return ""
+	case sameID && other.GetId() == m.Self.GetId() && other.GetLogId() == m.Self.GetLogId():
+		return "has a copy of the same data"
+	case sameID && other.GetId() == m.Self.GetId(): // clusters with the same flags have the same IDs
+		return "has the data of another cluster"
+	case sameID && (a.GetRemoved() || other.GetApplied() > m.LastIndex):
+		return "has newer data of it, so these are an old copy"
+	case !sameID && a.Listed && m.Past == RanAlone:
+		return "has the data of another cluster"
+	}
+	return ""
+}

@@ -1,0 +1,364 @@
+package coordd
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/restore"
+	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// host runs a machine in the background, and starts it again as the command does.
+type host struct {
+	t *testing.T
+	Config
+	stop func()
+
+	mu     sync.Mutex
+	server *Server // nil between two starts
+}
+
+func newHost(t *testing.T, name string) *host {
+	h := &host{t: t, Config: machine(t, name), stop: func() {}}
+	h.HeartbeatInterval, h.ElectionTimeout = 50*time.Millisecond, 500*time.Millisecond
+	t.Cleanup(func() { h.stop() })
+	return h
+}
+
+func (h *host) at(urls []string) { h.ListenPeerURLs, h.InitialAdvertisePeerURLs = urls, urls }
+
+func (h *host) start() {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	h.stop = func() { cancel(); running.Wait() }
+	cfg := h.Config
+	running.Go(func() {
+		for ctx.Err() == nil {
+			s, err := Start(cfg, quiet)
+			if err == nil {
+				h.set(s)
+				select {
+				case <-s.Failed():
+				case <-ctx.Done():
+				}
+				h.set(nil)
+				s.Stop()
+				err = s.Err()
+			}
+			if ctx.Err() == nil && !errors.Is(err, ErrRestart) {
+				h.t.Errorf("%s ends: %v", cfg.Name, err)
+				return
+			}
+		}
+	})
+}
+
+func (h *host) set(s *Server) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.server = s
+}
+
+// until waits for a condition of the running server.
+func (h *host) until(what string, holds func(*Server) bool) {
+	h.t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		h.mu.Lock()
+		done := h.server != nil && holds(h.server)
+		h.mu.Unlock()
+		if done {
+			return
+		}
+	}
+	h.t.Fatalf("%s: %s does not happen", h.Name, what)
+}
+
+func (h *host) awaitReason(part string) {
+	h.t.Helper()
+	h.until("a wait with «"+part+"»", func(s *Server) bool { return strings.Contains(s.Waits(), part) })
+}
+
+// awaitVote returns the ID with which the machine votes, once its record has its address.
+func (h *host) awaitVote() (id uint64) {
+	h.t.Helper()
+	h.until("the vote", func(s *Server) bool {
+		if s.replica == nil {
+			return false
+		}
+		id = s.storage.MemberID
+		own := member.ByID(s.storage.Store.Members(), id)
+		return own != nil && !own.IsLearner && slices.Equal(own.PeerUrls, h.InitialAdvertisePeerURLs) && s.replica.Node.ReadIndex(h.t.Context()) == nil
+	})
+	return id
+}
+
+func (h *host) put(key string) {
+	h.t.Helper()
+	h.until("a write", func(s *Server) bool {
+		if s.replica == nil {
+			return false
+		}
+		_, err := s.replica.Node.Propose(h.t.Context(), &pb.PutRequest{Key: []byte(key)})
+		return err == nil
+	})
+}
+
+// awaitKeys waits until the machine serves exactly these keys, of those that the tests write.
+func (h *host) awaitKeys(want ...string) {
+	h.t.Helper()
+	h.until("a read of "+strings.Join(want, ", "), func(s *Server) bool {
+		if s.replica == nil || s.replica.Node.ReadIndex(h.t.Context()) != nil {
+			return false
+		}
+		found, err := s.storage.Store.Range(h.t.Context(), &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")})
+		var keys []string
+		for _, kv := range found.GetKvs() {
+			keys = append(keys, string(kv.Key))
+		}
+		return err == nil && slices.Equal(keys, want)
+	})
+}
+
+func (h *host) hasLog() bool {
+	exists, err := wal.Exists(disk.OS(), h.layout().Log())
+	return exists && err == nil
+}
+
+// clone returns a stopped machine at another address, with the name and a copy of the data of a stopped one.
+func (h *host) clone() *host {
+	c := newHost(h.t, h.Name)
+	c.Join = h.Join
+	if err := os.CopyFS(c.DataDir, os.DirFS(h.DataDir)); err != nil {
+		h.t.Fatal(err)
+	}
+	return c
+}
+
+// threeVoters returns stopped machines with --join that have voted together and hold the key fruit. They start with etcd's flags,
+// which is quicker, and so they have no policy.
+func threeVoters(t *testing.T) (a, b, c *host) {
+	t.Parallel()
+	all := []*host{newHost(t, "a"), newHost(t, "b"), newHost(t, "c")}
+	var named, list []string
+	for _, h := range all {
+		named, list = append(named, h.Name+"="+h.ListenPeerURLs[0]), append(list, h.ListenPeerURLs[0])
+	}
+	for _, h := range all {
+		h.InitialCluster = strings.Join(named, ",")
+		h.start()
+	}
+	for _, h := range all {
+		h.until("the start", isReady)
+	}
+	all[0].put("fruit")
+	for _, h := range all {
+		h.awaitKeys("fruit")
+	}
+	for _, h := range all {
+		h.stop()
+		h.InitialCluster, h.Join = "", list
+	}
+	return all[0], all[1], all[2]
+}
+
+func isReady(s *Server) bool {
+	select {
+	case <-s.Ready():
+		return true
+	default:
+		return false
+	}
+}
+
+func startHosts(hosts ...*host) {
+	for _, h := range hosts {
+		h.start()
+	}
+}
+
+// TestMovedVoterShutsOutItsOldAddress starts a copy while the original is off, which looks like a move.
+func TestMovedVoterShutsOutItsOldAddress(t *testing.T) {
+	a, b, c := threeVoters(t)
+	startHosts(a, b, c)
+	was := c.awaitVote()
+	c.stop()
+	moved := c.clone()
+	moved.start()
+	if is := moved.awaitVote(); is == was || member.MachineOf(is) != member.MachineOf(was) {
+		t.Errorf("member %x votes as %x after its move, want another ID of the same machine", was, is)
+	}
+	moved.until("the deletion of the old log", func(s *Server) bool {
+		logs, err := moved.layout().AsideLogs(disk.OS())
+		return err == nil && len(logs) == 0
+	})
+	c.start()
+	c.until("the change to an observer", func(s *Server) bool { return s.storage.Observes() })
+	b.stop()
+	a.put("vegetable")
+	moved.awaitKeys("fruit", "vegetable")
+}
+
+func TestCopyDoesNotVoteBesideItsOriginal(t *testing.T) {
+	a, b, c := threeVoters(t)
+	twin := c.clone()
+	startHosts(a, b, c)
+	original := c.awaitVote()
+	twin.start()
+	twin.awaitKeys("fruit")
+	twin.until("the change to an observer", func(s *Server) bool {
+		return s.storage.Observes() && member.MachineOf(s.storage.MemberID) != member.MachineOf(original)
+	})
+	if id := c.awaitVote(); id != original {
+		t.Errorf("the original votes as %x, want %x", id, original)
+	}
+	if logs, err := twin.layout().AsideLogs(disk.OS()); err != nil || len(logs) != 1 {
+		t.Errorf("the copy has put %d logs aside, want its own: %v", len(logs), err)
+	}
+}
+
+// TestVotersWithEachOthersAddresses has no majority at its old addresses, and two voters that know no address of each other.
+func TestVotersWithEachOthersAddresses(t *testing.T) {
+	a, b, c := threeVoters(t)
+	ofA, ofB := a.ListenPeerURLs, b.ListenPeerURLs
+	a.at(ofB)
+	b.at(ofA)
+	c.at([]string{freeURL(t)})
+	startHosts(a, b)
+	a.awaitReason("not all voters are found: c (last at " + c.Join[2])
+	b.awaitReason("--moved-to " + ofA[0])
+	if !a.hasLog() || !b.hasLog() {
+		t.Fatal("a voter that waits has given up its log")
+	}
+	c.start()
+	for _, h := range []*host{a, b, c} {
+		h.awaitVote()
+		h.awaitKeys("fruit")
+	}
+}
+
+// TestOperatorConfirmsAMove also checks that the old address is shut out, although the member keeps its ID.
+func TestOperatorConfirmsAMove(t *testing.T) {
+	a, _, original := threeVoters(t)
+	moved := original.clone()
+	moved.MovedTo = freeURL(t) // left from another move
+	startHosts(a, moved)
+	moved.awaitReason("not all voters are found: b")
+	moved.stop()
+	moved.MovedTo = moved.ListenPeerURLs[0]
+	moved.start()
+	moved.awaitVote()
+	moved.put("vegetable")
+	a.awaitKeys("fruit", "vegetable")
+	moved.stop()
+	original.start()
+	original.awaitReason("may be an old copy")
+}
+
+func TestMachinesThatRanAlone(t *testing.T) {
+	t.Parallel()
+	unused, one, other := newHost(t, "unused"), newHost(t, "one"), newHost(t, "other")
+	startHosts(unused, one, other)
+	unused.until("the start", isReady)
+	one.put("fruit")
+	other.put("vegetable")
+	for _, h := range []*host{unused, one, other} {
+		h.stop()
+		h.Join = slices.Concat(unused.ListenPeerURLs, one.ListenPeerURLs, other.ListenPeerURLs)
+	}
+	startHosts(unused, one)
+	one.awaitReason(other.ListenPeerURLs[0] + " of --join may have another one")
+	other.start()
+	one.awaitReason("has the data of another cluster")
+	other.awaitReason("has the data of another cluster")
+
+	other.stop()
+	other.DataDir = t.TempDir()
+	other.start()
+	for _, h := range []*host{unused, one, other} {
+		h.awaitKeys("fruit")
+	}
+
+	for _, h := range []*host{unused, one, other} {
+		h.stop()
+	}
+	one.start() // it has run under this list now
+	one.awaitKeys("fruit")
+}
+
+func TestOnlyVoterThatHasMoved(t *testing.T) {
+	t.Parallel()
+	original := newHost(t, "a")
+	original.Join = original.ListenPeerURLs
+	original.start()
+	original.put("fruit")
+	original.stop()
+	moved := original.clone()
+	original.start()
+	original.awaitKeys("fruit")
+	moved.start()
+	moved.awaitReason("has a copy of the same data")
+	original.stop()
+	moved.awaitVote()
+
+	original.Join = slices.Concat(moved.ListenPeerURLs, original.ListenPeerURLs)
+	original.start()
+	original.awaitReason("has a copy of the same data")
+}
+
+func TestOtherClusterIsReported(t *testing.T) {
+	a, b, c := threeVoters(t)
+	stranger := newHost(t, "stranger")
+	stranger.at(c.ListenPeerURLs)
+	startHosts(a, b, stranger)
+	reports := func(want int) func(*Server) bool {
+		return func(s *Server) bool { return len(s.replica.OtherClusters()) == want }
+	}
+	a.until("the report", reports(1))
+	stranger.stop()
+	a.until("the end of the report", reports(0))
+}
+
+// TestObserverFollowsARestore restores one machine without any flag about its cluster, twice: both get the same IDs.
+func TestObserverFollowsARestore(t *testing.T) {
+	t.Parallel()
+	voter, observer := newHost(t, "voter"), newHost(t, "observer")
+	voter.Join, observer.Join = voter.ListenPeerURLs, voter.ListenPeerURLs
+	voter.start()
+	voter.put("fruit")
+	voter.until("the pause", func(s *Server) bool {
+		_, err := s.replica.Node.Propose(t.Context(), &coordv1.KeepRequest{Paused: new(true)})
+		return err == nil
+	})
+	voter.stop()
+	backup := voter.clone().layout().Store()
+	voter.Join = slices.Concat(voter.ListenPeerURLs, observer.ListenPeerURLs)
+	startHosts(voter, observer)
+	for restores := 1; restores <= 2; restores++ {
+		voter.put("vegetable")
+		observer.awaitKeys("fruit", "vegetable")
+		voter.stop()
+		voter.DataDir = t.TempDir()
+		local := []string{"http://localhost:2380"}
+		flags := member.Config{Name: "default", InitialAdvertisePeerURLs: local, InitialCluster: "default=" + local[0]}
+		if err := restore.Restore(restore.Config{Config: flags, DataDir: voter.DataDir, Snapshot: backup, SkipHashCheck: true}); err != nil {
+			t.Fatal(err)
+		}
+		voter.start()
+		observer.awaitKeys("fruit")
+		if kept, err := filepath.Glob(filepath.Join(observer.DataDir, "aside-*", "db")); len(kept) != restores {
+			t.Errorf("after %d restores, the observer has kept the copies %v: %v", restores, kept, err)
+		}
+	}
+}
