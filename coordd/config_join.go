@@ -2,6 +2,7 @@ package coordd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/coordd/internal/address"
 	"github.com/coordd/coordd/coordd/member"
 )
 
@@ -22,14 +24,20 @@ const (
 
 func (c *Config) joins() bool { return len(c.Join) > 0 }
 
-// settle completes the settings of a machine that joins: it finds its own name and address. Then it checks all settings.
+// settle completes the settings of a machine that joins: it finds its own name and address. Then it checks all settings. If it
+// fails with [address.ErrNotYet], they are valid, and have loopback in place of the address.
 func (c *Config) settle() error {
-	if c.joins() {
-		if err := c.settleJoin(); err != nil {
-			return err
-		}
+	if !c.joins() {
+		return c.Validate()
 	}
-	return c.Validate()
+	joinErr := c.settleJoin()
+	if joinErr != nil && !errors.Is(joinErr, address.ErrNotYet) {
+		return joinErr
+	}
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	return joinErr
 }
 
 func (c *Config) settleJoin() (err error) {
@@ -45,66 +53,103 @@ func (c *Config) settleJoin() (err error) {
 			return fmt.Errorf("coordd: find out the name of this machine; or give --name: %w", err)
 		}
 	}
-	c.Join = slices.Clone(c.Join)
-	listed := make([]*url.URL, len(c.Join))
-	for i, address := range c.Join {
-		if listed[i], err = peerURL(address, &c.PeerTLS); err != nil {
+	var listed []string
+	for _, given := range c.Join {
+		if strings.TrimSpace(given) == "" {
+			continue // an extra comma
+		}
+		u, err := peerURL(given, &c.PeerTLS)
+		if err != nil {
 			return fmt.Errorf("%w: --join: %w", ErrConfig, err)
 		}
-		c.Join[i] = listed[i].String()
+		if u.Port() == clientPort && len(c.ListenPeerURLs)+len(c.ListenClientURLs) == 0 {
+			return fmt.Errorf("%w: --join %s: %s is the port for clients; leave it out, or give the peer port, usually %s", ErrConfig, given, clientPort, peerPort)
+		}
+		if !slices.Contains(listed, u.String()) {
+			listed = append(listed, u.String())
+		}
 	}
-	return c.settleURLs(listed)
+	if c.Join = listed; len(listed) == 0 {
+		return fmt.Errorf("%w: --join has no address: give some, such as 10.0.0.1,10.0.0.2,10.0.0.3", ErrConfig)
+	}
+	return c.settleURLs()
 }
 
 // settleURLs completes the URLs that the settings lack. If they lack none, the names in Join need not resolve yet.
-func (c *Config) settleURLs(listed []*url.URL) error {
+func (c *Config) settleURLs() error {
 	if min(len(c.ListenPeerURLs), len(c.InitialAdvertisePeerURLs), len(c.ListenClientURLs), len(c.AdvertiseClientURLs)) > 0 {
 		return nil
 	}
-	own, err := ownAddress(listed)
+	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	c.finder = c.newFinder()
+	own, err := c.finder.find(context.Background())
 	if err != nil {
-		return err
+		own = address.Own{Host: loopback.String(), IPs: []netip.Addr{loopback}}
 	}
-	for _, side := range []struct {
-		listen, advertise *[]string
-		scheme, port      string
-	}{
-		{&c.ListenPeerURLs, &c.InitialAdvertisePeerURLs, c.PeerTLS.scheme(), cmp.Or(listed[0].Port(), peerPort)},
-		{&c.ListenClientURLs, &c.AdvertiseClientURLs, c.ClientTLS.scheme(), clientPort},
-	} {
-		if len(*side.listen) == 0 {
-			*side.listen = []string{joinURL(side.scheme, own, side.port)}
-			if ip, err := netip.ParseAddr(own); side.port == clientPort && err == nil && !ip.IsLoopback() {
-				*side.listen = append(*side.listen, joinURL(side.scheme, "127.0.0.1", side.port)) // for commands on this machine
-			}
-		}
-		if len(*side.advertise) == 0 {
-			*side.advertise = []string{reachable((*side.listen)[0], own)}
-		}
+	c.finder.own = own
+
+	first, _ := url.Parse(c.Join[0]) // settleJoin has parsed it
+	if len(c.ListenPeerURLs) == 0 {
+		c.ListenPeerURLs = urlsAt(c.PeerTLS.scheme(), own.IPs, cmp.Or(own.Port, first.Port(), peerPort))
 	}
-	return nil
+	if len(c.InitialAdvertisePeerURLs) == 0 {
+		c.InitialAdvertisePeerURLs = []string{reachable(c.ListenPeerURLs[0], own)}
+	}
+	if len(c.ListenClientURLs) == 0 {
+		ips := slices.Clone(own.IPs)
+		if !ips[0].IsLoopback() { // for commands on this machine
+			ips = append(ips, loopback)
+		}
+		if own.Alias.IsValid() && own.Alias != loopback {
+			ips = append(ips, own.Alias)
+		}
+		c.ListenClientURLs = urlsAt(c.ClientTLS.scheme(), ips, clientPort)
+	}
+	if len(c.AdvertiseClientURLs) == 0 {
+		if !usesTLS(c.ListenClientURLs[0]) { // only a certificate needs the name, which clients may be unable to resolve
+			own.Host = own.IPs[0].String()
+		}
+		c.AdvertiseClientURLs = []string{reachable(c.ListenClientURLs[0], own)}
+	}
+	return err
+}
+
+func urlsAt(scheme string, ips []netip.Addr, port string) (urls []string) {
+	for _, ip := range ips {
+		urls = append(urls, joinURL(scheme, ip.String(), port))
+	}
+	return urls
 }
 
 // reachable returns the URL at which others reach a listen URL.
-func reachable(listen, own string) string {
+func reachable(listen string, own address.Own) string {
 	u, err := url.Parse(listen)
 	if err != nil || isSocket(u) {
 		return listen
 	}
-	if ip, _ := netip.ParseAddr(u.Hostname()); u.Hostname() == "" || ip.IsUnspecified() {
-		return joinURL(u.Scheme, own, u.Port())
+	ip, _ := netip.ParseAddr(u.Hostname())
+	isName := own.Host != own.IPs[0].String()
+	if u.Hostname() == "" || ip.IsUnspecified() || isName && slices.Contains(own.IPs, ip) && u.Port() != "0" {
+		return joinURL(u.Scheme, own.Host, u.Port())
 	}
 	return listen
 }
 
 // peerURL returns the URL for an address of --join, which may lack the scheme and the port.
-func peerURL(address string, t *TLS) (*url.URL, error) {
-	if !strings.Contains(address, "://") {
-		address = t.scheme() + "://" + address
+func peerURL(given string, t *TLS) (*url.URL, error) {
+	scheme, host, isURL := strings.Cut(strings.TrimSpace(given), "://")
+	if !isURL {
+		scheme, host = t.scheme(), scheme
 	}
-	u, err := url.Parse(address)
-	if err != nil {
-		return nil, err
+	if _, err := netip.ParseAddr(host); err == nil {
+		if strings.Count(host, ":") > 1 && (strings.HasSuffix(host, ":"+peerPort) || strings.HasSuffix(host, ":"+clientPort)) {
+			return nil, fmt.Errorf("%s may end with a port: put the IPv6 address in brackets, such as [fd00::1]:%s", given, peerPort)
+		}
+		return member.ParseURL(joinURL(scheme, host, peerPort))
+	}
+	u, err := url.Parse(scheme + "://" + host)
+	if err != nil || !isSocket(u) && u.Hostname() == "" {
+		return nil, fmt.Errorf("%q is no address: write HOST, HOST:PORT or [IPV6]:PORT, and commas between several", given)
 	}
 	if !isSocket(u) && u.Port() == "" {
 		u.Host = net.JoinHostPort(u.Hostname(), peerPort)
@@ -121,23 +166,4 @@ func (t *TLS) scheme() string {
 
 func joinURL(scheme, host, port string) string {
 	return (&url.URL{Scheme: scheme, Host: net.JoinHostPort(host, port)}).String()
-}
-
-// ownAddress returns the address from which this machine reaches the others. It sends nothing.
-func ownAddress(urls []*url.URL) (string, error) {
-	var failed error
-	for _, u := range urls {
-		if isSocket(u) {
-			continue
-		}
-		conn, err := net.Dial("udp", u.Host)
-		if err != nil {
-			failed = errors.Join(failed, err)
-			continue
-		}
-		defer conn.Close()
-		host, _, err := net.SplitHostPort(conn.LocalAddr().String())
-		return host, err
-	}
-	return "", fmt.Errorf("coordd: find out the address of this machine: %w; give --listen-peer-urls, --listen-client-urls and the addresses for others", failed)
 }

@@ -23,6 +23,7 @@ import (
 type ports struct {
 	clients, peers, metrics []*listener
 	clientURLs              []string // where each of ListenClientURLs is served
+	urls                    []string // all listen URLs
 	given                   []Socket // those of Config.Sockets that no URL uses yet
 	security                security
 
@@ -48,16 +49,29 @@ func openPorts(cfg *Config, log *slog.Logger, run func(serve func() error)) (*po
 	return p, err
 }
 
+// ownSocket names a socket that an earlier start has opened itself. If the address of the machine has changed since, no URL
+// uses it.
+const ownSocket = "opened by coordd"
+
 // listener is one open port or local socket with its protocols. URLs with the same address share it.
 type listener struct {
 	net.Listener
 	clientconn.Accepts // serve sets its TLS
 	secure             bool
 	network, address   string // as in the URLs
+	socket             string // its name in Config.Sockets of the next start
 }
 
 func listen(cfg *Config) (*ports, error) {
 	p := &ports{given: slices.Clone(cfg.Sockets)}
+	p.urls = slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs, cfg.ListenPeerURLs, cfg.ListenMetricsURLs)
+	p.given = slices.DeleteFunc(p.given, func(s Socket) bool {
+		stale := s.Name == ownSocket && !p.hasURL(s)
+		if stale {
+			s.Listener.Close() // nobody uses it
+		}
+		return stale
+	})
 	for _, group := range []struct {
 		name       string // of its sockets, and in its flag
 		urls       []string
@@ -79,7 +93,7 @@ func listen(cfg *Config) (*ports, error) {
 			}
 		}
 	}
-	if len(p.given) > 0 {
+	if len(p.given) > 0 && !cfg.lacksAddress() { // else the next start uses them
 		return p, fmt.Errorf("%w: a socket was passed for %s, %s, but no listen URL uses it",
 			ErrConfig, p.given[0].Listener.Addr(), p.given[0].Name)
 	}
@@ -100,7 +114,7 @@ func (p *ports) open(among *[]*listener, socket, s string, grpc, http bool) (ser
 	at := slices.IndexFunc(*among, func(o *listener) bool { return o.network == l.network && o.address == l.address })
 	if at >= 0 && u.Port() != "0" {
 		l = (*among)[at]
-	} else if l.Listener, err = p.listen(socket, l.network, l.address); err != nil {
+	} else if err = p.listen(l, socket); err != nil {
 		return "", err
 	} else {
 		*among = append(*among, l)
@@ -116,22 +130,33 @@ func (p *ports) open(among *[]*listener, socket, s string, grpc, http bool) (ser
 	return u.Scheme + "://" + net.JoinHostPort(cmp.Or(u.Hostname(), host), port), nil
 }
 
-func (p *ports) listen(socket, network, address string) (net.Listener, error) {
-	at := slices.IndexFunc(p.given, func(s Socket) bool { return sameAddress(s.Listener.Addr(), network, address) })
+// listen gives l the socket at its address, or else one with the name that no other URL has, or else a new one.
+func (p *ports) listen(l *listener, socket string) (err error) {
+	at := slices.IndexFunc(p.given, func(s Socket) bool { return sameAddress(s.Listener.Addr(), l.network, l.address) })
 	if at < 0 {
-		at = slices.IndexFunc(p.given, func(s Socket) bool { return s.Name == socket })
+		at = slices.IndexFunc(p.given, func(s Socket) bool { return s.Name == socket && !p.hasURL(s) })
 	}
 	if at >= 0 {
-		opened := p.given[at].Listener
+		l.Listener, l.socket = p.given[at].Listener, p.given[at].Name
 		p.given = slices.Delete(p.given, at, at+1)
-		return opened, nil
+		return nil
 	}
-	if network == "unix" {
-		if err := removeStaleSocket(address); err != nil {
-			return nil, err
+	if l.network == "unix" {
+		if err := removeStaleSocket(l.address); err != nil {
+			return err
 		}
 	}
-	return net.Listen(network, address)
+	l.socket = ownSocket
+	l.Listener, err = net.Listen(l.network, l.address)
+	return err
+}
+
+// hasURL reports whether a listen URL has the TCP address of a socket.
+func (p *ports) hasURL(s Socket) bool {
+	return slices.ContainsFunc(p.urls, func(listen string) bool {
+		u, err := url.Parse(listen)
+		return err == nil && sameAddress(s.Listener.Addr(), "tcp", u.Host)
+	})
 }
 
 // sameAddress reports whether a socket listens at a URL's address. All unspecified addresses are
@@ -202,7 +227,11 @@ func (p *ports) serve(
 
 // duplicates returns the open ports as sockets that stay open after close.
 func (p *ports) duplicates() (sockets []Socket, err error) {
+	open := slices.Clone(p.given)
 	for _, one := range slices.Concat(p.clients, p.peers, p.metrics) {
+		open = append(open, Socket{Name: one.socket, Listener: one.Listener})
+	}
+	for _, one := range open {
 		tcp, ok := one.Listener.(*net.TCPListener)
 		if !ok {
 			continue // closing a local socket removes its name
@@ -219,7 +248,7 @@ func (p *ports) duplicates() (sockets []Socket, err error) {
 		if err != nil {
 			return sockets, err
 		}
-		sockets = append(sockets, Socket{Listener: duplicate})
+		sockets = append(sockets, Socket{Name: one.Name, Listener: duplicate})
 	}
 	return sockets, nil
 }

@@ -1,6 +1,7 @@
 // Package coordd runs a cluster member as a library. Start starts these parts in their order, and Stop ends them:
 //
 //	config*.go       the settings; config_parts.go hands each part its share of them
+//	address.go       finds and follows the address of a machine with Config.Join
 //	ports.go         the listening sockets; tls.go their TLS
 //	package storage  the log and the store, or the copy of an observer
 //	package replica  Raft, the connections to the other machines, and the background work
@@ -25,6 +26,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/firststart"
+	"github.com/coordd/coordd/coordd/internal/address"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/replica"
@@ -36,7 +38,8 @@ var (
 	// ErrConfig reports an invalid setting. The error text names it and says what to write instead.
 	ErrConfig = storage.ErrConfig
 	// ErrRestart is the reason of [Server.Err] when a server with Config.Join must start again: call Stop, then Start with the
-	// same Config. The cluster has made the machine a member or an observer, or an observer needs a new copy.
+	// same Config. The cluster has made the machine a member or an observer, an observer needs a new copy, or the
+	// machine has a new address.
 	ErrRestart = storage.ErrRestart
 	// ErrNoSource reports that no source of an observer answers.
 	ErrNoSource = storage.ErrNoSource
@@ -68,13 +71,19 @@ type Server struct {
 // in use, or if the data are damaged. It returns before the member has reached its cluster: see
 // Ready.
 func Start(cfg Config, log *slog.Logger) (*Server, error) {
-	if err := cfg.settle(); err != nil {
+	err := cfg.settle()
+	if err != nil && !errors.Is(err, address.ErrNotYet) {
 		return nil, err
 	}
 	s := &Server{log: log}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.failure, s.fail = context.WithCancelCause(context.Background())
-	if err := s.start(&cfg); err != nil {
+	if err != nil {
+		err = s.awaitAddress(&cfg, err)
+	} else {
+		err = s.start(&cfg)
+	}
+	if err != nil {
 		s.Stop()
 		return nil, err
 	}
@@ -88,9 +97,11 @@ func (s *Server) start(cfg *Config) (err error) {
 	if s.storage, err = storage.Open(cfg.forStorage(s.ports.security.peer.Client, s.log)); err != nil {
 		return err
 	}
+	s.followAddress(cfg)
 	if s.storage.Store == nil {
 		search := &firststart.Search{
-			URLs: cfg.Join, TLS: s.storage.TLS, Logger: s.log, Process: member.RandomID(),
+			URLs: cfg.Join, Advertised: cfg.InitialAdvertisePeerURLs, Listen: cfg.ListenPeerURLs,
+			TLS: s.storage.TLS, Logger: s.log, Process: member.RandomID(),
 			Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
 		}
 		s.peers = serveSearch(s.ports, search)

@@ -3,6 +3,8 @@ package coordd
 import (
 	"context"
 	"net/http"
+	"path"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -59,8 +61,13 @@ func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn
 	web := httpapi.NewServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), p.log)
 	defer web.Close()
 	calls := grpcserver.New(grpcserver.Config{
-		Unknown: func() error { return status.Error(codes.Unavailable, waitsBecause(reason())) },
-		HTTP:    web.Handler, Logger: p.log,
+		Unknown: func(method string) error {
+			if service, isPeer := strings.CutPrefix(path.Dir(method), "/coordpb."); isPeer { // the caller has the wrong port
+				return status.Errorf(codes.Unimplemented, "unknown service coordpb.%s", service)
+			}
+			return status.Error(codes.Unavailable, waitsBecause(reason()))
+		},
+		HTTP: web.Handler, Logger: p.log,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxHeaderBytes: waitingHeaderBytes, MaxStreams: cfg.MaxConcurrentStreams,
 		MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
 	})

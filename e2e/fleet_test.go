@@ -34,7 +34,8 @@ type fleetMachine struct {
 	connect func() // undoes the loss of its power
 }
 
-func startFleet(t *testing.T, size int) *fleet {
+// newNetwork returns a network that ends with the test.
+func newNetwork(t *testing.T) *network.Network {
 	t.Helper()
 	if err := network.Lacking(); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -42,8 +43,14 @@ func startFleet(t *testing.T, size int) *fleet {
 		}
 		t.Skip(err)
 	}
-	f := &fleet{t: t, dir: t.TempDir(), net: network.New(1)}
-	t.Cleanup(f.net.Close)
+	n := network.New(1)
+	t.Cleanup(n.Close)
+	return n
+}
+
+func startFleet(t *testing.T, size int) *fleet {
+	t.Helper()
+	f := &fleet{t: t, dir: t.TempDir(), net: newNetwork(t)}
 	host := func(name string) *network.Host {
 		h, err := f.net.AddHost(name)
 		must(t, err)

@@ -68,7 +68,7 @@ func bindMember(f *pflag.FlagSet, cfg *settings) {
 }
 
 func bindCluster(f *pflag.FlagSet, cfg *settings) {
-	f.Var((*list)(&cfg.Join), "join", "addresses of some machines of the cluster, the same on every machine: the cluster starts by itself, chooses its voters, and replaces lost ones")
+	f.Var((*growingList)(&cfg.Join), "join", "addresses or DNS names of some machines of the cluster, the same on every machine: the cluster starts by itself, chooses its voters, and replaces lost ones")
 	f.BoolVar(&cfg.VoteOnlyIfListed, "vote-only-if-listed", false, "stay an observer unless --join has the --initial-advertise-peer-urls of this machine: the machines that are not listed can go away at any time")
 	f.StringVar(&cfg.MovedTo, "moved-to", "", "the new address of this machine, if it waits for voters that will not come: confirms that its data were moved, not copied. It has no effect at another address")
 	f.StringVar(&cfg.Zone, "zone", "", "what fails together with this machine, such as a rack or data center: the voters of --join are spread over the zones")
@@ -183,6 +183,21 @@ func (l *list) Set(s string) error {
 		*l = append(*l, strings.TrimSpace(one))
 	}
 	return nil
+}
+
+// growingList is a list to which a repeated flag adds.
+type growingList list
+
+func (l *growingList) String() string { return (*list)(l).String() }
+func (l *growingList) Type() string   { return (*list)(l).Type() }
+func (l *growingList) Set(s string) error {
+	var more list
+	err := more.Set(s)
+	if s == "" { // as with other lists, it takes the earlier ones back
+		*l = nil
+	}
+	*l = append(*l, more...)
+	return err
 }
 
 // count is a flag for a duration whose value is a number of units, as in etcd.

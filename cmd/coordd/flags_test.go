@@ -141,3 +141,10 @@ func TestCompletion(t *testing.T) {
 		t.Errorf("completion bash: %v, output %.100s", err, out.String())
 	}
 }
+
+func TestRepeatedJoinAddsUp(t *testing.T) {
+	cfg, err := parse(t, []string{"COORDD_JOIN=m9"}, "--join", "m1,m2", "--join=m3")
+	if err != nil || !slices.Equal(cfg.Join, []string{"m1", "m2", "m3"}) {
+		t.Errorf("--join is %v, %v", cfg.Join, err)
+	}
+}

@@ -71,7 +71,7 @@ default.coordd. The flags are those of etcd. You can also set them in the
 environment (COORDD_LISTEN_CLIENT_URLS or ETCD_LISTEN_CLIENT_URLS for
 --listen-client-urls) and in a configuration file in etcd's format. Flags take
 precedence over the environment, and the environment over the file. If a flag
-occurs more than once, the last one counts.`,
+occurs more than once, the last one counts; only --join adds up.`,
 		Example: `  # one member, to try it out
   coordd
 
@@ -223,7 +223,7 @@ func doubleDashes(args []string, flags *pflag.FlagSet) []string {
 	return out
 }
 
-// serve runs a member, and starts it again when its role in the cluster changes.
+// serve runs a member, and starts it again when its role in the cluster or its address changes.
 func serve(ctx context.Context, cfg coordd.Config, flags *pflag.FlagSet, logs *logs) (err error) {
 	if cfg.Sockets, err = inheritedSockets(); err != nil {
 		return err
@@ -276,7 +276,7 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 			logs.reopen()
 		case <-server.Failed():
 			if errors.Is(server.Err(), coordd.ErrRestart) {
-				notify(logs.Logger, "STATUS=starting again with another role in the cluster")
+				notify(logs.Logger, "STATUS=starting again with another role or address")
 				ports, err := server.Ports()
 				server.Stop()
 				return ports, errors.Join(server.Err(), err)

@@ -4,7 +4,8 @@
 //
 // There must never be two clusters. So the machines found one only if all of them answer, have no data, and see the same
 // machines at their addresses, however each of them spells these. The machines of a cluster call the addresses too: it
-// may run on other machines by now. While one of them calls, nobody founds a cluster.
+// may run on other machines by now. While one of them calls, nobody founds a cluster. Nor does anybody found one beside
+// machines that have data and wait.
 package firststart
 
 import (
@@ -12,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -21,17 +23,23 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/internal/address"
+	"github.com/coordd/coordd/coordd/internal/identity"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// ErrTwoClusters: the addresses belong to different clusters.
-var ErrTwoClusters = errors.New("firststart: the addresses of --join belong to different clusters")
+// ErrTwoClusters says that the addresses belong to different clusters. A search then waits, with this in its reason.
+var ErrTwoClusters = errors.New("the addresses of --join belong to different clusters")
+
+// dnsQuiets is how many times Search.Quiet an answer of DNS may be incomplete: a minute by default, which outlasts usual
+// caches.
+const dnsQuiets = 6
 
 // Search is the search of one machine. It answers the other machines that wait: register it with
-// [coordpb.RegisterPeerServer] on a server with [ServerOptions]. Every exported field is required.
+// [coordpb.RegisterPeerServer] on a server with [ServerOptions]. Every exported field is required, up to Quiet.
 type Search struct {
 	coordpb.UnimplementedPeerServer
 	Process uint64   // random; the machine with the lowest one founds the cluster
@@ -43,6 +51,12 @@ type Search struct {
 	// Quiet is how long all machines must agree before one of them founds the cluster. It is several times Interval, so
 	// that a running cluster can make itself known.
 	Quiet time.Duration
+
+	Advertised, Listen []string        // the peer URLs of this machine; without them, it finds itself by calling
+	Network            address.Network // nil: that of the operating system
+
+	seen    map[string]time.Time // when DNS last gave a URL; owned by Run
+	callers identity.Callers
 
 	mu     sync.Mutex
 	meets  []uint64  // the processes at URLs, if all answer
@@ -81,31 +95,38 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 	if len(r.GetPeerUrls()) > 0 {
 		s.told, s.called = r.GetPeerUrls(), time.Now()
 	}
+	callers := s.callers.Exchange(time.Now(), r.GetCaller())
 	if !r.GetWaits() {
 		return nil, errWaits
 	}
-	return &coordpb.MembersResponse{Waiting: &coordpb.Waiting{Process: s.Process, Meets: s.meets}}, nil
+	return &coordpb.MembersResponse{Waiting: &coordpb.Waiting{Process: s.Process, Meets: s.meets}, Callers: callers}, nil
 }
 
 // Run returns the running cluster that this machine must join, or nil if this machine must found one. The server of the
 // search must end before that: until the new cluster answers, this machine must not look like one that waits. Run fails
-// if ctx ends, and with [ErrTwoClusters].
+// if ctx ends.
 func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 	var agreed time.Time // since when this machine may found the cluster
+	var with []uint64    // and with which processes
 	for {
-		answers := s.ask(ctx)
-		cluster, err := running(answers)
-		if cluster != nil || err != nil {
-			return cluster, err
+		listed := s.resolve(ctx)
+		answers := s.ask(ctx, listed)
+		cluster, waitsFor := running(answers)
+		if cluster != nil {
+			return cluster, nil
 		}
-		waitsFor := s.judge(answers)
+		meets, waitsFor := s.judge(listed.Self, answers[:len(listed.Others)], waitsFor)
+		quiet := s.Quiet
+		if listed.MayGrow && len(meets) < 3 {
+			quiet *= dnsQuiets
+		}
 		switch {
 		case waitsFor != "":
 			agreed = time.Time{}
-		case agreed.IsZero():
-			agreed = time.Now()
-			waitsFor = "all listed machines are here; this one starts the cluster if none runs elsewhere"
-		case time.Since(agreed) >= s.Quiet:
+		case agreed.IsZero() || !slices.Equal(meets, with):
+			agreed, with = time.Now(), meets
+			waitsFor = fmt.Sprintf("all listed machines are here (%d); this one starts the cluster in %v if none runs elsewhere", len(meets), quiet)
+		case time.Since(agreed) >= quiet:
 			return nil, nil
 		}
 		if waitsFor != "" {
@@ -117,38 +138,77 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 	}
 }
 
-// ask calls all listed addresses, and those that members have told.
-func (s *Search) ask(ctx context.Context) []peer.Meeting {
+// resolve returns the listed machines. One that a name has stood for lately stays listed: an answer may have only some.
+func (s *Search) resolve(ctx context.Context) address.Listed {
+	ctx, cancel := context.WithTimeout(ctx, address.ResolveTimeout)
+	defer cancel()
+	listed := address.List{URLs: s.URLs, Advertised: s.Advertised, Listen: s.Listen, Network: s.Network}.Resolve(ctx)
+	if s.seen == nil {
+		s.seen = map[string]time.Time{}
+	}
+	maps.DeleteFunc(s.seen, func(url string, at time.Time) bool {
+		return slices.Contains(s.URLs, url) || time.Since(at) > dnsQuiets*s.Quiet
+	})
+	for _, url := range listed.Others {
+		s.seen[url] = time.Now()
+	}
+	listed.Others = slices.Sorted(maps.Keys(s.seen))
+	return listed
+}
+
+// ask calls the other listed machines, and those that members have told. The answers of the listed ones come first.
+func (s *Search) ask(ctx context.Context, listed address.Listed) []peer.Meeting {
 	s.mu.Lock()
 	told := s.told
 	s.mu.Unlock()
+	urls := slices.Concat(listed.Others, listed.Shared, told, s.callers.Exchange(time.Now(), nil))
 	ctx, cancel := context.WithTimeout(ctx, max(s.Interval, time.Second))
 	defer cancel()
-	return peer.Meet(ctx, s.TLS, member.At(slices.Concat(s.URLs, told)), &coordpb.MembersRequest{Waits: true})
+	return peer.Meet(ctx, s.TLS, member.At(urls), &coordpb.MembersRequest{Waits: true})
 }
 
-// running returns the cluster that the answers name, or nil.
-func running(answers []peer.Meeting) (cluster *coordpb.MembersResponse, err error) {
+// running returns the cluster to join. If machines with data answer, but none can be joined, it returns why.
+func running(answers []peer.Meeting) (cluster *coordpb.MembersResponse, waitsFor string) {
+	var runs *coordpb.MembersResponse
+	where := map[uint64]string{}                 // a machine of each cluster
+	led := map[uint64]*coordpb.MembersResponse{} // those that may have a leader: an earlier release does not say
 	for _, a := range answers {
-		switch id := a.Response.GetClusterId(); {
-		case id == 0:
-		case cluster == nil:
-			cluster = a.Response
-		case id != cluster.GetClusterId():
-			return nil, fmt.Errorf("%w, %x and %x: list machines of one cluster", ErrTwoClusters, cluster.GetClusterId(), id)
+		id, machine := a.Response.GetClusterId(), a.Response.GetMachine()
+		if id == 0 {
+			continue
+		}
+		if where[id] == "" {
+			where[id] = fmt.Sprintf("%s has cluster %x", a.From.Name, id)
+		}
+		if !machine.GetWaits() {
+			runs = a.Response
+		}
+		if machine == nil || machine.GetHasLeader() {
+			led[id] = a.Response
 		}
 	}
-	return cluster, nil
+	clusters := strings.Join(slices.Sorted(maps.Values(where)), ", ")
+	switch {
+	case len(led) == 1:
+		return slices.Collect(maps.Values(led))[0], ""
+	case len(where) > 1:
+		return nil, fmt.Sprintf("%v: %s. Stop the machines of the wrong one, or correct --join", ErrTwoClusters, clusters)
+	case len(where) == 1 && runs == nil:
+		return nil, clusters + ", but waits too. Ask that machine why"
+	}
+	return runs, ""
 }
 
-// judge returns what this machine waits for, or "" if it may found the cluster. It remembers which machines it has met.
-func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
-	listed := answers[:len(s.URLs)]
-	var meets []uint64
+// judge returns the listed processes, and what this machine waits for, or "" if it may found the cluster. obstacle is what
+// running has found. From now on, the others learn which processes this machine has met.
+func (s *Search) judge(self bool, others []peer.Meeting, obstacle string) (meets []uint64, waitsFor string) {
+	if self {
+		meets = append(meets, s.Process)
+	}
 	var silent []string
-	for _, a := range listed {
+	for _, a := range others {
 		if a.Err != nil {
-			silent = append(silent, fmt.Sprintf("%s (%s)", a.From.Name, status.Convert(a.Err).Message()))
+			silent = append(silent, fmt.Sprintf("%s (%s)", a.From.Name, explain(a.Err)))
 		}
 		meets = append(meets, a.Response.GetWaiting().GetProcess())
 	}
@@ -156,28 +216,38 @@ func (s *Search) judge(answers []peer.Meeting) (waitsFor string) {
 	meets = slices.Compact(meets)
 	s.mu.Lock()
 	told, called := s.told, time.Since(s.called) < s.Quiet
-	if len(silent) > 0 || called {
+	if len(silent) > 0 || called || obstacle != "" {
 		meets = nil
 	}
 	s.meets = meets
 	s.mu.Unlock()
 	switch {
+	case obstacle != "":
+		return nil, obstacle
 	case called:
-		return "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
+		return nil, "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
 			". If they are lost, start that machine once with --force-new-cluster"
 	case len(silent) > 0:
-		return "no answer from " + strings.Join(silent, ", ") + ". If one of them will never come, remove it from --join on all machines"
+		return nil, "no answer from " + strings.Join(silent, ", ") + ". If one of them will never come, remove it from --join on all machines"
 	case !slices.Contains(meets, s.Process):
-		return "it is not in --join, and the listed machines have not started a cluster yet"
+		return nil, "it is not in --join, and the listed machines have not started a cluster yet"
 	}
-	for _, a := range listed {
+	for _, a := range others {
 		if theirs := a.Response.GetWaiting().GetMeets(); !slices.Equal(theirs, meets) {
-			return a.From.Name + " has not reached the same machines yet. If that does not change, compare --join on both"
+			return nil, a.From.Name + " has not reached the same machines yet. If that does not change, compare --join on both"
 		}
 	}
 	if meets[0] != s.Process {
-		first := slices.IndexFunc(listed, func(a peer.Meeting) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
-		return listed[first].From.Name + " starts the cluster"
+		first := slices.IndexFunc(others, func(a peer.Meeting) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
+		return nil, others[first].From.Name + " starts the cluster"
 	}
-	return ""
+	return meets, ""
+}
+
+// explain returns why a listed machine gave no answer.
+func explain(err error) string {
+	if status.Code(err) == codes.Unimplemented {
+		return "this is a port for clients; --join takes the peer port, usually 2380"
+	}
+	return status.Convert(err).Message()
 }

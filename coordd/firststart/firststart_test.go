@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/firststart"
+	"github.com/coordd/coordd/coordd/internal/address"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -56,11 +59,12 @@ func (m *machine) begin(t *testing.T, urls ...string) {
 // cluster is a running cluster.
 type cluster struct {
 	coordpb.UnimplementedPeerServer
-	id uint64
+	id      uint64
+	machine *coordpb.Machine
 }
 
 func (c cluster) Members(context.Context, *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
-	return &coordpb.MembersResponse{ClusterId: c.id, Members: []*coordpb.Member{{Id: 1}}}, nil
+	return &coordpb.MembersResponse{ClusterId: c.id, Machine: c.machine, Members: []*coordpb.Member{{Id: 1}}}, nil
 }
 
 type result struct {
@@ -180,13 +184,92 @@ func TestNobodyFoundsWhileCalled(t *testing.T) {
 	}
 }
 
-// TestTwoClusters checks that a machine does not choose between two clusters.
-func TestTwoClusters(t *testing.T) {
-	machines, urls := newMachines(t, 3)
-	machines[0].serve(t, cluster{id: 7})
-	machines[1].serve(t, cluster{id: 8})
-	machines[2].begin(t, urls...)
-	if r := <-search(t.Context(), machines[2]); !errors.Is(r.err, firststart.ErrTwoClusters) {
-		t.Errorf("a machine that sees two clusters found %v, %v", r.running, r.err)
+// TestChoiceOfCluster lists machines with data, and one without.
+func TestChoiceOfCluster(t *testing.T) {
+	leads, runs, waits := &coordpb.Machine{HasLeader: true}, &coordpb.Machine{}, &coordpb.Machine{Waits: true}
+	for name, c := range map[string]struct {
+		listed []cluster
+		joins  uint64
+		reason string
+	}{
+		"two with a leader":         {listed: []cluster{{id: 7, machine: leads}, {id: 8, machine: leads}}, reason: "different clusters"},
+		"two of an earlier release": {listed: []cluster{{id: 7}, {id: 8}}, reason: "different clusters"},
+		"two without a leader":      {listed: []cluster{{id: 7, machine: runs}, {id: 8, machine: waits}}, reason: "different clusters"},
+		"one of two has a leader":   {listed: []cluster{{id: 7, machine: runs}, {id: 8, machine: leads}, {id: 7, machine: runs}}, joins: 8},
+		"all its machines wait":     {listed: []cluster{{id: 7, machine: waits}, {id: 7, machine: waits}}, reason: "waits too"},
+		"one of its machines runs":  {listed: []cluster{{id: 7, machine: waits}, {id: 7, machine: runs}}, joins: 7},
+	} {
+		t.Run(name, func(t *testing.T) {
+			machines, urls := newMachines(t, len(c.listed)+1)
+			for i, running := range c.listed {
+				machines[i].serve(t, running)
+			}
+			empty := machines[len(c.listed)]
+			empty.begin(t, urls...)
+			empty.search.Interval, empty.search.Quiet = time.Minute, 0 // one round, with time for every answer
+			results := search(t.Context(), empty)
+			if c.joins == 0 {
+				awaitReason(t, empty, results, c.reason)
+			} else if r := <-results; r.running.GetClusterId() != c.joins {
+				t.Errorf("the machine found %v, %v; want cluster %d", r.running, r.err, c.joins)
+			}
+		})
+	}
+}
+
+// awaitReason fails if the search ends before it waits for something with this text.
+func awaitReason(t *testing.T, m *machine, results <-chan result, want string) {
+	t.Helper()
+	for timeout := time.After(time.Minute); !strings.Contains(m.search.Reason(), want); {
+		select {
+		case r := <-results:
+			t.Fatalf("the search ended with %v, %v", r.running, r.err)
+		case <-timeout:
+			t.Fatalf("the machine waits for %q, want %q", m.search.Reason(), want)
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+}
+
+func TestCallersArePassedOn(t *testing.T) {
+	var s firststart.Search
+	s.Members(t.Context(), &coordpb.MembersRequest{Waits: true, Caller: &coordpb.Machine{LogId: 1, PeerUrls: []string{"http://moved:2380"}}})
+	response, err := s.Members(t.Context(), &coordpb.MembersRequest{Waits: true})
+	if !slices.Equal(response.GetCallers(), []string{"http://moved:2380"}) {
+		t.Errorf("the answer is %v, %v", response, err)
+	}
+}
+
+// dns answers with the addresses of a function.
+type dns struct {
+	address.Network
+	answer func() []netip.Addr
+}
+
+func (dns) Hostname() string                                       { return "host" }
+func (d dns) Lookup(context.Context, string) ([]netip.Addr, error) { return d.answer(), nil }
+
+// TestIncompleteDNS has a name for two machines. Only its first answer has the one that is away.
+func TestIncompleteDNS(t *testing.T) {
+	machines, urls := newMachines(t, 1)
+	m := machines[0]
+	m.begin(t, strings.Replace(urls[0], "127.0.0.1", "fleet.example", 1))
+	lookups := make(chan struct{})
+	ips := []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2")}
+	m.search.Listen, m.search.Quiet = urls, time.Hour
+	m.search.Network = dns{answer: func() []netip.Addr {
+		defer func() { ips = ips[:1] }()
+		select {
+		case lookups <- struct{}{}:
+		case <-t.Context().Done():
+		}
+		return ips
+	}}
+	search(t.Context(), m)
+	for range 4 {
+		<-lookups
+	}
+	if reason := m.search.Reason(); !strings.Contains(reason, "no answer from http://127.0.0.2:") {
+		t.Errorf("the machine waits for %q", reason)
 	}
 }

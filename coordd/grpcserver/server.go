@@ -33,7 +33,7 @@ type Config struct {
 	Check   func(request []byte, into any) error // may refuse an encoded request before it is decoded; nil: none
 	ShareOf func(context.Context) string         // returns the name of the client that makes a call; nil: all have one
 	HTTP    http.Handler                         // serves requests that are not gRPC calls; nil: refuse them. Set it before Serve
-	Unknown func() error                         // returns the error for a method that is not registered; nil: Unimplemented
+	Unknown func(method string) error            // returns the error for a method that is not registered; nil: Unimplemented
 
 	MaxRequestBytes int    // limit for one message
 	MaxHeaderBytes  uint32 // limit for the headers of one request

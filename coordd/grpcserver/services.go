@@ -63,7 +63,7 @@ func (s *Server) find(name string) (*method, error) {
 		return m, nil
 	}
 	if s.Unknown != nil {
-		return nil, s.Unknown()
+		return nil, s.Unknown(name)
 	}
 	rest, rooted := strings.CutPrefix(name, "/")
 	slash := strings.LastIndexByte(rest, '/')

@@ -26,7 +26,7 @@ const (
 
 // mayVote reports whether the cluster may make this machine a member.
 func (r *Replica) mayVote() bool {
-	return r.Joins() && (!r.VoteOnlyIfListed || member.ShareURL(r.Join, r.PeerURLs))
+	return r.Joins() && (!r.VoteOnlyIfListed || member.ShareURL(r.Join, r.PeerURLs) || r.inSharedName.Load())
 }
 
 // OtherClusters returns a sentence for each address of --join at which another cluster serves.
@@ -46,6 +46,7 @@ func (r *Replica) hasLeader() bool {
 func (r *Replica) keepInTouch(ctx context.Context) {
 	var round, lonely int // lonely counts the rounds since this machine had a leader
 	retry.Until(ctx, AnnounceEvery*r.ElectionTimeout, func() bool {
+		r.inSharedName.Store(r.VoteOnlyIfListed && r.Listed().InShared)
 		round, lonely = round+1, lonely+1
 		if r.hasLeader() {
 			lonely = 0
@@ -112,7 +113,7 @@ func (r *Replica) report(others []string) {
 // knownURLs returns the peer URLs of other machines: the members in the store, those that somebody has last announced, and
 // those of --join.
 func (r *Replica) knownURLs() []string {
-	urls := slices.Concat(r.Join, r.Callers())
+	urls := slices.Concat(r.OthersListed(), r.Callers())
 	if told := r.told.Load(); told != nil {
 		urls = append(urls, *told...)
 	}
@@ -128,7 +129,7 @@ func (r *Replica) knownURLs() []string {
 // awaitFormed waits until a new cluster has enough voters to keep what it acknowledges when a machine is lost: three, if so
 // many machines are listed.
 func (r *Replica) awaitFormed(ctx context.Context) {
-	if len(r.Join) < enoughVoters {
+	if r.Store.Revision() > 1 || r.Listed().Machines < enoughVoters {
 		return
 	}
 	for logged := false; ; logged = true {

@@ -66,6 +66,7 @@ type Replica struct {
 	ready    chan struct{}
 
 	startedEmpty bool        // the store had no data at Start
+	inSharedName atomic.Bool // a name of Join stands for this machine and others; set by keepInTouch
 	recorded     atomic.Bool // the record of this member with --join has had its present address
 	displacing   sync.Once
 

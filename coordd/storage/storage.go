@@ -15,6 +15,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -26,6 +27,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/address"
 	"github.com/coordd/coordd/coordd/internal/identity"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
@@ -72,9 +74,17 @@ func (c *Config) Joins() bool { return len(c.Join) > 0 }
 // Observes reports whether this machine is an observer.
 func (c *Config) Observes() bool { return len(c.Observe) > 0 }
 
-// OthersListed returns the URLs of Join without those of this machine.
+// Listed returns what Join stands for right now. It asks DNS.
+func (c *Config) Listed() address.Listed {
+	ctx, cancel := context.WithTimeout(context.Background(), address.ResolveTimeout)
+	defer cancel()
+	return address.List{URLs: c.Join, Advertised: c.PeerURLs, Listen: c.ListenPeerURLs}.Resolve(ctx)
+}
+
+// OthersListed returns the peer URLs of the other machines of Join right now. It asks DNS.
 func (c *Config) OthersListed() []string {
-	return slices.DeleteFunc(slices.Clone(c.Join), func(url string) bool { return slices.Contains(c.PeerURLs, url) })
+	listed := c.Listed()
+	return slices.Concat(listed.Others, listed.Shared)
 }
 
 // Storage is the open data of a member or an observer.
