@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -30,7 +29,7 @@ type finder struct {
 func (c *Config) newFinder() *finder {
 	return &finder{
 		list: address.List{URLs: c.Join, Advertised: c.InitialAdvertisePeerURLs, Listen: c.ListenPeerURLs},
-		file: filepath.Join(c.layout().Member(), "address"),
+		file: c.layout().Host(),
 	}
 }
 
