@@ -27,7 +27,7 @@ func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Co
 		Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, ListenPeerURLs: c.ListenPeerURLs,
 		InitialCluster: c.initialCluster(), InitialClusterToken: c.InitialClusterToken,
 		Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster, Join: c.Join, Observe: c.Observe,
-		MovedTo: movedTo, TLS: peerTLS, Resolve: resolve, Logger: log,
+		MovedTo: movedTo, TLS: peerTLS, Logger: log,
 		Network: peer.Network{TLS: peerTLS, MembersTimeout: storage.AskTimeout, ReplaceTimeout: 2 * c.requestTimeout()},
 	}
 }

@@ -3,10 +3,7 @@ package coordd
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/netip"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -77,15 +74,4 @@ func (c *Config) movedTo() ([]string, error) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrConfig, identity.ConfirmFlag, err)
 	}
 	return []string{u.String()}, nil
-}
-
-// resolveTimeout limits the lookup of the name in a member's record.
-const resolveTimeout = 2 * time.Second
-
-// resolve returns no address for a name that cannot be resolved now.
-func resolve(host string) []netip.Addr {
-	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
-	defer cancel()
-	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	return addresses
 }

@@ -149,7 +149,7 @@ func TestRebuildInterrupted(t *testing.T) {
 func awaitVoter(t *testing.T, s *Server) {
 	t.Helper()
 	for range 1500 {
-		if under, err := s.storage.Dir.Rebuild(); err == nil && under == nil && !s.replica.Node.Status().Learner {
+		if under, err := s.storage.Dir.InspectRebuild(); err == nil && under == nil && !s.replica.Node.Status().Learner {
 			return
 		}
 		time.Sleep(20 * time.Millisecond)

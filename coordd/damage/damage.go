@@ -97,7 +97,7 @@ func Examine(l datadir.Layout) (*Report, error) {
 		Store: Part{State: Whole, File: l.Store(), Offset: -1},
 	}
 	var err error
-	if r.Rebuild, err = l.Rebuild(); err != nil {
+	if r.Rebuild, err = l.InspectRebuild(); err != nil {
 		return nil, err
 	}
 	if err = r.examineLog(l); err == nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 
@@ -29,8 +30,21 @@ type Rebuild struct {
 }
 
 // Rebuild returns the unfinished rebuild, nil if there is none.
-func (l Layout) Rebuild() (*Rebuild, error) {
-	data, err := os.ReadFile(l.Rebuilding())
+func (l Layout) Rebuild(files disk.FS) (*Rebuild, error) {
+	var data []byte
+	err := disk.ReadFile(files, l.Rebuilding(), func(r *io.SectionReader) (err error) {
+		data, err = io.ReadAll(r)
+		return err
+	})
+	return l.decodeRebuild(data, err)
+}
+
+// InspectRebuild is Rebuild for a directory that may be read-only.
+func (l Layout) InspectRebuild() (*Rebuild, error) {
+	return l.decodeRebuild(os.ReadFile(l.Rebuilding()))
+}
+
+func (l Layout) decodeRebuild(data []byte, err error) (*Rebuild, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -55,6 +55,10 @@ type Search struct {
 	Advertised, Listen []string        // the peer URLs of this machine; without them, it finds itself by calling
 	Network            address.Network // nil: that of the operating system
 
+	// A simulation sets these. nil stands for [peer.Meet] and for [retry.Sleep].
+	Meet  func(ctx context.Context, urls []string, r *coordpb.MembersRequest) []peer.Meeting
+	Sleep func(ctx context.Context, pause time.Duration) bool
+
 	seen    map[string]time.Time // when DNS last gave a URL; owned by Run
 	callers identity.Callers
 
@@ -106,6 +110,10 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 // search must end before that: until the new cluster answers, this machine must not look like one that waits. Run fails
 // if ctx ends.
 func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
+	sleep := s.Sleep
+	if sleep == nil {
+		sleep = retry.Sleep
+	}
 	var agreed time.Time // since when this machine may found the cluster
 	var with []uint64    // and with which processes
 	for {
@@ -132,7 +140,7 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 		if waitsFor != "" {
 			s.waitFor(waitsFor)
 		}
-		if !retry.Sleep(ctx, s.Interval) {
+		if !sleep(ctx, s.Interval) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -164,7 +172,11 @@ func (s *Search) ask(ctx context.Context, listed address.Listed) []peer.Meeting 
 	urls := slices.Concat(listed.Others, listed.Shared, told, s.callers.Exchange(time.Now(), nil))
 	ctx, cancel := context.WithTimeout(ctx, max(s.Interval, time.Second))
 	defer cancel()
-	return peer.Meet(ctx, s.TLS, member.At(urls), &coordpb.MembersRequest{Waits: true})
+	request := &coordpb.MembersRequest{Waits: true}
+	if s.Meet != nil {
+		return s.Meet(ctx, urls, request)
+	}
+	return peer.Meet(ctx, s.TLS, member.At(urls), request)
 }
 
 // running returns the cluster to join. If machines with data answer, but none can be joined, it returns why.

@@ -8,11 +8,11 @@ package member
 
 import (
 	"cmp"
+	"crypto/rand"
 	"crypto/sha1"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 
@@ -163,7 +163,14 @@ func ClusterID(memberIDs []uint64) uint64 {
 }
 
 // RandomID returns an id for a cluster, a member or an observer that does not derive it from flags.
-func RandomID() uint64 { return usable(rand.Uint64()) }
+func RandomID() uint64 { return usable(random()) }
+
+// random reads crypto/rand, which a simulation can seed.
+func random() uint64 {
+	var b [8]byte
+	rand.Read(b[:]) // it never fails
+	return binary.BigEndian.Uint64(b[:])
+}
 
 // machineShift leaves the upper 40 bits of an id.
 const machineShift = 24
@@ -177,7 +184,7 @@ func NextID(previous uint64) uint64 {
 	if previous == 0 {
 		return RandomID()
 	}
-	return usable(previous ^ (1 + rand.Uint64N(1<<machineShift-1)))
+	return usable(previous ^ (1 + random()%(1<<machineShift-1)))
 }
 
 // usable replaces the three values that have a special meaning in raft.

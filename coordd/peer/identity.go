@@ -104,8 +104,18 @@ func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
 	cluster, badCluster := incomingID(ctx, clusterKey)
 	from, badFrom := incomingID(ctx, fromKey)
 	to, badTo := incomingID(ctx, toKey)
-	switch err = cmp.Or(badCluster, badFrom, badTo); {
-	case err != nil:
+	if err := cmp.Or(badCluster, badFrom, badTo); err != nil {
+		return 0, refusal(err)
+	}
+	if err := s.Check(cluster, from, to, incomingLogs(ctx)); err != nil {
+		return 0, err
+	}
+	return from, nil
+}
+
+// Check returns the gRPC status with which this server refuses a call with these IDs and logs, or nil.
+func (s *Server) Check(cluster, from, to uint64, logs member.Logs) (err error) {
+	switch {
 	case cluster != s.ClusterID:
 		err = fmt.Errorf("this member is of cluster %x, the caller %x of cluster %x: "+
 			"check that both were started with the same --initial-cluster and --initial-cluster-token, or made by one run of coordctl convert",
@@ -115,16 +125,17 @@ func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
 	case from == s.MemberID || from == raft.None || raft.IsLocalMsgTarget(from):
 		err = fmt.Errorf("the caller's id is %x, which no other member can have", from)
 	case s.Removed(from):
-		return 0, ErrRemoved
-	}
-	if logs := incomingLogs(ctx); err == nil && len(logs) > 0 {
+		return ErrRemoved
+	case len(logs) > 0:
 		err = s.Meet(from, logs)
 	}
 	if err != nil {
-		return 0, status.Error(codes.FailedPrecondition, "peer: "+err.Error())
+		return refusal(err)
 	}
-	return from, nil
+	return nil
 }
+
+func refusal(err error) error { return status.Error(codes.FailedPrecondition, "peer: "+err.Error()) }
 
 // Caller returns the member that sent a request to [Server].PeerServer.
 func Caller(ctx context.Context) uint64 {

@@ -48,8 +48,8 @@ func incomingOrigin(ctx context.Context) Origin {
 	return o
 }
 
-// displaced reports whether the store of this member is as new as that of the caller, and has another address for it.
-func (s *Server) displaced(from uint64, o Origin) bool {
+// Displaced reports whether the store of this member is as new as that of the caller, and has another address for it.
+func (s *Server) Displaced(from uint64, o Origin) bool {
 	if o.Applied == 0 {
 		return false
 	}

@@ -35,7 +35,7 @@ type sender struct {
 	client coordpb.PeerClient
 	queue  *queue
 
-	known           knownURLs // where urls come from; guarded by Transport.mu
+	known           KnownURLs // where urls come from; guarded by Transport.mu
 	sendingSnapshot atomic.Bool
 
 	ctx     context.Context

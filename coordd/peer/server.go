@@ -85,7 +85,7 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 		return err
 	}
 	origin, changed := incomingOrigin(ctx), s.Self.Store.Changed()
-	if s.displaced(from, origin) {
+	if s.Displaced(from, origin) {
 		return ErrDisplaced
 	}
 	ticket, offer := s.offer(ctx)
@@ -119,7 +119,7 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 		}
 		select {
 		case <-changed:
-			if changed = s.Self.Store.Changed(); s.displaced(from, origin) {
+			if changed = s.Self.Store.Changed(); s.Displaced(from, origin) {
 				return ErrDisplaced
 			}
 		default:

@@ -80,7 +80,7 @@ func New(c Config) *Transport {
 // Add connects to the member id at any of its peer URLs, in the background. If the member exists with other
 // URLs, Add replaces its connection. If the URLs are the same, nothing happens.
 func (t *Transport) Add(id uint64, urls []string) error {
-	return t.connect(id, func(k *knownURLs) { k.recorded = urls })
+	return t.connect(id, func(k *KnownURLs) { k.Recorded = urls })
 }
 
 // Called adds the URLs that a member sent when it called this one. They are used together with the URLs of
@@ -90,33 +90,34 @@ func (t *Transport) Called(id uint64, o Origin) error {
 	if t.peer(id) == nil && len(t.Peers()) >= maxCallers {
 		return fmt.Errorf("%w %x; %d unknown members have already connected", ErrUnknownPeer, id, maxCallers)
 	}
-	return t.connect(id, func(k *knownURLs) { k.told = o })
+	return t.connect(id, func(k *KnownURLs) { k.Told = o })
 }
 
-// knownURLs are the URLs of a member from Add and from Called.
-type knownURLs struct {
-	recorded []string
-	told     Origin
+// KnownURLs are the URLs of a member from [Transport.Add] and from [Transport.Called].
+type KnownURLs struct {
+	Recorded []string
+	Told     Origin
 }
 
-func (k knownURLs) all() []string {
-	urls := k.told.URLs
-	if !k.told.Exact {
-		urls = slices.Concat(urls, k.recorded)
+// All returns the URLs to dial.
+func (k KnownURLs) All() []string {
+	urls := k.Told.URLs
+	if !k.Told.Exact {
+		urls = slices.Concat(urls, k.Recorded)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(urls)))
 }
 
 // connect replaces the sender of a member, unless its URLs stay the same.
-func (t *Transport) connect(id uint64, change func(*knownURLs)) error {
+func (t *Transport) connect(id uint64, change func(*KnownURLs)) error {
 	t.mu.Lock()
 	old := t.peers[id]
-	var known knownURLs
+	var known KnownURLs
 	if old != nil {
 		known = old.known
 	}
 	change(&known)
-	all := known.all()
+	all := known.All()
 	s, err := old, error(nil)
 	if t.ctx.Err() != nil {
 		err = ErrStopped

@@ -10,60 +10,58 @@ import (
 	"github.com/coordd/coordd/coordd/internal/identity"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
-	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/kvcore"
 )
 
 // A member with --join keeps its record in line with its address. Package storage has checked that it may vote there.
 
-// origin returns what this member tells those that it calls.
-func (r *Replica) origin() peer.Origin {
-	if !r.Joins() {
-		return peer.Origin{URLs: r.RecordedURLs()}
+// Origin returns what this member tells those that it calls.
+func (p *Presence) Origin() peer.Origin {
+	if !p.Joins() {
+		return peer.Origin{URLs: p.RecordedURLs()}
 	}
-	o := peer.Origin{URLs: r.PeerURLs, Exact: true}
-	if r.recorded.Load() {
-		o.Applied, _ = r.Store.Applied()
+	o := peer.Origin{URLs: p.PeerURLs, Exact: true}
+	if p.recorded.Load() {
+		o.Applied, _ = p.Store.Applied()
 	}
 	return o
 }
 
-func (r *Replica) isRecordedHere() bool { return member.ShareURL(r.RecordedURLs(), r.PeerURLs) }
+// IsRecordedHere reports whether the record of this member has its present address.
+func (p *Presence) IsRecordedHere() bool { return member.ShareURL(p.RecordedURLs(), p.PeerURLs) }
 
-// recordAddress updates the record of this member until it has the present address.
-func (r *Replica) recordAddress(ctx context.Context) {
-	said := ""
-	done := retry.Until(ctx, r.ElectionTimeout/2, func() bool {
-		if r.isRecordedHere() {
-			return true
-		}
-		_, err := r.Node.Propose(ctx, &pb.MemberUpdateRequest{ID: r.MemberID, PeerURLs: r.PeerURLs})
-		if !errors.Is(err, kvcore.ErrPeerURLExists) {
-			return err == nil
-		}
-		if said == "" {
-			said = "the record of another member still has the address of this one; this one votes, and updates its record later"
-			r.Logger.Info(said)
-		}
-		if parked := identity.Parked(r.MemberID); !slices.Equal(r.RecordedURLs(), parked) {
-			_, _ = r.Node.Propose(ctx, &pb.MemberUpdateRequest{ID: r.MemberID, PeerURLs: parked}) // the next round repeats it
-		}
-		return false
-	})
-	r.recorded.Store(done)
+// RecordAddress tries once to give the record of this member its present address. It reports whether the record has that.
+func (p *Presence) RecordAddress(ctx context.Context) bool {
+	if p.IsRecordedHere() {
+		p.recorded.Store(true)
+		return true
+	}
+	_, err := p.links.Propose(ctx, &pb.MemberUpdateRequest{ID: p.MemberID, PeerURLs: p.PeerURLs})
+	if !errors.Is(err, kvcore.ErrPeerURLExists) {
+		p.recorded.Store(err == nil)
+		return err == nil
+	}
+	if !p.saidTaken {
+		p.saidTaken = true
+		p.Logger.Info("the record of another member still has the address of this one; this one votes, and updates its record later")
+	}
+	if parked := identity.Parked(p.MemberID); !slices.Equal(p.RecordedURLs(), parked) {
+		_, _ = p.links.Propose(ctx, &pb.MemberUpdateRequest{ID: p.MemberID, PeerURLs: parked}) // the next round repeats it
+	}
+	return false
 }
 
-// checkRecord ends this member if its record has moved away from it.
-func (r *Replica) checkRecord() {
-	if r.recorded.Load() && len(r.RecordedURLs()) > 0 && !r.isRecordedHere() && !identity.IsOnlyVoter(r.Store.Members(), r.MemberID) {
-		r.displaced()
+// CheckRecord ends this member if its record has moved away from it.
+func (p *Presence) CheckRecord() {
+	if p.recorded.Load() && len(p.RecordedURLs()) > 0 && !p.IsRecordedHere() && !identity.IsOnlyVoter(p.Store.Members(), p.MemberID) {
+		p.Displaced()
 	}
 }
 
-// displaced ends this member, because a copy of it may vote at the address of its record.
-func (r *Replica) displaced() {
-	r.displacing.Do(func() {
-		r.Logger.Warn("the cluster has recorded this member at another address; it stops voting here")
-		r.Fail(r.Displace())
+// Displaced ends this member, because a copy of it may vote at the address of its record.
+func (p *Presence) Displaced() {
+	p.displacing.Do(func() {
+		p.Logger.Warn("the cluster has recorded this member at another address; it stops voting here")
+		p.fail(p.Displace())
 	})
 }

@@ -8,7 +8,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/peer"
 	"github.com/coordd/coordd/coordd/retry"
 	"github.com/coordd/coordd/coordd/rpc"
@@ -22,7 +21,7 @@ func (r *Replica) followMembers(ctx context.Context, turnAway func()) {
 	for {
 		changed := r.Store.Changed()
 		r.connectMembers()
-		r.checkRecord()
+		r.presence.CheckRecord()
 		if r.Joins() && r.Observes() && r.Admitted() != 0 {
 			r.Logger.Info("the cluster wants the vote of this machine; it becomes a member")
 			r.Fail(storage.ErrNewRole)
@@ -114,11 +113,6 @@ func (r *Replica) hungUp(id uint64) {
 		r.Logger.Warn("the leader's process ended", "member", fmt.Sprintf("%x", id))
 		r.Node.ReportGone(id)
 	}
-}
-
-// RecordedURLs returns the URLs at which the others reach this member, from its own store.
-func (r *Replica) RecordedURLs() []string {
-	return member.ByID(r.Store.Members(), r.MemberID).GetPeerUrls()
 }
 
 // HandOver transfers leadership to another voter before this member stops, so that the others need

@@ -25,7 +25,7 @@ func (r *Replica) newSource() *peer.Source {
 		patience = r.ElectionTimeout
 	}
 	return peer.NewSource(peer.SourceConfig{
-		Self: r.self, URLs: r.sourceURLs, Others: r.knownURLs, Patience: patience, Observers: r.describe,
+		Self: r.self, URLs: r.sourceURLs, Others: r.presence.KnownURLs, Patience: patience, Observers: r.describe,
 	})
 }
 

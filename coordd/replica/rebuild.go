@@ -21,7 +21,7 @@ var errStillDiffers = errors.New("coordd: the store still differs from the leade
 // completeRebuild completes what Rebuild could not do while the member was stopped: it promotes the
 // new member to a voter and clears the old member's CORRUPT alarm.
 func (r *Replica) completeRebuild(ctx context.Context) {
-	under, err := r.Dir.Rebuild()
+	under, err := r.Dir.Rebuild(r.FS)
 	if err != nil {
 		r.Logger.Error("cannot read whether a rebuild is unfinished", "error", err)
 		return

@@ -5,7 +5,7 @@
 //	requests.go    answers to the other machines
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
-//	join.go        how the machines of --join stay in touch; address.go for a member that has moved
+//	join.go        a machine with --join; presence.go how it stays in touch, address.go after a move
 //	health.go      when a new machine is healthy
 //	rebuild.go     the last steps of --rebuild-from-peers
 //	upkeep.go      the tasks of package upkeep
@@ -55,20 +55,17 @@ type Replica struct {
 	Observers peer.Observers // that this replica feeds
 
 	self     peer.Self
+	presence *Presence
 	source   *peer.Source // nil unless this is an observer
 	services *rpc.Server  // set by Run
 	yielder  *upkeep.Yielder
-	differ   sync.Map                 // has the members that know other logs than this one as keys
-	lacking  chan struct{}            // capacity 1: a member does not know this one's log
-	told     atomic.Pointer[[]string] // see knownURLs
-	others   atomic.Pointer[[]string] // see OtherClusters
-	awaits   atomic.Pointer[string]   // see AwaitsVote
+	differ   sync.Map               // has the members that know other logs than this one as keys
+	lacking  chan struct{}          // capacity 1: a member does not know this one's log
+	awaits   atomic.Pointer[string] // see AwaitsVote
 	ready    chan struct{}
 
 	startedEmpty bool        // the store had no data at Start
 	inSharedName atomic.Bool // a name of Join stands for this machine and others; set by keepInTouch
-	recorded     atomic.Bool // the record of this member with --join has had its present address
-	displacing   sync.Once
 
 	ctx     context.Context // of Start
 	running sync.WaitGroup
@@ -82,17 +79,17 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 	r = &Replica{Config: cfg, ctx: ctx, ready: make(chan struct{}), lacking: make(chan struct{}, 1), self: cfg.Self()}
 	if !r.Observes() {
 		r.self.Logs = r.logs
-		r.recorded.Store(r.Joins() && r.isRecordedHere())
 	}
+	r.presence = NewPresence(r.Storage, links{r}, r.Fail)
 	r.noteStart()
 	r.Transport = peer.New(peer.Config{
 		Self:              r.self,
 		CallsOnly:         r.Observes(),
-		Origin:            r.origin,
+		Origin:            r.presence.Origin,
 		ReportUnreachable: func(id uint64) { r.Node.ReportUnreachable(id) },
 		ReportSnapshot:    func(id uint64, ok bool) { r.Node.ReportSnapshot(id, ok) },
 		Removed:           r.refused,
-		Displaced:         r.displaced,
+		Displaced:         r.presence.Displaced,
 	})
 	node := cfg.Raft
 	node.ID, node.Log, node.Recovered, node.InstallSnapshot = r.MemberID, r.Log, r.Recovered, r.Install

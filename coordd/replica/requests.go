@@ -46,10 +46,7 @@ func (r requests) HasRun(ctx context.Context, _ *coordpb.HasRunRequest) (*coordp
 }
 
 func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
-	if urls := q.GetPeerUrls(); len(urls) > 0 {
-		r.replica.told.Store(&urls)
-	}
-	return r.replica.Answer(q, r.replica.hasLeader()), nil
+	return r.replica.presence.AnswerMembers(q), nil
 }
 
 func (r requests) MemberRemove(ctx context.Context, _ *coordpb.MemberRemoveRequest) (*coordpb.MemberRemoveResponse, error) {

@@ -46,7 +46,7 @@ func (p Peer) MemberPromote(ctx context.Context, q *coordpb.MemberPromoteRequest
 }
 
 func (p Peer) MemberReplace(ctx context.Context, q *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
-	id, err := p.s.replace(ctx, q.GetId(), q.GetPeerUrls(), q.GetMoved())
+	id, err := p.s.replacer().Replace(ctx, q.GetId(), q.GetPeerUrls(), q.GetMoved())
 	return &coordpb.MemberReplaceResponse{Id: id, Members: p.s.Store.Members()}, wireError(err)
 }
 

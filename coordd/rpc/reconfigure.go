@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -12,8 +11,6 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 const (
@@ -28,7 +25,11 @@ const (
 
 // voters counts the voters without except: all, those that have ever started, and those that are healthy.
 func (s *Server) voters(except uint64) (all, started, healthy int) {
-	for _, m := range s.Store.Members() {
+	return countVoters(s.Store.Members(), s.MemberID, except, s.ActiveSince, s.Now())
+}
+
+func countVoters(members []*coordpb.Member, self, except uint64, activeSince func(uint64) time.Time, now time.Time) (all, started, healthy int) {
+	for _, m := range members {
 		if m.GetIsLearner() || m.GetId() == except {
 			continue
 		}
@@ -36,7 +37,7 @@ func (s *Server) voters(except uint64) (all, started, healthy int) {
 		if m.GetName() != "" {
 			started++
 		}
-		if since := s.ActiveSince(m.GetId()); m.GetId() == s.MemberID || !since.IsZero() && since.Before(s.Now().Add(-healthInterval)) {
+		if since := activeSince(m.GetId()); m.GetId() == self || !since.IsZero() && since.Before(now.Add(-healthInterval)) {
 			healthy++
 		}
 	}
@@ -90,10 +91,14 @@ func (s *Server) record(id uint64) *coordpb.Member {
 	return nil
 }
 
-// addMember adds a member that has not started yet. Its id comes from the URLs and the time, as in etcd.
+// addMember adds a member that has not started yet.
 func (s *Server) addMember(ctx context.Context, urls []string, learner bool) (*pb.MemberAddResponse, error) {
-	id := member.ID(urls, strconv.FormatInt(s.Now().UnixNano(), 10))
-	return s.add(ctx, &coordpb.Member{Id: id, PeerUrls: urls, IsLearner: learner}, s.MaxLearners)
+	return s.add(ctx, newMember(urls, learner, s.Now()), s.MaxLearners)
+}
+
+// newMember returns a member whose id comes from the URLs and the time, as in etcd.
+func newMember(urls []string, learner bool, now time.Time) *coordpb.Member {
+	return &coordpb.Member{Id: member.ID(urls, strconv.FormatInt(now.UnixNano(), 10)), PeerUrls: urls, IsLearner: learner}
 }
 
 // Admit adds an observer as a learner. There is no limit: the learners of an operator must not prevent that a lost voter is
@@ -170,70 +175,4 @@ func (s *Server) heir(leader uint64) uint64 {
 		}
 	}
 	return 0
-}
-
-// replace removes the member lost, which has lost its data and must not run, and adds a learner at urls. These are two
-// separate changes. If only the first succeeds, call replace again, here or on another member: it continues from there.
-// If urls already belong to a learner that has never run, it returns that learner.
-//
-// Before any change, it refuses if the voters without the lost one are no quorum as this member sees it, or the
-// learner could not be added.
-//
-// If moved, the learner is the machine of the lost member at another address. It stays the same machine, and no limit applies.
-func (s *Server) replace(ctx context.Context, lost uint64, urls []string, moved bool) (id uint64, err error) {
-	if urls, err = peerURLs(urls); err != nil {
-		return 0, err
-	}
-	if err := s.readIndex(ctx); err != nil { // after this, the member knows the newest state of the cluster
-		return 0, err
-	}
-	present, added, err := s.checkReplacement(lost, urls, moved)
-	if err != nil || added != 0 && !present {
-		return added, err
-	}
-	if !s.ActiveSince(lost).IsZero() {
-		return 0, status.Error(codes.FailedPrecondition, "coordd: the member to replace is still running and connected to this one")
-	}
-	if left, _, healthy := s.voters(lost); healthy < quorum(left) {
-		return 0, status.Error(codes.FailedPrecondition, "coordd: no quorum without the member to replace: "+
-			"too few of the other voters have been connected to this member for five seconds")
-	}
-	record := s.record(lost)
-	if present {
-		if _, err := s.Node.ProposeConfChange(ctx, &pb.MemberRemoveRequest{ID: lost}); err != nil {
-			return 0, fmt.Errorf("remove member %x: %w", lost, err)
-		}
-	}
-	if moved {
-		kept := !record.GetIsLearner() || record.GetKept()
-		successor := &coordpb.Member{Id: member.NextID(lost), Name: record.GetName(), PeerUrls: urls, IsLearner: true, Kept: kept}
-		return successor.Id, s.Admit(ctx, successor)
-	}
-	response, err := s.addMember(ctx, urls, true)
-	return response.GetMember().GetID(), err
-}
-
-// checkReplacement returns whether the lost member is still in the cluster, and the learner that has already replaced
-// it, or 0. It refuses a replacement that could not be completed.
-func (s *Server) checkReplacement(lost uint64, urls []string, moved bool) (present bool, added uint64, err error) {
-	learners := 0
-	for _, m := range s.Store.Members() {
-		switch {
-		case m.Id == lost:
-			present = true
-		case slices.Equal(m.PeerUrls, urls) && m.IsLearner && len(m.ClientUrls) == 0:
-			added = m.Id
-		case slices.ContainsFunc(m.PeerUrls, func(u string) bool { return slices.Contains(urls, u) }):
-			return false, 0, kvcore.ErrPeerURLExists
-		case m.IsLearner:
-			learners++
-		}
-	}
-	switch {
-	case !present && !s.Store.Removed(lost):
-		err = kvcore.ErrMemberNotFound
-	case added == 0 && !moved && learners >= s.MaxLearners:
-		err = kvcore.ErrTooManyLearners
-	}
-	return present, added, err
 }

@@ -34,14 +34,14 @@ func must[T any](value T, err error) T {
 }
 
 // violate records a violation and ends the run.
-func (w *world) violate(format string, args ...any) {
+func (w *simulation) violate(format string, args ...any) {
 	w.violation = fmt.Sprintf("at %v: ", w.now) + fmt.Sprintf(format, args...)
 	w.note("VIOLATION " + w.violation)
 	panic(violated{})
 }
 
 // require reports a violation unless a condition holds.
-func (w *world) require(holds bool, format string, args ...any) {
+func (w *simulation) require(holds bool, format string, args ...any) {
 	if !holds {
 		w.violate(format, args...)
 	}

@@ -13,6 +13,8 @@ type timeline struct {
 	now    time.Duration // since the start of the run
 	events []event       // the next one last
 	atOnce int           // number of events since the clock last advanced
+
+	advanced func(by time.Duration) // is called when the clock advances; may be nil
 }
 
 type event struct {
@@ -31,22 +33,29 @@ func (t *timeline) after(d time.Duration, run func()) {
 func (t *timeline) next(until time.Duration) bool {
 	last := len(t.events) - 1
 	if last < 0 || t.events[last].at >= until {
-		t.now = until
+		t.advance(until)
 		return false
 	}
 	e := t.events[last]
 	t.events = slices.Delete(t.events, last, last+1) // also frees what the function holds
 	if t.atOnce++; e.at != t.now {
-		t.now, t.atOnce = e.at, 0
+		t.advance(e.at)
 	}
 	e.run()
 	return true
 }
 
+func (t *timeline) advance(to time.Duration) {
+	if t.advanced != nil {
+		t.advanced(to - t.now)
+	}
+	t.now, t.atOnce = to, 0
+}
+
 // process is sequential code that waits in simulated time. It is a coroutine; only one runs at a time.
 type process struct {
 	after func(time.Duration, func()) // its clock: that of the world or of a machine
-	next  func() (struct{}, bool)
+	next  func()
 	kill  func() // ends a waiting process; no effect after its end
 	yield func(struct{}) bool
 	ended bool
@@ -54,15 +63,21 @@ type process struct {
 }
 
 // spawn creates a process that sleeps by the world's clock, and runs it until its first wait.
-func (w *world) spawn(body func(p *process)) *process { return w.spawnWith(w.after, body) }
+func (w *simulation) spawn(body func(p *process)) *process { return w.spawnWith(w.after, body) }
 
-func (w *world) spawnWith(after func(time.Duration, func()), body func(p *process)) *process {
+func (w *simulation) spawnWith(after func(time.Duration, func()), body func(p *process)) *process {
 	p := &process{after: after}
-	p.next, p.kill = iter.Pull(func(yield func(struct{}) bool) {
+	next, kill := iter.Pull(func(yield func(struct{}) bool) {
 		p.yield = yield
 		catch[killed](func() { body(p) })
 		p.ended = true
 	})
+	p.kill, p.next = kill, func() {
+		before := w.current
+		w.current = p
+		next()
+		w.current = before
+	}
 	w.processes = append(slices.DeleteFunc(w.processes, func(p *process) bool { return p.ended }), p)
 	p.next()
 	return p
@@ -71,7 +86,7 @@ func (w *world) spawnWith(after func(time.Duration, func()), body func(p *proces
 func (p *process) runs() bool { return !p.ended }
 
 // end ends all processes. A waiting process would never free its memory.
-func (w *world) end() {
+func (w *simulation) end() {
 	for _, p := range w.processes {
 		p.kill()
 	}

@@ -66,36 +66,48 @@ func Run(o Options) *Report {
 	w.chooseFleet()
 	catch[violated](w.play)
 	w.counts["entries"] = len(w.truth.entries)
-	r := &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Faults: w.faults, Counts: w.counts}
-	r.Config = fmt.Sprintf("%+v, fleet: %v", w.config, w.fleet)
-	return r
+	return w.report(fmt.Sprintf("%+v, fleet: %v", w.config, w.fleet))
 }
 
-// world is the state of a simulation.
-type world struct {
+// simulation is what [Run] and [RunJoin] have in common.
+type simulation struct {
 	timeline
 	options   Options
+	processes []*process // running processes, and some that have ended
+	current   *process   // the one that runs now
+	faults    []string   // all that the seed chose
+	violation string
+	trace     hash.Hash64
+	counts    map[string]int
+}
+
+func newSimulation(o Options) *simulation {
+	return &simulation{options: o, counts: map[string]int{}, trace: fnv.New64a()}
+}
+
+func (w *simulation) report(config string) *Report {
+	return &Report{Violation: w.violation, Hash: w.trace.Sum64(), Time: w.now, Config: config, Faults: w.faults, Counts: w.counts}
+}
+
+// world is the state of a simulation of Run.
+type world struct {
+	*simulation
 	config    config
 	machines  []*machine // of members, by id, from 1
 	observers []*machine
 	fleet     *fleet // nil: an operator changes the members
 	network   network
-	processes []*process // running processes, and some that have ended
 	truth     *truth
 	watchers  []*watcher
-	faults    []string // all that the seed chose
 
 	acknowledged int64                // newest revision that a client was told
 	leaders      map[uint64]reign     // by term
 	votes        map[[2]uint64]uint64 // the candidate, by voter and term
 	healed       bool
-	violation    string
-	trace        hash.Hash64
-	counts       map[string]int
 }
 
 func newWorld(o Options) *world {
-	w := &world{options: o, leaders: map[uint64]reign{}, votes: map[[2]uint64]uint64{}, counts: map[string]int{}, trace: fnv.New64a()}
+	w := &world{simulation: newSimulation(o), leaders: map[uint64]reign{}, votes: map[[2]uint64]uint64{}}
 	w.config = newConfig(w.stream("config"))
 	w.config.length = cmp.Or(o.Length, w.config.length)
 	w.network = network{world: w, random: w.stream("network"), last: map[[2]uint64]time.Duration{}}
@@ -104,7 +116,7 @@ func newWorld(o Options) *world {
 }
 
 // stream returns a random source for one purpose, independent of all other sources.
-func (w *world) stream(purpose string) *rand.Rand {
+func (w *simulation) stream(purpose string) *rand.Rand {
 	h := fnv.New64a()
 	io.WriteString(h, purpose)
 	return rand.New(rand.NewPCG(w.options.Seed, h.Sum64()))
@@ -165,7 +177,7 @@ func (w *world) until(at time.Duration, enough func() bool) bool {
 }
 
 // note adds an event to the trace.
-func (w *world) note(what string, values ...uint64) {
+func (w *simulation) note(what string, values ...uint64) {
 	io.WriteString(w.trace, what)
 	binary.Write(w.trace, binary.LittleEndian, append(values, uint64(w.now)))
 	if w.options.Trace != nil {

@@ -71,7 +71,7 @@ func (s *Storage) createMember(cluster *member.Cluster, first wal.Position) erro
 	if err := s.installer().Create(cluster.Members, first); err != nil {
 		return fmt.Errorf("coordd: create the store: %w", err)
 	}
-	return datadir.CreateLog(s.FS, s.Dir.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, first, wal.Defaults())
+	return datadir.CreateLog(s.FS, s.Dir.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, first, s.logOptions())
 }
 
 // checkNoStore refuses a store with data but without a log. It removes a store that a crash left

@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -57,4 +58,9 @@ func (s *Storage) epoch() uint64 {
 		return 0
 	}
 	return epoch
+}
+
+// RecordedURLs returns the URLs at which the others reach this member, from its own store.
+func (s *Storage) RecordedURLs() []string {
+	return member.ByID(s.Store.Members(), s.MemberID).GetPeerUrls()
 }

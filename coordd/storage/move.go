@@ -68,7 +68,7 @@ func (s *Storage) endpoints(urls []string) (all []string) {
 		if _, err := netip.ParseAddr(u.Hostname()); err == nil {
 			continue
 		}
-		for _, ip := range s.Resolve(u.Hostname()) {
+		for _, ip := range s.list().Addresses(u.Hostname()) {
 			if !ip.IsLoopback() {
 				all = append(all, net.JoinHostPort(ip.Unmap().String(), u.Port()))
 			}
@@ -118,7 +118,7 @@ func (s *Storage) dropIfNeverUsed() (dropped bool, err error) {
 // Reconsider asks the other machines once. It returns why this member must go on waiting, or an error. That is [ErrRestart] if
 // the next Open can continue.
 func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
-	under, err := s.Dir.Rebuild()
+	under, err := s.Dir.Rebuild(s.FS)
 	if err != nil {
 		return "", err
 	}

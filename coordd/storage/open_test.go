@@ -146,7 +146,7 @@ func TestTornEndBesideDamagedStore(t *testing.T) {
 			t.Errorf("a failed start removed the torn end of the log (%v)", err)
 		}
 	}
-	if under, err := cfg.Dir.Rebuild(); under != nil || err != nil {
+	if under, err := cfg.Dir.InspectRebuild(); under != nil || err != nil {
 		t.Errorf("a failed start began the rebuild %+v, %v", under, err)
 	}
 	if r, err := damage.Examine(cfg.Dir); err != nil || r.Verdict() != damage.LogLost {

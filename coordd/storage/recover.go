@@ -9,7 +9,6 @@ import (
 	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/hugepages"
-	"github.com/coordd/coordd/coordd/wal"
 )
 
 // recover opens the log and the store. It also finishes the installation of a received store if a
@@ -18,7 +17,7 @@ func (s *Storage) recover() (err error) {
 	if store, err := os.Stat(s.Snaps.Store()); err == nil { // the store's index takes less memory than its file
 		defer hugepages.Expect(store.Size())()
 	}
-	options := wal.Defaults()
+	options := s.logOptions()
 	// Look for damage in the store before the torn end of the log is cut off: a check after that
 	// would report the log as sound.
 	options.Repairing = s.examine
@@ -52,6 +51,9 @@ func (s *Storage) explain(err error) error {
 
 // examine returns an error that describes the damage in the data, or nil if there is none.
 func (s *Storage) examine() error {
+	if s.OpenStore != nil { // package damage reads only real files
+		return nil
+	}
 	report, err := damage.Examine(s.Dir)
 	if err == nil {
 		err = report.Err()
@@ -69,7 +71,7 @@ func (s *Storage) lastIndex() uint64 {
 
 // VoidLog records durably that the log must not be used again, because of cause. It returns the error for the operator.
 func (s *Storage) VoidLog(cause error) error {
-	under, err := s.Dir.Rebuild()
+	under, err := s.Dir.Rebuild(s.FS)
 	if err == nil {
 		// A rebuild that had added this member as a new one still owes it the vote.
 		voter := under != nil && under.Replaced && under.Voter

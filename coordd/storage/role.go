@@ -24,7 +24,7 @@ func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 			return err
 		}
 		id := datadir.Identity{Cluster: member.RandomID(), Member: self.Id}
-		return datadir.CreateLog(s.FS, s.Dir.Log(), id, first, wal.Defaults())
+		return datadir.CreateLog(s.FS, s.Dir.Log(), id, first, s.logOptions())
 	}
 	s.Logger.Info("this machine joins a running cluster", "cluster", fmt.Sprintf("%x", running.GetClusterId()))
 	return s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: running.GetClusterId()})
@@ -69,7 +69,7 @@ func (s *Storage) becomeMember(id uint64, last wal.Position) error {
 	if err := s.Dir.SaveAddress(s.FS, datadir.Address{Member: id, Proven: s.PeerURLs}); err != nil {
 		return err
 	}
-	return s.Dir.BecomeMember(s.FS, datadir.Identity{Cluster: s.ClusterID, Member: id}, last, wal.Defaults())
+	return s.Dir.BecomeMember(s.FS, datadir.Identity{Cluster: s.ClusterID, Member: id}, last, s.logOptions())
 }
 
 // RemoveAsideLogs deletes the logs that the cluster has replaced: it has removed their member, and has its voters again. After a

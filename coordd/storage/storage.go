@@ -20,7 +20,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net/netip"
 	"os"
 	"slices"
 	"time"
@@ -51,6 +50,9 @@ type Config struct {
 	Dir      datadir.Layout
 	FS       disk.FS
 	InMemory bool // for an observer: keep the copy in memory
+	// A simulation sets these. The zero values stand for bbolt and for [wal.Defaults].
+	OpenStore  func(path string) (backend.Backend, error)
+	LogOptions wal.Options
 
 	Name                     string
 	PeerURLs, ListenPeerURLs []string
@@ -62,10 +64,10 @@ type Config struct {
 	Observe                             []string // peer URLs of an observer's sources; Open sets them for an observer with Join
 	MovedTo                             []string // peer URLs of --moved-to
 
-	TLS     peer.ClientTLS
-	Network identity.Network
-	Resolve func(host string) []netip.Addr // nil for a name that is not known
-	Logger  *slog.Logger
+	TLS       peer.ClientTLS
+	Network   identity.Network
+	Addresses address.Network // nil: that of the operating system
+	Logger    *slog.Logger
 }
 
 // Joins reports whether the cluster decides about the role of this machine.
@@ -78,7 +80,11 @@ func (c *Config) Observes() bool { return len(c.Observe) > 0 }
 func (c *Config) Listed() address.Listed {
 	ctx, cancel := context.WithTimeout(context.Background(), address.ResolveTimeout)
 	defer cancel()
-	return address.List{URLs: c.Join, Advertised: c.PeerURLs, Listen: c.ListenPeerURLs}.Resolve(ctx)
+	return c.list().Resolve(ctx)
+}
+
+func (c *Config) list() address.List {
+	return address.List{URLs: c.Join, Advertised: c.PeerURLs, Listen: c.ListenPeerURLs, Network: c.Addresses}
 }
 
 // OthersListed returns the peer URLs of the other machines of Join right now. It asks DNS.
@@ -148,7 +154,7 @@ func (s *Storage) openMember() error {
 		return s.checkNoStore()
 	}
 	// Do not start in the middle of a rebuild that replaces this member: it is already removed, or must not run again.
-	under, err := s.Dir.Rebuild()
+	under, err := s.Dir.Rebuild(s.FS)
 	if under != nil && under.LogVoid {
 		err = s.examine()
 	}
@@ -196,10 +202,20 @@ func (s *Storage) lockDir(dir, lock string) (err error) {
 
 func (s *Storage) installer() snap.Installer {
 	open := backend.OpenBolt
-	if s.InMemory {
+	switch {
+	case s.OpenStore != nil:
+		open = s.OpenStore
+	case s.InMemory:
 		open = func(string) (backend.Backend, error) { return backend.NewMemory(), nil }
 	}
 	return snap.Installer{Snaps: s.Snaps, Options: kvcore.Defaults(), Open: open, Records: s.Log == nil}
+}
+
+func (s *Storage) logOptions() wal.Options {
+	if s.LogOptions.SegmentSize == 0 {
+		return wal.Defaults()
+	}
+	return s.LogOptions
 }
 
 // Self returns this machine for calls to the others. The transfer of a store may make no progress for 30 seconds.
@@ -221,7 +237,7 @@ func (s *Storage) History() (hasServed, joins bool, err error) {
 	if s.Observes() {
 		return false, true, nil
 	}
-	rebuild, err := s.Dir.Rebuild()
+	rebuild, err := s.Dir.Rebuild(s.FS)
 	hasServed = rebuild == nil && s.HasRun(s.MemberID)
 	return hasServed, rebuild != nil || !hasServed && s.Existing, err
 }

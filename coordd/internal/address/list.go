@@ -97,6 +97,14 @@ func (l List) Resolve(ctx context.Context) Listed {
 	return listed
 }
 
+// Addresses returns those of any name, or none if it cannot be resolved now.
+func (l List) Addresses(name string) []netip.Addr {
+	ctx, cancel := context.WithTimeout(context.Background(), ResolveTimeout)
+	defer cancel()
+	ips, _ := l.network().Lookup(ctx, name)
+	return ips
+}
+
 // lookUp resolves all names at once.
 func (l List) lookUp(ctx context.Context) []entry {
 	entries := make([]entry, len(l.URLs))
