@@ -200,10 +200,3 @@ func readEtcdQueue(
 	}
 	return kvs, false, nil
 }
-
-// readerOf returns a reader that tries once.
-func readerOf(kv clientv3.KV) reader {
-	return func(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
-		return kv.Txn(ctx).Then(reads...).Commit()
-	}
-}

@@ -119,7 +119,7 @@ func (c *Claim) look(ctx context.Context) (s Standing, held Place, err error) {
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
 	_ = json.Unmarshal(key.Value, &held.Holder) // an error is fine: an election's value can be anything
-	switch waits, err := waitsInEtcdQueue(ctx, readerOf(c.client), held, resp.Header.Revision); {
+	switch waits, err := waitsInEtcdQueue(ctx, newHedgedReads(c.client).read, held, resp.Header.Revision); {
 	case err != nil:
 		return Stale, Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
 	case waits:
@@ -164,7 +164,7 @@ func (c *Claim) Release(ctx context.Context) (held bool, err error) {
 	if err != nil || standing != Current {
 		return false, err
 	}
-	held, err = removePlace(ctx, sendOnce(c.client), place, "")
+	held, err = removePlace(ctx, sendHedged(c.client), place, "")
 	if err != nil {
 		return false, fmt.Errorf("recipes: release by a token of %s: %w", c.path, err)
 	}
@@ -180,7 +180,7 @@ func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
 	}
 	err = ErrKeyDeleted
 	if standing == Current {
-		err = askToRelease(ctx, sendOnce(c.client), place, by)
+		err = askToRelease(ctx, sendHedged(c.client), place, by)
 	}
 	if err != nil {
 		return fmt.Errorf("recipes: ask %s to release: %w", c.key, err)

@@ -49,6 +49,7 @@ type entry struct {
 	watch      *time.Timer // begins the watch of the entry's own keys: see watchOwn
 
 	answer   atomic.Pointer[pb.ResponseHeader] // of the store's latest reply about the entry
+	cutShort atomic.Int32                      // creations that commit has given up early
 	removing atomic.Bool                       // whether an earlier removal may have been applied
 	unmarked atomic.Bool                       // whether it was removed without its mark
 	asker    atomic.Pointer[Holder]            // who asks for the release
@@ -117,8 +118,22 @@ type reply struct {
 // committer sends a transaction once: entry.commit or waiter.untilTurn.
 type committer func(context.Context, transaction) (reply, error)
 
+// commit gives up early if the member is silent and the budget allows it, so that the next try goes to another member.
+// Each such try doubles the time for the next one. A creation is not hedged: the entry must know how many are unanswered.
 func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
-	resp, err := t.commit(ctx, e.session.client)
+	s := e.session
+	if s.hasSeveralEndpoints() {
+		var giveUp context.CancelFunc
+		ctx, giveUp = context.WithCancel(ctx)
+		defer giveUp()
+		defer time.AfterFunc(s.hedgeDelay()<<e.cutShort.Load(), func() {
+			if s.budget.spend() {
+				e.cutShort.Add(1)
+				giveUp()
+			}
+		}).Stop()
+	}
+	resp, err := t.commit(ctx, s.client)
 	return reply{TxnResponse: resp}, err
 }
 

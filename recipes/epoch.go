@@ -31,7 +31,7 @@ func ReadEpoch(ctx context.Context, kv clientv3.KV) (epoch uint64, modRevision i
 }
 
 func getEpoch(ctx context.Context, kv clientv3.KV, key string) (epoch, error) {
-	resp, err := kv.Get(ctx, key)
+	resp, err := newHedgedReads(kv).Get(ctx, key)
 	if err != nil {
 		return epoch{}, fmt.Errorf("recipes: read the epoch: %w", err)
 	}

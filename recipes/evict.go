@@ -27,14 +27,14 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 	}
 	by := s.holder(reason)
 	return s.perform(ctx, "ask "+p.Key+" to release", func(ctx context.Context) error {
-		return s.retry(ctx, func(ctx context.Context) error { return askToRelease(ctx, sendOnce(s.client), p, by) })
+		return s.retry(ctx, func(ctx context.Context) error { return askToRelease(ctx, sendHedged(s.client), p, by) })
 	})
 }
 
 // askToRelease puts the request below the holder's key, where the holder watches. The error is ErrKeyDeleted if that
 // key is gone.
 func askToRelease(ctx context.Context, send sender, p Place, by Holder) error {
-	resp, err := send(coordv1.WithReserve(ctx), transaction{
+	resp, _, err := send(coordv1.WithReserve(ctx), transaction{
 		when: []clientv3.Cmp{createdAt(p.Key, p.Revision)},
 		then: []clientv3.Op{clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))},
 	})
@@ -50,10 +50,10 @@ const evicted = "evicted"
 // Break permanently removes the holder or waiter with this key and create revision, so that others can continue when a
 // holder does not. A running holder learns who did it and why, if that can be written. Its Hold.Context ends as soon
 // as it hears of this. Until then, only resources that compare tokens refuse its writes. For a Delayed place, Break ends
-// the lock delay. The error is ErrKeyDeleted if the place is gone or the key now belongs to another attempt. Break tries
-// once: after any other error, read the places again.
+// the lock delay. The error is ErrKeyDeleted if the place is gone or the key now belongs to another attempt. If kv is a
+// client with several endpoints, Break sends its requests as Hedge does. After any other error, read the places again.
 func Break(ctx context.Context, kv clientv3.KV, key string, revision int64, by Holder) error {
-	return breakPlace(ctx, sendOnce(kv), key, revision, by)
+	return breakPlace(ctx, sendHedged(kv), key, revision, by)
 }
 
 func breakPlace(ctx context.Context, send sender, key string, revision int64, by Holder) error {
@@ -75,7 +75,7 @@ func breakPlace(ctx context.Context, send sender, key string, revision int64, by
 }
 
 // Break takes a place, as from Mutex.Places, away from its holder or waiter, in the name of the session's owner. See the
-// function Break. Unlike that, it repeats requests that no healthy member answers.
+// function Break. Unlike that, it continues until a healthy member answers or ctx ends.
 func (s *Session) Break(ctx context.Context, p Place, reason string) error {
 	return breakPlace(ctx, s.sendUntilAnswered, p.Key, p.Revision, s.holder(reason))
 }
@@ -83,7 +83,7 @@ func (s *Session) Break(ctx context.Context, p Place, reason string) error {
 // placeAt reads the place of a key. It does not read the rest of the queue, so it reports every waiter for a lock as
 // Holding.
 func placeAt(ctx context.Context, send sender, key string) (Place, error) {
-	read, err := send(ctx, transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithPrefix())}})
+	read, _, err := send(ctx, transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithPrefix())}})
 	if err != nil {
 		return Place{}, err
 	}
@@ -110,7 +110,7 @@ func placeAt(ctx context.Context, send sender, key string) (Place, error) {
 // Evict is Break without a word to the holder.
 //
 // Deprecated: use Session.Break, or the function Break without a session.
-func Evict(ctx context.Context, kv clientv3.KV, p Place) error { return evict(ctx, sendOnce(kv), p) }
+func Evict(ctx context.Context, kv clientv3.KV, p Place) error { return evict(ctx, sendHedged(kv), p) }
 
 func evict(ctx context.Context, send sender, p Place) error {
 	held, err := removePlace(ctx, send, p, evicted)
@@ -123,7 +123,8 @@ func evict(ctx context.Context, send sender, p Place) error {
 	return nil
 }
 
-// removePlace deletes all keys of a place and puts its mark with a value. held reports whether the place existed.
+// removePlace deletes all keys of a place and puts its mark with a value. held reports whether the place existed, or
+// may have: a member whose disk hangs passes a request on, and its copy then finds the place gone.
 func removePlace(ctx context.Context, send sender, p Place, mark string) (held bool, err error) {
 	path, dir, attempt, ok := splitKey(p.Key)
 	var ops []clientv3.Op
@@ -145,16 +146,16 @@ func removePlace(ctx context.Context, send sender, p Place, mark string) (held b
 		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, mark, clientv3.WithLease(p.Lease)))
 	}
 	there := []clientv3.Cmp{createdAt(p.Key, p.Revision)}
-	resp, err := send(coordv1.WithReserve(ctx), transaction{when: there, then: all})
+	resp, repeated, err := send(coordv1.WithReserve(ctx), transaction{when: there, then: all})
 	if coordv1.LacksSpace(err) { // etcd may have applied the request nevertheless, so a place that is gone now has existed
-		_, err = send(ctx, transaction{when: there, then: deletes})
+		_, _, err = send(ctx, transaction{when: there, then: deletes})
 		if !errors.Is(err, rpctypes.ErrPermissionDenied) {
 			return err == nil, err
 		}
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) && p.Holder.BothLayouts {
 		// The user may change only this layout and attach nothing to the lease. The holder deletes its other key.
-		resp, err = send(ctx, transaction{when: there, then: ops})
+		resp, repeated, err = send(ctx, transaction{when: there, then: ops})
 	}
-	return err == nil && resp.Succeeded, err
+	return err == nil && (resp.Succeeded || repeated), err
 }

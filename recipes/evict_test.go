@@ -124,7 +124,7 @@ func TestBreak(t *testing.T) {
 		hold := f.lock(f.mutex(f.session, "one"))
 		by := Holder{Host: "h", Identity: "i", Reason: "web1 burnt down"}
 		place := Place{Key: hold.Key(), Revision: hold.entry.revision, Lease: f.session.Lease()}
-		if err := askToRelease(ctx, sendOnce(f.client), place, Holder{Reason: "upgrade"}); err != nil {
+		if err := askToRelease(ctx, sendHedged(f.client), place, Holder{Reason: "upgrade"}); err != nil {
 			f.Fatal(err)
 		}
 		<-hold.ReleaseAsked() // the holder watches its key

@@ -28,6 +28,7 @@ func (s *Session) keepAlive() {
 			wait = s.hedgeDelay()
 		default:
 			s.extend(sent, ttlSeconds)
+			s.budget.refund()
 			wait = sent + s.validity()/3 - s.now()
 		}
 	}

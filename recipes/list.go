@@ -45,9 +45,10 @@ type KindListing struct {
 // read none.
 func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []KindListing, err error) {
 	var denied error
-	locks := sync.OnceValues(func() ([]Listing, error) { return ListLocks(ctx, c) })
+	kv := newHedgedReads(c)
+	locks := sync.OnceValues(func() ([]Listing, error) { return listLocks(ctx, kv, c) })
 	for _, k := range kinds {
-		found, err := listKind(ctx, c, k, locks)
+		found, err := listKind(ctx, kv, k, locks)
 		switch {
 		case errors.Is(err, rpctypes.ErrPermissionDenied):
 			denied = err
@@ -88,7 +89,7 @@ func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listi
 // ListBarriers returns the closed barriers below a prefix such as DefaultBarrierPrefix, by name. Each has one place:
 // who closed it.
 func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
-	kvs, _, err := keysBelow(ctx, kv, prefix)
+	kvs, _, err := keysBelow(ctx, newHedgedReads(kv), prefix)
 	for _, kv := range kvs {
 		path, isBarrier := strings.CutSuffix(string(kv.Key), closedKey)
 		if place, closed := barrierPlace(kv); isBarrier && closed {
@@ -100,6 +101,7 @@ func ListBarriers(ctx context.Context, kv clientv3.KV, prefix string) (all []Lis
 
 // List returns the listings of all names below a prefix, such as DefaultLockPrefix, sorted by name and at one revision.
 func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, err error) {
+	kv = newHedgedReads(kv)
 	kvs, revision, err := keysBelow(ctx, kv, prefix)
 	if err != nil {
 		return nil, err
@@ -115,7 +117,7 @@ func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelReads)
 	for _, l := range all {
-		reads.Go(func() error { return confirmHolders(ctx, readerOf(kv), l.Name, l.Places, at) })
+		reads.Go(func() error { return confirmHolders(ctx, newHedgedReads(kv).read, l.Name, l.Places, at) })
 	}
 	if err := reads.Wait(); err != nil {
 		return nil, fmt.Errorf("recipes: list the keys that locks wait for: %w", err)
@@ -189,15 +191,19 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 // layout a lock's key can have any name, so ListLocks finds these keys by their leases. It omits locks whose lease has
 // keys that the user may not read. Of other keys it reads only the names of those that a lock may wait for.
 func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
-	keys, err := etcdLockKeys(ctx, c)
+	return listLocks(ctx, newHedgedReads(c), c)
+}
+
+func listLocks(ctx context.Context, kv *hedgedReads, leases clientv3.Lease) ([]Listing, error) {
+	keys, err := etcdLockKeys(ctx, kv, leases)
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, fmt.Errorf("recipes: list the keys of leases: %w", err)
 	}
-	kvs, revision, err := keysBelow(ctx, c, DefaultLockPrefix)
+	kvs, revision, err := keysBelow(ctx, kv, DefaultLockPrefix)
 	if err != nil {
 		return nil, err
 	}
-	inEtcd, err := readLocks(ctx, readerOf(c), keys, revision)
+	inEtcd, err := readLocks(ctx, kv.read, keys, revision)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: list locks in etcd's layout: %w", err)
 	}
@@ -206,12 +212,12 @@ func ListLocks(ctx context.Context, c *clientv3.Client) ([]Listing, error) {
 		all = append(all, Listing{Name: name, Places: arrange(nil, kvs)})
 	}
 	slices.SortFunc(all, func(a, b Listing) int { return cmp.Compare(a.Name, b.Name) })
-	return confirmed(ctx, c, all, revision)
+	return confirmed(ctx, kv, all, revision)
 }
 
 // etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
-func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err error) {
-	leases, err := c.Leases(ctx)
+func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys []string, err error) {
+	leases, err := hedgeRead(ctx, h, c.Leases)
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +226,9 @@ func etcdLockKeys(ctx context.Context, c *clientv3.Client) (keys []string, err e
 	asked.SetLimit(parallelReads)
 	for i, lease := range leases.Leases {
 		asked.Go(func() error {
-			found, err := c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
+			found, err := hedgeRead(ctx, h, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+				return c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
+			})
 			if errors.Is(err, rpctypes.ErrPermissionDenied) {
 				return nil
 			}

@@ -104,6 +104,7 @@ type Session struct {
 	attached bool
 	renewals renewals      // used by ResumeSession, then by keepAlive
 	requests chan struct{} // has a value for each request in flight, except for renewals
+	budget   retryBudget
 	// reconnected tells listen, with one value, that a new stream has confirmed a keepalive after the last one broke.
 	reconnected chan struct{}
 
@@ -225,9 +226,9 @@ func (s *Session) isDirect() bool {
 func (s *Session) grant(ctx context.Context) error {
 	ctx = coordv1.WithReserve(ctx) // a lease holds nothing, and programs that read or finish work need one too
 	sent := s.now()
-	granted, err := s.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: s.options.TTLSeconds})
+	granted, err := s.grantLease(ctx, s.options.TTLSeconds)
 	if err != nil {
-		return clientv3.ContextError(ctx, err)
+		return err
 	}
 	s.granted(clientv3.LeaseID(granted.ID), sent, granted.TTL)
 	if s.options.LockDelay == 0 {
@@ -235,9 +236,17 @@ func (s *Session) grant(ctx context.Context) error {
 	}
 	// The second lease outlives the first by the lock delay, whichever clock is faster.
 	ttlSeconds := math.Ceil((s.ttl + s.options.LockDelay).Seconds() * (1 + s.options.MaxDrift))
-	delayed, err := s.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(ttlSeconds)})
+	delayed, err := s.grantLease(ctx, int64(ttlSeconds))
 	s.delayLease = clientv3.LeaseID(delayed.GetID())
-	return clientv3.ContextError(ctx, err) // after an error, the first lease holds nothing yet and expires
+	return err // after an error, the first lease holds nothing yet and expires
+}
+
+// grantLease is one hedged try. The leases of its other copies hold nothing, and expire.
+func (s *Session) grantLease(ctx context.Context, ttlSeconds int64) (*pb.LeaseGrantResponse, error) {
+	return hedgeIf(ctx, s, s.budget.spend, func(ctx context.Context, _ bool) (*pb.LeaseGrantResponse, error) {
+		granted, err := s.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: ttlSeconds})
+		return granted, clientv3.ContextError(ctx, err)
+	})
 }
 
 func (s *Session) granted(lease clientv3.LeaseID, sent time.Duration, ttlSeconds int64) {
@@ -254,9 +263,9 @@ func (s *Session) start() *Session {
 // AttachSession returns a session over a lease that somebody else keeps alive, for a server that acts on behalf of its
 // client. With clientv3.NoLease the session can only read. It ends with ctx and by Close, and both leave the lease as
 // it is. The session does not know how long the lease is valid, so Valid reports only whether the session has ended. It
-// does not watch what it holds: Hold.Context does not end when the key is deleted, so use Verify or Guard. It tries
-// each request once and leaves the handling of errors to the caller. It acquires in etcd's layout only. There a lease
-// has one place, as in etcd's library: another attempt joins the existing one.
+// does not watch what it holds: Hold.Context does not end when the key is deleted, so use Verify or Guard. It leaves
+// the handling of errors to the caller, and repeats a request at most as Hedge does. It acquires in etcd's layout only.
+// There a lease has one place, as in etcd's library: another attempt joins the existing one.
 func AttachSession(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) *Session {
 	s := blankSession(ctx, client, func() time.Duration { return 0 })
 	s.lease, s.attached, s.epoch.denied = lease, true, errAttached

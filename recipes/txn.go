@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -29,22 +30,34 @@ func (t transaction) onlyReads() bool {
 	return !slices.ContainsFunc(t.then, writes) && !slices.ContainsFunc(t.otherwise, writes)
 }
 
-// sender commits transactions for a call that also works without a session: sendOnce or Session.sendUntilAnswered.
-type sender func(context.Context, transaction) (*clientv3.TxnResponse, error)
+// sender commits transactions that are safe to repeat, for a call that also works without a session: sendHedged or
+// Session.sendUntilAnswered. repeated reports that an earlier copy may have been applied.
+type sender func(context.Context, transaction) (resp *clientv3.TxnResponse, repeated bool, err error)
 
-func sendOnce(kv clientv3.KV) sender {
-	return func(ctx context.Context, t transaction) (*clientv3.TxnResponse, error) { return t.commit(ctx, kv) }
+// sendHedged sends as Hedge does.
+func sendHedged(kv clientv3.KV) sender {
+	return func(ctx context.Context, t transaction) (*clientv3.TxnResponse, bool, error) {
+		var copies atomic.Int32
+		resp, err := hedgeOver(ctx, endpointsOf(kv), defaultHedgeDelay, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+			copies.Add(1)
+			return t.commit(ctx, kv)
+		})
+		return resp, copies.Load() > 1, err
+	}
 }
 
-func (s *Session) sendUntilAnswered(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, err error) {
+func (s *Session) sendUntilAnswered(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, repeated bool, err error) {
+	send := sendHedged(s.client)
 	if s.attached {
-		return t.commit(ctx, s.client)
+		return send(ctx, t)
 	}
 	err = s.untilAnswered(ctx, func(ctx context.Context) (err error) {
-		resp, err = t.commit(ctx, s.client)
+		var copied bool
+		resp, copied, err = send(ctx, t)
+		repeated = repeated || copied || unavailable(err)
 		return err
 	})
-	return resp, err
+	return resp, repeated, err
 }
 
 // hedged commits a transaction that is safe to repeat, as one hedged try.
@@ -63,13 +76,18 @@ func (s *Session) hedgedGet(ctx context.Context, key string, opts ...clientv3.Op
 // transact commits a transaction that is safe to repeat, until it is answered.
 func (s *Session) transact(ctx context.Context, when []clientv3.Cmp, then, otherwise []clientv3.Op) (resp *clientv3.TxnResponse, err error) {
 	t := transaction{when, then, otherwise}
+	if s.attached && s.lease == clientv3.NoLease { // it holds nothing that a late copy could harm
+		resp, _, err = sendHedged(s.client)(ctx, t)
+		return resp, err
+	}
 	send := func(ctx context.Context, _ bool) (*clientv3.TxnResponse, error) { return t.commit(ctx, s.client) }
 	err = s.retry(ctx, func(ctx context.Context) (err error) {
-		if t.onlyReads() {
-			resp, err = hedgeUpTo(ctx, s, 2, send)
-		} else {
-			resp, err = send(ctx, true)
-		}
+		free := t.onlyReads() // the first copy of a read costs the store little
+		resp, err = hedgeIf(ctx, s, func() bool {
+			allowed := free || s.budget.spend()
+			free = false
+			return allowed
+		}, send)
 		return err
 	})
 	return resp, err

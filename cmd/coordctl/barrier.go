@@ -80,7 +80,7 @@ func barrierWaitCommand(f *pflag.FlagSet) command {
 // atOnce returns the run of a command that calls f with an owner, within the command timeout.
 func atOnce(f func(request) error) func(request) error {
 	return func(r request) error {
-		return r.holdingNothing().owning(barrierTTLSeconds, func(r request) error {
+		return r.holdingNothing().holding(barrierTTLSeconds, func(r request) error {
 			return barrierError(r.await(0, "", func(r request) error { return r.timed(f) }))
 		})
 	}

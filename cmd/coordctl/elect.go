@@ -45,7 +45,7 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 			case len(r.args) == 2 && *listen:
 				return badArguments("proposal given but -l is set")
 			case *listen:
-				return r.atHealthyMember().follow(func(r request) error { return observeLeaders(r, &options) })
+				return r.follow(func(r request) error { return observeLeaders(r, &options) })
 			}
 			return r.holding(electTTL, func(r request) error {
 				defer r.untilInterrupted()()
@@ -78,7 +78,6 @@ func observeLeaders(r request, options *recipes.ElectionOptions) error {
 		return nil
 	}
 	if len(r.endpoints) > 1 {
-		r.SetEndpoints(r.endpoints...)
 		if err := recipes.Run(r.ctx, r.Client, nil, observe); !coordv1.LacksSpace(err) {
 			return err
 		}

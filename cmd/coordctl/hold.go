@@ -15,20 +15,10 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// holding is owning for a command that waits or holds. Its client uses all endpoints, so that it outlives any one member.
+// holding runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
 func (r request) holding(ttlSeconds int64, f func(request) error) error {
-	return r.owning(ttlSeconds, func(r request) error {
-		r.SetEndpoints(r.endpoints...)
-		return f(r)
-	})
-}
-
-// owning runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
-func (r request) owning(ttlSeconds int64, f func(request) error) error {
-	return r.atHealthyMember().connect(r.endpoints, func(r request) (err error) {
-		ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
-		defer cancel()
-		if r.owner, err = r.openSession(ctx, &recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {
+	return r.connect(r.endpoints, func(r request) (err error) {
+		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {
 			return err
 		}
 		return cmp.Or(f(r), r.owner.Close())
@@ -43,7 +33,9 @@ func (r request) holdingNothing() request {
 
 // openSession returns the command's session. A full etcd grants no lease: then a command that holds nothing gets a session
 // without one.
-func (r request) openSession(ctx context.Context, o *recipes.SessionOptions) (*recipes.Session, error) {
+func (r request) openSession(o *recipes.SessionOptions) (*recipes.Session, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, r.commandTimeout)
+	defer cancel()
 	s, err := recipes.NewSession(ctx, r.Client, o)
 	if r.holdsNothing && coordv1.LacksSpace(err) {
 		return recipes.AttachSession(r.ctx, r.Client, clientv3.NoLease), nil
@@ -122,7 +114,7 @@ func tellAsked(stderr io.Writer, asker *recipes.Holder) {
 
 // showHeld prints the key of a hold, as etcdctl does.
 func showHeld(r request, key string) error {
-	resp, err := r.getFromAnyMember(key)
+	resp, err := recipes.Hedge(r.ctx, r.Client, func(ctx context.Context) (*clientv3.GetResponse, error) { return r.Get(ctx, key) })
 	if err == nil && len(resp.Kvs) == 0 {
 		err = fmt.Errorf("%w: the key %s is gone", errLost, key)
 	}

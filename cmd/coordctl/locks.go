@@ -56,7 +56,7 @@ read. With --watch -w json, each list is one line.`,
 			if *watch {
 				return r.follow(q.watch)
 			}
-			return r.atHealthyMember().call(q.show)
+			return r.call(q.show)
 		},
 	}
 }

@@ -93,7 +93,7 @@ func (a *action) check(r request) error {
 }
 
 func (a *action) run(r request) error {
-	return r.atHealthyMember().connect(r.endpoints, func(r request) error {
+	return r.connect(r.endpoints, func(r request) error {
 		found, err := a.pick(r, r.args[0])
 		if err == nil && a.confirms {
 			err = confirmBreak(r, found)
@@ -101,7 +101,6 @@ func (a *action) run(r request) error {
 		if err != nil {
 			return err
 		}
-		defer r.within(r.commandTimeout)()
 		changed, err := a.apply(r, found.Places)
 		return errors.Join(r.print(result{json: map[string][]recipes.Place{a.verb: changed}, text: func(t *text) {
 			for _, p := range changed {
@@ -140,13 +139,13 @@ func (a *action) pick(r request, target string) (found listing, err error) {
 // apply returns the places that it has changed. It skips those that have gone in the meantime.
 func (a *action) apply(r request, places []recipes.Place) ([]recipes.Place, error) {
 	changed := []recipes.Place{}
-	as, err := r.holdingNothing().openSession(r.ctx, &recipes.SessionOptions{Identity: operator()})
+	as, err := r.holdingNothing().openSession(&recipes.SessionOptions{Identity: operator()})
 	if err != nil {
 		return changed, err
 	}
 	defer as.Close() // its lease holds nothing
 	for _, place := range places {
-		if err := a.do(as, r.ctx, place, a.reason); err == nil {
+		if err := r.timed(func(r request) error { return a.do(as, r.ctx, place, a.reason) }); err == nil {
 			changed = append(changed, place)
 		} else if !errors.Is(err, recipes.ErrKeyDeleted) {
 			return changed, err

@@ -26,7 +26,6 @@ type request struct {
 	cmd              *cobra.Command
 	args             []string
 	stdout, stderr   io.Writer
-	needsHealthy     bool // see atHealthyMember
 	holdsNothing     bool // see holdingNothing
 }
 
@@ -50,12 +49,7 @@ func (r request) notef(format string, args ...any) { fmt.Fprintf(r.stderr, forma
 
 // connect runs f with a client for the endpoints.
 func (r request) connect(endpoints []string, f func(request) error) (err error) {
-	if r.needsHealthy && len(endpoints) > 1 {
-		r.Client, err = r.healthyClient(endpoints)
-	} else {
-		r.Client, err = r.client(endpoints...)
-	}
-	if err != nil {
+	if r.Client, err = r.client(endpoints...); err != nil {
 		return err
 	}
 	defer r.Close() // a broken connection does not matter once the response is here

@@ -38,7 +38,7 @@ slots of a client that crashes become free.`,
 				return nil
 			},
 			run: func(r request) error {
-				return r.atHealthyMember().call(func(r request) error { return r.printUnless(semaphoreLimit(r, limit)) })
+				return r.call(func(r request) error { return r.printUnless(semaphoreLimit(r, limit)) })
 			},
 		}, {
 			use:   "status NAME...",
@@ -48,7 +48,7 @@ slots of a client that crashes become free.`,
   coordctl semaphore status builders -w json`,
 			formats: tableFormats,
 			args:    atLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)"),
-			run:     func(r request) error { return r.atHealthyMember().call((&placesQuery{kind: "semaphore"}).show) },
+			run:     func(r request) error { return r.call((&placesQuery{kind: "semaphore"}).show) },
 		}},
 	}
 }

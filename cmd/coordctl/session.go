@@ -25,6 +25,7 @@ import (
 	"github.com/coordd/coordd/cmd/environment"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/recipes"
 )
 
 // session holds the global flags and creates clients from them.
@@ -138,7 +139,7 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{passWaiting(len(endpoints), s.patient)}
+	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{recipes.HedgeLogins(endpoints), passWaiting(len(endpoints), s.patient)}
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})

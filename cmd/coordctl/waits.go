@@ -19,6 +19,9 @@ const (
 	waitsAdvice = "the machine serves clients when that is solved; until then, another machine may answer"
 )
 
+// connectTime is how long the other endpoints get to connect when one has refused a request.
+const connectTime = 250 * time.Millisecond
+
 // waitsError is the answer of a machine that waits. It has no gRPC status, so that etcd's client does not retry.
 type waitsError string
 
@@ -46,7 +49,7 @@ func passWaiting(endpoints int, patient bool) grpc.DialOption {
 				return err
 			case endpoints > 1 && try < 2*endpoints:
 				if try == endpoints { // the other endpoints may not be connected yet
-					time.Sleep(nextEndpointAfter)
+					time.Sleep(connectTime)
 				}
 			case patient:
 				return err

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/recipes"
 )
 
 // ClientConfig is the address of the store and the credentials for it.
@@ -53,7 +54,7 @@ func NewClient(c ClientConfig) (*clientv3.Client, error) {
 		DialTimeout:          c.Timeout,
 		DialKeepAliveTime:    5 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
-		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(nameCause)},
+		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(nameCause), recipes.HedgeLogins(c.Endpoints)},
 		Logger:               zap.NewNop(), // errors are returned; the default logger would print them as well
 	})
 	if err != nil {

@@ -120,13 +120,13 @@ func TestEveryThirdRequestHangs(t *testing.T) {
 	var requests atomic.Int32
 	frozen := grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any,
 		cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if requests.Add(1)%3 != 0 {
+		n := requests.Add(1)
+		if n%3 != 0 {
 			return invoke(ctx, method, req, reply, cc, opts...)
 		}
-		if deadline, _ := ctx.Deadline(); requests.Load() == 3 && time.Until(deadline) > firstTimeout {
-			t.Errorf("the first attempt may take %v", time.Until(deadline))
+		if <-ctx.Done(); errors.Is(ctx.Err(), context.DeadlineExceeded) && requests.Load() == n {
+			t.Error("a request waited for its timeout, and no copy was sent")
 		}
-		<-ctx.Done()
 		return ctx.Err()
 	})
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint, endpoint, endpoint}, DialOptions: []grpc.DialOption{frozen}, Logger: zap.NewNop()})

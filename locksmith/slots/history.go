@@ -93,7 +93,7 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 
 // trim deletes the oldest events above keptEvents. After an error, the next call does it.
 func (t *task) trim() {
-	resp, err := t.send(t.ctx, 0, nil, clientv3.OpGet(t.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
+	resp, _, err := t.send(t.ctx, nil, clientv3.OpGet(t.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
 		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(trimmed)))
 	if err != nil {
 		return
@@ -104,6 +104,6 @@ func (t *task) trim() {
 		ops = append(ops, clientv3.OpDelete(string(kv.Key)))
 	}
 	if len(ops) > 0 {
-		_, _ = t.send(t.ctx, 0, nil, ops...)
+		_, _, _ = t.send(t.ctx, nil, ops...)
 	}
 }

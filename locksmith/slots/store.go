@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -17,11 +18,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
 )
 
 const (
 	attemptTimeout = 3 * time.Second // of one request: its member may have died
-	firstTimeout   = time.Second     // of the first attempt, if there are other members to try
 	firstPause     = 50 * time.Millisecond
 	longestPause   = time.Second
 )
@@ -82,8 +83,11 @@ func (t *task) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	if t.purpose != begins {
 		ctx = coordv1.WithReserve(ctx)
 	}
-	for attempt := 0; ; attempt++ {
-		resp, err := t.send(ctx, attempt, t.conditions, ops...)
+	for {
+		resp, repeated, err := t.send(ctx, t.conditions, ops...)
+		if repeated {
+			t.lost = t.wrap(context.DeadlineExceeded)
+		}
 		if err == nil {
 			return resp, nil
 		}
@@ -99,12 +103,12 @@ func (t *task) require(condition clientv3.Cmp) { t.conditions = append(t.conditi
 // read reads everything at one revision, linearizably. It needs at least one read: etcd answers a transaction
 // with only conditions from the state of one member.
 func (t *task) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
-	resp, err := t.send(t.ctx, 0, nil, ops...)
-	for attempt := 1; err != nil; attempt++ {
+	resp, _, err := t.send(t.ctx, nil, ops...)
+	for err != nil {
 		if err := t.backOff(err); err != nil {
 			return nil, 0, err
 		}
-		resp, err = t.send(t.ctx, attempt, nil, ops...)
+		resp, _, err = t.send(t.ctx, nil, ops...)
 	}
 	for i, op := range ops {
 		answers = append(answers, resp.Responses[i].GetResponseRange())
@@ -137,16 +141,16 @@ func first(found *pb.RangeResponse) *mvccpb.KeyValue {
 	return found.Kvs[0]
 }
 
-// send sends one transaction, once. attempt counts the earlier ones. The client asks the members in turn, so an
-// operation of a few requests meets a frozen member more than once, and must not wait long for it.
-func (t *task) send(ctx context.Context, attempt int, conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	timeout := attemptTimeout
-	if attempt == 0 && len(t.client.Endpoints()) > 1 {
-		timeout = firstTimeout
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// send is one attempt of a transaction, which leaves a member that is silent. repeated reports that it has sent copies.
+func (t *task) send(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (_ *clientv3.TxnResponse, repeated bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
+	var copies atomic.Int32
+	resp, err := recipes.Hedge(ctx, t.client, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+		copies.Add(1)
+		return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
+	})
+	return resp, copies.Load() > 1, err
 }
 
 // backOff waits after a transient error of the store. It returns every other error, and this one too when the
