@@ -53,7 +53,7 @@ func (s *Store) applyCompaction(r *pb.CompactionRequest) (*pb.CompactionResponse
 	c.searching, c.from = true, nil
 	c.found, c.kept = append(c.found, c.kept...), nil
 	s.queue(backend.Meta, scheduledCompactKey, revisionKey(r.Revision))
-	s.repayHistory(r.Revision)
+	s.repayCompacted(r.Revision)
 	return &pb.CompactionResponse{Header: s.header()}, nil
 }
 

@@ -18,7 +18,8 @@ import (
 // The reserve lets work end that a limit or a full store would stop. A write takes space from it as a loan:
 //
 //	loan     is for                                   ends
-//	a key    a key that grows beyond a limit          when the key is deleted, or its prefixes are within their limits
+//	a key    a key that grows beyond a limit          when the key is deleted, or a compaction or a new limit finds its
+//	                                                  prefixes within their limits
 //	history  each put while the store is full, or     when NOSPACE is disarmed, or without that alarm when a compaction
 //	         the history of a prefix is at its limit  has removed the last of these puts
 //
@@ -36,9 +37,9 @@ const (
 	maxReservePuts  = 16
 	maxReserveBytes = 1<<20 + 64<<10
 
-	// Consumers of a queue write until they are refused, and without users they have the same share as the operator. So this
-	// part of the history is not for writes with a lease, such as claims. Brakes and records have none.
-	brakesShare = 4
+	// Consumers of a queue write until they are refused, and may have the same user and prefix as the operator. So they leave
+	// this part of the reserve to brakes and records. A third of the rest is enough for the largest write.
+	brakesShare = 8
 )
 
 // loansKey, in bucket meta, holds all loans. The store then needs format 3.
@@ -54,7 +55,10 @@ func compareLoans(a, b *coordpb.Loan) int {
 	if a.User != b.User {
 		return cmp.Compare(a.User, b.User)
 	}
-	return bytes.Compare(a.Prefix, b.Prefix)
+	if !bytes.Equal(a.Prefix, b.Prefix) {
+		return bytes.Compare(a.Prefix, b.Prefix)
+	}
+	return cmp.Compare(bit(b.Closed), bit(a.Closed)) // the closed one first
 }
 
 // has reports whether there is a loan for a key.
@@ -63,7 +67,8 @@ func (l loans) has(key []byte) bool {
 	return found
 }
 
-// with returns the loans with one more. It replaces the loan for the same key, or adds to the history of the same user and prefix.
+// with returns the loans with one more. It replaces the loan for the same key, or adds to the open loan of history of the
+// same user and prefix.
 func (l loans) with(loan *coordpb.Loan) loans {
 	i, found := slices.BinarySearchFunc(l, loan, compareLoans)
 	if !found {
@@ -97,15 +102,15 @@ func (l loans) sum(counts func(*coordpb.Loan) bool) (sum index.Usage) {
 
 func (l loans) total() index.Usage { return l.sum(func(*coordpb.Loan) bool { return true }) }
 
-// fair reports whether the user and the prefix of one of the loans leave enough to the others.
-func (l loans) fair(loan *coordpb.Loan, historyBytes int64) bool {
+// fair reports whether the user and the prefix of one of the loans leave enough of a reserve of this size to the others.
+func (l loans) fair(loan *coordpb.Loan, size index.Usage) bool {
 	all := l.total()
 	user := l.sum(func(other *coordpb.Loan) bool { return other.User == loan.User })
 	prefix := l.sum(func(other *coordpb.Loan) bool { return bytes.Equal(other.Prefix, loan.Prefix) })
 	if len(loan.Key) == 0 {
-		return user.History+prefix.History <= historyBytes-all.History
+		return user.History+prefix.History <= size.History-all.History
 	}
-	return user.Keys+prefix.Keys <= reserveKeys-all.Keys && user.Bytes+prefix.Bytes <= reserveBytes-all.Bytes
+	return user.Keys+prefix.Keys <= size.Keys-all.Keys && user.Bytes+prefix.Bytes <= size.Bytes-all.Bytes
 }
 
 // ReserveUse returns the largest part of the reserve that is taken: of its keys, its bytes, or these bytes of history.
@@ -175,28 +180,30 @@ func (s *Store) borrow(r *coordpb.ReserveRequest, write []proto.Message) error {
 			wanted = append(wanted, &coordpb.Loan{User: r.Request.User, Prefix: prefix, Bytes: size + index.RecordBytes(len(key), 0), Revision: s.txn.Main})
 		}
 	}
-	historyBytes := r.HistoryBytes
-	if slices.ContainsFunc(write, isLeasedPut) {
-		historyBytes -= historyBytes / brakesShare
-	}
-	if len(wanted) > 0 && !s.lend(wanted, historyBytes) {
+	if len(wanted) > 0 && !s.lend(wanted, reserveFor(r)) {
 		return refusal
 	}
 	return nil
 }
 
-func isLeasedPut(op proto.Message) bool {
-	put, ok := op.(*pb.PutRequest)
-	return ok && put.Lease != 0
+// reserveFor returns the size of the reserve that a request may use.
+func reserveFor(r *coordpb.ReserveRequest) index.Usage {
+	size := index.Usage{Keys: reserveKeys, Bytes: reserveBytes, History: r.HistoryBytes}
+	if r.Consumer {
+		size.Keys -= size.Keys / brakesShare
+		size.Bytes -= size.Bytes / brakesShare
+		size.History -= size.History / brakesShare
+	}
+	return size
 }
 
 // lend grants all of the loans, or none.
-func (s *Store) lend(wanted loans, historyBytes int64) bool {
+func (s *Store) lend(wanted loans, size index.Usage) bool {
 	next := s.current.loans.without(s.withinLimits())
 	for _, loan := range wanted {
 		next = next.with(loan)
 	}
-	if slices.ContainsFunc(wanted, func(loan *coordpb.Loan) bool { return !next.fair(loan, historyBytes) }) {
+	if slices.ContainsFunc(wanted, func(loan *coordpb.Loan) bool { return !next.fair(loan, size) }) {
 		return false
 	}
 	s.current.loans = next
@@ -217,6 +224,20 @@ func (s *Store) repayHistory(revision int64) {
 	if !s.current.cluster.isFull() {
 		s.current.loans = s.current.loans.without(func(loan *coordpb.Loan) bool { return len(loan.Key) == 0 && loan.Revision <= revision })
 	}
+}
+
+// repayCompacted ends the loans that a compaction ends. Then it closes each loan of history, unless its user and prefix
+// have a closed one: the revision of a loan that keeps growing would stay ahead of all compactions.
+func (s *Store) repayCompacted(revision int64) {
+	s.repayHistory(revision)
+	next := s.current.loans.without(s.withinLimits())
+	for i, loan := range next {
+		closed := &coordpb.Loan{User: loan.User, Prefix: loan.Prefix, Bytes: loan.Bytes, Revision: loan.Revision, Closed: true}
+		if len(loan.Key) == 0 && !loan.Closed && (i == 0 || compareLoans(next[i-1], closed) != 0) {
+			next[i] = closed
+		}
+	}
+	s.current.loans = next
 }
 
 // withinLimits returns a function that reports whether a loan is for a key whose prefixes are within their limits now.

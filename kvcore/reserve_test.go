@@ -150,6 +150,12 @@ func TestLoansEnd(t *testing.T) {
 	ends(false, fromReserve("u", putOf("a1", 0)))
 	ends(true, &coordpb.LimitRequest{Prefix: []byte("a"), Bytes: new(int64(1000))})
 
+	l.want(nil, &pb.PutRequest{Key: []byte("a2"), Value: make([]byte, 700)})
+	ends(false, fromReserve("u", putOf("a3", 700)))
+	l.want(nil, &pb.DeleteRangeRequest{Key: []byte("a1"), RangeEnd: []byte("a3")})
+	ends(true, &pb.CompactionRequest{Revision: l.Revision()})
+	l.want(nil, &pb.DeleteRangeRequest{Key: []byte("a3")})
+
 	l.want(nil, noSpace(pb.AlarmRequest_ACTIVATE))
 	ends(false, fromReserve("u", putOf("a1", 0)))
 	ends(false, &pb.CompactionRequest{Revision: l.Revision()})
@@ -209,17 +215,38 @@ func TestReserveWorksOffAQueue(t *testing.T) {
 	}
 }
 
-// Without users and limits, all writes have one share. Consumers that use it up leave room for a brake.
+// Consumers that use up the share of their user and prefix leave room for a brake.
 func TestConsumersLeaveRoomForBrakes(t *testing.T) {
+	for name, test := range map[string]struct {
+		full  bool
+		bytes int
+	}{"keys": {false, 0}, "bytes": {false, 10 << 10}, "history": {true, 10 << 10}} {
+		t.Run(name, func(t *testing.T) {
+			l := newLender(t)
+			if test.full {
+				l.want(nil, noSpace(pb.AlarmRequest_ACTIVATE))
+			}
+			for claims := 0; ; claims++ {
+				claim := fromReserve("u", putOf(fmt.Sprint("a", claims), test.bytes)).(*coordpb.ReserveRequest)
+				if claim.Consumer = true; l.apply(claim) != nil {
+					break
+				} else if claims > 10_000 {
+					t.Fatal("the reserve has no end")
+				}
+			}
+			l.want(nil, fromReserve("u", putOf("a-brake", 2*test.bytes)))
+		})
+	}
+}
+
+// A prefix borrows history all the time, and each compaction keeps its latest puts. It borrows several times its share.
+func TestCompactionsRepayALoanThatKeepsGrowing(t *testing.T) {
 	l := &lender{openMemory(t), t}
-	l.want(nil, &pb.LeaseGrantRequest{ID: 7, TTL: 60})
-	l.want(nil, noSpace(pb.AlarmRequest_ACTIVATE))
-	claim := putOf("claim", 1000)
-	claim.GetRequestPut().Lease = 7
-	for claims := 0; l.apply(fromReserve("", claim)) == nil; claims++ {
-		if claims > 10_000 {
-			t.Fatal("the reserve has no end")
+	for i := range 100 {
+		rewrite := fromReserve("u", putOf("a", historyReserve/3/20)).(*coordpb.ReserveRequest)
+		rewrite.HistoryFull = true
+		if l.want(nil, rewrite); i > 5 {
+			l.want(nil, &pb.CompactionRequest{Revision: l.Revision() - 5})
 		}
 	}
-	l.want(nil, fromReserve("", putOf("pause", 1000)))
 }

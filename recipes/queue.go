@@ -216,7 +216,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	who := q.session.holder(q.reason)
 	claims := &itemArbiter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems}
 	p := &petition{placement: &q.placement, arbiter: claims, value: who.String()}
-	if err := p.acquire(coordv1.WithReserve(ctx), onlyIfThere); err != nil { // only consumers can empty a full queue
+	if err := p.acquire(coordv1.WithConsumerReserve(ctx), onlyIfThere); err != nil { // only consumers can empty a full queue
 		return nil, err
 	}
 	var granted Holder

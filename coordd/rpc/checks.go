@@ -147,7 +147,7 @@ func (s *Server) isOutdated(o *operation, err error) bool {
 func (s *Server) command(o *operation) (proto.Message, error) {
 	if o.refusal != nil {
 		r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
-		return &coordpb.ReserveRequest{Request: r, HistoryBytes: s.Quota.ReserveBytes(), HistoryFull: o.historyFull}, err
+		return &coordpb.ReserveRequest{Request: r, HistoryBytes: s.Quota.ReserveBytes(), HistoryFull: o.historyFull, Consumer: isConsumer(o.ctx)}, err
 	}
 	// Members make some requests themselves, without a user. A client's request must not look like one of those:
 	// users may be enabled in the cluster, and this member may not know it yet.

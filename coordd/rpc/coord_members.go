@@ -174,6 +174,9 @@ func (s *Server) state() *coordv1.MemberState {
 	state := &coordv1.MemberState{
 		Status: s.status(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
 	}
+	if heard := s.heard.Load(); heard != nil {
+		state.HeardFormats = *heard
+	}
 	s.AddState(state)
 	var took time.Duration
 	for _, m := range s.methods {

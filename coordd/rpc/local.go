@@ -103,8 +103,8 @@ func asCaller(ctx context.Context) func(context.Context) context.Context {
 		if outside {
 			other = peer.NewContext(other, from)
 		}
-		if wantsReserve(other) {
-			return long.in(metadata.NewIncomingContext(other, metadata.Join(md, metadata.Pairs(coordv1.ReserveHeader, "true"))))
+		if reserve := metadata.ValueFromIncomingContext(other, coordv1.ReserveHeader); len(reserve) > 0 {
+			return long.in(metadata.NewIncomingContext(other, metadata.Join(md, metadata.MD{coordv1.ReserveHeader: reserve})))
 		}
 		return long.in(metadata.NewIncomingContext(other, md))
 	}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,6 +33,10 @@ func wantsReserve(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, coordv1.ReserveHeader)) > 0
 }
 
+func isConsumer(ctx context.Context) bool {
+	return slices.Contains(metadata.ValueFromIncomingContext(ctx, coordv1.ReserveHeader), coordv1.ReserveForConsumer)
+}
+
 func lacksSpace(err error) bool {
 	return errors.Is(err, kvcore.ErrNoSpace) || errors.Is(err, kvcore.ErrLimit)
 }
@@ -49,8 +54,8 @@ func (o *operation) mayUseReserve(err error) bool {
 func (s *Server) commitFromReserve(o *operation, refusal error) (proto.Message, error) {
 	if !s.allKnowReserve() {
 		if _, ok := s.reserveLines.Turn(time.Now(), time.Minute); ok {
-			s.Logger.Warn("a write cannot use the reserve: a member has not answered since this one started, or a member or observer " +
-				"runs an earlier release; start or upgrade it, or free space")
+			s.Logger.Warn("a write cannot use the reserve: a member has answered no running member, or a member or observer " +
+				"runs an earlier release; start, upgrade or remove it, or free space")
 		}
 		return nil, refusal
 	}
@@ -77,31 +82,64 @@ func (s *Server) knowReserve(formats map[uint64]uint32) bool {
 	return formats[anyObserver] >= reserveFormat && !slices.ContainsFunc(s.Store.Members(), isEarlier)
 }
 
-// askFormats returns the newest format that each member has reported, now or before.
+// askFormats returns the last format that each member has reported: now, before, or to another member. A member that
+// nobody has heard of is missing.
 func (s *Server) askFormats(before map[uint64]uint32) (formats map[uint64]uint32, next time.Time, _ error) {
 	now, _, _ := s.askMembers(nil)
-	formats = map[uint64]uint32{anyObserver: kvcore.Format}
+	formats = map[uint64]uint32{}
 	for _, m := range now.GetMembers() {
-		if formats[m.GetId()] = before[m.GetId()]; m.GetAnswered() {
+		if m.GetAnswered() {
 			formats[m.GetId()] = m.GetState().GetFormat()
+		} else if format, known := before[m.GetId()]; known {
+			formats[m.GetId()] = format
+		} else if format, known := lowestHeard(now.GetMembers(), m.GetId()); known {
+			formats[m.GetId()] = format
 		}
 	}
+	s.heard.Store(new(maps.Clone(formats)))
+	formats[anyObserver] = kvcore.Format
 	for _, observer := range now.GetObservers() {
 		formats[anyObserver] = min(formats[anyObserver], observer.GetFormat())
 	}
 	return formats, time.Now().Add(formatsTTL), nil
 }
 
-// LearnFormats asks the members until each has said that it knows the reserve, so that none must answer when the reserve
-// is needed. It returns when ctx ends.
+// lowestHeard returns the lowest format that the members have heard of one of them.
+func lowestHeard(members []*coordv1.MemberView, id uint64) (lowest uint32, known bool) {
+	for _, m := range members {
+		if format, heard := m.GetState().GetHeardFormats()[id]; heard && (!known || format < lowest) {
+			lowest, known = format, true
+		}
+	}
+	return lowest, known
+}
+
+// LearnFormats asks the members for their formats, so that none must answer when the reserve is needed. Once all know the
+// reserve, it asks rarely: a member may go back to an earlier release. It returns when ctx ends.
 func (s *Server) LearnFormats(ctx context.Context) {
-	var formats map[uint64]uint32
-	for changed := s.CaughtUp; Await(ctx, changed) == nil; {
-		changed = s.Store.Changed()
-		for pause := time.Second; !s.knowReserve(formats); pause = min(2*pause, maxFormatsPause) {
-			if formats = s.formats.refresh(s.askFormats); !s.knowReserve(formats) && !retry.Sleep(ctx, pause) {
-				return
-			}
+	if Await(ctx, s.CaughtUp) != nil {
+		return
+	}
+	for pause := time.Second; ctx.Err() == nil; {
+		formats := s.formats.refresh(s.askFormats)
+		if s.knowReserve(formats) {
+			pause = time.Second
+			s.awaitNewMember(ctx, formats)
+		} else {
+			retry.Sleep(ctx, pause)
+			pause = min(2*pause, maxFormatsPause)
+		}
+	}
+}
+
+// awaitNewMember waits until there is a member whose format is unknown, for at most maxFormatsPause.
+func (s *Server) awaitNewMember(ctx context.Context, formats map[uint64]uint32) {
+	ctx, cancel := context.WithTimeout(ctx, maxFormatsPause)
+	defer cancel()
+	for {
+		changed := s.Store.Changed()
+		if !s.knowReserve(formats) || Await(ctx, changed) != nil {
+			return
 		}
 	}
 }

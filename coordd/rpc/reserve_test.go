@@ -164,3 +164,42 @@ func TestReserveWaitsForAllMembers(t *testing.T) {
 		}
 	}
 }
+
+// witness is another member that has heard of formats.
+type witness struct {
+	coordpb.PeerClient
+	heard map[uint64]uint32
+}
+
+func (w witness) State(context.Context, *coordpb.StateRequest, ...grpc.CallOption) (*coordv1.MemberState, error) {
+	return &coordv1.MemberState{Format: kvcore.Format, HeardFormats: w.heard}, nil
+}
+
+// TestReserveAfterARestart has a member that was down when this one started. The third one has heard its format.
+func TestReserveAfterARestart(t *testing.T) {
+	for format, want := range map[uint32]error{kvcore.Format: nil, 2: rpctypes.ErrNoSpace} {
+		var down atomic.Uint64
+		r := newRig(t, func(c *Config) {
+			c.MaxLearners, c.Member = 2, func(id uint64) coordpb.PeerClient {
+				if id == down.Load() {
+					return release{format: new(atomic.Uint32)}
+				}
+				return witness{heard: map[uint64]uint32{down.Load(): format}}
+			}
+		})
+		for _, url := range []string{"http://127.0.0.1:3", "http://127.0.0.1:4"} {
+			added, err := r.client.MemberAddAsLearner(t.Context(), []string{url})
+			if err != nil {
+				t.Fatal(err)
+			}
+			down.CompareAndSwap(0, added.Member.ID)
+		}
+		r.alarm(t, pb.AlarmRequest_ACTIVATE, testMember, pb.AlarmType_NOSPACE)
+		if _, err := r.client.Grant(coordv1.WithReserve(t.Context()), 60); !errors.Is(err, want) {
+			t.Errorf("the member that is down had format %d: got %v, want %v", format, err, want)
+		}
+		if told := r.server.state().GetHeardFormats()[down.Load()]; told != format {
+			t.Errorf("the next member that restarts would hear of format %d, want %d", told, format)
+		}
+	}
+}

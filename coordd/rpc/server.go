@@ -120,7 +120,8 @@ type Server struct {
 	long       sync.Map // of *func(): see onChange
 	grants     grants
 	members    view[*coordv1.ObserveMembersResponse]
-	formats    view[map[uint64]uint32] // by member: see allKnowReserve
+	formats    view[map[uint64]uint32]           // by member: see allKnowReserve
+	heard      atomic.Pointer[map[uint64]uint32] // the latest formats, for readers that cannot wait while members are asked
 
 	reserveLines clientconn.Sparse // of the log
 

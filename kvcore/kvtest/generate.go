@@ -98,7 +98,7 @@ func (g *Generator) reserve() *coordpb.ReserveRequest {
 	req := draw(g, []weighted[proto.Message]{{20, g.txn(1)}, {2, &pb.LeaseGrantRequest{ID: g.lease(), TTL: 9}}, {1, g.put()}})
 	return &coordpb.ReserveRequest{
 		Request:      must(coordpb.OnBehalf(g.userName(), g.Model.Users.Revision, req)),
-		HistoryBytes: g.Int64N(4000), HistoryFull: g.IntN(3) == 0,
+		HistoryBytes: g.Int64N(4000), HistoryFull: g.IntN(3) == 0, Consumer: g.IntN(2) == 0,
 	}
 }
 

@@ -14,7 +14,10 @@ import (
 )
 
 // Borrower identifies a loan of the reserve: by its key, or for history by user and prefix.
-type Borrower struct{ Key, User, Prefix string }
+type Borrower struct {
+	Key, User, Prefix string
+	Closed            bool
+}
 
 // Loan is what a Borrower has of history. The generator has too few keys to use up the reserve for keys.
 type Loan struct{ Bytes, Revision int64 }
@@ -48,8 +51,8 @@ func (m *Model) applyReserve(term uint64, r *coordpb.ReserveRequest) proto.Messa
 	}
 	for b := range wanted {
 		left := r.HistoryBytes
-		if putsWithLease(req.(*pb.TxnRequest), response.(*pb.TxnResponse)) {
-			left -= left / 4
+		if r.Consumer {
+			left -= left / 8
 		}
 		for other, loan := range loans {
 			for _, counts := range []bool{true, other.User == b.User, other.Prefix == b.Prefix} {
@@ -64,21 +67,6 @@ func (m *Model) applyReserve(term uint64, r *coordpb.ReserveRequest) proto.Messa
 		m.Loans = loans
 	}
 	return response
-}
-
-// putsWithLease reports whether the branches that a transaction took have a put that names a lease.
-func putsWithLease(t *pb.TxnRequest, response *pb.TxnResponse) bool {
-	ops := t.Failure
-	if response.Succeeded {
-		ops = t.Success
-	}
-	for i, op := range ops {
-		nested := op.GetRequestTxn()
-		if op.GetRequestPut().GetLease() != 0 || nested != nil && putsWithLease(nested, response.Responses[i].GetResponseTxn()) {
-			return true
-		}
-	}
-	return false
 }
 
 func (m *Model) innermostLimit(key string) (prefix string, limited bool) {
@@ -112,7 +100,8 @@ func (m *Model) repayAfter(req, response proto.Message) {
 	case *coordpb.LimitRequest:
 		m.Loans = m.loansAboveLimits(m)
 	case *pb.CompactionRequest:
-		upTo = r.Revision
+		upTo, m.Loans = r.Revision, m.loansAboveLimits(m)
+		defer m.closeLoans()
 	case *pb.AlarmRequest:
 		if slices.ContainsFunc(response.(*pb.AlarmResponse).Alarms, isNoSpace) {
 			upTo = m.Revision
@@ -120,5 +109,16 @@ func (m *Model) repayAfter(req, response proto.Message) {
 	}
 	if !m.hasAlarm(isNoSpace) {
 		maps.DeleteFunc(m.Loans, func(b Borrower, loan Loan) bool { return b.Key == "" && loan.Revision <= upTo })
+	}
+}
+
+// closeLoans closes the loans of history whose borrowers have no closed one.
+func (m *Model) closeLoans() {
+	for b, loan := range maps.Clone(m.Loans) {
+		closed := Borrower{User: b.User, Prefix: b.Prefix, Closed: true}
+		if _, has := m.Loans[closed]; b.Key == "" && !has {
+			m.Loans[closed] = loan
+			delete(m.Loans, b)
+		}
 	}
 }

@@ -879,7 +879,9 @@ type ReserveRequest struct {
 	// history_bytes is the size of the reserve for history, as the proposer is configured.
 	HistoryBytes int64 `protobuf:"varint,2,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
 	// history_full says that the proposer has found the history of a prefix at its limit.
-	HistoryFull   bool `protobuf:"varint,3,opt,name=history_full,json=historyFull,proto3" json:"history_full,omitempty"`
+	HistoryFull bool `protobuf:"varint,3,opt,name=history_full,json=historyFull,proto3" json:"history_full,omitempty"`
+	// consumer says that the request works off a queue, and so leaves a part of the reserve to others.
+	Consumer      bool `protobuf:"varint,4,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -935,6 +937,13 @@ func (x *ReserveRequest) GetHistoryFull() bool {
 	return false
 }
 
+func (x *ReserveRequest) GetConsumer() bool {
+	if x != nil {
+		return x.Consumer
+	}
+	return false
+}
+
 // Loan is space that a user has taken from the reserve.
 type Loan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -945,7 +954,9 @@ type Loan struct {
 	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Bytes  int64  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// revision is that of the last write, for history.
-	Revision      int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	// closed says that a loan of history grows no further, so that a compaction can pass its revision.
+	Closed        bool `protobuf:"varint,6,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1013,6 +1024,13 @@ func (x *Loan) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Loan) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
 }
 
 // Loans is the record of all loans in the store, by key.
@@ -1528,17 +1546,19 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\rauth_revision\x18\x05 \x01(\x04R\fauthRevisionB\a\n" +
 	"\x05_keysB\b\n" +
 	"\x06_bytes\"\x0f\n" +
-	"\rLimitResponse\"\x88\x01\n" +
+	"\rLimitResponse\"\xa4\x01\n" +
 	"\x0eReserveRequest\x12.\n" +
 	"\arequest\x18\x01 \x01(\v2\x14.coordpb.UserRequestR\arequest\x12#\n" +
 	"\rhistory_bytes\x18\x02 \x01(\x03R\fhistoryBytes\x12!\n" +
-	"\fhistory_full\x18\x03 \x01(\bR\vhistoryFull\"v\n" +
+	"\fhistory_full\x18\x03 \x01(\bR\vhistoryFull\x12\x1a\n" +
+	"\bconsumer\x18\x04 \x01(\bR\bconsumer\"\x8e\x01\n" +
 	"\x04Loan\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x1a\n" +
-	"\brevision\x18\x05 \x01(\x03R\brevision\",\n" +
+	"\brevision\x18\x05 \x01(\x03R\brevision\x12\x16\n" +
+	"\x06closed\x18\x06 \x01(\bR\x06closed\",\n" +
 	"\x05Loans\x12#\n" +
 	"\x05loans\x18\x01 \x03(\v2\r.coordpb.LoanR\x05loans\"r\n" +
 	"\vUserRequest\x12\x12\n" +

@@ -451,6 +451,9 @@ type MemberState struct {
 	Contacts *Contacts `protobuf:"bytes,11,opt,name=contacts,proto3" json:"contacts,omitempty"`
 	// other_clusters has a sentence for each address of --join at which another cluster serves.
 	OtherClusters []string `protobuf:"bytes,12,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
+	// heard_formats has the last format of each member, by its ID, that this member has heard of. So a member that
+	// restarts learns the format of one that is down.
+	HeardFormats  map[uint64]uint32 `protobuf:"bytes,13,rep,name=heard_formats,json=heardFormats,proto3" json:"heard_formats,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,6 +568,13 @@ func (x *MemberState) GetContacts() *Contacts {
 func (x *MemberState) GetOtherClusters() []string {
 	if x != nil {
 		return x.OtherClusters
+	}
+	return nil
+}
+
+func (x *MemberState) GetHeardFormats() map[uint64]uint32 {
+	if x != nil {
+		return x.HeardFormats
 	}
 	return nil
 }
@@ -2060,7 +2070,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xe2\x03\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xf1\x04\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2074,7 +2084,11 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x04plan\x18\n" +
 	" \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\x12.\n" +
 	"\bcontacts\x18\v \x01(\v2\x12.coord.v1.ContactsR\bcontacts\x12%\n" +
-	"\x0eother_clusters\x18\f \x03(\tR\rotherClusters\"e\n" +
+	"\x0eother_clusters\x18\f \x03(\tR\rotherClusters\x12L\n" +
+	"\rheard_formats\x18\r \x03(\v2'.coord.v1.MemberState.HeardFormatsEntryR\fheardFormats\x1a?\n" +
+	"\x11HeardFormatsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"e\n" +
 	"\bContacts\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06checks\x18\x02 \x01(\x04R\x06checks\x12-\n" +
@@ -2216,7 +2230,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -2247,53 +2261,55 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Folder)(nil),                      // 26: coord.v1.Folder
 	(*LimitRequest)(nil),                // 27: coord.v1.LimitRequest
 	(*LimitResponse)(nil),               // 28: coord.v1.LimitResponse
-	(*etcdserverpb.StatusResponse)(nil), // 29: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 30: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 31: coord.v1.Place
+	nil,                                 // 29: coord.v1.MemberState.HeardFormatsEntry
+	(*etcdserverpb.StatusResponse)(nil), // 30: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 31: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 32: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
 	12, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
 	5,  // 3: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	29, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	30, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	30, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	31, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 6: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	17, // 7: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	6,  // 8: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	7,  // 9: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	12, // 10: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	12, // 11: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	17, // 12: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 13: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	18, // 14: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	21, // 15: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 16: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	31, // 17: coord.v1.Listing.places:type_name -> coord.v1.Place
-	26, // 18: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	1,  // 19: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	8,  // 20: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	10, // 21: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	13, // 22: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	15, // 23: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	19, // 24: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	22, // 25: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	24, // 26: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	27, // 27: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 28: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	9,  // 29: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	11, // 30: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	14, // 31: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	16, // 32: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	20, // 33: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	23, // 34: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	25, // 35: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	28, // 36: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	28, // [28:37] is the sub-list for method output_type
-	19, // [19:28] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	29, // 9: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	7,  // 10: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	12, // 11: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	12, // 12: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	17, // 13: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 14: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	18, // 15: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	21, // 16: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 17: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	32, // 18: coord.v1.Listing.places:type_name -> coord.v1.Place
+	26, // 19: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	1,  // 20: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	8,  // 21: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	10, // 22: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	13, // 23: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	15, // 24: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	19, // 25: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	22, // 26: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	24, // 27: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	27, // 28: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 29: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	9,  // 30: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	11, // 31: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	14, // 32: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	16, // 33: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	20, // 34: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	23, // 35: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	25, // 36: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	28, // 37: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	29, // [29:38] is the sub-list for method output_type
+	20, // [20:29] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -2311,7 +2327,7 @@ func file_coordv1_view_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
