@@ -29,6 +29,7 @@ HOST is a hostname, a machine id, or the beginning of one.`,
 		if err != nil {
 			return err
 		}
+		s.warnIfFull(ctx)
 		return s.show(e, func(w io.Writer) { printExplanation(w, s.groupName(), e) })
 	})
 }

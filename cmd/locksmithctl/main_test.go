@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/rogpeppe/go-internal/testscript"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -25,7 +26,7 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
-	for _, name := range []string{"damage", "dryrun", "member"} {
+	for _, name := range []string{"damage", "dryrun", "full", "member"} {
 		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
 	}
 }
@@ -53,6 +54,12 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 		_, err := client.Do(t.Context(), op)
 		ts.Check(err)
 	}
+	// fill raises the alarm of a full store.
+	fill := func(ts *testscript.TestScript, _ bool, _ []string) {
+		alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
+		_, err := pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(t.Context(), alarm)
+		ts.Check(err)
+	}
 	// revision FILE writes the store's revision to a file.
 	revision := func(ts *testscript.TestScript, neg bool, args []string) {
 		if neg || len(args) != 1 {
@@ -74,7 +81,7 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			return nil
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": cmdExits, "put": put, "revision": revision},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": cmdExits, "fill": fill, "put": put, "revision": revision},
 	})
 }
 

@@ -5,14 +5,17 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes"
 )
 
 func newPlanCommand(s *session) *cobra.Command {
@@ -34,10 +37,25 @@ func newPlanCommand(s *session) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		s.warnIfFull(ctx)
 		return s.show(p, func(w io.Writer) { printPlan(w, p, all) })
 	})
 	cmd.Flags().BoolVar(&all, "all", false, "also list machines that need no reboot")
 	return cmd
+}
+
+// alarmsTime limits the request for alarms. It goes through the log, and a plan must not need that.
+const alarmsTime = 2 * time.Second
+
+// warnIfFull says on standard error that a full store stops all reboots. Without an answer, it says nothing.
+func (s *session) warnIfFull(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, alarmsTime)
+	defer cancel()
+	raised, err := recipes.Hedge(ctx, s.store, s.store.AlarmList)
+	isFull := func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_NOSPACE }
+	if err == nil && slices.ContainsFunc(raised.Alarms, isFull) {
+		fmt.Fprintln(s.cmd.ErrOrStderr(), "Warning: the store is full, so no reboot begins. Free space, then run: coordctl alarm disarm")
+	}
 }
 
 func printPlan(w io.Writer, p *plan.Plan, all bool) {

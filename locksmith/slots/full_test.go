@@ -69,6 +69,18 @@ func TestWithoutSpace(t *testing.T) {
 			if err := held["stays"].SetPhase(ctx, Rebooting, "boot-1", "again"); !coordv1.LacksSpace(err) {
 				t.Errorf("a reboot: %v, want a refusal for space", err)
 			}
+			for what, loosen := range map[string]func(*Policy){
+				"more slots":   func(p *Policy) { *p.Max++ },
+				"no breaker":   func(p *Policy) { p.Breaker = new(0) },
+				"a time limit": func(p *Policy) { p.DeadHolder, p.DeadAfterSeconds = ReleaseAfter, 60 },
+			} {
+				if _, _, err := g.ChangePolicy(ctx, func(p *Policy) { loosen(p); p.SoakSeconds = 3600 }); !coordv1.LacksSpace(err) {
+					t.Errorf("a policy with %s: %v, want a refusal for space", what, err)
+				}
+			}
+			if _, _, err := g.ChangePolicy(ctx, func(p *Policy) { p.PerZone, p.SoakSeconds = 9, 1 }); err != nil {
+				t.Errorf("a stricter policy: %v", err)
+			}
 			_, _, swapErr := Semaphores{client}.Swap(ctx, "", 0, `{"max": 5, "holders": ["good", "bad", "stays"]}`)
 			_, _, policyErr := g.Fleet.ChangePolicy(ctx, func(p *Policy) { p.Max = new(0) })
 			err := errors.Join(swapErr, policyErr,

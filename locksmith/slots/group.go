@@ -53,14 +53,18 @@ func (s *Scope) Terms(ctx context.Context) (Terms, error) {
 // [ErrMax] if the result is invalid.
 func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, changed Policy, err error) {
 	t := s.begin(ctx, "set policy")
-	t.purpose = ends // most settings can stop reboots
 	err = t.change(func() ([]clientv3.Op, error) {
 		was, err := t.readTerms()
 		if t.lost == nil { // otherwise an earlier attempt may have written the current policy
 			old = was.Policy
 		}
 		changed = was.Policy
+		t.purpose = begins
+		before := was.Policy.strictness(s.group != "") // change may write through the pointers of the policy
 		change(&changed)
+		if !before.exceeds(changed.strictness(s.group != "")) { // a brake
+			t.purpose = ends
+		}
 		return []clientv3.Op{putJSON(s.policyKey(), changed)}, cmp.Or(err, changed.Check(s.group != ""))
 	})
 	return old, changed, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"time"
 )
 
@@ -73,6 +74,33 @@ func (p *Policy) MaxOr(none int) int { return *cmp.Or(p.Max, &none) }
 
 // BreakerOr returns the limit of the circuit breaker, or none if it is not set.
 func (p *Policy) BreakerOr(none int) int { return *cmp.Or(p.Breaker, &none) }
+
+// strictness has one number for each setting of a policy. A higher one allows fewer reboots.
+type strictness [7]int64
+
+func (p *Policy) strictness(ofGroup bool) strictness {
+	const unlimited = math.MaxInt32 // above every setting
+	slots := p.MaxOr(unlimited)
+	if ofGroup {
+		slots = p.MaxOr(DefaultMax)
+	}
+	limit := func(n int) int64 { return -int64(cmp.Or(n, unlimited)) }
+	keeps := map[DeadHolder]int64{ReleaseAfter: -2, ReleaseIfAbsent: -1}[p.DeadHolder]
+	return strictness{
+		-int64(slots), limit(p.PerZone), limit(p.Zones), limit(p.BreakerOr(DefaultBreaker)),
+		p.SoakSeconds, keeps, cmp.Or(p.DeadAfterSeconds, unlimited),
+	}
+}
+
+// exceeds reports whether s is stricter than other in any setting.
+func (s strictness) exceeds(other strictness) bool {
+	for i := range s {
+		if s[i] > other[i] {
+			return true
+		}
+	}
+	return false
+}
 
 // isDead reports whether the machine of r counts as dead. Slots that an operator took are
 // kept, and those of failed machines, so that somebody examines them. Only a machine with

@@ -121,7 +121,10 @@ func (s semaphore) purposeAfter(g *GroupView) purpose {
 			return begins
 		}
 	}
-	if s.Max != g.Policy.MaxOr(DefaultMax) {
+	switch was := g.Policy.MaxOr(DefaultMax); {
+	case s.Max > was:
+		return begins
+	case s.Max < was:
 		return ends
 	}
 	return releases
