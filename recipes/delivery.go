@@ -104,14 +104,46 @@ func (s *Session) returnInterrupted(ctx context.Context) {
 // giveBack is the removal of a claim. If there is no room to move the item, it stays at its place in the queue, unless
 // it has failed too often.
 func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
-	held, err = d.move(coordv1.WithReserve(ctx))
+	ctx = coordv1.WithConsumerReserve(ctx)
+	delay := clientv3.NoLease
+	if !d.interrupted() && !d.hasFailed() {
+		delay, err = d.queue.delay(ctx)
+	}
+	if err == nil {
+		held, err = d.move(ctx, delay)
+	}
 	if !coordv1.LacksSpace(err) || d.hasFailed() {
 		return held, err
 	}
-	if held, err = d.entry.remove(ctx); err == nil {
+	if held, err = d.leaveInPlace(ctx, delay); err == nil {
 		d.entry.session.claimed.Delete(d)
 	}
 	return held, err
+}
+
+// leaveInPlace ends the claim without moving the item. It withholds the item for the delay, if there is room for that.
+func (d *Delivery) leaveInPlace(ctx context.Context, delay clientv3.LeaseID) (held bool, err error) {
+	e := d.entry
+	if delay == clientv3.NoLease {
+		return e.remove(ctx)
+	}
+	withheld := transaction{when: []clientv3.Cmp{e.guard()}, then: append(e.deletes(), d.queue.withhold(d.Item, e.value, delay))}
+	resp, earlier, err := e.commitRemoval(ctx, withheld)
+	switch {
+	case coordv1.LacksSpace(err):
+		_ = e.session.revoke(ctx, delay) // after an error it expires
+		return e.remove(ctx)
+	case err != nil:
+		return false, err
+	case !resp.Succeeded:
+		return earlier, e.removeRest(ctx)
+	}
+	return true, nil
+}
+
+// withhold returns the put of a claim that keeps all consumers from an item until the lease expires.
+func (q *Queue) withhold(item, value string, delay clientv3.LeaseID) clientv3.Op {
+	return clientv3.OpPut(q.path+claimsDir+item+"/"+newAttemptID(), value, clientv3.WithLease(delay))
 }
 
 // hasFailed reports whether the item goes to the queue for failed items.
@@ -121,11 +153,10 @@ func (d *Delivery) hasFailed() bool {
 
 // move puts the item at the end of its queue, or of the queue for failed items, in the transaction that ends the claim.
 // It returns what entry.remove returns, and can be repeated in the same way.
-func (d *Delivery) move(ctx context.Context) (held bool, err error) {
+func (d *Delivery) move(ctx context.Context, delay clientv3.LeaseID) (held bool, err error) {
 	e, to := d.entry, d.queue
 	attempt, _, _ := strings.Cut(d.Item[strings.IndexByte(d.Item, '-')+1:], claimsMark)
-	claims, delay := d.Claims, clientv3.LeaseID(clientv3.NoLease)
-	name := attempt
+	claims, name := d.Claims, attempt
 	switch {
 	case d.interrupted():
 		name += claimsMark + strconv.FormatInt(claims-1, 10)
@@ -133,9 +164,6 @@ func (d *Delivery) move(ctx context.Context) (held bool, err error) {
 		to = to.failedTo
 	default:
 		name += claimsMark + strconv.FormatInt(claims, 10)
-		if delay, err = to.delay(ctx); err != nil {
-			return false, err
-		}
 	}
 	for {
 		next, err := to.nextItem(ctx, name, string(d.Value))
@@ -145,7 +173,7 @@ func (d *Delivery) move(ctx context.Context) (held bool, err error) {
 		next.when, next.otherwise = append(next.when, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
 		next.then = slices.Concat(e.deletes(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
 		if delay != clientv3.NoLease {
-			next.then = append(next.then, clientv3.OpPut(to.path+claimsDir+next.item+"/"+newAttemptID(), e.value, clientv3.WithLease(delay)))
+			next.then = append(next.then, to.withhold(next.item, e.value, delay))
 		}
 		resp, earlier, err := e.commitRemoval(ctx, next.transaction)
 		if err != nil {

@@ -552,3 +552,26 @@ func TestWaiterReadsTheKeyAhead(t *testing.T) {
 	}
 	e.abandon()
 }
+
+// An upgrade arrives when its caller has long been told the result. It must not keep other readers out.
+func TestLateUpgrade(t *testing.T) {
+	var faults faults
+	f := newFixture(t, faults.option())
+	rw, ctx := f.rw(f.session, "one"), t.Context()
+	reader, other := f.must(rw.RLock(ctx)), f.must(rw.RLock(ctx))
+	deliver := f.holdBack(&faults, puts(writersDir))
+	if _, err := rw.TryUpgrade(ctx, reader); !errors.Is(err, ErrLocked) {
+		t.Fatalf("TryUpgrade beside another reader: %v, want ErrLocked", err)
+	}
+	f.unlock(other)
+	deliver()
+	f.unlock(f.must(rw.TryRLock(ctx)))
+	f.unlock(f.must(rw.TryUpgrade(ctx, reader)))
+
+	fresh := f.rw(f.session, "two")
+	reader = f.must(fresh.RLock(ctx))
+	deliver = f.holdBack(&faults, puts(writersDir))
+	f.must(fresh.Downgrade(ctx, f.must(fresh.TryUpgrade(ctx, reader))))
+	deliver()
+	f.unlock(f.must(fresh.TryRLock(ctx)))
+}

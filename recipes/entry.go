@@ -86,8 +86,9 @@ func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResp
 	if e.twin != "" {
 		whole = append(whole, createdAt(e.twin, e.revision))
 	}
-	resp, err := e.session.transact(ctx, whole, ops, nil)
+	resp, err := e.session.transact(ctx, whole, ops, e.readMark())
 	if err == nil && !resp.Succeeded {
+		e.findBreaker(ctx, keyOf(resp, 0))
 		err = e.lost()
 	}
 	if errors.Is(err, ErrLost) {

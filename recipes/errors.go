@@ -109,7 +109,8 @@ func final(err error) bool {
 	}
 	// Other errors come from the client's connection or from a proxy: the request is too large, for example.
 	switch status.Code(err) {
-	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted, codes.Unimplemented:
+	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted, codes.Unimplemented,
+		codes.FailedPrecondition:
 		return true
 	}
 	return false

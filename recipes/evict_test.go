@@ -5,6 +5,9 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 )
 
 // TestEvict checks that an evicted holder learns of it and that the next waiter gets its turn.
@@ -140,6 +143,33 @@ func TestBreak(t *testing.T) {
 		}
 		if err := Break(ctx, f.client, hold.Key(), hold.entry.revision, by); !errors.Is(err, ErrKeyDeleted) {
 			f.Errorf("second Break: %v, want ErrKeyDeleted", err)
+		}
+	})
+}
+
+// TestBreakThatNoWatchReports checks that a holder learns the reason although it only finds its key gone.
+func TestBreakThatNoWatchReports(t *testing.T) {
+	deaf := grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		if method == pb.Watch_Watch_FullMethodName {
+			<-ctx.Done()
+		}
+		return streamer(ctx, desc, cc, method, opts...)
+	})
+	onEachStore(t, func(f *fixture) {
+		s := openSession(f, dial(f, f.client.Endpoints()[0], deaf), 60)
+		for _, options := range []*MutexOptions{f.options, {BothLayouts: true}} {
+			m := NewMutex(s, newAttemptID(), options)
+			hold := f.lock(m)
+			places, err := m.Places(f.Context())
+			if err != nil {
+				f.Fatal(err)
+			}
+			if err := f.session.Break(f.Context(), places[0], "it hangs"); err != nil {
+				f.Fatal(err)
+			}
+			if err := hold.Verify(f.Context()); !errors.Is(err, ErrKeyDeleted) || hold.Asker() == nil || hold.Asker().Reason != "it hangs" {
+				f.Errorf("with %+v, the hold ends with %v and the asker %v", options, err, hold.Asker())
+			}
 		}
 	})
 }

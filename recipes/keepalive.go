@@ -148,13 +148,16 @@ func (s *Session) exchange(request *pb.LeaseKeepAliveRequest) (_ *pb.LeaseKeepAl
 	return r.stream.Recv()
 }
 
+// explainTime limits a request for the reason of a loss. It is short: the owner hears of the loss only afterwards.
+const explainTime = 500 * time.Millisecond
+
 // checkLease is Valid for a session that has just lost a key. It also asks the store for the lease, and ends the session
 // if that is gone: the end of a lease deletes its keys before the next keepalive tells the session.
 func (s *Session) checkLease() error {
 	if err := s.Valid(); err != nil || s.attached {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, 500*time.Millisecond) // short: the owner hears of the loss only afterwards
+	ctx, cancel := context.WithTimeout(s.ctx, explainTime)
 	defer cancel()
 	resp, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
 	gone := resp.GetTTL() < 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) // 0 is less than a second

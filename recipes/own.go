@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"context"
 	"encoding/json"
 	"time"
 
@@ -126,6 +127,29 @@ func (e *entry) recheck() {
 	}
 	if resp, err := e.read(e.ctx, clientv3.OpGet(e.askable()+askSuffix)); err == nil && keyOf(resp, 0) != nil {
 		e.ask(keyOf(resp, 0))
+	}
+}
+
+// readMark returns the read of the mark that Break leaves, if anybody can ask e for its release.
+func (e *entry) readMark() []clientv3.Op {
+	path, _, attempt, ok := splitKey(e.askable())
+	if !ok || e.session.attached {
+		return nil
+	}
+	return []clientv3.Op{clientv3.OpGet(path + abandonedDir + attempt)}
+}
+
+// findBreaker reads who has broken e and why, if no watch has reported that. Break has deleted its request together with
+// e's keys, so it is in the revision before the mark, until a compaction. mark may be nil.
+func (e *entry) findBreaker(ctx context.Context, mark *mvccpb.KeyValue) {
+	if string(mark.GetValue()) != evicted {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, explainTime)
+	defer cancel()
+	resp, err := newHedgedReads(e.session.client).Get(ctx, e.askable()+askSuffix, clientv3.WithRev(mark.ModRevision-1))
+	if err == nil && len(resp.Kvs) > 0 {
+		e.ask(resp.Kvs[0])
 	}
 }
 

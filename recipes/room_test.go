@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -215,6 +216,38 @@ func TestFullQueueIsEmptied(t *testing.T) {
 		left, err := f.client.Get(t.Context(), queue.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if items == 0 || err != nil || left.Count != 0 {
 			t.Errorf("with a limit of %s, %v of %d items are left: %v", what, left, items, err)
+		}
+	}
+}
+
+// An item that has no room to move still waits for its delay. If there is no room for that either, no lease remains.
+func TestItemThatCannotMove(t *testing.T) {
+	for refusedDir, want := range map[string]error{itemsDir: ErrLocked, claimsDir: nil} {
+		var faults faults
+		f := newFixture(t, faults.option())
+		queue := NewQueue(f.session, "mails", &QueueOptions{Prefix: f.options.Prefix, RetryDelay: time.Hour})
+		if _, err := queue.Put(t.Context(), []byte("mail")); err != nil {
+			t.Fatal(err)
+		}
+		claimed, delay := f.claim(queue), clientv3.NoLease
+		faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+			refuses := false
+			for _, op := range req.Success {
+				refuses = refuses || strings.HasPrefix(string(op.GetRequestPut().GetKey()), queue.path+refusedDir)
+				delay = cmp.Or(delay, clientv3.LeaseID(op.GetRequestPut().GetLease()))
+			}
+			if refuses {
+				return rpctypes.ErrGRPCNoSpace
+			}
+			return send(ctx)
+		})
+		f.unlock(claimed.Hold)
+		faults.set(nil)
+		if _, err := queue.TryClaim(t.Context()); !errors.Is(err, want) {
+			t.Errorf("without room in %s, the next claim: %v, want %v", refusedDir, err, want)
+		}
+		if lease, err := f.client.TimeToLive(t.Context(), delay); err != nil || (lease.TTL > 0) != (want != nil) {
+			t.Errorf("without room in %s, the lease of the delay: %v, %v", refusedDir, lease, err)
 		}
 	}
 }

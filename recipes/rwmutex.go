@@ -119,7 +119,8 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	w.unanswered = r.unanswered
 	ctx, stop := join(ctx, r.ctx)
 	defer stop()
-	err := r.session.retry(ctx, func(ctx context.Context) error { return r.upgrade(ctx, w) })
+	u := upgrade{reader: r, writer: w, modified: r.revision}
+	err := r.session.retry(ctx, u.try)
 	switch {
 	case errors.Is(err, ErrLocked):
 		w.cancel(err)
@@ -135,38 +136,84 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	return changed(r, w, err, fence.Exclusive, w.revision)
 }
 
-// upgrade puts w's key beside that of e if e is alone in the queue.
-func (e *entry) upgrade(ctx context.Context, w *entry) error {
-	queue := e.path + queueDir
-	if e.asker.Load() != nil { // its request to release is in the queue too, and is known already
-		if _, err := e.session.client.Delete(ctx, e.key+askSuffix); err != nil {
+// upgrade is one call of TryUpgrade. A try without an answer can be applied at any later time, and would then block other
+// readers. So each try compares the mod revision of the reader's key, and the call changes it before it returns.
+type upgrade struct {
+	reader, writer *entry
+	modified       int64 // of the reader's key
+	inDoubt        bool  // a try got no answer
+}
+
+// try puts the writer's key beside the reader's if that is alone in the queue.
+func (u *upgrade) try(ctx context.Context) error {
+	r, w := u.reader, u.writer
+	if r.asker.Load() != nil { // its request to release is in the queue too, and is known already
+		if _, err := r.session.client.Delete(ctx, r.key+askSuffix); err != nil {
 			return err
 		}
 	}
-	resp, err := e.session.client.Txn(ctx).
-		If(e.guard(), e.session.epoch.unchanged(), createdAt(queue, e.revision).WithPrefix()).
-		Then(e.session.putDelayed(w.key, w.value)...).
-		Else(clientv3.OpGet(e.key), clientv3.OpGet(EpochKey), clientv3.OpGet(w.key)).Commit()
-	if err != nil {
+	for {
+		compared := u.modified
+		resp, err := u.commit(ctx, append(r.session.putDelayed(w.key, w.value), u.touch()),
+			modifiedAt(r.key, compared), createdAt(r.path+queueDir, r.revision).WithPrefix())
+		switch {
+		case err != nil:
+			u.inDoubt = u.inDoubt || !refused(err)
+			return err
+		case resp.Succeeded:
+			w.revision = resp.Header.Revision
+			return nil
+		case w.revision != 0:
+			return nil
+		case u.modified == compared:
+			return u.giveUp(ctx)
+		}
+	}
+}
+
+// touch changes the mod revision of the reader's key.
+func (u *upgrade) touch() clientv3.Op { return u.reader.session.put(u.reader.key, u.reader.value) }
+
+// giveUp stops the tries that are in doubt and returns ErrLocked, or nil if one of them has been applied meanwhile.
+func (u *upgrade) giveUp(ctx context.Context) error {
+	if !u.inDoubt {
+		return ErrLocked
+	}
+	w := u.writer
+	_, err := u.commit(coordv1.WithReserve(ctx), []clientv3.Op{u.touch()}, absent(w.key))
+	switch {
+	case err != nil && !coordv1.LacksSpace(err): // a full store refuses the late try too
 		return err
+	case w.revision != 0:
+		return nil
+	}
+	return ErrLocked
+}
+
+// commit applies ops if the reader holds and the conditions are true. Otherwise it notes the revisions of both keys.
+func (u *upgrade) commit(ctx context.Context, ops []clientv3.Op, when ...clientv3.Cmp) (*clientv3.TxnResponse, error) {
+	r, w := u.reader, u.writer
+	resp, err := r.session.client.Txn(ctx).
+		If(append(when, r.guard(), r.session.epoch.unchanged())...).
+		Then(ops...).
+		Else(clientv3.OpGet(r.key), clientv3.OpGet(EpochKey), clientv3.OpGet(w.key)).Commit()
+	if err != nil {
+		return nil, err
 	}
 	w.answer.Store(resp.Header)
 	if resp.Succeeded {
-		w.revision = resp.Header.Revision
-		return nil
+		return resp, nil
 	}
-	if err := e.session.sameEpoch(keyOf(resp, 1)); err != nil {
-		return err
+	if err := r.session.sameEpoch(keyOf(resp, 1)); err != nil {
+		return nil, err
 	}
-	own, upgraded := keyOf(resp, 0), keyOf(resp, 2)
-	switch {
-	case own == nil || own.CreateRevision != e.revision:
-		return e.lost()
-	case upgraded == nil:
-		return ErrLocked
+	own := keyOf(resp, 0)
+	if own.GetCreateRevision() != r.revision {
+		return nil, r.lost()
 	}
-	w.revision = upgraded.CreateRevision // put by an earlier try whose answer was lost, when e was alone
-	return nil
+	// A writer's key was put by an earlier try whose answer was lost, when the reader was alone.
+	u.modified, w.revision = own.ModRevision, keyOf(resp, 2).GetCreateRevision()
+	return resp, nil
 }
 
 // changed completes a change of mode: to now holds what from held. After an error it removes both keys.

@@ -135,12 +135,15 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 	}
 	// Replace only the limit that was read, so that a late try cannot overwrite another limit.
 	return s.do(ctx, "limit of", func(ctx context.Context) error {
-		for key := s.path + limitKey; ; {
+		for key, tried := s.path+limitKey, false; ; tried = true {
 			old, err := s.session.get(ctx, key)
 			if err != nil {
 				return err
 			}
-			if was, err := parseLimit(old); err == nil && limit < was { // a brake
+			switch was, err := parseLimit(old); {
+			case err == nil && limit == was && tried: // by a copy of the request whose answer did not come
+				return nil
+			case err == nil && limit < was: // a brake
 				ctx = coordv1.WithReserve(ctx)
 			}
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))

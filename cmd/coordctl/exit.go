@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -56,6 +57,12 @@ func usageError(cmd *cobra.Command, err error) error {
 // errReported is returned by a command that has already written the failure to stderr.
 var errReported = errors.New("already reported")
 
+// statusError is an error of gRPC. Its text begins with "rpc error" and a code, which tell a user nothing.
+type statusError interface {
+	error
+	GRPCStatus() *status.Status
+}
+
 // report writes err, with advice if there is any, and returns the exit code for it.
 func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 	if err == nil {
@@ -63,8 +70,10 @@ func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 	}
 	if !errors.Is(err, errReported) {
 		text, advice := err.Error(), advise(err)
-		if answer, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // not errors.As: wrapping errors say more
+		if answer, ok := err.(statusError); ok {
 			text = answer.GRPCStatus().Message()
+		} else if answer, ok := errors.AsType[statusError](err); ok { // keep what the wrapping errors say
+			text = strings.Replace(text, answer.Error(), answer.GRPCStatus().Message(), 1)
 		}
 		fmt.Fprintln(stderr, "Error:", text)
 		for _, hint := range []string{advice, reach.Advise(err), environment.Origins(flags, text+" "+advice)} {

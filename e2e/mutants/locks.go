@@ -34,7 +34,7 @@ var locks = []mutant{
 		edit{"recipes/etcdqueue.go", `if l.waitsFor(`, `if false && l.waitsFor(`}),
 	mutate("locks/D3-two-snapshots", "a candidate wins although its own key may be gone",
 		test{unitTest, "./recipes", "TestElectionHasNoPhantomLeaderWithoutWatch"},
-		edit{"recipes/entry.go", `transact(ctx, whole, ops, nil)`, `transact(ctx, nil, ops, nil)`}),
+		edit{"recipes/entry.go", `transact(ctx, whole, ops, `, `transact(ctx, nil, ops, `}),
 	mutate("locks/D4-not-told", "a holder does not learn that its key was deleted",
 		test{unitTest, "./recipes", "TestD4WriterWhoseKeyIsDeletedHasLost"},
 		edit{"recipes/own.go", `e.watchKey(e.key, known)`, ``}),

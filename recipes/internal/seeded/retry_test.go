@@ -1,9 +1,12 @@
 package seeded
 
 import (
+	"context"
 	"strconv"
 	"testing"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes"
 )
@@ -50,4 +53,56 @@ func TestWaiterLeavesAFrozenMember(t *testing.T) {
 	if complaint != "" {
 		t.Error(complaint)
 	}
+}
+
+// TestShortProgramsLeaveASilentMember does what commands do: each has a new session with a long TTL, and little time for
+// each step. No step may wait for the timeout of a request.
+func TestShortProgramsLeaveASilentMember(t *testing.T) {
+	for _, ill := range []health{frozen, stalled} {
+		complaint := inHealthyWorld(t, etcd, func(wk *worker, _ *hold) {
+			wk.members[1].become(ill, healthyLag)
+			for i := range 20 {
+				wk.outside(func() {
+					if err := runShortProgram(wk.ctx, wk.client, strconv.Itoa(i)); err != nil {
+						t.Errorf("beside a member that is %s: %v", ill, err)
+					}
+				})
+				wk.step()
+			}
+		})
+		if complaint != "" {
+			t.Error(complaint)
+		}
+	}
+}
+
+func runShortProgram(ctx context.Context, client *clientv3.Client, name string) error {
+	var s *recipes.Session
+	var locks []recipes.Listing
+	const prefix = "/short"
+	for _, step := range []func(context.Context) error{
+		func(ctx context.Context) (err error) {
+			s, err = recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: 60})
+			return err
+		},
+		func(ctx context.Context) error {
+			_, err := recipes.NewMutex(s, name, &recipes.MutexOptions{Prefix: prefix}).TryLock(ctx)
+			return err
+		},
+		func(ctx context.Context) error { return recipes.NewBarrier(s, name, nil).Hold(ctx) },
+		func(ctx context.Context) (err error) {
+			locks, err = recipes.List(ctx, client, prefix)
+			return err
+		},
+		func(ctx context.Context) error { return s.Break(ctx, locks[0].Places[0], "enough") },
+		func(context.Context) error { return s.Close() },
+	} {
+		ctx, cancel := context.WithTimeout(ctx, 4500*time.Millisecond) // on the virtual clock; a request's timeout is 5 s
+		err := step(ctx)
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
