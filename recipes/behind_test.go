@@ -216,3 +216,22 @@ func TestUnlockReportsAnEarlierLoss(t *testing.T) {
 		t.Errorf("Unlock: %v, want the loss", err)
 	}
 }
+
+// The first creation is never answered. The second one does not wait for its timeout.
+func TestCreationLeavesASilentMember(t *testing.T) {
+	t.Parallel()
+	var faults faults
+	f := newFixture(t)
+	client, _ := f.withThreeEndpoints(faults.option())
+	m := f.mutex(openSession(t, client, 60), "one")
+	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+		if isEnqueue(req) {
+			faults.set(nil)
+			<-ctx.Done()
+		}
+		return send(ctx)
+	})
+	if hold := f.must(m.TryLock(t.Context())); hold.entry.cutShort.Load() == 0 {
+		t.Error("the creation has waited for its timeout")
+	}
+}

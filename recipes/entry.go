@@ -120,14 +120,14 @@ type reply struct {
 type committer func(context.Context, transaction) (reply, error)
 
 // commit gives up early if the member is silent and the budget allows it, so that the next try goes to another member.
-// Each such try doubles the time for the next one. A creation is not hedged: the entry must know how many are unanswered.
+// The time doubles after two such tries. A creation is not hedged: the entry must know how many are unanswered.
 func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
 	s := e.session
 	if s.hasSeveralEndpoints() {
 		var giveUp context.CancelFunc
 		ctx, giveUp = context.WithCancel(ctx)
 		defer giveUp()
-		defer time.AfterFunc(s.hedgeDelay()<<e.cutShort.Load(), func() {
+		defer time.AfterFunc(s.hedgeDelay()<<(e.cutShort.Load()/2), func() {
 			if s.budget.spend() {
 				e.cutShort.Add(1)
 				giveUp()

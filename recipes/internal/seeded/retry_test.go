@@ -2,6 +2,7 @@ package seeded
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -56,7 +57,7 @@ func TestWaiterLeavesAFrozenMember(t *testing.T) {
 }
 
 // TestShortProgramsLeaveASilentMember does what commands do: each has a new session with a long TTL, and little time for
-// each step. No step may wait for the timeout of a request.
+// each step. No hedged step may wait for the timeout of a request.
 func TestShortProgramsLeaveASilentMember(t *testing.T) {
 	for _, ill := range []health{frozen, stalled} {
 		complaint := inHealthyWorld(t, etcd, func(wk *worker, _ *hold) {
@@ -85,13 +86,15 @@ func runShortProgram(ctx context.Context, client *clientv3.Client, name string) 
 			s, err = recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: 60})
 			return err
 		},
-		func(ctx context.Context) error {
+		func(context.Context) error { // a creation has one try at a time, and any number of them can reach the same member
 			_, err := recipes.NewMutex(s, name, &recipes.MutexOptions{Prefix: prefix}).TryLock(ctx)
 			return err
 		},
 		func(ctx context.Context) error { return recipes.NewBarrier(s, name, nil).Hold(ctx) },
 		func(ctx context.Context) (err error) {
-			locks, err = recipes.List(ctx, client, prefix)
+			if locks, err = recipes.List(ctx, client, prefix); err == nil && (len(locks) != 1 || len(locks[0].Places) != 1) {
+				return fmt.Errorf("while %s is held, the locks are %+v", name, locks)
+			}
 			return err
 		},
 		func(ctx context.Context) error { return s.Break(ctx, locks[0].Places[0], "enough") },
