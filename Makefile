@@ -63,8 +63,8 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo
 
-# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, attacks, etcd's v2 API, and Kubernetes.
-LONG := $(addprefix ./e2e/,conformance machines disks faults illness hostile keysv2 kubernetes)
+# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, maintenance, attacks, etcd's v2 API, and Kubernetes.
+LONG := $(addprefix ./e2e/,conformance machines disks faults illness maintenance hostile keysv2 kubernetes)
 
 # Many tests wait for elections and leases, so one more package runs than there are processors. make lint runs go vet.
 test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)

@@ -42,7 +42,7 @@ func (r *Replica) AwaitsVote() string {
 func (r *Replica) noteStart() {
 	applied, _ := r.Store.Applied()
 	r.startedEmpty = applied == 0
-	if r.mayVote() && !slices.Contains(r.Store.ConfState().GetVoters(), r.MemberID) {
+	if r.Joins() && !slices.Contains(r.Store.ConfState().GetVoters(), r.MemberID) {
 		r.awaits.Store(new("this machine has not checked yet whether the cluster needs its vote"))
 	}
 }
@@ -57,8 +57,9 @@ func (r *Replica) awaitSpare(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
+	mayVote := r.mayVote() || r.Listed().InShared // keepInTouch may not have resolved the list yet
 	retry.Until(ctx, spareInterval, func() bool {
-		if !r.mayHaveLostVote() || !r.atRisk() {
+		if !mayVote || !r.mayHaveLostVote() || !r.atRisk() {
 			r.awaits.Store(nil)
 			return true
 		}

@@ -64,7 +64,9 @@ func (s *Server) askMembers(latest *coordv1.ObserveMembersResponse) (now *coordv
 		asking.Go(func() { s.askMember(ctx, view) })
 	}
 	asking.Wait()
+	others := slices.Clone(s.state().GetOtherClusters()) // this machine may be an observer
 	for _, m := range now.Members {
+		others = append(others, m.GetState().GetOtherClusters()...)
 		for _, o := range m.GetState().GetObservers() {
 			if roster.Barred(now.Policy, o.GetId(), o.GetName()) {
 				o = proto.CloneOf(o)
@@ -73,6 +75,7 @@ func (s *Server) askMembers(latest *coordv1.ObserveMembersResponse) (now *coordv
 			now.Observers = append(now.Observers, o)
 		}
 	}
+	now.OtherClusters = slices.Compact(slices.Sorted(slices.Values(others)))
 	slices.SortFunc(now.Observers, func(a, b *coordv1.Observer) int {
 		return cmp.Or(strings.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetId(), b.GetId()))
 	})

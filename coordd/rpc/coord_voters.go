@@ -84,14 +84,12 @@ func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coor
 		return nil, err
 	}
 	now := s.Members()
-	response := &coordv1.PlanResponse{Policy: s.Store.VoterPolicy(), AtRisk: roster.AtRisk(now), OtherClusters: s.state().GetOtherClusters()}
+	response := &coordv1.PlanResponse{Policy: s.Store.VoterPolicy(), AtRisk: roster.AtRisk(now), OtherClusters: now.GetOtherClusters()}
 	for _, m := range now.GetMembers() {
 		if plan := m.GetState().GetPlan(); plan != nil {
 			response.Plan = plan
 		}
-		response.OtherClusters = append(response.OtherClusters, m.GetState().GetOtherClusters()...)
 	}
-	response.OtherClusters = slices.Compact(slices.Sorted(slices.Values(response.OtherClusters)))
 	response.Candidates = roster.Candidates(now, response.Policy)
 	if roster.MajorityLost(now) {
 		response.Plan, response.Recovery = roster.Recovery(now, s.Store.Members(), s.Survey(ctx))

@@ -110,6 +110,22 @@ func TestMemberInTrouble(t *testing.T) {
 	live.awaitCurrent()
 }
 
+// TestOtherCluster checks that the page of a machine warns if its --join names two clusters.
+func TestOtherCluster(t *testing.T) {
+	c, other := startSpec(t, cluster.Spec{Size: 1, NoUsers: true}), startSpec(t, cluster.Spec{Size: 1, NoUsers: true})
+	m, err := c.Joiner()
+	must(t, err)
+	t.Cleanup(m.Kill)
+	must(t, m.Start())
+	must(t, m.AwaitReady(within(t, patience)))
+	m.Stop()
+	must(t, m.Start(m.JoinFlags(append(c.Members, other.Members...))...))
+	must(t, m.AwaitReady(within(t, patience)))
+	p := openTab(t, m.ClientURL, "#/cluster/")
+	p.sees("There is another cluster.")
+	p.sees(other.Members[0].PeerURL)
+}
+
 func (p *page) awaitCurrent() {
 	p.Helper()
 	p.await(`document.getElementById("status").innerText === "Connected" && !document.querySelector("[data-old], #age *")`)

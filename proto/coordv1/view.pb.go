@@ -133,7 +133,9 @@ type ObserveMembersResponse struct {
 	// observers has all observers that the members know, by name.
 	Observers []*Observer `protobuf:"bytes,3,rep,name=observers,proto3" json:"observers,omitempty"`
 	// policy is absent if the cluster has none.
-	Policy        *VoterPolicy `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
+	Policy *VoterPolicy `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
+	// other_clusters is as in MemberState, from the asked machine and all members that answer.
+	OtherClusters []string `protobuf:"bytes,5,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -192,6 +194,13 @@ func (x *ObserveMembersResponse) GetObservers() []*Observer {
 func (x *ObserveMembersResponse) GetPolicy() *VoterPolicy {
 	if x != nil {
 		return x.Policy
+	}
+	return nil
+}
+
+func (x *ObserveMembersResponse) GetOtherClusters() []string {
+	if x != nil {
+		return x.OtherClusters
 	}
 	return nil
 }
@@ -1134,7 +1143,7 @@ type PlanResponse struct {
 	Candidates []*Observer `protobuf:"bytes,3,rep,name=candidates,proto3" json:"candidates,omitempty"`
 	// at_risk says why the cluster cannot lose another machine, although it has a policy and enough machines for that.
 	AtRisk string `protobuf:"bytes,4,opt,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"`
-	// other_clusters is as in MemberState, from all members that answer.
+	// other_clusters is as in ObserveMembersResponse.
 	OtherClusters []string `protobuf:"bytes,5,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
 	// recovery is empty unless the asked machine finds no majority. Then it has lines for people: who is missing, who has
 	// the newest data, and what to do.
@@ -2041,12 +2050,13 @@ var File_coordv1_view_proto protoreflect.FileDescriptor
 const file_coordv1_view_proto_rawDesc = "" +
 	"\n" +
 	"\x12coordv1/view.proto\x12\bcoord.v1\x1a\x13coordv1/coord.proto\x1a\x1fetcd/api/etcdserverpb/rpc.proto\"\x17\n" +
-	"\x15ObserveMembersRequest\"\xc4\x01\n" +
+	"\x15ObserveMembersRequest\"\xeb\x01\n" +
 	"\x16ObserveMembersResponse\x12.\n" +
 	"\amembers\x18\x01 \x03(\v2\x14.coord.v1.MemberViewR\amembers\x12\x19\n" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
-	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"\x88\x02\n" +
+	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\x88\x02\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +

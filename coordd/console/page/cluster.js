@@ -19,7 +19,7 @@ export function show(main) {
   function receive(answer) {
     const now = {
       at: Date.now(), members: (answer.members ?? []).map(member).sort((a, b) => a.name < b.name ? -1 : 1), asked: answer.asked_id, observers: answer.observers ?? [],
-      policy: answer.policy,
+      policy: answer.policy, others: answer.other_clusters ?? [],
     };
     if (last) measure(last, now, loads);
     last = now;
@@ -44,7 +44,7 @@ function member({id, name, client_urls: urls = [], is_learner: learner = false, 
     id, name: name || "(not started)", url: urls[0], learner, answered, error, known: Boolean(state?.status),
     leader: status.leader ?? "0", term: Number(status.raftTerm ?? 0), index: Number(status.raftIndex ?? 0), applied: Number(status.raftAppliedIndex ?? 0),
     size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: status.version,
-    revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [], others: state?.other_clusters ?? [],
+    revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
   };
 }
@@ -91,7 +91,7 @@ function view(cluster, loads) {
     summary(members),
     policy && upkeep(policy, leaderOf(members)?.plan),
     alarms(members),
-    [...new Set(members.flatMap(({others}) => others))].map((why) => el("p", {class: "summary bad"}, el("strong", {}, "There is another cluster. "), why)),
+    cluster.others.map((why) => el("p", {class: "summary bad"}, el("strong", {}, "There is another cluster. "), why)),
     members.flatMap(({name, unprotected}) => unprotected.map((why) => el("p", {class: "summary warn"}, el("strong", {}, `${name} is not protected. `), why))),
     el("div", {class: "charts"},
       chart("Requests per second", digits(newest("requests")), `at most ${digits(most("requests"))} in the last minutes`, points("requests")),
