@@ -14,6 +14,8 @@
 // Some seeds run a fleet: a cluster that chooses its voters with the real package seats, while machines are lost
 // permanently. It must never lose a quorum that an operator would have kept: see operator.
 //
+// [RunJoin] simulates machines with --join that move, are copied and are restored.
+//
 // A [Run] has two phases. In the first one, clients work while machines crash, lose power, hang or
 // lose their connections, and while disks fail or slow down. In the second one, all faults have
 // ended, and the cluster must recover within a time limit. Everything follows from [Options]: the

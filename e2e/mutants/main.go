@@ -44,4 +44,4 @@ func main() {
 }
 
 // all returns all mutants.
-func all() []mutant { return slices.Concat(locks, reboots, stores, rafts) }
+func all() []mutant { return slices.Concat(locks, reboots, stores, rafts, joins) }
