@@ -1,13 +1,17 @@
 package e2e
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/proto/coordv1"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -109,4 +113,47 @@ func TestHistoryAcrossReleases(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestFleetUpgrade upgrades the voters and observers of a cluster with --join from the last release, one after the other, while
+// clients write, read and watch. That costs no vote. Then a vote goes to another machine, and all go back to the release.
+func TestFleetUpgrade(t *testing.T) {
+	t.Parallel()
+	c := startSpec(t, cluster.Spec{Program: released, Size: 5, Join: 3})
+	l := startLoad(t, c, c.Endpoints()...).watch(t)
+	roll := func(path string, voters []uint64) {
+		for _, m := range c.Members {
+			l.rush(t)
+			restartWith(t, m, path)
+		}
+		if after := awaitThreeVoters(t, l.client, 0); !slices.Equal(after, voters) {
+			t.Errorf("the voters were %x, and are %x after the restarts with %s", voters, after, path)
+		}
+	}
+	voters := awaitThreeVoters(t, l.client, 0)
+	roll(coordd, voters)
+
+	await(t, "a voter cannot be removed", func() bool { // the others must have been connected for a while
+		_, err := l.client.MemberRemove(within(t, patience), voters[0])
+		return err == nil || errors.Is(err, rpctypes.ErrMemberNotFound)
+	})
+	roll(released, awaitThreeVoters(t, l.client, voters[0]))
+	l.check(t)
+}
+
+// awaitThreeVoters waits until a cluster has three members that vote and have run, none of them gone, and returns their sorted IDs.
+func awaitThreeVoters(t *testing.T, client *clientv3.Client, gone uint64) (ids []uint64) {
+	t.Helper()
+	awaitEvery(t, 200*time.Millisecond, "the cluster does not have three voters", func() bool {
+		members := repeated(t, func(ctx context.Context) (*clientv3.MemberListResponse, error) { return client.MemberList(ctx) }).Members
+		ids = nil
+		for _, m := range members {
+			if !m.IsLearner && len(m.ClientURLs) > 0 && m.ID != gone {
+				ids = append(ids, m.ID)
+			}
+		}
+		return len(members) == 3 && len(ids) == 3
+	})
+	slices.Sort(ids)
+	return ids
 }
