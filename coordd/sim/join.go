@@ -78,17 +78,21 @@ func (w *joinWorld) String() string {
 }
 
 func (w *joinWorld) play() {
+	w.form()
+	for range incidentsInRun {
+		w.cloneVoter()
+		w.happen(oneOf(w.random, incidents...))
+		w.awaitWhole()
+	}
+}
+
+// form starts all machines without data.
+func (w *joinWorld) form() {
 	w.publishNames()
 	w.boot(w.hosts...)
 	w.expect(wholeTime, "no cluster forms", func() bool { return w.leader() != nil })
 	w.setPolicy()
 	w.awaitWhole()
-	for range incidentsInRun {
-		w.cloneVoter()
-		i := oneOf(w.random, incidents...)
-		w.happen(i)
-		w.awaitWhole()
-	}
 }
 
 // setPolicy makes the cluster replace a silent voter soon.
@@ -141,7 +145,7 @@ func (w *joinWorld) isWhole() bool {
 	voting := 0
 	for _, h := range where(w.hosts, func(h *host) bool { return h.on }) {
 		d := h.daemon
-		if d == nil || !d.hasLeader() || d.lineage() != w.main || !d.knowsMembersOf(leader) {
+		if d == nil || !d.HasLeader() || d.lineage() != w.main || !d.knowsMembersOf(leader) {
 			return false
 		}
 		if d.votes() && d.presence.IsRecordedHere() && d.ready {

@@ -70,7 +70,7 @@ func (d *daemon) String() string {
 	if d.node != nil {
 		role = fmt.Sprintf("member (%s)", d.keeper.Plan().GetReason())
 	}
-	text := fmt.Sprintf("%s %x of %x, has a leader: %t, knows", role, d.data.MemberID, d.lineage(), d.hasLeader())
+	text := fmt.Sprintf("%s %x of %x, has a leader: %t, knows", role, d.data.MemberID, d.lineage(), d.HasLeader())
 	for _, m := range d.data.Store.Members() {
 		text += fmt.Sprintf(" %x=%v", m.Id, m.PeerUrls)
 		if m.IsLearner {
@@ -158,7 +158,7 @@ func (d *daemon) run() {
 	d.presence = replica.NewPresence(d.data, d, d.fail)
 	d.server = &peer.Server{
 		Self:    d.data.Self(),
-		Removed: func(id uint64) bool { return d.data.ConfirmsRemoval(id, d.hasLeader()) },
+		Removed: func(id uint64) bool { return d.data.ConfirmsRemoval(id, d.HasLeader()) },
 		Meet: func(_ uint64, theirs member.Logs) error {
 			if d.logs().Differ(theirs) != 0 {
 				return errors.New("other logs")
@@ -208,13 +208,11 @@ func (d *daemon) AskIfRemoved(_ context.Context, urls []string) {
 }
 
 // HasLeader is that of [replica.Links].
-func (d *daemon) HasLeader() bool { return d.hasLeader() }
-
-func (d *daemon) hasLeader() bool {
+func (d *daemon) HasLeader() bool {
 	if d.node != nil {
 		return d.node.Status().Leader != 0
 	}
-	return d.reaches(d.source) && d.source.hasLeader()
+	return d.reaches(d.source) && d.source.HasLeader()
 }
 
 func (d *daemon) votes() bool {

@@ -14,7 +14,7 @@ import (
 
 // follow updates the copy of an observer once. It takes deltas, and no entries: Run tests those.
 func (d *daemon) follow() {
-	if !d.hasLeader() {
+	if !d.HasLeader() {
 		d.source = d.findSource()
 	}
 	if d.source == nil {
@@ -42,7 +42,7 @@ func (d *daemon) findSource() *daemon {
 		if other == nil || other.server == nil || other == d {
 			continue
 		}
-		if err := other.check(d, 0); err != nil || !other.hasLeader() {
+		if err := other.check(d, 0); err != nil || !other.HasLeader() {
 			d.refused(err)
 			continue
 		}
