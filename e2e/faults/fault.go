@@ -34,7 +34,7 @@ func faultsFor(o Options) []Fault {
 		faults = slices.Concat(faults, peerFaults(), splits(o.Members), groupFaults())
 	}
 	if o.Fleet {
-		faults = append(faults, fleetFaults()...)
+		faults = append(faults, fleetFaults(o)...)
 	} else if o.Members > 1 && !o.Change { // the member is removed and added again, which other changes would disturb
 		faults = append(faults, alone(simple(wiped, aFollower.suffers(wipe)))...)
 	}

@@ -18,8 +18,8 @@ const (
 )
 
 // fleetFaults returns the faults that a fleet must repair by itself. A second fault could take its quorum permanently.
-func fleetFaults() []Fault {
-	return alone(simple("lost machine", ofVoter(loseMachine)), simple(wiped, ofVoter(wipeMachine)))
+func fleetFaults(o Options) []Fault {
+	return alone(append(identityFaults(o), simple("lost machine", ofVoter(loseMachine)), simple(wiped, ofVoter(wipeMachine)))...)
 }
 
 // loseMachine ends a machine without a word to anybody. The spare must get its vote. Only then does a new
@@ -50,18 +50,24 @@ func ofVoter(h harm) begin {
 		}
 		v := voters[l.random.IntN(len(voters))]
 		if leader := l.leader(); l.random.IntN(2) == 0 {
-			v = voters[max(0, slices.IndexFunc(voters, func(v *pb.Member) bool { return v.Name == leader.Name }))]
+			v = voters[max(0, slices.IndexFunc(voters, func(v *pb.Member) bool { return l.machineOf(v) == leader }))]
 		}
 		end := h(l.machineOf(v))
-		return v.Name, func() {
+		return l.machineOf(v).Name, func() {
 			l.awaitVoters(v.ID)
 			end()
 		}
 	}
 }
 
+// machineOf returns the machine at the recorded address of a member, or nil.
 func (l *Lab) machineOf(m *pb.Member) *server {
-	return l.first[slices.IndexFunc(l.first, func(s *server) bool { return s.Name == m.Name })]
+	for _, s := range l.first {
+		if slices.Contains(m.PeerURLs, s.PeerURL) {
+			return s
+		}
+	}
+	return nil
 }
 
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
@@ -72,7 +78,7 @@ func (l *Lab) keepVoters(t *trial.T) {
 	l.awaitVoters(0)
 }
 
-// awaitVoters waits until the fleet has the wanted voters, without the member lost, and each of them knows that. If that
+// awaitVoters waits until the fleet has the wanted voters, without the member lost, and each runs at its address. If that
 // takes too long, it complains and returns nil.
 func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
 	turn := 0
@@ -83,7 +89,9 @@ func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
 			t.Fatalf("the fleet does not have %d voters without %x, but %v", l.Members, lost, listed)
 		}
 		for _, v := range listed {
-			trial.Must(l.machineOf(v).admin.MemberList(t))
+			if s := l.machineOf(v); s == nil || trial.Must(s.admin.MemberList(t)).Header.MemberId != v.ID {
+				t.Fatalf("voter %x does not run at %v", v.ID, v.PeerURLs)
+			}
 		}
 		voters = listed
 	}))

@@ -95,12 +95,13 @@ func TestFaults(t *testing.T) {
 	survive(t, o, steps)
 }
 
-// TestFleet loses the machine of a voter permanently, and wipes another one. Nobody helps the cluster.
+// TestFleet loses the machine of a voter permanently, wipes one, moves machines and copies them.
+// Nobody helps the cluster. The listed machines return empty only in make faults, because that takes minutes.
 func TestFleet(t *testing.T) {
 	t.Parallel()
 	o := options(t, 1, 3)
-	o.Fleet = true
-	survive(t, o, each(fleetFaults(), rand.New(rand.NewPCG(o.Seed, 3)), testPace))
+	o.Fleet, o.Spares = true, 1
+	survive(t, o, each(fleetFaults(o), rand.New(rand.NewPCG(o.Seed, 3)), testPace))
 }
 
 // survive runs steps, and fails the test if a checker finds something or has checked nothing.
@@ -219,8 +220,8 @@ func TestSidesAreApart(t *testing.T) {
 }
 
 func TestRepeatCommand(t *testing.T) {
-	c := Options{Seed: 7, Members: 5, Duration: time.Minute, Only: regexp.MustCompile("^kill")}
-	want := "go run ./e2e/faults -seed 7 -members 5 -duration 1m0s -each=false -change=false -disks=false -fleet=false -run '^kill'"
+	c := Options{Seed: 7, Members: 5, Spares: 1, Duration: time.Minute, Only: regexp.MustCompile("^kill")}
+	want := "go run ./e2e/faults -seed 7 -members 5 -duration 1m0s -each=false -change=false -disks=false -fleet=false -spares 1 -run '^kill'"
 	if got := c.again(); got != want {
 		t.Errorf("again() = %q, want %q", got, want)
 	}

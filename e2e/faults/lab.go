@@ -52,7 +52,10 @@ func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 	l.Users = trial.Must(l.Net.AddHost(usersHost))
 	spec := cluster.Spec{Program: filepath.Join(l.Bin, "coordd"), Size: l.Members, Dir: l.Dir, Host: l.addHost}
 	if l.Fleet {
-		spec.Size, spec.Join = l.Members+1, l.Members
+		spec.Size, spec.Join = l.Members+l.Spares, l.Members
+		if l.Seed%2 == 1 { // every other seed gives all machines one host name
+			spec.Flags = []string{"--name", "localhost"}
+		}
 	}
 	l.cluster = trial.Must(cluster.Plan(spec))
 	l.first = l.launch(t, l.Disks, l.cluster.Members...)

@@ -12,7 +12,7 @@
 //	faults -run 'kill|isolate' -change
 //	faults -fleet
 //
-// select faults, change the members meanwhile, or lose machines of a cluster that keeps its voters. With -disks, members
+// select faults, change the members meanwhile, or lose, move and copy machines of a cluster that keeps its voters. With -disks, members
 // also lose their power. A seed repeats the faults, not their exact timing. Clocks differ only in the simulation.
 package main
 
@@ -45,7 +45,8 @@ type Options struct {
 	Seed     uint64
 	Members  int
 	Change   bool           // add and remove members continuously
-	Fleet    bool           // the members and a spare machine run with --join, and the cluster keeps its voters
+	Fleet    bool           // the members and spare machines run with --join, and the cluster keeps its voters
+	Spares   int            // machines of a fleet that are not listed
 	Disks    bool           // members have disks that fail and lose power
 	Each     bool           // every fault once, instead of random ones
 	Duration time.Duration  // with random faults
@@ -60,14 +61,15 @@ func main() {
 	flag.DurationVar(&o.Duration, "duration", time.Minute, "duration of a run")
 	flag.IntVar(&o.Members, "members", 3, "members of the cluster")
 	flag.BoolVar(&o.Change, "change", false, "add and remove members continuously")
-	flag.BoolVar(&o.Fleet, "fleet", false, "the cluster keeps its voters, with a spare machine; machines are lost permanently")
+	flag.BoolVar(&o.Fleet, "fleet", false, "the cluster keeps its voters; machines are lost permanently, move and are copied")
+	flag.IntVar(&o.Spares, "spares", 1, "spare machines of a fleet; with as many as members, all listed machines are lost")
 	flag.BoolVar(&o.Disks, "disks", false, "members have disks that fail and lose power; needs bin/forgetfs")
 	flag.BoolVar(&o.Each, "each", false, "every fault once, instead of random ones")
 	matrix := flag.Bool("matrix", false, "every fault once, and then random ones, on clusters of 1, 3 and 5 members; then a fleet")
 	hours := flag.Float64("hours", 0, "runs with rising seeds for this many hours")
 	flag.Parse()
-	if o.Fleet && (o.Change || o.Disks || o.Members < 3) {
-		fmt.Fprintln(os.Stderr, "-fleet needs three or more members, and neither -change nor -disks")
+	if o.Fleet && (o.Change || o.Disks || o.Members < 3 || o.Spares < 1) {
+		fmt.Fprintln(os.Stderr, "-fleet needs three or more members, a spare, and neither -change nor -disks")
 		os.Exit(2)
 	}
 	if o.Seed == 0 {
@@ -119,7 +121,7 @@ func (o Options) matrix(yield func(Options) bool) {
 			o.Seed++
 		}
 	}
-	o.Members, o.Each, o.Fleet, o.Change = 3, true, true, false
+	o.Members, o.Spares, o.Each, o.Fleet, o.Change = 3, 3, true, true, false
 	yield(o)
 }
 
@@ -141,6 +143,6 @@ func (o Options) drawn(length time.Duration) iter.Seq[Options] {
 
 // again returns the command line that repeats the run.
 func (o Options) again() string {
-	return fmt.Sprintf("go run ./e2e/faults -seed %d -members %d -duration %v -each=%t -change=%t -disks=%t -fleet=%t -run '%s'",
-		o.Seed, o.Members, o.Duration, o.Each, o.Change, o.Disks, o.Fleet, o.Only)
+	return fmt.Sprintf("go run ./e2e/faults -seed %d -members %d -duration %v -each=%t -change=%t -disks=%t -fleet=%t -spares %d -run '%s'",
+		o.Seed, o.Members, o.Duration, o.Each, o.Change, o.Disks, o.Fleet, o.Spares, o.Only)
 }
