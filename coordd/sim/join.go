@@ -36,6 +36,7 @@ type joinWorld struct {
 	naming    naming
 	list      []string   // --join
 	lastIP    netip.Addr // the next one was never used
+	noise     *process   // see disturb
 	clones    []clone    // made earlier
 	ledger
 }

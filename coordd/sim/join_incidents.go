@@ -23,8 +23,10 @@ var incidents = []incident{
 	{"some machines move", (*joinWorld).moveSome},
 	{"all machines move", (*joinWorld).moveAll},
 	{"all machines move, and a voter comes late", (*joinWorld).moveAllButLate},
+	{"machines move again before they have recovered", (*joinWorld).moveTwice},
 	{"a copy starts", (*joinWorld).startClone},
 	{"all machines move, and a copy starts at the old address", (*joinWorld).moveAndStartClone},
+	{"all machines move, and a copy starts beside its original", (*joinWorld).moveBesideClone},
 	{"a machine is erased", (*joinWorld).eraseOne},
 	{"the listed machines return empty", (*joinWorld).eraseListed},
 	{"a machine runs alone first", (*joinWorld).runAlone},
@@ -36,14 +38,12 @@ func (w *joinWorld) happen(i incident) {
 	w.note(i.name)
 	w.faults = append(w.faults, i.name)
 	w.counts[i.name]++
-	if w.random.IntN(2) == 0 {
-		i.play(w)
-		return
+	if w.noise = w.spawn(w.disturb); w.random.IntN(2) == 0 {
+		w.noise.kill()
 	}
-	noise := w.spawn(w.disturb)
 	i.play(w)
-	w.pass(between(w.random, 0, 20*time.Second))
-	noise.kill()
+	w.pass(between(w.random, 0, 15*time.Second))
+	w.noise.kill()
 	for _, h := range w.hosts {
 		h.side, h.dir.fuse = h.side&^disturbed, 0
 	}
@@ -137,6 +137,16 @@ func (w *joinWorld) moveAllButLate() {
 	w.boot(late)
 }
 
+func (w *joinWorld) moveTwice() {
+	for range 2 {
+		some := shuffled(w, w.hosts)[w.random.IntN(2)*w.random.IntN(len(w.hosts)):]
+		w.switchOff(some...)
+		w.readdress(some)
+		w.boot(some...)
+		w.pass(between(w.random, 0, 12*time.Second))
+	}
+}
+
 // clone is the copy of a voter's directory.
 type clone struct {
 	dir      *directory
@@ -181,6 +191,29 @@ func (w *joinWorld) moveAndStartClone() {
 	h.install(c.dir.copy())
 	w.publishNames()
 	w.boot(h)
+}
+
+// moveBesideClone starts a copy at a new address while the voters look for each other. If both directories wait, an operator
+// erases the copy.
+func (w *joinWorld) moveBesideClone() {
+	c, h := w.clones[len(w.clones)-1], w.observing()[0]
+	if h.isListed() {
+		return
+	}
+	w.noise.kill() // an original that is cut off is like one that is off
+	w.blackOut(w.hosts...)
+	others := where(w.hosts, func(o *host) bool { return o != h })
+	w.readdress(others)
+	h.ip = w.freshIP()
+	h.install(c.dir.copy())
+	w.boot(where(others, func(o *host) bool { return o == c.original || o.isListed() })...)
+	w.pass(time.Minute)
+	w.boot(where(w.hosts, func(o *host) bool { return !o.on })...)
+	if w.pass(time.Minute); h.daemon != nil && h.daemon.data.Waits {
+		w.counts["copies that an operator erased"]++
+		w.erase(h)
+		w.boot(h)
+	}
 }
 
 func (w *joinWorld) erase(hosts ...*host) {
