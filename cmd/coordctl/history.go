@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"regexp"
 	"strconv"
@@ -11,8 +10,10 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -33,6 +34,7 @@ release or etcd made the change.`,
 				return result{}, badArguments("history: --limit must be at least 1")
 			}
 			changes, err := changesOf(r, r.args[0], int(*limit)+1) // the last one only for its value
+			warnOfSharedTime(r, changes[:min(int(*limit), len(changes))])
 			return historyResult(changes, int(*limit)), err
 		},
 	}
@@ -48,6 +50,17 @@ func changesOf(r request, key string, limit int) (found []*coordv1.Change, err e
 			return found, ifUnknown(err, errNoHistory)
 		}
 		ask.BeforeRevision = found[len(found)-1].GetRevision()
+	}
+}
+
+// warnOfSharedTime names the first change that its time does not identify. The changes are newest first.
+func warnOfSharedTime(r request, changes []*coordv1.Change) {
+	for i := 1; i < len(changes); i++ {
+		if newer, c := changes[i-1], changes[i]; c.GetTimeMillis() != 0 && c.GetTimeMillis() == newer.GetTimeMillis() {
+			r.notef("Warning: revisions %d and %d have the same time, which means the later one; choose such changes with --rev",
+				c.GetRevision(), newer.GetRevision())
+			return
+		}
 	}
 }
 
@@ -70,7 +83,7 @@ func historyResult(changes []*coordv1.Change, limit int) result {
 func (t *text) change(c *coordv1.Change, before []byte) {
 	at, author := "?", "?"
 	if c.GetTimeMillis() != 0 {
-		at, author = time.UnixMilli(c.GetTimeMillis()).Format(time.RFC3339), cmp.Or(t.cell([]byte(c.GetUser())), "-")
+		at, author = time.UnixMilli(c.GetTimeMillis()).Format(backup.TimeFormat), cmp.Or(t.cell([]byte(c.GetUser())), "-")
 	}
 	t.linef("%d  %s  %s  %s", c.GetRevision(), at, author, sizeOf(c))
 	if !c.GetDeleted() {
@@ -153,63 +166,11 @@ func revisionAt(r request, at time.Time) (int64, error) {
 	return then.GetRevision(), ifUnknown(err, errNoHistory)
 }
 
-func undoCommand(f *pflag.FlagSet) command {
-	to := f.String("to", "", "the time whose value to restore: 10m, '10 minutes ago' or 2026-12-22T10:00")
-	var at time.Time
-	return command{
-		use:   "undo <key> --to TIME",
-		short: "Give a key the value that it had at a time",
-		long: `Give a key the value that it had at a time, or delete it if it did not exist then. The key gets no lease. If somebody
-changes the key meanwhile, nothing is written.`,
-		example: `  coordctl undo /config/limit --to '10 minutes ago'
-  coordctl undo /config/limit --to 2026-12-22T10:00`,
-		formats: plainFormats,
-		args:    oneFilled("a key"),
-		check: func(request) (err error) {
-			if *to == "" {
-				return badArguments("undo needs one key, and --to")
-			}
-			at, err = parseMoment(*to)
-			return err
-		},
-		ask: func(r request) (result, error) { return undo(r, r.args[0], at) },
+// revisionSince returns the first revision that was written at a time or later.
+func revisionSince(r request, at time.Time) (int64, error) {
+	before, err := revisionAt(r, at.Add(-time.Millisecond))
+	if code := status.Code(err); code == codes.OutOfRange || code == codes.FailedPrecondition {
+		return revisionAt(r, at) // the history may begin at this very time
 	}
-}
-
-func undo(r request, key string, at time.Time) (result, error) {
-	from, err := revisionAt(r, at)
-	if err != nil {
-		return result{}, err
-	}
-	then, err := r.Get(r.ctx, key, clientv3.WithRev(from))
-	if err != nil {
-		return result{}, err
-	}
-	now, err := r.Get(r.ctx, key)
-	if err != nil {
-		return result{}, err
-	}
-	seen := int64(0)
-	if len(now.Kvs) > 0 {
-		seen = now.Kvs[0].ModRevision
-	}
-	write, did := clientv3.OpDelete(key), "Deleted, as at"
-	if len(then.Kvs) > 0 {
-		write, did = clientv3.OpPut(key, string(then.Kvs[0].Value)), "Restored from"
-	}
-	resp, err := r.Txn(r.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", seen)).Then(write).Commit()
-	if err != nil || !resp.Succeeded {
-		return result{}, cmp.Or(err, fmt.Errorf("somebody has changed %q meanwhile; nothing was written", key))
-	}
-	shown := struct {
-		Revision int64 `json:"revision"`
-		From     int64 `json:"from"`
-		Deleted  bool  `json:"deleted"`
-	}{resp.Header.GetRevision(), from, write.IsDelete()}
-	return result{json: shown, text: func(t *text) {
-		t.linef("%s revision %d", did, from)
-		t.field("Revision", shown.Revision)
-		t.field("From", shown.From)
-		t.field("Deleted", shown.Deleted)
-	}}, nil
+	return before + 1, err
 }

@@ -125,11 +125,11 @@ func watchedByEnvironment() ([]string, error) {
 // follow prints events and runs the command for each one, until the context ends or the server cancels the watch.
 func (w *watch) follow(r request) error {
 	if w.since != "" {
-		revision, err := revisionAt(r, w.from)
+		revision, err := revisionSince(r, w.from)
 		if err != nil {
 			return err
 		}
-		w.rev = revision + 1
+		w.rev = revision
 	}
 	changes := r.Watch(clientv3.WithRequireLeader(r.ctx), w.keys.key, clientv3.WithRange(w.keys.end), clientv3.WithRev(w.rev),
 		optionIf(w.prevKV, clientv3.WithPrevKV()), optionIf(w.progress, clientv3.WithProgressNotify()))

@@ -61,6 +61,7 @@ func writes(lock, leader *coordv1.Granted) map[string]proto.Message {
 		coordv1.Holds_AskToRelease_FullMethodName:     &coordv1.AskToReleaseRequest{Token: lock.Token, Name: "held"},
 		coordv1.Holds_Abandon_FullMethodName:          &coordv1.AbandonRequest{Session: lock.Session},
 		coordv1.Places_Break_FullMethodName:           &coordv1.BreakRequest{Key: []byte(lock.Key), CreateRevision: lock.CreateRevision, Reason: "test"},
+		coordv1.History_Restore_FullMethodName:        &coordv1.RestoreRequest{Values: []*coordv1.RestoreValue{{Key: []byte("k")}}},
 		coordv1.Space_Limit_FullMethodName:            &coordv1.LimitRequest{Prefix: []byte("k"), MaxKeys: new(int64(9))},
 		coordv1.Elections_Proclaim_FullMethodName:     &coordv1.ProclaimRequest{Token: leader.Token, Name: "led"},
 	}

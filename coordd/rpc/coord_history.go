@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/coordd/coordd/coordd/backup"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -71,7 +72,7 @@ func (s *Server) explainHistory(err error) error {
 	first := s.Store.CompactRevision()
 	text := fmt.Sprintf("coordd: the history begins at revision %d", first)
 	if millis, err := s.Store.TimeOf(first); err == nil {
-		text += ", written at " + time.UnixMilli(millis).UTC().Format(time.RFC3339)
+		text += ", written at " + time.UnixMilli(millis).UTC().Format(backup.TimeFormat)
 	}
 	return status.Error(codes.OutOfRange, text)
 }

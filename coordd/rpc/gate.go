@@ -43,7 +43,8 @@ func (a *admission) enter(ctx context.Context, method string) (place, error) {
 	switch method {
 	case pb.KV_Range_FullMethodName:
 		p.gate = a.reads
-	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName, coordv1.Turns_Enter_FullMethodName:
+	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName, coordv1.Turns_Enter_FullMethodName,
+		coordv1.History_Restore_FullMethodName:
 		if lag := a.lag(); lag.Behind && !a.backlog.add(lag) {
 			a.refusedBehind.Add(1)
 			return p, rpctypes.ErrGRPCRequestTooManyRequests

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/coordd/grpcserver"
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -229,10 +230,13 @@ func budgetOf(left int, exceeded error) *kvcore.Budget {
 	})
 }
 
-// checkParts refuses a transaction with too many parts before it is decoded.
+// checkParts refuses a request with too many parts before it is decoded.
 func (s *Server) checkParts(request []byte, into any) error {
-	if _, ok := into.(*pb.TxnRequest); !ok {
-		return nil
+	switch into.(type) {
+	case *pb.TxnRequest:
+		return kvcore.CheckParts(request, s.MaxTxnOps)
+	case *coordv1.RestoreRequest:
+		return checkRestoreParts(request)
 	}
-	return kvcore.CheckParts(request, s.MaxTxnOps)
+	return nil
 }

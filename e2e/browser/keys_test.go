@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // markup would call alert if the page did not escape it.
@@ -162,32 +164,50 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 	p.await(`[...document.querySelectorAll(".keys tbody tr")].map((row) => row.innerText.split(/\s+/).slice(0, 2).join(" ")).join() ===
 		"changed changed,created created,deleted deleted"`)
 
-	// Another client changes a key after the page has read the difference.
-	p.press("Restore all…")
-	put(t, store, "time/changed", "newer")
-	p.press("Restore")
-	p.sees("Nothing was written")
-	if got := contents(t, store, "time/"); got["time/changed"] != "newer" || got["time/created"] != "more" {
-		t.Errorf("a refused restore has changed the keys to %q", got)
-	}
-	p.press("Cancel")
-	p.press("Folders")
-	p.press("Changes")
-	p.press("Restore all…")
-	p.press("Restore")
-	p.sees("Restored.")
-	if got := contents(t, store, "time/"); !maps.Equal(got, old) {
-		t.Errorf("the restored keys are %q, want %q", got, old)
+	changes, err := coordv1.NewHistoryClient(store.ActiveConnection()).Changes(within(t, patience), &coordv1.ChangesRequest{Key: []byte("time/deleted")})
+	must(t, err)
+	written := changes.GetChanges()[1].GetTimeMillis()
+	p.await(`Date.parse(document.querySelector(".history .moment").innerText.split(", ").at(-1)) === $1`, written)
+	for minutes, want := range map[int]string{0: "1970-01-02T00:00:00.007Z", -330: "1970-01-02T05:30:00.007+05:30", 480: "1970-01-01T16:00:00.007-08:00"} {
+		got := eval[string](p, `import("./format.js").then(({exactly}) => {
+			const real = Date.prototype.getTimezoneOffset;
+			Date.prototype.getTimezoneOffset = () => $1;
+			try { return exactly(86_400_007) } finally { Date.prototype.getTimezoneOffset = real }
+		})`, minutes)
+		if got != want {
+			t.Errorf("%d minutes behind UTC, the time of a change is %s, want %s", minutes, got, want)
+		}
 	}
 
-	putMany(t, store, "time/many/", 0, 100)
-	putMany(t, store, "time/many/", 100, 100)
-	p.visit(fmt.Sprintf("#/keys/time/many/?revision=%d&view=changes", then))
 	p.press("Restore all…")
+	p.sees("1 new, 1 overwritten, 1 deleted, 0 the same.")
+	put(t, store, "time/changed", "newer") // after the page has read the difference
 	p.press("Restore")
-	p.sees("One transaction may have 128")
-	if got := contents(t, store, "time/many/"); len(got) != 200 {
-		t.Errorf("%d of 200 keys are left after a refused restore", len(got))
+	p.sees("Restored 2 keys.")
+	p.sees("time/changed: somebody has changed it meanwhile")
+	p.confirm("Close")
+	if got := contents(t, store, "time/"); !maps.Equal(got, map[string]string{"time/changed": "newer", "time/deleted": "gone"}) {
+		t.Errorf("a restore beside another client has left %q", got)
+	}
+
+	// More keys than the page lists, and some that are no settings.
+	for first := 0; first < 1100; first += 100 {
+		putMany(t, store, "time/many/", first, 100)
+	}
+	lease, err := store.Grant(within(t, patience), 3600)
+	must(t, err)
+	put(t, store, "time/leased", "mine", clientv3.WithLease(lease.ID))
+	put(t, store, "time/coordd/barriers/b/closed", "{}")
+	old["time/leased"], old["time/coordd/barriers/b/closed"] = "mine", "{}"
+	p.visit(fmt.Sprintf("#/keys/time/?revision=%d&view=changes", then))
+	p.sees("More than 1000 keys differ")
+	p.press("Restore all…")
+	p.sees("This takes 9 steps")
+	p.sees("time/coordd/barriers/b/closed: it belongs to locks or reboots\ntime/leased: it has or had a lease")
+	p.confirm("Restore")
+	p.sees("Restored 1,101 keys.")
+	if got := contents(t, store, "time/"); !maps.Equal(got, old) {
+		t.Errorf("the restored keys are %q, want %q", got, old)
 	}
 }
 
@@ -200,11 +220,13 @@ func testRestore(t *testing.T, member string, store *clientv3.Client) {
 	p := open(t, member, fmt.Sprintf("#/keys/undo/?key=undo/a&revision=%d", then))
 	for _, between := range []string{"made again", "changed again"} {
 		p.press("Restore…")
+		p.sees("Restore 1 key?")
 		put(t, store, "undo/a", between)
 		p.sees("+ " + between) // behind the question
 		p.press("Restore")
 		p.sees("Nothing was written")
-		p.confirm("Cancel")
+		p.sees("undo/a: somebody has changed it meanwhile")
+		p.confirm("Close")
 	}
 	p.press("Restore…")
 	p.confirm("Restore")
@@ -327,15 +349,20 @@ func testFiles(t *testing.T, member string, store *clientv3.Client) {
 	put(t, store, "files/empty", "filled")
 	put(t, store, "files/many/0000007", "v")
 	compare(string(exported))
-	p.sees("202 new, 1 overwritten, 1 the same.")
-	p.sees("Left out: 1 key with a lease.")
+	p.sees("202 new, 1 overwritten, 0 deleted, 1 the same.")
+	p.sees("files/leased: it has or had a lease")
 	put(t, store, "files/empty", "unseen")
 	p.press("Import")
-	p.sees("Nothing was written")
-	p.confirm("Cancel")
-	if got := contents(t, store, "files/"); len(got) != 2 || got["files/empty"] != "unseen" {
-		t.Errorf("refused imports have left %d keys, and %q in files/empty", len(got), got["files/empty"])
+	p.sees("Imported 202 keys.")
+	p.sees("files/empty: somebody has changed it meanwhile")
+	p.confirm("Close")
+	if got := contents(t, store, "files/"); len(got) != len(want) || got["files/empty"] != "unseen" {
+		t.Errorf("an import beside another client has left %d keys, and %q in files/empty", len(got), got["files/empty"])
 	}
+	compare(`{"keys": [{"key": "/coordd/epoch", "value": "1"}, {"key": "locksmith/slots/holders/default/a", "value": "{}"}]}`)
+	p.sees("Nothing to import")
+	p.sees("Skipped: 2 keys.")
+	p.confirm("Close")
 	compare(string(exported))
 	p.confirm("Import")
 	if got := contents(t, store, "files/"); !maps.Equal(got, want) {

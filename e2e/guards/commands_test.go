@@ -37,6 +37,7 @@ var commands = []command{
 	{"app", "coordctl del app/b", outcome{}},
 	{"app", "coordctl history app/b", outcome{}},
 	{"app", "coordctl undo app/a --to 0s", outcome{}},
+	{"app", "coordctl undo app/ --prefix --rev 1 --dry-run", outcome{}},
 	{"app", "coordctl du app/", outcome{}},
 	{"root", "coordctl limit other/ --keys 1000", outcome{}},
 	{"app", "coordctl lease grant 600", outcome{}},

@@ -24,6 +24,74 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type RestoreOutcome int32
+
+const (
+	RestoreOutcome_RESTORE_OUTCOME_UNSPECIFIED RestoreOutcome = 0
+	RestoreOutcome_RESTORE_OUTCOME_CREATED     RestoreOutcome = 1
+	RestoreOutcome_RESTORE_OUTCOME_OVERWRITTEN RestoreOutcome = 2
+	RestoreOutcome_RESTORE_OUTCOME_DELETED     RestoreOutcome = 3
+	// RESTORE_OUTCOME_LEASED and all later outcomes mean that the key was skipped. This one has or had a lease.
+	RestoreOutcome_RESTORE_OUTCOME_LEASED RestoreOutcome = 4
+	// RESTORE_OUTCOME_COORDINATION is a key of recipes or locksmith, or the epoch of fencing tokens.
+	RestoreOutcome_RESTORE_OUTCOME_COORDINATION RestoreOutcome = 5
+	// RESTORE_OUTCOME_CONFLICT is a key that somebody has changed after base_revision.
+	RestoreOutcome_RESTORE_OUTCOME_CONFLICT RestoreOutcome = 6
+	// RESTORE_OUTCOME_TOO_LARGE is a key whose transaction would exceed --max-request-bytes.
+	RestoreOutcome_RESTORE_OUTCOME_TOO_LARGE RestoreOutcome = 7
+)
+
+// Enum value maps for RestoreOutcome.
+var (
+	RestoreOutcome_name = map[int32]string{
+		0: "RESTORE_OUTCOME_UNSPECIFIED",
+		1: "RESTORE_OUTCOME_CREATED",
+		2: "RESTORE_OUTCOME_OVERWRITTEN",
+		3: "RESTORE_OUTCOME_DELETED",
+		4: "RESTORE_OUTCOME_LEASED",
+		5: "RESTORE_OUTCOME_COORDINATION",
+		6: "RESTORE_OUTCOME_CONFLICT",
+		7: "RESTORE_OUTCOME_TOO_LARGE",
+	}
+	RestoreOutcome_value = map[string]int32{
+		"RESTORE_OUTCOME_UNSPECIFIED":  0,
+		"RESTORE_OUTCOME_CREATED":      1,
+		"RESTORE_OUTCOME_OVERWRITTEN":  2,
+		"RESTORE_OUTCOME_DELETED":      3,
+		"RESTORE_OUTCOME_LEASED":       4,
+		"RESTORE_OUTCOME_COORDINATION": 5,
+		"RESTORE_OUTCOME_CONFLICT":     6,
+		"RESTORE_OUTCOME_TOO_LARGE":    7,
+	}
+)
+
+func (x RestoreOutcome) Enum() *RestoreOutcome {
+	p := new(RestoreOutcome)
+	*p = x
+	return p
+}
+
+func (x RestoreOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RestoreOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_coordv1_history_proto_enumTypes[0].Descriptor()
+}
+
+func (RestoreOutcome) Type() protoreflect.EnumType {
+	return &file_coordv1_history_proto_enumTypes[0]
+}
+
+func (x RestoreOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RestoreOutcome.Descriptor instead.
+func (RestoreOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{0}
+}
+
 type FileKind int32
 
 const (
@@ -63,11 +131,11 @@ func (x FileKind) String() string {
 }
 
 func (FileKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_coordv1_history_proto_enumTypes[0].Descriptor()
+	return file_coordv1_history_proto_enumTypes[1].Descriptor()
 }
 
 func (FileKind) Type() protoreflect.EnumType {
-	return &file_coordv1_history_proto_enumTypes[0]
+	return &file_coordv1_history_proto_enumTypes[1]
 }
 
 func (x FileKind) Number() protoreflect.EnumNumber {
@@ -76,7 +144,7 @@ func (x FileKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FileKind.Descriptor instead.
 func (FileKind) EnumDescriptor() ([]byte, []int) {
-	return file_coordv1_history_proto_rawDescGZIP(), []int{0}
+	return file_coordv1_history_proto_rawDescGZIP(), []int{1}
 }
 
 type ChangesRequest struct {
@@ -434,6 +502,290 @@ func (x *MomentResponse) GetTimeMillis() int64 {
 	return 0
 }
 
+type RestoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// key and range_end are as in etcd's Range. Keys of this range that the wanted state lacks are deleted. Without a key,
+	// only the keys of values are restored, and none is deleted.
+	Key      []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	RangeEnd []byte `protobuf:"bytes,2,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
+	// revision has the wanted state. If it is 0, values have it.
+	Revision int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// values are at most 1,000, in the order of their keys.
+	Values []*RestoreValue `protobuf:"bytes,4,rep,name=values,proto3" json:"values,omitempty"`
+	// base_revision is the state that the caller replaces: a key that has changed since is not written. 0 means now.
+	BaseRevision int64 `protobuf:"varint,5,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
+	// dry_run writes nothing. The response says what would happen to the state at base_revision.
+	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreRequest) Reset() {
+	*x = RestoreRequest{}
+	mi := &file_coordv1_history_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreRequest) ProtoMessage() {}
+
+func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
+func (*RestoreRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RestoreRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetRangeEnd() []byte {
+	if x != nil {
+		return x.RangeEnd
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *RestoreRequest) GetValues() []*RestoreValue {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetBaseRevision() int64 {
+	if x != nil {
+		return x.BaseRevision
+	}
+	return 0
+}
+
+func (x *RestoreRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type RestoreValue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// leased says that the key had a lease.
+	Leased        bool `protobuf:"varint,3,opt,name=leased,proto3" json:"leased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreValue) Reset() {
+	*x = RestoreValue{}
+	mi := &file_coordv1_history_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreValue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreValue) ProtoMessage() {}
+
+func (x *RestoreValue) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreValue.ProtoReflect.Descriptor instead.
+func (*RestoreValue) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RestoreValue) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *RestoreValue) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *RestoreValue) GetLeased() bool {
+	if x != nil {
+		return x.Leased
+	}
+	return false
+}
+
+type RestoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// keys are those that differ from the wanted state, in order.
+	Keys []*RestoredKey `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// same is the number of keys that exist and have the wanted state already.
+	Same int64 `protobuf:"varint,2,opt,name=same,proto3" json:"same,omitempty"`
+	// next_key is empty at the end. Otherwise call again with base_revision, without the values before next_key, and with
+	// next_key as key if there was one.
+	NextKey      []byte `protobuf:"bytes,3,opt,name=next_key,json=nextKey,proto3" json:"next_key,omitempty"`
+	BaseRevision int64  `protobuf:"varint,4,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
+	// revision is that of the transaction. If nothing was written, it is the current one.
+	Revision      int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreResponse) Reset() {
+	*x = RestoreResponse{}
+	mi := &file_coordv1_history_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreResponse) ProtoMessage() {}
+
+func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
+func (*RestoreResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RestoreResponse) GetKeys() []*RestoredKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *RestoreResponse) GetSame() int64 {
+	if x != nil {
+		return x.Same
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetNextKey() []byte {
+	if x != nil {
+		return x.NextKey
+	}
+	return nil
+}
+
+func (x *RestoreResponse) GetBaseRevision() int64 {
+	if x != nil {
+		return x.BaseRevision
+	}
+	return 0
+}
+
+func (x *RestoreResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type RestoredKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Outcome       RestoreOutcome         `protobuf:"varint,2,opt,name=outcome,proto3,enum=coord.v1.RestoreOutcome" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredKey) Reset() {
+	*x = RestoredKey{}
+	mi := &file_coordv1_history_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredKey) ProtoMessage() {}
+
+func (x *RestoredKey) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredKey.ProtoReflect.Descriptor instead.
+func (*RestoredKey) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RestoredKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *RestoredKey) GetOutcome() RestoreOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return RestoreOutcome_RESTORE_OUTCOME_UNSPECIFIED
+}
+
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// after is where the backup ends. If it is missing, or the member cannot continue there, the first file is a base. That
@@ -447,7 +799,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_coordv1_history_proto_msgTypes[5]
+	mi := &file_coordv1_history_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -459,7 +811,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_history_proto_msgTypes[5]
+	mi := &file_coordv1_history_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -472,7 +824,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_history_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_history_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FollowRequest) GetAfter() *Point {
@@ -505,7 +857,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_coordv1_history_proto_msgTypes[6]
+	mi := &file_coordv1_history_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +869,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_history_proto_msgTypes[6]
+	mi := &file_coordv1_history_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +882,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_history_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_history_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FollowResponse) GetKind() FileKind {
@@ -588,7 +940,7 @@ type Point struct {
 
 func (x *Point) Reset() {
 	*x = Point{}
-	mi := &file_coordv1_history_proto_msgTypes[7]
+	mi := &file_coordv1_history_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +952,7 @@ func (x *Point) String() string {
 func (*Point) ProtoMessage() {}
 
 func (x *Point) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_history_proto_msgTypes[7]
+	mi := &file_coordv1_history_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +965,7 @@ func (x *Point) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Point.ProtoReflect.Descriptor instead.
 func (*Point) Descriptor() ([]byte, []int) {
-	return file_coordv1_history_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_history_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Point) GetClusterId() uint64 {
@@ -695,7 +1047,27 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\x0eMomentResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtime_millis\x18\x02 \x01(\x03R\n" +
-	"timeMillis\"S\n" +
+	"timeMillis\"\xc9\x01\n" +
+	"\x0eRestoreRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
+	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12.\n" +
+	"\x06values\x18\x04 \x03(\v2\x16.coord.v1.RestoreValueR\x06values\x12#\n" +
+	"\rbase_revision\x18\x05 \x01(\x03R\fbaseRevision\x12\x17\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun\"N\n" +
+	"\fRestoreValue\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x16\n" +
+	"\x06leased\x18\x03 \x01(\bR\x06leased\"\xac\x01\n" +
+	"\x0fRestoreResponse\x12)\n" +
+	"\x04keys\x18\x01 \x03(\v2\x15.coord.v1.RestoredKeyR\x04keys\x12\x12\n" +
+	"\x04same\x18\x02 \x01(\x03R\x04same\x12\x19\n" +
+	"\bnext_key\x18\x03 \x01(\fR\anextKey\x12#\n" +
+	"\rbase_revision\x18\x04 \x01(\x03R\fbaseRevision\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x03R\brevision\"S\n" +
+	"\vRestoredKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x122\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x18.coord.v1.RestoreOutcomeR\aoutcome\"S\n" +
 	"\rFollowRequest\x12%\n" +
 	"\x05after\x18\x01 \x01(\v2\x0f.coord.v1.PointR\x05after\x12\x1b\n" +
 	"\tonly_base\x18\x02 \x01(\bR\bonlyBase\"\xaf\x01\n" +
@@ -717,15 +1089,25 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\x05chain\x18\x05 \x01(\x06R\x05chain\x12#\n" +
 	"\rrevision_hash\x18\x06 \x01(\x06R\frevisionHash\x12\x1d\n" +
 	"\n" +
-	"epoch_hash\x18\a \x01(\x06R\tepochHash*a\n" +
+	"epoch_hash\x18\a \x01(\x06R\tepochHash*\x87\x02\n" +
+	"\x0eRestoreOutcome\x12\x1f\n" +
+	"\x1bRESTORE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17RESTORE_OUTCOME_CREATED\x10\x01\x12\x1f\n" +
+	"\x1bRESTORE_OUTCOME_OVERWRITTEN\x10\x02\x12\x1b\n" +
+	"\x17RESTORE_OUTCOME_DELETED\x10\x03\x12\x1a\n" +
+	"\x16RESTORE_OUTCOME_LEASED\x10\x04\x12 \n" +
+	"\x1cRESTORE_OUTCOME_COORDINATION\x10\x05\x12\x1c\n" +
+	"\x18RESTORE_OUTCOME_CONFLICT\x10\x06\x12\x1d\n" +
+	"\x19RESTORE_OUTCOME_TOO_LARGE\x10\a*a\n" +
 	"\bFileKind\x12\x19\n" +
 	"\x15FILE_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eFILE_KIND_BASE\x10\x01\x12\x11\n" +
 	"\rFILE_KIND_LOG\x10\x02\x12\x13\n" +
-	"\x0fFILE_KIND_DELTA\x10\x032\xc5\x01\n" +
+	"\x0fFILE_KIND_DELTA\x10\x032\x85\x02\n" +
 	"\aHistory\x12>\n" +
 	"\aChanges\x12\x18.coord.v1.ChangesRequest\x1a\x19.coord.v1.ChangesResponse\x12;\n" +
-	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponse\x12=\n" +
+	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponse\x12>\n" +
+	"\aRestore\x12\x18.coord.v1.RestoreRequest\x1a\x19.coord.v1.RestoreResponse\x12=\n" +
 	"\x06Follow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse0\x01B(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
 
 var (
@@ -740,35 +1122,45 @@ func file_coordv1_history_proto_rawDescGZIP() []byte {
 	return file_coordv1_history_proto_rawDescData
 }
 
-var file_coordv1_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_coordv1_history_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_coordv1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_coordv1_history_proto_goTypes = []any{
-	(FileKind)(0),           // 0: coord.v1.FileKind
-	(*ChangesRequest)(nil),  // 1: coord.v1.ChangesRequest
-	(*ChangesResponse)(nil), // 2: coord.v1.ChangesResponse
-	(*Change)(nil),          // 3: coord.v1.Change
-	(*MomentRequest)(nil),   // 4: coord.v1.MomentRequest
-	(*MomentResponse)(nil),  // 5: coord.v1.MomentResponse
-	(*FollowRequest)(nil),   // 6: coord.v1.FollowRequest
-	(*FollowResponse)(nil),  // 7: coord.v1.FollowResponse
-	(*Point)(nil),           // 8: coord.v1.Point
+	(RestoreOutcome)(0),     // 0: coord.v1.RestoreOutcome
+	(FileKind)(0),           // 1: coord.v1.FileKind
+	(*ChangesRequest)(nil),  // 2: coord.v1.ChangesRequest
+	(*ChangesResponse)(nil), // 3: coord.v1.ChangesResponse
+	(*Change)(nil),          // 4: coord.v1.Change
+	(*MomentRequest)(nil),   // 5: coord.v1.MomentRequest
+	(*MomentResponse)(nil),  // 6: coord.v1.MomentResponse
+	(*RestoreRequest)(nil),  // 7: coord.v1.RestoreRequest
+	(*RestoreValue)(nil),    // 8: coord.v1.RestoreValue
+	(*RestoreResponse)(nil), // 9: coord.v1.RestoreResponse
+	(*RestoredKey)(nil),     // 10: coord.v1.RestoredKey
+	(*FollowRequest)(nil),   // 11: coord.v1.FollowRequest
+	(*FollowResponse)(nil),  // 12: coord.v1.FollowResponse
+	(*Point)(nil),           // 13: coord.v1.Point
 }
 var file_coordv1_history_proto_depIdxs = []int32{
-	3, // 0: coord.v1.ChangesResponse.changes:type_name -> coord.v1.Change
-	8, // 1: coord.v1.FollowRequest.after:type_name -> coord.v1.Point
-	0, // 2: coord.v1.FollowResponse.kind:type_name -> coord.v1.FileKind
-	8, // 3: coord.v1.FollowResponse.end:type_name -> coord.v1.Point
-	1, // 4: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
-	4, // 5: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
-	6, // 6: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
-	2, // 7: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
-	5, // 8: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
-	7, // 9: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4,  // 0: coord.v1.ChangesResponse.changes:type_name -> coord.v1.Change
+	8,  // 1: coord.v1.RestoreRequest.values:type_name -> coord.v1.RestoreValue
+	10, // 2: coord.v1.RestoreResponse.keys:type_name -> coord.v1.RestoredKey
+	0,  // 3: coord.v1.RestoredKey.outcome:type_name -> coord.v1.RestoreOutcome
+	13, // 4: coord.v1.FollowRequest.after:type_name -> coord.v1.Point
+	1,  // 5: coord.v1.FollowResponse.kind:type_name -> coord.v1.FileKind
+	13, // 6: coord.v1.FollowResponse.end:type_name -> coord.v1.Point
+	2,  // 7: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
+	5,  // 8: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
+	7,  // 9: coord.v1.History.Restore:input_type -> coord.v1.RestoreRequest
+	11, // 10: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
+	3,  // 11: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
+	6,  // 12: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
+	9,  // 13: coord.v1.History.Restore:output_type -> coord.v1.RestoreResponse
+	12, // 14: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
+	11, // [11:15] is the sub-list for method output_type
+	7,  // [7:11] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_history_proto_init() }
@@ -785,8 +1177,8 @@ func file_coordv1_history_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_history_proto_rawDesc), len(file_coordv1_history_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   8,
+			NumEnums:      2,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

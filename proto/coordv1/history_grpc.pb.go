@@ -24,6 +24,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	History_Changes_FullMethodName = "/coord.v1.History/Changes"
 	History_Moment_FullMethodName  = "/coord.v1.History/Moment"
+	History_Restore_FullMethodName = "/coord.v1.History/Restore"
 	History_Follow_FullMethodName  = "/coord.v1.History/Follow"
 )
 
@@ -38,6 +39,10 @@ type HistoryClient interface {
 	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(ctx context.Context, in *MomentRequest, opts ...grpc.CallOption) (*MomentResponse, error)
+	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
+	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
+	// says where the next call continues. It requires the permissions to read the keys, and to write those that differ.
+	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
 	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
@@ -65,6 +70,16 @@ func (c *historyClient) Moment(ctx context.Context, in *MomentRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MomentResponse)
 	err := c.cc.Invoke(ctx, History_Moment_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *historyClient) Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreResponse)
+	err := c.cc.Invoke(ctx, History_Restore_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +116,10 @@ type HistoryServer interface {
 	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(context.Context, *MomentRequest) (*MomentResponse, error)
+	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
+	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
+	// says where the next call continues. It requires the permissions to read the keys, and to write those that differ.
+	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
 	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
@@ -119,6 +138,9 @@ func (UnimplementedHistoryServer) Changes(context.Context, *ChangesRequest) (*Ch
 }
 func (UnimplementedHistoryServer) Moment(context.Context, *MomentRequest) (*MomentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Moment not implemented")
+}
+func (UnimplementedHistoryServer) Restore(context.Context, *RestoreRequest) (*RestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Restore not implemented")
 }
 func (UnimplementedHistoryServer) Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error {
 	return status.Error(codes.Unimplemented, "method Follow not implemented")
@@ -180,6 +202,24 @@ func _History_Moment_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _History_Restore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HistoryServer).Restore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: History_Restore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HistoryServer).Restore(ctx, req.(*RestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _History_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(FollowRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -205,6 +245,10 @@ var History_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Moment",
 			Handler:    _History_Moment_Handler,
+		},
+		{
+			MethodName: "Restore",
+			Handler:    _History_Restore_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -4,14 +4,12 @@
 
 import {fromText, name, toText} from "./bytes.js";
 import {ask, download, say} from "./dialog.js";
-import {el} from "./dom.js";
 import {count, many} from "./format.js";
-import {range, saveAll, scan, within} from "./store.js";
+import {compareFile} from "./restore.js";
+import {range, scan, within} from "./store.js";
 import {wrongLine} from "./value.js";
 
 const largestFile = 256 << 20; // the page reads it at once
-const batchKeys = 128; // what a member accepts in one transaction by default
-const batchBytes = 1 << 20;
 
 function field(label, bytes) {
   const text = toText(bytes);
@@ -68,67 +66,14 @@ function bytesOf(entry, label) {
   }
 }
 
-// compare returns the keys that differ from the store. seen is when the store's key was changed, if there is one.
-async function compare(keys, signal, progress) {
-  const differing = new Map(keys.map((entry) => [entry.key, entry]));
-  let done = 0;
-  for await (const part of keys.length ? scan({key: keys[0].key, end: keys.at(-1).key + "\0"}, signal) : []) {
-    for (const {key, value, changed} of part) {
-      const entry = differing.get(key);
-      if (entry?.value === value) differing.delete(key);
-      else if (entry) entry.seen = {changed};
-    }
-    progress(`Compared with ${many(done += part.length, "key")}`);
-  }
-  return [...differing.values()];
-}
-
 export const importFile = (done) => ask({
   title: "Import keys", action: "Compare", text: "Choose a file that Export has made. You see what would change before anything is written.",
   fields: {file: {label: "JSON file", type: "file", accept: ".json", required: true}},
   run: async ({file}, signal, progress) => {
     if (file.size > largestFile) throw new Error("The file is larger than 256 MiB. Export and import smaller folders.");
     const all = parse(new TextDecoder("utf-8", {fatal: true}).decode(await file.arrayBuffer()));
-    const lasting = all.filter(({lease}) => !lease);
-    review(await compare(lasting, signal, progress), lasting.length, all.length - lasting.length).then(done);
+    if (all.length === 0) throw new Error("The file has no keys.");
+    const review = await compareFile(all, signal, progress);
+    review().then(done);
   },
 });
-
-function review(changes, all, leased) {
-  const replaced = changes.filter(({seen}) => seen);
-  const lines = [...replaced, ...changes.filter(({seen}) => !seen)].slice(0, 100).map(({key, seen}) => `${seen ? "overwrite" : "create   "} ${name(key, 100)}\n`);
-  const skipped = leased > 0 && `Left out: ${many(leased, "key")} with a lease. Without its owner, such a key would stay for ever.`;
-  if (changes.length === 0) return ask({title: "Nothing to import", text: [`The store has these ${many(all, "key")} already.`, skipped]});
-  const batches = batchesOf(changes);
-  let written = 0;
-  return ask({
-    title: `Write ${many(changes.length, "key")}?`, action: "Import", danger: replaced.length > 0,
-    text: [`${count(changes.length - replaced.length)} new, ${count(replaced.length)} overwritten, ${count(all - changes.length)} the same. No key is deleted.`,
-      el("pre", {class: "value", tabindex: 0, "aria-label": "Changes"}, lines, changes.length > lines.length && "…"), skipped,
-      batches.length === 1 ? "They are written in one step, unless somebody changes one of them before that."
-        : `This takes ${batches.length} steps, and programs see the states between them. It stops if somebody changes one of the keys before its step.`],
-    run: async (_, signal, progress) => {
-      for (; batches.length > 0 && !signal.aborted; written += batches.shift().length) {
-        progress(`${count(written)} of ${many(changes.length, "key")} are written.`);
-        await saveAll(batches[0]).catch((error) => {
-          throw written ? new Error(`The next step has failed, and the earlier ones stay. ${error.message}`) : error;
-        });
-      }
-      say(`Imported ${count(written)} of ${many(changes.length, "key")}.`);
-    },
-  });
-}
-
-function batchesOf(changes) {
-  const batches = [];
-  let bytes = Infinity;
-  for (const change of changes) {
-    const more = 2 * change.key.length + change.value.length; // the key is also in a comparison
-    if ((bytes += more) > batchBytes || batches.at(-1).length === batchKeys) {
-      batches.push([]);
-      bytes = more;
-    }
-    batches.at(-1).push(change);
-  }
-  return batches;
-}

@@ -41,6 +41,13 @@ export function moment(time) {
   return new Date(time).toLocaleString("sv"); // 2026-03-01 02:10:00
 }
 
+// exactly returns the time of a change as coordctl reads it, in any time zone: 2026-03-01T02:10:00.250+01:00.
+export function exactly(millis) {
+  const offset = -new Date(millis).getTimezoneOffset() * 60_000;
+  const zone = new Date(Math.abs(offset)).toISOString().slice(11, 16);
+  return new Date(millis + offset).toISOString().replace("Z", offset ? (offset < 0 ? "-" : "+") + zone : "Z");
+}
+
 // when returns a moment with its distance from now: "2026-03-01 02:10, in 3 h".
 export function when(time) {
   const seconds = (new Date(time) - Date.now()) / 1000;

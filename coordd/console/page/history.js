@@ -1,12 +1,13 @@
 // The slider over revisions, and the difference between two of them.
 
 import {name} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {say} from "./dialog.js";
 import {button, el} from "./dom.js";
-import {count, many, moment} from "./format.js";
+import {count, exactly} from "./format.js";
+import {restore} from "./restore.js";
 import {go} from "./route.js";
 import {empty, load, redraw} from "./state.js";
-import {before, changes, newestRevision, next, oldest, range, restore, timeOf, within} from "./store.js";
+import {before, changes, newestRevision, next, oldest, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
 let first = 0; // the oldest revision that can be read; 0 until the page has asked for it
@@ -41,7 +42,7 @@ export function slider(at, address, signal) {
   if (at.revision && !dates.has(shown)) {
     dates.set(shown, "");
     timeOf(shown, signal).then((millis) => {
-      if (millis) dates.set(shown, `, ${moment(millis)}`);
+      if (millis) dates.set(shown, `, ${exactly(millis)}`);
       else dates.delete(shown);
       if (millis) redraw();
     }, () => dates.delete(shown));
@@ -68,23 +69,15 @@ export function differences(at, address, signal, needs) {
     go(address(other && other < at.revision ? {revision: other, other: at.revision} : {other})); // the earlier one first
   };
 
-  const writeBack = (found) => ask({
-    title: `Restore ${many(found.keys.length, "key")}?`, danger: true, action: "Restore",
-    text: `They get the values of revision ${count(at.revision)}, all in one step. Keys that did not exist then are deleted. ` +
-      "If somebody changes a key here before that, nothing is written.",
-    run: async () => {
-      await restore(where, found.keys, at.revision, found.to);
-      say("Restored.");
-      go(address({revision: 0, view: ""}));
-    },
-  });
+  const writeBack = async (seen) => await restore(where, at.revision, seen, signal) && go(address({revision: 0, view: ""}));
 
   function view() {
     const head = el("form", {class: "bar", onsubmit: compare},
       el("span", {}, "Compared with"),
       el("input", {name: "other", type: "number", min: 1, value: at.other || "", placeholder: "now", "aria-label": "Other revision"}),
       el("button", {}, "Compare"),
-      differing.value?.keys.length > 0 && !at.other && button("Restore all…", () => writeBack(differing.value), "danger"));
+      !at.other && (differing.problem || differing.value?.keys.length > 0) && // also if there are too many to list
+        button("Restore all…", () => writeBack(differing.problem ? 0 : differing.value.to), "danger"));
     return [head, differing.view(({keys}) => keys.length === 0 ? empty("Nothing here differs between these revisions.") : el("table", {class: "keys"},
       el("thead", {}, el("tr", {}, el("th", {}, "Name"), el("th", {}, "Since then"), el("th", {class: "number"}, term("revision", "Changed at")))),
       el("tbody", {}, keys.map((change) => row(change, at, address)))))];

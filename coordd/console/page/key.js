@@ -3,10 +3,11 @@
 import {name} from "./bytes.js";
 import {ask, say} from "./dialog.js";
 import {button, el} from "./dom.js";
-import {count, duration, many, moment} from "./format.js";
+import {count, duration, exactly, many} from "./format.js";
+import {restore} from "./restore.js";
 import {go} from "./route.js";
 import {empty, load, redraw, toRead} from "./state.js";
-import {get, history, lease, range, remove, restore, saveAll} from "./store.js";
+import {get, history, lease, range, remove, save} from "./store.js";
 import {term} from "./terms.js";
 import {difference, editable, flow, panel, parse, readable, wrongLine} from "./value.js";
 
@@ -20,9 +21,9 @@ export function detail(at, address, signal, changed) {
   // shown is the key as it is, or was at the revision. Then other is the key now, or at the revision to compare with.
   const state = load(async (old) => {
     const shown = await get(key, revision, signal);
-    const other = revision ? await get(key, at.other, signal) : undefined;
+    const later = revision ? await range({key, revision: at.other}, signal) : undefined;
     if (at.edit && !old) edit(shown);
-    return {shown, other};
+    return {shown, other: later?.keys[0], seen: later?.revision};
   }, {needs: () => toRead(name(key), false)});
 
   const left = load(async () => { // of its lease
@@ -58,7 +59,7 @@ export function detail(at, address, signal, changed) {
 
   async function write() {
     try {
-      await saveAll([{key, value: parse(editing), seen: editing.seen}]);
+      await save(key, parse(editing), editing.seen);
       written("Saved.");
       leave();
     } catch (error) {
@@ -67,7 +68,7 @@ export function detail(at, address, signal, changed) {
     }
   }
 
-  // These two get the key as the user saw it: it may change while the question is open.
+  // deleteKey gets the key as the user saw it: it may change while the question is open.
   const deleteKey = (shown) => ask({
     title: "Delete this key?", text: [el("p", {class: "key"}, el("bdi", {}, name(key))), "The slider still shows it afterwards, until the history is compacted."],
     action: "Delete", danger: true,
@@ -77,17 +78,7 @@ export function detail(at, address, signal, changed) {
     },
   });
 
-  const writeBack = (shown, other) => ask({
-    title: "Restore this key?", action: "Restore", danger: true,
-    text: [shown ? `It gets its value of revision ${count(revision)}, unless somebody changes it before that.`
-      : `It did not exist at revision ${count(revision)}, so it is deleted, unless somebody changes it before that.`,
-    "Programs that watch the key act on this at once."],
-    run: async () => {
-      await restore({key}, [{key, old: shown, now: other}], revision, other?.changed ?? 0);
-      say("Restored.");
-      go(address({revision: 0}));
-    },
-  });
+  const writeBack = async (seen) => await restore({key}, revision, seen, signal) && go(address({revision: 0}));
 
   function view() {
     return el("section", {class: "panel", "data-key": key, "aria-label": "Chosen key"},
@@ -122,7 +113,7 @@ export function detail(at, address, signal, changed) {
     return el("section", {class: "changes"}, el("h3", {}, "History"), past.view(({changes, more}) => [
       changes.length === 0 ? el("p", {class: "note"}, "No change is known.") : el("table", {}, el("tbody", {}, changes.map((change) =>
         el("tr", {class: change.revision === revision && "chosen"},
-          el("td", {}, el("a", {href: address({revision: change.revision})}, change.time ? moment(change.time) : `Revision ${count(change.revision)}`)),
+          el("td", {}, el("a", {href: address({revision: change.revision})}, change.time ? exactly(change.time) : `Revision ${count(change.revision)}`)),
           el("td", {}, el("bdi", {}, change.user)),
           el("td", {}, change.expired ? "deleted: its lease expired" : change.deleted ? "deleted" : change.version === "1" ? "created" : "changed"))))),
       more && button("Earlier changes", earlier, "more"),
@@ -135,7 +126,7 @@ export function detail(at, address, signal, changed) {
     if (shown?.changed === other?.changed) return el("p", {class: "note"}, `It did not change until ${until}.`);
     return [
       el("div", {class: "title"}, el("h3", {}, `What changed until ${until}`),
-        !at.other && button("Restore…", () => writeBack(shown, other), "danger")),
+        !at.other && button("Restore…", () => writeBack(state.value.seen), "danger")),
       !other && el("p", {}, "The key was deleted."),
       difference(shown ? readable(shown.value) : "", other ? readable(other.value) : ""),
       shown && el("h3", {}, "Value then"),

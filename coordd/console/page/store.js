@@ -9,7 +9,7 @@ let newest = 1; // revision of the store, as far as the page has seen
 
 export const newestRevision = () => newest;
 
-// mostChanges bounds a difference between two revisions. A transaction allows fewer by default.
+// mostChanges bounds a difference between two revisions.
 export const mostChanges = 1000;
 
 // within returns the range of the keys that begin with a prefix.
@@ -171,7 +171,7 @@ export async function changes(where, from, to, signal) {
     keys.add(event.key);
   }
   if (keys.size > mostChanges) {
-    throw new Error(`More than ${mostChanges} keys differ. Open a folder, or choose revisions that are closer.`);
+    throw new Error(`More than ${mostChanges} keys differ. To see them, open a folder, or choose revisions that are closer.`);
   }
   const both = await Promise.all([...keys].sort().map(async (key) => {
     const then = await range({key, revision: from, keys_only: true}, signal);
@@ -195,10 +195,7 @@ async function commit(compare, success) {
   try {
     answer = await call("v3/kv/txn", {compare, success});
   } catch (error) {
-    if (/too many o/.test(error.message)) {
-      error.message = `Nothing was changed: this needs ${success.length} writes at once. One transaction may have ` +
-        "128, or what --max-txn-ops says. Choose a smaller folder or single keys.";
-    } else if (/too large/.test(error.message)) {
+    if (/too large/.test(error.message)) {
       error.message = "Nothing was changed: this is too large for one request. It may have 1.5 MiB, or what --max-request-bytes says.";
     }
     throw error;
@@ -206,38 +203,14 @@ async function commit(compare, success) {
   if (!answer.succeeded) throw new Error("Somebody else has changed this meanwhile. Nothing was written. Look at the new state first.");
 }
 
-// saveAll writes values, if each key is still as it was seen; undefined means that there was none. Keys keep their leases.
-export function saveAll(changes) {
-  return commit(changes.map(({key, seen}) => same({key, changed: seen?.changed ?? 0})),
-    changes.map(({key, value, seen}) => ({request_put: {key: btoa(key), value: btoa(value), ignore_lease: Boolean(seen)}})));
+// save writes a value, if the key is still as it was seen; undefined means that there was none. The key keeps its lease.
+export function save(key, value, seen) {
+  return commit([same({key, changed: seen?.changed ?? 0})], [{request_put: {key: btoa(key), value: btoa(value), ignore_lease: Boolean(seen)}}]);
 }
 
 // remove deletes a key, if it is still as it was seen.
 export function remove(seen) {
   return commit([same(seen)], [{request_delete_range: {key: btoa(seen.key)}}]);
-}
-
-const mostRestoredBytes = 64 << 20; // no member accepts larger requests
-
-// restore writes the old state of changes back, if nothing in the range has changed after revision now. A key whose lease
-// has ended gets none.
-export async function restore(where, differing, then, now) {
-  const living = new Map();
-  const success = [];
-  let bytes = 0;
-  for (const {key, old} of differing) {
-    if (!old) {
-      success.push({request_delete_range: {key: btoa(key)}});
-      continue;
-    }
-    if (!living.has(old.lease)) living.set(old.lease, old.lease !== "0" && (await lease(old.lease)).left > 0);
-    const {value} = await get(key, then);
-    if ((bytes += value.length) > mostRestoredBytes) throw new Error("Nothing was changed: no transaction can have more than 64 MiB.");
-    success.push({request_put: {key: btoa(key), value: btoa(value), lease: living.get(old.lease) ? old.lease : 0}});
-  }
-  const unchanged = differing.filter((change) => change.now).map((change) => same(change.now));
-  const nothingNew = {...encoded(where), target: "MOD", result: "LESS", mod_revision: now + 1};
-  await commit([...unchanged, nothingNew], success);
 }
 
 const previewBytes = 300_000; // of a page of keys

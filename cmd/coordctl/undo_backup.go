@@ -1,0 +1,106 @@
+package main
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/restore"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// Limits of the values in one request. Every server accepts so many bytes; a larger value goes alone.
+const (
+	undoBatchKeys  = 128
+	undoBatchBytes = 256 << 10
+)
+
+// fromBackup restores the keys from a temporary copy of the backup.
+func (u *undo) fromBackup(r request) (err error) {
+	dir, err := os.MkdirTemp("", "coordctl-undo-")
+	if err != nil {
+		return fmt.Errorf("make a directory for a copy of the backup: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	stop := r.showElapsed("Reading " + u.backup)
+	store, err := openBackup(u.backup, u.moment, backup.BoltAt(filepath.Join(dir, "db")))
+	stop()
+	if err != nil {
+		return err
+	}
+	defer store.Close() // the copy is deleted anyway
+	if u.from, err = u.revisionIn(store); err != nil {
+		return err
+	}
+	return r.connect(r.endpoints, func(r request) error {
+		return u.restore(r, func(key []byte) (*coordv1.RestoreRequest, []byte, error) { return u.batchOf(r, store, key) })
+	})
+}
+
+// openBackup returns the store of a file, or that of a continuous backup at a moment.
+func openBackup(path string, m backup.Moment, open backup.Opener) (*kvcore.Store, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close() // it was only read
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if info.IsDir() {
+		store, _, err := backup.OSDir(path).Restore(m, open)
+		return store, err
+	}
+	if err := restore.CheckSum(path); err != nil {
+		return nil, err
+	}
+	b, err := open(io.LimitReader(file, info.Size()-sha256.Size))
+	if err != nil {
+		return nil, fmt.Errorf("copy %s: %w", path, err)
+	}
+	store, err := kvcore.Open(b, kvcore.Options{})
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), b.Close())
+	}
+	return store, nil
+}
+
+// revisionIn returns the wanted revision of a backup's store.
+func (u *undo) revisionIn(store *kvcore.Store) (revision int64, err error) {
+	first, last := max(store.CompactRevision(), 1), store.Revision()
+	revision = cmp.Or(u.moment.Revision, last)
+	if !u.moment.Time.IsZero() {
+		revision, err = store.RevisionAt(u.moment.Time.UnixMilli())
+	}
+	if err != nil || revision < first || revision > last {
+		return 0, &advisedError{fmt.Errorf("%s does not have %s", u.backup, u.moment), fmt.Sprintf("give --rev from %d to %d", first, last)}
+	}
+	return revision, nil
+}
+
+// batchOf is the restoreSource of a backup's store.
+func (u *undo) batchOf(r request, store *kvcore.Store, key []byte) (_ *coordv1.RestoreRequest, after []byte, err error) {
+	page, err := store.RangeWith(r.ctx, &pb.RangeRequest{Key: key, RangeEnd: u.end, Revision: u.from, Limit: undoBatchKeys + 1},
+		kvcore.ReadOptions{Uncounted: true})
+	if err != nil {
+		return nil, nil, fmt.Errorf("read %s: %w", u.backup, err)
+	}
+	ask, bytes := &coordv1.RestoreRequest{Key: key, RangeEnd: u.end}, 0
+	for i, kv := range page.GetKvs() {
+		if bytes += len(kv.Key) + len(kv.Value); i == undoBatchKeys || i > 0 && bytes > undoBatchBytes {
+			ask.RangeEnd = kv.Key
+			return ask, kv.Key, nil
+		}
+		ask.Values = append(ask.Values, &coordv1.RestoreValue{Key: kv.Key, Value: kv.Value, Leased: kv.Lease != 0})
+	}
+	return ask, nil, nil
+}
