@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -137,13 +138,16 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 
 // RunForever campaigns, calls lead when elected, resigns after lead has returned, and campaigns again. The context of
 // lead ends with ctx and with the leadership, and carries the token, which fencehttp and fencegrpc send. RunForever
-// returns an error of lead, unless the leadership was lost, or the reason why the session or ctx ended.
+// returns an error of lead, unless the leadership was lost, or the reason why the session or ctx ended. While the store
+// is full, it waits for room.
 func (e *Election) RunForever(ctx context.Context, value string, lead func(context.Context, *Leadership) error) error {
 	for candidacy := *e; ; candidacy.attempt = "" { // only the first candidacy has the given attempt
 		l, err := candidacy.Campaign(ctx, value)
 		if err == nil {
 			err = l.run(ctx, lead)
 		} else if errors.Is(err, ErrKeyDeleted) && e.session.Valid() == nil && ctx.Err() == nil {
+			continue
+		} else if coordv1.LacksSpace(err) && sleep(ctx, renewPause) {
 			continue
 		}
 		if err != nil {

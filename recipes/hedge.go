@@ -28,7 +28,7 @@ const (
 const triesPerEndpoint = 3
 
 // Hedge sends a request of your own so that no ill member stops it. If the client has several endpoints, Hedge calls
-// send again while earlier calls are unanswered, or when a member is unavailable. It returns the first answer, after it
+// send again while earlier calls are unanswered, or when a member is unavailable or busy. It returns the first answer, after it
 // has cancelled the other calls and they have returned.
 //
 // The request must be safe to repeat: the store can apply each copy, also after Hedge has returned.
@@ -83,7 +83,7 @@ func hedgeOver[T any](ctx context.Context, endpoints int, delay time.Duration, s
 	}
 	for {
 		value, err := race(ctx, delay, longestHedgeDelay, another, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
-		if !unavailable(err) || !another() || !sleep(ctx, firstPause) {
+		if !unavailable(err) && !turnedAway(err) || !another() || !sleep(ctx, firstPause) {
 			return value, err
 		}
 	}

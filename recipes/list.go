@@ -112,8 +112,9 @@ func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, er
 // parallelReads is how many requests of a list are in flight.
 const parallelReads = 32
 
-// confirmed returns the listings after confirmHolders.
+// confirmed returns the listings after confirmHolders, without names that have only the marks of finished attempts.
 func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]Listing, error) {
+	all = slices.DeleteFunc(all, func(l Listing) bool { return len(l.Places) == 0 && l.Limit == nil })
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelReads)
 	for _, l := range all {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -95,8 +96,8 @@ const (
 // ErrNotQueue means that the path of a queue is in use for something else.
 var ErrNotQueue = errors.New("recipes: not a queue")
 
-// ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put. If it was, it has since been
-// claimed and acknowledged.
+// ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
+// compacted its history since. If the item was put, a consumer has finished with it.
 var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
 
 // Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. It
@@ -115,7 +116,7 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 				return err
 			}
 			if doubted != nil && doubted.last != next.last {
-				if put, err := q.wasPut(ctx, item); put || err != nil {
+				if put, err := q.wasPut(ctx, doubted, next.last); put || err != nil {
 					return err
 				}
 				doubted = nil
@@ -136,15 +137,43 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 	return item, nil
 }
 
-// wasPut finds out whether an item in doubt was put. lastKey has changed since, so some item got its number: if it
-// still exists, its name tells whether it is this one.
-func (q *Queue) wasPut(ctx context.Context, item string) (bool, error) {
-	number, _, _ := strings.Cut(item, "-")
-	resp, err := q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-	if err != nil || len(resp.Kvs) == 0 {
-		return false, cmp.Or(err, ErrInDoubt)
+// wasPut finds out whether an item in doubt was put. lastKey has changed since, at the latest with the revision changed. So some
+// item got its number, and the name tells whether it is this one. If a consumer has removed it, the history still has it.
+func (q *Queue) wasPut(ctx context.Context, a *appending, changed int64) (bool, error) {
+	number, _, _ := strings.Cut(a.item, "-")
+	named := func(revision int64) (*clientv3.GetResponse, error) {
+		return q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
 	}
-	return string(resp.Kvs[0].Key) == q.path+itemsDir+item, nil
+	resp, err := named(0)
+	if err == nil && len(resp.Kvs) == 0 {
+		if changed, err = q.firstChange(ctx, a, changed); err == nil {
+			resp, err = named(changed)
+		}
+	}
+	switch {
+	case errors.Is(err, rpctypes.ErrCompacted), err == nil && len(resp.Kvs) == 0:
+		return false, ErrInDoubt
+	case err != nil:
+		return false, err
+	}
+	return string(resp.Kvs[0].Key) == q.path+itemsDir+a.item, nil
+}
+
+// firstChange returns the first revision that has changed lastKey since a was read. It is changed at the latest.
+func (q *Queue) firstChange(ctx context.Context, a *appending, changed int64) (int64, error) {
+	for unchanged := a.read; changed-unchanged > 1; {
+		middle := unchanged + (changed-unchanged)/2
+		resp, err := q.session.hedgedGet(ctx, q.path+lastKey, clientv3.WithRev(middle))
+		if err != nil {
+			return 0, err
+		}
+		if len(resp.Kvs) > 0 && resp.Kvs[0].ModRevision > a.read {
+			changed = resp.Kvs[0].ModRevision
+		} else {
+			unchanged = middle
+		}
+	}
+	return changed, nil
 }
 
 // appending is a transaction that puts an item at the end of a queue, unless another one comes first.
@@ -152,6 +181,7 @@ type appending struct {
 	transaction
 	item string
 	last int64 // the mod revision of lastKey that it compares
+	read int64 // the revision at which lastKey had that
 }
 
 // nextItem reads the number of the youngest item, and returns how to put the next one.
@@ -160,7 +190,7 @@ func (q *Queue) nextItem(ctx context.Context, name, value string) (*appending, e
 	if err != nil {
 		return nil, err
 	}
-	a, number := new(appending), uint64(0)
+	a, number := &appending{read: resp.Header.Revision}, uint64(0)
 	for _, kv := range resp.Kvs {
 		if number, err = strconv.ParseUint(string(kv.Value), 10, 63); err != nil {
 			return nil, fmt.Errorf("%w: %s is %q", ErrNotQueue, kv.Key, kv.Value)

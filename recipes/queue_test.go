@@ -132,22 +132,17 @@ func TestQueueWithLostAnswers(t *testing.T) {
 	acked := map[string]int{}
 	ctx, cancel := context.WithCancel(t.Context())
 	var producing, consuming sync.WaitGroup
-	doubts := 0
+	left := make(chan struct{}, 2*producers*each)
 	for p := range producers {
 		producing.Go(func() {
 			for i := range each {
-				_, err := q.Put(ctx, fmt.Appendf(nil, "%d/%d", p, i))
-				mu.Lock()
-				if errors.Is(err, ErrInDoubt) {
-					doubts++
-				} else if err != nil {
+				if _, err := q.Put(ctx, fmt.Appendf(nil, "%d/%d", p, i)); err != nil {
 					t.Error(err)
+					left <- struct{}{}
 				}
-				mu.Unlock()
 			}
 		})
 	}
-	left := make(chan struct{}, producers*each)
 	for range consumers {
 		consuming.Go(func() {
 			for {
@@ -155,8 +150,6 @@ func TestQueueWithLostAnswers(t *testing.T) {
 				if err != nil {
 					return
 				}
-				// Ack does not end with ctx: the item may be one that was put in doubt, and the test does not wait for
-				// those.
 				if err := d.Ack(t.Context()); err != nil && !errors.Is(err, ErrLost) {
 					t.Error(err)
 				}
@@ -168,7 +161,7 @@ func TestQueueWithLostAnswers(t *testing.T) {
 		})
 	}
 	producing.Wait()
-	for range producers*each - doubts {
+	for range producers * each {
 		<-left
 	}
 	faults.set(nil)
@@ -180,8 +173,37 @@ func TestQueueWithLostAnswers(t *testing.T) {
 			twice = append(twice, item)
 		}
 	}
-	if len(twice) > 0 || len(acked) < producers*each-doubts {
-		t.Errorf("%d items acknowledged, %s twice; %d puts in doubt", len(acked), strings.Join(twice, " "), doubts)
+	if len(twice) > 0 || len(acked) < producers*each {
+		t.Errorf("%d items acknowledged, %s twice", len(acked), strings.Join(twice, " "))
+	}
+}
+
+// While a Put gets no answer, others put items and a consumer finishes them all.
+func TestPutFindsOutAfterItsItemIsGone(t *testing.T) {
+	for _, applied := range []bool{true, false} {
+		var faults faults
+		f := newFixture(t, faults.option())
+		q := f.workQueue(f.session)
+		faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+			if !strings.Contains(req.String(), "in doubt") {
+				return send(ctx)
+			}
+			if faults.set(nil); applied {
+				_ = send(ctx)
+				f.ack(f.claim(q))
+			}
+			for range 3 {
+				f.put(q, "other")
+				f.ack(f.claim(q))
+			}
+			return lostReply()
+		})
+		if _, err := q.Put(t.Context(), []byte("in doubt")); err != nil {
+			t.Fatalf("Put whose first try was applied (%t): %v", applied, err)
+		}
+		if n, err := q.Len(t.Context()); (n == 0) != applied || err != nil {
+			t.Errorf("after a first try that was applied (%t), the queue has %d items: %v", applied, n, err)
+		}
 	}
 }
 

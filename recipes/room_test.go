@@ -127,6 +127,34 @@ func TestHoldsEndInAFullStore(t *testing.T) {
 	})
 }
 
+func TestRunForeverWaitsForRoom(t *testing.T) {
+	onEachOwnStore(t, func(f *fixture) {
+		free, enough := f.fill(), errors.New("it has led")
+		ended := later(func() error {
+			return NewElection(f.session, "scheduler", nil).RunForever(f.Context(), "v", func(context.Context, *Leadership) error { return enough })
+		})
+		select {
+		case err := <-ended:
+			f.Fatalf("in a full store, RunForever returns %v", err)
+		case <-time.After(renewPause / 2):
+		}
+		if free(); !errors.Is(<-ended, enough) {
+			f.Error("the candidate does not lead when there is room again")
+		}
+	})
+}
+
+func TestMarksAreNotListed(t *testing.T) {
+	f := newFixture(t)
+	m := NewMutex(f.session, "marked", &MutexOptions{Prefix: "/" + newAttemptID(), Attempt: newAttemptID()})
+	f.unlock(f.lock(m))
+	prefix := m.path[:strings.LastIndex(m.path, "/")]
+	f.awaitKeys(prefix+"/", 1)
+	if all, err := List(t.Context(), f.client, prefix); len(all) > 0 || err != nil {
+		t.Errorf("a free lock is listed as %v: %v", all, err)
+	}
+}
+
 // A party that gives up in a full store leaves the round.
 func TestPartyLeavesAFullStore(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {

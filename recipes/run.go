@@ -6,6 +6,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Run runs f with a session, and again with a new one after each loss, until f returns without one or ctx ends. nil
@@ -21,11 +23,12 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 	if _, err := prepareSession(client, o, localClock()); err != nil {
 		return err
 	}
-	for {
+	for first := true; ; first = false {
 		s, err := NewSession(ctx, client, o)
 		if err != nil {
-			if ctx.Err() == nil && !final(err) && sleep(ctx, renewPause) {
-				continue // the store is not reachable
+			mayPass := !final(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
+			if ctx.Err() == nil && mayPass && sleep(ctx, renewPause) {
+				continue
 			}
 			return err
 		}

@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -144,6 +146,32 @@ func TestLocksWhileNoMemberCanWrite(t *testing.T) {
 	if b := x.start(t, "--command-timeout", "30s", "locks", "report"); b.end(t) != 0 {
 		t.Error(b.stderr.String())
 	}
+}
+
+func TestLocksWatchOutlastsAnOutage(t *testing.T) {
+	t.Parallel()
+	healthy := &tool{coordctl(t), coorddtest.Start(t)}
+	var hanging atomic.Int32 // how many requests still hang: more than the copies of one
+	over := make(chan struct{})
+	x := &tool{healthy.program, startHangingDisks(t, healthy.endpoint, func(method, _ string) bool {
+		if method == "Watch" || hanging.Load() == 0 {
+			return false
+		}
+		if hanging.Add(-1) == 0 {
+			close(over)
+		}
+		return true
+	})}
+	watch := x.start(t, "--command-timeout", "5s", "locks", "--watch", "-w", "json")
+	watch.line(t)
+	hanging.Store(7)
+	select {
+	case <-over:
+	case <-time.After(time.Minute):
+		t.Fatal("the watch has given up")
+	}
+	healthy.start(t, "semaphore", "acquire", "s", "--limit", "1", "--reason", "later").line(t)
+	awaitState(t, watch, "semaphore s holding later")
 }
 
 // TestLockCommandsBesideAStuckMember checks that an operator can see and break locks, and use brakes, while the first

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -11,7 +12,10 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/logging"
 	"github.com/coordd/coordd/recipes"
@@ -145,8 +149,20 @@ func (q *placesQuery) watch(r request) error {
 	screen := logging.IsTerminal(r.stdout) && (r.format == "simple" || r.format == "table")
 	var shown *listings
 	var changed chan struct{}
-	for refreshes := time.Tick(refresh); ; {
+	for refreshes, failing := time.Tick(refresh), false; ; {
 		found, err := q.list(r, r.args)
+		if shown != nil && mayPass(err) && r.ctx.Err() == nil {
+			if !failing {
+				r.notef("Warning: the list is out of date; trying again: %v", err)
+			}
+			failing = true
+			time.Sleep(refresh / 4)
+			continue
+		}
+		if failing && err == nil {
+			failing = false
+			r.notef("The list is current again")
+		}
 		if err == nil {
 			err = found.printAfter(r, shown, screen)
 		}
@@ -164,6 +180,15 @@ func (q *placesQuery) watch(r request) error {
 			return nil
 		}
 	}
+}
+
+// mayPass reports whether an error comes from members that are busy or ill.
+func mayPass(err error) bool {
+	code := status.Code(err)
+	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		code = answer.Code()
+	}
+	return code == codes.Unavailable || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, rpctypes.ErrTooManyRequests)
 }
 
 // watchKinds returns a channel that has a value after each change of these kinds, and once the watches have begun.

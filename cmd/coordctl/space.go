@@ -48,7 +48,7 @@ func limitCommand(f *pflag.FlagSet) command {
 All members refuse a write that makes a prefix grow beyond its limit. Deletions and smaller values pass. Limits of
 longer and shorter prefixes apply as well. coordctl du shows the same sizes. Only role root may set limits.
 
---bytes limits the history of the prefix too: to that size, plus an equal share of half the store's quota for each prefix
+--bytes limits the history of the prefix too: to that size, plus an equal share of a sixth of the store's quota for each prefix
 with --bytes. If the history takes more, puts are refused until the next compaction. Writes that end work, such as
 those of a queue's consumer, can exceed limits by a small reserve.`,
 		example: `  coordctl limit /teams/a/ --keys 10000 --bytes 100MB
