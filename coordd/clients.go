@@ -124,7 +124,7 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 		Survey:              c.replica.Machines,
 		AddState: func(s *coordv1.MemberState) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
-			s.Contacts, s.OtherClusters = c.replica.Voters.Contacts(), c.replica.OtherClusters()
+			s.Contacts, s.OtherClusters, s.Joins = c.replica.Voters.Contacts(), c.replica.OtherClusters(), c.cfg.joins()
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,

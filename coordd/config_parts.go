@@ -44,7 +44,7 @@ func (c *Config) forReplica(data *storage.Storage, served []string, fail func(er
 		},
 		ElectionTimeout: c.ElectionTimeout,
 		Quota:           &upkeep.Quota{Bytes: c.quotaBytes()},
-		Voters:          &upkeep.Voters{Slots: c.RebootSlots},
+		Voters:          &upkeep.Voters{Slots: c.RebootSlots, Joins: c.joins()},
 		Comparer:        &upkeep.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
 		ClientURLs: c.advertised(served), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,

@@ -51,7 +51,7 @@ func (s *Server) awaitProof(cfg *Config) error {
 			case s.ctx.Err() != nil:
 			case err != nil:
 				s.fail(err)
-			case why != w.reason():
+			case why != "" && why != w.reason():
 				s.log.Warn("this member keeps its data and waits", "reason", why)
 				w.why.Store(&why)
 			}

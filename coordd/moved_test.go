@@ -147,7 +147,7 @@ func (h *host) clone() *host {
 }
 
 // threeVoters returns stopped machines with --join that have voted together and hold the key fruit. They start with etcd's flags,
-// which is quicker, and so they have no policy.
+// which is quicker.
 func threeVoters(t *testing.T) (a, b, c *host) {
 	t.Parallel()
 	all := []*host{newHost(t, "a"), newHost(t, "b"), newHost(t, "c")}
@@ -288,13 +288,24 @@ func TestMachinesThatRanAlone(t *testing.T) {
 	other.start()
 	for _, h := range []*host{unused, one, other} {
 		h.awaitKeys("fruit")
+		h.awaitVote()
 	}
+}
 
-	for _, h := range []*host{unused, one, other} {
-		h.stop()
-	}
-	one.start() // it has run under this list now
-	one.awaitKeys("fruit")
+func TestOnlyVoterNeedsItsListOnce(t *testing.T) {
+	t.Parallel()
+	voter, observer := newHost(t, "voter"), newHost(t, "observer")
+	voter.start()
+	voter.put("fruit")
+	voter.stop()
+	voter.Join = slices.Concat(voter.ListenPeerURLs, observer.ListenPeerURLs)
+	observer.Join = voter.Join
+	startHosts(voter, observer)
+	observer.awaitKeys("fruit")
+	observer.stop()
+	voter.stop()
+	voter.start()
+	voter.awaitKeys("fruit")
 }
 
 func TestOnlyVoterThatHasMoved(t *testing.T) {

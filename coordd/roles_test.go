@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // joiner is a machine with --join in this process.
@@ -73,13 +74,18 @@ func (j *joiner) await(observer bool) {
 // withLearner returns the only voter of a cluster, and a machine that it has admitted as a learner.
 func withLearner(t *testing.T) (voter, learner *joiner) {
 	voter, learner = newJoiner(t, "voter"), newJoiner(t, "learner")
-	voter.await(false) // without --join, so that nobody else changes the members
+	voter.await(false)
+	paused := &coordv1.KeepRequest{Voters: new(uint32(3)), Paused: new(true)} // so that nobody else changes the members
+	if _, err := voter.server.replica.Node.Propose(t.Context(), paused); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := voter.server.replica.Node.Propose(t.Context(), &pb.PutRequest{Key: []byte("k")}); err != nil {
+		t.Fatal(err)
+	}
 	voter.stop()
 	voter.Join = slices.Concat(voter.ListenPeerURLs, learner.ListenPeerURLs)
 	learner.Join = voter.Join
-	voter.ForceNewCluster = true // or it would wait for the learner
 	voter.await(false)
-	voter.ForceNewCluster = false
 	learner.await(true)
 	record := &coordpb.Member{Id: learner.server.storage.MemberID, PeerUrls: learner.ListenPeerURLs, IsLearner: true, Kept: true}
 	if err := voter.server.clients.rpc.Admit(t.Context(), record); err != nil {

@@ -81,6 +81,9 @@ func (t *text) plan(r *coordv1.PlanResponse) {
 		t.linef("At risk: %s", why)
 		t.quoted("AtRisk", why)
 	}
+	if barred := r.GetPolicy().GetBarred(); len(barred) > 0 {
+		t.linef("Barred from voting, until 'coordctl member keep --allow': %s", strings.Join(barred, ", "))
+	}
 	if unknown := r.GetPlan().GetUnknownSlots(); len(unknown) > 0 {
 		t.linef("Reboot slots of unknown machines: %s. If one of them votes, run 'coordctl member keep --pause' while it reboots.", strings.Join(unknown, ", "))
 	}

@@ -115,8 +115,8 @@ func (s *Storage) dropIfNeverUsed() (dropped bool, err error) {
 	return true, s.checkNoStore()
 }
 
-// Reconsider asks the other machines once. It returns why this member must go on waiting, or an error. That is [ErrRestart] if
-// the next Open can continue.
+// Reconsider asks the other machines once. It returns why this member must go on waiting, which is "" for a short wait.
+// Its error is [ErrRestart] if the next Open can continue.
 func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 	under, err := s.Dir.Rebuild(s.FS)
 	if err != nil {
@@ -127,14 +127,18 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 		Self: self, Members: members, LastIndex: s.lastIndex(), Past: s.past(),
 		Proven: s.address.Proven, Displaced: s.address.Displaced,
 		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
-		Confirmed: member.ShareURL(s.MovedTo, s.PeerURLs),
+		Confirmed: member.ShareURL(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,
 	}, identity.Search(ctx, s.Network, self, members, s.OthersListed(), s.Callers()))
 	if ctx.Err() != nil { // the survey is incomplete
 		return "", context.Cause(ctx)
 	}
 	switch d.Do {
 	case identity.Wait:
+		s.unopposed = 0
 		return d.Why, nil
+	case identity.AskAgain:
+		s.unopposed++
+		return "", nil
 	case identity.Replace:
 		return s.replaceMoved(ctx, d)
 	case identity.Vote:

@@ -105,6 +105,7 @@ type Storage struct {
 
 	process      uint64 // random
 	address      datadir.Address
+	unopposed    int // see identity.Member
 	callers      identity.Callers
 	lock         io.Closer
 	defragmenter defragmenter

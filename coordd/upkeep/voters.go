@@ -25,6 +25,7 @@ type Voters struct {
 	// Reach fails if the voters cannot call an observer.
 	Reach func(ctx context.Context, observer *coordpb.Member) error
 	Slots RebootSlots
+	Joins bool // this member runs with --join
 	// Add, Promote and Remove change the members.
 	Add             func(ctx context.Context, learner *coordpb.Member) error
 	Promote, Remove func(ctx context.Context, member uint64) error
@@ -72,6 +73,7 @@ func (v *Voters) check(ctx context.Context) {
 	policy := v.Store.VoterPolicy()
 	if policy == nil {
 		v.forget()
+		v.adoptPolicy(ctx)
 		return
 	}
 	if !v.Node.Status().IsLeader() {
@@ -94,6 +96,26 @@ func (v *Voters) check(ctx context.Context) {
 	v.publishContacts(seen.term)
 	v.plan.Store(plan)
 	v.candidates.Store(seen.candidates)
+}
+
+// adoptPolicy makes a cluster keep its voters once all its members run with --join. It has no policy if it began with etcd's flags,
+// alone, or from such a backup. It keeps at least the voters that it has.
+func (v *Voters) adoptPolicy(ctx context.Context) {
+	if !v.Joins || !v.Node.Status().IsLeader() {
+		return
+	}
+	for _, m := range v.Observe().GetMembers() {
+		if !m.GetState().GetJoins() {
+			return
+		}
+	}
+	const fewest, most = 3, 7
+	wanted := uint32(min(max(len(v.Store.ConfState().GetVoters())|1, fewest), most)) // odd
+	if _, err := v.Node.Propose(ctx, &coordv1.KeepRequest{Voters: &wanted}); err != nil {
+		v.journal.failed(ctx, err)
+		return
+	}
+	v.Logger.Info("all members run with --join, so the cluster keeps its voters from now on; see coordctl member keep", "voters", wanted)
 }
 
 func (v *Voters) execute(ctx context.Context, seen *sight, step seats.Step) error {

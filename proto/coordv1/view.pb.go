@@ -462,7 +462,9 @@ type MemberState struct {
 	OtherClusters []string `protobuf:"bytes,12,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
 	// heard_formats has the last format of each member, by its ID, that this member has heard of. So a member that
 	// restarts learns the format of one that is down.
-	HeardFormats  map[uint64]uint32 `protobuf:"bytes,13,rep,name=heard_formats,json=heardFormats,proto3" json:"heard_formats,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	HeardFormats map[uint64]uint32 `protobuf:"bytes,13,rep,name=heard_formats,json=heardFormats,proto3" json:"heard_formats,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// joins says that the member runs with --join.
+	Joins         bool `protobuf:"varint,15,opt,name=joins,proto3" json:"joins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +588,13 @@ func (x *MemberState) GetHeardFormats() map[uint64]uint32 {
 		return x.HeardFormats
 	}
 	return nil
+}
+
+func (x *MemberState) GetJoins() bool {
+	if x != nil {
+		return x.Joins
+	}
+	return false
 }
 
 // Contacts is how long the machines have answered the leaders, or not.
@@ -2080,7 +2089,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xf1\x04\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\x87\x05\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2095,7 +2104,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	" \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\x12.\n" +
 	"\bcontacts\x18\v \x01(\v2\x12.coord.v1.ContactsR\bcontacts\x12%\n" +
 	"\x0eother_clusters\x18\f \x03(\tR\rotherClusters\x12L\n" +
-	"\rheard_formats\x18\r \x03(\v2'.coord.v1.MemberState.HeardFormatsEntryR\fheardFormats\x1a?\n" +
+	"\rheard_formats\x18\r \x03(\v2'.coord.v1.MemberState.HeardFormatsEntryR\fheardFormats\x12\x14\n" +
+	"\x05joins\x18\x0f \x01(\bR\x05joins\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"e\n" +

@@ -18,6 +18,10 @@ const (
 	Restored             // its data come from a backup, and it has not run yet
 )
 
+// silentSurveys is how often in a row the only voter must find no rival while a listed machine is silent. One that is slow, or
+// is starting too, misses a single survey.
+const silentSurveys = 4
+
 // decideAlone is Decide for the only voter. No majority can prove anything to it, and it never gives up its data.
 func decideAlone(m Member, s Survey) Decision {
 	const choose = "To give up these data and join the others, stop this machine and move its data directory away. " +
@@ -32,6 +36,9 @@ func decideAlone(m Member, s Survey) Decision {
 		return Decision{Why: fmt.Sprintf("this machine has the data of a cluster of its own, and %s of --join may have another one: no answer from there. "+
 			"Start all listed machines. %s", strings.Join(silent, ", "), choose)}
 	}
+	if len(s.Silent) > 0 && m.Unopposed < silentSurveys {
+		return Decision{Do: AskAgain}
+	}
 	return Decision{Do: Vote, Why: "this machine is the only voter, and no other one that answers has its data. If a copy of them runs elsewhere, stop that"}
 }
 
@@ -43,8 +50,8 @@ func (m Member) rivalry(a Answer) string {
 		return ""
 	case m.Past == Restored && other.GetHasLeader():
 		return "belongs to a cluster that still serves"
-	case m.Past == Restored && other.GetWaits() && other.GetApplied() == m.Self.GetApplied():
-		return "was restored as a cluster of its own too"
+	case m.Past == Restored && IsOnlyVoter(a.GetMembers(), other.GetId()):
+		return "is the only voter of a cluster too, perhaps from the same backup"
 	case m.Past == Restored: // the rest of the old cluster may have any IDs, and has newer data
 		return ""
 	case sameID && other.GetId() == m.Self.GetId() && other.GetLogId() == m.Self.GetLogId():
@@ -52,7 +59,7 @@ func (m Member) rivalry(a Answer) string {
 	case sameID && other.GetId() == m.Self.GetId(): // clusters with the same flags have the same IDs
 		return "has the data of another cluster"
 	case sameID && (a.GetRemoved() || other.GetApplied() > m.LastIndex):
-		return "has newer data of it, so these are an old copy"
+		return "has a longer log of a cluster with the same ID. So these data are an old copy, or their own cluster had the same flags"
 	case !sameID && a.Listed && m.Past == RanAlone:
 		return "has the data of another cluster"
 	}

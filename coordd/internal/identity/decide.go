@@ -27,6 +27,8 @@ type Member struct {
 	Replacing bool
 	// Confirmed says that an operator has given ConfirmFlag with its present address.
 	Confirmed bool
+	// Unopposed counts the last decisions in a row that were AskAgain.
+	Unopposed int
 }
 
 // Action is what a member that waits does next.
@@ -34,11 +36,12 @@ type Action int
 
 // The actions.
 const (
-	Wait    Action = iota
-	Vote           // continue as the same member at the present address
-	Replace        // let the cluster remove the member, and add this machine as a new one
-	Leave          // become an observer: the cluster has removed the member
-	Split          // become an observer and a new machine: the original of these data votes
+	Wait     Action = iota
+	AskAgain        // wait, but not for long
+	Vote            // continue as the same member at the present address
+	Replace         // let the cluster remove the member, and add this machine as a new one
+	Leave           // become an observer: the cluster has removed the member
+	Split           // become an observer and a new machine: the original of these data votes
 )
 
 // Decision is an action with its reason, for operators.

@@ -46,7 +46,7 @@ type scene struct {
 
 func newScene(size uint64) *scene {
 	s := &scene{network: network{}}
-	s.Member = identity.Member{Members: voters(size), LastIndex: 100}
+	s.Member = identity.Member{Members: voters(size), LastIndex: 100, Unopposed: 100}
 	s.Self = s.waits(1, 9).Machine
 	return s
 }
@@ -117,6 +117,8 @@ func TestDecide(t *testing.T) {
 		"it was removed":                   {3, func(s *scene) { s.runs(2, 2).Removed = true }, identity.Leave, ""},
 		"it has lost the answer":           {3, func(s *scene) { s.runs(2, 2).Removed = true; s.Replacing = true }, identity.Replace, ""},
 		"the only voter has moved":         {1, func(*scene) {}, identity.Vote, ""},
+		"it has asked only once":           {1, func(s *scene) { s.Unopposed = 0 }, identity.AskAgain, ""},
+		"another one was restored too":     {1, func(s *scene) { s.Past = identity.Restored; s.runs(1, 2).Machine.Applied = 101 }, identity.Wait, "same backup"},
 		"the only voter is a copy":         {1, func(s *scene) { s.runs(1, 1).Machine.HasLeader = true }, identity.Wait, "a copy of the same data"},
 		"the only voter is behind":         {1, func(s *scene) { s.observes(2).Machine.Applied = 101 }, identity.Wait, "old copy"},
 		"it ran alone, and one is silent":  {1, func(s *scene) { s.Past = identity.RanAlone; s.observes(2) }, identity.Wait, at(3) + " of --join"},

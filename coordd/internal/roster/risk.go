@@ -27,11 +27,11 @@ func Candidates(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolic
 }
 
 // AtRisk returns why some voter must not stop now, or "". It also returns "" if waiting cannot help: the cluster has no policy,
-// or it wants one voter, or it has fewer than three machines.
+// or it wants one voter, or it has fewer than three machines, barred ones included.
 func AtRisk(view *coordv1.ObserveMembersResponse) string {
 	policy := view.GetPolicy()
 	voters := votersOf(view)
-	machines := len(view.GetMembers()) + len(Candidates(view, policy))
+	machines := len(view.GetMembers()) + len(Candidates(view, nil))
 	if policy == nil || len(voters) < enoughVoters && min(machines, int(policy.GetVoters())) < enoughVoters {
 		return ""
 	}
