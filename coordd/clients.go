@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"syscall"
 	"time"
 
@@ -33,6 +34,7 @@ const (
 type clients struct {
 	cfg     *Config
 	replica *replica.Replica
+	backup  *backupReport
 
 	rpc       *rpc.Server
 	http      *http.Server
@@ -46,11 +48,11 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 	if err != nil {
 		return nil, err
 	}
-	c := &clients{cfg: cfg, replica: r}
+	c := &clients{cfg: cfg, replica: r, backup: loadBackupReport(cfg, r.Logger)}
 	if c.rpc, err = c.newRPC(); err != nil {
 		return nil, err
 	}
-	c.rpc.Metrics.MustRegister(append(r.Collectors(), p.security.collectors()...)...)
+	c.rpc.Metrics.MustRegister(slices.Concat(r.Collectors(), p.security.collectors(), c.backup.collectors())...)
 	handler, err := c.handler(ctx)
 	if err != nil {
 		c.rpc.Stop(0)
@@ -122,9 +124,11 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 		Logger:              c.replica.Logger,
 		Unfit:               c.replica.Unfit,
 		Survey:              c.replica.Machines,
+		BackupReported:      c.backup.set,
 		AddState: func(s *coordv1.MemberState) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()
 			s.Contacts, s.OtherClusters, s.Joins = c.replica.Voters.Contacts(), c.replica.OtherClusters(), c.cfg.joins()
+			s.Backup = c.backup.get()
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,

@@ -31,6 +31,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} finds another cluster at an address of --join, so two clusters grant locks"
           action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
+      - alert: CoorddBackupOld
+        expr: min by (job) (coordd_backup_age_seconds and coordd_backup_revision > 0) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: The continuous backup has not been complete for 15 minutes
+          action: Read the log of coordctl backup run. If you have ended it for good, delete member/backup in each data directory and restart the member.
       - alert: CoorddLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[15m]) > 3
         labels: {severity: warning}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -26,7 +27,7 @@ coordctl snapshot restore restores any moment from it.`,
 	example: `  coordctl backup run /backup/coordd --keep 7d
   coordctl backup list /backup/coordd
   coordctl snapshot restore /backup/coordd --at '10 minutes ago' --data-dir /var/lib/coordd`,
-	sub: []command{withFlags(backupRunCommand), withFlags(backupThinCommand), {
+	sub: []command{withFlags(backupRunCommand), withFlags(backupThinCommand), withFlags(backupVerifyCommand), {
 		use:   "list <directory>",
 		short: "Show which moments can be restored",
 		long: `Show the ranges of revisions and times that can be restored, oldest first. What lies between two ranges cannot. This
@@ -39,18 +40,6 @@ command reads only the names of the files; backup verify checks their content.`,
 			ranges, err := backup.OSDir(r.args[0]).List()
 			return rangesResult(ranges), err
 		},
-	}, {
-		use:   "verify <directory>",
-		short: "Check every file by a trial restore",
-		long: `Check every file, apply all logs to copies of the bases, and compare the results with the hashes of the cluster. Then show
-what can be restored. The exit code is 6 if a file is damaged or missing. Missing newest files look like an earlier end.
-
-The copy takes as much space in $TMPDIR as the store of a member.`,
-		example: `  coordctl backup verify /backup/coordd`,
-		offline: true,
-		formats: tableFormats,
-		args:    backupDirectory,
-		run:     verifyBackup,
 	}},
 }
 
@@ -65,16 +54,19 @@ func parseKeep(text string) (time.Duration, error) {
 }
 
 func backupRunCommand(f *pflag.FlagSet) command {
-	keep := f.String("keep", "", "thin out every hour, as backup thin does, and keep this long: 7d, 36h (default: delete nothing)")
+	keep := f.String("keep", "", "thin out every hour, as backup thin does, and keep this long: 7d, 36h (default: only join small files)")
+	giveUp := f.Duration("give-up-after", 10*time.Minute, "fail if nothing that can be restored was saved for so long; 0: never")
 	return command{
 		use:   "run <directory>",
 		short: "Save every change within a second, until interrupted",
 		long: `Save a base, and then every change within a second. Files never change, so any tool can copy them elsewhere; leave out
-*.part. Without writes there are no new files. A new base follows daily, or when the logs outgrow the last one.
+*.part. Without writes, a small file says each minute that nothing has changed. A new base follows daily, when the logs outgrow
+the last one, and when a file is missing or damaged.
 
 Name all members in --endpoints: if one fails, the backup continues with the next. A restart continues where the directory
 ends. If the members no longer have the log from there, they send only the newer revisions. A cluster that was restored or
-replaced begins a new series, in a subdirectory of its own. Several backups may run, also into one directory.
+replaced begins a new series, in a subdirectory of its own. Several backups may run, also into one directory. The members show
+how far the backup is: see coordctl endpoint status -w table.
 
 With users enabled, the command needs role root, and fails when the user loses it. The files are not encrypted.`,
 		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /backup/coordd --keep 7d
@@ -83,13 +75,16 @@ With users enabled, the command needs role root, and fails when the user loses i
 		args:    backupDirectory,
 		run: func(r request) (err error) {
 			cfg := backup.Config{
-				Dir: backup.OSDir(r.args[0]), Endpoints: r.endpoints, Connect: r.historyOf, Patience: r.commandTimeout,
+				Dir: backup.OSDir(r.args[0]), Endpoints: r.endpoints, Connect: r.historyOf, Patience: r.commandTimeout, GiveUp: *giveUp,
 				Logger: slog.New(slog.NewTextHandler(r.stderr, nil)),
 			}
 			if *keep != "" {
 				if cfg.Keep, err = parseKeep(*keep); err != nil {
 					return err
 				}
+			}
+			if *giveUp < 0 {
+				return badArguments("--give-up-after must not be negative")
 			}
 			if len(r.endpoints) == 0 {
 				return clientv3.ErrNoAvailableEndpoints
@@ -106,9 +101,16 @@ With users enabled, the command needs role root, and fails when the user loses i
 	}
 }
 
-// historyOf connects to one endpoint until ctx ends.
+// historyOf connects to one endpoint until ctx ends. It reads the certificates again: a backup outlives them.
 func (s *session) historyOf(ctx context.Context, endpoint string) (coordv1.HistoryClient, error) {
-	c, err := s.client(endpoint)
+	cfg, err := s.shared()
+	if err != nil {
+		return nil, err
+	}
+	if cfg.TLS, err = s.readTLS(); err != nil {
+		return nil, err
+	}
+	c, err := s.clientWith(cfg, endpoint)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +137,31 @@ func rangesResult(ranges []backup.Range) result {
 	}}
 }
 
-func verifyBackup(r request) error {
+func backupVerifyCommand(f *pflag.FlagSet) command {
+	maxAge := f.String("max-age", "", "fail if the newest state is older than this: 15m, 1d")
+	return command{
+		use:   "verify <directory>",
+		short: "Check every file by a trial restore",
+		long: `Check every file, apply all logs to copies of the bases, and compare the results with the hashes of the cluster. Then show
+what can be restored. The exit code is 6 if a file is damaged or missing. Missing newest files look like an earlier end:
+--max-age finds that, and a copy that is no longer updated. A running backup is at most a minute old, also without writes.
+
+The copy takes as much space in $TMPDIR as the store of a member.`,
+		example: `  coordctl backup verify /backup/coordd --max-age 1h`,
+		offline: true,
+		formats: tableFormats,
+		args:    backupDirectory,
+		run: func(r request) error {
+			age, ok := parseAgo(*maxAge)
+			if r.changed("max-age") && (!ok || age == 0) {
+				return badArguments("--max-age must say how old the backup may be, such as 15m or 1d, not %q", *maxAge)
+			}
+			return verifyBackup(r, age)
+		},
+	}
+}
+
+func verifyBackup(r request, maxAge time.Duration) error {
 	scratch, err := os.MkdirTemp("", "coordctl-verify-")
 	if err != nil {
 		return err
@@ -147,6 +173,16 @@ func verifyBackup(r request) error {
 	if err = r.printUnless(rangesResult(ranges), err); err != nil || len(problems) > 0 {
 		return errors.Join(err, withCode(exitDamaged, errors.Join(problems...)))
 	}
+	var end time.Time
+	for _, one := range ranges {
+		if one.LastTime.After(end) {
+			end = one.LastTime
+		}
+	}
+	if age := time.Since(end); maxAge > 0 && age > maxAge {
+		return withCode(exitDamaged, fmt.Errorf("the backup ends at %s, %v ago: check that it runs, and that it is copied here",
+			end.Format(backup.TimeFormat), age.Round(time.Second)))
+	}
 	r.notef("No file is damaged or missing")
 	return nil
 }
@@ -156,8 +192,9 @@ func backupThinCommand(f *pflag.FlagSet) command {
 	return command{
 		use:   "thin <directory> --keep TIME",
 		short: "Delete old files, and join small ones",
-		long: `Delete the files that no moment of the last --keep needs, but never those of the newest state. Join the logs of past hours
-into one file for each hour. The backup may be running, and an interruption does no harm.`,
+		long: `Delete the files that no moment of the last --keep needs, but never the last state of a series that no other one continues:
+remove its subdirectory when you no longer need it. Join the logs of past hours into one file for each hour.
+The backup may be running, and an interruption does no harm.`,
 		example: `  coordctl backup thin /backup/coordd --keep 7d`,
 		offline: true,
 		formats: plainFormats,
@@ -169,6 +206,9 @@ into one file for each hour. The backup may be running, and an interruption does
 			}
 			defer r.showElapsed("Thinning " + r.args[0])()
 			thinned, err := backup.OSDir(r.args[0]).Thin(time.Now(), d)
+			for _, dir := range thinned.Kept {
+				r.notef("Kept the last state of %s, which no other series continues", dir)
+			}
 			return result{json: thinned, text: func(t *text) {
 				t.linef("Deleted %d files, joined %d", thinned.Deleted, thinned.Joined)
 				t.field("Deleted", thinned.Deleted)

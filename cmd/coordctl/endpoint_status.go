@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -22,20 +23,20 @@ func (e endpointStatus) id() uint64 { return e.Status.GetHeader().GetMemberId() 
 // showStatus prints the status of the targets. The table of a whole cluster also has its observers.
 func showStatus(r request, targets []string, cluster bool) error {
 	var statuses []endpointStatus
-	var observers []*coordv1.Observer
+	var view *coordv1.ObserveMembersResponse
 	ask := func(r request, endpoint string) error {
 		resp, err := r.Status(r.ctx, endpoint)
 		if err != nil {
 			return err
 		}
 		statuses = append(statuses, endpointStatus{Endpoint: endpoint, Status: (*pb.StatusResponse)(resp)})
-		if r.format == "table" && len(observers) == 0 {
-			observers = observersOf(r)
+		if r.format == "table" && len(view.GetObservers()) == 0 {
+			view = cmp.Or(viewOf(r), view)
 		}
 		return nil
 	}
 	failed := r.askEach(targets, "status", ask)
-	for _, o := range observers {
+	for _, o := range view.GetObservers() {
 		asked := slices.ContainsFunc(statuses, func(s endpointStatus) bool { return s.id() == o.GetId() })
 		if urls := o.GetClientUrls(); cluster && !asked && len(urls) > 0 {
 			// An observer that does not answer is no member that fails.
@@ -47,17 +48,33 @@ func showStatus(r request, targets []string, cluster bool) error {
 			}
 		}
 	}
-	return cmp.Or(r.print(statusResult(statuses)), failed)
+	err := r.print(statusResult(statuses))
+	noteBackup(r, view)
+	return cmp.Or(err, failed)
 }
 
-// observersOf returns the observers that a server knows. etcd and older releases of coordd know none.
-func observersOf(r request) []*coordv1.Observer {
+// noteBackup prints the newest report that a member has of a continuous backup, if there is one.
+func noteBackup(r request, view *coordv1.ObserveMembersResponse) {
+	var newest *coordv1.BackupState
+	for _, m := range view.GetMembers() {
+		if b := m.GetState().GetBackup(); b.GetTimeMillis() > newest.GetTimeMillis() {
+			newest = b
+		}
+	}
+	if newest != nil {
+		age := max(time.Since(time.UnixMilli(newest.GetTimeMillis())), 0)
+		r.notef("The continuous backup has revision %d, and was complete %v ago", newest.GetRevision(), age.Round(time.Second))
+	}
+}
+
+// viewOf returns what a server knows of the members and observers. It is nil for etcd and older releases of coordd.
+func viewOf(r request) *coordv1.ObserveMembersResponse {
 	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(r.ctx, &coordv1.ObserveMembersRequest{})
 	if err != nil {
 		return nil
 	}
 	view, _ := stream.Recv() // nil after an error
-	return view.GetObservers()
+	return view
 }
 
 func statusResult(statuses []endpointStatus) result {

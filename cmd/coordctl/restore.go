@@ -33,8 +33,9 @@ func snapshotRestoreCommand(f *pflag.FlagSet) command {
 the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
 --initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other.
 
-From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the state right
-after the revision --rev. Several members need the same moment: give them a revision, or a date with a time zone.
+From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the last state
+with the revision --rev. If the directory has several histories with that moment, it lists them: give the subdirectory of one.
+Several members need the same moment: give them a date with a time zone, or a revision before the last one.
 
 Clients of the old cluster may have seen later revisions than the backup has. To prevent revisions from going back, give
 --bump-revision more than the number of missing revisions, and --mark-compacted to end old watches. The new cluster raises
@@ -93,17 +94,25 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
 	}
 	stop := r.showElapsed("Restoring " + cfg.Snapshot)
-	revision, avoided, err := restore.Moment(cfg, m)
+	revision, done, err := restore.Moment(cfg, m)
 	stop()
-	if errors.Is(err, backup.ErrNoMoment) {
-		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends at the last write"}
-	} else if err != nil {
+	if open, ok := errors.AsType[*restore.OpenError](err); ok {
+		return &advisedError{err, "give all of them --at " + open.Range.LastTime.Format(backup.TimeFormat) + " instead, which is the end of this backup"}
+	}
+	if _, choice := errors.AsType[*backup.ChoiceError](err); !choice && errors.Is(err, backup.ErrNoMoment) {
+		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends up to a minute ago"}
+	}
+	if err != nil {
 		return err
 	}
-	for _, why := range avoided {
+	for _, why := range done.Avoided {
 		r.notef("Warning: used other files, because %v", why)
 	}
 	r.notef("Restored revision %d of %s to %s, as member %s", revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
+	if end := done.Range; byTime && m.Time.Before(end.LastTime) || revision < end.LastRevision {
+		r.notef("Left out: all later changes of keys, users, passwords and limits. Series %s goes on to revision %d, at %s",
+			end.Series, end.LastRevision, end.LastTime.Format(backup.TimeFormat))
+	}
 	return nil
 }
 

@@ -139,6 +139,10 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.clientWith(cfg, endpoints...)
+}
+
+func (s *session) clientWith(cfg clientv3.Config, endpoints ...string) (*clientv3.Client, error) {
 	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{recipes.HedgeLogins(endpoints), passWaiting(len(endpoints), s.patient)}
 	c, err := clientv3.New(cfg)
 	if err != nil {

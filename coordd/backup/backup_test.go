@@ -140,10 +140,6 @@ func TestOtherClusterBeginsASeries(t *testing.T) {
 		"other record": func(m *member) { write(m, "a", "x", "c").restart() },
 		"other time":   func(m *member) { m.now = m.now.Add(time.Hour); write(m, "x", "b", "c").restart() },
 		"other epoch":  func(m *member) { write(m, "a", "b", kvcore.EpochKey) },
-		"compacted": func(m *member) {
-			write(m, "a", "b", "c", "d").apply(&pb.CompactionRequest{Revision: 6})
-			m.dropLog()
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			old, d := newMember(t, 1), newDir()
@@ -154,17 +150,16 @@ func TestOtherClusterBeginsASeries(t *testing.T) {
 
 			m := newMember(t, 1)
 			next(m)
-			if _, err := m.start(r.ForBase(), nil); name != "compacted" && !errors.Is(err, ErrCannotContinue) {
+			if _, err := m.start(r.ForBase(), nil); !errors.Is(err, ErrCannotContinue) {
 				t.Errorf("a later base: %v, want ErrCannotContinue", err)
-			} else if name == "compacted" { // the same history
-				before = filesOf(d)
 			}
 			m.record(d).files(1)
 			all := must(d.scan())
 			if len(all) != 2 || len(all[0].bases)+len(all[0].steps) != len(before) {
 				t.Fatalf("the files are %v, want a second series after %v", filesOf(d), before)
 			}
-			check(m.restored(d, Moment{}))
+			wantRefusal(t, m.restored(d, Moment{}), all[0].dir+": cluster 7, 3 keys", all[1].dir)
+			check(m.restored(Dir{FS: d.FS, Path: all[1].dir}, Moment{}))
 			check(old.restored(Dir{FS: d.FS, Path: all[0].dir}, Moment{Revision: 4}))
 			if name == "shorter log" {
 				wantRefusal(t, m.restored(d, Moment{Revision: 3}), "several series", filepath.Base(all[0].dir), filepath.Base(all[1].dir))

@@ -63,7 +63,10 @@ func TestMissingFile(t *testing.T) {
 			t.Errorf("without %s, Verify finds %v", f.path(), problems)
 		}
 		m.checkRanges(d)
-		m.record(d).files(1)
+		r := m.record(d)
+		if r.files(1); r.baseDue() {
+			r.base()
+		}
 		check(m.restored(d, Moment{}))
 	}
 }
@@ -109,8 +112,8 @@ func TestDamageIsAvoided(t *testing.T) {
 	writeFileOf(d, s.newest, []byte("damaged"))
 	m.record(d).files(1)
 	check(m.restored(d, Moment{}))
-	if _, avoided, _ := d.Restore(Moment{}, openMemory); len(avoided) != 1 || !errors.Is(avoided[0], ErrDamaged) {
-		t.Errorf("Restore avoided %v, want the base", avoided)
+	if _, done, _ := d.Restore(Moment{}, openMemory); len(done.Avoided) != 1 || !errors.Is(done.Avoided[0], ErrDamaged) {
+		t.Errorf("Restore avoided %v, want the base", done.Avoided)
 	}
 }
 

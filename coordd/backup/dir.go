@@ -37,7 +37,7 @@ const (
 // These never change.
 var (
 	extensions = []string{kindBase: "db", kindLog: "log", kindDelta: "delta"}
-	seriesName = regexp.MustCompile(`^(\d{4,9})-[0-9a-f]+$`)
+	seriesName = regexp.MustCompile(`^(\d{4,9})-([0-9a-f]+)$`)
 	fileName   = regexp.MustCompile(`^(\d{16})-(\d{16})-r(\d{1,19})-([0-9T.]+Z)\.(db|log|delta)$`)
 	partName   = regexp.MustCompile(`^[0-9a-f]{16}\.part$`)
 )
@@ -82,10 +82,12 @@ func parseName(dir, name string) (file, bool) {
 type series struct {
 	dir    string
 	number int
-	bases  []file        // sorted
-	steps  []file        // logs and deltas, sorted by from
-	intact map[file]bool // see forgetDamaged
-	newest file          // the one that reaches furthest, even if it is damaged
+	// history is the same for series that continue each other. That of an earlier release is its directory.
+	history string
+	bases   []file        // sorted
+	steps   []file        // logs and deltas, sorted by from
+	intact  map[file]bool // see forgetDamaged
+	newest  file          // the one that reaches furthest, even if it is damaged
 }
 
 // scan lists all series, oldest first.
@@ -109,15 +111,20 @@ func (d Dir) scan() (all []*series, err error) {
 		}
 		s := seriesOf(dir, files)
 		s.number, _ = strconv.Atoi(m[1]) // it has at most nine digits
+		if len(m[2]) == len(historyName(0, 0)) {
+			s.history = m[2]
+		}
 		all = append(all, s)
 	}
 	slices.SortStableFunc(all, func(a, b *series) int { return cmp.Compare(a.number, b.number) })
 	return all, nil
 }
 
+func historyName(cluster, history uint64) string { return fmt.Sprintf("%016x%016x", cluster, history) }
+
 // seriesOf takes sorted names.
 func seriesOf(dir string, names []string) *series {
-	s := &series{dir: dir, intact: map[file]bool{}}
+	s := &series{dir: dir, history: dir, intact: map[file]bool{}}
 	for _, name := range names {
 		f, ok := parseName(dir, name)
 		switch {
@@ -150,6 +157,59 @@ func (d Dir) scanBegun() ([]*series, error) {
 		err = fmt.Errorf("backup: %s has no continuous backup; `coordctl backup run` makes one", d.Path)
 	}
 	return all, err
+}
+
+// ends returns the series that reaches furthest of each history, in the order of all.
+func ends(all []*series) []*series {
+	furthest := map[string]*series{}
+	for _, s := range all {
+		if other := furthest[s.history]; other == nil || s.newest.to >= other.newest.to {
+			furthest[s.history] = s
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *series) bool { return furthest[s.history] != s })
+}
+
+// mostAttempts bounds how often a reader begins again because files were deleted.
+const mostAttempts = 100
+
+// whileThinned calls read with the series of the directory. If that was not content, and files have been deleted or joined
+// meanwhile, it calls it again. No file is checked twice.
+func (d Dir) whileThinned(read func(all []*series) (content bool)) error {
+	intact := map[file]bool{}
+	var seen []file
+	for range mostAttempts {
+		all, err := d.scanBegun()
+		if err != nil {
+			return err
+		}
+		var files []file
+		for _, s := range all {
+			files, s.intact = slices.Concat(files, s.bases, s.steps), intact
+		}
+		if seen != nil && onlyGrew(seen, files) {
+			return nil
+		}
+		if seen = files; read(all) {
+			return nil
+		}
+	}
+	return nil
+}
+
+// onlyGrew reports whether all files are still there, and all new ones begin at the end of their series.
+func onlyGrew(before, now []file) bool {
+	old, end := map[file]bool{}, map[string]uint64{}
+	for _, f := range before {
+		old[f], end[f.dir] = true, max(end[f.dir], f.to)
+	}
+	for _, f := range now {
+		if !old[f] && f.to < end[f.dir] {
+			return false
+		}
+		delete(old, f)
+	}
+	return len(old) == 0
 }
 
 // removeParts deletes unfinished files. Errors do not matter: such files only take space.

@@ -5,15 +5,19 @@
 //
 // # Directory
 //
-//	<number>-<cluster ID>/                    a series
+//	<number>-<cluster ID><history ID>/        a series; earlier releases wrote no history ID
 //	    <from>-<to>-r<revision>-<time>.db     a base: an ordinary backup, as of entry <to>
 //	    <from>-<to>-r<revision>-<time>.log    the entries after <from>, up to <to>
 //	    <from>-<to>-r<revision>-<time>.delta  what these entries changed; the member no longer had them
 //	    <number>.part                         an unfinished file
 //
 // A series has one history: a member has proved for each file that it continues the earlier ones. Where it cannot, as
-// after a restore, the next series begins. Revision and time in a name are those after entry <to>, so the names alone say
-// what can be restored. A log without entries says that nothing changed until its time.
+// after a restore, the next series begins. The history ID comes from the cluster's epoch and the random IDs of its logs. So
+// series of different histories never share a directory, wherever they are copied, and those with equal IDs continue each
+// other. The number only says which series a recorder tries to continue.
+//
+// Revision and time in a name are those after entry <to>, so the names alone say what can be restored. A log without entries
+// says that nothing changed until its time.
 //
 // A file gets its name when it is durable, and never changes. Files may overlap: a restore skips what it has. So several
 // recorders can share a directory without a lock.

@@ -3,6 +3,7 @@ package backup
 import (
 	"bufio"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"io"
 	"slices"
@@ -14,8 +15,12 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// messageBytes bounds the data of one response.
-const messageBytes = 32 << 10
+const (
+	// messageBytes bounds the data of one response.
+	messageBytes = 32 << 10
+	// mostLogIDs keeps a point below mostEndBytes.
+	mostLogIDs = 16
+)
 
 // ErrCannotContinue says that a member has another history than a backup, or has compacted what the backup lacks.
 var ErrCannotContinue = errors.New("backup: this member cannot continue where the backup ends")
@@ -30,8 +35,10 @@ type Feed struct {
 	Snapshot func() (kvcore.Snapshot, error)
 	Send     func(*coordv1.FollowResponse) error
 
-	at   *coordv1.Point // end of the last file
-	sent uint64         // last entry that was sent
+	at        *coordv1.Point // end of the last file
+	sent      uint64         // last entry that was sent
+	history   uint64         // see FollowResponse
+	continues bool
 }
 
 // Start answers the request. The store must have everything that the cluster had acknowledged before.
@@ -40,16 +47,56 @@ func (f *Feed) Start(r *coordv1.FollowRequest) error {
 	if err != nil {
 		return err
 	}
-	switch same := passed && r.GetAfter().GetClusterId() == f.Cluster; {
-	case r.GetOnlyBase() && !same:
+	own, err := f.Store.Point()
+	if err != nil {
+		return err
+	}
+	after := r.GetAfter()
+	passed = passed && after.GetClusterId() == f.Cluster
+	f.history, f.continues = historyOf(f.Cluster, own.GetEpochHash(), f.logIDs()), passed || f.hasCompacted(after, own)
+	switch {
+	case r.GetOnlyBase() && !f.continues:
 		return ErrCannotContinue
-	case same && !r.GetOnlyBase():
-		f.at, f.sent = r.GetAfter(), r.GetAfter().GetIndex()
+	case passed && !r.GetOnlyBase():
+		f.at, f.sent = after, after.GetIndex()
 		if err := f.Continue(); !errors.Is(err, ErrCannotContinue) {
 			return err
 		}
 	}
 	return f.sendStore(kindBase)
+}
+
+// hasCompacted reports whether the cluster has the history of a point that it has forgotten: it has still one of the logs that
+// it had then, and was not restored or forced since.
+func (f *Feed) hasCompacted(p, own *coordv1.Point) bool {
+	_, err := f.Store.LinkAt(p.GetIndex())
+	forgotten := err != nil && p.GetRevision() < max(f.Store.CompactRevision(), 2) // revision 1 has no record
+	earlier := p.GetIndex() <= own.GetIndex() && p.GetRevision() <= own.GetRevision()
+	sharesLog := slices.ContainsFunc(f.logIDs(), func(id uint64) bool { return slices.Contains(p.GetLogIds(), id) })
+	return forgotten && earlier && sharesLog && p.GetClusterId() == f.Cluster && p.GetEpochHash() == own.GetEpochHash()
+}
+
+// logIDs returns the logs that the members have published.
+func (f *Feed) logIDs() (ids []uint64) {
+	for _, m := range f.Store.Members() {
+		if m.GetLogId() != 0 && len(ids) < mostLogIDs {
+			ids = append(ids, m.GetLogId())
+		}
+	}
+	return ids
+}
+
+// historyOf returns 0 without logs: two clusters can have all the rest in common.
+func historyOf(cluster, epoch uint64, logs []uint64) uint64 {
+	if len(logs) == 0 {
+		return 0
+	}
+	var data []byte
+	for _, n := range slices.Concat([]uint64{cluster, epoch}, logs) {
+		data = binary.BigEndian.AppendUint64(data, n)
+	}
+	sum := sha256.Sum256(data)
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // Continue sends the entries that were applied since the last call, or a delta if they are gone. It fails with
@@ -83,8 +130,15 @@ func (f *Feed) EndFile(confirm func() (millis int64, err error)) (err error) {
 }
 
 func (f *Feed) end(m *coordv1.FollowResponse) error {
-	m.ClusterId, m.End.ClusterId = f.Cluster, f.Cluster
+	m.End.ClusterId, m.End.LogIds = f.Cluster, f.logIDs()
 	f.at, f.sent = m.End, m.End.GetIndex()
+	return f.send(m)
+}
+
+func (f *Feed) send(m *coordv1.FollowResponse) error {
+	if m.ClusterId = f.Cluster; m.GetKind() == kindBase {
+		m.History, m.Continues = f.history, f.continues
+	}
 	return f.Send(m)
 }
 
@@ -146,7 +200,7 @@ type sender struct {
 
 func (s sender) Write(data []byte) (written int, err error) {
 	for chunk := range slices.Chunk(data, messageBytes) {
-		if err := s.feed.Send(&coordv1.FollowResponse{Kind: s.kind, Data: slices.Clone(chunk), ClusterId: s.feed.Cluster}); err != nil {
+		if err := s.feed.send(&coordv1.FollowResponse{Kind: s.kind, Data: slices.Clone(chunk)}); err != nil {
 			return written, err
 		}
 		written += len(chunk)

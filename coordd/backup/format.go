@@ -32,7 +32,7 @@ const (
 var ErrDamaged = errors.New("damaged")
 
 // errVanished is no reason to give up: each Run deletes unfinished files when it starts.
-var errVanished = errors.New("another process has deleted an unfinished file")
+var errVanished = errors.New("another process has deleted an unfinished file, or the series")
 
 func (f file) damaged(format string, args ...any) error {
 	return fmt.Errorf("%s is %w: %s", f.path(), ErrDamaged, fmt.Sprintf(format, args...))
@@ -51,6 +51,9 @@ type part struct {
 // begin creates a file that continues after an entry with a chain.
 func (d Dir) begin(dir string, of kind, from, chain uint64) (*part, error) {
 	draft, err := disk.NewDraft(d.FS, filepath.Join(dir, fmt.Sprintf("%016x.part", d.Unique())))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errVanished
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -50,13 +50,14 @@ func check(err error) {
 	}
 }
 
+// newMember returns a member whose log has the seed as its ID, plus one.
 func newMember(t testing.TB, seed uint64) *member {
 	m := &member{
 		t: t, cluster: 7, store: must(kvcore.Open(backend.NewMemory(), kvcore.Options{})), log: make([]*raftpb.Entry, 2),
 		generator: &kvtest.Generator{Rand: rand.New(rand.NewPCG(seed, 1)), Model: kvtest.NewModel(), Term: 1, FewCompactions: true},
 		now:       time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), states: map[int64]string{}, keys: map[int64]string{},
 	}
-	check(m.store.Bootstrap(1, 1, &raftpb.ConfState{Voters: []uint64{1}}, []*coordpb.Member{{Id: 1}}))
+	check(m.store.Bootstrap(1, 1, &raftpb.ConfState{Voters: []uint64{1}}, []*coordpb.Member{{Id: 1, LogId: seed + 1}}))
 	m.put("first")
 	return m
 }

@@ -13,11 +13,41 @@ import (
 // ErrNoMoment says that a backup does not have a moment, or has it twice.
 var ErrNoMoment = errors.New("backup: cannot restore")
 
+// ChoiceError is the ErrNoMoment of a directory in which several histories have a moment.
+type ChoiceError struct {
+	Moment     Moment
+	Candidates []Candidate
+}
+
+// Candidate is the moment in one history.
+type Candidate struct {
+	Dir     string // of its series
+	Cluster string // ID
+	Range   Range
+	Keys    int64 // -1 if they cannot be counted
+
+	plan plan
+}
+
+func (e *ChoiceError) Unwrap() error { return ErrNoMoment }
+
+func (e *ChoiceError) Error() string {
+	lines := []string{fmt.Sprintf("%v %s: several series have it, and they do not continue each other. Give the directory of one:", ErrNoMoment, e.Moment)}
+	for _, c := range e.Candidates {
+		keys := fmt.Sprintf("%d keys", c.Keys)
+		if c.Keys < 0 {
+			keys = "keys not counted"
+		}
+		lines = append(lines, fmt.Sprintf("%s: cluster %s, %s, revisions %d to %d, from %s to %s", c.Dir, c.Cluster, keys,
+			c.Range.FirstRevision, c.Range.LastRevision, c.Range.FirstTime.Format(TimeFormat), c.Range.LastTime.Format(TimeFormat)))
+	}
+	return strings.Join(lines, "\n  ")
+}
+
 // TimeFormat shows a time as exactly as a backup knows it.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// Moment is what to restore: the state at a time, or right after a revision was written. The zero value is the end of the
-// newest series.
+// Moment is what to restore: the state at a time, or the last one with a revision. The zero value is the end of the backup.
 type Moment struct {
 	Time     time.Time
 	Revision int64
@@ -131,7 +161,7 @@ func (s *series) rangeOf(p path, first int) Range {
 
 // plan is how to restore a moment: apply all files of whole, and then partly up to the moment, if there is such a file.
 type plan struct {
-	series *series
+	within Range
 	whole  path
 	partly []file
 }
@@ -144,7 +174,7 @@ func (r Range) plan(m Moment) (plan, bool) {
 		if m.Revision < r.FirstRevision || m.Revision > r.LastRevision {
 			return plan{}, false
 		}
-		for i > r.first && r.path[i].revision >= m.Revision {
+		for i > r.first && r.path[i].revision > m.Revision {
 			i--
 		}
 	case !m.Time.IsZero():
@@ -157,8 +187,8 @@ func (r Range) plan(m Moment) (plan, bool) {
 	case r.path[i].to != r.series.newest.to:
 		return plan{}, false
 	}
-	p := plan{series: r.series, whole: r.path[:i+1]}
-	if i+1 < len(r.path) && r.path[i].revision != m.Revision {
+	p := plan{within: r, whole: r.path[:i+1]}
+	if i+1 < len(r.path) {
 		p.partly = r.path[i+1 : i+2]
 	}
 	for _, base := range r.series.bases { // a later base saves work
@@ -171,28 +201,48 @@ func (r Range) plan(m Moment) (plan, bool) {
 
 // planOf returns the plan for a moment. Its error names what can be restored instead.
 func planOf(all []*series, m Moment) (plan, error) {
-	var found []plan // one for each series
-	ranges := rangesOf(all)
+	var found []plan // one for each history
+	ranges, last := rangesOf(all), ends(all)
 	for _, r := range ranges {
 		p, ok := r.plan(m)
-		switch {
-		case !ok || m == Moment{} && r.series != all[len(all)-1]:
-		case len(found) == 0 || found[len(found)-1].series != r.series:
+		if !ok || m == (Moment{}) && !slices.Contains(last, r.series) {
+			continue
+		}
+		switch at := slices.IndexFunc(found, func(q plan) bool { return q.within.series.history == r.series.history }); {
+		case at < 0:
 			found = append(found, p)
-		case m.Revision == 0:
-			found[len(found)-1] = p
+		case len(p.partly) > 0 || len(found[at].partly) == 0 && p.whole.last().to >= found[at].whole.last().to:
+			found[at] = p
 		}
 	}
 	why := "the backup does not have it"
+	for _, s := range last {
+		if m == (Moment{}) && !slices.ContainsFunc(found, func(p plan) bool { return p.within.series == s }) {
+			why, found = "files before "+s.newest.path()+" are missing or damaged", nil
+			break
+		}
+	}
 	switch {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		why = "several series have it; give the directory of one, such as " + found[len(found)-1].series.dir
-	case m == Moment{}:
-		why = "files before " + all[len(all)-1].newest.path() + " are missing or damaged"
+		return plan{}, choiceOf(m, found)
+	case len(all) > 1:
+		why += "; the directory of one series can be given too"
 	}
 	return plan{}, fmt.Errorf("%w %s: %s. %s", ErrNoMoment, m, why, describe(ranges))
+}
+
+// choiceOf lists the candidates, the one that ends last at the end.
+func choiceOf(m Moment, found []plan) *ChoiceError {
+	e := &ChoiceError{Moment: m}
+	for _, p := range found {
+		_, ids, _ := strings.Cut(p.within.Series, "-")
+		cluster := strings.TrimLeft(ids[:min(len(ids), 16)], "0")
+		e.Candidates = append(e.Candidates, Candidate{Dir: p.within.series.dir, Cluster: cluster, Range: p.within, Keys: -1, plan: p})
+	}
+	slices.SortStableFunc(e.Candidates, func(a, b Candidate) int { return a.Range.LastTime.Compare(b.Range.LastTime) })
+	return e
 }
 
 // describe names the newest ranges.

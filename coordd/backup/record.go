@@ -28,6 +28,8 @@ type Recorder struct {
 	onlyBase bool
 	series   string         // directory; "" before the first base
 	next     int            // number of the next series
+	taken    []string       // histories in the directory
+	repairs  bool           // the series cannot be restored up to at
 	at       *coordv1.Point // where the series ends
 	idle     int64          // nothing has changed after at until this time; 0: a file says as much
 	part     *part
@@ -55,13 +57,19 @@ func (d Dir) Record(log *slog.Logger) (*Recorder, error) {
 		return nil, fmt.Errorf("backup: %s is one series of a backup; give the directory above it", d.Path)
 	}
 	r.next = s.number + 1
-	for len(s.bases) > 0 && r.at == nil {
+	for _, one := range all {
+		r.taken = append(r.taken, one.history)
+	}
+	for len(s.steps) > 0 && r.at == nil {
 		r.resume(s)
 	}
 	if r.at == nil {
 		return r, nil
 	}
-	r.series, r.base = s.dir, s.bases[len(s.bases)-1]
+	if r.series, r.repairs = s.dir, len(s.bases) == 0; r.repairs {
+		return r, nil
+	}
+	r.base = s.bases[len(s.bases)-1]
 	_ = disk.ReadFile(d.FS, r.base.path(), func(base *io.SectionReader) error { // the size only decides when the next base is due
 		r.baseBytes = base.Size()
 		return nil
@@ -71,8 +79,10 @@ func (d Dir) Record(log *slog.Logger) (*Recorder, error) {
 
 // resume reads where the series ends. If it cannot, it makes the series forget its last file.
 func (r *Recorder) resume(s *series) {
-	paths := s.paths()
-	last := paths[len(paths)-1].last()
+	last := s.steps[len(s.steps)-1] // without a base, it still tells whether a new one has the same history
+	if paths := s.paths(); len(paths) > 0 {
+		last = paths[len(paths)-1].last()
+	}
 	i := slices.IndexFunc(s.steps, func(f file) bool { return f.to == last.to })
 	if i < 0 { // a base that is ahead of the logs
 		s.forget(last)
@@ -91,13 +101,13 @@ func (r *Recorder) Request() *coordv1.FollowRequest {
 
 // ForBase returns another recorder, which adds one base to the series. It may run concurrently.
 func (r *Recorder) ForBase() *Recorder {
-	return &Recorder{dir: r.dir, log: r.log, onlyBase: true, series: r.series, at: r.at}
+	return &Recorder{dir: r.dir, log: r.log, onlyBase: true, series: r.series, at: r.at, repairs: r.repairs}
 }
 
 // baseDue reports whether the series needs a new base.
 func (r *Recorder) baseDue() bool {
 	old := r.at.GetIndex() > r.base.to && r.at.GetTimeMillis()-r.base.millis > baseInterval.Milliseconds()
-	return r.at != nil && (old || r.logBytes > max(r.baseBytes, fewBytes))
+	return r.at != nil && (r.repairs || old || r.logBytes > max(r.baseBytes, fewBytes))
 }
 
 // Add takes the next response. If that ends a file, the file is durable on return.
@@ -137,24 +147,41 @@ func (r *Recorder) begin(m *coordv1.FollowResponse) (err error) {
 		}
 	}
 	switch of := m.GetKind(); {
-	case of == kindBase && !r.onlyBase:
-		if r.at != nil {
-			r.log.Warn("beginning a new series: the cluster was restored or replaced, or has compacted what the backup lacks")
+	case of == kindBase:
+		if !r.onlyBase {
+			r.chooseSeries(m)
 		}
-		r.series, r.at = filepath.Join(r.dir.Path, fmt.Sprintf("%04d-%x", r.next, m.GetClusterId())), nil
 		if err := r.dir.FS.MkdirAll(r.series); err != nil {
 			return err
 		}
-	case of != kindBase && (of != kindLog && of != kindDelta || r.at == nil):
+	case of != kindLog && of != kindDelta || r.at == nil:
 		return fmt.Errorf("the member sent an unexpected file of kind %v", of)
 	}
 	r.part, err = r.dir.begin(r.series, m.GetKind(), r.at.GetIndex(), r.at.GetChain())
 	return err
 }
 
+// chooseSeries sets the directory for the first base of a call.
+func (r *Recorder) chooseSeries(m *coordv1.FollowResponse) {
+	end := r.at
+	r.at = nil
+	switch {
+	case end != nil && m.GetContinues():
+		r.log.Warn("the cluster has compacted what the backup lacks; the moments until the next base cannot be restored", "from-revision", end.GetRevision())
+		return
+	case end != nil:
+		r.log.Warn("beginning a new series: the cluster was restored or replaced. The old one stays until you delete it", "old", r.series)
+	}
+	name := historyName(m.GetClusterId(), m.GetHistory())
+	if m.GetHistory() == 0 || slices.Contains(r.taken, name) { // the member has not proved that it continues that one
+		name = historyName(m.GetClusterId(), r.dir.Unique())
+	}
+	r.series = filepath.Join(r.dir.Path, fmt.Sprintf("%04d-%s", r.next, name))
+}
+
 func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
 	defer p.Abort()
-	if !r.onlyBase {
+	if !r.onlyBase || r.repairs {
 		r.at = end
 		if err := r.writeEmptyLog(end.GetTimeMillis()); err != nil { // a restart reads it instead of the base
 			return err
@@ -162,7 +189,7 @@ func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
 	}
 	base, err := p.finish(end)
 	if err == nil {
-		r.base, r.baseBytes, r.logBytes = base, p.Written(), 0
+		r.base, r.baseBytes, r.logBytes, r.repairs = base, p.Written(), 0, false
 		r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.Written())
 	}
 	return err
@@ -180,14 +207,20 @@ func (r *Recorder) writeEmptyLog(millis int64) error {
 	return err
 }
 
+// noteIdle notes until when the backup is complete, unless a file says as much.
+func (r *Recorder) noteIdle() error {
+	idle := r.idle
+	if r.idle = 0; idle <= r.at.GetTimeMillis() {
+		return nil
+	}
+	return r.writeEmptyLog(idle)
+}
+
 // Close deletes an unfinished file, and notes until when the backup is complete.
-func (r *Recorder) Close() (err error) {
+func (r *Recorder) Close() error {
 	if r.part != nil {
 		r.part.Abort() // an error does not matter: the file only takes space, until the next Run
+		r.part = nil
 	}
-	if r.idle > r.at.GetTimeMillis() {
-		err = r.writeEmptyLog(r.idle)
-	}
-	r.part, r.idle = nil, 0
-	return err
+	return r.noteIdle()
 }

@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -26,7 +28,12 @@ const (
 	longestRetry = time.Second
 	// baseRetry is the pause after a later base has failed.
 	baseRetry = time.Minute
+	// idleInterval is how often a file says that nothing has changed. So a copy of a quiet cluster shows its age.
+	idleInterval = time.Minute
 )
+
+// ErrNotSaved says that a backup has given up.
+var ErrNotSaved = errors.New("backup: nothing that can be restored was saved")
 
 // Config configures Run.
 type Config struct {
@@ -35,25 +42,32 @@ type Config struct {
 	// Connect returns a client for one endpoint. It ends with ctx.
 	Connect  func(ctx context.Context, endpoint string) (coordv1.HistoryClient, error)
 	Patience time.Duration // with a silent member
-	Keep     time.Duration // for Thin, every hour; 0: no thinning
+	Keep     time.Duration // for Thin, every hour
+	GiveUp   time.Duration // after so long without a state that can be restored; 0: never
 	Logger   *slog.Logger
 }
 
 // Run keeps a backup until ctx ends, and then returns nil. If it loses its member, it tries the endpoints in turn. It fails
-// if it cannot write, or if members keep refusing it.
+// if it cannot write, if members keep refusing it, and with [ErrNotSaved].
 func Run(ctx context.Context, cfg Config) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastFileTime, stop) })()
-	r := &runner{Config: cfg, logged: map[string]string{}}
+	r := &runner{Config: cfg, logged: map[string]string{}, complete: time.Now()}
 	defer r.background.Wait()
 	defer stop()
 	cfg.Dir.removeParts()
+	r.makeRoom()
+	for _, endpoint := range cfg.Endpoints {
+		r.background.Go(func() { r.report(running, endpoint) })
+	}
 	for i := 0; ctx.Err() == nil; i++ {
 		endpoint := cfg.Endpoints[i%len(cfg.Endpoints)]
 		err := r.follow(running, endpoint)
 		if lost, ok := errors.AsType[memberError](err); ok {
 			err = lost.error
-		} else if !errors.Is(err, errVanished) {
+		} else if errors.Is(err, syscall.ENOSPC) && !r.makeRoom() {
+			return fmt.Errorf("%w; thinning frees nothing more. Give it more space, a shorter --keep, or delete a series that `coordctl backup list` shows", err)
+		} else if !errors.Is(err, errVanished) && !errors.Is(err, syscall.ENOSPC) {
 			return err
 		}
 		if err := r.retry(ctx, endpoint, err); err != nil {
@@ -63,12 +77,14 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// runner is the state of Run. Its goroutine owns all fields.
+// runner is the state of Run. Its goroutine owns all fields but saved.
 type runner struct {
 	Config
 	failures, refusals int               // since the last response
 	logged             map[string]string // the last error of each endpoint, since the last response
-	thinned            time.Time
+	complete           time.Time         // when the backup last had everything, and could be restored
+	saved              atomic.Pointer[savedState]
+	upkeep             upkeep
 	background         sync.WaitGroup
 }
 
@@ -80,6 +96,9 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
+	if err := r.checkPatience(status.Convert(err).Message()); err != nil {
+		return err
+	}
 	if r.failures++; isRefusal(err) {
 		if r.refusals++; r.refusals > len(r.Endpoints) { // one member may lag, or have an earlier release
 			return err
@@ -90,6 +109,14 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 		r.Logger.Warn("cannot follow this member; trying again", "endpoint", endpoint, "error", text)
 	}
 	retry.Sleep(ctx, min(time.Duration(r.failures)*retryStep, longestRetry))
+	return nil
+}
+
+// checkPatience fails if it is time to give up.
+func (r *runner) checkPatience(why string) error {
+	if r.GiveUp > 0 && time.Since(r.complete) > r.GiveUp {
+		return fmt.Errorf("%w for %v: %s", ErrNotSaved, r.GiveUp, why)
+	}
 	return nil
 }
 
@@ -108,21 +135,34 @@ func (r *runner) follow(ctx context.Context, endpoint string) error {
 		return err
 	}
 	bases := laterBases{recorder: recorder}
-	following := false
-	return r.record(ctx, endpoint, recorder, func() {
+	following, noted := false, time.Now()
+	return r.record(ctx, endpoint, recorder, func() error {
 		if !following {
 			following, r.failures, r.refusals = true, 0, 0
 			clear(r.logged)
 			r.Logger.Info("following", "endpoint", endpoint, "series", recorder.series, "revision", recorder.at.GetRevision())
 		}
+		if err := r.keepUp(recorder, bases.saved == nil); err != nil {
+			r.Logger.Warn("the backup cannot be restored up to its end; saving a new base", "error", err)
+			recorder.repairs = true
+		}
 		r.saveBase(ctx, endpoint, &bases)
-		r.thin()
+		if recorder.repairs {
+			return r.checkPatience("a new base is needed")
+		}
+		r.complete = time.Now()
+		r.saved.Store(&savedState{recorder.at, r.complete})
+		if time.Since(noted) < idleInterval {
+			return nil
+		}
+		noted = time.Now()
+		return recorder.noteIdle()
 	})
 }
 
 // record passes the responses of a member to a recorder, and closes that. It calls ended after each file. Failures of the
 // member are of type memberError.
-func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder, ended func()) (err error) {
+func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder, ended func() error) (err error) {
 	defer func() {
 		if failed := recorder.Close(); failed != nil {
 			err = fmt.Errorf("backup: %w", failed)
@@ -148,7 +188,9 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 			return fmt.Errorf("backup: %w", err)
 		}
 		if m.GetEnd() != nil {
-			ended()
+			if err := ended(); err != nil {
+				return err
+			}
 		}
 		silence.Reset(r.Patience)
 	}
@@ -172,7 +214,7 @@ func (r *runner) saveBase(ctx context.Context, endpoint string, b *laterBases) {
 		if b.saved = nil; done == nil {
 			b.notUntil = time.Now().Add(baseRetry)
 		} else {
-			b.recorder.base, b.recorder.baseBytes, b.recorder.logBytes = done.base, done.baseBytes, 0
+			b.recorder.base, b.recorder.baseBytes, b.recorder.logBytes, b.recorder.repairs = done.base, done.baseBytes, 0, false
 		}
 	default:
 	}
@@ -182,25 +224,11 @@ func (r *runner) saveBase(ctx context.Context, endpoint string, b *laterBases) {
 	recorder, saved := b.recorder.ForBase(), make(chan *Recorder, 1)
 	b.saved = saved
 	r.background.Go(func() {
-		if err := r.record(ctx, endpoint, recorder, func() {}); err != (memberError{io.EOF}) {
+		r.makeRoom()
+		if err := r.record(ctx, endpoint, recorder, func() error { return nil }); err != (memberError{io.EOF}) {
 			r.Logger.Warn("cannot save a new base; the logs continue", "endpoint", endpoint, "error", err)
 			recorder = nil
 		}
 		saved <- recorder
-	})
-}
-
-// thin starts Thin if it is due.
-func (r *runner) thin() {
-	if r.Keep == 0 || time.Since(r.thinned) < time.Hour {
-		return
-	}
-	r.thinned = time.Now()
-	r.background.Go(func() {
-		if done, err := r.Dir.Thin(time.Now(), r.Keep); err != nil {
-			r.Logger.Warn("cannot thin out the backup", "error", err)
-		} else if done != (Thinned{}) {
-			r.Logger.Info("thinned out the backup", "deleted", done.Deleted, "joined", done.Joined)
-		}
 	})
 }

@@ -6,7 +6,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,6 +26,8 @@ type server struct {
 	mu     sync.Mutex
 	member *member
 	step   time.Duration // by which the member's time advances for each file
+	quiet  bool          // it does not write
+	report *coordv1.ReportBackupRequest
 }
 
 type connection struct {
@@ -56,6 +60,13 @@ func (c *connection) Follow(_ context.Context, r *coordv1.FollowRequest, _ ...gr
 	return c, c.feed.Start(r)
 }
 
+func (c *connection) ReportBackup(_ context.Context, r *coordv1.ReportBackupRequest, _ ...grpc.CallOption) (*coordv1.ReportBackupResponse, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.report = r
+	return &coordv1.ReportBackupResponse{}, nil
+}
+
 func (c *connection) Recv() (*coordv1.FollowResponse, error) {
 	switch c.endpoint {
 	case "silent":
@@ -76,7 +87,9 @@ func (c *connection) Recv() (*coordv1.FollowResponse, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.member.now = c.member.now.Add(c.step)
-		c.member.put("k")
+		if !c.quiet {
+			c.member.put("k")
+		}
 		check(c.feed.EndFile(c.member.confirm))
 	}
 	m := c.unread[0]
@@ -124,6 +137,11 @@ func TestRunEnds(t *testing.T) {
 		if err := runFor(t, time.Hour, s.config(d, "down")); err != nil {
 			t.Errorf("Run did not wait for its cluster: %v", err)
 		}
+		impatient := s.config(d, "down")
+		impatient.GiveUp = 10 * time.Minute
+		if err := runFor(t, time.Hour, impatient); !errors.Is(err, ErrNotSaved) || s.report != nil {
+			t.Errorf("without a member for longer than its limit, Run has reported %v and returns %v", s.report, err)
+		}
 		full := errors.New("the disk is full")
 		d.FS.(*disk.Memory).SetFault(disk.FailNth(5, full, func(op disk.Op) bool { return op.Kind == disk.Write }))
 		if err := runFor(t, time.Hour, s.config(d, "works")); !errors.Is(err, full) {
@@ -131,6 +149,80 @@ func TestRunEnds(t *testing.T) {
 		}
 		if len(partsOf(d)) > 0 {
 			t.Error("an unfinished file is left")
+		}
+	})
+}
+
+// TestRunRepairs takes files away from a backup while it runs.
+func TestRunRepairs(t *testing.T) {
+	remove := func(d Dir, files ...file) {
+		for _, f := range files {
+			check(d.FS.Remove(f.path()))
+		}
+	}
+	for name, tc := range map[string]struct {
+		harm   func(Dir, *series)
+		within time.Duration
+	}{
+		"the base is gone":    {func(d Dir, s *series) { remove(d, s.bases...) }, time.Minute},
+		"a log is gone":       {func(d Dir, s *series) { remove(d, s.steps[1]) }, time.Minute},
+		"all files are gone":  {func(d Dir, _ *series) { remove(d, filesOf(d)...) }, time.Minute},
+		"the series is gone":  {func(d Dir, s *series) { remove(d, filesOf(d)...); check(d.FS.Remove(s.dir)) }, 2 * time.Minute},
+		"the base is damaged": {func(d Dir, s *series) { writeFileOf(d, s.bases[0], []byte("damaged")) }, 62 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, d := &server{member: newMember(t, 1)}, Dir{disk.NewMemory(), "backup", rand.Uint64}
+				time.AfterFunc(5*time.Second+time.Millisecond, func() {
+					s.mu.Lock()
+					defer s.mu.Unlock()
+					s.quiet = true
+					tc.harm(d, must(d.scan())[0])
+				})
+				check(runFor(t, tc.within, s.config(d, "works")))
+				check(s.member.restored(d, Moment{}))
+				if want := s.member.store.Revision(); s.report.GetRevision() != want {
+					t.Errorf("the backup reports %v, want revision %d", s.report, want)
+				}
+			})
+		})
+	}
+}
+
+// TestQuietBackupShowsItsAge looks at the directory of a running backup, as a copy does.
+func TestQuietBackupShowsItsAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := &server{member: newMember(t, 1), step: time.Second / 2, quiet: true}, newDir()
+		time.Sleep(time.Until(s.member.now))
+		time.AfterFunc(10*time.Minute, func() {
+			if age := time.Since(must(d.List())[0].LastTime); age > idleInterval+time.Second {
+				t.Errorf("the backup looks %v old", age)
+			}
+		})
+		check(runFor(t, 11*time.Minute, s.config(d, "works")))
+	})
+}
+
+func TestRunThinsBeforeItNeedsRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, d := days(t)
+		time.Sleep(time.Until(m.now))
+		full := true
+		d.FS.(*disk.Memory).SetFault(func(op disk.Op) error {
+			if full = full && !(op.Kind == disk.Remove && strings.HasSuffix(op.Name, ".db")); full && op.Kind == disk.Write {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		d.Unique = rand.Uint64
+		cfg := (&server{member: m}).config(d, "works")
+		if err := runFor(t, 5*time.Second, cfg); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("without a time to keep: %v", err)
+		}
+		cfg.Keep = twoDays
+		check(runFor(t, 5*time.Second, cfg))
+		if full || must(d.List())[0].FirstRevision == 2 {
+			t.Errorf("the backup has deleted nothing")
 		}
 	})
 }

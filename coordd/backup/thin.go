@@ -14,27 +14,52 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// Thinned counts what Thin did.
+// Thinned says what Thin did.
 type Thinned struct {
 	Deleted int `json:"deleted"` // files that were too old
 	Joined  int `json:"joined"`  // logs that are now part of a larger one
+	// Kept has the directories of the series that are too old, but have the last state of their history.
+	Kept []string `json:"kept,omitempty"`
 }
 
-// Thin deletes what no moment of the last keep needs, but never the newest state. It joins the logs of each hour that ended
-// more than an hour ago. It reads a file before it relies on it, and may be interrupted at any moment.
+// Thin deletes what no moment of the last keep needs, but never the last state of any history. With a keep of 0 it deletes no
+// moment. It joins the logs of each hour that ended more than an hour ago. It reads a file before it relies on it, and may be
+// interrupted at any moment.
 func (d Dir) Thin(now time.Time, keep time.Duration) (Thinned, error) {
+	done, errDelete := d.expire(now, keep)
 	all, err := d.scanBegun()
 	if err != nil {
+		return done, err
+	}
+	t := &thinning{Dir: d, Thinned: done, joinBefore: now.Add(-time.Hour).Truncate(time.Hour)}
+	for _, s := range all {
+		err = errors.Join(err, t.joinHours(s), t.joinIdle(s))
+	}
+	if err != nil {
+		err = fmt.Errorf("backup: thin: %w", err)
+	}
+	return t.Thinned, errors.Join(errDelete, err)
+}
+
+// expire is the part of Thin that deletes. It needs no room.
+func (d Dir) expire(now time.Time, keep time.Duration) (Thinned, error) {
+	all, err := d.scan()
+	if err != nil || keep == 0 {
 		return Thinned{}, err
 	}
-	t := &thinning{Dir: d, oldest: now.Add(-keep), joinBefore: now.Add(-time.Hour).Truncate(time.Hour)}
-	newest := all[len(all)-1]
+	all = begun(all)
+	t, last := &thinning{Dir: d, oldest: now.Add(-keep)}, ends(all)
 	for _, s := range all {
-		if s != newest && !slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs) {
-			err = errors.Join(err, t.deleteSeries(s, newest))
-		} else {
-			err = errors.Join(err, t.deleteBeginning(s), t.joinHours(s))
+		needed := slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs)
+		end := last[slices.IndexFunc(last, func(end *series) bool { return end.history == s.history })]
+		if !needed && end != s {
+			err = errors.Join(err, t.deleteSeries(s, end))
+			continue
 		}
+		if !needed && s != all[len(all)-1] {
+			t.Kept = append(t.Kept, s.dir)
+		}
+		err = errors.Join(err, t.deleteBeginning(s))
 	}
 	if err != nil {
 		err = fmt.Errorf("backup: thin: %w", err)
@@ -77,11 +102,9 @@ func (t *thinning) deleteBefore(s *series, index uint64) error {
 	return nil
 }
 
-func (t *thinning) deleteSeries(s, newest *series) error {
-	if len(newest.bases) == 0 {
-		return fmt.Errorf("%s has no base", newest.dir)
-	}
-	if err := t.read(newest.bases[len(newest.bases)-1], nil); err != nil {
+// deleteSeries deletes a series, if a later one of its history can be restored.
+func (t *thinning) deleteSeries(s, later *series) error {
+	if err := t.checkEnd(later, s.newest.to, true); err != nil {
 		return err
 	}
 	if err := t.deleteBefore(s, s.newest.to+1); err != nil {
@@ -123,6 +146,17 @@ func (t *thinning) joinHours(s *series) (err error) {
 		}
 	}
 	return err
+}
+
+// joinIdle deletes the logs without entries of which a later one says more. That of a first base stays.
+func (t *thinning) joinIdle(s *series) error {
+	var superseded []file
+	for i, f := range s.steps[:max(len(s.steps)-1, 0)] {
+		if next := s.steps[i+1]; f.from == f.to && next.from == f.from && next.kind == kindLog && !s.marksFirstBase(f) && f.time().Before(t.joinBefore) && t.read(next, nil) == nil {
+			superseded = append(superseded, f)
+		}
+	}
+	return t.remove(s, superseded, &t.Joined)
 }
 
 // join replaces consecutive logs, and all others within them, with one.

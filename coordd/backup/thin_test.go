@@ -2,6 +2,8 @@ package backup
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -37,7 +39,7 @@ func TestThin(t *testing.T) {
 	}
 	m.checkRanges(d)
 	checkSound(t, d)
-	if again := must(d.Thin(m.now, twoDays)); again != (Thinned{}) {
+	if again := must(d.Thin(m.now, twoDays)); again.Deleted+again.Joined > 0 {
 		t.Errorf("the second Thin did %+v", again)
 	}
 
@@ -50,22 +52,67 @@ func TestThin(t *testing.T) {
 	check(m.restored(d, Moment{}))
 }
 
-func TestThinDeletesOldSeries(t *testing.T) {
+// TestThinKeepsEachHistory lets a quiet cluster come back empty, long after its last write.
+func TestThinKeepsEachHistory(t *testing.T) {
 	old, d := days(t)
 	m := newMember(t, 5)
-	m.now = old.now.Add(time.Hour)
+	m.now = old.now.Add(1000 * time.Hour)
 	m.put("k")
 	m.record(d).files(1)
-	for _, c := range []struct {
-		keep   time.Duration
-		series int
-	}{{2 * time.Hour, 2}, {time.Minute, 1}} {
-		must(d.Thin(m.now, c.keep))
-		if got := len(must(d.scan())); got != c.series {
-			t.Errorf("Thin that keeps %v left %d series, want %d", c.keep, got, c.series)
+	done := must(d.Thin(m.now, time.Minute))
+	all := must(d.scan())
+	if len(all) != 2 || len(all[0].bases) != 1 || len(done.Kept) != 1 || done.Kept[0] != all[0].dir {
+		t.Fatalf("Thin did %+v and left %v, want one base of the old series, and its name", done, filesOf(d))
+	}
+	check(old.restored(Dir{FS: d.FS, Path: all[0].dir}, Moment{}))
+}
+
+func TestThinJoinsWithoutKeep(t *testing.T) {
+	m, d := days(t)
+	r := m.record(d)
+	for range 10 {
+		m.now = m.now.Add(time.Minute)
+		check(r.end())
+		check(r.noteIdle())
+	}
+	before := fmt.Sprint(must(d.List()))
+	done := must(d.Thin(m.now.Add(1000*time.Hour), 0))
+	idle := slices.DeleteFunc(filesOf(d), func(f file) bool { return !isEmpty(f) })
+	if after := fmt.Sprint(must(d.List())); after != before || done.Deleted > 0 || len(idle) > 2 {
+		t.Errorf("Thin did %+v. It left %d idle logs, and of\n%s\n%s", done, len(idle), before, after)
+	}
+	checkSound(t, d)
+}
+
+// TestReadersWhileThinned thins the directory just before each operation of a reader, in turn.
+func TestReadersWhileThinned(t *testing.T) {
+	for name, read := range map[string]func(*member, Dir){
+		"verify":  func(_ *member, d Dir) { checkSound(t, d) },
+		"restore": func(m *member, d Dir) { check(m.restored(d, Moment{Time: m.now.Add(-twoDays)})) },
+	} {
+		for n, reached := 1, true; reached; n += 3 {
+			m, d := days(t)
+			reader := &thinnedFS{FS: d.FS, left: n, thin: func() { must(d.Thin(m.now.Add(2*time.Hour), twoDays+2*time.Hour)) }}
+			read(m, Dir{FS: reader, Path: d.Path})
+			if reached = reader.left <= 0; !reached && n == 1 {
+				t.Errorf("%s opens no file", name)
+			}
 		}
 	}
-	check(m.restored(d, Moment{}))
+}
+
+// thinnedFS calls thin before it opens a file for the nth time.
+type thinnedFS struct {
+	disk.FS
+	left int
+	thin func()
+}
+
+func (f *thinnedFS) Open(name string) (disk.File, error) {
+	if f.left--; f.left == 0 {
+		f.thin()
+	}
+	return f.FS.Open(name)
 }
 
 func TestThinDoesNotRelyOnDamagedFiles(t *testing.T) {

@@ -8,28 +8,66 @@ import (
 )
 
 // Verify reads every file, and applies the logs to copies of the bases, one at a time. It returns what can be
-// restored, and the files that are damaged or missing. It cannot notice that the oldest or the newest files are missing.
+// restored, and the files that are damaged or missing. It cannot notice that the oldest or the newest files are missing. The
+// directory may be thinned meanwhile.
 func (d Dir) Verify(open Opener) (ranges []Range, problems []error, err error) {
-	all, err := d.scanBegun()
-	if err != nil {
+	tried := map[file]bool{}
+	errScan := d.whileThinned(func(all []*series) bool {
+		problems, err = nil, nil
+		for _, s := range all {
+			found, errRead := d.verify(s, tried, open)
+			problems, err = append(problems, found...), errors.Join(err, errRead)
+		}
+		ranges = rangesOf(all)
+		return len(problems) == 0 && err == nil
+	})
+	if err = errors.Join(errScan, err); err != nil {
 		return nil, nil, err
 	}
-	for _, s := range all {
-		problems = append(problems, s.missing()...)
-		problems = append(problems, d.forgetDamaged(s, slices.Concat(s.bases, s.steps))...)
-		for i := 0; i < len(s.bases); {
-			switch f, err := d.tryBase(s, i, open); {
-			case errors.Is(err, ErrDamaged):
-				problems = append(problems, err)
-				s.forget(f)
-			case err != nil:
-				return nil, nil, err
-			default:
-				i++
-			}
+	return ranges, problems, nil
+}
+
+// verify is Verify for one series. It adds the sound bases to tried, and leaves those out that are there.
+func (d Dir) verify(s *series, tried map[file]bool, open Opener) (problems []error, _ error) {
+	problems = append(s.missing(), d.forgetDamaged(s, slices.Concat(s.bases, s.steps))...)
+	for i := 0; i < len(s.bases); {
+		if tried[s.bases[i]] {
+			i++
+			continue
+		}
+		switch f, err := d.tryBase(s, i, open); {
+		case errors.Is(err, ErrDamaged):
+			problems = append(problems, err)
+			s.forget(f)
+		case err != nil:
+			return nil, err
+		default:
+			tried[s.bases[i]] = len(problems) == 0 // otherwise it may have stopped early
+			i++
 		}
 	}
-	return rangesOf(all), problems, nil
+	return problems, nil
+}
+
+// checkEnd returns why the newest base of a series and its logs do not lead to an entry, or nil. Unless deep, it reads only the
+// names of the files.
+func (d Dir) checkEnd(s *series, index uint64, deep bool) error {
+	if len(s.bases) == 0 {
+		return fmt.Errorf("%s has no base", s.dir)
+	}
+	base := s.bases[len(s.bases)-1]
+	for {
+		p := s.follow(base)
+		if p.last().to < index {
+			return fmt.Errorf("the files after %s are missing or damaged", p.last().path())
+		}
+		if !deep {
+			return nil
+		}
+		if problems := d.forgetDamaged(s, p); len(problems) == 0 || !s.intact[base] {
+			return errors.Join(problems...)
+		}
+	}
 }
 
 // missing returns an error for each place where no file continues.
@@ -55,7 +93,7 @@ func (s *series) marksFirstBase(f file) bool {
 // tryBase restores from a base until it has passed the next one. With an error, it returns the file that caused it.
 func (d Dir) tryBase(s *series, i int, open Opener) (f file, err error) {
 	p, r := s.follow(s.bases[i]), new(replayer)
-	if err := d.read(p[0], func(c content) error { return r.open(c, open, 0) }); err != nil {
+	if err := d.read(p[0], func(c content) error { return r.open(c, open) }); err != nil {
 		return p[0], err
 	}
 	defer func() { err = errors.Join(err, r.store.Close()) }()

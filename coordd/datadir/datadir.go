@@ -9,6 +9,7 @@
 //	<data-dir>/member/rebuilding      an unfinished rebuild from the other members
 //	<data-dir>/member/observer        the store is the copy of an observer
 //	<data-dir>/member/address         where a member with --join may vote
+//	<data-dir>/member/backup          the last report of a continuous backup
 //	<data-dir>/member/host            the address that a machine with --join found last
 //	<data-dir>/member/wal/aside-*/    a log that a machine with --join has given up
 //	<data-dir>/aside-*/               a copy that an observer has given up
@@ -78,6 +79,9 @@ func (l Layout) Lock() string { return filepath.Join(l.Member(), "lock") }
 
 // Host returns the path of the file with the address that a machine with --join found at its last start.
 func (l Layout) Host() string { return filepath.Join(l.Member(), "host") }
+
+// BackupReport returns the path of the file with the last report of a continuous backup.
+func (l Layout) BackupReport() string { return filepath.Join(l.Member(), "backup") }
 
 // Snap returns the directory of the store and of received stores.
 func (l Layout) Snap() string { return filepath.Join(l.Member(), "snap") }

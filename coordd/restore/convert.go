@@ -131,11 +131,12 @@ func Convert(found []EtcdMember, to string, newest bool, maxLearners uint32) (ma
 	cluster := member.ClusterID([]uint64{found[0].Cluster, rand.Uint64()})
 	for i, m := range members {
 		name := directoryName(m, members)
-		err := create(datadir.Layout{Data: filepath.Join(building, name)}, datadir.Identity{Cluster: cluster, Member: m.Id}, func(own string) error {
+		id := datadir.Identity{Cluster: cluster, Member: m.Id}
+		err := create(datadir.Layout{Data: filepath.Join(building, name)}, func(own string) (datadir.Identity, error) {
 			if i < len(members)-1 {
-				return copyStore(store, own, true)
+				return id, copyStore(store, own, true)
 			}
-			return fsys.Rename(store, own)
+			return id, fsys.Rename(store, own)
 		})
 		if err != nil {
 			return nil, err

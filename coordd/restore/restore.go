@@ -50,39 +50,57 @@ type Config struct {
 // [ErrNoChecksum], [ErrChecksum], [ErrRunning], [kvcore.ErrBumpTooLarge], or an error of
 // [member.Bootstrap] or [backend.AdoptBolt].
 func Restore(cfg Config) error {
-	return restoreFrom(cfg, func(store string) error { return copyStore(cfg.Snapshot, store, cfg.SkipHashCheck) })
+	return restoreFrom(cfg, func(store string, _ *member.Cluster) error { return copyStore(cfg.Snapshot, store, cfg.SkipHashCheck) })
 }
 
 // Moment is [Restore] for a moment of the continuous backup in the directory cfg.Snapshot. It needs about as much memory as
-// a member. It returns the revision of the moment, and the files that cannot be read but that others have replaced. It also
-// fails with [backup.ErrNoMoment] and [backup.ErrDamaged].
-func Moment(cfg Config, m backup.Moment) (revision int64, avoided []error, err error) {
-	err = restoreFrom(cfg, func(path string) error {
-		store, damaged, err := backup.OSDir(cfg.Snapshot).Restore(m, backup.BoltAt(path))
-		if err != nil {
+// a member. It returns the revision of the moment. It also fails with [backup.ErrNoMoment], [backup.ErrDamaged] and [*OpenError].
+//
+// The ID of a cluster with several members depends on the restored state. So members that got different ones refuse each other.
+func Moment(cfg Config, m backup.Moment) (revision int64, done backup.Restored, err error) {
+	err = restoreFrom(cfg, func(path string, cluster *member.Cluster) error {
+		var store *kvcore.Store
+		var err error
+		if store, done, err = backup.OSDir(cfg.Snapshot).Restore(m, backup.BoltAt(path)); err != nil {
 			return err
 		}
-		revision, avoided = store.Revision(), damaged
-		return store.Close()
+		last := store.LastLink()
+		revision = store.Revision()
+		if err := store.Close(); err != nil || len(cluster.Members) == 1 {
+			return err
+		}
+		if done.Open {
+			return &OpenError{done.Range}
+		}
+		cluster.ID = member.ClusterID([]uint64{cluster.ID, last.Index, last.Chain})
+		return nil
 	})
-	return revision, avoided, err
+	return revision, done, err
 }
 
-func restoreFrom(cfg Config, makeStore func(path string) error) error {
+// OpenError refuses the last revision of a range for a cluster with several members.
+type OpenError struct{ Range backup.Range }
+
+func (e *OpenError) Error() string {
+	return fmt.Sprintf("restore: revision %d is the last one, so members with copies of different age could get different users, leases or limits", e.Range.LastRevision)
+}
+
+func restoreFrom(cfg Config, makeStore func(path string, cluster *member.Cluster) error) error {
 	cluster, err := member.Bootstrap(cfg.Config)
 	if err != nil {
 		return err
 	}
 	layout := datadir.Layout{Data: cfg.DataDir, WAL: cfg.WALDir}
-	return create(layout, datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, func(store string) error {
-		if err := makeStore(store); err != nil {
-			return err
+	return create(layout, func(store string) (datadir.Identity, error) {
+		if err := makeStore(store, cluster); err != nil {
+			return datadir.Identity{}, err
 		}
 		b, err := backend.AdoptBolt(store)
 		if err != nil {
-			return fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
+			return datadir.Identity{}, fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
 		}
-		return errors.Join(rebase(b, cluster.Members, cfg.BumpRevision), b.Close())
+		id := datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}
+		return id, errors.Join(rebase(b, cluster.Members, cfg.BumpRevision), b.Close())
 	})
 }
 
@@ -93,9 +111,9 @@ func rebase(b backend.Backend, members []*coordpb.Member, bumpRevision uint64) e
 }
 
 // create creates the data directory of a member of a new cluster. makeStore creates the
-// store in it. The directory is durable on return; before that, coordd refuses to start on
+// store in it, and returns whose it is. The directory is durable on return; before that, coordd refuses to start on
 // it.
-func create(layout datadir.Layout, id datadir.Identity, makeStore func(path string) error) (err error) {
+func create(layout datadir.Layout, makeStore func(path string) (datadir.Identity, error)) (err error) {
 	if err := checkEmpty(layout); err != nil {
 		return err
 	}
@@ -110,7 +128,7 @@ func create(layout datadir.Layout, id datadir.Identity, makeStore func(path stri
 		return fmt.Errorf("restore: lock %s: %w", building.Member(), err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := build(fsys, building, id, makeStore); err != nil {
+	if err := build(fsys, building, makeStore); err != nil {
 		return errors.Join(err, os.RemoveAll(building.Member()))
 	}
 	return publish(building.Member(), layout.Member())
@@ -130,7 +148,7 @@ func publish(building, name string) error {
 
 // build creates the store and then the log. The log may be outside of the directory under
 // construction. It comes last, and coordd does not start with such a log alone.
-func build(fsys disk.FS, l datadir.Layout, id datadir.Identity, makeStore func(path string) error) error {
+func build(fsys disk.FS, l datadir.Layout, makeStore func(path string) (datadir.Identity, error)) error {
 	for _, left := range []string{l.Snap(), filepath.Join(l.Member(), "wal")} { // by an interrupted restore
 		if err := os.RemoveAll(left); err != nil {
 			return fmt.Errorf("restore: remove what an interrupted restore has left: %w", err)
@@ -139,7 +157,8 @@ func build(fsys disk.FS, l datadir.Layout, id datadir.Identity, makeStore func(p
 	if err := fsys.MkdirAll(l.Snap()); err != nil {
 		return fmt.Errorf("restore: make %s: %w", l.Snap(), err)
 	}
-	if err := makeStore(l.Store()); err != nil {
+	id, err := makeStore(l.Store())
+	if err != nil {
 		return err
 	}
 	return datadir.CreateLog(fsys, l.Log(), id, datadir.Beginning, wal.Defaults())

@@ -58,6 +58,17 @@ func (s *coordServer) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreami
 	return err
 }
 
+func (s *coordServer) ReportBackup(ctx context.Context, r *coordv1.ReportBackupRequest) (*coordv1.ReportBackupResponse, error) {
+	if _, _, err := s.authorize(ctx, &pb.SnapshotRequest{}); err != nil {
+		return nil, err
+	}
+	if r.GetClusterId() != s.ClusterID || r.GetRevision() < 1 {
+		return nil, status.Error(codes.InvalidArgument, "coordd: the report is not about a backup of this cluster")
+	}
+	s.BackupReported(&coordv1.BackupState{Revision: r.GetRevision(), TimeMillis: s.Now().UnixMilli()})
+	return &coordv1.ReportBackupResponse{}, nil
+}
+
 func (s *coordServer) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowResponse]) *backup.Feed {
 	ctx, pace := stream.Context(), s.newPacer()
 	return &backup.Feed{

@@ -85,6 +85,8 @@ type Config struct {
 	Quota *upkeep.Quota
 	// AddState fills in what other parts know of the member's state: its observers, its zone, the plan and so on.
 	AddState func(*coordv1.MemberState)
+	// BackupReported gets each report of a continuous backup.
+	BackupReported func(*coordv1.BackupState)
 	// Unfit returns why this machine is not healthy although it answers.
 	Unfit func() []string
 	// Survey returns the machines of this cluster that answer at any known address, including this one.

@@ -83,7 +83,7 @@ func (j *judge) judgeBackup(data string, m moment) error {
 	if ranges, _ := dir.List(); !m.saving || saved == 0 && len(ranges) == 0 {
 		return nil
 	}
-	store, avoided, err := dir.Restore(backup.Moment{}, backup.BoltAt(filepath.Join(data, "restored")))
+	store, done, err := dir.Restore(backup.Moment{}, backup.BoltAt(filepath.Join(data, "restored")))
 	if err != nil {
 		return err
 	}
@@ -92,5 +92,5 @@ func (j *judge) judgeBackup(data string, m moment) error {
 	if index < saved || got != j.logical[index] {
 		err = fmt.Errorf("entry %d was saved; the backup has at entry %d\n%s\nand the twin has\n%s", saved, index, got, j.logical[index])
 	}
-	return errors.Join(append(avoided, err, store.Close())...)
+	return errors.Join(append(done.Avoided, err, store.Close())...)
 }

@@ -117,6 +117,7 @@ var table = []row{
 	{"coord.v1.History/Restore", `{"values": [{"key": </a/restored-$n>}]}`, otherKeys},
 	{"coord.v1.History/Restore", `{"values": [{"key": </b/restored-$n>}]}`, keysOfB},
 	{"coord.v1.History/Follow", `{}`, roleRoot},
+	{"coord.v1.History/ReportBackup", `{}`, roleRoot},
 	{"coord.v1.Members/Observe", `{}`, anyUser},
 	{"coord.v1.Members/Defragment", `{"member_id": 5}`, roleRoot.failing("member not found")},
 	{"coord.v1.Members/MoveLeader", `{"target_id": 5}`, roleRoot.failing("bad leader transferee")},

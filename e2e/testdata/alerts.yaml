@@ -39,6 +39,24 @@ tests:
               summary: a finds another cluster at an address of --join, so two clusters grant locks
               action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
       - {eval_time: 12m, alertname: CoorddOtherCluster}
+  # The backup of a quiet cluster stops at minute 20. It has stopped reporting to b before, and has never reported to c.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="a"}', values: '5x20 65+60x20'}
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="b"}', values: '5+60x41'}
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="c"}', values: '0x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="a"}', values: '7x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="b"}', values: '7x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="c"}', values: '0x41'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: CoorddBackupOld}
+      - eval_time: 40m
+        alertname: CoorddBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: coordd}
+            exp_annotations:
+              summary: The continuous backup has not been complete for 15 minutes
+              action: Read the log of coordctl backup run. If you have ended it for good, delete member/backup in each data directory and restart the member.
   # The alarm NOSPACE is active from minute 5 to minute 10.
   - interval: 1m
     input_series:

@@ -788,8 +788,8 @@ func (x *RestoredKey) GetOutcome() RestoreOutcome {
 
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// after is where the backup ends. If it is missing, or the member cannot continue there, the first file is a base. That
-	// base must not be combined with earlier files: the cluster may be another one.
+	// after is where the backup ends. If it is missing, or the member cannot continue there, the first file is a base. Unless
+	// it continues, that base must not be combined with earlier files: the cluster may be another one.
 	After *Point `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
 	// only_base asks for one base and nothing else. FAILED_PRECONDITION means that it would not belong to the history of after.
 	OnlyBase      bool `protobuf:"varint,2,opt,name=only_base,json=onlyBase,proto3" json:"only_base,omitempty"`
@@ -849,8 +849,12 @@ type FollowResponse struct {
 	// end is the state after the file. A member sends one about every half second, also if the file is empty.
 	End *Point `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
 	// idle_millis, in an empty file, is a time until which the cluster had acknowledged nothing after end.
-	IdleMillis    int64  `protobuf:"varint,4,opt,name=idle_millis,json=idleMillis,proto3" json:"idle_millis,omitempty"`
-	ClusterId     uint64 `protobuf:"varint,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	IdleMillis int64  `protobuf:"varint,4,opt,name=idle_millis,json=idleMillis,proto3" json:"idle_millis,omitempty"`
+	ClusterId  uint64 `protobuf:"varint,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// history, in a base, is the same for clusters with the same ID, epoch and logs; 0: not known.
+	History uint64 `protobuf:"fixed64,6,opt,name=history,proto3" json:"history,omitempty"`
+	// continues, in a base, says that the cluster has the history of after, but has compacted what follows it.
+	Continues     bool `protobuf:"varint,7,opt,name=continues,proto3" json:"continues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -920,6 +924,109 @@ func (x *FollowResponse) GetClusterId() uint64 {
 	return 0
 }
 
+func (x *FollowResponse) GetHistory() uint64 {
+	if x != nil {
+		return x.History
+	}
+	return 0
+}
+
+func (x *FollowResponse) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
+}
+
+type ReportBackupRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// revision is the last one that can be restored. A moment ago, the cluster had no later one.
+	Revision      int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportBackupRequest) Reset() {
+	*x = ReportBackupRequest{}
+	mi := &file_coordv1_history_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportBackupRequest) ProtoMessage() {}
+
+func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportBackupRequest.ProtoReflect.Descriptor instead.
+func (*ReportBackupRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ReportBackupRequest) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *ReportBackupRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type ReportBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportBackupResponse) Reset() {
+	*x = ReportBackupResponse{}
+	mi := &file_coordv1_history_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportBackupResponse) ProtoMessage() {}
+
+func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_history_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
+func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
+	return file_coordv1_history_proto_rawDescGZIP(), []int{12}
+}
+
 // Point identifies the state of a cluster after one log entry.
 type Point struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -933,14 +1040,16 @@ type Point struct {
 	// revision_hash covers the first record of the revision, and its time. Members know it until a compaction; 0: not known.
 	RevisionHash uint64 `protobuf:"fixed64,6,opt,name=revision_hash,json=revisionHash,proto3" json:"revision_hash,omitempty"`
 	// epoch_hash covers the epoch of fencing tokens, which every restore changes.
-	EpochHash     uint64 `protobuf:"fixed64,7,opt,name=epoch_hash,json=epochHash,proto3" json:"epoch_hash,omitempty"`
+	EpochHash uint64 `protobuf:"fixed64,7,opt,name=epoch_hash,json=epochHash,proto3" json:"epoch_hash,omitempty"`
+	// log_ids has the random IDs of the members' logs. A cluster that returns empty has other ones.
+	LogIds        []uint64 `protobuf:"fixed64,8,rep,packed,name=log_ids,json=logIds,proto3" json:"log_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Point) Reset() {
 	*x = Point{}
-	mi := &file_coordv1_history_proto_msgTypes[11]
+	mi := &file_coordv1_history_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1061,7 @@ func (x *Point) String() string {
 func (*Point) ProtoMessage() {}
 
 func (x *Point) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_history_proto_msgTypes[11]
+	mi := &file_coordv1_history_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1074,7 @@ func (x *Point) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Point.ProtoReflect.Descriptor instead.
 func (*Point) Descriptor() ([]byte, []int) {
-	return file_coordv1_history_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_history_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Point) GetClusterId() uint64 {
@@ -1015,6 +1124,13 @@ func (x *Point) GetEpochHash() uint64 {
 		return x.EpochHash
 	}
 	return 0
+}
+
+func (x *Point) GetLogIds() []uint64 {
+	if x != nil {
+		return x.LogIds
+	}
+	return nil
 }
 
 var File_coordv1_history_proto protoreflect.FileDescriptor
@@ -1070,7 +1186,7 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x18.coord.v1.RestoreOutcomeR\aoutcome\"S\n" +
 	"\rFollowRequest\x12%\n" +
 	"\x05after\x18\x01 \x01(\v2\x0f.coord.v1.PointR\x05after\x12\x1b\n" +
-	"\tonly_base\x18\x02 \x01(\bR\bonlyBase\"\xaf\x01\n" +
+	"\tonly_base\x18\x02 \x01(\bR\bonlyBase\"\xe7\x01\n" +
 	"\x0eFollowResponse\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.coord.v1.FileKindR\x04kind\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12!\n" +
@@ -1078,7 +1194,14 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\vidle_millis\x18\x04 \x01(\x03R\n" +
 	"idleMillis\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x05 \x01(\x04R\tclusterId\"\xd3\x01\n" +
+	"cluster_id\x18\x05 \x01(\x04R\tclusterId\x12\x18\n" +
+	"\ahistory\x18\x06 \x01(\x06R\ahistory\x12\x1c\n" +
+	"\tcontinues\x18\a \x01(\bR\tcontinues\"P\n" +
+	"\x13ReportBackupRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\"\x16\n" +
+	"\x14ReportBackupResponse\"\xec\x01\n" +
 	"\x05Point\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -1089,7 +1212,8 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\x05chain\x18\x05 \x01(\x06R\x05chain\x12#\n" +
 	"\rrevision_hash\x18\x06 \x01(\x06R\frevisionHash\x12\x1d\n" +
 	"\n" +
-	"epoch_hash\x18\a \x01(\x06R\tepochHash*\x87\x02\n" +
+	"epoch_hash\x18\a \x01(\x06R\tepochHash\x12\x17\n" +
+	"\alog_ids\x18\b \x03(\x06R\x06logIds*\x87\x02\n" +
 	"\x0eRestoreOutcome\x12\x1f\n" +
 	"\x1bRESTORE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17RESTORE_OUTCOME_CREATED\x10\x01\x12\x1f\n" +
@@ -1103,12 +1227,13 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\x15FILE_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eFILE_KIND_BASE\x10\x01\x12\x11\n" +
 	"\rFILE_KIND_LOG\x10\x02\x12\x13\n" +
-	"\x0fFILE_KIND_DELTA\x10\x032\x85\x02\n" +
+	"\x0fFILE_KIND_DELTA\x10\x032\xd4\x02\n" +
 	"\aHistory\x12>\n" +
 	"\aChanges\x12\x18.coord.v1.ChangesRequest\x1a\x19.coord.v1.ChangesResponse\x12;\n" +
 	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponse\x12>\n" +
 	"\aRestore\x12\x18.coord.v1.RestoreRequest\x1a\x19.coord.v1.RestoreResponse\x12=\n" +
-	"\x06Follow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse0\x01B(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
+	"\x06Follow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse0\x01\x12M\n" +
+	"\fReportBackup\x12\x1d.coord.v1.ReportBackupRequest\x1a\x1e.coord.v1.ReportBackupResponseB(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
 
 var (
 	file_coordv1_history_proto_rawDescOnce sync.Once
@@ -1123,41 +1248,45 @@ func file_coordv1_history_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_history_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_coordv1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_coordv1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_coordv1_history_proto_goTypes = []any{
-	(RestoreOutcome)(0),     // 0: coord.v1.RestoreOutcome
-	(FileKind)(0),           // 1: coord.v1.FileKind
-	(*ChangesRequest)(nil),  // 2: coord.v1.ChangesRequest
-	(*ChangesResponse)(nil), // 3: coord.v1.ChangesResponse
-	(*Change)(nil),          // 4: coord.v1.Change
-	(*MomentRequest)(nil),   // 5: coord.v1.MomentRequest
-	(*MomentResponse)(nil),  // 6: coord.v1.MomentResponse
-	(*RestoreRequest)(nil),  // 7: coord.v1.RestoreRequest
-	(*RestoreValue)(nil),    // 8: coord.v1.RestoreValue
-	(*RestoreResponse)(nil), // 9: coord.v1.RestoreResponse
-	(*RestoredKey)(nil),     // 10: coord.v1.RestoredKey
-	(*FollowRequest)(nil),   // 11: coord.v1.FollowRequest
-	(*FollowResponse)(nil),  // 12: coord.v1.FollowResponse
-	(*Point)(nil),           // 13: coord.v1.Point
+	(RestoreOutcome)(0),          // 0: coord.v1.RestoreOutcome
+	(FileKind)(0),                // 1: coord.v1.FileKind
+	(*ChangesRequest)(nil),       // 2: coord.v1.ChangesRequest
+	(*ChangesResponse)(nil),      // 3: coord.v1.ChangesResponse
+	(*Change)(nil),               // 4: coord.v1.Change
+	(*MomentRequest)(nil),        // 5: coord.v1.MomentRequest
+	(*MomentResponse)(nil),       // 6: coord.v1.MomentResponse
+	(*RestoreRequest)(nil),       // 7: coord.v1.RestoreRequest
+	(*RestoreValue)(nil),         // 8: coord.v1.RestoreValue
+	(*RestoreResponse)(nil),      // 9: coord.v1.RestoreResponse
+	(*RestoredKey)(nil),          // 10: coord.v1.RestoredKey
+	(*FollowRequest)(nil),        // 11: coord.v1.FollowRequest
+	(*FollowResponse)(nil),       // 12: coord.v1.FollowResponse
+	(*ReportBackupRequest)(nil),  // 13: coord.v1.ReportBackupRequest
+	(*ReportBackupResponse)(nil), // 14: coord.v1.ReportBackupResponse
+	(*Point)(nil),                // 15: coord.v1.Point
 }
 var file_coordv1_history_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ChangesResponse.changes:type_name -> coord.v1.Change
 	8,  // 1: coord.v1.RestoreRequest.values:type_name -> coord.v1.RestoreValue
 	10, // 2: coord.v1.RestoreResponse.keys:type_name -> coord.v1.RestoredKey
 	0,  // 3: coord.v1.RestoredKey.outcome:type_name -> coord.v1.RestoreOutcome
-	13, // 4: coord.v1.FollowRequest.after:type_name -> coord.v1.Point
+	15, // 4: coord.v1.FollowRequest.after:type_name -> coord.v1.Point
 	1,  // 5: coord.v1.FollowResponse.kind:type_name -> coord.v1.FileKind
-	13, // 6: coord.v1.FollowResponse.end:type_name -> coord.v1.Point
+	15, // 6: coord.v1.FollowResponse.end:type_name -> coord.v1.Point
 	2,  // 7: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
 	5,  // 8: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
 	7,  // 9: coord.v1.History.Restore:input_type -> coord.v1.RestoreRequest
 	11, // 10: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
-	3,  // 11: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
-	6,  // 12: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
-	9,  // 13: coord.v1.History.Restore:output_type -> coord.v1.RestoreResponse
-	12, // 14: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
+	13, // 11: coord.v1.History.ReportBackup:input_type -> coord.v1.ReportBackupRequest
+	3,  // 12: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
+	6,  // 13: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
+	9,  // 14: coord.v1.History.Restore:output_type -> coord.v1.RestoreResponse
+	12, // 15: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
+	14, // 16: coord.v1.History.ReportBackup:output_type -> coord.v1.ReportBackupResponse
+	12, // [12:17] is the sub-list for method output_type
+	7,  // [7:12] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -1178,7 +1307,7 @@ func file_coordv1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_history_proto_rawDesc), len(file_coordv1_history_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

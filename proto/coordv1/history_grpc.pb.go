@@ -22,10 +22,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	History_Changes_FullMethodName = "/coord.v1.History/Changes"
-	History_Moment_FullMethodName  = "/coord.v1.History/Moment"
-	History_Restore_FullMethodName = "/coord.v1.History/Restore"
-	History_Follow_FullMethodName  = "/coord.v1.History/Follow"
+	History_Changes_FullMethodName      = "/coord.v1.History/Changes"
+	History_Moment_FullMethodName       = "/coord.v1.History/Moment"
+	History_Restore_FullMethodName      = "/coord.v1.History/Restore"
+	History_Follow_FullMethodName       = "/coord.v1.History/Follow"
+	History_ReportBackup_FullMethodName = "/coord.v1.History/ReportBackup"
 )
 
 // HistoryClient is the client API for History service.
@@ -46,6 +47,9 @@ type HistoryClient interface {
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
 	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
+	// ReportBackup tells a member how far a continuous backup can be restored. The member shows the last report in its state and
+	// metrics, also after a restart. It requires role root.
+	ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error)
 }
 
 type historyClient struct {
@@ -105,6 +109,16 @@ func (c *historyClient) Follow(ctx context.Context, in *FollowRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type History_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 
+func (c *historyClient) ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportBackupResponse)
+	err := c.cc.Invoke(ctx, History_ReportBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // HistoryServer is the server API for History service.
 // All implementations must embed UnimplementedHistoryServer
 // for forward compatibility.
@@ -123,6 +137,9 @@ type HistoryServer interface {
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
 	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
+	// ReportBackup tells a member how far a continuous backup can be restored. The member shows the last report in its state and
+	// metrics, also after a restart. It requires role root.
+	ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error)
 	mustEmbedUnimplementedHistoryServer()
 }
 
@@ -144,6 +161,9 @@ func (UnimplementedHistoryServer) Restore(context.Context, *RestoreRequest) (*Re
 }
 func (UnimplementedHistoryServer) Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error {
 	return status.Error(codes.Unimplemented, "method Follow not implemented")
+}
+func (UnimplementedHistoryServer) ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
 }
 func (UnimplementedHistoryServer) mustEmbedUnimplementedHistoryServer() {}
 func (UnimplementedHistoryServer) testEmbeddedByValue()                 {}
@@ -231,6 +251,24 @@ func _History_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type History_FollowServer = grpc.ServerStreamingServer[FollowResponse]
 
+func _History_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HistoryServer).ReportBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: History_ReportBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HistoryServer).ReportBackup(ctx, req.(*ReportBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // History_ServiceDesc is the grpc.ServiceDesc for History service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -249,6 +287,10 @@ var History_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Restore",
 			Handler:    _History_Restore_Handler,
+		},
+		{
+			MethodName: "ReportBackup",
+			Handler:    _History_ReportBackup_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -464,7 +464,9 @@ type MemberState struct {
 	// restarts learns the format of one that is down.
 	HeardFormats map[uint64]uint32 `protobuf:"bytes,13,rep,name=heard_formats,json=heardFormats,proto3" json:"heard_formats,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// joins says that the member runs with --join.
-	Joins         bool `protobuf:"varint,15,opt,name=joins,proto3" json:"joins,omitempty"`
+	Joins bool `protobuf:"varint,15,opt,name=joins,proto3" json:"joins,omitempty"`
+	// backup is absent if no continuous backup has ever reported to the member.
+	Backup        *BackupState `protobuf:"bytes,14,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +599,68 @@ func (x *MemberState) GetJoins() bool {
 	return false
 }
 
+func (x *MemberState) GetBackup() *BackupState {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// BackupState is the last report of a continuous backup.
+type BackupState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// revision is the last one that can be restored.
+	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// time_millis is when the backup was last complete, by the clock of the member.
+	TimeMillis    int64 `protobuf:"varint,2,opt,name=time_millis,json=timeMillis,proto3" json:"time_millis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupState) Reset() {
+	*x = BackupState{}
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupState) ProtoMessage() {}
+
+func (x *BackupState) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
+func (*BackupState) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *BackupState) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *BackupState) GetTimeMillis() int64 {
+	if x != nil {
+		return x.TimeMillis
+	}
+	return 0
+}
+
 // Contacts is how long the machines have answered the leaders, or not.
 type Contacts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -610,7 +674,7 @@ type Contacts struct {
 
 func (x *Contacts) Reset() {
 	*x = Contacts{}
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +686,7 @@ func (x *Contacts) String() string {
 func (*Contacts) ProtoMessage() {}
 
 func (x *Contacts) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[5]
+	mi := &file_coordv1_view_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +699,7 @@ func (x *Contacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contacts.ProtoReflect.Descriptor instead.
 func (*Contacts) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{5}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Contacts) GetTerm() uint64 {
@@ -674,7 +738,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +750,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[6]
+	mi := &file_coordv1_view_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +763,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{6}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Contact) GetId() uint64 {
@@ -740,7 +804,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +816,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[7]
+	mi := &file_coordv1_view_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +829,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{7}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MoveLeaderRequest) GetTargetId() uint64 {
@@ -783,7 +847,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +859,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[8]
+	mi := &file_coordv1_view_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +872,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{8}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
 }
 
 type DefragmentRequest struct {
@@ -821,7 +885,7 @@ type DefragmentRequest struct {
 
 func (x *DefragmentRequest) Reset() {
 	*x = DefragmentRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +897,7 @@ func (x *DefragmentRequest) String() string {
 func (*DefragmentRequest) ProtoMessage() {}
 
 func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[9]
+	mi := &file_coordv1_view_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +910,7 @@ func (x *DefragmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentRequest.ProtoReflect.Descriptor instead.
 func (*DefragmentRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{9}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DefragmentRequest) GetMemberId() uint64 {
@@ -864,7 +928,7 @@ type DefragmentResponse struct {
 
 func (x *DefragmentResponse) Reset() {
 	*x = DefragmentResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +940,7 @@ func (x *DefragmentResponse) String() string {
 func (*DefragmentResponse) ProtoMessage() {}
 
 func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[10]
+	mi := &file_coordv1_view_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +953,7 @@ func (x *DefragmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefragmentResponse.ProtoReflect.Descriptor instead.
 func (*DefragmentResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{10}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
 }
 
 // VoterPolicy says which machines the cluster makes voters. Without one, members change only on request.
@@ -909,7 +973,7 @@ type VoterPolicy struct {
 
 func (x *VoterPolicy) Reset() {
 	*x = VoterPolicy{}
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +985,7 @@ func (x *VoterPolicy) String() string {
 func (*VoterPolicy) ProtoMessage() {}
 
 func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[11]
+	mi := &file_coordv1_view_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +998,7 @@ func (x *VoterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPolicy.ProtoReflect.Descriptor instead.
 func (*VoterPolicy) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{11}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VoterPolicy) GetVoters() uint32 {
@@ -982,7 +1046,7 @@ type KeepRequest struct {
 
 func (x *KeepRequest) Reset() {
 	*x = KeepRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1058,7 @@ func (x *KeepRequest) String() string {
 func (*KeepRequest) ProtoMessage() {}
 
 func (x *KeepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[12]
+	mi := &file_coordv1_view_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1071,7 @@ func (x *KeepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepRequest.ProtoReflect.Descriptor instead.
 func (*KeepRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{12}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeepRequest) GetVoters() uint32 {
@@ -1054,7 +1118,7 @@ type KeepResponse struct {
 
 func (x *KeepResponse) Reset() {
 	*x = KeepResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1130,7 @@ func (x *KeepResponse) String() string {
 func (*KeepResponse) ProtoMessage() {}
 
 func (x *KeepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[13]
+	mi := &file_coordv1_view_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1143,7 @@ func (x *KeepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepResponse.ProtoReflect.Descriptor instead.
 func (*KeepResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{13}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeepResponse) GetPolicy() *VoterPolicy {
@@ -1100,7 +1164,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1176,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[14]
+	mi := &file_coordv1_view_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1189,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{14}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PlanRequest) GetUser() string {
@@ -1163,7 +1227,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1239,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[15]
+	mi := &file_coordv1_view_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1252,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{15}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PlanResponse) GetPolicy() *VoterPolicy {
@@ -1252,7 +1316,7 @@ type VoterPlan struct {
 
 func (x *VoterPlan) Reset() {
 	*x = VoterPlan{}
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1328,7 @@ func (x *VoterPlan) String() string {
 func (*VoterPlan) ProtoMessage() {}
 
 func (x *VoterPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[16]
+	mi := &file_coordv1_view_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1341,7 @@ func (x *VoterPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterPlan.ProtoReflect.Descriptor instead.
 func (*VoterPlan) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{16}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *VoterPlan) GetStep() string {
@@ -1337,7 +1401,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1413,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[17]
+	mi := &file_coordv1_view_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1426,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{17}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PlannedMember) GetId() uint64 {
@@ -1436,7 +1500,7 @@ type ObservePlacesRequest struct {
 
 func (x *ObservePlacesRequest) Reset() {
 	*x = ObservePlacesRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1512,7 @@ func (x *ObservePlacesRequest) String() string {
 func (*ObservePlacesRequest) ProtoMessage() {}
 
 func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[18]
+	mi := &file_coordv1_view_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1525,7 @@ func (x *ObservePlacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesRequest.ProtoReflect.Descriptor instead.
 func (*ObservePlacesRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{18}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
 }
 
 type ObservePlacesResponse struct {
@@ -1483,7 +1547,7 @@ type ObservePlacesResponse struct {
 
 func (x *ObservePlacesResponse) Reset() {
 	*x = ObservePlacesResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1559,7 @@ func (x *ObservePlacesResponse) String() string {
 func (*ObservePlacesResponse) ProtoMessage() {}
 
 func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[19]
+	mi := &file_coordv1_view_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1572,7 @@ func (x *ObservePlacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservePlacesResponse.ProtoReflect.Descriptor instead.
 func (*ObservePlacesResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{19}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ObservePlacesResponse) GetRevision() int64 {
@@ -1569,7 +1633,7 @@ type Listing struct {
 
 func (x *Listing) Reset() {
 	*x = Listing{}
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1645,7 @@ func (x *Listing) String() string {
 func (*Listing) ProtoMessage() {}
 
 func (x *Listing) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[20]
+	mi := &file_coordv1_view_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1658,7 @@ func (x *Listing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listing.ProtoReflect.Descriptor instead.
 func (*Listing) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{20}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Listing) GetKind() Kind {
@@ -1654,7 +1718,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1730,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[21]
+	mi := &file_coordv1_view_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1743,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{21}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -1718,7 +1782,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1730,7 +1794,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[22]
+	mi := &file_coordv1_view_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1743,7 +1807,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{22}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
 }
 
 type GetUsageRequest struct {
@@ -1761,7 +1825,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +1837,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[23]
+	mi := &file_coordv1_view_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +1850,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{23}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -1823,7 +1887,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1899,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[24]
+	mi := &file_coordv1_view_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +1912,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{24}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -1884,7 +1948,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1960,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[25]
+	mi := &file_coordv1_view_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +1973,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{25}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -1969,7 +2033,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +2045,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[26]
+	mi := &file_coordv1_view_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +2058,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{26}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -2026,7 +2090,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2102,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2115,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
 }
 
 var File_coordv1_view_proto protoreflect.FileDescriptor
@@ -2089,7 +2153,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"is_learner\x18\x04 \x01(\bR\tisLearner\x12\x1a\n" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\x87\x05\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\xb6\x05\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -2105,10 +2169,15 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\bcontacts\x18\v \x01(\v2\x12.coord.v1.ContactsR\bcontacts\x12%\n" +
 	"\x0eother_clusters\x18\f \x03(\tR\rotherClusters\x12L\n" +
 	"\rheard_formats\x18\r \x03(\v2'.coord.v1.MemberState.HeardFormatsEntryR\fheardFormats\x12\x14\n" +
-	"\x05joins\x18\x0f \x01(\bR\x05joins\x1a?\n" +
+	"\x05joins\x18\x0f \x01(\bR\x05joins\x12-\n" +
+	"\x06backup\x18\x0e \x01(\v2\x15.coord.v1.BackupStateR\x06backup\x1a?\n" +
 	"\x11HeardFormatsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"e\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"J\n" +
+	"\vBackupState\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
+	"\vtime_millis\x18\x02 \x01(\x03R\n" +
+	"timeMillis\"e\n" +
 	"\bContacts\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06checks\x18\x02 \x01(\x04R\x06checks\x12-\n" +
@@ -2250,7 +2319,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -2258,78 +2327,80 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*Observer)(nil),                    // 3: coord.v1.Observer
 	(*MemberView)(nil),                  // 4: coord.v1.MemberView
 	(*MemberState)(nil),                 // 5: coord.v1.MemberState
-	(*Contacts)(nil),                    // 6: coord.v1.Contacts
-	(*Contact)(nil),                     // 7: coord.v1.Contact
-	(*MoveLeaderRequest)(nil),           // 8: coord.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),          // 9: coord.v1.MoveLeaderResponse
-	(*DefragmentRequest)(nil),           // 10: coord.v1.DefragmentRequest
-	(*DefragmentResponse)(nil),          // 11: coord.v1.DefragmentResponse
-	(*VoterPolicy)(nil),                 // 12: coord.v1.VoterPolicy
-	(*KeepRequest)(nil),                 // 13: coord.v1.KeepRequest
-	(*KeepResponse)(nil),                // 14: coord.v1.KeepResponse
-	(*PlanRequest)(nil),                 // 15: coord.v1.PlanRequest
-	(*PlanResponse)(nil),                // 16: coord.v1.PlanResponse
-	(*VoterPlan)(nil),                   // 17: coord.v1.VoterPlan
-	(*PlannedMember)(nil),               // 18: coord.v1.PlannedMember
-	(*ObservePlacesRequest)(nil),        // 19: coord.v1.ObservePlacesRequest
-	(*ObservePlacesResponse)(nil),       // 20: coord.v1.ObservePlacesResponse
-	(*Listing)(nil),                     // 21: coord.v1.Listing
-	(*BreakRequest)(nil),                // 22: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 23: coord.v1.BreakResponse
-	(*GetUsageRequest)(nil),             // 24: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 25: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 26: coord.v1.Folder
-	(*LimitRequest)(nil),                // 27: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 28: coord.v1.LimitResponse
-	nil,                                 // 29: coord.v1.MemberState.HeardFormatsEntry
-	(*etcdserverpb.StatusResponse)(nil), // 30: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 31: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 32: coord.v1.Place
+	(*BackupState)(nil),                 // 6: coord.v1.BackupState
+	(*Contacts)(nil),                    // 7: coord.v1.Contacts
+	(*Contact)(nil),                     // 8: coord.v1.Contact
+	(*MoveLeaderRequest)(nil),           // 9: coord.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),          // 10: coord.v1.MoveLeaderResponse
+	(*DefragmentRequest)(nil),           // 11: coord.v1.DefragmentRequest
+	(*DefragmentResponse)(nil),          // 12: coord.v1.DefragmentResponse
+	(*VoterPolicy)(nil),                 // 13: coord.v1.VoterPolicy
+	(*KeepRequest)(nil),                 // 14: coord.v1.KeepRequest
+	(*KeepResponse)(nil),                // 15: coord.v1.KeepResponse
+	(*PlanRequest)(nil),                 // 16: coord.v1.PlanRequest
+	(*PlanResponse)(nil),                // 17: coord.v1.PlanResponse
+	(*VoterPlan)(nil),                   // 18: coord.v1.VoterPlan
+	(*PlannedMember)(nil),               // 19: coord.v1.PlannedMember
+	(*ObservePlacesRequest)(nil),        // 20: coord.v1.ObservePlacesRequest
+	(*ObservePlacesResponse)(nil),       // 21: coord.v1.ObservePlacesResponse
+	(*Listing)(nil),                     // 22: coord.v1.Listing
+	(*BreakRequest)(nil),                // 23: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 24: coord.v1.BreakResponse
+	(*GetUsageRequest)(nil),             // 25: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 26: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 27: coord.v1.Folder
+	(*LimitRequest)(nil),                // 28: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 29: coord.v1.LimitResponse
+	nil,                                 // 30: coord.v1.MemberState.HeardFormatsEntry
+	(*etcdserverpb.StatusResponse)(nil), // 31: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 32: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 33: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
 	3,  // 1: coord.v1.ObserveMembersResponse.observers:type_name -> coord.v1.Observer
-	12, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
+	13, // 2: coord.v1.ObserveMembersResponse.policy:type_name -> coord.v1.VoterPolicy
 	5,  // 3: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	30, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	31, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	31, // 4: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	32, // 5: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 6: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
-	17, // 7: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
-	6,  // 8: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	29, // 9: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
-	7,  // 10: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
-	12, // 11: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
-	12, // 12: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
-	17, // 13: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
-	3,  // 14: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	18, // 15: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	21, // 16: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 17: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	32, // 18: coord.v1.Listing.places:type_name -> coord.v1.Place
-	26, // 19: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	1,  // 20: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	8,  // 21: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	10, // 22: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	13, // 23: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	15, // 24: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	19, // 25: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	22, // 26: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	24, // 27: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	27, // 28: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 29: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	9,  // 30: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	11, // 31: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	14, // 32: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	16, // 33: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	20, // 34: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	23, // 35: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	25, // 36: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	28, // 37: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	29, // [29:38] is the sub-list for method output_type
-	20, // [20:29] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	18, // 7: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
+	7,  // 8: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
+	30, // 9: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	6,  // 10: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
+	8,  // 11: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
+	13, // 12: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
+	13, // 13: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
+	18, // 14: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
+	3,  // 15: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
+	19, // 16: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	22, // 17: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 18: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	33, // 19: coord.v1.Listing.places:type_name -> coord.v1.Place
+	27, // 20: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	1,  // 21: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	9,  // 22: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	11, // 23: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	14, // 24: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	16, // 25: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	20, // 26: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	23, // 27: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	25, // 28: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	28, // 29: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 30: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	10, // 31: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	12, // 32: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	15, // 33: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	17, // 34: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	21, // 35: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	24, // 36: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	26, // 37: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	29, // 38: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	30, // [30:39] is the sub-list for method output_type
+	21, // [21:30] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -2338,16 +2409,16 @@ func file_coordv1_view_proto_init() {
 		return
 	}
 	file_coordv1_coord_proto_init()
-	file_coordv1_view_proto_msgTypes[12].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[20].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[26].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[13].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[21].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

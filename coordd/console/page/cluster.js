@@ -46,6 +46,7 @@ function member({id, name, client_urls: urls = [], is_learner: learner = false, 
     size: Number(status.dbSize ?? 0), used: Number(status.dbSizeInUse ?? 0), quota: Number(status.dbSizeQuota ?? 0), version: status.version,
     revision: Number(status.header?.revision ?? 0), alarms: state?.alarms ?? [], unprotected: state?.unprotected ?? [],
     requests: Number(state?.requests ?? 0), seconds: state?.request_seconds ?? 0, elections: Number(state?.leader_changes ?? 0), plan: state?.plan,
+    backup: state?.backup,
   };
 }
 
@@ -80,6 +81,15 @@ function actions(cluster) {
     button("Save a snapshot…", () => saveSnapshot(revision)), button("Compact…", () => compact(revision)));
 }
 
+// backup shows the newest report of a continuous backup, with the limit of the alert.
+function backup(members) {
+  const [last] = members.flatMap((m) => m.backup ?? []).sort((a, b) => b.time_millis - a.time_millis);
+  if (!last) return null;
+  const minutes = Math.floor((Date.now() - last.time_millis) / 60_000);
+  return el("p", {class: minutes < 15 ? "summary" : "summary warn"},
+    `The continuous backup has revision ${last.revision}. It was complete ${minutes < 1 ? "a moment" : `${minutes} min`} ago.`);
+}
+
 function view(cluster, loads) {
   const {members, observers, policy} = cluster;
   const leader = leaderOf(members);
@@ -92,6 +102,7 @@ function view(cluster, loads) {
     policy && upkeep(policy, leaderOf(members)?.plan),
     alarms(members),
     cluster.others.map((why) => el("p", {class: "summary bad"}, el("strong", {}, "There is another cluster. "), why)),
+    backup(members),
     members.flatMap(({name, unprotected}) => unprotected.map((why) => el("p", {class: "summary warn"}, el("strong", {}, `${name} is not protected. `), why))),
     el("div", {class: "charts"},
       chart("Requests per second", digits(newest("requests")), `at most ${digits(most("requests"))} in the last minutes`, points("requests")),

@@ -1,0 +1,213 @@
+package backup
+
+import (
+	"errors"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/kvcore"
+)
+
+// copyTo copies the files that the other directory lacks, as rsync does.
+func copyTo(from, to Dir) {
+	if _, err := from.FS.List(from.Path); err != nil {
+		return
+	}
+	for _, f := range filesOf(from) {
+		data := readFileOf(from, f)
+		f.dir = filepath.Join(to.Path, filepath.Base(f.dir))
+		check(to.FS.MkdirAll(f.dir))
+		writeFileOf(to, f, data)
+	}
+}
+
+func TestCompactedClusterContinuesItsSeries(t *testing.T) {
+	m, d := newMember(t, 1), newDir()
+	m.record(d)
+	for range 3 {
+		m.put("k")
+	}
+	m.apply(&pb.CompactionRequest{Revision: 5})
+	m.dropLog()
+	m.restart()
+	m.record(d).files(1)
+	if all := must(d.scan()); len(all) != 1 || m.checkRanges(d) != 2 {
+		t.Errorf("the files are %v, want one series with a gap", filesOf(d))
+	}
+	check(m.restored(d, Moment{}))
+	checkSound(t, d)
+}
+
+// TestCopiesOfOneHistory replaces the machine of a backup. The series of the new one has a lower number.
+func TestCopiesOfOneHistory(t *testing.T) {
+	m, first, second := newMember(t, 1), newDir(), newDir()
+	earlier := newMember(t, 2)
+	earlier.put("other")
+	earlier.record(first)
+	m.record(first)
+	check(disk.RemoveIf(first.FS, must(first.scan())[0].dir, func(string) bool { return true }))
+	m.now = m.now.Add(time.Hour)
+	m.put("later")
+	m.record(second)
+	copyTo(second, first)
+	check(m.restored(first, Moment{}))
+
+	base := must(second.scan())[0].bases[0]
+	writeFileOf(first, base, []byte("damaged"))
+	if done, err := first.Thin(m.now, time.Minute); done.Deleted > 0 || !errors.Is(err, ErrDamaged) {
+		t.Errorf("with a damaged successor, Thin does %+v and returns %v", done, err)
+	}
+	copyTo(second, first)
+	if must(first.Thin(m.now, time.Minute)); len(must(first.List())) != 1 {
+		t.Errorf("Thin leaves %v, want the later series", must(first.List()))
+	}
+	check(m.restored(first, Moment{}))
+}
+
+func TestRevisionLastsUntilTheNextOne(t *testing.T) {
+	m, d := newMember(t, 1), newDir()
+	r := m.record(d)
+	grant := func(id int64) { m.apply(&pb.LeaseGrantRequest{ID: id, TTL: 9}) }
+	m.put("revision 3")
+	grant(1)
+	check(r.end())
+	grant(2)
+	m.put("revision 4")
+	grant(3)
+	check(r.end())
+	for revision, want := range map[int64]int{2: 0, 3: 2, 4: 3} {
+		store, done, err := d.Restore(Moment{Revision: revision}, openMemory)
+		check(err)
+		if got := len(store.Leases().List()); got != want || store.Revision() != revision || done.Open != (revision == 4) {
+			t.Errorf("revision %d is restored as %d with %d leases, want %d; open: %t", revision, store.Revision(), got, want, done.Open)
+		}
+	}
+}
+
+// history is a cluster from its start or restore on, with the states that its backups have saved.
+type history struct {
+	*member
+	saved []time.Time
+}
+
+// fleet has clusters that come and go, two machines that back them up, and a place to which both directories are copied.
+type fleet struct {
+	t      *testing.T
+	random *rand.Rand
+	now    time.Time
+	all    []*history
+	hosts  [2]struct {
+		Dir
+		of *history
+	}
+	copies Dir
+}
+
+const fleetKeep = 30 * time.Hour
+
+func (f *fleet) newDir() Dir { return Dir{disk.NewMemory(), "backup", f.random.Uint64} }
+
+// newHistory returns a cluster with the ID of all others, which is what equal flags give.
+func (f *fleet) newHistory() *history {
+	h := &history{member: newMember(f.t, uint64(len(f.all)))}
+	f.all = append(f.all, h)
+	return h
+}
+
+func (f *fleet) step() {
+	host := &f.hosts[f.random.IntN(2)]
+	h := host.of
+	h.now = f.now
+	switch f.random.IntN(12) {
+	case 0:
+		host.of = f.newHistory() // it returns empty
+	case 1:
+		host.of = f.newHistory() // it is restored
+		host.of.put(kvcore.EpochKey)
+	case 2:
+		copyTo(host.Dir, f.copies)
+		host.Dir = f.newDir() // the machine is replaced
+	case 3:
+		h.put("compacted")
+		h.put("k")
+		h.apply(&pb.CompactionRequest{Revision: h.store.Revision()})
+		h.dropLog()
+		h.restart()
+	case 4:
+		h.now = h.now.Add(time.Duration(f.random.IntN(60)) * time.Hour)
+	case 5:
+		copyTo(host.Dir, f.copies)
+		_, _ = f.copies.Thin(f.now, fleetKeep) // it may be empty
+	case 6:
+		if _, err := host.FS.List(host.Path); err == nil {
+			cutPower(host.Dir, f.random.IntN(30), func() { _, _ = host.Thin(f.now, fleetKeep) })
+		}
+	default:
+		f.record(host.Dir, h)
+	}
+	f.now = h.now.Add(time.Second)
+}
+
+// record saves a write, and ends without Close, as in a crash.
+func (f *fleet) record(d Dir, h *history) {
+	h.put("before")
+	r := h.record(d)
+	h.put("while it runs")
+	check(r.end())
+	if f.random.IntN(3) == 0 {
+		r.base()
+	}
+	h.saved = append(h.saved, h.now)
+}
+
+// check restores the last saved state of each history, and all that are within the time to keep.
+func (f *fleet) check() {
+	everything := f.newDir()
+	for _, d := range []Dir{f.hosts[0].Dir, f.copies, f.hosts[1].Dir} {
+		copyTo(d, everything)
+	}
+	for _, h := range f.all {
+		for i, at := range h.saved {
+			if i < len(h.saved)-1 && at.Before(f.now.Add(-fleetKeep)) {
+				continue
+			}
+			store, _, err := everything.Restore(Moment{Time: at}, openMemory)
+			found := err == nil && stateOf(store) == h.states[at.UnixMilli()]
+			if choice, ok := errors.AsType[*ChoiceError](err); ok {
+				found = slices.ContainsFunc(choice.Candidates, func(c Candidate) bool {
+					store, _, err := Dir{FS: everything.FS, Path: c.Dir}.Restore(Moment{Time: at}, openMemory)
+					return err == nil && stateOf(store) == h.states[at.UnixMilli()]
+				})
+			}
+			if !found {
+				f.t.Fatalf("the state at %v is lost: %v", at, err)
+			}
+		}
+	}
+	saved := slices.DeleteFunc(slices.Clone(f.all), func(h *history) bool { return len(h.saved) == 0 })
+	if _, _, err := everything.Restore(Moment{}, openMemory); len(saved) > 1 && !errors.Is(err, ErrNoMoment) {
+		f.t.Fatalf("of %d histories, a restore takes one without asking: %v", len(saved), err)
+	}
+}
+
+// TestRetention checks after every step that all states which the retention promises can be restored.
+func TestRetention(t *testing.T) {
+	for seed := range uint64(10) {
+		f := &fleet{t: t, random: rand.New(rand.NewPCG(seed, 0)), now: time.Date(2026, 2, 1, 0, 0, 0, 0, time.UTC)}
+		f.copies = f.newDir()
+		first := f.newHistory()
+		for i := range f.hosts {
+			f.hosts[i].Dir, f.hosts[i].of = f.newDir(), first
+		}
+		for range 40 {
+			f.step()
+			f.check()
+		}
+	}
+}

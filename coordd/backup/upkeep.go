@@ -1,0 +1,132 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+const (
+	// checkInterval is how often Run looks whether its files are there. Every thinInterval it also thins, and reads them.
+	checkInterval = 15 * time.Second
+	thinInterval  = time.Hour
+	// reportInterval is how often Run tells each member how far it is.
+	reportInterval = 10 * time.Second
+)
+
+// upkeep is the state of keepUp.
+type upkeep struct {
+	checked, thinned time.Time
+	result           chan finding // of the running check; nil: none runs
+}
+
+// finding is the result of a check, with the base that was the newest at its start.
+type finding struct {
+	base file
+	err  error
+}
+
+// keepUp thins and checks the series of a recorder in the background. It returns why the last check found that it cannot be
+// restored, or nil.
+func (r *runner) keepUp(recorder *Recorder, mayStart bool) error {
+	u := &r.upkeep
+	select {
+	case found := <-u.result:
+		if u.result = nil; found.base == recorder.base {
+			return found.err
+		}
+	default:
+	}
+	if u.result != nil || !mayStart || recorder.repairs || time.Since(u.checked) < checkInterval {
+		return nil
+	}
+	deep := time.Since(u.thinned) >= thinInterval
+	if u.checked = time.Now(); deep {
+		u.thinned = u.checked
+	}
+	result, base, series, index := make(chan finding, 1), recorder.base, recorder.series, recorder.at.GetIndex()
+	u.result = result
+	r.background.Go(func() {
+		if deep {
+			r.logThinned(r.Dir.Thin(time.Now(), r.Keep))
+		}
+		result <- finding{base, r.Dir.checkSeries(series, index, deep)}
+	})
+	return nil
+}
+
+// checkSeries is checkEnd for the directory of a series.
+func (d Dir) checkSeries(dir string, index uint64, deep bool) error {
+	names, err := d.FS.List(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("backup: %w", err)
+	}
+	return d.checkEnd(seriesOf(dir, names), index, deep)
+}
+
+// makeRoom deletes what is too old, and reports whether there was such a file.
+func (r *runner) makeRoom() bool {
+	done, err := r.Dir.expire(time.Now(), r.Keep)
+	r.logThinned(done, err)
+	return done.Deleted > 0
+}
+
+func (r *runner) logThinned(done Thinned, err error) {
+	if err != nil {
+		r.Logger.Warn("cannot thin out the backup", "error", err)
+	}
+	if done.Deleted+done.Joined > 0 {
+		r.Logger.Info("thinned out the backup", "deleted", done.Deleted, "joined", done.Joined)
+	}
+}
+
+// savedState is an end of the backup that can be restored, and when the cluster had nothing newer.
+type savedState struct {
+	end *coordv1.Point
+	at  time.Time
+}
+
+// report tells the member at an endpoint how far the backup is, until ctx ends. It is silent while the backup is behind, so the
+// member shows a growing age. Failures do not matter for the same reason.
+func (r *runner) report(ctx context.Context, endpoint string) {
+	for ctx.Err() == nil {
+		if status.Code(r.reportUntilError(ctx, endpoint)) == codes.Unimplemented { // it may be upgraded later
+			retry.Sleep(ctx, time.Minute)
+		}
+		retry.Sleep(ctx, reportInterval)
+	}
+}
+
+func (r *runner) reportUntilError(ctx context.Context, endpoint string) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var client coordv1.HistoryClient
+	for retry.Until(ctx, time.Second, r.isCurrent) {
+		if client == nil {
+			if client, err = r.Connect(ctx, endpoint); err != nil {
+				return err
+			}
+		}
+		end := r.saved.Load().end
+		call, done := context.WithTimeout(ctx, r.Patience)
+		_, err = client.ReportBackup(call, &coordv1.ReportBackupRequest{ClusterId: end.GetClusterId(), Revision: end.GetRevision()})
+		done()
+		if err != nil || !retry.Sleep(ctx, reportInterval) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *runner) isCurrent() bool {
+	saved := r.saved.Load()
+	return saved != nil && time.Since(saved.at) < reportInterval
+}
