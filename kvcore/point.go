@@ -43,6 +43,19 @@ func (s *Store) Passed(p *coordv1.Point) (bool, error) {
 	return own.RevisionHash != 0 && own.RevisionHash == p.GetRevisionHash(), nil
 }
 
+// Parent identifies the last revision before the epoch began, which is the one that was restored. Its time is that of the
+// beginning. Parent returns nil in the first epoch, and after a compaction of that revision.
+func (s *Store) Parent() (*coordv1.Point, error) {
+	return read(s, ReadOptions{}, func(r *reading) *coordv1.Point {
+		began := r.get([]byte(EpochKey), r.revision).GetModRevision()
+		p := r.identify(&coordv1.Point{Revision: began - 1})
+		if p.RevisionHash == 0 {
+			return nil
+		}
+		return &coordv1.Point{Revision: p.Revision, RevisionHash: p.RevisionHash, TimeMillis: r.stampOf(began).millis}
+	})
+}
+
 // identify sets the hashes of the current epoch, and of the revision of p. It returns p.
 func (r *reading) identify(p *coordv1.Point) *coordv1.Point {
 	p.EpochHash, p.RevisionHash = xxhash.Sum64(r.get([]byte(EpochKey), r.revision).GetValue()), 0

@@ -175,7 +175,7 @@ func verifyBackup(r request, maxAge time.Duration) error {
 	}
 	var end time.Time
 	for _, one := range ranges {
-		if one.LastTime.After(end) {
+		if one.LastTime.After(end) && time.Until(one.LastTime) < maxAge { // a wrong clock has written a later one
 			end = one.LastTime
 		}
 	}

@@ -97,7 +97,7 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 	revision, done, err := restore.Moment(cfg, m)
 	stop()
 	if open, ok := errors.AsType[*restore.OpenError](err); ok {
-		return &advisedError{err, "give all of them --at " + open.Range.LastTime.Format(backup.TimeFormat) + " instead, which is the end of this backup"}
+		return &advisedError{err, "give all of them --at " + open.Range.LastTime.Format(backup.TimeFormat) + " instead, the last time with that revision"}
 	}
 	if _, choice := errors.AsType[*backup.ChoiceError](err); !choice && errors.Is(err, backup.ErrNoMoment) {
 		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends up to a minute ago"}
@@ -109,9 +109,11 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 		r.notef("Warning: used other files, because %v", why)
 	}
 	r.notef("Restored revision %d of %s to %s, as member %s", revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
-	if end := done.Range; byTime && m.Time.Before(end.LastTime) || revision < end.LastRevision {
+	if end := done.End; byTime && m.Time.Before(end.LastTime) || revision < end.LastRevision {
 		r.notef("Left out: all later changes of keys, users, passwords and limits. Series %s goes on to revision %d, at %s",
 			end.Series, end.LastRevision, end.LastTime.Format(backup.TimeFormat))
+	} else {
+		r.notef("That is the end of series %s, at %s", end.Series, end.LastTime.Format(backup.TimeFormat))
 	}
 	return nil
 }

@@ -158,7 +158,11 @@ func TestOtherClusterBeginsASeries(t *testing.T) {
 			if len(all) != 2 || len(all[0].bases)+len(all[0].steps) != len(before) {
 				t.Fatalf("the files are %v, want a second series after %v", filesOf(d), before)
 			}
-			wantRefusal(t, m.restored(d, Moment{}), all[0].dir+": cluster 7, 3 keys", all[1].dir)
+			if name == "other epoch" { // it looks like a restore of the end
+				check(m.restored(d, Moment{}))
+			} else {
+				wantRefusal(t, m.restored(d, Moment{}), all[0].dir+": cluster 7, keys: 3", all[1].dir)
+			}
 			check(m.restored(Dir{FS: d.FS, Path: all[1].dir}, Moment{}))
 			check(old.restored(Dir{FS: d.FS, Path: all[0].dir}, Moment{Revision: 4}))
 			if name == "shorter log" {

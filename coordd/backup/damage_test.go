@@ -102,11 +102,13 @@ func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
 
 // TestDamageIsAvoided checks that a restore uses an older base, and a recorder writes a damaged last log again.
 func TestDamageIsAvoided(t *testing.T) {
-	m, d := newMember(t, 2), newDir() // with this seed, the recorder continues the series
+	m, d := newMember(t, 2), newDir()
 	r := m.record(d)
 	r.files(2)
 	r.base()
 	r.files(2)
+	m.put("k") // a random write could change the epoch, which begins a new series
+	check(r.end())
 	s := must(d.scan())[0]
 	writeFileOf(d, s.bases[1], []byte("damaged"))
 	writeFileOf(d, s.newest, []byte("damaged"))

@@ -39,6 +39,7 @@ type Feed struct {
 	sent      uint64         // last entry that was sent
 	history   uint64         // see FollowResponse
 	continues bool
+	parent    *coordv1.Point
 }
 
 // Start answers the request. The store must have everything that the cluster had acknowledged before.
@@ -54,6 +55,12 @@ func (f *Feed) Start(r *coordv1.FollowRequest) error {
 	after := r.GetAfter()
 	passed = passed && after.GetClusterId() == f.Cluster
 	f.history, f.continues = historyOf(f.Cluster, own.GetEpochHash(), f.logIDs()), passed || f.hasCompacted(after, own)
+	if f.parent, err = f.Store.Parent(); err != nil {
+		return err
+	}
+	if f.continues && after.GetParent() != nil { // the store may have compacted it
+		f.parent = after.GetParent()
+	}
 	switch {
 	case r.GetOnlyBase() && !f.continues:
 		return ErrCannotContinue
@@ -130,7 +137,7 @@ func (f *Feed) EndFile(confirm func() (millis int64, err error)) (err error) {
 }
 
 func (f *Feed) end(m *coordv1.FollowResponse) error {
-	m.End.ClusterId, m.End.LogIds = f.Cluster, f.logIDs()
+	m.End.ClusterId, m.End.LogIds, m.End.Parent = f.Cluster, f.logIDs(), f.parent
 	f.at, f.sent = m.End, m.End.GetIndex()
 	return f.send(m)
 }

@@ -5,10 +5,12 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/kvcore"
@@ -68,6 +70,74 @@ func TestCopiesOfOneHistory(t *testing.T) {
 		t.Errorf("Thin leaves %v, want the later series", must(first.List()))
 	}
 	check(m.restored(first, Moment{}))
+}
+
+// restoredFrom returns a new cluster with the state of a backup, as it is after its first write.
+func restoredFrom(t *testing.T, d Dir, at Moment, now time.Time) *member {
+	m := newMember(t, 9)
+	store, _, err := d.Restore(at, openMemory)
+	check(err)
+	applied, _ := store.Applied()
+	m.store, m.now, m.log = store, now, make([]*raftpb.Entry, applied+1)
+	m.dropLog()
+	m.apply(&pb.PutRequest{Key: []byte(kvcore.EpochKey), Value: []byte(now.String())})
+	return m
+}
+
+func TestChildOfTheEndIsTheNewest(t *testing.T) {
+	for name, tc := range map[string]struct {
+		from          Moment
+		goesOn, taken bool
+	}{
+		"restored from the end":            {Moment{}, false, true},
+		"restored from an earlier moment":  {Moment{Revision: 2}, false, false},
+		"a clone of a cluster that serves": {Moment{}, true, false},
+	} {
+		parent, d, other := newMember(t, 1), newDir(), newDir()
+		r := parent.record(d)
+		parent.put("k")
+		check(r.end())
+		child := restoredFrom(t, d, tc.from, parent.now.Add(time.Hour))
+		child.record(other)
+		if tc.goesOn {
+			parent.now = child.now.Add(time.Hour)
+			check(errors.Join(r.end(), r.Close()))
+		}
+		copyTo(other, d)
+		if err := child.restored(d, Moment{}); (err == nil) != tc.taken {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestOtherClusterIsNotTakenForAGap has two clusters side by side. Only one has the moment.
+func TestOtherClusterIsNotTakenForAGap(t *testing.T) {
+	meant, other, d, second := newMember(t, 1), newMember(t, 2), newDir(), newDir()
+	for m, files := range map[recording]int{meant.record(d): 1, other.record(second): 20} {
+		for range files {
+			m.member.put("k")
+			check(m.end())
+		}
+	}
+	copyTo(second, d)
+	wantRefusal(t, other.restored(d, Moment{Time: other.now}), "may be meant")
+}
+
+// TestClockWasBehind has a base and logs from a time at which the clock of the cluster was a month behind.
+func TestClockWasBehind(t *testing.T) {
+	m, d := newMember(t, 1), newDir()
+	r := m.record(d)
+	m.put("yesterday")
+	check(r.end())
+	yesterday, today := m.now, m.now.Add(24*time.Hour)
+	for _, now := range []time.Time{today, today.AddDate(0, -1, 0), today.AddDate(0, -1, 1), today.Add(time.Hour)} {
+		m.now = now
+		m.put("k")
+		check(r.end())
+		r.base()
+	}
+	must(d.Thin(m.now, 7*24*time.Hour))
+	check(m.restored(d, Moment{Time: yesterday}))
 }
 
 func TestRevisionLastsUntilTheNextOne(t *testing.T) {
@@ -177,13 +247,14 @@ func (f *fleet) check() {
 			if i < len(h.saved)-1 && at.Before(f.now.Add(-fleetKeep)) {
 				continue
 			}
-			store, _, err := everything.Restore(Moment{Time: at}, openMemory)
-			found := err == nil && stateOf(store) == h.states[at.UnixMilli()]
-			if choice, ok := errors.AsType[*ChoiceError](err); ok {
-				found = slices.ContainsFunc(choice.Candidates, func(c Candidate) bool {
-					store, _, err := Dir{FS: everything.FS, Path: c.Dir}.Restore(Moment{Time: at}, openMemory)
-					return err == nil && stateOf(store) == h.states[at.UnixMilli()]
-				})
+			gives := func(d Dir) bool {
+				store, _, err := d.Restore(Moment{Time: at}, openMemory)
+				return err == nil && stateOf(store) == h.states[at.UnixMilli()]
+			}
+			found := gives(everything)
+			_, _, err := everything.Restore(Moment{Time: at}, openMemory)
+			if errors.Is(err, ErrNoMoment) && strings.Contains(err.Error(), "ive the directory of") {
+				found = slices.ContainsFunc(must(everything.scan()), func(s *series) bool { return gives(Dir{FS: everything.FS, Path: s.dir}) })
 			}
 			if !found {
 				f.t.Fatalf("the state at %v is lost: %v", at, err)

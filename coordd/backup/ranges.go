@@ -34,9 +34,9 @@ func (e *ChoiceError) Unwrap() error { return ErrNoMoment }
 func (e *ChoiceError) Error() string {
 	lines := []string{fmt.Sprintf("%v %s: several series have it, and they do not continue each other. Give the directory of one:", ErrNoMoment, e.Moment)}
 	for _, c := range e.Candidates {
-		keys := fmt.Sprintf("%d keys", c.Keys)
+		keys := fmt.Sprintf("keys: %d", c.Keys)
 		if c.Keys < 0 {
-			keys = "keys not counted"
+			keys = "keys: not counted"
 		}
 		lines = append(lines, fmt.Sprintf("%s: cluster %s, %s, revisions %d to %d, from %s to %s", c.Dir, c.Cluster, keys,
 			c.Range.FirstRevision, c.Range.LastRevision, c.Range.FirstTime.Format(TimeFormat), c.Range.LastTime.Format(TimeFormat)))
@@ -166,7 +166,7 @@ type plan struct {
 	partly []file
 }
 
-// plan returns false if the range does not have the moment. It searches from the end: a wrong clock may have been ahead.
+// plan returns false if the range does not have the moment.
 func (r Range) plan(m Moment) (plan, bool) {
 	i := len(r.path) - 1
 	switch {
@@ -178,10 +178,7 @@ func (r Range) plan(m Moment) (plan, bool) {
 			i--
 		}
 	case !m.Time.IsZero():
-		for i >= r.first && r.path[i].millis > m.Time.UnixMilli() {
-			i--
-		}
-		if i < r.first || i == len(r.path)-1 && m.Time.UnixMilli() > r.LastTime.UnixMilli() {
+		if i = r.lastBefore(m.Time); i < 0 || i == len(r.path)-1 && m.Time.UnixMilli() > r.LastTime.UnixMilli() {
 			return plan{}, false
 		}
 	case r.path[i].to != r.series.newest.to:
@@ -197,6 +194,29 @@ func (r Range) plan(m Moment) (plan, bool) {
 		}
 	}
 	return p, true
+}
+
+// lastBefore returns the file of the path that ends closest before a time, or -1. A wrong clock may have been ahead or behind,
+// so the times need not rise.
+func (r Range) lastBefore(t time.Time) int {
+	best := -1
+	for i := r.first; i < len(r.path); i++ {
+		if millis := r.path[i].millis; millis <= t.UnixMilli() && (best < 0 || millis >= r.path[best].millis) {
+			best = i
+		}
+	}
+	return best
+}
+
+// mayBeMeant reports whether a person may mean the history of other, which lacks a moment, and not that of r.
+func (r Range) mayBeMeant(other Range, m Moment) bool {
+	if other.series.history == r.series.history {
+		return false
+	}
+	if m.Revision != 0 {
+		return m.Revision <= other.LastRevision
+	}
+	return !m.Time.IsZero() && other.FirstTime.Before(r.LastTime) && r.FirstTime.Before(other.LastTime) // they ran side by side
 }
 
 // planOf returns the plan for a moment. Its error names what can be restored instead.
@@ -224,7 +244,12 @@ func planOf(all []*series, m Moment) (plan, error) {
 	}
 	switch {
 	case len(found) == 1:
-		return found[0], nil
+		r := found[0].within
+		at := slices.IndexFunc(ranges, func(other Range) bool { return r.mayBeMeant(other, m) })
+		if at < 0 {
+			return found[0], nil
+		}
+		why = fmt.Sprintf("only %s has it, but %s may be meant. If not, give the directory of the first", r.series.dir, ranges[at].series.dir)
 	case len(found) > 1:
 		return plan{}, choiceOf(m, found)
 	case len(all) > 1:

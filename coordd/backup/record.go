@@ -28,6 +28,7 @@ type Recorder struct {
 	onlyBase bool
 	series   string         // directory; "" before the first base
 	next     int            // number of the next series
+	history  string         // of series
 	taken    []string       // histories in the directory
 	repairs  bool           // the series cannot be restored up to at
 	at       *coordv1.Point // where the series ends
@@ -35,12 +36,16 @@ type Recorder struct {
 	part     *part
 
 	base      file  // the newest one
+	wroteBase bool  // it comes from this recorder
 	baseBytes int64 // of base
 	logBytes  int64 // that this recorder has written since
 }
 
 // Record prepares to continue the newest series, after its last file that can be restored. It creates a missing directory.
-func (d Dir) Record(log *slog.Logger) (*Recorder, error) {
+func (d Dir) Record(log *slog.Logger) (*Recorder, error) { return d.record(log, "") }
+
+// record is Record for a history, if the directory has it.
+func (d Dir) record(log *slog.Logger, history string) (*Recorder, error) {
 	if err := d.FS.MkdirAll(d.Path); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
@@ -57,9 +62,12 @@ func (d Dir) Record(log *slog.Logger) (*Recorder, error) {
 		return nil, fmt.Errorf("backup: %s is one series of a backup; give the directory above it", d.Path)
 	}
 	r.next = s.number + 1
-	for _, one := range all {
-		r.taken = append(r.taken, one.history)
+	for _, one := range ends(all) {
+		if r.taken = append(r.taken, one.history); one.history == history {
+			s = one
+		}
 	}
+	r.history = s.history
 	for len(s.steps) > 0 && r.at == nil {
 		r.resume(s)
 	}
@@ -176,7 +184,16 @@ func (r *Recorder) chooseSeries(m *coordv1.FollowResponse) {
 	if m.GetHistory() == 0 || slices.Contains(r.taken, name) { // the member has not proved that it continues that one
 		name = historyName(m.GetClusterId(), r.dir.Unique())
 	}
-	r.series = filepath.Join(r.dir.Path, fmt.Sprintf("%04d-%s", r.next, name))
+	r.series, r.history = filepath.Join(r.dir.Path, fmt.Sprintf("%04d-%s", r.next, name)), name
+}
+
+// betterHistory returns the history in the directory that a member may continue, if the request was about another one.
+func (r *Recorder) betterHistory(first *coordv1.FollowResponse) string {
+	name := historyName(first.GetClusterId(), first.GetHistory())
+	if first.GetKind() == kindBase && !first.GetContinues() && name != r.history && slices.Contains(r.taken, name) {
+		return name
+	}
+	return ""
 }
 
 func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
@@ -189,10 +206,14 @@ func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
 	}
 	base, err := p.finish(end)
 	if err == nil {
-		r.base, r.baseBytes, r.logBytes, r.repairs = base, p.Written(), 0, false
+		r.noteBase(base, p.Written())
 		r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.Written())
 	}
 	return err
+}
+
+func (r *Recorder) noteBase(base file, bytes int64) {
+	r.base, r.baseBytes, r.logBytes, r.repairs, r.wroteBase = base, bytes, 0, false, true
 }
 
 // writeEmptyLog notes that nothing has changed until a time.

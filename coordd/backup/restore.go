@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/coordd/raftnode"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 const (
@@ -47,6 +48,7 @@ func BoltAt(path string) Opener {
 // Restored describes the result of Restore.
 type Restored struct {
 	Range Range // that has the moment
+	End   Range // the last one of its history
 	// Open says that the moment is the last revision of the range. A copy that is longer by an instant may have more changes of
 	// users, leases or limits with the same revision.
 	Open    bool
@@ -70,6 +72,11 @@ func (d Dir) Restore(m Moment, open Opener) (store *kvcore.Store, done Restored,
 func (d Dir) restore(all []*series, m Moment, open Opener) (_ *kvcore.Store, done Restored, _ error) {
 	for {
 		p, err := planOf(all, m)
+		if choice, ok := errors.AsType[*ChoiceError](err); ok && m == (Moment{}) {
+			if last := d.withoutParents(choice.Candidates); len(last) == 1 {
+				p, err = last[0].plan, nil
+			}
+		}
 		if err != nil {
 			return nil, Restored{}, errors.Join(append(done.Avoided, err)...)
 		}
@@ -78,9 +85,37 @@ func (d Dir) restore(all []*series, m Moment, open Opener) (_ *kvcore.Store, don
 			continue
 		}
 		done.Range, done.Open = p.within, m.Revision == p.within.LastRevision
+		for _, r := range rangesOf(ends(all)) {
+			if r.series.history == p.within.series.history {
+				done.End = r
+			}
+		}
 		store, err := d.reach(p, m, open)
 		return store, done, err
 	}
+}
+
+// withoutParents returns the candidates that no other one continues: its cluster was restored from their last revision, after
+// their end.
+func (d Dir) withoutParents(all []Candidate) (left []Candidate) {
+	points := make([]*coordv1.Point, len(all))
+	for i, c := range all {
+		s := c.Range.series
+		if at := slices.IndexFunc(s.steps, func(f file) bool { return f.to == s.newest.to }); at >= 0 {
+			_ = d.read(s.steps[at], func(c content) error { points[i] = c.end; return nil }) // without it, a person chooses
+		}
+	}
+	for i, c := range all {
+		isChild := func(other *coordv1.Point) bool {
+			parent := other.GetParent()
+			return parent != nil && parent.GetRevision() == points[i].GetRevision() && parent.GetRevisionHash() == points[i].GetRevisionHash() &&
+				parent.GetTimeMillis() >= c.Range.LastTime.UnixMilli()
+		}
+		if !slices.ContainsFunc(points, isChild) {
+			left = append(left, c)
+		}
+	}
+	return left
 }
 
 // mostCounted bounds the trial restores for a ChoiceError.

@@ -56,7 +56,6 @@ func Run(ctx context.Context, cfg Config) error {
 	defer r.background.Wait()
 	defer stop()
 	cfg.Dir.removeParts()
-	r.makeRoom()
 	for _, endpoint := range cfg.Endpoints {
 		r.background.Go(func() { r.report(running, endpoint) })
 	}
@@ -77,13 +76,15 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// runner is the state of Run. Its goroutine owns all fields but saved.
+// runner is the state of Run. Its goroutine owns all fields but the atomic ones.
 type runner struct {
 	Config
 	failures, refusals int               // since the last response
 	logged             map[string]string // the last error of each endpoint, since the last response
 	complete           time.Time         // when the backup last had everything, and could be restored
 	saved              atomic.Pointer[savedState]
+	clusterMillis      atomic.Int64 // the last time that a member has named
+	history            string       // to continue
 	upkeep             upkeep
 	background         sync.WaitGroup
 }
@@ -130,28 +131,36 @@ func isRefusal(err error) bool {
 
 // follow records what one member sends, until that fails.
 func (r *runner) follow(ctx context.Context, endpoint string) error {
-	recorder, err := r.Dir.Record(r.Logger)
+	ctx, cancel := context.WithCancel(ctx) // also ends a later base
+	defer cancel()
+	recorder, err := r.Dir.record(r.Logger, r.history)
 	if err != nil {
 		return err
 	}
+	recorder.repairs = recorder.repairs || recorder.at != nil && recorder.base == r.upkeep.broken
 	bases := laterBases{recorder: recorder}
 	following, noted := false, time.Now()
 	return r.record(ctx, endpoint, recorder, func() error {
 		if !following {
-			following, r.failures, r.refusals = true, 0, 0
+			following, r.failures, r.refusals, r.history = true, 0, 0, recorder.history
 			clear(r.logged)
 			r.Logger.Info("following", "endpoint", endpoint, "series", recorder.series, "revision", recorder.at.GetRevision())
 		}
 		if err := r.keepUp(recorder, bases.saved == nil); err != nil {
 			r.Logger.Warn("the backup cannot be restored up to its end; saving a new base", "error", err)
-			recorder.repairs = true
+			recorder.repairs, recorder.wroteBase, r.upkeep.broken = true, false, recorder.base
 		}
 		r.saveBase(ctx, endpoint, &bases)
 		if recorder.repairs {
 			return r.checkPatience("a new base is needed")
 		}
 		r.complete = time.Now()
-		r.saved.Store(&savedState{recorder.at, r.complete})
+		if recorder.wroteBase {
+			r.upkeep.broken, r.upkeep.verified = file{}, true
+		}
+		if r.upkeep.verified {
+			r.saved.Store(&savedState{recorder.at, r.complete})
+		}
 		if time.Since(noted) < idleInterval {
 			return nil
 		}
@@ -184,6 +193,13 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 		}
 		silence.Stop()
 		m.IdleMillis = min(m.GetIdleMillis(), time.Now().UnixMilli()) // one of the clocks may be wrong
+		if millis := max(m.GetIdleMillis(), m.GetEnd().GetTimeMillis()); millis > 0 {
+			r.clusterMillis.Store(millis)
+		}
+		if better := recorder.betterHistory(m); better != "" && recorder.part == nil {
+			r.history = better
+			return memberError{errors.New("it may continue another series of the directory")}
+		}
 		if err := recorder.Add(m); err != nil {
 			return fmt.Errorf("backup: %w", err)
 		}
@@ -214,7 +230,7 @@ func (r *runner) saveBase(ctx context.Context, endpoint string, b *laterBases) {
 		if b.saved = nil; done == nil {
 			b.notUntil = time.Now().Add(baseRetry)
 		} else {
-			b.recorder.base, b.recorder.baseBytes, b.recorder.logBytes, b.recorder.repairs = done.base, done.baseBytes, 0, false
+			b.recorder.noteBase(done.base, done.baseBytes)
 		}
 	default:
 	}

@@ -189,6 +189,21 @@ func TestRunRepairs(t *testing.T) {
 	}
 }
 
+func TestRunFindsItsSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := &server{member: newMember(t, 1)}, Dir{disk.NewMemory(), "backup", rand.Uint64}
+		s.member.put("own")
+		s.member.record(d)
+		other := newMember(t, 2)
+		other.put("other")
+		other.record(d)
+		check(runFor(t, 5*time.Second, s.config(d, "works")))
+		if all := must(d.scan()); len(all) != 2 || all[0].newest.revision != s.member.store.Revision() {
+			t.Errorf("the files are %v, want the first series continued", filesOf(d))
+		}
+	})
+}
+
 // TestQuietBackupShowsItsAge looks at the directory of a running backup, as a copy does.
 func TestQuietBackupShowsItsAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -120,6 +120,9 @@ func (t *thinning) deleteBeginning(s *series) error {
 		if t.needs(base) || !slices.ContainsFunc(s.steps, func(f file) bool { return f.from <= base.to && f.to >= base.to }) {
 			continue
 		}
+		if slices.ContainsFunc(slices.Concat(s.bases, s.steps), func(f file) bool { return f.to < base.to && t.needs(f) }) {
+			continue // the clock was behind at this base
+		}
 		if i == 0 && !slices.ContainsFunc(s.steps, func(f file) bool { return f.to < base.to }) {
 			return nil
 		}

@@ -26,6 +26,8 @@ const (
 type upkeep struct {
 	checked, thinned time.Time
 	result           chan finding // of the running check; nil: none runs
+	verified         bool         // the files were read, or are new
+	broken           file         // the base that does not lead to the end
 }
 
 // finding is the result of a check, with the base that was the newest at its start.
@@ -41,6 +43,7 @@ func (r *runner) keepUp(recorder *Recorder, mayStart bool) error {
 	select {
 	case found := <-u.result:
 		if u.result = nil; found.base == recorder.base {
+			u.verified = found.err == nil // the first check reads the files
 			return found.err
 		}
 	default:
@@ -56,7 +59,7 @@ func (r *runner) keepUp(recorder *Recorder, mayStart bool) error {
 	u.result = result
 	r.background.Go(func() {
 		if deep {
-			r.logThinned(r.Dir.Thin(time.Now(), r.Keep))
+			r.logThinned(r.Dir.Thin(r.now(), r.Keep))
 		}
 		result <- finding{base, r.Dir.checkSeries(series, index, deep)}
 	})
@@ -72,9 +75,17 @@ func (d Dir) checkSeries(dir string, index uint64, deep bool) error {
 	return d.checkEnd(seriesOf(dir, names), index, deep)
 }
 
+// now returns the time for thinning. A clock that is ahead must not delete anything, so it takes the earlier of two.
+func (r *runner) now() time.Time {
+	if cluster := r.clusterMillis.Load(); cluster > 0 && cluster < time.Now().UnixMilli() {
+		return time.UnixMilli(cluster)
+	}
+	return time.Now()
+}
+
 // makeRoom deletes what is too old, and reports whether there was such a file.
 func (r *runner) makeRoom() bool {
-	done, err := r.Dir.expire(time.Now(), r.Keep)
+	done, err := r.Dir.expire(r.now(), r.Keep)
 	r.logThinned(done, err)
 	return done.Deleted > 0
 }

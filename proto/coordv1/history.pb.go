@@ -1042,7 +1042,9 @@ type Point struct {
 	// epoch_hash covers the epoch of fencing tokens, which every restore changes.
 	EpochHash uint64 `protobuf:"fixed64,7,opt,name=epoch_hash,json=epochHash,proto3" json:"epoch_hash,omitempty"`
 	// log_ids has the random IDs of the members' logs. A cluster that returns empty has other ones.
-	LogIds        []uint64 `protobuf:"fixed64,8,rep,packed,name=log_ids,json=logIds,proto3" json:"log_ids,omitempty"`
+	LogIds []uint64 `protobuf:"fixed64,8,rep,packed,name=log_ids,json=logIds,proto3" json:"log_ids,omitempty"`
+	// parent has revision and revision_hash of the state from which the cluster was restored, and the time of the restore.
+	Parent        *Point `protobuf:"bytes,9,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1133,6 +1135,13 @@ func (x *Point) GetLogIds() []uint64 {
 	return nil
 }
 
+func (x *Point) GetParent() *Point {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
 var File_coordv1_history_proto protoreflect.FileDescriptor
 
 const file_coordv1_history_proto_rawDesc = "" +
@@ -1201,7 +1210,7 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"\x16\n" +
-	"\x14ReportBackupResponse\"\xec\x01\n" +
+	"\x14ReportBackupResponse\"\x95\x02\n" +
 	"\x05Point\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -1213,7 +1222,8 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\rrevision_hash\x18\x06 \x01(\x06R\frevisionHash\x12\x1d\n" +
 	"\n" +
 	"epoch_hash\x18\a \x01(\x06R\tepochHash\x12\x17\n" +
-	"\alog_ids\x18\b \x03(\x06R\x06logIds*\x87\x02\n" +
+	"\alog_ids\x18\b \x03(\x06R\x06logIds\x12'\n" +
+	"\x06parent\x18\t \x01(\v2\x0f.coord.v1.PointR\x06parent*\x87\x02\n" +
 	"\x0eRestoreOutcome\x12\x1f\n" +
 	"\x1bRESTORE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17RESTORE_OUTCOME_CREATED\x10\x01\x12\x1f\n" +
@@ -1275,21 +1285,22 @@ var file_coordv1_history_proto_depIdxs = []int32{
 	15, // 4: coord.v1.FollowRequest.after:type_name -> coord.v1.Point
 	1,  // 5: coord.v1.FollowResponse.kind:type_name -> coord.v1.FileKind
 	15, // 6: coord.v1.FollowResponse.end:type_name -> coord.v1.Point
-	2,  // 7: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
-	5,  // 8: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
-	7,  // 9: coord.v1.History.Restore:input_type -> coord.v1.RestoreRequest
-	11, // 10: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
-	13, // 11: coord.v1.History.ReportBackup:input_type -> coord.v1.ReportBackupRequest
-	3,  // 12: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
-	6,  // 13: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
-	9,  // 14: coord.v1.History.Restore:output_type -> coord.v1.RestoreResponse
-	12, // 15: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
-	14, // 16: coord.v1.History.ReportBackup:output_type -> coord.v1.ReportBackupResponse
-	12, // [12:17] is the sub-list for method output_type
-	7,  // [7:12] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	15, // 7: coord.v1.Point.parent:type_name -> coord.v1.Point
+	2,  // 8: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
+	5,  // 9: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
+	7,  // 10: coord.v1.History.Restore:input_type -> coord.v1.RestoreRequest
+	11, // 11: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
+	13, // 12: coord.v1.History.ReportBackup:input_type -> coord.v1.ReportBackupRequest
+	3,  // 13: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
+	6,  // 14: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
+	9,  // 15: coord.v1.History.Restore:output_type -> coord.v1.RestoreResponse
+	12, // 16: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
+	14, // 17: coord.v1.History.ReportBackup:output_type -> coord.v1.ReportBackupResponse
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_history_proto_init() }
