@@ -212,6 +212,24 @@ func TestBackupOfARestoredCluster(t *testing.T) {
 	checkRestored(t, startRestored(t, cluster.Spec{}, filepath.Join(dir, ranges[1].Series)), m, last)
 }
 
+// TestMemberKnowsItsBackup checks that a backup that has stopped is still known after a restart.
+func TestMemberKnowsItsBackup(t *testing.T) {
+	t.Parallel()
+	c, dir := startCluster(t, 1), t.TempDir()
+	m, url := c.Members[0], c.Endpoints()[0]
+	b := startBackup(t, dir, c.Endpoints())
+	revision, _ := awaitBackedUp(t, dir, newClient(t, url))
+	metric := fmt.Sprintf("\ncoordd_backup_revision %d\n", revision)
+	awaitEvery(t, 200*time.Millisecond, "the member does not hear of the backup", func() bool { return strings.Contains(scrape(t, url), metric) })
+	b.end(t, syscall.SIGKILL)
+	m.Kill()
+	startReady(t, m)
+	if got := scrape(t, url); !strings.Contains(got, metric) || strings.Contains(got, "\ncoordd_backup_age_seconds 0\n") {
+		t.Errorf("after a restart, the metrics lack %q or an age", metric)
+	}
+	mustExitWith(t, 0, []string{"--endpoints", url, "endpoint", "status", "-w", "table"}, fmt.Sprintf("The continuous backup has revision %d", revision))
+}
+
 // TestBackupEndsWithItsPermission revokes the role of a running backup.
 func TestBackupEndsWithItsPermission(t *testing.T) {
 	t.Parallel()
