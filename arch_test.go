@@ -98,6 +98,7 @@ var startsGoroutines = []string{
 	"cmd/reach/reach.go",
 	"coordd/address.go",
 	"coordd/backup/run.go",
+	"coordd/backup/upkeep.go",
 	"coordd/internal/address/list.go",
 	"coordd/internal/address/own.go",
 	"coordd/grpcserver/answer.go",

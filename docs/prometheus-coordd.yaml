@@ -32,7 +32,7 @@ groups:
           summary: "{{ $labels.instance }} finds another cluster at an address of --join, so two clusters grant locks"
           action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
       - alert: CoorddBackupOld
-        expr: min by (job) (coordd_backup_age_seconds and coordd_backup_revision > 0) > 900
+        expr: quantile by (job) (0.5, coordd_backup_age_seconds and coordd_backup_revision > 0) > 900
         labels: {severity: warning}
         annotations:
           summary: The continuous backup has not been complete for 15 minutes

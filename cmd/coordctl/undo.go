@@ -37,7 +37,7 @@ func undoCommand(f *pflag.FlagSet) command {
 		short: "Give keys the values that they had at a time",
 		long: `Give a key the value that it had at a time or revision, or delete it if it did not exist then.
 
-Undo skips keys that have or had a lease, the keys of locks and reboots (/coordd/ and locksmith/, also in namespaces), and
+Undo skips keys with a lease, now or then, the keys of locks and reboots (/coordd/ and locksmith/, also in namespaces), and
 keys that somebody changes meanwhile. For a single key, that is an error.
 
 With --prefix, it prints a line for each key that differs, with -w json an object. It writes up to 128 keys in a transaction
@@ -99,6 +99,12 @@ func (u *undo) fromHistory(r request) error {
 		})
 		if err != nil {
 			return err
+		}
+		if u.from == 1 && len(u.end) > 0 { // the cluster may have come back empty since
+			return &advisedError{
+				errors.New("that time is before the first write of this cluster, so all these keys would be deleted"),
+				"read an earlier cluster's keys with --from, or give --rev 1 to delete them",
+			}
 		}
 	}
 	return u.restore(r, func(key []byte) (*coordv1.RestoreRequest, []byte, error) {

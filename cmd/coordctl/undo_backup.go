@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -37,6 +38,9 @@ func (u *undo) fromBackup(r request) (err error) {
 		return err
 	}
 	defer store.Close() // the copy is deleted anyway
+	if err := u.checkEnd(store); err != nil {
+		return err
+	}
 	if u.from, err = u.revisionIn(store); err != nil {
 		return err
 	}
@@ -72,6 +76,19 @@ func openBackup(path string, m backup.Moment, open backup.Opener) (*kvcore.Store
 		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), b.Close())
 	}
 	return store, nil
+}
+
+// checkEnd refuses a time after the end of a file: keys that were created in between would be deleted. A directory knows how long
+// nothing was written, and has checked the time.
+func (u *undo) checkEnd(store *kvcore.Store) error {
+	end := time.UnixMilli(store.LastTime())
+	if info, err := os.Stat(u.backup); err != nil || info.IsDir() || !u.moment.Time.After(end) {
+		return err
+	}
+	return &advisedError{
+		fmt.Errorf("%s ends at %s, so it lacks later changes", u.backup, end.Format(backup.TimeFormat)),
+		"leave out --to to restore the state of the file",
+	}
 }
 
 // revisionIn returns the wanted revision of a backup's store.

@@ -53,7 +53,8 @@ func (f *Feed) Start(r *coordv1.FollowRequest) error {
 		return err
 	}
 	after := r.GetAfter()
-	passed = passed && after.GetClusterId() == f.Cluster
+	otherEmpty := after.GetRevision() == 1 && len(after.GetLogIds()) > 0 && !f.sharesLog(after) // all empty clusters look alike
+	passed = passed && after.GetClusterId() == f.Cluster && !otherEmpty
 	f.history, f.continues = historyOf(f.Cluster, own.GetEpochHash(), f.logIDs()), passed || f.hasCompacted(after, own)
 	if f.parent, err = f.Store.Parent(); err != nil {
 		return err
@@ -79,8 +80,11 @@ func (f *Feed) hasCompacted(p, own *coordv1.Point) bool {
 	_, err := f.Store.LinkAt(p.GetIndex())
 	forgotten := err != nil && p.GetRevision() < max(f.Store.CompactRevision(), 2) // revision 1 has no record
 	earlier := p.GetIndex() <= own.GetIndex() && p.GetRevision() <= own.GetRevision()
-	sharesLog := slices.ContainsFunc(f.logIDs(), func(id uint64) bool { return slices.Contains(p.GetLogIds(), id) })
-	return forgotten && earlier && sharesLog && p.GetClusterId() == f.Cluster && p.GetEpochHash() == own.GetEpochHash()
+	return forgotten && earlier && f.sharesLog(p) && p.GetClusterId() == f.Cluster && p.GetEpochHash() == own.GetEpochHash()
+}
+
+func (f *Feed) sharesLog(p *coordv1.Point) bool {
+	return slices.ContainsFunc(f.logIDs(), func(id uint64) bool { return slices.Contains(p.GetLogIds(), id) })
 }
 
 // logIDs returns the logs that the members have published.

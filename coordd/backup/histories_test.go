@@ -2,10 +2,12 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,16 +18,21 @@ import (
 	"github.com/coordd/coordd/kvcore"
 )
 
-// copyTo copies the files that the other directory lacks, as rsync does.
+// copyTo copies the sound files that the other directory lacks, or has with damage.
 func copyTo(from, to Dir) {
 	if _, err := from.FS.List(from.Path); err != nil {
 		return
 	}
 	for _, f := range filesOf(from) {
+		if from.read(f, nil) != nil {
+			continue
+		}
 		data := readFileOf(from, f)
 		f.dir = filepath.Join(to.Path, filepath.Base(f.dir))
 		check(to.FS.MkdirAll(f.dir))
-		writeFileOf(to, f, data)
+		if to.read(f, nil) != nil {
+			writeFileOf(to, f, data)
+		}
 	}
 }
 
@@ -179,13 +186,17 @@ type fleet struct {
 	copies Dir
 }
 
-const fleetKeep = 30 * time.Hour
+const (
+	fleetKeep      = 30 * time.Hour
+	retentionSeeds = 10
+)
 
 func (f *fleet) newDir() Dir { return Dir{disk.NewMemory(), "backup", f.random.Uint64} }
 
 // newHistory returns a cluster with the ID of all others, which is what equal flags give.
 func (f *fleet) newHistory() *history {
 	h := &history{member: newMember(f.t, uint64(len(f.all)))}
+	h.put(fmt.Sprint("history ", len(f.all)))
 	f.all = append(f.all, h)
 	return h
 }
@@ -194,7 +205,7 @@ func (f *fleet) step() {
 	host := &f.hosts[f.random.IntN(2)]
 	h := host.of
 	h.now = f.now
-	switch f.random.IntN(12) {
+	switch f.random.IntN(14) {
 	case 0:
 		host.of = f.newHistory() // it returns empty
 	case 1:
@@ -218,6 +229,17 @@ func (f *fleet) step() {
 		if _, err := host.FS.List(host.Path); err == nil {
 			cutPower(host.Dir, f.random.IntN(30), func() { _, _ = host.Thin(f.now, fleetKeep) })
 		}
+	case 7:
+		f.record(host.Dir, h)
+		f.harm(host.Dir, h)
+	case 8:
+		memory := host.FS.(*disk.Memory)
+		memory.SetFault(disk.FailNth(1+f.random.IntN(6), syscall.ENOSPC, func(op disk.Op) bool { return op.Kind == disk.Write }))
+		if r, err := h.start(host.Record(quiet)); err == nil {
+			h.put("while the disk is full")
+			_ = r.end() // nothing is promised
+		}
+		memory.SetFault(nil)
 	default:
 		f.record(host.Dir, h)
 	}
@@ -234,6 +256,24 @@ func (f *fleet) record(d Dir, h *history) {
 		r.base()
 	}
 	h.saved = append(h.saved, h.now)
+}
+
+// harm removes or damages a file that is copied already. Then it checks the series as Run does, and the directory alone must have
+// the newest state again.
+func (f *fleet) harm(d Dir, h *history) {
+	r := h.record(d)
+	copyTo(d, f.copies)
+	s := seriesOf(r.series, must(d.FS.List(r.series)))
+	files := slices.Concat(s.bases, s.steps)
+	if victim := files[f.random.IntN(len(files))]; f.random.IntN(2) == 0 {
+		check(d.FS.Remove(victim.path()))
+	} else {
+		writeFileOf(d, victim, []byte("damaged"))
+	}
+	if r.repairs = d.checkSeries(r.series, r.at.GetIndex(), true) != nil; r.repairs {
+		r.base()
+	}
+	check(h.restored(Dir{FS: d.FS, Path: r.series}, Moment{}))
 }
 
 // check restores the last saved state of each history, and all that are within the time to keep.
@@ -257,7 +297,7 @@ func (f *fleet) check() {
 				found = slices.ContainsFunc(must(everything.scan()), func(s *series) bool { return gives(Dir{FS: everything.FS, Path: s.dir}) })
 			}
 			if !found {
-				f.t.Fatalf("the state at %v is lost: %v", at, err)
+				f.t.Fatalf("the state at %v is lost: %v. %s", at, err, describe(must(everything.List())))
 			}
 		}
 	}
@@ -269,16 +309,18 @@ func (f *fleet) check() {
 
 // TestRetention checks after every step that all states which the retention promises can be restored.
 func TestRetention(t *testing.T) {
-	for seed := range uint64(10) {
-		f := &fleet{t: t, random: rand.New(rand.NewPCG(seed, 0)), now: time.Date(2026, 2, 1, 0, 0, 0, 0, time.UTC)}
-		f.copies = f.newDir()
-		first := f.newHistory()
-		for i := range f.hosts {
-			f.hosts[i].Dir, f.hosts[i].of = f.newDir(), first
-		}
-		for range 40 {
-			f.step()
-			f.check()
-		}
+	for seed := range uint64(retentionSeeds) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			f := &fleet{t: t, random: rand.New(rand.NewPCG(seed, 0)), now: time.Date(2026, 2, 1, 0, 0, 0, 0, time.UTC)}
+			f.copies = f.newDir()
+			first := f.newHistory()
+			for i := range f.hosts {
+				f.hosts[i].Dir, f.hosts[i].of = f.newDir(), first
+			}
+			for range 40 {
+				f.step()
+				f.check()
+			}
+		})
 	}
 }

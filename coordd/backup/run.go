@@ -80,6 +80,7 @@ func Run(ctx context.Context, cfg Config) error {
 type runner struct {
 	Config
 	failures, refusals int               // since the last response
+	strangers          int               // answers with another history, since then
 	logged             map[string]string // the last error of each endpoint, since the last response
 	complete           time.Time         // when the backup last had everything, and could be restored
 	saved              atomic.Pointer[savedState]
@@ -139,10 +140,10 @@ func (r *runner) follow(ctx context.Context, endpoint string) error {
 	}
 	recorder.repairs = recorder.repairs || recorder.at != nil && recorder.base == r.upkeep.broken
 	bases := laterBases{recorder: recorder}
-	following, noted := false, time.Now()
+	following, noted := false, time.Time{}
 	return r.record(ctx, endpoint, recorder, func() error {
 		if !following {
-			following, r.failures, r.refusals, r.history = true, 0, 0, recorder.history
+			following, r.failures, r.refusals, r.strangers, r.history = true, 0, 0, 0, recorder.history
 			clear(r.logged)
 			r.Logger.Info("following", "endpoint", endpoint, "series", recorder.series, "revision", recorder.at.GetRevision())
 		}
@@ -161,7 +162,7 @@ func (r *runner) follow(ctx context.Context, endpoint string) error {
 		if r.upkeep.verified {
 			r.saved.Store(&savedState{recorder.at, r.complete})
 		}
-		if time.Since(noted) < idleInterval {
+		if recorder.idle == 0 || time.Since(noted) < idleInterval {
 			return nil
 		}
 		noted = time.Now()
@@ -196,9 +197,8 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 		if millis := max(m.GetIdleMillis(), m.GetEnd().GetTimeMillis()); millis > 0 {
 			r.clusterMillis.Store(millis)
 		}
-		if better := recorder.betterHistory(m); better != "" && recorder.part == nil {
-			r.history = better
-			return memberError{errors.New("it may continue another series of the directory")}
+		if err := r.checkHistory(recorder, m); err != nil {
+			return memberError{err}
 		}
 		if err := recorder.Add(m); err != nil {
 			return fmt.Errorf("backup: %w", err)
@@ -214,6 +214,22 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 		err = context.Cause(ctx)
 	}
 	return memberError{err}
+}
+
+// checkHistory returns why a response must not begin a new series yet. One endpoint may be a stray member with a cluster of its
+// own, so all others are asked first.
+func (r *runner) checkHistory(recorder *Recorder, m *coordv1.FollowResponse) error {
+	if recorder.at == nil || recorder.onlyBase || m.GetKind() != kindBase || m.GetContinues() {
+		return nil
+	}
+	if r.strangers++; r.strangers < len(r.Endpoints) {
+		return errors.New("it does not have the history of this backup")
+	}
+	if better := recorder.betterHistory(m); better != "" {
+		r.history = better
+		return errors.New("it may continue another series of the directory")
+	}
+	return nil
 }
 
 // laterBases is the state of saveBase.

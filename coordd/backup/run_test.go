@@ -204,6 +204,28 @@ func TestRunFindsItsSeries(t *testing.T) {
 	})
 }
 
+func TestRunPassesAStrayMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, stray, d := &server{member: newMember(t, 1)}, &server{member: newMember(t, 2)}, Dir{disk.NewMemory(), "backup", rand.Uint64}
+		s.member.put("own")
+		s.member.record(d)
+		cfg := s.config(d, "stray", "down", "works")
+		cfg.Connect = func(ctx context.Context, endpoint string) (coordv1.HistoryClient, error) {
+			if endpoint == "stray" {
+				return &connection{server: stray, ctx: ctx}, nil
+			}
+			return &connection{server: s, ctx: ctx, endpoint: endpoint}, nil
+		}
+		check(runFor(t, 5*time.Second, cfg))
+		check(s.member.restored(d, Moment{}))
+		cfg.Endpoints = cfg.Endpoints[:2]
+		check(runFor(t, 5*time.Second, cfg))
+		if all := must(d.scan()); len(all) != 2 {
+			t.Errorf("without its cluster, the backup has the files %v, want a second series", filesOf(d))
+		}
+	})
+}
+
 // TestQuietBackupShowsItsAge looks at the directory of a running backup, as a copy does.
 func TestQuietBackupShowsItsAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -40,11 +40,14 @@ tests:
               action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
       - {eval_time: 12m, alertname: CoorddOtherCluster}
   # The backup of a quiet cluster stops at minute 20. It has stopped reporting to b before, and has never reported to c.
+  # A backup of another cluster goes on reporting to d.
   - interval: 1m
     input_series:
       - {series: 'coordd_backup_age_seconds{job="coordd", instance="a"}', values: '5x20 65+60x20'}
       - {series: 'coordd_backup_age_seconds{job="coordd", instance="b"}', values: '5+60x41'}
       - {series: 'coordd_backup_age_seconds{job="coordd", instance="c"}', values: '0x41'}
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="d"}', values: '5x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="d"}', values: '1x41'}
       - {series: 'coordd_backup_revision{job="coordd", instance="a"}', values: '7x41'}
       - {series: 'coordd_backup_revision{job="coordd", instance="b"}', values: '7x41'}
       - {series: 'coordd_backup_revision{job="coordd", instance="c"}', values: '0x41'}
