@@ -341,6 +341,24 @@ func TestOtherClusterIsReported(t *testing.T) {
 	a.until("the end of the report", reports(0))
 }
 
+// TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which still serve.
+func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
+	a, b, c := threeVoters(t)
+	c.ForceNewCluster = true
+	c.start()
+	c.put("herb")
+	c.stop()
+	startHosts(a, b)
+	a.put("vegetable")
+	b.awaitKeys("fruit", "vegetable")
+	c.ForceNewCluster = false
+	c.start()
+	for _, h := range []*host{a, b, c} {
+		h.until("the report", func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 })
+	}
+	a.awaitKeys("fruit", "vegetable")
+}
+
 // TestObserverFollowsARestore restores one machine without any flag about its cluster, twice: both get the same IDs.
 func TestObserverFollowsARestore(t *testing.T) {
 	t.Parallel()

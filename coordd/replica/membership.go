@@ -90,7 +90,13 @@ func (r *Replica) askIfRemoved(ctx context.Context, asked []*coordpb.Member, tim
 // refused is called when another member reports that this one was removed. The member ends only
 // after one more election timeout, because it may have to answer the client that asked it to remove
 // itself.
+//
+// A member with --join that has a leader does not give way: a machine that was forced claims to have removed all others. If the
+// claim is true, the leader soon falls silent, and the claim comes again.
 func (r *Replica) refused() {
+	if r.Joins() && !r.Observes() && r.Node.Status().Leader != 0 && !r.Store.Removed(r.MemberID) {
+		return
+	}
 	err := storage.ErrNewRole
 	if !r.Joins() {
 		err = r.RemovedError(r.MemberID)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/coordd/internal/roster"
 	"github.com/coordd/coordd/coordd/seats"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -101,13 +102,8 @@ func (v *Voters) check(ctx context.Context) {
 // adoptPolicy makes a cluster keep its voters once all its members run with --join. It has no policy if it began with etcd's flags,
 // alone, or from such a backup. It keeps at least the voters that it has.
 func (v *Voters) adoptPolicy(ctx context.Context) {
-	if !v.Joins || !v.Node.Status().IsLeader() {
+	if !v.Joins || !v.Node.Status().IsLeader() || !roster.AllJoin(v.Observe()) {
 		return
-	}
-	for _, m := range v.Observe().GetMembers() {
-		if !m.GetState().GetJoins() {
-			return
-		}
 	}
 	const fewest, most = 3, 7
 	wanted := uint32(min(max(len(v.Store.ConfState().GetVoters())|1, fewest), most)) // odd

@@ -159,6 +159,10 @@ func TestOtherClustersAndSuccessor(t *testing.T) {
 		"a rest without leader":    {func(s *scene) { s.stranger(2).Machine.HasLeader = false }, 0, 0},
 		"a restored cluster":       {func(s *scene) { s.stranger(2).Machine.Epoch = 1 }, 1, 8},
 		"the same, beside its own": {func(s *scene) { s.stranger(2).Machine.Epoch = 1; s.runs(3, 3).Machine.HasLeader = true }, 1, 0},
+		"a restore with the same ID": {func(s *scene) {
+			restored := s.runs(50, 2)
+			restored.Members, restored.Machine.HasLeader, s.Self.HasLeader = []*coordpb.Member{{Id: 50, LogId: 50}}, true, true
+		}, 1, 0},
 		"a forced cluster": {func(s *scene) {
 			forced := s.runs(2, 2)
 			forced.Removed, forced.Machine.HasLeader, s.Self.HasLeader = true, true, true

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -18,11 +19,29 @@ func (s Survey) OtherClusters(self *coordpb.Machine) (sentences []string) {
 		case a.GetClusterId() != self.GetClusterId():
 			sentences = append(sentences, fmt.Sprintf("%s of --join belongs to cluster %x, this machine to cluster %x",
 				a.URL, a.GetClusterId(), self.GetClusterId()))
-		case self.GetHasLeader() && (a.GetRemoved() || other.GetId() == self.GetId()):
-			sentences = append(sentences, fmt.Sprintf("%s of --join serves another cluster with the same ID: one of the two was forced, copied or started alone", a.URL))
+		case self.GetHasLeader() && other != nil && s.hasForked(self, a):
+			sentences = append(sentences, fmt.Sprintf("%s of --join serves another cluster with the same ID: one of the two was forced, restored, copied or started alone", a.URL))
 		}
 	}
 	return sentences
+}
+
+// hasForked reports whether a machine with the same cluster ID follows another leader for good.
+func (s Survey) hasForked(self *coordpb.Machine, a Answer) bool {
+	other := a.GetMachine()
+	removedHere := other.GetLogId() != 0 && member.ByID(s.members, other.GetId()) == nil && other.GetEpoch() < self.GetEpoch()
+	ours, theirs := logsOf(s.members), logsOf(a.GetMembers())
+	unrelated := len(ours) > 0 && len(theirs) > 0 && !slices.ContainsFunc(ours, func(log uint64) bool { return slices.Contains(theirs, log) })
+	return a.GetRemoved() || other.GetId() == self.GetId() || removedHere || unrelated
+}
+
+func logsOf(members []*coordpb.Member) (logs []uint64) {
+	for _, m := range members {
+		if m.GetLogId() != 0 {
+			logs = append(logs, m.GetLogId())
+		}
+	}
+	return logs
 }
 
 // Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one

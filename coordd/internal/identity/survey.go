@@ -34,12 +34,14 @@ type Answer struct {
 type Survey struct {
 	Answers []Answer
 	Silent  []string // listed URLs without an answer
+
+	members []*coordpb.Member // as the machine that asked knows them
 }
 
 // Ask calls the listed URLs and the known ones. It also tells them where the members are, so that no machine without data
 // founds another cluster.
 func Ask(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) Survey {
-	var s Survey
+	s := Survey{members: members}
 	s.ask(ctx, n, requestOf(self, members), listed, known)
 	return s
 }
@@ -49,7 +51,7 @@ func Ask(ctx context.Context, n Network, self *coordpb.Machine, members []*coord
 func Search(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) Survey {
 	request := requestOf(self, members)
 	known = slices.Concat(known, request.PeerUrls)
-	var s Survey
+	s := Survey{members: members}
 	s.ask(ctx, n, request, listed, known)
 
 	var hints []string

@@ -30,6 +30,9 @@ func Candidates(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolic
 // or it wants one voter, or it has fewer than three machines, barred ones included.
 func AtRisk(view *coordv1.ObserveMembersResponse) string {
 	policy := view.GetPolicy()
+	if policy == nil && AllJoin(view) { // it gets one in a moment
+		policy = &coordv1.VoterPolicy{Voters: enoughVoters}
+	}
 	voters := votersOf(view)
 	machines := len(view.GetMembers()) + len(Candidates(view, nil))
 	if policy == nil || len(voters) < enoughVoters && min(machines, int(policy.GetVoters())) < enoughVoters {
@@ -41,6 +44,11 @@ func AtRisk(view *coordv1.ObserveMembersResponse) string {
 		}
 	}
 	return ""
+}
+
+// AllJoin reports whether all members say that they run with --join.
+func AllJoin(view *coordv1.ObserveMembersResponse) bool {
+	return !slices.ContainsFunc(view.GetMembers(), func(m *coordv1.MemberView) bool { return !m.GetState().GetJoins() })
 }
 
 func votersOf(view *coordv1.ObserveMembersResponse) []*coordv1.MemberView {
