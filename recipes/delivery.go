@@ -101,8 +101,8 @@ func (s *Session) returnInterrupted(ctx context.Context) {
 	}
 }
 
-// giveBack is the removal of a claim. If there is no room to move the item, it stays at its place in the queue, unless
-// it has failed too often.
+// giveBack is the removal of a claim. If there is no room to move the item, it stays at its place in the queue. One that
+// has failed too often stays claimed instead, because nothing could count its next claim.
 func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 	ctx = coordv1.WithConsumerReserve(ctx)
 	delay := clientv3.NoLease

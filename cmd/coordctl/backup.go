@@ -102,7 +102,7 @@ With users enabled, the command needs role root, and fails when the user loses i
 }
 
 // historyOf connects to one endpoint until ctx ends. It reads the certificates again: a backup outlives them.
-func (s *session) historyOf(ctx context.Context, endpoint string) (coordv1.HistoryClient, error) {
+func (s *session) historyOf(ctx context.Context, endpoint string) (*backup.Client, error) {
 	cfg, err := s.shared()
 	if err != nil {
 		return nil, err
@@ -115,7 +115,8 @@ func (s *session) historyOf(ctx context.Context, endpoint string) (coordv1.Histo
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { c.Close() })
-	return coordv1.NewHistoryClient(c.ActiveConnection()), nil
+	conn := c.ActiveConnection()
+	return &backup.Client{HistoryClient: coordv1.NewHistoryClient(conn), RecoveryClient: coordv1.NewRecoveryClient(conn)}, nil
 }
 
 func rangesResult(ranges []backup.Range) result {

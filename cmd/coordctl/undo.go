@@ -149,7 +149,7 @@ func (u *undo) restore(r request, source restoreSource) error {
 
 func callRestore(r request, ask *coordv1.RestoreRequest) (*coordv1.RestoreResponse, error) {
 	defer r.within(r.commandTimeout)()
-	answer, err := coordv1.NewHistoryClient(r.ActiveConnection()).Restore(r.ctx, ask)
+	answer, err := coordv1.NewRecoveryClient(r.ActiveConnection()).Restore(r.ctx, ask)
 	if status.Code(err) == codes.Unimplemented {
 		return nil, &advisedError{errNoRestore, "give --endpoints of an upgraded member, or read the old value with `coordctl get --rev` and put it"}
 	}

@@ -35,12 +35,18 @@ const (
 // ErrNotSaved says that a backup has given up.
 var ErrNotSaved = errors.New("backup: nothing that can be restored was saved")
 
+// Client calls one member.
+type Client struct {
+	coordv1.HistoryClient
+	coordv1.RecoveryClient
+}
+
 // Config configures Run.
 type Config struct {
 	Dir       Dir
 	Endpoints []string
 	// Connect returns a client for one endpoint. It ends with ctx.
-	Connect  func(ctx context.Context, endpoint string) (coordv1.HistoryClient, error)
+	Connect  func(ctx context.Context, endpoint string) (*Client, error)
 	Patience time.Duration // with a silent member
 	Keep     time.Duration // for Thin, every hour
 	GiveUp   time.Duration // after so long without a state that can be restored; 0: never

@@ -32,6 +32,7 @@ type server struct {
 
 type connection struct {
 	coordv1.HistoryClient
+	coordv1.RecoveryClient
 	grpc.ClientStream
 	*server
 	ctx      context.Context
@@ -41,11 +42,16 @@ type connection struct {
 	unread   []*coordv1.FollowResponse
 }
 
+func (s *server) connect(ctx context.Context, endpoint string) *Client {
+	c := &connection{server: s, ctx: ctx, endpoint: endpoint}
+	return &Client{c, c}
+}
+
 func (s *server) config(d Dir, endpoints ...string) Config {
 	return Config{
 		Dir: d, Endpoints: endpoints, Patience: 5 * time.Second, Logger: quiet,
-		Connect: func(ctx context.Context, endpoint string) (coordv1.HistoryClient, error) {
-			return &connection{server: s, ctx: ctx, endpoint: endpoint}, nil
+		Connect: func(ctx context.Context, endpoint string) (*Client, error) {
+			return s.connect(ctx, endpoint), nil
 		},
 	}
 }
@@ -210,11 +216,11 @@ func TestRunPassesAStrayMember(t *testing.T) {
 		s.member.put("own")
 		s.member.record(d)
 		cfg := s.config(d, "stray", "down", "works")
-		cfg.Connect = func(ctx context.Context, endpoint string) (coordv1.HistoryClient, error) {
+		cfg.Connect = func(ctx context.Context, endpoint string) (*Client, error) {
 			if endpoint == "stray" {
-				return &connection{server: stray, ctx: ctx}, nil
+				return stray.connect(ctx, endpoint), nil
 			}
-			return &connection{server: s, ctx: ctx, endpoint: endpoint}, nil
+			return s.connect(ctx, endpoint), nil
 		}
 		check(runFor(t, 5*time.Second, cfg))
 		check(s.member.restored(d, Moment{}))

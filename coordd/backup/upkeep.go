@@ -119,7 +119,7 @@ func (r *runner) report(ctx context.Context, endpoint string) {
 func (r *runner) reportUntilError(ctx context.Context, endpoint string) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var client coordv1.HistoryClient
+	var client *Client
 	for retry.Until(ctx, time.Second, r.isCurrent) {
 		if client == nil {
 			if client, err = r.Connect(ctx, endpoint); err != nil {

@@ -61,7 +61,7 @@ func writes(lock, leader *coordv1.Granted) map[string]proto.Message {
 		coordv1.Holds_AskToRelease_FullMethodName:     &coordv1.AskToReleaseRequest{Token: lock.Token, Name: "held"},
 		coordv1.Holds_Abandon_FullMethodName:          &coordv1.AbandonRequest{Session: lock.Session},
 		coordv1.Places_Break_FullMethodName:           &coordv1.BreakRequest{Key: []byte(lock.Key), CreateRevision: lock.CreateRevision, Reason: "test"},
-		coordv1.History_Restore_FullMethodName:        &coordv1.RestoreRequest{Values: []*coordv1.RestoreValue{{Key: []byte("k")}}},
+		coordv1.Recovery_Restore_FullMethodName:       &coordv1.RestoreRequest{Values: []*coordv1.RestoreValue{{Key: []byte("k")}}},
 		coordv1.Space_Limit_FullMethodName:            &coordv1.LimitRequest{Prefix: []byte("k"), MaxKeys: new(int64(9))},
 		coordv1.Elections_Proclaim_FullMethodName:     &coordv1.ProclaimRequest{Token: leader.Token, Name: "led"},
 	}
@@ -88,7 +88,7 @@ var others = strings.Fields(`
 	/coord.v1.Barriers/Wait /coord.v1.Holds/Verify /coord.v1.Places/Observe /coord.v1.Space/GetUsage
 	/coord.v1.Members/Observe /coord.v1.Members/Defragment /coord.v1.Members/MoveLeader
 	/coord.v1.Voters/Keep /coord.v1.Voters/Plan
-	/coord.v1.History/Changes /coord.v1.History/Moment /coord.v1.History/Follow /coord.v1.History/ReportBackup
+	/coord.v1.History/Changes /coord.v1.History/Moment /coord.v1.History/Follow /coord.v1.Recovery/ReportBackup
 	/grpc.health.v1.Health/Check /grpc.health.v1.Health/List /grpc.health.v1.Health/Watch
 `)
 

@@ -23,7 +23,7 @@ func (r *rig) restoreAll(t *testing.T, ask *coordv1.RestoreRequest) (outcomes ma
 	t.Helper()
 	outcomes = map[string]string{}
 	for ask.Key, ask.RangeEnd = []byte{0}, []byte{0}; len(ask.Key) > 0; calls++ {
-		answer, err := coordv1.NewHistoryClient(r.conn).Restore(t.Context(), ask)
+		answer, err := coordv1.NewRecoveryClient(r.conn).Restore(t.Context(), ask)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +208,7 @@ func TestRestoreRefusesWrongRequests(t *testing.T) {
 		"behind the range":  {Key: []byte("a"), RangeEnd: []byte("b"), Values: values("b")},
 		"too many":          {Values: values(many[:maxRestoreValues+1]...)},
 	} {
-		if _, err := coordv1.NewHistoryClient(r.conn).Restore(t.Context(), ask); status.Code(err) != codes.InvalidArgument {
+		if _, err := coordv1.NewRecoveryClient(r.conn).Restore(t.Context(), ask); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%s: %v, want an invalid argument", name, err)
 		}
 	}

@@ -172,6 +172,7 @@ type coordServer struct {
 	coordv1.UnimplementedVotersServer
 	coordv1.UnimplementedSpaceServer
 	coordv1.UnimplementedHistoryServer
+	coordv1.UnimplementedRecoveryServer
 	coordv1.UnimplementedHoldsServer
 	coordv1.UnimplementedTurnsServer
 	*Server
@@ -198,6 +199,7 @@ func (s *Server) registerServices() {
 		coordv1.RegisterPlacesServer(s.GRPC, &coordPlaces{Server: s})
 		coordv1.RegisterSpaceServer(s.GRPC, &coordServer{Server: s})
 		coordv1.RegisterHistoryServer(s.GRPC, &coordServer{Server: s})
+		coordv1.RegisterRecoveryServer(s.GRPC, &coordServer{Server: s})
 	}
 	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
 	s.methods = map[string]*method{}

@@ -617,7 +617,7 @@ func TestCrashStatesComplain(t *testing.T) {
 		"no sync of the store's copy":      func(op sysop) bool { return strings.HasSuffix(op.path, "db.defrag") },
 		"no sync of received stores":       func(op sysop) bool { return strings.Contains(op.path, "receive-") },
 		"no sync of the backup's files":    func(op sysop) bool { return strings.HasSuffix(op.path, ".part") },
-		"no sync of the backup's series":   func(op sysop) bool { return strings.HasSuffix(op.path, "/0001-1") },
+		"no sync of the backup's series":   func(op sysop) bool { return strings.HasPrefix(filepath.Base(op.path), "0001-") },
 		"no sync of the store's directory": func(op sysop) bool { return strings.HasSuffix(op.path, "/snap") },
 	} {
 		t.Run(what, func(t *testing.T) {

@@ -1237,12 +1237,13 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\x15FILE_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eFILE_KIND_BASE\x10\x01\x12\x11\n" +
 	"\rFILE_KIND_LOG\x10\x02\x12\x13\n" +
-	"\x0fFILE_KIND_DELTA\x10\x032\xd4\x02\n" +
+	"\x0fFILE_KIND_DELTA\x10\x032\xc5\x01\n" +
 	"\aHistory\x12>\n" +
 	"\aChanges\x12\x18.coord.v1.ChangesRequest\x1a\x19.coord.v1.ChangesResponse\x12;\n" +
-	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponse\x12>\n" +
-	"\aRestore\x12\x18.coord.v1.RestoreRequest\x1a\x19.coord.v1.RestoreResponse\x12=\n" +
-	"\x06Follow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse0\x01\x12M\n" +
+	"\x06Moment\x12\x17.coord.v1.MomentRequest\x1a\x18.coord.v1.MomentResponse\x12=\n" +
+	"\x06Follow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse0\x012\x99\x01\n" +
+	"\bRecovery\x12>\n" +
+	"\aRestore\x12\x18.coord.v1.RestoreRequest\x1a\x19.coord.v1.RestoreResponse\x12M\n" +
 	"\fReportBackup\x12\x1d.coord.v1.ReportBackupRequest\x1a\x1e.coord.v1.ReportBackupResponseB(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
 
 var (
@@ -1288,14 +1289,14 @@ var file_coordv1_history_proto_depIdxs = []int32{
 	15, // 7: coord.v1.Point.parent:type_name -> coord.v1.Point
 	2,  // 8: coord.v1.History.Changes:input_type -> coord.v1.ChangesRequest
 	5,  // 9: coord.v1.History.Moment:input_type -> coord.v1.MomentRequest
-	7,  // 10: coord.v1.History.Restore:input_type -> coord.v1.RestoreRequest
-	11, // 11: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
-	13, // 12: coord.v1.History.ReportBackup:input_type -> coord.v1.ReportBackupRequest
+	11, // 10: coord.v1.History.Follow:input_type -> coord.v1.FollowRequest
+	7,  // 11: coord.v1.Recovery.Restore:input_type -> coord.v1.RestoreRequest
+	13, // 12: coord.v1.Recovery.ReportBackup:input_type -> coord.v1.ReportBackupRequest
 	3,  // 13: coord.v1.History.Changes:output_type -> coord.v1.ChangesResponse
 	6,  // 14: coord.v1.History.Moment:output_type -> coord.v1.MomentResponse
-	9,  // 15: coord.v1.History.Restore:output_type -> coord.v1.RestoreResponse
-	12, // 16: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
-	14, // 17: coord.v1.History.ReportBackup:output_type -> coord.v1.ReportBackupResponse
+	12, // 15: coord.v1.History.Follow:output_type -> coord.v1.FollowResponse
+	9,  // 16: coord.v1.Recovery.Restore:output_type -> coord.v1.RestoreResponse
+	14, // 17: coord.v1.Recovery.ReportBackup:output_type -> coord.v1.ReportBackupResponse
 	13, // [13:18] is the sub-list for method output_type
 	8,  // [8:13] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
@@ -1320,7 +1321,7 @@ func file_coordv1_history_proto_init() {
 			NumEnums:      2,
 			NumMessages:   14,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_coordv1_history_proto_goTypes,
 		DependencyIndexes: file_coordv1_history_proto_depIdxs,

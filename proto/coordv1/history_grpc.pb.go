@@ -22,11 +22,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	History_Changes_FullMethodName      = "/coord.v1.History/Changes"
-	History_Moment_FullMethodName       = "/coord.v1.History/Moment"
-	History_Restore_FullMethodName      = "/coord.v1.History/Restore"
-	History_Follow_FullMethodName       = "/coord.v1.History/Follow"
-	History_ReportBackup_FullMethodName = "/coord.v1.History/ReportBackup"
+	History_Changes_FullMethodName = "/coord.v1.History/Changes"
+	History_Moment_FullMethodName  = "/coord.v1.History/Moment"
+	History_Follow_FullMethodName  = "/coord.v1.History/Follow"
 )
 
 // HistoryClient is the client API for History service.
@@ -40,16 +38,9 @@ type HistoryClient interface {
 	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(ctx context.Context, in *MomentRequest, opts ...grpc.CallOption) (*MomentResponse, error)
-	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
-	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
-	// says where the next call continues. It requires the permissions to read the keys, and to write those that differ.
-	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
 	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
-	// ReportBackup tells a member how far a continuous backup can be restored. The member shows the last report in its state and
-	// metrics, also after a restart. It requires role root.
-	ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error)
 }
 
 type historyClient struct {
@@ -80,16 +71,6 @@ func (c *historyClient) Moment(ctx context.Context, in *MomentRequest, opts ...g
 	return out, nil
 }
 
-func (c *historyClient) Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(RestoreResponse)
-	err := c.cc.Invoke(ctx, History_Restore_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *historyClient) Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &History_ServiceDesc.Streams[0], History_Follow_FullMethodName, cOpts...)
@@ -109,16 +90,6 @@ func (c *historyClient) Follow(ctx context.Context, in *FollowRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type History_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 
-func (c *historyClient) ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ReportBackupResponse)
-	err := c.cc.Invoke(ctx, History_ReportBackup_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // HistoryServer is the server API for History service.
 // All implementations must embed UnimplementedHistoryServer
 // for forward compatibility.
@@ -130,16 +101,9 @@ type HistoryServer interface {
 	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(context.Context, *MomentRequest) (*MomentResponse, error)
-	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
-	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
-	// says where the next call continues. It requires the permissions to read the keys, and to write those that differ.
-	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
 	// when the caller loses it. The responses form files: all data up to a response with an end belong to one.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
-	// ReportBackup tells a member how far a continuous backup can be restored. The member shows the last report in its state and
-	// metrics, also after a restart. It requires role root.
-	ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error)
 	mustEmbedUnimplementedHistoryServer()
 }
 
@@ -156,14 +120,8 @@ func (UnimplementedHistoryServer) Changes(context.Context, *ChangesRequest) (*Ch
 func (UnimplementedHistoryServer) Moment(context.Context, *MomentRequest) (*MomentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Moment not implemented")
 }
-func (UnimplementedHistoryServer) Restore(context.Context, *RestoreRequest) (*RestoreResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Restore not implemented")
-}
 func (UnimplementedHistoryServer) Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error {
 	return status.Error(codes.Unimplemented, "method Follow not implemented")
-}
-func (UnimplementedHistoryServer) ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
 }
 func (UnimplementedHistoryServer) mustEmbedUnimplementedHistoryServer() {}
 func (UnimplementedHistoryServer) testEmbeddedByValue()                 {}
@@ -222,24 +180,6 @@ func _History_Moment_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
-func _History_Restore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(RestoreRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(HistoryServer).Restore(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: History_Restore_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(HistoryServer).Restore(ctx, req.(*RestoreRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _History_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(FollowRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -250,24 +190,6 @@ func _History_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type History_FollowServer = grpc.ServerStreamingServer[FollowResponse]
-
-func _History_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ReportBackupRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(HistoryServer).ReportBackup(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: History_ReportBackup_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(HistoryServer).ReportBackup(ctx, req.(*ReportBackupRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
 
 // History_ServiceDesc is the grpc.ServiceDesc for History service.
 // It's only intended for direct use with grpc.RegisterService,
@@ -284,14 +206,6 @@ var History_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Moment",
 			Handler:    _History_Moment_Handler,
 		},
-		{
-			MethodName: "Restore",
-			Handler:    _History_Restore_Handler,
-		},
-		{
-			MethodName: "ReportBackup",
-			Handler:    _History_ReportBackup_Handler,
-		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -300,5 +214,159 @@ var History_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 	},
+	Metadata: "coordv1/history.proto",
+}
+
+const (
+	Recovery_Restore_FullMethodName      = "/coord.v1.Recovery/Restore"
+	Recovery_ReportBackup_FullMethodName = "/coord.v1.Recovery/ReportBackup"
+)
+
+// RecoveryClient is the client API for Recovery service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Recovery takes mistakes back, and hears of backups.
+type RecoveryClient interface {
+	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
+	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
+	// says where the next call continues. It requires the permissions to read the keys, and to write those that differ.
+	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
+	// ReportBackup tells a member how far a continuous backup can be restored. The member shows the last report in its state and
+	// metrics, also after a restart. It requires role root.
+	ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error)
+}
+
+type recoveryClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewRecoveryClient(cc grpc.ClientConnInterface) RecoveryClient {
+	return &recoveryClient{cc}
+}
+
+func (c *recoveryClient) Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreResponse)
+	err := c.cc.Invoke(ctx, Recovery_Restore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *recoveryClient) ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportBackupResponse)
+	err := c.cc.Invoke(ctx, Recovery_ReportBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// RecoveryServer is the server API for Recovery service.
+// All implementations must embed UnimplementedRecoveryServer
+// for forward compatibility.
+//
+// Recovery takes mistakes back, and hears of backups.
+type RecoveryServer interface {
+	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
+	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
+	// says where the next call continues. It requires the permissions to read the keys, and to write those that differ.
+	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
+	// ReportBackup tells a member how far a continuous backup can be restored. The member shows the last report in its state and
+	// metrics, also after a restart. It requires role root.
+	ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error)
+	mustEmbedUnimplementedRecoveryServer()
+}
+
+// UnimplementedRecoveryServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedRecoveryServer struct{}
+
+func (UnimplementedRecoveryServer) Restore(context.Context, *RestoreRequest) (*RestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Restore not implemented")
+}
+func (UnimplementedRecoveryServer) ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
+}
+func (UnimplementedRecoveryServer) mustEmbedUnimplementedRecoveryServer() {}
+func (UnimplementedRecoveryServer) testEmbeddedByValue()                  {}
+
+// UnsafeRecoveryServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to RecoveryServer will
+// result in compilation errors.
+type UnsafeRecoveryServer interface {
+	mustEmbedUnimplementedRecoveryServer()
+}
+
+func RegisterRecoveryServer(s grpc.ServiceRegistrar, srv RecoveryServer) {
+	// If the following call panics, it indicates UnimplementedRecoveryServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Recovery_ServiceDesc, srv)
+}
+
+func _Recovery_Restore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RecoveryServer).Restore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Recovery_Restore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RecoveryServer).Restore(ctx, req.(*RestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Recovery_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RecoveryServer).ReportBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Recovery_ReportBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RecoveryServer).ReportBackup(ctx, req.(*ReportBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Recovery_ServiceDesc is the grpc.ServiceDesc for Recovery service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Recovery_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "coord.v1.Recovery",
+	HandlerType: (*RecoveryServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Restore",
+			Handler:    _Recovery_Restore_Handler,
+		},
+		{
+			MethodName: "ReportBackup",
+			Handler:    _Recovery_ReportBackup_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
 	Metadata: "coordv1/history.proto",
 }

@@ -41,7 +41,7 @@ async function walk(source, base, dryRun, signal, show) {
   let from = "";
   do {
     const {request, after} = source(from);
-    const answer = await call("coord.v1/history/restore", {...request, base_revision: sum.base, dry_run: dryRun}, signal);
+    const answer = await call("coord.v1/recovery/restore", {...request, base_revision: sum.base, dry_run: dryRun}, signal);
     const before = sum.written;
     for (const entry of answer.keys ?? []) {
       const [key, outcome] = [name(atob(entry.key), 100), entry.outcome.replace("RESTORE_OUTCOME_", "")];
