@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -32,7 +33,7 @@ func TestOldDeletionEndsNoHold(t *testing.T) {
 	}
 }
 
-// etcd answers a transaction from the member's own state unless one of its operations is linearizable.
+// etcd answers a transaction from the member's own state unless an operation of either branch is linearizable.
 func TestVerifyHasALinearizableRead(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
@@ -40,7 +41,8 @@ func TestVerifyHasALinearizableRead(t *testing.T) {
 	var sent sync.Once
 	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
 		sent.Do(func() {
-			if len(req.Success) == 0 || req.Success[0].GetRequestRange().GetSerializable() {
+			linearizable := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
+			if !slices.ContainsFunc(slices.Concat(req.Success, req.Failure), linearizable) {
 				t.Errorf("Verify sent %v", req)
 			}
 		})
