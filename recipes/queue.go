@@ -28,7 +28,8 @@ type QueueOptions struct {
 	// Reason is shown to anyone who lists the queue's consumers, at most MaxReasonBytes.
 	Reason string
 	// RetryDelay is how long, at least, no consumer gets an item that was given back, up to MaxRetryDelay; by default
-	// there is no delay. The store counts whole seconds, and etcd at least two.
+	// there is no delay. The store counts whole seconds, and etcd at least two. A full store may refuse the delay:
+	// then the item is given back without one.
 	RetryDelay time.Duration
 	// MaxClaims is how often an item can be claimed, by default without limit. When the consumer with the last claim
 	// gives the item back or dies, the item goes to the queue FailedTo. The claim of a consumer that is told to stop does

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -53,6 +54,9 @@ plan.`,
 		if err != nil {
 			return err
 		}
+		if !cluster {
+			s.noteClusterPause(ctx)
+		}
 		was := t.Standing
 		if was.Pause == nil && was.Failures == 0 {
 			return s.say(was, "%s is not paused.\n", name)
@@ -61,6 +65,15 @@ plan.`,
 	})
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "end the pause of the whole cluster; pauses of single groups remain")
 	return cmd
+}
+
+// noteClusterPause says if the whole cluster is paused: resuming a group does not end that.
+func (s *session) noteClusterPause(ctx context.Context) {
+	t, err := s.group.Fleet.Terms(ctx)
+	if p := t.Standing.Pause; err == nil && p != nil { // the group can be resumed without this note
+		fmt.Fprintf(s.cmd.ErrOrStderr(), "The cluster remains paused by %s: %s\nTo end that, run: locksmithctl resume --cluster\n",
+			line.Printable(p.By), line.Printable(p.Reason))
+	}
 }
 
 // operator returns who runs the command: the user and the host.

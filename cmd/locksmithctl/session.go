@@ -153,7 +153,7 @@ func (s *session) explain(doing string, err error) error {
 	case isRefused:
 		text = refused.Why
 		if refused.Kind == slots.RefusedPaused {
-			hint = "To end the pause, run: locksmithctl resume"
+			hint = "To end the pause of a group, run: locksmithctl resume\nTo end that of the cluster, run: locksmithctl resume --cluster"
 		}
 	case errors.Is(err, slots.ErrNotHeld):
 		text = "holder does not exist"
