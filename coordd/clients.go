@@ -124,6 +124,7 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 		Logger:              c.replica.Logger,
 		Unfit:               c.replica.Unfit,
 		Survey:              c.replica.Machines,
+		Listed:              func() int { return c.replica.Listed().Machines },
 		BackupReported:      c.backup.set,
 		AddState: func(s *coordv1.MemberState) {
 			s.Observers, s.Unprotected, s.Zone, s.Plan = c.replica.Observers.List(), c.unprotected(), c.cfg.Zone, c.replica.Voters.Plan()

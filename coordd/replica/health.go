@@ -74,7 +74,7 @@ func (r *Replica) atRisk() bool {
 	return roster.AtRisk(&coordv1.ObserveMembersResponse{
 		Members: view.GetMembers(), Policy: view.GetPolicy(),
 		Observers: slices.Concat(view.GetObservers(), r.describe("")), // its source may not have reported it yet
-	}) != ""
+	}, 0) != "" // a listed machine that is off must not keep this one from its clients
 }
 
 // mayHaveLostVote is false for a voter, and for an observer that has merely restarted beside three voters.

@@ -25,6 +25,10 @@ const (
 	roundsBeforeFollowing = 3
 )
 
+// noCopy is why a machine waits that has joined a cluster just before that was lost.
+const noCopy = "this machine has no data, and its cluster has no leader to send them. " +
+	"If no machine has them anymore, restore a backup, or empty all data directories to begin again"
+
 // Presence tells the other machines where a running one is, and finds out where they are. It has no goroutine and no
 // connection of its own, so a simulation can run it.
 type Presence struct {
@@ -121,6 +125,9 @@ func (p *Presence) search(ctx context.Context, mayFollow bool) {
 		p.left = true
 		p.fail(p.Follow(cluster))
 		return
+	}
+	if self.GetApplied() == 0 && p.lonely == roundsBeforeFollowing {
+		p.Logger.Warn(noCopy)
 	}
 	p.report(survey.OtherClusters(self))
 	for _, m := range survey.Running(self, members) {

@@ -84,7 +84,7 @@ func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coor
 		return nil, err
 	}
 	now := s.Members()
-	response := &coordv1.PlanResponse{Policy: s.Store.VoterPolicy(), AtRisk: roster.AtRisk(now), OtherClusters: now.GetOtherClusters()}
+	response := &coordv1.PlanResponse{Policy: s.Store.VoterPolicy(), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters()}
 	for _, m := range now.GetMembers() {
 		if plan := m.GetState().GetPlan(); plan != nil {
 			response.Plan = plan
@@ -95,6 +95,14 @@ func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coor
 		response.Plan, response.Recovery = roster.Recovery(now, s.Store.Members(), s.Survey(ctx))
 	}
 	return response, nil
+}
+
+// listedIfFew returns how many machines --join lists, if that can matter. It may ask DNS.
+func (s *Server) listedIfFew() int {
+	if s.Listed == nil || len(s.Store.ConfState().GetVoters()) > 2 {
+		return 0
+	}
+	return s.Listed()
 }
 
 // barRemoved keeps the machine of a member that a client removes from voting again, unless it does not answer: the

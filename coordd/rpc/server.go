@@ -89,6 +89,8 @@ type Config struct {
 	BackupReported func(*coordv1.BackupState)
 	// Unfit returns why this machine is not healthy although it answers.
 	Unfit func() []string
+	// Listed returns how many machines --join lists; nil: none.
+	Listed func() int
 	// Survey returns the machines of this cluster that answer at any known address, including this one.
 	Survey func(context.Context) []*coordpb.Machine
 

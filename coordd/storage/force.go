@@ -42,7 +42,7 @@ func (s *Storage) force() error {
 			return err
 		}
 	}
-	s.Logger.Warn("started a new cluster of only this member; remove --force-new-cluster from the command line, and add other members with 'member add'")
+	s.Logger.Warn("started a new cluster of only this member; remove --force-new-cluster from the command line, and add other members with 'member add' unless they run with --join")
 	return nil
 }
 

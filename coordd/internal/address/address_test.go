@@ -99,6 +99,7 @@ func TestFind(t *testing.T) {
 		"Debian alone":         {host: host{links: office.links, gateway: office.gateway, names: debian}, join: "m1", want: "m1 [192.168.1.5]"},
 		"Debian without DNS":   {host: host{links: "10.0.0.1/24", names: debian}, join: "m1 m8 m9"},
 		"no DNS":               {host: host{links: "10.0.0.1/24"}, join: "m1 m2 m3"},
+		"no DNS, as before":    {host: host{links: "10.0.0.1/24"}, join: "fleet", last: "10.0.0.1", want: "10.0.0.1 [10.0.0.1]"},
 		"its name is not back": {host: host{links: "10.0.0.4/24", names: named}, join: "m2 m4", last: "m4"},
 
 		"no route":            {join: three},

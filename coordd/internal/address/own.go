@@ -42,7 +42,11 @@ func (l List) Find(ctx context.Context, last string) (Own, error) {
 	}
 	remote := remoteIPs(entries)
 	if len(remote) == 0 {
-		return l.withoutRemote(entries)
+		own, err := l.withoutRemote(entries)
+		if ip, notIP := netip.ParseAddr(last); err != nil && notIP == nil && l.network().Has(ip) {
+			return ownAt(ip), nil // a member knows the others without DNS
+		}
+		return own, err
 	}
 	source, err := l.source(remote)
 	if err != nil {

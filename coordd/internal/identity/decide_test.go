@@ -163,6 +163,10 @@ func TestOtherClustersAndSuccessor(t *testing.T) {
 			restored := s.runs(50, 2)
 			restored.Members, restored.Machine.HasLeader, s.Self.HasLeader = []*coordpb.Member{{Id: 50, LogId: 50}}, true, true
 		}, 1, 0},
+		"the same, beside a forgotten voter": {func(s *scene) {
+			restored := s.runs(50, 2)
+			restored.Members, restored.Machine.HasLeader = []*coordpb.Member{{Id: 50, LogId: 50}}, true
+		}, 1, 0},
 		"a forced cluster": {func(s *scene) {
 			forced := s.runs(2, 2)
 			forced.Removed, forced.Machine.HasLeader, s.Self.HasLeader = true, true, true

@@ -19,7 +19,7 @@ func (s Survey) OtherClusters(self *coordpb.Machine) (sentences []string) {
 		case a.GetClusterId() != self.GetClusterId():
 			sentences = append(sentences, fmt.Sprintf("%s of --join belongs to cluster %x, this machine to cluster %x",
 				a.URL, a.GetClusterId(), self.GetClusterId()))
-		case self.GetHasLeader() && other != nil && s.hasForked(self, a):
+		case other != nil && s.hasForked(self, a):
 			sentences = append(sentences, fmt.Sprintf("%s of --join serves another cluster with the same ID: one of the two was forced, restored, copied or started alone", a.URL))
 		}
 	}
@@ -32,6 +32,9 @@ func (s Survey) hasForked(self *coordpb.Machine, a Answer) bool {
 	removedHere := other.GetLogId() != 0 && member.ByID(s.members, other.GetId()) == nil && other.GetEpoch() < self.GetEpoch()
 	ours, theirs := logsOf(s.members), logsOf(a.GetMembers())
 	unrelated := len(ours) > 0 && len(theirs) > 0 && !slices.ContainsFunc(ours, func(log uint64) bool { return slices.Contains(theirs, log) })
+	if !self.GetHasLeader() { // it may only be far behind, and then it is removed
+		return unrelated && !a.GetRemoved() && self.GetLogId() != 0
+	}
 	return a.GetRemoved() || other.GetId() == self.GetId() || removedHere || unrelated
 }
 

@@ -27,14 +27,15 @@ func Candidates(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolic
 }
 
 // AtRisk returns why some voter must not stop now, or "". It also returns "" if waiting cannot help: the cluster has no policy,
-// or it wants one voter, or it has fewer than three machines, barred ones included.
-func AtRisk(view *coordv1.ObserveMembersResponse) string {
+// or it wants one voter, or it has fewer than three machines, barred ones included. listed is how many it has at least: just
+// after a restore, the others have not called yet.
+func AtRisk(view *coordv1.ObserveMembersResponse, listed int) string {
 	policy := view.GetPolicy()
 	if policy == nil && AllJoin(view) { // it gets one in a moment
 		policy = &coordv1.VoterPolicy{Voters: enoughVoters}
 	}
 	voters := votersOf(view)
-	machines := len(view.GetMembers()) + len(Candidates(view, nil))
+	machines := max(listed, len(view.GetMembers())+len(Candidates(view, nil)))
 	if policy == nil || len(voters) < enoughVoters && min(machines, int(policy.GetVoters())) < enoughVoters {
 		return ""
 	}

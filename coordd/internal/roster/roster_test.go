@@ -95,6 +95,10 @@ func viewOf(wanted uint32, letters string) *coordv1.ObserveMembersResponse {
 }
 
 func TestAtRisk(t *testing.T) {
+	alone := &coordv1.ObserveMembersResponse{Members: []*coordv1.MemberView{{Answered: true, State: &coordv1.MemberState{Joins: true}}}}
+	if roster.AtRisk(alone, 3) == "" || roster.AtRisk(alone, 1) != "" {
+		t.Errorf("the only voter of a list of three is at risk, that of a list of one is not: %q, %q", roster.AtRisk(alone, 3), roster.AtRisk(alone, 1))
+	}
 	for _, c := range []struct {
 		wanted   uint32
 		machines string
@@ -104,7 +108,7 @@ func TestAtRisk(t *testing.T) {
 		{3, "v", false}, {3, "vo", false}, {3, "vv", false}, {3, "vvn", false}, {1, "voo", false},
 		{5, "vvv", false}, {5, "vvvvs", false}, {5, "vvvss", true}, {0, "vvs", false},
 	} {
-		if why := roster.AtRisk(viewOf(c.wanted, c.machines)); (why != "") != c.want {
+		if why := roster.AtRisk(viewOf(c.wanted, c.machines), 0); (why != "") != c.want {
 			t.Errorf("%s with %d wanted voters: the risk is %q, want %t", c.machines, c.wanted, why, c.want)
 		}
 	}
