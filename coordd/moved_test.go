@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/member"
 	"github.com/coordd/coordd/coordd/restore"
@@ -289,6 +290,20 @@ func TestMachinesThatRanAlone(t *testing.T) {
 	for _, h := range []*host{unused, one, other} {
 		h.awaitKeys("fruit")
 		h.awaitVote()
+	}
+}
+
+func TestForgottenJoinIsNamed(t *testing.T) {
+	cfg := machine(t, "observer")
+	if err := errors.Join(os.MkdirAll(cfg.layout().Member(), 0o700), cfg.layout().BecomeObserver(disk.OS(), datadir.Observer{Cluster: 1})); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Start(cfg, quiet)
+	if err == nil {
+		s.Stop()
+	}
+	if err == nil || !strings.Contains(err.Error(), "ran with --join") {
+		t.Errorf("the start without --join: %v", err)
 	}
 }
 

@@ -28,7 +28,7 @@ func (s *Storage) checkOwner() error {
 		return nil
 	}
 	urls := strings.Join(s.PeerURLs, ",")
-	return fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
+	return fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
 		s.Dir.Data, own.Name, strings.Join(own.PeerUrls, ","), s.Name, urls, own.Name, own.Id, urls)
 }
 

@@ -133,16 +133,16 @@ func (s *Storage) open() (err error) {
 	if s.Snaps, err = snap.Open(s.FS, s.Dir.Snap()); err != nil {
 		return err
 	}
-	if s.Joins() {
-		o, err := s.Dir.Observer(s.FS)
-		if err != nil {
-			return err
-		}
-		if o.Cluster != 0 {
-			return s.openJoinedCopy(o)
-		}
-		s.Existing = true
+	o, err := s.Dir.Observer(s.FS)
+	switch {
+	case err != nil:
+		return err
+	case o.Cluster != 0 && !s.Joins():
+		return fmt.Errorf("coordd: %s has the data of an observer that ran with --join: give that flag again", s.Dir.Data)
+	case o.Cluster != 0:
+		return s.openJoinedCopy(o)
 	}
+	s.Existing = s.Existing || s.Joins()
 	return s.openMember()
 }
 

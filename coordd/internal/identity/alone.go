@@ -25,7 +25,8 @@ const silentSurveys = 4
 // decideAlone is Decide for the only voter. No majority can prove anything to it, and it never gives up its data.
 func decideAlone(m Member, s Survey) Decision {
 	const choose = "To give up these data and join the others, stop this machine and move its data directory away. " +
-		"To go on with these data, do that on the others, or start once with --force-new-cluster"
+		"To go on with these data, do that on all others. Only if no other cluster runs, or ever will, --force-new-cluster ends this wait: " +
+		"machines with other data do not follow it"
 	for _, a := range s.Answers {
 		if why := m.rivalry(a); why != "" {
 			return Decision{Why: fmt.Sprintf("this machine is the only voter of its cluster, but %s %s. %s", a.URL, why, choose)}

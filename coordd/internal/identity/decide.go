@@ -173,6 +173,7 @@ func (m Member) missing(voters []*coordpb.Member, own []Answer) (missing []strin
 func (m Member) wait(reason string) Decision {
 	was := member.ByID(m.Members, m.Self.GetId()).GetPeerUrls()
 	return Decision{Why: fmt.Sprintf("this machine is at %s, its data are those of the member at %s, and %s. "+
-		"Start the other voters, or give this machine its old address. If it has moved, and its data were not copied, start it with %s %[1]s",
+		"Start the other voters, or give this machine its old address. If it has moved, and its data were not copied, start it with %s %[1]s. "+
+		"If no address of --join is in use anymore, list the new ones",
 		m.Self.GetPeerUrls()[0], strings.Join(was, ","), reason, ConfirmFlag)}
 }

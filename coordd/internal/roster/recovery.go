@@ -65,7 +65,7 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 		fmt.Sprintf("Newest data: %s, up to log entry %d. Machines that do not answer here may have newer ones.", all.Label(id), index),
 		start,
 		fmt.Sprintf("If they are gone for good: stop all other members, make sure that none starts again, and start %s once with --force-new-cluster. "+
-			"Writes that it has not received are lost. If you have forced another machine already, add its address to --join here instead.", all.Label(id)))
+			"Writes that it has not received are lost. If they have new addresses, or you have forced or restored another machine, do not force: list those in --join.", all.Label(id)))
 }
 
 // whereabouts says where a silent member is, or was.
