@@ -55,7 +55,8 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 		case err != nil:
 			return nil, err
 		default:
-			all = append(all, KindListing{k, found})
+			onlyMarks := func(l Listing) bool { return len(l.Places) == 0 && l.Limit == nil } // of finished attempts
+			all = append(all, KindListing{k, slices.DeleteFunc(found, onlyMarks)})
 		}
 	}
 	if len(all) == 0 {
@@ -112,9 +113,8 @@ func List(ctx context.Context, kv clientv3.KV, prefix string) (all []Listing, er
 // parallelReads is how many requests of a list are in flight.
 const parallelReads = 32
 
-// confirmed returns the listings after confirmHolders, without names that have only the marks of finished attempts.
+// confirmed returns the listings after confirmHolders.
 func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]Listing, error) {
-	all = slices.DeleteFunc(all, func(l Listing) bool { return len(l.Places) == 0 && l.Limit == nil })
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelReads)
 	for _, l := range all {

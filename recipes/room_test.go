@@ -150,7 +150,7 @@ func TestMarksAreNotListed(t *testing.T) {
 	f.unlock(f.lock(m))
 	prefix := m.path[:strings.LastIndex(m.path, "/")]
 	f.awaitKeys(prefix+"/", 1)
-	if all, err := List(t.Context(), f.client, prefix); len(all) > 0 || err != nil {
+	if all, err := ListKinds(t.Context(), f.client, []Kind{{"lock", prefix}}); err != nil || len(all[0].Listings) > 0 {
 		t.Errorf("a free lock is listed as %v: %v", all, err)
 	}
 }

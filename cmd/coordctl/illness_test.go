@@ -148,6 +148,26 @@ func TestLocksWhileNoMemberCanWrite(t *testing.T) {
 	}
 }
 
+// TestSecondSignalLetsALeaderResign signals again while the revocation of the lease is on its way.
+func TestSecondSignalLetsALeaderResign(t *testing.T) {
+	t.Parallel()
+	var leader atomic.Pointer[background]
+	var again sync.Once
+	x := &tool{coordctl(t), startHangingDisks(t, coorddtest.Start(t), func(method, _ string) (hangs bool) {
+		if b := leader.Load(); b != nil && method == "LeaseRevoke" {
+			again.Do(func() { hangs = b.Process.Signal(os.Interrupt) == nil })
+		}
+		return hangs
+	})}
+	b := x.start(t, "elect", "scheduler", "a")
+	b.line(t)
+	leader.Store(b)
+	b.Process.Signal(os.Interrupt)
+	if code := b.end(t); code != 0 {
+		t.Errorf("the leader exits with %d: %s", code, b.stderr.String())
+	}
+}
+
 func TestLocksWatchOutlastsAnOutage(t *testing.T) {
 	t.Parallel()
 	healthy := &tool{coordctl(t), coorddtest.Start(t)}

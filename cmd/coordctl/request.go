@@ -90,10 +90,21 @@ func (r *request) untilRefused(patience time.Duration, endpoints ...string) (sto
 	return stop
 }
 
+// cleanupTime is how long an interrupted command ignores further signals, so that it can release what it holds. timeout(1) sends
+// its signal twice.
+const cleanupTime = 5 * time.Second
+
 // untilInterrupted lets SIGINT and SIGTERM cancel the context, until stop.
 func (r *request) untilInterrupted() (stop func()) {
-	r.ctx, stop = signal.NotifyContext(r.ctx, os.Interrupt, syscall.SIGTERM)
-	return stop
+	ctx, restore := signal.NotifyContext(r.ctx, os.Interrupt, syscall.SIGTERM)
+	r.ctx = ctx
+	return func() {
+		if ctx.Err() != nil {
+			time.AfterFunc(cleanupTime, restore)
+			return
+		}
+		restore()
+	}
 }
 
 // beginLong prepares an operation that may take minutes in a large store. The client must connect within the command

@@ -49,8 +49,10 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 		t.Errorf("after the alarm was cleared, the alarms are %v, %v", alarms, err)
 	}
 
-	request(within(t, patience), t, asked.ClientURL, "/coord.v1/voters/keep", `{"voters":3,"bar":["n9"]}`).Body.Close()
-	p.sees("The cluster keeps 3 voters. One that is silent for 30 min loses its vote to another machine. Must not vote: n9.")
+	request(within(t, patience), t, asked.ClientURL, "/coord.v1/voters/keep", `{"voters":3,"bar":["`+c.Members[2].Name+`"],"paused":true}`).Body.Close()
+	p.sees("Must not vote: " + c.Members[2].Name + ".")
+	request(within(t, patience), t, asked.ClientURL, "/coord.v1/voters/keep", `{"allow":["`+c.Members[2].Name+`"],"paused":false}`).Body.Close()
+	p.sees("The cluster keeps 3 voters. One that is silent for 30 min loses its vote to another machine.")
 	p.sees("Next step: none, because all voters answer.")
 
 	testSnapshot(t, p)
