@@ -30,6 +30,7 @@ type Recorder struct {
 	next     int            // number of the next series
 	history  string         // of series
 	taken    []string       // histories in the directory
+	gap      bool           // the next base continues the series after a gap
 	repairs  bool           // the series cannot be restored up to at
 	at       *coordv1.Point // where the series ends
 	idle     int64          // nothing has changed after at until this time; 0: a file says as much
@@ -172,9 +173,9 @@ func (r *Recorder) begin(m *coordv1.FollowResponse) (err error) {
 // chooseSeries sets the directory for the first base of a call.
 func (r *Recorder) chooseSeries(m *coordv1.FollowResponse) {
 	end := r.at
-	r.at = nil
+	r.at, r.gap = nil, end != nil && m.GetContinues()
 	switch {
-	case end != nil && m.GetContinues():
+	case r.gap:
 		r.log.Warn("the cluster has compacted what the backup lacks; the moments until the next base cannot be restored", "from-revision", end.GetRevision())
 		return
 	case end != nil:
@@ -198,18 +199,26 @@ func (r *Recorder) betterHistory(first *coordv1.FollowResponse) string {
 
 func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
 	defer p.Abort()
-	if !r.onlyBase || r.repairs {
+	// A restart reads an empty log instead of the base. After a gap it comes second: alone, it would look like missing files.
+	first := !r.onlyBase || r.repairs
+	if first {
 		r.at = end
-		if err := r.writeEmptyLog(end.GetTimeMillis()); err != nil { // a restart reads it instead of the base
+	}
+	if first && !r.gap {
+		if err := r.writeEmptyLog(end.GetTimeMillis()); err != nil {
 			return err
 		}
 	}
 	base, err := p.finish(end)
-	if err == nil {
-		r.noteBase(base, p.Written())
-		r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.Written())
+	if err != nil {
+		return err
 	}
-	return err
+	r.noteBase(base, p.Written())
+	r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.Written())
+	if r.gap {
+		return r.writeEmptyLog(end.GetTimeMillis())
+	}
+	return nil
 }
 
 func (r *Recorder) noteBase(base file, bytes int64) {

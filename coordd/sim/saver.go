@@ -125,7 +125,11 @@ func (s *saver) checkEnd() {
 	s.disk.SetFault(nil)
 	ranges, problems, err := s.dir.Verify(backend.RestoreMemory)
 	w.require(err == nil && len(problems) == 0, "the backup: %v", errors.Join(append(problems, err)...))
-	s.checkRevision(s.dir, 0)
+	newest := s.dir
+	if last := ranges[len(ranges)-1].Series; last != ranges[0].Series { // no member could prove one history, so a person chooses
+		newest = backup.Dir{FS: s.disk, Path: s.dir.Path + "/" + last}
+	}
+	s.checkRevision(newest, 0)
 	for range 2 {
 		r := oneOf(s.random, ranges...)
 		series := backup.Dir{FS: s.disk, Path: s.dir.Path + "/" + r.Series}
