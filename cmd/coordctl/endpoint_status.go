@@ -48,9 +48,11 @@ func showStatus(r request, targets []string, cluster bool) error {
 			}
 		}
 	}
-	err := r.print(statusResult(statuses))
+	if err := r.print(statusResult(statuses)); err != nil {
+		return err
+	}
 	noteBackup(r, view)
-	return cmp.Or(err, failed)
+	return failed
 }
 
 // noteBackup prints the newest report that a member has of a continuous backup, if there is one.

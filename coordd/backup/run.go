@@ -68,11 +68,14 @@ func Run(ctx context.Context, cfg Config) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		endpoint := cfg.Endpoints[i%len(cfg.Endpoints)]
 		err := r.follow(running, endpoint)
-		if lost, ok := errors.AsType[memberError](err); ok {
+		switch lost, isLost := errors.AsType[memberError](err); {
+		case isLost:
 			err = lost.error
-		} else if errors.Is(err, syscall.ENOSPC) && !r.makeRoom() {
-			return fmt.Errorf("%w; thinning frees nothing more. Give it more space, a shorter --keep, or delete a series that `coordctl backup list` shows", err)
-		} else if !errors.Is(err, errVanished) && !errors.Is(err, syscall.ENOSPC) {
+		case errors.Is(err, syscall.ENOSPC):
+			if !r.makeRoom() {
+				return fmt.Errorf("%w; thinning frees nothing more. Give it more space, a shorter --keep, or delete a series that `coordctl backup list` shows", err)
+			}
+		case !errors.Is(err, errVanished):
 			return err
 		}
 		if err := r.retry(ctx, endpoint, err); err != nil {

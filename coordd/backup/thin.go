@@ -151,11 +151,14 @@ func (t *thinning) joinHours(s *series) (err error) {
 	return err
 }
 
-// joinIdle deletes the logs without entries of which a later one says more. That of a first base stays.
+// joinIdle deletes an empty log if a later log begins at the same entry. The empty log of a first base stays.
 func (t *thinning) joinIdle(s *series) error {
 	var superseded []file
 	for i, f := range s.steps[:max(len(s.steps)-1, 0)] {
-		if next := s.steps[i+1]; f.from == f.to && next.from == f.from && next.kind == kindLog && !s.marksFirstBase(f) && f.time().Before(t.joinBefore) && t.read(next, nil) == nil {
+		if f.from != f.to || s.marksFirstBase(f) || !f.time().Before(t.joinBefore) {
+			continue
+		}
+		if next := s.steps[i+1]; next.from == f.from && next.kind == kindLog && t.read(next, nil) == nil {
 			superseded = append(superseded, f)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // The machine of a cluster that chooses its voters is a member or an observer, and changes between both with the same
 // store. The file <data-dir>/member/observer decides: while it exists, the store is the copy of an observer, and any log
-// is void. Its content is an Observer: the numbers in hexadecimal, of which earlier releases write and read only the first.
+// is void. It has the fields of an Observer in hexadecimal. Earlier releases use only the first.
 
 // Observer describes the directory of an observer.
 type Observer struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Network calls machines by their URLs, whoever runs there. It is an identity.Network.
+// Network calls machines by URL, without checking their IDs. It is an identity.Network.
 type Network struct {
 	TLS ClientTLS
 	// MembersTimeout and ReplaceTimeout limit the calls of the methods.

@@ -26,7 +26,7 @@ func (s Survey) OtherClusters(self *coordpb.Machine) (sentences []string) {
 	return sentences
 }
 
-// hasForked reports whether a machine with the same cluster ID follows another leader for good.
+// hasForked reports whether a machine with the same cluster ID belongs to a separate cluster.
 func (s Survey) hasForked(self *coordpb.Machine, a Answer) bool {
 	other := a.GetMachine()
 	removedHere := other.GetLogId() != 0 && member.ByID(s.members, other.GetId()) == nil && other.GetEpoch() < self.GetEpoch()
