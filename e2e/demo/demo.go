@@ -16,7 +16,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/machines"
+	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/locksmith/slots"
 )

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/machines"
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 const prefix = "slots/holders/default/"

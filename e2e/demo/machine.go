@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/local"
-	"github.com/coordd/coordd/e2e/machines"
+	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/trial"
 )
 

@@ -1,4 +1,4 @@
-package disks
+package disks_test
 
 import (
 	"bytes"
@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"go.etcd.io/bbolt"
-
 	"github.com/coordd/coordd/coordd/disk/memfs"
+	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/kvcore/backend"
+	"go.etcd.io/bbolt"
 )
 
 // TestBoltSeesWhatItWrites checks that bbolt reads by mmap what it has written by pwrite, also while its file grows.
@@ -94,7 +94,7 @@ func TestStoreIsDurableOnceOpen(t *testing.T) {
 		if err := b.Commit(b.Begin(1, 1)); err != nil {
 			t.Fatal(err)
 		}
-		inject(t, d, Fault{Op: "sync", Nth: 2, Times: 1, Error: "EIO"})
+		inject(t, d, disks.Fault{Op: "sync", Nth: 2, Times: 1, Error: "EIO"})
 		if err := b.Commit(b.Begin(2, 1)); err == nil {
 			t.Fatal("a commit succeeds although its sync fails")
 		}
@@ -110,7 +110,7 @@ func TestStoreIsDurableOnceOpen(t *testing.T) {
 }
 
 // cutAndRestore cuts the power, calls end and ignores its error, and restores the power.
-func cutAndRestore(t testing.TB, d *Forgetful, end func() error) {
+func cutAndRestore(t testing.TB, d *disks.Forgetful, end func() error) {
 	t.Helper()
 	if err := d.Cut(memfs.KeepNone, 0); err != nil {
 		t.Fatal(err)

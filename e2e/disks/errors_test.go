@@ -1,4 +1,4 @@
-package disks
+package disks_test
 
 import (
 	"errors"
@@ -9,15 +9,15 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/disks"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // failures are faults of a member's files while it runs. Each strikes once, unless it says otherwise. The kernel splits a
 // write at a page that it has not cached. If only the second part fails, Go sees a short write and repeats the rest.
-var failures = map[string]Fault{
+var failures = map[string]disks.Fault{
 	"sync of the log":             {Op: "sync", Path: "*.wal", Nth: 20, Error: "EIO"},
 	"write to the log":            {Op: "write", Path: "*.wal", Nth: 20, Times: 2, Error: "EIO"},
 	"sync of the store's pages":   {Op: "sync", Path: "db", Nth: 1, Error: "EIO"},
@@ -51,7 +51,7 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 			clearFaults(t, r.disks[0])
 			r.start(t, 0)
 			l.await(t, 50)
-			r.cut(t, []int{0}, func(_ int, d *Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
 			r.restart(t, []int{0})
 			l.await(t, 20)
 			if err := r.conclude(t, l); err != nil {
@@ -61,14 +61,14 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 	}
 }
 
-func inject(t testing.TB, d *Forgetful, f Fault) {
+func inject(t testing.TB, d *disks.Forgetful, f disks.Fault) {
 	t.Helper()
 	if err := d.Inject(f); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func stats(t testing.TB, d *Forgetful) Stats {
+func stats(t testing.TB, d *disks.Forgetful) disks.Stats {
 	t.Helper()
 	s, err := d.Stats()
 	if err != nil {
@@ -78,7 +78,7 @@ func stats(t testing.TB, d *Forgetful) Stats {
 }
 
 // checkLastWords checks that the error names the file and the failure.
-func checkLastWords(t testing.TB, words string, f Fault) {
+func checkLastWords(t testing.TB, words string, f disks.Fault) {
 	t.Helper()
 	file, what := "/"+strings.TrimPrefix(f.Path, "*"), "input/output error"
 	if strings.HasPrefix(f.Path, "*") {
@@ -122,13 +122,13 @@ func TestMetaPageOnlyInCache(t *testing.T) {
 			d := r.disks[0]
 			l := startLoad(t, 4, r.Endpoints()...)
 			l.await(t, 200)
-			inject(t, d, Fault{Op: "sync", Path: "db", Nth: 2, Times: 1, Error: "EIO"})
+			inject(t, d, disks.Fault{Op: "sync", Path: "db", Nth: 2, Times: 1, Error: "EIO"})
 			awaitExit(t, r.Members[0])
 			clearFaults(t, d)
-			inject(t, d, Fault{Op: "sync", Path: "db", Nth: cutAt, Stall: true})
+			inject(t, d, disks.Fault{Op: "sync", Path: "db", Nth: cutAt, Stall: true})
 			r.start(t, 0)
 			poll(t, "a sync of the store", func() bool { return stats(t, d).Hits[0] > 0 })
-			r.cut(t, []int{0}, func(_ int, d *Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
 			clearFaults(t, d)
 			r.restart(t, []int{0})
 			l.await(t, 20)
@@ -139,7 +139,7 @@ func TestMetaPageOnlyInCache(t *testing.T) {
 	}
 }
 
-func clearFaults(t testing.TB, d *Forgetful) {
+func clearFaults(t testing.TB, d *disks.Forgetful) {
 	t.Helper()
 	if err := d.Clear(); err != nil {
 		t.Fatal(err)
@@ -164,7 +164,7 @@ func TestDiskErrorLeavesTheOthers(t *testing.T) {
 		r.start(t, i)
 	}
 	all := []int{0, 1, 2}
-	r.cut(t, all, func(_ int, d *Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
 	r.restart(t, all)
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {
@@ -182,7 +182,7 @@ func TestEverySyncOfTheFirstStartFails(t *testing.T) {
 		m, d := r.Members[0], r.disks[0]
 		failed := 0
 		for ; ; failed++ {
-			inject(t, d, Fault{Op: op, Nth: failed + 1, Times: 1, Error: "EIO"})
+			inject(t, d, disks.Fault{Op: op, Nth: failed + 1, Times: 1, Error: "EIO"})
 			if err := m.Start(); err != nil {
 				t.Fatal(err)
 			}
@@ -211,7 +211,7 @@ func TestEverySyncOfTheFirstStartFails(t *testing.T) {
 func TestFirstStartThatWasInterrupted(t *testing.T) {
 	need(t)
 	t.Parallel()
-	for made, fault := range map[string]Fault{
+	for made, fault := range map[string]disks.Fault{
 		"member":      {Nth: 1},
 		"member/snap": {Path: "member", Nth: 1},
 		"member/wal":  {Path: "member", Nth: 2},
@@ -232,7 +232,7 @@ func TestFirstStartThatWasInterrupted(t *testing.T) {
 			r.start(t, 0)
 			l := startLoad(t, 1, r.Endpoints()...)
 			l.await(t, 5)
-			r.cut(t, []int{0}, func(_ int, d *Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
 			r.restart(t, []int{0})
 			if err := r.conclude(t, l); err != nil {
 				t.Error(err)
@@ -254,7 +254,7 @@ exec %[1]s "$@"
 		t.Fatal(err)
 	}
 	needProgram(t, "strace")
-	r := startRig(t, 1, func(t testing.TB, path string) *Ext4 { return ext4(t, path, 400) }, traced)
+	r := startRig(t, 1, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, traced)
 	l := startLoad(t, 4, r.Endpoints()...)
 	words := awaitExit(t, r.Members[0])
 	for _, want := range []string{r.Members[0].DataDir, "input/output error", "this member stops"} {

@@ -1,10 +1,12 @@
-package disks
+package disks_test
 
 import (
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 // TestFullDisk fills the disk of one of three members. When its store must grow, the member must stop and say why,
@@ -45,7 +47,7 @@ func TestNoRoomForTheNextSegment(t *testing.T) {
 	d := r.disks[0]
 	l := startLoad(t, 2, r.Endpoints()...)
 	l.await(t, 20)
-	fault := Fault{Op: "write", Path: "*.tmp", Error: "ENOSPC"}
+	fault := disks.Fault{Op: "write", Path: "*.tmp", Error: "ENOSPC"}
 	inject(t, d, fault)
 	go fill(t, r.Cluster, 80)
 	checkLastWords(t, awaitExit(t, r.Members[0]), fault)
@@ -72,7 +74,7 @@ func TestNoRoomForAReceivedStore(t *testing.T) {
 	l := startLoad(t, 6, r.Endpoints()...)
 	l.await(t, 20)
 	r.Members[lagging].Kill()
-	fault := Fault{Op: "write", Path: "receive-*", Error: "ENOSPC"}
+	fault := disks.Fault{Op: "write", Path: "receive-*", Error: "ENOSPC"}
 	inject(t, d, fault)
 	l.await(t, 400)
 	// The leader drops entries only after a flush of its store. A snapshot waits for one.

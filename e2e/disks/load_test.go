@@ -1,4 +1,4 @@
-package disks
+package disks_test
 
 import (
 	"context"
@@ -12,9 +12,8 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/e2e/history"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const (

@@ -1,10 +1,11 @@
-package disks
+package disks_test
 
 import (
 	"math/rand/v2"
 	"testing"
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 func TestPowerCutsOfOneForgetful(t *testing.T)   { testPowerCuts(t, 1, forgetfulRig) }
@@ -14,7 +15,7 @@ func TestPowerCutsOfThreeExt4(t *testing.T)      { testPowerCuts(t, 3, ext4Rig) 
 
 // testPowerCuts cuts the power of one or more members at random moments under load. No acknowledged write may be
 // lost, reads must be linearizable, and all members must end with the same store.
-func testPowerCuts[D Disk](t *testing.T, size int, start func(testing.TB, int, ...string) rig[D]) {
+func testPowerCuts[D disks.Disk](t *testing.T, size int, start func(testing.TB, int, ...string) rig[D]) {
 	need(t)
 	t.Parallel()
 	bySeed(t, func(t *testing.T, seed uint64) {
@@ -52,14 +53,14 @@ func TestLyingDisksAreFound(t *testing.T) {
 	r.Kill()
 	for _, d := range r.disks {
 		for _, op := range []string{"sync", "syncdir"} {
-			inject(t, d, Fault{Op: op, Lie: true})
+			inject(t, d, disks.Fault{Op: op, Lie: true})
 		}
 	}
 	r.start(t, all...)
 	l := startLoad(t, 4, r.Endpoints()...)
 	l.await(t, 100)
 	l.end()
-	r.cut(t, all, func(_ int, d *Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
 	for _, d := range r.disks {
 		clearFaults(t, d)
 	}

@@ -1,4 +1,4 @@
-package disks
+package disks_test
 
 import (
 	"context"
@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/disks"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 var (
@@ -27,13 +27,13 @@ var (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	http.DefaultTransport.(*http.Transport).TLSClientConfig = cluster.TLS()
-	os.Exit(Isolated(m.Run))
+	os.Exit(disks.Isolated(m.Run))
 }
 
 // need skips a test if this machine cannot run it. In CI, the test fails instead.
 func need(t *testing.T) {
 	t.Helper()
-	err := Lacking()
+	err := disks.Lacking()
 	for _, name := range []string{"coordd", "forgetfs"} {
 		if err == nil {
 			_, err = os.Stat(program(t, name))
@@ -69,9 +69,9 @@ func program(t testing.TB, name string) string {
 	return abs
 }
 
-func forgetful(t testing.TB, path string) *Forgetful {
+func forgetful(t testing.TB, path string) *disks.Forgetful {
 	t.Helper()
-	d, err := NewForgetful(program(t, "forgetfs"), path)
+	d, err := disks.NewForgetful(program(t, "forgetfs"), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,9 +79,9 @@ func forgetful(t testing.TB, path string) *Forgetful {
 	return d
 }
 
-func ext4(t testing.TB, path string, mebibytes int) *Ext4 {
+func ext4(t testing.TB, path string, mebibytes int) *disks.Ext4 {
 	t.Helper()
-	d, err := NewExt4(path, mebibytes)
+	d, err := disks.NewExt4(path, mebibytes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func ext4(t testing.TB, path string, mebibytes int) *Ext4 {
 	return d
 }
 
-func closed(t testing.TB, d Disk) {
+func closed(t testing.TB, d disks.Disk) {
 	t.Helper()
 	if err := d.Close(); err != nil {
 		t.Error(err)
@@ -97,23 +97,23 @@ func closed(t testing.TB, d Disk) {
 }
 
 // rig is a cluster whose data directories are separate disks.
-type rig[D Disk] struct {
+type rig[D disks.Disk] struct {
 	*cluster.Cluster
 	disks []D
 }
 
 // forgetfulRig starts a cluster on forgetful disks.
-func forgetfulRig(t testing.TB, size int, flags ...string) rig[*Forgetful] {
+func forgetfulRig(t testing.TB, size int, flags ...string) rig[*disks.Forgetful] {
 	t.Helper()
 	return startRig(t, size, forgetful, program(t, "coordd"), flags...)
 }
 
-func ext4Rig(t testing.TB, size int, flags ...string) rig[*Ext4] {
+func ext4Rig(t testing.TB, size int, flags ...string) rig[*disks.Ext4] {
 	t.Helper()
-	return startRig(t, size, func(t testing.TB, path string) *Ext4 { return ext4(t, path, 400) }, program(t, "coordd"), flags...)
+	return startRig(t, size, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, program(t, "coordd"), flags...)
 }
 
-func startRig[D Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) rig[D] {
+func startRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) rig[D] {
 	t.Helper()
 	r := planRig(t, size, newDisk, server, flags...)
 	for _, m := range r.Members {
@@ -125,7 +125,7 @@ func startRig[D Disk](t testing.TB, size int, newDisk func(testing.TB, string) D
 	return r
 }
 
-func planRig[D Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) rig[D] {
+func planRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) rig[D] {
 	t.Helper()
 	c, err := cluster.Plan(cluster.Spec{Program: server, Size: size, Dir: t.TempDir(), Flags: flags, Plain: true}) // a login needs a disk that works
 	if err != nil {
@@ -137,7 +137,7 @@ func planRig[D Disk](t testing.TB, size int, newDisk func(testing.TB, string) D,
 	}
 	t.Cleanup(func() {
 		for _, d := range r.disks {
-			if d, ok := any(d).(*Forgetful); ok {
+			if d, ok := any(d).(*disks.Forgetful); ok {
 				clearFaults(t, d) // a process that hangs cannot be killed
 			}
 		}

@@ -1,4 +1,4 @@
-package disks
+package disks_test
 
 import (
 	"errors"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 // TestRotOfTheLog changes single bits in the log of a stopped member. The member must refuse to start and name the
@@ -64,7 +66,7 @@ func TestRotOfTheStore(t *testing.T) {
 // bit back and starts it.
 func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (refused bool) {
 	t.Helper()
-	m, d := r.Members[i], any(r.disks[i]).(*Forgetful)
+	m, d := r.Members[i], any(r.disks[i]).(*disks.Forgetful)
 	m.Kill()
 	path, offset := rottenByte(t, d, pattern, random)
 	mask := byte(1) << random.IntN(8)
@@ -85,7 +87,7 @@ func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (ref
 }
 
 // rottenByte picks a random byte of a matching file. It skips zeros, which may be unused space.
-func rottenByte(t testing.TB, d *Forgetful, pattern string, random *rand.Rand) (path string, offset int64) {
+func rottenByte(t testing.TB, d *disks.Forgetful, pattern string, random *rand.Rand) (path string, offset int64) {
 	t.Helper()
 	var files []string
 	err := filepath.WalkDir(d.Path(), func(name string, e fs.DirEntry, err error) error {

@@ -1,4 +1,4 @@
-package disks
+package disks_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 // leader returns the index of the leader.
@@ -38,14 +39,14 @@ func TestSlowDisk(t *testing.T) {
 	l := startLoad(t, 6, r.Endpoints()...)
 	for _, slow := range [][]int{{r.leader(t)}, {0, 1, 2}} {
 		for _, i := range slow {
-			inject(t, r.disks[i], Fault{Op: "sync", Delay: 30 * time.Millisecond})
+			inject(t, r.disks[i], disks.Fault{Op: "sync", Delay: 30 * time.Millisecond})
 		}
 		l.await(t, 40)
 		for _, i := range slow {
 			clearFaults(t, r.disks[i])
 		}
 	}
-	r.cut(t, []int{0, 1, 2}, func(i int, d *Forgetful) error { return d.Cut(memfs.KeepSome, uint64(i)) })
+	r.cut(t, []int{0, 1, 2}, func(i int, d *disks.Forgetful) error { return d.Cut(memfs.KeepSome, uint64(i)) })
 	r.restart(t, []int{0, 1, 2})
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {
@@ -60,7 +61,7 @@ func TestStalledFollower(t *testing.T) {
 	r := forgetfulRig(t, 3)
 	follower := (r.leader(t) + 1) % 3
 	l := startLoad(t, 6, r.Endpoints()...)
-	inject(t, r.disks[follower], Fault{Op: "sync", Stall: true})
+	inject(t, r.disks[follower], disks.Fault{Op: "sync", Stall: true})
 	l.await(t, 20) // requests to the hanging member last until their timeout
 	clearFaults(t, r.disks[follower])
 	if err := r.conclude(t, l); err != nil {
@@ -78,7 +79,7 @@ func TestStalledLeader(t *testing.T) {
 	next, last := (leader+1)%3, (leader+2)%3
 	l := startLoad(t, 6, r.Members[next].ClientURL, r.Members[last].ClientURL)
 	l.await(t, 20)
-	inject(t, r.disks[leader], Fault{Op: "sync", Path: "*.wal", Stall: true})
+	inject(t, r.disks[leader], disks.Fault{Op: "sync", Path: "*.wal", Stall: true})
 
 	own, answered := newClient(t, r.Members[leader].ClientURL), make(chan error, 1)
 	go func() {
@@ -124,7 +125,7 @@ func TestHungMemberIsMadeLeader(t *testing.T) {
 	if _, err := c.Put(within(t, time.Minute), "before", ""); err != nil {
 		t.Fatal(err)
 	}
-	inject(t, r.disks[hung], Fault{Op: "sync", Path: "*.wal", Stall: true})
+	inject(t, r.disks[hung], disks.Fault{Op: "sync", Path: "*.wal", Stall: true})
 	status, err := c.Status(within(t, time.Minute), r.Members[hung].ClientURL)
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +169,7 @@ func TestSlowLeader(t *testing.T) {
 	term := r.term(t, leader)
 	l := startLoad(t, 6, r.Endpoints()...)
 	l.await(t, 20)
-	inject(t, r.disks[leader], Fault{Op: "sync", Path: "*.wal", Delay: 400 * time.Millisecond})
+	inject(t, r.disks[leader], disks.Fault{Op: "sync", Path: "*.wal", Delay: 400 * time.Millisecond})
 	poll(t, "20 slow syncs", func() bool { return stats(t, r.disks[leader]).Hits[0] >= 20 })
 	if now := r.term(t, leader); now != term {
 		t.Errorf("the leadership has changed: the term is %d, before it was %d", now, term)
@@ -193,7 +194,7 @@ func TestStalledQuorum(t *testing.T) {
 			l := startLoad(t, 6, r.Endpoints()...)
 			l.await(t, 20)
 			for i := range size/2 + 1 {
-				inject(t, r.disks[(leader+i)%size], Fault{Op: "sync", Path: "*.wal", Stall: true})
+				inject(t, r.disks[(leader+i)%size], disks.Fault{Op: "sync", Path: "*.wal", Stall: true})
 			}
 			healthy := newClient(t, r.Members[(leader+size-1)%size].ClientURL)
 			for range 3 { // in all, longer than a leader may stop applying entries

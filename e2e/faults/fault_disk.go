@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 // diskFaults returns the faults of the initial members' disks.

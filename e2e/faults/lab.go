@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/e2e/trial"
 )

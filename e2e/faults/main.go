@@ -33,7 +33,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/e2e/trial"
 )

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 // disk is a file system with a power switch and faults. The parent of this process calls the exported methods, see

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 func TestFaultsMatchOperations(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
 // inode is a node as the kernel knows it until the power is cut. Later calls for it fail, and the kernel gets new inodes

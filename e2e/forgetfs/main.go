@@ -19,7 +19,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/coordd/coordd/coordd/disk/memfs"
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/trial"
 )
 

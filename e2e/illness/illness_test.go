@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/e2e/disks"
+	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/network"
 	"github.com/coordd/coordd/e2e/trial"
 )

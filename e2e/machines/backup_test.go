@@ -1,13 +1,15 @@
-package machines
+package machines_test
 
 import (
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 // TestBackupUnit checks that coordd-backup.service works in its sandbox, and with the settings file as it is installed.
 func TestBackupUnit(t *testing.T) {
-	m := newFleet(t).Add(Spec{
+	m := newFleet(t).Add(machines.Spec{
 		Name:     "m1",
 		Programs: map[string]string{"/usr/bin/coordd": program(t, "coordd"), "/usr/bin/coordctl": program(t, "coordctl")},
 		Files: map[string]string{

@@ -1,9 +1,11 @@
-package machines
+package machines_test
 
 import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 // service is a unit of a program that runs until something ends it.
@@ -30,7 +32,7 @@ func TestEndsOfUnits(t *testing.T) {
 	const rebootsAtOnce = "strategy: reboot\nreboot: {command: [\"true\"]}\ntriggers: {sentinel_command: [\"true\"]}\n" +
 		"health: {boot_complete: false, stable_for: 0s}\npoll: 100ms\nblockers: {inhibitors: false, users: {block: false}}\n"
 	f := newFleet(t)
-	m := f.Add(Spec{
+	m := f.Add(machines.Spec{
 		Name:     "m1",
 		Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd"), "/usr/bin/coordd": program(t, "coordd")},
 		Files:    map[string]string{"/usr/lib/sysusers.d/coordd.conf": deployed(t, "coordd-sysusers.conf")},
@@ -52,7 +54,7 @@ func TestEndsOfUnits(t *testing.T) {
 	}
 }
 
-func (e *end) check(t *testing.T, m *Machine) {
+func (e *end) check(t *testing.T, m *machines.Machine) {
 	t.Helper()
 	unit := e.name + ".service"
 	m.WriteFile("/etc/systemd/system/"+unit, deployed(t, e.of.unit))

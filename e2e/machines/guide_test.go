@@ -1,4 +1,4 @@
-package machines
+package machines_test
 
 import (
 	"bytes"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 const (
@@ -50,7 +52,7 @@ func readGuide(t *testing.T) guide {
 // address replaces the addresses of the guide with those of the machines.
 func address(text string) string {
 	for i := range 3 {
-		text = strings.ReplaceAll(text, guideIP(i), fmt.Sprintf(ipFormat, firstIP+i))
+		text = strings.ReplaceAll(text, guideIP(i), fmt.Sprintf(machines.IpFormat, machines.FirstIP+i))
 	}
 	return text
 }
@@ -107,7 +109,7 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string) *rol
 	t.Helper()
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	for i, name := range []string{"a", "b", "c"} {
-		m := r.Add(Spec{
+		m := r.Add(machines.Spec{
 			Name: name, Programs: packages,
 			Files: map[string]string{
 				"/var/lib/dpkg/status": status, "/var/lib/dpkg/available": "", "/var/lib/dpkg/info/format": "1\n",
@@ -116,7 +118,7 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string) *rol
 			},
 		})
 		r.members = append(r.members, m)
-		r.endpoints = append(r.endpoints, fmt.Sprintf("http://%s:2379", fmt.Sprintf(ipFormat, firstIP+i)))
+		r.endpoints = append(r.endpoints, fmt.Sprintf("http://%s:2379", fmt.Sprintf(machines.IpFormat, machines.FirstIP+i)))
 	}
 	r.boot()
 	return r
@@ -144,7 +146,7 @@ func buildPackages(t *testing.T) map[string]string {
 }
 
 // everywhere runs f for all machines at the same time.
-func (r *rollout) everywhere(f func(i int, m *Machine) error) {
+func (r *rollout) everywhere(f func(i int, m *machines.Machine) error) {
 	r.Helper()
 	var all sync.WaitGroup
 	errs := make([]error, len(r.Machines))
@@ -158,7 +160,7 @@ func (r *rollout) everywhere(f func(i int, m *Machine) error) {
 }
 
 // run runs commands of the guide in a machine.
-func run(t *testing.T, m *Machine, commands ...string) error {
+func run(t *testing.T, m *machines.Machine, commands ...string) error {
 	for _, command := range commands {
 		if out, err := m.Exec(within(t, rolloutTime), strings.Fields(command)...); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -172,7 +174,7 @@ func TestGuide(t *testing.T) {
 	requires(t, lacking)
 	g := readGuide(t)
 	r := newGuideFleet(t, debian(t), buildPackages(t))
-	r.everywhere(func(_ int, m *Machine) error {
+	r.everywhere(func(_ int, m *machines.Machine) error {
 		return run(t, m, "mkdir /var/lib/dpkg/updates", "dpkg --install /opt/coordd.deb /opt/locksmith.deb")
 	})
 	a := r.Machines[0]
@@ -192,7 +194,7 @@ func TestGuide(t *testing.T) {
 		m.WriteFile(agentSettings, g.withoutWindows(t))
 		m.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
 	}
-	r.everywhere(func(_ int, m *Machine) error { return run(t, m, "locksmithd config") })
+	r.everywhere(func(_ int, m *machines.Machine) error { return run(t, m, "locksmithd config") })
 	r.enable(g.enable)
 	r.connect()
 	for _, m := range r.Machines {
@@ -201,7 +203,7 @@ func TestGuide(t *testing.T) {
 	r.tryGuide(g.commands)
 
 	changes := r.changes()
-	for _, wrong := range r.judge(Rules{MaxDown: 1}, changes) {
+	for _, wrong := range r.judge(machines.Rules{MaxDown: 1}, changes) {
 		t.Error(wrong)
 	}
 	for _, m := range r.Machines {
@@ -242,7 +244,7 @@ func (r *rollout) tryGuide(commands []string) {
 	a := r.Machines[0]
 	r.settled(execute(r.T, a, plan...))
 	seen := r.watch(watch[1:]...)
-	r.everywhere(func(_ int, m *Machine) error { return run(r.T, m, touch) })
+	r.everywhere(func(_ int, m *machines.Machine) error { return run(r.T, m, touch) })
 	r.awaitReboots(r.Machines...)
 	shown := seen()
 	for _, m := range r.Machines {

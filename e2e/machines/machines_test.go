@@ -1,4 +1,4 @@
-package machines
+package machines_test
 
 import (
 	"bufio"
@@ -18,16 +18,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/isolate"
 )
 
-var lacking = Lacking()
+var lacking = machines.Lacking()
 
 func TestMain(m *testing.M) {
 	if lacking != nil {
 		os.Exit(m.Run()) // each test says why it cannot run
 	}
-	os.Exit(Isolated(m.Run))
+	os.Exit(machines.Isolated(m.Run))
 }
 
 // requires skips the test if lacking is not nil. In CI, it fails the test instead.
@@ -43,10 +44,10 @@ func requires(t *testing.T, lacking error) {
 }
 
 // newFleet returns a fleet that ends with the test.
-func newFleet(t *testing.T) *Fleet {
+func newFleet(t *testing.T) *machines.Fleet {
 	t.Helper()
 	requires(t, lacking)
-	f := NewFleet(t, t.TempDir())
+	f := machines.NewFleet(t, t.TempDir())
 	t.Cleanup(func() {
 		if t.Failed() {
 			tell(t, f)
@@ -56,7 +57,7 @@ func newFleet(t *testing.T) *Fleet {
 }
 
 // tell logs the events, consoles and journals of a fleet.
-func tell(t *testing.T, f *Fleet) {
+func tell(t *testing.T, f *machines.Fleet) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -68,7 +69,7 @@ func tell(t *testing.T, f *Fleet) {
 		if err != nil {
 			t.Log(err)
 		}
-		if console, err := os.ReadFile(filepath.Join(f.logs, m.Name+".console")); err == nil {
+		if console, err := os.ReadFile(filepath.Join(f.Logs, m.Name+".console")); err == nil {
 			t.Logf("console of %s ends with\n%s", m.Name, console[max(0, len(console)-1000):])
 		}
 		t.Logf("journal of %s ends with\n%s", m.Name, journal[max(0, len(journal)-4000):])
@@ -89,7 +90,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func execute(t *testing.T, m *Machine, argv ...string) string {
+func execute(t *testing.T, m *machines.Machine, argv ...string) string {
 	t.Helper()
 	out, err := m.Exec(within(t, 30*time.Second), argv...)
 	must(t, err)
@@ -97,10 +98,10 @@ func execute(t *testing.T, m *Machine, argv ...string) string {
 }
 
 // bootMachines adds n machines and waits until all are up.
-func bootMachines(t *testing.T, f *Fleet, n int) []*Machine {
+func bootMachines(t *testing.T, f *machines.Fleet, n int) []*machines.Machine {
 	t.Helper()
 	for i := range n {
-		f.Add(Spec{Name: fmt.Sprintf("m%d", i+1)})
+		f.Add(machines.Spec{Name: fmt.Sprintf("m%d", i+1)})
 	}
 	start := time.Now()
 	f.Start()
@@ -117,8 +118,8 @@ func bootMachines(t *testing.T, f *Fleet, n int) []*Machine {
 }
 
 // proportionalKiB returns the memory of all processes of a machine. Each shared page counts in part.
-func proportionalKiB(m *Machine) (sum int) {
-	for _, pid := range processes(m.group()) {
+func proportionalKiB(m *machines.Machine) (sum int) {
+	for _, pid := range processes(m.Group()) {
 		rollup, _ := os.ReadFile("/proc/" + pid + "/smaps_rollup")
 		for line := range strings.Lines(string(rollup)) {
 			var kib int
@@ -133,8 +134,8 @@ func proportionalKiB(m *Machine) (sum int) {
 const bootIDFile = "/proc/sys/kernel/random/boot_id"
 
 func TestRebootThroughLogind(t *testing.T) {
-	machines := bootMachines(t, newFleet(t), 3)
-	m := machines[0]
+	booted := bootMachines(t, newFleet(t), 3)
+	m := booted[0]
 	if state := execute(t, m, "systemctl", "is-system-running", "--wait"); state != "running" {
 		t.Errorf("systemd is %s, want running: %s", state, execute(t, m, "systemctl", "--failed"))
 	}
@@ -170,24 +171,24 @@ func TestRebootThroughLogind(t *testing.T) {
 	if !strings.Contains(journal, "before the reboot") || !strings.Contains(journal, "System is rebooting") {
 		t.Errorf("the journal does not mention the reboot: %s", journal)
 	}
-	for _, other := range machines[1:] {
+	for _, other := range booted[1:] {
 		if got := other.Boots(); len(got) != 1 || got[0] == first || got[0] == second {
 			t.Errorf("the other machine %s has the boots %v, want one of its own", other.Name, got)
 		}
 	}
-	var story []What
-	for _, e := range m.fleet.Events() {
+	var story []machines.What
+	for _, e := range m.Fleet.Events() {
 		if e.Machine == m.Name {
 			story = append(story, e.What)
 		}
 	}
-	if want := []What{Booting, Up, Stopping, Ended, Booting, Up}; !slices.Equal(story, want) {
+	if want := []machines.What{machines.Booting, machines.Up, machines.Stopping, machines.Ended, machines.Booting, machines.Up}; !slices.Equal(story, want) {
 		t.Errorf("the machine's events are %v, want %v", story, want)
 	}
 }
 
 // answers returns nil if a machine is reachable: it refuses connections to a port without a listener.
-func answers(m *Machine) error {
+func answers(m *machines.Machine) error {
 	conn, err := net.DialTimeout("tcp", m.IP+":9", 2*time.Second)
 	if err == nil {
 		conn.Close()
@@ -200,21 +201,21 @@ func answers(m *Machine) error {
 
 func TestPowerAndNetworkCuts(t *testing.T) {
 	f := newFleet(t)
-	machines := bootMachines(t, f, 3)
-	a, b, c := machines[0], machines[1], machines[2]
+	booted := bootMachines(t, f, 3)
+	a, b, c := booted[0], booted[1], booted[2]
 
 	execute(t, a, "systemctl", "poweroff")
 	a.WaitEnd(within(t, time.Minute))
 
 	b.PowerCut()
 	b.StayOff()
-	for _, m := range []*Machine{a, b} {
+	for _, m := range []*machines.Machine{a, b} {
 		if out, err := m.Exec(t.Context(), "true"); err == nil {
 			t.Errorf("%s is off, but runs a command: %s", m.Name, out)
 		}
 	}
 	for _, e := range f.Events() {
-		if e.Machine == b.Name && e.What == Stopping {
+		if e.Machine == b.Name && e.What == machines.Stopping {
 			t.Error("a machine with a power cut has reported a shutdown")
 		}
 	}
@@ -262,7 +263,7 @@ const logindRefuses = `<!DOCTYPE busconfig PUBLIC "-//freedesktop//DTD D-BUS Bus
 const policyFile = "/etc/dbus-1/system.d/harness.conf"
 
 // inhibit takes a shutdown inhibitor and returns when logind lists it.
-func inhibit(t *testing.T, m *Machine, mode string) {
+func inhibit(t *testing.T, m *machines.Machine, mode string) {
 	t.Helper()
 	execute(t, m, "systemd-run", "--unit=inhibitor", "--service-type=notify", "--property=NotifyAccess=all",
 		"systemd-inhibit", "--what=shutdown", "--who=backup", "--why=a backup runs", "--mode="+mode,
@@ -305,14 +306,14 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 			t.Fatalf("the program ended before its machine was up: %v", err)
 		}
 	}
-	group := filepath.Join(groupRoot, groupPrefix+strconv.Itoa(cmd.Process.Pid))
+	group := filepath.Join(machines.GroupRoot, machines.GroupPrefix+strconv.Itoa(cmd.Process.Pid))
 	if procs := processes(group); len(procs) < 5 {
 		t.Errorf("the program and its machine have only the processes %v", procs)
 	}
 	must(t, cmd.Process.Kill())
 	io.Copy(io.Discard, lines) // returns when all processes with this output have ended
 	cmd.Wait()
-	sweep(groupRoot)
+	machines.Sweep(machines.GroupRoot)
 	if _, err := os.Stat(group); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the control group %s still exists: %v", group, err)
 	}

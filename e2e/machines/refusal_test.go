@@ -1,14 +1,16 @@
-package machines
+package machines_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 // settings gives one machine's agent a configuration file.
-func settings(machine, yaml string) func(*Spec) {
-	return func(s *Spec) {
+func settings(machine, yaml string) func(*machines.Spec) {
+	return func(s *machines.Spec) {
 		if s.Name == machine {
 			s.Files["/etc/locksmith/locksmithd.yaml"] = yaml
 		}
@@ -16,7 +18,7 @@ func settings(machine, yaml string) func(*Spec) {
 }
 
 // stayed checks that a machine has not rebooted.
-func stayed(t *testing.T, m *Machine) {
+func stayed(t *testing.T, m *machines.Machine) {
 	t.Helper()
 	if boots := m.Boots(); len(boots) != 1 {
 		t.Errorf("the machine %s must stay up, but has the boots %v", m.Name, boots)
@@ -36,14 +38,14 @@ func TestInhibitor(t *testing.T) {
 	stayed(t, inhibited)
 	execute(t, inhibited, "systemctl", "stop", "inhibitor.service")
 	r.awaitReboots(inhibited)
-	r.conclude(w, Rules{MaxDown: 1})
+	r.conclude(w, machines.Rules{MaxDown: 1})
 }
 
 // TestLogindRefuses checks that a machine releases its slot if logind refuses the reboot, and that the next one reboots.
 func TestLogindRefuses(t *testing.T) {
 	r := newRollout(t, 3, 1,
 		settings("m2", "reboot: {back_off: 2s}\n"),
-		func(s *Spec) {
+		func(s *machines.Spec) {
 			if s.Name == "m2" {
 				s.Files[policyFile] = logindRefuses
 			}
@@ -57,7 +59,7 @@ func TestLogindRefuses(t *testing.T) {
 	stayed(t, refused)
 	refused.WriteFile(policyFile, "<busconfig/>") // the bus watches the folder
 	r.awaitReboots(refused)
-	r.conclude(w, Rules{MaxDown: 1})
+	r.conclude(w, machines.Rules{MaxDown: 1})
 }
 
 // TestUnhealthyMachine checks that an unhealthy machine keeps its slot, and that no other reboots until it is healthy.
@@ -77,7 +79,7 @@ func TestUnhealthyMachine(t *testing.T) {
 	stayed(t, next)
 	ill.WriteFile(well, "")
 	r.awaitReboots(ill, next)
-	r.conclude(w, Rules{MaxDown: 1})
+	r.conclude(w, machines.Rules{MaxDown: 1})
 }
 
 // TestWindowCloses lets the window close while a machine waits for its turn. The machine must not reboot.
@@ -100,5 +102,5 @@ func TestWindowCloses(t *testing.T) {
 	r.locksmithctl("unlock", "operator")
 	r.awaitReboots(free)
 	stayed(t, late)
-	r.conclude(w, Rules{MaxDown: 1})
+	r.conclude(w, machines.Rules{MaxDown: 1})
 }

@@ -1,10 +1,12 @@
-package machines
+package machines_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 const (
@@ -42,13 +44,13 @@ type restarts struct {
 
 // ended is the result of one systemctl start of a restart lock.
 type ended struct {
-	machine *Machine
+	machine *machines.Machine
 	err     error
 }
 
 func newRestarts(t *testing.T, size int) *restarts {
 	t.Helper()
-	return &restarts{newRollout(t, size, 1, func(s *Spec) {
+	return &restarts{newRollout(t, size, 1, func(s *machines.Spec) {
 		s.Programs["/usr/bin/locksmithctl"] = program(t, "locksmithctl")
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")
@@ -62,7 +64,7 @@ func newRestarts(t *testing.T, size int) *restarts {
 }
 
 // begin starts the restart lock on these machines at the same time. The results go to ends.
-func (r *restarts) begin(machines ...*Machine) {
+func (r *restarts) begin(machines ...*machines.Machine) {
 	for _, m := range machines {
 		ctx := within(r.T, rolloutTime)
 		go func() {
@@ -83,7 +85,7 @@ func (r *restarts) awaitDone(n int) {
 }
 
 // awaitWaiting waits until a machine reports that it waits, and why.
-func (r *restarts) awaitWaiting(m *Machine, why string) {
+func (r *restarts) awaitWaiting(m *machines.Machine, why string) {
 	r.Helper()
 	line := m.WaitJournal(within(r.T, rolloutTime), lockRestart, "waits: "+why)
 	status, err := m.Exec(within(r.T, rolloutTime), "systemctl", "status", lockRestart)
@@ -99,20 +101,20 @@ func (r *restarts) awaitFree() {
 }
 
 // show returns a property of a unit.
-func show(t *testing.T, m *Machine, unit, property string) string {
+func show(t *testing.T, m *machines.Machine, unit, property string) string {
 	t.Helper()
 	return execute(t, m, "systemctl", "show", "--value", "--property="+property, unit)
 }
 
 // outages returns when x was down, and how often on each machine.
-func (r *restarts) outages() (all []Outage, times map[string]int) {
+func (r *restarts) outages() (all []machines.Outage, times map[string]int) {
 	r.Helper()
 	times = map[string]int{}
 	for _, m := range r.Machines {
 		execute(r.T, m, "journalctl", "--sync")
 		journal, err := m.Journal(within(r.T, time.Minute), "x.service")
 		must(r.T, err)
-		out, err := outagesOfService(m.Name, journal)
+		out, err := machines.OutagesOfService(m.Name, journal)
 		must(r.T, err)
 		all = append(all, out...)
 		times[m.Name] = len(out)
@@ -132,7 +134,7 @@ func TestRestartLocks(t *testing.T) {
 	r.testEndsOfWaiting()
 
 	outages, times := r.outages()
-	rules := Rules{Names: r.names(), Group: "unit-x.service", MaxDown: 1}
+	rules := machines.Rules{Names: r.names(), Group: "unit-x.service", MaxDown: 1}
 	for _, wrong := range rules.Judge(outages, r.changes()) {
 		t.Error(wrong)
 	}
@@ -145,7 +147,7 @@ func TestRestartLocks(t *testing.T) {
 }
 
 // testBadRelease checks that a bad release stops at the first machine. After the repair, all continue.
-func (r *restarts) testBadRelease() (stopped *Machine) {
+func (r *restarts) testBadRelease() (stopped *machines.Machine) {
 	r.Helper()
 	for _, m := range r.Machines {
 		m.WriteFile(badRelease, "")

@@ -1,4 +1,4 @@
-package machines
+package machines_test
 
 import (
 	"context"
@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/machines"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-
-	"github.com/coordd/coordd/e2e/history"
 )
 
 const (
@@ -30,24 +30,24 @@ const (
 // rollout is a fleet whose first machines are the members of the store, with an agent on each machine.
 type rollout struct {
 	*testing.T
-	*Fleet
-	members   []*Machine
+	*machines.Fleet
+	members   []*machines.Machine
 	endpoints []string
 	client    *clientv3.Client // of the test, which is on the bridge
 }
 
 // newRollout boots machines. The first ones, as many as members says, run coordd. adjust changes their specs.
-func newRollout(t *testing.T, size, members int, adjust ...func(*Spec)) *rollout {
+func newRollout(t *testing.T, size, members int, adjust ...func(*machines.Spec)) *rollout {
 	t.Helper()
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	var cluster []string
 	for i := range members {
-		address := fmt.Sprintf(ipFormat, firstIP+i)
+		address := fmt.Sprintf(machines.IpFormat, machines.FirstIP+i)
 		r.endpoints = append(r.endpoints, "http://"+address+":2379")
 		cluster = append(cluster, fmt.Sprintf("m%d=http://%s:2380", i+1, address))
 	}
 	for i := range size {
-		spec := Spec{
+		spec := machines.Spec{
 			Name:     fmt.Sprintf("m%d", i+1),
 			Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd")},
 			Files: map[string]string{
@@ -96,7 +96,7 @@ func (r *rollout) connect() {
 }
 
 // makeMember installs coordd as its package does, with the settings of one member.
-func (r *rollout) makeMember(spec *Spec, clientURL, cluster string) {
+func (r *rollout) makeMember(spec *machines.Spec, clientURL, cluster string) {
 	spec.Programs["/usr/bin/coordd"] = program(r.T, "coordd")
 	for path, source := range map[string]string{
 		"/usr/lib/systemd/system/coordd.service": "coordd.service",
@@ -133,7 +133,7 @@ func program(t *testing.T, name string) string {
 }
 
 // wantReboots requests a reboot of each machine.
-func (r *rollout) wantReboots(machines ...*Machine) {
+func (r *rollout) wantReboots(machines ...*machines.Machine) {
 	r.Helper()
 	for _, m := range machines {
 		m.WriteFile(rebootWanted, "")
@@ -169,7 +169,7 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 		var record struct {
 			Phase string `json:"phase"`
 		}
-		name := names.of(c.Key)
+		name := names.Of(c.Key)
 		switch {
 		case !strings.Contains(c.Key, "/holders/"):
 		case c.Deleted:
@@ -183,7 +183,7 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 }
 
 // awaitAgent waits until a machine's agent reports a state, and a reason that contains why.
-func (r *rollout) awaitAgent(m *Machine, state, why string) {
+func (r *rollout) awaitAgent(m *machines.Machine, state, why string) {
 	r.Helper()
 	last, reached := "", false
 	r.follow(slotsPrefix+"agents/", func(c history.Event) bool {
@@ -232,8 +232,8 @@ func (r *rollout) follow(prefix string, seen func(history.Event) bool, failed fu
 }
 
 // names returns the names of the machines by machine ID.
-func (r *rollout) names() Names {
-	names := Names{}
+func (r *rollout) names() machines.Names {
+	names := machines.Names{}
 	for _, m := range r.Machines {
 		names[m.ID] = m.Name
 	}
@@ -241,12 +241,12 @@ func (r *rollout) names() Names {
 }
 
 // judge returns violations of the rules, to which it adds the names, the group and the members.
-func (r *rollout) judge(rules Rules, changes []history.Event) []string {
+func (r *rollout) judge(rules machines.Rules, changes []history.Event) []string {
 	for _, m := range r.members {
 		rules.Members = append(rules.Members, m.Name)
 	}
 	rules.Names, rules.Group = r.names(), "default"
-	down, wrong := outages(r.Events())
+	down, wrong := machines.Outages(r.Events())
 	return append(wrong, rules.Judge(down, changes)...)
 }
 
@@ -304,9 +304,9 @@ func (w *writer) check(r *rollout, changes []history.Event) {
 	down := map[string]time.Time{}
 	for _, e := range r.Events() {
 		switch e.What {
-		case Stopping:
+		case machines.Stopping:
 			down[e.Machine] = e.At
-		case Up:
+		case machines.Up:
 			since, was := down[e.Machine]
 			if was && !slices.ContainsFunc(w.acks, func(a ack) bool { return a.at.After(since) && a.at.Before(e.At) }) {
 				r.Errorf("no write was acknowledged while %s was down", e.Machine)
@@ -317,7 +317,7 @@ func (w *writer) check(r *rollout, changes []history.Event) {
 }
 
 // awaitReboots waits until these machines are up for the second time and no slot is held.
-func (r *rollout) awaitReboots(machines ...*Machine) {
+func (r *rollout) awaitReboots(machines ...*machines.Machine) {
 	r.Helper()
 	for _, m := range machines {
 		m.WaitBoots(within(r.T, rolloutTime), 2)
@@ -326,7 +326,7 @@ func (r *rollout) awaitReboots(machines ...*Machine) {
 }
 
 // conclude ends a scenario and checks its history.
-func (r *rollout) conclude(w *writer, rules Rules) {
+func (r *rollout) conclude(w *writer, rules machines.Rules) {
 	r.Helper()
 	w.stop()
 	w.runs.Wait()
@@ -346,7 +346,7 @@ func TestAllWantToReboot(t *testing.T) {
 	r.wantReboots(r.Machines...)
 	r.awaitReboots(r.Machines...)
 	t.Logf("5 machines rebooted in %v", time.Since(start).Round(100*time.Millisecond))
-	r.conclude(w, Rules{MaxDown: 1})
+	r.conclude(w, machines.Rules{MaxDown: 1})
 	for _, m := range r.Machines {
 		if got := m.Boots(); len(got) != 2 {
 			t.Errorf("the machine %s has the boots %v, want two", m.Name, got)
@@ -358,20 +358,20 @@ func TestAllWantToReboot(t *testing.T) {
 // or an operator releases its slot.
 func TestMachineThatDoesNotReturn(t *testing.T) {
 	t.Run("returns late", func(t *testing.T) {
-		testLost(t, func(r *rollout, lost *Machine) (rules Rules) {
+		testLost(t, func(r *rollout, lost *machines.Machine) (rules machines.Rules) {
 			lost.Start()
-			return Rules{MaxDown: 1}
+			return machines.Rules{MaxDown: 1}
 		})
 	})
 	t.Run("never returns", func(t *testing.T) {
-		testLost(t, func(r *rollout, lost *Machine) (rules Rules) {
+		testLost(t, func(r *rollout, lost *machines.Machine) (rules machines.Rules) {
 			r.locksmithctl("unlock", lost.ID)
-			return Rules{MaxDown: 1, GivenUp: []string{lost.Name}}
+			return machines.Rules{MaxDown: 1, GivenUp: []string{lost.Name}}
 		})
 	})
 }
 
-func testLost(t *testing.T, resolve func(*rollout, *Machine) Rules) {
+func testLost(t *testing.T, resolve func(*rollout, *machines.Machine) machines.Rules) {
 	r := newRollout(t, 4, 3)
 	w := r.startWriter()
 	lost, others := r.Machines[3], r.Machines[:3]
@@ -386,7 +386,7 @@ func testLost(t *testing.T, resolve func(*rollout, *Machine) Rules) {
 		return len(phases) == 1 && phases[lost.Name] == "rebooting"
 	})
 	for _, e := range r.Events() {
-		if e.What == Stopping && e.Machine != lost.Name {
+		if e.What == machines.Stopping && e.Machine != lost.Name {
 			t.Errorf("a machine went down while another one held the slot: %v", e)
 		}
 	}
@@ -408,7 +408,7 @@ func TestLimitOfTwo(t *testing.T) {
 	for _, m := range lost {
 		m.WaitEnd(within(t, rolloutTime))
 	}
-	if wrong := r.judge(Rules{MaxDown: 1}, r.changes()); len(wrong) != 2 ||
+	if wrong := r.judge(machines.Rules{MaxDown: 1}, r.changes()); len(wrong) != 2 ||
 		!strings.Contains(wrong[0], "down at") || !strings.Contains(wrong[1], "held by m2 and m3") {
 		t.Errorf("two machines are down, but the complaints are %q", wrong)
 	}
@@ -416,7 +416,7 @@ func TestLimitOfTwo(t *testing.T) {
 		m.Start()
 	}
 	r.awaitReboots(lost...)
-	r.conclude(w, Rules{MaxDown: 2})
+	r.conclude(w, machines.Rules{MaxDown: 2})
 }
 
 // TestMachineThatIsCutOff cuts the network of the first machine in the queue, so it must not reboot. When its lease has
@@ -439,11 +439,11 @@ func TestMachineThatIsCutOff(t *testing.T) {
 	stayed(t, apart)
 	apart.Join()
 	r.awaitReboots(apart)
-	r.conclude(w, Rules{MaxDown: 1})
+	r.conclude(w, machines.Rules{MaxDown: 1})
 }
 
 // endLease ends the lease of a machine's agent, which would otherwise take a minute.
-func (r *rollout) endLease(m *Machine) {
+func (r *rollout) endLease(m *machines.Machine) {
 	r.Helper()
 	present, err := r.client.Get(within(r.T, time.Minute), slotsPrefix+"agents/default/"+m.ID)
 	must(r.T, err)

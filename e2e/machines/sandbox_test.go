@@ -1,4 +1,4 @@
-package machines
+package machines_test
 
 import (
 	"fmt"
@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 const (
@@ -61,7 +63,7 @@ func examples(t *testing.T) map[string]string {
 // prometheus starts a server on the bridge that reports no alerts.
 func prometheus(t *testing.T) (url string) {
 	t.Helper()
-	listener, err := net.Listen("tcp", hostIP+":0")
+	listener, err := net.Listen("tcp", machines.HostIP+":0")
 	must(t, err)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"status":"success","data":{"resultType":"vector","result":[]}}`)
@@ -72,7 +74,7 @@ func prometheus(t *testing.T) (url string) {
 }
 
 // withExamples adds the programs and services of the examples to a machine.
-func withExamples(s *Spec) {
+func withExamples(s *machines.Spec) {
 	for _, name := range []string{"needs-reboot", "backup-running", "drain", "undrain", "selftest", "restarted"} {
 		s.Files["/usr/local/bin/"+name] = probe
 	}
@@ -94,7 +96,7 @@ func withExamples(s *Spec) {
 // TestExamplesInTheSandbox runs the examples of docs/LOCKSMITH.md with the shipped units. Their programs must see the same
 // as outside the sandbox, and the machine must reboot and return.
 func TestExamplesInTheSandbox(t *testing.T) {
-	r := newRollout(t, 1, 1, withExamples, func(s *Spec) {
+	r := newRollout(t, 1, 1, withExamples, func(s *machines.Spec) {
 		s.Programs["/usr/bin/locksmithctl"] = program(t, "locksmithctl")
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")

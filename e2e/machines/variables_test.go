@@ -1,17 +1,19 @@
-package machines
+package machines_test
 
 import (
 	"encoding/json"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 // TestVariablesAsSystemdReadsThem checks that the agent reads update.conf like systemd reads an EnvironmentFile=.
 func TestVariablesAsSystemdReadsThem(t *testing.T) {
 	const update = "/etc/flatcar/update.conf"
 	f := newFleet(t)
-	m := f.Add(Spec{Name: "m1", Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd")}})
+	m := f.Add(machines.Spec{Name: "m1", Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd")}})
 	m.Start()
 	m.WaitBoots(within(t, time.Minute), 1)
 	for _, value := range []string{

@@ -1,12 +1,14 @@
-package machines
+package machines_test
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
 // logIn logs root in on a terminal of the machine. The file terminal gets all output.
-func logIn(t *testing.T, m *Machine) (terminal string) {
+func logIn(t *testing.T, m *machines.Machine) (terminal string) {
 	t.Helper()
 	terminal = "/var/log/terminal"
 	execute(t, m, "systemd-run", "--unit=terminal", "sh", "-c", "sleep infinity | script --quiet --flush --command 'login -f root' "+terminal)
@@ -15,7 +17,7 @@ func logIn(t *testing.T, m *Machine) (terminal string) {
 }
 
 // await waits until a command of the shell succeeds in the machine.
-func await(t *testing.T, m *Machine, command string) {
+func await(t *testing.T, m *machines.Machine, command string) {
 	t.Helper()
 	execute(t, m, "sh", "-c", "until "+command+"; do sleep 0.1; done")
 }

@@ -1,0 +1,114 @@
+// Package harness runs coordd for the suites of e2e as users run it: real processes, sockets and disks, and the official
+// client. Its functions fail the test on an error, and retry calls that a busy machine makes fail.
+package harness
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/e2e/cluster"
+)
+
+// Timeout limits each wait for something that must happen, also on a busy machine.
+const Timeout = 2 * time.Minute
+
+// Main lets the commands and HTTP clients of all tests reach members as those of operators do. Tests mostly wait for
+// elections and leases, so by default more of them run at once than there are processors.
+func Main(m *testing.M) {
+	dir, err := os.MkdirTemp("", "e2e-")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	err = errors.Join(
+		cluster.Equip(dir),
+		os.Setenv("ETCDCTL_DIAL_TIMEOUT", Timeout.String()),
+		os.Setenv("ETCDCTL_COMMAND_TIMEOUT", Timeout.String()),
+		flag.Set("test.parallel", fmt.Sprint(3*runtime.GOMAXPROCS(0))),
+	)
+	if err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+func Must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Context returns a context for one step of a test. It ends after [Timeout].
+func Context(t *testing.T) context.Context { return WithTimeout(t, Timeout) }
+
+// WithTimeout is [Context] with another timeout.
+func WithTimeout(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// Await waits until a condition holds. If it never does, the test fails with the message not.
+func Await(t *testing.T, not string, holds func() bool) {
+	t.Helper()
+	AwaitEvery(t, 20*time.Millisecond, not, holds)
+}
+
+// AwaitEvery is await with another pause between two checks.
+func AwaitEvery(t *testing.T, pause time.Duration, not string, holds func() bool) {
+	t.Helper()
+	for ctx := Context(t); !holds(); time.Sleep(pause) {
+		if ctx.Err() != nil {
+			t.Fatal(not)
+		}
+	}
+}
+
+// FreeAddress returns a free address of loopback, reserved for this process.
+func FreeAddress(t *testing.T) string {
+	t.Helper()
+	taken, err := ports.Take(1)
+	Must(t, err)
+	return fmt.Sprintf("127.0.0.1:%d", taken[0])
+}
+
+func ReadFile(t *testing.T, file string) []byte {
+	t.Helper()
+	data, err := os.ReadFile(file)
+	Must(t, err)
+	return data
+}
+
+func WriteFile(t *testing.T, file string, data []byte) {
+	t.Helper()
+	Must(t, os.WriteFile(file, data, 0o600))
+}
+
+func RemoveAll(t *testing.T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		Must(t, os.RemoveAll(name))
+	}
+}
+
+// FlipBit changes one bit of a file.
+func FlipBit(t *testing.T, file string, at int64) {
+	t.Helper()
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	Must(t, err)
+	defer f.Close()
+	b := make([]byte, 1)
+	_, err = f.ReadAt(b, at)
+	Must(t, err)
+	b[0] ^= 0x10
+	_, err = f.WriteAt(b, at)
+	Must(t, err)
+}

@@ -1,0 +1,70 @@
+package harness
+
+import (
+	"context"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/cluster"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// AddMember plans a member and adds it to the cluster, as a learner or as a voter. Like etcd, coordd refuses changes until
+// the members were connected for five seconds.
+func AddMember(t *testing.T, c *cluster.Cluster, client *clientv3.Client, learner bool) (*cluster.Member, uint64) {
+	t.Helper()
+	m, err := c.Prepare()
+	Must(t, err)
+	KillOnCleanup(t, m)
+	add := client.MemberAdd
+	if learner {
+		add = client.MemberAddAsLearner
+	}
+	return m, Retry(t, func(ctx context.Context) (*clientv3.MemberAddResponse, error) { return add(ctx, []string{m.PeerURL}) }).Member.ID
+}
+
+func Promote(t *testing.T, client *clientv3.Client, id uint64) {
+	t.Helper()
+	Retry(t, func(ctx context.Context) (*clientv3.MemberPromoteResponse, error) {
+		return client.MemberPromote(ctx, id)
+	}, rpctypes.ErrMemberLearnerNotReady)
+}
+
+// RemoveMember removes a running member, which must then end.
+func RemoveMember(t *testing.T, c *cluster.Cluster, client *clientv3.Client, m *cluster.Member) {
+	t.Helper()
+	id := MemberID(t, client, m)
+	Retry(t, func(ctx context.Context) (*clientv3.MemberRemoveResponse, error) { return client.MemberRemove(ctx, id) })
+	ExpectExit(t, m, WasRemoved)
+	c.Forget(m)
+}
+
+const WasRemoved = "was removed from the cluster and cannot rejoin"
+
+// StartObserver runs an observer of a cluster until the test ends.
+func StartObserver(t *testing.T, c *cluster.Cluster, flags ...string) *cluster.Member {
+	t.Helper()
+	o, err := c.Observer(flags...)
+	Must(t, err)
+	KillOnCleanup(t, o)
+	StartReady(t, o)
+	return o
+}
+
+const (
+	RebuildFlag     = "--rebuild-from-peers"
+	RebuildComplete = "completed the rebuild"
+)
+
+// Upgrade restarts a member with the present program.
+func Upgrade(t *testing.T, m *cluster.Member) {
+	t.Helper()
+	RestartWith(t, m, Coordd)
+}
+
+func RestartWith(t *testing.T, m *cluster.Member, path string) {
+	t.Helper()
+	m.Stop()
+	m.Program = Program(t, path)
+	StartReady(t, m)
+}

@@ -1,0 +1,151 @@
+package harness
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/cmd/local"
+	"github.com/coordd/coordd/e2e/cluster"
+)
+
+// root is the root of the module, seen from a suite.
+const root = "../.."
+
+// The programs that 'make build peers released' builds.
+const (
+	Coordd         = "bin/coordd"
+	Coordctl       = "bin/coordctl"
+	Locksmithctl   = "bin/locksmithctl"
+	Released       = "bin/released/coordd"
+	FirstReleased  = "bin/released/first/coordd"
+	SecondReleased = "bin/released/second/coordd"
+	Etcd           = "e2e/peers/bin/etcd"
+	Etcdctl        = "e2e/peers/bin/etcdctl"
+	Etcdutl        = "e2e/peers/bin/etcdutl"
+)
+
+// Program returns the absolute path of an executable. A relative one begins at the root of the module.
+func Program(t *testing.T, path string) string {
+	t.Helper()
+	if filepath.IsAbs(path) {
+		return path
+	}
+	abs, err := filepath.Abs(filepath.Join(root, path))
+	Must(t, err)
+	if _, err := os.Stat(abs); err != nil {
+		t.Fatalf("%v: run 'make build peers released' first", err)
+	}
+	return abs
+}
+
+// Command returns a command of a program. It is killed when it takes too long, or when the test ends.
+func Command(t *testing.T, path string, args ...string) *exec.Cmd {
+	t.Helper()
+	cmd := exec.CommandContext(Context(t), Program(t, path), args...)
+	cmd.SysProcAttr = local.Apart()
+	return cmd
+}
+
+// Background runs a [Command] until the test ends. Its errors go to the test's output.
+func Background(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	cmd.Stderr = t.Output()
+	Must(t, cmd.Start())
+	t.Cleanup(func() { cmd.Wait() })
+}
+
+// MustRun runs a program that must succeed.
+func MustRun(t *testing.T, path string, args ...string) (stdout string) {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := Command(t, path, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s", path, strings.Join(args, " "), err, &stderr)
+	}
+	return string(out)
+}
+
+// MustExitWith runs coordctl, which must end with an exit code and say some texts.
+func MustExitWith(t *testing.T, code int, args []string, texts ...string) {
+	t.Helper()
+	cmd := Command(t, Coordctl, args...)
+	if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !ContainsAll(string(out), texts) {
+		t.Errorf("coordctl %s: %v\n%s\nwant exit code %d and %q", strings.Join(args, " "), err, out, code, texts)
+	}
+}
+
+func ContainsAll(s string, texts []string) bool {
+	return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(s, text) })
+}
+
+// RunEtcdctl runs etcdctl with the arguments alone, not the environment, and returns its output.
+func RunEtcdctl(t *testing.T, endpoints string, args ...string) (string, error) {
+	t.Helper()
+	cmd := Command(t, Etcdctl, append([]string{"--endpoints", endpoints, "--dial-timeout=2m", "--command-timeout=2m"}, args...)...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// WantEtcdctl runs ctl, which must succeed and print a text.
+func WantEtcdctl(t *testing.T, want, endpoints string, args ...string) {
+	t.Helper()
+	if out, err := RunEtcdctl(t, endpoints, args...); err != nil || !strings.Contains(out, want) {
+		t.Errorf("etcdctl %s: %v: %s; want %q", strings.Join(args, " "), err, out, want)
+	}
+}
+
+// SaveSnapshot saves the store of a member with etcdctl or coordctl.
+func SaveSnapshot(t *testing.T, tool string, m *cluster.Member, flags ...string) (file string) {
+	t.Helper()
+	file = filepath.Join(t.TempDir(), "snapshot.db")
+	MustRun(t, tool, append([]string{"--endpoints", m.ClientURL, "snapshot", "save", file}, flags...)...)
+	return file
+}
+
+// Restore gives members of a cluster their data from a backup, with coordctl or etcdutl and the documented arguments.
+// It removes their previous data.
+func Restore(t *testing.T, tool, backup string, c *cluster.Cluster, members []*cluster.Member, flags ...string) {
+	t.Helper()
+	var initial []string
+	for _, m := range c.Members {
+		initial = append(initial, m.Name+"="+m.PeerURL)
+	}
+	for _, m := range members {
+		RemoveAll(t, m.DataDir)
+		MustRun(t, tool, append([]string{
+			"snapshot", "restore", backup, "--data-dir", m.DataDir, "--name", m.Name,
+			"--initial-advertise-peer-urls", m.PeerURL, "--initial-cluster", strings.Join(initial, ","), "--initial-cluster-token", "e2e",
+		}, flags...)...)
+	}
+}
+
+// StartRestored starts a new cluster from a backup.
+func StartRestored(t *testing.T, spec cluster.Spec, backup string, flags ...string) *cluster.Cluster {
+	t.Helper()
+	c, tool := Plan(t, spec), Coordctl
+	if spec.Program == Etcd {
+		tool = Etcdutl
+	}
+	Restore(t, tool, backup, c, c.Members, flags...)
+	StartAll(t, c.Members...)
+	return c
+}
+
+// RunInRoot runs a program in the repository's root and returns its output.
+func RunInRoot(t *testing.T, argv ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(WithTimeout(t, 3*Timeout), argv[0], argv[1:]...)
+	cmd.Dir = root
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(argv, " "), err, out)
+	}
+	return string(out)
+}

@@ -1,0 +1,82 @@
+package machines
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// noClock are capabilities that commands of [Machine.Exec] do not get, because they would affect the host.
+const noClock = "-sys_time,-sys_module,-sys_rawio,-syslog,-wake_alarm"
+
+// leader returns the process ID, on the host, of the machine's first process. systemd-nspawn gives it this control group.
+func (m *Machine) leader() (pid string, err error) {
+	ids, err := os.ReadFile(filepath.Join(m.Group(), "payload/init.scope/cgroup.procs"))
+	if err != nil || len(ids) == 0 {
+		return "", fmt.Errorf("machines: %s is off: %v", m.Name, err)
+	}
+	return strings.Fields(string(ids))[0], nil
+}
+
+// Exec runs a command as root in the machine, which must be on, and returns its output. Use systemd-run for
+// processes that must continue.
+func (m *Machine) Exec(ctx context.Context, argv ...string) (string, error) {
+	leader, err := m.leader()
+	if err != nil {
+		return "", err
+	}
+	args := []string{
+		"--target", leader, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--wd", "--",
+		"setpriv", "--bounding-set", noClock, "--inh-caps", noClock, "--",
+	}
+	cmd := exec.CommandContext(ctx, "nsenter", append(args, argv...)...)
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return string(out), fmt.Errorf("machines: %s: %s: %w: %s", m.Name, strings.Join(argv, " "), err, out)
+	}
+	return string(out), nil
+}
+
+// Journal returns the log of a unit from all boots, or of all units if unit is empty. The machine may be off.
+func (m *Machine) Journal(ctx context.Context, unit string) (string, error) {
+	args := []string{"--output=short-iso-precise"}
+	if unit != "" {
+		args = append(args, "--unit="+unit)
+	}
+	out, err := m.journalctl(ctx, args...).Output()
+	if err != nil {
+		return "", fmt.Errorf("machines: journal of %s: %w", m.Name, err)
+	}
+	return string(out), nil
+}
+
+// WaitJournal waits until a unit has logged a line that contains text, in this boot or an earlier one, and
+// returns the line. It fails the test if ctx ends before.
+func (m *Machine) WaitJournal(ctx context.Context, unit, text string) string {
+	m.Fleet.t.Helper()
+	cmd := m.journalctl(ctx, "--follow", "--lines=all", "--output=cat", "--unit="+unit)
+	out, err := cmd.StdoutPipe()
+	m.Fleet.check(cmp.Or(err, cmd.Start()))
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if strings.Contains(lines.Text(), text) {
+			return lines.Text()
+		}
+	}
+	m.Fleet.check(fmt.Errorf("%s of %s has not logged %q: %w", unit, m.Name, text, ctx.Err()))
+	return ""
+}
+
+func (m *Machine) journalctl(ctx context.Context, args ...string) *exec.Cmd {
+	args = append([]string{"--directory=" + m.path("var/log/journal"), "--no-pager", "--quiet"}, args...)
+	return exec.CommandContext(ctx, "journalctl", args...)
+}

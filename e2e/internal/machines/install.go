@@ -1,0 +1,114 @@
+package machines
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/coordd/coordd/e2e/trial"
+)
+
+// hostFiles are the files of the host's /etc that a machine gets a copy of. They include no units, so
+// services of the host do not start in a machine.
+var hostFiles = []string{
+	"alternatives", "dbus-1", "group", "gshadow", "ld.so.cache", "ld.so.conf", "ld.so.conf.d", "login.defs",
+	"needrestart", "nsswitch.conf", "pam.conf", "pam.d", "passwd", "polkit-1", "security", "shadow",
+}
+
+// upUnit reports when the machine is up and when its shutdown begins. It starts before boot-complete.target
+// is reached, so it stops after the units that are ordered after that target.
+const upUnit = `[Unit]
+Description=Reports that the machine is up
+After=network-online.target dbus.socket systemd-logind.service %[1]s
+Before=boot-complete.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStartPre=/bin/systemctl is-active --quiet dbus.socket %[1]s
+ExecStart=/bin/sh -c 'read boot < /proc/sys/kernel/random/boot_id; echo %[2]s up $boot $(date +%%%%s%%%%N) > /harness/events'
+ExecStop=/bin/sh -c 'read boot < /proc/sys/kernel/random/boot_id; echo %[2]s stopping $boot $(date +%%%%s%%%%N) > /harness/events'
+Restart=on-failure
+RestartSec=250ms
+`
+
+// networkUnit sets the address of the machine.
+const networkUnit = `[Unit]
+Description=The machine's network
+DefaultDependencies=no
+After=local-fs.target
+Before=network-pre.target network.target network-online.target
+Wants=network.target
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/sbin/ip addr add %s/24 dev host0
+ExecStart=/sbin/ip link set host0 up
+`
+
+const journalConfig = `[Journal]
+Storage=persistent
+SystemMaxUse=16M
+SystemMaxFileSize=2M
+RateLimitIntervalSec=0
+`
+
+// install creates the machine's files.
+func (m *Machine) install() {
+	check := m.Fleet.check
+	for _, dir := range []string{
+		"upper", "work", "root/dev", "root/etc", "root/harness", "root/home", "root/mnt", "root/opt", "root/proc", "root/root", "root/run",
+		"root/srv", "root/sys", "root/tmp", "root/usr", "root/var/log/journal",
+	} {
+		check(os.MkdirAll(filepath.Join(m.dir, dir), 0o755))
+	}
+	for _, name := range []string{"bin", "lib", "lib64", "sbin"} {
+		check(os.Symlink("usr/"+name, m.path(name)))
+	}
+	layers := fmt.Sprintf("lowerdir=/usr,upperdir=%s/upper,workdir=%[1]s/work", m.dir)
+	check(syscall.Mount("overlay", m.path("usr"), "overlay", 0, layers))
+	cp := exec.Command("cp", "-a", "-t", m.path("etc"))
+	for _, name := range hostFiles {
+		if _, err := os.Lstat("/etc/" + name); err == nil {
+			cp.Args = append(cp.Args, "/etc/"+name)
+		}
+	}
+	check(trial.Exec(cp))
+	m.writeFiles()
+	// As the scripts of packages do after the installation.
+	check(trial.Exec(exec.Command("systemd-sysusers", "--root="+m.path())))
+	check(os.Link(pipePath, m.path("harness/events")))
+}
+
+func (m *Machine) writeFiles() {
+	files := map[string]string{
+		"/etc/hostname":   m.Name + "\n",
+		"/etc/machine-id": m.ID + "\n",
+		"/etc/systemd/journald.conf.d/harness.conf":   journalConfig,
+		"/etc/systemd/system/harness-up.service":      fmt.Sprintf(upUnit, strings.Join(m.spec.Vital, " "), m.Name),
+		"/etc/systemd/system/harness-network.service": fmt.Sprintf(networkUnit, m.IP),
+	}
+	maps.Copy(files, m.spec.Files)
+	for path, content := range files {
+		m.WriteFile(path, content)
+	}
+	// It would change settings of the host.
+	m.Fleet.check(os.Symlink("/dev/null", m.path("etc/systemd/system/systemd-sysctl.service")))
+	for dir, units := range map[string][]string{
+		"boot-complete.target.requires": {"harness-up.service"},
+		"network-online.target.wants":   {"harness-network.service"},
+		"multi-user.target.wants":       append([]string{"boot-complete.target", "network-online.target"}, m.spec.Units...),
+	} {
+		dir = m.path("etc/systemd/system", dir)
+		m.Fleet.check(os.MkdirAll(dir, 0o755))
+		for _, unit := range units {
+			m.Fleet.check(os.Symlink("../"+unit, filepath.Join(dir, unit))) // systemd reads only the name of the link
+		}
+	}
+}

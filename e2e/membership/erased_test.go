@@ -1,0 +1,108 @@
+package membership
+
+import (
+	"os"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+// TestMemberOfErasedClusterStaysOut erases two of three machines, and starts a new cluster there with the same settings. The
+// third one returns with its old data. It must end and say what to do, and its keys must not return. Following its
+// advice makes it a member of the new cluster.
+func TestMemberOfErasedClusterStaysOut(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		release  string
+		restored bool
+	}{
+		"erased":                  {harness.Coordd, false},
+		"erased after an upgrade": {harness.SecondReleased, false},
+		"restored from a backup":  {harness.Coordd, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.StartSpec(t, cluster.Spec{Program: test.release, Size: 3, NoUsers: true})
+			backup := harness.SaveSnapshot(t, harness.Coordctl, c.Members[0])
+			harness.Put(t, harness.NewClient(t, c.Endpoints()...), "old", "")
+			if test.release == harness.SecondReleased {
+				for _, m := range c.Members {
+					harness.Upgrade(t, m)
+				}
+				awaitLogIDs(t, c.Members[2])
+			}
+			for _, m := range c.Members {
+				m.Stop()
+			}
+			renewed, old := c.Members[:2], c.Members[2]
+			harness.RemoveAll(t, renewed[0].DataDir, renewed[1].DataDir)
+			if test.restored {
+				harness.Restore(t, harness.Coordctl, backup, c, renewed)
+			}
+			harness.StartAll(t, renewed...)
+			harness.Put(t, harness.NewClient(t, renewed[0].ClientURL, renewed[1].ClientURL), "new", "")
+
+			harness.ExpectRefusal(t, old, "move "+old.DataDir+" away and add "+harness.RebuildFlag)
+			harness.Must(t, os.Rename(old.DataDir, old.DataDir+".old"))
+			harness.StartReady(t, old, harness.RebuildFlag)
+			client := harness.NewClient(t, old.ClientURL)
+			harness.WantKeys(t, client, "new", 1)
+			harness.WantKeys(t, client, "old", 0)
+		})
+	}
+}
+
+// awaitLogIDs waits until the store of a member knows the logs of three members.
+func awaitLogIDs(t *testing.T, m *cluster.Member) {
+	t.Helper()
+	published := regexp.MustCompile(`"name":"(n\d)"[^}]*"coorddLogID":`)
+	harness.AwaitEvery(t, 100*time.Millisecond, m.Name+" does not know the logs of all members", func() bool {
+		known := map[string]bool{}
+		for _, match := range published.FindAllSubmatch(harness.ReadFile(t, harness.StoreFile(m)), -1) {
+			known[string(match[1])] = true
+		}
+		return len(known) == 3
+	})
+}
+
+// TestErasedMemberStaysOut erases one of three members while the others are down, and starts it first, when nobody can
+// tell that it has run before. It must not vote with the others: it does not know what it has acknowledged.
+func TestErasedMemberStaysOut(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true})
+	harness.Put(t, harness.NewClient(t, c.Endpoints()...), "kept", "1")
+	for _, m := range c.Members {
+		m.Stop()
+	}
+	erased, others := c.Members[0], c.Members[1:]
+	harness.RemoveAll(t, erased.DataDir)
+	harness.Must(t, erased.Start())
+	harness.AwaitLog(t, erased, `"msg":"raft state"`)
+	for _, m := range others {
+		harness.Must(t, m.Start())
+	}
+	harness.ExpectExit(t, erased, "move "+erased.DataDir+" away and add "+harness.RebuildFlag)
+	harness.WantKeys(t, harness.NewClient(t, others[0].ClientURL, others[1].ClientURL), "kept", 1)
+	harness.Must(t, os.Rename(erased.DataDir, erased.DataDir+".old"))
+	harness.Must(t, erased.Start(harness.RebuildFlag))
+	harness.AwaitLog(t, erased, harness.RebuildComplete)
+	harness.CheckHashes(t, c)
+}
+
+// TestMemberWithoutItsDataIsRefused checks that a member without its data refuses to start, because it has forgotten
+// its votes and acknowledgements. It must also refuse the data of another member.
+func TestMemberWithoutItsDataIsRefused(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	lost, other := c.Members[0], c.Members[1]
+	lost.Kill()
+	harness.Must(t, lost.Start("--data-dir", t.TempDir()))
+	harness.ExpectExit(t, lost, "has run in this cluster before")
+	other.Kill()
+	harness.Must(t, lost.Start("--data-dir", other.DataDir))
+	harness.ExpectExit(t, lost, "belong to member "+other.Name)
+	harness.StartAll(t, lost, other)
+}

@@ -1,0 +1,108 @@
+rule_files: [../../../docs/prometheus-coordd.yaml]
+evaluation_interval: 1m
+tests:
+  # A voter is lost at minute 5. An observer could replace it until minute 10, and again from minute 20 on.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_voters_wanted{instance="a"}', values: '3x40'}
+      - {series: 'coordd_voters_answering{instance="a"}', values: '3x4 2x35'}
+      - {series: 'coordd_voter_candidates{instance="a"}', values: '1x9 0x9 1x20'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x40'}
+      - {series: 'etcd_server_has_leader{instance="a"}', values: '1x40'}
+      # The others do not know who answers.
+      - {series: 'coordd_voters_wanted{instance="b"}', values: '3x40'}
+      - {series: 'coordd_voters_answering{instance="b"}', values: '0x40'}
+      - {series: 'coordd_voter_candidates{instance="b"}', values: '0x40'}
+      - {series: 'etcd_server_is_leader{instance="b"}', values: '0x40'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: CoorddVoterNotReplaced}
+      - {eval_time: 14m, alertname: CoorddVoterNotReplaced}
+      - eval_time: 16m
+        alertname: CoorddVoterNotReplaced
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A voter is missing, and no other machine can get its vote
+              action: coordctl member plan says why. Repair the machine, or start another one with --join.
+      - {eval_time: 21m, alertname: CoorddVoterNotReplaced}
+  # Another cluster serves at a listed address from minute 5 to minute 10.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_other_clusters{instance="a"}', values: '0x4 2x5 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddOtherCluster}
+      - eval_time: 7m
+        alertname: CoorddOtherCluster
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: a finds another cluster at an address of --join, so two clusters grant locks
+              action: coordctl member plan names the addresses. Correct --join, or stop the machines of the wrong cluster and save their data.
+      - {eval_time: 12m, alertname: CoorddOtherCluster}
+  # The backup of a quiet cluster stops at minute 20. It has stopped reporting to b before, and has never reported to c.
+  # A backup of another cluster goes on reporting to d.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="a"}', values: '5x20 65+60x20'}
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="b"}', values: '5+60x41'}
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="c"}', values: '0x41'}
+      - {series: 'coordd_backup_age_seconds{job="coordd", instance="d"}', values: '5x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="d"}', values: '1x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="a"}', values: '7x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="b"}', values: '7x41'}
+      - {series: 'coordd_backup_revision{job="coordd", instance="c"}', values: '0x41'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: CoorddBackupOld}
+      - eval_time: 40m
+        alertname: CoorddBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: coordd}
+            exp_annotations:
+              summary: The continuous backup has not been complete for 15 minutes
+              action: Read the log of coordctl backup run. If you have ended it for good, delete member/backup in each data directory and restart the member.
+  # The alarm NOSPACE is active from minute 5 to minute 10.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_nospace_alarms{instance="a"}', values: '0x4 1x5 0x10'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x25'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: CoorddStoreFull
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: The alarm NOSPACE is active, so no lock is granted and no reboot begins
+              action: Delete keys, compact and defragment, or raise --quota-backend-bytes. Then run coordctl alarm disarm.
+      - {eval_time: 15m, alertname: CoorddStoreFull}
+  # The reserve is used in minute 5 only.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_reserve_writes_total{instance="a"}', values: '0x4 3x20'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x25'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddReserveInUse}
+      - eval_time: 6m
+        alertname: CoorddReserveInUse
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A limit or the quota is reached; work ends from the reserve, and no new work begins there
+              action: coordctl limit and coordctl alarm list show where. Delete keys, compact, or raise the limit.
+      - {eval_time: 20m, alertname: CoorddReserveInUse}
+  # A new cluster has no limits. A prefix is half full from minute 5 on, and nearly full from minute 15 on. Only the leader tells.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_limit_use_ratio{instance="a"}', values: '0x4 0.5x9 0.95x10'}
+      - {series: 'etcd_server_is_leader{instance="a"}', values: '1x25'}
+      - {series: 'coordd_limit_use_ratio{instance="b"}', values: '0x4 0.5x9 0.95x10'}
+      - {series: 'etcd_server_is_leader{instance="b"}', values: '0x25'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddLimitNearlyReached}
+      - {eval_time: 14m, alertname: CoorddLimitNearlyReached}
+      - eval_time: 21m
+        alertname: CoorddLimitNearlyReached
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A prefix uses over 90 % of its limit of keys, bytes or history; it cannot grow beyond 100 %
+              action: coordctl limit shows which. Delete some of its keys, compact, or raise the limit.

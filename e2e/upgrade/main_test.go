@@ -1,0 +1,10 @@
+// Package upgrade tests upgrades from earlier releases, and moves from etcd and back.
+package upgrade
+
+import (
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }

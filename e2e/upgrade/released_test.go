@@ -1,0 +1,172 @@
+package upgrade
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/google/go-cmp/cmp"
+)
+
+// These tests compare the programs and the Go API with the last release, which 'make released' builds. Additions
+// pass. Removals and changes fail, because they break users' scripts, units and programs.
+
+// TestReleasedGoAPI checks that programs for the public packages of the last release still compile.
+func TestReleasedGoAPI(t *testing.T) {
+	t.Parallel()
+	diff := exec.CommandContext(t.Context(), "go", "tool", "-modfile=.ci/tools/go.mod", "apidiff", "-m", "-incompatible",
+		harness.Program(t, "bin/released/api"), "github.com/coordd/coordd")
+	diff.Dir, diff.Env = "../..", append(os.Environ(), "GOFLAGS=-pgo=off") // with a profile, a program's packages have other import paths
+	changes, err := diff.Output()
+	if err != nil {
+		t.Fatalf("apidiff: %v", err)
+	}
+	for change := range strings.Lines(string(changes)) {
+		// A struct of options may get a func field, which makes it incomparable. Programs do not compare options.
+		if publicPackage.MatchString(change) && !strings.Contains(change, "old is comparable, new is not") {
+			t.Errorf("the Go API has changed since the last release: %s", strings.TrimPrefix(change, "- "))
+		}
+	}
+}
+
+var publicPackage = regexp.MustCompile(`^- \./(recipes\b|proto/coordv1\b|coordd[.:])`)
+
+// TestReleasedCommands checks that each command and flag of the last release still exists, at least hidden.
+func TestReleasedCommands(t *testing.T) {
+	t.Parallel()
+	for _, name := range programs {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			before, now := harness.Program(t, "bin/released/"+name), harness.Program(t, "bin/"+name)
+			commands := commandsOf(t, before)
+			flags := 0
+			for _, command := range commands {
+				there := flagsOf(t, now, command)
+				for flag, text := range flagsOf(t, before, command) {
+					flags++
+					// The text of --help names the command that was found.
+					if _, ok := there[flag]; flag == "--help" && there[flag] != text || !ok && !takesFlag(t, now, command, flag) {
+						t.Errorf("%s %s lacks the released flag %s", name, strings.Join(command, " "), flag)
+					}
+				}
+			}
+			if flags < 10 {
+				t.Errorf("only %d flags in %d commands of the last release: the test does not find them all", flags, len(commands))
+			}
+		})
+	}
+}
+
+var programs = []string{"coordd", "coordctl", "locksmithd", "locksmithctl"}
+
+// commandsOf returns a program's commands and their subcommands. The first is the program itself.
+func commandsOf(t *testing.T, program string, parent ...string) [][]string {
+	t.Helper()
+	all := [][]string{parent}
+	for name := range complete(t, program, append(append([]string{"help"}, parent...), "")) {
+		if name != "help" {
+			all = append(all, commandsOf(t, program, append(parent[:len(parent):len(parent)], name)...)...)
+		}
+	}
+	return all
+}
+
+// flagsOf returns the flags of a command, long and short, with their descriptions.
+func flagsOf(t *testing.T, program string, command []string) map[string]string {
+	t.Helper()
+	return complete(t, program, append(command[:len(command):len(command)], "-"))
+}
+
+// complete returns the completions for the last argument, as a shell gets them.
+func complete(t *testing.T, program string, args []string) map[string]string {
+	t.Helper()
+	out := harness.MustRun(t, program, append([]string{"__complete"}, args...)...)
+	all := map[string]string{}
+	for line := range strings.Lines(out) {
+		if word, text, _ := strings.Cut(strings.TrimSpace(line), "\t"); !strings.HasPrefix(word, ":") {
+			all[word] = text
+		}
+	}
+	return all
+}
+
+// takesFlag reports whether a command has a flag, also a hidden one.
+func takesFlag(t *testing.T, program string, command []string, flag string) bool {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), program, append(append([]string{"__complete"}, command...), flag+"=")...).CombinedOutput()
+	harness.Must(t, err)
+	return !strings.Contains(string(out), "does not support flag")
+}
+
+// commandLines are shell commands. They run in this order with the programs of one release and a new server.
+const commandLines = `
+coordd --frob
+coordd frob
+coordd --help
+coordd --version
+COORDD_MAX_TXN_OPS=many coordd
+locksmithd --frob
+locksmithd --set frob=1 config
+locksmithd --set poll=soon config
+locksmithd --group web config
+coordctl --frob
+coordctl frob
+coordctl get
+coordctl put a 1
+coordctl get a
+coordctl get a --rev 99
+COORDCTL_WRITE_OUT=frob coordctl get a
+ETCDCTL_WRITE_OUT=frob coordctl get a
+coordctl --endpoints $NOBODY --dial-timeout 100ms --command-timeout 100ms get a
+coordctl user get nobody
+coordctl lock a -- sh -c 'exit 7'
+coordctl run -- true
+coordctl run --lock a
+coordctl run --lock a -- sh -c 'exit 7'
+coordctl run --lock a -- no-such-program
+coordctl run --lock a -- /
+coordctl run --lock a -- coordctl run --lock a --timeout 0 -- true
+locksmithctl --frob
+locksmithctl frob
+locksmithctl -group web status
+locksmithctl lock one
+locksmithctl lock two
+locksmithctl unlock one
+locksmithctl unlock one
+locksmithctl set-max 0
+locksmithctl set-max 2
+locksmithctl set-max many
+`
+
+// TestReleasedExitCodes checks that exit codes and environment variables work as in the last release.
+func TestReleasedExitCodes(t *testing.T) {
+	t.Parallel()
+	codes := func(dir string) (all []string) {
+		at, nobody := harness.StartCluster(t, 1).Endpoints()[0], harness.FreeAddress(t)
+		for line := range strings.Lines(strings.TrimSpace(commandLines)) {
+			run := exec.CommandContext(t.Context(), "sh", "-c", line)
+			run.Dir = t.TempDir()
+			run.Env = append(os.Environ(), "PATH="+filepath.Dir(harness.Program(t, dir+"/coordctl"))+":"+os.Getenv("PATH"),
+				"COORDCTL_ENDPOINTS="+at, "LOCKSMITHCTL_ENDPOINT="+at, "NOBODY="+nobody)
+			run.Run() // the exit code is the result
+			all = append(all, fmt.Sprintf("%d: %s", run.ProcessState.ExitCode(), strings.TrimSpace(line)))
+		}
+		return all
+	}
+	if diff := cmp.Diff(codes("bin/released"), codes("bin")); diff != "" {
+		t.Errorf("exit codes (-last release +now):\n%s", diff)
+	}
+}
+
+// TestReleasedSettings checks that the agent accepts each setting of the last release.
+func TestReleasedSettings(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "locksmithd.yaml")
+	harness.WriteFile(t, file, []byte(harness.MustRun(t, "bin/released/locksmithd", "config")))
+	harness.MustRun(t, "bin/locksmithd", "config", "--config", file)
+}
