@@ -13,14 +13,14 @@ VERSION  :=
 # Where make build puts the programs, and where make install takes them from.
 BIN      := bin
 # Tests whose dependencies coordd does not have.
-MODULES  := $(addprefix e2e/,databases browser interop forgetfs clients/connect clients/oldgrpc)
+MODULES  := $(addprefix e2e/,databases browser forgetfs clients/connect clients/oldgrpc) coordd/internal/transport/grpcserver/interop
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## four static binaries in bin/
 	CGO_ENABLED=0 $(GO) build -pgo=auto -trimpath -buildvcs=$(if $(VERSION),false,auto) \
-		-ldflags '-s -w $(VERSION:%=-X github.com/coordd/coordd/cmd/build.release=%)' -o $(BIN)/ $(BINARIES:%=./cmd/%)
+		-ldflags '-s -w $(VERSION:%=-X github.com/coordd/coordd/cmd/internal/build.release=%)' -o $(BIN)/ $(BINARIES:%=./cmd/%)
 
 peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare with, in e2e/peers/bin/
 	cd e2e/peers && CGO_ENABLED=0 $(GO) build -trimpath -o bin/etcd go.etcd.io/etcd/server/v3
@@ -73,17 +73,17 @@ test: build peers disks released ## the tests of each change; under ten minutes 
 test-long: build peers disks ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn or root)
 	$(GO) test -count=1 -timeout 30m $(LONG)
 	$(GO) test -count=1 -timeout 15m ./recipes -on-etcd
-	$(GO) test -count=1 -timeout 15m ./locksmith/agent -on-etcd -skip Explore
+	$(GO) test -count=1 -timeout 15m ./cmd/internal/locksmith/agent -on-etcd -skip Explore
 	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
 	cd e2e/databases && $(GO) test -count=1 -timeout 15m ./...
-	cd e2e/interop && $(GO) test -count=1 -timeout 15m ./...
+	cd coordd/internal/transport/grpcserver/interop && $(GO) test -count=1 -timeout 15m ./...
 	cd e2e/forgetfs && $(GO) test -count=1 -timeout 15m ./...
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, zip and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
 
 # The packages in which most goroutines share memory. The detector does not see into the processes that e2e starts.
-RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/,clientconn grpcserver httpapi keysv2 peer raftnode replica rpc upkeep) ./locksmith/slots
+RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/internal/,transport/clientconn transport/grpcserver transport/peer api/httpapi api/keysv2 api/rpc cluster/raftnode cluster/replica cluster/maintenance) ./locksmith/slots
 
 race: build peers ## the tests of concurrent packages under the race detector; RACE=packages for others (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -count=1 -timeout 20m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $(RACE)
@@ -92,17 +92,17 @@ mutants: peers ## known defects put back one at a time: how many are found, and 
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)
 
 sim: ## SEEDS=1000 simulated clusters with faults, from SEED=1 on or with FRESH=1 from one of its own; SEED alone is that one
-	$(GO) test -count=1 -timeout 24h ./coordd/sim -run '^TestSim$$' -v -processes 0 -once \
+	$(GO) test -count=1 -timeout 24h ./coordd/internal/sim -run '^TestSim$$' -v -processes 0 -once \
 		-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000)) $(if $(FRESH),-fresh) $(if $(FAULTS),-faults=$(FAULTS)) $(if $(LENGTH),-length=$(LENGTH))
 
 sim-night: ## simulated clusters from fresh seeds, for HOURS=8; what fails is made smaller
-	$(GO) test -count=1 -timeout 0 ./coordd/sim -run '^TestSim$$' -v -processes 0 -once -fresh -minimize -seeds=100000000 -for=$(or $(HOURS),8)h
+	$(GO) test -count=1 -timeout 0 ./coordd/internal/sim -run '^TestSim$$' -v -processes 0 -once -fresh -minimize -seeds=100000000 -for=$(or $(HOURS),8)h
 
 CRASH_STATES ?= 50000
 CRASH_SEED   ?= 1
 
 crash-states: ## CRASH_STATES crash states of real system calls, and every damage to each byte of log, store, backup and delta; some minutes (needs strace)
-	$(GO) test -count=1 -v -timeout 2h ./coordd/storage -run '^TestCrashStates$$' -crash-states $(CRASH_STATES) -crash-seed $(CRASH_SEED)
+	$(GO) test -count=1 -v -timeout 2h ./coordd/internal/storage -run '^TestCrashStates$$' -crash-states $(CRASH_STATES) -crash-seed $(CRASH_SEED)
 	$(GO) test -count=1 -v -timeout 2h ./kvcore -run '^TestEveryByte' -every-damage
 	$(GO) test -count=1 -v -timeout 2h ./coordd/wal -run '^TestEveryByte' -every-damage
 	$(GO) test -count=1 -v -timeout 2h ./coordd/restore -run '^TestEveryByte' -every-damage

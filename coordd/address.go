@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/address"
-	"github.com/coordd/coordd/coordd/replica"
-	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/coordd/internal/cluster/address"
+	"github.com/coordd/coordd/coordd/internal/cluster/replica"
+	"github.com/coordd/coordd/coordd/internal/retry"
 )
 
 // findTimeout limits one search for the own address. It lets a resolver go on to its second server.

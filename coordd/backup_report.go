@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/coordd/coordd/coordd/upkeep"
+	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -59,9 +59,9 @@ func (b *backupReport) set(state *coordv1.BackupState) {
 
 func (b *backupReport) collectors() []prometheus.Collector {
 	return []prometheus.Collector{
-		upkeep.Gauge("coordd_backup_revision", func() int64 { return b.get().GetRevision() },
+		maintenance.Gauge("coordd_backup_revision", func() int64 { return b.get().GetRevision() },
 			"Last revision that a continuous backup can restore; 0 if none has reported to this member."),
-		upkeep.Gauge("coordd_backup_age_seconds", b.age,
+		maintenance.Gauge("coordd_backup_age_seconds", b.age,
 			"Seconds since a continuous backup last reported that it is complete; 0 if none has."),
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/coordd/clientconn"
-	"github.com/coordd/coordd/coordd/grpcserver"
-	"github.com/coordd/coordd/coordd/httpapi"
-	"github.com/coordd/coordd/coordd/replica"
-	"github.com/coordd/coordd/coordd/rpc"
-	"github.com/coordd/coordd/coordd/token"
+	"github.com/coordd/coordd/coordd/internal/api/httpapi"
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/token"
+	"github.com/coordd/coordd/coordd/internal/cluster/replica"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 

@@ -10,9 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/coordd/coordd/coordd/keysv2"
-	"github.com/coordd/coordd/coordd/token"
-	"github.com/coordd/coordd/coordd/upkeep"
+	"github.com/coordd/coordd/coordd/internal/api/token"
+	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 )
 
 // Config holds the settings of one member. The names are etcd's.
@@ -91,12 +90,12 @@ type Config struct {
 	EnableV2 bool // serve etcd's v2 API; its keys are stored as v3 keys
 	// OpenRebootLock returns the reboot lock of the v2 API, which uses a client of this member. If
 	// nil, the lock's key is an ordinary node. The program sets it, like FleetLock.Open.
-	OpenRebootLock func(*clientv3.Client) keysv2.RebootLock
+	OpenRebootLock func(*clientv3.Client) RebootLock
 
 	FleetLock FleetLock // reboot slots for Zincati and other FleetLock clients
 
 	// RebootSlots finds the machines that reboot: they keep their votes. The program sets it, like FleetLock.Open.
-	RebootSlots upkeep.RebootSlots
+	RebootSlots RebootSlots
 
 	// OpenReboots returns the handler of /locksmith/ for this member. If nil, the path is not
 	// served. The program sets it, like FleetLock.Open.
@@ -182,7 +181,7 @@ func (c *Config) validateWords() error {
 	if _, err := token.Parse(c.AuthToken); err != nil { // Start reads the key files
 		return fmt.Errorf("%w: --auth-token: %w", ErrConfig, err)
 	}
-	if _, err := upkeep.NewCompactionPolicy(c.AutoCompactionMode, c.AutoCompactionRetention); err != nil {
+	if _, err := maintenance.NewCompactionPolicy(c.AutoCompactionMode, c.AutoCompactionRetention); err != nil {
 		return fmt.Errorf("%w: --auto-compaction-mode and --auto-compaction-retention: %w", ErrConfig, err)
 	}
 	return nil

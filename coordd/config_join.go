@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/coordd/internal/address"
-	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/address"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 )
 
 // The ports of a machine with --join, unless its settings have others.

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 
-	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 )
 
 // Socket is a listening socket that another program has opened, for example a service manager

@@ -9,11 +9,11 @@ import (
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/peer"
-	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/coordd/replica"
-	"github.com/coordd/coordd/coordd/storage"
-	"github.com/coordd/coordd/coordd/upkeep"
+	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/cluster/replica"
+	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 )
 
 // catchUpBytes limits the log that is kept for lagging followers. etcd limits only the number
@@ -34,7 +34,7 @@ func (c *Config) forStorage(peerTLS peer.ClientTLS, log *slog.Logger) storage.Co
 
 // forReplica needs the URLs at which each of ListenClientURLs is served.
 func (c *Config) forReplica(data *storage.Storage, served []string, fail func(error)) replica.Config {
-	compaction, _ := upkeep.NewCompactionPolicy(c.AutoCompactionMode, c.AutoCompactionRetention) // Validate has parsed them
+	compaction, _ := maintenance.NewCompactionPolicy(c.AutoCompactionMode, c.AutoCompactionRetention) // Validate has parsed them
 	return replica.Config{
 		Storage: data,
 		Raft: raftnode.Config{
@@ -43,9 +43,9 @@ func (c *Config) forReplica(data *storage.Storage, served []string, fail func(er
 			CompactLimit: c.CompactionBatchLimit, StateMachine: stateMachine(data),
 		},
 		ElectionTimeout: c.ElectionTimeout,
-		Quota:           &upkeep.Quota{Bytes: c.quotaBytes()},
-		Voters:          &upkeep.Voters{Slots: c.RebootSlots, Joins: c.joins()},
-		Comparer:        &upkeep.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
+		Quota:           &maintenance.Quota{Bytes: c.quotaBytes()},
+		Voters:          &maintenance.Voters{Slots: c.RebootSlots, Joins: c.joins()},
+		Comparer:        &maintenance.Comparer{Current: c.CorruptCheckTime, Compacted: c.CompactHashCheckTime, Chain: c.ChainCheckTime},
 		Compaction:      compaction, TokenTTL: c.AuthTokenTTL,
 		ClientURLs: c.advertised(served), Zone: c.Zone, VoteOnlyIfListed: c.VoteOnlyIfListed,
 		Fail: fail,
@@ -67,7 +67,9 @@ func (c *Config) advertised(served []string) []string {
 // requestTimeout is etcd's: 5 s for the queue, plus two election timeouts.
 func (c *Config) requestTimeout() time.Duration { return 5*time.Second + 2*c.ElectionTimeout }
 
-func (c *Config) quotaBytes() int64 { return cmp.Or(c.QuotaBackendBytes, upkeep.DefaultQuotaBytes) }
+func (c *Config) quotaBytes() int64 {
+	return cmp.Or(c.QuotaBackendBytes, maintenance.DefaultQuotaBytes)
+}
 
 // inMemory reports whether this is an observer without a data directory.
 func (c *Config) inMemory() bool { return c.observes() && c.DataDir == "" }

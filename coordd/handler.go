@@ -8,8 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/coordd/httpapi"
-	"github.com/coordd/coordd/coordd/keysv2"
+	"github.com/coordd/coordd/coordd/internal/api/httpapi"
+	"github.com/coordd/coordd/coordd/internal/api/keysv2"
 	"github.com/coordd/coordd/kvcore"
 )
 

@@ -1,8 +1,8 @@
 package coordd
 
 import (
-	"github.com/coordd/coordd/coordd/clientconn"
-	"github.com/coordd/coordd/coordd/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 )
 
 // Everything that clients of a member share has a limit for all, and many have one for each user:

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/httpapi"
+	"github.com/coordd/coordd/coordd/internal/api/httpapi"
 	"github.com/coordd/coordd/kvcore/auth"
 )
 

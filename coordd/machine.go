@@ -3,8 +3,8 @@
 package coordd
 
 import (
-	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/storage"
 )
 
 // stateMachine returns the state machine that applies the log's entries.

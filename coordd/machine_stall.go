@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/coordd/coordd/coordd/raftnode"
-	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/kvcore"
 	"google.golang.org/protobuf/proto"
 )

@@ -8,10 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/internal/identity"
-	"github.com/coordd/coordd/coordd/peer"
-	"github.com/coordd/coordd/coordd/retry"
-	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/coordd/firststart"
-	"github.com/coordd/coordd/coordd/httpapi"
+	"github.com/coordd/coordd/coordd/internal/api/httpapi"
+	"github.com/coordd/coordd/coordd/internal/cluster/bootstrap"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
@@ -20,8 +20,8 @@ type peers struct {
 }
 
 // serveSearch answers other machines and health checks while this machine searches its cluster.
-func serveSearch(p *ports, search *firststart.Search) *peers {
-	return servePeers(p, firststart.ServerOptions(), search, waitingHandler(search.Reason))
+func serveSearch(p *ports, search *bootstrap.Search) *peers {
+	return servePeers(p, bootstrap.ServerOptions(), search, waitingHandler(search.Reason))
 }
 
 // servePeers answers the other machines.

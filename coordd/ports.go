@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/coordd/clientconn"
-	"github.com/coordd/coordd/coordd/tlsconfig"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/coordd/internal/transport/tlsconfig"
 )
 
 // ports are a member's listening sockets with their certificates.

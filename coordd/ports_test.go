@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	freeports "github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 // listenOn returns settings with these client URLs and a free port for members.
@@ -149,7 +149,7 @@ func TestSameAddress(t *testing.T) {
 // freeAddress returns a loopback address that only this process uses.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	taken, err := freeports.Take(1)
+	taken, err := local.TakePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,12 +25,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/damage"
-	"github.com/coordd/coordd/coordd/firststart"
-	"github.com/coordd/coordd/coordd/internal/address"
-	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/peer"
-	"github.com/coordd/coordd/coordd/replica"
-	"github.com/coordd/coordd/coordd/storage"
+	"github.com/coordd/coordd/coordd/internal/cluster/address"
+	"github.com/coordd/coordd/coordd/internal/cluster/bootstrap"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/replica"
+	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
 )
 
 // The errors that a program may want to tell apart.
@@ -99,7 +99,7 @@ func (s *Server) start(cfg *Config) (err error) {
 	}
 	s.followAddress(cfg)
 	if s.storage.Store == nil {
-		search := &firststart.Search{
+		search := &bootstrap.Search{
 			URLs: cfg.Join, Advertised: cfg.InitialAdvertisePeerURLs, Listen: cfg.ListenPeerURLs,
 			TLS: s.storage.TLS, Logger: s.log, Process: member.RandomID(),
 			Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
@@ -136,7 +136,7 @@ func (s *Server) run(serve func() error) {
 }
 
 // settle searches the cluster and creates the data of this machine. Then the server fails with ErrRestart.
-func (s *Server) settle(search *firststart.Search) {
+func (s *Server) settle(search *bootstrap.Search) {
 	cluster, err := search.Run(s.ctx)
 	if s.ctx.Err() != nil {
 		return

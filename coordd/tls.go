@@ -14,12 +14,32 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
 
-	"github.com/coordd/coordd/coordd/member"
-	"github.com/coordd/coordd/coordd/tlsconfig"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/transport/tlsconfig"
 )
 
 // TLS has the fields of [tlsconfig.Config]. The zero value disables TLS.
 type TLS tlsconfig.Config
+
+// SelfSign does now what Auto would do at the start, and clears Auto. It sets CertFile and KeyFile to a self-signed
+// certificate in dir, which it creates unless it is there. hosts have the form host:port.
+func (t *TLS) SelfSign(dir string, hosts []string, validYears uint, log *slog.Logger) error {
+	certFile, keyFile, err := tlsconfig.SelfMade(dir, hosts, validYears, log)
+	if err != nil {
+		return err
+	}
+	t.CertFile, t.KeyFile, t.Auto = certFile, keyFile, false
+	return nil
+}
+
+// ClientConfig returns the configuration with which a machine with these settings dials others.
+func (t *TLS) ClientConfig() (*tls.Config, error) {
+	source, err := tlsconfig.Open(tlsconfig.Config(*t), tlsconfig.Options{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, err
+	}
+	return source.Client(""), nil
+}
 
 // String summarizes the settings for the log.
 func (t *TLS) String() string {

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/clientconn"
-	"github.com/coordd/coordd/coordd/grpcserver"
-	"github.com/coordd/coordd/coordd/httpapi"
-	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/coordd/internal/api/httpapi"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/cmd/local/proxy"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -73,14 +73,14 @@ func isRemoval(req *pb.TxnRequest) bool {
 
 // tcpProxy forwards connections to one address. While partitioned it holds back all data.
 type tcpProxy struct {
-	*proxy.Proxy
+	*local.Proxy
 	scheme string // of its endpoint
 }
 
 func newProxy(t *testing.T, endpoint string) *tcpProxy {
 	t.Helper()
 	scheme, address, _ := strings.Cut(endpoint, "://")
-	p, err := proxy.Start(address)
+	p, err := local.StartProxy(address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func (p *tcpProxy) endpoint() string { return p.scheme + "://" + p.Address() }
 // partition starts or ends holding back the data of both directions.
 func (p *tcpProxy) partition(on bool) {
 	if on {
-		p.Hold(proxy.Requests | proxy.Replies)
+		p.Hold(local.Requests | local.Replies)
 		return
 	}
 	p.Heal()

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 )
 
 var checkCommand = command{
@@ -92,11 +92,11 @@ func (l *load) checkUnused(r request) error {
 func (l *load) clean(r request) error {
 	r.ctx = context.WithoutCancel(r.ctx)
 	defer r.untilInterrupted()()
-	defer r.untilRefused(reach.Patience, r.endpoints...)() // the check may end because the server did
+	defer r.untilRefused(diagnose.Patience, r.endpoints...)() // the check may end because the server did
 	stop := r.showElapsed("Deleting the keys of the check")
 	deleted, err := r.Delete(r.ctx, l.prefix, clientv3.WithPrefix())
 	stop()
-	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); ok {
+	if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(r.ctx)); ok {
 		err = refused
 	}
 	if err != nil {
@@ -300,7 +300,7 @@ func checkDatascaleCommand(f *pflag.FlagSet) command {
 func residentMemory(r request) (float64, error) {
 	defer r.within(30 * time.Second)()
 	cfg, _ := r.shared() // the clients use it already
-	metrics, err := reach.Get(r.ctx, r.endpoints[0], "/metrics", cfg.TLS)
+	metrics, err := diagnose.Get(r.ctx, r.endpoints[0], "/metrics", cfg.TLS)
 	if err != nil {
 		return 0, err
 	}

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/cmd/logging"
+	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/recipes"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
@@ -92,7 +92,7 @@ func (c command) execute(r request) error {
 		r.patient = true
 		defer time.AfterFunc(r.commandTimeout, r.warnOfObstacle).Stop()
 	case !r.changed("command-timeout"):
-		defer r.untilRefused(reach.Patience, r.endpoints...)()
+		defer r.untilRefused(diagnose.Patience, r.endpoints...)()
 		r.cmd.SetContext(r.ctx)
 	}
 	return r.explain(c.checkAndRun(r))

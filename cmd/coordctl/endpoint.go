@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 )
 
 func endpointCommand(f *pflag.FlagSet) command {
@@ -97,14 +97,14 @@ func (r request) reportFailure(err error, format string, args ...any) error {
 func (r request) askOne(endpoint string, ask func(request) error) error {
 	return r.connect([]string{endpoint}, func(r request) error {
 		if !r.changed("command-timeout") {
-			defer r.untilRefused(reach.Patience, endpoint)()
+			defer r.untilRefused(diagnose.Patience, endpoint)()
 		}
 		err := r.timed(func(r request) error { return clientv3.ContextError(r.ctx, ask(r)) })
-		if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); ok && err != nil {
+		if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(r.ctx)); ok && err != nil {
 			return refused
 		}
 		if cfg, _ := r.shared(); err != nil && unreachable(err) { // the client uses the same configuration
-			if why := reach.Probe(r.ctx, endpoint, cfg.TLS); why != nil {
+			if why := diagnose.Probe(r.ctx, endpoint, cfg.TLS); why != nil {
 				return &advisedError{err, fmt.Sprintf("%s: %v", endpoint, why)}
 			}
 		}

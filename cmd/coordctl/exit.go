@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/cmd/environment"
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -76,7 +76,7 @@ func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 			text = strings.Replace(text, answer.Error(), answer.GRPCStatus().Message(), 1)
 		}
 		fmt.Fprintln(stderr, "Error:", text)
-		for _, hint := range []string{advice, reach.Advise(err), environment.Origins(flags, text+" "+advice)} {
+		for _, hint := range []string{advice, diagnose.Advise(err), environment.Origins(flags, text+" "+advice)} {
 			if hint != "" {
 				fmt.Fprintln(stderr, "Hint:", hint)
 			}
@@ -172,7 +172,7 @@ func unreachable(err error) bool {
 	if _, answered := errors.AsType[rpctypes.EtcdError](err); answered {
 		return false
 	}
-	if _, refused := errors.AsType[*reach.RefusedError](err); refused || errors.Is(err, context.DeadlineExceeded) {
+	if _, refused := errors.AsType[*diagnose.RefusedError](err); refused || errors.Is(err, context.DeadlineExceeded) {
 		return true
 	}
 	code := status.Code(err)

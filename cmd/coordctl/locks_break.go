@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/cmd/logging"
+	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/recipes"
 )
 

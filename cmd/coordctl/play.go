@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/cmd/play"
+	"github.com/coordd/coordd/cmd/internal/play"
 )
 
 const playWork = "work"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cheggaaa/pb/v3"
 
-	"github.com/coordd/coordd/cmd/logging"
+	"github.com/coordd/coordd/cmd/internal/logging"
 )
 
 // showElapsed shows on a terminal how long an operation has been running, until stop. Elsewhere it shows nothing.

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -86,7 +86,7 @@ func (r *request) within(d time.Duration) (stop func()) {
 
 // untilRefused lets the context end if no server has listened at any endpoint for patience, or with stop.
 func (r *request) untilRefused(patience time.Duration, endpoints ...string) (stop func()) {
-	r.ctx, stop = reach.UntilRefused(r.ctx, endpoints, patience)
+	r.ctx, stop = diagnose.UntilRefused(r.ctx, endpoints, patience)
 	return stop
 }
 

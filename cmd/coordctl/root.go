@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/version"
 
-	"github.com/coordd/coordd/cmd/build"
-	"github.com/coordd/coordd/cmd/environment"
+	"github.com/coordd/coordd/cmd/internal/build"
+	"github.com/coordd/coordd/cmd/internal/environment"
 )
 
 func newRootCommand() *cobra.Command {

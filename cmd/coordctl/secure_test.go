@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
+	"github.com/coordd/coordd/coordd/certs/certtest"
 )
 
 // piped returns a pipe that has the content of a file once, like <(cat file) in a shell.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/coordd/coordd/cmd/logging"
+	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/restore"
 	"github.com/coordd/coordd/kvcore"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/cmd/tlssecrets"
+	"github.com/coordd/coordd/cmd/internal/tlssecrets"
 )
 
 func tlsSecretsCommand(f *pflag.FlagSet) command {

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 )
 
 const noLeaderAdvice = "the cluster has no leader: most of its members are down or cannot reach each other; `coordctl member list --consistency s` lists them"
@@ -33,7 +33,7 @@ func (r request) explain(err error) error {
 	if hasCode && coded.code != exitBadConnection {
 		return err // the command knows the cause
 	}
-	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(r.ctx)); ok && (canceled(err) || unreachable(err)) {
+	if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(r.ctx)); ok && (canceled(err) || unreachable(err)) {
 		err = refused
 		if hasCode {
 			err = withCode(coded.code, refused)
@@ -70,7 +70,7 @@ func (s *session) obstacle(ctx context.Context) (why string) {
 	if err != nil {
 		return "" // the same settings worked before
 	}
-	answering, obstacles := reach.Survey(ctx, s.endpoints, cfg.TLS)
+	answering, obstacles := diagnose.Survey(ctx, s.endpoints, cfg.TLS)
 	if len(answering) == 0 {
 		return obstacles + "; check --endpoints"
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"sigs.k8s.io/yaml"
 
-	"github.com/coordd/coordd/cmd/environment"
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/locksmith/setting"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/cmd/environment"
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/coordd"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 )
 
 // gateway forwards each TCP connection to one of the endpoints. Its settings are those of 'etcd gateway start'.
@@ -102,7 +102,7 @@ func (g *gateway) findEndpoints(ask lookup) error {
 		return err
 	}
 	for _, address := range g.addresses {
-		hostPort := reach.Address(address)
+		hostPort := diagnose.Address(address)
 		if host, port, err := net.SplitHostPort(hostPort); err != nil || host == "" || port == "" {
 			return fmt.Errorf("--endpoints: %q is not an address: give host:port, such as 10.0.0.1:2379", address)
 		}

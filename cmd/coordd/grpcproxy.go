@@ -21,9 +21,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/coordd"
-	"github.com/coordd/coordd/coordd/tlsconfig"
 )
 
 // proxySettings are the settings of 'etcd grpc-proxy start'. The proxy is an observer without a disk.
@@ -168,8 +167,7 @@ func (s *proxySettings) observer(ctx context.Context, log *slog.Logger) (cfg coo
 	}
 	if cfg.ClientTLS.Auto && cfg.ClientTLS.CertFile == "" {
 		dir := filepath.Join(s.certDir, "fixtures", "proxy")
-		cfg.ClientTLS.CertFile, cfg.ClientTLS.KeyFile, err = tlsconfig.SelfMade(dir, []string{s.listenAddress, "localhost:0"}, s.SelfSignedCertValidity, log)
-		cfg.ClientTLS.Auto = false
+		err = cfg.ClientTLS.SelfSign(dir, []string{s.listenAddress, "localhost:0"}, s.SelfSignedCertValidity, log)
 	}
 	return cfg, err
 }
@@ -211,7 +209,7 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 		urls, err = openPeerURLs(ctx, endpoints, secure)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--endpoints: no member answers at %s: %w", strings.Join(endpoints, ", "), cmp.Or(reach.Probe(context.WithoutCancel(ctx), endpoints[0], secure), err))
+		return nil, fmt.Errorf("--endpoints: no member answers at %s: %w", strings.Join(endpoints, ", "), cmp.Or(diagnose.Probe(context.WithoutCancel(ctx), endpoints[0], secure), err))
 	}
 	if len(urls) == 0 {
 		return nil, errors.New("--endpoints is the address of a proxy: give the client addresses of members")
@@ -219,7 +217,7 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 	var refusal error
 	for _, url := range urls {
 		if refusal = nil; strings.HasPrefix(url, "https://") {
-			refusal = reach.Probe(ctx, url, secure)
+			refusal = diagnose.Probe(ctx, url, secure)
 		}
 		if refusal == nil {
 			return urls, nil
@@ -235,7 +233,7 @@ func openPeerURLs(ctx context.Context, endpoints []string, secure *tls.Config) (
 	for _, endpoint := range endpoints {
 		ctx, cancel := context.WithTimeout(ctx, findTimeout/time.Duration(len(endpoints)))
 		var own []string
-		body, failed := reach.Get(ctx, endpoint, "/peer-urls", secure)
+		body, failed := diagnose.Get(ctx, endpoint, "/peer-urls", secure)
 		cancel()
 		failed = cmp.Or(failed, json.Unmarshal(body, &own))
 		answered = answered || failed == nil
@@ -253,9 +251,5 @@ func (s *proxySettings) clientTLS() (*tls.Config, error) {
 	if t.ClientCertFile == "" && t.ClientKeyFile == "" && t.TrustedCAFile == "" && !t.TrustAnyServer {
 		return nil, nil
 	}
-	source, err := tlsconfig.Open(tlsconfig.Config(t), tlsconfig.Options{Logger: slog.New(slog.DiscardHandler)}) // the observer logs the same
-	if err != nil {
-		return nil, err
-	}
-	return source.Client(""), nil
+	return t.ClientConfig()
 }

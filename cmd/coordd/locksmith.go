@@ -9,29 +9,27 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd"
-	"github.com/coordd/coordd/coordd/keysv2"
-	"github.com/coordd/coordd/coordd/upkeep"
 	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // openRebootLock connects the reboot lock of the v2 API to the slots of locksmith.
-func openRebootLock(client *clientv3.Client) keysv2.RebootLock {
+func openRebootLock(client *clientv3.Client) coordd.RebootLock {
 	lock := slots.Semaphores{Client: client}
-	return keysv2.RebootLock{Read: lock.Read, Swap: lock.Swap, Groups: lock.Groups, Keys: slots.SemaphoreKeys}
+	return coordd.RebootLock{Read: lock.Read, Swap: lock.Swap, Groups: lock.Groups, Keys: slots.SemaphoreKeys}
 }
 
 // rebootSlots finds the machines that hold a slot of locksmith.
-func rebootSlots() upkeep.RebootSlots {
-	return upkeep.RebootSlots{
+func rebootSlots() coordd.RebootSlots {
+	return coordd.RebootSlots{
 		Keys: slots.DefaultHolders, KeysEnd: clientv3.GetPrefixRangeEnd(slots.DefaultHolders),
-		Holder: func(slot *mvccpb.KeyValue) upkeep.RebootHolder {
+		Holder: func(slot *mvccpb.KeyValue) coordd.RebootHolder {
 			r, err := slots.DecodeHolder(slot)
 			if err != nil {
 				r.ID = string(slot.Key)
 			}
 			// FleetLock, the v2 API and 'locksmithctl lock' know only the id.
-			return upkeep.RebootHolder{Machine: r.Name(), Runs: r.Runs, IsMember: r.Member != "", Vague: r.Member == "" && r.Hostname == ""}
+			return coordd.RebootHolder{Machine: r.Name(), Runs: r.Runs, IsMember: r.Member != "", Vague: r.Member == "" && r.Hostname == ""}
 		},
 	}
 }

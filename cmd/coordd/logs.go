@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/coordd/coordd/cmd/logging"
+	"github.com/coordd/coordd/cmd/internal/logging"
 )
 
 // logFlags holds the log settings.

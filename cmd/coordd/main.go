@@ -20,13 +20,12 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc/grpclog"
 
-	"github.com/coordd/coordd/cmd/build"
-	"github.com/coordd/coordd/cmd/environment"
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/build"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/locksmith/webapi"
 	"github.com/coordd/coordd/coordd"
-	"github.com/coordd/coordd/coordd/rpc"
 	"github.com/coordd/coordd/locksmith/setting"
-	"github.com/coordd/coordd/locksmith/webapi"
 )
 
 func main() {
@@ -47,7 +46,7 @@ func main() {
 // explain returns the text of an error in one line, because operators look at the last line of the log.
 func explain(err error, flags *pflag.FlagSet) string {
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	for _, more := range []string{reach.Advise(err), environment.Origins(flags, text)} {
+	for _, more := range []string{diagnose.Advise(err), environment.Origins(flags, text)} {
 		if more != "" {
 			text += "; " + more
 		}
@@ -93,7 +92,7 @@ occurs more than once, the last one counts; only --join adds up.`,
 		SilenceErrors: true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cfg.run(cmd.Context(), cmd.Flags(), stderr) },
 	}
-	cmd.SetVersionTemplate(fmt.Sprintf("coordd Version: %s\netcd Version: %s\nAPI version: 3.7\n", build.Version(), rpc.Version))
+	cmd.SetVersionTemplate(fmt.Sprintf("coordd Version: %s\netcd Version: %s\nAPI version: 3.7\n", build.Version(), coordd.EtcdVersion))
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())
 	})
@@ -230,7 +229,7 @@ func serve(ctx context.Context, cfg coordd.Config, flags *pflag.FlagSet, logs *l
 	}
 	var given []string
 	flags.Visit(func(f *pflag.Flag) { given = append(given, f.Name+"="+f.Value.String()) })
-	logs.Info("starting", "version", build.Version(), "api", rpc.Version, "settings", given)
+	logs.Info("starting", "version", build.Version(), "api", coordd.EtcdVersion, "settings", given)
 	for {
 		if cfg.Sockets, err = serveOnce(ctx, cfg, logs); !errors.Is(err, coordd.ErrRestart) {
 			return err

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/reach"
-	"github.com/coordd/coordd/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -55,7 +55,7 @@ func (s *session) complete(most int, list func(snapshot *slots.Snapshot, begun s
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		s.client.Timeout = min(s.client.Timeout, completionTimeout)
-		ctx, stop := reach.UntilRefused(cmd.Context(), s.client.Endpoints, 0)
+		ctx, stop := diagnose.UntilRefused(cmd.Context(), s.client.Endpoints, 0)
 		defer stop()
 		cmd.SetContext(ctx)
 		_ = s.ask(cmd, "completing", func(ctx context.Context) error { // after an error there are no suggestions

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
-	"github.com/coordd/coordd/cmd/environment"
+	"github.com/coordd/coordd/cmd/internal/environment"
 )
 
 // Exit codes. Success is 0.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/locksmith/agent"
-	"github.com/coordd/coordd/locksmith/bus"
-	"github.com/coordd/coordd/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"

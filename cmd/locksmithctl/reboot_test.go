@@ -12,12 +12,12 @@ import (
 	"github.com/godbus/dbus/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/locksmith/agent"
-	"github.com/coordd/coordd/locksmith/bus"
-	"github.com/coordd/coordd/locksmith/bus/bustest"
-	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

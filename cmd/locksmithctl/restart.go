@@ -12,11 +12,11 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/locksmith/agent"
-	"github.com/coordd/coordd/locksmith/bus"
-	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/host"
-	"github.com/coordd/coordd/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

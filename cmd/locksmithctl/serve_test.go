@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
 )
 
 // startServe runs serve until the test ends and returns its base URL. serve

@@ -18,9 +18,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/reach"
-	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -83,11 +83,11 @@ func (s *session) within(f func(context.Context) error) error {
 	defer cancel()
 	if !s.cmd.Flags().Changed("timeout") {
 		var stop context.CancelFunc
-		ctx, stop = reach.UntilRefused(ctx, s.client.Endpoints, reach.Patience)
+		ctx, stop = diagnose.UntilRefused(ctx, s.client.Endpoints, diagnose.Patience)
 		defer stop()
 	}
 	err := f(ctx)
-	if refused, ok := errors.AsType[*reach.RefusedError](context.Cause(ctx)); ok && err != nil {
+	if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(ctx)); ok && err != nil {
 		return refused
 	}
 	return err
@@ -143,7 +143,7 @@ func (s *session) explain(doing string, err error) error {
 	text, hint := err.Error(), ""
 	refused, isRefused := errors.AsType[*slots.RefusedError](err)
 	damaged, isDamaged := errors.AsType[*slots.DamagedError](err)
-	_, isDown := errors.AsType[*reach.RefusedError](err)
+	_, isDown := errors.AsType[*diagnose.RefusedError](err)
 	switch {
 	case errors.Is(err, slots.ErrFull):
 		text = "semaphore is at 0"
@@ -172,12 +172,12 @@ func (s *session) explain(doing string, err error) error {
 		text = fmt.Sprintf("no answer from %s within %v: %v", strings.Join(s.client.Endpoints, ", "), s.client.Timeout, err)
 		hint = "Check that a majority of the store's members is running, or allow more time with -timeout."
 		if secure, err := s.client.TLS(); err == nil {
-			if answering, obstacles := reach.Survey(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
+			if answering, obstacles := diagnose.Survey(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
 				hint = obstacles + ". Check -endpoint."
 			}
 		}
 	default:
-		hint = reach.Advise(err)
+		hint = diagnose.Advise(err)
 	}
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/logging"
-	"github.com/coordd/coordd/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/locksmith/plan"
+	"github.com/coordd/coordd/cmd/internal/logging"
 )
 
 func newWatchCommand(s *session) *cobra.Command {

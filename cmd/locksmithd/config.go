@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 )
 
 // withSettings lets a command run with the settings. It adds --config, --set, and a flag for each common setting.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/locksmith/config"
 )
 
 func TestConfigCommand(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/coordd/coordd/locksmith/agent"
-	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/journal"
 
-	"github.com/coordd/coordd/cmd/logging"
+	"github.com/coordd/coordd/cmd/internal/logging"
 )
 
 // newLog writes to the journal if standard error leads there, and otherwise to standard

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
-	"github.com/coordd/coordd/cmd/reach"
+	"github.com/coordd/coordd/cmd/internal/diagnose"
 )
 
 func main() {
@@ -22,7 +22,7 @@ func main() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
 	if err := newCommand(os.Environ()).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		if advice := reach.Advise(err); advice != "" {
+		if advice := diagnose.Advise(err); advice != "" {
 			fmt.Fprintln(os.Stderr, advice)
 		}
 		os.Exit(1)

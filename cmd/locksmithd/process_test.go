@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -151,7 +151,7 @@ func TestProcessReboots(t *testing.T) {
 
 func TestProcessShowsClosedWindow(t *testing.T) {
 	endpoint, _ := newGroup(t)
-	taken, err := ports.Take(1)
+	taken, err := local.TakePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestProcessInQueue(t *testing.T) {
 	if _, err := group.Acquire(t.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByAgent}); err != nil {
 		t.Fatal(err)
 	}
-	taken, err := ports.Take(1)
+	taken, err := local.TakePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}

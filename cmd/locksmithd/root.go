@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/cmd/build"
-	"github.com/coordd/coordd/cmd/environment"
-	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/build"
+	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 )
 
 func newCommand(environ []string) *cobra.Command {

@@ -17,10 +17,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/build"
-	"github.com/coordd/coordd/locksmith/agent"
-	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/build"
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 )

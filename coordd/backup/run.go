@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/retry"
+	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 

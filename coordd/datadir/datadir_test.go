@@ -77,7 +77,7 @@ func TestLockForReading(t *testing.T) {
 
 // TestRefuseEtcd: the data of etcd are recognized, also with the log in another directory.
 func TestRefuseEtcd(t *testing.T) {
-	log, err := os.ReadFile("../etcdlog/testdata/etcd-3.7.3.wal")
+	log, err := os.ReadFile("../internal/storage/etcdlog/testdata/etcd-3.7.3.wal")
 	if err != nil {
 		t.Fatal(err)
 	}

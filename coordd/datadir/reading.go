@@ -7,7 +7,7 @@ import (
 	"io/fs"
 
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/etcdlog"
+	"github.com/coordd/coordd/coordd/internal/storage/etcdlog"
 )
 
 var (

@@ -18,7 +18,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/restore"
 	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/kvcore"

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/coordd/restore"
 	"github.com/coordd/coordd/recipes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -49,7 +49,7 @@ func plan(t *testing.T, backup string, size int) (settings []coordd.Config, rest
 
 func freeURL(t *testing.T) string {
 	t.Helper()
-	taken, err := ports.Take(1)
+	taken, err := local.TakePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}

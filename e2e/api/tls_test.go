@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
+	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	clientv3 "go.etcd.io/etcd/client/v3"

@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/cmd/local/proxy"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 )
@@ -16,9 +16,9 @@ import (
 // has caught up.
 func behind(keys int, observer bool) measure {
 	return func(t *trial.T, s *side) result {
-		var links []*proxy.Proxy // in front of all members
+		var links []*local.Proxy // in front of all members
 		front := func(listen string) string {
-			link := trial.Must(proxy.Start(strings.TrimPrefix(listen, "http://")))
+			link := trial.Must(local.StartProxy(strings.TrimPrefix(listen, "http://")))
 			t.Cleanup(link.Close)
 			links = append(links, link)
 			return "http://" + link.Address()
@@ -50,7 +50,7 @@ func behind(keys int, observer bool) measure {
 	}
 }
 
-func carried(links []*proxy.Proxy) (bytes int64) {
+func carried(links []*local.Proxy) (bytes int64) {
 	for _, p := range links {
 		bytes += p.Carried()
 	}

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 )
@@ -57,7 +57,7 @@ type zookeeper struct {
 
 // startZooKeeper starts a server until the end of the trial.
 func startZooKeeper(t *trial.T) *zookeeper {
-	port, dir := trial.Must(ports.Take(1))[0], t.TempDir()
+	port, dir := trial.Must(local.TakePorts(1))[0], t.TempDir()
 	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
 	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
 	server := &cluster.Member{Name: "ZooKeeper", Program: "java", LogFile: dir + "/log"}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 // clients lists the programs, one for each language or gRPC library. All commands run in dir; build fails if

@@ -13,8 +13,8 @@ import (
 	"text/template"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
+	"github.com/coordd/coordd/coordd/certs/certtest"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -115,7 +115,7 @@ func (s *site) enableUsers(t *testing.T) {
 // end of the test.
 func (s *site) startProxy(t *testing.T, line, config string, ways []string) {
 	t.Helper()
-	free, err := ports.Take(2 * len(ways))
+	free, err := local.TakePorts(2 * len(ways))
 	if err != nil {
 		t.Fatal(err)
 	}

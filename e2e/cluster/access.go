@@ -23,7 +23,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certs"
+	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/e2e/trial"
 )
 

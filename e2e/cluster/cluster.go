@@ -14,8 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/local"
-	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -158,7 +157,7 @@ func (c *Cluster) newMember(flags func(*Member) []string) (m *Member, err error)
 	}
 	at := []int{clientPort, peerPort}
 	if host.Address == "" {
-		host.Address, at = "127.0.0.1", trial.Must(ports.Take(2))
+		host.Address, at = "127.0.0.1", trial.Must(local.TakePorts(2))
 	}
 	m = &Member{
 		Name:       name,

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/trial"
 )

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
+	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/e2e/cluster"
 )
 

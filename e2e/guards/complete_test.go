@@ -3,18 +3,12 @@ package guards
 import (
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/coordd/coordd/coordd/httpapi"
-	"github.com/coordd/coordd/coordd/keysv2"
-	"github.com/coordd/coordd/coordd/membertest"
-	"github.com/coordd/coordd/coordd/routes"
-	_ "github.com/coordd/coordd/coordd/rpc" // registers all services of a member
-	"github.com/coordd/coordd/locksmith/webapi"
-	"github.com/coordd/coordd/proto/coordpb"
+	_ "github.com/coordd/coordd/coordd" // registers all services of a member
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
@@ -25,6 +19,13 @@ var notAsked = map[string]string{
 	"/debug/pprof/profile": "it takes a second, for one caller at a time; it is served as /debug/pprof/ is",
 	"/{$}":                 "it has no content, and shows browsers the way to /console/",
 	"/debug/pprof/trace":   "as /debug/pprof/profile",
+}
+
+// routeFiles list the patterns of the HTTP handlers of a member. TestRoutesAreListed of each package keeps its file true.
+var routeFiles = []string{
+	"../../coordd/internal/api/httpapi/testdata/routes.txt",
+	"../../coordd/internal/api/httpapi/testdata/routes_v2.txt",
+	"../../cmd/internal/locksmith/webapi/testdata/routes.txt",
 }
 
 // TestEveryMethodHasARow fails for a new gRPC method until the table says who may call it.
@@ -46,15 +47,13 @@ func TestEveryMethodHasARow(t *testing.T) {
 // TestEveryRouteHasARow fails for a new HTTP route until the table says who may call it. If a route lists its methods,
 // each of them needs a row.
 func TestEveryRouteHasARow(t *testing.T) {
-	v2 := keysv2.New(keysv2.Config{Now: time.Now})
-	all, ok := httpapi.NewHandler(httpapi.Config{
-		Server:      membertest.Start(t, membertest.Config{Self: &coordpb.Member{Id: 1}, Tick: 10 * time.Millisecond}).Server,
-		EnablePprof: true, EnableConsole: true, KeysV2: v2, Reboots: http.NotFoundHandler(),
-	}).(*routes.Mux)
-	if !ok {
-		t.Fatal("the handler does not list its routes")
-	}
-	for _, patterns := range [][]string{all.Patterns(), v2.Patterns(), webapi.Patterns()} {
+	r := start(t, 1)
+	for _, file := range routeFiles {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		patterns := strings.Split(strings.TrimSpace(string(text)), "\n")
 		asked := askedOf(t, patterns)
 		for _, pattern := range patterns {
 			if notAsked[pattern] == "" && len(asked[pattern]) == 0 {
@@ -65,7 +64,7 @@ func TestEveryRouteHasARow(t *testing.T) {
 			}
 			base := strings.TrimSuffix(pattern, "/") // /v2/members and the paths below it share their methods
 			requests := slices.Concat(asked[base], asked[base+"/"])
-			for _, method := range methodsOf(all, requests[0].URL.Path) {
+			for _, method := range r.methodsOf(t, requests[0].URL.Path) {
 				if !slices.ContainsFunc(requests, func(r *http.Request) bool { return r.Method == method }) {
 					t.Errorf("the table has no row for %s %s", method, pattern)
 				}
@@ -97,12 +96,20 @@ func askedOf(t *testing.T, patterns []string) map[string][]*http.Request {
 	return asked
 }
 
-// methodsOf returns the methods that a handler lists when it refuses another one.
-func methodsOf(h http.Handler, path string) []string {
-	answer := httptest.NewRecorder()
-	h.ServeHTTP(answer, httptest.NewRequest(http.MethodPatch, path, nil))
-	if answer.Code != http.StatusMethodNotAllowed {
+// methodsOf returns the methods that a member lists when it refuses another one.
+func (r *rig) methodsOf(t *testing.T, path string) []string {
+	t.Helper()
+	request, err := http.NewRequestWithContext(within(t, patience), http.MethodPatch, r.leader.ClientURL+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer, err := r.web.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusMethodNotAllowed {
 		return nil
 	}
-	return strings.FieldsFunc(answer.Header().Get("Allow"), func(r rune) bool { return r == ',' || r == ' ' })
+	return strings.FieldsFunc(answer.Header.Get("Allow"), func(r rune) bool { return r == ',' || r == ' ' })
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/proxy"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -45,7 +45,7 @@ type member struct {
 // rig is one cluster with authentication, shared by all tests here.
 type rig struct {
 	cluster *cluster.Cluster
-	fronts  []*proxy.Proxy // proxies in front of the peer URLs of joining members
+	fronts  []*local.Proxy // proxies in front of the peer URLs of joining members
 
 	leader   *member
 	follower *member
@@ -71,7 +71,7 @@ func (r *rig) front(t *testing.T, listen string) string {
 	if r.leader == nil {
 		return listen
 	}
-	p, err := proxy.Start(strings.TrimPrefix(listen, "http://"))
+	p, err := local.StartProxy(strings.TrimPrefix(listen, "http://"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +184,7 @@ func (r *rig) join(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.fronts[0].Hold(proxy.Requests)
+	r.fronts[0].Hold(local.Requests)
 	r.add(t, m, false)
 	r.joining = connect(t, m)
 	r.joining.role = "a joining member"

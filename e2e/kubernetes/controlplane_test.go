@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local"
-	"github.com/coordd/coordd/coordd/tlsconfig/certs"
+	"github.com/coordd/coordd/coordd/certs"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 const (

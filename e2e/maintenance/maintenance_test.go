@@ -20,7 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/locksmith/host"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // rig is a cluster of three members with TLS and users, which keeps three voters.
@@ -75,6 +75,30 @@ func (r *rig) join(flags ...string) *cluster.Member {
 	r.must(m.Start())
 	r.Cleanup(m.Kill)
 	return m
+}
+
+// whyNotRestart asks the cluster what a tool asks before it restarts a voter.
+func (r *rig) whyNotRestart(client *clientv3.Client, voter *cluster.Member) ([]string, error) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	plan, err := coordv1.NewVotersClient(client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
+	if err != nil || plan.GetAtRisk() == "" {
+		return nil, err
+	}
+	views, err := coordv1.NewMembersClient(client.ActiveConnection()).Observe(ctx, &coordv1.ObserveMembersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	view, err := views.Recv()
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range view.Members {
+		if m.Name == voter.Name {
+			return view.WhyNotStop(m.Id), nil
+		}
+	}
+	return nil, fmt.Errorf("%s is no member", voter.Name)
 }
 
 // ctl runs coordctl. Its error has the output.
@@ -180,7 +204,7 @@ func TestReinstall(t *testing.T) {
 			t.Error("the new machine is ready")
 		}
 		r.await(func() error {
-			why, err := host.WhyNotRestart(r.ctx, client, next.Name)
+			why, err := r.whyNotRestart(client, next)
 			if err != nil {
 				return err
 			}
@@ -200,7 +224,7 @@ func TestReinstall(t *testing.T) {
 	}
 	r.succeeds(next, "endpoint health --cluster")
 	r.await(func() error {
-		if why, err := host.WhyNotRestart(r.ctx, client, next.Name); err != nil || why != nil {
+		if why, err := r.whyNotRestart(client, next); err != nil || why != nil {
 			return fmt.Errorf("a voter may not restart: %q, %v", why, err)
 		}
 		return nil

@@ -12,8 +12,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/coordd/coordd/cmd/local/ports"
-	"github.com/coordd/coordd/coordd/tlsconfig/certs"
+	"github.com/coordd/coordd/coordd/certs"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 // helpers are programs for the scripts.
@@ -74,7 +74,7 @@ func prepare(env *testscript.Env, bin string) error {
 	if err := os.Chmod(env.WorkDir, 0o755); err != nil {
 		return err
 	}
-	free, err := ports.Take(4)
+	free, err := local.TakePorts(4)
 	if err != nil {
 		return err
 	}

@@ -1,28 +1,28 @@
 package main
 
-var joinSimulation = test{simTest, "./coordd/sim", "TestJoin"}
+var joinSimulation = test{simTest, "./coordd/internal/sim", "TestJoin"}
 
 // joins are defects of the rules by which a machine with --join knows what it is.
 var joins = []mutant{
 	mutate("join/log-deleted-on-address", "a voter at another address deletes its log when machines of its cluster answer", joinSimulation,
-		edit{"coordd/internal/identity/decide.go", `	if twins := as(own, m.Self.GetId()); len(twins) > 0 {`, `	if len(own) > len(voters)/2 {
+		edit{"coordd/internal/cluster/identity/decide.go", `	if twins := as(own, m.Self.GetId()); len(twins) > 0 {`, `	if len(own) > len(voters)/2 {
 		return Decision{Do: Leave}
 	}
 	if twins := as(own, m.Self.GetId()); len(twins) > 0 {`},
 		edit{"coordd/datadir/aside.go", `	return wal.Move(files, l.Log(), l.asideLog(a))`, `	return wal.Remove(files, l.Log())`}),
 	mutate("join/votes-anywhere", "a member votes at any address, so a copy votes beside its original", joinSimulation,
-		edit{"coordd/storage/move.go", `s.address.Displaced || !s.isWhereItVoted(own)`, `false`}),
+		edit{"coordd/internal/storage/move.go", `s.address.Displaced || !s.isWhereItVoted(own)`, `false`}),
 	mutate("join/old-address-accepted", "members accept a copy at the address that its original has left", joinSimulation,
-		edit{"coordd/peer/origin.go", `	if o.Applied == 0 {`, `	if true {`}),
+		edit{"coordd/internal/transport/peer/origin.go", `	if o.Applied == 0 {`, `	if true {`}),
 	mutate("join/swap-not-parked", "voters that have swapped addresses cannot update their records", joinSimulation,
-		edit{"coordd/replica/address.go", `!slices.Equal(p.RecordedURLs(), parked) {`, `!slices.Equal(parked, parked) {`}),
+		edit{"coordd/internal/cluster/replica/address.go", `!slices.Equal(p.RecordedURLs(), parked) {`, `!slices.Equal(parked, parked) {`}),
 	mutate("join/list-not-called", "members do not call the list, so empty machines there found a second cluster", joinSimulation,
-		edit{"coordd/replica/presence.go", `	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:`, `	case false:`}),
+		edit{"coordd/internal/cluster/replica/presence.go", `	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:`, `	case false:`}),
 	mutate("join/second-cluster-unreported", "another cluster at a listed address is not reported", joinSimulation,
-		edit{"coordd/replica/presence.go", `	p.others.Store(&others)
+		edit{"coordd/internal/cluster/replica/presence.go", `	p.others.Store(&others)
 `, ``}),
 	mutate("join/goes-on-alone", "a machine that ran alone goes on alone under a list that names others", joinSimulation,
-		edit{"coordd/storage/move.go", `s.past() != identity.Joined || !s.isWhereItVoted(own)`, `!s.isWhereItVoted(own)`}),
+		edit{"coordd/internal/storage/move.go", `s.past() != identity.Joined || !s.isWhereItVoted(own)`, `!s.isWhereItVoted(own)`}),
 	mutate("join/restore-not-followed", "observers stay with a cluster that is gone", joinSimulation,
-		edit{"coordd/replica/presence.go", `cluster != 0 && mayFollow &&`, `false && mayFollow &&`}),
+		edit{"coordd/internal/cluster/replica/presence.go", `cluster != 0 && mayFollow &&`, `false && mayFollow &&`}),
 }

@@ -1,6 +1,6 @@
 package main
 
-var simulation = test{simTest, "./coordd/sim", "TestSim"}
+var simulation = test{simTest, "./coordd/internal/sim", "TestSim"}
 
 var walCrash = test{crashTest, "./coordd/wal", "TestCrash"}
 
@@ -34,77 +34,77 @@ var rafts = []mutant{
 		edit{"coordd/wal/wal.go", `		l.err = err
 		return err`, `		return err`}),
 	mutate("expire/leads-too-early", "a new leader starts deadlines before it has applied all grants",
-		test{unitTest, "./coordd/upkeep", "TestLeaderHoldsNoDeadlinesBeforeItHasCaughtUp"},
-		edit{"coordd/upkeep/expire.go", `	for !e.caughtUp(ctx, term) {
+		test{unitTest, "./coordd/internal/cluster/maintenance", "TestLeaderHoldsNoDeadlinesBeforeItHasCaughtUp"},
+		edit{"coordd/internal/cluster/maintenance/expire.go", `	for !e.caughtUp(ctx, term) {
 		if !e.Sleep(ctx, minPause) {
 			return
 		}
 	}
 `, ``}),
 	mutate("raft/sole-voter-reads-too-early", "after a restart, a sole voter answers reads before it has applied all acknowledged writes",
-		test{unitTest, "./coordd/raftnode", "TestSoleVoterReadsWhatWasAcknowledged"},
-		edit{"coordd/raftnode/deviations.go", `	_, term := n.cfg.StateMachine.Applied()
+		test{unitTest, "./coordd/internal/cluster/raftnode", "TestSoleVoterReadsWhatWasAcknowledged"},
+		edit{"coordd/internal/cluster/raftnode/deviations.go", `	_, term := n.cfg.StateMachine.Applied()
 	return s.IsLeader() && term == s.Term`, `	return s.IsLeader()`}),
 	mutate("raft/removal-forgotten", "the removal of a member is acknowledged before it is durable",
-		test{unitTest, "./coordd/raftnode", "TestChangeIsDurableWhenAcknowledged"},
-		edit{"coordd/raftnode/changes.go", `	if err := n.AwaitFlush(ctx); err != nil { // also if the change was rejected because it was made before
+		test{unitTest, "./coordd/internal/cluster/raftnode", "TestChangeIsDurableWhenAcknowledged"},
+		edit{"coordd/internal/cluster/raftnode/changes.go", `	if err := n.AwaitFlush(ctx); err != nil { // also if the change was rejected because it was made before
 		return nil, err
 	}
 `, ``}),
 	mutate("raft/foreign-batch", "a member takes another member's entry for its own proposal",
-		test{unitTest, "./coordd/raftnode", "TestEntryOfAnotherProcessIsNoAnswer"},
-		edit{"coordd/raftnode/proposer.go", `	if h.Origin != p.origin {
+		test{unitTest, "./coordd/internal/cluster/raftnode", "TestEntryOfAnotherProcessIsNoAnswer"},
+		edit{"coordd/internal/cluster/raftnode/proposer.go", `	if h.Origin != p.origin {
 		return nil
 	}
 `, ``}),
 	mutate("ill/renewal-stays-with-old-leader", "a forwarded renewal waits for a deposed leader (#15247)",
-		test{unitTest, "./coordd/rpc", "TestRenewalLeavesTheOldLeader"},
-		edit{"coordd/rpc/lease.go", `s.Node.UntilChanged(ctx)`, `context.WithCancel(ctx)`}),
+		test{unitTest, "./coordd/internal/api/rpc", "TestRenewalLeavesTheOldLeader"},
+		edit{"coordd/internal/api/rpc/lease.go", `s.Node.UntilChanged(ctx)`, `context.WithCancel(ctx)`}),
 	mutate("ill/deaf-leader-keeps-sending", "a leader that cannot receive delays the election of its successor",
-		test{unitTest, "./coordd/raftnode", "TestLeaderThatCannotReceiveIsReplacedAfterTwoElectionTimeouts"},
-		edit{"coordd/raftnode/loop.go", `if n.withholds(m) {`, `if false {`}),
+		test{unitTest, "./coordd/internal/cluster/raftnode", "TestLeaderThatCannotReceiveIsReplacedAfterTwoElectionTimeouts"},
+		edit{"coordd/internal/cluster/raftnode/loop.go", `if n.withholds(m) {`, `if false {`}),
 	mutate("ill/turn-awaited-without-leader", "a waiter at a member without a leader never learns of its turn",
-		test{unitTest, "./coordd/rpc", "TestTurnIsNotAwaitedWithoutLeader"},
-		edit{"coordd/rpc/coord_turns.go", `s.untilStalled(ctx)`, `context.WithCancel(ctx)`}),
+		test{unitTest, "./coordd/internal/api/rpc", "TestTurnIsNotAwaitedWithoutLeader"},
+		edit{"coordd/internal/api/rpc/coord_turns.go", `s.untilStalled(ctx)`, `context.WithCancel(ctx)`}),
 	mutate("ill/slow-sync-is-overload", "one slow sync makes an idle member refuse writes",
-		test{unitTest, "./coordd/rpc", "TestMemberThatIsBehindRefusesOnlyUnderLoad"},
-		edit{"coordd/rpc/gate.go", `lag.Behind && !a.backlog.add(lag)`, `lag.Behind`}),
+		test{unitTest, "./coordd/internal/api/rpc", "TestMemberThatIsBehindRefusesOnlyUnderLoad"},
+		edit{"coordd/internal/api/rpc/gate.go", `lag.Behind && !a.backlog.add(lag)`, `lag.Behind`}),
 	mutate("sim/acknowledged-before-durable", "the log writer acknowledges entries before it has written them (#14370)", simulation,
-		edit{"coordd/raftnode/logwriter.go", `		for _, m := range w.msgs[:count] {
+		edit{"coordd/internal/cluster/raftnode/logwriter.go", `		for _, m := range w.msgs[:count] {
 			n.deliver(m.GetResponses())
 		}
 `, ``},
-		edit{"coordd/raftnode/logwriter.go", `		if err := n.saveAppends(w.msgs[:count]); err != nil {`, `		for _, m := range w.msgs[:count] {
+		edit{"coordd/internal/cluster/raftnode/logwriter.go", `		if err := n.saveAppends(w.msgs[:count]); err != nil {`, `		for _, m := range w.msgs[:count] {
 			n.deliver(m.GetResponses())
 		}
 		if err := n.saveAppends(w.msgs[:count]); err != nil {`}),
 	mutate("sim/votes-twice", "a member forgets its vote in a restart", simulation,
-		edit{"coordd/raftnode/entrylog.go", `			hs.Term, hs.Vote = stored.Term, stored.Vote`, `			hs.Term = stored.Term`}),
+		edit{"coordd/internal/cluster/raftnode/entrylog.go", `			hs.Term, hs.Vote = stored.Term, stored.Vote`, `			hs.Term = stored.Term`}),
 	mutate("sim/lost-is-done", "a proposal that was lost with its leader is reported as successful", simulation,
-		edit{"coordd/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
+		edit{"coordd/internal/cluster/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
 				err = nil
 			}
 			p.answers.answerAll(b.requests, err)`}),
 	mutate("sim/proposed-again", "a proposal is repeated after a change of leader, and may be applied twice", simulation,
-		edit{"coordd/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
+		edit{"coordd/internal/cluster/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
 				p.waiting = append(p.waiting, b.requests...)
 				continue
 			}
 			p.answers.answerAll(b.requests, err)`}),
 	mutate("sim/lease-read", "a leader answers reads by its clock, without a quorum (#20418)", simulation,
-		edit{"coordd/raftnode/node.go", `		StepDownOnRemoval:         true,
+		edit{"coordd/internal/cluster/raftnode/node.go", `		StepDownOnRemoval:         true,
 `, `		StepDownOnRemoval:         true,
 		ReadOnlyOption:            raft.ReadOnlyLeaseBased,
 `}),
 	mutate("sim/read-before-applied", "a read is answered before its read index is applied", simulation,
-		edit{"coordd/raftnode/applier.go", `		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`, `		n.reads.release(entries[a.next].GetIndex())
+		edit{"coordd/internal/cluster/raftnode/applier.go", `		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`, `		n.reads.release(entries[a.next].GetIndex())
 		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {`}),
 	mutate("sim/disruptive-leader", "a leader without a quorum does not step down", simulation,
-		edit{"coordd/raftnode/node.go", `		CheckQuorum:               true,
+		edit{"coordd/internal/cluster/raftnode/node.go", `		CheckQuorum:               true,
 `, ``}),
 	mutate("sim/observer-gets-unapplied", "an observer gets entries that may never be committed", simulation,
-		edit{"coordd/raftnode/feed.go", `		m.Entries, err = f.node.entries.Entries(f.next, upTo+1, maxMessageBytes)`, `		last, _ := f.node.entries.LastIndex()
+		edit{"coordd/internal/cluster/raftnode/feed.go", `		m.Entries, err = f.node.entries.Entries(f.next, upTo+1, maxMessageBytes)`, `		last, _ := f.node.entries.LastIndex()
 		m.Entries, err = f.node.entries.Entries(f.next, last+1, maxMessageBytes)`}),
 	mutate("sim/observer-reads-early", "an observer answers a read before it has applied the read index", simulation,
-		edit{"coordd/raftnode/feed.go", `answer.Index, answer.Entries = &index,`, `answer.Index, answer.Entries = new(min(index, 1)),`}),
+		edit{"coordd/internal/cluster/raftnode/feed.go", `answer.Index, answer.Entries = &index,`, `answer.Index, answer.Entries = new(min(index, 1)),`}),
 }

@@ -1,6 +1,6 @@
 package main
 
-var agentModel = test{unitTest, "./locksmith/agent", "TestExplore"}
+var agentModel = test{unitTest, "./cmd/internal/locksmith/agent", "TestExplore"}
 
 // reboots are defects of the reboot agent and its slots.
 var reboots = []mutant{
@@ -12,21 +12,21 @@ var reboots = []mutant{
 		test{unitTest, "./locksmith/slots", "TestSlots"},
 		edit{"locksmith/slots/slot.go", `err == nil && r.Fence != s.Fence()`, `false`}),
 	mutate("slots/release-needs-space", "a slot cannot be released in a full store without a reserve",
-		test{unitTest, "./locksmith/agent", "TestFullStoreAfterTheReboot"},
+		test{unitTest, "./cmd/internal/locksmith/agent", "TestFullStoreAfterTheReboot"},
 		edit{"locksmith/slots/store.go", `t.purpose == releases &&`, `false &&`}),
 	mutate("slots/two-members", "two members of the store may reboot at the same time",
 		test{unitTest, "./locksmith/slots", "TestTurn"},
 		edit{"locksmith/slots/rules.go", `		if h.Member != "" && !isSame {`, `		if h.Member == "" && !isSame {`}),
 	mutate("agent/slot-not-looked-at", "the machine reboots although an operator has just released its slot", agentModel,
-		edit{"locksmith/agent/reboot.go", `		_, err := a.slot.Verify(ctx)`, `		var err error`}),
+		edit{"cmd/internal/locksmith/agent/reboot.go", `		_, err := a.slot.Verify(ctx)`, `		var err error`}),
 	mutate("agent/restart-is-return", "a restart of the agent counts as a reboot of the machine",
-		test{unitTest, "./locksmith/agent", "TestCompare"},
-		edit{"locksmith/agent/compare.go", `	case isBack, !sameBoot:`, `	case isBack, !sameBoot, r.Phase == slots.Rebooting:`}),
+		test{unitTest, "./cmd/internal/locksmith/agent", "TestCompare"},
+		edit{"cmd/internal/locksmith/agent/compare.go", `	case isBack, !sameBoot:`, `	case isBack, !sameBoot, r.Phase == slots.Rebooting:`}),
 	mutate("agent/uncertain-is-no", "the agent releases the slot although the machine may be shutting down", agentModel,
-		edit{"locksmith/agent/reboot.go", `	case errors.Is(err, bus.ErrUncertain):`, `	case false && errors.Is(err, bus.ErrUncertain):`}),
+		edit{"cmd/internal/locksmith/agent/reboot.go", `	case errors.Is(err, bus.ErrUncertain):`, `	case false && errors.Is(err, bus.ErrUncertain):`}),
 	mutate("agent/sick-is-well", "the agent releases the slot before the health checks pass", agentModel,
-		edit{"locksmith/agent/return.go", `	case verdict == Idle:`, `	case verdict != Failed:`}),
+		edit{"cmd/internal/locksmith/agent/return.go", `	case verdict == Idle:`, `	case verdict != Failed:`}),
 	mutate("agent-rules/foreign-slot-released", "the agent releases a slot that an operator holds",
-		test{unitTest, "./locksmith/agent", "TestRules"},
-		edit{"locksmith/agent/compare.go", `	byAgent := r.TakenBy == slots.TakenByAgent`, `	byAgent := true`}),
+		test{unitTest, "./cmd/internal/locksmith/agent", "TestRules"},
+		edit{"cmd/internal/locksmith/agent/compare.go", `	byAgent := r.TakenBy == slots.TakenByAgent`, `	byAgent := true`}),
 }

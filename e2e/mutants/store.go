@@ -100,6 +100,6 @@ var stores = []mutant{
 		test{crashTest, "./coordd/snap", "TestCrashAtEveryOperation"},
 		edit{"coordd/disk/files.go", `err := d.Sync()`, `var err error`}),
 	mutate("v2/swaps-blindly", "a write does not notice that its node has changed since it was read",
-		test{unitTest, "./coordd/keysv2", "TestOneSwapWins"},
-		edit{"coordd/keysv2/write.go", `Compare: l.unchanged(), Success: c.ops(lease)`, `Success: c.ops(lease)`}),
+		test{unitTest, "./coordd/internal/api/keysv2", "TestOneSwapWins"},
+		edit{"coordd/internal/api/keysv2/write.go", `Compare: l.unchanged(), Success: c.ops(lease)`, `Success: c.ops(lease)`}),
 }

@@ -7,7 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/cmd/local/proxy"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
@@ -34,16 +34,16 @@ func (s *stage) in(name string) string { return filepath.Join(s.dir, name) }
 
 // link returns endpoints that lead to the members until cut is called. Then nothing passes, and no connection ends.
 func (s *stage) link(t *trial.T) (endpoints []string, cut func()) {
-	var links []*proxy.Proxy
+	var links []*local.Proxy
 	for _, m := range s.store.Members {
 		scheme, address, _ := strings.Cut(m.ClientURL, "://")
-		link := trial.Must(proxy.Start(address))
+		link := trial.Must(local.StartProxy(address))
 		t.Cleanup(link.Close)
 		links, endpoints = append(links, link), append(endpoints, scheme+"://"+link.Address())
 	}
 	return endpoints, func() {
 		for _, link := range links {
-			link.Hold(proxy.Requests | proxy.Replies)
+			link.Hold(local.Requests | local.Replies)
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
-	"github.com/coordd/coordd/coordd/tlsconfig/certs"
+	"github.com/coordd/coordd/coordd/certs"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 const image = "coordd:" + version
@@ -98,7 +98,7 @@ const kubeadmCommand = `etcd
 	--watch-progress-notify-interval=5s`
 
 func testKubeadm(t *testing.T, p podman) {
-	port, err := ports.Take(3)
+	port, err := local.TakePorts(3)
 	if err != nil {
 		t.Fatal(err)
 	}

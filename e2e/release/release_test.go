@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/coordd/local"
 )
 
 const (
@@ -108,7 +108,7 @@ func checkProgram(t *testing.T, dir, program, target, licenses string) {
 
 // testFirstPut uses the programs of an archive without any other program.
 func testFirstPut(t *testing.T, dir string) {
-	port, err := ports.Take(2)
+	port, err := local.TakePorts(2)
 	if err != nil {
 		t.Fatal(err)
 	}

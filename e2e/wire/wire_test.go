@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certs"
+	"github.com/coordd/coordd/coordd/certs"
 )
 
 // echo is a server whose responses depend on the requests.

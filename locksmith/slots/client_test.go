@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/tlsconfig/certtest"
+	"github.com/coordd/coordd/coordd/certs/certtest"
 )
 
 // TestClientCertificateIsRenewed: the client loads a renewed certificate. An agent

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local"
 	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )

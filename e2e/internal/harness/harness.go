@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/cmd/local/ports"
+	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
 )
 
@@ -75,7 +75,7 @@ func AwaitEvery(t *testing.T, pause time.Duration, not string, holds func() bool
 // FreeAddress returns a free address of loopback, reserved for this process.
 func FreeAddress(t *testing.T) string {
 	t.Helper()
-	taken, err := ports.Take(1)
+	taken, err := local.TakePorts(1)
 	Must(t, err)
 	return fmt.Sprintf("127.0.0.1:%d", taken[0])
 }

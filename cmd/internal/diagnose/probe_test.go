@@ -1,0 +1,53 @@
+package diagnose
+
+import (
+	"crypto/tls"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/coordd/coorddtest"
+)
+
+// TestProbe checks that Probe names each reason why a server does not respond, and returns nil for
+// a working server.
+func TestProbe(t *testing.T) {
+	plain := strings.TrimPrefix(coorddtest.Start(t), "http://")
+	secure := httptest.NewUnstartedServer(http.NotFoundHandler())
+	secure.EnableHTTP2 = true
+	secure.StartTLS()
+	defer secure.Close()
+	strict := httptest.NewUnstartedServer(http.NotFoundHandler())
+	strict.EnableHTTP2 = true
+	strict.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	strict.StartTLS()
+	defer strict.Close()
+	trusting := secure.Client().Transport.(*http.Transport).TLSClientConfig
+	for _, c := range []struct {
+		endpoint string
+		secure   *tls.Config
+		want     string
+	}{
+		{plain, nil, ""},
+		{"http://" + plain, trusting, ""},
+		{secure.URL, trusting, ""},
+		{"127.0.0.1:1", nil, "connection refused"},
+		{"https://" + plain, nil, "write http://"},
+		{strings.TrimPrefix(secure.URL, "https://"), nil, "without TLS: write https://"},
+		{secure.URL, nil, "--cacert"},
+		{strict.URL, trusting, "--cert and --key"},
+		{"http:/typo", nil, "unknown port"},
+		{"127.0.0.1", nil, "the port is missing: write 127.0.0.1:2379"},
+		{"http://[::1]", nil, "the port is missing: write http://[::1]:2379"},
+		{"htps://" + plain, nil, `the scheme "htps" is unknown`},
+		{"unix:/nowhere/socket", nil, "no such file"},
+	} {
+		switch err := Probe(t.Context(), c.endpoint, c.secure); {
+		case c.want == "" && err != nil:
+			t.Errorf("Probe(%s) = %v, want nil", c.endpoint, err)
+		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
+			t.Errorf("Probe(%s) = %v, want %q", c.endpoint, err, c.want)
+		}
+	}
+}

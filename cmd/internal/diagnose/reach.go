@@ -1,0 +1,197 @@
+// Package diagnose finds out why a server does not respond. An etcd client retries silently until its deadline, and its
+// error gives no reason.
+package diagnose
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	probeTime = 500 * time.Millisecond // for one endpoint
+	probes    = 5                      // endpoints that Survey probes
+)
+
+// Probe connects to an endpoint as a client does; secure is the configuration if the endpoint uses TLS. It returns nil
+// if the server speaks HTTP/2, which gRPC needs, and otherwise an error that says what to do.
+func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
+	if err := checkForm(endpoint); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	conn, err := dial(ctx, endpoint)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() // nothing else is sent on it
+	if isEncrypted(endpoint, secure) {
+		config := cmp.Or(secure.Clone(), new(tls.Config))
+		if config.ServerName == "" {
+			config.ServerName, _, _ = net.SplitHostPort(Address(endpoint)) // the address has a port: dial succeeded
+		}
+		config.NextProtos = []string{"h2"}
+		conn = tls.Client(conn, config)
+	}
+	return adviseTLS(greet(conn, Address(endpoint)))
+}
+
+// Survey probes endpoints. It returns those that answer, and what is wrong with the others.
+func Survey(ctx context.Context, endpoints []string, secure *tls.Config) (answering []string, obstacles string) {
+	var all []string
+	for _, endpoint := range endpoints[:min(probes, len(endpoints))] {
+		if err := Probe(ctx, endpoint, secure); err != nil {
+			all = append(all, fmt.Sprintf("%s: %v", endpoint, err))
+		} else {
+			answering = append(answering, endpoint)
+		}
+	}
+	return answering, strings.Join(all, "; ")
+}
+
+// checkForm returns an error for an endpoint to which etcd's client cannot connect.
+func checkForm(endpoint string) error {
+	scheme, _, isURL := strings.Cut(endpoint, "://")
+	if isURL && !slices.Contains([]string{"http", "https", "unix", "unixs"}, scheme) {
+		return fmt.Errorf("the scheme %q is unknown: write http:// or https://", scheme)
+	}
+	_, _, err := net.SplitHostPort(Address(endpoint))
+	if missing, ok := errors.AsType[*net.AddrError](err); ok && missing.Err == "missing port in address" && !strings.HasPrefix(endpoint, "unix") {
+		return fmt.Errorf("the port is missing: write %s:2379", strings.TrimSuffix(endpoint, "/"))
+	}
+	return nil
+}
+
+// isEncrypted reports whether a client that has the configuration secure, or nil, uses TLS for an endpoint.
+func isEncrypted(endpoint string, secure *tls.Config) bool {
+	if u, err := url.Parse(endpoint); err == nil && u.Scheme != "" && u.Host != "" {
+		return strings.HasSuffix(u.Scheme, "s")
+	}
+	return secure != nil
+}
+
+func dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	for _, scheme := range []string{"unix:", "unixs:"} {
+		if path, ok := strings.CutPrefix(endpoint, scheme); ok {
+			return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(path, "//"))
+		}
+	}
+	if proxy := proxyFor(endpoint); proxy != nil {
+		return dialThrough(ctx, proxy, Address(endpoint))
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", Address(endpoint))
+}
+
+// Address returns the host and port of an endpoint, which may be a URL.
+func Address(endpoint string) string {
+	if u, err := url.Parse(endpoint); err == nil && u.Host != "" {
+		return u.Host
+	}
+	return endpoint
+}
+
+// greet starts HTTP/2 with the server at address and reads the first byte of the response.
+func greet(conn net.Conn, address string) error {
+	if err := conn.SetDeadline(time.Now().Add(probeTime)); err != nil {
+		return err
+	}
+	// The preface and an empty SETTINGS frame (RFC 9113 §3.4).
+	if _, err := conn.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")); err != nil {
+		return err
+	}
+	var first [1]byte // the SETTINGS frame is short, so its first length byte is 0
+	_, err := conn.Read(first[:])
+	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+		return errors.New("the server accepts the connection but does not answer")
+	}
+	if _, encrypted := conn.(*tls.Conn); !encrypted && (err != nil || first[0] != 0) {
+		return fmt.Errorf("the server does not accept connections without TLS: write https://%s and give --cacert", address)
+	}
+	return err
+}
+
+// adviseTLS adds to a handshake error which flag or address to correct.
+func adviseTLS(err error) error {
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
+	alert, isAlert := errors.AsType[*net.OpError](err)
+	isAlert = isAlert && alert.Op == "remote error"
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return fmt.Errorf("%w: give the authority's certificate with --cacert", err)
+	case errors.As(err, new(tls.RecordHeaderError)):
+		return fmt.Errorf("%w: the server does not use TLS; write http:// and leave out the TLS flags", err)
+	case isInvalid && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w: renew the server's certificate, or correct the clock of this machine", err)
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w: connect to a name or address of the certificate, or give the server one for this address", err)
+	case isAlert && strings.Contains(err.Error(), "expired certificate"):
+		return fmt.Errorf("%w: renew the certificate of --cert, or correct the clock of this machine", err)
+	case isAlert && strings.Contains(err.Error(), "certificate"):
+		return fmt.Errorf("%w: give a client certificate that the server trusts, with --cert and --key", err)
+	}
+	return err
+}
+
+// RefusedError reports that no server listens at any endpoint.
+type RefusedError struct{ Endpoints []string }
+
+func (e *RefusedError) Error() string {
+	return fmt.Sprintf("connection refused: no server listens at %s", strings.Join(e.Endpoints, ", "))
+}
+
+// Patience is how long endpoints may refuse connections while a server restarts.
+const Patience = time.Second
+
+// lookInterval is the pause before each check of the endpoints. Most requests have their response before the first
+// check.
+const lookInterval = 250 * time.Millisecond
+
+// UntilRefused returns a context that is canceled with a [RefusedError] as its cause when all endpoints have refused
+// connections for the duration patience. It stops checking when one endpoint accepts a connection.
+func UntilRefused(ctx context.Context, endpoints []string, patience time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		look := time.Tick(min(lookInterval, max(patience, time.Millisecond)))
+		for start := time.Now(); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-look:
+				if !allRefuse(ctx, endpoints) {
+					return
+				}
+				if now.Sub(start) >= patience {
+					cancel(&RefusedError{endpoints})
+					return
+				}
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+func allRefuse(ctx context.Context, endpoints []string) bool {
+	for _, endpoint := range endpoints {
+		ctx, cancel := context.WithTimeout(ctx, probeTime)
+		conn, err := dial(ctx, endpoint)
+		cancel()
+		if err == nil {
+			conn.Close() // only the result of the dial matters
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) { // a missing Unix socket
+			return false
+		}
+	}
+	return len(endpoints) > 0
+}

@@ -1,0 +1,269 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+	"github.com/coordd/coordd/recipes"
+)
+
+const (
+	storeTimeout = 10 * time.Second // of one exchange with the store; then the agent retries the step
+	lookTimeout  = 5 * time.Minute  // of one check of the machine: all triggers in sequence, or blockers, sessions or health checks
+)
+
+// Machine is what an agent needs from its machine: a [host.Host] or a simulation. All calls
+// end soon after ctx does.
+type Machine interface {
+	BootID(ctx context.Context) (string, error)        // differs after every boot and every soft reboot
+	Uptime(ctx context.Context) (time.Duration, error) // since the current boot began
+	Member(ctx context.Context) (string, error)        // name in the store's cluster, "" if the machine is not a member
+
+	Wanted(ctx context.Context) (requests []host.Request, err error) // for a reboot; they are valid even with an error
+	Blocks(ctx context.Context) []host.Reason                        // what forbids a reboot now
+
+	Sessions(ctx context.Context) ([]bus.Session, error)      // of logged-in users
+	Warn(ctx context.Context, why string, at time.Time) error // tells logged-in users when the machine reboots
+	Unwarn(ctx context.Context, at time.Time) error           // cancels the warning of a reboot at that time
+
+	Hooks(ctx context.Context, side string, variables map[string]string) error // runs the programs before or after a reboot
+	Health(ctx context.Context) (instances string, failed error)               // runs the checks once
+
+	// Reboot requests the reboot. nil means that the machine goes down,
+	// [bus.ErrUncertain] that it may, and any other error that it does not.
+	Reboot(ctx context.Context) error
+	GoingDown(ctx context.Context) (bool, error)                // whether a shutdown is in progress
+	OtherShutdown(ctx context.Context) (note string, err error) // that another program has scheduled
+}
+
+// Config describes an agent and its machine.
+type Config struct {
+	Settings *config.Config
+	Group    *slots.Group // nil: the machine reboots without a slot
+	Machine  Machine
+	Schedule *window.Schedule
+	StateDir host.StateDir
+	Log      *slog.Logger
+	Metrics  *Metrics
+
+	Self    slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
+	Notes   []string     // for people, in every status
+	Version string       // of the program, for people
+	Boots   []string     // earlier boot ids of the machine that other programs have saved
+
+	// Changed, if not nil, signals that Machine.Wanted may have a new answer.
+	Changed <-chan struct{}
+	// Tell, if not nil, gets the status before each step and each pause. Unless the agent
+	// hangs, it calls Tell again within the given time.
+	Tell func(s slots.Status, within time.Duration)
+}
+
+// Agent is the state machine of one machine. Only one goroutine may use it.
+type Agent struct {
+	Config
+	state  State
+	since  time.Time // when the state was entered
+	bootID string    // of the current boot; set in Starting
+
+	wanted      string    // why a reboot is requested, for people; "": it is not
+	requests    string    // the reasons of the triggers, joined by "; "
+	wantedSince time.Time // since when a reboot is requested
+	spent       spent     // requests that the last reboot completed
+	opens       time.Time // when the closed window opens
+	why         []string  // what keeps the agent in its state
+	fault       string    // why the last step failed; "": it did not fail
+
+	member   string    // name of the store's member on this machine, "" if there is none
+	memberAt time.Time // when the store last confirmed member
+
+	waiter slots.Waiter      // has the status and the place in the queue
+	claim  string            // of the last slot that the agent requested, see slots.Record; "": none
+	warned map[string]string // the last error by the message of its warning
+
+	memory    memory    // see memory.go
+	compared  time.Time // when the agent last compared the machine with the store
+	foreign   string    // who else has a slot with the machine's id
+	scheduled string    // the shutdown that another program has scheduled
+
+	slot    *slots.Slot // from Holding to GivingUp, in Verifying and Failed; nil without a group
+	attempt             // to reboot, from Holding on
+	over    bool        // in Gone: the agent cannot notice a cancellation, so Run ends
+	until   time.Time   // in Asked and BackingOff: end of the state
+	failure error       // in Asked and GivingUp: why the attempt failed
+	retreat State       // in GivingUp: the next state
+	watch   watch       // in Verifying and Failed
+	returns bool        // in Verifying and Failed: the machine has rebooted
+}
+
+type attempt struct {
+	grace   grace
+	drained bool // programs before the reboot have run
+	looked  bool // in Rebooting: the last check found nothing against the reboot
+	leaving bool // in Gone: logind has confirmed the shutdown
+}
+
+// sessionTTL is how long after the last contact with the store an agent counts as alive
+// and keeps its place in the queue.
+const sessionTTL = 60 // seconds
+
+// New returns an agent in state Starting.
+func New(c Config) *Agent {
+	a := &Agent{Config: c, warned: map[string]string{}}
+	a.waiter = slots.Waiter{Group: c.Group, Foreign: a.foreignInQueue, Options: &recipes.SessionOptions{TTLSeconds: sessionTTL, Identity: c.Self.ID}}
+	return a
+}
+
+func (a *Agent) State() State { return a.state }
+
+// Step executes one step of the current state. idle is how long the agent may then pause,
+// unless a slot becomes free or a trigger signals a change; 0 is no pause. After an error
+// the state is unchanged, and the step can be retried.
+func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, err error) {
+	defer func() {
+		if err == nil {
+			a.fault = ""
+		} else if ctx.Err() == nil {
+			a.fault = err.Error()
+		}
+	}()
+	switch a.state {
+	case Starting:
+		if err = a.start(ctx, now); err == nil {
+			a.forget()
+		}
+		return 0, err
+	case Idle, Closed, Blocked, Queued, BackingOff:
+		if moved, err := a.reconcile(ctx, now); moved || err != nil {
+			return 0, err
+		}
+	}
+	switch a.state {
+	case Idle, Closed, Blocked, Queued:
+		return a.wait(ctx, now)
+	case Holding:
+		return a.hold(ctx, now)
+	case Draining:
+		return 0, a.drain(ctx, now)
+	case Rebooting:
+		return a.reboot(ctx, now)
+	case Asked, Gone:
+		return a.goDown(ctx, now)
+	case Verifying, Failed:
+		return a.verify(ctx, now)
+	case GivingUp:
+		return 0, a.giveUp(ctx, now)
+	}
+	if now.Before(a.until) { // BackingOff
+		return a.until.Sub(now), nil
+	}
+	a.become(Idle, now)
+	return 0, nil
+}
+
+// longest returns how long the step of the current state, with the report of the status
+// after it, may take. A watchdog treats a longer step as a hang.
+func (a *Agent) longest() time.Duration {
+	const looks, talks = 2, 14 // per step, at most: see reconcile and wait
+	d := looks*lookTimeout + talks*storeTimeout
+	switch a.state {
+	case Draining, Rebooting, Verifying, Failed, GivingUp:
+		d += a.longestCall()
+	}
+	return d
+}
+
+// longestCall is the limit for all hooks of one side, and for logind, which uses its timeout twice.
+func (a *Agent) longestCall() time.Duration {
+	hooks := &a.Settings.Hooks
+	programs := time.Duration(max(len(hooks.Before), len(hooks.After))) * hooks.Timeout
+	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
+}
+
+// become changes the state. why tells people what the machine waits for in the new state.
+func (a *Agent) become(next State, now time.Time, why ...string) {
+	if !slices.Contains(states[a.state].next, next) {
+		panic(fmt.Sprintf("agent: %s cannot become %s", a.state, next))
+	}
+	args := []any{"state", next.String(), "was", a.state.String()}
+	if a.slot != nil {
+		args = append(args, "fence", a.slot.Fence())
+	}
+	if a.wanted != "" {
+		args = append(args, "wanted", a.wanted)
+	}
+	if len(why) > 0 {
+		args = append(args, "why", strings.Join(why, "; "))
+	}
+	a.Log.Info(next.String(), args...)
+	a.Metrics.became(a.state, next, a.slot != nil)
+	a.state, a.since, a.why = next, now, why
+}
+
+// waits records what keeps the agent in its state, and logs it when it changes.
+func (a *Agent) waits(why ...string) {
+	if !slices.Equal(why, a.why) {
+		a.Log.Info("waits", "state", a.state.String(), "why", strings.Join(why, "; "))
+	}
+	a.why = why
+}
+
+// warn logs an error after which the agent continues. It logs a lasting one only once; nil ends it.
+func (a *Agent) warn(message string, err error) {
+	if err != nil && err.Error() != a.warned[message] {
+		a.Log.Warn(message, "error", err)
+	}
+	a.warned[message] = fmt.Sprint(err)
+}
+
+// inStore runs one exchange with the store. Without a group it does nothing.
+func (a *Agent) inStore(ctx context.Context, talk func(ctx context.Context) error) error {
+	if a.Group == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	err := talk(ctx)
+	if err == nil || errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued) {
+		a.Metrics.heard.SetToCurrentTime()
+	}
+	return err
+}
+
+// onSlot is inStore for the machine's slot. Without a slot it does nothing.
+func (a *Agent) onSlot(ctx context.Context, talk func(ctx context.Context) error) error {
+	if a.slot == nil {
+		return nil
+	}
+	return a.inStore(ctx, talk)
+}
+
+// record writes a phase of this grant under the current boot id.
+func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) error {
+	return a.onSlot(ctx, func(ctx context.Context) error { return a.slot.SetPhase(ctx, phase, a.bootID, note) })
+}
+
+// runHooks runs the programs of one side, "before" or "after" the reboot.
+func (a *Agent) runHooks(ctx context.Context, side string) error {
+	variables := map[string]string{
+		"MACHINE_ID": a.Self.ID, "HOSTNAME": a.Self.Hostname, "ZONE": a.Self.Zone, "REASON": a.wanted, "BOOT_ID": a.bootID,
+		"REBOOTED": strconv.FormatBool(a.memory.Drained != a.bootID), // the machine has been down since the programs before ran
+		"GROUP":    "", "FENCE": "0",
+	}
+	if a.slot != nil {
+		variables["GROUP"], variables["FENCE"] = a.Group.Name(), strconv.FormatInt(a.slot.Fence(), 10)
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.longestCall())
+	defer cancel()
+	return a.Machine.Hooks(ctx, side, variables)
+}

@@ -1,0 +1,36 @@
+package agent
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestAlerts runs promtool on the alerts about reboots. Each must be tested.
+func TestAlerts(t *testing.T) {
+	rules, err := os.ReadFile("../../../../docs/prometheus-rules.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests, err := os.ReadFile("testdata/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
+		if strings.Count(string(tests), "alertname: "+alert[1]) < 2 {
+			t.Errorf("testdata/alerts.yaml does not test when %s fires and when it does not", alert[1])
+		}
+	}
+	promtool, err := exec.LookPath("promtool")
+	if err != nil {
+		if os.Getenv("CI") != "" {
+			t.Fatal(err)
+		}
+		t.Skip("install Debian's package prometheus: ", err)
+	}
+	if out, err := exec.Command(promtool, "test", "rules", "testdata/alerts.yaml").CombinedOutput(); err != nil {
+		t.Errorf("promtool: %v\n%s", err, out)
+	}
+}

@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// retire ends an attempt to reboot. failure is why the machine stays up.
+func (a *Agent) retire(now time.Time, retreat State, failure error) {
+	a.failure, a.retreat = failure, retreat
+	a.become(GivingUp, now, failure.Error())
+}
+
+// retireIfLost ends the attempt if err says that the grant has ended, or that the store has no room for
+// the next phase. It returns every other error.
+func (a *Agent) retireIfLost(now time.Time, err error) error {
+	if errors.Is(err, slots.ErrNotHeld) || coordv1.LacksSpace(err) {
+		a.retire(now, BackingOff, err)
+		return nil
+	}
+	return err
+}
+
+// unlessFull returns the error of a write, or nil if the store has no room for it. It is for writes that must not
+// keep a reboot from ending.
+func (a *Agent) unlessFull(err error) error {
+	if !coordv1.LacksSpace(err) {
+		return err
+	}
+	a.warn("the store has no room to record the end of the reboot", err)
+	return nil
+}
+
+const askedPoll = time.Second // between two checks whether the machine goes down
+
+// goDown is the step of Asked and of Gone. It notices when the machine stays up: after an
+// uncertain answer, or because an operator cancels the shutdown while logind delays it. If
+// a program reboots the machine, logind may not know about the shutdown.
+func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error) {
+	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	down, err := a.Machine.GoingDown(looking)
+	switch {
+	case err != nil:
+		return 0, err
+	case down, a.state == Asked && now.Before(a.until):
+		a.leaving = down
+		return askedPoll, nil
+	case a.state == Gone && !a.leaving:
+		a.over = true
+		return 0, nil
+	case a.state == Gone:
+		a.failure = bus.ErrCancelled
+	}
+	a.Metrics.reboots.WithLabelValues("refused").Inc()
+	a.retire(now, BackingOff, a.failure)
+	return 0, nil
+}
+
+// runAfter runs the programs after a reboot if the machine is drained.
+func (a *Agent) runAfter(ctx context.Context) (err error) {
+	if a.isDrained() {
+		err = a.runHooks(ctx, "after")
+	}
+	if err == nil {
+		a.setDrained("")
+	}
+	return err
+}
+
+// giveUp is the step of GivingUp. If the programs after the reboot fail, the machine
+// cannot work, so it keeps its slot.
+func (a *Agent) giveUp(ctx context.Context, now time.Time) error {
+	if err := a.unwarn(ctx); err != nil {
+		return err
+	}
+	if err := a.runAfter(ctx); err != nil {
+		return err
+	}
+	if a.slot != nil {
+		if err := slots.UnlessEnded(a.giveBack(ctx)); err != nil {
+			return err
+		}
+		a.slot = nil
+	}
+	a.forget()
+	if a.retreat == BackingOff {
+		a.until = now.Add(a.Settings.Reboot.BackOff)
+	}
+	a.become(a.retreat, now, a.failure.Error())
+	return nil
+}
+
+// giveBack releases the slot, unless a shutdown is in progress that somebody else has
+// requested. An error of logind does not prevent the release.
+func (a *Agent) giveBack(ctx context.Context) error {
+	looking, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	if down, err := a.Machine.GoingDown(looking); err == nil && down {
+		return errors.New("a shutdown is in progress; keeping the slot")
+	}
+	if err := a.unlessFull(a.record(ctx, slots.Held, a.failure.Error())); err != nil {
+		return err
+	}
+	return a.inStore(ctx, a.slot.Release)
+}

@@ -1,0 +1,245 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// check checks the triggers, the window and the blockers, in this order. It returns the
+// state in which a machine without a slot waits now, and why: Idle, Closed or Blocked, or
+// Queued if nothing on the machine forbids the reboot. The same check runs before the
+// queue, with the slot, and right before the reboot.
+func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []string, err error) {
+	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	requests, err := a.Machine.Wanted(looking)
+	if ctx.Err() != nil {
+		return 0, nil, ctx.Err() // the end of ctx may have caused the missing answers
+	}
+	a.review(looking, requests, err, now)
+	if len(requests) == 0 && err != nil {
+		if a.wanted == "" {
+			return 0, nil, err
+		}
+		return Blocked, []string{"cannot find out whether the reboot is still requested: " + err.Error()}, nil
+	}
+	a.warn("cannot check all triggers", err)
+	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
+		a.wantedSince = now
+	}
+	a.requests = reasonsOf(requests)
+	if a.wanted = a.requests; a.wanted != "" {
+		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
+	}
+	a.Metrics.wants(a.wanted != "")
+	if a.wanted == "" {
+		return Idle, []string{"the reboot is no longer requested"}, nil
+	}
+	if !a.spent.isZero() {
+		a.Metrics.blocked.WithLabelValues("spent").Inc()
+		return Blocked, []string{"the machine has already rebooted for this request: " + a.requests}, nil
+	}
+	if !a.isOpen(now) {
+		return Closed, []string{windowClosed}, nil
+	}
+	for _, r := range a.Machine.Blocks(looking) {
+		why = append(why, r.String())
+		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
+	}
+	if len(why) > 0 {
+		return Blocked, why, ctx.Err()
+	}
+	return Queued, nil, ctx.Err()
+}
+
+const windowClosed = "the window is closed"
+
+func (a *Agent) isOpen(now time.Time) bool {
+	v := a.Schedule.At(now, a.wantedSince)
+	a.opens = v.Next
+	if !v.Open {
+		a.Metrics.blocked.WithLabelValues("window").Inc()
+	}
+	return v.Open
+}
+
+// wait is the step of Idle, Closed, Blocked and Queued.
+func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
+	next, why, err := a.check(ctx, now)
+	if err == nil && a.state == Queued && next != Queued {
+		err = a.leaveQueue(ctx)
+	}
+	switch {
+	case err != nil:
+		return 0, err
+	case next == Queued && a.state == Queued:
+		return a.acquire(ctx, now)
+	case next == Queued && a.Group == nil:
+		a.begin(Holding, now)
+		return 0, nil
+	case next == Queued:
+		a.newClaim()
+		a.become(Queued, now)
+		return 0, nil
+	case next != a.state:
+		a.become(next, now, why...)
+	case next != Idle:
+		a.waits(why...)
+	}
+	if opens := a.opens.Sub(now); a.state == Closed && opens > 0 {
+		return min(a.Settings.Poll, opens), nil
+	}
+	return a.Settings.Poll, nil
+}
+
+// acquire takes a slot if it is the machine's turn.
+func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
+	if err := a.findMember(ctx, now, lookTimeout); err != nil {
+		return 0, err
+	}
+	want := a.Self
+	want.Member, want.BootID, want.TakenBy, want.Claim = a.member, a.bootID, slots.TakenByAgent, a.claim
+	want.Reason, want.Since = a.wanted, a.wantedSince.UTC()
+	err := a.inStore(ctx, func(ctx context.Context) (err error) {
+		a.slot, err = a.waiter.Acquire(ctx, want, now)
+		return err
+	})
+	switch {
+	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the key
+		return 0, nil
+	case errors.Is(err, slots.ErrRefused):
+		a.waits(err.Error())
+		a.countQueue(ctx)
+		return a.Settings.Poll, nil
+	case err != nil:
+		return 0, err
+	}
+	a.rememberClaim(a.slot.Record.Claim)
+	a.begin(Holding, now)
+	return 0, nil
+}
+
+// begin begins an attempt to reboot, or continues one after a restart of the agent.
+func (a *Agent) begin(at State, now time.Time, why ...string) {
+	a.attempt = attempt{}
+	if at != Holding && !a.isDrained() {
+		a.setDrained(a.bootID)
+	}
+	a.become(at, now, why...)
+}
+
+// ready reports whether the machine may continue towards its reboot. If not, it either
+// waits for idle, because logged-in users have time left, or gives up.
+func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time.Duration, err error) {
+	if a.slot != nil && a.slot.Record.Group != a.Group.Name() {
+		a.retire(now, Idle, errors.New("the machine is in group "+a.Group.Name()+" now"))
+		return false, 0, nil
+	}
+	began := time.Now()
+	next, why, err := a.check(ctx, now)
+	if err == nil && next == Queued { // the time that users get begins after the check above
+		next, why, idle, err = a.people(ctx, now.Add(time.Since(began).Truncate(time.Second)))
+	}
+	switch {
+	case err != nil:
+		return false, 0, err
+	case next == Queued && idle == 0:
+		return true, 0, nil
+	case next == Queued:
+		a.waits(why...)
+	case next == Blocked:
+		a.retire(now, BackingOff, errors.New(strings.Join(why, "; ")))
+	default:
+		a.retire(now, Idle, errors.New(strings.Join(why, "; ")))
+	}
+	return false, idle, nil
+}
+
+// advance records a phase, and then enters its state. If the grant has ended, the machine
+// gives up.
+func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase slots.Phase) error {
+	if err := a.record(ctx, phase, ""); err != nil {
+		return a.retireIfLost(now, err)
+	}
+	a.become(next, now)
+	return nil
+}
+
+func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) {
+	if ready, idle, err := a.ready(ctx, now); !ready {
+		return idle, err
+	}
+	return 0, a.advance(ctx, now, Draining, slots.Draining)
+}
+
+// drain is the step of Draining. It records the reboot before the machine goes down:
+// without the record, a reboot could look like a restart of the agent.
+func (a *Agent) drain(ctx context.Context, now time.Time) error {
+	if !a.drained {
+		a.setDrained(a.bootID)
+		err := a.runHooks(ctx, "before")
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			a.retire(now, BackingOff, err)
+			return nil
+		}
+		a.drained = true
+	}
+	return a.advance(ctx, now, Rebooting, slots.Rebooting)
+}
+
+// reboot is the step of Rebooting. Checking the machine takes time. So the window and the
+// slot, which are quick to check, are checked again afterwards, in the step that reboots.
+func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
+	if !a.looked {
+		ready, idle, err := a.ready(ctx, now)
+		a.looked = ready
+		return idle, err
+	}
+	a.looked = false
+	if !a.isOpen(now) {
+		a.retire(now, Idle, errors.New(windowClosed))
+		return 0, nil
+	}
+	err := a.onSlot(ctx, func(ctx context.Context) error {
+		_, err := a.slot.Verify(ctx)
+		return err
+	})
+	if err != nil {
+		return 0, a.retireIfLost(now, err)
+	}
+	return 0, a.ask(ctx, now)
+}
+
+const askedFor = 2 * time.Minute // how long after an uncertain answer the machine may still go down
+
+// ask requests the reboot. If the answer leaves open whether the machine goes down, the
+// machine keeps its slot.
+func (a *Agent) ask(ctx context.Context, now time.Time) error {
+	asking, cancel := context.WithTimeout(ctx, a.longestCall())
+	defer cancel()
+	a.remember()
+	err := a.Machine.Reboot(asking)
+	switch {
+	case err == nil:
+		a.Metrics.reboots.WithLabelValues("started").Inc()
+		a.become(Gone, now)
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, bus.ErrUncertain):
+		a.failure, a.until = err, now.Add(askedFor)
+		a.become(Asked, now, err.Error())
+	default:
+		a.Metrics.reboots.WithLabelValues("refused").Inc()
+		a.retire(now, BackingOff, err)
+	}
+	return nil
+}

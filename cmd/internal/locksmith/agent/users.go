@@ -1,0 +1,107 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+// grace is the time that logged-in users have between a warning and the reboot:
+//
+//	nobody ──► somebody: warn, wait ──► the time is over: reboot
+//	  ▲            │    ▲    │
+//	  └── all left ┘    └────┘ somebody came, or the time is nearly over: warn again, for the same time
+//
+// The time counts from the first warning. Users who log in later do not extend it.
+type grace struct {
+	until  time.Time     // when the machine may reboot; zero: nobody was warned
+	remind time.Time     // when the next warning is due
+	warned []bus.Session // that existed at a warning
+}
+
+// observe evaluates who is logged in now. why says who delays the reboot, "" if nobody does. warn is
+// true if all must be told now. With a period of 0, they delay it until they log out.
+func (g *grace) observe(now time.Time, period time.Duration, sessions []bus.Session) (why string, warn bool) {
+	var who []string
+	for _, s := range sessions {
+		who = append(who, s.String())
+		warn = warn || !slices.ContainsFunc(g.warned, func(w bus.Session) bool { return w.ID == s.ID })
+	}
+	why = "logged in: " + line.Of(line.Few(who, ", ", 10), 500)
+	switch {
+	case len(sessions) == 0:
+		*g = grace{}
+		return "", false
+	case period == 0:
+		return why, false
+	case g.until.IsZero():
+		g.until = now.Add(period)
+	case !now.Before(g.until):
+		return "", false
+	}
+	g.warned = sessions
+	if warn = warn || !now.Before(g.remind); warn {
+		g.remind = g.nextReminder(now)
+	}
+	return why + "; the reboot waits until " + g.until.Format(time.RFC3339), warn
+}
+
+// nextReminder returns the next of the times at which 14, 10, 5, 2 or 1 minutes are left.
+// logind broadcasts no warning earlier than 15 minutes before the reboot.
+func (g *grace) nextReminder(now time.Time) time.Time {
+	for _, minutes := range []time.Duration{14, 10, 5, 2, 1} {
+		if t := g.until.Add(-minutes * time.Minute); t.After(now) {
+			return t
+		}
+	}
+	return g.until
+}
+
+// people warns logged-in users and returns how long they still have.
+func (a *Agent) people(ctx context.Context, now time.Time) (next State, why []string, idle time.Duration, err error) {
+	users := &a.Settings.Blockers.Users
+	if !users.Block {
+		return Queued, nil, 0, nil
+	}
+	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	sessions, err := a.Machine.Sessions(looking)
+	if err != nil {
+		return Blocked, []string{"cannot find out who is logged in: " + err.Error()}, 0, ctx.Err()
+	}
+	who, warn := a.grace.observe(now, users.Grace, sessions)
+	switch {
+	case who == "":
+		return Queued, nil, 0, nil
+	case users.Grace == 0:
+		return Blocked, []string{who}, 0, nil
+	case warn:
+		if err := a.Machine.Warn(looking, cmp.Or(users.Message, "This machine reboots: "+a.wanted), a.grace.until); err != nil {
+			return Blocked, []string{"cannot warn logged-in users: " + err.Error()}, 0, ctx.Err()
+		}
+	}
+	return Queued, []string{who}, min(a.grace.until.Sub(now), a.Settings.Poll), nil
+}
+
+// unwarn tells users who were warned that the reboot is cancelled.
+func (a *Agent) unwarn(ctx context.Context) error {
+	if a.grace.until.IsZero() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	err := a.Machine.Unwarn(ctx, a.grace.until)
+	if _, refused := errors.AsType[dbus.Error](err); err != nil && !refused {
+		return err // the warning may have left a scheduled shutdown that logind would execute
+	}
+	a.warn("cannot cancel the reboot warning", err)
+	a.grace = grace{}
+	return nil
+}

@@ -1,0 +1,129 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/command"
+	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/locksmith/window"
+)
+
+// Validate returns all errors in c, joined, or nil. Each one begins with the name of its setting.
+func (c *Config) Validate() error {
+	var f setting.Faults
+	c.Store.validate(&f)
+	c.Machine.validate(&f)
+	f.If(c.Strategy == "best-effort", // it rebooted without a lock whenever the store could not be reached
+		"strategy", "best-effort is not supported: use etcd-lock, or reboot for machines that need no slot")
+	isKnown := slices.Contains([]Strategy{StrategySlot, StrategyReboot, StrategyOff, "best-effort"}, c.Strategy)
+	f.If(!isKnown, "strategy", "%q must be etcd-lock, reboot or off", string(c.Strategy))
+	c.Reboot.validate(&f)
+	f.IfSet("metrics.listen", c.Metrics.Listen, setting.HostPort)
+	f.Between("poll", c.Poll, 10*time.Millisecond, time.Hour)
+	c.Triggers.validate(&f)
+	_, err := window.New(c.Window, "", time.UTC)
+	f = append(f, err)
+	c.Blockers.validate(&f)
+	f.If(c.Hooks.Timeout <= 0, "hooks.timeout", "%v must be above 0", c.Hooks.Timeout)
+	c.Health.validate(&f)
+	for name, argv := range c.Programs {
+		f.Add(name, command.Validate(argv))
+	}
+	return errors.Join(f...)
+}
+
+func (m *Machine) validate(f *setting.Faults) {
+	f.If(m.Stage < 0 || m.Stage > slots.MaxStage, "machine.stage", "%d must be from 0 to %d", m.Stage, slots.MaxStage)
+	f.If(m.Priority < 0 || m.Priority > slots.MaxPriority,
+		"machine.priority", "%d must be from 0 to %d", m.Priority, slots.MaxPriority)
+	if m.ID == "" {
+		f.Add("machine.id_file", setting.Absolute(m.IDFile))
+	}
+	f.Add("machine.boot_id_file", setting.Absolute(m.BootIDFile))
+	f.Add("machine.id", setting.Text(m.ID))
+	f.Add("machine.hostname", setting.Text(m.Hostname))
+	f.Add("machine.zone", setting.Text(m.Zone))
+	f.Add("machine.group", setting.Name(m.Group))
+	f.Add("machine.store_member", setting.Name(m.StoreMember))
+}
+
+func (r *Reboot) validate(f *setting.Faults) {
+	f.If(r.Method != MethodReboot && r.Method != MethodSoftReboot,
+		"reboot.method", "%q must be reboot or soft-reboot", string(r.Method))
+	f.If(len(r.Command) > 0 && r.Command[0] == "", "reboot.command[0]", "it is empty: name the program")
+	f.If(len(r.Command) > 0 && r.Method == MethodSoftReboot,
+		"reboot.method", "it has no effect with reboot.command: remove one of the two")
+	f.Between("reboot.timeout", r.Timeout, time.Second, time.Hour)
+	f.Between("reboot.back_off", r.BackOff, 0, 30*24*time.Hour)
+	f.Add("reboot.reason", setting.Text(r.Reason))
+}
+
+func (t *Triggers) validate(f *setting.Faults) {
+	isSet := t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.UpdateEngine
+	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart or update_engine")
+	f.IfSet("triggers.sentinel_file", t.SentinelFile, setting.Absolute)
+	if len(t.SentinelCommand) > 0 {
+		f.Add("triggers.sentinel_command", command.Validate(t.SentinelCommand))
+	}
+}
+
+func (b *Blockers) validate(f *setting.Faults) {
+	p := &b.Prometheus
+	if p.URL != "" {
+		_, err := fetch.ParseURL(p.URL)
+		f.Add("blockers.prometheus.url", err)
+	}
+	f.If(p.URL == "" && *p != (Prometheus{}), "blockers.prometheus.url", "it is empty, but other prometheus settings are set")
+	_, err := Whole(p.Ignore)
+	f.Add("blockers.prometheus.ignore", err)
+	_, err = Whole(p.Only)
+	f.Add("blockers.prometheus.only", err)
+	f.If(b.Users.Grace < 0, "blockers.users.grace", "%v must not be negative", b.Users.Grace)
+	f.If(b.MinUptime < 0, "blockers.min_uptime", "%v must not be negative", b.MinUptime)
+	f.Timeout("blockers.timeout", b.Timeout)
+}
+
+// Whole compiles an expression that must match a whole name, like those of
+// Prometheus.
+func Whole(expression string) (*regexp.Regexp, error) {
+	if _, err := regexp.Compile(expression); err != nil {
+		return nil, err // the error quotes the expression as it was written
+	}
+	return regexp.Compile("^(?s:" + expression + ")$")
+}
+
+func (c *Health) validate(f *setting.Faults) {
+	for i, unit := range c.Units {
+		f.If(!isUnit(unit), fmt.Sprintf("health.units[%d]", i), "%q is not a full unit name such as nginx.service", unit)
+	}
+	for i, h := range c.HTTP {
+		_, err := fetch.ParseURL(h.URL)
+		f.Add(fmt.Sprintf("health.http[%d].url", i), err)
+		f.If(h.Status != 0 && (h.Status < 200 || h.Status > 599),
+			fmt.Sprintf("health.http[%d].status", i), "%d must be from 200 to 599", h.Status)
+	}
+	for i, address := range c.TCP {
+		name := fmt.Sprintf("health.tcp[%d]", i)
+		f.If(strings.HasPrefix(address, ":"), name, "%q has no host", address)
+		f.Add(name, setting.HostPort(address))
+	}
+	f.Timeout("health.timeout", c.Timeout)
+	f.If(c.StableFor < 0, "health.stable_for", "%v must not be negative", c.StableFor)
+	f.If(c.Deadline < 0, "health.deadline", "%v must not be negative", c.Deadline)
+}
+
+// unitName matches the characters of a unit's name, which has at most 255.
+var unitName = regexp.MustCompile(`^[\w:.\\@-]{1,255}$`)
+
+// isUnit reports whether a name is the full name of a unit. The service manager knows no names without a type.
+func isUnit(name string) bool {
+	return strings.LastIndexByte(name, '.') > 0 && bus.UnitName(name) == name && unitName.MatchString(name)
+}

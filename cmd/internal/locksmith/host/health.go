@@ -1,0 +1,144 @@
+package host
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/cmd/internal/locksmith/command"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/locksmith/line"
+)
+
+const (
+	checksAtOnce = 8
+	maxBody      = 1 << 20 // bytes of a document that is searched
+	maxQuoted    = 5       // failures that a message names
+)
+
+// Health runs all checks once. The error lists on one line what has not passed. instances changes
+// when one of the checked units is started again.
+func (h *Host) Health(ctx context.Context) (instances string, err error) {
+	var failed []string
+	for _, p := range h.check(ctx) {
+		if instances += strings.Join(p.found, "") + ","; p.err != nil {
+			failed = append(failed, p.name+": "+p.err.Error())
+		}
+	}
+	if len(failed) > 0 {
+		err = errors.New(line.Few(failed, "; ", maxQuoted))
+	}
+	return instances, err
+}
+
+func (h *Host) check(ctx context.Context) (all probes) {
+	c := &h.Settings.Health
+	add := func(name string, look func(context.Context) error) {
+		all.add(name, func(ctx context.Context) ([]string, error) { return nil, look(ctx) })
+	}
+	if c.BootComplete {
+		add("boot", lookBootComplete)
+	}
+	if c.SystemRunning {
+		add("system", lookSystem)
+	}
+	for _, name := range c.Units {
+		all.add("unit "+name, func(ctx context.Context) ([]string, error) {
+			u, err := bus.Systemd{}.Unit(ctx, name)
+			return []string{u.Invocation}, cmp.Or(err, inactive(&u))
+		})
+	}
+	for _, page := range c.HTTP {
+		u, _ := url.Parse(page.URL) // Validate has parsed it
+		add("http "+u.Redacted(), func(ctx context.Context) error { return lookHTTP(ctx, page) })
+	}
+	for _, address := range c.TCP {
+		add("tcp "+address, func(ctx context.Context) error { return lookTCP(ctx, address) })
+	}
+	for _, argv := range c.Exec {
+		add("exec "+argv[0], func(ctx context.Context) error {
+			result, err := command.Run(ctx, argv, command.Options{})
+			return cmp.Or(err, result.ExitError())
+		})
+	}
+	all.run(ctx, checksAtOnce, c.Timeout)
+	return all
+}
+
+func lookHTTP(ctx context.Context, h config.HTTPCheck) error {
+	request := fetch.Request{URL: h.URL, CAFile: h.CAFile}
+	if h.Contains != "" {
+		request.MaxBody = maxBody
+	}
+	status, body, err := fetch.Get(ctx, request)
+	switch {
+	case err != nil:
+		return err
+	case h.Status != 0 && status != h.Status:
+		return fmt.Errorf("status %d instead of %d", status, h.Status)
+	case h.Status == 0 && (status < 200 || status > 299):
+		return fmt.Errorf("status %d", status)
+	case !bytes.Contains(body, []byte(h.Contains)):
+		return fmt.Errorf("the answer does not contain %q", h.Contains)
+	}
+	return nil
+}
+
+func lookTCP(ctx context.Context, address string) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err == nil {
+		conn.Close() // an accepted connection is enough
+	}
+	return err
+}
+
+func inactive(u *bus.Unit) error {
+	switch {
+	case slices.Contains([]string{"active", "reloading", "refreshing"}, u.Active): // like systemctl is-active
+		return nil
+	case u.Load != "loaded":
+		return fmt.Errorf("is %s", u.Load)
+	}
+	return fmt.Errorf("is %s (%s)", u.Active, u.Sub)
+}
+
+// lookBootComplete checks boot-complete.target. Many distributions have no unit that starts
+// this target. There the default target counts instead.
+func lookBootComplete(ctx context.Context) error {
+	name := "boot-complete.target"
+	u, err := bus.Systemd{}.Unit(ctx, name)
+	if err == nil && u.Active != "active" && len(u.WantedBy) == 0 && len(u.RequiredBy) == 0 {
+		name = "default.target"
+		u, err = bus.Systemd{}.Unit(ctx, name)
+	}
+	if err != nil {
+		return err
+	}
+	if err := inactive(&u); err != nil {
+		return fmt.Errorf("%s %w", name, err)
+	}
+	return nil
+}
+
+func lookSystem(ctx context.Context) error {
+	state, err := bus.Systemd{}.State(ctx)
+	if err != nil || state == "running" {
+		return err
+	}
+	failed, err := bus.Systemd{}.Failed(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("is %s; list the failed units: %w", state, err)
+	case len(failed) == 0:
+		return fmt.Errorf("is %s", state)
+	}
+	return fmt.Errorf("is %s; failed units: %s", state, line.Few(failed, ", ", maxQuoted))
+}

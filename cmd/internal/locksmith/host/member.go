@@ -1,0 +1,158 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Member returns the name of the store's member that runs here.
+func (h *Host) Member(ctx context.Context) (string, error) {
+	return Member(ctx, h.Store, h.Settings.Machine.StoreMember)
+}
+
+// Member returns the name of the store's member that goes down with this machine, or its id if the name does not tell. It is ""
+// if there is none or no store. setting is config.MemberAuto, config.MemberNone, or the name or id itself.
+func Member(ctx context.Context, store *clientv3.Client, setting string) (name string, err error) {
+	all, ours, err := membersHere(ctx, store, setting)
+	for _, m := range all {
+		if ours[m.ID] && !m.IsLearner {
+			return nameOf(m, all), nil
+		}
+	}
+	return "", err
+}
+
+// nameOf returns the name of a member, or its id if it has no name of its own.
+func nameOf(m *pb.Member, all []*pb.Member) string {
+	if m.Name == "" || slices.ContainsFunc(all, func(other *pb.Member) bool { return other != m && other.Name == m.Name }) {
+		return fmt.Sprintf("%x", m.ID)
+	}
+	return m.Name
+}
+
+// membersHere returns the members of the store, and the ids of those that go down with this
+// machine. setting is as for [Member].
+func membersHere(ctx context.Context, store *clientv3.Client, setting string) (all []*pb.Member, ours map[uint64]bool, err error) {
+	if store == nil || setting == config.MemberNone {
+		return nil, nil, nil
+	}
+	response, err := store.MemberList(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("list the members of the store: %w", err)
+	}
+	if setting == config.MemberAuto {
+		ours, err = here(ctx, response.Members)
+		return response.Members, ours, err
+	}
+	named := slices.DeleteFunc(slices.Clone(response.Members), func(m *pb.Member) bool {
+		return m.Name != setting && fmt.Sprintf("%x", m.ID) != setting
+	})
+	switch len(named) {
+	case 0:
+		return nil, nil, fmt.Errorf("the store has no member named %q", setting)
+	case 1:
+		return response.Members, map[uint64]bool{named[0].ID: true}, nil
+	}
+	return nil, nil, fmt.Errorf("%d members of the store are named %q: give %s, or the id of one", len(named), setting, config.MemberAuto)
+}
+
+type machine struct {
+	hostname  string
+	addresses []netip.Addr
+	resolve   func(ctx context.Context, network, host string) ([]netip.Addr, error)
+}
+
+// here returns the ids of the members whose URLs lead to this machine: to its address,
+// its name, or a name that resolves to one of its addresses.
+func here(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
+	hostname, err := os.Hostname()
+	if err != nil {
+		return nil, fmt.Errorf("find this machine's name: %w", err)
+	}
+	interfaces, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil, fmt.Errorf("find this machine's addresses: %w", err)
+	}
+	self := machine{hostname: hostname, resolve: net.DefaultResolver.LookupNetIP}
+	for _, a := range interfaces {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			self.addresses = append(self.addresses, prefix.Addr().Unmap())
+		}
+	}
+	return self.members(ctx, members)
+}
+
+// members returns an error if no member is known to be this machine, but one may be: a
+// name that does not resolve here may be this machine's name elsewhere.
+func (m *machine) members(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
+	ours := map[uint64]bool{}
+	var unknown error
+	for _, other := range members {
+		known := hosts(other)
+		if len(known) == 0 {
+			unknown = errors.Join(unknown, fmt.Errorf("member %x has no URL with a host", other.ID))
+		}
+		for _, host := range known {
+			is, err := m.is(ctx, host)
+			if unknown = errors.Join(unknown, err); is {
+				ours[other.ID] = true
+				break
+			}
+		}
+	}
+	if len(ours) == 0 && unknown != nil {
+		return nil, fmt.Errorf("find the member of the store on this machine (or set machine.store_member): %w", unknown)
+	}
+	return ours, nil
+}
+
+// hosts returns the different hosts in a member's URLs. Loopback addresses count only if
+// there are no others, because every unconfigured member advertises localhost.
+func hosts(m *pb.Member) []string {
+	var far, near []string
+	for _, s := range slices.Concat(m.PeerURLs, m.ClientURLs) {
+		u, err := url.Parse(s)
+		if err != nil || u.Hostname() == "" {
+			continue
+		}
+		host := u.Hostname()
+		if address, err := netip.ParseAddr(host); err == nil && (address.IsLoopback() || address.IsUnspecified()) || host == "localhost" {
+			near = append(near, host)
+		} else {
+			far = append(far, host)
+		}
+	}
+	if len(far) == 0 {
+		far = near
+	}
+	slices.Sort(far)
+	return slices.Compact(far)
+}
+
+func (m *machine) is(ctx context.Context, host string) (bool, error) {
+	if address, err := netip.ParseAddr(host); err == nil {
+		return address.IsUnspecified() || slices.Contains(m.addresses, address.Unmap().WithZone("")), nil
+	}
+	// A false match delays a reboot, but a missed one could cost the quorum.
+	if slots.SameHost(strings.TrimSuffix(host, "."), strings.TrimSuffix(m.hostname, ".")) {
+		return true, nil
+	}
+	addresses, err := m.resolve(ctx, "ip", host)
+	if err != nil {
+		return false, fmt.Errorf("resolve %s: %w", host, err)
+	}
+	return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return slices.Contains(m.addresses, a.Unmap().WithZone("")) }), nil
+}

@@ -1,0 +1,118 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// maxPatience limits the request to one member, because the client keeps asking a member
+// that is gone.
+const maxPatience = 5 * time.Second
+
+// askQuorum forbids a reboot if the remaining members of the store would not be a healthy
+// quorum. It ignores machines without a member.
+func (h *Host) askQuorum(ctx context.Context) ([]string, error) {
+	all, ours, err := membersHere(ctx, h.Store, h.Settings.Machine.StoreMember)
+	if err != nil || len(ours) == 0 {
+		return nil, err
+	}
+	view := viewOf(ctx, h.Store, all, min(maxPatience, h.Settings.Blockers.Timeout/2))
+	return judge(view, ours), nil
+}
+
+// WhyNotRestart returns why the member of the store on this machine must not restart now, or nil. setting is as for [Member].
+//
+// The rule is that of the quorum blocker. It applies only where waiting can help: to a cluster of coordd that keeps its voters,
+// and has enough machines to lose one.
+func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string) ([]string, error) {
+	if store == nil || setting == config.MemberNone {
+		return nil, nil
+	}
+	plan, err := coordv1.NewVotersClient(store.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
+	if err != nil && grpcstatus.Code(err) != codes.Unimplemented {
+		return nil, fmt.Errorf("ask the store for its voters: %w", err)
+	}
+	if plan.GetAtRisk() == "" {
+		return nil, nil
+	}
+	all, ours, err := membersHere(ctx, store, setting)
+	if err != nil || len(ours) == 0 {
+		return nil, err
+	}
+	return viewOf(ctx, store, all, maxPatience).WhyNotStop(slices.Collect(maps.Keys(ours))...), nil
+}
+
+// viewOf asks all members at once for their status.
+func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, patience time.Duration) *coordv1.ObserveMembersResponse {
+	view := &coordv1.ObserveMembersResponse{}
+	var asking sync.WaitGroup
+	for _, m := range all {
+		one := &coordv1.MemberView{Id: m.ID, Name: m.Name, IsLearner: m.IsLearner}
+		view.Members = append(view.Members, one)
+		asking.Go(func() {
+			if s, err := statusOf(ctx, store, m, patience); err != nil {
+				one.Error = err.Error()
+			} else {
+				one.Answered, one.State = true, &coordv1.MemberState{Status: s}
+			}
+		})
+	}
+	asking.Wait()
+	return view
+}
+
+// statusOf requests the status of a member, at one of its URLs after another.
+func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, patience time.Duration) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	err := errors.New("it has no client URL")
+	for _, url := range m.ClientURLs {
+		var s *clientv3.StatusResponse
+		s, err = store.Status(ctx, url)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			err = fmt.Errorf("no answer in %v", patience)
+		case err == nil && s.Header.GetMemberId() != m.ID:
+			err = fmt.Errorf("%s belongs to another member, %x", url, s.Header.GetMemberId())
+		case err == nil:
+			return (*pb.StatusResponse)(s), nil
+		}
+	}
+	return nil, err
+}
+
+// judge returns why the members of ours must not go down: the others are no healthy quorum, or the store has an alarm.
+func judge(view *coordv1.ObserveMembersResponse, ours map[uint64]bool) []string {
+	voters := slices.DeleteFunc(slices.Clone(view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
+	if !slices.ContainsFunc(voters, func(m *coordv1.MemberView) bool { return ours[m.GetId()] }) {
+		return nil // learners do not count for the quorum
+	}
+	var alarms []string
+	for _, m := range voters {
+		if s := m.GetState().GetStatus(); s.GetLeader() != 0 { // a member without a leader reports only that
+			alarms = append(alarms, s.GetErrors()...)
+		}
+	}
+	why := view.WhyNotStop(slices.Collect(maps.Keys(ours))...)
+	if why == nil && len(alarms) > 0 {
+		why = []string{"the store has an alarm"}
+	}
+	slices.Sort(alarms)
+	for _, alarm := range slices.Compact(alarms) {
+		why = append(why, "the store says: "+alarm)
+	}
+	return why
+}

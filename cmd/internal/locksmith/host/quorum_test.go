@@ -1,0 +1,191 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// member is a member of the store with its status, or with the reason why it has none.
+type member struct {
+	*pb.Member
+	status *pb.StatusResponse
+	err    error
+}
+
+func (m member) view() *coordv1.MemberView {
+	view := &coordv1.MemberView{Id: m.ID, Name: m.Name, IsLearner: m.IsLearner}
+	if m.err != nil {
+		view.Error = m.err.Error()
+	} else {
+		view.Answered, view.State = true, &coordv1.MemberState{Status: m.status}
+	}
+	return view
+}
+
+// TestRepeatedName: a reboot slot names one member, also if all machines have the same host name.
+func TestRepeatedName(t *testing.T) {
+	all := []*pb.Member{{ID: 0xa1, Name: "localhost"}, {ID: 0xb2, Name: "localhost"}, {ID: 0xc3, Name: "c"}, {ID: 0xd4}}
+	for i, want := range []string{"a1", "b2", "c", "d4"} {
+		if got := nameOf(all[i], all); got != want {
+			t.Errorf("member %x is called %q, want %q", all[i].ID, got, want)
+		}
+	}
+}
+
+func TestJudge(t *testing.T) {
+	status := func(term, applied, committed uint64, errs ...string) *pb.StatusResponse {
+		return &pb.StatusResponse{Leader: 1, RaftTerm: term, RaftAppliedIndex: applied, RaftIndex: committed, Errors: errs}
+	}
+	well := func(id uint64) member {
+		return member{Member: &pb.Member{ID: id, Name: fmt.Sprint("n", id)}, status: status(2, 99_990, 100_000)}
+	}
+	down := func(id uint64) member {
+		return member{Member: &pb.Member{ID: id, Name: fmt.Sprint("n", id)}, err: errors.New("no answer in 5s")}
+	}
+	with := func(m member, change func(*member)) member { change(&m); return m }
+	learner := func(m *member) { m.IsLearner = true }
+	leaderless := func(m *member) { m.status = status(2, 100_000, 100_000, "etcdserver: no leader"); m.status.Leader = 0 }
+	behind := func(m *member) { m.status = status(2, 1, 100_000) }
+	oldTerm := func(m *member) { m.status = status(1, 100_000, 100_000) }
+	full := func(m *member) { m.status = status(2, 100_000, 100_000, "memberID:2 alarm:NOSPACE ") }
+	for name, c := range map[string]struct {
+		members []member
+		ours    []uint64
+		want    []string
+	}{
+		"one of three":                  {members: []member{well(1), well(2), well(3)}, ours: []uint64{1}},
+		"one of three, one is down":     {members: []member{well(1), well(2), down(3)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: no answer in 5s"}},
+		"this machine's member is down": {members: []member{down(1), well(2), well(3)}, ours: []uint64{1}},
+		"one of five, one is down":      {members: []member{well(1), well(2), down(3), well(4), well(5)}, ours: []uint64{1}},
+		"one of five, two are down":     {members: []member{well(1), well(2), down(3), well(4), down(5)}, ours: []uint64{1}, want: []string{"without this machine only 2 of 5 members of the store would be healthy; a quorum needs 3", "n3: no answer in 5s", "n5: no answer in 5s"}},
+		"one of four":                   {members: []member{well(1), well(2), well(3), well(4)}, ours: []uint64{1}},
+		"one of four, one is down":      {members: []member{well(1), well(2), well(3), down(4)}, ours: []uint64{1}, want: []string{"without this machine only 2 of 4 members of the store would be healthy; a quorum needs 3", "n4: no answer in 5s"}},
+		"one of two":                    {members: []member{well(1), well(2)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 2 members of the store would remain: no quorum"}},
+		"the only one":                  {members: []member{well(1)}, ours: []uint64{1}, want: []string{"without this machine only 0 of 1 members of the store would remain: no quorum"}},
+		"two on this machine":           {members: []member{well(1), well(2), well(3)}, ours: []uint64{1, 2}, want: []string{"without this machine only 1 of 3 members of the store would remain: no quorum"}},
+		"a learner does not count":      {members: []member{well(1), well(2), down(3), with(well(4), learner)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: no answer in 5s"}},
+		"a learner that is down":        {members: []member{well(1), well(2), well(3), with(down(4), learner)}, ours: []uint64{1}},
+		"this machine runs a learner":   {members: []member{with(well(1), learner), well(2), well(3)}, ours: []uint64{1}},
+		"one without a leader":          {members: []member{well(1), well(2), with(well(3), leaderless)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: has no leader"}},
+		"one of five without a leader":  {members: []member{well(1), well(2), with(well(3), leaderless), well(4), well(5)}, ours: []uint64{1}},
+		"one that is behind":            {members: []member{well(1), well(2), with(well(3), behind)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: is 99999 entries behind"}},
+		"one in an old term":            {members: []member{well(1), well(2), with(well(3), oldTerm)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: is in term 1, others are in 2"}},
+		"an alarm, reported by each":    {members: []member{well(1), with(well(2), full), with(well(3), full)}, ours: []uint64{1}, want: []string{"the store has an alarm", "the store says: memberID:2 alarm:NOSPACE "}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ours := map[uint64]bool{}
+			for _, id := range c.ours {
+				ours[id] = true
+			}
+			view := &coordv1.ObserveMembersResponse{}
+			for _, m := range c.members {
+				view.Members = append(view.Members, m.view())
+			}
+			expect(t, judge(view, ours), c.want...)
+		})
+	}
+}
+
+// TestQuorumWithoutAStore: New must not silently omit a configured check.
+func TestQuorumWithoutAStore(t *testing.T) {
+	for _, member := range []string{config.MemberAuto, config.MemberNone} {
+		if _, err := New(&config.Config{Blockers: config.Blockers{Quorum: true}, Machine: config.Machine{StoreMember: member}}, nil, "", silent()); err == nil || !strings.Contains(err.Error(), "no store") {
+			t.Errorf("New with member %s but no store returned %v", member, err)
+		}
+	}
+}
+
+// TestQuorum uses clusters of real processes, which fail one after another.
+func TestQuorum(t *testing.T) {
+	for _, program := range []string{"bin/coordd", "e2e/peers/bin/etcd"} {
+		t.Run(filepath.Base(program), func(t *testing.T) {
+			t.Parallel()
+			testQuorum(t, filepath.Join("../../../..", program))
+		})
+	}
+}
+
+func testQuorum(t *testing.T, program string) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	c, err := cluster.Start(ctx, cluster.Spec{Program: program, Size: 3, Dir: t.TempDir(), Flags: []string{"--strict-reconfig-check=false"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Kill)
+	client, err := clientv3.New(cluster.Config(c.Endpoints()...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	ask := func(member string) []string {
+		t.Helper()
+		return blocks(t, config.Blockers{Quorum: true, Timeout: 2 * time.Second}, sources{Store: client, Member: member})
+	}
+	// await repeats the check until the reasons begin with want. Members need a moment to find each other.
+	await := func(member string, want ...string) {
+		t.Helper()
+		for {
+			got := ask(member)
+			if slices.EqualFunc(got, want, strings.HasPrefix) {
+				return
+			}
+			if ctx.Err() != nil {
+				t.Fatalf("the reasons are %q, want %q", got, want)
+			}
+		}
+	}
+	first := c.Members[0].Name
+	await(first)
+	expect(t, ask(config.MemberNone))
+	expect(t, ask("nobody"), `quorum: no answer, so it blocks: the store has no member named "nobody"`)
+	expect(t, ask(config.MemberAuto), "quorum: without this machine only 0 of 3 members of the store would remain: no quorum")
+
+	learner, err := client.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, ask(first))
+	if _, err := client.MemberRemove(ctx, learner.Member.ID); err != nil {
+		t.Fatal(err)
+	}
+
+	third := c.Members[2]
+	third.Kill()
+	left := "quorum: without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2"
+	await(first, left, "quorum: "+third.Name+": no answer in 1s")
+	await(third.Name) // its own reboot changes nothing
+	if err := third.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if err := third.AwaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
+	await(first)
+
+	raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_NOSPACE}
+	if _, err := pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(ctx, raise); err != nil {
+		t.Fatal(err)
+	}
+	await(first, "quorum: the store has an alarm", "quorum: the store says: ")
+
+	c.Members[1].Kill()
+	third.Kill()
+	short := config.Blockers{Quorum: true, Timeout: 300 * time.Millisecond}
+	if got := blocks(t, short, sources{Store: client, Member: first}); len(got) != 1 || !strings.HasPrefix(got[0], "quorum: no answer, so it blocks: list the members of the store: ") {
+		t.Errorf("without a quorum the reasons are %q", got)
+	}
+}

@@ -1,0 +1,51 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/command"
+)
+
+const lookInterval = 500 * time.Millisecond
+
+// awaitStable returns nil when the unit has been active for StableFor without another
+// start, and the check passes.
+func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
+	look := time.Tick(lookInterval)
+	why := fmt.Errorf("%s was not stable for %v", c.Unit, c.StableFor)
+	var since time.Time // when the unit was first seen active
+	var invocation string
+	for checked := false; ; {
+		u, err := systemd.Unit(ctx, c.Unit)
+		isDone := u.OneShot && u.Active == "inactive" && u.Result == "success"
+		switch {
+		case err != nil:
+			return fmt.Errorf("%w: %w", why, err)
+		case isDone:
+		case u.Active != "active" && u.Active != "reloading":
+			return fmt.Errorf("%s did not stay active: it is %s", c.Unit, u)
+		case since.IsZero():
+			since, invocation = time.Now(), u.Invocation
+		case invocation != u.Invocation:
+			return fmt.Errorf("%s did not stay active: systemd started it again", c.Unit)
+		}
+		if isDone || time.Since(since) >= c.StableFor {
+			if len(c.Check) > 0 {
+				err = command.Check(ctx, c.Check, command.Options{})
+			}
+			if err == nil {
+				return nil
+			}
+			if !checked || ctx.Err() == nil { // an interrupted check says less than the one before it
+				why, checked = fmt.Errorf("%s: the check did not pass: %w", c.Unit, err), true
+			}
+		}
+		select {
+		case <-look:
+		case <-ctx.Done():
+			return fmt.Errorf("%w, within %v", why, c.Deadline)
+		}
+	}
+}

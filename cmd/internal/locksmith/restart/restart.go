@@ -1,0 +1,202 @@
+// Package restart restarts a unit of systemd on one machine after another.
+//
+// A restart has four states:
+//
+//	         a slot is free          the record says so         the job is done, and the
+//	waiting ───────────────► held ───────────────► restarting   unit stays well ► slot released
+//	   │                      │                        │
+//	   ▼ given up             ▼ given up               ▼ failed, in doubt or interrupted
+//	no slot               slot released           slot KEPT, the record says why
+//
+// A crash of this program or of the machine does not release the slot. The machine keeps it
+// unless the unit is known to be healthy. So a bad release stops at the first machine, and
+// the others report who holds the slot and why. The slot becomes free when another restart
+// of the unit on the same machine succeeds, or when an operator releases it.
+package restart
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// takenBy is the value of Record.TakenBy for the slots of this package.
+const takenBy = "locksmithctl restart"
+
+// storePatience limits how long a restart that is over tries to record its result or to
+// release its slot. It is less than a unit's usual stop timeout.
+const storePatience = time.Minute
+
+// Systemd is what a restart needs from the service manager: a [bus.Systemd], or a
+// simulation.
+type Systemd interface {
+	Restart(ctx context.Context, unit string) error
+	Unit(ctx context.Context, unit string) (bus.Unit, error)
+}
+
+// Config describes one restart of one unit. Only Zone, Member, Check and Blocked are
+// optional.
+type Config struct {
+	slots.Record                   // the machine: ID, Hostname, Zone, BootID, and Member if the restart takes that member down
+	Group        *slots.Group      // whose slots are used; GroupOf returns the default
+	Boots        []string          // earlier boot ids of the machine, as far as they are known
+	Unit         string            // full name, see bus.UnitName
+	LockDir      string            // directory for lock files, which keep restarts on one machine apart; created if needed
+	Wait         time.Duration     // longest wait for a slot
+	StableFor    time.Duration     // how long the unit must stay active
+	Deadline     time.Duration     // limit for the restart and until the unit is stable; above StableFor
+	Check        []string          // program and arguments that must exit with 0 at the end; empty: no check
+	Report       func(line string) // gets the progress for people, one line per call
+
+	// Blocked returns why the unit must not stop now, or nil. The restart waits for nil, within Wait.
+	Blocked func(context.Context) ([]string, error)
+}
+
+// GroupOf returns the default group for restarts of a unit, which all machines share.
+func GroupOf(unit string) string { return "unit-" + unit }
+
+var (
+	// ErrNoSlot says that no slot became free in time. Nothing was restarted.
+	ErrNoSlot = errors.New("no slot")
+	// ErrKept says that the unit may not be healthy. The machine keeps its slot.
+	ErrKept = errors.New("keeps its slot")
+)
+
+// noSlot is the error after the end of ctx. waited says who held the slots, and why.
+func (c *Config) noSlot(ctx context.Context, waited string) error {
+	return fmt.Errorf("%w of %s: %w: %s", ErrNoSlot, c.Group.Name(), ctx.Err(), waited)
+}
+
+func (c *Config) kept(because error) error {
+	return fmt.Errorf("%w; %s %w of %s", because, c.ID, ErrKept, c.Group.Name())
+}
+
+// Run waits for a slot, restarts the unit, watches it, and releases the slot. The error
+// is [ErrNoSlot] or [ErrKept]; after any other error nothing was restarted
+// and no slot is held. If ctx ends after the restart has begun, the machine keeps its slot.
+func Run(ctx context.Context, c Config, systemd Systemd) error {
+	st, err := systemd.Unit(ctx, c.Unit)
+	if err != nil {
+		return fmt.Errorf("status of %s: %w", c.Unit, err)
+	}
+	if st.Load != "loaded" {
+		return fmt.Errorf("cannot restart %s: systemd reports %s", c.Unit, st.Load)
+	}
+	waiting, cancel := context.WithTimeout(ctx, c.Wait)
+	defer cancel()
+	lock, err := c.lockMachine(waiting)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	slot, err := c.awaitClearTurn(waiting)
+	if err != nil {
+		return err
+	}
+	return c.begin(ctx, slot, systemd)
+}
+
+// begin restarts the unit, and releases the slot if the unit is healthy. It writes the
+// record first, so a machine that has lost the slot restarts nothing.
+func (c *Config) begin(ctx context.Context, slot *slots.Slot, systemd Systemd) error {
+	before := &slot.Record
+	err := slot.SetPhase(ctx, slots.Rebooting, c.BootID, c.underWay())
+	switch {
+	case err == nil:
+	case before.Phase != slots.Held: // an earlier restart kept the slot
+		return c.kept(fmt.Errorf("%w; before that: %s", err, cmp.Or(before.Failed, before.Note)))
+	default:
+		return errors.Join(err, c.giveBack(ctx, slot.Release))
+	}
+	if err := c.renew(ctx, systemd); err != nil {
+		return c.keep(ctx, slot, err)
+	}
+	returned := func(ctx context.Context) error { return slot.ReleaseReturned(ctx, time.Now()) }
+	if err := c.giveBack(ctx, returned); err != nil {
+		return c.kept(fmt.Errorf("%s is healthy, but its slot was not released: %w", c.Unit, err))
+	}
+	c.Report(c.Unit + " is healthy")
+	return nil
+}
+
+// renew restarts the unit and watches it. nil means that it is healthy.
+func (c *Config) renew(ctx context.Context, systemd Systemd) error {
+	c.Report(c.underWay())
+	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
+	defer cancel()
+	err := systemd.Restart(bounded, c.Unit)
+	if err == nil {
+		c.Report("watches " + c.Unit)
+		err = c.awaitStable(bounded, systemd)
+	}
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("interrupted before %s was healthy: %w", c.Unit, err)
+	}
+	return err
+}
+
+func (c *Config) keep(ctx context.Context, slot *slots.Slot, why error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storePatience)
+	defer cancel()
+	err := slot.Fail(ctx, why.Error(), time.Now())
+	if errors.Is(err, slots.ErrNotHeld) {
+		return fmt.Errorf("%w; somebody had released the slot", why)
+	}
+	if err != nil { // the record still says that the restart is in progress, so no other machine continues
+		why = fmt.Errorf("%w (not recorded: %v)", why, err)
+	}
+	return c.kept(why)
+}
+
+// giveBack releases the slot even if ctx has ended. It succeeds if somebody else has
+// released the slot.
+func (c *Config) giveBack(ctx context.Context, release func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storePatience)
+	defer cancel()
+	err := release(ctx)
+	if errors.Is(err, slots.ErrNotHeld) {
+		c.Report("somebody had released the slot")
+		return nil
+	}
+	return err
+}
+
+func (c *Config) underWay() string { return "restarts " + c.Unit }
+
+// Release cleans up after a restart whose process was killed. It releases the slot if the
+// restart had not begun. Otherwise the unit may not be healthy: Release keeps the slot,
+// records that, and returns [ErrKept]. It does not report a slot that was kept before, and does
+// nothing while another restart of the group runs on this machine.
+func Release(ctx context.Context, c Config) error {
+	lock, err := c.tryLockMachine()
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if err := c.Group.Leave(ctx, c.want()); err != nil {
+		return err
+	}
+	slot, err := c.Group.Find(ctx, c.ID)
+	switch {
+	case err != nil:
+		return slots.UnlessEnded(err)
+	case !c.isOurs(slot.Record):
+		return nil
+	case slot.Record.Phase == slots.Held:
+		return c.giveBack(ctx, slot.Release)
+	case slot.Record.Failed != "":
+		return nil
+	}
+	why := fmt.Errorf("the restart of %s was killed before the unit was healthy", c.Unit)
+	_ = slot.Fail(ctx, why.Error(), time.Now()) // otherwise the record says that the restart is in progress
+	return c.kept(why)
+}

@@ -1,0 +1,150 @@
+package play
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/local"
+)
+
+// fault is a fault in one direction of the connection between two members.
+type fault string
+
+const (
+	intact fault = ""
+	slow   fault = "slow"
+	cut    fault = "cut"
+)
+
+// slowLink is the delay that a slow link adds to each message.
+const slowLink = 300 * time.Millisecond
+
+// pair is one direction between two members, by their names. A member sends its messages only on connections that it
+// has opened itself, so a direction consists of the requests of one caller.
+type pair struct{ from, to string }
+
+// LinkView is one direction of the connection between two members.
+type LinkView struct {
+	From  string `json:"from"`
+	To    string `json:"to"`
+	Bytes int    `json:"bytes"` // since the last moment
+	Fault fault  `json:"fault,omitempty"`
+}
+
+// changeLink changes the fault of one direction.
+func (p *Playground) changeLink(from *node, a action) error {
+	to, err := p.find(a.To)
+	story, known := map[fault]string{
+		intact: "Messages from %s reach %s again.",
+		slow:   "Messages from %s to %s take " + fmt.Sprint(slowLink.Milliseconds()) + " ms longer.",
+		cut:    "Messages from %s do not reach %s now.",
+	}[a.Fault]
+	switch {
+	case err != nil:
+		return err
+	case to == from:
+		return fmt.Errorf("%s has no link to itself", from.Name)
+	case !known:
+		return fmt.Errorf("a link can be %q or %q, not %q", slow, cut, a.Fault)
+	case runtime.GOOS != "linux":
+		return errors.New("only on Linux can the playground tell who has opened a connection, and so cut a link")
+	}
+	p.locked(func() { p.faults[pair{from.Name, to.Name}] = a.Fault })
+	p.record.tell(act, story, from.Name, to.Name)
+	return nil
+}
+
+// open starts the proxy through which all others reach a member. It records the Raft messages that pass.
+func (p *Playground) open(n *node) (*local.Proxy, error) {
+	host := func(url string) string { return strings.TrimPrefix(url, "http://") }
+	return local.StartProxyAt(host(n.PeerURL), host(n.PeerListen), func(ctx context.Context, target io.Writer, caller net.Conn) {
+		in := bufio.NewReaderSize(&link{p: p, ctx: ctx, pair: pair{to: n.Name}, caller: caller, target: target}, 32<<10)
+		tap(in, func(m *raftpb.Message) { p.locked(func() { p.traffic.note(n.Name, m) }) })
+		io.Copy(io.Discard, in)
+	})
+}
+
+// link reads the requests of one connection to a member, with the fault of their direction. The member gets them at the
+// next Read, so a message is recorded before its answer.
+type link struct {
+	p *Playground
+	pair
+	ctx    context.Context // of the connection
+	caller net.Conn
+	target io.Writer
+	unsent []byte
+}
+
+func (l *link) Read(b []byte) (int, error) {
+	if _, err := l.target.Write(l.unsent); err != nil {
+		return 0, err
+	}
+	n, err := l.caller.Read(b)
+	l.unsent = append(l.unsent[:0], b[:n]...)
+	if l.from == "" && n > 0 {
+		l.from = l.p.callerOf(l.caller)
+	}
+	for l.fault() == cut && l.ctx.Err() == nil {
+		sleep(l.ctx, askInterval)
+	}
+	if l.fault() == slow {
+		sleep(l.ctx, slowLink)
+	}
+	l.p.locked(func() { l.p.sent[l.pair] += n })
+	return n, cmp.Or(err, l.ctx.Err())
+}
+
+func (l *link) fault() fault {
+	l.p.mu.Lock()
+	defer l.p.mu.Unlock()
+	return l.p.faults[l.pair]
+}
+
+// callerOf returns the name of the member that has opened a connection, or "". The kernel lists sockets by inode, and the
+// open files of a process name the inodes; see proc(5).
+func (p *Playground) callerOf(conn net.Conn) string {
+	isAt := func(field string, a net.Addr) bool {
+		return strings.HasSuffix(field, fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port))
+	}
+	sockets, _ := os.ReadFile("/proc/net/tcp") // only Linux has it
+	socket := ""
+	for line := range strings.Lines(string(sockets)) {
+		if f := strings.Fields(line); len(f) > 9 && isAt(f[1], conn.RemoteAddr()) && isAt(f[2], conn.LocalAddr()) && f[9] != "0" {
+			socket = "socket:[" + f[9] + "]"
+		}
+	}
+	for _, m := range p.look() {
+		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.PID)) // the pattern is well formed
+		for _, file := range files {
+			if target, err := os.Readlink(file); err == nil && target == socket {
+				return m.Name
+			}
+		}
+	}
+	return ""
+}
+
+// links returns all directions between members. The caller holds mu.
+func (p *Playground) links() []LinkView {
+	all := []LinkView{} // not nil, so that JSON has a list even without links
+	for _, from := range p.nodes {
+		for _, to := range p.nodes {
+			if d := (pair{from.Name, to.Name}); from != to {
+				all = append(all, LinkView{From: d.from, To: d.to, Bytes: p.sent[d], Fault: p.faults[d]})
+			}
+		}
+	}
+	return all
+}

@@ -1,0 +1,105 @@
+package play
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+const (
+	// keepWaitSeconds is how long a voter may be silent until a spare machine gets its vote. Nobody would watch for the
+	// default of 30 minutes.
+	keepWaitSeconds = 5
+	planInterval    = 400 * time.Millisecond
+)
+
+// seat is what a machine is in the list of members.
+type seat string
+
+const (
+	votes  seat = ""
+	learns seat = "learner" // it gets the log, and will vote
+	spare  seat = "spare"   // it is not in the list
+)
+
+// PlanView is what 'coordctl member plan' prints.
+type PlanView struct {
+	Voters uint32 `json:"voters"` // wanted number
+	Wait   uint32 `json:"wait"`   // seconds
+	Step   string `json:"step"`   // empty if the leader waits
+	Reason string `json:"reason"` // empty if no leader has a plan
+}
+
+// addSpare starts a machine with --join. The first one also makes the cluster keep its voters, as 'member keep' does.
+func (p *Playground) addSpare(ctx context.Context) error {
+	name, err := p.add(func(n *node) error {
+		n.view.Seat = spare
+		return p.keep(ctx)
+	})
+	if err == nil {
+		p.record.tell(act, "%s starts with 'coordd --join'. It is an observer: it copies the data and serves clients, but does not vote.", name)
+	}
+	return err
+}
+
+// keep makes the cluster keep its voters, unless it does already. The caller holds changing.
+func (p *Playground) keep(ctx context.Context) error {
+	if p.keeps() {
+		return nil
+	}
+	const fewest = 3 // a cluster of one cannot replace its voter
+	voters := uint32(max(len(p.servers())|1, fewest))
+	request := &coordv1.KeepRequest{Voters: &voters, WaitSeconds: new(uint32(keepWaitSeconds))}
+	if _, err := coordv1.NewVotersClient(p.client.ActiveConnection()).Keep(ctx, request); err != nil {
+		return fmt.Errorf("all members must answer before the first spare machine joins (%s)", status.Convert(err).Message())
+	}
+	p.locked(func() { p.now.Plan = &PlanView{Voters: voters, Wait: keepWaitSeconds} })
+	p.record.tell(act, "You ran 'coordctl member keep --voters %d --wait %ds'. From now on, the cluster chooses its voters itself.", voters, keepWaitSeconds)
+	p.spawn(p.watchPlan)
+	return nil
+}
+
+// keeps reports whether the cluster keeps its voters.
+func (p *Playground) keeps() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.now.Plan != nil
+}
+
+// watchPlan asks who votes and what the leader does next, until the playground ends.
+func (p *Playground) watchPlan() {
+	for ; p.ctx.Err() == nil; sleep(p.ctx, planInterval) {
+		ctx, cancel := context.WithTimeout(p.ctx, 2*time.Second)
+		if list, err := p.client.MemberList(ctx); err == nil { // without a majority, no seat changes
+			p.locked(func() { p.setSeats(list) })
+		}
+		answer, _ := coordv1.NewVotersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{}) // nil after an error
+		cancel()
+		p.mu.Lock()
+		plan := p.now.Plan
+		plan.Step, plan.Reason = answer.GetPlan().GetStep(), answer.GetPlan().GetReason()
+		if policy := answer.GetPolicy(); policy != nil { // the user may change it with coordctl
+			plan.Voters, plan.Wait = policy.GetVoters(), policy.GetWaitSeconds()
+		}
+		p.mu.Unlock()
+	}
+}
+
+func (p *Playground) setSeats(list *clientv3.MemberListResponse) {
+	for _, n := range p.nodes {
+		member := n.in(list)
+		switch n.seen.listed = member.GetID(); {
+		case member == nil:
+			n.view.Seat = spare
+		case member.IsLearner:
+			n.view.Seat = learns
+		default:
+			n.view.Seat = votes
+		}
+	}
+}

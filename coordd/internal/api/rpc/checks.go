@@ -1,0 +1,235 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+
+	"github.com/coordd/coordd/coordd/internal/api/token"
+	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/proto/coordpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// operation is a read or a write on its way through the checks.
+type operation struct {
+	ctx          context.Context // says who wants it
+	request      proto.Message
+	reads        bool // it is no write
+	serializable bool // a read that may use an old state of this member
+
+	current bool          // this member has applied everything that was acknowledged before the operation
+	raised  bool          // epochs were raised, unless alarms forbid it
+	by      auth.Identity // of the caller, whom users permit the operation
+	users   *auth.Table
+
+	refusal     error // for lack of space. If it is set, the write tries the reserve: see reserve.go
+	historyFull bool  // it needs the reserve for its history
+}
+
+// A check returns nil to let an operation pass, or refuses it with an error. It never waits, so the goroutine that reads
+// a connection can run it. If the operation must wait first, the check returns errNotCurrent or a function that waits.
+// After that, all checks start again.
+type check func(*Server, *operation) (wait func() error, err error)
+
+// allChecks are the checks of every operation, in this order, whether it comes over gRPC or from this process. Whatever
+// all writes must pass belongs here.
+func allChecks() []check {
+	return []check{(*Server).isServed, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).hasRoom, (*Server).hasEpoch}
+}
+
+// errNotCurrent says that an operation must wait until this member has applied everything that was acknowledged before.
+var errNotCurrent = errors.New("rpc: this member may not know the newest state")
+
+// examine runs the checks until one does not let the operation pass.
+func (s *Server) examine(o *operation) (wait func() error, err error) {
+	for _, check := range s.checks {
+		if wait, err = check(s, o); wait != nil || err != nil {
+			return wait, err
+		}
+	}
+	return nil, nil
+}
+
+// pass takes an operation through the checks, and waits where it must.
+func (s *Server) pass(o *operation) error {
+	for {
+		wait, err := s.examine(o)
+		switch {
+		case errors.Is(err, errNotCurrent):
+			err = s.readIndex(o.ctx)
+			o.current = true
+		case wait != nil:
+			err = wait()
+		default:
+			return err
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// commit takes a write through the checks and replicates it.
+func (s *Server) commit(o *operation) (proto.Message, error) {
+	response, err := s.replicate(o)
+	if o.mayUseReserve(err) {
+		return s.commitFromReserve(o, err)
+	}
+	return response, err
+}
+
+// replicate is commit without a second try from the reserve.
+func (s *Server) replicate(o *operation) (response proto.Message, err error) {
+	for {
+		if err := s.pass(o); err != nil {
+			return nil, err
+		}
+		command, err := s.command(o)
+		if err != nil {
+			return nil, err
+		}
+		response, err = s.Node.ProposeTimed(o.ctx, command, timesOf(o.ctx))
+		if !s.isOutdated(o, err) {
+			return response, err
+		}
+	}
+}
+
+type headed interface {
+	proto.Message
+	GetHeader() *pb.ResponseHeader
+}
+
+// propose commits a write and completes the header of the response. A refused write has changed nothing.
+func propose[R headed](ctx context.Context, s *Server, r proto.Message) (response R, err error) {
+	m, err := s.commit(&operation{ctx: ctx, request: r})
+	if err != nil {
+		return response, err
+	}
+	response = m.(R)
+	s.fill(response.GetHeader())
+	return response, nil
+}
+
+// prepare takes a request that changes no data through the checks. Unless it is serializable, this member has then applied
+// every write that was acknowledged before. prepare returns the users and roles that decided about the permission.
+func (s *Server) prepare(ctx context.Context, r proto.Message, serializable bool) (*auth.Table, error) {
+	o := operation{ctx: ctx, request: r, reads: true, serializable: serializable, users: s.Store.Auth()}
+	err := s.pass(&o)
+	return o.users, err
+}
+
+// read calls read if the caller may make the request. If users or roles change meanwhile, it checks the permission
+// again: data must not be newer than the permission to read them.
+func (s *Server) read(ctx context.Context, r proto.Message, serializable bool, read func() error) error {
+	table, err := s.prepare(ctx, r, serializable)
+	if err != nil {
+		return err
+	}
+	if err = read(); err == nil && s.Store.Auth() != table {
+		_, _, err = s.authorize(ctx, r)
+	}
+	return err
+}
+
+// isOutdated reports whether a write was refused because users changed after the checks. The caller may still have the
+// permission, so the checks must start again.
+func (s *Server) isOutdated(o *operation, err error) bool {
+	return isRefusal(err) && s.Store.Auth() != o.users
+}
+
+// command returns what to propose for a write that has passed the checks. The permission is checked again when the
+// command is applied.
+func (s *Server) command(o *operation) (proto.Message, error) {
+	if o.refusal != nil {
+		r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
+		return &coordpb.ReserveRequest{Request: r, HistoryBytes: s.Quota.ReserveBytes(), HistoryFull: o.historyFull, Consumer: isConsumer(o.ctx)}, err
+	}
+	// Members make some requests themselves, without a user. A client's request must not look like one of those:
+	// users may be enabled in the cluster, and this member may not know it yet.
+	switch r := o.request.(type) {
+	case *coordpb.LimitRequest:
+		r.User, r.AuthRevision = o.by.User, o.by.Revision
+		return r, nil
+	case *pb.CompactionRequest, *pb.AlarmRequest:
+	default:
+		if !o.users.Enabled() {
+			return o.request, nil
+		}
+	}
+	r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
+	return &coordpb.Decoded{UserRequest: r, Request: o.request}, err
+}
+
+func (s *Server) isServed(o *operation) (wait func() error, err error) {
+	if !s.isOpen() {
+		return func() error { return s.awaitOpening(o.ctx) }, nil
+	}
+	_, ofKey := o.request.(*pb.RangeRequest)
+	return nil, s.serves(o.ctx, o.serializable, ofKey || kvcore.IsChange(o.request)) // see accept for other reads
+}
+
+func (s *Server) isValid(o *operation) (wait func() error, err error) {
+	err = kvcore.Validate(o.request, s.MaxTxnOps)
+	if err == nil && !o.reads && proto.Size(o.request) > s.MaxRequestBytes {
+		err = raftnode.ErrTooLarge
+	}
+	return nil, err
+}
+
+func (s *Server) isCurrent(o *operation) (wait func() error, err error) {
+	if o.reads && !o.serializable && !o.current {
+		return nil, errNotCurrent
+	}
+	return nil, nil
+}
+
+// isPermitted refuses a write only if this member knows the newest users: they may have given the caller the permission.
+func (s *Server) isPermitted(o *operation) (wait func() error, err error) {
+	o.by, o.users, err = s.authorize(o.ctx, o.request)
+	if !o.current && (errors.Is(err, token.ErrUnknown) || !o.reads && isRefusal(err)) {
+		return nil, errNotCurrent
+	}
+	return nil, err
+}
+
+// hasRoom refuses a write that the store has no room for. The refusal raises an alarm that stops all writes. So this
+// member must first know the newest users, and they must permit the write.
+func (s *Server) hasRoom(o *operation) (wait func() error, err error) {
+	switch {
+	case o.reads:
+		return nil, nil
+	case s.Quota.Allows(o.request):
+		switch err = s.Quota.CheckHistory(o.request); {
+		case errors.Is(err, maintenance.ErrWritesUnderWay):
+			return func() error { return s.Quota.AwaitWrites(o.ctx) }, nil
+		case err != nil && o.refusal != nil:
+			o.historyFull = true
+			return nil, nil
+		}
+		return nil, err
+	case o.refusal != nil:
+		o.historyFull = true // also if the alarm could not be raised
+		return nil, nil
+	case !o.current:
+		return nil, errNotCurrent
+	}
+	return func() error {
+		s.Quota.Raise(o.ctx)
+		return kvcore.ErrNoSpace
+	}, nil
+}
+
+func (s *Server) hasEpoch(o *operation) (wait func() error, err error) {
+	if o.raised || o.reads || !s.Store.EpochDue() {
+		return nil, nil
+	}
+	return func() error {
+		o.raised = true
+		return s.Quota.RaiseEpoch(o.ctx)
+	}, nil
+}

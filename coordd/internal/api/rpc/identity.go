@@ -1,0 +1,207 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/coordd/coordd/coordd/internal/api/token"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/kvcore/auth"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// gatewayHeader marks calls from an HTTP gateway. The certificate of such a connection belongs to the gateway, not to
+// its client.
+const gatewayHeader = "grpcgateway-accept"
+
+// errLoginEnded ends a long call whose caller must log in again: the user has a new password, or users were enabled
+// after the call began.
+var errLoginEnded = status.Error(codes.Unavailable, "coordd: users or passwords changed; log in again")
+
+// identify returns the caller's identity and the table of users that it checked. The token in the metadata decides,
+// or without one the certificate of the connection. The identity is zero if the caller has neither, or users are
+// disabled. The user that a certificate names may not exist: then the caller may do what needs no permission. identify
+// does not wait. It fails with token.ErrUnknown if another member may know the token.
+func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, error) {
+	table := s.Store.Auth() // load it before the token check: a change of users may end the token
+	if !table.Enabled() {
+		return auth.Identity{}, table, nil
+	}
+	l := scopeOf(ctx).login
+	switch {
+	case l == nil:
+		id, err := s.identifyCaller(ctx, table)
+		return id, table, err
+	case l.ended(table):
+		return auth.Identity{}, table, errLoginEnded
+	case !l.named || l.err != nil:
+		return auth.Identity{}, table, l.err
+	}
+	return auth.Identity{User: l.user, Revision: cmp.Or(l.revision, table.Revision())}, table, nil
+}
+
+// User returns the name of the caller's user. It is "" if users are disabled or the caller has no token and no
+// certificate. Its error is in wire form.
+func (s *Server) User(ctx context.Context) (string, error) {
+	id, _, err := s.identify(ctx)
+	return id.User, wireError(err)
+}
+
+// identifyCaller is identify without the context's login, while users are enabled.
+func (s *Server) identifyCaller(ctx context.Context, table *auth.Table) (auth.Identity, error) {
+	if text, ok := tokenOf(ctx); ok {
+		user, err := s.Tokens.Identify(text, table)
+		if err != nil {
+			return auth.Identity{}, err
+		}
+		return auth.Identity{User: user, Revision: table.Revision()}, nil
+	}
+	if name, ok := commonName(ctx); ok && s.ClientCertAuth {
+		return auth.Identity{User: name, Revision: table.Revision()}, nil
+	}
+	return auth.Identity{}, nil
+}
+
+// tokenOf returns the token in a call's metadata. gRPC clients and HTTP gateways use different fields.
+func tokenOf(ctx context.Context) (string, bool) {
+	for _, field := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
+		if values := metadata.ValueFromIncomingContext(ctx, field); len(values) > 0 {
+			return strings.TrimPrefix(values[0], "Bearer "), true
+		}
+	}
+	return "", false
+}
+
+// commonName returns the common name of the caller's verified certificate, unless the caller is a gateway.
+func commonName(ctx context.Context) (string, bool) {
+	p, ok := peer.FromContext(ctx)
+	if !ok || len(metadata.ValueFromIncomingContext(ctx, gatewayHeader)) > 0 {
+		return "", false
+	}
+	info, _ := p.AuthInfo.(credentials.TLSInfo)
+	for _, chain := range info.State.VerifiedChains {
+		if len(chain) > 0 {
+			return chain[0].Subject.CommonName, true
+		}
+	}
+	return "", false
+}
+
+// login is the identity of a long call. The caller authenticates once and stays authenticated until the user gets a
+// new password: a lock must not be lost because a token expires.
+type login struct {
+	enabled  bool // users were enabled when the call began
+	named    bool // a token or a certificate names the user
+	user     string
+	password string // identifies the password, as auth.Table.Login returns it
+	err      error  // why the caller has no identity; each request of the call fails with it
+
+	member   bool   // this member itself makes the calls, so no password counts
+	revision uint64 // of the users for which the calls are permitted; 0: the current one
+}
+
+// LongCall returns a context that keeps the caller's identity for a long call.
+func (s *Server) LongCall(ctx context.Context) context.Context {
+	if l := scopeOf(ctx).login; l != nil {
+		return scope{login: l}.in(ctx)
+	}
+	id, table, err := s.identify(ctx)
+	if errors.Is(err, token.ErrUnknown) {
+		if err = s.Node.ReadIndex(ctx); err == nil {
+			id, table, err = s.identify(ctx)
+		}
+	}
+	l := &login{enabled: table.Enabled(), named: id != auth.Identity{}, user: id.User, err: err}
+	l.password, _ = table.Login(l.user)
+	return scope{login: l}.in(ctx)
+}
+
+// LogIn is LongCall for a caller who proves a user name with its password. An empty password proves nothing: earlier
+// releases created users with an empty one if a request lacked it. The error is in wire form.
+func (s *Server) LogIn(ctx context.Context, user, password string) (context.Context, error) {
+	if err := s.awaitOpening(ctx); err != nil {
+		return nil, wireError(err)
+	}
+	table := s.Store.Auth()
+	if table.Enabled() && password == "" {
+		return nil, wireError(auth.ErrWrongPassword)
+	}
+	err := s.bcrypt.check(ctx, table, user, password)
+	if errors.Is(err, auth.ErrWrongPassword) { // this member may not know the newest password yet
+		if err := s.Node.ReadIndex(ctx); err != nil {
+			return nil, wireError(err)
+		}
+		if now := s.Store.Auth(); now != table {
+			table, err = now, s.bcrypt.check(ctx, now, user, password)
+		}
+	}
+	if errors.Is(err, auth.ErrNoPasswordUser) {
+		err = auth.ErrWrongPassword
+	}
+	if err != nil && !errors.Is(err, auth.ErrNotEnabled) {
+		return nil, wireError(err)
+	}
+	l := &login{enabled: table.Enabled(), named: true, user: user}
+	l.password, _ = table.Login(user)
+	return scope{login: l}.in(ctx), nil
+}
+
+// ended reports whether the caller must log in again. It is false for a deleted user: the user's next request is
+// refused.
+func (l *login) ended(table *auth.Table) bool {
+	password, exists := table.Login(l.user)
+	return table.Enabled() && !l.member && (!l.enabled || exists && password != l.password)
+}
+
+// clientOf returns the address of the client connection of a call, or nil if the call came another way.
+func clientOf(ctx context.Context) *clientconn.Address {
+	if p, ok := peer.FromContext(ctx); ok {
+		a, _ := p.Addr.(*clientconn.Address)
+		return a
+	}
+	return nil
+}
+
+// originOf returns the host that a call comes from, or "" if it is unknown, for example on a local socket. For calls
+// through this member's own gateway, it uses the last entry of x-forwarded-for: the gateway adds it after the
+// client's own entries.
+func originOf(ctx context.Context) string {
+	if a := clientOf(ctx); a != nil {
+		return a.Origin
+	}
+	if values := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(values) > 0 {
+		list := values[len(values)-1]
+		return clientconn.Origin(strings.TrimSpace(list[strings.LastIndexByte(list, ',')+1:]))
+	}
+	return ""
+}
+
+// authorize checks whether the caller may make a request, by the users and roles that this member knows. It returns the
+// caller's identity and those users and roles. It does not wait, and fails with token.ErrUnknown as identify does.
+func (s *Server) authorize(ctx context.Context, r proto.Message) (auth.Identity, *auth.Table, error) {
+	if _, ok := r.(*pb.AuthStatusRequest); ok {
+		if _, shown := tokenOf(ctx); !shown {
+			return auth.Identity{}, s.Store.Auth(), nil
+		}
+	}
+	id, table, err := s.identify(ctx)
+	if err == nil {
+		err = s.Store.Permit(table, id, r)
+	}
+	return id, table, err
+}
+
+// isRefusal reports whether an error says that the caller has no permission. After other errors, the permission is
+// unknown.
+func isRefusal(err error) bool {
+	return isAny(err, auth.ErrDenied, auth.ErrInvalidToken, auth.ErrOldRevision, auth.ErrUserEmpty, auth.ErrUserNotFound)
+}

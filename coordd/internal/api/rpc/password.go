@@ -1,0 +1,175 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/kvcore/auth"
+	"golang.org/x/crypto/bcrypt"
+)
+
+const (
+	// These bound the requests that wait for a password hash: in all, per host, and per user of a host. A host is one
+	// address, or one IPv6 network. Those of a user count for both.
+	maxPasswordsWaiting = 2048
+	maxPasswordsOfHost  = maxPasswordsWaiting / 8
+	maxPasswordsOfUser  = maxPasswordsOfHost / 4
+	// maxCorrectPasswords bounds the remembered passwords. If there are more, all are checked again.
+	maxCorrectPasswords = 32 << 10
+)
+
+// passwords hashes and checks passwords. That takes much processor time on purpose. So it uses only half of the
+// processors, and one host gets at most half of these turns, but at least one. Of those, one user gets one at a time.
+// Password guesses from one host then do not stop other hosts from logging in, and those for one user no other users.
+//
+// It remembers checked passwords, so that programs that log in often cost little. It stores no password, only an HMAC
+// with a key of this process. The HMAC includes the bcrypt hash, so it is different after a password change.
+type passwords struct {
+	cost    int
+	timeout time.Duration
+	turns   chan struct{} // capacity: hashes in parallel
+	key     [sha256.Size]byte
+	// nobody is a hash to compare with if the user does not exist, so that the answer takes the same time as for an
+	// existing user.
+	nobody []byte
+
+	mu      sync.Mutex // guards all below
+	correct map[[sha256.Size]byte]struct{}
+	waiting int // in all lines, including those that have a turn
+	lines   map[passwordCaller]*passwordLine
+}
+
+// passwordCaller is a host, or a user who logs in from there.
+type passwordCaller struct{ host, user string }
+
+type passwordLine struct {
+	waiting int
+	turns   chan struct{} // capacity: hashes in parallel
+}
+
+// nobodyKnown stands for all names that no user has.
+const nobodyKnown = "?"
+
+func newPasswords(cost int, timeout time.Duration) *passwords {
+	const saltAndHash = 53 // characters after the cost
+	p := &passwords{
+		cost:    cost,
+		timeout: timeout,
+		turns:   make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		nobody:  fmt.Appendf(nil, "$2a$%02d$%s", cost, strings.Repeat(".", saltAndHash)),
+		correct: map[[sha256.Size]byte]struct{}{},
+		lines:   map[passwordCaller]*passwordLine{},
+	}
+	rand.Read(p.key[:]) // never fails
+	return p
+}
+
+func (p *passwords) hash(ctx context.Context, password string) (hash []byte, err error) {
+	err = p.inTurn(ctx, "", func() error {
+		hash, err = bcrypt.GenerateFromPassword([]byte(password), p.cost)
+		return err
+	})
+	return hash, err
+}
+
+// check returns nil if the password is correct for the user. It fails with auth.ErrWrongPassword, or as
+// auth.Table.PasswordHash does.
+func (p *passwords) check(ctx context.Context, table *auth.Table, user, password string) error {
+	hash, unknown := table.PasswordHash(user)
+	if errors.Is(unknown, auth.ErrWrongPassword) {
+		hash, user = p.nobody, nobodyKnown
+	} else if unknown != nil {
+		return unknown
+	}
+	m := hmac.New(sha256.New, p.key[:])
+	m.Write(hash) // it has a fixed length
+	m.Write([]byte(password))
+	sum := [sha256.Size]byte(m.Sum(nil))
+	if p.remembers(sum) {
+		return nil
+	}
+	return p.inTurn(ctx, user, func() error {
+		if p.remembers(sum) { // another request may have checked the same password meanwhile
+			return nil
+		}
+		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil || unknown != nil {
+			return auth.ErrWrongPassword
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if len(p.correct) >= maxCorrectPasswords {
+			clear(p.correct)
+		}
+		p.correct[sum] = struct{}{}
+		return nil
+	})
+}
+
+func (p *passwords) remembers(sum [sha256.Size]byte) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, ok := p.correct[sum]
+	return ok
+}
+
+// inTurn waits until the user's line, the host's and this member's have a free turn, and then calls f. user is who tries
+// to log in, or "".
+func (p *passwords) inTurn(ctx context.Context, user string, f func() error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, raftnode.ErrTimeout)
+	defer cancel()
+	host := originOf(ctx)
+	ofHost, leave, err := p.enter(passwordCaller{host, ""}, maxPasswordsOfHost, max(1, cap(p.turns)/2))
+	if err != nil {
+		return err
+	}
+	defer leave()
+	lines := []chan struct{}{ofHost, p.turns}
+	if user != "" {
+		ofUser, leave, err := p.enter(passwordCaller{host, user}, maxPasswordsOfUser, 1)
+		if err != nil {
+			return err
+		}
+		defer leave()
+		lines = append([]chan struct{}{ofUser}, lines...)
+	}
+	for _, turns := range lines {
+		select {
+		case turns <- struct{}{}:
+			defer func() { <-turns }()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return f()
+}
+
+// enter joins a line until leave. most is the length of the line, and parallel how many of it may have a turn.
+func (p *passwords) enter(who passwordCaller, most, parallel int) (turns chan struct{}, leave func(), err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	line := cmp.Or(p.lines[who], &passwordLine{turns: make(chan struct{}, parallel)})
+	if p.waiting >= maxPasswordsWaiting || line.waiting >= most {
+		return nil, nil, raftnode.ErrTooManyRequests
+	}
+	p.lines[who] = line
+	p.waiting++
+	line.waiting++
+	return line.turns, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.waiting--
+		if line.waiting--; line.waiting == 0 {
+			delete(p.lines, who)
+		}
+	}, nil
+}

@@ -1,0 +1,99 @@
+package rpc
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+)
+
+const (
+	// stallTimeouts is how many election timeouts pass before a member counts as stalled. Until then, reconnecting costs
+	// more than waiting.
+	stallTimeouts = 3
+	// stallChecks is how often per election timeout a member checks whether it has stalled.
+	stallChecks = 4
+)
+
+// stall tells whether this member has stopped following the cluster. A call that waits here for another client would not
+// learn that its turn has come, and would block all behind it.
+type stall struct {
+	node follower
+
+	// As of the last check.
+	leaderless atomic.Bool  // the member reaches no leader
+	stuck      atomic.Bool  // it applies nothing although entries are committed, for example because its disk hangs
+	stuckFor   atomic.Int64 // for how long, as a time.Duration
+
+	// Owned by Server.tellChanges.
+	leaderlessSince, stuckSince onset
+	applied                     uint64 // at the last check
+}
+
+// follower is what a stall needs of a *raftnode.Node.
+type follower interface {
+	ReachesLeader() bool
+	Status() raftnode.Status
+	Lag() raftnode.Lag
+}
+
+// check looks at the node. A condition counts once it has lasted for timeout. A failed election does not restart that time.
+func (s *stall) check(now time.Time, timeout time.Duration) {
+	applied := s.node.Status().Applied
+	s.leaderless.Store(s.leaderlessSince.lasted(!s.node.ReachesLeader(), now) >= timeout)
+	stuckFor := s.stuckSince.lasted(s.node.Lag().Behind && applied == s.applied, now)
+	s.stuckFor.Store(int64(stuckFor))
+	s.stuck.Store(stuckFor >= timeout)
+	s.applied = applied
+}
+
+// isLeaderless reports whether the member has stalled for lack of a leader. It does not wait for the next check to see one.
+func (s *stall) isLeaderless() bool { return s.leaderless.Load() && !s.node.ReachesLeader() }
+
+// reason returns nil unless the member has stalled. After its errors, clients try another member.
+func (s *stall) reason() error {
+	switch {
+	case s.isLeaderless():
+		return raftnode.ErrNoLeader
+	case s.stuck.Load() && s.node.Lag().Behind:
+		return errNotCaughtUp
+	}
+	return nil
+}
+
+// onset is the time at which a condition began, or zero.
+type onset struct{ at time.Time }
+
+// lasted notes whether the condition holds, and returns for how long it has.
+func (o *onset) lasted(holds bool, now time.Time) time.Duration {
+	if !holds {
+		o.at = time.Time{}
+		return 0
+	}
+	if o.at.IsZero() {
+		o.at = now
+	}
+	return now.Sub(o.at)
+}
+
+// untilStalled returns a context that ends with ctx, or when this member has stalled. Its cause is then stall.reason.
+func (s *Server) untilStalled(ctx context.Context) (context.Context, context.CancelFunc) {
+	return s.untilStalledAnd(ctx, func() bool { return true })
+}
+
+// untilStalledAnd is untilStalled for a call that continues during a stall until urgent reports true. urgent must not block.
+func (s *Server) untilStalledAnd(ctx context.Context, urgent func() bool) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	look := func() {
+		if why := s.stall.reason(); why != nil && urgent() {
+			cancel(why)
+		}
+	}
+	stop := s.onChange(look)
+	look()
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}

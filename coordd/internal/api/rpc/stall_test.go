@@ -1,0 +1,247 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/kvcore/lease"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/v3electionpb"
+	"github.com/coordd/coordd/proto/v3lockpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/grpc"
+)
+
+// follow sends the heartbeats of another leader until the test ends. The member has no connection to it. A leader with a higher
+// id has a later term.
+func (r *rig) follow(t *testing.T, leader uint64) {
+	heartbeat := func() *raftpb.Message {
+		return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: new(uint64(testMember)), Term: new(100 * leader)}
+	}
+	go func() {
+		for r.node.Step(t.Context(), heartbeat()) == nil && retry.Sleep(t.Context(), time.Millisecond) {
+		}
+	}()
+}
+
+func minute(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// leasesOf is another member. It answers requests about leases, or hangs.
+type leasesOf struct {
+	coordpb.PeerClient
+	hangs   bool
+	waiting *atomic.Int64
+}
+
+func (l leasesOf) wait(ctx context.Context) error {
+	if !l.hangs {
+		return nil
+	}
+	l.waiting.Add(1)
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (l leasesOf) LeaseRenew(ctx context.Context, _ *coordpb.LeaseRenewRequest, _ ...grpc.CallOption) (*coordpb.LeaseRenewResponse, error) {
+	return &coordpb.LeaseRenewResponse{TtlSeconds: 7}, l.wait(ctx)
+}
+
+func TestRenewalLeavesTheOldLeader(t *testing.T) {
+	var waiting atomic.Int64
+	r := newRig(t, func(c *Config) {
+		c.RequestTimeout = time.Hour
+		c.Member = func(id uint64) coordpb.PeerClient { return leasesOf{hangs: id == 2, waiting: &waiting} }
+	}, 2, 3)
+	ctx := minute(t)
+	r.follow(t, 2)
+	stream, err := pb.NewLeaseClient(r.conn).LeaseKeepAlive(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(ctx, t, func() bool { return waiting.Load() > 0 })
+	r.follow(t, 3)
+	if got, err := stream.Recv(); got.GetTTL() != 7 {
+		t.Errorf("the renewal returned %v, %v; want the answer of the new leader", got, err)
+	}
+}
+
+// TestDeposedLeaderGivesRenewalsBack checks a renewal that waits for the log. Members of earlier releases do not cancel it.
+func TestDeposedLeaderGivesRenewalsBack(t *testing.T) {
+	r, ctx := newRig(t, nil), minute(t)
+	granted, err := r.client.Grant(ctx, 1000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, later := r.store.Leases(), time.Now().Add(900*time.Second)
+	eventually(ctx, t, func() bool { return len(table.Checkpoints(later, 1)) > 0 }) // its proposal never ends
+	before, _ := table.Remaining(lease.ID(granted.ID), later)
+	ended := make(chan error)
+	go func() {
+		_, err := r.server.Peer().LeaseRenew(ctx, &coordpb.LeaseRenewRequest{Id: int64(granted.ID)})
+		ended <- err
+	}()
+	eventually(ctx, t, func() bool {
+		now, _ := table.Remaining(lease.ID(granted.ID), later)
+		return now > before
+	})
+	r.follow(t, 2)
+	if err := <-ended; !errors.Is(err, raftnode.ErrLeaderChanged) {
+		t.Errorf("the renewal ended with %v, want %v", err, raftnode.ErrLeaderChanged)
+	}
+}
+
+func TestTurnIsNotAwaitedWithoutLeader(t *testing.T) {
+	r := newRig(t, nil)
+	r.put(t, "q/a", "")
+	entered := r.enter(t, "q/b", time.Hour)
+	r.awaitWatchers(t, 2)
+	r.follow(t, 2)
+	select {
+	case got := <-entered:
+		if got.GetTurn() != nil || !got.GetTxn().GetSucceeded() {
+			t.Errorf("Enter returned %v, want its transaction and no turn", got)
+		}
+	case <-minute(t).Done():
+		t.Error("Enter still waits")
+	}
+}
+
+// TestWaitsEndWithoutLeader checks the calls that wait for other clients.
+func TestWaitsEndWithoutLeader(t *testing.T) {
+	must := func(t *testing.T, err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Each function prepares a call that waits with a watch.
+	for name, prepare := range map[string]func(*testing.T, context.Context, *rig) (call func() error){
+		"coord.v1 lock": func(t *testing.T, ctx context.Context, r *rig) func() error {
+			request := &coordv1.LockRequest{Name: "l", TtlSeconds: 3600}
+			r.acquire(t, ctx, request).granted()
+			waiter := r.acquire(t, ctx, request)
+			session := lease.ID(waiter.begun().Session)
+			return func() error {
+				_, err := waiter.next()
+				if _, kept := r.store.Leases().Lookup(session); !kept {
+					t.Error("the session is gone, so the caller cannot resume it")
+				}
+				return err
+			}
+		},
+		"barrier": func(t *testing.T, ctx context.Context, r *rig) func() error {
+			barriers := coordv1.NewBarriersClient(r.conn)
+			_, err := barriers.Hold(ctx, &coordv1.HoldBarrierRequest{Name: "b"})
+			must(t, err)
+			return func() error {
+				_, err := barriers.Wait(ctx, &coordv1.WaitBarrierRequest{Name: "b"})
+				return err
+			}
+		},
+		"coord.v1 observer": func(t *testing.T, ctx context.Context, r *rig) func() error {
+			stream, err := coordv1.NewElectionsClient(r.conn).Observe(ctx, &coordv1.ObserveRequest{Name: "e"})
+			must(t, err)
+			_, err = stream.Recv()
+			must(t, err)
+			return func() error {
+				_, err := stream.Recv()
+				return err
+			}
+		},
+		"etcd's lock with require-leader": func(t *testing.T, ctx context.Context, r *rig) func() error {
+			lock := func() error {
+				_, err := v3lockpb.NewLockClient(r.conn).Lock(clientv3.WithRequireLeader(ctx), &v3lockpb.LockRequest{Name: []byte("l")})
+				return err
+			}
+			must(t, lock())
+			return lock
+		},
+		"etcd's election with require-leader": func(t *testing.T, ctx context.Context, r *rig) func() error {
+			campaign := func() error {
+				_, err := v3electionpb.NewElectionClient(r.conn).Campaign(clientv3.WithRequireLeader(ctx), &v3electionpb.CampaignRequest{Name: []byte("e")})
+				return err
+			}
+			must(t, campaign())
+			return campaign
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r, ctx := newRig(t, nil), minute(t)
+			call, ended := prepare(t, ctx, r), make(chan error)
+			go func() { ended <- call() }()
+			eventually(ctx, t, func() bool { return r.store.Watchers() > 0 })
+			r.follow(t, 2)
+			wantStatus(t, name, <-ended, rpctypes.ErrGRPCNoLeader)
+		})
+	}
+}
+
+// TestHolderLeavesOnlyWhenItsTimeRunsOut checks that a holder can resume at another member, and that a long TTL outlasts an
+// outage.
+func TestHolderLeavesOnlyWhenItsTimeRunsOut(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(c *Config) {
+		c.Member = func(uint64) coordpb.PeerClient { return leasesOf{hangs: true, waiting: new(atomic.Int64)} }
+	})
+	ctx := minute(t)
+	long := r.acquire(t, ctx, &coordv1.LockRequest{Name: "long", TtlSeconds: 3600})
+	long.granted()
+	short := r.acquire(t, ctx, &coordv1.LockRequest{Name: "short", TtlSeconds: 8})
+	short.granted()
+	r.follow(t, 2)
+	wantStatus(t, "the hold with a short TTL", short.ended(), rpctypes.ErrGRPCNoLeader)
+	r.server.stop()
+	wantStatus(t, "the hold with a long TTL", long.ended(), rpctypes.ErrGRPCStopped)
+}
+
+// seen is a node at one moment.
+type seen struct {
+	reaches, behind bool
+	applied         uint64
+}
+
+func (s seen) ReachesLeader() bool     { return s.reaches }
+func (s seen) Status() raftnode.Status { return raftnode.Status{Applied: s.applied} }
+func (s seen) Lag() raftnode.Lag       { return raftnode.Lag{Behind: s.behind} }
+
+func TestWhenAMemberHasStalled(t *testing.T) {
+	var s stall
+	for _, step := range []struct {
+		second int64
+		node   seen
+		want   error
+	}{
+		{1, seen{true, false, 10}, nil},
+		{100, seen{true, false, 10}, nil}, // idle
+		{101, seen{false, false, 10}, nil},
+		{103, seen{false, false, 10}, nil},
+		{104, seen{false, false, 10}, raftnode.ErrNoLeader},
+		{105, seen{true, true, 11}, nil},
+		{110, seen{true, true, 12}, nil}, // slow
+		{111, seen{true, true, 12}, nil},
+		{114, seen{true, true, 12}, errNotCaughtUp},
+		{115, seen{true, true, 13}, nil},
+	} {
+		s.node = step.node
+		s.check(time.Unix(step.second, 0), 3*time.Second)
+		if got := s.reason(); !errors.Is(got, step.want) {
+			t.Errorf("second %d: the reason is %v, want %v", step.second, got, step.want)
+		}
+	}
+}

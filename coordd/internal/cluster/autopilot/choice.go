@@ -1,0 +1,212 @@
+package autopilot
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	// trusted is how long a machine must have answered before it gets a vote.
+	trusted = 10 * time.Second
+	// blip is how long a voter must be silent until it leaves because there is one too many.
+	blip = 10 * time.Second
+	// patience is how long a learner may be silent until another machine gets its place.
+	patience = time.Minute
+)
+
+// Next returns the next step towards the wanted voters, or [None] with the reason to wait.
+func Next(s State) Step {
+	c := count(s)
+	switch {
+	case s.Voters == 0:
+		return Step{Why: "an operator changes the members"}
+	case s.Paused:
+		return Step{Why: "an operator has paused the changes"}
+	case c.up <= len(c.voters)/2:
+		return Step{Why: "there is no quorum"}
+	case c.heir() != nil:
+		return Step{HandOver, c.heir().ID, "the machine of the leader reboots or leaves"}
+	case len(c.voters) > s.Voters:
+		return c.shrink()
+	}
+	return c.fill()
+}
+
+// shrink removes one voter of too many.
+func (c *choice) shrink() Step {
+	out := c.out()
+	for _, m := range c.voters {
+		if m.Steady == 0 && m.Silent >= blip && !m.Rebooting {
+			out = m
+		}
+	}
+	switch {
+	case c.up < len(c.voters) && out.Steady > 0:
+		return Step{Why: "there is one voter too many, but one of them does not answer: which one leaves is not clear yet"}
+	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.Steady < trusted }):
+		return Step{Why: "there is one voter too many, but the leader is new: the one before may still be removing another voter"}
+	}
+	return Step{Remove, out.ID, "there is one voter too many"}
+}
+
+// fill replaces a voter, or adds one that is missing.
+func (c *choice) fill() Step {
+	out, in := c.out(), c.in()
+	missing, lost, odd := len(c.voters) < c.Voters, c.lost(out), len(c.voters)%2 == 1
+	why := ""
+	switch {
+	case out.Leaving:
+		why = "it replaces a voter that leaves"
+	case c.gone(out):
+		why = "it replaces a voter that is lost"
+	case missing:
+		why = "a voter is missing"
+	case in != nil && c.votes[out.Zone]-c.votes[in.Zone] >= 2:
+		why = "its zone has fewer votes than another one"
+	default:
+		in = nil
+	}
+	for _, m := range c.Machines {
+		if m.Role == Learner && !m.Barred && (in == nil || m.ID != in.ID) {
+			return Step{Remove, m.ID, "this learner does not answer, or its vote is not needed"}
+		}
+	}
+	switch {
+	case in == nil && why != "":
+		return Step{Why: "a voter is lost or missing, and no other machine can get its vote"}
+	case in == nil && c.up < len(c.voters):
+		return Step{Why: "a voter does not answer, but it may return"}
+	case in == nil:
+		return Step{Why: "all voters answer"}
+	case lost && out.Erased: // before its machine can get a vote again, because two members cannot share peer URLs
+		return Step{Remove, out.ID, "its machine has lost its data"}
+	case missing && odd && !lost && len(c.candidates) == 1:
+		return Step{Why: "an even number of voters is no safer: one more machine is needed"}
+	case !missing && !lost && !out.Leaving && !c.calm():
+		return Step{Why: "a vote moves only when all voters have answered for some time"}
+	case in.Role == Observer:
+		return Step{Admit, in.ID, why}
+	case !in.Current || in.Steady < trusted:
+		return Step{Why: "the learner is catching up"}
+	case odd && lost:
+		return Step{Remove, out.ID, "it is lost, and its successor is ready"}
+	case odd && c.up < len(c.voters):
+		return Step{Why: "the learner gets its vote when all voters answer"}
+	}
+	return Step{Promote, in.ID, why}
+}
+
+// choice is a state with the machines that may get or lose a vote.
+type choice struct {
+	State
+	voters, candidates []*Machine
+	up                 int            // number of voters that answer
+	votes              map[string]int // by zone, without voters that are gone
+}
+
+func count(s State) *choice {
+	c := &choice{State: s, votes: map[string]int{}}
+	for i := range s.Machines {
+		m := &s.Machines[i]
+		if m.Role != Voter {
+			if m.mayVote() {
+				c.candidates = append(c.candidates, m)
+			}
+			continue
+		}
+		c.voters = append(c.voters, m)
+		if m.Steady > 0 {
+			c.up++
+		}
+		if !c.gone(m) {
+			c.votes[m.Zone]++
+		}
+	}
+	return c
+}
+
+// gone reports whether another machine should replace a voter.
+func (s *State) gone(m *Machine) bool {
+	return m.Leaving || m.Erased || m.Silent > s.Wait && !m.Rebooting
+}
+
+// lost reports whether a voter that is gone does not answer either.
+func (s *State) lost(m *Machine) bool { return s.gone(m) && m.Steady == 0 }
+
+// mayVote reports whether an observer or learner may become a voter.
+func (m *Machine) mayVote() bool {
+	switch {
+	case m.Barred || m.Leaving || m.Erased:
+		return false
+	case m.Role == Learner:
+		return m.Silent < patience
+	}
+	return m.Silent == 0 && m.Steady >= trusted && !m.Rebooting
+}
+
+// heir returns the next leader if the machine of the present one reboots or leaves.
+func (c *choice) heir() (heir *Machine) {
+	moves := false
+	for _, m := range c.voters {
+		stays := !m.Rebooting && !m.Leaving
+		switch {
+		case m.Leads:
+			moves = !stays
+		case stays && m.Current && m.Silent == 0 && (heir == nil || m.Steady > heir.Steady):
+			heir = m
+		}
+	}
+	if !moves {
+		return nil
+	}
+	return heir
+}
+
+// out returns the voter that should leave next: one that is gone, or else one of the zone with the most votes.
+func (c *choice) out() *Machine {
+	return slices.MinFunc(c.voters, func(a, b *Machine) int {
+		return cmp.Or(cmp.Compare(c.claim(a), c.claim(b)), cmp.Compare(c.votes[b.Zone], c.votes[a.Zone]),
+			cmp.Compare(a.Steady, b.Steady), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// claim orders voters: those with the lowest one leave first.
+func (c *choice) claim(m *Machine) int {
+	switch {
+	case m.Erased:
+		return 0
+	case c.lost(m):
+		return 1
+	case c.gone(m):
+		return 2
+	case m.Leads:
+		return 4
+	}
+	return 3
+}
+
+// in returns the machine that should get the next vote, or nil: the learner, or else one of the zone with the fewest votes.
+// Unreachable machines take turns after all others.
+func (c *choice) in() *Machine {
+	if len(c.candidates) == 0 {
+		return nil
+	}
+	return slices.MinFunc(c.candidates, func(a, b *Machine) int {
+		return cmp.Or(cmp.Compare(b.Role, a.Role), cmp.Compare(c.rank(a), c.rank(b)),
+			cmp.Compare(b.Steady, a.Steady), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// rank orders candidates: those with the lowest one get a vote first.
+func (c *choice) rank(m *Machine) int {
+	if m.Unreachable {
+		return len(c.voters) + 1
+	}
+	return c.votes[m.Zone]
+}
+
+// calm reports whether all voters have answered for as long as a lost one must be silent.
+func (c *choice) calm() bool {
+	return !slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Rebooting || m.Steady < c.Wait })
+}

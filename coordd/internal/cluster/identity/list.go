@@ -1,0 +1,65 @@
+package identity
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// OtherClusters returns a sentence for each listed machine that serves another cluster than self does. A forced cluster and a
+// copy keep the ID of the one that they came from.
+func (s Survey) OtherClusters(self *coordpb.Machine) (sentences []string) {
+	for _, a := range s.Answers {
+		other := a.GetMachine()
+		switch {
+		case !a.Listed || a.GetClusterId() == 0:
+		case other != nil && !other.GetHasLeader(): // an earlier release does not tell
+		case a.GetClusterId() != self.GetClusterId():
+			sentences = append(sentences, fmt.Sprintf("%s of --join belongs to cluster %x, this machine to cluster %x",
+				a.URL, a.GetClusterId(), self.GetClusterId()))
+		case other != nil && s.hasForked(self, a):
+			sentences = append(sentences, fmt.Sprintf("%s of --join serves another cluster with the same ID: one of the two was forced, restored, copied or started alone", a.URL))
+		}
+	}
+	return sentences
+}
+
+// hasForked reports whether a machine with the same cluster ID belongs to a separate cluster.
+func (s Survey) hasForked(self *coordpb.Machine, a Answer) bool {
+	other := a.GetMachine()
+	removedHere := other.GetLogId() != 0 && member.ByID(s.members, other.GetId()) == nil && other.GetEpoch() < self.GetEpoch()
+	ours, theirs := logsOf(s.members), logsOf(a.GetMembers())
+	unrelated := len(ours) > 0 && len(theirs) > 0 && !slices.ContainsFunc(ours, func(log uint64) bool { return slices.Contains(theirs, log) })
+	if !self.GetHasLeader() { // it may only be far behind, and then it is removed
+		return unrelated && !a.GetRemoved() && self.GetLogId() != 0
+	}
+	return a.GetRemoved() || other.GetId() == self.GetId() || removedHere || unrelated
+}
+
+func logsOf(members []*coordpb.Member) (logs []uint64) {
+	for _, m := range members {
+		if m.GetLogId() != 0 {
+			logs = append(logs, m.GetLogId())
+		}
+	}
+	return logs
+}
+
+// Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one
+// that was restored after the observer's copy began: the epoch is the time of the restore. An observer without a copy has nothing
+// to keep, and follows any.
+func (s Survey) Successor(self *coordpb.Machine) (cluster uint64) {
+	serves := func(a Answer) bool { return a.GetMachine() == nil || a.GetMachine().GetHasLeader() }
+	if slices.ContainsFunc(s.of(self.GetClusterId()), serves) {
+		return 0
+	}
+	for _, a := range s.Answers {
+		other := a.GetMachine()
+		if a.Listed && other.GetHasLeader() && (other.GetEpoch() > self.GetEpoch() || self.GetApplied() == 0) {
+			return a.GetClusterId()
+		}
+	}
+	return 0
+}

@@ -1,0 +1,106 @@
+package maintenance
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// Compact compacts the store by a policy while this member is the leader, until ctx ends.
+func (m *Member) Compact(ctx context.Context, p *CompactionPolicy) {
+	m.compact(ctx, p)
+	m.Repeat(ctx, p.interval, func(ctx context.Context) { m.compact(ctx, p) })
+}
+
+func (m *Member) compact(ctx context.Context, p *CompactionPolicy) {
+	if !m.Node.Status().IsLeader() {
+		return
+	}
+	revision := m.Store.Revision() - p.keep
+	if p.period > 0 {
+		var err error
+		if revision, err = m.Store.RevisionAt(m.Node.Time().Add(-p.period).UnixMilli()); err != nil || revision == 1 {
+			return // compacted already, empty, or of unknown time: that will be known after a period
+		}
+	}
+	if !p.due(m.Now(), revision) {
+		return
+	}
+	if revision > m.Store.CompactRevision() { // otherwise another compaction was faster
+		if !m.propose(ctx, &pb.CompactionRequest{Revision: revision}, "automatic compaction failed", "revision", revision) {
+			return
+		}
+		m.Logger.Info("automatic compaction", "revision", revision)
+	}
+	p.last, p.compacted = m.Now(), revision
+}
+
+// Modes of auto-compaction, as in etcd.
+const (
+	Periodic = "periodic" // keep the history of a duration
+	Revision = "revision" // keep a number of revisions
+)
+
+// CompactionPolicy decides what to compact. It keeps a number of revisions, or the history of one period, by the times in
+// the store. So a restart or a new leader delays no compaction.
+type CompactionPolicy struct {
+	interval time.Duration // between two checks
+	keep     int64         // revisions; 0: those of a period
+	period   time.Duration
+
+	last      time.Time // time of the last compaction by this process
+	compacted int64     // its revision
+}
+
+// NewCompactionPolicy parses mode and retention in the format of etcd's flags: for Periodic a duration or a
+// number of hours, for Revision a number of revisions. It returns nil for a retention of 0.
+func NewCompactionPolicy(mode, retention string) (*CompactionPolicy, error) {
+	n, err := strconv.ParseInt(retention, 10, 64)
+	bare := err == nil
+	switch {
+	case mode != Periodic && mode != Revision:
+		return nil, fmt.Errorf("mode %q: give %s or %s", mode, Periodic, Revision)
+	case bare && n == 0:
+		return nil, nil
+	case mode == Revision && (!bare || n < 0):
+		return nil, fmt.Errorf("retention %q: give the number of revisions to keep", retention)
+	case mode == Revision:
+		return &CompactionPolicy{keep: n, interval: revisionInterval}, nil
+	}
+	const maxHours = 1 << 20
+	period := time.Duration(n) * time.Hour
+	if !bare {
+		period, err = time.ParseDuration(retention)
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("retention %q: give hours, or a duration such as 30m", retention)
+	case bare && (n < 0 || n > maxHours):
+		return nil, fmt.Errorf("retention: give hours from 0 to %d", maxHours)
+	case period == 0:
+		return nil, nil
+	case period < minPeriod:
+		return nil, fmt.Errorf("retention %q: give at least %s", retention, minPeriod)
+	}
+	return &CompactionPolicy{period: period, interval: cycle(period) / checksPerPeriod}, nil
+}
+
+const (
+	// minPeriod limits how often the leader checks: ten times per period.
+	minPeriod = 100 * time.Millisecond
+	// checksPerPeriod is the number of checks per period, or per hour if the period is longer.
+	checksPerPeriod = 10
+	// revisionInterval is etcd's interval for retention by revision.
+	revisionInterval = 5 * time.Minute
+)
+
+// cycle is the time between two compactions.
+func cycle(period time.Duration) time.Duration { return min(period, time.Hour) }
+
+// due reports whether to compact at a revision now: once in each cycle.
+func (p *CompactionPolicy) due(now time.Time, revision int64) bool {
+	return revision > 0 && revision != p.compacted && (p.period == 0 || now.Sub(p.last) >= cycle(p.period))
+}

@@ -1,0 +1,107 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/kvcore"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// DefaultQuotaBytes is etcd's default limit.
+	DefaultQuotaBytes = 2 << 30
+	// quotaInterval is the time between checks for writes that came through other members. The
+	// store is flushed about as often.
+	quotaInterval = 500 * time.Millisecond
+	// The reserve for history is this part of the quota, and at least minReserveBytes.
+	reserveShare    = 16
+	minReserveBytes = 4 << 20
+)
+
+// Quota limits the size of a member's store. It refuses requests that would exceed the limit, and
+// raises the alarm NOSPACE, which makes all members refuse writes. Its methods are safe for
+// concurrent use.
+type Quota struct {
+	Member
+	Bytes int64 // negative: no limit
+
+	observed int64 // on an observer, its quota before Observe
+	recent   recentWrites
+}
+
+// Observe makes this the quota of an observer. The members check their stores, but they do not check the history of the writes
+// that an observer passes on. It does that itself, and takes its own quota for theirs.
+func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
+
+// ofMembers returns the quota that the history of prefixes and the reserve are parts of; negative: none.
+func (q *Quota) ofMembers() int64 { return cmp.Or(q.observed, q.Bytes) }
+
+// Allows reports whether the store has room for a request. Requests that take no space
+// always pass. If it returns false, call Raise.
+func (q *Quota) Allows(req proto.Message) bool {
+	cost := kvcore.Cost(req)
+	return cost == 0 || q.allows(int64(cost))
+}
+
+// ReserveBytes returns how much history all users together may write from the reserve.
+func (q *Quota) ReserveBytes() int64 {
+	if q.ofMembers() < 0 { // other members may have a quota
+		return DefaultQuotaBytes / reserveShare
+	}
+	return max(q.ofMembers()/reserveShare, minReserveBytes)
+}
+
+// allows reports whether this many more bytes fit. Data that are not flushed yet first fill free
+// pages.
+func (q *Quota) allows(bytes int64) bool {
+	if q.Bytes < 0 {
+		return true
+	}
+	total, inUse := q.Store.Size()
+	growth := max(0, int64(q.Store.Unflushed())-(total-inUse))
+	return total+growth+bytes < q.Bytes
+}
+
+// Raise raises the alarm for this member and reports whether it is raised. After a
+// failure, the next request without room tries again.
+func (q *Quota) Raise(ctx context.Context) bool {
+	self := q.Node.Status().ID
+	if q.Store.HasAlarm(pb.AlarmType_NOSPACE, self) {
+		return true
+	}
+	total, inUse := q.Store.Size()
+	q.Logger.Warn("the store has reached its quota: compact, defragment, then disarm the alarm NOSPACE",
+		"bytes", total, "in_use_bytes", inUse, "quota_bytes", q.Bytes)
+	return q.raise(ctx, pb.AlarmType_NOSPACE, self)
+}
+
+// Run raises the alarm if a write was applied and the store has reached its quota, until
+// ctx ends: other members, which may have a larger quota, accept writes too. As in etcd,
+// an alarm that was disarmed comes back only with another write.
+func (q *Quota) Run(ctx context.Context) {
+	checked := q.writes()
+	q.Repeat(ctx, quotaInterval, func(ctx context.Context) {
+		if writes := q.writes(); writes != checked && (q.allows(0) || q.Raise(ctx)) {
+			checked = writes
+		}
+	})
+}
+
+// alarms counts the members with the alarm NOSPACE.
+func (q *Quota) alarms() (n int64) {
+	for _, a := range q.Store.Alarms() {
+		if a.Alarm == pb.AlarmType_NOSPACE {
+			n++
+		}
+	}
+	return n
+}
+
+// writes counts the applied operations that take space.
+func (q *Quota) writes() uint64 {
+	counts := q.Store.Counts()
+	return counts.Puts.Load() + counts.LeasesGranted.Load()
+}

@@ -1,0 +1,104 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/cluster/roster"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// An operator who reinstalls one machine after the other takes the next one when this one is healthy. So a machine that may
+// have lost a vote is not healthy before the cluster can lose another machine. From then on it stays healthy, whatever happens
+// to the others: load balancers must not drop the machines that are left.
+
+const (
+	spareInterval = 500 * time.Millisecond // between two checks of a new machine
+	surveyTimeout = time.Second
+)
+
+// Unfit returns why this machine is not healthy although it answers.
+func (r *Replica) Unfit() []string {
+	if why := r.AwaitsVote(); why != "" {
+		return append([]string{why}, r.OtherClusters()...)
+	}
+	return r.OtherClusters()
+}
+
+// AwaitsVote returns why this machine is not healthy before it or another one has got a vote, or "".
+func (r *Replica) AwaitsVote() string {
+	if why := r.awaits.Load(); why != nil {
+		return *why
+	}
+	return ""
+}
+
+// noteStart makes a machine without a vote unhealthy until awaitSpare has checked the cluster.
+func (r *Replica) noteStart() {
+	applied, _ := r.Store.Applied()
+	r.startedEmpty = applied == 0
+	if r.Joins() && !slices.Contains(r.Store.ConfState().GetVoters(), r.MemberID) {
+		r.awaits.Store(new("this machine has not checked yet whether the cluster needs its vote"))
+	}
+}
+
+// awaitSpare ends the wait of AwaitsVote when the cluster can lose another machine.
+func (r *Replica) awaitSpare(ctx context.Context) {
+	if r.AwaitsVote() == "" {
+		return
+	}
+	select {
+	case <-r.ready:
+	case <-ctx.Done():
+		return
+	}
+	mayVote := r.mayVote() || r.Listed().InShared // keepInTouch may not have resolved the list yet
+	retry.Until(ctx, spareInterval, func() bool {
+		if !mayVote || !r.mayHaveLostVote() || !r.atRisk() {
+			r.awaits.Store(nil)
+			return true
+		}
+		r.awaits.Store(new("this machine has no vote yet, and the cluster cannot lose another one; see coordctl member plan"))
+		return false
+	})
+}
+
+// atRisk reports whether the cluster cannot lose a machine.
+func (r *Replica) atRisk() bool {
+	view := r.services.Members()
+	return roster.AtRisk(&coordv1.ObserveMembersResponse{
+		Members: view.GetMembers(), Policy: view.GetPolicy(),
+		Observers: slices.Concat(view.GetObservers(), r.describe("")), // its source may not have reported it yet
+	}, 0) != "" // a listed machine that is off must not keep this one from its clients
+}
+
+// mayHaveLostVote is false for a voter, and for an observer that has merely restarted beside three voters.
+func (r *Replica) mayHaveLostVote() bool {
+	voters := r.Store.ConfState().GetVoters()
+	if slices.Contains(voters, r.MemberID) {
+		return false
+	}
+	return r.startedEmpty || len(voters) < enoughVoters || slices.ContainsFunc(r.Store.Members(), func(m *coordpb.Member) bool {
+		return member.MachineOf(m.GetId()) == member.MachineOf(r.MemberID) || member.ShareURL(m.GetPeerUrls(), r.PeerURLs)
+	})
+}
+
+// Machines returns the machines of --join that have data of this cluster and answer at a known address, including this one.
+func (r *Replica) Machines(ctx context.Context) (found []*coordpb.Machine) {
+	if !r.Joins() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	for _, a := range peer.Meet(ctx, r.TLS, member.At(r.presence.KnownURLs()), &coordpb.MembersRequest{Waits: true}) {
+		if m := a.Response.GetMachine(); m.GetClusterId() == r.ClusterID {
+			found = append(found, m)
+		}
+	}
+	return append(found, &coordpb.Machine{Id: r.MemberID, Name: r.Name, PeerUrls: r.PeerURLs, Applied: r.Node.Status().Applied})
+}

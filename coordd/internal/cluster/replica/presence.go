@@ -1,0 +1,169 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+const (
+	// observerRounds is how much more rarely an observer with a leader calls: a fleet has many.
+	observerRounds = 15
+	// roundsBeforeFollowing keeps an observer from leaving its cluster during an election.
+	roundsBeforeFollowing = 3
+)
+
+// noCopy is why a machine waits that has joined a cluster just before that was lost.
+const noCopy = "this machine has no data, and its cluster has no leader to send them. " +
+	"If no machine has them anymore, restore a backup, or empty all data directories to begin again"
+
+// Presence tells the other machines where a running one is, and finds out where they are. It has no goroutine and no
+// connection of its own, so a simulation can run it.
+type Presence struct {
+	*storage.Storage
+	links Links
+	fail  func(error) // see Config.Fail
+
+	told       atomic.Pointer[[]string] // see KnownURLs
+	others     atomic.Pointer[[]string] // see OtherClusters
+	recorded   atomic.Bool              // the record of this member with --join has had its present address
+	displacing sync.Once
+	saidTaken  bool // owned by RecordAddress
+
+	// Announce owns these.
+	round, lonely int  // lonely counts the rounds since this machine had a leader
+	left          bool // the directory is that of another cluster now
+}
+
+// Links is what a Presence needs of Raft and of the connections.
+type Links interface {
+	HasLeader() bool
+	Propose(context.Context, proto.Message) (proto.Message, error)
+	ActiveSince(member uint64) time.Time
+	// Called makes this member dial another one where that is now.
+	Called(member uint64, o peer.Origin)
+	// AskIfRemoved ends this machine if one of the others knows that the cluster has removed its ID.
+	AskIfRemoved(ctx context.Context, urls []string)
+}
+
+// NewPresence must be called before the store applies an entry.
+func NewPresence(data *storage.Storage, links Links, fail func(error)) *Presence {
+	p := &Presence{Storage: data, links: links, fail: fail}
+	p.recorded.Store(p.Joins() && !p.Observes() && p.IsRecordedHere())
+	return p
+}
+
+// AnswerMembers answers the call Members.
+func (p *Presence) AnswerMembers(r *coordpb.MembersRequest) *coordpb.MembersResponse {
+	if urls := r.GetPeerUrls(); len(urls) > 0 {
+		p.told.Store(&urls)
+	}
+	return p.Answer(r, p.links.HasLeader())
+}
+
+// OtherClusters returns a sentence for each address of --join at which another cluster serves.
+func (p *Presence) OtherClusters() []string {
+	if others := p.others.Load(); others != nil {
+		return *others
+	}
+	return nil
+}
+
+// Announce asks the listed addresses once. That connects machines that have lost sight of each other, keeps those without data from
+// founding a cluster, and finds other clusters.
+func (p *Presence) Announce(ctx context.Context) {
+	p.round, p.lonely = p.round+1, p.lonely+1
+	if p.links.HasLeader() {
+		p.lonely = 0
+	}
+	switch {
+	case p.left:
+	case p.lonely > 0:
+		p.search(ctx, p.lonely >= roundsBeforeFollowing)
+	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
+		self := p.Describe(true)
+		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.listedStrangers(), nil).OtherClusters(self))
+	}
+	if p.left {
+		return
+	}
+	if err := p.RemoveAsideLogs(); err != nil {
+		p.Logger.Warn("cannot delete a log that is not needed anymore", "error", err)
+	}
+}
+
+// listedStrangers returns the listed URLs at which no member is connected.
+func (p *Presence) listedStrangers() []string {
+	listed := p.OthersListed()
+	for _, m := range p.Store.Members() {
+		if !p.Observes() && !p.links.ActiveSince(m.GetId()).IsZero() {
+			listed = slices.DeleteFunc(listed, func(url string) bool { return slices.Contains(m.GetPeerUrls(), url) })
+		}
+	}
+	return listed
+}
+
+// search looks for the members: they may have moved, or have other IDs by now. An observer that may follow takes a restored
+// cluster instead of its own.
+func (p *Presence) search(ctx context.Context, mayFollow bool) {
+	self, members := p.Describe(false), p.Store.Members()
+	survey := identity.Search(ctx, p.Network, self, members, p.OthersListed(), p.KnownURLs())
+	if cluster := survey.Successor(self); cluster != 0 && mayFollow && p.Observes() && !p.links.HasLeader() {
+		p.Logger.Warn("the cluster of this observer is gone; it follows the one that serves at the addresses of --join", "cluster", fmt.Sprintf("%x", cluster))
+		p.left = true
+		p.fail(p.Follow(cluster))
+		return
+	}
+	if self.GetApplied() == 0 && p.lonely == roundsBeforeFollowing {
+		p.Logger.Warn(noCopy)
+	}
+	p.report(survey.OtherClusters(self))
+	for _, m := range survey.Running(self, members) {
+		if !p.Observes() && p.links.ActiveSince(m.GetId()).IsZero() && !member.ShareURL(member.ByID(members, m.GetId()).GetPeerUrls(), m.GetPeerUrls()) {
+			p.links.Called(m.GetId(), peer.Origin{URLs: m.GetPeerUrls(), Exact: true})
+		}
+	}
+	p.links.AskIfRemoved(ctx, p.KnownURLs())
+}
+
+// report sets what OtherClusters returns, and logs a change.
+func (p *Presence) report(others []string) {
+	switch {
+	case slices.Equal(others, p.OtherClusters()):
+		return
+	case len(others) == 0:
+		p.Logger.Info("no other cluster serves at the addresses of --join anymore")
+	default:
+		p.Logger.Error("another cluster serves at an address of --join, so a lock can have a holder in each. Stop the machines of one cluster and move their data away, or correct --join",
+			"found", strings.Join(others, "; "))
+	}
+	p.others.Store(&others)
+}
+
+// KnownURLs returns the peer URLs of other machines: the members in the store, those that somebody has last announced, and
+// those of --join.
+func (p *Presence) KnownURLs() []string {
+	urls := slices.Concat(p.OthersListed(), p.Callers())
+	if told := p.told.Load(); told != nil {
+		urls = append(urls, *told...)
+	}
+	for _, m := range p.Store.Members() {
+		urls = append(urls, m.GetPeerUrls()...)
+	}
+	slices.Sort(urls)
+	return slices.DeleteFunc(slices.Compact(urls), func(url string) bool {
+		return p.Joins() && slices.Contains(p.PeerURLs, url)
+	})
+}

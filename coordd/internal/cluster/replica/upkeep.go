@@ -1,0 +1,101 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// connectTasks completes the tasks, so that their state can be read.
+func (r *Replica) connectTasks() {
+	own := maintenance.NewMember(r.Node, r.Store, r.Logger)
+	r.Quota.Member, r.Voters.Member, r.Comparer.Member = own, own, own
+	if r.Observes() {
+		r.Quota.Observe()
+	}
+	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
+	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }
+	r.yielder = &maintenance.Yielder{Member: own, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
+}
+
+// upkeep returns the tasks that members and observers run alike.
+func (r *Replica) upkeep() []func(context.Context) {
+	own := r.Quota.Member
+	expireTokens := func(context.Context) { r.Store.Tokens().Expire(time.Now(), r.TokenTTL) }
+	all := []func(context.Context){
+		(&maintenance.Expirer{Member: own}).Run, r.Quota.Run, r.Comparer.Run, r.yielder.Run,
+		func(ctx context.Context) { own.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
+		func(ctx context.Context) { own.Repeat(ctx, r.ElectionTimeout, r.yieldDamaged) },
+	}
+	if r.Compaction != nil {
+		all = append(all, func(ctx context.Context) { own.Compact(ctx, r.Compaction) })
+	}
+	return all
+}
+
+// Collectors returns the metrics of the background work and of observers.
+func (r *Replica) Collectors() []prometheus.Collector {
+	all := append(maintenance.Collectors(r.Quota, r.Comparer, r.yielder, r.Voters),
+		maintenance.Gauge("coordd_observers", func() int { return len(r.Observers.List()) },
+			"Observers that get their entries from this server, directly or from one another."),
+		maintenance.Gauge("coordd_other_clusters", func() int { return len(r.OtherClusters()) },
+			"Addresses of --join at which another cluster serves."))
+	if r.source == nil {
+		return all
+	}
+	return append(all,
+		maintenance.Gauge("coordd_observer_has_source", func() int {
+			if r.source.ActiveSince(0).IsZero() {
+				return 0
+			}
+			return 1
+		}, "Whether this observer is connected to a source: 1 or 0."),
+		maintenance.Gauge("coordd_observer_lag_entries", func() int64 { return max(0, int64(r.source.Newest()-r.Node.Status().Applied)) },
+			"Log entries that the source has applied and this observer has not."))
+}
+
+// keepVoters keeps the wanted voters until ctx ends.
+func (r *Replica) keepVoters(ctx context.Context) {
+	v := r.Voters
+	v.Observe, v.Heard, v.Add = r.services.Members, r.services.Heard, r.services.Admit
+	v.Promote, v.Remove = r.services.Promote, r.services.Remove
+	v.Reach = func(ctx context.Context, o *coordpb.Member) error { return r.services.Reach(ctx, o, r.callObserver) }
+	v.Run(ctx)
+}
+
+// callObserver fails unless an observer answers at its peer URLs.
+func (r *Replica) callObserver(ctx context.Context, observer *coordpb.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, rpc.ReachTimeout)
+	defer cancel()
+	for a := range r.self.AskHasRun(ctx, []*coordpb.Member{observer}) {
+		if a.Err != nil {
+			return fmt.Errorf("%s: %s", strings.Join(observer.GetPeerUrls(), ","), status.Convert(a.Err).Message())
+		}
+	}
+	return nil
+}
+
+// hashOf asks another member for the hash of its revisions, once that member has reached the revision.
+func (r *Replica) hashOf(ctx context.Context, member uint64, revision int64) (kvcore.Hash, error) {
+	answer, err := r.Transport.Member(member).HashKV(ctx, &coordpb.HashKVRequest{Revision: revision})
+	return kvcore.Hash{Hash: answer.GetHash(), HashRevision: revision, CompactRevision: answer.GetCompactRevision()}, err
+}
+
+// linkOf asks another member for its hash chain, once that member has applied the entry. It also learns the member's
+// clock, because every leader asks all members from time to time.
+func (r *Replica) linkOf(ctx context.Context, member, index uint64) (kvcore.Link, error) {
+	answer, err := r.Transport.Member(member).Link(ctx, &coordpb.LinkRequest{Index: index})
+	if answer.GetTimeMillis() > 0 {
+		r.Node.HeardClock(member, time.UnixMilli(answer.GetTimeMillis()))
+	}
+	return kvcore.Link{Index: index, Chain: answer.GetChain(), First: answer.GetFirst()}, err
+}

@@ -1,0 +1,95 @@
+package roster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// MajorityLost reports whether too few voters answer for a majority, and none of them knows a leader.
+func MajorityLost(view *coordv1.ObserveMembersResponse) bool {
+	voters, answering := votersOf(view), 0
+	for _, m := range voters {
+		if m.GetState().GetStatus().GetLeader() != 0 {
+			return false
+		}
+		if m.GetAnswered() {
+			answering++
+		}
+	}
+	return answering <= len(voters)/2
+}
+
+// Recovery describes a cluster without a majority. found has the machines that answer at any address, also those that the
+// view lacks. The plan is nil without a policy.
+func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, found []*coordpb.Machine) (plan *coordv1.VoterPlan, lines []string) {
+	// An observer of --observe cannot start a cluster.
+	observers := slices.DeleteFunc(slices.Clone(view.GetObservers()), func(o *coordv1.Observer) bool { return !o.GetMayVote() })
+	for _, m := range found {
+		observers = append(observers, &coordv1.Observer{Id: m.GetId(), Name: m.GetName(), PeerUrls: m.GetPeerUrls(), AppliedIndex: m.GetApplied()})
+	}
+	all := New(members, observers)
+	voters := votersOf(view)
+	var missing []string
+	for _, m := range voters {
+		if !m.GetAnswered() {
+			missing = append(missing, all.Label(m.GetId())+whereabouts(member.ByID(members, m.GetId()), found))
+		}
+	}
+	slices.Sort(missing)
+	answering, needed := len(voters)-len(missing), len(voters)/2+1
+	if view.GetPolicy() != nil {
+		plan = &coordv1.VoterPlan{
+			Reason: fmt.Sprintf("there is no majority: %d of %d voters answer, and a write needs %d", answering, len(voters), needed),
+		}
+		for _, m := range view.GetMembers() {
+			plan.Members = append(plan.Members, &coordv1.PlannedMember{
+				Id: m.GetId(), Name: m.GetName(), IsLearner: m.GetIsLearner(), Zone: m.GetState().GetZone(), Answers: m.GetAnswered(),
+			})
+		}
+		slices.SortFunc(plan.Members, func(a, b *coordv1.PlannedMember) int {
+			return strings.Compare(all.Label(a.GetId()), all.Label(b.GetId()))
+		})
+	}
+	lines = []string{"Missing for a majority: " + strings.Join(missing, ", ")}
+	start := fmt.Sprintf("What to do: start %d of the missing voters with their data, or repair the network. Then nothing is lost.", needed-answering)
+	id, index := newest(view, observers)
+	if id == 0 {
+		return plan, append(lines, start)
+	}
+	return plan, append(lines,
+		fmt.Sprintf("Newest data: %s, up to log entry %d. Machines that do not answer here may have newer ones.", all.Label(id), index),
+		start,
+		fmt.Sprintf("If they are gone for good: stop all other members, make sure that none starts again, and start %s once with --force-new-cluster. "+
+			"Writes that it has not received are lost. If they have new addresses, or you have forced or restored another machine, do not force: list those in --join.", all.Label(id)))
+}
+
+// whereabouts says where a silent member is, or was.
+func whereabouts(m *coordpb.Member, found []*coordpb.Machine) string {
+	for _, other := range found {
+		if other.GetId() == m.GetId() && other.GetWaits() {
+			return " (runs at " + strings.Join(other.GetPeerUrls(), ",") + " but waits; its log says why)"
+		}
+	}
+	return " at " + strings.Join(m.GetPeerUrls(), ",")
+}
+
+// newest returns the machine that knows the most committed entries, or 0. Of equal ones, it prefers a member: its log may
+// have further entries that were acknowledged.
+func newest(view *coordv1.ObserveMembersResponse, others []*coordv1.Observer) (id, index uint64) {
+	for _, m := range view.GetMembers() {
+		if committed := m.GetState().GetStatus().GetRaftIndex(); committed > index {
+			id, index = m.GetId(), committed
+		}
+	}
+	for _, o := range others {
+		if o.GetAppliedIndex() > index {
+			id, index = o.GetId(), o.GetAppliedIndex()
+		}
+	}
+	return id, index
+}

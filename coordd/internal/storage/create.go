@@ -1,0 +1,185 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/coordd/damage"
+	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+const (
+	// AskTimeout limits a question to other machines. Some of them may be down.
+	AskTimeout = time.Second
+	// membersTimeout limits how long a member or observer waits until another one sends the member list.
+	membersTimeout = 10 * time.Second
+)
+
+// bootstrap creates a new member. A member exists only once it has a log; after a crash before that, the
+// next start creates the store again.
+//
+// In a new cluster, the member derives its store and the beginning of its log. If the cluster runs already, the log begins
+// empty, and the leader sends the store: only the others know whether the cluster began with a backup.
+func (s *Storage) bootstrap() error {
+	if err := s.checkNoStore(); err != nil {
+		return err
+	}
+	if s.Existing {
+		return s.join()
+	}
+	cluster, err := member.Bootstrap(member.Config{
+		Name:                     s.Name,
+		InitialAdvertisePeerURLs: s.PeerURLs,
+		InitialCluster:           s.InitialCluster,
+		InitialClusterToken:      s.InitialClusterToken,
+	})
+	if err != nil {
+		return err
+	}
+	// The others must not remember this member. It would have lost entries that it acknowledged; with its vote the cluster
+	// could lose them too. No answer counts as a no: when a cluster starts, no member answers.
+	ctx, cancel := context.WithTimeout(context.Background(), AskTimeout)
+	defer cancel()
+	first, self := datadir.Beginning, peer.Self{ClusterID: cluster.ID, MemberID: cluster.Self, TLS: s.TLS}
+	for a := range self.AskHasRun(ctx, cluster.Members) {
+		switch {
+		case errors.Is(a.Err, peer.ErrRemoved):
+			return fmt.Errorf("%w. If another member has replaced it since and lost its data, add %s to the flags for one start",
+				s.RemovedError(cluster.Self), damage.RebuildFlag)
+		case a.Response.GetHasRun():
+			return fmt.Errorf("coordd: member %x has run in this cluster before, according to %s, but this data directory does not contain its data. A member without its data must not vote. Restore the data, or give their directory with --data-dir. If they are lost, add %s to the flags for one start",
+				cluster.Self, a.From.Name, damage.RebuildFlag)
+		case a.Response.GetClusterHasRun():
+			first = wal.Position{}
+		}
+	}
+	return s.createMember(cluster, first)
+}
+
+// createMember creates the store of a new member, and then its log, which begins after first.
+func (s *Storage) createMember(cluster *member.Cluster, first wal.Position) error {
+	if err := s.installer().Create(cluster.Members, first); err != nil {
+		return fmt.Errorf("coordd: create the store: %w", err)
+	}
+	return datadir.CreateLog(s.FS, s.Dir.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, first, s.logOptions())
+}
+
+// checkNoStore refuses a store with data but without a log. It removes a store that a crash left
+// unfinished.
+func (s *Storage) checkNoStore() error {
+	matters := isUsed
+	if s.Joins() { // it gets a new ID, so only records could be lost
+		matters = hasRecords
+	}
+	used, err := s.storeIs(matters)
+	if err != nil {
+		return err
+	}
+	if used {
+		return fmt.Errorf("coordd: %s contains a store, but %s contains no log. Without its log a member does not know its votes and must not run. Restore the log, or give its directory with --wal-dir. If the log is lost, add %s to the flags for one start: the member returns as a new one with the data of the others. Without others, restore a backup or this store with 'coordctl snapshot restore'", s.Dir.Snap(), s.Dir.Log(), damage.RebuildFlag)
+	}
+	return s.Snaps.RemoveStore()
+}
+
+// isUsed reports whether a store holds more than a new member's first write: then the member has
+// run, or the store was restored, perhaps with nothing but users.
+func isUsed(b backend.Backend) bool {
+	applied, _ := b.Applied()
+	return applied > datadir.Beginning.Index || hasRecords(b)
+}
+
+// hasRecords reports whether a store holds anything but its members.
+func hasRecords(b backend.Backend) bool {
+	r := b.Reader()
+	defer r.Release()
+	for bucket := range backend.Buckets {
+		for range r.Ascend(bucket, nil, nil) {
+			if bucket != backend.Meta && bucket != backend.Members && bucket != backend.Cluster { // the first write uses these
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// join creates a member of the running cluster that --initial-cluster names. 'member
+// add' has created its record with this member's peer URLs.
+func (s *Storage) join() error {
+	named, err := member.ParseInitialCluster(s.InitialCluster, s.InitialClusterToken)
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(named, func(m *coordpb.Member) bool { return m.Name == s.Name })
+	if at < 0 {
+		return fmt.Errorf("%w: --initial-cluster does not contain %q; list all members, including this one", ErrConfig, s.Name)
+	}
+	self := named[at]
+	others := slices.DeleteFunc(slices.Clone(named), func(m *coordpb.Member) bool { return m == self })
+	if len(others) == 0 {
+		return fmt.Errorf("%w: --initial-cluster has no other name than %s; list all members of the cluster to join, each with its own name", ErrConfig, self.Name)
+	}
+	answer, err := s.askMembers(context.Background(), others, func(r *coordpb.MembersResponse) error {
+		return checkJoin(self, named, r.GetMembers())
+	})
+	if errors.Is(err, peer.ErrNoAnswer) {
+		return fmt.Errorf("coordd: cannot join: no other member in --initial-cluster answers; check that one runs, and its peer URL with http or https: %w", err)
+	}
+	if err != nil {
+		return err
+	}
+	record := answer.Members[member.IndexByURLs(answer.Members, self.PeerUrls)]
+	return s.createMember(&member.Cluster{ID: answer.ClusterId, Self: record.Id, Members: answer.Members}, wal.Position{})
+}
+
+// checkJoin compares --initial-cluster with the cluster's members.
+func checkJoin(self *coordpb.Member, named, existing []*coordpb.Member) error {
+	at := member.IndexByURLs(existing, self.PeerUrls)
+	if other := slices.IndexFunc(existing, func(m *coordpb.Member) bool { return member.ShareURL(m.PeerUrls, self.PeerUrls) }); at < 0 && other >= 0 && len(self.PeerUrls) > 1 {
+		return fmt.Errorf("coordd: cannot join: --initial-cluster has the name %s for %s, but a member at %s exists; give this one another name",
+			self.Name, strings.Join(self.PeerUrls, " and "), strings.Join(existing[other].PeerUrls, ","))
+	}
+	if at < 0 {
+		return fmt.Errorf("coordd: cannot join: the cluster has no member at %s; its members are %s: first run 'member add %s --peer-urls=%s'",
+			strings.Join(self.PeerUrls, ","), member.Describe(existing), self.Name, strings.Join(self.PeerUrls, ","))
+	}
+	if record := existing[at]; len(record.ClientUrls) > 0 {
+		return fmt.Errorf("coordd: member %x has run in this cluster before, but this data directory does not contain its data. A member without its data must not vote. Restore the data, or add %s to the flags for one start",
+			record.Id, damage.RebuildFlag)
+	}
+	if len(named) != len(existing) {
+		return fmt.Errorf("coordd: cannot join: member count is unequal: --initial-cluster has %d members, %s; the cluster has %d, %s: list the members of the cluster",
+			len(named), member.Describe(named), len(existing), member.Describe(existing))
+	}
+	for _, m := range existing {
+		if member.IndexByURLs(named, m.PeerUrls) < 0 {
+			return fmt.Errorf("coordd: cannot join: unmatched member %x at %s: --initial-cluster has %s: use the peer URLs of the cluster",
+				m.Id, strings.Join(m.PeerUrls, ","), member.Describe(named))
+		}
+	}
+	return nil
+}
+
+// askMembers gets the member list from the first of others that answers and that accept allows. While
+// none answers, it repeats the question: they may be starting too. It fails with [peer.ErrNoAnswer] or
+// with the error of accept.
+func (s *Storage) askMembers(
+	ctx context.Context, others []*coordpb.Member, accept func(*coordpb.MembersResponse) error,
+) (answer *coordpb.MembersResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, membersTimeout)
+	defer cancel()
+	retry.Until(ctx, 100*time.Millisecond, func() bool {
+		answer, err = peer.Members(ctx, s.TLS, others, accept)
+		return !errors.Is(err, peer.ErrNoAnswer)
+	})
+	return answer, err
+}

@@ -1,0 +1,200 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+
+	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/internal/cluster/identity"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// A member with Config.Join starts at once only where it last voted. Elsewhere it waits: Open sets Waits, and Reconsider asks
+// the other machines until package identity knows what to do.
+
+// checkAddress is checkOwner for a member with Config.Join.
+func (s *Storage) checkAddress(own *coordpb.Member) (err error) {
+	if s.address, err = s.Dir.Address(s.FS, s.MemberID); err != nil {
+		return err
+	}
+	if !identity.IsOnlyVoter(s.Store.Members(), s.MemberID) {
+		s.Waits = s.address.Displaced || !s.isWhereItVoted(own)
+		return nil
+	}
+	if len(s.OthersListed()) == 0 && s.isWhereItVoted(own) {
+		if s.address.Alone || len(s.Store.Members()) > 1 {
+			return nil
+		}
+		return s.saveAddress(datadir.Address{Proven: s.PeerURLs, Alone: true})
+	}
+	if s.past() == identity.RanAlone && len(s.OthersListed()) > 0 {
+		if dropped, err := s.dropIfNeverUsed(); dropped || err != nil {
+			return err
+		}
+	}
+	s.Waits = s.past() != identity.Joined || !s.isWhereItVoted(own)
+	return nil
+}
+
+func (s *Storage) saveAddress(a datadir.Address) error {
+	a.Member = s.MemberID
+	return s.Dir.SaveAddress(s.FS, a)
+}
+
+// isWhereItVoted reports whether the others find this machine at the URLs of its record, or at those that it has proved.
+func (s *Storage) isWhereItVoted(own *coordpb.Member) bool {
+	if s.isAt(own) || member.ShareURL(s.address.Proven, s.PeerURLs) {
+		return true
+	}
+	here := s.endpoints(s.PeerURLs)
+	return slices.ContainsFunc(s.endpoints(own.GetPeerUrls()), func(e string) bool { return slices.Contains(here, e) })
+}
+
+// endpoints returns the hosts and ports for which URLs stand, without their schemes. A name does not stand for a loopback address:
+// on Debian, the name of every machine does.
+func (s *Storage) endpoints(urls []string) (all []string) {
+	for _, text := range urls {
+		u, err := url.Parse(text)
+		if err != nil || u.Port() == "" {
+			continue
+		}
+		all = append(all, u.Host)
+		if _, err := netip.ParseAddr(u.Hostname()); err == nil {
+			continue
+		}
+		for _, ip := range s.list().Addresses(u.Hostname()) {
+			if !ip.IsLoopback() {
+				all = append(all, net.JoinHostPort(ip.Unmap().String(), u.Port()))
+			}
+		}
+	}
+	return all
+}
+
+// past returns how this member came to be the only voter.
+func (s *Storage) past() identity.Past {
+	switch {
+	case s.address.Alone:
+		return identity.RanAlone
+	case s.address.Member != 0:
+		return identity.Joined
+	case s.Store.EpochDue():
+		return identity.Restored
+	case s.Store.VoterPolicy() == nil:
+		return identity.RanAlone
+	}
+	return identity.Joined
+}
+
+// dropIfNeverUsed makes a machine that was started once, but never got a write, one without data.
+func (s *Storage) dropIfNeverUsed() (dropped bool, err error) {
+	if applied, _ := s.Store.Applied(); applied != s.lastIndex() || s.Store.Revision() > 1 || len(s.Store.Members()) > 1 {
+		return false, nil
+	}
+	if err := s.release(); err != nil {
+		return false, err
+	}
+	used, err := s.storeIs(hasRecords)
+	if err != nil {
+		return false, err
+	}
+	if used {
+		return false, s.recover()
+	}
+	s.Logger.Info("this machine has run alone, but nothing was written to it; it looks for the cluster of --join")
+	if err := s.Dir.PutLogAside(s.FS, datadir.AsideLog{Member: s.MemberID}); err != nil {
+		return false, err
+	}
+	s.Store, s.Log, s.Recovered, s.ClusterID, s.MemberID = nil, nil, nil, 0, 0
+	return true, s.checkNoStore()
+}
+
+// Reconsider asks the other machines once. It returns why this member must go on waiting, which is "" for a short wait.
+// Its error is [ErrRestart] if the next Open can continue.
+func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
+	under, err := s.Dir.Rebuild(s.FS)
+	if err != nil {
+		return "", err
+	}
+	self, members := s.Describe(false), s.Store.Members()
+	d := identity.Decide(identity.Member{
+		Self: self, Members: members, LastIndex: s.lastIndex(), Past: s.past(),
+		Proven: s.address.Proven, Displaced: s.address.Displaced,
+		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
+		Confirmed: member.ShareURL(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,
+	}, identity.Search(ctx, s.Network, self, members, s.OthersListed(), s.Callers()))
+	if ctx.Err() != nil { // the survey is incomplete
+		return "", context.Cause(ctx)
+	}
+	switch d.Do {
+	case identity.Wait:
+		s.unopposed = 0
+		return d.Why, nil
+	case identity.AskAgain:
+		s.unopposed++
+		return "", nil
+	case identity.Replace:
+		return s.replaceMoved(ctx, d)
+	case identity.Vote:
+		s.Logger.Warn("this member continues at its present address", "urls", s.PeerURLs, "reason", d.Why)
+		err = s.saveAddress(datadir.Address{Proven: s.PeerURLs})
+	case identity.Leave:
+		s.Logger.Info("this machine puts its log aside and becomes an observer", "reason", d.Why)
+		err = s.becomeObserver(0)
+	case identity.Split:
+		s.Logger.Warn("these data are a copy; this machine puts their log aside and becomes an observer", "reason", d.Why)
+		err = s.becomeObserver(member.RandomID())
+	}
+	if err != nil {
+		return "", err
+	}
+	return "", ErrRestart
+}
+
+// replaceMoved lets the cluster replace this member with a learner at its present address. The next Open is an observer with the
+// ID of that learner, so the store is kept. The record of a rebuild makes the learner ask for the vote.
+func (s *Storage) replaceMoved(ctx context.Context, d identity.Decision) (why string, err error) {
+	voter := !member.ByID(s.Store.Members(), s.MemberID).GetIsLearner()
+	if err := s.Dir.SaveRebuild(s.FS, &datadir.Rebuild{Lost: s.MemberID, Replaced: true, Voter: voter, Why: "it has moved"}); err != nil {
+		return "", err
+	}
+	request := &coordpb.MemberReplaceRequest{ClusterId: s.ClusterID, Id: s.MemberID, PeerUrls: d.PeerURLs, Moved: true}
+	answer, err := s.Network.Replace(ctx, d.Ask, request)
+	if err != nil {
+		return "this machine has a new address, and the cluster has not recorded that yet: " + err.Error(), nil
+	}
+	s.Logger.Info("the cluster has recorded the new address of this machine, under a new member ID",
+		"urls", s.PeerURLs, "was", fmt.Sprintf("%x", s.MemberID), "is", fmt.Sprintf("%x", answer.GetId()))
+	if err := s.becomeObserver(answer.GetId()); err != nil {
+		return "", err
+	}
+	return "", ErrRestart
+}
+
+// Displace records that the cluster expects this member at another address, so that the next Open waits. It returns the reason
+// for which the member must end.
+func (s *Storage) Displace() error {
+	if err := s.saveAddress(datadir.Address{Displaced: true}); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: the cluster has recorded this member at another address", ErrRestart)
+}
+
+// storeIs opens the closed store for a question.
+func (s *Storage) storeIs(holds func(backend.Backend) bool) (bool, error) {
+	store, err := s.installer().Open(s.Snaps.Store())
+	if err != nil {
+		return false, err
+	}
+	answer := holds(store)
+	if err := store.Close(); err != nil {
+		return false, fmt.Errorf("coordd: close the store: %w", err)
+	}
+	return answer, nil
+}

@@ -1,0 +1,47 @@
+package storage
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// checkOwner refuses the data of another member: two processes must never vote as one, and a copied
+// directory would allow that. A member may return with another name or with other peer URLs, because
+// both can change while it is down. If both differ, the flags are another member's.
+func (s *Storage) checkOwner() error {
+	if s.Store.Removed(s.MemberID) {
+		return nil // the others may still need its vote: see package replica
+	}
+	members := s.Store.Members()
+	own := member.ByID(members, s.MemberID)
+	if own == nil {
+		return s.explain(fmt.Errorf("coordd: the store in %s does not contain its own member %x", s.Dir.Snap(), s.MemberID))
+	}
+	if s.Joins() {
+		return s.checkAddress(own)
+	}
+	if own.Name == "" || s.isAt(own) || own.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
+		return nil
+	}
+	urls := strings.Join(s.PeerURLs, ",")
+	return fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
+		s.Dir.Data, own.Name, strings.Join(own.PeerUrls, ","), s.Name, urls, own.Name, own.Id, urls)
+}
+
+// isAt reports whether the flags have a peer URL of m. No two members of a cluster share one.
+func (c *Config) isAt(m *coordpb.Member) bool {
+	return member.ShareURL(m.PeerUrls, c.PeerURLs) || member.ShareURL(m.PeerUrls, c.ListenPeerURLs)
+}
+
+// isExactly reports whether the flags have both the name and a peer URL of m.
+func (c *Config) isExactly(m *coordpb.Member) bool { return m.Name == c.Name && c.isAt(m) }
+
+// RemovedError tells the user why a removed member ends and what to do.
+func (c *Config) RemovedError(id uint64) error {
+	return fmt.Errorf("coordd: member %x was removed from the cluster and cannot rejoin; to use %s again, delete %s, run 'member add', and start it with --initial-cluster-state existing",
+		id, c.Name, c.Dir.Data)
+}

@@ -1,0 +1,179 @@
+package peer
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+const (
+	// maxMessageBytes bounds one gRPC message: a chunk of a store, or a MsgApp with the largest entry, which has
+	// a request of at most 64 MiB and its headers.
+	maxMessageBytes = 65 << 20
+	// redialDelay and maxRedialDelay are short, because a member that returns must be reachable within 200 ms. A
+	// refused attempt costs both sides almost nothing.
+	redialDelay    = 20 * time.Millisecond
+	maxRedialDelay = 100 * time.Millisecond
+	// dialTimeout bounds one attempt to reach an address. Without it, an attempt during a network failure would
+	// wait for the kernel's retries, which become rarer over time.
+	dialTimeout = time.Second
+	// connectTimeout bounds an attempt with its TLS handshake, in which the other side may need a DNS lookup.
+	connectTimeout = 5 * time.Second
+	// pingInterval is the shortest interval that gRPC allows. At any time, a connection ends if sent data is not
+	// acknowledged within pingTimeout: gRPC sees to that only without TLS, so dialPlain does.
+	pingInterval = 10 * time.Second
+	pingTimeout  = 3 * time.Second
+	// maxStreams bounds the concurrent calls on one connection.
+	maxStreams = 256
+)
+
+// ClientTLS returns the TLS configuration for a connection to the server with this name or address. It is called
+// for each connection, so that changed certificates are used.
+type ClientTLS func(serverName string) *tls.Config
+
+// ServerOptions returns the options of the gRPC server for a [Server].
+func ServerOptions() []grpc.ServerOption {
+	return append(ConnectionOptions(), grpc.UnaryInterceptor(respond))
+}
+
+// OnlyMembers returns the options of the gRPC server of a machine that takes no part in a cluster yet. It answers all calls but
+// Members with refusal.
+func OnlyMembers(refusal error) []grpc.ServerOption {
+	return append(ConnectionOptions(),
+		grpc.UnaryInterceptor(func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+			if info.FullMethod != coordpb.Peer_Members_FullMethodName {
+				return nil, refusal
+			}
+			return handle(ctx, request)
+		}),
+		grpc.StreamInterceptor(func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error { return refusal }))
+}
+
+// ConnectionOptions returns the options for the connections between members. The server's listeners do the TLS
+// handshakes and verify the certificates, so it needs no credentials.
+func ConnectionOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.MaxRecvMsgSize(maxMessageBytes),
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingInterval / 2, PermitWithoutStream: true}),
+	}
+}
+
+// dial returns a connection to a member, at any of its URLs that answers. An observer does not know whom it calls: it gives
+// raft.None.
+func (s Self) dial(to uint64, urls []string) (*grpc.ClientConn, error) {
+	var addresses []resolver.Address
+	for _, url := range urls {
+		if _, err := member.ParseURL(url); err != nil {
+			return nil, err
+		}
+		addresses = append(addresses, resolver.Address{Addr: url})
+	}
+	if len(urls) == 0 {
+		return nil, errors.New("no peer URL; give at least one, such as http://host:port")
+	}
+	// The dialer resolves host names at each attempt. gRPC's own resolver would do so only every 30 seconds.
+	r := manual.NewBuilderWithScheme("member")
+	r.InitialState(resolver.State{Addresses: addresses})
+	return grpc.NewClient("member:///"+hex(to),
+		grpc.WithResolvers(r),
+		grpc.WithContextDialer(func(ctx context.Context, url string) (net.Conn, error) { return s.TLS.dialURL(ctx, url, "h2") }),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer does the handshakes
+		grpc.WithPerRPCCredentials(identity{s.ClusterID, s.MemberID, to, s.Logs}),
+		grpc.WithNoProxy(),
+		grpc.WithIdleTimeout(0),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: redialDelay, Multiplier: 2, Jitter: 0.2, MaxDelay: maxRedialDelay},
+			MinConnectTimeout: connectTimeout,
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout, PermitWithoutStream: true}),
+	)
+}
+
+// dialURL connects to a member's URL, with a TLS handshake for https:// and unixs://. protocol is the one for ALPN.
+func (secure ClientTLS) dialURL(ctx context.Context, s, protocol string) (net.Conn, error) {
+	u, err := url.Parse(s)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := dialPlain(ctx, u)
+	if err != nil || u.Scheme == "http" || u.Scheme == "unix" {
+		return conn, err
+	}
+	serverName := u.Hostname()
+	if u.Scheme == "unixs" {
+		serverName = "localhost"
+	}
+	config := secure(serverName)
+	config.NextProtos = []string{protocol}
+	secured := tls.Client(conn, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return secured, nil
+}
+
+// dialPlain is dialURL without a TLS handshake.
+func dialPlain(ctx context.Context, u *url.URL) (net.Conn, error) {
+	d := net.Dialer{Timeout: dialTimeout}
+	if u.Scheme == "unix" || u.Scheme == "unixs" {
+		return d.DialContext(ctx, "unix", u.Host+u.Path)
+	}
+	conn, err := d.DialContext(ctx, "tcp", u.Host)
+	if err == nil {
+		clientconn.BoundUnacked(conn, pingTimeout)
+	}
+	return conn, err
+}
+
+// goneAttempts is how often Gone tests whether a member still listens, with a pause of
+// redialDelay before each test. One test is not enough: a process that ends closes its
+// connections before its listeners.
+const goneAttempts = 10
+
+// Gone reports whether the process of the member id has ended, after the member closed its
+// connection. That is so if each of its URLs refuses a new connection. Gone returns false if
+// the machine does not answer or ctx ends.
+func (t *Transport) Gone(ctx context.Context, id uint64) bool {
+	s := t.peer(id)
+	if s == nil {
+		return false
+	}
+	for range goneAttempts {
+		if retry.Sleep(ctx, redialDelay) && !slices.ContainsFunc(s.urls, func(url string) bool { return !refuses(ctx, url) }) {
+			return true
+		}
+	}
+	return false
+}
+
+func refuses(ctx context.Context, s string) bool {
+	u, err := url.Parse(s)
+	if err != nil {
+		return false
+	}
+	conn, err := dialPlain(ctx, u)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}

@@ -1,0 +1,157 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// ErrOtherHistory: an observer has applied entries that its cluster does not have. That is so after the cluster was
+// restored from a backup.
+var ErrOtherHistory = errors.New("peer: the cluster has another history than the observer's copy")
+
+// FeedAfter returns the entry after which a source can feed an observer whose last entry is at. It returns 0 if the
+// observer needs the source's store, because that does not know the chain at the entry. The store must have applied
+// the entry if the cluster has it.
+func FeedAfter(store *kvcore.Store, at kvcore.Link) (uint64, error) {
+	own, err := store.LinkAt(at.Index)
+	if err == nil && own.Chain == at.Chain {
+		return at.Index, nil
+	}
+	if applied, _ := store.Applied(); err == nil || at.Index > applied {
+		return 0, ErrOtherHistory
+	}
+	return 0, nil
+}
+
+type observeStream = grpc.BidiStreamingServer[coordpb.ObserveRequest, coordpb.ObserveResponse]
+
+// Observe feeds an observer until the stream ends.
+func (s *Server) Observe(stream observeStream) error {
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	defer cancel(nil)
+	observer, err := s.authenticate(ctx)
+	if err != nil {
+		return err
+	}
+	feed, err := s.openFeed(stream, observer)
+	if err != nil {
+		return asStatus(err)
+	}
+	defer feed.Close()
+	defer s.Observers.all.Delete(observer)
+	received := make(chan *raftpb.Message)
+	go func() { cancel(s.listen(ctx, stream, observer, received)) }()
+	beat := time.NewTicker(s.Heartbeat)
+	defer beat.Stop()
+	for err == nil {
+		m := feed.Next()
+		if m == nil {
+			select {
+			case <-feed.Wake():
+			case <-beat.C:
+				m = feed.Heartbeat()
+			case request := <-received:
+				m = feed.Step(request)
+			case <-ctx.Done():
+				return asStatus(context.Cause(ctx))
+			}
+		}
+		if m != nil {
+			err = stream.Send(s.responseWith(m))
+		}
+	}
+	return err
+}
+
+// openFeed reads the first request of an observer, and compares the histories at its last entry.
+func (s *Server) openFeed(stream observeStream, observer uint64) (*raftnode.Feed, error) {
+	first, err := stream.Recv()
+	if err != nil {
+		return nil, err
+	}
+	if s.Self.Store.Corrupt(s.MemberID) {
+		return nil, ErrSuspect
+	}
+	if err := s.Node.Reach(stream.Context(), first.GetApplied()); err != nil {
+		return nil, err
+	}
+	index, err := FeedAfter(s.Self.Store, kvcore.Link{Index: first.GetApplied(), Chain: first.GetChain()})
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return s.Node.Feed(observer, index), nil
+}
+
+// listen passes on the messages of an observer until its stream ends. It holds back a MsgReadIndex until this server can
+// answer it. After an error there is no answer: the observer asks again.
+func (s *Server) listen(ctx context.Context, stream observeStream, observer uint64, received chan<- *raftpb.Message) error {
+	pass := func(m *raftpb.Message) {
+		if m.GetType() == raftpb.MsgReadIndex && s.Node.ReadIndex(ctx) != nil {
+			return
+		}
+		select {
+		case received <- m:
+		case <-ctx.Done():
+		}
+	}
+	for {
+		request, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if known := request.GetObservers(); len(known) > 0 {
+			s.Observers.all.Store(observer, known)
+		}
+		for _, data := range request.GetMessages() {
+			switch m, err := decodeMessage(data, observer, raft.None); {
+			case err != nil:
+				return status.Errorf(codes.InvalidArgument, "peer: message from observer %x: %v", observer, err)
+			case m.GetType() == raftpb.MsgReadIndex:
+				go pass(m) // an observer sends the next request after the answer, or after some ticks
+			default:
+				pass(m)
+			}
+		}
+	}
+}
+
+// responseWith returns a message of a feed as the observer gets it.
+func (s *Server) responseWith(m *raftpb.Message) *coordpb.ObserveResponse {
+	r := &coordpb.ObserveResponse{Leads: m.GetFrom() == s.MemberID, Distance: s.Source.distance()}
+	if m.GetType() == raftpb.MsgSnap {
+		r.StoreNeeded = true
+		return r
+	}
+	r.Messages = encode(m)
+	if len(m.GetEntries()) == 0 { // a heartbeat
+		at := s.Self.Store.LastLink()
+		r.Applied, r.Chain = at.Index, at.Chain
+	}
+	return r
+}
+
+// Observers are what the observers that a server feeds tell about themselves. The zero value is ready.
+type Observers struct {
+	all sync.Map // []*coordv1.Observer by the observer that is fed; it tells about those that it feeds, too
+}
+
+// List returns all observers that are connected, directly or through another one.
+func (o *Observers) List() (all []*coordv1.Observer) {
+	for _, some := range o.all.Range {
+		all = append(all, some.([]*coordv1.Observer)...)
+	}
+	return all
+}
