@@ -214,7 +214,7 @@ func TestFirstStartThatWasInterrupted(t *testing.T) {
 	for made, fault := range map[string]disks.Fault{
 		"member":      {Nth: 1},
 		"member/snap": {Path: "member", Nth: 1},
-		"member/wal":  {Path: "member", Nth: 2},
+		"member/wal":  {Path: "member", Nth: 3}, // the second one comes before the role is read
 	} {
 		t.Run(made, func(t *testing.T) {
 			t.Parallel()
