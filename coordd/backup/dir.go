@@ -61,6 +61,8 @@ func (f file) path() string {
 	return filepath.Join(f.dir, fmt.Sprintf("%016d-%016d-r%d-%s.%s", f.from, f.to, f.revision, f.time().Format(nameTime), extensions[f.kind]))
 }
 
+func compareFrom(a, b file) int { return cmp.Compare(a.from, b.from) }
+
 func (f file) time() time.Time { return time.UnixMilli(f.millis).UTC() }
 
 // parseName returns false for a name that path does not make.
@@ -88,10 +90,17 @@ type series struct {
 	steps   []file        // logs and deltas, sorted by from
 	intact  map[file]bool // see forgetDamaged
 	newest  file          // the one that reaches furthest, even if it is damaged
+	forked  error         // see cutAtFork
 }
 
-// scan lists all series, oldest first.
-func (d Dir) scan() (all []*series, err error) {
+// scan returns all series, oldest first. It reads the logs that overlap; of all other files, only the names.
+func (d Dir) scan() ([]*series, error) {
+	all, err := d.scanNames()
+	d.separateForks(begun(all))
+	return all, err
+}
+
+func (d Dir) scanNames() (all []*series, err error) {
 	names, err := d.FS.List(d.Path)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
@@ -214,7 +223,7 @@ func onlyGrew(before, now []file) bool {
 
 // removeParts deletes unfinished files. Errors do not matter: such files only take space.
 func (d Dir) removeParts() {
-	all, _ := d.scan()
+	all, _ := d.scanNames()
 	for _, s := range all {
 		_ = disk.RemoveIf(d.FS, s.dir, partName.MatchString)
 	}

@@ -67,16 +67,72 @@ func TestCopiesOfOneHistory(t *testing.T) {
 	copyTo(second, first)
 	check(m.restored(first, Moment{}))
 
-	base := must(second.scan())[0].bases[0]
-	writeFileOf(first, base, []byte("damaged"))
-	if done, err := first.Thin(m.now, time.Minute); done.Deleted > 0 || !errors.Is(err, ErrDamaged) {
-		t.Errorf("with a damaged successor, Thin does %+v and returns %v", done, err)
-	}
-	copyTo(second, first)
-	if must(first.Thin(m.now, time.Minute)); len(must(first.List())) != 1 {
-		t.Errorf("Thin leaves %v, want the later series", must(first.List()))
+	if done := must(first.Thin(m.now, time.Minute)); len(must(first.List())) != 2 {
+		t.Errorf("Thin does %+v and leaves %v, want the last state of both series", done, must(first.List()))
 	}
 	check(m.restored(first, Moment{}))
+}
+
+// TestDiskImage takes a cluster back to a disk image, with or without its backup. A copy gets the files of both histories.
+func TestDiskImage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		withBackup bool
+		writes     int // after the image; the abandoned history has 5
+		want       string
+	}{
+		"one series, the abandoned history is longer":  {true, 2, "has two histories"},
+		"one series, the abandoned history is shorter": {true, 9, "has two histories"},
+		"two series, the abandoned history is longer":  {false, 2, "Give the directory of one"},
+		"two series, the abandoned history is shorter": {false, 9, "Give the directory of one"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			old, image, copies, second := newMember(t, 1), newMember(t, 1), newDir(), newDir()
+			r, common := old.record(copies), old.now
+			if tc.withBackup {
+				copyTo(copies, second)
+			} else {
+				other := newMember(t, 2)
+				other.put("other")
+				other.record(second) // the next series gets another number
+			}
+			for range 5 {
+				old.put("abandoned")
+				check(r.end())
+			}
+			image.now = old.now.Add(time.Minute)
+			r = image.record(second)
+			for range tc.writes {
+				image.put("meant")
+			}
+			check(r.end())
+			if !tc.withBackup {
+				check(disk.RemoveIf(second.FS, must(second.scan())[0].dir, func(string) bool { return true }))
+			}
+			copyTo(second, copies)
+
+			wantRefusal(t, image.restored(copies, Moment{}), tc.want)
+			wantRefusal(t, image.restored(copies, Moment{Revision: 3}), tc.want)
+			if !tc.withBackup {
+				return
+			}
+			check(old.restored(copies, Moment{Time: common}))
+			if _, problems, err := copies.Verify(openMemory); err != nil || !errors.Is(errors.Join(problems...), errForked) {
+				t.Errorf("Verify finds %v, %v", problems, err)
+			}
+			forked := must(copies.scan())[0].dir
+			before := must(copies.FS.List(forked))
+			if _, err := copies.Thin(image.now.Add(1000*time.Hour), time.Second); !errors.Is(err, errForked) {
+				t.Errorf("Thin returns %v", err)
+			}
+			if after := must(copies.FS.List(forked)); !slices.Equal(before, after) {
+				t.Errorf("of %v, Thin leaves %v", before, after)
+			}
+			if r = image.record(copies); r.series == forked {
+				t.Error("a recorder continues the series")
+			}
+			check(image.restored(Dir{FS: copies.FS, Path: r.series}, Moment{}))
+		})
+	}
 }
 
 // restoredFrom returns a new cluster with the state of a backup, as it is after its first write.

@@ -123,7 +123,7 @@ func (r Range) String() string {
 		r.FirstRevision, r.LastRevision, r.FirstTime.Format(TimeFormat), r.LastTime.Format(TimeFormat), r.Series)
 }
 
-// List returns what can be restored, oldest first. It reads only the names of the files.
+// List returns what can be restored, oldest first. It does not look for damage.
 func (d Dir) List() ([]Range, error) {
 	all, err := d.scanBegun()
 	return rangesOf(all), err
@@ -236,6 +236,11 @@ func planOf(all []*series, m Moment) (plan, error) {
 		}
 	}
 	why := "the backup does not have it"
+	for _, s := range all {
+		if s.forked != nil && (len(found) == 0 || m == Moment{}) {
+			return plan{}, fmt.Errorf("%w %s: %w. For another series, give its directory. %s", ErrNoMoment, m, s.forked, describe(ranges))
+		}
+	}
 	for _, s := range last {
 		if m == (Moment{}) && !slices.ContainsFunc(found, func(p plan) bool { return p.within.series == s }) {
 			why, found = "files before "+s.newest.path()+" are missing or damaged", nil

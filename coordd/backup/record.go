@@ -69,6 +69,10 @@ func (d Dir) record(log *slog.Logger, history string) (*Recorder, error) {
 		}
 	}
 	r.history = s.history
+	if s.forked != nil {
+		log.Warn("beginning a new series. The old one stays until you delete it", "reason", s.forked)
+		return r, nil
+	}
 	for len(s.steps) > 0 && r.at == nil {
 		r.resume(s)
 	}

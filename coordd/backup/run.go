@@ -75,7 +75,7 @@ func Run(ctx context.Context, cfg Config) error {
 			if !r.makeRoom() {
 				return fmt.Errorf("%w; thinning frees nothing more. Give it more space, a shorter --keep, or delete a series that `coordctl backup list` shows", err)
 			}
-		case !errors.Is(err, errVanished):
+		case !errors.Is(err, errVanished) && !errors.Is(err, errForked):
 			return err
 		}
 		if err := r.retry(ctx, endpoint, err); err != nil {
@@ -156,7 +156,9 @@ func (r *runner) follow(ctx context.Context, endpoint string) error {
 			clear(r.logged)
 			r.Logger.Info("following", "endpoint", endpoint, "series", recorder.series, "revision", recorder.at.GetRevision())
 		}
-		if err := r.keepUp(recorder, bases.saved == nil); err != nil {
+		if err := r.keepUp(recorder, bases.saved == nil); errors.Is(err, errForked) {
+			return err // the next recorder begins a new series
+		} else if err != nil {
 			r.Logger.Warn("the backup cannot be restored up to its end; saving a new base", "error", err)
 			recorder.repairs, recorder.wroteBase, r.upkeep.broken = true, false, recorder.base
 		}

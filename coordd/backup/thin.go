@@ -18,13 +18,13 @@ import (
 type Thinned struct {
 	Deleted int `json:"deleted"` // files that were too old
 	Joined  int `json:"joined"`  // logs that are now part of a larger one
-	// Kept has the directories of the series that are too old, but have the last state of their history.
+	// Kept has the directories of the series that are too old. Their last state stays.
 	Kept []string `json:"kept,omitempty"`
 }
 
-// Thin deletes what no moment of the last keep needs, but never the last state of any history. With a keep of 0 it deletes no
-// moment. It joins the logs of each hour that ended more than an hour ago. It reads a file before it relies on it, and may be
-// interrupted at any moment.
+// Thin deletes what no moment of the last keep needs, but never the last state of any series: equal IDs do not prove that
+// another one continues it. With a keep of 0 it deletes no moment. It joins the logs of each hour that ended more than an hour ago.
+// It reads a file before it relies on it, and may be interrupted at any moment.
 func (d Dir) Thin(now time.Time, keep time.Duration) (Thinned, error) {
 	done, errDelete := d.expire(now, keep)
 	all, err := d.scanBegun()
@@ -33,7 +33,7 @@ func (d Dir) Thin(now time.Time, keep time.Duration) (Thinned, error) {
 	}
 	t := &thinning{Dir: d, Thinned: done, joinBefore: now.Add(-time.Hour).Truncate(time.Hour)}
 	for _, s := range all {
-		err = errors.Join(err, t.joinHours(s), t.joinIdle(s))
+		err = errors.Join(err, t.joinHours(s), t.joinIdle(s), s.forked)
 	}
 	if err != nil {
 		err = fmt.Errorf("backup: thin: %w", err)
@@ -48,15 +48,9 @@ func (d Dir) expire(now time.Time, keep time.Duration) (Thinned, error) {
 		return Thinned{}, err
 	}
 	all = begun(all)
-	t, last := &thinning{Dir: d, oldest: now.Add(-keep)}, ends(all)
+	t := &thinning{Dir: d, oldest: now.Add(-keep)}
 	for _, s := range all {
-		needed := slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs)
-		end := last[slices.IndexFunc(last, func(end *series) bool { return end.history == s.history })]
-		if !needed && end != s {
-			err = errors.Join(err, t.deleteSeries(s, end))
-			continue
-		}
-		if !needed && s != all[len(all)-1] {
+		if s != all[len(all)-1] && !slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs) {
 			t.Kept = append(t.Kept, s.dir)
 		}
 		err = errors.Join(err, t.deleteBeginning(s))
@@ -99,18 +93,6 @@ func (t *thinning) deleteBefore(s *series, index uint64) error {
 			return err
 		}
 	}
-	return nil
-}
-
-// deleteSeries deletes a series, if a later one of its history can be restored.
-func (t *thinning) deleteSeries(s, later *series) error {
-	if err := t.checkEnd(later, s.newest.to, true); err != nil {
-		return err
-	}
-	if err := t.deleteBefore(s, s.newest.to+1); err != nil {
-		return err
-	}
-	_ = t.FS.Remove(s.dir) // it fails if the directory has files of others
 	return nil
 }
 

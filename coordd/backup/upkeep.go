@@ -72,7 +72,13 @@ func (d Dir) checkSeries(dir string, index uint64, deep bool) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("backup: %w", err)
 	}
-	return d.checkEnd(seriesOf(dir, names), index, deep)
+	s := seriesOf(dir, names)
+	if deep {
+		if d.cutAtFork(s); s.forked != nil {
+			return s.forked
+		}
+	}
+	return d.checkEnd(s, index, deep)
 }
 
 // now returns the time for thinning. A clock that is ahead must not delete anything, so it takes the earlier of two.

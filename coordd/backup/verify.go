@@ -30,6 +30,9 @@ func (d Dir) Verify(open Opener) (ranges []Range, problems []error, err error) {
 // verify is Verify for one series. It adds the sound bases to tried, and leaves those out that are there.
 func (d Dir) verify(s *series, tried map[file]bool, open Opener) (problems []error, _ error) {
 	problems = append(s.missing(), d.forgetDamaged(s, slices.Concat(s.bases, s.steps))...)
+	if s.forked != nil {
+		problems = append(problems, s.forked)
+	}
 	for i := 0; i < len(s.bases); {
 		if tried[s.bases[i]] {
 			i++
