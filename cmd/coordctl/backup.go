@@ -208,7 +208,7 @@ The backup may be running, and an interruption does no harm.`,
 			defer r.showElapsed("Thinning " + r.args[0])()
 			thinned, err := backup.OSDir(r.args[0]).Thin(time.Now(), d)
 			for _, dir := range thinned.Kept {
-				r.notef("Kept the last state of %s: its cluster was restored or replaced. Remove it when you no longer need it", dir)
+				r.notef("Kept the last state of %s: a later series has taken over. Remove it when you no longer need it", dir)
 			}
 			return result{json: thinned, text: func(t *text) {
 				t.linef("Deleted %d files, joined %d", thinned.Deleted, thinned.Joined)

@@ -44,7 +44,8 @@ With --prefix, it prints a line for each key that differs, with -w json an objec
 (--max-txn-ops of the server), so programs may see the states in between. It fails at the end if a key was changed meanwhile
 or is too large. After a failure, run it again with the same date or revision. --command-timeout applies to each transaction.
 
---from copies the backup to the directory for temporary files ($TMPDIR), and needs about as much memory as a member.`,
+--from copies the backup to the directory for temporary files ($TMPDIR), and needs about as much memory as a member.
+The backup may be that of any cluster, and keys that it lacks are deleted: try --dry-run first.`,
 		example: `  coordctl undo /config/limit --to '10 minutes ago'
   coordctl undo /config/ --prefix --to 2026-12-22T10:00 --dry-run
   coordctl undo /config/ --prefix --rev 1200 --from /var/lib/coordd-backup`,
@@ -141,6 +142,9 @@ func (u *undo) restore(r request, source restoreSource) error {
 		}
 	}
 	r.notef("%s", u.summary())
+	if u.backup != "" && u.written > 0 && !u.dryRun { // it may have been the backup of another cluster
+		r.notef("To take this back, run undo with --rev %d and without --from", base)
+	}
 	if u.failed > 0 {
 		return fmt.Errorf("keys that were changed meanwhile or are too large are not restored: %d", u.failed)
 	}
