@@ -164,11 +164,11 @@ func (d *daemon) answer(ctx context.Context, r *coordpb.MembersRequest) (*coordp
 }
 
 // Members is that of [identity.Network].
-func (d *daemon) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse) {
+func (d *daemon) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, _ error) {
 	for _, a := range d.meet(ctx, urls, r) {
 		answers = append(answers, a.Response)
 	}
-	return answers
+	return answers, nil
 }
 
 // Replace is that of [identity.Network].

@@ -261,5 +261,8 @@ func explain(err error) string {
 	if status.Code(err) == codes.Unimplemented {
 		return "this is a port for clients; --join takes the peer port, usually 2380"
 	}
+	if why := peer.TLSFailure(err); why != "" {
+		return why
+	}
 	return status.Convert(err).Message()
 }

@@ -80,7 +80,12 @@ func Decide(m Member, s Survey) Decision {
 	if at := m.movedElsewhere(members); at != "" {
 		return m.wait("the cluster has " + at + ", so these data may be an old copy")
 	}
-	if missing := m.missing(voters, own); len(missing) > 0 {
+	missing := m.missing(voters, own)
+	if len(missing) > 0 && s.TLSErr != nil {
+		return Decision{Why: fmt.Sprintf("this machine has moved to %s, and TLS fails with %v. "+
+			"Give each machine that has moved a peer certificate for its new address", m.Self.GetPeerUrls()[0], s.TLSErr)}
+	}
+	if len(missing) > 0 {
 		return m.wait("no majority runs without it, and not all voters are found: " + strings.Join(missing, ", "))
 	}
 	return Decision{Do: Vote, Why: "all voters are found, each once"}

@@ -2,6 +2,7 @@ package identity_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,11 +28,11 @@ func voters(n uint64) (members []*coordpb.Member) {
 // network has the answers by URL.
 type network map[string]*coordpb.MembersResponse
 
-func (n network) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) (answers []*coordpb.MembersResponse) {
+func (n network) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, _ error) {
 	for _, url := range urls {
 		answers = append(answers, n[url])
 	}
-	return answers
+	return answers, nil
 }
 
 func (network) Replace(context.Context, []string, *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
@@ -134,6 +135,17 @@ func TestDecide(t *testing.T) {
 		if got := identity.Decide(s.Member, s.survey(t)); got.Do != tc.want || !strings.Contains(got.Why, tc.says) {
 			t.Errorf("%s: action %d, because %s; want %d and «%s»", name, got.Do, got.Why, tc.want, tc.says)
 		}
+	}
+}
+
+// TestRefusedCertificateIsNamed has a moved machine whose certificate is for the old address. Confirming the move would not help.
+func TestRefusedCertificateIsNamed(t *testing.T) {
+	s := newScene(3)
+	survey := s.survey(t)
+	survey.TLSErr = errors.New("tls: bad certificate")
+	got := identity.Decide(s.Member, survey)
+	if got.Do != identity.Wait || !strings.Contains(got.Why, "tls: bad certificate") || strings.Contains(got.Why, identity.ConfirmFlag) {
+		t.Errorf("action %d, because %s", got.Do, got.Why)
 	}
 }
 

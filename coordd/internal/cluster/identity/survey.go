@@ -18,7 +18,8 @@ import (
 // Network reaches the other machines.
 type Network interface {
 	// Members calls all URLs at once, and returns their answers in the same order. That of a silent machine is nil.
-	Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) []*coordpb.MembersResponse
+	// tlsErr is the failure of one call that TLS has prevented.
+	Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (_ []*coordpb.MembersResponse, tlsErr error)
 	// Replace asks one machine after the other until one has replaced the member.
 	Replace(ctx context.Context, urls []string, r *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error)
 }
@@ -34,6 +35,7 @@ type Answer struct {
 type Survey struct {
 	Answers []Answer
 	Silent  []string // listed URLs without an answer
+	TLSErr  error    // see Network.Members
 
 	members []*coordpb.Member // as the machine that asked knows them
 }
@@ -76,7 +78,11 @@ func (s *Survey) ask(ctx context.Context, n Network, request *coordpb.MembersReq
 	if len(urls) == 0 {
 		return
 	}
-	for i, response := range n.Members(ctx, urls, request) {
+	responses, tlsErr := n.Members(ctx, urls, request)
+	if s.TLSErr == nil {
+		s.TLSErr = tlsErr
+	}
+	for i, response := range responses {
 		process := response.GetMachine().GetProcess()
 		known := slices.ContainsFunc(s.Answers, func(a Answer) bool { return a.GetMachine().GetProcess() == process })
 		switch {

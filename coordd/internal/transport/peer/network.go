@@ -2,7 +2,11 @@ package peer
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -15,14 +19,34 @@ type Network struct {
 	MembersTimeout, ReplaceTimeout time.Duration
 }
 
-// Members returns the answers in the order of the URLs. That of a silent machine is nil.
-func (n Network) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse) {
+// Members returns the answers in the order of the URLs. That of a silent machine is nil. tlsErr is the failure of one call that
+// TLS has prevented.
+func (n Network) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, tlsErr error) {
 	ctx, cancel := context.WithTimeout(ctx, n.MembersTimeout)
 	defer cancel()
 	for _, a := range Meet(ctx, n.TLS, member.At(urls), r) {
 		answers = append(answers, a.Response)
+		if why := TLSFailure(a.Err); why != "" && tlsErr == nil {
+			tlsErr = fmt.Errorf("%s: %s", a.From.GetName(), why)
+		}
 	}
-	return answers
+	return answers, tlsErr
+}
+
+// TLSFailure describes the error of a call if certificates or the scheme are its cause, and returns "" otherwise. gRPC keeps only
+// the text of such errors.
+func TLSFailure(err error) string {
+	text := status.Convert(err).Message()
+	if strings.Contains(text, "http2: frame too large") {
+		return "it seems to use TLS, so this machine needs peer certificates too"
+	}
+	if strings.Contains(text, "first record does not look like a TLS handshake") {
+		return "it does not use TLS, but this machine does"
+	}
+	if at := strings.Index(text, "tls: "); at >= 0 {
+		return strings.TrimSuffix(text[at:], `"`)
+	}
+	return ""
 }
 
 // Replace is [Replace].

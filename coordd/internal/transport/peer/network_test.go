@@ -1,0 +1,29 @@
+package peer
+
+import (
+	"crypto/tls"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/proto/coordpb"
+)
+
+// TestNetworkNamesTLSFailures pins the texts of gRPC that TLSFailure relies on.
+func TestNetworkNamesTLSFailures(t *testing.T) {
+	unknown := httptest.NewTLSServer(http.NotFoundHandler())
+	defer unknown.Close()
+	plain := httptest.NewServer(http.NotFoundHandler())
+	defer plain.Close()
+	n := Network{TLS: func(string) *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} }, MembersTimeout: time.Minute}
+	for url, want := range map[string]string{
+		unknown.URL: "tls: failed to verify certificate",
+		strings.Replace(plain.URL, "http", "https", 1): "does not use TLS",
+	} {
+		if _, err := n.Members(t.Context(), []string{url}, &coordpb.MembersRequest{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", url, err, want)
+		}
+	}
+}
