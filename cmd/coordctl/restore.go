@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"os"
 	"strings"
@@ -31,7 +32,8 @@ func snapshotRestoreCommand(f *pflag.FlagSet) command {
 		short: "Create a data directory from a backup",
 		long: `Create the data directory of one member of a new cluster from a backup of coordd or of etcd 3.5 to 3.7. Start coordd with
 the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
---initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other.
+--initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other. Without both
+flags, the token is random.
 
 From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the last state
 with the revision --rev. If the directory has several histories with that moment, it lists them: give the subdirectory of one.
@@ -57,6 +59,9 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 			cfg.Snapshot = r.args[0]
 			cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".coordd")
 			cfg.InitialCluster = cmp.Or(cfg.InitialCluster, cfg.Name+"="+strings.Join(cfg.InitialAdvertisePeerURLs, ","+cfg.Name+"="))
+			if !r.changed("initial-cluster") && !r.changed("initial-cluster-token") { // machines of an earlier restore must not take it for theirs
+				cfg.InitialClusterToken = rand.Text()
+			}
 			if info, err := os.Stat(cfg.Snapshot); r.changed("at") || r.changed("rev") || err == nil && info.IsDir() {
 				return restoreMoment(r, cfg, *at, *revision)
 			}
