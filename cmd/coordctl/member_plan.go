@@ -16,8 +16,8 @@ import (
 var memberPlanCommand = command{
 	use:   "plan",
 	short: "Show what the cluster does next to keep its voters, and why",
-	long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers that may become members.
-'coordctl member keep' sets how many voters there are.
+	long: `Show what the cluster does next to keep its voters, and why; then all members, and the observers with --join.
+The leader plans every two seconds. 'coordctl member keep' sets how many voters there are.
 
 Without a majority, it shows who is missing, who has the newest data, and what to do.`,
 	example: `  coordctl member plan`,
@@ -98,6 +98,9 @@ func (t *text) plan(r *coordv1.PlanResponse) {
 		}
 		t.row(label(r, o.GetId(), o.GetName()), "observer", state, o.GetZone())
 	}
+	for _, o := range r.GetBarredObservers() {
+		t.row(label(r, o.GetId(), o.GetName()), "observer", "barred from voting", o.GetZone())
+	}
 	for _, row := range t.rows {
 		t.linef("  %s\t%s\t%s\t%s", row...)
 		for i, name := range t.columns {
@@ -114,7 +117,7 @@ func label(r *coordv1.PlanResponse, id uint64, name string) string {
 	switch {
 	case name == "":
 		return hexID(id)
-	case slices.ContainsFunc(r.GetPlan().GetMembers(), isMember), slices.ContainsFunc(r.GetCandidates(), isObserver):
+	case slices.ContainsFunc(r.GetPlan().GetMembers(), isMember), slices.ContainsFunc(slices.Concat(r.GetCandidates(), r.GetBarredObservers()), isObserver):
 		return fmt.Sprintf("%s (%x)", name, id)
 	}
 	return name

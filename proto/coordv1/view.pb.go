@@ -1220,9 +1220,11 @@ type PlanResponse struct {
 	OtherClusters []string `protobuf:"bytes,5,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
 	// recovery is empty unless the asked machine finds no majority. Then it has lines for people: who is missing, who has
 	// the newest data, and what to do.
-	Recovery      []string `protobuf:"bytes,6,rep,name=recovery,proto3" json:"recovery,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Recovery []string `protobuf:"bytes,6,rep,name=recovery,proto3" json:"recovery,omitempty"`
+	// barred_observers has the observers that would be candidates, if the policy did not bar them.
+	BarredObservers []*Observer `protobuf:"bytes,7,rep,name=barred_observers,json=barredObservers,proto3" json:"barred_observers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PlanResponse) Reset() {
@@ -1293,6 +1295,13 @@ func (x *PlanResponse) GetOtherClusters() []string {
 func (x *PlanResponse) GetRecovery() []string {
 	if x != nil {
 		return x.Recovery
+	}
+	return nil
+}
+
+func (x *PlanResponse) GetBarredObservers() []*Observer {
+	if x != nil {
+		return x.BarredObservers
 	}
 	return nil
 }
@@ -2211,7 +2220,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\"=\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xf6\x01\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xb5\x02\n" +
 	"\fPlanResponse\x12-\n" +
 	"\x06policy\x18\x01 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12'\n" +
 	"\x04plan\x18\x02 \x01(\v2\x13.coord.v1.VoterPlanR\x04plan\x122\n" +
@@ -2220,7 +2229,8 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"candidates\x12\x17\n" +
 	"\aat_risk\x18\x04 \x01(\tR\x06atRisk\x12%\n" +
 	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\x12\x1a\n" +
-	"\brecovery\x18\x06 \x03(\tR\brecovery\"\xb1\x01\n" +
+	"\brecovery\x18\x06 \x03(\tR\brecovery\x12=\n" +
+	"\x10barred_observers\x18\a \x03(\v2\x12.coord.v1.ObserverR\x0fbarredObservers\"\xb1\x01\n" +
 	"\tVoterPlan\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x121\n" +
@@ -2373,34 +2383,35 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	13, // 13: coord.v1.PlanResponse.policy:type_name -> coord.v1.VoterPolicy
 	18, // 14: coord.v1.PlanResponse.plan:type_name -> coord.v1.VoterPlan
 	3,  // 15: coord.v1.PlanResponse.candidates:type_name -> coord.v1.Observer
-	19, // 16: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
-	22, // 17: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
-	0,  // 18: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	33, // 19: coord.v1.Listing.places:type_name -> coord.v1.Place
-	27, // 20: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	1,  // 21: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	9,  // 22: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	11, // 23: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	14, // 24: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	16, // 25: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	20, // 26: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	23, // 27: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	25, // 28: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	28, // 29: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 30: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	10, // 31: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	12, // 32: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	15, // 33: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	17, // 34: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	21, // 35: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	24, // 36: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	26, // 37: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	29, // 38: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	30, // [30:39] is the sub-list for method output_type
-	21, // [21:30] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	3,  // 16: coord.v1.PlanResponse.barred_observers:type_name -> coord.v1.Observer
+	19, // 17: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
+	22, // 18: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
+	0,  // 19: coord.v1.Listing.kind:type_name -> coord.v1.Kind
+	33, // 20: coord.v1.Listing.places:type_name -> coord.v1.Place
+	27, // 21: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	1,  // 22: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	9,  // 23: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	11, // 24: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	14, // 25: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	16, // 26: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	20, // 27: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	23, // 28: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	25, // 29: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	28, // 30: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 31: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	10, // 32: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	12, // 33: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	15, // 34: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	17, // 35: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	21, // 36: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	24, // 37: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	26, // 38: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	29, // 39: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	31, // [31:40] is the sub-list for method output_type
+	22, // [22:31] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }

@@ -7,13 +7,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/cluster/roster"
-	"github.com/coordd/coordd/proto/coordpb"
-	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/roster"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Keep proposes the change as a command of its own, not within a UserRequest: members of an earlier release would refuse
@@ -83,18 +85,32 @@ func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coor
 	if _, _, err := s.authorize(ctx, &pb.StatusRequest{}); err != nil {
 		return nil, err
 	}
-	now := s.Members()
-	response := &coordv1.PlanResponse{Policy: s.Store.VoterPolicy(), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters()}
-	for _, m := range now.GetMembers() {
-		if plan := m.GetState().GetPlan(); plan != nil {
-			response.Plan = plan
+	now := s.plannedView(ctx)
+	response := &coordv1.PlanResponse{
+		Policy: s.Store.VoterPolicy(), Plan: roster.Plan(now), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters(),
+	}
+	for _, o := range roster.Candidates(now, nil) {
+		if roster.Barred(response.Policy, o.GetId(), o.GetName()) {
+			response.BarredObservers = append(response.BarredObservers, o)
+		} else {
+			response.Candidates = append(response.Candidates, o)
 		}
 	}
-	response.Candidates = roster.Candidates(now, response.Policy)
 	if roster.MajorityLost(now) {
 		response.Plan, response.Recovery = roster.Recovery(now, s.Store.Members(), s.Survey(ctx))
 	}
 	return response, nil
+}
+
+// planTimeout is how long a change takes to show: the leader plans every two seconds, and the view is up to one second old.
+const planTimeout = 2*time.Second + viewInterval
+
+// plannedView returns the state of all members. Just after a change, it waits for the leader's next plan.
+func (s *Server) plannedView(ctx context.Context) *coordv1.ObserveMembersResponse {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	defer cancel()
+	retry.Until(ctx, viewInterval/4, func() bool { return !roster.PlanIsStale(s.Members(), s.Store.Members()) })
+	return s.Members()
 }
 
 // listedIfFew returns how many machines --join lists, if that can matter. It may ask DNS.

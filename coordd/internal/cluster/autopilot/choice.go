@@ -74,7 +74,7 @@ func (c *choice) fill() Step {
 	}
 	switch {
 	case in == nil && why != "":
-		return Step{Why: "a voter is lost or missing, and no other machine can get its vote"}
+		return Step{Why: c.whyNoCandidate(out)}
 	case in == nil && c.up < len(c.voters):
 		return Step{Why: "a voter does not answer, but it may return"}
 	case in == nil:
@@ -95,6 +95,20 @@ func (c *choice) fill() Step {
 		return Step{Why: "the learner gets its vote when all voters answer"}
 	}
 	return Step{Promote, in.ID, why}
+}
+
+// whyNoCandidate describes a cluster that needs another voter, and has no candidate.
+func (c *choice) whyNoCandidate(out *Machine) string {
+	need := "there are fewer voters than wanted"
+	if out.Leaving {
+		need = "a voter should leave"
+	} else if c.gone(out) {
+		need = "a voter is lost"
+	}
+	if slices.ContainsFunc(c.Machines, func(m Machine) bool { return m.Role == Observer && !m.Barred }) {
+		return need + "; an observer can get a vote when it has answered for a while, and holds no reboot slot"
+	}
+	return need + ", and no other machine can get a vote"
 }
 
 // choice is a state with the machines that may get or lose a vote.

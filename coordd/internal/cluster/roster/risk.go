@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -24,6 +26,33 @@ func Candidates(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolic
 		}
 	}
 	return all
+}
+
+// Plan returns the plan of the leader, or nil.
+func Plan(view *coordv1.ObserveMembersResponse) (plan *coordv1.VoterPlan) {
+	var term uint64 // a deposed leader may still have one
+	for _, m := range view.GetMembers() {
+		if state := m.GetState(); state.GetPlan() != nil && state.GetStatus().GetRaftTerm() >= term {
+			plan, term = state.GetPlan(), state.GetStatus().GetRaftTerm()
+		}
+	}
+	return plan
+}
+
+// PlanIsStale reports whether members have come, gone, returned or changed their role since the leader made its plan.
+func PlanIsStale(view *coordv1.ObserveMembersResponse, members []*coordpb.Member) bool {
+	planned := Plan(view).GetMembers()
+	if len(planned) == 0 {
+		return false
+	}
+	for _, p := range planned {
+		m := member.ByID(members, p.GetId())
+		answers := slices.ContainsFunc(view.GetMembers(), func(v *coordv1.MemberView) bool { return v.GetId() == p.GetId() && v.GetAnswered() })
+		if m == nil || m.GetIsLearner() != p.GetIsLearner() || answers && !p.GetAnswers() {
+			return true
+		}
+	}
+	return len(planned) != len(members)
 }
 
 // AtRisk returns why some voter must not stop now, or "". It also returns "" if waiting cannot help: the cluster has no policy,

@@ -140,3 +140,25 @@ func TestRecovery(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanIsStale(t *testing.T) {
+	plan := &coordv1.VoterPlan{Members: []*coordv1.PlannedMember{{Id: a, Answers: true}, {Id: b, IsLearner: true}}}
+	for name, tc := range map[string]struct {
+		members  []*coordpb.Member
+		bAnswers bool
+		want     bool
+	}{
+		"nothing has changed": {[]*coordpb.Member{{Id: a}, {Id: b, IsLearner: true}}, false, false},
+		"one has returned":    {[]*coordpb.Member{{Id: a}, {Id: b, IsLearner: true}}, true, true},
+		"one is promoted":     {[]*coordpb.Member{{Id: a}, {Id: b}}, false, true},
+		"one is removed":      {[]*coordpb.Member{{Id: a}}, false, true},
+		"one is added":        {[]*coordpb.Member{{Id: a}, {Id: b, IsLearner: true}, {Id: c}}, false, true},
+	} {
+		view := &coordv1.ObserveMembersResponse{Members: []*coordv1.MemberView{
+			{Id: a, Answered: true, State: &coordv1.MemberState{Plan: plan}}, {Id: b, Answered: tc.bAnswers},
+		}}
+		if got := roster.PlanIsStale(view, tc.members); got != tc.want {
+			t.Errorf("%s: stale is %t", name, got)
+		}
+	}
+}
