@@ -13,7 +13,7 @@ VERSION  :=
 # Where make build puts the programs, and where make install takes them from.
 BIN      := bin
 # Tests whose dependencies coordd does not have.
-MODULES  := $(addprefix e2e/,databases browser forgetfs clients/connect clients/oldgrpc) coordd/internal/transport/grpcserver/interop
+MODULES  := $(addprefix e2e/,databases browser clients/connect clients/oldgrpc) $(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -27,7 +27,7 @@ peers: ## the real etcd, etcdctl and etcdutl that tests and benchmarks compare w
 	cd e2e/peers && CGO_ENABLED=0 $(GO) build -trimpath -o bin/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
 
 disks: ## the disk that forgets, on which tests run members: bin/forgetfs (they need root on Linux)
-	cd e2e/forgetfs && CGO_ENABLED=0 $(GO) build -trimpath -o ../../bin/forgetfs .
+	cd coordd/internal/storage/disk/forgetfs && CGO_ENABLED=0 $(GO) build -trimpath -o $(CURDIR)/bin/forgetfs .
 
 clients: ## the clients in other languages and the proxies that tests run, from npm and Debian (the first time as root)
 	cd e2e/clients/node && npm ci --ignore-scripts --loglevel=error
@@ -77,7 +77,7 @@ test-long: build peers disks ## the other tests; twenty minutes (some need chrom
 	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
 	cd e2e/databases && $(GO) test -count=1 -timeout 15m ./...
 	cd coordd/internal/transport/grpcserver/interop && $(GO) test -count=1 -timeout 15m ./...
-	cd e2e/forgetfs && $(GO) test -count=1 -timeout 15m ./...
+	cd coordd/internal/storage/disk/forgetfs && $(GO) test -count=1 -timeout 15m ./...
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, zip and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
@@ -104,8 +104,8 @@ CRASH_SEED   ?= 1
 crash-states: ## CRASH_STATES crash states of real system calls, and every damage to each byte of log, store, backup and delta; some minutes (needs strace)
 	$(GO) test -count=1 -v -timeout 2h ./coordd/internal/storage -run '^TestCrashStates$$' -crash-states $(CRASH_STATES) -crash-seed $(CRASH_SEED)
 	$(GO) test -count=1 -v -timeout 2h ./kvcore -run '^TestEveryByte' -every-damage
-	$(GO) test -count=1 -v -timeout 2h ./coordd/wal -run '^TestEveryByte' -every-damage
-	$(GO) test -count=1 -v -timeout 2h ./coordd/restore -run '^TestEveryByte' -every-damage
+	$(GO) test -count=1 -v -timeout 2h ./coordd/internal/storage/wal -run '^TestEveryByte' -every-damage
+	$(GO) test -count=1 -v -timeout 2h ./coordd/internal/storage/restore -run '^TestEveryByte' -every-damage
 
 fuzz: ## every fuzz target for FUZZTIME each, 20 s unless it is set
 	@git grep -oE '^func Fuzz[A-Za-z0-9]+' -- '*_test.go' | sed -E 's|(.*)/[^/]*_test.go:func (.*)|./\1 \2|' | \

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/cluster/replica"
 	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 )
 

@@ -24,12 +24,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/internal/cluster/address"
 	"github.com/coordd/coordd/coordd/internal/cluster/bootstrap"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/cluster/replica"
 	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 )
 

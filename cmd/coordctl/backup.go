@@ -6,17 +6,16 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/backup"
-	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/coordd/datatool"
 )
 
 var backupCommand = command{
@@ -37,7 +36,7 @@ command reads only the names of the files; backup verify checks their content.`,
 		formats: tableFormats,
 		args:    backupDirectory,
 		ask: func(r request) (result, error) {
-			ranges, err := backup.OSDir(r.args[0]).List()
+			ranges, err := datatool.ListBackup(r.args[0])
 			return rangesResult(ranges), err
 		},
 	}},
@@ -74,8 +73,8 @@ With users enabled, the command needs role root, and fails when the user loses i
 		patient: true,
 		args:    backupDirectory,
 		run: func(r request) (err error) {
-			cfg := backup.Config{
-				Dir: backup.OSDir(r.args[0]), Endpoints: r.endpoints, Connect: r.historyOf, Patience: r.commandTimeout, GiveUp: *giveUp,
+			cfg := datatool.BackupConfig{
+				Dir: r.args[0], Endpoints: r.endpoints, Connect: r.dialForBackup, Timeout: r.commandTimeout, GiveUp: *giveUp,
 				Logger: slog.New(slog.NewTextHandler(r.stderr, nil)),
 			}
 			if *keep != "" {
@@ -93,7 +92,7 @@ With users enabled, the command needs role root, and fails when the user loses i
 				return err
 			}
 			defer r.untilInterrupted()()
-			if err = backup.Run(r.ctx, cfg); status.Code(err) == codes.Unimplemented {
+			if err = datatool.RunBackup(r.ctx, cfg); status.Code(err) == codes.Unimplemented {
 				return errors.New("this server feeds no continuous backup: it is etcd, an earlier release of coordd, or has --namespace; use `coordctl snapshot save`")
 			}
 			return rpctypes.Error(err)
@@ -101,8 +100,8 @@ With users enabled, the command needs role root, and fails when the user loses i
 	}
 }
 
-// historyOf connects to one endpoint until ctx ends. It reads the certificates again: a backup outlives them.
-func (s *session) historyOf(ctx context.Context, endpoint string) (*backup.Client, error) {
+// dialForBackup connects to one endpoint until ctx ends. It reads the certificates again: a backup outlives them.
+func (s *session) dialForBackup(ctx context.Context, endpoint string) (grpc.ClientConnInterface, error) {
 	cfg, err := s.shared()
 	if err != nil {
 		return nil, err
@@ -115,18 +114,17 @@ func (s *session) historyOf(ctx context.Context, endpoint string) (*backup.Clien
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { c.Close() })
-	conn := c.ActiveConnection()
-	return &backup.Client{HistoryClient: coordv1.NewHistoryClient(conn), RecoveryClient: coordv1.NewRecoveryClient(conn)}, nil
+	return c.ActiveConnection(), nil
 }
 
-func rangesResult(ranges []backup.Range) result {
-	return result{json: map[string][]backup.Range{"ranges": ranges}, text: func(t *text) {
+func rangesResult(ranges []datatool.Range) result {
+	return result{json: map[string][]datatool.Range{"ranges": ranges}, text: func(t *text) {
 		if len(ranges) == 0 {
 			t.line("Nothing can be restored")
 		}
 		t.table("series", "first revision", "last revision", "first time", "last time")
 		for _, one := range ranges {
-			first, last := one.FirstTime.Format(backup.TimeFormat), one.LastTime.Format(backup.TimeFormat)
+			first, last := one.FirstTime.Format(datatool.TimeFormat), one.LastTime.Format(datatool.TimeFormat)
 			t.line(one.String())
 			t.row(one.Series, one.FirstRevision, one.LastRevision, first, last)
 			t.quoted("Series", one.Series)
@@ -169,7 +167,7 @@ func verifyBackup(r request, maxAge time.Duration) error {
 	}
 	defer os.RemoveAll(scratch)
 	stop := r.showElapsed("Verifying " + r.args[0])
-	ranges, problems, err := backup.OSDir(r.args[0]).Verify(backup.BoltAt(filepath.Join(scratch, "db")))
+	ranges, problems, err := datatool.VerifyBackup(r.args[0], scratch)
 	stop()
 	if err = r.printUnless(rangesResult(ranges), err); err != nil || len(problems) > 0 {
 		return errors.Join(err, withCode(exitDamaged, errors.Join(problems...)))
@@ -182,7 +180,7 @@ func verifyBackup(r request, maxAge time.Duration) error {
 	}
 	if age := time.Since(end); maxAge > 0 && age > maxAge {
 		return withCode(exitDamaged, fmt.Errorf("the backup ends at %s, %v ago: check that it runs, and that it is copied here",
-			end.Format(backup.TimeFormat), age.Round(time.Second)))
+			end.Format(datatool.TimeFormat), age.Round(time.Second)))
 	}
 	r.notef("No file is damaged or missing")
 	return nil
@@ -206,7 +204,7 @@ The backup may be running, and an interruption does no harm.`,
 				return result{}, err
 			}
 			defer r.showElapsed("Thinning " + r.args[0])()
-			thinned, err := backup.OSDir(r.args[0]).Thin(time.Now(), d)
+			thinned, err := datatool.PruneBackup(r.args[0], d)
 			for _, dir := range thinned.Kept {
 				r.notef("Kept the last state of %s: a later series has taken over. Remove it when you no longer need it", dir)
 			}

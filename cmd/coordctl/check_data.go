@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/coordd/damage"
+	"github.com/coordd/coordd/coordd/datatool"
 )
 
 func checkDataCommand(f *pflag.FlagSet) command {
@@ -26,16 +26,15 @@ Exit codes:
 		offline: true,
 		formats: recordFormats,
 		run: func(r request) error {
-			return whileLocked(dir, dir.Data, "no data to check, see --data-dir", func() error {
-				report, err := damage.Examine(*dir)
-				if err != nil {
-					return err
-				}
-				if showReport(r, report); report.Verdict() != damage.Sound {
-					return withCode(exitDamaged, errReported)
-				}
-				return nil
-			})
+			report, err := dir.Check()
+			if err != nil {
+				return err
+			}
+			showReport(r, report)
+			if !report.Whole {
+				return withCode(exitDamaged, errReported)
+			}
+			return nil
 		},
 	}
 }
@@ -58,13 +57,13 @@ type checkedData struct {
 }
 
 type checkedPart struct {
-	State   damage.State `json:"state"`
-	File    string       `json:"file"`
-	Offset  *int64       `json:"offset,omitempty"` // bytes
-	Problem string       `json:"problem,omitempty"`
+	State   string `json:"state"`
+	File    string `json:"file"`
+	Offset  *int64 `json:"offset,omitempty"` // bytes
+	Problem string `json:"problem,omitempty"`
 }
 
-func newCheckedPart(p *damage.Part) checkedPart {
+func newCheckedPart(p *datatool.Part) checkedPart {
 	c := checkedPart{State: p.State, File: p.File, Problem: p.Problem}
 	if p.Offset >= 0 {
 		c.Offset = &p.Offset
@@ -72,23 +71,23 @@ func newCheckedPart(p *damage.Part) checkedPart {
 	return c
 }
 
-func showReport(out request, r *damage.Report) {
+func showReport(out request, r *datatool.Report) {
 	shown := checkedData{
-		Whole: r.Verdict() == damage.Sound, Log: newCheckedPart(&r.Log), Store: newCheckedPart(&r.Store),
-		FirstIndex: r.Begin.Index + 1, LastIndex: r.End.Index, TornBytes: r.Torn, Meaning: r.Meaning(), Remedy: r.Remedy(),
+		Whole: r.Whole, Log: newCheckedPart(&r.Log), Store: newCheckedPart(&r.Store),
+		FirstIndex: r.FirstIndex, LastIndex: r.LastIndex, TornBytes: r.TornBytes, Meaning: r.Meaning, Remedy: r.Remedy,
 	}
 	logHolds, storeHolds := "", ""
-	if r.Identity.Member != 0 {
-		shown.ClusterID, shown.MemberID = hexID(r.Identity.Cluster), hexID(r.Identity.Member)
+	if r.MemberID != 0 {
+		shown.ClusterID, shown.MemberID = hexID(r.ClusterID), hexID(r.MemberID)
 		logHolds = fmt.Sprintf(", of member %s in cluster %s, entries %d to %d", shown.MemberID, shown.ClusterID, shown.FirstIndex, shown.LastIndex)
 	}
-	if r.Contents != nil {
-		shown.AppliedIndex, shown.Revision = r.Contents.Index, r.Contents.Revision
+	if r.HasContents {
+		shown.AppliedIndex, shown.Revision = r.AppliedIndex, r.Revision
 		storeHolds = fmt.Sprintf(", up to entry %d, revision %d", shown.AppliedIndex, shown.Revision)
 	}
 	text := partLine("log", &r.Log, logHolds) + "\n" + partLine("store", &r.Store, storeHolds)
-	if r.Torn > 0 && r.Log.State == damage.Whole {
-		text += fmt.Sprintf("\nThe log ends in %d bytes of a write that was interrupted and never acknowledged; coordd cuts them off when it starts.", r.Torn)
+	if r.TornBytes > 0 && r.Log.Whole() {
+		text += fmt.Sprintf("\nThe log ends in %d bytes of a write that was interrupted and never acknowledged; coordd cuts them off when it starts.", r.TornBytes)
 	}
 	text += "\n" + shown.Meaning + "."
 	if shown.Remedy != "" {
@@ -97,8 +96,8 @@ func showReport(out request, r *damage.Report) {
 	out.record(shown, "%s", text)
 }
 
-func partLine(name string, p *damage.Part, holds string) string {
-	if p.State != damage.Whole {
+func partLine(name string, p *datatool.Part, holds string) string {
+	if !p.Whole() {
 		return fmt.Sprintf("%-7s %-8s %s", name, p.State, p)
 	}
 	return fmt.Sprintf("%-7s %-8s %s%s", name, p.State, p.File, holds)

@@ -7,8 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/restore"
+	"github.com/coordd/coordd/coordd/datatool"
 )
 
 func convertCommand(f *pflag.FlagSet) command {
@@ -45,19 +44,19 @@ one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.
 			if *walDir != "" && len(r.args) > 1 {
 				return badArguments("--wal-dir works only with one data directory, but there are %d", len(r.args))
 			}
-			var found []restore.EtcdMember
+			var found []*datatool.EtcdMember
 			for _, dir := range r.args {
-				m, err := restore.OpenEtcd(datadir.Layout{Data: dir, WAL: *walDir})
+				m, err := datatool.OpenEtcd(datatool.DataDir{Data: dir, WAL: *walDir})
 				if err != nil {
 					return err
 				}
 				defer m.Close() // its lock protected only reads
-				if found = append(found, m); m.Cluster != found[0].Cluster {
-					return fmt.Errorf("%s is of cluster %x, %s of cluster %x: give the directories of one cluster", found[0].Data, found[0].Cluster, dir, m.Cluster)
+				if found = append(found, m); m.ClusterID != found[0].ClusterID {
+					return fmt.Errorf("%s is of cluster %x, %s of cluster %x: give the directories of one cluster", found[0].DataDir, found[0].ClusterID, dir, m.ClusterID)
 				}
 			}
 			if *to != "" {
-				return convert(r, found, *to, *newest, *learners)
+				return convert(r, datatool.ConvertConfig{Members: found, To: *to, Newest: *newest, MaxLearners: *learners})
 			}
 			for _, m := range found {
 				r.record(struct {
@@ -66,18 +65,18 @@ one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.
 					MemberID  string `json:"memberID"`
 					Term      uint64 `json:"term"`
 					Index     uint64 `json:"index"`
-				}{m.Data, hexID(m.Cluster), hexID(m.ID), m.Last.Term, m.Last.Index},
-					"%s: the log of etcd member %s ends at term %d, entry %d", m.Data, hexID(m.ID), m.Last.Term, m.Last.Index)
+				}{m.DataDir, hexID(m.ClusterID), hexID(m.MemberID), m.Term, m.Index},
+					"%s: the log of etcd member %s ends at term %d, entry %d", m.DataDir, hexID(m.MemberID), m.Term, m.Index)
 			}
 			return nil
 		},
 	}
 }
 
-func convert(r request, members []restore.EtcdMember, to string, newest bool, maxLearners uint32) error {
-	defer r.showElapsed("Converting " + restore.Newest(members).Data)()
-	made, err := restore.Convert(members, to, newest, maxLearners)
-	if errors.Is(err, restore.ErrOtherLogs) {
+func convert(r request, cfg datatool.ConvertConfig) error {
+	defer r.showElapsed("Converting " + cfg.Source())()
+	made, err := datatool.Convert(cfg)
+	if errors.Is(err, datatool.ErrOtherLogs) {
 		return fmt.Errorf("%w. Run 'coordctl convert' without --to on each machine, then with --to and --newest on the machine with the newest log", err)
 	} else if err != nil {
 		return err
@@ -88,7 +87,7 @@ func convert(r request, members []restore.EtcdMember, to string, newest bool, ma
 			Name     string   `json:"name"`
 			MemberID string   `json:"memberID"`
 			PeerURLs []string `json:"peerURLs"`
-		}{m.DataDir, m.Name, hexID(m.Id), m.PeerUrls}, "Created %s for member %s at %s", m.DataDir, m.Name, strings.Join(m.PeerUrls, ", "))
+		}{m.DataDir, m.Name, hexID(m.MemberID), m.PeerURLs}, "Created %s for member %s at %s", m.DataDir, m.Name, strings.Join(m.PeerURLs, ", "))
 	}
 	r.record(nil, "Move each directory to the machine of its member. Start coordd there with the flags of etcd, but with this --data-dir and without --wal-dir.")
 	return nil

@@ -3,11 +3,10 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 )
@@ -26,34 +25,21 @@ The output has one line per record, or with --write-out json one JSON object per
 }
 
 // bindDataDir adds the flag that selects a member's data directory.
-func bindDataDir(f *pflag.FlagSet) *datadir.Layout {
-	dir := new(datadir.Layout)
+func bindDataDir(f *pflag.FlagSet) *datatool.DataDir {
+	dir := new(datatool.DataDir)
 	f.StringVar(&dir.Data, "data-dir", "default.coordd", "the member's data directory")
 	return dir
 }
 
-func bindWALDir(f *pflag.FlagSet, dir *datadir.Layout) {
+func bindWALDir(f *pflag.FlagSet, dir *datatool.DataDir) {
 	f.StringVar(&dir.WAL, "wal-dir", "", "the log's directory, if it is not in the data directory")
-}
-
-// whileLocked runs read while it keeps a member away from its directory. If path does not exist, the error begins with missing.
-func whileLocked(dir *datadir.Layout, path, missing string, read func() error) error {
-	lock, err := dir.LockForReading()
-	if err != nil {
-		return err
-	}
-	defer lock.Close() // it protected only reads
-	if _, err := os.Stat(path); err != nil {
-		return fmt.Errorf("%s: %w", missing, err)
-	}
-	return read()
 }
 
 var optionalFile = between(0, 1, "at most one file name")
 
 // openForReading opens the file that the argument names, a store or a backup, or without one the store in dir.
-func openForReading(r request, dir *datadir.Layout) (backend.Backend, error) {
-	path := dir.Store()
+func openForReading(r request, dir *datatool.DataDir) (backend.Backend, error) {
+	path := dir.DatabaseFile()
 	if len(r.args) > 0 {
 		path = r.args[0]
 	}

@@ -16,8 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -69,7 +67,7 @@ func TestDebugWAL(t *testing.T) {
 	if strings.Count(out, "put") != 2 || !strings.Contains(out, `"k19"`) || strings.Contains(out, "hard-state") {
 		t.Errorf("debug wal --from --to does not show exactly the last two puts:\n%s", out)
 	}
-	flip(t, filepath.Join(datadir.Layout{Data: dir}.Log(), last.Segment), last.Offset+30)
+	flip(t, filepath.Join(dir, "member", "wal", last.Segment), last.Offset+30)
 	code, out, errs = inProcess(t, "debug", "wal", "--data-dir", dir)
 	if code == 0 && !strings.Contains(out, "torn: ") || code != 0 && !strings.Contains(errs, fmt.Sprintf("offset %d", last.Offset)) {
 		t.Errorf("debug wal does not report the damage at offset %d: exit code %d, %s\n%s", last.Offset, code, errs, out)
@@ -79,7 +77,7 @@ func TestDebugWAL(t *testing.T) {
 // TestDebugWALNamesDamage checks that damage in the middle of the log is not reported as a torn write.
 func TestDebugWALNamesDamage(t *testing.T) {
 	dir := stoppedMember(t)
-	segments, err := filepath.Glob(filepath.Join(datadir.Layout{Data: dir}.Log(), "*.wal"))
+	segments, err := filepath.Glob(filepath.Join(dir, "member", "wal", "*.wal"))
 	if err != nil || len(segments) != 1 {
 		t.Fatal(segments, err)
 	}
@@ -144,8 +142,8 @@ func TestDebugDB(t *testing.T) {
 
 func TestDebugSnap(t *testing.T) {
 	dir := stoppedMember(t)
-	layout := datadir.Layout{Data: dir}
-	store, err := os.ReadFile(layout.Store())
+	snap := filepath.Join(dir, "member", "snap")
+	store, err := os.ReadFile(filepath.Join(snap, "db"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +154,7 @@ func TestDebugSnap(t *testing.T) {
 		"0000000000000002-0000000000000102.delta":   delta(t)[:10],
 		"receive-1.tmp": store[:100],
 	} {
-		if err := os.WriteFile(filepath.Join(layout.Snap(), name), data, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(snap, name), data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -197,20 +195,13 @@ func delta(t *testing.T) []byte {
 // TestDebugRefusesWhileMemberRuns checks that the commands refuse data that a running member may change.
 func TestDebugRefusesWhileMemberRuns(t *testing.T) {
 	dir := t.TempDir()
-	layout := datadir.Layout{Data: dir}
-	if err := os.MkdirAll(layout.Member(), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	lock, err := disk.OS().Lock(layout.Lock())
+	server, err := coorddtest.Run(dir, t.Output())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer lock.Close()
-	if err := os.MkdirAll(layout.Snap(), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	defer server.Stop()
 	for _, what := range []string{"wal", "snap"} {
-		if code, _, errs := inProcess(t, "debug", what, "--data-dir", dir); code != exitError || !strings.Contains(errs, "the member runs") {
+		if code, _, errs := inProcess(t, "debug", what, "--data-dir", filepath.Join(dir, "data")); code != exitError || !strings.Contains(errs, "the member runs") {
 			t.Errorf("debug %s while the member runs: exit code %d, %s", what, code, errs)
 		}
 	}

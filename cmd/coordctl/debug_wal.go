@@ -9,9 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/datatool"
 )
 
 func debugWALCommand(f *pflag.FlagSet) command {
@@ -35,15 +33,13 @@ the file and offset, explains the consequence, and ends with exit code 1.`,
 		offline: true,
 		formats: recordFormats,
 		run: func(r request) error {
-			return whileLocked(dir, dir.Log(), "no log to show, see --data-dir and --wal-dir", func() error {
-				report, err := wal.Inspect(disk.Dir(dir.Log()), func(record wal.Record) { l.show(r, record) })
-				summarizeLog(r, report)
-				if errors.Is(err, wal.ErrCorrupt) {
-					return fmt.Errorf("%w\nThe log is undamaged up to entry %d of term %d. Later entries were saved, but are damaged now, so coordd does not start. `coordctl check data` shows how to repair it",
-						err, report.Last.Index, report.Last.Term)
-				}
-				return err
-			})
+			log, err := dir.ReadLog(func(record datatool.LogRecord) { l.show(r, record) })
+			summarizeLog(r, log)
+			if errors.Is(err, datatool.ErrCorruptLog) {
+				return fmt.Errorf("%w\nThe log is undamaged up to entry %d of term %d. Later entries were saved, but are damaged now, so coordd does not start. `coordctl check data` shows how to repair it",
+					err, log.LastIndex, log.LastTerm)
+			}
+			return err
 		},
 	}
 }
@@ -69,7 +65,7 @@ type logListing struct {
 	segment  string // the last one shown
 }
 
-func (l *logListing) show(out request, r wal.Record) {
+func (l *logListing) show(out request, r datatool.LogRecord) {
 	shown := logRecord{Segment: r.Segment, Offset: r.Offset, Frame: r.Frame}
 	text := ""
 	switch {
@@ -88,7 +84,7 @@ func (l *logListing) show(out request, r wal.Record) {
 		}
 		text = fmt.Sprintf("term %d, vote for %s, commit %d", shown.Term, vote, shown.Commit)
 	case r.Snapshot != nil:
-		shown.Type, shown.Index, shown.Term = "snapshot", r.Snapshot.Index, r.Snapshot.Term
+		shown.Type, shown.Index, shown.Term = "snapshot", r.Snapshot.GetIndex(), r.Snapshot.GetTerm()
 		text = fmt.Sprintf("the log restarts behind entry %d of term %d", shown.Index, shown.Term)
 	}
 	if l.segment != r.Segment {
@@ -127,26 +123,26 @@ type logSummary struct {
 	TornBytes  int64  `json:"tornBytes"`
 }
 
-func summarizeLog(out request, r *wal.Inspection) {
-	if len(r.Segments) == 0 {
+func summarizeLog(out request, r datatool.LogSummary) {
+	if r.Segments == 0 {
 		return
 	}
 	sum := logSummary{
-		Type: "summary", FirstIndex: r.Snapshot.Index + 1, LastIndex: r.Last.Index, LastTerm: r.Last.Term,
-		Term: r.HardState.GetTerm(), Commit: r.HardState.GetCommit(), Segments: len(r.Segments), TornBytes: r.TornBytes,
+		Type: "summary", FirstIndex: r.FirstIndex, LastIndex: r.LastIndex, LastTerm: r.LastTerm,
+		Term: r.Term, Commit: r.Commit, Segments: r.Segments, TornBytes: r.TornBytes,
 	}
 	owner := "whose metadata are not coordd's"
-	if id, err := datadir.DecodeIdentity(r.Metadata); err == nil {
-		sum.ClusterID, sum.MemberID = hexID(id.Cluster), hexID(id.Member)
+	if r.MemberID != 0 {
+		sum.ClusterID, sum.MemberID = hexID(r.ClusterID), hexID(r.MemberID)
 		owner = fmt.Sprintf("of member %s in cluster %s", sum.MemberID, sum.ClusterID)
 	}
-	holds := fmt.Sprintf("no entry behind %d", r.Snapshot.Index)
-	if r.Last.Index > r.Snapshot.Index {
+	holds := fmt.Sprintf("no entry behind %d", r.FirstIndex-1)
+	if r.LastIndex >= r.FirstIndex {
 		holds = fmt.Sprintf("entries %d to %d", sum.FirstIndex, sum.LastIndex)
 	}
 	out.record(sum, "log %s: %s in %d segments; term %d, commit %d", owner, holds, sum.Segments, sum.Term, sum.Commit)
 	if r.TornBytes > 0 {
 		out.record(nil, "torn: %d bytes behind offset %d of %s are of a write that was interrupted and never acknowledged; coordd cuts them off when it starts",
-			r.TornBytes, r.Segments[len(r.Segments)-1].End, r.Segments[len(r.Segments)-1].Name)
+			r.TornBytes, r.EndOffset, r.LastSegment)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -83,7 +83,7 @@ func historyResult(changes []*coordv1.Change, limit int) result {
 func (t *text) change(c *coordv1.Change, before []byte) {
 	at, author := "?", "?"
 	if c.GetTimeMillis() != 0 {
-		at, author = time.UnixMilli(c.GetTimeMillis()).Format(backup.TimeFormat), cmp.Or(t.cell([]byte(c.GetUser())), "-")
+		at, author = time.UnixMilli(c.GetTimeMillis()).Format(datatool.TimeFormat), cmp.Or(t.cell([]byte(c.GetUser())), "-")
 	}
 	t.linef("%d  %s  %s  %s", c.GetRevision(), at, author, sizeOf(c))
 	if !c.GetDeleted() {

@@ -9,12 +9,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/coordd/backup"
-	"github.com/coordd/coordd/coordd/restore"
+	"github.com/coordd/coordd/coordd/datatool"
 )
 
 func snapshotRestoreCommand(f *pflag.FlagSet) command {
-	var cfg restore.Config
+	var cfg datatool.RestoreConfig
 	at := f.String("at", "", "time to restore from a continuous backup: 2026-12-22T10:00:00Z, '10 minutes ago'")
 	revision := f.Int64("rev", 0, "revision to restore from a continuous backup")
 	f.StringVar(&cfg.Name, "name", "default", "the member's name")
@@ -66,7 +65,7 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 				return restoreMoment(r, cfg, *at, *revision)
 			}
 			stop := r.showElapsed("Restoring " + cfg.Snapshot)
-			err := restore.Restore(cfg)
+			err := datatool.Restore(cfg)
 			stop()
 			if err == nil {
 				r.notef("Restored %s to %s, as member %s", cfg.Snapshot, cfg.DataDir, cfg.Name)
@@ -77,8 +76,8 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 }
 
 // restoreMoment restores a moment of a continuous backup.
-func restoreMoment(r request, cfg restore.Config, at string, revision int64) (err error) {
-	m := backup.Moment{Revision: revision}
+func restoreMoment(r request, cfg datatool.RestoreConfig, at string, revision int64) (err error) {
+	m := datatool.PointInTime{Revision: revision}
 	byTime, byRevision := r.changed("at"), r.changed("rev")
 	if byTime {
 		if m.Time, err = parseMoment(at); err != nil {
@@ -99,12 +98,12 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 		return badArguments("all members must restore the same moment: give --rev, or --at with a date; `coordctl backup list %s` shows both", cfg.Snapshot)
 	}
 	stop := r.showElapsed("Restoring " + cfg.Snapshot)
-	revision, done, err := restore.Moment(cfg, m)
+	done, err := datatool.RestoreAt(cfg, m)
 	stop()
-	if open, ok := errors.AsType[*restore.OpenError](err); ok {
-		return &advisedError{err, "give all of them --at " + open.Range.LastTime.Format(backup.TimeFormat) + " instead, the last time with that revision"}
-	}
-	if _, choice := errors.AsType[*backup.ChoiceError](err); !choice && errors.Is(err, backup.ErrNoMoment) {
+	if point, ok := errors.AsType[*datatool.PointError](err); ok {
+		if !point.Instead.IsZero() {
+			return &advisedError{err, "give all of them --at " + point.Instead.Format(datatool.TimeFormat) + " instead, the last time with that revision"}
+		}
 		return &advisedError{err, "give a moment of these ranges with --at or --rev; while nothing is written, a running backup ends up to a minute ago"}
 	}
 	if err != nil {
@@ -113,18 +112,18 @@ func restoreMoment(r request, cfg restore.Config, at string, revision int64) (er
 	for _, why := range done.Avoided {
 		r.notef("Warning: used other files, because %v", why)
 	}
-	r.notef("Restored revision %d of %s to %s, as member %s", revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
-	if end := done.End; byTime && m.Time.Before(end.LastTime) || revision < end.LastRevision {
+	r.notef("Restored revision %d of %s to %s, as member %s", done.Revision, cfg.Snapshot, cfg.DataDir, cfg.Name)
+	if end := done.End; byTime && m.Time.Before(end.LastTime) || done.Revision < end.LastRevision {
 		r.notef("Left out: all later changes of keys, users, passwords and limits. Series %s goes on to revision %d, at %s",
-			end.Series, end.LastRevision, end.LastTime.Format(backup.TimeFormat))
+			end.Series, end.LastRevision, end.LastTime.Format(datatool.TimeFormat))
 	} else {
-		r.notef("That is the end of series %s, at %s", end.Series, end.LastTime.Format(backup.TimeFormat))
+		r.notef("That is the end of series %s, at %s", end.Series, end.LastTime.Format(datatool.TimeFormat))
 	}
 	return nil
 }
 
 // hasOthers reports whether the new cluster has more than one member.
-func hasOthers(cfg restore.Config) bool {
+func hasOthers(cfg datatool.RestoreConfig) bool {
 	for member := range strings.SplitSeq(cfg.InitialCluster, ",") {
 		if name, _, _ := strings.Cut(member, "="); strings.TrimSpace(name) != cfg.Name {
 			return true

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"syscall"
 
 	"github.com/cheggaaa/pb/v3"
@@ -13,8 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
-	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/restore"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/kvcore"
 )
 
@@ -44,7 +42,7 @@ var oneFile = oneFilled("a file name")
 
 func inspectSnapshot(r request) (result, error) {
 	defer r.showElapsed("Reading " + r.args[0])()
-	s, err := restore.Inspect(r.args[0])
+	s, err := datatool.InspectSnapshot(r.args[0])
 	return result{json: s, text: func(t *text) {
 		t.table("hash", "revision", "total keys", "total size", "version")
 		t.rowAndLine(fmt.Sprintf("%x", s.Hash), s.Revision, s.TotalKey, humanBytes(s.TotalSize), s.Version)
@@ -134,31 +132,7 @@ func saveFile(path string, release kvcore.Release, receive func(*os.File) error)
 		}
 		return receive(file)
 	}
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target // keep the link and replace its target
-	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return fmt.Errorf("%s is a directory: give a file, such as %s", path, filepath.Join(path, "backup.db"))
-	}
-	partial := path + ".part"
-	file, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_ = file.Chmod(0o600) // an existing file may have wider permissions; some file systems support none
-	err = receive(file)
-	if err == nil && release == "" {
-		err = restore.CheckSum(partial)
-	} else if err == nil {
-		err = restore.Rewrite(partial, release)
-	}
-	if err == nil {
-		err = os.Rename(partial, path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(partial))
-	}
-	return disk.OS().SyncDir(filepath.Dir(path))
+	return datatool.SaveSnapshot(path, release, receive)
 }
 
 // isStream reports whether path must be written into, not replaced: a pipe, a device or a socket. /dev/stdout and

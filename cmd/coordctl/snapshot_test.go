@@ -29,7 +29,7 @@ func inProcess(t *testing.T, args ...string) (code int, stdout, stderr string) {
 // etcdBackup is a backup that etcd 3.7.3 has written.
 func etcdBackup(t *testing.T) []byte {
 	t.Helper()
-	packed, err := os.Open("../../coordd/restore/testdata/etcd-3.7.3.db.gz")
+	packed, err := os.Open("../../coordd/internal/storage/restore/testdata/etcd-3.7.3.db.gz")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func TestSnapshotRestore(t *testing.T) {
 // TestDebugHash compares the hashes with those that etcdutl computed for the same file.
 func TestDebugHash(t *testing.T) {
 	path := backupFile(t)
-	want, err := os.ReadFile("../../coordd/restore/testdata/etcd-3.7.3.hashes")
+	want, err := os.ReadFile("../../coordd/internal/storage/restore/testdata/etcd-3.7.3.hashes")
 	if err != nil {
 		t.Fatal(err)
 	}

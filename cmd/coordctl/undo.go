@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -18,7 +18,7 @@ import (
 type undo struct {
 	to, backup     string
 	prefix, dryRun bool
-	moment         backup.Moment
+	moment         datatool.PointInTime
 	key, end       []byte // as in a range request
 
 	from                           int64 // the revision whose state is wanted

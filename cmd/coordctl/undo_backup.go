@@ -2,18 +2,13 @@ package main
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/coordd/backup"
-	"github.com/coordd/coordd/coordd/restore"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -32,7 +27,7 @@ func (u *undo) fromBackup(r request) (err error) {
 	}
 	defer os.RemoveAll(dir)
 	stop := r.showElapsed("Reading " + u.backup)
-	store, err := openBackup(u.backup, u.moment, backup.BoltAt(filepath.Join(dir, "db")))
+	store, err := datatool.OpenBackup(u.backup, u.moment, dir)
 	stop()
 	if err != nil {
 		return err
@@ -49,35 +44,6 @@ func (u *undo) fromBackup(r request) (err error) {
 	})
 }
 
-// openBackup returns the store of a file, or that of a continuous backup at a moment.
-func openBackup(path string, m backup.Moment, open backup.Opener) (*kvcore.Store, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close() // it was only read
-	info, err := file.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if info.IsDir() {
-		store, _, err := backup.OSDir(path).Restore(m, open)
-		return store, err
-	}
-	if err := restore.CheckSum(path); err != nil {
-		return nil, err
-	}
-	b, err := open(io.LimitReader(file, info.Size()-sha256.Size))
-	if err != nil {
-		return nil, fmt.Errorf("copy %s: %w", path, err)
-	}
-	store, err := kvcore.Open(b, kvcore.Options{})
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), b.Close())
-	}
-	return store, nil
-}
-
 // checkEnd refuses a time after the end of a file: keys that were created in between would be deleted. A directory knows how long
 // nothing was written, and has checked the time.
 func (u *undo) checkEnd(store *kvcore.Store) error {
@@ -86,7 +52,7 @@ func (u *undo) checkEnd(store *kvcore.Store) error {
 		return err
 	}
 	return &advisedError{
-		fmt.Errorf("%s ends at %s, so it lacks later changes", u.backup, end.Format(backup.TimeFormat)),
+		fmt.Errorf("%s ends at %s, so it lacks later changes", u.backup, end.Format(datatool.TimeFormat)),
 		"leave out --to to restore the state of the file",
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/kvcore/backend"
 	"go.etcd.io/bbolt"
@@ -112,7 +111,7 @@ func TestStoreIsDurableOnceOpen(t *testing.T) {
 // cutAndRestore cuts the power, calls end and ignores its error, and restores the power.
 func cutAndRestore(t testing.TB, d *disks.Forgetful, end func() error) {
 	t.Helper()
-	if err := d.Cut(memfs.KeepNone, 0); err != nil {
+	if err := d.Cut(disks.KeepNone, 0); err != nil {
 		t.Fatal(err)
 	}
 	_ = end()

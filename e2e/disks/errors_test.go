@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -51,7 +50,7 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 			clearFaults(t, r.disks[0])
 			r.start(t, 0)
 			l.await(t, 50)
-			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
 			r.restart(t, []int{0})
 			l.await(t, 20)
 			if err := r.conclude(t, l); err != nil {
@@ -128,7 +127,7 @@ func TestMetaPageOnlyInCache(t *testing.T) {
 			inject(t, d, disks.Fault{Op: "sync", Path: "db", Nth: cutAt, Stall: true})
 			r.start(t, 0)
 			poll(t, "a sync of the store", func() bool { return stats(t, d).Hits[0] > 0 })
-			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
 			clearFaults(t, d)
 			r.restart(t, []int{0})
 			l.await(t, 20)
@@ -164,7 +163,7 @@ func TestDiskErrorLeavesTheOthers(t *testing.T) {
 		r.start(t, i)
 	}
 	all := []int{0, 1, 2}
-	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
 	r.restart(t, all)
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {
@@ -193,7 +192,7 @@ func TestEverySyncOfTheFirstStartFails(t *testing.T) {
 				t.Errorf("after %s %d failed, the error does not name the file and the reason: %s", op, failed+1, words)
 			}
 			clearFaults(t, d)
-			if err := errors.Join(d.Cut(memfs.KeepNone, 0), d.Restore()); err != nil {
+			if err := errors.Join(d.Cut(disks.KeepNone, 0), d.Restore()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -232,7 +231,7 @@ func TestFirstStartThatWasInterrupted(t *testing.T) {
 			r.start(t, 0)
 			l := startLoad(t, 1, r.Endpoints()...)
 			l.await(t, 5)
-			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
 			r.restart(t, []int{0})
 			if err := r.conclude(t, l); err != nil {
 				t.Error(err)

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
@@ -60,7 +59,7 @@ func TestLyingDisksAreFound(t *testing.T) {
 	l := startLoad(t, 4, r.Endpoints()...)
 	l.await(t, 100)
 	l.end()
-	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(memfs.KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
 	for _, d := range r.disks {
 		clearFaults(t, d)
 	}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
@@ -46,7 +45,7 @@ func TestSlowDisk(t *testing.T) {
 			clearFaults(t, r.disks[i])
 		}
 	}
-	r.cut(t, []int{0, 1, 2}, func(i int, d *disks.Forgetful) error { return d.Cut(memfs.KeepSome, uint64(i)) })
+	r.cut(t, []int{0, 1, 2}, func(i int, d *disks.Forgetful) error { return d.Cut(disks.KeepSome, uint64(i)) })
 	r.restart(t, []int{0, 1, 2})
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {

@@ -9,7 +9,7 @@ var joins = []mutant{
 		return Decision{Do: Leave}
 	}
 	if twins := as(own, m.Self.GetId()); len(twins) > 0 {`},
-		edit{"coordd/datadir/aside.go", `	return wal.Move(files, l.Log(), l.asideLog(a))`, `	return wal.Remove(files, l.Log())`}),
+		edit{"coordd/internal/storage/datadir/aside.go", `	return wal.Move(files, l.Log(), l.asideLog(a))`, `	return wal.Remove(files, l.Log())`}),
 	mutate("join/votes-anywhere", "a member votes at any address, so a copy votes beside its original", joinSimulation,
 		edit{"coordd/internal/storage/move.go", `s.address.Displaced || !s.isWhereItVoted(own)`, `false`}),
 	mutate("join/old-address-accepted", "members accept a copy at the address that its original has left", joinSimulation,

@@ -2,36 +2,36 @@ package main
 
 var simulation = test{simTest, "./coordd/internal/sim", "TestSim"}
 
-var walCrash = test{crashTest, "./coordd/wal", "TestCrash"}
+var walCrash = test{crashTest, "./coordd/internal/storage/wal", "TestCrash"}
 
 // rafts are defects of the log, snapshots and package raftnode. Only the simulation finds those that need a crash,
 // partition or pause at a certain moment.
 var rafts = []mutant{
 	mutate("wal/no-sync", "the log does not sync what it saves (#14370)", walCrash,
-		edit{"coordd/wal/wal.go", `	if err := l.file.Sync(); err != nil {
+		edit{"coordd/internal/storage/wal/wal.go", `	if err := l.file.Sync(); err != nil {
 		return fmt.Errorf("wal: append to %s: %w", l.name, err)
 	}
 `, ``}),
 	mutate("wal/zero-hard-state", "a save without a HardState resets term and vote", walCrash,
-		edit{"coordd/wal/wal.go", `	if hard := stateOf(hs); hard != (hardState{}) {
+		edit{"coordd/internal/storage/wal/wal.go", `	if hard := stateOf(hs); hard != (hardState{}) {
 		l.pending.hard = hard
 	}
 `, `	l.pending.hard = stateOf(hs)
 `}),
 	mutate("wal/replaced-entries-return", "entries that a new leader has replaced return after a restart", walCrash,
-		edit{"coordd/wal/replay.go", `		r.entries = append(r.entries[:keep], e)`, `		rest := append([]*raftpb.Entry(nil), r.entries[min(keep+1, uint64(len(r.entries))):]...)
+		edit{"coordd/internal/storage/wal/replay.go", `		r.entries = append(r.entries[:keep], e)`, `		rest := append([]*raftpb.Entry(nil), r.entries[min(keep+1, uint64(len(r.entries))):]...)
 		r.entries = append(append(r.entries[:keep], e), rest...)`},
-		edit{"coordd/wal/replay.go", `		clear(r.entries[keep:])
+		edit{"coordd/internal/storage/wal/replay.go", `		clear(r.entries[keep:])
 `, ``}),
 	mutate("wal/chain-unchecked", "the checksum of a frame is not checked",
-		test{crashTest, "./coordd/wal", "TestEveryByteDamaged"},
-		edit{"coordd/wal/format.go", `want := le.Uint32(b[20:]); next.chain != want {`, `want := le.Uint32(b[20:]); false {`}),
+		test{crashTest, "./coordd/internal/storage/wal", "TestEveryByteDamaged"},
+		edit{"coordd/internal/storage/wal/format.go", `want := le.Uint32(b[20:]); next.chain != want {`, `want := le.Uint32(b[20:]); false {`}),
 	mutate("wal/torn-before-proof", "damage counts as a torn write although a later frame proves otherwise",
-		test{crashTest, "./coordd/wal", "TestEveryByteDamaged"},
-		edit{"coordd/wal/replay.go", `		if l.framing.isHeader(rest[at:], l.end+at) {`, `		if false {`}),
+		test{crashTest, "./coordd/internal/storage/wal", "TestEveryByteDamaged"},
+		edit{"coordd/internal/storage/wal/replay.go", `		if l.framing.isHeader(rest[at:], l.end+at) {`, `		if false {`}),
 	mutate("wal/failure-forgotten", "the log continues after a failed sync",
-		test{unitTest, "./coordd/wal", "TestFailureIsFinal"},
-		edit{"coordd/wal/wal.go", `		l.err = err
+		test{unitTest, "./coordd/internal/storage/wal", "TestFailureIsFinal"},
+		edit{"coordd/internal/storage/wal/wal.go", `		l.err = err
 		return err`, `		return err`}),
 	mutate("expire/leads-too-early", "a new leader starts deadlines before it has applied all grants",
 		test{unitTest, "./coordd/internal/cluster/maintenance", "TestLeaderHoldsNoDeadlinesBeforeItHasCaughtUp"},

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -69,7 +69,7 @@ func TestContinuousBackup(t *testing.T) {
 
 	// A slow machine may cause a gap, so the moments are the nearest ones in a range.
 	nearest := func(revision int64) int64 {
-		return max(revision, ranges[slices.IndexFunc(ranges, func(r backup.Range) bool { return r.LastRevision >= revision })].FirstRevision)
+		return max(revision, ranges[slices.IndexFunc(ranges, func(r datatool.Range) bool { return r.LastRevision >= revision })].FirstRevision)
 	}
 	restored := harness.StartRestored(t, cluster.Spec{Size: 3}, dir, "--rev", fmt.Sprint(nearest(early)))
 	checkRestored(t, restored, c.Members[1], nearest(early))
@@ -80,7 +80,7 @@ func TestContinuousBackup(t *testing.T) {
 
 	at := harness.TimeOfRevision(t, client, nearest(late))
 	then := harness.AskMoment(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
-	restored = harness.StartRestored(t, cluster.Spec{}, dir, "--at", at.Format(backup.TimeFormat))
+	restored = harness.StartRestored(t, cluster.Spec{}, dir, "--at", at.Format(datatool.TimeFormat))
 	checkRestored(t, restored, c.Members[1], then.GetRevision())
 	if got := harness.TimeOfRevision(t, harness.NewClient(t, restored.Endpoints()...), early); !got.Equal(harness.TimeOfRevision(t, client, early)) {
 		t.Errorf("in the restored cluster, revision %d has another time: %v", early, got)
@@ -112,7 +112,7 @@ func TestBackupHealsAGap(t *testing.T) {
 	harness.MustRun(t, harness.Coordctl, "snapshot", "status", bases[0])
 	checkRestored(t, harness.StartRestored(t, cluster.Spec{}, dir), m, last)
 
-	var listed struct{ Ranges []backup.Range }
+	var listed struct{ Ranges []datatool.Range }
 	harness.Must(t, json.Unmarshal([]byte(harness.MustRun(t, harness.Coordctl, "backup", "list", dir, "-w", "json")), &listed))
 	restore := []string{"snapshot", "restore", dir, "--data-dir", t.TempDir()}
 	for _, outside := range []string{fmt.Sprint("--rev=", before+100), fmt.Sprint("--rev=", last+1), "--at=2999-01-01"} {
@@ -136,7 +136,7 @@ func TestBackupOfARestoredCluster(t *testing.T) {
 	harness.Restore(t, harness.Coordctl, dir, c, c.Members, "--rev", fmt.Sprint(good))
 	harness.StartReady(t, m)
 	harness.Await(t, "the backup begins no new series", func() bool {
-		ranges, _ := backup.OSDir(dir).List()
+		ranges, _ := datatool.ListBackup(dir)
 		return len(ranges) > 1
 	})
 	last, ranges := harness.AwaitBackedUp(t, dir, harness.NewClient(t, c.Endpoints()...))
@@ -179,7 +179,7 @@ func TestBackupEndsWithItsPermission(t *testing.T) {
 	if code := b.End(t, 0); code != 1 || !strings.Contains(string(harness.ReadFile(t, b.LogFile)), "Error: etcdserver: permission denied") {
 		t.Errorf("the backup ended with exit code %d, want 1 and the reason", code)
 	}
-	if ranges, err := backup.OSDir(dir).List(); err != nil || ranges[len(ranges)-1].LastRevision != permitted {
+	if ranges, err := datatool.ListBackup(dir); err != nil || ranges[len(ranges)-1].LastRevision != permitted {
 		t.Errorf("the backup has %v, %v; want nothing after revision %d", ranges, err, permitted)
 	}
 }

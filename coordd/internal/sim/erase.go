@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 )

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
 
 // kind is a kind of fault. begin starts it, if necessary on a victim.

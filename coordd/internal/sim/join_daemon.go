@@ -16,8 +16,8 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/cluster/replica"
 	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
-	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 

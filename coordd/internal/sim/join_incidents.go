@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/kvcore"
 )
 

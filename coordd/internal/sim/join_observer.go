@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
-	"github.com/coordd/coordd/coordd/snap"
 )
 
 // follow updates the copy of an observer once. It takes deltas, and no entries: Run tests those.

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 

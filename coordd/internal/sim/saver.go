@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/backup"
-	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/backup"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordv1"

@@ -3,7 +3,7 @@
 // term, members with different data, a watch with a gap, a lease that ends too early.
 //
 // The simulated members run production code: the node of coordd/internal/cluster/raftnode without its goroutines,
-// the log of coordd/wal and the received stores of coordd/snap on [disk.Memory], the state machine
+// the log of coordd/internal/storage/wal and the received stores of coordd/internal/storage/snap on [disk.Memory], the state machine
 // of kvcore, and the code that expires and renews leases. An in-memory backend replaces bbolt,
 // which needs a real file. It has the same contract: atomic, durable commits.
 //

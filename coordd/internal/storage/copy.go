@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

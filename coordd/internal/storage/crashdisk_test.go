@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/coordd/disk/memfs"
+	"github.com/coordd/coordd/coordd/internal/storage/disk/memfs"
 )
 
 // crashDisk is what a disk may contain while a program runs: the durable state of each file and

@@ -8,9 +8,9 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/internal/cluster/identity"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 )

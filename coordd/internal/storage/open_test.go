@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/damage"
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 )

@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/damage"
-	"github.com/coordd/coordd/coordd/datadir"
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
-	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/coordd/coordd/coordd/damage"
-	"github.com/coordd/coordd/coordd/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/hugepages"
 )
 

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
-	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

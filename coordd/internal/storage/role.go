@@ -3,9 +3,9 @@ package storage
 import (
 	"fmt"
 
-	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )

@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
 )
 
 // CheckReceived fails if a received whole store contains damaged records.

@@ -13,9 +13,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/disk"
-	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/kvcore/backend"
 )
 

@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk/memfs"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -38,9 +37,18 @@ type Stats struct {
 	Hits []int // affected operations of each active fault
 }
 
+// Keep says which unsynced changes survive a power loss.
+type Keep int
+
+// The values are those of package memfs.
+const (
+	KeepSome Keep = iota // the seed decides; that may be all or none too
+	KeepNone
+)
+
 // Cut holds the arguments of [Forgetful.Cut].
 type Cut struct {
-	Keep memfs.Keep
+	Keep Keep
 	Seed uint64
 }
 
@@ -86,13 +94,13 @@ func (d *Forgetful) Path() string { return d.path }
 // PowerCut implements Disk. For a quarter of the seeds, no unsynced data survive.
 func (d *Forgetful) PowerCut(seed uint64) error {
 	if seed%4 == 0 {
-		return d.Cut(memfs.KeepNone, seed)
+		return d.Cut(KeepNone, seed)
 	}
-	return d.Cut(memfs.KeepSome, seed)
+	return d.Cut(KeepSome, seed)
 }
 
 // Cut is like PowerCut with a given choice.
-func (d *Forgetful) Cut(keep memfs.Keep, seed uint64) error {
+func (d *Forgetful) Cut(keep Keep, seed uint64) error {
 	return d.call("Cut", Cut{keep, seed}, new(bool))
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -54,12 +54,12 @@ func (b *Backup) End(t *testing.T, signal syscall.Signal) int {
 }
 
 // AwaitBackedUp writes a key, and waits until the newest range of the backup has it.
-func AwaitBackedUp(t *testing.T, dir string, client *clientv3.Client) (revision int64, ranges []backup.Range) {
+func AwaitBackedUp(t *testing.T, dir string, client *clientv3.Client) (revision int64, ranges []datatool.Range) {
 	t.Helper()
 	revision = Put(t, client, "mark", time.Now().String())
 	written := TimeOfRevision(t, client, revision)
 	AwaitEvery(t, 100*time.Millisecond, "the backup does not get a write", func() bool {
-		ranges, _ = backup.OSDir(dir).List()
+		ranges, _ = datatool.ListBackup(dir)
 		return len(ranges) > 0 && ranges[len(ranges)-1].LastRevision >= revision && !ranges[len(ranges)-1].LastTime.Before(written)
 	})
 	return revision, ranges

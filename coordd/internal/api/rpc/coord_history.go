@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/coordd/backup"
+	"github.com/coordd/coordd/coordd/internal/storage/backup"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
 
 // TestAliveAsLongAsWritesComplete: Alive reports a hanging disk, also without a

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"go.etcd.io/raft/v3/raftpb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3"

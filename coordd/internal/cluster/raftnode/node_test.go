@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
 
 func TestMembersApplyTheSame(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/coordd/disk"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/wal"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 )
 
 // sent is a transport that records the messages.

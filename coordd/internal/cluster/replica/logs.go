@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/coordd/damage"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
 )
 
 // logs returns the logs that this member knows. An observer has none.

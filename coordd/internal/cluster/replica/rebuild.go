@@ -8,9 +8,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/coordd/damage"
-	"github.com/coordd/coordd/coordd/datadir"
 	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/coordd/internal/storage/damage"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 

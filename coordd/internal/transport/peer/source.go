@@ -18,7 +18,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/retry"
-	"github.com/coordd/coordd/coordd/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"

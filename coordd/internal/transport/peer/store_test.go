@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/disk"
+	"github.com/coordd/coordd/coordd/internal/storage/snap"
+	"github.com/coordd/coordd/coordd/internal/storage/wal"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
-	"github.com/coordd/coordd/coordd/snap"
-	"github.com/coordd/coordd/coordd/wal"
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
