@@ -13,11 +13,13 @@ import (
 
 // TestNetworkNamesTLSFailures pins the texts of gRPC that TLSFailure relies on.
 func TestNetworkNamesTLSFailures(t *testing.T) {
-	unknown := httptest.NewTLSServer(http.NotFoundHandler())
+	unknown := httptest.NewUnstartedServer(http.NotFoundHandler())
+	unknown.EnableHTTP2 = true
+	unknown.StartTLS()
 	defer unknown.Close()
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	n := Network{TLS: func(string) *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} }, MembersTimeout: time.Minute}
+	n := Network{TLS: func(name string) *tls.Config { return &tls.Config{ServerName: name, MinVersion: tls.VersionTLS13} }, MembersTimeout: time.Minute}
 	for url, want := range map[string]string{
 		unknown.URL: "tls: failed to verify certificate",
 		strings.Replace(plain.URL, "http", "https", 1): "does not use TLS",
