@@ -1,10 +1,12 @@
 package arch
 
 import (
-	"io/fs"
+	"go/ast"
+	"go/token"
 	"os"
-	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -27,18 +29,13 @@ func TestMessagesExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var sources strings.Builder
-	err = filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return err
+	var literals []string
+	for _, path := range goFiles(t) {
+		if !strings.HasSuffix(path, "_test.go") && !strings.HasPrefix(path, "e2e/") {
+			literals = append(literals, stringsIn(t, parseGo(t, path, nil))...)
 		}
-		text, err := os.ReadFile(path)
-		sources.Write(text)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
+	written := strings.Join(literals, "\n")
 	quoted := regexp.MustCompile("`[^`]+`")
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(line, "|")
@@ -47,11 +44,33 @@ func TestMessagesExist(t *testing.T) {
 		}
 		for _, message := range quoted.FindAllString(cells[1], -1) {
 			for part := range strings.SplitSeq(strings.Trim(message, "`"), "…") {
-				if !strings.Contains(sources.String(), strings.TrimSpace(part)) && !ofAnother(part) {
+				if !strings.Contains(written, strings.TrimSpace(part)) && !ofAnother(part) {
 					t.Errorf("no program writes %q", part)
 				}
 			}
 		}
+	}
+}
+
+// stringsIn returns the values of the string literals of a file.
+func stringsIn(t *testing.T, f *ast.File) (values []string) {
+	t.Helper()
+	for node := range ast.Preorder(f) {
+		if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+			value, err := strconv.Unquote(literal.Value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+func TestCommentsAreNoMessages(t *testing.T) {
+	f := parseGo(t, "p.go", "package p\n// \"in a comment\"\nvar err = errors.New(\"in a string\")")
+	if got := stringsIn(t, f); !slices.Equal(got, []string{"in a string"}) {
+		t.Errorf("stringsIn returns %q, want only the string", got)
 	}
 }
 

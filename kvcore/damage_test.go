@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/kvtest"
@@ -289,7 +290,7 @@ func (d *damager) tears(from, to int) error {
 // of the previous commit, and the log is applied again from there.
 func TestEveryByteOfTheStore(t *testing.T) {
 	if testing.Short() {
-		t.Skip("this test is slow")
+		testenv.Skip(t, "too slow for -short")
 	}
 	run := newSmallRun(t, filepath.Join(t.TempDir(), "run"))
 	var mu sync.Mutex
@@ -348,7 +349,7 @@ func TestEveryByteComplains(t *testing.T) {
 // MergeDelta must reject it and leave the store unchanged.
 func TestEveryByteOfADelta(t *testing.T) {
 	if testing.Short() {
-		t.Skip("this test is slow")
+		testenv.Skip(t, "too slow for -short")
 	}
 	path := filepath.Join(t.TempDir(), "run")
 	newSmallRun(t, path)

@@ -25,7 +25,7 @@ func TestClockIsBoottime(t *testing.T) {
 	boottime := func() time.Duration {
 		var ts unix.Timespec
 		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-			t.Skip(err)
+			t.Fatal(err)
 		}
 		return time.Duration(ts.Nano())
 	}

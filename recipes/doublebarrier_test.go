@@ -11,8 +11,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/coordd/coordd/e2e/history"
 )
 
 func (f *fixture) double(s *Session, parties int) *DoubleBarrier {
@@ -579,7 +577,7 @@ func TestDoubleBarrierOwnDeathSeenByARead(t *testing.T) {
 
 // checkRounds replays the store's history below a double barrier's path, with the notes of its parties: each party puts
 // the generation to <path>/in after Enter and to <path>/out after Leave. It returns every violation.
-func checkRounds(events []history.Event, b *DoubleBarrier, parties int) (violations []string) {
+func checkRounds(events []event, b *DoubleBarrier, parties int) (violations []string) {
 	type round struct {
 		members, entered, in, out int
 		ready, broken             bool
@@ -714,10 +712,10 @@ func (f *fixture) takePart(ctx context.Context, dies bool, parties int) (passed 
 
 func TestRoundCheckerComplains(t *testing.T) {
 	b := &DoubleBarrier{object: object{path: "/p"}}
-	put := func(key, value string) history.Event { return history.Event{Key: "/p/" + key, Value: value} }
-	del := func(key string) history.Event { return history.Event{Key: "/p/" + key, Deleted: true} }
-	both := []history.Event{put("g/1/m/a", ""), put("g/1/m/b", ""), put("g/1/outcome", roundReady), put("in", "1"), put("in", "1")}
-	for want, h := range map[string][]history.Event{
+	put := func(key, value string) event { return event{Key: "/p/" + key, Value: value} }
+	del := func(key string) event { return event{Key: "/p/" + key, Deleted: true} }
+	both := []event{put("g/1/m/a", ""), put("g/1/m/b", ""), put("g/1/outcome", roundReady), put("in", "1"), put("in", "1")}
+	for want, h := range map[string][]event{
 		"":               append(slices.Clone(both), del("g/1/m/a"), del("g/1/m/b"), del("g/1/outcome"), put("out", "1"), put("out", "1")),
 		"goes on":        {put("g/1/m/a", ""), put("in", "1")},
 		"before 1":       append(slices.Clone(both), del("g/1/m/a"), put("out", "1")),

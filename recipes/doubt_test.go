@@ -396,7 +396,7 @@ func TestLockDelayBeginsAfterTheGrantedTTL(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.ttl.Seconds() <= 1 {
-		t.Skip("the store grants one second")
+		t.Fatalf("the store granted %v, want more than the requested second", s.ttl)
 	}
 	if float64(delayed.GrantedTTL) <= s.ttl.Seconds() {
 		t.Errorf("the lease of the lock delay has %d s, the session's lease %v", delayed.GrantedTTL, s.ttl)

@@ -15,8 +15,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
-
-	"github.com/coordd/coordd/e2e/history"
 )
 
 // office returns an election in etcd's layout that only this test uses.
@@ -367,7 +365,7 @@ func TestElectionHistory(t *testing.T) {
 		}
 		running.Wait()
 		events := stop()
-		for _, wrong := range (history.Lock{Queue: office + "/", Visits: register}).Check(events) {
+		for _, wrong := range checkVisits(events, office+"/", register) {
 			f.Error(wrong)
 		}
 		if len(events) < 4*30 {

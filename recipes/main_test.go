@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -41,6 +42,13 @@ func TestMain(m *testing.M) {
 		code = 1
 	}
 	os.Exit(code)
+}
+
+// TestEtcdIsBuilt reports when the tests for both stores run only on coordd.
+func TestEtcdIsBuilt(t *testing.T) {
+	if _, err := os.Stat(etcd); err != nil {
+		testenv.Skip(t, "no test runs on etcd: %v: run make peers", err)
+	}
 }
 
 func runCoordd() (endpoint string, stop func(), err error) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -68,7 +69,7 @@ func TestMemberWithoutTurns(t *testing.T) {
 // Once the session knows that the store reports turns, a waiter needs one call.
 func TestWaiterTakesOneCall(t *testing.T) {
 	if coorddIsEtcd() {
-		t.Skip("etcd does not report turns")
+		testenv.Skip(t, "etcd does not report turns")
 	}
 	f := newFixture(t)
 	var calls []string

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd"
-	"github.com/coordd/coordd/e2e/wiretest"
 )
 
 // ofEtcd returns the names of the real etcd's flags.
@@ -56,8 +55,11 @@ func TestFlagsAreEtcds(t *testing.T) {
 			delete(served, name)
 		}
 	}
-	wiretest.Check(t, "FLAGS.md", "flags", servedFlags(served))
-	wiretest.Check(t, "FLAGS.md", "flags with one accepted value", refused)
+	for _, rows := range [][]string{servedFlags(served), refused} {
+		if table := "\n\n" + strings.Join(rows, "\n") + "\n"; !strings.Contains(string(page)+"\n", table+"\n") {
+			t.Errorf("FLAGS.md is out of date: it must have this table:%s", table)
+		}
+	}
 }
 
 // servedFlags lists the flags by section, as --help does.

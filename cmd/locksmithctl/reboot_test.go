@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -33,9 +34,7 @@ type rebooting struct {
 
 func newRebooting(t *testing.T) *rebooting {
 	id, err := machineID(nil)
-	if err != nil {
-		t.Skip(err) // a container without one
-	}
+	testenv.Need(t, err) // some containers have no machine ID
 	r := &rebooting{T: t, logind: bustest.StartLogind(t), id: id, session: &session{
 		client: slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}, Timeout: 10 * time.Second},
 		output: "text", euid: func() int { return 0 }, stateDir: host.StateDir(t.TempDir() + "/state"),

@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -39,10 +40,7 @@ func run(m *testing.M) int {
 	var end context.CancelFunc
 	browser, end = chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(chromedp.NoSandbox, chromedp.IgnoreCertErrors))
 	defer end()
-	if noBrowser = chromedp.Do(browser); noBrowser != nil && os.Getenv("CI") == "true" {
-		fmt.Fprintln(os.Stderr, noBrowser)
-		return 1
-	}
+	noBrowser = chromedp.Do(browser)
 	dir, err := os.MkdirTemp("", "browser-")
 	if err != nil {
 		panic(err)
@@ -63,7 +61,7 @@ func start(t *testing.T, size int, flags ...string) *cluster.Cluster {
 func startSpec(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 	t.Helper()
 	if noBrowser != nil {
-		t.Skipf("no browser: %v; install it: apt-get install chromium", noBrowser)
+		testenv.Skip(t, "no browser: %v; install it: apt-get install chromium", noBrowser)
 	}
 	spec.Program, spec.Dir = program(t, "coordd"), t.TempDir()
 	spec.Flags = append([]string{"--client-cert-auth=false", "--trusted-ca-file", ""}, spec.Flags...) // the browser has no certificate

@@ -11,11 +11,8 @@ import (
 
 var screenshot = flag.String("screenshot", "", "write the picture of the manual to this file")
 
-// TestScreenshot takes the picture of the manual, docs/console.png.
+// TestScreenshot takes the picture of the manual, docs/console.png. Only -screenshot saves it.
 func TestScreenshot(t *testing.T) {
-	if *screenshot == "" {
-		t.Skip("runs only with -screenshot, which names the file to write")
-	}
 	c := start(t, 1)
 	store := connect(t, c)
 	const settings = `{"listen":":8080","workers":%d,"features":{"search":true,"preview":%t},"hosts":["10.0.0.1","10.0.0.2"]}`
@@ -40,6 +37,9 @@ func TestScreenshot(t *testing.T) {
 	picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 	if err != nil {
 		t.Fatal(err)
+	}
+	if *screenshot == "" {
+		return
 	}
 	if err := os.WriteFile(*screenshot, picture, 0o644); err != nil {
 		t.Fatal(err)

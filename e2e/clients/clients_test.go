@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // clients lists the programs, one for each language or gRPC library. All commands run in dir; build fails if
@@ -29,7 +30,7 @@ func TestClients(t *testing.T) {
 			t.Parallel() // the rows of one client use the same keys, one after the other
 			env := []string{"OUT=" + t.TempDir(), "CACERT=" + s.CA, "USERNAME=root", "PASSWORD=" + password}
 			if out, err := command(t.Context(), c.dir, c.build, env...).CombinedOutput(); err != nil {
-				missing(t, "%s: %v; 'make clients' installs what is missing\n%s", c.build, err, out)
+				testenv.Skip(t, "%s: %v; 'make clients' installs what is missing\n%s", c.build, err, out)
 			}
 			for scheme, addresses := range s.At {
 				for way, address := range addresses {

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -59,20 +60,11 @@ func newSite(t *testing.T) *site {
 	s.enableUsers(t)
 	for _, p := range proxies {
 		if _, err := os.Stat(p.program); err != nil {
-			missing(t, "%v; 'make clients' installs it", err)
+			testenv.Skip(t, "%v; 'make clients' installs it", err)
 		}
 		s.startProxy(t, p.program+" "+p.args, p.config, p.ways)
 	}
 	return s
-}
-
-// missing skips a test whose programs are not installed. In CI it fails the test.
-func missing(t *testing.T, format string, args ...any) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatalf(format, args...)
-	}
-	t.Skipf(format, args...)
 }
 
 // startMember starts a cluster of one member and returns its address for clients.

@@ -14,6 +14,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "modernc.org/sqlite"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence/fencesql"
 )
 
@@ -24,7 +25,7 @@ func TestMain(m *testing.M) { os.Exit(runWithPostgres(m)) }
 func runWithPostgres(m *testing.M) (code int) {
 	runtime.LockOSThread()
 	started, err := startPostgres()
-	if err != nil && (!errors.Is(err, errNoPostgres) || os.Getenv("CI") == "true") {
+	if err != nil && !errors.Is(err, errNoPostgres) {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -57,7 +58,7 @@ func openSQLite(t *testing.T, busyTimeoutMillis int) *sql.DB {
 func openPostgres(t *testing.T) *sql.DB {
 	t.Helper()
 	if server == nil {
-		t.Skip(errNoPostgres)
+		testenv.Need(t, errNoPostgres)
 	}
 	schema := fmt.Sprintf("test%d", schemas.Add(1))
 	if _, err := open(t, "pgx", server.dsn("")).ExecContext(t.Context(), "CREATE SCHEMA "+schema); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -252,7 +253,7 @@ exec %[1]s "$@"
 	if err := os.WriteFile(traced, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	needProgram(t, "strace")
+	testenv.NeedProgram(t, "strace")
 	r := startRig(t, 1, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, traced)
 	l := startLoad(t, 4, r.Endpoints()...)
 	words := awaitExit(t, r.Members[0])

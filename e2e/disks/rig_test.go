@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -39,25 +39,9 @@ func need(t *testing.T) {
 			_, err = os.Stat(program(t, name))
 		}
 	}
-	if err == nil {
-		return
+	if err != nil {
+		testenv.Skip(t, "%v (programs are built by: make build disks)", err)
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal(err)
-	}
-	t.Skipf("%v (programs are built by: make build disks)", err)
-}
-
-// needProgram is like need, for a program.
-func needProgram(t *testing.T, name string) {
-	t.Helper()
-	if _, err := exec.LookPath(name); err == nil {
-		return
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("apt-get install %s", name)
-	}
-	t.Skipf("%s is not installed", name)
 }
 
 func program(t testing.TB, name string) string {

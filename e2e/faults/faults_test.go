@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestMain also runs the test binary's workers.
@@ -25,12 +26,7 @@ func TestMain(m *testing.M) {
 // network hosts.
 func options(t *testing.T, seed uint64, members int) Options {
 	t.Helper()
-	if err := network.Lacking(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	testenv.Need(t, network.Lacking())
 	bin, err := filepath.Abs("../../bin")
 	if err != nil {
 		t.Fatal(err)

@@ -51,23 +51,24 @@ func TestUnreadAnswers(t *testing.T) {
 	everything := &pb.RangeRequest{Key: []byte("/small/"), RangeEnd: []byte("/small0")}
 	page := proto.CloneOf(everything)
 	page.Limit = 500
-	for _, a := range []struct {
+	type scenario struct {
 		name, method string
 		request      proto.Message
 		calls        int // on each connection
 		bound        int64
-	}{
+	}
+	scenarios := []scenario{
 		{"large answers", pb.KV_Range_FullMethodName, everything, 200, 512 + 10*int64(strength(100_000, 500_000))*256/mib},
 		{"pages", pb.KV_Range_FullMethodName, page, 2000, 1536},
 		{"large values", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("/big/00000001")}, 500, 1536},
 		{"large values in transactions", pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{
 			RequestRange: &pb.RangeRequest{Key: []byte("/big/00000001")}}}}}, 500, 1536},
-		{"streams of everything", "/etcdserverpb.KV/RangeStream", everything, 500, 1536},
-	} {
+	}
+	if *full { // this one takes most of a minute
+		scenarios = append(scenarios, scenario{"streams of everything", "/etcdserverpb.KV/RangeStream", everything, 500, 1536})
+	}
+	for _, a := range scenarios {
 		t.Run(a.name, func(t *testing.T) {
-			if a.name == "streams of everything" && !*full {
-				t.Skip("takes most of a minute: runs only with -full")
-			}
 			s.endure(t, a.bound*mib, func(t *testing.T) func() {
 				var conns []*wire
 				for range 4 {

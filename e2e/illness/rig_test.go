@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/e2e/trial"
 )
 
@@ -31,13 +32,9 @@ func need(t *testing.T) {
 	_, server := os.Stat(filepath.Join(*bin, "coordd"))
 	_, disk := os.Stat(filepath.Join(*bin, "forgetfs"))
 	err := errors.Join(disks.Lacking(), network.Lacking(), server, disk)
-	if err == nil {
-		return
+	if err != nil {
+		testenv.Skip(t, "%v (programs are built by: make build disks)", err)
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal(err)
-	}
-	t.Skipf("%v (programs are built by: make build disks)", err)
 }
 
 // member is a member with its own host.

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 var record = flag.Bool("record", false, "write what etcd 3.4 answers into the scripts of testdata/")
@@ -247,6 +248,13 @@ func start(t *testing.T, program string, flags ...string) *cluster.Member {
 }
 
 const coordd = "../../bin/coordd"
+
+// TestEtcd34IsInstalled reports when the scripts are not compared with etcd.
+func TestEtcd34IsInstalled(t *testing.T) {
+	if etcd34() == "" {
+		testenv.Skip(t, "the scripts run only on coordd: etcd 3.4 is not installed")
+	}
+}
 
 // etcd34 returns the path of Debian's etcd, or "" if it is not installed.
 func etcd34() string {

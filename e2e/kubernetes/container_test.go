@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -31,7 +32,7 @@ type site struct {
 // newSite returns a site whose name server asks lookup.
 func newSite(t *testing.T, lookup func(name string) []string) *site {
 	t.Helper()
-	needs(t, network.Lacking())
+	testenv.Need(t, network.Lacking())
 	s := &site{dir: t.TempDir(), net: network.New(1)}
 	t.Cleanup(s.net.Close)
 	var err error

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -28,17 +30,8 @@ func tool(t *testing.T, name string) string {
 	if _, err = os.Stat(path); err != nil {
 		path, err = exec.LookPath(name)
 	}
-	needs(t, err)
+	testenv.Need(t, err)
 	return path
-}
-
-// needs skips the test if something is lacking, except in CI.
-func needs(t *testing.T, lacking error) {
-	t.Helper()
-	if lacking != nil && os.Getenv("CI") != "true" {
-		t.Skip(lacking)
-	}
-	check(t, lacking)
 }
 
 func check(t *testing.T, err error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // section returns a section of a page, whose path is relative to the module.
@@ -91,9 +92,7 @@ func TestClientsPage(t *testing.T) {
 		{"Java", "java", "java", "Lock.java"},
 	} {
 		t.Run(c.title, func(t *testing.T) {
-			if _, err := exec.LookPath(c.program); err != nil {
-				t.Skip(err)
-			}
+			testenv.NeedProgram(t, c.program)
 			file := filepath.Join(t.TempDir(), c.file)
 			harness.Must(t, os.WriteFile(file, []byte(code(c.title, c.language)), 0o644))
 			out := run(t, "", c.program, file)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/machines"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const (
@@ -99,7 +100,7 @@ func debian(t *testing.T) string {
 		_, err = exec.LookPath("dpkg-deb")
 	}
 	if err != nil {
-		requires(t, fmt.Errorf("dpkg does not know systemd and dbus: %w", err))
+		testenv.Skip(t, "dpkg does not know systemd and dbus: %v", err)
 	}
 	return string(known)
 }
@@ -171,7 +172,7 @@ func run(t *testing.T, m *machines.Machine, commands ...string) error {
 
 // TestGuide follows the guide with the real packages and units, and with the settings and commands of the guide.
 func TestGuide(t *testing.T) {
-	requires(t, lacking)
+	testenv.Need(t, lacking)
 	g := readGuide(t)
 	r := newGuideFleet(t, debian(t), buildPackages(t))
 	r.everywhere(func(_ int, m *machines.Machine) error {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/isolate"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 var lacking = machines.Lacking()
@@ -31,22 +32,10 @@ func TestMain(m *testing.M) {
 	os.Exit(machines.Isolated(m.Run))
 }
 
-// requires skips the test if lacking is not nil. In CI, it fails the test instead.
-func requires(t *testing.T, lacking error) {
-	t.Helper()
-	switch {
-	case lacking == nil:
-	case os.Getenv("CI") != "":
-		t.Fatal(lacking)
-	default:
-		t.Skip(lacking)
-	}
-}
-
 // newFleet returns a fleet that ends with the test.
 func newFleet(t *testing.T) *machines.Fleet {
 	t.Helper()
-	requires(t, lacking)
+	testenv.Need(t, lacking)
 	f := machines.NewFleet(t, t.TempDir())
 	t.Cleanup(func() {
 		if t.Failed() {

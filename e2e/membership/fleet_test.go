@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -38,12 +39,7 @@ type fleetMachine struct {
 // newNetwork returns a network that ends with the test.
 func newNetwork(t *testing.T) *network.Network {
 	t.Helper()
-	if err := network.Lacking(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	testenv.Need(t, network.Lacking())
 	n := network.New(1)
 	t.Cleanup(n.Close)
 	return n

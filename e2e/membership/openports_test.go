@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestObserverOpensNoPeerPort starts an observer with the flags of docs/CLUSTER.md. Others can copy the store from it only
@@ -19,7 +20,7 @@ import (
 func TestObserverOpensNoPeerPort(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/net/tcp"); err != nil {
-		t.Skip("needs Linux: ", err)
+		testenv.Skip(t, "needs Linux: %v", err)
 	}
 	c := harness.StartSpec(t, cluster.Spec{Plain: true})
 	address := harness.FreeAddress(t)

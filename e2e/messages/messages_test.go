@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // helpers are programs for the scripts.
@@ -35,6 +36,7 @@ func TestMessages(t *testing.T) {
 	if err := install(bin); err != nil {
 		t.Fatal(err)
 	}
+	t.Run("the steps marked root", func(t *testing.T) { testenv.NeedRoot(t) }) // testscript omits them silently
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata", WorkdirRoot: root,
 		Setup: func(env *testscript.Env) error { return prepare(env, bin) },
@@ -42,7 +44,7 @@ func TestMessages(t *testing.T) {
 			if name != "root" {
 				return false, fmt.Errorf("unknown condition %q", name)
 			}
-			return os.Geteuid() == 0 || os.Getenv("CI") == "true", nil
+			return os.Geteuid() == 0, nil
 		},
 	})
 }

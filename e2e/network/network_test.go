@@ -7,17 +7,14 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // newNetwork creates hosts, or skips the test if this machine cannot run them.
 func newNetwork(t *testing.T, names ...string) (n *Network, hosts []*Host) {
 	t.Helper()
-	if err := Lacking(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	testenv.Need(t, Lacking())
 	n = New(1)
 	t.Cleanup(n.Close)
 	for _, name := range names {

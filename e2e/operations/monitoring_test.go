@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -41,13 +42,7 @@ func TestRulesAndDashboard(t *testing.T) {
 // TestAlertsFire checks with promtool when the alerts about lost voters and full prefixes fire.
 func TestAlertsFire(t *testing.T) {
 	t.Parallel()
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("install Debian's package prometheus: ", err)
-	}
+	promtool := testenv.NeedProgram(t, "promtool")
 	if out, err := exec.Command(promtool, "test", "rules", "testdata/alerts.yaml").CombinedOutput(); err != nil {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}

@@ -3,7 +3,6 @@ package operations
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // manPages guards bin/man, which make writes for an installation and for the packages.
@@ -61,12 +61,8 @@ func TestDebianPackages(t *testing.T) {
 	manPages.Lock()
 	defer manPages.Unlock()
 	harness.Program(t, harness.Coordd)
-	if _, err := exec.LookPath("dpkg-deb"); err != nil {
-		t.Skip("dpkg-deb is not installed")
-	}
-	if os.Geteuid() != 0 {
-		t.Skip("only root can make a system's users")
-	}
+	testenv.NeedProgram(t, "dpkg-deb")
+	testenv.NeedRoot(t) // to create the system's users
 	packages := buildPackages(t)
 	root := newDebianRoot(t)
 	dpkg := func(argv ...string) string {

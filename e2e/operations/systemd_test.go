@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -78,9 +79,7 @@ func TestSocketWithoutURL(t *testing.T) {
 // TestUnitsAreValid checks the units with systemd-analyze: they must cause no warnings and have a low exposure.
 func TestUnitsAreValid(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("systemd-analyze is not installed")
-	}
+	testenv.NeedProgram(t, "systemd-analyze")
 	dir := t.TempDir()
 	found, err := filepath.Glob(filepath.Join("..", "..", "deploy", "systemd", "*.s*e*")) // services and sockets
 	harness.Must(t, err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
 )
@@ -16,7 +17,7 @@ import (
 // TestArms runs all arms with few trials each. make prove-locks runs the complete proof.
 func TestArms(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes half a minute")
+		testenv.Skip(t, "too slow for -short")
 	}
 	bin, err := filepath.Abs("../../bin")
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const version = "v1.2.3-rc.1"
@@ -16,19 +18,11 @@ const version = "v1.2.3-rc.1"
 func need(t *testing.T, programs ...string) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("compiling takes minutes")
+		testenv.Skip(t, "too slow for -short")
 	}
-	missing := t.Skipf
-	if os.Getenv("CI") == "true" {
-		missing = t.Fatalf
-	}
-	if os.Geteuid() != 0 {
-		missing("these containers need root")
-	}
+	testenv.NeedRoot(t)
 	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil {
-			missing("%s is not installed", program)
-		}
+		testenv.NeedProgram(t, program)
 	}
 }
 

@@ -8,13 +8,13 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/google/go-cmp/cmp"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -26,12 +26,12 @@ import (
 // for the data directory.
 func TestConvertOneMember(t *testing.T) {
 	t.Parallel()
-	programs := map[string]string{"peers": harness.Etcd}
-	if installed, err := exec.LookPath("etcd"); err == nil {
-		programs["installed"] = installed
-	}
-	for name, program := range programs {
+	for _, name := range []string{"peers", "installed"} {
 		t.Run(name, func(t *testing.T) {
+			program := harness.Etcd
+			if name == "installed" {
+				program = testenv.NeedProgram(t, "etcd")
+			}
 			c, m := startFurnished(t, program, 1)
 			before, members := harness.ContentOf(t, m, 0), harness.ListMembers(t, harness.NewClient(t, m.ClientURL))
 			m.Stop()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // etcd is the program that make peers builds.
@@ -23,10 +24,7 @@ func onEachStore(t *testing.T, test func(t *testing.T, endpoint string)) {
 func startEtcd(t *testing.T) (endpoint string) {
 	t.Helper()
 	if _, err := os.Stat(etcd); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatalf("%v: run make peers", err)
-		}
-		t.Skipf("%v: run make peers", err)
+		testenv.Skip(t, "%v: run make peers", err)
 	}
 	dir, err := os.MkdirTemp("", "slots-test-")
 	if err != nil {

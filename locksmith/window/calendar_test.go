@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // daysOf lists the first days of a set from the beginning of 2026.
@@ -44,12 +46,7 @@ func TestDays(t *testing.T) {
 
 // TestDaysAsSystemd: an expression matches the same days as in systemd.
 func TestDaysAsSystemd(t *testing.T) {
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	testenv.NeedProgram(t, "systemd-analyze")
 	elapse := regexp.MustCompile(`(?m): (\w{3} \d{4}-\d\d-\d\d) 00:00:00`)
 	for _, text := range []string{
 		"Sat *-*-1..7", "Sat *-*-01..07", "Mon,Wed..Fri", "*-*-1", "*-1", "*-*-31", "*-*~1", "*~1", "*-*~1..3", "Mon *-5~7/1", "Sat *-*~7/1",

@@ -24,6 +24,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/kvcore/kvtest"
@@ -152,7 +153,7 @@ func openStore(path string) (*kvcore.Store, error) {
 func TestCrashWorkload(t *testing.T) {
 	dir := os.Getenv(crashWorkload)
 	if dir == "" {
-		t.Skip("TestCrashStates runs this test")
+		return // not started by TestCrashStates
 	}
 	w := &workload{log: newCrashLog(*crashSeed), layout: datadir.Layout{Data: filepath.Join(dir, "data")}}
 	if err := w.run(dir); err != nil {
@@ -433,7 +434,7 @@ func (j *judge) compare(s *Storage, begun, done uint64) error {
 func traceWorkload(t *testing.T) (ops []sysop, root string) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("this test is slow")
+		testenv.Skip(t, "too slow for -short")
 	}
 	dir := t.TempDir()
 	marks := filepath.Join(dir, "marks")

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // sysop is a system call that changes the disk, or a mark.
@@ -29,13 +31,7 @@ const tracedCalls = "open,openat,creat,pwrite64,write,pwritev,writev,truncate,ft
 // Writes to the file marks become marks.
 func traceSystemCalls(t *testing.T, command *exec.Cmd, root, marks string) []sysop {
 	t.Helper()
-	strace, err := exec.LookPath("strace")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("strace is not installed: crash states of real system calls are not tried")
-	}
+	strace := testenv.NeedProgram(t, "strace")
 	out := marks + ".strace"
 	command.Args = append([]string{strace, "-f", "-qq", "-y", "-xx", "-s", "33554432", "-e", "signal=none", "-e", "trace=" + tracedCalls, "-o", out}, command.Args...)
 	command.Path = strace

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // TestAlerts runs promtool on the alerts about reboots. Each must be tested.
@@ -23,13 +25,7 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("testdata/alerts.yaml does not test when %s fires and when it does not", alert[1])
 		}
 	}
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("install Debian's package prometheus: ", err)
-	}
+	promtool := testenv.NeedProgram(t, "promtool")
 	if out, err := exec.Command(promtool, "test", "rules", "testdata/alerts.yaml").CombinedOutput(); err != nil {
 		t.Errorf("promtool: %v\n%s", err, out)
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -256,12 +256,7 @@ func TestNeedrestartDoesNotKnow(t *testing.T) {
 // TestRealNeedrestart: the agent can parse the output of the installed
 // needrestart.
 func TestRealNeedrestart(t *testing.T) {
-	if _, err := exec.LookPath("needrestart"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skipf("needrestart is not installed (apt-get install needrestart): %v", err)
-	}
+	testenv.NeedProgram(t, "needrestart")
 	why, err := (&needrestart{log: silent()}).Wanted(t.Context())
 	if err != nil && !strings.Contains(err.Error(), "no NEEDRESTART-KSTA") { // as in a container
 		t.Error(err)

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // engine is a fake update_engine.
@@ -325,12 +326,8 @@ func TestOtherUsers(t *testing.T) {
 			t.Errorf("mayRequest(%d) = %t", uid, !want)
 		}
 	}
-	if os.Geteuid() != 0 {
-		t.Skip("to send as another user needs root")
-	}
-	if _, err := exec.LookPath("dbus-send"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("dbus-send is not installed (apt-get install dbus-bin)")
-	}
+	testenv.NeedRoot(t) // to send as another user
+	testenv.NeedProgram(t, "dbus-send")
 	b := bustest.Start(t)
 	var log lockedBuffer
 	s := listener(t, slog.New(slog.NewTextHandler(&log, nil)))

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/storage/restore"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 )
@@ -59,7 +60,7 @@ func smallBackup(t *testing.T) []byte {
 // -every-damage this test takes only the last sector whole.
 func TestEveryByteOfABackup(t *testing.T) {
 	if testing.Short() {
-		t.Skip("this test is slow")
+		testenv.Skip(t, "too slow for -short")
 	}
 	good := smallBackup(t)
 	path := filepath.Join(t.TempDir(), "backup")

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk/memfs"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // make crash-states sets everyDamage.
@@ -134,7 +135,7 @@ func (r *ruined) tears(name string, good []byte, others [][]byte) {
 // TestEveryByteAndSector damages each byte and each sector of every segment.
 func TestEveryByteAndSector(t *testing.T) {
 	if testing.Short() {
-		t.Skip("this test is slow")
+		testenv.Skip(t, "too slow for -short")
 	}
 	r := newRuined(t)
 	rng := rand.New(rand.NewPCG(1, 1))

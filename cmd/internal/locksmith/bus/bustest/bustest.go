@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/godbus/dbus/v5"
+
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 // configuration allows all users everything on one socket.
@@ -44,12 +46,7 @@ type Bus struct {
 // dbus-daemon the test is skipped; in CI it fails.
 func Start(t testing.TB) *Bus {
 	t.Helper()
-	if _, err := exec.LookPath("dbus-daemon"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skipf("%v (apt-get install dbus-daemon)", err)
-	}
+	testenv.NeedProgram(t, "dbus-daemon")
 	dir, err := os.MkdirTemp("", "bus") // the name of a socket must be short
 	b, socket := &Bus{t: t, config: filepath.Join(dir, "bus.conf")}, filepath.Join(dir, "socket")
 	b.check(err)
