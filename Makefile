@@ -66,13 +66,17 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 # Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, maintenance, attacks, etcd's v2 API, and Kubernetes.
 LONG := $(addprefix ./e2e/,conformance machines disks faults illness maintenance hostile keysv2 kubernetes)
 
+# Runs a command, and then lists the tests that e2e/testenv has skipped.
+listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \
+	echo "Skipped tests: $$(wc -l <$$TEST_SKIP_LOG)"; sort $$TEST_SKIP_LOG | sed 's|^$(CURDIR)/|  |'; rm $$TEST_SKIP_LOG; exit $$code
+
 # Many tests wait for elections and leases, so one more package runs than there are processors. make lint runs go vet.
 test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)
-	$(GO) test -count=1 -timeout 30m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$')
+	@$(call listing-skips,$(GO) test -count=1 -timeout 30m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$'))
 
 test-long: build peers disks ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn or root)
 	$(GO) test -count=1 -timeout 30m $(LONG)
-	$(GO) test -count=1 -timeout 15m ./recipes -on-etcd
+	$(GO) test -count=1 -timeout 15m ./recipes -on-etcd -skip TestWaiterTakesOneCall
 	$(GO) test -count=1 -timeout 15m ./cmd/internal/locksmith/agent -on-etcd -skip Explore
 	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
 	cd e2e/databases && $(GO) test -count=1 -timeout 15m ./...

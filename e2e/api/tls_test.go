@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/certs/certtest"
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"

@@ -7,15 +7,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // rig is a cluster that some workloads share, and the number of keys in its store.
 type rig struct {
-	members, keys int                       // 0: the workloads start their own members
-	secure        bool                      // with TLS for clients and members, and with users
-	prepare       func(t *trial.T, s *side) // runs before the workloads; may be nil
+	members, keys int                            // 0: the workloads start their own members
+	secure        bool                           // with TLS for clients and members, and with users
+	prepare       func(t *experiment.T, s *side) // runs before the workloads; may be nil
 	workloads     []*workload
 }
 
@@ -35,16 +35,16 @@ type workload struct {
 const once, never = 1, -1
 
 // measure runs a workload on one side, for about the side's duration unless the workload has its own end.
-type measure func(t *trial.T, s *side) result
+type measure func(t *experiment.T, s *side) result
 
 // limit is the longest duration of one measurement.
 const limit = 5 * time.Minute
 
 // apart measures in a trial of its own: all that the measurement starts has ended afterwards.
-func (m measure) apart(t *trial.T, s *side) (r result) {
+func (m measure) apart(t *experiment.T, s *side) (r result) {
 	ctx, cancel := context.WithTimeoutCause(t, limit, fmt.Errorf("not finished after %s", limit))
 	defer cancel()
-	if err := trial.Run(ctx, func(t *trial.T) { r = m(t, s) }); err != nil {
+	if err := experiment.Run(ctx, func(t *experiment.T) { r = m(t, s) }); err != nil {
 		t.Fatalf("%s: %w", s.name, err)
 	}
 	return r
@@ -56,7 +56,7 @@ func (b *bench) selected(r rig) []*workload {
 }
 
 // start starts the cluster of a rig, and loads the keys.
-func (r rig) start(t *trial.T, s *side, flags ...string) *side {
+func (r rig) start(t *experiment.T, s *side, flags ...string) *side {
 	if r.members == 0 {
 		return s
 	}
@@ -72,19 +72,19 @@ func (r rig) start(t *trial.T, s *side, flags ...string) *side {
 }
 
 // compare measures the workloads of a rig. If one fails, it records the error and continues with the next one.
-func (b *bench) compare(t *trial.T, r rig) {
+func (b *bench) compare(t *experiment.T, r rig) {
 	workloads, etcd := b.selected(r), &b.etcd
 	if len(workloads) == 0 {
 		return
 	}
-	t.Check(trial.Run(t, func(t *trial.T) { // the clusters end before ZooKeeper starts
+	t.Check(experiment.Run(t, func(t *experiment.T) { // the clusters end before ZooKeeper starts
 		if slices.ContainsFunc(workloads, func(w *workload) bool { return w.etcd != never }) {
 			etcd = r.start(t, etcd)
 		}
 		coordd := r.start(t, &b.coordd)
 		for _, w := range workloads {
 			w.Results, b.done = map[string][]result{}, append(b.done, w)
-			if err := trial.Run(t, func(t *trial.T) { b.alternate(t, w, etcd, coordd) }); err != nil {
+			if err := experiment.Run(t, func(t *experiment.T) { b.alternate(t, w, etcd, coordd) }); err != nil {
 				t.Check(t.Err())
 				w.Error = err.Error()
 				progress("%s: %v\n", w.Name, err)
@@ -95,7 +95,7 @@ func (b *bench) compare(t *trial.T, r rig) {
 }
 
 // alternate measures a workload on both sides in turn.
-func (b *bench) alternate(t *trial.T, w *workload, etcd, coordd *side) {
+func (b *bench) alternate(t *experiment.T, w *workload, etcd, coordd *side) {
 	rounds := map[*side]int{etcd: cmp.Or(w.etcd, b.pairs), coordd: cmp.Or(w.coordd, b.pairs)}
 	for round := range max(rounds[etcd], rounds[coordd]) {
 		for _, s := range []*side{etcd, coordd} {
@@ -109,11 +109,11 @@ func (b *bench) alternate(t *trial.T, w *workload, etcd, coordd *side) {
 
 // profile writes a CPU profile of coordd under the workloads of a rig to file, for profile-guided optimization (PGO).
 // It takes a minute.
-func (b *bench) profile(t *trial.T, r rig, file string) {
+func (b *bench) profile(t *experiment.T, r rig, file string) {
 	s, workloads := r.start(t, &b.coordd, "--enable-pprof"), b.selected(r)
 	url, profiled := s.Members[0].ClientURL+"/debug/pprof/profile?seconds=60", make(chan error, 1)
 	go func() {
-		profiled <- trial.Run(t, func(t *trial.T) { t.Command(nil, "go", "tool", "pprof", "-proto", "-output", file, url) })
+		profiled <- experiment.Run(t, func(t *experiment.T) { t.Command(nil, "go", "tool", "pprof", "-proto", "-output", file, url) })
 	}()
 	for i := 0; len(profiled) == 0 && len(workloads) > 0; i++ {
 		w := workloads[i%len(workloads)]

@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -30,7 +30,7 @@ type contest struct {
 // measure counts handoffs. All contenders first create their sessions. The measurement begins
 // when all except the lock's holder wait in the queue. Before both steps, measure waits until the
 // server is idle.
-func (c contest) measure(t *trial.T, s *side) result {
+func (c contest) measure(t *experiment.T, s *side) result {
 	field, client := c.enter(t, s), s.only(s.Members[0]).client(t)
 	s.rest(t)
 	t.Check(field[0].lock(t))
@@ -72,7 +72,7 @@ func (c contest) measure(t *trial.T, s *side) result {
 }
 
 // enter creates the contenders, who leave at the end of the trial. Few get a connection each, and many share them.
-func (c contest) enter(t *trial.T, s *side) []contender {
+func (c contest) enter(t *experiment.T, s *side) []contender {
 	clients, field := make([]*clientv3.Client, c.contenders), make([]contender, c.contenders)
 	if c.contenders > 10 {
 		clients = clients[:max(4, c.contenders/aConnection)]
@@ -88,7 +88,7 @@ func (c contest) enter(t *trial.T, s *side) []contender {
 // ownLocks is a contest with the locks that each side recommends: those of etcd's client library on etcd, and recipes on
 // coordd.
 func ownLocks(contenders int) measure {
-	return func(t *trial.T, s *side) result {
+	return func(t *experiment.T, s *side) result {
 		return contest{map[string]library{"etcd": etcdLocks, "coordd": recipesLocks}[s.name], contenders}.measure(t, s)
 	}
 }
@@ -96,7 +96,7 @@ func ownLocks(contenders int) measure {
 // library is an implementation of locks.
 type library struct {
 	queue string // prefix of the keys of all holders and waiters
-	enter func(t *trial.T, client *clientv3.Client) contender
+	enter func(t *experiment.T, client *clientv3.Client) contender
 }
 
 // contender competes for the lock with its own lease.
@@ -106,14 +106,14 @@ type contender struct {
 }
 
 // etcdLocks are the locks of etcd's client library.
-var etcdLocks = library{"bench/concurrency/", func(_ *trial.T, client *clientv3.Client) contender {
-	session := trial.Must(concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds)))
+var etcdLocks = library{"bench/concurrency/", func(_ *experiment.T, client *clientv3.Client) contender {
+	session := experiment.Must(concurrency.NewSession(client, concurrency.WithTTL(longTTLSeconds)))
 	mutex := concurrency.NewMutex(session, "bench/concurrency")
 	return contender{mutex.Lock, mutex.Unlock, session.Close}
 }}
 
 // recipesLocks are coordd's recipes.
-var recipesLocks = library{recipes.DefaultLockPrefix + "/bench/q/", func(t *trial.T, client *clientv3.Client) contender {
+var recipesLocks = library{recipes.DefaultLockPrefix + "/bench/q/", func(t *experiment.T, client *clientv3.Client) contender {
 	session := newSession(t, client)
 	mutex := recipes.NewMutex(session, "bench", nil)
 	var hold *recipes.Hold
@@ -124,6 +124,6 @@ var recipesLocks = library{recipes.DefaultLockPrefix + "/bench/q/", func(t *tria
 	return contender{lock, func(ctx context.Context) error { return hold.Unlock(ctx) }, session.Close}
 }}
 
-func newSession(t *trial.T, client *clientv3.Client) *recipes.Session {
-	return trial.Must(recipes.NewSession(t, client, &recipes.SessionOptions{TTLSeconds: longTTLSeconds}))
+func newSession(t *experiment.T, client *clientv3.Client) *recipes.Session {
+	return experiment.Must(recipes.NewSession(t, client, &recipes.SessionOptions{TTLSeconds: longTTLSeconds}))
 }

@@ -6,12 +6,12 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // beside measures puts while other runs, and how much slower they are than before.
-func beside(puts load, other func(t *trial.T, s *side)) measure {
-	return func(t *trial.T, s *side) result {
+func beside(puts load, other func(t *experiment.T, s *side)) measure {
+	return func(t *experiment.T, s *side) result {
 		quiet, lasted := puts.drive(t, s), time.Duration(0)
 		r := puts.driveWhile(t, s, func() {
 			begin := time.Now()
@@ -23,19 +23,21 @@ func beside(puts load, other func(t *trial.T, s *side)) measure {
 	}
 }
 
-func defragment(t *trial.T, s *side) { trial.Must(s.client(t).Defragment(t, s.Members[0].ClientURL)) }
-
-// compact removes all history, and returns when it is deleted from the store.
-func compact(t *trial.T, s *side) {
-	client := s.client(t)
-	trial.Must(client.Compact(t, revision(t, client), clientv3.WithCompactPhysical()))
+func defragment(t *experiment.T, s *side) {
+	experiment.Must(s.client(t).Defragment(t, s.Members[0].ClientURL))
 }
 
-func snapshot(t *trial.T, s *side) {
-	trial.Must(io.Copy(io.Discard, trial.Must(s.client(t).Snapshot(t))))
+// compact removes all history, and returns when it is deleted from the store.
+func compact(t *experiment.T, s *side) {
+	client := s.client(t)
+	experiment.Must(client.Compact(t, revision(t, client), clientv3.WithCompactPhysical()))
+}
+
+func snapshot(t *experiment.T, s *side) {
+	experiment.Must(io.Copy(io.Discard, experiment.Must(s.client(t).Snapshot(t))))
 }
 
 // revision returns the store's current revision.
-func revision(t *trial.T, client *clientv3.Client) int64 {
-	return trial.Must(client.Get(t, "bench/revision")).Header.Revision
+func revision(t *experiment.T, client *clientv3.Client) int64 {
+	return experiment.Must(client.Get(t, "bench/revision")).Header.Revision
 }

@@ -7,13 +7,13 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // writeGap measures the longest time without an acknowledged write after a signal to the leader. Then it restarts the
 // leader and waits until all members are healthy.
 func writeGap(signal syscall.Signal) measure {
-	return func(t *trial.T, s *side) result {
+	return func(t *experiment.T, s *side) result {
 		leader := s.leader(t)
 		acknowledged := make(chan time.Time, 10_000) // when each acknowledged write was sent
 		for _, m := range s.followers(t) {
@@ -38,7 +38,7 @@ func writeGap(signal syscall.Signal) measure {
 
 // writeSteadily sends a write every 5 ms, without waiting for the previous ones.
 func writeSteadily(ctx context.Context, client *clientv3.Client, acknowledged chan<- time.Time) {
-	for trial.Pause(ctx, 5*time.Millisecond) == nil {
+	for experiment.Pause(ctx, 5*time.Millisecond) == nil {
 		sent := time.Now()
 		go func() {
 			if _, err := client.Put(ctx, "bench/gap", ""); err == nil {
@@ -49,7 +49,7 @@ func writeSteadily(ctx context.Context, client *clientv3.Client, acknowledged ch
 }
 
 // receive waits for a value, or ends the trial with its context.
-func receive[V any](t *trial.T, from <-chan V) (v V) {
+func receive[V any](t *experiment.T, from <-chan V) (v V) {
 	select {
 	case v = <-from:
 	case <-t.Done():
@@ -60,12 +60,12 @@ func receive[V any](t *trial.T, from <-chan V) (v V) {
 
 // restart kills the only member and measures how long a new process takes to answer a linearizable
 // read.
-func restart(t *trial.T, s *side) result {
+func restart(t *experiment.T, s *side) result {
 	m := s.Members[0]
 	m.Kill()
 	begin := time.Now()
 	launch(t, m)
-	if trial.Must(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
+	if experiment.Must(s.client(t).Get(t, string(keyAt(0)))).Count != 1 {
 		t.Fatalf("a key is missing after a restart")
 	}
 	lasted := time.Since(begin)

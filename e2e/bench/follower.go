@@ -7,18 +7,18 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // behind measures a follower or an observer that missed one percent of the keys. It stops the server, rewrites the keys,
 // and lets the leader discard that part of its log. Then it counts all bytes that the servers exchange until the server
 // has caught up.
 func behind(keys int, observer bool) measure {
-	return func(t *trial.T, s *side) result {
+	return func(t *experiment.T, s *side) result {
 		var links []*local.Proxy // in front of all members
 		front := func(listen string) string {
-			link := trial.Must(local.StartProxy(strings.TrimPrefix(listen, "http://")))
+			link := experiment.Must(local.StartProxy(strings.TrimPrefix(listen, "http://")))
 			t.Cleanup(link.Close)
 			links = append(links, link)
 			return "http://" + link.Address()
@@ -43,7 +43,7 @@ func behind(keys int, observer bool) measure {
 		before := carried(links)
 		launch(t, late)
 		size := all.agree(t)
-		if !strings.Contains(trial.Must(late.Output()), "received a store") {
+		if !strings.Contains(experiment.Must(late.Output()), "received a store") {
 			t.Fatalf("the server caught up from the log, without a store")
 		}
 		return result{received: 100 * float64(carried(links)-before) / float64(size)}
@@ -59,12 +59,12 @@ func carried(links []*local.Proxy) (bytes int64) {
 
 // agree waits until all members have the same revision, and returns the bytes in use in one
 // member's store.
-func (s *side) agree(t *trial.T) (size int64) {
+func (s *side) agree(t *experiment.T) (size int64) {
 	client := s.client(t)
 	for ; ; t.Pause(50 * time.Millisecond) {
 		revisions := map[int64]bool{}
 		for _, m := range s.Members {
-			status := trial.Must(client.Status(t, m.ClientURL))
+			status := experiment.Must(client.Status(t, m.ClientURL))
 			revisions[status.Header.Revision] = true
 			size = status.DbSizeInUse
 		}

@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/e2e/trial"
-	"github.com/coordd/coordd/e2e/wire"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/wire"
 )
 
 // growthRigs returns the workloads of -growth: the same operations with growing numbers of keys, waiters, versions and
@@ -58,7 +58,7 @@ func growing(name string, fewest, n int, allowed float64, m measure) *workload {
 // besideHistory writes new keys next to a key with many versions.
 func besideHistory(versions, keys int) measure {
 	last := wire.NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("/jobs/last"), Value: value}, nil)
-	return fresh(1, func(t *trial.T, s *side) result {
+	return fresh(1, func(t *experiment.T, s *side) result {
 		times(versions, func(int) *wire.Request { return last }).exhaust(t, s)
 		s.rest(t)
 		return each(keys, func(k int) *pb.RequestOp { return putOp(fmt.Appendf(nil, "/jobs/id-%08d", k), value, 0) }).exhaust(t, s)
@@ -84,7 +84,7 @@ func besideUsers(users, changes int) measure {
 		}
 		return request(pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: name(i / 2 % users), Role: role})
 	}
-	return fresh(1, func(t *trial.T, s *side) result {
+	return fresh(1, func(t *experiment.T, s *side) result {
 		times(users+1, create).exhaust(t, s)
 		s.rest(t)
 		return times(changes, change).exhaust(t, s)

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/e2e/trial"
-	"github.com/coordd/coordd/e2e/wire"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/wire"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -37,15 +37,15 @@ func lockRigs() []rig {
 
 // deleteOwnKeys deletes the keys of holds one after the other, on a different connection than the
 // holder's. It measures how long after the reply to the deletion the hold's context ends.
-func deleteOwnKeys(t *trial.T, s *side) result {
+func deleteOwnKeys(t *experiment.T, s *side) result {
 	const trials = 500
 	session := newSession(t, s.client(t))
 	defer session.Close()
 	mutex, other := recipes.NewMutex(session, "deleted", &recipes.MutexOptions{Prefix: "/bench/deletion"}), s.client(t)
 	var lates []time.Duration
 	for range trials {
-		hold := trial.Must(mutex.Lock(t))
-		trial.Must(other.Delete(t, hold.Key()))
+		hold := experiment.Must(mutex.Lock(t))
+		experiment.Must(other.Delete(t, hold.Key()))
 		replied := time.Now()
 		receive(t, hold.Context().Done())
 		lates = append(lates, time.Since(replied))
@@ -55,7 +55,7 @@ func deleteOwnKeys(t *trial.T, s *side) result {
 
 // expireTogether lets the leases of many lock holders expire together, beside a few puts. It measures how long after that
 // the last waiter holds its lock.
-func expireTogether(t *trial.T, s *side) result {
+func expireTogether(t *experiment.T, s *side) result {
 	const locks, ttlSeconds = 10_000, 20 // enough time to queue all waiters
 	base := grant(t, s, locks, func() int64 { return ttlSeconds })
 	attach(t, s, locks, base)

@@ -18,10 +18,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-func main() { trial.Main(run) }
+func main() { experiment.Main(run) }
 
 // bench is one comparison of etcd and coordd.
 type bench struct {
@@ -33,7 +33,7 @@ type bench struct {
 	done []*workload // in the order in which they ran
 }
 
-func run(t *trial.T) {
+func run(t *experiment.T) {
 	b := &bench{etcd: side{name: "etcd"}, coordd: side{name: "coordd"}, only: *regexp.MustCompile("")}
 	b.etcd.program, b.coordd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "bin/coordd"
 	flag.IntVar(&b.pairs, "pairs", 5, "how often each side is measured")
@@ -72,16 +72,16 @@ func run(t *trial.T) {
 		b.coordd.program, rigs = buildSlow(t), []rig{overloadRig(*members)}
 	}
 	for _, r := range rigs {
-		t.Check(trial.Run(t, func(t *trial.T) { b.compare(t, r) }))
+		t.Check(experiment.Run(t, func(t *experiment.T) { b.compare(t, r) }))
 	}
 	progress("")
 	r := b.report()
 	t.Check(r.print(os.Stdout))
 	if *jsonFile != "" {
-		t.Check(os.WriteFile(*jsonFile, trial.Must(json.Marshal(r)), 0o644))
+		t.Check(os.WriteFile(*jsonFile, experiment.Must(json.Marshal(r)), 0o644))
 	}
 	if *htmlFile != "" {
-		t.Check(os.WriteFile(*htmlFile, trial.Must(r.page()), 0o644))
+		t.Check(os.WriteFile(*htmlFile, experiment.Must(r.page()), 0o644))
 	}
 	if *check && r.Met < r.Targets {
 		t.Fatalf("a target is missed")

@@ -16,8 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/e2e/trial"
-	"github.com/coordd/coordd/e2e/wire"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/wire"
 )
 
 const (
@@ -39,11 +39,11 @@ func overloadRig(members int) rig {
 	var peak float64 // answers per second in a closed loop
 	row := func(name string, times float64, stalls bool) *workload {
 		return &workload{
-			Name: name, measure: func(t *trial.T, s *side) result { return overload(t, s, peak, times, stalls) }, etcd: never, coordd: once,
+			Name: name, measure: func(t *experiment.T, s *side) result { return overload(t, s, peak, times, stalls) }, etcd: never, coordd: once,
 			targets: []target{alone(highWater, 512), alone(elections, 0), alone(leasesLost, 0), alone(recovered, 10)},
 		}
 	}
-	return rig{members: members, prepare: func(t *trial.T, s *side) { peak = slowDown(t, s) }, workloads: []*workload{
+	return rig{members: members, prepare: func(t *experiment.T, s *side) { peak = slowDown(t, s) }, workloads: []*workload{
 		row("1 × the peak", 1, false),
 		row("10 × the peak", 10, false),
 		row(fmt.Sprint("10 × the peak, nothing applied for ", stallLength), 10, true),
@@ -51,7 +51,7 @@ func overloadRig(members int) rig {
 }
 
 // buildSlow builds a coordd that applies slowly, or not at all, if files in its data directory say so.
-func buildSlow(t *trial.T) (program string) {
+func buildSlow(t *experiment.T) (program string) {
 	program = filepath.Join(t.TempDir(), "coordd")
 	t.Command(nil, "go", "build", "-tags", "applystall", "-o", program, "./cmd/coordd")
 	return program
@@ -59,7 +59,7 @@ func buildSlow(t *trial.T) (program string) {
 
 // slowDown moves the members to one half of the processors and this program to the other, and lets the members apply slowly.
 // It grants leases that are renewed until the trial ends. Then it returns how many requests are answered per second.
-func slowDown(t *trial.T, s *side) (peak float64) {
+func slowDown(t *experiment.T, s *side) (peak float64) {
 	confine := func(pid, first, end int) {
 		t.Command(nil, "taskset", "-a", "-c", "-p", fmt.Sprintf("%d-%d", first, end-1), fmt.Sprint(pid))
 	}
@@ -72,7 +72,7 @@ func slowDown(t *trial.T, s *side) (peak float64) {
 	for range 10 {
 		client := s.client(t)
 		for range heldLeases / 10 {
-			go renew(t, client, trial.Must(client.Grant(t, 10)).ID)
+			go renew(t, client, experiment.Must(client.Grant(t, 10)).ID)
 		}
 	}
 	puts, reads := putOf(floodKeys), rangeOf(floodKeys, false)
@@ -87,7 +87,7 @@ func slowDown(t *trial.T, s *side) (peak float64) {
 
 // renew renews a lease until ctx ends.
 func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
-	for trial.Pause(ctx, 100*time.Millisecond) == nil {
+	for experiment.Pause(ctx, 100*time.Millisecond) == nil {
 		replies, err := client.KeepAlive(ctx, lease)
 		for err == nil && <-replies != nil { // the client gives up after a TTL without a reply
 		}
@@ -96,7 +96,7 @@ func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID)
 
 // overload sends a multiple of the peak. With stalls, the members meanwhile apply nothing for stallLength. It returns how many
 // requests are answered in time, and how soon they are again.
-func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
+func overload(t *experiment.T, s *side, peak, times float64, stalls bool) result {
 	length, from := phaseLength, 0 // second from which on members should answer
 	var stalling errgroup.Group
 	if stalls {
@@ -104,7 +104,7 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 		for _, m := range s.Members {
 			file := filepath.Join(m.DataDir, "stall")
 			stalling.Go(func() error {
-				return errors.Join(trial.Pause(t, stallBegins), os.WriteFile(file, nil, 0o600), trial.Pause(t, stallLength), os.Remove(file))
+				return errors.Join(experiment.Pause(t, stallBegins), os.WriteFile(file, nil, 0o600), experiment.Pause(t, stallLength), os.Remove(file))
 			})
 		}
 	}
@@ -120,7 +120,7 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 		r[ofPeak] += 100 * float64(n) / last / peak
 	}
 	r[elections] = float64(s.term(t) - before)
-	r[leasesLost] = float64(heldLeases - len(trial.Must(s.client(t).Leases(t)).Leases))
+	r[leasesLost] = float64(heldLeases - len(experiment.Must(s.client(t).Leases(t)).Leases))
 	for _, m := range s.Members {
 		r[highWater] = max(r[highWater], float64(statusOf(m.PID()).VmHWM)/(1<<20))
 	}
@@ -128,17 +128,17 @@ func overload(t *trial.T, s *side, peak, times float64, stalls bool) result {
 }
 
 // term returns the highest term that a member knows. Elections raise it.
-func (s *side) term(t *trial.T) (term uint64) {
+func (s *side) term(t *experiment.T) (term uint64) {
 	client := s.client(t)
 	for _, m := range s.Members {
-		term = max(term, trial.Must(client.Status(t, m.ClientURL)).RaftTerm)
+		term = max(term, experiment.Must(client.Status(t, m.ClientURL)).RaftTerm)
 	}
 	return term
 }
 
 // flood sends requests at a rate per second, whether or not answers come. Half of them have a deadline of one second, and
 // half of five. It returns how many were answered in time, by the second in which the answer came.
-func flood(t *trial.T, s *side, rate float64, length time.Duration) []int64 {
+func flood(t *experiment.T, s *side, rate float64, length time.Duration) []int64 {
 	clients := make([]*clientv3.Client, 100)
 	for i := range clients {
 		clients[i] = s.only(s.server(i)).client(t)

@@ -9,9 +9,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
-	"github.com/coordd/coordd/e2e/wire"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/wire"
 )
 
 // side is one of the compared programs, with the servers that clients call.
@@ -26,10 +26,10 @@ type side struct {
 const user = "bench"
 
 // start returns the side with a new cluster, which ends with the trial.
-func (s side) start(t *trial.T, spec cluster.Spec) *side {
+func (s side) start(t *experiment.T, spec cluster.Spec) *side {
 	spec.Program, spec.Dir = s.program, t.TempDir()
 	spec.Flags = append(spec.Flags, "--quota-backend-bytes", fmt.Sprint(16<<30))
-	s.Cluster = trial.Must(cluster.Start(t, spec))
+	s.Cluster = experiment.Must(cluster.Start(t, spec))
 	t.Cleanup(s.Kill)
 	if !spec.Plain {
 		s.addUser(t)
@@ -39,22 +39,24 @@ func (s side) start(t *trial.T, spec cluster.Spec) *side {
 
 // fresh returns a measurement on a new cluster without TLS and users.
 func fresh(members int, m measure) measure {
-	return func(t *trial.T, s *side) result { return m(t, s.start(t, cluster.Spec{Size: members, Plain: true})) }
+	return func(t *experiment.T, s *side) result {
+		return m(t, s.start(t, cluster.Spec{Size: members, Plain: true}))
+	}
 }
 
 // addUser creates the user of the clients, who may use the keys of the workloads.
-func (s *side) addUser(t *trial.T) {
-	admin := trial.Must(clientv3.New(cluster.Config(s.Endpoints()...)))
+func (s *side) addUser(t *experiment.T) {
+	admin := experiment.Must(clientv3.New(cluster.Config(s.Endpoints()...)))
 	defer admin.Close()
-	trial.Must(admin.RoleAdd(t, user))
+	experiment.Must(admin.RoleAdd(t, user))
 	for _, prefix := range []string{"bench/", "/coordd/"} {
-		trial.Must(admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
+		experiment.Must(admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
 	}
-	trial.Must(admin.UserAdd(t, user, user))
-	trial.Must(admin.UserGrantRole(t, user, user))
-	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: trial.Must(admin.Authenticate(t, user, user)).Token}
+	experiment.Must(admin.UserAdd(t, user, user))
+	experiment.Must(admin.UserGrantRole(t, user, user))
+	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: experiment.Must(admin.Authenticate(t, user, user)).Token}
 	for _, m := range s.Members { // with this, each member has applied the login before
-		trial.Must(cluster.Login(t, m.ClientURL))
+		experiment.Must(cluster.Login(t, m.ClientURL))
 	}
 }
 
@@ -65,14 +67,14 @@ func (s side) only(servers ...*cluster.Member) *side {
 }
 
 // fronts starts n servers in front of the members: observers, or etcd's gRPC proxies. They end with the trial.
-func (s *side) fronts(t *trial.T, n int, flags ...string) *side {
+func (s *side) fronts(t *experiment.T, n int, flags ...string) *side {
 	add, fronts := s.Observer, s.only()
 	if s.name == "etcd" {
 		add = s.Proxy
 	}
 	t.Cleanup(fronts.Kill)
 	for range n {
-		m := trial.Must(add(flags...))
+		m := experiment.Must(add(flags...))
 		fronts.Members = append(fronts.Members, m)
 		launch(t, m)
 	}
@@ -80,16 +82,18 @@ func (s *side) fronts(t *trial.T, n int, flags ...string) *side {
 }
 
 // launch starts a server and waits until it is ready.
-func launch(t *trial.T, m *cluster.Member) {
+func launch(t *experiment.T, m *cluster.Member) {
 	t.Check(m.Start())
 	t.Check(m.AwaitReady(t))
 }
 
 // leader returns the leader once the members agree on it.
-func (s *side) leader(t *trial.T) *cluster.Member { return trial.Must(s.Leader(t, s.client(t))) }
+func (s *side) leader(t *experiment.T) *cluster.Member {
+	return experiment.Must(s.Leader(t, s.client(t)))
+}
 
 // followers returns the members that do not lead.
-func (s *side) followers(t *trial.T) []*cluster.Member {
+func (s *side) followers(t *experiment.T) []*cluster.Member {
 	leader := slices.Index(s.Members, s.leader(t))
 	return slices.Delete(slices.Clone(s.Members), leader, leader+1)
 }
@@ -98,21 +102,21 @@ func (s *side) followers(t *trial.T) []*cluster.Member {
 func (s *side) server(i int) *cluster.Member { return s.Members[i%len(s.Members)] }
 
 // client returns a client, which ends with the trial.
-func (s *side) client(t *trial.T) *clientv3.Client {
+func (s *side) client(t *experiment.T) *clientv3.Client {
 	config := cluster.Config(s.Endpoints()...)
 	if config.Username != "" {
 		config.Username, config.Password = user, user
 	}
-	client := trial.Must(clientv3.New(config))
+	client := experiment.Must(clientv3.New(config))
 	t.Cleanup(func() { client.Close() })
 	return client
 }
 
 // dial returns the i-th of many connections, which ends with the trial.
-func (s *side) dial(t *trial.T, i int) *wire.Conn {
+func (s *side) dial(t *experiment.T, i int) *wire.Conn {
 	dialer := s.dialer
 	dialer.From = net.IPv4(127, 0, 0, byte(1+i%4)) // coordd accepts no more than half of its connections from one address
-	conn := trial.Must(dialer.Dial(s.server(i).ClientURL))
+	conn := experiment.Must(dialer.Dial(s.server(i).ClientURL))
 	context.AfterFunc(t, func() { conn.Close() })
 	return conn
 }

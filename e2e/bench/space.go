@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -34,15 +34,15 @@ func spaceRigs(keys int) []rig {
 // new member: otherwise they would meet different phases of its garbage collector.
 func belowLimits(n, keys int) measure {
 	below := func(n int) measure {
-		return fresh(1, func(t *trial.T, s *side) result {
+		return fresh(1, func(t *experiment.T, s *side) result {
 			space, most := coordv1.NewSpaceClient(s.client(t).ActiveConnection()), int64(4<<30)
 			for i := range n {
-				trial.Must(space.Limit(t, &coordv1.LimitRequest{Prefix: keyAt(0)[:i+1], MaxKeys: &most, MaxBytes: &most}))
+				experiment.Must(space.Limit(t, &coordv1.LimitRequest{Prefix: keyAt(0)[:i+1], MaxKeys: &most, MaxBytes: &most}))
 			}
 			return loop(1000, 100, putOf(keys)).drive(t, s)
 		})
 	}
-	return func(t *trial.T, s *side) result {
+	return func(t *experiment.T, s *side) result {
 		before := below(0).apart(t, s)
 		return result{membersRatio: below(n).apart(t, s)[cpuPerOp] / before[cpuPerOp]}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // usage is what a side's members together, and this program, have used so far.
@@ -15,10 +15,10 @@ type usage struct {
 	cpu, client time.Duration
 }
 
-func (s *side) usage(t *trial.T) usage {
+func (s *side) usage(t *experiment.T) usage {
 	u := usage{at: time.Now()}
 	for _, m := range s.Members {
-		stat := trial.Must(trial.Must(procfs.NewProc(m.PID())).Stat())
+		stat := experiment.Must(experiment.Must(procfs.NewProc(m.PID())).Stat())
 		u.cpu += time.Duration(stat.CPUTime() * float64(time.Second))
 	}
 	var own syscall.Rusage
@@ -37,7 +37,7 @@ func (u usage) since(begin usage, n int) result {
 }
 
 // resident returns the anonymous memory of the members, in MB.
-func (s *side) resident(t *trial.T) (total float64) {
+func (s *side) resident(t *experiment.T) (total float64) {
 	for _, m := range s.Members {
 		total += float64(statusOf(m.PID()).RssAnon) / 1e6
 	}
@@ -45,17 +45,17 @@ func (s *side) resident(t *trial.T) (total float64) {
 }
 
 // memory measures the resident memory of idle members.
-func memory(t *trial.T, s *side) result {
+func memory(t *experiment.T, s *side) result {
 	s.rest(t)
 	return result{resident: s.resident(t)}
 }
 
 func statusOf(pid int) procfs.ProcStatus {
-	return trial.Must(trial.Must(procfs.NewProc(pid)).NewStatus())
+	return experiment.Must(experiment.Must(procfs.NewProc(pid)).NewStatus())
 }
 
 // cpuDuring waits for d, and returns the processor time that the members have used meanwhile.
-func (s *side) cpuDuring(t *trial.T, d time.Duration) time.Duration {
+func (s *side) cpuDuring(t *experiment.T, d time.Duration) time.Duration {
 	begin := s.usage(t)
 	t.Pause(d)
 	return s.usage(t).cpu - begin.cpu
@@ -63,7 +63,7 @@ func (s *side) cpuDuring(t *trial.T, d time.Duration) time.Duration {
 
 // rest waits until the members are almost idle. It observes them for a long interval, because a
 // process gets little processor time on a busy machine.
-func (s *side) rest(t *trial.T) {
+func (s *side) rest(t *experiment.T) {
 	for s.cpuDuring(t, 500*time.Millisecond) > 20*time.Millisecond {
 	}
 }

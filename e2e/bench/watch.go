@@ -9,8 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/e2e/trial"
-	"github.com/coordd/coordd/e2e/wire"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/wire"
 )
 
 // watchers is a set of streams with several watches each.
@@ -25,7 +25,7 @@ type watchers struct {
 
 // watch opens the streams, watches the keys that keyOf returns, and waits until all are confirmed. The watches end with
 // the trial.
-func watch(t *trial.T, s *side, streams, perStream, perConn int, keyOf func(i int) []byte) *watchers {
+func watch(t *experiment.T, s *side, streams, perStream, perConn int, keyOf func(i int) []byte) *watchers {
 	w := &watchers{done: make(chan error, streams+1), missing: streams * perStream}
 	for first := 0; first < streams; first += perConn {
 		conn := s.dial(t, first/perConn)
@@ -93,7 +93,7 @@ type events struct {
 }
 
 // measure puts the key again each time all watches have received the event.
-func (e events) measure(t *trial.T, s *side) result {
+func (e events) measure(t *experiment.T, s *side) result {
 	const perConn = 10
 	key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
 	w := watch(t, s, e.streams, e.perStream, perConn, func(int) []byte { return []byte(key) })
@@ -103,7 +103,7 @@ func (e events) measure(t *trial.T, s *side) result {
 			w.mu.Lock()
 			w.missing, w.sent = e.streams*e.perStream, time.Now()
 			w.mu.Unlock()
-			trial.Must(client.Put(t, key, string(value)))
+			experiment.Must(client.Put(t, key, string(value)))
 			t.Check(<-w.done)
 		}
 	}
@@ -116,7 +116,7 @@ func (e events) measure(t *trial.T, s *side) result {
 
 // idleWatches measures what a new member needs for connections with watches, all of different keys, that receive nothing.
 func idleWatches(connections, perConn int) measure {
-	return fresh(1, func(t *trial.T, s *side) result {
+	return fresh(1, func(t *experiment.T, s *side) result {
 		before := s.resident(t)
 		watch(t, s, connections, perConn, 1, keyAt)
 		s.rest(t)

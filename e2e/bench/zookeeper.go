@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // zookeeperJar is where Debian's package installs ZooKeeper.
@@ -23,7 +23,7 @@ const zookeeperJar = "/usr/share/java/zookeeper.jar"
 
 // addZooKeeper measures ZooKeeper for some workloads if it is installed: one server, which syncs each
 // write to the disk as the others do, and answers reads from its own memory.
-func (b *bench) addZooKeeper(t *trial.T, workloads []*workload, znodes int) {
+func (b *bench) addZooKeeper(t *experiment.T, workloads []*workload, znodes int) {
 	rows := slices.DeleteFunc(workloads, func(w *workload) bool { return w.zookeeper == nil })
 	if len(rows) == 0 {
 		return
@@ -56,8 +56,8 @@ type zookeeper struct {
 }
 
 // startZooKeeper starts a server until the end of the trial.
-func startZooKeeper(t *trial.T) *zookeeper {
-	port, dir := trial.Must(local.TakePorts(1))[0], t.TempDir()
+func startZooKeeper(t *experiment.T) *zookeeper {
+	port, dir := experiment.Must(local.TakePorts(1))[0], t.TempDir()
 	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
 	t.Check(os.WriteFile(dir+"/config", []byte(config), 0o600))
 	server := &cluster.Member{Name: "ZooKeeper", Program: "java", LogFile: dir + "/log"}
@@ -65,7 +65,7 @@ func startZooKeeper(t *trial.T) *zookeeper {
 	t.Cleanup(server.Kill)
 	z, deadline := &zookeeper{side: side{}.only(server)}, time.Now().Add(time.Minute)
 	for i := 0; i < len(z.sessions); {
-		if err := trial.Run(t, func(*trial.T) { z.sessions[i] = dialZooKeeper(t, port) }); err == nil {
+		if err := experiment.Run(t, func(*experiment.T) { z.sessions[i] = dialZooKeeper(t, port) }); err == nil {
 			i++
 		} else if t.Pause(100 * time.Millisecond); time.Now().After(deadline) {
 			t.Fatalf("ZooKeeper does not create a session: %w", err)
@@ -76,17 +76,17 @@ func startZooKeeper(t *trial.T) *zookeeper {
 
 // dialZooKeeper returns a session, which ends with ctx.
 func dialZooKeeper(ctx context.Context, port int) *bufio.ReadWriter {
-	conn := trial.Must(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))
+	conn := experiment.Must(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))
 	context.AfterFunc(ctx, func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(2 * time.Second)) // a server that is still starting may never answer
 	defer conn.SetDeadline(time.Time{})
-	trial.Must(conn.Write(connectRequest))
+	experiment.Must(conn.Write(connectRequest))
 	readMessage(conn)
 	return bufio.NewReadWriter(bufio.NewReader(conn), bufio.NewWriter(conn))
 }
 
 // run runs ten clients in each session, while next returns a znode.
-func (z *zookeeper) run(t *trial.T, op zkOperation, next func() (znode int, ok bool)) result {
+func (z *zookeeper) run(t *experiment.T, op zkOperation, next func() (znode int, ok bool)) result {
 	const clients = 10
 	begin, took := z.usage(t), make([][]time.Duration, len(z.sessions))
 	t.Each(len(z.sessions), func(i int) {
@@ -128,9 +128,9 @@ const (
 
 func readMessage(r io.Reader) []byte {
 	var size [4]byte
-	trial.Must(io.ReadFull(r, size[:]))
+	experiment.Must(io.ReadFull(r, size[:]))
 	m := make([]byte, binary.BigEndian.Uint32(size[:]))
-	trial.Must(io.ReadFull(r, m))
+	experiment.Must(io.ReadFull(r, m))
 	return m
 }
 
@@ -140,7 +140,7 @@ func jute(values ...any) (data []byte) {
 		if buffer, ok := v.([]byte); ok {
 			data = append(binary.BigEndian.AppendUint32(data, uint32(len(buffer))), buffer...)
 		} else {
-			data = trial.Must(binary.Append(data, binary.BigEndian, v))
+			data = experiment.Must(binary.Append(data, binary.BigEndian, v))
 		}
 	}
 	return data

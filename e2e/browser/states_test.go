@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 )
 
 // screens are the addresses of all screens, with what each shows for an empty store, and which permission it names to a

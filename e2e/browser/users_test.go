@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 

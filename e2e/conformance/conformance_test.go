@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"google.golang.org/grpc"
 )
 

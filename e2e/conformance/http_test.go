@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 )
 
 // http makes one HTTP request to the client port and notes the answer. Each request has its own client and so its own

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/wiretest"
+	"github.com/coordd/coordd/e2e/internal/doctable"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/proto/v3lockpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -33,9 +33,9 @@ func checkWire(t *testing.T, seen *coverage) {
 	services := services()
 	seen.requireAll(t, services)
 	seen.requireRoutes(t, services)
-	wiretest.Check(t, wireFile, "calls", seen.callRows(services))
-	wiretest.Check(t, wireFile, "messages", seen.messageRows(services))
-	wiretest.Check(t, wireFile, "HTTP", seen.pathRows())
+	doctable.Check(t, wireFile, "calls", seen.callRows(services))
+	doctable.Check(t, wireFile, "messages", seen.messageRows(services))
+	doctable.Check(t, wireFile, "HTTP", seen.pathRows())
 }
 
 // services returns all services of etcd's API.

@@ -14,10 +14,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/e2e/internal/machines"
-	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -40,15 +40,15 @@ type demo struct {
 
 // run runs the whole demo and returns its result. When it returns, every process that it started has
 // ended.
-func (d *demo) run(t *trial.T) []claim {
-	d.store = trial.Must(cluster.Start(t, cluster.Spec{Program: "bin/coordd", Size: memberCount, Dir: d.dir, Plain: true}))
+func (d *demo) run(t *experiment.T) []claim {
+	d.store = experiment.Must(cluster.Start(t, cluster.Spec{Program: "bin/coordd", Size: memberCount, Dir: d.dir, Plain: true}))
 	defer d.store.Kill()
 	d.line(color.Reset, "cluster", "%d members of coordd serve", memberCount)
-	d.client = trial.Must(slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()}))
+	d.client = experiment.Must(slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()}))
 	defer d.client.Close()
 	d.startSpare(t)
-	group := trial.Must(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
-	recorder := trial.Must(history.Record(t, d.client, ""))
+	group := experiment.Must(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
+	recorder := experiment.Must(history.Record(t, d.client, ""))
 	defer recorder.Stop()
 	d.line(color.Reset, "fleet", "%d machines want to reboot now, %d may be down", machineCount, slots.DefaultMax)
 	tasks, working := errgroup.WithContext(t)
@@ -57,29 +57,29 @@ func (d *demo) run(t *trial.T) []claim {
 	spawn(working, tasks, d.write)
 	var down [machineCount][]machines.Outage
 	for i := range machineCount {
-		spawn(working, tasks, func(t *trial.T) { down[i] = d.runMachine(t, machineID(i)) })
+		spawn(working, tasks, func(t *experiment.T) { down[i] = d.runMachine(t, machineID(i)) })
 	}
 	shown, showing := errgroup.WithContext(working)
 	killLeader := sync.OnceFunc(func() { spawn(showing, shown, d.replaceLeader) })
-	spawn(showing, shown, func(t *trial.T) { d.follow(t, group.HoldersPrefix(), killLeader) })
+	spawn(showing, shown, func(t *experiment.T) { d.follow(t, group.HoldersPrefix(), killLeader) })
 	tasks.Go(func() error {
 		defer done()
 		return shown.Wait()
 	})
 	t.Check(tasks.Wait())
-	members := trial.Must(d.client.MemberList(t))
-	last := trial.Must(d.client.Put(t, "demo/end", ""))
-	events := trial.Must(recorder.Until(last.Header.Revision))
+	members := experiment.Must(d.client.MemberList(t))
+	last := experiment.Must(d.client.Put(t, "demo/end", ""))
+	events := experiment.Must(recorder.Until(last.Header.Revision))
 	return append(judge(events, d.writes, group.HoldersPrefix(), down), judgeVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
 // spawn runs a trial as a task of a group.
-func spawn(ctx context.Context, tasks *errgroup.Group, do func(*trial.T)) {
-	tasks.Go(func() error { return trial.Run(ctx, do) })
+func spawn(ctx context.Context, tasks *errgroup.Group, do func(*experiment.T)) {
+	tasks.Go(func() error { return experiment.Run(ctx, do) })
 }
 
 // write counts up until t ends. It never repeats a failed write, which may be in the store or not.
-func (d *demo) write(t *trial.T) {
+func (d *demo) write(t *experiment.T) {
 	last := time.Now()
 	for n := 1; t.Err() == nil; n++ {
 		value, begin := strconv.Itoa(n), time.Since(d.start)
@@ -100,7 +100,7 @@ func (d *demo) write(t *trial.T) {
 }
 
 // follow shows what the machines do until all have rebooted. It calls goesDown for each reboot.
-func (d *demo) follow(t *trial.T, holders string, goesDown func()) {
+func (d *demo) follow(t *experiment.T, holders string, goesDown func()) {
 	down, back := map[string]bool{}, 0
 	for resp := range d.client.Watch(t, holders, clientv3.WithPrefix(), clientv3.WithRev(1)) {
 		for _, e := range resp.Events {
@@ -112,7 +112,7 @@ func (d *demo) follow(t *trial.T, holders string, goesDown func()) {
 				}
 				continue
 			}
-			r := trial.Must(slots.DecodeHolder(e.Kv))
+			r := experiment.Must(slots.DecodeHolder(e.Kv))
 			d.line(color.FgCyan, id, "%s, under boot ID %s", r.Phase, r.BootID)
 			if r.Phase == slots.Rebooting {
 				goesDown()

@@ -9,7 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/machines"
-	"github.com/coordd/coordd/e2e/trial"
 )
 
 // downTime is the time between the end of a machine and its next boot.
@@ -24,7 +24,7 @@ health: {boot_complete: false, stable_for: 0s}
 
 // runMachine boots a machine again and again until t ends, and returns when it was down. For its agent, a
 // machine is a boot ID and a file that requests a reboot.
-func (d *demo) runMachine(t *trial.T, id string) (down []machines.Outage) {
+func (d *demo) runMachine(t *experiment.T, id string) (down []machines.Outage) {
 	in := func(name string) string { return filepath.Join(d.dir, id, name) }
 	agent := &local.Server{Name: id, Program: "bin/locksmithd", LogFile: filepath.Join(d.dir, id+".log"), Flags: []string{
 		"--endpoints=" + strings.Join(d.store.Endpoints(), ","), "--machine-id=" + id, "--reason=a new kernel",
@@ -49,7 +49,7 @@ func (d *demo) runMachine(t *trial.T, id string) (down []machines.Outage) {
 			t.Fatalf("the agent of %s ended with exit code %d", id, code)
 		}
 		from := time.Now()
-		trial.Step(id+" rebooted a second time", os.Remove(in("reboot-required")))
+		experiment.Step(id+" rebooted a second time", os.Remove(in("reboot-required")))
 		time.Sleep(downTime)
 		down = append(down, machines.Outage{Machine: id, From: from, To: time.Now()})
 	}

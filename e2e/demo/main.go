@@ -13,15 +13,15 @@ import (
 
 	"github.com/fatih/color"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 func main() {
-	trial.Main(func(t *trial.T) {
+	experiment.Main(func(t *experiment.T) {
 		ctx, cancel := context.WithTimeout(t, 3*time.Minute) // for a busy machine
 		defer cancel()
-		d := &demo{start: time.Now(), dir: trial.Must(os.MkdirTemp("", "coordd-demo-"))}
-		trial.Step("logs in "+d.dir, trial.Run(ctx, func(t *trial.T) {
+		d := &demo{start: time.Now(), dir: experiment.Must(os.MkdirTemp("", "coordd-demo-"))}
+		experiment.Step("logs in "+d.dir, experiment.Run(ctx, func(t *experiment.T) {
 			if !conclude(d.run(t)) {
 				t.Fatalf("a claim is false")
 			}

@@ -11,16 +11,16 @@ import (
 	"github.com/fatih/color"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // startSpare makes the cluster keep its voters, and starts a machine that can replace one.
-func (d *demo) startSpare(t *trial.T) {
+func (d *demo) startSpare(t *experiment.T) {
 	policy := &coordv1.KeepRequest{Voters: new(uint32(memberCount)), WaitSeconds: new(uint32(waitSeconds))}
-	trial.Must(coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy))
+	experiment.Must(coordv1.NewVotersClient(d.client.ActiveConnection()).Keep(t, policy))
 	d.line(color.Reset, "cluster", "keeps %d voters, and replaces one that is silent for %ds", memberCount, waitSeconds)
-	d.spare = trial.Must(d.store.Joiner())
+	d.spare = experiment.Must(d.store.Joiner())
 	t.Check(d.spare.Start())
 	t.Cleanup(d.spare.Kill)
 	t.Check(d.spare.AwaitReady(t))
@@ -29,8 +29,8 @@ func (d *demo) startSpare(t *trial.T) {
 
 // replaceLeader kills the leader and deletes its data. It shows the steps of the new leader until the spare machine has
 // replaced the old one.
-func (d *demo) replaceLeader(t *trial.T) {
-	d.lost = trial.Must(d.store.Leader(t, d.client))
+func (d *demo) replaceLeader(t *experiment.T) {
+	d.lost = experiment.Must(d.store.Leader(t, d.client))
 	d.line(color.FgYellow, d.lost.Name, "%s, the leader: nobody will start it again", alarming.Sprint("killed permanently"))
 	d.lost.Kill()
 	t.Check(os.RemoveAll(d.lost.DataDir))
@@ -47,7 +47,7 @@ func (d *demo) replaceLeader(t *trial.T) {
 			d.line(color.FgYellow, d.spare.Name, "%s, and no operator did anything", color.GreenString("votes"))
 			return
 		}
-		trial.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, trial.Pause(t, 200*time.Millisecond))
+		experiment.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, experiment.Pause(t, 200*time.Millisecond))
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path"
 	"sync"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -43,11 +43,11 @@ func newCounters() *counters {
 
 // serveCounters serves new counters until the end of the trial. No network fault affects a Unix socket, so a worker
 // that has lost the store still reaches them.
-func serveCounters(t *trial.T, socket string) *counters {
+func serveCounters(t *experiment.T, socket string) *counters {
 	c := newCounters()
 	service := rpc.NewServer()
 	t.Check(service.RegisterName("Counters", c))
-	listener := trial.Must(net.Listen("unix", socket))
+	listener := experiment.Must(net.Listen("unix", socket))
 	t.Cleanup(func() { listener.Close() })
 	go func() {
 		for {

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Fault is an event that begins in a lab and ends again.
@@ -158,9 +158,9 @@ func blinking(h harm, shortest, longest time.Duration) harm {
 		s.lab.tell("every %v:", 2*length)
 		return ticking(func(ctx context.Context) {
 			end := h(s)
-			trial.Pause(ctx, length)
+			experiment.Pause(ctx, length)
 			end()
-			trial.Pause(ctx, length)
+			experiment.Pause(ctx, length)
 		})
 	}
 }

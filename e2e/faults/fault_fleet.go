@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -71,10 +71,10 @@ func (l *Lab) machineOf(m *pb.Member) *server {
 }
 
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
-func (l *Lab) keepVoters(t *trial.T) {
+func (l *Lab) keepVoters(t *experiment.T) {
 	voters := coordv1.NewVotersClient(l.first[0].admin.ActiveConnection())
 	policy := &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))}
-	t.Check(insist(t, func(t *trial.T) { trial.Must(voters.Keep(t, policy)) }))
+	t.Check(insist(t, func(t *experiment.T) { experiment.Must(voters.Keep(t, policy)) }))
 	l.awaitVoters(0)
 }
 
@@ -82,14 +82,14 @@ func (l *Lab) keepVoters(t *trial.T) {
 // takes too long, it complains and returns nil.
 func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
 	turn := 0
-	l.check(insist(lasting(replacement), func(t *trial.T) {
+	l.check(insist(lasting(replacement), func(t *experiment.T) {
 		turn++
-		listed := trial.Must(l.first[turn%len(l.first)].admin.MemberList(t)).Members
+		listed := experiment.Must(l.first[turn%len(l.first)].admin.MemberList(t)).Members
 		if len(listed) != l.Members || slices.ContainsFunc(listed, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {
 			t.Fatalf("the fleet does not have %d voters without %x, but %v", l.Members, lost, listed)
 		}
 		for _, v := range listed {
-			if s := l.machineOf(v); s == nil || trial.Must(s.admin.MemberList(t)).Header.MemberId != v.ID {
+			if s := l.machineOf(v); s == nil || experiment.Must(s.admin.MemberList(t)).Header.MemberId != v.ID {
 				t.Fatalf("voter %x does not run at %v", v.ID, v.PeerURLs)
 			}
 		}

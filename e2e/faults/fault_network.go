@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/internal/network"
 )
 
 // usersHost is the name of the users' host. The names of workers' hosts begin with it.

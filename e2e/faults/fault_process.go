@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 const wiped = "wiped disk"
@@ -37,7 +37,7 @@ func inTurn(pause time.Duration, do func(*server)) begin {
 		return "", ticking(func(ctx context.Context) {
 			n++
 			do(l.first[n%len(l.first)])
-			trial.Pause(ctx, pause)
+			experiment.Pause(ctx, pause)
 		})
 	}
 }

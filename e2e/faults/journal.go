@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // requestTimeout limits one request of the load.

@@ -12,8 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // Verdict is the result of one checker for a run.
@@ -109,8 +109,8 @@ func judgeJournal(j *journal, events []history.Event) []Verdict {
 
 // awaitNone waits until no key with a prefix remains.
 func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
-	return insist(ctx, func(t *trial.T) {
-		if n := trial.Must(l.client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count; n > 0 {
+	return insist(ctx, func(t *experiment.T) {
+		if n := experiment.Must(l.client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count; n > 0 {
 			t.Fatalf("%d keys below %s still exist", n, prefix)
 		}
 	})
@@ -124,11 +124,11 @@ func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
 	for _, s := range l.servers() {
 		var hash *clientv3.HashKVResponse
 		var found []string
-		if err := insist(ctx, func(t *trial.T) {
-			hash = trial.Must(s.admin.HashKV(t, s.ClientURL, last))
-			store := trial.Must(s.admin.Get(t, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last)))
+		if err := insist(ctx, func(t *experiment.T) {
+			hash = experiment.Must(s.admin.HashKV(t, s.ClientURL, last))
+			store := experiment.Must(s.admin.Get(t, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last)))
 			found = compareState(events, store)
-			if alarms := trial.Must(s.admin.AlarmList(t)).Alarms; len(alarms) > 0 {
+			if alarms := experiment.Must(s.admin.AlarmList(t)).Alarms; len(alarms) > 0 {
 				found = append(found, fmt.Sprint("it has the alarms ", alarms))
 			}
 		}); err != nil {

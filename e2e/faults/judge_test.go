@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // planted is a journal of a put at revision 2, a read of it, and a lease whose key is gone at revision 4.

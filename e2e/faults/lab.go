@@ -15,10 +15,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
-	"github.com/coordd/coordd/e2e/network"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/network"
 )
 
 // Lab is a cluster whose members have separate hosts, with one more host for the users.
@@ -43,13 +43,13 @@ type Lab struct {
 }
 
 // newLab starts a new cluster, which ends with the trial.
-func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
+func newLab(t *experiment.T, o Options, chronicle io.Writer) *Lab {
 	l := &Lab{
 		Options: o, chronicle: chronicle, journal: &journal{begin: time.Now()},
 		Net: network.New(o.Seed), random: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
 	t.Cleanup(l.Net.Close)
-	l.Users = trial.Must(l.Net.AddHost(usersHost))
+	l.Users = experiment.Must(l.Net.AddHost(usersHost))
 	spec := cluster.Spec{Program: filepath.Join(l.Bin, "coordd"), Size: l.Members, Dir: l.Dir, Host: l.addHost}
 	if l.Fleet {
 		spec.Size, spec.Join = l.Members+l.Spares, l.Members
@@ -57,14 +57,14 @@ func newLab(t *trial.T, o Options, chronicle io.Writer) *Lab {
 			spec.Flags = []string{"--name", "localhost"}
 		}
 	}
-	l.cluster = trial.Must(cluster.Plan(spec))
+	l.cluster = experiment.Must(cluster.Plan(spec))
 	l.first = l.launch(t, l.Disks, l.cluster.Members...)
 	t.Cleanup(l.cluster.Kill) // also members that join later
 	var flags []string
 	if l.Seed%2 == 0 { // every other seed gives the observer a disk
 		flags = []string{"--data-dir", filepath.Join(l.Dir, "observer")}
 	}
-	l.observer = l.launch(t, false, trial.Must(l.cluster.Observer(flags...)))[0]
+	l.observer = l.launch(t, false, experiment.Must(l.cluster.Observer(flags...)))[0]
 	t.Check(l.cluster.EnableUsers(t, grpc.WithContextDialer(l.connect)))
 	for _, s := range l.servers() {
 		s.admin = l.dial(t, s.ClientURL)
@@ -85,11 +85,11 @@ func (l *Lab) addHost(name string) (cluster.Host, error) {
 }
 
 // launch starts servers until the end of the trial, perhaps each on its own disk, and waits until all are ready.
-func (l *Lab) launch(t *trial.T, withDisks bool, members ...*cluster.Member) (servers []*server) {
+func (l *Lab) launch(t *experiment.T, withDisks bool, members ...*cluster.Member) (servers []*server) {
 	for _, m := range members {
 		s := &server{Member: m, lab: l}
 		if withDisks {
-			s.disk = trial.Must(disks.NewForgetful(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
+			s.disk = experiment.Must(disks.NewForgetful(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { s.disk.Close() })
 		}
 		t.Cleanup(s.Kill)
@@ -106,8 +106,8 @@ func (l *Lab) launch(t *trial.T, withDisks bool, members ...*cluster.Member) (se
 func (l *Lab) servers() []*server { return append(slices.Clone(l.first), l.observer) }
 
 // dial returns a client on the users' host that connects to these endpoints. It ends with the trial.
-func (l *Lab) dial(t *trial.T, endpoints ...string) *clientv3.Client {
-	client := trial.Must(newClient(endpoints, grpc.WithContextDialer(l.connect)))
+func (l *Lab) dial(t *experiment.T, endpoints ...string) *clientv3.Client {
+	client := experiment.Must(newClient(endpoints, grpc.WithContextDialer(l.connect)))
 	t.Cleanup(func() { go client.Close() }) // it may wait for responses until the network is closed
 	return client
 }
@@ -161,9 +161,9 @@ func within(ctx context.Context, d time.Duration) context.Context {
 func lasting(d time.Duration) context.Context { return within(context.Background(), d) }
 
 // insist repeats a trial, each time for up to requestTimeout, until it succeeds or ctx ends.
-func insist(ctx context.Context, do func(t *trial.T)) error {
+func insist(ctx context.Context, do func(t *experiment.T)) error {
 	for {
-		if err := trial.Run(within(ctx, requestTimeout), do); err == nil || trial.Pause(ctx, 50*time.Millisecond) != nil {
+		if err := experiment.Run(within(ctx, requestTimeout), do); err == nil || experiment.Pause(ctx, 50*time.Millisecond) != nil {
 			return err
 		}
 	}

@@ -8,8 +8,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // Each lease has a marker key below leaseMarks that only its end deletes, and one more key below
@@ -38,7 +38,7 @@ func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand
 		return
 	}
 	for range random.IntN(5) {
-		trial.Pause(ctx, ttl/3)
+		experiment.Pause(ctx, ttl/3)
 		sent := j.now()
 		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err) {
 			tenure.Renewals = append(tenure.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})

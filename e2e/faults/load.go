@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Numbers of concurrent users.
@@ -21,7 +21,7 @@ const (
 )
 
 // startLoad starts the users of the cluster, who work until stop is called. The watches continue.
-func (l *Lab) startLoad(t *trial.T) (stop func()) {
+func (l *Lab) startLoad(t *experiment.T) (stop func()) {
 	clients := []*clientv3.Client{l.client, l.dial(t, l.cluster.Endpoints()...), l.observer.admin}
 	l.startWatches(t)
 	l.startWorkers(t) // after the watches, which must see everything
@@ -34,7 +34,7 @@ func (l *Lab) startLoad(t *trial.T) (stop func()) {
 		working.Go(func() {
 			for ctx.Err() == nil {
 				act(ctx, random)
-				trial.Pause(ctx, time.Duration(random.Int64N(int64(restAtMost))))
+				experiment.Pause(ctx, time.Duration(random.Int64N(int64(restAtMost))))
 			}
 		})
 	}

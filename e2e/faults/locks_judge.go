@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // claim is a line in the log of a worker. It says that a token held a lock at some moment between two times.

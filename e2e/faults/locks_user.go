@@ -14,8 +14,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -74,14 +74,14 @@ func (u lockUser) work(ctx context.Context) {
 			patience = within(ctx, rand.N(200*time.Millisecond))
 		}
 		l.use(u, patience, path.Base(l.path))
-		trial.Pause(ctx, rand.N(80*time.Millisecond))
+		experiment.Pause(ctx, rand.N(80*time.Millisecond))
 	}
 }
 
 // report prints a claim that ends now.
 func report(c claim) {
 	c.Until = now()
-	fmt.Printf("%s\n", trial.Must(json.Marshal(c)))
+	fmt.Printf("%s\n", experiment.Must(json.Marshal(c)))
 }
 
 // held reports that h was the owner at some moment since a time.
@@ -108,7 +108,7 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 		if since := now(); h.Valid() == nil {
 			held(h, since, "valid")
 		}
-		trial.Pause(ctx, 50*time.Millisecond)
+		experiment.Pause(ctx, 50*time.Millisecond)
 	})()
 	for token := range h.Tokens() {
 		defer u.increment(h, token)()

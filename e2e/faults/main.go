@@ -34,8 +34,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/disks"
-	"github.com/coordd/coordd/e2e/network"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/network"
 )
 
 // Options configure a run.
@@ -84,7 +84,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	os.Exit(disks.Isolated(func() int {
-		if err := trial.Run(ctx, func(t *trial.T) { runAll(t, runs) }); err != nil {
+		if err := experiment.Run(ctx, func(t *experiment.T) { runAll(t, runs) }); err != nil {
 			fmt.Println(err)
 			return 1
 		}
@@ -93,13 +93,13 @@ func main() {
 }
 
 // runAll executes runs, each in a new folder, until one finds a problem. Only that folder remains.
-func runAll(t *trial.T, runs iter.Seq[Options]) {
+func runAll(t *experiment.T, runs iter.Seq[Options]) {
 	t.Check(network.Lacking())
 	var total Run
 	for o := range runs {
-		o.Dir = trial.Must(os.MkdirTemp("", "coordd-faults-"))
+		o.Dir = experiment.Must(os.MkdirTemp("", "coordd-faults-"))
 		fmt.Println(o.again())
-		chronicle := trial.Must(os.Create(filepath.Join(o.Dir, "chronicle")))
+		chronicle := experiment.Must(os.Create(filepath.Join(o.Dir, "chronicle")))
 		run, err := play(t, o, o.steps(), io.MultiWriter(os.Stdout, chronicle))
 		if chronicle.Close(); err != nil || !run.Good() {
 			t.Fatalf("%w\nlogs and history: %s\nrepeat: %s", cmp.Or(err, errors.New("a checker has found a problem, or could not judge")), o.Dir, o.again())

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // changeMembers adds a member as a learner, starts it, promotes it, and removes it.
@@ -23,7 +23,7 @@ func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 	s := &server{Member: m, lab: l}
 	if l.add(ctx, s, l.client.MemberAddAsLearner) == nil { // these calls fail only when the run ends
 		l.check(s.start())
-		l.withID(ctx, s, func(t *trial.T, id uint64) {
+		l.withID(ctx, s, func(t *experiment.T, id uint64) {
 			_, err := l.client.MemberPromote(t, id)
 			if !errors.Is(err, rpctypes.ErrMemberNotLearner) { // otherwise an earlier attempt has promoted it
 				t.Check(err)
@@ -35,9 +35,9 @@ func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 
 // add adds a member unless an earlier attempt has added it.
 func (l *Lab) add(ctx context.Context, m *server, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
-	return l.withID(ctx, m, func(t *trial.T, id uint64) {
+	return l.withID(ctx, m, func(t *experiment.T, id uint64) {
 		if id == 0 {
-			trial.Must(add(t, []string{m.PeerURL}))
+			experiment.Must(add(t, []string{m.PeerURL}))
 		}
 	})
 }
@@ -48,18 +48,18 @@ func (l *Lab) remove(m *server) error {
 		m.expectEnd()
 		defer m.Kill()
 	}
-	return l.withID(lasting(time.Minute), m, func(t *trial.T, id uint64) {
+	return l.withID(lasting(time.Minute), m, func(t *experiment.T, id uint64) {
 		if id != 0 {
-			trial.Must(l.client.MemberRemove(t, id))
+			experiment.Must(l.client.MemberRemove(t, id))
 		}
 	})
 }
 
 // withID calls do with the ID of a member, or 0 if the cluster does not have it, until do succeeds.
-func (l *Lab) withID(ctx context.Context, m *server, do func(t *trial.T, id uint64)) error {
-	return insist(ctx, func(t *trial.T) {
+func (l *Lab) withID(ctx context.Context, m *server, do func(t *experiment.T, id uint64)) error {
+	return insist(ctx, func(t *experiment.T) {
 		id := uint64(0)
-		for _, other := range trial.Must(l.client.MemberList(t)).Members {
+		for _, other := range experiment.Must(l.client.MemberList(t)).Members {
 			if slices.Contains(other.PeerURLs, m.PeerURL) {
 				id = other.ID
 			}

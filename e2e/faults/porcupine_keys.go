@@ -6,7 +6,7 @@ import (
 	"path"
 	"time"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // keyAccess is a request to a group of keys. The value "" says that a key does not exist.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // step is a set of faults that are active together.
@@ -98,13 +98,13 @@ func (r Run) Good() bool {
 
 // happen starts the faults of a step one after the other, and ends them together.
 func (l *Lab) happen(ctx context.Context, s step) {
-	trial.Pause(ctx, s.calm)
+	experiment.Pause(ctx, s.calm)
 	var ends []func()
 	for _, f := range s.faults {
 		detail, end := f.begin(l)
 		l.tell("%s: %s", f.Name, detail)
 		ends = append(ends, end)
-		trial.Pause(ctx, s.hold/time.Duration(len(s.faults)))
+		experiment.Pause(ctx, s.hold/time.Duration(len(s.faults)))
 	}
 	endAll(ends)
 	ended := l.journal.now()
@@ -120,7 +120,7 @@ func (l *Lab) happen(ctx context.Context, s step) {
 func (l *Lab) recover() {
 	ctx := lasting(recovery)
 	for _, m := range l.servers() {
-		write := func(t *trial.T) { trial.Must(m.admin.Put(t, "recovery/"+m.Name, "")) }
+		write := func(t *experiment.T) { experiment.Must(m.admin.Put(t, "recovery/"+m.Name, "")) }
 		if err := cmp.Or(m.AwaitReady(ctx), insist(ctx, write)); err != nil {
 			l.complain("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)
 			return
@@ -131,7 +131,7 @@ func (l *Lab) recover() {
 // play runs steps in a new lab and checks the result. The error reports problems of the test
 // program; problems of the members are in the run's verdicts.
 func play(ctx context.Context, o Options, steps iter.Seq[step], chronicle io.Writer) (run Run, err error) {
-	err = trial.Run(ctx, func(t *trial.T) {
+	err = experiment.Run(ctx, func(t *experiment.T) {
 		l := newLab(t, o, chronicle)
 		stop := l.startLoad(t)
 		for s := range steps {

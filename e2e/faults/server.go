@@ -12,9 +12,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // server is a member, an observer or a worker. Several faults may affect it at the same time.
@@ -49,7 +49,7 @@ func (s *server) start(flags ...string) error {
 // awaitLine waits until the current process has printed a line, and complains if it does not do that.
 func (s *server) awaitLine(ctx context.Context, line string) {
 	for log := ""; !strings.Contains(log, line); log, _ = s.Output() {
-		if trial.Pause(ctx, 20*time.Millisecond) != nil {
+		if experiment.Pause(ctx, 20*time.Millisecond) != nil {
 			s.lab.complain("%s does not print %q", s.Name, line)
 			return
 		}

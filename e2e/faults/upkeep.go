@@ -10,7 +10,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // upkeepPatience limits defragmentations and snapshots, which take longer than requests.
@@ -29,7 +29,7 @@ func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
 	case 1:
 		_, err = s.admin.Defragment(within(ctx, upkeepPatience), s.ClientURL)
 	case 2:
-		err = trial.Run(within(ctx, upkeepPatience), s.snapshot)
+		err = experiment.Run(within(ctx, upkeepPatience), s.snapshot)
 	case 3:
 		_, err = l.client.Put(within(ctx, requestTimeout), semaphore+"/limit", fmt.Sprint(1+random.IntN(4)))
 	}
@@ -37,10 +37,10 @@ func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
 }
 
 // snapshot downloads a snapshot and verifies the checksum at its end.
-func (s *server) snapshot(t *trial.T) {
-	r := trial.Must(s.admin.Snapshot(t))
+func (s *server) snapshot(t *experiment.T) {
+	r := experiment.Must(s.admin.Snapshot(t))
 	defer r.Close()
-	backup := trial.Must(io.ReadAll(r))
+	backup := experiment.Must(io.ReadAll(r))
 	store := backup[:max(0, len(backup)-sha256.Size)]
 	if sum := sha256.Sum256(store); !bytes.Equal(sum[:], backup[len(store):]) {
 		s.lab.complain("a snapshot of %s of %d bytes does not have its checksum", s.Name, len(backup))

@@ -6,8 +6,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/history"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 const keyPrefix, txnPrefix = "key/", "txn/"
@@ -22,12 +22,12 @@ type watch struct {
 }
 
 // startWatches starts a watch of all keys at each server, and one of each prefix at any member.
-func (l *Lab) startWatches(t *trial.T) {
+func (l *Lab) startWatches(t *experiment.T) {
 	for _, s := range l.servers() {
-		l.watches = append(l.watches, watch{"all at " + s.Name, "", trial.Must(history.Record(t, s.admin, ""))})
+		l.watches = append(l.watches, watch{"all at " + s.Name, "", experiment.Must(history.Record(t, s.admin, ""))})
 	}
 	for _, prefix := range prefixes {
-		l.watches = append(l.watches, watch{prefix + " anywhere", prefix, trial.Must(history.Record(t, l.client, prefix))})
+		l.watches = append(l.watches, watch{prefix + " anywhere", prefix, experiment.Must(history.Record(t, l.client, prefix))})
 	}
 }
 
@@ -38,7 +38,7 @@ func (l *Lab) endWatches(ctx context.Context) (histories [][]history.Event, err 
 		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
 	}
 	var last int64
-	if err := insist(ctx, func(t *trial.T) { last = trial.Must(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
+	if err := insist(ctx, func(t *experiment.T) { last = experiment.Must(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
 		return nil, err
 	}
 	for _, w := range l.watches {

@@ -23,8 +23,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -55,13 +55,13 @@ var workers = []*worker{
 }
 
 // startWorkers starts the workers, each on its own host, until the end of the trial.
-func (l *Lab) startWorkers(t *trial.T) {
+func (l *Lab) startWorkers(t *experiment.T) {
 	socket := filepath.Join(l.Dir, "counters")
 	l.counters = serveCounters(t, socket)
 	for _, w := range workers {
 		s := &server{Member: new(cluster.Member), lab: l}
-		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), trial.Must(l.Net.AddHost(w.name)).Do
-		s.Program, s.Flags = trial.Must(os.Executable()), append([]string{w.name, socket}, l.cluster.Endpoints()...)
+		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), experiment.Must(l.Net.AddHost(w.name)).Do
+		s.Program, s.Flags = experiment.Must(os.Executable()), append([]string{w.name, socket}, l.cluster.Endpoints()...)
 		t.Cleanup(s.Kill)
 		t.Check(s.start())
 		l.workers = append(l.workers, s)
@@ -95,9 +95,9 @@ func workIfWorker() {
 		return
 	}
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	workers[i].counters = trial.Must(rpc.Dial("unix", os.Args[2]))
+	workers[i].counters = experiment.Must(rpc.Dial("unix", os.Args[2]))
 	fmt.Println(startedLine)
-	for trial.Pause(ctx, 100*time.Millisecond) == nil {
+	for experiment.Pause(ctx, 100*time.Millisecond) == nil {
 		workers[i].session(ctx, os.Args[3:])
 	}
 	workers[i].stuck.Lock()
@@ -125,7 +125,7 @@ func (w *worker) session(ctx context.Context, endpoints []string) {
 		}
 		for i := range residents {
 			users.Go(func() {
-				for s.Valid() == nil && trial.Pause(ctx, rand.N(80*time.Millisecond)) == nil {
+				for s.Valid() == nil && experiment.Pause(ctx, rand.N(80*time.Millisecond)) == nil {
 					w.reside(ctx, client, fmt.Sprintf("%s-%d", w.name, i))
 				}
 			})

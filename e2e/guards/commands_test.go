@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/certs/certtest"
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 )
 
 // command is a command line, the user who runs it, and what it does. In it, $id is the last lease or member that a command

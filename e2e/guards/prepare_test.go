@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

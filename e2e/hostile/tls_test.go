@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/certs/certtest"
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"golang.org/x/net/http2"
 )
 

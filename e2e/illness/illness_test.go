@@ -21,8 +21,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/e2e/internal/disks"
-	"github.com/coordd/coordd/e2e/network"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/network"
 )
 
 var (
@@ -54,7 +54,7 @@ var illnesses = []illness{
 }
 
 func hangDisk(_ *rig, m *member) {
-	trial.Step("stall the disk", m.disk.Inject(disks.Fault{Op: "sync", Stall: true}))
+	experiment.Step("stall the disk", m.disk.Inject(disks.Fault{Op: "sync", Stall: true}))
 }
 
 // outbound harms the links from a member to the others. Clients still reach it, so they may wait there in vain.
@@ -80,9 +80,9 @@ func (r *rig) cut(sender, receiver *member) {
 
 // block drops the packets from one member to the peer port of another, as a firewall does.
 func block(sender, receiver *member) {
-	port := trial.Must(url.Parse(receiver.PeerURL)).Port()
+	port := experiment.Must(url.Parse(receiver.PeerURL)).Port()
 	rule := exec.Command("ip", "rule", "add", "to", receiver.host.Address, "ipproto", "tcp", "dport", port, "blackhole")
-	trial.Step("block", sender.host.Do(func() error { return trial.Exec(rule) }))
+	experiment.Step("block", sender.host.Do(func() error { return experiment.Exec(rule) }))
 }
 
 func TestOneMemberIsIll(t *testing.T) {
@@ -104,7 +104,7 @@ func testRow(t *testing.T, leads bool, ill illness) {
 	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+3*ttl())
 	defer cancel()
-	if err := trial.Run(ctx, func(t *trial.T) { t.Check(play(t, startRig(t, dir, ill.needsDisks), leads, ill)) }); err != nil {
+	if err := experiment.Run(ctx, func(t *experiment.T) { t.Check(play(t, startRig(t, dir, ill.needsDisks), leads, ill)) }); err != nil {
 		t.Error(err)
 		logs, _ := filepath.Glob(filepath.Join(dir, "*.log"))
 		for _, name := range logs {
@@ -127,7 +127,7 @@ type check struct {
 }
 
 // play starts the clients, makes a member ill, and returns what went wrong.
-func play(t *trial.T, r *rig, leads bool, ill illness) error {
+func play(t *experiment.T, r *rig, leads bool, ill illness) error {
 	begun, lasted := make(chan struct{}), make(chan struct{})
 	var checks []check
 	for _, m := range r.members {

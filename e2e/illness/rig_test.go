@@ -12,11 +12,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
-	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/e2e/trial"
 )
 
 var bin = flag.String("bin", "../../bin", "folder with coordd and forgetfs")
@@ -53,22 +53,22 @@ type rig struct {
 }
 
 // startRig starts a cluster in dir, until the trial ends. Disks that can fail cost much memory and CPU time.
-func startRig(t *trial.T, dir string, withDisks bool) *rig {
+func startRig(t *experiment.T, dir string, withDisks bool) *rig {
 	r := &rig{network: network.New(1)}
 	t.Cleanup(r.network.Close)
-	r.clients = trial.Must(r.network.AddHost("clients"))
+	r.clients = experiment.Must(r.network.AddHost("clients"))
 	hosts := map[string]*network.Host{}
-	r.cluster = trial.Must(cluster.Plan(cluster.Spec{
+	r.cluster = experiment.Must(cluster.Plan(cluster.Spec{
 		Program: filepath.Join(*bin, "coordd"), Size: 3, Dir: dir,
 		Host: func(name string) (cluster.Host, error) {
-			hosts[name] = trial.Must(r.network.AddHost(name))
+			hosts[name] = experiment.Must(r.network.AddHost(name))
 			return cluster.Host{Address: hosts[name].Address, Do: hosts[name].Do}, nil
 		},
 	}))
 	for _, planned := range r.cluster.Members {
 		m := &member{Member: planned, host: hosts[planned.Name]}
 		if withDisks {
-			m.disk = trial.Must(disks.NewForgetful(filepath.Join(*bin, "forgetfs"), m.DataDir))
+			m.disk = experiment.Must(disks.NewForgetful(filepath.Join(*bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { m.disk.Close() })
 		}
 		t.Cleanup(m.Kill)
@@ -81,12 +81,12 @@ func startRig(t *trial.T, dir string, withDisks bool) *rig {
 	for _, m := range r.members {
 		t.Check(m.AwaitReady(t))
 	}
-	trial.Step("enable users", r.cluster.EnableUsers(t, grpc.WithContextDialer(r.clients.Dial)))
+	experiment.Step("enable users", r.cluster.EnableUsers(t, grpc.WithContextDialer(r.clients.Dial)))
 	return r
 }
 
 // connect returns etcd's client with its defaults, until the trial ends. It has no DialKeepAliveTime.
-func (r *rig) connect(t *trial.T, members ...*member) *clientv3.Client {
+func (r *rig) connect(t *experiment.T, members ...*member) *clientv3.Client {
 	var endpoints []string
 	for _, m := range members {
 		endpoints = append(endpoints, m.ClientURL)
@@ -94,14 +94,14 @@ func (r *rig) connect(t *trial.T, members ...*member) *clientv3.Client {
 	config := cluster.Config(endpoints...)
 	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(r.clients.Dial)}
 	client, err := clientv3.New(config)
-	trial.Step("connect", err)
+	experiment.Step("connect", err)
 	t.Cleanup(func() { go client.Close() }) // it may wait for a member that is frozen
 	return client
 }
 
 // inRole returns the leader, or a follower.
-func (r *rig) inRole(t *trial.T, leads bool) *member {
-	leader := trial.Must(r.cluster.Leader(t, r.connect(t, r.members...)))
+func (r *rig) inRole(t *experiment.T, leads bool) *member {
+	leader := experiment.Must(r.cluster.Leader(t, r.connect(t, r.members...)))
 	return r.members[slices.IndexFunc(r.members, func(m *member) bool { return (m.Member == leader) == leads })]
 }
 
@@ -113,9 +113,9 @@ func (r *rig) others(m *member) []*member {
 type outcome <-chan error
 
 // begin runs a trial in the background.
-func begin(ctx context.Context, do func(t *trial.T)) outcome {
+func begin(ctx context.Context, do func(t *experiment.T)) outcome {
 	done := make(chan error, 1)
-	go func() { done <- trial.Run(ctx, do) }()
+	go func() { done <- experiment.Run(ctx, do) }()
 	return done
 }
 
@@ -133,7 +133,7 @@ func (o outcome) await(ctx context.Context) error {
 }
 
 // receive waits for a channel, or ends the trial.
-func receive[V any](t *trial.T, c <-chan V) (v V) {
+func receive[V any](t *experiment.T, c <-chan V) (v V) {
 	select {
 	case v = <-c:
 	case <-t.Done():

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/wiretest"
+	"github.com/coordd/coordd/e2e/internal/doctable"
 )
 
 // comparison has the answers that the scripts compare for one kind of request.
@@ -34,7 +34,7 @@ func checkWire(t *testing.T, scripts []string) {
 		c := kinds[kind]
 		rows = append(rows, fmt.Sprintf("| %s | %s | %s |", kind, list(c.parameters), list(c.answers)))
 	}
-	wiretest.Check(t, "V2.md", "v2", rows)
+	doctable.Check(t, "V2.md", "v2", rows)
 }
 
 func list(set map[string]bool) string { return strings.Join(slices.Sorted(maps.Keys(set)), ", ") }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 

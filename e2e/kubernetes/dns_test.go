@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
-	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/internal/network"
 )
 
 // cachedFor is how long the name server repeats an answer, as caches do. So a new name resolves late, and an old address stays.

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/isolate"
 	"github.com/coordd/coordd/e2e/internal/machines"
-	"github.com/coordd/coordd/e2e/isolate"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 

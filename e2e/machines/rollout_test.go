@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"

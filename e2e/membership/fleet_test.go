@@ -13,7 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/e2e/network"
+	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/proto/coordv1"
 	clientv3 "go.etcd.io/etcd/client/v3"

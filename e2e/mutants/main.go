@@ -18,7 +18,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 func main() {
@@ -34,10 +34,10 @@ func main() {
 		}
 		return
 	}
-	trial.Main(func(t *trial.T) {
+	experiment.Main(func(t *experiment.T) {
 		results := hunter{root: ".", timeout: 20 * time.Second}.hunt(t, os.Stdout, chosen)
 		if *file != "" {
-			t.Check(os.WriteFile(*file, trial.Must(json.MarshalIndent(results, "", "  ")), 0o644))
+			t.Check(os.WriteFile(*file, experiment.Must(json.MarshalIndent(results, "", "  ")), 0o644))
 		}
 		t.Check(summarize(os.Stdout, results))
 	})

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // TestEveryMutantFits checks that the code contains the texts that the mutants replace, and their tests.
@@ -134,7 +134,7 @@ func TestHunt(t *testing.T) {
 			if c.want == "killed (hung)" {
 				h.timeout = time.Second
 			}
-			err := trial.Run(t.Context(), func(t *trial.T) {
+			err := experiment.Run(t.Context(), func(t *experiment.T) {
 				if err := summarize(&out, h.hunt(t, &out, []mutant{c.mutant})); err != nil {
 					t.Fatalf("%w\n%s", err, out.String())
 				}
@@ -162,7 +162,7 @@ func TestEditsOfOneFile(t *testing.T) {
 }
 
 func TestHuntNeedsMutants(t *testing.T) {
-	if trial.Run(t.Context(), func(t *trial.T) { hunter{}.hunt(t, nil, nil) }) == nil {
+	if experiment.Run(t.Context(), func(t *experiment.T) { hunter{}.hunt(t, nil, nil) }) == nil {
 		t.Error("a hunt without mutants succeeds")
 	}
 }
@@ -173,7 +173,7 @@ func TestHuntInterrupted(t *testing.T) {
 	cancel()
 	var out strings.Builder
 	h := hunter{root: writeModule(t), timeout: time.Minute}
-	if err := trial.Run(ctx, func(t *trial.T) { h.hunt(t, &out, []mutant{sum("TestSum", "a + b", "a - b")}) }); err == nil || out.Len() > 0 {
+	if err := experiment.Run(ctx, func(t *experiment.T) { h.hunt(t, &out, []mutant{sum("TestSum", "a + b", "a - b")}) }); err == nil || out.Len() > 0 {
 		t.Errorf("an interrupted hunt printed %q, error %v", out.String(), err)
 	}
 }

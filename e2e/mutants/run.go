@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // hunter tries mutants of a module.
@@ -26,7 +26,7 @@ const (
 )
 
 // hunt first runs the tests without mutants, which must pass. Then it tries each mutant and prints a line to w, concurrently.
-func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
+func (h hunter) hunt(t *experiment.T, w io.Writer, mutants []mutant) []result {
 	if len(mutants) == 0 {
 		t.Fatalf("no mutant's name matches")
 	}
@@ -43,7 +43,7 @@ func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
 	t.Each(atOnce, func(first int) {
 		for i := first; i < len(mutants); i += atOnce {
 			m, r := mutants[i], &results[i]
-			if err := trial.Run(t, func(t *trial.T) { *r = h.run(t, m, h.timeout+slowdown*usual[m.test]) }); err != nil {
+			if err := experiment.Run(t, func(t *experiment.T) { *r = h.run(t, m, h.timeout+slowdown*usual[m.test]) }); err != nil {
 				t.Check(t.Err())
 				*r = result{mutant: m, Verdict: notTried, Error: err.Error()}
 			}
@@ -54,14 +54,14 @@ func (h hunter) hunt(t *trial.T, w io.Writer, mutants []mutant) []result {
 }
 
 // run runs the test of a mutant with the mutant in the code. It ends the trial if the test does not run.
-func (h hunter) run(t *trial.T, m mutant, timeout time.Duration) result {
+func (h hunter) run(t *experiment.T, m mutant, timeout time.Duration) result {
 	dir, replace := t.TempDir(), map[string]string{}
-	for file, text := range trial.Must(m.mutated(h.root)) {
+	for file, text := range experiment.Must(m.mutated(h.root)) {
 		with := filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
 		t.Check(os.WriteFile(with, []byte(text), 0o600))
 		replace[filepath.Join(h.root, file)] = with
 	}
-	t.Check(os.WriteFile(dir+"/overlay", trial.Must(json.Marshal(struct{ Replace map[string]string }{replace})), 0o600))
+	t.Check(os.WriteFile(dir+"/overlay", experiment.Must(json.Marshal(struct{ Replace map[string]string }{replace})), 0o600))
 	cmd := exec.CommandContext(t, "go", "test", "-json", "-vet=off", "-count=1", "-failfast", "-ldflags=-s -w", "-overlay", dir+"/overlay",
 		"-timeout", timeout.String(), "-run", "^"+m.Function+"$", m.Package)
 	switch m.Kind {

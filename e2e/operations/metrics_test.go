@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/doctable"
 	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/e2e/wiretest"
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -122,8 +122,8 @@ func TestMetricsAreEtcds(t *testing.T) {
 			t.Errorf("coordd serves %s, but notServed contains %s", name, key)
 		}
 	}
-	wiretest.Check(t, "METRICS.md", "metrics", servedRows(slices.Concat(ours, lateMetrics)))
-	wiretest.Check(t, "METRICS.md", "absent metrics", absentRows())
+	doctable.Check(t, "METRICS.md", "metrics", servedRows(slices.Concat(ours, lateMetrics)))
+	doctable.Check(t, "METRICS.md", "absent metrics", absentRows())
 	for key := range notServed {
 		if !used[key] {
 			t.Errorf("etcd has no %s: remove it from notServed", key)

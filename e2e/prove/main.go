@@ -18,13 +18,13 @@ import (
 	"os"
 	"text/tabwriter"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes"
 )
 
 func main() {
-	trial.Main(func(t *trial.T) {
-		all, dir := arms(100), trial.Must(os.MkdirTemp("", "coordd-prove-"))
+	experiment.Main(func(t *experiment.T) {
+		all, dir := arms(100), experiment.Must(os.MkdirTemp("", "coordd-prove-"))
 		prove(t, "bin", dir, all)
 		if !tabulate(os.Stdout, all) {
 			t.Fatalf("an experiment differs from the expectation; logs: %s", dir)
@@ -39,14 +39,14 @@ type arm struct {
 	name  string
 	finds bool // whether the arm must find violations
 	n     int  // number of trials
-	run   experiment
+	run   scenario
 
 	violations int
 	err        error
 }
 
-// experiment runs n trials at once, with locks whose names begin with name. Leases whose end it waits for have ttlSeconds.
-type experiment func(t *trial.T, s *stage, name string, n int, ttlSeconds int64) (violations int)
+// scenario runs n trials at once, with locks whose names begin with name. Leases whose end it waits for have ttlSeconds.
+type scenario func(t *experiment.T, s *stage, name string, n int, ttlSeconds int64) (violations int)
 
 // arms returns all experiments.
 func arms(n int) []*arm {
@@ -68,16 +68,16 @@ const (
 )
 
 // prove runs the arms concurrently. They share a cluster. bin is the folder of coordd and coordctl.
-func prove(t *trial.T, bin, dir string, arms []*arm) {
+func prove(t *experiment.T, bin, dir string, arms []*arm) {
 	s := newStage(t, bin, dir, 3)
 	t.Each(len(arms), func(i int) { arms[i].try(t, s, fmt.Sprint("arm", i)) })
 }
 
 // try runs an arm. A session that expires although nothing has cut it off says nothing about the locks: the machine is too busy for
 // short leases. Then the arm begins again with longer ones.
-func (a *arm) try(t *trial.T, s *stage, name string) {
+func (a *arm) try(t *experiment.T, s *stage, name string) {
 	for ttl := int64(shortTTLSeconds); ttl <= longestTTLSeconds; ttl *= 2 {
-		a.err = trial.Run(t, func(t *trial.T) { a.violations = a.run(t, s, fmt.Sprintf("%s-ttl%d", name, ttl), a.n, ttl) })
+		a.err = experiment.Run(t, func(t *experiment.T) { a.violations = a.run(t, s, fmt.Sprintf("%s-ttl%d", name, ttl), a.n, ttl) })
 		if !errors.Is(a.err, recipes.ErrSessionExpired) && !errors.Is(a.err, recipes.ErrLeaseGone) {
 			return
 		}

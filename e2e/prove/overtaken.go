@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -16,19 +16,19 @@ type overtaking struct {
 }
 
 // run returns how many counters lost an update.
-func (o overtaking) run(t *trial.T, s *stage, name string, n int, ttlSeconds int64) int {
+func (o overtaking) run(t *experiment.T, s *stage, name string, n int, ttlSeconds int64) int {
 	through, cut := s.link(t)
 	counters, old, writeOld := make([]counter, n), make([]*recipes.Hold, n), make([]func() bool, n)
 	session := newSession(t, through, ttlSeconds)
 	t.Each(n, func(i int) {
-		old[i] = trial.Must(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t))
+		old[i] = experiment.Must(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t))
 		writeOld[i] = o.read(t, &counters[i], old[i])
 	})
 	t.Each(n, func(i int) { t.Check(old[i].Valid()) })
 	cut()
 	session = newSession(t, s.store.Endpoints(), steadyTTLSeconds)
 	t.Each(n, func(i int) {
-		next := trial.Must(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t)) // when the old lease has expired
+		next := experiment.Must(recipes.NewMutex(session, fmt.Sprint(name, ".", i), nil).Lock(t)) // when the old lease has expired
 		write := o.read(t, &counters[i], next)
 		if o.early {
 			writeOld[i]()
@@ -47,7 +47,7 @@ func (o overtaking) run(t *trial.T, s *stage, name string, n int, ttlSeconds int
 }
 
 // read reads a counter, and returns the function that writes the next number.
-func (o overtaking) read(t *trial.T, c *counter, h *recipes.Hold) (write func() (admitted bool)) {
+func (o overtaking) read(t *experiment.T, c *counter, h *recipes.Hold) (write func() (admitted bool)) {
 	reader, writer := h.Token(), h.Token()
 	if !o.advance {
 		reader = unfenced

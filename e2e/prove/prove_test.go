@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/e2e/trial"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -26,7 +26,7 @@ func TestArms(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	all, dir := arms(8), t.TempDir()
-	err = trial.Run(ctx, func(t *trial.T) { prove(t, bin, dir, all) })
+	err = experiment.Run(ctx, func(t *experiment.T) { prove(t, bin, dir, all) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,13 +69,13 @@ func TestShortLeases(t *testing.T) {
 		{recipes.ErrKeyDeleted, 10, []int64{4}, recipes.ErrKeyDeleted},
 	} {
 		var ttls []int64
-		a := arm{run: func(t *trial.T, _ *stage, _ string, _ int, ttlSeconds int64) int {
+		a := arm{run: func(t *experiment.T, _ *stage, _ string, _ int, ttlSeconds int64) int {
 			if ttls = append(ttls, ttlSeconds); ttlSeconds < c.below {
 				t.Check(c.fails)
 			}
 			return 0
 		}}
-		trial.Run(t.Context(), func(t *trial.T) { a.try(t, nil, "arm") })
+		experiment.Run(t.Context(), func(t *experiment.T) { a.try(t, nil, "arm") })
 		if !errors.Is(a.err, c.result) || !slices.Equal(ttls, c.ttls) {
 			t.Errorf("%v below %d s: the leases are %v and the error is %v, want %v and %v", c.fails, c.below, ttls, a.err, c.ttls, c.result)
 		}

@@ -7,14 +7,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes"
 )
 
 // restore takes a backup, acquires locks, restores the backup, and acquires the locks again. It counts the later holders that
 // the resource refuses. Without epoch, it deletes the epoch that the restored store has raised.
-func restore(epoch bool) experiment {
-	return func(t *trial.T, of *stage, name string, n int, _ int64) int {
+func restore(epoch bool) scenario {
+	return func(t *experiment.T, of *stage, name string, n int, _ int64) int {
 		s, counters := newStage(t, of.bin, of.in(name), 1), make([]counter, n)
 		s.backUp(t)
 		for range 3 {
@@ -24,18 +24,18 @@ func restore(epoch bool) experiment {
 		}
 		s.restore(t)
 		if !epoch {
-			trial.Must(newClient(t, s.store.Endpoints()).Delete(t, recipes.EpochKey))
+			experiment.Must(newClient(t, s.store.Endpoints()).Delete(t, recipes.EpochKey))
 		}
 		return s.lockAndRead(t, counters)
 	}
 }
 
 // lockAndRead reads each counter under its lock, and returns how many holders were refused.
-func (s *stage) lockAndRead(t *trial.T, counters []counter) int {
+func (s *stage) lockAndRead(t *experiment.T, counters []counter) int {
 	var refused atomic.Int64
 	session := newSession(t, s.store.Endpoints(), steadyTTLSeconds)
 	t.Each(len(counters), func(i int) {
-		hold := trial.Must(recipes.NewMutex(session, fmt.Sprint(i), nil).Lock(t))
+		hold := experiment.Must(recipes.NewMutex(session, fmt.Sprint(i), nil).Lock(t))
 		if _, admitted := counters[i].read(hold.Token()); !admitted {
 			refused.Add(1)
 		}
@@ -44,12 +44,12 @@ func (s *stage) lockAndRead(t *trial.T, counters []counter) int {
 	return int(refused.Load())
 }
 
-func (s *stage) backUp(t *trial.T) {
+func (s *stage) backUp(t *experiment.T) {
 	t.Command(s.access, s.bin+"/coordctl", "--endpoints", s.store.Members[0].ClientURL, "snapshot", "save", s.in("backup"))
 }
 
 // restore stops the only member and starts it again with the backup.
-func (s *stage) restore(t *trial.T) {
+func (s *stage) restore(t *experiment.T) {
 	m := s.store.Members[0]
 	m.Kill()
 	t.Check(os.Rename(m.DataDir, s.in("before")))
@@ -61,7 +61,7 @@ func (s *stage) restore(t *trial.T) {
 
 // restoreUnderLoad restores a backup while two holders of each lock take turns to write. A violation is a lost update.
 // The experiment fails if the holders of a lock cannot write afterwards, even with the longest leases.
-func restoreUnderLoad(t *trial.T, of *stage, name string, n int, ttlSeconds int64) int {
+func restoreUnderLoad(t *experiment.T, of *stage, name string, n int, ttlSeconds int64) int {
 	s, counters := newStage(t, of.bin, of.in(name), 1), make([]counter, n)
 	client, options := newClient(t, s.store.Endpoints()), &recipes.SessionOptions{TTLSeconds: ttlSeconds}
 	for i := range 2 * n {
@@ -88,7 +88,7 @@ func restoreUnderLoad(t *trial.T, of *stage, name string, n int, ttlSeconds int6
 func writeInTurn(ctx context.Context, c *counter, m *recipes.Mutex) (err error) {
 	for err == nil {
 		err = m.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
-			return trial.Run(ctx, func(t *trial.T) { overtaking{advance: true}.read(t, c, hold)() })
+			return experiment.Run(ctx, func(t *experiment.T) { overtaking{advance: true}.read(t, c, hold)() })
 		})
 	}
 	return err
@@ -96,7 +96,7 @@ func writeInTurn(ctx context.Context, c *counter, m *recipes.Mutex) (err error) 
 
 // awaitWrites waits until each counter has grown. It gives up after a minute: holders may lose their leases faster than they get
 // their locks.
-func awaitWrites(t *trial.T, counters []counter) error {
+func awaitWrites(t *experiment.T, counters []counter) error {
 	end := time.Now().Add(time.Minute)
 	for i := range counters {
 		before, _ := counters[i].read(unfenced)

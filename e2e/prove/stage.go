@@ -8,8 +8,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/cluster"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -22,22 +22,22 @@ type stage struct {
 }
 
 // newStage starts a new cluster in a folder, which it creates. The cluster ends with the trial.
-func newStage(t *trial.T, bin, dir string, size int) *stage {
+func newStage(t *experiment.T, bin, dir string, size int) *stage {
 	t.Check(os.MkdirAll(dir, 0o700))
-	store := trial.Must(cluster.Start(t, cluster.Spec{Program: filepath.Join(bin, "coordd"), Size: size, Dir: dir}))
+	store := experiment.Must(cluster.Start(t, cluster.Spec{Program: filepath.Join(bin, "coordd"), Size: size, Dir: dir}))
 	t.Cleanup(store.Kill)
-	return &stage{bin, dir, store, trial.Must(cluster.Environ(dir))}
+	return &stage{bin, dir, store, experiment.Must(cluster.Environ(dir))}
 }
 
 // in returns a path in the stage's folder.
 func (s *stage) in(name string) string { return filepath.Join(s.dir, name) }
 
 // link returns endpoints that lead to the members until cut is called. Then nothing passes, and no connection ends.
-func (s *stage) link(t *trial.T) (endpoints []string, cut func()) {
+func (s *stage) link(t *experiment.T) (endpoints []string, cut func()) {
 	var links []*local.Proxy
 	for _, m := range s.store.Members {
 		scheme, address, _ := strings.Cut(m.ClientURL, "://")
-		link := trial.Must(local.StartProxy(address))
+		link := experiment.Must(local.StartProxy(address))
 		t.Cleanup(link.Close)
 		links, endpoints = append(links, link), append(endpoints, scheme+"://"+link.Address())
 	}
@@ -48,12 +48,12 @@ func (s *stage) link(t *trial.T) (endpoints []string, cut func()) {
 	}
 }
 
-func newClient(t *trial.T, endpoints []string) *clientv3.Client {
-	c := trial.Must(clientv3.New(cluster.Config(endpoints...)))
+func newClient(t *experiment.T, endpoints []string) *clientv3.Client {
+	c := experiment.Must(clientv3.New(cluster.Config(endpoints...)))
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
-func newSession(t *trial.T, endpoints []string, ttlSeconds int64) *recipes.Session {
-	return trial.Must(recipes.NewSession(t, newClient(t, endpoints), &recipes.SessionOptions{TTLSeconds: ttlSeconds}))
+func newSession(t *experiment.T, endpoints []string, ttlSeconds int64) *recipes.Session {
+	return experiment.Must(recipes.NewSession(t, newClient(t, endpoints), &recipes.SessionOptions{TTLSeconds: ttlSeconds}))
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/google/go-cmp/cmp"
 )

@@ -10,7 +10,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/coordd/coordd/e2e/isolate"
+	"github.com/coordd/coordd/e2e/internal/isolate"
 )
 
 // Disk is a mounted file system whose power can be cut. Only one goroutine may use its methods.

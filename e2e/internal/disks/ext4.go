@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 	"golang.org/x/sys/unix"
 )
 
@@ -25,17 +25,19 @@ type Ext4 struct {
 // NewExt4 creates an image beside path and mounts it at path, which it creates. A member of coordd
 // needs up to 128 MiB for its log.
 func NewExt4(path string, mebibytes int) (d *Ext4, err error) {
-	defer trial.Catch(&err)
+	defer experiment.Catch(&err)
 	d = &Ext4{path: path, image: path + ".ext4"}
-	trial.Step("create the mount point", os.Mkdir(path, 0o755))
+	experiment.Step("create the mount point", os.Mkdir(path, 0o755))
 	// No reserve for root, and no initialization in the background.
 	options := []string{"-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"}
-	trial.Step("create the image", trial.Exec(exec.Command("mkfs.ext4", append(options, d.image, fmt.Sprint(mebibytes, "M"))...)))
+	experiment.Step("create the image", experiment.Exec(exec.Command("mkfs.ext4", append(options, d.image, fmt.Sprint(mebibytes, "M"))...)))
 	return d, d.mount()
 }
 
 // mount replays the journal if necessary.
-func (d *Ext4) mount() error { return trial.Exec(exec.Command("mount", "-o", "loop", d.image, d.path)) }
+func (d *Ext4) mount() error {
+	return experiment.Exec(exec.Command("mount", "-o", "loop", d.image, d.path))
+}
 
 // Path implements Disk.
 func (d *Ext4) Path() string { return d.path }
@@ -63,10 +65,10 @@ func (d *Ext4) Restore() error {
 
 // Fill fills the disk.
 func (d *Ext4) Fill() (err error) {
-	defer trial.Catch(&err)
+	defer experiment.Catch(&err)
 	var s unix.Statfs_t
-	trial.Step("statfs "+d.path, unix.Statfs(d.path, &s))
-	f := trial.Must(os.Create(filepath.Join(d.path, ballast)))
+	experiment.Step("statfs "+d.path, unix.Statfs(d.path, &s))
+	f := experiment.Must(os.Create(filepath.Join(d.path, ballast)))
 	err = unix.ENOSPC
 	for size := int64(s.Bavail) * s.Bsize; size > 0 && errors.Is(err, unix.ENOSPC); size -= 64 << 10 { // the metadata need space too
 		err = unix.Fallocate(int(f.Fd()), 0, 0, size)

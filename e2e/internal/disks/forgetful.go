@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Fault is a fault of some operations on some files.
@@ -68,13 +68,13 @@ type Forgetful struct {
 
 // NewForgetful creates a path and mounts a new disk there. program is forgetfs, which make disks builds.
 func NewForgetful(program, path string) (d *Forgetful, err error) {
-	defer trial.Catch(&err)
+	defer experiment.Catch(&err)
 	d = &Forgetful{path: path, cmd: exec.Command(program, path)}
 	d.cmd.Stderr = os.Stderr
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it ends with its input
-	d.client = rpc.NewClient(Pipes{trial.Must(d.cmd.StdoutPipe()), trial.Must(d.cmd.StdinPipe())})
-	trial.Step("create the mount point", os.Mkdir(path, 0o755))
-	trial.Step("start forgetfs", d.cmd.Start())
+	d.client = rpc.NewClient(Pipes{experiment.Must(d.cmd.StdoutPipe()), experiment.Must(d.cmd.StdinPipe())})
+	experiment.Step("create the mount point", os.Mkdir(path, 0o755))
+	experiment.Step("start forgetfs", d.cmd.Start())
 	if _, err := d.Stats(); err != nil { // it answers when it is mounted
 		return nil, errors.Join(err, d.cmd.Wait())
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 )
 
 // Timeout limits each wait for something that must happen, also on a busy machine.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/internal/cluster"
 )
 
 // root is the root of the module, seen from a suite.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 const (
@@ -49,14 +49,14 @@ func (m *Machine) awaitEnd(cmd *exec.Cmd, err error) (how string) {
 
 // powerOn starts the machine in its own control group. It returns no command if the machine must stay off.
 func (m *Machine) powerOn() (cmd *exec.Cmd, err error) {
-	defer trial.Catch(&err)
+	defer experiment.Catch(&err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stay {
 		return nil, nil
 	}
 	m.Fleet.record(m.Name, Booting, "")
-	log := trial.Must(os.OpenFile(filepath.Join(m.Fleet.Logs, m.Name+".console"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644))
+	log := experiment.Must(os.OpenFile(filepath.Join(m.Fleet.Logs, m.Name+".console"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644))
 	defer log.Close()
 	group := newGroup(m.Group())
 	defer group.Close()

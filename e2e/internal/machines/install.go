@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // hostFiles are the files of the host's /etc that a machine gets a copy of. They include no units, so
@@ -79,10 +79,10 @@ func (m *Machine) install() {
 			cp.Args = append(cp.Args, "/etc/"+name)
 		}
 	}
-	check(trial.Exec(cp))
+	check(experiment.Exec(cp))
 	m.writeFiles()
 	// As the scripts of packages do after the installation.
-	check(trial.Exec(exec.Command("systemd-sysusers", "--root="+m.path())))
+	check(experiment.Exec(exec.Command("systemd-sysusers", "--root="+m.path())))
 	check(os.Link(pipePath, m.path("harness/events")))
 }
 

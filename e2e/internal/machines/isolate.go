@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/e2e/isolate"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/isolate"
 )
 
 // stateDir contains the machines' files. It is a tmpfs that only this program sees.
@@ -23,9 +23,9 @@ const stateDir = "/run/machines"
 
 // Lacking returns an error if this host cannot run machines.
 func Lacking() (err error) {
-	defer trial.Catch(&err)
+	defer experiment.Catch(&err)
 	programs := []string{"systemd-nspawn", "systemd-sysusers", "journalctl", "dbus-daemon", "ip", "nsenter", "setpriv"}
-	trial.Step("machines", isolate.Lacking(nil, programs, "systemd-container dbus iproute2"))
+	experiment.Step("machines", isolate.Lacking(nil, programs, "systemd-container dbus iproute2"))
 	unifiedHierarchy()
 	return nil
 }
@@ -45,7 +45,7 @@ func enter() (code int) {
 	Sweep(hierarchy)
 	group := newGroup(filepath.Join(hierarchy, fmt.Sprint(GroupPrefix, os.Getpid())))
 	defer group.Close()
-	defer func() { trial.Step("remove the control group", removeGroup(group.Name())) }()
+	defer func() { experiment.Step("remove the control group", removeGroup(group.Name())) }()
 	return isolate.Enter(&syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWCGROUP,
 		UseCgroupFD: true, CgroupFD: int(group.Fd()),
@@ -56,33 +56,33 @@ func enter() (code int) {
 func prepare() {
 	// The same hierarchy cannot be mounted on itself, with another root.
 	if err := syscall.Unmount(GroupRoot, syscall.MNT_DETACH); !errors.Is(err, syscall.EINVAL) {
-		trial.Step("unmount "+GroupRoot, err)
+		experiment.Step("unmount "+GroupRoot, err)
 	}
 	mount := func(kind, at, options string) {
-		trial.Step("mount "+at, cmp.Or(os.MkdirAll(at, 0o755), syscall.Mount(kind, at, kind, 0, options)))
+		experiment.Step("mount "+at, cmp.Or(os.MkdirAll(at, 0o755), syscall.Mount(kind, at, kind, 0, options)))
 	}
 	mount("tmpfs", "/run", "mode=755")
 	mount("cgroup2", GroupRoot, "")
 	mount("tmpfs", stateDir, "mode=755")
-	trial.Step("loopback", ip("link set lo up"))
+	experiment.Step("loopback", ip("link set lo up"))
 }
 
 // ip runs the program ip. Its arguments must not contain blanks.
-func ip(command string) error { return trial.Exec(exec.Command("ip", strings.Fields(command)...)) }
+func ip(command string) error { return experiment.Exec(exec.Command("ip", strings.Fields(command)...)) }
 
 // unifiedHierarchy returns the mount point of the unified control groups.
 func unifiedHierarchy() string {
-	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(trial.Must(os.ReadFile("/proc/self/mounts")), -1)
+	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(experiment.Must(os.ReadFile("/proc/self/mounts")), -1)
 	if len(found) == 0 {
-		trial.Step("machines", errors.New("no cgroup2 is mounted on this host"))
+		experiment.Step("machines", errors.New("no cgroup2 is mounted on this host"))
 	}
 	return string(found[len(found)-1][1]) // the last one may cover an earlier one
 }
 
 // newGroup creates a control group and opens it.
 func newGroup(path string) *os.File {
-	trial.Step("create a control group", os.Mkdir(path, 0o755))
-	return trial.Must(os.Open(path))
+	experiment.Step("create a control group", os.Mkdir(path, 0o755))
+	return experiment.Must(os.Open(path))
 }
 
 // Sweep removes the control groups of programs that were killed.
@@ -117,7 +117,7 @@ func removeGroup(group string) error {
 	}
 	const pause, patience = 10 * time.Millisecond, 10 * time.Second
 	for tries := patience / pause; ; tries-- {
-		err := trial.Exec(exec.Command("find", group, "-depth", "-type", "d", "-delete"))
+		err := experiment.Exec(exec.Command("find", group, "-depth", "-type", "d", "-delete"))
 		if _, gone := os.Stat(group); errors.Is(gone, fs.ErrNotExist) {
 			return nil
 		}

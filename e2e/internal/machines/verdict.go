@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // Outage is a time when a machine, or a service on it, was down. All machines have the same clock.

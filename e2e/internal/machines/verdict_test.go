@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/e2e/history"
+	"github.com/coordd/coordd/e2e/internal/history"
 )
 
 // judge builds a history of two members of the store, a and b, and of c, one line a second, and judges it. The lines

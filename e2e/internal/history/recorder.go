@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // resumePause is the pause before a broken watch is restarted.
@@ -70,7 +70,7 @@ func (r *Recorder) follow(ctx context.Context, client *clientv3.Client, prefix s
 			}
 		})
 	}
-	return trial.Pause(ctx, resumePause)
+	return experiment.Pause(ctx, resumePause)
 }
 
 func (r *Recorder) change(f func()) {

@@ -24,7 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/coordd/coordd/coordd/certs"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // The user that clusters have, who may do everything.
@@ -33,13 +33,13 @@ const userName, userPassword = "root", "correct horse"
 // authority returns the authority of all certificates. Its key is public, so that every process of a test can make
 // certificates that the others accept.
 func authority() *certs.Authority {
-	key := trial.Must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32)))
-	return trial.Must(certs.NewAuthority("e2e", key))
+	key := experiment.Must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32)))
+	return experiment.Must(certs.NewAuthority("e2e", key))
 }
 
 // issue returns a certificate without a common name: etcd would take it for the user, and refuse it in its gateway.
 func issue(edit func(*x509.Certificate)) tls.Certificate {
-	return trial.Must(authority().Issue("", edit))
+	return experiment.Must(authority().Issue("", edit))
 }
 
 // TLS returns the configuration of clients. Their certificate names no user.
@@ -139,18 +139,18 @@ func (s *Spec) proxyFlags(p *Member) (flags []string) {
 // EnableUsers creates the user of [Config], and makes the members refuse clients without a user. [Start] does this, but
 // after [Plan] it is up to the caller.
 func (c *Cluster) EnableUsers(ctx context.Context, dial ...grpc.DialOption) (err error) {
-	defer trial.Catch(&err)
+	defer experiment.Catch(&err)
 	if c.spec.NoUsers {
 		return nil
 	}
 	config := Config(c.Endpoints()...)
 	config.DialOptions = dial
-	client := trial.Must(clientv3.New(config))
+	client := experiment.Must(clientv3.New(config))
 	defer client.Close()
 	_, errUser := client.UserAdd(ctx, userName, userPassword)
 	_, errRole := client.UserGrantRole(ctx, userName, "root")
 	_, errEnable := client.AuthEnable(ctx)
-	trial.Step("cluster: enable users", errors.Join(errUser, errRole, errEnable))
+	experiment.Step("cluster: enable users", errors.Join(errUser, errRole, errEnable))
 	return nil
 }
 
@@ -164,13 +164,13 @@ func (c *Cluster) Login(ctx context.Context) (token string, err error) {
 
 // Login is [Cluster.Login] for the URL of a member.
 func Login(ctx context.Context, url string) (token string, err error) {
-	defer trial.Catch(&err)
-	client := trial.Must(clientv3.New(Config(url)))
+	defer experiment.Catch(&err)
+	client := experiment.Must(clientv3.New(Config(url)))
 	defer client.Close()
 	login, err := client.Authenticate(ctx, userName, userPassword)
 	if errors.Is(err, rpctypes.ErrAuthNotEnabled) {
 		return "", nil
 	}
-	trial.Step("cluster: log in", err)
+	experiment.Step("cluster: log in", err)
 	return login.Token, nil
 }

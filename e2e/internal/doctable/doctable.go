@@ -1,6 +1,6 @@
-// Package wiretest keeps tables in Markdown files up to date: a test computes the rows, and fails if the file has
+// Package doctable keeps tables in Markdown files up to date: a test computes the rows, and fails if the file has
 // others.
-package wiretest
+package doctable
 
 import (
 	"flag"

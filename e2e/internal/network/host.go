@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/coordd/coordd/e2e/isolate"
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/isolate"
 )
 
 const (
@@ -74,9 +74,9 @@ func (n *Network) listen(h *Host) {
 
 // create moves the calling thread to a new namespace and creates its interface.
 func (h *Host) create() (err error) {
-	defer trial.Catch(&err)
-	trial.Step("unshare", unix.Unshare(unix.CLONE_NEWNET))
-	h.namespace = trial.Must(os.Open(threadNamespace))
+	defer experiment.Catch(&err)
+	experiment.Step("unshare", unix.Unshare(unix.CLONE_NEWNET))
+	h.namespace = experiment.Must(os.Open(threadNamespace))
 	h.openTap()
 	for _, command := range []string{
 		"link set lo up",
@@ -84,20 +84,20 @@ func (h *Host) create() (err error) {
 		fmt.Sprintf("addr add %s/24 dev %s", h.Address, interfaceName),
 		"link set " + interfaceName + " up",
 	} {
-		trial.Step("configure", trial.Exec(exec.Command("ip", strings.Fields(command)...)))
+		experiment.Step("configure", experiment.Exec(exec.Command("ip", strings.Fields(command)...)))
 	}
 	return nil
 }
 
 // openTap creates the interface in the namespace of the calling thread.
 func (h *Host) openTap() {
-	request := trial.Must(unix.NewIfreq(interfaceName))
+	request := experiment.Must(unix.NewIfreq(interfaceName))
 	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
 	fd, err := unix.Open(device, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	trial.Step(device, err)
+	experiment.Step(device, err)
 	err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
 	h.cable = os.NewFile(uintptr(fd), device) // it can be polled only after the ioctl
-	trial.Step(device, err)
+	experiment.Step(device, err)
 }
 
 func (h *Host) close() {

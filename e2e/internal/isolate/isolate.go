@@ -11,7 +11,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"github.com/coordd/coordd/e2e/trial"
+	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Variable is set in the environment of a program that [Enter] started, and of its children.
@@ -38,13 +38,13 @@ func Lacking(devices, programs []string, packages string) error {
 // Run runs the calling program again in its own namespaces, which enter chooses, and calls run there. Both functions are
 // trials. Run returns the exit code in both programs. Call it on the main goroutine.
 func Run(enter, run func() (code int)) (code int) {
-	err := trial.Run(context.Background(), func(*trial.T) {
+	err := experiment.Run(context.Background(), func(*experiment.T) {
 		if os.Getenv(Variable) == "" {
 			code = enter()
 			return
 		}
-		trial.Step("keep mounts private", syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
-		trial.Step("mount /proc", syscall.Mount("proc", "/proc", "proc", 0, ""))
+		experiment.Step("keep mounts private", syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
+		experiment.Step("mount /proc", syscall.Mount("proc", "/proc", "proc", 0, ""))
 		code = run()
 	})
 	if err != nil {
@@ -64,7 +64,7 @@ func Enter(attr *syscall.SysProcAttr) (code int) {
 	cmd.Env = append(os.Environ(), Variable+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = attr
-	trial.Step("enter namespaces", cmd.Start())
+	experiment.Step("enter namespaces", cmd.Start())
 	if cmd.Wait() != nil {
 		return max(cmd.ProcessState.ExitCode(), 1) // the code is -1 if it was killed
 	}

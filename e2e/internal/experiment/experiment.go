@@ -1,6 +1,6 @@
-// Package trial runs experiments and measurements. Like a test, each ends at its first error: [T.Check] and [Must] unwind
+// Package experiment runs experiments and measurements. Like a test, each ends at its first error: [T.Check] and [Must] unwind
 // the stack up to [Run].
-package trial
+package experiment
 
 import (
 	"context"
@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// T is a running trial. Its context ends after its cleanups. Only the goroutine of the trial may add cleanups.
+// T is a running experiment. Its context ends after its cleanups. Only the goroutine of the experiment may add cleanups.
 type T struct {
 	context.Context
 	cleanups []func()
 }
 
-// Main runs a trial until its end or a signal. After an error, it ends the program with exit code 1.
+// Main runs an experiment until its end or a signal. After an error, it ends the program with exit code 1.
 func Main(do func(t *T)) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -32,7 +32,7 @@ func Main(do func(t *T)) {
 	}
 }
 
-// Run runs a trial, and returns the error that has ended it, or nil.
+// Run runs an experiment, and returns the error that has ended it, or nil.
 func Run(ctx context.Context, do func(t *T)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -45,7 +45,7 @@ func Run(ctx context.Context, do func(t *T)) error {
 	return catch(func() { do(t) })
 }
 
-// failure is the value of the panic that ends a trial.
+// failure is the value of the panic that ends an experiment.
 type failure struct{ error }
 
 func catch(do func()) (err error) {
@@ -54,7 +54,7 @@ func catch(do func()) (err error) {
 	return nil
 }
 
-// Catch makes a function a trial of its own: deferred there, it sets *err to the error that has ended the function.
+// Catch makes a function an experiment of its own: deferred there, it sets *err to the error that has ended the function.
 func Catch(err *error) {
 	switch value := recover().(type) {
 	case nil:
@@ -65,14 +65,14 @@ func Catch(err *error) {
 	}
 }
 
-// Step ends the trial if err is not nil. The error then begins with the name of the step.
+// Step ends the experiment if err is not nil. The error then begins with the name of the step.
 func Step(name string, err error) {
 	if err != nil {
 		panic(failure{fmt.Errorf("%s: %w", name, err)})
 	}
 }
 
-// Must returns v. It ends the trial if err is not nil.
+// Must returns v. It ends the experiment if err is not nil.
 func Must[V any](v V, err error) V {
 	if err != nil {
 		panic(failure{err})
@@ -80,23 +80,23 @@ func Must[V any](v V, err error) V {
 	return v
 }
 
-// Check ends the trial if err is not nil.
+// Check ends the experiment if err is not nil.
 func (t *T) Check(err error) { Must(t, err) }
 
-// Fatalf ends the trial with an error.
+// Fatalf ends the experiment with an error.
 func (t *T) Fatalf(format string, args ...any) { t.Check(fmt.Errorf(format, args...)) }
 
-// Cleanup calls f when the trial has ended, the last one first.
+// Cleanup calls f when the experiment has ended, the last one first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
-// TempDir returns a new folder, which is removed when the trial has ended.
+// TempDir returns a new folder, which is removed when the experiment has ended.
 func (t *T) TempDir() string {
-	dir := Must(os.MkdirTemp("", "coordd-trial-"))
+	dir := Must(os.MkdirTemp("", "coordd-experiment-"))
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir
 }
 
-// Each calls do for each number below n, up to 100 at a time. If a call has failed, Each ends the trial when all have returned.
+// Each calls do for each number below n, up to 100 at a time. If a call has failed, Each ends the experiment when all have returned.
 func (t *T) Each(n int, do func(i int)) {
 	var calls errgroup.Group
 	calls.SetLimit(100)
@@ -106,7 +106,7 @@ func (t *T) Each(n int, do func(i int)) {
 	t.Check(calls.Wait())
 }
 
-// Command runs a program with additional variables, and ends the trial if it fails.
+// Command runs a program with additional variables, and ends the experiment if it fails.
 func (t *T) Command(variables []string, name string, args ...string) {
 	cmd := exec.CommandContext(t, name, args...)
 	cmd.Env = append(os.Environ(), variables...)
@@ -121,7 +121,7 @@ func Exec(cmd *exec.Cmd) error {
 	return nil
 }
 
-// Pause waits for d. It ends the trial if the context ends before.
+// Pause waits for d. It ends the experiment if the context ends before.
 func (t *T) Pause(d time.Duration) { t.Check(Pause(t, d)) }
 
 // Pause waits for d. If ctx ends before, it returns the cause.

@@ -1,4 +1,4 @@
-package trial
+package experiment
 
 import (
 	"context"
@@ -22,7 +22,7 @@ func TestFirstErrorEndsTrial(t *testing.T) {
 		t.Errorf("Run returned %v after the steps %q", err, did)
 	}
 	if err := Run(t.Context(), func(*T) {}); err != nil {
-		t.Errorf("Run returned %v for a trial without errors", err)
+		t.Errorf("Run returned %v for an experiment without errors", err)
 	}
 }
 
