@@ -64,7 +64,7 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 	$(GO) run ./e2e/demo
 
 # Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, maintenance, attacks, etcd's v2 API, and Kubernetes.
-LONG := $(addprefix ./e2e/,conformance machines disks faults illness maintenance hostile keysv2 kubernetes)
+LONG := $(addprefix ./e2e/,conformance machines disks faults degraded maintenance abuse keysv2 kubernetes)
 
 # Runs a command, and then lists the tests that e2e/testenv has skipped.
 listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \

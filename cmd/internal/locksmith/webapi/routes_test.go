@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestRoutesAreListed keeps the file true from which e2e/guards learns which routes need a row in its table.
+// TestRoutesAreListed keeps the file true from which e2e/authz learns which routes need a row in its table.
 func TestRoutesAreListed(t *testing.T) {
 	const file = "testdata/routes.txt"
 	listed, err := os.ReadFile(file)

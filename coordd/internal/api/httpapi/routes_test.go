@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// TestRoutesAreListed keeps the files true from which e2e/guards learns which routes need a row in its table.
+// TestRoutesAreListed keeps the files true from which e2e/authz learns which routes need a row in its table.
 func TestRoutesAreListed(t *testing.T) {
 	v2 := keysv2.New(keysv2.Config{Now: time.Now})
 	all, ok := NewHandler(Config{

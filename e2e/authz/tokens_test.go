@@ -1,0 +1,71 @@
+package authz
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+)
+
+// webTokens is the setting for JSON Web Tokens with a secret.
+func webTokens(t *testing.T, ttl time.Duration) string {
+	t.Helper()
+	secret := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(secret, []byte(rand.Text()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("jwt,sign-method=HS256,ttl=%s,priv-key=%s", ttl, secret)
+}
+
+// TestFormerTokens checks that a deletion or a new password ends all earlier tokens of a user, also JSON Web Tokens,
+// which no member stores.
+func TestFormerTokens(t *testing.T) {
+	t.Parallel()
+	r := start(t, 1, "--auth-token", webTokens(t, time.Hour))
+	r.prepare(t)
+	r.switchUsersOn(t)
+	r.addLearner(t)
+	t.Run("a deleted user", func(t *testing.T) {
+		r.testFormerToken(t, "deleted", func() error { _, err := r.admin.UserDelete(within(t, patience), "deleted"); return err })
+	})
+	t.Run("a new password", func(t *testing.T) {
+		r.testFormerToken(t, "changed", func() error { _, err := r.admin.UserChangePassword(within(t, patience), "changed", "new"); return err })
+	})
+}
+
+func (r *rig) testFormerToken(t *testing.T, name string, end func() error) {
+	r.addUser(t, name, "/a/")
+	if _, err := r.admin.UserGrantRole(within(t, patience), name, "root"); err != nil {
+		t.Fatal(err)
+	}
+	r.tokens[root] = r.leader.logIn(t, name, "old")
+	if got := r.ask(t.Context(), r.leader, "etcdserverpb.Auth/UserList", `{}`, root); !got.is(served) {
+		t.Fatalf("before the change of the user, its token gets %s, want served", got)
+	}
+	if err := end(); err != nil {
+		t.Fatal(err)
+	}
+	r.state = r.look(t)
+	var all []question
+	for _, row := range table {
+		for _, q := range row.questions(t, r.leader) {
+			if q.as == root && row.rule.gets[stranger] == noUser && (!isHTTP(q.way) || isGateway(q.way[len("POST "):])) {
+				all = append(all, q)
+			}
+		}
+	}
+	// The texts begin as in etcd: clients log in again after the first two.
+	refusals := []reply{failure(rpctypes.ErrGRPCInvalidAuthToken), failure(rpctypes.ErrGRPCAuthOldRevision), failure(rpctypes.ErrGRPCUserNotFound)}
+	r.each(t.Context(), all, func(q question, got reply) {
+		if !slices.ContainsFunc(refusals, func(r reply) bool { return got.code == r.code && strings.HasPrefix(got.text, r.text) }) {
+			t.Errorf("with the user's earlier token, %s gets %s, want a refusal", q, got)
+		}
+	})
+	r.wantUnchanged(t, "a request with the user's earlier token")
+}
