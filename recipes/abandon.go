@@ -7,29 +7,29 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// abandonTime bounds how long abandon keeps its caller waiting for the removal. A store that answers removes the entry
+// abandonTimeout bounds how long abandon keeps its caller waiting for the removal. A store that answers removes the entry
 // within this time, and a caller whose deadline has passed does not wait much longer for one that hangs.
-const abandonTime = 100 * time.Millisecond
+const abandonTimeout = 100 * time.Millisecond
 
 // giveUp ends an acquisition that has failed. A key that the waiter has only joined stays.
 func (w *waiter) giveUp() {
 	w.cancel(ErrUnlocked)
 	if w.waits {
-		w.notify(Released, w.session.now()-w.begun, nil)
+		w.notify(Released, w.session.now()-w.started, nil)
 	}
 	if !w.joined {
 		w.abandon()
 	}
 }
 
-// abandon gives up the attempt and removes its entry. After abandonTime the removal continues in the background. The
+// abandon gives up the attempt and removes its entry. After abandonTimeout the removal continues in the background. The
 // end of the session removes the entry too, unless the lease belongs to another program.
 func (e *entry) abandon() {
 	e.cancel(ErrUnlocked)
 	if !e.mayExist() {
 		return
 	}
-	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTime)
+	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTimeout)
 	defer tell()
 	if e.session.attached {
 		if e.revision != 0 { // else the lease's next attempt joins a remaining key
@@ -39,7 +39,7 @@ func (e *entry) abandon() {
 	}
 	e.session.spawn(func() {
 		defer tell()
-		if !e.recall() {
+		if !e.tryRemove() {
 			e.keepRemoving(e.remove, tell)
 		}
 	})
@@ -49,10 +49,10 @@ func (e *entry) abandon() {
 	}
 }
 
-// recall removes e if its only creation was applied. Otherwise it waits for the reply to the creation, if one can still
-// come. gone reports that the entry does not exist and cannot come back. recall removes before it waits, because a
+// tryRemove removes e if its only creation was applied. Otherwise it waits for the reply to the creation, if one can still
+// come. gone reports that the entry does not exist and cannot come back. tryRemove removes before it waits, because a
 // store that reports turns answers the creation only when e is first.
-func (e *entry) recall() (gone bool) {
+func (e *entry) tryRemove() (gone bool) {
 	sent := e.creating
 	if sent != nil {
 		defer sent.end()
@@ -62,7 +62,7 @@ func (e *entry) recall() (gone bool) {
 	}
 	there := clientv3.Compare(clientv3.CreateRevision(e.key), ">", 0)
 	period := e.session.ttl / 3
-	for waited := time.Duration(0); waited < longestSilence; waited += period {
+	for waited := time.Duration(0); waited < maxCheckInterval; waited += period {
 		if removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...); err != nil || removed || sent == nil {
 			return removed
 		}
@@ -83,18 +83,18 @@ func (e *entry) recall() (gone bool) {
 
 // keepRemoving removes e, which would otherwise block the queue as long as the session lives. It repeats that, more and
 // more rarely, until the store confirms or, if e may return, until the session ends. It calls tried after the first try.
-func (e *entry) keepRemoving(remove removal, tried func()) {
-	for pause := rewatchPause; ; pause = min(2*pause, e.session.ttl/3) {
+func (e *entry) keepRemoving(remove removeFunc, tried func()) {
+	for backoff := rewatchDelay; ; backoff = min(2*backoff, e.session.ttl/3) {
 		err := e.session.try(e.session.ctx, func(ctx context.Context) error {
 			_, err := remove(ctx)
 			return err
 		})
 		tried()
-		if err == nil && !e.mayReturn() || !sleep(e.session.ctx, pause) {
+		if err == nil && !e.mayReturn() || !sleep(e.session.ctx, backoff) {
 			return
 		}
 	}
 }
 
 // mayReturn reports whether a creation that is still on its way can restore the key after its removal.
-func (e *entry) mayReturn() bool { return e.unanswered > 0 && e.inEtcdLayout() || e.unmarked.Load() }
+func (e *entry) mayReturn() bool { return e.unanswered > 0 && e.inEtcdLayout() || e.noTombstone.Load() }

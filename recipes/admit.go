@@ -24,8 +24,8 @@ type slotRequest struct {
 	Admit bool `json:"admit,omitempty"`
 }
 
-// take gives w the lowest free slots and returns all slots that are taken then.
-func (w *Holder) take(taken slots) slots {
+// assignSlots gives w the lowest free slots and returns all slots that are taken then.
+func (w *Holder) assignSlots(taken slots) slots {
 	mine := lowest(taken, w.Weight)
 	w.Slots = mine.String()
 	return union(taken, mine)
@@ -37,8 +37,8 @@ func readOldest(path string, limit int64, opts ...clientv3.OpOption) clientv3.Op
 	return clientv3.OpGet(path+queueDir, append(opts, clientv3.WithPrefix(), oldestFirst, clientv3.WithLimit(limit))...)
 }
 
-// heaviest returns the largest weight of the given waiters, whose values are in queue.
-func heaviest(waiters, queue []*mvccpb.KeyValue) (weight int64) {
+// maxWeight returns the largest weight of the given waiters, whose values are in queue.
+func maxWeight(waiters, queue []*mvccpb.KeyValue) (weight int64) {
 	for _, kv := range queue {
 		isSame := func(w *mvccpb.KeyValue) bool { return string(w.Key) == string(kv.Key) }
 		var request slotRequest
@@ -62,7 +62,7 @@ func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, 
 			break
 		}
 		attempt := strings.TrimPrefix(string(kv.Key), path+queueDir)
-		taken = request.take(taken)
+		taken = request.assignSlots(taken)
 		g.when = append(g.when, createdAt(string(kv.Key), kv.CreateRevision))
 		g.puts = append(g.puts, clientv3.OpDelete(string(kv.Key), clientv3.WithPrefix()),
 			clientv3.OpPut(path+holdersDir+attempt, request.Holder.String(), clientv3.WithLease(clientv3.LeaseID(kv.Lease))))

@@ -36,7 +36,7 @@ func TestManyCallersOfASemaphore(t *testing.T) {
 			var c traffic
 			f := newFixtureOn(t, name, c.option())
 			s := f.semaphore(f.session, 1000)
-			f.unlock(f.must(s.Acquire(t.Context(), 1)))
+			f.unlock(f.mustHold(s.Acquire(t.Context(), 1)))
 			c.transactions.Store(0)
 			const callers = 200
 			var slots sync.Map
@@ -61,7 +61,7 @@ func TestManyCallersOfASemaphore(t *testing.T) {
 			}
 
 			c.keys.Store(0)
-			f.unlock(f.must(s.Acquire(t.Context(), 1)))
+			f.unlock(f.mustHold(s.Acquire(t.Context(), 1)))
 			if read := c.keys.Load(); read > 2*firstHolders {
 				t.Errorf("a grant with %d other holders read %d keys", callers, read)
 			}
@@ -74,7 +74,7 @@ func TestManyCallersOfASemaphore(t *testing.T) {
 func TestAdmissionKeepsTheOrder(t *testing.T) {
 	f := newFixture(t)
 	s := f.semaphore(f.session, 3)
-	full := f.must(s.Acquire(t.Context(), 3))
+	full := f.mustHold(s.Acquire(t.Context(), 3))
 	delayed, err := NewSession(t.Context(), f.client, &SessionOptions{TTLSeconds: 60, LockDelay: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -104,13 +104,13 @@ func TestSemaphoreFindsEveryGap(t *testing.T) {
 	s := f.semaphore(f.session, limit)
 	var holds []*Hold // by slot
 	for range limit {
-		holds = append(holds, f.must(s.TryAcquire(t.Context(), 1)))
+		holds = append(holds, f.mustHold(s.TryAcquire(t.Context(), 1)))
 	}
 	for slot := 0; slot < limit; slot += 2 {
 		f.unlock(holds[slot])
 	}
 	for slot := 0; slot < limit; slot += 2 {
-		if got := f.must(s.TryAcquire(t.Context(), 1)).Token().Fields().Slot; got != strconv.Itoa(slot) {
+		if got := f.mustHold(s.TryAcquire(t.Context(), 1)).Token().Fields().Slot; got != strconv.Itoa(slot) {
 			t.Fatalf("slot %s is granted, want %d", got, slot)
 		}
 	}

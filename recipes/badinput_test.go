@@ -180,14 +180,14 @@ func TestBadLocks(t *testing.T) {
 			return fails(NewMutex(f.session, "one", &o).Lock)
 		}
 		rw, named := f.rw(f.session, "one"), strings.Repeat("0", 31)
-		taken := f.must(NewMutex(other, "taken", &MutexOptions{Prefix: f.options.Prefix, Attempt: named + "1"}).Lock(ctx))
-		r, gone := f.must(rw.RLock(ctx)), f.must(rw.RLock(ctx))
+		taken := f.mustHold(NewMutex(other, "taken", &MutexOptions{Prefix: f.options.Prefix, Attempt: named + "1"}).Lock(ctx))
+		r, gone := f.mustHold(rw.RLock(ctx)), f.mustHold(rw.RLock(ctx))
 		m := f.lock(f.mutex(f.session, "mutex"))
-		w, foreign := f.must(f.rw(f.session, "two").Lock(ctx)), f.must(f.rw(other, "three").Lock(ctx))
-		s := f.must(f.semaphore(f.session, 1).Acquire(ctx, 1))
+		w, foreign := f.mustHold(f.rw(f.session, "two").Lock(ctx)), f.mustHold(f.rw(other, "three").Lock(ctx))
+		s := f.mustHold(f.semaphore(f.session, 1).Acquire(ctx, 1))
 		f.unlock(gone)
 		both := NewRWMutex(f.session, f.ownName(), &MutexOptions{BothLayouts: true})
-		twinned := f.must(both.Lock(f.Context()))
+		twinned := f.mustHold(both.Lock(f.Context()))
 		f.refuse([]refusal{
 			{"a prefix that ends in a slash", fails(NewMutex(f.session, "one", &MutexOptions{Prefix: "/p/"}).Lock), nil},
 			{"a long reason", with(MutexOptions{Reason: strings.Repeat("r", MaxReasonBytes+1)}), nil},
@@ -381,7 +381,7 @@ func TestBadGates(t *testing.T) {
 		}
 		f.remaining(l, 0)
 		for _, garbage := range []string{"many", "0", "-3", "99999999999999999999"} {
-			f.store(l.cell().key, garbage)
+			f.store(l.flagKey().key, garbage)
 			f.refuse([]refusal{
 				{"CountDown with a stored count of " + garbage, down("a"), nil}, {"Wait with a stored count of " + garbage, l.Wait, nil},
 				{"Set with a stored count of " + garbage, set(3), ErrLatchCount}, {"Count with a stored count of " + garbage, fails(l.Count), nil},

@@ -32,7 +32,7 @@ func (o *BarrierOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultBarrier
 
 // Validate names the first field that is out of range.
 func (o *BarrierOptions) Validate() error {
-	return validPlacement(o.Prefix, o.Reason, "")
+	return validateOptions(o.Prefix, o.Reason, "")
 }
 
 // Barrier is a named gate: Hold closes it, Release opens it, and Wait returns when it is open. It has no owner: every
@@ -61,14 +61,14 @@ func NewBarrier(s *Session, name string, o *BarrierOptions) *Barrier {
 	return b
 }
 
-func (b *Barrier) cell() cell { return cell{b.session, b.path + closedKey} }
+func (b *Barrier) flagKey() flagKey { return flagKey{b.session, b.path + closedKey} }
 
 // Hold closes the barrier, in two commits. It returns ErrLocked if the barrier is already closed, also by this session.
 // After any other error the barrier may be closed, or may close later. A Release that succeeds rules out both.
 func (b *Barrier) Hold(ctx context.Context) error {
 	return b.do(ctx, "hold", func(ctx context.Context) error {
 		value := toJSON(barrierHold{newAttemptID(), json.RawMessage(b.session.holder(b.reason).String())})
-		found, err := b.cell().fill(coordv1.WithReserve(ctx), value, b.options...) // a barrier is a brake
+		found, err := b.flagKey().set(coordv1.WithReserve(ctx), value, b.options...) // a full store must not keep a barrier open
 		if err == nil && string(found.Value) != value {
 			return ErrLocked
 		}
@@ -78,22 +78,22 @@ func (b *Barrier) Hold(ctx context.Context) error {
 
 // Release opens the barrier, in one commit, and does nothing if it is open. It does not undo a Hold that began later.
 func (b *Barrier) Release(ctx context.Context) error {
-	return b.do(ctx, "release", func(ctx context.Context) error { return b.cell().clear(ctx) })
+	return b.do(ctx, "release", func(ctx context.Context) error { return b.flagKey().clear(ctx) })
 }
 
 // Wait returns nil if the barrier was open at a moment during the call. It survives broken watches, compactions and the
 // loss of members for as long as the session lives. An error never means that the barrier is open. Wait writes nothing.
 func (b *Barrier) Wait(ctx context.Context) error {
 	return b.do(ctx, "wait at", func(ctx context.Context) error {
-		key := b.cell().key
-		look := func(ctx context.Context) (revision int64, open bool, err error) {
+		key := b.flagKey().key
+		poll := func(ctx context.Context) (revision int64, open bool, err error) {
 			resp, err := b.session.read(ctx, clientv3.OpGet(key))
 			if err != nil {
 				return 0, false, err
 			}
 			return resp.Header.Revision, len(keyOf(resp, 0).GetValue()) == 0, nil
 		}
-		return b.session.follow(ctx, key, look, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
+		return b.session.follow(ctx, key, poll, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
 		})
 	})

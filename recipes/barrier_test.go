@@ -50,7 +50,7 @@ func TestBarrierShowsItsHolder(t *testing.T) {
 	if err := b.Hold(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	found, err := f.session.get(t.Context(), b.cell().key)
+	found, err := f.session.get(t.Context(), b.flagKey().key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,14 +111,14 @@ func TestBarrierLateDuplicates(t *testing.T) {
 				f.Fatal(err)
 			}
 			late.arrive(f)
-			if found, err := f.session.get(f.Context(), b.cell().key); err != nil || len(found.GetValue()) == 0 {
+			if found, err := f.session.get(f.Context(), b.flagKey().key); err != nil || len(found.GetValue()) == 0 {
 				f.Fatalf("a late request opened the barrier: %v", err)
 			}
 			if err := b.Release(f.Context()); err != nil {
 				f.Fatal(err)
 			}
 			late.arrive(f)
-			if found, err := f.session.get(f.Context(), b.cell().key); err != nil || len(found.GetValue()) > 0 {
+			if found, err := f.session.get(f.Context(), b.flagKey().key); err != nil || len(found.GetValue()) > 0 {
 				f.Fatalf("a late request closed the barrier: %v", err)
 			}
 		}

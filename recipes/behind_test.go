@@ -21,14 +21,14 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 )
 
-// These tests check single rules about members that are ill, on the real stores.
+// These tests check single rules about members that are degraded, on the real stores.
 
 func TestOldDeletionEndsNoHold(t *testing.T) {
 	f := newFixture(t)
 	h := f.lock(f.mutex(f.session, "one"))
 	watch := &ownWatch{entry: h.entry, key: h.entry.key}
 	old := &mvccpb.KeyValue{Key: []byte(watch.key), ModRevision: h.entry.revision - 1}
-	if watch.take(clientv3.WatchResponse{Events: []*clientv3.Event{{Type: mvccpb.Event_DELETE, Kv: old}}}) != nil {
+	if watch.handle(clientv3.WatchResponse{Events: []*clientv3.Event{{Type: mvccpb.Event_DELETE, Kv: old}}}) != nil {
 		t.Error("a hold believes a deletion that is older than its key")
 	}
 }
@@ -166,7 +166,7 @@ func TestJobsFinishBesideAFrozenMember(t *testing.T) {
 }
 
 // A member without a leader has changed nothing, so the attempt needs no mark, however long that member stays cut off.
-func TestMemberWithoutALeaderLeavesNoMark(t *testing.T) {
+func TestMemberWithoutALeaderLeavesNoTombstone(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	faults.set(func(ctx context.Context, _ *pb.TxnRequest, _ func(context.Context) error) error {
@@ -233,7 +233,7 @@ func TestCreationLeavesASilentMember(t *testing.T) {
 		}
 		return send(ctx)
 	})
-	if hold := f.must(m.TryLock(t.Context())); hold.entry.cutShort.Load() == 0 {
+	if hold := f.mustHold(m.TryLock(t.Context())); hold.entry.canceledEarly.Load() == 0 {
 		t.Error("the creation has waited for its timeout")
 	}
 }

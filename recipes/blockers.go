@@ -11,72 +11,72 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// No key says who holds a lock: a place holds it if its line has no older key, whoever wrote that key. This file asks
-// the lines that waiters use. It does so in two steps, because the range of etcd's queue may have any number of other
+// No key says who holds a lock: a place holds it if its queue has no older key, whoever wrote that key. This file asks
+// the queues that waiters use. It does so in two steps, because the range of etcd's queue may have any number of other
 // keys: markHolders uses the keys that were read anyway, and confirmHolders reads that range for the holders that remain.
 
-// keyFilter is the part of a line that says which keys are in it.
+// keyFilter is the part of a wait queue that says which keys are in it.
 type keyFilter interface{ waitsFor(key string) bool }
 
-// waitsFor reports whether a key is in the line.
-func (l prefixLine) waitsFor(key string) bool { return strings.HasPrefix(key, string(l)) }
+// waitsFor reports whether a key is in the queue.
+func (l prefixQueue) waitsFor(key string) bool { return strings.HasPrefix(key, string(l)) }
 
-// ownLine returns the line of a lock's place in the queue of recipes, or "" if it has no key there.
-func (p Place) ownLine() prefixLine {
+// ownQueue returns the keys that a lock's place waits for in the queue of recipes, or "" if it has no key there.
+func (p Place) ownQueue() prefixQueue {
 	path, dir, _, ok := splitKey(p.Key)
 	if !ok || dir != writersDir && dir != readersDir {
 		return ""
 	}
-	return lockLine(path, dir)
+	return lockQueue(path, dir)
 }
 
-// lockLine returns the line of a key in a directory of a lock: a writer waits for all, a reader for writers.
-func lockLine(path, dir string) prefixLine {
+// lockQueue returns the keys that a key in a directory of a lock waits for: a writer waits for all, a reader for writers.
+func lockQueue(path, dir string) prefixQueue {
 	if dir == readersDir {
-		return prefixLine(path + writersDir)
+		return prefixQueue(path + writersDir)
 	}
-	return prefixLine(path + queueDir)
+	return prefixQueue(path + queueDir)
 }
 
-// etcdLine returns the line of a place in etcd's queue, or nil if it has no key there.
-func (p Place) etcdLine() keyFilter {
-	if own := p.ownLine(); own != "" {
+// etcdQueue returns the keys that a place waits for in etcd's queue, or nil if it has no key there.
+func (p Place) etcdQueue() keyFilter {
+	if own := p.ownQueue(); own != "" {
 		if !p.Holder.BothLayouts {
 			return nil
 		}
 		path, _, _, _ := splitKey(p.Key)
-		return etcdLine{prefix: etcdPath(lockName(path)), own: string(own)}
+		return etcdQueue{prefix: etcdPath(lockName(path)), own: string(own)}
 	}
 	switch name, _, attempt, _ := splitEtcdKey(p.Key); {
 	case !isEtcdLock(p):
 		return nil
 	case attempt != "" && p.Value == "": // a Mutex
-		return etcdLine{prefix: etcdPath(name)}
+		return etcdQueue{prefix: etcdPath(name)}
 	default: // etcd's library, or an Election
-		return prefixLine(etcdPath(name))
+		return prefixQueue(etcdPath(name))
 	}
 }
 
-// oldestKeys finds the oldest of some keys in a line, once for each line.
+// oldestKeys finds the oldest of some keys in a wait queue, once for each queue.
 type oldestKeys struct {
-	kvs    []*mvccpb.KeyValue
-	byLine map[keyFilter]*mvccpb.KeyValue
+	kvs     []*mvccpb.KeyValue
+	byQueue map[keyFilter]*mvccpb.KeyValue
 }
 
 func newOldestKeys(kvs []*mvccpb.KeyValue) oldestKeys {
 	return oldestKeys{kvs, map[keyFilter]*mvccpb.KeyValue{}}
 }
 
-// ahead returns the oldest key of a line if it is older than p, and otherwise nil.
-func (o oldestKeys) ahead(p Place, line keyFilter) *mvccpb.KeyValue {
-	oldest, known := o.byLine[line]
+// ahead returns the oldest key of a wait queue if it is older than p, and otherwise nil.
+func (o oldestKeys) ahead(p Place, queue keyFilter) *mvccpb.KeyValue {
+	oldest, known := o.byQueue[queue]
 	if !known {
 		for _, kv := range o.kvs {
-			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && line.waitsFor(string(kv.Key)) {
+			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && queue.waitsFor(string(kv.Key)) {
 				oldest = kv
 			}
 		}
-		o.byLine[line] = oldest
+		o.byQueue[queue] = oldest
 	}
 	if oldest == nil || oldest.CreateRevision >= p.order {
 		return nil
@@ -90,21 +90,21 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 	own, etcds := newOldestKeys(kvs), newOldestKeys(inEtcd)
 	attempts := map[string]bool{}
 	for _, p := range places {
-		if _, _, attempt, _ := splitKey(p.Key); p.ownLine() != "" {
+		if _, _, attempt, _ := splitKey(p.Key); p.ownQueue() != "" {
 			attempts[attempt] = true
 		}
 	}
 	for i, p := range places {
-		ownLine, etcdLine := p.ownLine(), p.etcdLine()
-		if p.State != Waiting || ownLine == "" && etcdLine == nil {
+		ownQueue, etcdQueue := p.ownQueue(), p.etcdQueue()
+		if p.State != Waiting || ownQueue == "" && etcdQueue == nil {
 			continue
 		}
-		if etcdLine != nil && etcds.ahead(p, etcdLine) != nil {
+		if etcdQueue != nil && etcds.ahead(p, etcdQueue) != nil {
 			continue
 		}
 		var ahead *mvccpb.KeyValue
-		if ownLine != "" {
-			ahead = own.ahead(p, ownLine)
+		if ownQueue != "" {
+			ahead = own.ahead(p, ownQueue)
 		}
 		if ahead == nil {
 			places[i].State = Holding
@@ -120,7 +120,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 	var holders []*Place
 	var newest int64
 	for i, p := range places {
-		if p.State == Holding && p.etcdLine() != nil {
+		if p.State == Holding && p.etcdQueue() != nil {
 			holders, newest = append(holders, &places[i]), max(newest, p.Revision)
 		}
 	}
@@ -129,7 +129,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 	}
 	kvs, complete, err := readEtcdQueue(ctx, read, etcdPath(name), at, newest, func(kvs []*mvccpb.KeyValue) bool {
 		found := newOldestKeys(kvs)
-		return !slices.ContainsFunc(holders, func(p *Place) bool { return found.ahead(*p, p.etcdLine()) == nil })
+		return !slices.ContainsFunc(holders, func(p *Place) bool { return found.ahead(*p, p.etcdQueue()) == nil })
 	})
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return err
@@ -139,7 +139,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 		created[kv.CreateRevision] = true
 	}
 	for _, p := range holders {
-		switch ahead := found.ahead(*p, p.etcdLine()); {
+		switch ahead := found.ahead(*p, p.etcdQueue()); {
 		case ahead != nil:
 			p.block(name, string(ahead.Key))
 		case !complete:
@@ -161,12 +161,12 @@ func waitsInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (bool
 	return places[0].State == Waiting, err
 }
 
-// block records that p has an older key in its line in etcd's queue. A Mutex with a reason and a candidate of an
+// block records that p has an older key ahead of it in etcd's queue. A Mutex with a reason and a candidate of an
 // Election have the same key there, but only the candidate waits for the keys of longer names.
 func (p *Place) block(name, key string) {
 	p.State, p.BlockedBy = Waiting, key
 	_, _, attempt, _ := splitEtcdKey(p.Key)
-	if isEtcdLock(*p) && attempt != "" && !(etcdLine{prefix: etcdPath(name)}).waitsFor(key) {
+	if isEtcdLock(*p) && attempt != "" && !(etcdQueue{prefix: etcdPath(name)}).waitsFor(key) {
 		p.State = Unknown
 	}
 }

@@ -139,7 +139,7 @@ func TestWaiterBehindAPlainKey(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx, name := f.Context(), f.ownName()
 		rw, key := NewRWMutex(f.session, name, &MutexOptions{BothLayouts: true}), name+"/state"
-		first := f.must(rw.RLock(ctx))
+		first := f.mustHold(rw.RLock(ctx))
 		f.putKeys([]string{key})
 		waiting := f.later(rw.RLock)
 		f.awaitKeys(name+"/", 3)

@@ -14,14 +14,14 @@ func TestCancelledAcquisitionsLeaveNothing(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		lock, places := f.mutex(f.session, "one"), f.semaphore(f.session, 1)
 		etcds := NewMutex(f.session, f.options.Prefix+"/etcd", &MutexOptions{EtcdLayout: true})
-		held := []*Hold{f.lock(lock), f.must(places.Acquire(f.Context(), 1)), f.lock(etcds)}
+		held := []*Hold{f.lock(lock), f.mustHold(places.Acquire(f.Context(), 1)), f.lock(etcds)}
 		random := rand.New(rand.NewPCG(1, 2))
 		var waiting sync.WaitGroup
 		for range 300 {
-			patience := time.Duration(random.Int64N(int64(4 * time.Millisecond)))
+			timeout := time.Duration(random.Int64N(int64(4 * time.Millisecond)))
 			for _, acquire := range []func(context.Context) (*Hold, error){lock.Lock, acquire(places, 1), etcds.Lock} {
 				waiting.Go(func() {
-					ctx, cancel := context.WithTimeout(f.Context(), patience)
+					ctx, cancel := context.WithTimeout(f.Context(), timeout)
 					defer cancel()
 					if _, err := acquire(ctx); err == nil {
 						f.Error("a second caller acquired a hold that is in use")

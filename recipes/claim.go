@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 )
 
-// Standing says whether the store still honors a token.
+// Standing is the status of a token: whether the store still honors it.
 type Standing int
 
 // The values of Standing.
@@ -37,7 +37,7 @@ type Claim struct {
 	token  fence.Fields
 	path   string
 	key    string
-	line   string // prefix of the keys whose oldest decides who owns a lock; "" where the key is the grant
+	queue  string // prefix of the keys whose oldest decides who owns a lock; "" where the key is the grant
 }
 
 // NewClaim accepts a token of a lock, a semaphore or an election below a default prefix. The name is needed only if the
@@ -53,7 +53,7 @@ func NewClaim(client *clientv3.Client, token fence.Token, name string) (*Claim, 
 	if !ok || path != c.path || dir == queueDir {
 		return nil, fmt.Errorf("%w: key %s", ErrWrongToken, c.token.Key)
 	}
-	c.line = string(Place{Key: c.key}.ownLine())
+	c.queue = string(Place{Key: c.key}.ownQueue())
 	return c, nil
 }
 
@@ -93,16 +93,16 @@ func (p Place) Token(cluster, epoch uint64) (fence.Token, bool) {
 
 // Standing asks the store, linearizably, for the token's standing. If that is Current, lease is the holder's.
 func (c *Claim) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseID, err error) {
-	s, held, err := c.look(ctx)
+	s, held, err := c.check(ctx)
 	return s, held.Lease, err
 }
 
-// look returns the token's standing and, if that is Current, the holder's place. Its key may be older than the token:
+// check returns the token's standing and, if that is Current, the holder's place. Its key may be older than the token:
 // after an upgrade and a downgrade, the holder has the key with which it first acquired the lock for reading.
-func (c *Claim) look(ctx context.Context) (s Standing, held Place, err error) {
+func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
 	ops := []clientv3.Op{clientv3.OpGet(c.key), clientv3.OpGet(EpochKey)}
-	if c.line != "" {
-		ops = append(ops, clientv3.OpGet(c.line, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
+	if c.queue != "" {
+		ops = append(ops, clientv3.OpGet(c.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
 	}
 	resp, err := c.client.Txn(ctx).Then(ops...).Commit()
 	if err != nil {
@@ -114,7 +114,7 @@ func (c *Claim) look(ctx context.Context) (s Standing, held Place, err error) {
 		return OtherCluster, held, nil
 	case !c.isEpoch(keyOf(resp, 1)):
 		return OtherEpoch, held, nil
-	case key == nil || key.CreateRevision > c.token.Revision || !c.hasSlot(key), c.line != "" && !c.isTurn(keyOf(resp, 2)):
+	case key == nil || key.CreateRevision > c.token.Revision || !c.hasSlot(key), c.queue != "" && !c.isTurn(keyOf(resp, 2)):
 		return Stale, held, nil
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
@@ -135,13 +135,13 @@ func (c *Claim) isEpoch(kv *mvccpb.KeyValue) bool {
 	return strconv.FormatUint(c.token.Epoch, 10) == string(kv.Value)
 }
 
-// isTurn reports whether an attempt in a lock's queue owns the lock, given the oldest key of its line. A writer owns
+// isTurn reports whether an attempt in a lock's queue owns the lock, given the oldest key of its queue. A writer owns
 // the lock if that key is its own. It may be the key that it had as a reader, because a reader is upgraded only when it
 // is alone. A reader owns the lock if the oldest writer came later and is not the attempt itself: after an upgrade, it
 // does not read.
 func (c *Claim) isTurn(oldest *mvccpb.KeyValue) bool {
 	own := strings.Contains(string(oldest.GetKey()), c.key[strings.LastIndexByte(c.key, '/'):])
-	if c.line == c.path+queueDir {
+	if c.queue == c.path+queueDir {
 		return own
 	}
 	return oldest == nil || !own && oldest.CreateRevision > c.token.Revision
@@ -160,7 +160,7 @@ func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
 // Release releases the token's hold on behalf of its holder, and reports whether it lasted until now. The attempt
 // cannot be acquired again, and its holder sees by Hold.GivenUp that the hold was released.
 func (c *Claim) Release(ctx context.Context) (held bool, err error) {
-	standing, place, err := c.look(ctx)
+	standing, place, err := c.check(ctx)
 	if err != nil || standing != Current {
 		return false, err
 	}
@@ -174,7 +174,7 @@ func (c *Claim) Release(ctx context.Context) (held bool, err error) {
 // AskToRelease asks the holder to release, as Session.AskToRelease does; by says who asks and why. The error is
 // ErrKeyDeleted if the hold has ended.
 func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
-	standing, place, err := c.look(ctx)
+	standing, place, err := c.check(ctx)
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (c *Claim) leadership(ctx context.Context) (*Leadership, error) {
 	if standing != Current {
 		return nil, &LostError{What: "election " + c.path, Err: ErrKeyDeleted}
 	}
-	e := Election{placement: placement{object: object{session: AttachSession(ctx, c.client, lease), what: "election", path: c.path}}}
+	e := Election{contended: contended{object: object{session: AttachSession(ctx, c.client, lease), what: electionKind, path: c.path}}}
 	return e.Resume(c.key, c.token.Revision), nil
 }
 

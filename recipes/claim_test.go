@@ -105,7 +105,7 @@ func TestStandingOfReadersAndWriters(t *testing.T) {
 				var c *Claim
 				for _, take := range steps {
 					before := c
-					h = f.must(take(m, h))
+					h = f.mustHold(take(m, h))
 					c = f.claimOf(h.Token(), name)
 					f.checkStanding(c, Current)
 					if before != nil {

@@ -14,23 +14,23 @@ import (
 	"google.golang.org/grpc"
 )
 
-// bill counts a client's requests. Each request that may write counts as a commit, because the store replicates it even
+// callCounts counts a client's requests. Each request that may write counts as a commit, because the store replicates it even
 // if its conditions do not hold. Reads count only if the context marks them as the caller's, because the session also
 // reads sometimes to check its holds.
 //
 // Logins do not count: etcd's client makes one for each stream.
-type bill struct{ commits, reads atomic.Int64 }
+type callCounts struct{ commits, reads atomic.Int64 }
 
 type callers struct{}
 
 // read counts a read of the caller.
-func (b *bill) read(ctx context.Context) {
+func (b *callCounts) read(ctx context.Context) {
 	if ctx.Value(callers{}) != nil {
 		b.reads.Add(1)
 	}
 }
 
-func (b *bill) options() []grpc.DialOption {
+func (b *callCounts) options() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			if _, isLogin := req.(*pb.AuthenticateRequest); isLogin {
@@ -47,23 +47,23 @@ func (b *bill) options() []grpc.DialOption {
 }
 
 // take returns the counts since the last call of take.
-func (b *bill) take() (commits, reads int64) { return b.commits.Swap(0), b.reads.Swap(0) }
+func (b *callCounts) take() (commits, reads int64) { return b.commits.Swap(0), b.reads.Swap(0) }
 
-// tariff compares the cost of calls with COSTS.md, which has a row for each call.
-type tariff struct {
+// expectedCost compares the cost of calls with COSTS.md, which has a row for each call.
+type expectedCost struct {
 	*fixture
-	bill *bill
+	bill *callCounts
 	docs string
 }
 
 // Context makes the reads of a call count.
-func (f *tariff) Context() context.Context {
+func (f *expectedCost) Context() context.Context {
 	return context.WithValue(f.fixture.Context(), callers{}, true)
 }
 
 // charge makes a call and compares its cost with the row "| what | commits | reads |" of COSTS.md. Negative reads mean
 // that their number depends on timing and is not compared.
-func (f *tariff) charge(what string, commits, reads int64, call func() error) {
+func (f *expectedCost) charge(what string, commits, reads int64, call func() error) {
 	f.Helper()
 	f.bill.take()
 	if err := call(); err != nil {
@@ -107,16 +107,16 @@ func TestCosts(t *testing.T) {
 	}
 	for name := range stores {
 		t.Run(name, func(t *testing.T) {
-			b := &bill{}
-			f := &tariff{newFixtureOn(t, name, b.options()...), b, string(docs)}
-			for what, charge := range map[string]func(*tariff){
+			b := &callCounts{}
+			f := &expectedCost{newFixtureOn(t, name, b.options()...), b, string(docs)}
+			for what, charge := range map[string]func(*expectedCost){
 				"session": chargeSessions, "locks": chargeLocks, "semaphore": chargeSemaphores, "election": chargeElections, "queue": chargeQueues,
 				"gates": chargeGates,
 			} {
 				t.Run(what, func(t *testing.T) {
 					g := *f.fixture
 					g.T = t
-					charge(&tariff{&g, b, f.docs})
+					charge(&expectedCost{&g, b, f.docs})
 				})
 			}
 		})
@@ -124,13 +124,13 @@ func TestCosts(t *testing.T) {
 }
 
 // away returns a copy of the fixture with a client whose requests are not counted.
-func (f *tariff) away() *fixture {
+func (f *expectedCost) away() *fixture {
 	uncounted := *f.fixture
 	uncounted.client = dial(f.T, f.client.Endpoints()[0])
 	return &uncounted
 }
 
-func chargeSessions(f *tariff) {
+func chargeSessions(f *expectedCost) {
 	for what, o := range map[string]*SessionOptions{"": nil, ", with a lock delay": {LockDelay: time.Second}} {
 		leases := int64(1)
 		if o != nil {
@@ -145,7 +145,7 @@ func chargeSessions(f *tariff) {
 	}
 }
 
-func chargeLocks(f *tariff) {
+func chargeLocks(f *expectedCost) {
 	ctx, m, rw := f.Context(), f.mutex(f.session, "one"), f.rw(f.session, "two")
 	var h, r *Hold
 	f.charge("`Lock`, free", 1, 0, into(ctx, &h, m.Lock))
@@ -176,14 +176,14 @@ func chargeLocks(f *tariff) {
 	f.unlock(h)
 }
 
-func chargeSemaphores(f *tariff) {
+func chargeSemaphores(f *expectedCost) {
 	ctx, s, away := f.Context(), f.semaphore(f.session, 2), f.away()
 	var h *Hold
 	f.charge("`Acquire`, enough free", 1, 1, into(ctx, &h, acquire(s, 2)))
 	f.charge("`TryAcquire`, too little free", 0, 1, locked(ctx, func(ctx context.Context) (*Hold, error) { return s.TryAcquire(ctx, 1) }))
 	f.charge("`SetLimit`", 1, 1, func() error { return s.SetLimit(ctx, 2) })
 	f.unlock(h)
-	held := f.must(f.semaphore(openSession(f.T, away.client, 60), 2).Acquire(ctx, 2))
+	held := f.mustHold(f.semaphore(openSession(f.T, away.client, 60), 2).Acquire(ctx, 2))
 	f.charge("`Acquire`, to wait", 2, -1, func() error {
 		later := f.later(acquire(s, 1))
 		away.awaitKeys(s.path+queueDir, 1)
@@ -194,7 +194,7 @@ func chargeSemaphores(f *tariff) {
 	f.unlock(h)
 }
 
-func chargeElections(f *tariff) {
+func chargeElections(f *expectedCost) {
 	ctx, e, away := f.Context(), f.election(f.session), f.away()
 	other := f.election(openSession(f.T, away.client, 60))
 	var l *Leadership
@@ -217,7 +217,7 @@ func chargeElections(f *tariff) {
 	f.resign(f.awaitTerm(later))
 }
 
-func chargeQueues(f *tariff) {
+func chargeQueues(f *expectedCost) {
 	ctx, q := f.Context(), f.workQueue(f.session)
 	var d *Delivery
 	f.charge("`Put`", 1, 1, func() error { _, err := q.Put(ctx, []byte("v")); return err })
@@ -228,7 +228,7 @@ func chargeQueues(f *tariff) {
 	f.charge("`TryClaim`, the queue is empty", 0, 1, locked(ctx, q.TryClaim))
 }
 
-func chargeGates(f *tariff) {
+func chargeGates(f *expectedCost) {
 	ctx, b, l := f.Context(), f.barrier(f.session, "one"), f.latch(f.session, "one")
 	d := NewDoubleBarrier(f.session, "one", 1, &DoubleBarrierOptions{Prefix: f.options.Prefix})
 	bind := func(call func(context.Context) error) func() error { return func() error { return call(ctx) } }

@@ -137,7 +137,7 @@ func TestD5BrokenWatchIsNeverSuccess(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			f := newFixture(t)
-			holder := f.must(take(f, f.session))
+			holder := f.mustHold(take(f, f.session))
 			option, mended := breakingWatches(4)
 			client := dial(t, startServer(t), option)
 			client.Watcher = withoutEpochs{client.Watcher} // so that only the waiter's watches break

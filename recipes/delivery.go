@@ -39,7 +39,7 @@ func (d *Delivery) fetch(ctx context.Context) error {
 	if item == nil {
 		return fmt.Errorf("item %s: %w", d.Item, ErrKeyDeleted)
 	}
-	_, claims, _ := strings.Cut(d.Item, claimsMark)
+	_, claims, _ := strings.Cut(d.Item, claimsSeparator)
 	before, _ := strconv.ParseInt(claims, 10, 64) // 0 for an item that was never given back
 	d.Value, d.Claims = item.Value, before+item.Version-1
 	return nil
@@ -79,8 +79,8 @@ func (d *Delivery) Ack(ctx context.Context) error {
 	return nil
 }
 
-// claimsMark separates the name of an item that was given back from the number of its earlier claims.
-const claimsMark = "."
+// claimsSeparator separates the name of an item that was given back from the number of its earlier claims.
+const claimsSeparator = "."
 
 // interrupted reports whether the consumer was told to stop while it had the item.
 func (d *Delivery) interrupted() bool {
@@ -94,16 +94,16 @@ func (s *Session) returnInterrupted(ctx context.Context) {
 	for d := range s.claimed.Range {
 		if d := d.(*Delivery); d.interrupted() {
 			_ = s.untilAnswered(ctx, func(ctx context.Context) error {
-				_, err := d.giveBack(ctx)
+				_, err := d.requeue(ctx)
 				return err
 			}) // after an error, the end of the lease gives the item back, and the claim counts
 		}
 	}
 }
 
-// giveBack is the removal of a claim. If there is no room to move the item, it stays at its place in the queue. One that
-// has failed too often stays claimed instead, because nothing could count its next claim.
-func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
+// requeue is the removeFunc of a claim. If there is no space to move the item, it stays at its position in the queue.
+// One that has failed too often stays claimed instead, because nothing could count its next claim.
+func (d *Delivery) requeue(ctx context.Context) (held bool, err error) {
 	ctx = coordv1.WithConsumerReserve(ctx)
 	delay := clientv3.NoLease
 	if !d.interrupted() && !d.hasFailed() {
@@ -121,7 +121,7 @@ func (d *Delivery) giveBack(ctx context.Context) (held bool, err error) {
 	return held, err
 }
 
-// leaveInPlace ends the claim without moving the item. It withholds the item for the delay, if there is room for that.
+// leaveInPlace ends the claim without moving the item. It withholds the item for the delay, if there is space for that.
 func (d *Delivery) leaveInPlace(ctx context.Context, delay clientv3.LeaseID) (held bool, err error) {
 	e := d.entry
 	if delay == clientv3.NoLease {
@@ -155,15 +155,15 @@ func (d *Delivery) hasFailed() bool {
 // It returns what entry.remove returns, and can be repeated in the same way.
 func (d *Delivery) move(ctx context.Context, delay clientv3.LeaseID) (held bool, err error) {
 	e, to := d.entry, d.queue
-	attempt, _, _ := strings.Cut(d.Item[strings.IndexByte(d.Item, '-')+1:], claimsMark)
+	attempt, _, _ := strings.Cut(d.Item[strings.IndexByte(d.Item, '-')+1:], claimsSeparator)
 	claims, name := d.Claims, attempt
 	switch {
 	case d.interrupted():
-		name += claimsMark + strconv.FormatInt(claims-1, 10)
+		name += claimsSeparator + strconv.FormatInt(claims-1, 10)
 	case d.hasFailed():
 		to = to.failedTo
 	default:
-		name += claimsMark + strconv.FormatInt(claims, 10)
+		name += claimsSeparator + strconv.FormatInt(claims, 10)
 	}
 	for {
 		next, err := to.nextItem(ctx, name, string(d.Value))

@@ -108,7 +108,7 @@
 // Locks. The value is the Holder as JSON; the oldest key by create revision holds the lock:
 //
 //	…/q/w/<attempt>  a writer that holds or waits, of a Mutex or an RWMutex (*)
-//	…/q/r/<attempt>  a reader that holds or waits; also the place that a writer of an RWMutex keeps as a reader (*)
+//	…/q/r/<attempt>  a reader that holds or waits; also the position that a writer of an RWMutex keeps as a reader (*)
 //	…/ran            the time for which Mutex.RunOnce has run its job
 //	…/ran/begun      the time of a run that has begun; it counts as run once there is no …/ran/unfinished
 //

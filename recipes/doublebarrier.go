@@ -31,7 +31,7 @@ func (o *DoubleBarrierOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultD
 
 // Validate names the first field that is out of range.
 func (o *DoubleBarrierOptions) Validate() error {
-	return validPlacement(o.Prefix, o.Reason, "")
+	return validateOptions(o.Prefix, o.Reason, "")
 }
 
 // DoubleBarrier lets a fixed number of parties begin and end each round together: Enter waits until all have entered,

@@ -450,7 +450,7 @@ func TestDoubleBarrierBystanderGivesUp(t *testing.T) {
 }
 
 // The same if it is unknown whether the waiting party is in the round.
-func TestDoubleBarrierBystanderInDoubtGivesUp(t *testing.T) {
+func TestDoubleBarrierAmbiguousBystanderGivesUp(t *testing.T) {
 	onEachStoreWithFaults(t, func(f *fixture, faults *faults) {
 		b := f.double(f.session, 2)
 		begin, proceed := faults.holdUp(isBegin)
@@ -590,19 +590,19 @@ func checkRounds(events []event, b *DoubleBarrier, parties int) (violations []st
 		return rounds[generation]
 	}
 	for _, ev := range events {
-		complain := func(format string, args ...any) {
+		reportViolation := func(format string, args ...any) {
 			violations = append(violations, fmt.Sprintf("revision %d: ", ev.Revision)+fmt.Sprintf(format, args...))
 		}
 		switch key := ev.Key; {
 		case key == b.path+"/in":
 			r := of(ev.Value)
 			if r.in++; !r.ready || r.in > parties {
-				complain("party %d of %d goes on after Enter, but the round's ready is %v", r.in, parties, r.ready)
+				reportViolation("party %d of %d goes on after Enter, but the round's ready is %v", r.in, parties, r.ready)
 			}
 		case key == b.path+"/out":
 			r := of(ev.Value)
 			if r.out++; r.members > 0 {
-				complain("Leave of a party returned before %d others left", r.members)
+				reportViolation("Leave of a party returned before %d others left", r.members)
 			}
 		case strings.HasPrefix(key, b.rounds()):
 			generation, key, _ := strings.Cut(strings.TrimPrefix(key, b.rounds()), "/")
@@ -613,19 +613,19 @@ func checkRounds(events []event, b *DoubleBarrier, parties int) (violations []st
 			case strings.HasPrefix(key, memberDir):
 				r.members++
 				if r.entered++; r.ready || r.broken || r.entered > parties {
-					complain("party %d enters a round that is over or full", r.entered)
+					reportViolation("party %d enters a round that is over or full", r.entered)
 				}
 			case ev.Deleted:
 				if r.members > 0 {
-					complain("the round was cleared with %d parties in it", r.members)
+					reportViolation("the round was cleared with %d parties in it", r.members)
 				}
 			default:
 				if r.ready || r.broken {
-					complain("the round has a second outcome %s", ev.Value)
+					reportViolation("the round has a second outcome %s", ev.Value)
 				}
 				r.ready, r.broken = ev.Value == roundReady, ev.Value == roundBroken
 				if r.ready && (r.members != parties || r.entered != parties) {
-					complain("the round is ready with %d parties in it after %d entered", r.members, r.entered)
+					reportViolation("the round is ready with %d parties in it after %d entered", r.members, r.entered)
 				}
 			}
 		}
@@ -710,7 +710,7 @@ func (f *fixture) takePart(ctx context.Context, dies bool, parties int) (passed 
 	return true, note("/out")
 }
 
-func TestRoundCheckerComplains(t *testing.T) {
+func TestRoundCheckerFindsViolations(t *testing.T) {
 	b := &DoubleBarrier{object: object{path: "/p"}}
 	put := func(key, value string) event { return event{Key: "/p/" + key, Value: value} }
 	del := func(key string) event { return event{Key: "/p/" + key, Deleted: true} }

@@ -42,20 +42,20 @@ func (o *ElectionOptions) Validate() error {
 	if o.EtcdLayout && *o != (ElectionOptions{EtcdLayout: true}) {
 		return errors.New("recipes: an election in etcd's layout has no prefix, no reason and no attempts")
 	}
-	return validPlacement(o.Prefix, o.Reason, o.Attempt)
+	return validateOptions(o.Prefix, o.Reason, o.Attempt)
 }
 
 // Election is a named election with one leader at a time. Candidates lead in the order in which they entered, unless a
 // leader transfers its leadership. An Election holds no state and is safe for concurrent use.
 type Election struct {
-	placement
+	contended
 	leaders string // prefix of the candidates' keys; the oldest key leads
 }
 
 // NewElection returns the election with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewElection(s *Session, name string, o *ElectionOptions) *Election {
 	options := withDefaults(o)
-	e := &Election{placement: placement{newObject(s, "election", options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	e := &Election{contended: contended{newObject(s, electionKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
 	e.leaders = e.path + holdersDir
 	if options.EtcdLayout {
 		e.path, e.leaders, e.err = etcdPath(name), etcdPath(name), options.Validate()
@@ -82,11 +82,11 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	if e.inEtcdLayout() {
 		return e.campaignInEtcdLayout(ctx, value)
 	}
-	p := &petition{placement: &e.placement, arbiter: e, value: value, about: e.session.holder(e.reason).String()}
+	p := &grantRequest{contended: &e.contended, granter: e, value: value, about: e.session.holder(e.reason).String()}
 	if err := p.acquire(ctx, false); err != nil {
 		return nil, err
 	}
-	l := newLeadership(newHold(p.holding, fence.Exclusive, p.holding.revision, nil), p.holding.answer.Load())
+	l := newLeadership(newHold(p.holding, fence.Exclusive, p.holding.revision, nil), p.holding.lastHeader.Load())
 	if p.holding.value != value { // another process began this attempt with another value
 		if err := l.Proclaim(ctx, value); err != nil {
 			p.holding.abandon()
@@ -96,12 +96,12 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	return l, nil
 }
 
-// reads, decide and freed make an Election the arbiter that grants the leadership while there is no leader.
+// reads, decide and freed make an Election the granter that grants the leadership while there is no leader.
 func (e *Election) reads() []clientv3.Op {
 	return []clientv3.Op{clientv3.OpGet(e.leaders, clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly())}
 }
 
-func (e *Election) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
+func (e *Election) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error) {
 	if firstOf(read) != nil {
 		return nil, ErrLocked
 	}
@@ -118,7 +118,7 @@ func (e *Election) campaignInEtcdLayout(ctx context.Context, value string) (*Lea
 	ctx, stop := join(ctx, w.ctx)
 	defer stop()
 	ahead, err := w.enqueue(ctx, false, w.commit)
-	entered := w.answer.Load()
+	entered := w.lastHeader.Load()
 	if err == nil && w.joined && w.value != value {
 		err = e.Resume(w.key, w.revision).proclaim(ctx, value)
 	}
@@ -139,18 +139,22 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 // RunForever campaigns, calls lead when elected, resigns after lead has returned, and campaigns again. The context of
 // lead ends with ctx and with the leadership, and carries the token, which fencehttp and fencegrpc send. RunForever
 // returns an error of lead, unless the leadership was lost, or the reason why the session or ctx ended. While the store
-// is full, it waits for room.
+// is full, it waits for space.
 func (e *Election) RunForever(ctx context.Context, value string, lead func(context.Context, *Leadership) error) error {
 	for candidacy := *e; ; candidacy.attempt = "" { // only the first candidacy has the given attempt
 		l, err := candidacy.Campaign(ctx, value)
-		if err == nil {
-			err = l.run(ctx, lead)
-		} else if errors.Is(err, ErrKeyDeleted) && e.session.Valid() == nil && ctx.Err() == nil {
+		switch {
+		case err == nil:
+			if err := l.run(ctx, lead); err != nil {
+				return err
+			}
+		case errors.Is(err, ErrKeyDeleted) && e.session.Valid() == nil && ctx.Err() == nil:
 			continue
-		} else if coordv1.LacksSpace(err) && sleep(ctx, renewPause) {
-			continue
-		}
-		if err != nil {
+		case coordv1.LacksSpace(err):
+			if !sleep(ctx, restartDelay) {
+				return err
+			}
+		default:
 			return err
 		}
 	}
@@ -162,7 +166,7 @@ func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leader
 	defer stop()
 	err := lead(fence.NewContext(leading, l.Token()), l)
 	lost, unconfirmed := l.hold.finish(ctx)
-	l.header.Store(l.entry.answer.Load())
+	l.header.Store(l.entry.lastHeader.Load())
 	switch {
 	case lost != nil, errors.Is(unconfirmed, ErrSessionExpired) && err == nil:
 		return l.entry.session.Valid()
@@ -183,15 +187,15 @@ func (e *Election) Resume(key string, revision int64) *Leadership {
 
 // Leader returns the leader, linearizably, or ErrNoLeader.
 func (e *Election) Leader(ctx context.Context) (LeaderState, error) {
-	now, err := e.look(ctx, "leader of")
+	now, err := e.readLeader(ctx, "leader of")
 	if err == nil && now.KV == nil {
 		return LeaderState{}, ErrNoLeader
 	}
 	return now, err
 }
 
-// look reads the leader's key: the oldest key in etcd's layout, otherwise the only one.
-func (e *Election) look(ctx context.Context, what string) (now LeaderState, err error) {
+// readLeader reads the leader's key: the oldest key in etcd's layout, otherwise the only one.
+func (e *Election) readLeader(ctx context.Context, what string) (now LeaderState, err error) {
 	opts := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithLimit(1)}
 	if e.inEtcdLayout() {
 		opts = clientv3.WithFirstCreate()
@@ -216,8 +220,8 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 			last = now
 			return known || yield(now, nil)
 		}
-		now, err := e.look(ctx, "observe")
-		for ; err == nil; now, err = e.look(ctx, "observe") {
+		now, err := e.readLeader(ctx, "observe")
+		for ; err == nil; now, err = e.readLeader(ctx, "observe") {
 			if !tell(now) || !e.follow(ctx, now, tell) {
 				return
 			}
@@ -243,6 +247,6 @@ func (e *Election) follow(ctx context.Context, now LeaderState, tell func(Leader
 			}
 		}
 	}
-	sleep(ctx, rewatchPause)
+	sleep(ctx, rewatchDelay)
 	return true
 }

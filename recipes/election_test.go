@@ -374,12 +374,12 @@ func TestElectionHistory(t *testing.T) {
 	})
 }
 
-// leadOnce leads for one visit to the register. An impatient candidate gives up if there is another leader.
-func (f *fixture) leadOnce(e *Election, register string, impatient bool) error {
+// leadOnce leads for one visit to the register. With givesUp, the candidate gives up if there is another leader.
+func (f *fixture) leadOnce(e *Election, register string, givesUp bool) error {
 	ctx, cancel := context.WithCancel(f.Context())
 	defer cancel()
 	later := f.campaignLater(ctx, e, "me")
-	if impatient {
+	if givesUp {
 		if _, err := e.Leader(f.Context()); err == nil {
 			cancel()
 		}

@@ -14,50 +14,50 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// entry is one attempt's key in the store, with its related keys. The key is a place in a queue or a grant. Its create
+// entry is one attempt's key in the store, with its related keys. The key is a waiter's or a holder's. Its create
 // revision proves ownership.
 //
 // If the reply to a creation is lost, the request may wait in a proxy or in a member and be applied at any later time.
-// Removing the entry must also stop that creation. So one transaction deletes the key and writes a mark, and every
-// creation compares that there is no mark. If the store applies the creation first, the removal deletes its key. If it
-// applies the removal first, the creation finds the mark. The mark lives as long as the lease, and without the lease
-// the creation's put fails. No mark is needed if every try of the creation was answered, because one request is one
-// entry in the store's log, or if the only try is found applied. An attempt that moves to another key, as from the
-// queue to the holders or from writing to reading, stays in doubt or leaves the mark.
+// Removing the entry must also stop that creation. So one transaction deletes the key and writes a tombstone, and every
+// creation compares that there is no tombstone. If the store applies the creation first, the removal deletes its key.
+// If it applies the removal first, the creation finds the tombstone. The tombstone lives as long as the lease, and
+// without the lease the creation's put fails. No tombstone is needed if every try of the creation was answered, because
+// one request is one entry in the store's log, or if the only try is found applied. An attempt that moves to another
+// key, as from the queue to the holders or from writing to reading, stays ambiguous or leaves the tombstone.
 //
-// etcd's layout has no room for a mark, because every key below the name is a contender, and a full store has none
-// either. There keepRemoving removes an entry in doubt whenever it reappears, until it can put the mark or the session
-// ends.
+// etcd's layout cannot have a tombstone, because every key below the name is a contender, and a full store has no space
+// for one. There keepRemoving removes an ambiguous entry whenever it reappears, until it can put the tombstone or the
+// session ends.
 type entry struct {
 	*object
-	key   string
-	value string        // of key in the store, once create has returned
-	twin  string        // key in the other layout, or "": see etcdqueue.go
-	also  []string      // removed with key: twin, and other keys that the attempt has or may get
-	named bool          // whether another process may have begun the attempt and left a creation in doubt
-	begun time.Duration // on the session's clock
+	key         string
+	value       string        // of key in the store, once create has returned
+	mirror      string        // key in the other layout, or "": see etcdqueue.go
+	relatedKeys []string      // removed with key: mirror key, and other keys that the attempt has or may get
+	named       bool          // whether another process may have begun the attempt and left an ambiguous creation
+	started     time.Duration // on the session's clock
 
 	// ctx ends with the session, when another client deletes the key, and at Unlock.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
 	// Owned by the acquisition, unchanged after it.
-	revision   int64       // create revision of key, 0 until known
-	unanswered int         // creations sent whose outcome is unknown
-	unsure     bool        // a creation was refused for lack of room, which etcd also says after it has applied one
-	creating   *sending    // the last of them, if the caller did not wait for its answer
-	watch      *time.Timer // begins the watch of the entry's own keys: see watchOwn
+	revision     int64       // create revision of key, 0 until known
+	unanswered   int         // creations sent whose outcome is unknown
+	maybeApplied bool        // a creation was refused for lack of space, which etcd also says after it has applied one
+	creating     *createTxn  // the last of them, if the caller did not wait for its answer
+	watch        *time.Timer // begins the watch of the entry's own keys: see watchOwn
 
-	answer   atomic.Pointer[pb.ResponseHeader] // of the store's latest reply about the entry
-	cutShort atomic.Int32                      // creations that commit has given up early
-	removing atomic.Bool                       // whether an earlier removal may have been applied
-	unmarked atomic.Bool                       // whether it was removed without its mark
-	asker    atomic.Pointer[Holder]            // who asks for the release
-	asked    chan struct{}                     // closed once asker is set
+	lastHeader    atomic.Pointer[pb.ResponseHeader] // of the store's latest reply about the entry
+	canceledEarly atomic.Int32                      // creations that commit has given up early
+	removing      atomic.Bool                       // whether an earlier removal may have been applied
+	noTombstone   atomic.Bool                       // whether it was removed without its tombstone
+	asker         atomic.Pointer[Holder]            // who asks for the release
+	asked         chan struct{}                     // closed once asker is set
 }
 
 func (o *object) newEntry(key, value string) *entry {
-	e := &entry{object: o, key: key, value: value, begun: o.session.now(), asked: make(chan struct{})}
+	e := &entry{object: o, key: key, value: value, started: o.session.now(), asked: make(chan struct{})}
 	e.ctx, e.cancel = context.WithCancelCause(o.session.ctx)
 	return e
 }
@@ -65,8 +65,8 @@ func (o *object) newEntry(key, value string) *entry {
 // attempt returns the attempt's name, the last part of its key.
 func (e *entry) attempt() string { return e.key[strings.LastIndexByte(e.key, '/')+1:] }
 
-// mark returns the key of the mark, "" in etcd's layout.
-func (e *entry) mark() string {
+// tombstone returns the key of the tombstone, "" in etcd's layout.
+func (e *entry) tombstone() string {
 	if e.inEtcdLayout() {
 		return ""
 	}
@@ -76,17 +76,17 @@ func (e *entry) mark() string {
 // guard compares that e's key still has the create revision with which e entered.
 func (e *entry) guard() clientv3.Cmp { return createdAt(e.key, e.revision) }
 
-// inDoubt reports whether a creation may still be applied.
-func (e *entry) inDoubt() bool { return e.unanswered > 0 || e.named }
+// ambiguous reports whether a creation may still be applied.
+func (e *entry) ambiguous() bool { return e.unanswered > 0 || e.named }
 
 // read returns the results of ops, from a snapshot in which e is still in all its queues. If it is not, the error is a
 // *LostError.
 func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	whole := []clientv3.Cmp{e.guard()}
-	if e.twin != "" {
-		whole = append(whole, createdAt(e.twin, e.revision))
+	if e.mirror != "" {
+		whole = append(whole, createdAt(e.mirror, e.revision))
 	}
-	resp, err := e.session.transact(ctx, whole, ops, e.readMark())
+	resp, err := e.session.transact(ctx, whole, ops, e.readTombstone())
 	if err == nil && !resp.Succeeded {
 		e.findBreaker(ctx, keyOf(resp, 0))
 		err = e.lost()
@@ -97,15 +97,18 @@ func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResp
 	if err != nil {
 		return nil, err
 	}
-	e.answer.Store(resp.Header)
+	e.lastHeader.Store(resp.Header)
 	return resp, nil
 }
 
-// lost returns the error for an entry whose key is gone. For a petition in its queue that is no reason to ask for the
+// lost returns the error for an entry whose key is gone. For a request in its queue that is no reason to ask for the
 // lease: another client deletes the key when it grants the request.
 func (e *entry) lost() error {
 	if e.key == e.path+queueDir+e.attempt() {
-		return cmp.Or(e.session.Valid(), e.keyDeleted())
+		if err := e.session.Valid(); err != nil {
+			return err
+		}
+		return e.keyDeleted()
 	}
 	return e.object.lost()
 }
@@ -119,17 +122,17 @@ type reply struct {
 // committer sends a transaction once: entry.commit or waiter.untilTurn.
 type committer func(context.Context, transaction) (reply, error)
 
-// commit gives up early if the member is silent and the budget allows it, so that the next try goes to another member.
-// The time doubles after two such tries. A creation is not hedged: the entry must know how many are unanswered.
+// commit gives up early if the member does not respond and the budget allows it, so that the next try goes to another
+// member. The time doubles after two such tries. A creation is not hedged: the entry must know how many are unanswered.
 func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
 	s := e.session
 	if s.hasSeveralEndpoints() {
 		var giveUp context.CancelFunc
 		ctx, giveUp = context.WithCancel(ctx)
 		defer giveUp()
-		defer time.AfterFunc(s.hedgeDelay()<<(e.cutShort.Load()/2), func() {
+		defer time.AfterFunc(s.hedgeDelay()<<(e.canceledEarly.Load()/2), func() {
 			if s.budget.spend() {
-				e.cutShort.Add(1)
+				e.canceledEarly.Add(1)
 				giveUp()
 			}
 		}).Stop()
@@ -150,60 +153,60 @@ func (e *entry) create(ctx context.Context, t transaction, commit committer) (la
 		if err != nil {
 			return err
 		}
-		e.answer.Store(last.Header)
+		e.lastHeader.Store(last.Header)
 		if last.Succeeded {
 			e.revision = last.Header.Revision
 			return nil
 		}
-		return e.recognise(last.Responses[reads:])
+		return e.recognize(last.Responses[reads:])
 	})
 	return last, err
 }
 
 // answered counts the end of a creation, unless err leaves open whether the store will still apply it.
 func (e *entry) answered(err error) {
-	if err == nil || refused(err) || coordv1.LacksSpace(err) {
+	if err == nil || isRefusal(err) || coordv1.LacksSpace(err) {
 		e.unanswered--
 	}
-	e.unsure = e.unsure || coordv1.LacksSpace(err)
+	e.maybeApplied = e.maybeApplied || coordv1.LacksSpace(err)
 }
 
 // mayExist reports whether the store has e's key, or may get it.
-func (e *entry) mayExist() bool { return e.revision != 0 || e.unanswered > 0 || e.unsure }
+func (e *entry) mayExist() bool { return e.revision != 0 || e.unanswered > 0 || e.maybeApplied }
 
-// onlyIfNew adds to t the conditions of every creation, and the reads that recognise needs.
+// onlyIfNew adds to t the conditions of every creation, and the reads that recognize needs.
 func (e *entry) onlyIfNew(t transaction) transaction {
 	t.when, t.otherwise = append(t.when, absent(e.key)), append(t.otherwise, clientv3.OpGet(e.key))
-	if other := cmp.Or(e.mark(), e.twin); other != "" {
+	if other := cmp.Or(e.tombstone(), e.mirror); other != "" {
 		t.when, t.otherwise = append(t.when, absent(other)), append(t.otherwise, clientv3.OpGet(other, clientv3.WithKeysOnly()))
 	}
 	if !e.inEtcdLayout() {
 		t.when, t.otherwise = append(t.when, e.session.epoch.unchanged()), append(t.otherwise, clientv3.OpGet(EpochKey))
 	}
 	if e.named { // the attempt may already have another key, as a reader instead of a writer
-		for _, key := range e.also {
+		for _, key := range e.relatedKeys {
 			t.when = append(t.when, absent(key))
 		}
 	}
 	return t
 }
 
-// recognise finds out why a creation changed nothing: the key exists from an earlier try or belongs to another session,
+// recognize finds out why a creation changed nothing: the key exists from an earlier try or belongs to another session,
 // the epoch has changed, the attempt was given up, or the conditions did not hold.
-func (e *entry) recognise(read []*pb.ResponseOp) error {
+func (e *entry) recognize(read []*pb.ResponseOp) error {
 	found, other := firstOf(read), firstOf(read[1:])
 	if !e.inEtcdLayout() {
 		switch err := e.session.sameEpoch(firstOf(read[2:])); {
 		case err != nil:
 			return err
-		case found == nil && other != nil: // the mark
+		case found == nil && other != nil: // the tombstone
 			return e.lost()
 		case found != nil && found.Lease != int64(e.session.lease):
 			e.unanswered = 0 // do not remove the other session's key
 			return ErrAttemptTaken
 		}
 	} else if found != nil && other == nil {
-		e.twin, e.also = "", nil // put by a program that knows only etcd's layout
+		e.mirror, e.relatedKeys = "", nil // put by a program that knows only etcd's layout
 	}
 	if found != nil {
 		e.revision, e.value = found.CreateRevision, string(found.Value)
@@ -211,9 +214,9 @@ func (e *entry) recognise(read []*pb.ResponseOp) error {
 	return nil
 }
 
-// sending is a transaction that creates an entry. It continues after its caller gives up: a cancelled request may
-// still be applied later, and then only a mark, which lives as long as the session, could keep the entry away.
-type sending struct {
+// createTxn is a transaction that creates an entry. It continues after its caller gives up: a cancelled request may
+// still be applied later, and then only a tombstone, which lives as long as the session, could keep the entry away.
+type createTxn struct {
 	end      context.CancelFunc
 	answered chan struct{} // closed once reply and err are set
 	reply    reply
@@ -226,7 +229,7 @@ func (e *entry) send(caller, try context.Context, t transaction, commit committe
 		return commit(try, t)
 	}
 	ctx, end := join(context.WithoutCancel(try), e.session.ctx)
-	c := &sending{answered: make(chan struct{}), end: end}
+	c := &createTxn{answered: make(chan struct{}), end: end}
 	e.session.work(func() {
 		defer close(c.answered)
 		defer end()

@@ -60,7 +60,7 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 		if namespace, ok := strings.CutSuffix(string(kv.Key), EpochKey); ok && namespace != "" {
 			below = append(below, string(kv.Key))
 		}
-	}, clientv3.WithRange("\x00"), clientv3.WithKeysOnly(), clientv3.WithLimit(10_000))
+	}, clientv3.WithRange("\x00"), clientv3.WithKeysOnly(), clientv3.WithLimit(epochScanPage))
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return 0, fmt.Errorf("recipes: look for the epochs of namespaces: %w", err)
 	}
@@ -71,6 +71,9 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 	}
 	return epoch, nil
 }
+
+// epochScanPage is how many keys BumpEpoch lists in one request.
+const epochScanPage = 10_000
 
 var errNoEpoch = errors.New("not an epoch, which is a decimal number of 64 bits")
 

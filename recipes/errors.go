@@ -62,7 +62,7 @@ var (
 	ErrLatchCount = errors.New("recipes: latch has another count")
 )
 
-// LostError says that ownership, or the place in the queue, was lost, not given up.
+// LostError says that ownership, or the position in the queue, was lost, not given up.
 type LostError struct {
 	What string // kind and path, as "lock /coordd/locks/a"; for a session, its lease in hexadecimal
 	Err  error  // why: ErrSessionClosed, ErrSessionExpired, ErrLeaseGone, ErrEpochChanged or ErrKeyDeleted
@@ -77,24 +77,24 @@ func (e *LostError) Is(target error) bool { return target == ErrLost }
 // Unwrap returns the reason.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// refused reports whether err proves that the request changed nothing. After any other error the store may have applied
+// isRefusal reports whether err proves that the request changed nothing. After any other error the store may have applied
 // the request, or may still apply it. That includes "no space": etcd also returns it for a request that it has just
 // applied.
-func refused(err error) bool {
+func isRefusal(err error) bool {
 	switch answer, _ := errors.AsType[rpctypes.EtcdError](err); answer.Code() {
 	case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied, codes.FailedPrecondition, codes.Unauthenticated:
 		return true
 	}
-	return turnedAway(err)
+	return isTransientRefusal(err)
 }
 
-// turnedAway reports whether a member refused a request that another member, or the same one later, may accept.
-func turnedAway(err error) bool {
+// isTransientRefusal reports whether a member refused a request that another member, or the same one later, may accept.
+func isTransientRefusal(err error) bool {
 	return errors.Is(err, rpctypes.ErrTooManyRequests) || errors.Is(err, rpctypes.ErrNoLeader)
 }
 
-// unavailable reports whether no healthy member has answered a request.
-func unavailable(err error) bool {
+// isUnavailable reports whether no healthy member has answered a request.
+func isUnavailable(err error) bool {
 	code := status.Code(err)
 	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		code = answer.Code()
@@ -102,10 +102,10 @@ func unavailable(err error) bool {
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
 }
 
-// final reports whether a repetition of the request would fail with err again, whatever this try has done.
-func final(err error) bool {
-	if refused(err) || errors.Is(err, rpctypes.ErrNoSpace) {
-		return !turnedAway(err)
+// isPermanent reports whether a repetition of the request would fail with err again, whatever this try has done.
+func isPermanent(err error) bool {
+	if isRefusal(err) || errors.Is(err, rpctypes.ErrNoSpace) {
+		return !isTransientRefusal(err)
 	}
 	// Other errors come from the client's connection or from a proxy: the request is too large, for example.
 	switch status.Code(err) {
@@ -116,11 +116,11 @@ func final(err error) bool {
 	return false
 }
 
-// definite reports whether err is a definite answer from the store, which a repetition would not change.
-func definite(err error) bool {
+// isDefinite reports whether err is a definite answer from the store, which a repetition would not change.
+func isDefinite(err error) bool {
 	answers := []error{ErrLost, ErrLocked, ErrAttemptTaken, ErrNoCandidate, ErrKeyDeleted, ErrNotQueue, ErrInDoubt, ErrAlreadyHeld}
 	return slices.ContainsFunc(answers, func(d error) bool { return errors.Is(err, d) })
 }
 
-// errReadMore is the error of an arbiter that must read more before it can decide.
+// errReadMore is the error of an granter that must read more before it can decide.
 var errReadMore = errors.New("recipes: read more")

@@ -57,44 +57,44 @@ func (o *object) waiterInEtcdLayout(value string) (w *waiter, attempt string) {
 		attempt = leaseAttempt(s.lease)
 	}
 	e := o.newEntry(etcdKey(o.path, s.lease, attempt, fence.Exclusive), value)
-	return &waiter{entry: e, line: prefixLine(o.path), puts: []clientv3.Op{s.put(e.key, value)}}, attempt
+	return &waiter{entry: e, queue: prefixQueue(o.path), puts: []clientv3.Op{s.put(e.key, value)}}, attempt
 }
 
 func (l *lock) newEtcdWaiter() *waiter {
-	if l.twinPath == "" {
+	if l.mirrorPath == "" {
 		w, _ := l.waiterInEtcdLayout(l.reason)
-		w.line = etcdLine{prefix: l.path}
+		w.queue = etcdQueue{prefix: l.path}
 		return w
 	}
 	w, attempt := l.waiterInEtcdLayout("")
-	w.line = etcdLine{prefix: l.path, own: l.twinPath + queueDir}
-	w.addTwin(l.twinPath+writersDir+attempt, l.holder().String())
+	w.queue = etcdQueue{prefix: l.path, own: l.mirrorPath + queueDir}
+	w.addMirror(l.mirrorPath+writersDir+attempt, l.holder().String())
 	return w
 }
 
-// addTwin gives w a key in the other layout.
-func (w *waiter) addTwin(key, value string) {
-	w.twin, w.also, w.puts = key, append(w.also, key), append(w.puts, w.session.put(key, value))
+// addMirror gives w a key in the other layout.
+func (w *waiter) addMirror(key, value string) {
+	w.mirror, w.relatedKeys, w.puts = key, append(w.relatedKeys, key), append(w.puts, w.session.put(key, value))
 }
 
-// etcdLine is the line of a lock in etcd's queue and, for an entry with a twin, in the queue of recipes too.
-type etcdLine struct{ prefix, own string }
+// etcdQueue is what a lock waits for in etcd's queue and, for an entry with a mirror key, in the queue of recipes too.
+type etcdQueue struct{ prefix, own string }
 
 // etcdPage is how many keys of etcd's queue are read first. The same range also has the keys of locks with longer
 // names.
 const etcdPage = 16
 
-func (l etcdLine) reads(e *entry) []clientv3.Op {
+func (l etcdQueue) reads(e *entry) []clientv3.Op {
 	older := max(e.revision-1, 0)
 	return l.page(e, older, older, etcdPage)
 }
 
 // page reads the newest keys of etcd's queue up to the create revision from, and the newest key of recipes' queue up to
 // older; 0 means all.
-func (l etcdLine) page(e *entry, from, older, limit int64) []clientv3.Op {
+func (l etcdQueue) page(e *entry, from, older, limit int64) []clientv3.Op {
 	ops := []clientv3.Op{clientv3.OpGet(l.prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(limit),
 		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortDescend), clientv3.WithMaxCreateRev(from))}
-	if e.twin != "" {
+	if e.mirror != "" {
 		ops = append(ops, clientv3.OpGet(l.own, append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(older))...))
 	}
 	return ops
@@ -102,7 +102,7 @@ func (l etcdLine) page(e *entry, from, older, limit int64) []clientv3.Op {
 
 // ahead reads further pages if it must. If e is already in the queue, each read confirms that it still is. Otherwise
 // ahead ignores the entries that come after resp: it would not see their keys in etcd's layout.
-func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *predecessor, err error) {
+func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *predecessor, err error) {
 	read, older := e.read, e.revision-1
 	if e.revision == 0 {
 		read, older = e.session.read, resp.Header.Revision
@@ -134,7 +134,7 @@ func (l etcdLine) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespons
 }
 
 // free reads the queues first, because the range of etcd's queue also has the keys of locks with longer names.
-func (l etcdLine) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err error) {
+func (l etcdQueue) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err error) {
 	resp, err := e.session.read(ctx, l.reads(e)...)
 	if err != nil {
 		return nil, err
@@ -151,9 +151,9 @@ func (l etcdLine) free(ctx context.Context, e *entry) (when []clientv3.Cmp, err 
 	return when, err
 }
 
-// waitsFor reports whether a key of etcd's queue is in the line. A lock does not wait for one with a longer name, as
+// waitsFor reports whether a key of etcd's queue is one to wait for. A lock does not wait for one with a longer name, as
 // "tree" for "tree/leaf", and a reader does not wait for readers.
-func (l etcdLine) waitsFor(key string) bool {
+func (l etcdQueue) waitsFor(key string) bool {
 	rest, below := strings.CutPrefix(key, l.prefix)
 	reads := strings.HasSuffix(l.own, writersDir)
 	return below && !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))
@@ -189,18 +189,18 @@ func splitEtcdKey(key string) (name string, lease clientv3.LeaseID, attempt stri
 	return key[:slash], clientv3.LeaseID(id), attempt, err == nil && strconv.FormatInt(id, 16) == digits
 }
 
-// twinOf returns the deletion of the key in etcd's layout that belongs to an entry of recipes' queue, or nothing if
+// deleteMirror returns the deletion of the key in etcd's layout that belongs to an entry of recipes' queue, or nothing if
 // there is no such key. The holder's value says only whether it exists; its name follows from the entry's key.
-func twinOf(key string, lease clientv3.LeaseID, h Holder) []clientv3.Op {
+func deleteMirror(key string, lease clientv3.LeaseID, h Holder) []clientv3.Op {
 	path, _, attempt, ok := splitKey(key)
 	escaped, isLock := strings.CutPrefix(path, DefaultLockPrefix+"/")
 	name, err := url.PathUnescape(escaped)
 	if !ok || !isLock || err != nil || !h.BothLayouts || lease == clientv3.NoLease {
 		return nil
 	}
-	twin := etcdKey(etcdPath(name), lease, attempt, fence.Exclusive)
+	mirror := etcdKey(etcdPath(name), lease, attempt, fence.Exclusive)
 	if attempt == leaseAttempt(lease) {
-		return []clientv3.Op{clientv3.OpDelete(twin)}
+		return []clientv3.Op{clientv3.OpDelete(mirror)}
 	}
-	return deletePrefixes(twin) // a reader's key has a suffix
+	return deletePrefixes(mirror) // a reader's key has a suffix
 }

@@ -153,7 +153,7 @@ func TestLockBelowAnotherName(t *testing.T) {
 		for _, o := range []MutexOptions{{BothLayouts: true}, {BothLayouts: true, EtcdLayout: true}, {EtcdLayout: true}} {
 			m := NewMutex(f.session, name, &o)
 			f.unlock(f.lock(m))
-			f.unlock(f.must(m.TryLock(f.Context())))
+			f.unlock(f.mustHold(m.TryLock(f.Context())))
 		}
 		release, err := f.lockers(name)[6].try()
 		if err != nil {

@@ -44,7 +44,7 @@ func askToRelease(ctx context.Context, send sender, p Place, by Holder) error {
 	return err
 }
 
-// evicted is the value of an attempt's mark after Break.
+// evicted is the value of an attempt's tombstone after Break.
 const evicted = "evicted"
 
 // Break permanently removes the holder or waiter with this key and create revision, so that others can continue when a
@@ -89,7 +89,7 @@ func placeAt(ctx context.Context, send sender, key string) (Place, error) {
 	}
 	resp := read.Responses[0].GetResponseRange()
 	if _, _, _, ok := splitKey(key); ok {
-		if places := arrange(resp.Kvs, nil); len(places) == 1 {
+		if places := buildPlaces(resp.Kvs, nil); len(places) == 1 {
 			return places[0], nil
 		}
 		return Place{}, ErrKeyDeleted
@@ -123,9 +123,9 @@ func evict(ctx context.Context, send sender, p Place) error {
 	return nil
 }
 
-// removePlace deletes all keys of a place and puts its mark with a value. held reports whether the place existed, or
+// removePlace deletes all keys of a place and puts its tombstone with a value. held reports whether the place existed, or
 // may have: a member whose disk hangs passes a request on, and its copy then finds the place gone.
-func removePlace(ctx context.Context, send sender, p Place, mark string) (held bool, err error) {
+func removePlace(ctx context.Context, send sender, p Place, tombstone string) (held bool, err error) {
 	path, dir, attempt, ok := splitKey(p.Key)
 	var ops []clientv3.Op
 	switch {
@@ -140,10 +140,10 @@ func removePlace(ctx context.Context, send sender, p Place, mark string) (held b
 	default:
 		return false, fmt.Errorf("recipes: %q is not the key of a place", p.Key)
 	}
-	deletes := slices.Concat(ops, twinOf(p.Key, p.Lease, p.Holder))
+	deletes := slices.Concat(ops, deleteMirror(p.Key, p.Lease, p.Holder))
 	all := deletes
 	if ok && p.Lease != clientv3.NoLease { // a late duplicate of the creation must not restore it
-		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, mark, clientv3.WithLease(p.Lease)))
+		all = append(all, clientv3.OpPut(path+abandonedDir+attempt, tombstone, clientv3.WithLease(p.Lease)))
 	}
 	there := []clientv3.Cmp{createdAt(p.Key, p.Revision)}
 	resp, repeated, err := send(coordv1.WithReserve(ctx), transaction{when: there, then: all})

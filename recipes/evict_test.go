@@ -21,8 +21,8 @@ func TestEvict(t *testing.T) {
 			next   func(context.Context) (*Hold, error)
 			places func(context.Context) ([]Place, error)
 		}{
-			"lock":      {f.must(rw.Lock(ctx)), f.mutex(f.session, "one").Lock, rw.Places},
-			"semaphore": {f.must(s.Acquire(ctx, 1)), acquire(f.semaphore(f.session, 1), 1), s.Places},
+			"lock":      {f.mustHold(rw.Lock(ctx)), f.mutex(f.session, "one").Lock, rw.Places},
+			"semaphore": {f.mustHold(s.Acquire(ctx, 1)), acquire(f.semaphore(f.session, 1), 1), s.Places},
 		} {
 			next := f.later(c.next)
 			places, err := c.places(ctx)
@@ -54,11 +54,11 @@ func TestEvict(t *testing.T) {
 	})
 }
 
-// TestEvictWaiter checks that an evicted waiter learns that it lost its place in the queue.
+// TestEvictWaiter checks that an evicted waiter learns that it lost its position in the queue.
 func TestEvictWaiter(t *testing.T) {
 	f := newFixture(t)
 	s := f.semaphore(f.session, 1)
-	hold := f.must(s.Acquire(t.Context(), 1))
+	hold := f.mustHold(s.Acquire(t.Context(), 1))
 	result := make(chan error, 1)
 	go func() {
 		_, err := s.Acquire(t.Context(), 1)
@@ -86,7 +86,7 @@ func TestEvictDelayed(t *testing.T) {
 	for _, take := range []func(context.Context) (*Hold, error){
 		NewRWMutex(gone, "one", f.options).Lock, acquire(f.semaphore(gone, 1), 1),
 	} {
-		f.must(take(t.Context()))
+		f.mustHold(take(t.Context()))
 	}
 	if _, err := f.client.Revoke(t.Context(), gone.Lease()); err != nil { // as if it had crashed
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestEvictDelayed(t *testing.T) {
 		if err := f.session.Break(t.Context(), places[0], "enough"); err != nil {
 			t.Fatal(err)
 		}
-		f.unlock(f.must(c.take(t.Context())))
+		f.unlock(f.mustHold(c.take(t.Context())))
 	}
 	gone.Close()
 }

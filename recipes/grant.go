@@ -16,35 +16,35 @@ import (
 // waiter's key from the queue and puts a key among the holders. The create revision of that key proves ownership and
 // rises from grant to grant. A caller that finds the queue empty is granted its request without entering the queue.
 
-// arbiter decides when the first waiter is granted its request.
-type arbiter interface {
+// granter decides when the first waiter is granted its request.
+type granter interface {
 	// reads returns the reads that decide needs, for one snapshot.
 	reads() []clientv3.Op
 	// decide returns what the grant writes, or ErrLocked if the request must wait: because too little is free for it, or
 	// for one ahead of it. It may change the next reads and return errReadMore.
-	decide(read []*pb.ResponseOp, at turn) (*grant, error)
+	decide(read []*pb.ResponseOp, at queuePosition) (*grant, error)
 	// freed returns the range of keys, without to, in which a change may end the wait.
 	freed() (from, to string)
 }
 
 // grant is what a grant writes in addition to the holder's key.
 type grant struct {
-	when   []clientv3.Cmp // conditions on which the decision depends
-	puts   []clientv3.Op
-	value  string // of the holder's key; "" keeps that of the petition
-	beside string // a further key of the holder, used by no other attempt, or ""
+	when     []clientv3.Cmp // conditions on which the decision depends
+	puts     []clientv3.Op
+	value    string // of the holder's key; "" keeps that of the request
+	extraKey string // a further key of the holder, used by no other attempt, or ""
 }
 
-// turn is the place of a request.
-type turn struct {
+// queuePosition says where a request is in the queue.
+type queuePosition struct {
 	revision int64              // create revision of its key in the queue; 0 if it is not in the queue
 	ahead    []*mvccpb.KeyValue // the waiters that come first, without values; nil for the first
 }
 
-// petition is a request for a grant.
-type petition struct {
-	*placement
-	arbiter arbiter
+// grantRequest is one caller's request for a grant.
+type grantRequest struct {
+	*contended
+	granter granter
 	value   string // of the key in the queue
 	about   string // of a candidate: the Holder as JSON. A candidate has no lock delay
 
@@ -52,24 +52,24 @@ type petition struct {
 	holding *entry  // among the holders
 }
 
-func (p *petition) begin() {
+func (p *grantRequest) begin() {
 	attempt := p.newAttempt()
 	p.holding = p.entryIn(holdersDir, attempt, p.value)
 	e := p.entryIn(queueDir, attempt, p.value)
-	e.also = []string{p.holding.key} // another client may grant the request while this one gives it up
-	p.waiting = &waiter{entry: e, line: prefixLine(p.path + queueDir), when: []clientv3.Cmp{absent(p.holding.key)}, puts: p.puts(e.key, e.value)}
+	e.relatedKeys = []string{p.holding.key} // another client may grant the request while this one gives it up
+	p.waiting = &waiter{entry: e, queue: prefixQueue(p.path + queueDir), when: []clientv3.Cmp{absent(p.holding.key)}, puts: p.puts(e.key, e.value)}
 }
 
 // puts returns the puts of a key without a lock delay.
-func (p *petition) puts(key, value string) []clientv3.Op {
+func (p *grantRequest) puts(key, value string) []clientv3.Op {
 	if p.about == "" {
 		return []clientv3.Op{p.session.put(key, value)}
 	}
 	return []clientv3.Op{p.session.put(key, value), p.session.put(key+aboutSuffix, p.about)}
 }
 
-// acquire returns when the petition is granted; p.holding is then the grant. After an error, p is abandoned.
-func (p *petition) acquire(ctx context.Context, onlyIfFree bool) (err error) {
+// acquire returns when the request is granted; p.holding is then the grant. After an error, p is abandoned.
+func (p *grantRequest) acquire(ctx context.Context, onlyIfFree bool) (err error) {
 	if err := errors.Join(p.session.epoch.denied, p.session.Valid(), ctx.Err()); err != nil {
 		return p.failed(err)
 	}
@@ -91,8 +91,8 @@ func (p *petition) acquire(ctx context.Context, onlyIfFree bool) (err error) {
 	}
 	if err == nil {
 		p.waiting.cancel(ErrUnlocked)
-		p.holding.unanswered += p.waiting.unanswered // a late request must not restore the place in the queue
-		p.holding.watchOwn(p.holding.revision, ownWatchPause)
+		p.holding.unanswered += p.waiting.unanswered // a late request must not restore the position in the queue
+		p.holding.watchOwn(p.holding.revision, ownWatchDelay)
 		err = errors.Join(p.session.Valid(), ctx.Err())
 	}
 	if err != nil {
@@ -109,21 +109,24 @@ const maxLosses = 3
 
 // grantAtOnce gets the grant if the queue is empty and enough is free. Otherwise it returns ErrLocked. A caller that
 // may wait also gets ErrLocked after maxLosses.
-func (p *petition) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
-	nobody := absent(p.path + queueDir).WithPrefix()
+func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
+	noWaiters := absent(p.path + queueDir).WithPrefix()
 	var read []*pb.ResponseOp
 	for losses := 0; onlyIfFree || losses < maxLosses; {
 		if read == nil || onlyIfFree { // only this read tells whether others wait
-			resp, err := p.session.transact(ctx, []clientv3.Cmp{nobody}, p.arbiter.reads(), nil)
-			if err != nil || !resp.Succeeded {
-				return cmp.Or(err, ErrLocked)
+			resp, err := p.session.transact(ctx, []clientv3.Cmp{noWaiters}, p.granter.reads(), nil)
+			if err != nil {
+				return err
+			}
+			if !resp.Succeeded {
+				return ErrLocked
 			}
 			read = resp.Responses
 		}
-		g, err := p.arbiter.decide(read, turn{})
+		g, err := p.granter.decide(read, queuePosition{})
 		if err == nil {
 			losses++
-			read, err = p.write(ctx, g, nobody)
+			read, err = p.write(ctx, g, noWaiters)
 		}
 		switch {
 		case errors.Is(err, errReadMore):
@@ -135,22 +138,23 @@ func (p *petition) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 	return ErrLocked
 }
 
-func (p *petition) granted() bool { return p.holding.revision != 0 }
+func (p *grantRequest) granted() bool { return p.holding.revision != 0 }
 
 // write writes a grant. If something has changed since the decision, p is not granted, and read has new answers to the
-// arbiter's reads.
-func (p *petition) write(ctx context.Context, g *grant, when clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
+// granter's reads.
+func (p *grantRequest) write(ctx context.Context, g *grant, when clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
 	h, puts := p.holding, p.session.putDelayed
 	if p.about != "" {
 		puts = p.puts
 	}
-	if h.value = cmp.Or(g.value, p.value); h.unanswered == 0 { // else an unanswered try may have put the former keys
-		h.also = nil
+	h.value = cmp.Or(g.value, p.value)
+	if h.unanswered == 0 { // else an unanswered try may have put the former keys
+		h.relatedKeys = nil
 	}
-	t := transaction{when: append(g.when, when), then: slices.Concat(g.puts, ops, puts(h.key, h.value)), otherwise: p.arbiter.reads()}
-	if g.beside != "" {
-		h.alsoRemove(g.beside)
-		t.then = append(t.then, puts(g.beside, h.value)...)
+	t := transaction{when: append(g.when, when), then: slices.Concat(g.puts, ops, puts(h.key, h.value)), otherwise: p.granter.reads()}
+	if g.extraKey != "" {
+		h.alsoRemove(g.extraKey)
+		t.then = append(t.then, puts(g.extraKey, h.value)...)
 	}
 	last, err := h.create(ctx, t, h.commit)
 	if err != nil {
@@ -161,20 +165,20 @@ func (p *petition) write(ctx context.Context, g *grant, when clientv3.Cmp, ops .
 
 // alsoRemove adds a key that is removed with e. Call it only before other goroutines use e.
 func (e *entry) alsoRemove(key string) {
-	if !slices.Contains(e.also, key) {
-		e.also = append(e.also, key)
+	if !slices.Contains(e.relatedKeys, key) {
+		e.relatedKeys = append(e.relatedKeys, key)
 	}
 }
 
-// writeAsWaiter writes the grant of a request that is in the queue, and deletes its place there.
-func (p *petition) writeAsWaiter(ctx context.Context, g *grant) error {
+// writeAsWaiter writes the grant of a request that is in the queue, and deletes its key there.
+func (p *grantRequest) writeAsWaiter(ctx context.Context, g *grant) error {
 	_, err := p.write(ctx, g, p.waiting.guard(), clientv3.OpDelete(p.waiting.key, clientv3.WithPrefix()))
 	return err
 }
 
 // enqueue enters the queue and waits there until p is granted. The error is ErrKeyDeleted if the key has left the queue
 // otherwise.
-func (p *petition) enqueue(ctx context.Context) error {
+func (p *grantRequest) enqueue(ctx context.Context) error {
 	ahead, err := p.waiting.enqueue(ctx, false, p.waiting.commit)
 	if err != nil {
 		return err
@@ -191,13 +195,13 @@ func (p *petition) enqueue(ctx context.Context) error {
 	return p.grantAsFirst(inQueue, ctx)
 }
 
-// awaitFirst waits until p is first in the queue, or granted because those ahead are silent.
-func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *predecessor) error {
-	standing, stop := context.WithCancel(ctx)
+// awaitFirst waits until p is first in the queue, or granted because those ahead are stalled.
+func (p *grantRequest) awaitFirst(ctx, callCtx context.Context, ahead *predecessor) error {
+	bypassing, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	started := p.session.spawn(func() {
 		defer close(ended)
-		p.standIn(standing, callCtx, ahead.queued)
+		p.bypass(bypassing, callCtx, ahead.queued)
 	})
 	err := p.waiting.wait(ctx, ahead)
 	stop()
@@ -210,11 +214,11 @@ func (p *petition) awaitFirst(ctx, callCtx context.Context, ahead *predecessor) 
 	return err
 }
 
-// grantAsFirst waits, as the first in the queue, until the request is granted. A grant deletes the place in the queue,
+// grantAsFirst waits, as the first in the queue, until the request is granted. A grant deletes the position in the queue,
 // which ends ctx, so the requests that grant use callCtx.
-func (p *petition) grantAsFirst(ctx, callCtx context.Context) error {
-	p.waiting.watchOwn(p.waiting.revision, ownWatchPause)
-	look := func(ctx context.Context) (revision int64, granted bool, err error) {
+func (p *grantRequest) grantAsFirst(ctx, callCtx context.Context) error {
+	p.waiting.watchOwn(p.waiting.revision, ownWatchDelay)
+	poll := func(ctx context.Context) (revision int64, granted bool, err error) {
 		for err == nil && !p.granted() {
 			var g *grant
 			if g, revision, err = p.decideAsFirst(ctx); err == nil {
@@ -226,21 +230,21 @@ func (p *petition) grantAsFirst(ctx, callCtx context.Context) error {
 		}
 		return revision, p.granted(), err
 	}
-	if _, granted, err := look(ctx); granted || err != nil {
+	if _, granted, err := poll(ctx); granted || err != nil {
 		return err
 	}
-	from, to := p.arbiter.freed()
-	return p.session.follow(ctx, from, look, nil, clientv3.WithRange(to))
+	from, to := p.granter.freed()
+	return p.session.follow(ctx, from, poll, nil, clientv3.WithRange(to))
 }
 
 // decideAsFirst reads the store, and decides as if the request were first in the queue.
-func (p *petition) decideAsFirst(ctx context.Context) (g *grant, revision int64, err error) {
+func (p *grantRequest) decideAsFirst(ctx context.Context) (g *grant, revision int64, err error) {
 	for {
-		read, err := p.waiting.read(ctx, p.arbiter.reads()...)
+		read, err := p.waiting.read(ctx, p.granter.reads()...)
 		if err != nil {
 			return nil, 0, err
 		}
-		if g, err = p.arbiter.decide(read.Responses, turn{revision: p.waiting.revision}); !errors.Is(err, errReadMore) {
+		if g, err = p.granter.decide(read.Responses, queuePosition{revision: p.waiting.revision}); !errors.Is(err, errReadMore) {
 			return g, read.Header.Revision, err
 		}
 	}
@@ -248,14 +252,15 @@ func (p *petition) decideAsFirst(ctx context.Context) (g *grant, revision int64,
 
 // findGrant looks for the holder's key, which must have the session's lease and epoch. Without the key, the error is
 // ErrKeyDeleted.
-func (p *petition) findGrant(ctx context.Context) error {
+func (p *grantRequest) findGrant(ctx context.Context) error {
 	h := p.holding
 	resp, err := p.session.read(ctx, h.onlyIfNew(transaction{}).otherwise...)
 	if err != nil {
 		return err
 	}
-	h.answer.Store(resp.Header)
-	switch err = h.recognise(resp.Responses); {
+	h.lastHeader.Store(resp.Header)
+	err = h.recognize(resp.Responses)
+	switch {
 	case errors.Is(err, ErrAttemptTaken):
 		p.waiting.unanswered = 0 // do not remove the other session's keys
 	case err == nil && !p.granted():

@@ -12,22 +12,22 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// etcd's client sends requests to its endpoints in turn, also to a member that is frozen or waits for its disk. No probe
-// finds such a member: it can fall ill at any time, and in a quiet cluster it answers reads although its disk hangs. So
-// requests are hedged: sent again while the first try is still unanswered.
+// etcd's client sends requests to its endpoints in turn, also to a member that is frozen or waits for its disk. No
+// probe finds such a member: it can become degraded at any time, and in a quiet cluster it answers reads although its
+// disk hangs. So requests are hedged: sent again while the first try is still unanswered.
 
-// Delays between the tries of a hedged request. Each is twice the one before, up to the longest.
+// Delays between the tries of a hedged request. Each is twice the one before, up to the maximum.
 const (
-	shortestHedgeDelay = 20 * time.Millisecond
-	defaultHedgeDelay  = 250 * time.Millisecond
-	longestHedgeDelay  = 500 * time.Millisecond
+	minHedgeDelay     = 20 * time.Millisecond
+	defaultHedgeDelay = 250 * time.Millisecond
+	maxHedgeDelay     = 500 * time.Millisecond
 )
 
 // triesPerEndpoint bounds the tries of a hedged request without a session. One each is not enough, because the client's
 // other requests take turns at the endpoints too.
 const triesPerEndpoint = 3
 
-// Hedge sends a request of your own so that no ill member stops it. If the client has several endpoints, Hedge calls
+// Hedge sends a request of your own so that no degraded member stops it. If the client has several endpoints, Hedge calls
 // send again while earlier calls are unanswered, or when a member is unavailable or busy. It returns the first answer, after it
 // has cancelled the other calls and they have returned.
 //
@@ -37,7 +37,7 @@ func Hedge[T any](ctx context.Context, client *clientv3.Client, send func(contex
 }
 
 // HedgeLogins returns a dial option for a client with a password and these endpoints. Such a client logs in when it is
-// created and before each stream. With the option, no ill member stops that.
+// created and before each stream. With the option, no degraded member stops that.
 func HedgeLogins(endpoints []string) grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(func(
 		ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
@@ -82,18 +82,18 @@ func hedgeOver[T any](ctx context.Context, endpoints int, delay time.Duration, s
 		return left >= 0
 	}
 	for {
-		value, err := race(ctx, delay, longestHedgeDelay, another, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
-		if !unavailable(err) && !turnedAway(err) || !another() || !sleep(ctx, firstPause) {
+		value, err := race(ctx, delay, maxHedgeDelay, another, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
+		if !isUnavailable(err) && !isTransientRefusal(err) || !another() || !sleep(ctx, minBackoff) {
 			return value, err
 		}
 	}
 }
 
 // race calls send. While no call has answered, it calls it again after each delay if another allows that. The delay
-// doubles up to longest. race returns the first success or final error, or the last error if all calls have failed. It
-// cancels the other calls and waits for them.
+// doubles up to maxDelay. race returns the first success or permanent error, or the last error if all calls have
+// failed. It cancels the other calls and waits for them.
 func race[T any](
-	ctx context.Context, delay, longest time.Duration, another func() bool, send func(ctx context.Context, first bool) (T, error),
+	ctx context.Context, delay, maxDelay time.Duration, another func() bool, send func(ctx context.Context, first bool) (T, error),
 ) (T, error) {
 	type answer struct {
 		value T
@@ -124,10 +124,11 @@ func race[T any](
 				unanswered++
 				start(false)
 			}
-			delay = min(2*delay, longest)
+			delay = min(2*delay, maxDelay)
 			again.Reset(delay)
 		case a := <-answers:
-			if unanswered--; a.err == nil || final(a.err) || unanswered == 0 {
+			unanswered--
+			if a.err == nil || isPermanent(a.err) || unanswered == 0 {
 				return a.value, a.err
 			}
 		}
@@ -137,8 +138,8 @@ func race[T any](
 // hasSeveralEndpoints reports whether a request that is sent again can reach another member.
 func (s *Session) hasSeveralEndpoints() bool { return !s.attached && endpointsOf(s.client) > 1 }
 
-// hedgeDelay is the time between two tries of a session's hedged request. At least six fit into requestTime.
-func (s *Session) hedgeDelay() time.Duration { return min(s.validity()/20, longestHedgeDelay) }
+// hedgeDelay is the time between two tries of a session's hedged request. At least six fit into requestTimeout.
+func (s *Session) hedgeDelay() time.Duration { return min(s.validity()/20, maxHedgeDelay) }
 
 // hedge is one try of a renewal, or of a step that finishes work. These have no time to lose, so their copies have no limit.
 func hedge[T any](ctx context.Context, s *Session, send func(ctx context.Context, first bool) (T, error)) (T, error) {

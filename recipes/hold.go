@@ -83,7 +83,7 @@ type Hold struct {
 	slots   slots // of a semaphore
 	lock    *lock // of a hold that Lock or RLock has returned
 	header  *pb.ResponseHeader
-	remove  removal // called by Unlock, by default entry.remove
+	remove  removeFunc // called by Unlock, by default entry.remove
 
 	release  sync.Mutex // held during Unlock; guards the rest
 	released bool       // the store has confirmed Unlock, with result
@@ -93,7 +93,7 @@ type Hold struct {
 
 // newHold returns the hold of an entry that has become the owner. warning is for Notify.
 func newHold(e *entry, mode fence.Mode, granted int64, warning error) *Hold {
-	h := &Hold{ownership: ownership{entry: e}, mode: mode, granted: granted, header: e.answer.Load(), remove: e.remove}
+	h := &Hold{ownership: ownership{entry: e}, mode: mode, granted: granted, header: e.lastHeader.Load(), remove: e.remove}
 	h.token = h.slotToken("")
 	e.notifyHolding(warning)
 	return h
@@ -180,11 +180,12 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		held, err = h.remove(ctx)
 		return err
 	})
-	if why := context.Cause(e.ctx); err == nil && errors.Is(why, ErrLost) { // held may be a guess
+	switch why := context.Cause(e.ctx); {
+	case err == nil && errors.Is(why, ErrLost): // held may be a guess
 		err = why
-	} else if err == nil && !held {
+	case err == nil && !held:
 		err = e.lost()
-	} else if err != nil && !errors.Is(err, ErrLost) {
+	case err != nil && !errors.Is(err, ErrLost):
 		h.removeLater(h.remove)
 		return fmt.Errorf("recipes: unlock %s is not confirmed: %w", e.path, err)
 	}
@@ -213,7 +214,7 @@ func (h *Hold) finish(ctx context.Context) (lost, unconfirmed error) {
 }
 
 // removeLater continues the removal in the background. An attached session leaves that to its caller.
-func (h *Hold) removeLater(remove removal) {
+func (h *Hold) removeLater(remove removeFunc) {
 	if e := h.entry; !e.session.attached && !h.removing {
 		h.removing = e.session.spawn(func() { e.keepRemoving(remove, func() {}) })
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Holder describes a holder or waiter to people. The package itself uses Weight, Slots, Item and BothLayouts.
+// Holder describes a holder or waiter to operators. The package itself uses Weight, Slots, Item and BothLayouts.
 type Holder struct {
 	Host     string    `json:"host"`
 	PID      int       `json:"pid"`

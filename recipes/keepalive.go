@@ -40,7 +40,7 @@ func (s *Session) validity() time.Duration { return s.ttl - s.options.GracePerio
 // renew renews the leases and returns the granted TTL. It renews the lease of the lock delay first, so that this one
 // outlives the other by the delay even if a request fails in between.
 func (s *Session) renew() (ttlSeconds int64, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, min(s.requestTime(), s.remaining()))
+	ctx, cancel := context.WithTimeout(s.ctx, min(s.requestTimeout(), s.remaining()))
 	defer cancel()
 	if s.delayLease != clientv3.NoLease {
 		if _, err := s.renewLease(ctx, s.delayLease); err != nil {
@@ -148,8 +148,8 @@ func (s *Session) exchange(request *pb.LeaseKeepAliveRequest) (_ *pb.LeaseKeepAl
 	return r.stream.Recv()
 }
 
-// explainTime limits a request for the reason of a loss. It is short: the owner hears of the loss only afterwards.
-const explainTime = 500 * time.Millisecond
+// explainTimeout limits a request for the reason of a loss. It is short: the owner hears of the loss only afterwards.
+const explainTimeout = 500 * time.Millisecond
 
 // checkLease is Valid for a session that has just lost a key. It also asks the store for the lease, and ends the session
 // if that is gone: the end of a lease deletes its keys before the next keepalive tells the session.
@@ -157,7 +157,7 @@ func (s *Session) checkLease() error {
 	if err := s.Valid(); err != nil || s.attached {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, explainTime)
+	ctx, cancel := context.WithTimeout(s.ctx, explainTimeout)
 	defer cancel()
 	resp, err := s.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
 	gone := resp.GetTTL() < 0 || errors.Is(clientv3.ContextError(ctx, err), rpctypes.ErrLeaseNotFound) // 0 is less than a second

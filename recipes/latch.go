@@ -28,7 +28,7 @@ type LatchOptions struct {
 func (o *LatchOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultLatchPrefix) }
 
 // Validate names the first field that is out of range.
-func (o *LatchOptions) Validate() error { return validPlacement(o.Prefix, "", "") }
+func (o *LatchOptions) Validate() error { return validateOptions(o.Prefix, "", "") }
 
 // Latch is a named counter of operations: Set creates it, CountDown records that one operation is done, and Wait
 // returns when all are done. Operations have ids, so a repeated CountDown counts once, also after a crash and from
@@ -42,7 +42,7 @@ func NewLatch(s *Session, name string, o *LatchOptions) *Latch {
 	return &Latch{newObject(s, "latch", options.Prefix, name, "", options.Validate())}
 }
 
-func (l *Latch) cell() cell { return cell{l.session, l.path + "/count"} }
+func (l *Latch) flagKey() flagKey { return flagKey{l.session, l.path + "/count"} }
 
 func (l *Latch) done() string { return l.path + "/d/" }
 
@@ -54,7 +54,7 @@ func (l *Latch) Set(ctx context.Context, count int) error {
 	}
 	return l.do(ctx, "set", func(ctx context.Context) error {
 		value := strconv.Itoa(count)
-		found, err := l.cell().fill(ctx, value)
+		found, err := l.flagKey().set(ctx, value)
 		if err == nil && string(found.Value) != value {
 			return fmt.Errorf("%w: %q, not %d", ErrLatchCount, found.Value, count)
 		}
@@ -71,7 +71,7 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 		if err != nil {
 			return fmt.Errorf("operation id: %w", err)
 		}
-		now, err := l.look(ctx, clientv3.OpGet(key, clientv3.WithKeysOnly()))
+		now, err := l.read(ctx, clientv3.OpGet(key, clientv3.WithKeysOnly()))
 		if err != nil || now.remaining == 0 || now.found != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 // not set.
 func (l *Latch) Count(ctx context.Context) (remaining int, err error) {
 	err = l.do(ctx, "count", func(ctx context.Context) error {
-		now, err := l.look(ctx)
+		now, err := l.read(ctx)
 		remaining = now.remaining
 		return err
 	})
@@ -102,11 +102,11 @@ func (l *Latch) Count(ctx context.Context) (remaining int, err error) {
 func (l *Latch) Wait(ctx context.Context) error {
 	return l.do(ctx, "wait for", func(ctx context.Context) error {
 		var now latchState
-		look := func(ctx context.Context) (revision int64, open bool, err error) {
-			now, err = l.look(ctx)
+		poll := func(ctx context.Context) (revision int64, open bool, err error) {
+			now, err = l.read(ctx)
 			return now.revision, now.remaining == 0, err
 		}
-		return l.session.follow(ctx, l.path+"/", look, now.take, clientv3.WithPrefix())
+		return l.session.follow(ctx, l.path+"/", poll, now.apply, clientv3.WithPrefix())
 	})
 }
 
@@ -115,7 +115,7 @@ func (l *Latch) Wait(ctx context.Context) error {
 // undo a Set that began later.
 func (l *Latch) Delete(ctx context.Context) error {
 	return l.do(ctx, "delete", func(ctx context.Context) error {
-		return l.cell().clear(ctx, clientv3.OpDelete(l.done(), clientv3.WithPrefix()))
+		return l.flagKey().clear(ctx, clientv3.OpDelete(l.done(), clientv3.WithPrefix()))
 	})
 }
 
@@ -127,10 +127,10 @@ type latchState struct {
 	found     *mvccpb.KeyValue // key found by the caller's additional read
 }
 
-// look reads the latch and, in the same snapshot, performs the reads in along.
-func (l *Latch) look(ctx context.Context, along ...clientv3.Op) (now latchState, err error) {
+// read reads the latch and, in the same snapshot, performs the reads in along.
+func (l *Latch) read(ctx context.Context, along ...clientv3.Op) (now latchState, err error) {
 	resp, err := l.session.transact(ctx, nil, append([]clientv3.Op{
-		clientv3.OpGet(l.cell().key), clientv3.OpGet(l.done(), clientv3.WithPrefix(), clientv3.WithCountOnly()),
+		clientv3.OpGet(l.flagKey().key), clientv3.OpGet(l.done(), clientv3.WithPrefix(), clientv3.WithCountOnly()),
 	}, along...), nil)
 	if err != nil {
 		return now, err
@@ -148,8 +148,8 @@ func (l *Latch) look(ctx context.Context, along ...clientv3.Op) (now latchState,
 	return now, nil
 }
 
-// take applies changes to the state.
-func (now *latchState) take(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
+// apply applies changes to the state.
+func (now *latchState) apply(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 	for _, ev := range changes {
 		switch {
 		case string(ev.Kv.Key) == string(now.count.Key):

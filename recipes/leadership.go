@@ -101,7 +101,7 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 	lease := clientv3.WithLease(clientv3.LeaseID(candidate.Lease))
 	resp, err := kv.Txn(ctx).
 		If(e.guard(), modifiedAt(from, candidate.ModRevision)).
-		Then(append(e.deletes(), e.session.put(e.mark(), ""), clientv3.OpDelete(from, clientv3.WithPrefix()),
+		Then(append(e.deletes(), e.session.put(e.tombstone(), ""), clientv3.OpDelete(from, clientv3.WithPrefix()),
 			clientv3.OpPut(to, string(candidate.Value), lease), clientv3.OpPut(to+aboutSuffix, string(about.Value), lease))...).
 		Else(clientv3.OpGet(to), clientv3.OpGet(e.key)).Commit()
 	switch {
@@ -119,7 +119,7 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 // before. See Hold.Unlock.
 func (l *Leadership) Resign(ctx context.Context) error {
 	err := l.hold.Unlock(ctx)
-	l.header.Store(l.entry.answer.Load())
+	l.header.Store(l.entry.lastHeader.Load())
 	return err
 }
 

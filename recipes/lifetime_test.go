@@ -17,7 +17,7 @@ func TestResumedSessionKeepsItsHold(t *testing.T) {
 		attempt := newAttemptID()
 		options := &MutexOptions{Prefix: f.options.Prefix, Attempt: attempt}
 		first := openSession(f.T, f.client, 60)
-		before := f.must(NewMutex(first, "one", options).Lock(ctx))
+		before := f.mustHold(NewMutex(first, "one", options).Lock(ctx))
 		first.Detach()
 		if err := before.Valid(); !errors.Is(err, ErrLost) {
 			f.Errorf("Valid of a detached hold: %v, want ErrLost", err)
@@ -28,7 +28,7 @@ func TestResumedSessionKeepsItsHold(t *testing.T) {
 		}
 		defer second.Close()
 		at := f.revision()
-		after := f.must(NewMutex(second, "one", options).Lock(ctx))
+		after := f.mustHold(NewMutex(second, "one", options).Lock(ctx))
 		if after.Token() != before.Token() || f.revision() != at {
 			f.Errorf("the resumed token is %s, want %s without a commit", after.Token(), before.Token())
 		}
@@ -36,7 +36,7 @@ func TestResumedSessionKeepsItsHold(t *testing.T) {
 			f.Errorf("Lock with another session's attempt: %v, want ErrAttemptTaken", err)
 		}
 		f.unlock(after)
-		f.unlock(f.must(f.mutex(f.session, "one").TryLock(ctx)))
+		f.unlock(f.mustHold(f.mutex(f.session, "one").TryLock(ctx)))
 	})
 }
 
@@ -50,7 +50,7 @@ func TestResumedSemaphoreAndElection(t *testing.T) {
 		return NewElection(session, "one", &ElectionOptions{Prefix: f.options.Prefix, Attempt: attempt})
 	}
 	held, waits, leads := newAttemptID(), newAttemptID(), newAttemptID()
-	before := f.must(s(first, held).Acquire(t.Context(), 2))
+	before := f.mustHold(s(first, held).Acquire(t.Context(), 2))
 	leader := f.campaign(e(first, leads), "a")
 	waiting := f.later(acquire(s(first, waits), 2))
 	f.awaitWaiting(s(first, ""), 1)
@@ -63,7 +63,7 @@ func TestResumedSemaphoreAndElection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer second.Close()
-	after := f.must(s(second, held).Acquire(t.Context(), 2))
+	after := f.mustHold(s(second, held).Acquire(t.Context(), 2))
 	if after.Token() != before.Token() {
 		t.Errorf("the resumed token is %s, want %s", after.Token(), before.Token())
 	}
@@ -96,10 +96,10 @@ func TestLockDelay(t *testing.T) {
 		}
 		defer s.Close()
 		f.unlock(f.lock(f.mutex(s, "one"))) // released: no delay
-		f.unlock(f.must(f.mutex(f.session, "one").TryLock(ctx)))
+		f.unlock(f.mustHold(f.mutex(f.session, "one").TryLock(ctx)))
 
 		held := f.lock(f.mutex(s, "one"))
-		slot := f.must(f.semaphore(s, 1).Acquire(ctx, 1))
+		slot := f.mustHold(f.semaphore(s, 1).Acquire(ctx, 1))
 		if _, err := f.client.Revoke(ctx, s.Lease()); err != nil {
 			f.Fatal(err)
 		}

@@ -26,11 +26,19 @@ type Listing struct {
 // Kind is a kind of recipe that has holders and waiters, with the prefix of its keys.
 type Kind struct{ Name, Prefix string }
 
+// The values of Kind.Name.
+const (
+	lockKind      = "lock"
+	semaphoreKind = "semaphore"
+	electionKind  = "election"
+	queueKind     = "queue"
+)
+
 // Kinds returns the kinds that have holders and waiters: lock, semaphore, election and queue, with their default
 // prefixes.
 func Kinds() []Kind {
 	return []Kind{
-		{"lock", DefaultLockPrefix}, {"semaphore", DefaultSemaphorePrefix}, {"election", DefaultElectionPrefix}, {"queue", DefaultQueuePrefix},
+		{lockKind, DefaultLockPrefix}, {semaphoreKind, DefaultSemaphorePrefix}, {electionKind, DefaultElectionPrefix}, {queueKind, DefaultQueuePrefix},
 	}
 }
 
@@ -55,8 +63,8 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 		case err != nil:
 			return nil, err
 		default:
-			onlyMarks := func(l Listing) bool { return len(l.Places) == 0 && l.Limit == nil } // of finished attempts
-			all = append(all, KindListing{k, slices.DeleteFunc(found, onlyMarks)})
+			onlyTombstones := func(l Listing) bool { return len(l.Places) == 0 && l.Limit == nil } // of finished attempts
+			all = append(all, KindListing{k, slices.DeleteFunc(found, onlyTombstones)})
 		}
 	}
 	if len(all) == 0 {
@@ -68,7 +76,7 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []Kind) (all []Kin
 // listKind reads the holders and waiters of one kind. locks returns the locks of both layouts. etcd's programs queue
 // for locks and elections in the same way, but only candidates have a value.
 func listKind(ctx context.Context, kv clientv3.KV, k Kind, locks func() ([]Listing, error)) (found []Listing, err error) {
-	isLock, isElection := k == Kind{"lock", DefaultLockPrefix}, k == Kind{"election", DefaultElectionPrefix}
+	isLock, isElection := k == Kind{lockKind, DefaultLockPrefix}, k == Kind{electionKind, DefaultElectionPrefix}
 	if !isLock {
 		found, err = List(ctx, kv, k.Prefix)
 	}
@@ -181,7 +189,7 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 		}
 	}
 	for i, l := range all {
-		all[i].Places = arrange(byPath[l.Path], inEtcd[l.Name])
+		all[i].Places = buildPlaces(byPath[l.Path], inEtcd[l.Name])
 		delete(inEtcd, l.Name)
 	}
 	return all
@@ -210,7 +218,7 @@ func listLocks(ctx context.Context, kv *hedgedReads, leases clientv3.Lease) ([]L
 	}
 	all := listings(DefaultLockPrefix, kvs, inEtcd)
 	for name, kvs := range inEtcd {
-		all = append(all, Listing{Name: name, Places: arrange(nil, kvs)})
+		all = append(all, Listing{Name: name, Places: buildPlaces(nil, kvs)})
 	}
 	slices.SortFunc(all, func(a, b Listing) int { return cmp.Compare(a.Name, b.Name) })
 	return confirmed(ctx, kv, all, revision)
@@ -248,10 +256,13 @@ func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys [
 	return slices.Concat(byLease...), err
 }
 
+// readsPerTxn is below the 128 operations that a store accepts in a transaction by default.
+const readsPerTxn = 100
+
 // readLocks reads the keys as of a revision and groups those of locks by name.
 func readLocks(ctx context.Context, read reader, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
 	found := map[string][]*mvccpb.KeyValue{}
-	for some := range slices.Chunk(keys, 100) { // by default a store accepts 128 operations in a transaction
+	for some := range slices.Chunk(keys, readsPerTxn) {
 		var ops []clientv3.Op
 		for _, key := range some {
 			ops = append(ops, clientv3.OpGet(key, clientv3.WithRev(at)))

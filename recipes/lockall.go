@@ -60,7 +60,7 @@ func (m *Mutex) isSame(ctx context.Context, other *Mutex) bool {
 	if !common || s == o || s.translated || o.translated {
 		return common && s == o
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.requestTime())
+	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
 	defer cancel()
 	found, err := o.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
 	return err == nil && found.TTL > 0

@@ -47,7 +47,7 @@ func (o *MutexOptions) Validate() error {
 	if o.BothLayouts && !o.EtcdLayout && o.Prefix != DefaultLockPrefix {
 		return errors.New("recipes: a lock in both layouts has no prefix of its own")
 	}
-	return validPlacement(o.Prefix, o.Reason, o.Attempt)
+	return validateOptions(o.Prefix, o.Reason, o.Attempt)
 }
 
 // Mutex names a fenced, first-come-first-served lock. It holds no state: Lock returns the acquisition, and two Locks of
@@ -61,30 +61,30 @@ func NewMutex(s *Session, name string, o *MutexOptions) *Mutex { return &Mutex{n
 
 // lock is the common part of Mutex and RWMutex. Both are one queue below a name, with separate directories for writers
 // and readers: a writer waits for every earlier entry, a reader only for earlier writers. A writer of an RWMutex also
-// has a key among the readers, so that it keeps its place when it stops writing and continues to read.
+// has a key among the readers, so that it keeps its position when it stops writing and continues to read.
 type lock struct {
-	placement
+	contended
 	hasReaders bool   // of an RWMutex
-	twinPath   string // path of the lock in the other layout, "" if it is in one alone
+	mirrorPath string // path of the lock in the other layout, "" if it is in one alone
 }
 
 func newLock(s *Session, name string, o *MutexOptions) lock {
 	options := withDefaults(o)
-	l := lock{placement: placement{newObject(s, "lock", options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
-	twinPath := etcdPath(name)
+	l := lock{contended: contended{newObject(s, lockKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	mirrorPath := etcdPath(name)
 	if options.EtcdLayout {
 		l.path, l.err = etcdPath(name), options.Validate()
-		twinPath, _ = pathOf(DefaultLockPrefix, name) // if the name is invalid there, nobody can lock it there
+		mirrorPath, _ = pathOf(DefaultLockPrefix, name) // if the name is invalid there, nobody can lock it there
 	}
 	if options.BothLayouts {
-		l.twinPath = twinPath
+		l.mirrorPath = mirrorPath
 	}
 	return l
 }
 
 // sharesQueue reports whether two locks of one store would exclude each other.
 func (l *lock) sharesQueue(other *lock) bool {
-	return l.path != "" && (l.path == other.path || l.path == other.twinPath) || l.twinPath != "" && l.twinPath == other.path
+	return l.path != "" && (l.path == other.path || l.path == other.mirrorPath) || l.mirrorPath != "" && l.mirrorPath == other.path
 }
 
 // Lock waits for the lock, of an RWMutex for writing, until ctx ends. Without contention it takes one commit. It retries
@@ -144,7 +144,7 @@ func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*
 	return hold, nil
 }
 
-// newWaiter names the keys of an attempt, and its line.
+// newWaiter names the keys of an attempt, and its queue.
 func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	if l.inEtcdLayout() {
 		return l.newEtcdWaiter()
@@ -155,22 +155,22 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	}
 	attempt := l.newAttempt()
 	e := l.entryIn(dir, attempt, l.holder().String())
-	w := &waiter{entry: e, line: lockLine(l.path, dir), puts: l.session.putDelayed(e.key, e.value)}
+	w := &waiter{entry: e, queue: lockQueue(l.path, dir), puts: l.session.putDelayed(e.key, e.value)}
 	if l.hasReaders {
-		e.also = []string{l.path + otherDir + attempt}
+		e.relatedKeys = []string{l.path + otherDir + attempt}
 	}
 	if l.hasReaders && mode == fence.Exclusive {
-		w.puts = append(w.puts, l.session.putDelayed(e.also[0], e.value)...)
+		w.puts = append(w.puts, l.session.putDelayed(e.relatedKeys[0], e.value)...)
 	}
-	if l.twinPath != "" {
-		w.line = etcdLine{prefix: l.twinPath, own: string(lockLine(l.path, dir))}
-		w.addTwin(etcdKey(l.twinPath, l.session.lease, attempt, mode), "")
+	if l.mirrorPath != "" {
+		w.queue = etcdQueue{prefix: l.mirrorPath, own: string(lockQueue(l.path, dir))}
+		w.addMirror(etcdKey(l.mirrorPath, l.session.lease, attempt, mode), "")
 	}
 	return w
 }
 
 func (l *lock) holder() Holder {
 	h := l.session.holder(l.reason)
-	h.BothLayouts = l.twinPath != ""
+	h.BothLayouts = l.mirrorPath != ""
 	return h
 }

@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -82,21 +81,26 @@ func (o *object) failed(err error) error {
 }
 
 // lost returns the error for a key of the session that is gone: why the session has ended, if it has.
-func (o *object) lost() error { return cmp.Or(o.session.checkLease(), o.keyDeleted()) }
+func (o *object) lost() error {
+	if err := o.session.checkLease(); err != nil {
+		return err
+	}
+	return o.keyDeleted()
+}
 
 func (o *object) keyDeleted() error {
 	return &LostError{What: o.what + " " + o.path, Err: ErrKeyDeleted}
 }
 
-// placement is an object with holders and waiters: a lock, a semaphore, an election or a queue.
-type placement struct {
+// contended is an object with holders and waiters: a lock, a semaphore, an election or a queue.
+type contended struct {
 	object
 	attempt string // "" makes a new one for each acquisition
 }
 
 // Resource is the name that fencing tokens have for this resource: pass it to fence.NewGuard and similar functions. It
 // is "" if the name is invalid.
-func (p placement) Resource() string { return resourceOf(p.path) }
+func (p contended) Resource() string { return resourceOf(p.path) }
 
 // resourceOf returns the form that a path has in tokens.
 func resourceOf(path string) string {
@@ -104,8 +108,8 @@ func resourceOf(path string) string {
 	return token.Fields().Resource
 }
 
-// validPlacement names the first option that is out of range.
-func validPlacement(prefix, reason, attempt string) error {
+// validateOptions names the first option that is out of range.
+func validateOptions(prefix, reason, attempt string) error {
 	switch {
 	case strings.HasSuffix(prefix, "/") || len(prefix) > MaxPrefixBytes:
 		return fmt.Errorf("recipes: prefix %q ends in a slash or has more than %d bytes", prefix, MaxPrefixBytes)
@@ -140,7 +144,7 @@ func withDefaults[O any, P interface {
 }
 
 // newAttempt returns the attempt of the options, or else a name that no other attempt has or had.
-func (p *placement) newAttempt() string {
+func (p *contended) newAttempt() string {
 	if p.attempt != "" {
 		return p.attempt
 	}
@@ -148,7 +152,7 @@ func (p *placement) newAttempt() string {
 }
 
 // entryIn returns the entry of an attempt from newAttempt in a directory.
-func (p *placement) entryIn(dir, attempt, value string) *entry {
+func (p *contended) entryIn(dir, attempt, value string) *entry {
 	e := p.newEntry(p.path+dir+attempt, value)
 	e.named = p.attempt != ""
 	return e

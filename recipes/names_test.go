@@ -9,7 +9,7 @@ func TestEachAttemptHasItsOwnKey(t *testing.T) {
 	lock, slots := f.mutex(f.session, "one"), f.semaphore(f.session, 1)
 	attempts := map[string]bool{}
 	for range 3 {
-		for _, h := range []*Hold{f.lock(lock), f.must(slots.Acquire(f.Context(), 1))} {
+		for _, h := range []*Hold{f.lock(lock), f.mustHold(slots.Acquire(f.Context(), 1))} {
 			if attempts[h.entry.attempt()] {
 				t.Errorf("the attempt of %s was used before", h.Key())
 			}

@@ -45,7 +45,7 @@ func (e *entry) notifyHolding(warning error) {
 		return
 	}
 	since := e.session.now()
-	e.notify(Holding, since-e.begun, warning)
+	e.notify(Holding, since-e.started, warning)
 	context.AfterFunc(e.ctx, func() {
 		if why := context.Cause(e.ctx); errors.Is(why, ErrLost) && !errors.Is(why, ErrSessionClosed) {
 			e.notify(Lost, e.session.now()-since, why)

@@ -45,8 +45,8 @@ func TestNotify(t *testing.T) {
 		<-mine
 		f.unlock(other)
 
-		f.unlock(f.must(f.semaphore(f.session, 3).Acquire(f.Context(), 3)))
-		h := f.must(f.semaphore(s, 5).Acquire(f.Context(), 1))
+		f.unlock(f.mustHold(f.semaphore(f.session, 3).Acquire(f.Context(), 3)))
+		h := f.mustHold(f.semaphore(s, 5).Acquire(f.Context(), 1))
 		if e := want(Holding); !errors.Is(e.Err, ErrLimitDiffers) || !strings.HasPrefix(fmt.Sprint(e.What), "semaphore /") {
 			f.Errorf("Notify does not report that the limit differs: %+v", e)
 		}
@@ -77,8 +77,8 @@ func TestEventsHaveAKindAndAName(t *testing.T) {
 		f.lock(f.mutex(s, "jobs/100%"))
 		f.lock(NewMutex(s, "/etcd"+prefix, &MutexOptions{EtcdLayout: true}))
 		f.lock(NewMutex(s, "both"+prefix, &MutexOptions{BothLayouts: true}))
-		f.must(NewRWMutex(s, "a b", f.options).RLock(ctx))
-		f.must(NewSemaphore(s, "slots", &SemaphoreOptions{Prefix: prefix, Limit: 1}).Acquire(ctx, 1))
+		f.mustHold(NewRWMutex(s, "a b", f.options).RLock(ctx))
+		f.mustHold(NewSemaphore(s, "slots", &SemaphoreOptions{Prefix: prefix, Limit: 1}).Acquire(ctx, 1))
 		f.campaign(NewElection(s, "chief", &ElectionOptions{Prefix: prefix}), "v")
 		f.campaign(NewElection(s, "/elect"+prefix, &ElectionOptions{EtcdLayout: true}), "v")
 		queue := NewQueue(s, "mails", &QueueOptions{Prefix: prefix})

@@ -29,7 +29,7 @@ const (
 	Released State = "released" // only in an Event
 )
 
-// Place is an attempt as others see it: a holder of a lock, a semaphore, a leadership or a queue's item, or a waiter
+// Place is a contender, as others see it: a holder of a lock, a semaphore, a leadership or a queue's item, or a waiter
 // for it.
 type Place struct {
 	Key      string           `json:"key"`
@@ -48,15 +48,18 @@ type Place struct {
 
 // Places returns the holders and waiters of the lock, in the order of their turns, at one revision. With
 // MutexOptions.BothLayouts it includes those that are only in etcd's layout, unless <name>/ has over 16,000 keys.
-func (l *lock) Places(ctx context.Context) ([]Place, error) { return l.places(ctx, l.twinPath) }
+func (l *lock) Places(ctx context.Context) ([]Place, error) { return l.places(ctx, l.mirrorPath) }
 
 // Places returns the holders and waiters, or the leader and the candidates, in the order of their turns, at one revision.
-func (p placement) Places(ctx context.Context) ([]Place, error) { return p.places(ctx, "") }
+func (p contended) Places(ctx context.Context) ([]Place, error) { return p.places(ctx, "") }
 
-// places reads the holders and waiters. Unless twinPath is "", it also reads those in that queue of etcd's locks.
-func (p placement) places(ctx context.Context, twinPath string) ([]Place, error) {
+// places reads the holders and waiters. Unless mirrorPath is "", it also reads those in that queue of etcd's locks.
+func (p contended) places(ctx context.Context, mirrorPath string) ([]Place, error) {
+	if p.err != nil {
+		return nil, p.err
+	}
 	if p.inEtcdLayout() {
-		return nil, cmp.Or(p.err, errors.New("recipes: there are no places in etcd's layout"))
+		return nil, errors.New("recipes: there are no places in etcd's layout")
 	}
 	// One range covers the holders and, after them, the queue.
 	resp, err := p.query(ctx, "places of", clientv3.OpGet(p.path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+queueDir))))
@@ -64,12 +67,12 @@ func (p placement) places(ctx context.Context, twinPath string) ([]Place, error)
 		return nil, err
 	}
 	var inEtcd []*mvccpb.KeyValue
-	if twinPath != "" {
-		if inEtcd, err = readEtcdPlaces(ctx, p.session.read, twinPath, resp.Header.Revision); err != nil {
+	if mirrorPath != "" {
+		if inEtcd, err = readEtcdPlaces(ctx, p.session.read, mirrorPath, resp.Header.Revision); err != nil {
 			return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
 		}
 	}
-	places := arrange(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd)
+	places := buildPlaces(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd)
 	if err := confirmHolders(ctx, p.session.read, lockName(p.path), places, resp.Header.Revision); err != nil {
 		return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
 	}
@@ -96,9 +99,9 @@ func readEtcdPlaces(ctx context.Context, read reader, path string, at int64) ([]
 	return byName[strings.TrimSuffix(path, "/")], err
 }
 
-// arrange makes places from the sorted keys below a path and from those of the same lock in etcd's layout. The
+// buildPlaces makes places from the sorted keys below a path and from those of the same lock in etcd's layout. The
 // holders of a lock still need confirmHolders.
-func arrange(kvs, inEtcd []*mvccpb.KeyValue) []Place {
+func buildPlaces(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 	attempts := make(map[string]*Place)
 	for _, kv := range kvs {
 		_, dir, attempt, suffix, ok := parseKey(string(kv.Key))
@@ -175,7 +178,8 @@ func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 		}
 	case "":
 		p.Key, p.Revision, p.Lease = string(kv.Key), kv.CreateRevision, clientv3.LeaseID(kv.Lease)
-		if p.State = Waiting; dir == holdersDir {
+		p.State = Waiting
+		if dir == holdersDir {
 			p.State = Holding
 		}
 		if json.Unmarshal(kv.Value, &p.Holder) != nil || p.Holder.Host == "" {

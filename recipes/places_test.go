@@ -36,7 +36,7 @@ func TestPlacesOfALock(t *testing.T) {
 		ctx := f.Context()
 		rw := NewRWMutex(f.session, "a/b", &MutexOptions{Prefix: f.options.Prefix, Reason: "because"})
 		m := f.mutex(f.session, "a/b")
-		r1, r2 := f.must(rw.RLock(ctx)), f.must(rw.RLock(ctx))
+		r1, r2 := f.mustHold(rw.RLock(ctx)), f.mustHold(rw.RLock(ctx))
 		w := f.later(rw.Lock)
 		f.awaitQueue(m, 4)
 		r3 := f.later(rw.RLock)
@@ -63,7 +63,7 @@ func TestPlacesOfALock(t *testing.T) {
 func TestPlacesOfASemaphore(t *testing.T) {
 	f := newFixture(t)
 	s := f.semaphore(f.session, 3)
-	a := f.must(s.Acquire(t.Context(), 2))
+	a := f.mustHold(s.Acquire(t.Context(), 2))
 	waiting := f.later(acquire(s, 3))
 	f.awaitWaiting(s, 1)
 	places, err := s.Places(t.Context())
@@ -85,7 +85,7 @@ func TestAskToRelease(t *testing.T) {
 			places func() ([]Place, error)
 		}{
 			"mutex":     {f.lock(m), func() ([]Place, error) { return m.Places(ctx) }},
-			"semaphore": {f.must(s.Acquire(ctx, 1)), func() ([]Place, error) { return s.Places(ctx) }},
+			"semaphore": {f.mustHold(s.Acquire(ctx, 1)), func() ([]Place, error) { return s.Places(ctx) }},
 		} {
 			places, err := c.places()
 			f.wantPlaces(places[:1], err, strings.TrimSuffix("holding "+map[string]string{"semaphore": "1"}[what], " "))
@@ -133,5 +133,5 @@ func TestLockAll(t *testing.T) {
 	if _, err := LockAll(t.Context(), a, broken); !errors.Is(err, ErrInvalidName) {
 		t.Errorf("LockAll with an empty name: %v, want ErrInvalidName", err)
 	}
-	f.unlock(f.must(a.TryLock(t.Context()))) // the lock is free
+	f.unlock(f.mustHold(a.TryLock(t.Context()))) // the lock is free
 }

@@ -56,15 +56,15 @@ func (o *QueueOptions) Validate() error {
 	case (o.MaxClaims > 0) != (o.FailedTo != ""):
 		return errors.New("recipes: a queue's MaxClaims and FailedTo need each other")
 	}
-	return validPlacement(o.Prefix, o.Reason, "")
+	return validateOptions(o.Prefix, o.Reason, "")
 }
 
 // Queue names a first-in, first-out queue of items. An item is claimed by one consumer at a time, and is removed when
 // that consumer acknowledges it. If the consumer dies, the item is delivered again before all younger ones. If the
 // consumer gives the item back, it goes to the end of the queue. So each item is processed at least once, and its token
-// exposes a consumer that was overtaken. A Queue holds no state and is safe for concurrent use.
+// exposes a consumer that was superseded. A Queue holds no state and is safe for concurrent use.
 type Queue struct {
-	placement
+	contended
 	retryDelay time.Duration
 	maxClaims  int64
 	failedTo   *Queue // nil without maxClaims
@@ -73,8 +73,8 @@ type Queue struct {
 // NewQueue returns the queue with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewQueue(s *Session, name string, o *QueueOptions) *Queue {
 	options := withDefaults(o)
-	named := newObject(s, "queue", options.Prefix, name, options.Reason, options.Validate())
-	q := &Queue{placement: placement{object: named}, retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
+	named := newObject(s, queueKind, options.Prefix, name, options.Reason, options.Validate())
+	q := &Queue{contended: contended{object: named}, retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
 	if q.maxClaims > 0 {
 		q.failedTo = NewQueue(s, options.FailedTo, &QueueOptions{Prefix: options.Prefix})
 		q.err = errors.Join(q.err, q.failedTo.err)
@@ -109,23 +109,23 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 		return "", err
 	}
 	attempt := newAttemptID()
-	var doubted *appending // a transaction of unknown outcome that may have put item, or nil
+	var ambiguous *appendTxn // a transaction of unknown outcome that may have put item, or nil
 	try := func(ctx context.Context) error {
 		for {
 			next, err := q.nextItem(ctx, attempt, string(value))
 			if err != nil {
 				return err
 			}
-			if doubted != nil && doubted.last != next.last {
-				if put, err := q.wasPut(ctx, doubted, next.last); put || err != nil {
+			if ambiguous != nil && ambiguous.last != next.last {
+				if put, err := q.wasPut(ctx, ambiguous, next.last); put || err != nil {
 					return err
 				}
-				doubted = nil
+				ambiguous = nil
 			}
 			item = next.item
 			resp, err := next.commit(ctx, q.session.client)
-			if err != nil && !refused(err) {
-				doubted = next
+			if err != nil && !isRefusal(err) {
+				ambiguous = next
 			}
 			if err != nil || resp.Succeeded {
 				return err
@@ -138,9 +138,10 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 	return item, nil
 }
 
-// wasPut finds out whether an item in doubt was put. lastKey has changed since, at the latest with the revision changed. So some
-// item got its number, and the name tells whether it is this one. If a consumer has removed it, the history still has it.
-func (q *Queue) wasPut(ctx context.Context, a *appending, changed int64) (bool, error) {
+// wasPut finds out whether an ambiguous item was put. lastKey has changed since, at the latest with the revision
+// changed. So some item got its number, and the name tells whether it is this one. If a consumer has removed it, the
+// history still has it.
+func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, error) {
 	number, _, _ := strings.Cut(a.item, "-")
 	named := func(revision int64) (*clientv3.GetResponse, error) {
 		return q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
@@ -161,7 +162,7 @@ func (q *Queue) wasPut(ctx context.Context, a *appending, changed int64) (bool, 
 }
 
 // firstChange returns the first revision that has changed lastKey since a was read. It is changed at the latest.
-func (q *Queue) firstChange(ctx context.Context, a *appending, changed int64) (int64, error) {
+func (q *Queue) firstChange(ctx context.Context, a *appendTxn, changed int64) (int64, error) {
 	for unchanged := a.read; changed-unchanged > 1; {
 		middle := unchanged + (changed-unchanged)/2
 		resp, err := q.session.hedgedGet(ctx, q.path+lastKey, clientv3.WithRev(middle))
@@ -177,8 +178,8 @@ func (q *Queue) firstChange(ctx context.Context, a *appending, changed int64) (i
 	return changed, nil
 }
 
-// appending is a transaction that puts an item at the end of a queue, unless another one comes first.
-type appending struct {
+// appendTxn is a transaction that puts an item at the end of a queue, unless another one comes first.
+type appendTxn struct {
 	transaction
 	item string
 	last int64 // the mod revision of lastKey that it compares
@@ -186,12 +187,12 @@ type appending struct {
 }
 
 // nextItem reads the number of the youngest item, and returns how to put the next one.
-func (q *Queue) nextItem(ctx context.Context, name, value string) (*appending, error) {
+func (q *Queue) nextItem(ctx context.Context, name, value string) (*appendTxn, error) {
 	resp, err := q.session.hedgedGet(ctx, q.path+lastKey)
 	if err != nil {
 		return nil, err
 	}
-	a, number := &appending{read: resp.Header.Revision}, uint64(0)
+	a, number := &appendTxn{read: resp.Header.Revision}, uint64(0)
 	for _, kv := range resp.Kvs {
 		if number, err = strconv.ParseUint(string(kv.Value), 10, 63); err != nil {
 			return nil, fmt.Errorf("%w: %s is %q", ErrNotQueue, kv.Key, kv.Value)
@@ -245,8 +246,8 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 		return nil, q.err
 	}
 	who := q.session.holder(q.reason)
-	claims := &itemArbiter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems}
-	p := &petition{placement: &q.placement, arbiter: claims, value: who.String()}
+	claims := &itemGranter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems}
+	p := &grantRequest{contended: &q.contended, granter: claims, value: who.String()}
 	if err := p.acquire(coordv1.WithConsumerReserve(ctx), onlyIfThere); err != nil { // only consumers can empty a full queue
 		return nil, err
 	}
@@ -254,7 +255,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	_ = json.Unmarshal([]byte(p.holding.value), &granted) // only this package writes it, under the attempt's own name
 	p.holding.alsoRemove(claims.claimOf(granted.Item))
 	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision, nil), queue: q, Item: granted.Item, claiming: ctx}
-	d.token, d.remove = d.slotToken(granted.Item), d.giveBack
+	d.token, d.remove = d.slotToken(granted.Item), d.requeue
 	if err := d.fetch(ctx); err != nil {
 		p.holding.abandon()
 		return nil, q.failed(err)
@@ -266,15 +267,15 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 // firstItems is how many items a consumer reads at first to find an unclaimed one.
 const firstItems = 16
 
-// itemArbiter grants the oldest item that nobody has claimed.
-type itemArbiter struct {
+// itemGranter grants the oldest item that nobody has claimed.
+type itemGranter struct {
 	*Queue
 	who   Holder
 	claim string // the name of its claims
 	limit int64
 }
 
-func (a *itemArbiter) reads() []clientv3.Op {
+func (a *itemGranter) reads() []clientv3.Op {
 	return []clientv3.Op{
 		clientv3.OpGet(a.path+itemsDir, clientv3.WithPrefix(), clientv3.WithLimit(a.limit), clientv3.WithKeysOnly()),
 		clientv3.OpGet(a.path+claimsDir, clientv3.WithPrefix(), clientv3.WithKeysOnly()),
@@ -282,11 +283,11 @@ func (a *itemArbiter) reads() []clientv3.Op {
 }
 
 // freed returns a range that covers the claims and, after them, the items.
-func (a *itemArbiter) freed() (from, to string) {
+func (a *itemGranter) freed() (from, to string) {
 	return a.path + claimsDir, clientv3.GetPrefixRangeEnd(a.path + itemsDir)
 }
 
-func (a *itemArbiter) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
+func (a *itemGranter) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error) {
 	items := read[0].GetResponseRange()
 	claimed := make(map[string]bool)
 	for _, kv := range read[1].GetResponseRange().GetKvs() {
@@ -295,12 +296,13 @@ func (a *itemArbiter) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 	}
 	for _, kv := range items.GetKvs() {
 		who := a.who
-		if who.Item = string(kv.Key[len(a.path+itemsDir):]); !claimed[who.Item] {
+		who.Item = string(kv.Key[len(a.path+itemsDir):])
+		if !claimed[who.Item] {
 			return &grant{
-				when:   []clientv3.Cmp{unchanged(kv), absent(a.path + claimsDir + who.Item + "/").WithPrefix()},
-				puts:   []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())}, // its version counts the claims
-				value:  who.String(),
-				beside: a.claimOf(who.Item),
+				when:     []clientv3.Cmp{unchanged(kv), absent(a.path + claimsDir + who.Item + "/").WithPrefix()},
+				puts:     []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())}, // its version counts the claims
+				value:    who.String(),
+				extraKey: a.claimOf(who.Item),
 			}, nil
 		}
 	}
@@ -311,4 +313,4 @@ func (a *itemArbiter) decide(read []*pb.ResponseOp, _ turn) (*grant, error) {
 	return nil, ErrLocked
 }
 
-func (a *itemArbiter) claimOf(item string) string { return a.path + claimsDir + item + "/" + a.claim }
+func (a *itemGranter) claimOf(item string) string { return a.path + claimsDir + item + "/" + a.claim }

@@ -330,8 +330,8 @@ func TestInterruptedClaimsDoNotCount(t *testing.T) {
 			}
 		}
 		// A limit for the wait is no interruption.
-		patient, stop := context.WithTimeout(f.Context(), time.Hour)
-		d, err := NewQueue(f.session, "work", &QueueOptions{Prefix: f.options.Prefix}).Claim(patient)
+		longCtx, stop := context.WithTimeout(f.Context(), time.Hour)
+		d, err := NewQueue(f.session, "work", &QueueOptions{Prefix: f.options.Prefix}).Claim(longCtx)
 		if err != nil {
 			f.Fatal(err)
 		}

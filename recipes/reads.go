@@ -9,7 +9,7 @@ import (
 )
 
 // hedgedReads is a KV whose Get is hedged, for one call without a session. A list can need thousands of reads, and a third
-// of them reach the member that is ill. So the delay follows how long the last answer took.
+// of them reach the member that is degraded. So the delay follows how long the last answer took.
 type hedgedReads struct {
 	clientv3.KV
 	endpoints int
@@ -41,7 +41,7 @@ func hedgeRead[T any](ctx context.Context, h *hedgedReads, read func(context.Con
 		sent := time.Now()
 		answer, err := read(ctx)
 		if err == nil {
-			h.delay.Store(int64(min(max(4*time.Since(sent), shortestHedgeDelay), longestHedgeDelay)))
+			h.delay.Store(int64(min(max(4*time.Since(sent), minHedgeDelay), maxHedgeDelay)))
 		}
 		return answer, err
 	})

@@ -65,7 +65,7 @@ func TestSavedHoldIsResumed(t *testing.T) {
 			},
 		} {
 			s := openSession(f.T, f.client, 60)
-			before := f.must(take(s))
+			before := f.mustHold(take(s))
 			saved := before.Save()
 			s.Detach()
 

@@ -28,10 +28,10 @@ func (s *Session) perform(ctx context.Context, what string, call func(context.Co
 	return nil
 }
 
-// Pauses between the tries of a request.
+// Bounds of the backoff between the tries of a request.
 const (
-	firstPause   = 20 * time.Millisecond
-	longestPause = 500 * time.Millisecond
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
 )
 
 // retry repeats a request until it is answered, refused permanently or finds ownership lost, or until ctx ends. op must be
@@ -40,28 +40,28 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 	if s.attached {
 		return op(ctx)
 	}
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := s.try(ctx, op)
 		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			s.end(ErrLeaseGone)
 			return context.Cause(s.ctx)
 		}
-		if err == nil || final(err) || definite(err) {
+		if err == nil || isPermanent(err) || isDefinite(err) {
 			return err
 		}
-		if err := s.pauseAfter(ctx, pause, err); err != nil {
+		if err := s.backoffAfter(ctx, backoff, err); err != nil {
 			return err
 		}
-		if pause > firstPause && !turnedAway(err) {
-			s.skipSilentMember(ctx)
+		if backoff > minBackoff && !isTransientRefusal(err) {
+			s.skipUnresponsiveMember(ctx)
 		}
 	}
 }
 
-// skipSilentMember lets the next request go to the endpoint after one that does not answer. The client's other requests
+// skipUnresponsiveMember lets the next request go to the endpoint after one that does not answer. The client's other requests
 // take turns at the endpoints too, and renewals have the same period as tries. So without this, each try of a request can
 // reach the same member.
-func (s *Session) skipSilentMember(ctx context.Context) {
+func (s *Session) skipUnresponsiveMember(ctx context.Context) {
 	if !s.hasSeveralEndpoints() {
 		return
 	}
@@ -75,17 +75,17 @@ func (s *Session) skipSilentMember(ctx context.Context) {
 	}
 }
 
-// pauseAfter is pause after a try that has failed. Its error also says if a member has turned the request away.
-func (s *Session) pauseAfter(ctx context.Context, d time.Duration, failed error) error {
-	err := s.pause(ctx, d)
-	if err != nil && turnedAway(failed) {
+// backoffAfter is wait after a try that has failed. Its error also says if a member has rejected the request.
+func (s *Session) backoffAfter(ctx context.Context, d time.Duration, failed error) error {
+	err := s.backoff(ctx, d)
+	if err != nil && isTransientRefusal(failed) {
 		return fmt.Errorf("%w (last answer: %v)", err, failed)
 	}
 	return err
 }
 
-// pause waits for d. If ctx ends before, it returns why.
-func (s *Session) pause(ctx context.Context, d time.Duration) error {
+// backoff waits for d. If ctx ends before, it returns why.
+func (s *Session) backoff(ctx context.Context, d time.Duration) error {
 	if sleep(ctx, d) {
 		return nil
 	}
@@ -95,16 +95,19 @@ func (s *Session) pause(ctx context.Context, d time.Duration) error {
 // untilAnswered repeats a request only if no healthy member answered, for example because the member hangs or has no
 // leader. op must be safe to repeat.
 func (s *Session) untilAnswered(ctx context.Context, op func(context.Context) error) error {
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := s.try(ctx, op)
-		if !unavailable(err) {
+		if !isUnavailable(err) {
 			return err
 		}
-		if err := s.pauseAfter(ctx, pause, err); err != nil {
+		if err := s.backoffAfter(ctx, backoff, err); err != nil {
 			return err
 		}
 	}
 }
+
+// dialErrorTimeout limits the request that finds out why there is no connection.
+const dialErrorTimeout = 50 * time.Millisecond
 
 // explain adds to a timeout error why there is no connection: etcd's client retries without reporting the reason.
 func (s *Session) explain(err error) error {
@@ -112,7 +115,7 @@ func (s *Session) explain(err error) error {
 	if conn == nil || conn.GetState() == connectivity.Ready || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), dialErrorTimeout)
 	defer cancel()
 	_, why := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(EpochKey), Serializable: true})
 	if status.Code(why) != codes.Unavailable {
@@ -133,29 +136,34 @@ func (s *Session) try(ctx context.Context, op func(context.Context) error) error
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.requestTime())
+	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout())
 	defer cancel()
 	return op(clientv3.WithRequireLeader(ctx))
 }
 
-// requestTime limits one try of a request, so that the next try can leave a silent endpoint. It is long for an attached
-// session, whose callers have limits of their own.
-func (s *Session) requestTime() time.Duration {
+// requestTimeout limits one try of a request, so that the next try can leave an unresponsive endpoint. It is long for
+// an attached session, whose callers have limits of their own.
+func (s *Session) requestTimeout() time.Duration {
 	if s.attached {
-		return time.Hour
+		return attachedRequestTimeout
 	}
-	return min(s.validity()/3, 5*time.Second)
+	return min(s.validity()/3, maxRequestTimeout)
 }
 
-// closingTime is how long the steps that finish work continue after their caller was told to stop. It covers the
-// election of a leader and several tries.
-const closingTime = 10 * time.Second
+const (
+	maxRequestTimeout      = 5 * time.Second
+	attachedRequestTimeout = time.Hour
+)
 
-// closing returns the context for steps that finish what a call has begun. It ends closingTime after ctx.
+// closingTimeout is how long the steps that finish work continue after their caller was told to stop. It covers the
+// election of a leader and several tries.
+const closingTimeout = 10 * time.Second
+
+// closing returns the context for steps that finish what a call has begun. It ends closingTimeout after ctx.
 func closing(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		sleep(longer, closingTime)
+		sleep(longer, closingTimeout)
 		cancel(context.DeadlineExceeded)
 	})
 	return longer, func() {

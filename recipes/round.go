@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -125,11 +124,14 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 // await waits for the outcome of a round that this party entered or found full. It returns nil, nil if the caller must
 // try the next round.
 func (r *Round) await(ctx context.Context) (_ *Round, err error) {
-	err = r.session.follow(ctx, r.dir, r.look, r.take, clientv3.WithPrefix())
+	err = r.session.follow(ctx, r.dir, r.poll, r.apply, clientv3.WithPrefix())
 	if err == nil && r.isIn() && r.outcome != roundReady {
 		_, err = r.exit(ctx)
 	}
-	switch err = cmp.Or(err, r.session.Valid()); {
+	if err == nil {
+		err = r.session.Valid()
+	}
+	switch {
 	case err != nil:
 		r.abandon()
 		return nil, err
@@ -141,8 +143,8 @@ func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 	return nil, nil
 }
 
-// look reads the round, and gives it an outcome if one is due.
-func (r *Round) look(ctx context.Context) (revision int64, done bool, err error) {
+// poll reads the round, and gives it an outcome if one is due.
+func (r *Round) poll(ctx context.Context) (revision int64, done bool, err error) {
 	now, err := r.read(ctx)
 	switch {
 	case err != nil:
@@ -162,8 +164,8 @@ func (r *Round) look(ctx context.Context) (revision int64, done bool, err error)
 	return now.revision, done, err
 }
 
-// take looks for the outcome among changes, and breaks the round if a party is gone.
-func (r *Round) take(ctx context.Context, changes []*clientv3.Event) (done bool, err error) {
+// apply looks for the outcome among changes, and breaks the round if a party is gone.
+func (r *Round) apply(ctx context.Context, changes []*clientv3.Event) (done bool, err error) {
 	died := false
 	for _, ev := range changes {
 		key, deleted := string(ev.Kv.Key), ev.Type == clientv3.EventTypeDelete
@@ -260,7 +262,7 @@ func (r *Round) leave(ctx context.Context) error {
 	}
 	var behind int64 // parties that have not left
 	cleared := false // by the last party
-	look := func(ctx context.Context) (revision int64, done bool, err error) {
+	poll := func(ctx context.Context) (revision int64, done bool, err error) {
 		resp, err := r.session.read(ctx, clientv3.OpGet(r.dir+outcomeKey), clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 		if err != nil {
 			return 0, false, err
@@ -268,11 +270,11 @@ func (r *Round) leave(ctx context.Context) error {
 		cleared, behind = keyOf(resp, 0) == nil, resp.Responses[1].GetResponseRange().Count
 		return resp.Header.Revision, cleared || behind == 0, nil
 	}
-	take := func(_ context.Context, deleted []*clientv3.Event) (done bool, err error) {
+	apply := func(_ context.Context, deleted []*clientv3.Event) (done bool, err error) {
 		cleared, behind = mentions(deleted, r.dir+outcomeKey), behind-int64(len(deleted))
 		return cleared || behind <= 0, nil
 	}
-	err := r.session.follow(ctx, r.dir, look, take, clientv3.WithPrefix(), clientv3.WithFilterPut())
+	err := r.session.follow(ctx, r.dir, poll, apply, clientv3.WithPrefix(), clientv3.WithFilterPut())
 	if err == nil && !cleared {
 		_, err = r.exit(ctx)
 	}

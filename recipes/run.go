@@ -26,8 +26,8 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 	for first := true; ; first = false {
 		s, err := NewSession(ctx, client, o)
 		if err != nil {
-			mayPass := !final(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
-			if ctx.Err() == nil && mayPass && sleep(ctx, renewPause) {
+			mayPass := !isPermanent(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
+			if ctx.Err() == nil && mayPass && sleep(ctx, restartDelay) {
 				continue
 			}
 			return err
@@ -38,8 +38,8 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 	}
 }
 
-// renewPause is the pause between attempts to get another session.
-const renewPause = time.Second
+// restartDelay is the delay between attempts to get another session.
+const restartDelay = time.Second
 
 // runAndClose runs f and ends the session. It reports whether f ended because of a loss.
 func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Session) error) (lost bool, err error) {
@@ -55,7 +55,7 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 	case ended != nil && !errors.Is(ended, ErrSessionClosed):
 		return true, err
 	case errors.Is(err, ErrLost): // somebody took away what f held, and may do so each time
-		sleep(ctx, renewPause)
+		sleep(ctx, restartDelay)
 		return true, err
 	}
 	return false, errors.Join(err, unconfirmed)

@@ -14,8 +14,8 @@ import (
 )
 
 // A run is recorded when it has finished, and the store may be full by then. So a run writes its time before it begins,
-// together with a key that says that it is unfinished. If there is no room for that, the job does not begin. At the end
-// the time moves to ranKey. If there is no room for that, the deletion of unfinishedKey alone records the run.
+// together with a key that says that it is unfinished. If there is no space for that, the job does not begin. At the end
+// the time moves to ranKey. If there is no space for that, the deletion of unfinishedKey alone records the run.
 const (
 	ranKey        = "/ran" // below a lock's path: the scheduled time for which the job last ran
 	begunKey      = ranKey + "/begun"
@@ -43,7 +43,7 @@ var errNoRunOnce = errors.New("recipes: RunOnce needs an exclusive lock that is 
 // f has run once it returns, even with an error, unless its context has ended by then: because ctx has ended, as when
 // the program is told to stop, or because the lock was lost. Then the error is ErrInterrupted, and the next caller runs
 // f. If f has done its work in spite of that, it can call Hold.SetLastRun itself. The next caller also runs f if the
-// lock is lost before the store has recorded the run. f does not begin while the store has no room for the record.
+// lock is lost before the store has recorded the run. f does not begin while the store has no space for the record.
 func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context.Context, *Hold) error) (ran bool, err error) {
 	if m.err != nil {
 		return false, m.err
@@ -51,7 +51,7 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 	if m.inEtcdLayout() {
 		return false, errNoRunOnce
 	}
-	record, err := m.readRuns(ctx, m.session.read)
+	record, err := m.readJobRecord(ctx, m.session.read)
 	if err != nil {
 		return false, err
 	}
@@ -76,7 +76,7 @@ func (h *Hold) RunOnce(
 	}
 	held, stop := join(ctx, e.ctx)
 	defer stop()
-	record, err := e.readRuns(held, e.read)
+	record, err := e.readJobRecord(held, e.read)
 	if err != nil {
 		return false, err
 	}
@@ -96,31 +96,31 @@ func (h *Hold) RunOnce(
 	return true, errors.Join(err, h.SetLastRun(finishing, scheduled))
 }
 
-// runs is the record of a job.
-type runs struct {
+// jobRecord is the record of a job.
+type jobRecord struct {
 	path       string
 	last       time.Time        // for which the job has last run to its end
 	ran, begun *mvccpb.KeyValue // nil if the key does not exist
 }
 
-func (o *object) readRuns(ctx context.Context, read reader) (runs, error) {
+func (o *object) readJobRecord(ctx context.Context, read reader) (jobRecord, error) {
 	resp, err := read(ctx, clientv3.OpGet(o.path+ranKey), clientv3.OpGet(o.path+begunKey), clientv3.OpGet(o.path+unfinishedKey))
 	if err != nil {
-		return runs{}, fmt.Errorf("recipes: last run of %s: %w", o.path, err)
+		return jobRecord{}, fmt.Errorf("recipes: last run of %s: %w", o.path, err)
 	}
-	r := runs{path: o.path, ran: keyOf(resp, 0), begun: keyOf(resp, 1)}
+	r := jobRecord{path: o.path, ran: keyOf(resp, 0), begun: keyOf(resp, 1)}
 	newest := r.ran
 	if keyOf(resp, 2) == nil && r.begun.GetModRevision() >= r.ran.GetModRevision() {
 		newest = r.begun
 	}
 	if newest != nil && r.last.UnmarshalText(newest.Value) != nil {
-		return runs{}, fmt.Errorf("recipes: the value of %s is %.40q, not a time", newest.Key, newest.Value)
+		return jobRecord{}, fmt.Errorf("recipes: the value of %s is %.40q, not a time", newest.Key, newest.Value)
 	}
 	return r, nil
 }
 
 // isDue reports whether the job has not run for the scheduled time.
-func (r runs) isDue(scheduled time.Time, tolerance time.Duration) (bool, error) {
+func (r jobRecord) isDue(scheduled time.Time, tolerance time.Duration) (bool, error) {
 	if r.last.After(scheduled.Add(tolerance)) && time.Until(r.last) > maxAhead {
 		return false, fmt.Errorf("%w: %s ran for %s", ErrRanInFuture, r.path, r.last.Format(time.RFC3339))
 	}
@@ -128,7 +128,7 @@ func (r runs) isDue(scheduled time.Time, tolerance time.Duration) (bool, error) 
 }
 
 // beginRun writes the time of a run as unfinished. It compares the record, so that a late try changes nothing.
-func (e *entry) beginRun(ctx context.Context, r runs, scheduled time.Time) error {
+func (e *entry) beginRun(ctx context.Context, r jobRecord, scheduled time.Time) error {
 	ran, begun := e.path+ranKey, e.path+begunKey
 	puts := []clientv3.Op{clientv3.OpPut(begun, timeText(scheduled)), clientv3.OpPut(e.path+unfinishedKey, "")}
 	if r.begun != nil && !r.last.IsZero() { // that key may be the only record of the last run
@@ -147,7 +147,7 @@ func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 // LastRun returns the time that SetLastRun last stored for the lock, or the zero time if there is none. Do not use
 // either in etcd's layout.
 func (h *Hold) LastRun(ctx context.Context) (time.Time, error) {
-	record, err := h.entry.readRuns(ctx, h.entry.read)
+	record, err := h.entry.readJobRecord(ctx, h.entry.read)
 	return record.last, err
 }
 
@@ -175,7 +175,7 @@ func (e *entry) recordRun(ctx context.Context, scheduled time.Time) error {
 	if stored || err != nil {
 		return err
 	}
-	record, err := e.readRuns(ctx, e.read) // etcd may have applied the transaction that it refused
+	record, err := e.readJobRecord(ctx, e.read) // etcd may have applied the transaction that it refused
 	if err != nil || record.last.Equal(scheduled) {
 		return err
 	}

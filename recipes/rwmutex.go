@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -49,12 +48,12 @@ var errNotOfLock = errors.New("recipes: the hold is not one of this lock and ses
 // errBothLayouts is the error for a change of the mode in both layouts: the key in etcd's layout contains the mode.
 var errBothLayouts = errors.New("recipes: a hold in both layouts cannot change its mode")
 
-// gave returns an error unless h belongs to this lock and session, and has its key in the directory of a mode.
-func (m *RWMutex) gave(h *Hold, mode string) error {
+// checkHold returns an error unless h belongs to this lock and session, and has its key in the directory of a mode.
+func (m *RWMutex) checkHold(h *Hold, mode string) error {
 	switch e := h.entry; {
-	case e.session != m.session || !strings.HasPrefix(e.key, m.path+mode) || len(e.also) == 0:
+	case e.session != m.session || !strings.HasPrefix(e.key, m.path+mode) || len(e.relatedKeys) == 0:
 		return errNotOfLock
-	case e.twin != "":
+	case e.mirror != "":
 		return errBothLayouts
 	}
 	return nil
@@ -65,19 +64,19 @@ func (m *RWMutex) gave(h *Hold, mode string) error {
 // with the call, even if Downgrade fails. After an error the lock is released, at once or as soon as the store answers.
 // Downgrade and TryUpgrade refuse a hold with MutexOptions.BothLayouts.
 func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
-	if err := m.gave(h, writersDir); err != nil {
+	if err := m.checkHold(h, writersDir); err != nil {
 		return nil, err
 	}
 	if err := h.end(); err != nil {
 		return nil, err
 	}
 	w := h.entry
-	leave := []clientv3.Op{clientv3.OpGet(w.also[0]), clientv3.OpDelete(w.key, clientv3.WithPrefix())}
-	if w.inDoubt() { // a late creation must not restore the writer's key while the hold reads
-		leave = append(leave, w.session.put(w.mark(), ""))
+	leave := []clientv3.Op{clientv3.OpGet(w.relatedKeys[0]), clientv3.OpDelete(w.key, clientv3.WithPrefix())}
+	if w.ambiguous() { // a late creation must not restore the writer's key while the hold reads
+		leave = append(leave, w.session.put(w.tombstone(), ""))
 		ctx = coordv1.WithReserve(ctx)
 	}
-	r := w.turned()
+	r := w.otherMode()
 	ctx, stop := join(ctx, r.ctx)
 	defer stop()
 	resp, err := r.session.transact(ctx, []clientv3.Cmp{w.guard()}, leave, []clientv3.Op{clientv3.OpGet(r.key)})
@@ -86,18 +85,18 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 		// hold.
 		if found := keyOf(resp, 0); found != nil {
 			r.revision = found.CreateRevision
-			r.answer.Store(resp.Header)
+			r.lastHeader.Store(resp.Header)
 		} else {
 			err = r.lost()
 		}
 	}
-	return changed(w, r, err, fence.Shared, h.granted)
+	return finishModeChange(w, r, err, fence.Shared, h.granted)
 }
 
-// turned returns an entry for the attempt's other key, the reader's for a writer and the writer's for a reader.
-func (e *entry) turned() *entry {
-	other := e.newEntry(e.also[0], e.value)
-	other.also, other.named = []string{e.key}, e.named
+// otherMode returns an entry for the attempt's other key, the reader's for a writer and the writer's for a reader.
+func (e *entry) otherMode() *entry {
+	other := e.newEntry(e.relatedKeys[0], e.value)
+	other.relatedKeys, other.named = []string{e.key}, e.named
 	return other
 }
 
@@ -106,7 +105,7 @@ func (e *entry) turned() *entry {
 // wait for each other for ever. After success, and after any other error, the former hold is over. After such an error
 // the lock is released, at once or as soon as the store answers.
 func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
-	if err := m.gave(h, readersDir); err != nil {
+	if err := m.checkHold(h, readersDir); err != nil {
 		return nil, err
 	}
 	h.release.Lock()
@@ -115,7 +114,7 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 		return nil, err
 	}
 	r := h.entry
-	w := r.turned()
+	w := r.otherMode()
 	w.unanswered = r.unanswered
 	ctx, stop := join(ctx, r.ctx)
 	defer stop()
@@ -133,7 +132,7 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	}
 	r.cancel(ErrUnlocked)
 	h.released = true
-	return changed(r, w, err, fence.Exclusive, w.revision)
+	return finishModeChange(r, w, err, fence.Exclusive, w.revision)
 }
 
 // upgrade is one call of TryUpgrade. A try without an answer can be applied at any later time, and would then block other
@@ -141,7 +140,7 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 type upgrade struct {
 	reader, writer *entry
 	modified       int64 // of the reader's key
-	inDoubt        bool  // a try got no answer
+	ambiguous      bool  // a try got no answer
 }
 
 // try puts the writer's key beside the reader's if that is alone in the queue.
@@ -158,7 +157,7 @@ func (u *upgrade) try(ctx context.Context) error {
 			modifiedAt(r.key, compared), createdAt(r.path+queueDir, r.revision).WithPrefix())
 		switch {
 		case err != nil:
-			u.inDoubt = u.inDoubt || !refused(err)
+			u.ambiguous = u.ambiguous || !isRefusal(err)
 			return err
 		case resp.Succeeded:
 			w.revision = resp.Header.Revision
@@ -174,9 +173,9 @@ func (u *upgrade) try(ctx context.Context) error {
 // touch changes the mod revision of the reader's key.
 func (u *upgrade) touch() clientv3.Op { return u.reader.session.put(u.reader.key, u.reader.value) }
 
-// giveUp stops the tries that are in doubt and returns ErrLocked, or nil if one of them has been applied meanwhile.
+// giveUp stops the tries that are ambiguous and returns ErrLocked, or nil if one of them has been applied meanwhile.
 func (u *upgrade) giveUp(ctx context.Context) error {
-	if !u.inDoubt {
+	if !u.ambiguous {
 		return ErrLocked
 	}
 	w := u.writer
@@ -200,7 +199,7 @@ func (u *upgrade) commit(ctx context.Context, ops []clientv3.Op, when ...clientv
 	if err != nil {
 		return nil, err
 	}
-	w.answer.Store(resp.Header)
+	w.lastHeader.Store(resp.Header)
 	if resp.Succeeded {
 		return resp, nil
 	}
@@ -216,13 +215,16 @@ func (u *upgrade) commit(ctx context.Context, ops []clientv3.Op, when ...clientv
 	return resp, nil
 }
 
-// changed completes a change of mode: to now holds what from held. After an error it removes both keys.
-func changed(from, to *entry, err error, mode fence.Mode, granted int64) (*Hold, error) {
-	if err = cmp.Or(err, from.session.Valid()); err != nil {
+// finishModeChange completes a change of mode: to now holds what from held. After an error it removes both keys.
+func finishModeChange(from, to *entry, err error, mode fence.Mode, granted int64) (*Hold, error) {
+	if err == nil {
+		err = from.session.Valid()
+	}
+	if err != nil {
 		to.cancel(ErrUnlocked)
 		from.abandon()
 		return nil, from.failed(err)
 	}
-	to.watchOwn(to.revision, ownWatchPause)
+	to.watchOwn(to.revision, ownWatchDelay)
 	return newHold(to, mode, granted, nil), nil
 }

@@ -10,8 +10,8 @@ import (
 
 func (f *fixture) rw(s *Session, name string) *RWMutex { return NewRWMutex(s, name, f.options) }
 
-// must returns a hold or fails the test.
-func (f *fixture) must(h *Hold, err error) *Hold {
+// mustHold returns a hold or fails the test.
+func (f *fixture) mustHold(h *Hold, err error) *Hold {
 	f.Helper()
 	if err != nil {
 		f.Fatal(err)
@@ -32,7 +32,7 @@ func (f *fixture) later(acquire func(context.Context) (*Hold, error)) <-chan out
 func (f *fixture) await(later <-chan outcome) *Hold {
 	f.Helper()
 	o := <-later
-	return f.must(o.hold, o.err)
+	return f.mustHold(o.hold, o.err)
 }
 
 func (f *fixture) waits(later <-chan outcome) {
@@ -48,7 +48,7 @@ func TestReadersShareAndWritersExclude(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		rw, other := f.rw(f.session, "one"), f.rw(openSession(f.T, f.client, 60), "one")
 		ctx := f.Context()
-		first, second := f.must(rw.RLock(ctx)), f.must(other.RLock(ctx))
+		first, second := f.mustHold(rw.RLock(ctx)), f.mustHold(other.RLock(ctx))
 		if _, err := rw.TryLock(ctx); !errors.Is(err, ErrLocked) {
 			f.Fatalf("TryLock with two readers: %v, want ErrLocked", err)
 		}
@@ -89,7 +89,7 @@ func TestMutexAndRWMutexOfANameExclude(t *testing.T) {
 		}
 	}
 	f.unlock(h)
-	r := f.must(rw.RLock(t.Context()))
+	r := f.mustHold(rw.RLock(t.Context()))
 	if _, err := m.TryLock(t.Context()); !errors.Is(err, ErrLocked) {
 		t.Errorf("TryLock of the mutex with a reader: %v, want ErrLocked", err)
 	}
@@ -99,13 +99,13 @@ func TestMutexAndRWMutexOfANameExclude(t *testing.T) {
 func TestDowngradeLetsReadersInAndNoWriter(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		rw, ctx := f.rw(f.session, "one"), f.Context()
-		w := f.must(rw.Lock(ctx))
+		w := f.mustHold(rw.Lock(ctx))
 		reader, writer := f.later(rw.RLock), (<-chan outcome)(nil)
 		f.awaitQueue(f.mutex(f.session, "one"), 3)
 		writer = f.later(rw.Lock)
 		f.awaitQueue(f.mutex(f.session, "one"), 5)
 		at := f.revision()
-		r := f.must(rw.Downgrade(ctx, w))
+		r := f.mustHold(rw.Downgrade(ctx, w))
 		if took := f.revision() - at; took != 1 {
 			f.Errorf("a downgrade took %d commits, want 1", took)
 		}
@@ -127,7 +127,7 @@ func TestDowngradeLetsReadersInAndNoWriter(t *testing.T) {
 func TestTryUpgrade(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		rw, ctx := f.rw(f.session, "one"), f.Context()
-		a, b := f.must(rw.RLock(ctx)), f.must(rw.RLock(ctx))
+		a, b := f.mustHold(rw.RLock(ctx)), f.mustHold(rw.RLock(ctx))
 		if _, err := rw.TryUpgrade(ctx, a); !errors.Is(err, ErrLocked) {
 			f.Fatalf("TryUpgrade with another reader: %v, want ErrLocked", err)
 		}
@@ -136,7 +136,7 @@ func TestTryUpgrade(t *testing.T) {
 		}
 		f.unlock(b)
 		at := f.revision()
-		w := f.must(rw.TryUpgrade(ctx, a))
+		w := f.mustHold(rw.TryUpgrade(ctx, a))
 		if took := f.revision() - at; took != 1 {
 			f.Errorf("an upgrade took %d commits, want 1", took)
 		}
@@ -146,7 +146,7 @@ func TestTryUpgrade(t *testing.T) {
 		if _, err := rw.TryRLock(ctx); !errors.Is(err, ErrLocked) {
 			f.Errorf("TryRLock after an upgrade: %v, want ErrLocked", err)
 		}
-		r := f.must(rw.Downgrade(ctx, w))
+		r := f.mustHold(rw.Downgrade(ctx, w))
 		if r.Token().Revision() != w.Token().Revision() {
 			f.Errorf("the token after Downgrade is %s, the writer's was %s", r.Token(), w.Token())
 		}
@@ -161,7 +161,7 @@ func TestTryUpgrade(t *testing.T) {
 func TestD4WriterWhoseKeyIsDeletedHasLost(t *testing.T) {
 	f := newFixture(t)
 	rw := f.rw(f.session, "one")
-	w := f.must(rw.Lock(t.Context()))
+	w := f.mustHold(rw.Lock(t.Context()))
 	if _, err := f.client.Delete(t.Context(), w.Key()); err != nil {
 		t.Fatal(err)
 	}
@@ -172,13 +172,13 @@ func TestD4WriterWhoseKeyIsDeletedHasLost(t *testing.T) {
 	if err := w.Unlock(t.Context()); !errors.Is(err, ErrLost) {
 		t.Errorf("Unlock: %v", err)
 	}
-	f.unlock(f.must(rw.TryLock(t.Context())))
+	f.unlock(f.mustHold(rw.TryLock(t.Context())))
 }
 
 // A writer's session ends while it waits. When the reader ahead releases, that writer must not get the lock.
 func TestD4DeadSessionsWriterIsNotLetIn(t *testing.T) {
 	f := newFixture(t)
-	r := f.must(f.rw(f.session, "one").RLock(t.Context()))
+	r := f.mustHold(f.rw(f.session, "one").RLock(t.Context()))
 	dead := openSession(t, f.client, 60)
 	writer := f.later(f.rw(dead, "one").Lock)
 	f.awaitQueue(f.mutex(f.session, "one"), 3)

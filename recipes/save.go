@@ -18,18 +18,18 @@ var ErrNotSaved = errors.New("recipes: not a saved hold")
 
 // savedHold is what Hold.Save writes, as JSON in base64.
 type savedHold struct {
-	Lease    clientv3.LeaseID `json:"lease"`
-	What     string           `json:"what"`
-	Path     string           `json:"path"`
-	Key      string           `json:"key"`
-	Also     []string         `json:"also,omitempty"`
-	Twin     string           `json:"twin,omitempty"`     // the key in the other layout
-	Mark     string           `json:"mark,omitempty"`     // for earlier releases
-	InDoubt  bool             `json:"in_doubt,omitempty"` // a creation may still be in flight
-	Revision int64            `json:"revision"`
-	Granted  int64            `json:"granted"`
-	Mode     fence.Mode       `json:"mode"`
-	Epoch    string           `json:"epoch,omitempty"` // the value of EpochKey
+	Lease     clientv3.LeaseID `json:"lease"`
+	What      string           `json:"what"`
+	Path      string           `json:"path"`
+	Key       string           `json:"key"`
+	Also      []string         `json:"also,omitempty"`
+	Mirror    string           `json:"twin,omitempty"`     // the key in the other layout
+	Tombstone string           `json:"mark,omitempty"`     // for earlier releases
+	Ambiguous bool             `json:"in_doubt,omitempty"` // a creation may still be in flight
+	Revision  int64            `json:"revision"`
+	Granted   int64            `json:"granted"`
+	Mode      fence.Mode       `json:"mode"`
+	Epoch     string           `json:"epoch,omitempty"` // the value of EpochKey
 }
 
 // Save returns a line of text from which ResumeHold continues this hold, for example in a restarted program. Keep it
@@ -38,7 +38,7 @@ type savedHold struct {
 func (h *Hold) Save() string {
 	e := h.entry
 	return base64.RawURLEncoding.EncodeToString([]byte(toJSON(savedHold{
-		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.also, Twin: e.twin, Mark: e.mark(), InDoubt: e.inDoubt(),
+		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.relatedKeys, Mirror: e.mirror, Tombstone: e.tombstone(), Ambiguous: e.ambiguous(),
 		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.text,
 	})))
 }
@@ -76,13 +76,13 @@ func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
 		return nil, &LostError{What: was.What + " " + was.Path, Err: ErrEpochChanged}
 	}
 	e := (&object{session: s, what: was.What, path: was.Path}).newEntry(was.Key, "")
-	e.also, e.twin, e.named, e.revision = was.Also, was.Twin, was.InDoubt, was.Revision
+	e.relatedKeys, e.mirror, e.named, e.revision = was.Also, was.Mirror, was.Ambiguous, was.Revision
 	found, err := e.read(ctx, clientv3.OpGet(e.key))
 	if err != nil {
 		return nil, err
 	}
 	e.value = string(keyOf(found, 0).Value)
-	e.watchOwn(e.revision, ownWatchPause)
+	e.watchOwn(e.revision, ownWatchDelay)
 	if e.what == semaphoreKind {
 		return newSlotHold(e, nil)
 	}

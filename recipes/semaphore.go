@@ -22,8 +22,6 @@ const (
 	MaxLimit               = 1 << 30
 )
 
-const semaphoreKind = "semaphore"
-
 // SemaphoreOptions are a semaphore's options; a zero field means its default.
 type SemaphoreOptions struct {
 	// Prefix is where the semaphore's keys live, by default DefaultSemaphorePrefix; see MutexOptions.Prefix.
@@ -45,7 +43,7 @@ func (o *SemaphoreOptions) Validate() error {
 	if o.Limit < 0 || o.Limit > MaxLimit {
 		return fmt.Errorf("recipes: semaphore limit %d is not within 1 to %d", o.Limit, MaxLimit)
 	}
-	return validPlacement(o.Prefix, o.Reason, o.Attempt)
+	return validateOptions(o.Prefix, o.Reason, o.Attempt)
 }
 
 // Semaphore names a fenced, weighted, first-come-first-served semaphore. Its limit is in the store and can be changed
@@ -55,7 +53,7 @@ func (o *SemaphoreOptions) Validate() error {
 // The limit is a number of slots. A holder of weight w has w slots, the lowest that were free. Holders of different
 // slots are all legitimate, so resources compare tokens by slot: each slot has at most one valid holder.
 type Semaphore struct {
-	placement
+	contended
 	limit int64
 }
 
@@ -63,7 +61,7 @@ type Semaphore struct {
 func NewSemaphore(s *Session, name string, o *SemaphoreOptions) *Semaphore {
 	options := withDefaults(o)
 	named := newObject(s, semaphoreKind, options.Prefix, name, options.Reason, options.Validate())
-	return &Semaphore{placement{named, options.Attempt}, options.Limit}
+	return &Semaphore{contended{named, options.Attempt}, options.Limit}
 }
 
 // Acquire waits for weight, 1 to the limit, until ctx ends. It takes one commit when nobody waits and enough is free,
@@ -101,16 +99,16 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	}
 	who := s.session.holder(s.reason)
 	who.Weight = weight
-	arbiter := &slotArbiter{Semaphore: s, who: who}
+	granter := &slotGranter{Semaphore: s, who: who}
 	for _, hold := range nested {
-		arbiter.nested += hold.slots.count()
+		granter.nested += hold.slots.count()
 	}
 	request := slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}
-	p := &petition{placement: &s.placement, arbiter: arbiter, value: toJSON(request)}
+	p := &grantRequest{contended: &s.contended, granter: granter, value: toJSON(request)}
 	if err := p.acquire(ctx, onlyIfFree); err != nil {
 		return nil, err
 	}
-	hold, err := newSlotHold(p.holding, arbiter.differs)
+	hold, err := newSlotHold(p.holding, granter.differs)
 	if err != nil {
 		p.holding.abandon()
 		return nil, s.failed(err)
@@ -143,7 +141,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 			switch was, err := parseLimit(old); {
 			case err == nil && limit == was && tried: // by a copy of the request whose answer did not come
 				return nil
-			case err == nil && limit < was: // a brake
+			case err == nil && limit < was: // a full store must not prevent a lower limit
 				ctx = coordv1.WithReserve(ctx)
 			}
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
@@ -165,8 +163,8 @@ const (
 // holders only if that leaves too little free. So the cost of a grant does not grow with the number of holders.
 const firstHolders = 16
 
-// slotArbiter grants slots of a semaphore.
-type slotArbiter struct {
+// slotGranter grants slots of a semaphore.
+type slotGranter struct {
 	*Semaphore
 	who    Holder
 	nested int64 // weight that the caller already holds and releases only later
@@ -174,27 +172,27 @@ type slotArbiter struct {
 	differs error // ErrLimitDiffers if the limit in the store is not that of the options
 
 	allHolders bool // read all holders
-	queue      bool // read the queue: there is room for others too
+	queue      bool // read the queue: there is space for others too
 }
 
-func (a *slotArbiter) reads() []clientv3.Op {
-	most, queue := int64(firstHolders), clientv3.OpGet(a.path+queueDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
+func (a *slotGranter) reads() []clientv3.Op {
+	limit, queue := int64(firstHolders), clientv3.OpGet(a.path+queueDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if a.allHolders {
-		most = 0
+		limit = 0
 	}
 	if a.queue {
 		queue = readOldest(a.path, maxAdmitted+1) // the first and those that it may admit
 	}
-	holders := clientv3.OpGet(a.path+holdersDir, clientv3.WithPrefix(), clientv3.WithLimit(most))
+	holders := clientv3.OpGet(a.path+holdersDir, clientv3.WithPrefix(), clientv3.WithLimit(limit))
 	return []clientv3.Op{clientv3.OpGet(a.path + limitKey), clientv3.OpGet(a.path + grantsKey), holders, queue}
 }
 
 // freed returns a range that covers the holders and, after them, the limit.
-func (a *slotArbiter) freed() (from, to string) {
+func (a *slotGranter) freed() (from, to string) {
 	return a.path + holdersDir, a.path + limitKey + "\x00"
 }
 
-func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
+func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, error) {
 	stored, grants, holders, waiting := firstOf(read), firstOf(read[1:]), read[2].GetResponseRange(), read[3].GetResponseRange()
 	g := grant{when: []clientv3.Cmp{modifiedAt(a.path+limitKey, stored.GetModRevision()), modifiedAt(a.path+grantsKey, grants.GetModRevision())}}
 	limit, err := parseLimit(stored)
@@ -205,7 +203,8 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.differs = nil; a.limit > 0 && a.limit != limit {
+	a.differs = nil
+	if a.limit > 0 && a.limit != limit {
 		a.differs = fmt.Errorf("%w: %d, not %d", ErrLimitDiffers, limit, a.limit)
 	}
 	if a.who.Weight > limit {
@@ -222,7 +221,7 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 		a.queue = true
 		return nil, errReadMore
 	}
-	if taken.count()+max(a.who.Weight, heaviest(at.ahead, waiting.GetKvs())) > limit {
+	if taken.count()+max(a.who.Weight, maxWeight(at.ahead, waiting.GetKvs())) > limit {
 		if holders.GetMore() {
 			a.allHolders = true
 			return nil, errReadMore
@@ -230,7 +229,7 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 		return nil, ErrLocked
 	}
 	who := a.who
-	taken = who.take(taken)
+	taken = who.assignSlots(taken)
 	g.value = who.String()
 	switch {
 	case a.queue:
@@ -245,7 +244,7 @@ func (a *slotArbiter) decide(read []*pb.ResponseOp, at turn) (*grant, error) {
 
 // taken returns the slots that the holders have, including slots that only a lock delay still keeps. If not all holders
 // were read, it may include free ones.
-func (a *slotArbiter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (taken slots, err error) {
+func (a *slotGranter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (taken slots, err error) {
 	if holders.GetMore() {
 		if taken, err = parseSlots(string(grants.GetValue())); err != nil {
 			a.allHolders, err = true, errReadMore

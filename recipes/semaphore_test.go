@@ -36,7 +36,7 @@ func TestSemaphoreAdmitsItsLimitInOrder(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		s, ctx := f.semaphore(f.session, 3), f.Context()
 		at := f.revision()
-		a, b := f.must(s.Acquire(ctx, 2)), f.must(s.Acquire(ctx, 1))
+		a, b := f.mustHold(s.Acquire(ctx, 2)), f.mustHold(s.Acquire(ctx, 1))
 		if took := f.revision() - at; took != 2 {
 			f.Errorf("two acquisitions of free slots took %d commits, want 2", took)
 		}
@@ -69,7 +69,7 @@ func TestSemaphoreAdmitsItsLimitInOrder(t *testing.T) {
 func TestSemaphoreLimitChanges(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		s, ctx := f.semaphore(f.session, 1), f.Context()
-		a := f.must(s.Acquire(ctx, 1))
+		a := f.mustHold(s.Acquire(ctx, 1))
 		waiting := f.later(acquire(s, 1))
 		f.awaitWaiting(s, 1)
 		if err := s.SetLimit(ctx, 2); err != nil {
@@ -100,7 +100,7 @@ func TestSemaphoreLimitChanges(t *testing.T) {
 func TestLoweredLimitRefusesTheFirstWaiter(t *testing.T) {
 	f := newFixture(t)
 	s := f.semaphore(f.session, 2)
-	a := f.must(s.Acquire(t.Context(), 1))
+	a := f.mustHold(s.Acquire(t.Context(), 1))
 	first := f.later(acquire(s, 2))
 	f.awaitWaiting(s, 1)
 	second := f.later(acquire(s, 1))
@@ -119,7 +119,7 @@ func TestLoweredLimitRefusesTheFirstWaiter(t *testing.T) {
 func TestSemaphoreDoesNotLeak(t *testing.T) {
 	f := newFixture(t)
 	crashing := openSession(t, f.client, 60)
-	a := f.must(f.semaphore(crashing, 1).Acquire(t.Context(), 1))
+	a := f.mustHold(f.semaphore(crashing, 1).Acquire(t.Context(), 1))
 	waiting := f.later(acquire(f.semaphore(f.session, 1), 1))
 	f.awaitWaiting(f.semaphore(f.session, 1), 1)
 	if _, err := f.client.Revoke(t.Context(), crashing.Lease()); err != nil {

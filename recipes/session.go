@@ -28,6 +28,12 @@ const (
 	MaxLockDelay      = 24 * time.Hour
 )
 
+// Fractions of the TTL.
+const (
+	driftLimit = 0.5 // bounds MaxDrift
+	maxMargin  = 0.6 // bounds MaxDrift and GracePeriod together; renewals need the rest
+)
+
 // SessionOptions are a session's options; a zero field means its default.
 type SessionOptions struct {
 	// TTLSeconds is the lease's time to live, 1 to MaxTTLSeconds, by default DefaultTTLSeconds. The store may grant
@@ -70,11 +76,11 @@ func (o *SessionOptions) Validate() error {
 	switch {
 	case o.TTLSeconds < 1 || o.TTLSeconds > MaxTTLSeconds:
 		return fmt.Errorf("recipes: session TTL of %d s is not within 1 to %d s", o.TTLSeconds, MaxTTLSeconds)
-	case math.IsNaN(o.MaxDrift) || o.MaxDrift <= 0 || o.MaxDrift > 0.5:
-		return fmt.Errorf("recipes: session clock drift %g is not above 0 and up to 0.5", o.MaxDrift)
+	case math.IsNaN(o.MaxDrift) || o.MaxDrift <= 0 || o.MaxDrift > driftLimit:
+		return fmt.Errorf("recipes: session clock drift %g is not above 0 and up to %g", o.MaxDrift, driftLimit)
 	case o.GracePeriod < 0 || o.GracePeriod > ttl/2:
 		return fmt.Errorf("recipes: grace period %v is not within 0 to half of the TTL, %v", o.GracePeriod, ttl/2)
-	case o.GracePeriod.Seconds()+o.MaxDrift*ttl.Seconds() > 0.6*ttl.Seconds():
+	case o.GracePeriod.Seconds()+o.MaxDrift*ttl.Seconds() > maxMargin*ttl.Seconds():
 		return fmt.Errorf("recipes: grace period %v and clock drift %g leave too little of the TTL to renew it", o.GracePeriod, o.MaxDrift)
 	case len(o.Identity) > MaxIdentityBytes:
 		return fmt.Errorf("recipes: session identity has %d bytes, at most %d", len(o.Identity), MaxIdentityBytes)
@@ -128,9 +134,9 @@ type Session struct {
 	next chan func() // tasks for the idle goroutine of work
 	idle atomic.Bool // whether there is one
 
-	claimed  sync.Map // each *Delivery that may still have its item
-	deputies sync.Map // by path: the *deputy of the session's waiters
-	silent   sync.Map // by lease: the silence of its waiters
+	claimed     sync.Map // each *Delivery that may still have its item
+	bypassLocks sync.Map // by path: the *deputy of the session's waiters
+	stalled     sync.Map // by lease: the silence of its waiters
 
 	resumed bool     // created by ResumeSession
 	parties sync.Map // keys of double barrier parties from before the resumption that Enter has continued
@@ -196,7 +202,7 @@ func prepareSession(client *clientv3.Client, o *SessionOptions, now func() time.
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}
-	s := blankSession(context.Background(), client, now)
+	s := baseSession(context.Background(), client, now)
 	s.options, s.leases, s.ttl = options, options.Leases, time.Duration(options.TTLSeconds)*time.Second
 	s.translated = reflect.TypeOf(client.KV) != reflect.TypeOf(clientv3.NewKVFromKVClient(nil, nil))
 	if s.leases == nil {
@@ -205,8 +211,8 @@ func prepareSession(client *clientv3.Client, o *SessionOptions, now func() time.
 	return s, nil
 }
 
-// blankSession returns what all sessions have. The session ends with ctx.
-func blankSession(ctx context.Context, client *clientv3.Client, now func() time.Duration) *Session {
+// baseSession returns what all sessions have. The session ends with ctx.
+func baseSession(ctx context.Context, client *clientv3.Client, now func() time.Duration) *Session {
 	s := &Session{client: client, host: hostname(), now: now}
 	s.requests, s.reconnected, s.next = make(chan struct{}, maxRequests), make(chan struct{}, 1), make(chan func())
 	s.shared = &sharedWatch{session: s, added: make(chan *ownWatch)}
@@ -267,7 +273,7 @@ func (s *Session) start() *Session {
 // the handling of errors to the caller, and repeats a request at most as Hedge does. It acquires in etcd's layout only.
 // There a lease has one place, as in etcd's library: another attempt joins the existing one.
 func AttachSession(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) *Session {
-	s := blankSession(ctx, client, func() time.Duration { return 0 })
+	s := baseSession(ctx, client, func() time.Duration { return 0 })
 	s.lease, s.attached, s.epoch.denied = lease, true, errAttached
 	s.deadline.Store(math.MaxInt64)
 	return s
@@ -282,7 +288,8 @@ var errAttached = errors.New("recipes: an attached session acquires in etcd's la
 func (s *Session) spawn(task func()) (started bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if started = s.ctx.Err() == nil; started {
+	started = s.ctx.Err() == nil
+	if started {
 		s.tasks.Go(task)
 	}
 	return started
@@ -350,7 +357,7 @@ func (s *Session) Close() error {
 			return
 		}
 		// The lease soon expires by itself, but even then the revocation gets one try.
-		ctx, cancel := context.WithTimeout(context.Background(), max(s.requestTime(), min(s.remaining(), closingTime)))
+		ctx, cancel := context.WithTimeout(context.Background(), max(s.requestTimeout(), min(s.remaining(), closingTimeout)))
 		defer cancel()
 		s.returnInterrupted(ctx)
 		s.closeErr = errors.Join(s.revoke(ctx, s.lease), s.revoke(ctx, s.delayLease))
@@ -394,6 +401,9 @@ func (s *Session) end(why error) {
 }
 
 func hostname() string {
-	name, _ := os.Hostname()
-	return cmp.Or(name, "unknown")
+	name, err := os.Hostname()
+	if err != nil || name == "" {
+		return "unknown"
+	}
+	return name
 }

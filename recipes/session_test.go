@@ -145,7 +145,7 @@ func TestErrorsSayWhyThereIsNoConnection(t *testing.T) {
 func TestLossByTheLeaseNamesTheLease(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ending, ctx := openSession(f.T, f.client, 60), f.Context()
-		hold, slot := f.lock(f.mutex(ending, "one")), f.must(f.semaphore(ending, 1).Acquire(ctx, 1))
+		hold, slot := f.lock(f.mutex(ending, "one")), f.mustHold(f.semaphore(ending, 1).Acquire(ctx, 1))
 		leadership := f.campaign(f.election(ending), "v")
 		f.lock(f.mutex(f.session, "two"))
 		waiting := f.lockLater(ctx, f.mutex(ending, "two"))

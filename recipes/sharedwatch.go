@@ -13,13 +13,13 @@ import (
 // etcd's client would need two. It is for a session that isDirect.
 type sharedWatch struct {
 	session *Session
-	begun   atomic.Bool // whether run was started
+	started atomic.Bool // whether run was started
 	added   chan *ownWatch
 }
 
 // add returns when a stream has taken the watch, or its entry has ended.
 func (w *sharedWatch) add(own *ownWatch) {
-	if !w.begun.Swap(true) {
+	if !w.started.Swap(true) {
 		w.session.spawn(w.run)
 	}
 	select {
@@ -31,11 +31,11 @@ func (w *sharedWatch) add(own *ownWatch) {
 // run keeps a stream open until the session ends.
 func (w *sharedWatch) run() {
 	s := w.session
-	for pause := time.Duration(0); sleep(s.ctx, pause); pause = rewatchPause {
+	for backoff := time.Duration(0); sleep(s.ctx, backoff); backoff = rewatchDelay {
 		o := &ownStream{
-			sharedWatch: w, watchStream: newWatchStream(s.ctx, 0), creating: make(chan creation, maxCreating), unwanted: make(chan int64),
+			sharedWatch: w, watchStream: newWatchStream(s.ctx, 0), creating: make(chan pendingWatch, maxCreating), unwanted: make(chan int64),
 		}
-		opened := o.unanswered(s.requestTime(), o.end) // a member that hangs may not even answer the login
+		opened := o.unanswered(s.requestTimeout(), o.end) // a member that hangs may not even answer the login
 		stream, err := pb.NewWatchClient(s.client.ActiveConnection()).Watch(o.ctx)
 		opened()
 		if err == nil && s.spawn(func() { o.send(stream) }) {
@@ -52,13 +52,13 @@ const maxCreating = 128
 type ownStream struct {
 	*sharedWatch
 	*watchStream
-	creating chan creation // from send to receive, in the order of the answers; closed when send has returned
-	unwanted chan int64    // the store's numbers of watches to cancel
+	creating chan pendingWatch // from send to receive, in the order of the answers; closed when send has returned
+	unwanted chan int64        // the store's numbers of watches to cancel
 }
 
-// creation is a request for a watch that is not answered yet. Without own, it only tests the stream: a member that is
+// pendingWatch is a request for a watch that is not answered yet. Without own, it only tests the stream: a member that is
 // stopped or behind, or whose machine has failed, breaks no connection.
-type creation struct {
+type pendingWatch struct {
 	own      *ownWatch
 	answered func()
 }
@@ -83,7 +83,7 @@ func (o *ownStream) send(stream pb.Watch_WatchClient) {
 }
 
 func (o *ownStream) create(stream pb.Watch_WatchClient, own *ownWatch, request *pb.WatchCreateRequest) error {
-	o.creating <- creation{own, o.unanswered(o.session.requestTime(), o.end)}
+	o.creating <- pendingWatch{own, o.unanswered(o.session.requestTimeout(), o.end)}
 	return stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}})
 }
 
@@ -91,7 +91,7 @@ func (o *ownStream) create(stream pb.Watch_WatchClient, own *ownWatch, request *
 func (o *ownStream) receive(stream pb.Watch_WatchClient) {
 	watches := map[int64]*ownWatch{} // by the store's number
 	for resp, err := stream.Recv(); err == nil; resp, err = stream.Recv() {
-		o.hear(resp.Created)
+		o.recordResponse(resp.Created)
 		if resp.Created && o.session.isBehind(resp.Header) {
 			break
 		}
@@ -99,7 +99,7 @@ func (o *ownStream) receive(stream pb.Watch_WatchClient) {
 			watches[resp.WatchId] = o.confirm(<-o.creating, resp)
 		}
 		if own := watches[resp.WatchId]; own != nil {
-			if next := own.take(clientv3.WatchResponse{Header: resp.Header, Created: resp.Created, Events: resp.Events}); next != nil {
+			if next := own.handle(clientv3.WatchResponse{Header: resp.Header, Created: resp.Created, Events: resp.Events}); next != nil {
 				o.session.work(next)
 			}
 		}
@@ -119,7 +119,7 @@ func (o *ownStream) receive(stream pb.Watch_WatchClient) {
 }
 
 // confirm takes the answer to a creation and returns its watch. The watch is cancelled when its entry ends.
-func (o *ownStream) confirm(c creation, resp *pb.WatchResponse) *ownWatch {
+func (o *ownStream) confirm(c pendingWatch, resp *pb.WatchResponse) *ownWatch {
 	c.answered()
 	cancel := func() {
 		select {

@@ -22,7 +22,8 @@ func lowest(taken slots, n int64) (free slots) {
 			free = append(free, slotRange{next, next + take - 1})
 			n -= take
 		}
-		if next = r.last + 1; n == 0 {
+		next = r.last + 1
+		if n == 0 {
 			return free
 		}
 	}
@@ -65,7 +66,8 @@ func (s slots) count() (n int64) {
 func (s slots) String() string {
 	parts := make([]string, len(s))
 	for i, r := range s {
-		if parts[i] = strconv.FormatInt(r.first, 10); r.last != r.first {
+		parts[i] = strconv.FormatInt(r.first, 10)
+		if r.last != r.first {
 			parts[i] += "-" + strconv.FormatInt(r.last, 10)
 		}
 	}

@@ -54,7 +54,7 @@ func (s *Session) sendUntilAnswered(ctx context.Context, t transaction) (resp *c
 	err = s.untilAnswered(ctx, func(ctx context.Context) (err error) {
 		var copied bool
 		resp, copied, err = send(ctx, t)
-		repeated = repeated || copied || unavailable(err)
+		repeated = repeated || copied || isUnavailable(err)
 		return err
 	})
 	return resp, repeated, err

@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -20,15 +19,15 @@ import (
 // waiter is an entry on its way through a queue, until it is first.
 type waiter struct {
 	*entry
-	line   line
+	queue  waitQueue
 	when   []clientv3.Cmp // conditions for entering
 	puts   []clientv3.Op  // of all its keys; one transaction applies them, so the keys have the same create revision
 	joined bool           // an attached session found the key of its lease in the queue
 	waits  bool           // whether Notify was told so
 }
 
-// line is the keys that an entry waits for: a prefixLine or an etcdLine.
-type line interface {
+// waitQueue is the keys that an entry waits for: a prefixQueue or an etcdQueue.
+type waitQueue interface {
 	// reads returns the reads for ahead.
 	reads(e *entry) []clientv3.Op
 	// ahead returns the entry directly ahead of e, or nil. resp begins with the answers to reads.
@@ -49,22 +48,22 @@ func predecessorOf(kv *mvccpb.KeyValue, resp *clientv3.TxnResponse) *predecessor
 	return &predecessor{key: string(kv.Key), revision: kv.CreateRevision, seen: resp.Header.Revision}
 }
 
-// prefixLine is all older keys with a prefix.
-type prefixLine string
+// prefixQueue is all older keys with a prefix.
+type prefixQueue string
 
-func (l prefixLine) reads(e *entry) []clientv3.Op {
+func (l prefixQueue) reads(e *entry) []clientv3.Op {
 	newest := append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(max(e.revision-1, 0)), clientv3.WithKeysOnly())
 	return []clientv3.Op{clientv3.OpGet(string(l), newest...)}
 }
 
-func (l prefixLine) ahead(_ context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error) {
+func (l prefixQueue) ahead(_ context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error) {
 	if newest := keyOf(resp, 0); newest != nil && !e.isOwn(newest) {
 		return predecessorOf(newest, resp), nil
 	}
 	return nil, nil
 }
 
-func (l prefixLine) free(context.Context, *entry) ([]clientv3.Cmp, error) {
+func (l prefixQueue) free(context.Context, *entry) ([]clientv3.Cmp, error) {
 	return []clientv3.Cmp{absent(string(l)).WithPrefix()}, nil
 }
 
@@ -78,7 +77,7 @@ func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
 	ctx, stop := join(ctx, w.ctx)
 	defer stop()
 	commit, s := w.commit, w.session
-	// Notify is to learn that w waits. In a crowd, the others need the room of a request that waits.
+	// Notify must learn that w waits. And a request that waits counts toward maxRequests, which a busy session needs for others.
 	if !onlyIfFree && w.hasTurns() && s.options.Notify == nil && len(s.requests) < maxRequests/2 {
 		commit = w.untilTurn
 	}
@@ -89,11 +88,11 @@ func (w *waiter) acquire(ctx context.Context, onlyIfFree bool) error {
 // enqueue enters the queue and returns the entry directly ahead, nil if there is none. With onlyIfFree it enters only
 // an empty queue and returns ErrLocked otherwise.
 func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer) (ahead *predecessor, err error) {
-	_, plain := w.line.(prefixLine)
+	_, plain := w.queue.(prefixQueue)
 	for {
-		t := transaction{when: w.when, then: append(w.line.reads(w.entry), w.puts...)}
+		t := transaction{when: w.when, then: append(w.queue.reads(w.entry), w.puts...)}
 		if onlyIfFree {
-			if t.when, err = w.line.free(ctx, w.entry); err != nil {
+			if t.when, err = w.queue.free(ctx, w.entry); err != nil {
 				return nil, err
 			}
 		}
@@ -108,9 +107,9 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 		case onlyIfFree && plain:
 			return nil, ErrLocked
 		case onlyIfFree: // another entry came after the read of free: try again
-		case w.session.attached && w.twin != "":
+		case w.session.attached && w.mirror != "":
 			// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
-			if _, err := w.session.applyIf(ctx, absent(w.key), deletePrefixes(w.twin)...); err != nil {
+			if _, err := w.session.applyIf(ctx, absent(w.key), deletePrefixes(w.mirror)...); err != nil {
 				return nil, err
 			}
 		default:
@@ -126,11 +125,11 @@ func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*predecessor,
 		w.joined = w.session.attached
 		return w.ahead(ctx)
 	case created.turn != nil:
-		w.answer.Store(created.turn)
+		w.lastHeader.Store(created.turn)
 		return nil, nil
 	}
-	ahead, err := w.line.ahead(ctx, w.entry, created.TxnResponse)
-	if _, plain := w.line.(prefixLine); plain && ahead != nil {
+	ahead, err := w.queue.ahead(ctx, w.entry, created.TxnResponse)
+	if _, plain := w.queue.(prefixQueue); plain && ahead != nil {
 		ahead.queued = created.Responses[0].GetResponseRange().GetCount() // of all keys, whatever the limit
 	}
 	return ahead, err
@@ -138,11 +137,11 @@ func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*predecessor,
 
 // ahead reads which entry w waits for. If w has left the queue, the error is a *LostError.
 func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
-	resp, err := w.read(ctx, w.line.reads(w.entry)...)
+	resp, err := w.read(ctx, w.queue.reads(w.entry)...)
 	if err != nil {
 		return nil, err
 	}
-	return w.line.ahead(ctx, w.entry, resp)
+	return w.queue.ahead(ctx, w.entry, resp)
 }
 
 // settle waits until w is first. After an error, it abandons w.
@@ -152,9 +151,15 @@ func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) erro
 		err = w.wait(ctx, ahead)
 	}
 	if err == nil && !w.session.attached {
-		w.watchOwn(w.revision, ownWatchPause)
+		w.watchOwn(w.revision, ownWatchDelay)
 	}
-	if err = cmp.Or(err, w.session.Valid(), context.Cause(ctx)); err != nil { // the last: the caller has given up
+	if err == nil {
+		err = w.session.Valid()
+	}
+	if err == nil {
+		err = context.Cause(ctx) // the caller has given up
+	}
+	if err != nil {
 		w.giveUp()
 		return w.failed(err)
 	}
@@ -165,11 +170,11 @@ func (w *waiter) settle(ctx context.Context, ahead *predecessor, err error) erro
 // waiter.
 func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 	if w.hasTurns() {
-		call, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTime())
+		call, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTimeout())
 		told, _ := w.untilTurn(call, transaction{when: []clientv3.Cmp{w.guard()}}) // a read follows an error
 		cancel()
 		if told.turn != nil {
-			w.answer.Store(told.turn)
+			w.lastHeader.Store(told.turn)
 			return nil
 		}
 		ahead, err = w.ahead(ctx)
@@ -186,7 +191,7 @@ func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 // hasTurns reports whether the store can answer a transaction at the moment when w is first: coord.v1.Turns. That takes
 // two messages, while a watch takes five more.
 func (w *waiter) hasTurns() bool {
-	_, plain := w.line.(prefixLine)
+	_, plain := w.queue.(prefixQueue)
 	return plain && w.session.onCoordd.Load() && w.session.isDirect()
 }
 
@@ -198,10 +203,10 @@ func (w *waiter) hasTurns() bool {
 // cannot appear later.
 func (w *waiter) untilTurn(ctx context.Context, t transaction) (reply, error) {
 	var written txnRecorder
-	client, longest := w.session.client, w.session.requestTime()*3/4
+	client, maxWait := w.session.client, w.session.requestTimeout()*3/4
 	_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
 	answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
-		Txn: written.txn, Queue: []byte(w.line.(prefixLine)), Key: []byte(w.key), WaitMs: uint32(longest.Milliseconds()),
+		Txn: written.txn, Queue: []byte(w.queue.(prefixQueue)), Key: []byte(w.key), WaitMs: uint32(maxWait.Milliseconds()),
 	}, written.options...)
 	if status.Code(err) == codes.Unimplemented { // the program of this member changes, from or to another one
 		w.session.onCoordd.Store(false)
@@ -243,24 +248,24 @@ func (w *waiter) awaitGone(ctx context.Context, p predecessor) error {
 			return nil
 		}
 	}
-	return w.session.pause(ctx, rewatchPause)
+	return w.session.backoff(ctx, rewatchDelay)
 }
 
 const (
-	shortLine        = 32              // bounds how many unrelated keys a waiter watches
-	longestUnwatched = 5 * time.Second // bounds how late a waiter in a longer line watches its own key
+	shortQueue    = 32              // bounds how many unrelated keys a waiter watches
+	maxWatchDelay = 5 * time.Second // bounds how late a waiter in a longer queue watches its own key
 )
 
 // watchRange returns the range in which to watch p. If possible, it covers w's key too, so that the events of both
 // arrive in order: the time begins each attempt's name, so few keys are between the two, and never more than the queue
-// had. Otherwise to is "", and w's key gets a watch of its own. In a long line that would double the cost of waiting, so
-// the longer the line, the later it begins. The waiter sees the loss of its place at the latest when p is gone.
+// had. Otherwise to is "", and w's key gets a watch of its own. In a long queue that would double the cost of waiting, so
+// the longer the queue, the later it begins. The waiter sees the loss of its position at the latest when p is gone.
 func (w *waiter) watchRange(p predecessor) (from, to string) {
 	switch {
-	case p.queued > shortLine:
-		w.watchOwn(0, min(time.Duration(p.queued)*ownWatchPause, longestUnwatched))
+	case p.queued > shortQueue:
+		w.watchOwn(0, min(time.Duration(p.queued)*ownWatchDelay, maxWatchDelay))
 	case p.queued == 0 || w.inEtcdLayout() || !strings.HasPrefix(p.key, strings.TrimSuffix(w.key, w.attempt())):
-		w.watchOwn(w.revision, ownWatchPause)
+		w.watchOwn(w.revision, ownWatchDelay)
 	default:
 		return min(p.key, w.key), max(p.key, w.key) + "\x00"
 	}

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// rewatchPause is the pause before a new watch after one broke.
-const rewatchPause = 100 * time.Millisecond
+// rewatchDelay is the delay before a new watch after one broke.
+const rewatchDelay = 100 * time.Millisecond
 
 // watch yields the responses of a watch until ctx ends or the watch breaks. The first response says that it was
 // created.
@@ -32,13 +32,13 @@ func (s *Session) watch(ctx context.Context, key string, opts ...clientv3.OpOpti
 		defer stream.watches.Add(-1)
 		watchCtx, stop := join(stream.ctx, ctx)
 		defer stop()
-		unanswered := stream.unanswered(s.requestTime(), stop)
+		unanswered := stream.unanswered(s.requestTimeout(), stop)
 		defer unanswered()
 		opts := append(opts[:len(opts):len(opts)], clientv3.WithCreatedNotify())
 		created, refused := false, false
 		for resp := range s.client.Watch(watchCtx, key, opts...) {
 			unanswered()
-			stream.hear(resp.Created)
+			stream.recordResponse(resp.Created)
 			if resp.Created && s.isBehind(resp.Header) {
 				stream.end()
 				break
@@ -73,30 +73,30 @@ func (s *Session) watchFor(ctx context.Context, key string, opts ...clientv3.OpO
 	}
 }
 
-// follow waits until a key, or the range that opts select, is as the caller wants it. look reads the store and returns
-// the revision that it read. take applies the changes since then, in order; all changes of one revision come together.
-// Without take, follow looks after each change.
+// follow waits until a key, or the range that opts select, is as the caller wants it. poll reads the store and returns
+// the revision that it read. apply applies the changes since then, in order; all changes of one revision come together.
+// Without apply, follow polls after each change.
 //
-// The watch starts at the present and the look follows it, because a watch from a past revision waits until the store
-// catches it up: 100 ms on etcd. A watch that is broken or refused says nothing about the keys, so a look follows that too.
+// The watch starts at the present and the poll follows it, because a watch from a past revision waits until the store
+// catches it up: 100 ms on etcd. A watch that is broken or refused says nothing about the keys, so a poll follows that too.
 func (s *Session) follow(
-	ctx context.Context, key string, look func(context.Context) (revision int64, done bool, err error),
-	take func(ctx context.Context, changes []*clientv3.Event) (done bool, err error), opts ...clientv3.OpOption,
+	ctx context.Context, key string, poll func(context.Context) (revision int64, done bool, err error),
+	apply func(ctx context.Context, changes []*clientv3.Event) (done bool, err error), opts ...clientv3.OpOption,
 ) (err error) {
-	var looked int64
-	for done := false; err == nil; err = s.pause(ctx, rewatchPause) {
+	var polled int64
+	for done := false; err == nil; err = s.backoff(ctx, rewatchDelay) {
 		for resp := range s.watchFor(ctx, key, opts...) {
-			if news := after(looked, resp.Events); resp.Created || len(news) > 0 && take == nil {
-				looked, done, err = look(ctx)
+			if news := after(polled, resp.Events); resp.Created || len(news) > 0 && apply == nil {
+				polled, done, err = poll(ctx)
 			} else if len(news) > 0 {
-				done, err = take(ctx, news)
+				done, err = apply(ctx, news)
 			}
 			if done || err != nil {
 				return err
 			}
 		}
 		if ctx.Err() == nil {
-			looked, done, err = look(ctx)
+			polled, done, err = poll(ctx)
 		}
 		if done || err != nil {
 			return err
@@ -115,12 +115,12 @@ func after(revision int64, events []*clientv3.Event) []*clientv3.Event {
 
 // watchStream is a stream that watches share. The client opens one for each distinct metadata of their contexts.
 type watchStream struct {
-	number  int
-	ctx     context.Context // parent of all its watches' contexts
-	end     context.CancelFunc
-	heard   atomic.Int64 // responses received
-	created atomic.Int64 // watches created, or refused
-	watches atomic.Int32 // open or about to be opened
+	number    int
+	ctx       context.Context // parent of all its watches' contexts
+	end       context.CancelFunc
+	responses atomic.Int64 // responses received
+	created   atomic.Int64 // watches created, or refused
+	watches   atomic.Int32 // open or about to be opened
 }
 
 func newWatchStream(ctx context.Context, number int) *watchStream {
@@ -132,9 +132,9 @@ func newWatchStream(ctx context.Context, number int) *watchStream {
 	return &watchStream{number: number, ctx: ctx, end: end}
 }
 
-// hear counts a response.
-func (w *watchStream) hear(created bool) {
-	w.heard.Add(1)
+// recordResponse counts a response.
+func (w *watchStream) recordResponse(created bool) {
+	w.responses.Add(1)
 	if created {
 		w.created.Add(1)
 	}
@@ -143,16 +143,16 @@ func (w *watchStream) hear(created bool) {
 // unanswered ends a watch by end if, for a while, neither this watch nor another one of the stream is created. It ends
 // the whole stream if that was silent. done stops it.
 func (w *watchStream) unanswered(after time.Duration, end func()) (done func()) {
-	heard, created := w.heard.Load(), w.created.Load()
+	responses, created := w.responses.Load(), w.created.Load()
 	var over atomic.Bool
 	var check *time.Timer
 	check = time.AfterFunc(math.MaxInt64, func() {
 		switch now := w.created.Load(); {
 		case over.Load():
 		case now != created:
-			heard, created = w.heard.Load(), now
+			responses, created = w.responses.Load(), now
 			check.Reset(after)
-		case w.heard.Load() == heard:
+		case w.responses.Load() == responses:
 			w.end()
 		default:
 			end()

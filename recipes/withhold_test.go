@@ -70,7 +70,7 @@ func TestNestedLockIsAnError(t *testing.T) {
 		t.Error(err)
 	}
 	err = s.Do(t.Context(), 2, func(ctx context.Context, _ fence.Token) error {
-		f.unlock(f.must(s.Acquire(ctx, 1)))
+		f.unlock(f.mustHold(s.Acquire(ctx, 1)))
 		_, err := s.Acquire(ctx, 2)
 		return err
 	})
@@ -158,7 +158,7 @@ func TestResourceMatchesTheToken(t *testing.T) {
 		{f.mutex(f.session, "one").Resource(), f.lock(f.mutex(f.session, "one"))},
 		{f.mutex(f.session, long).Resource(), f.lock(f.mutex(f.session, long))},
 		{etcds.Resource(), f.lock(etcds)},
-		{f.semaphore(f.session, 1).Resource(), f.must(f.semaphore(f.session, 1).Acquire(t.Context(), 1))},
+		{f.semaphore(f.session, 1).Resource(), f.mustHold(f.semaphore(f.session, 1).Acquire(t.Context(), 1))},
 		{f.election(f.session).Resource(), f.campaign(f.election(f.session), "v").Hold()},
 	} {
 		if got := c.hold.Token().Fields().Resource; got != c.resource {

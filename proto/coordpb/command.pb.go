@@ -645,7 +645,7 @@ func (*EpochRaiseResponse) Descriptor() ([]byte, []int) {
 	return file_coordpb_command_proto_rawDescGZIP(), []int{8}
 }
 
-// Limit is the most that the keys with a prefix may take.
+// Limit is the quota of the keys with a prefix.
 type Limit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
@@ -880,7 +880,7 @@ type ReserveRequest struct {
 	HistoryBytes int64 `protobuf:"varint,2,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
 	// history_full says that the proposer has found the history of a prefix at its limit.
 	HistoryFull bool `protobuf:"varint,3,opt,name=history_full,json=historyFull,proto3" json:"history_full,omitempty"`
-	// consumer says that the request works off a queue, and so leaves a part of the reserve to others.
+	// consumer says that the request consumes a queue, and so leaves a part of the reserve to others.
 	Consumer      bool `protobuf:"varint,4,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -944,7 +944,7 @@ func (x *ReserveRequest) GetConsumer() bool {
 	return false
 }
 
-// Loan is space that a user has taken from the reserve.
+// Loan is a reservation: space that a user has taken from the reserve.
 type Loan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// key is the key that takes the space. Without one, the space is history.

@@ -112,7 +112,7 @@ type SnapshotChunk struct {
 	Sha256 []byte `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// delta says that the data are only what the receiver lacks. The first chunk has it.
 	Delta bool `protobuf:"varint,4,opt,name=delta,proto3" json:"delta,omitempty"`
-	// total is the approximate size of a whole store, in bytes. The first chunk has it.
+	// total is the approximate size of a whole snapshot, in bytes. The first chunk has it.
 	Total         int64 `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -349,7 +349,7 @@ func (*HasRunRequest) Descriptor() ([]byte, []int) {
 type HasRunResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	HasRun bool                   `protobuf:"varint,1,opt,name=has_run,json=hasRun,proto3" json:"has_run,omitempty"`
-	// cluster_has_run says that any member has run. Then a new one needs the cluster's store: its first state may come
+	// cluster_has_run says that any member has run. Then a new one needs a snapshot of the cluster: its first state may come
 	// from a backup.
 	ClusterHasRun bool `protobuf:"varint,2,opt,name=cluster_has_run,json=clusterHasRun,proto3" json:"cluster_has_run,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -52,7 +52,7 @@ type PeerClient interface {
 	// answers only at the end. After an empty batch, the messages come on a connection of
 	// their own: see package peer.
 	Messages(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[MessageBatch, MessagesEnd], error)
-	// InstallSnapshot sends a whole store, or what the receiver's store lacks: first a chunk with the
+	// InstallSnapshot sends a whole snapshot, or what the receiver's store lacks: first a chunk with the
 	// Raft message, then the data, and then the checksum.
 	InstallSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, SnapshotInstalled], error)
 	// StorePosition returns what the store of the member holds, so that the caller can send only the
@@ -74,7 +74,7 @@ type PeerClient interface {
 	// may repeat it until it gets a response. It needs no metadata, because the caller may have lost
 	// its member id.
 	MemberReplace(ctx context.Context, in *MemberReplaceRequest, opts ...grpc.CallOption) (*MemberReplaceResponse, error)
-	// Store sends the whole store to a member whose own store is damaged, or to an observer: first a
+	// Store sends a snapshot to a member whose own store is damaged, or to an observer: first a
 	// chunk with the position, then the data, and then the checksum.
 	Store(ctx context.Context, in *StoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StoreChunk], error)
 	// LeaseRenew renews a lease. Followers forward it to the leader.
@@ -89,7 +89,7 @@ type PeerClient interface {
 	Link(ctx context.Context, in *LinkRequest, opts ...grpc.CallOption) (*LinkResponse, error)
 	// State returns what a member reports about itself.
 	State(ctx context.Context, in *StateRequest, opts ...grpc.CallOption) (*coordv1.MemberState, error)
-	// Reach calls an observer for the leader, which is about to give it a vote.
+	// Reach probes an observer for the leader, which is about to give it a vote.
 	Reach(ctx context.Context, in *ReachRequest, opts ...grpc.CallOption) (*ReachResponse, error)
 	// MoveLeader makes another voter the leader. The member that a client asked forwards it to the
 	// leader.
@@ -319,7 +319,7 @@ type PeerServer interface {
 	// answers only at the end. After an empty batch, the messages come on a connection of
 	// their own: see package peer.
 	Messages(grpc.ClientStreamingServer[MessageBatch, MessagesEnd]) error
-	// InstallSnapshot sends a whole store, or what the receiver's store lacks: first a chunk with the
+	// InstallSnapshot sends a whole snapshot, or what the receiver's store lacks: first a chunk with the
 	// Raft message, then the data, and then the checksum.
 	InstallSnapshot(grpc.ClientStreamingServer[SnapshotChunk, SnapshotInstalled]) error
 	// StorePosition returns what the store of the member holds, so that the caller can send only the
@@ -341,7 +341,7 @@ type PeerServer interface {
 	// may repeat it until it gets a response. It needs no metadata, because the caller may have lost
 	// its member id.
 	MemberReplace(context.Context, *MemberReplaceRequest) (*MemberReplaceResponse, error)
-	// Store sends the whole store to a member whose own store is damaged, or to an observer: first a
+	// Store sends a snapshot to a member whose own store is damaged, or to an observer: first a
 	// chunk with the position, then the data, and then the checksum.
 	Store(*StoreRequest, grpc.ServerStreamingServer[StoreChunk]) error
 	// LeaseRenew renews a lease. Followers forward it to the leader.
@@ -356,7 +356,7 @@ type PeerServer interface {
 	Link(context.Context, *LinkRequest) (*LinkResponse, error)
 	// State returns what a member reports about itself.
 	State(context.Context, *StateRequest) (*coordv1.MemberState, error)
-	// Reach calls an observer for the leader, which is about to give it a vote.
+	// Reach probes an observer for the leader, which is about to give it a vote.
 	Reach(context.Context, *ReachRequest) (*ReachResponse, error)
 	// MoveLeader makes another voter the leader. The member that a client asked forwards it to the
 	// leader.

@@ -14,10 +14,10 @@
 // What a caller acquires belongs to a session: a lease that the member renews while it serves the
 // stream. If the caller or the member disconnects, the session remains until its TTL ends. Until
 // then, the caller can continue at any member: an acquisition with the same session and attempt
-// keeps its place in the queue, or what it holds.
+// keeps its position in the queue, or what it holds.
 //
 // Codes in addition to those of etcd: INVALID_ARGUMENT: nothing was stored. ALREADY_EXISTS: another
-// caller holds or waits. ABORTED: the place in the queue or the hold was lost. UNAVAILABLE: ask
+// caller holds or waits. ABORTED: the position in the queue or the hold was lost. UNAVAILABLE: ask
 // another member. FAILED_PRECONDITION and NOT_FOUND: the text gives the reason.
 
 package coordv1
@@ -38,7 +38,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Standing is the result of the check of a token.
+// Standing is the status of a token, as Verify finds it.
 type Standing int32
 
 const (
@@ -2025,11 +2025,11 @@ func (x *ListResponse) GetPlaces() []*Place {
 	return nil
 }
 
-// Place is one holder or waiting caller.
+// Place is one contender: a holder or a waiter.
 type Place struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// token is the token of a holder. For a semaphore, it is the token of the lowest slot. It is
-	// empty for waiting callers.
+	// empty for waiters.
 	Token    string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	Shared   bool   `protobuf:"varint,2,opt,name=shared,proto3" json:"shared,omitempty"`
 	Attempt  string `protobuf:"bytes,3,opt,name=attempt,proto3" json:"attempt,omitempty"`

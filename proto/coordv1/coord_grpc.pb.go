@@ -14,10 +14,10 @@
 // What a caller acquires belongs to a session: a lease that the member renews while it serves the
 // stream. If the caller or the member disconnects, the session remains until its TTL ends. Until
 // then, the caller can continue at any member: an acquisition with the same session and attempt
-// keeps its place in the queue, or what it holds.
+// keeps its position in the queue, or what it holds.
 //
 // Codes in addition to those of etcd: INVALID_ARGUMENT: nothing was stored. ALREADY_EXISTS: another
-// caller holds or waits. ABORTED: the place in the queue or the hold was lost. UNAVAILABLE: ask
+// caller holds or waits. ABORTED: the position in the queue or the hold was lost. UNAVAILABLE: ask
 // another member. FAILED_PRECONDITION and NOT_FOUND: the text gives the reason.
 
 package coordv1
@@ -49,7 +49,7 @@ type LocksClient interface {
 	// Acquire waits for the lock and holds it until the stream ends. The stream ends with OK after a
 	// release, and with ABORTED if the lock was lost.
 	Acquire(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldEvent], error)
-	// List returns the holders, and then the waiting callers in the order of the queue.
+	// List returns the holders, and then the waiters in the order of the queue.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 }
 
@@ -100,7 +100,7 @@ type LocksServer interface {
 	// Acquire waits for the lock and holds it until the stream ends. The stream ends with OK after a
 	// release, and with ABORTED if the lock was lost.
 	Acquire(*LockRequest, grpc.ServerStreamingServer[HoldEvent]) error
-	// List returns the holders, and then the waiting callers in the order of the queue.
+	// List returns the holders, and then the waiters in the order of the queue.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	mustEmbedUnimplementedLocksServer()
 }

@@ -1,4 +1,4 @@
-// Package coordv1 is the coordination service on the wire: fenced locks,
+// Package coordv1 is the gRPC API of the coordination service: fenced locks,
 // semaphores, elections and barriers for programs that are not written in Go.
 package coordv1
 

@@ -35,7 +35,7 @@ const (
 type HistoryClient interface {
 	// Changes returns the changes of a key, newest first. It requires the permission to read the key.
 	Changes(ctx context.Context, in *ChangesRequest, opts ...grpc.CallOption) (*ChangesResponse, error)
-	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
+	// Moment maps between times and revisions: it returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(ctx context.Context, in *MomentRequest, opts ...grpc.CallOption) (*MomentResponse, error)
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
@@ -98,7 +98,7 @@ type History_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 type HistoryServer interface {
 	// Changes returns the changes of a key, newest first. It requires the permission to read the key.
 	Changes(context.Context, *ChangesRequest) (*ChangesResponse, error)
-	// Moment returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
+	// Moment maps between times and revisions: it returns which revision was current at a time, or when a revision was written. OUT_OF_RANGE means that this is
 	// compacted or in the future, and FAILED_PRECONDITION that the time is not known, because an earlier release wrote then.
 	Moment(context.Context, *MomentRequest) (*MomentResponse, error)
 	// Follow sends everything that changes the store, for the continuous backup of coordctl. It requires role root, and ends
@@ -226,7 +226,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Recovery takes mistakes back, and hears of backups.
+// Recovery undoes changes, and receives reports of backups.
 type RecoveryClient interface {
 	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
 	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key
@@ -269,7 +269,7 @@ func (c *recoveryClient) ReportBackup(ctx context.Context, in *ReportBackupReque
 // All implementations must embed UnimplementedRecoveryServer
 // for forward compatibility.
 //
-// Recovery takes mistakes back, and hears of backups.
+// Recovery undoes changes, and receives reports of backups.
 type RecoveryServer interface {
 	// Restore gives keys the state that they had at a revision, or the given values. It leaves alone what has or had a lease,
 	// the keys of locks and reboots, and what somebody changes meanwhile. One call writes one transaction at most; next_key

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// maxBehind is how many log entries a healthy member may be behind the others. With a member that is further behind, the
+// maxLagEntries is how many log entries a healthy member may be behind the others. With a member that is further behind, the
 // quorum could not commit until it has caught up.
-const maxBehind = 5000
+const maxLagEntries = 5000
 
 // WhyNotStop returns why the members with these IDs must not stop now: the other voters are no quorum, or too few of them are
 // healthy. The first sentence says which, and the others name the members at fault. It returns nil if they may stop.
@@ -25,14 +25,14 @@ func (r *ObserveMembersResponse) WhyNotStop(ids ...uint64) []string {
 		status := m.GetState().GetStatus()
 		term, index = max(term, status.GetRaftTerm()), max(index, status.GetRaftIndex())
 	}
-	var faults []string
+	var unhealthy []string
 	for _, m := range left {
-		if fault := m.fault(term, index); fault != "" {
-			faults = append(faults, cmp.Or(m.GetName(), fmt.Sprintf("%x", m.GetId()))+": "+fault)
+		if fault := m.whyUnhealthy(term, index); fault != "" {
+			unhealthy = append(unhealthy, cmp.Or(m.GetName(), fmt.Sprintf("%x", m.GetId()))+": "+fault)
 		}
 	}
 	var why string
-	switch healthy, need := len(left)-len(faults), len(voters)/2+1; {
+	switch healthy, need := len(left)-len(unhealthy), len(voters)/2+1; {
 	case len(left) < need:
 		why = fmt.Sprintf("without this machine only %d of %d members of the store would remain: no quorum", len(left), len(voters))
 	case healthy < need:
@@ -40,11 +40,11 @@ func (r *ObserveMembersResponse) WhyNotStop(ids ...uint64) []string {
 	default:
 		return nil
 	}
-	return append([]string{why}, faults...)
+	return append([]string{why}, unhealthy...)
 }
 
-// fault returns why a member does not count as healthy, or "". term and index are the highest of all voters.
-func (m *MemberView) fault(term, index uint64) string {
+// whyUnhealthy returns why a member does not count as healthy, or "". term and index are the highest of all voters.
+func (m *MemberView) whyUnhealthy(term, index uint64) string {
 	switch s := m.GetState().GetStatus(); {
 	case !m.GetAnswered():
 		return cmp.Or(m.GetError(), "does not answer")
@@ -53,7 +53,7 @@ func (m *MemberView) fault(term, index uint64) string {
 		return "has no leader"
 	case s.GetRaftTerm() < term:
 		return fmt.Sprintf("is in term %d, others are in %d", s.GetRaftTerm(), term)
-	case s.GetRaftAppliedIndex()+maxBehind < index:
+	case s.GetRaftAppliedIndex()+maxLagEntries < index:
 		return fmt.Sprintf("is %d entries behind", index-s.GetRaftAppliedIndex())
 	}
 	return ""

@@ -16,7 +16,7 @@ import (
 // bounded reserve. etcd ignores the header, so the client needs a way to finish with deletions alone.
 const ReserveHeader = "coordd-reserve"
 
-// ReserveForConsumer is the value of ReserveHeader for a client that works off a queue. It writes until it is refused, so
+// ReserveForConsumer is the value of ReserveHeader for a client that consumes a queue. It writes until it is refused, so
 // it leaves a part of the reserve to others. They send "true".
 const ReserveForConsumer = "consumer"
 
@@ -38,11 +38,11 @@ func withReserve(ctx context.Context, value string) context.Context {
 // LacksSpace reports whether err says that a full store or the limit of a prefix has refused a write. etcd may have applied
 // the write that made it full, but no store applies the write later.
 func LacksSpace(err error) bool {
-	type answer interface {
+	type statusError interface {
 		error
 		GRPCStatus() *status.Status
 	}
-	if a, ok := errors.AsType[answer](err); ok {
+	if a, ok := errors.AsType[statusError](err); ok {
 		err = rpctypes.Error(a)
 		if s := a.GRPCStatus(); s.Code() == codes.ResourceExhausted && strings.HasPrefix(s.Message(), "coordd: the prefix ") {
 			return true

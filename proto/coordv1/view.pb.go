@@ -220,7 +220,7 @@ type Observer struct {
 	// peer_urls.
 	MayVote  bool     `protobuf:"varint,6,opt,name=may_vote,json=mayVote,proto3" json:"may_vote,omitempty"`
 	PeerUrls []string `protobuf:"bytes,7,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
-	// zone is what fails together with the machine, such as a rack or a data center; empty if unknown.
+	// zone is the failure domain of the machine, such as a rack or a data center; empty if unknown.
 	Zone string `protobuf:"bytes,8,opt,name=zone,proto3" json:"zone,omitempty"`
 	// format is as in MemberState; 0 means less than 3.
 	Format uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
@@ -342,7 +342,7 @@ type MemberView struct {
 	Answered bool `protobuf:"varint,5,opt,name=answered,proto3" json:"answered,omitempty"`
 	// state is absent if the member did not report it. Then error has the reason.
 	State *MemberState `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
-	// error is a text for people. It is also set if the member has answered, but its release does not
+	// error is a human-readable text. It is also set if the member has answered, but its release does not
 	// know the request.
 	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -661,7 +661,7 @@ func (x *BackupState) GetTimeMillis() int64 {
 	return 0
 }
 
-// Contacts is how long the machines have answered the leaders, or not.
+// Contacts has, for each machine, how long it has been reachable or unreachable for the leaders.
 type Contacts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// term is that of the leader that counted last, and checks the number of all counts. A higher pair is newer.
@@ -961,11 +961,11 @@ type VoterPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// voters is the wanted number of voters: 1, 3, 5 or 7.
 	Voters uint32 `protobuf:"varint,1,opt,name=voters,proto3" json:"voters,omitempty"`
-	// wait_seconds is how long a voter may be silent until another machine gets its vote.
+	// wait_seconds is how long a voter may be unreachable until another machine gets its vote.
 	WaitSeconds uint32 `protobuf:"varint,2,opt,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
 	// paused says that the cluster changes no members.
 	Paused bool `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
-	// barred has the machines that must not vote: a name, or an ID of the machine as 16 hexadecimal digits.
+	// barred has the machines that are excluded from voting: a name, or an ID of the machine as 16 hexadecimal digits.
 	Barred        []string `protobuf:"bytes,4,rep,name=barred,proto3" json:"barred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1218,7 +1218,7 @@ type PlanResponse struct {
 	AtRisk string `protobuf:"bytes,4,opt,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"`
 	// other_clusters is as in ObserveMembersResponse.
 	OtherClusters []string `protobuf:"bytes,5,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`
-	// recovery is empty unless the asked machine finds no majority. Then it has lines for people: who is missing, who has
+	// recovery is empty unless the asked machine finds no majority. Then it has lines for operators: who is missing, who has
 	// the newest data, and what to do.
 	Recovery []string `protobuf:"bytes,6,rep,name=recovery,proto3" json:"recovery,omitempty"`
 	// barred_observers has the observers that would be candidates, if the policy did not bar them.
@@ -1396,7 +1396,7 @@ type PlannedMember struct {
 	IsLearner bool                   `protobuf:"varint,3,opt,name=is_learner,json=isLearner,proto3" json:"is_learner,omitempty"`
 	Leads     bool                   `protobuf:"varint,4,opt,name=leads,proto3" json:"leads,omitempty"`
 	Zone      string                 `protobuf:"bytes,5,opt,name=zone,proto3" json:"zone,omitempty"`
-	// silent_seconds is how long the member has been silent in all, until it has answered for a minute without a break.
+	// silent_seconds is how long the member has been unreachable in total, until it has answered for a minute without a break.
 	SilentSeconds uint32 `protobuf:"varint,6,opt,name=silent_seconds,json=silentSeconds,proto3" json:"silent_seconds,omitempty"`
 	// answers says that the member answers the leader or another member.
 	Answers bool `protobuf:"varint,7,opt,name=answers,proto3" json:"answers,omitempty"`
@@ -1619,7 +1619,7 @@ func (x *ObservePlacesResponse) GetPartial() bool {
 	return false
 }
 
-// Listing has the holders and the waiting callers of one name. It includes locks and elections of
+// Listing has the holders and the waiters of one name. It includes locks and elections of
 // the etcd client library and of etcdctl. A listing without places and limit is free: discard it.
 type Listing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1628,7 +1628,7 @@ type Listing struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// limit is the limit of a semaphore, if it has one.
 	Limit *int64 `protobuf:"varint,3,opt,name=limit,proto3,oneof" json:"limit,omitempty"`
-	// places has the first 1,000 places: the holders, and then the waiting callers in the order of
+	// places has the first 1,000 places: the holders, and then the waiters in the order of
 	// the queue. Values longer than 1,024 bytes are cut. The place of a barrier is the caller that
 	// closed it.
 	Places []*Place `protobuf:"bytes,4,rep,name=places,proto3" json:"places,omitempty"`
@@ -1938,7 +1938,7 @@ func (x *GetUsageResponse) GetMore() bool {
 	return false
 }
 
-// Folder is what the keys with a prefix take in the store. A key counts with its length, the length
+// Folder is the space usage of the keys with a prefix. A key counts with its length, the length
 // of its value, and 64 bytes.
 type Folder struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -2027,7 +2027,7 @@ func (x *Folder) GetMaxBytes() int64 {
 	return 0
 }
 
-// LimitRequest limits what the keys with a prefix may take. A write that exceeds the limit is refused
+// LimitRequest sets the quota of the keys with a prefix. A write that exceeds the limit is refused
 // with RESOURCE_EXHAUSTED on every member alike. Deletions and smaller values always pass. Limits of
 // longer and shorter prefixes apply as well.
 type LimitRequest struct {

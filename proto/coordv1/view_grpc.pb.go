@@ -232,7 +232,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Voters lets the cluster choose its voters and replace lost ones.
+// Voters is the autopilot: it lets the cluster choose its voters and replace lost ones.
 type VotersClient interface {
 	// Keep changes the policy by which the cluster chooses its voters. If users are enabled, only root may do that.
 	Keep(ctx context.Context, in *KeepRequest, opts ...grpc.CallOption) (*KeepResponse, error)
@@ -272,7 +272,7 @@ func (c *votersClient) Plan(ctx context.Context, in *PlanRequest, opts ...grpc.C
 // All implementations must embed UnimplementedVotersServer
 // for forward compatibility.
 //
-// Voters lets the cluster choose its voters and replace lost ones.
+// Voters is the autopilot: it lets the cluster choose its voters and replace lost ones.
 type VotersServer interface {
 	// Keep changes the policy by which the cluster chooses its voters. If users are enabled, only root may do that.
 	Keep(context.Context, *KeepRequest) (*KeepResponse, error)
@@ -381,12 +381,12 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Places shows all locks, semaphores, elections, queue items and closed barriers, with their
-// holders and waiting callers.
+// holders and waiters.
 type PlacesClient interface {
 	// Observe sends all places that the caller may read, and then the names whose places have
 	// changed.
 	Observe(ctx context.Context, in *ObservePlacesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ObservePlacesResponse], error)
-	// Break ends a hold or removes a waiting caller. The next caller in the queue then gets its turn.
+	// Break ends a hold or removes a waiter. The next caller in the queue then gets its turn.
 	// A connected holder learns who did that, and why. A disconnected holder does not: until it
 	// reconnects, only resources that check tokens refuse its writes. NOT_FOUND means that the place
 	// no longer exists.
@@ -435,12 +435,12 @@ func (c *placesClient) Break(ctx context.Context, in *BreakRequest, opts ...grpc
 // for forward compatibility.
 //
 // Places shows all locks, semaphores, elections, queue items and closed barriers, with their
-// holders and waiting callers.
+// holders and waiters.
 type PlacesServer interface {
 	// Observe sends all places that the caller may read, and then the names whose places have
 	// changed.
 	Observe(*ObservePlacesRequest, grpc.ServerStreamingServer[ObservePlacesResponse]) error
-	// Break ends a hold or removes a waiting caller. The next caller in the queue then gets its turn.
+	// Break ends a hold or removes a waiter. The next caller in the queue then gets its turn.
 	// A connected holder learns who did that, and why. A disconnected holder does not: until it
 	// reconnects, only resources that check tokens refuse its writes. NOT_FOUND means that the place
 	// no longer exists.
@@ -542,9 +542,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Space shows what keys take in the store, and limits it.
+// Space shows the space usage of prefixes, and sets their quotas.
 type SpaceClient interface {
-	// GetUsage returns what the keys with a prefix take, however many they are. It requires permission
+	// GetUsage returns the space usage of the keys with a prefix, however many they are. It requires permission
 	// to read all keys with this prefix.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
 	// Limit changes the limit of a prefix. It requires the role root.
@@ -583,9 +583,9 @@ func (c *spaceClient) Limit(ctx context.Context, in *LimitRequest, opts ...grpc.
 // All implementations must embed UnimplementedSpaceServer
 // for forward compatibility.
 //
-// Space shows what keys take in the store, and limits it.
+// Space shows the space usage of prefixes, and sets their quotas.
 type SpaceServer interface {
-	// GetUsage returns what the keys with a prefix take, however many they are. It requires permission
+	// GetUsage returns the space usage of the keys with a prefix, however many they are. It requires permission
 	// to read all keys with this prefix.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
 	// Limit changes the limit of a prefix. It requires the role root.

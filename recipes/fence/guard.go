@@ -29,13 +29,13 @@ func NewGuard(resource string, slots ...string) *Guard {
 	return g
 }
 
-// Advance raises the mark to t. When it returns nil, tokens that t overtook are refused, and the functions that they
+// Advance raises the mark to t. When it returns nil, tokens that t superseded are refused, and the functions that they
 // had passed to Do have returned. A holder calls it before it first reads what it will write. The errors are those of
 // Mark.Admit.
 func (g *Guard) Advance(t Token) error { return g.Do(t, func() error { return nil }) }
 
 // AdvanceIf is Advance for the token of a request whose sender may turn out to have no right to send it. It calls serve,
-// unless it returns the error of Mark.Admit. While serve runs, tokens that t overtook are refused, so serve may read
+// unless it returns the error of Mark.Admit. While serve runs, tokens that t superseded are refused, so serve may read
 // what the holder will write. The mark stays raised unless serve returns false. serve may use the guard.
 func (g *Guard) AdvanceIf(t Token, serve func() (keep bool)) error {
 	var raised *guarded // nil if the mark is at t already

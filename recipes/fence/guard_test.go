@@ -123,7 +123,7 @@ func TestDoKeepsTheMarkWhenTheFunctionFails(t *testing.T) {
 	}
 }
 
-// Advance returns only after the write that it overtakes, so the data does not change while the new holder reads it.
+// Advance returns only after the write that it supersedes, so the data does not change while the new holder reads it.
 func TestAdvanceWaitsForARunningWrite(t *testing.T) {
 	g := NewGuard(resource)
 	inside, goOn, advanced := make(chan struct{}), make(chan struct{}), make(chan struct{})

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// ErrStale is the error for a token that was overtaken. The error is a *StaleError.
+// ErrStale is the error for a stale token. The error is a *StaleError.
 var ErrStale = errors.New("fence: stale token")
 
 // StaleError says which token was refused, and by which mark. errors.Is matches it with ErrStale.
@@ -15,7 +15,7 @@ type StaleError struct {
 	Mark  Mark
 }
 
-// Error names the token and the one that overtook it.
+// Error names the token and the one that superseded it.
 func (e *StaleError) Error() string {
 	by := e.Mark.all
 	if e.Token.f.Mode == Shared && e.Token.f.Epoch == by.f.Epoch && !notBefore(e.Token, e.Mark.write) {
@@ -27,7 +27,7 @@ func (e *StaleError) Error() string {
 // Unwrap makes the error ErrStale.
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// Mark is what must be remembered of one slot of one resource: the highest exclusive token that was admitted, and the
+// Mark is the high-water mark of one slot of one resource: the highest exclusive token that was admitted, and the
 // highest token of any mode. The zero Mark has admitted none. Marks are values, safe to copy and to compare with ==.
 //
 // The text form is the text of the highest token, a space, and the text of the highest exclusive token, or "-" if there
@@ -62,7 +62,7 @@ func (m Mark) All() Token { return m.all }
 // IsZero reports whether m has admitted no token.
 func (m Mark) IsZero() bool { return m == Mark{} }
 
-// Admit returns the mark after t, or m and the reason to refuse t: a *StaleError if t was overtaken, ErrIncomparable if
+// Admit returns the mark after t, or m and the reason to refuse t: a *StaleError if t was superseded, ErrIncomparable if
 // it belongs to another cluster, resource or slot. The first token sets the mark's cluster, resource and slot.
 //
 // An exclusive token passes if no token above it was admitted, a shared token if no exclusive token above it was. A
@@ -93,7 +93,7 @@ func (m Mark) with(t Token) Mark {
 		return raised
 	}
 	if t.f.Mode == Exclusive && t.f.Epoch == m.all.f.Epoch && m.write.f.Revision < t.f.Revision && t.f.Revision < m.all.f.Revision {
-		m.write = t // only readers have overtaken it
+		m.write = t // only readers have superseded it
 	}
 	return m
 }

@@ -1,7 +1,7 @@
 // Package fence provides the fencing token, which proves one acquisition of a lock, and what a resource needs to refuse
-// a holder that was overtaken.
+// a holder that was superseded.
 //
-// A Token protects a resource only if the resource checks it. The resource keeps a Mark, the highest tokens that it has
+// A Token protects a resource only if the resource checks it. The resource keeps a high-water Mark, the highest tokens that it has
 // admitted, and admits no token below it. A Guard keeps the marks in memory, for a resource in the same process. The
 // packages below this one keep them where the resource is: fencesql in the database that is written, fencefile beside a
 // file. fencehttp and fencegrpc carry a token from its holder to the service. They also check it, but only a check that
@@ -49,7 +49,7 @@ const (
 	separator   = ":"
 	// digestMark begins a part that was replaced by its digest. No other part contains it.
 	digestMark  = "~"
-	digestBytes = len(digestMark) + 43
+	digestBytes = len(digestMark) + (8*sha256.Size+5)/6 // unpadded base64
 )
 
 // Errors of this package.

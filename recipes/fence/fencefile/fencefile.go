@@ -1,7 +1,7 @@
 //go:build unix && !aix && !solaris
 
 // Package fencefile fences a file. A mark beside the file remembers the highest tokens that were admitted, and writers
-// that were overtaken are refused. It works between the processes of one machine, and between machines if the file
+// that were superseded are refused. It works between the processes of one machine, and between machines if the file
 // system's flock works between them.
 //
 // Beside <path> are:
@@ -10,7 +10,7 @@
 //	<path>.lock   always empty; locked with flock(2) to read or raise the mark; never remove it
 //
 // The mark is raised, and is on disk, before the write begins. So a crash at any point leaves the old content or the
-// new one, and a mark that refuses overtaken writers. A crash may also leave a temporary file, <path>.tmp or
+// new one, and a mark that refuses superseded writers. A crash may also leave a temporary file, <path>.tmp or
 // <path>.fence.tmp, which a later write replaces.
 package fencefile
 
@@ -37,7 +37,7 @@ type File struct {
 	Slot     string // the semaphore's slot that the file belongs to; "" for a mutex, an RW lock or an election
 }
 
-// Advance raises the mark to t. When it returns nil, writes with tokens that t overtook have ended, and new ones are
+// Advance raises the mark to t. When it returns nil, writes with tokens that t superseded have ended, and new ones are
 // refused. A holder calls it before it first reads what it will write. The errors are those of Do.
 func (f File) Advance(ctx context.Context, t fence.Token) error {
 	return f.Do(ctx, t, func() error { return nil })
@@ -51,7 +51,7 @@ func (f File) WriteFile(ctx context.Context, t fence.Token, data []byte, perm fs
 
 // Do raises the mark to t and runs write if t may write. Among all processes, only one write runs at a time. write must
 // not use f. If a process is stopped in write, all others wait until it continues or dies; they give up when ctx is
-// done, with its cause. The error is fence.ErrStale for a token that was overtaken, and fence.ErrIncomparable for a
+// done, with its cause. The error is fence.ErrStale for a stale token, and fence.ErrIncomparable for a
 // token of something else. A damaged mark file refuses all tokens, with fence.ErrMalformed.
 func (f File) Do(ctx context.Context, t fence.Token, write func() error) (err error) {
 	if err := fence.NewScope(f.Resource, f.Slot).Covers(t); err != nil {
@@ -68,6 +68,9 @@ func (f File) Do(ctx context.Context, t fence.Token, write func() error) (err er
 	return write()
 }
 
+// lockPollInterval is the time between two tries to lock, because flock(2) has no timeout.
+const lockPollInterval = 5 * time.Millisecond
+
 // acquire waits for the lock. The lock ends when the file is closed, also when the process dies.
 func acquire(ctx context.Context, name string) (*os.File, error) {
 	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666)
@@ -83,7 +86,7 @@ func acquire(ctx context.Context, name string) (*os.File, error) {
 			return nil, errors.Join(fmt.Errorf("fencefile: lock %s: %w", name, err), file.Close())
 		}
 		select {
-		case <-time.After(5 * time.Millisecond): // flock(2) has no timeout
+		case <-time.After(lockPollInterval):
 		case <-ctx.Done():
 			return nil, errors.Join(fmt.Errorf("fencefile: lock %s: %w", name, context.Cause(ctx)), file.Close())
 		}

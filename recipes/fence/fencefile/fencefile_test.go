@@ -96,7 +96,7 @@ func content(t *testing.T, f File) string {
 	return string(data)
 }
 
-func TestOvertakenProcessIsRefused(t *testing.T) {
+func TestStaleProcessIsRefused(t *testing.T) {
 	f := newFile(t)
 	old := startChild(t, f.Path)
 	if got := old.say("write"); got != "false true" {

@@ -2,7 +2,7 @@
 // Server interceptors receive it, refuse tokens that are already known to be stale, and put the token into the
 // handler's context.
 //
-// The interceptors refuse early and save work. They do not protect the resource, because the handler may be overtaken
+// The interceptors refuse early and save work. They do not protect the resource, because the handler may be superseded
 // between the check and its write, and a stream is checked only when it begins. Make the check that protects it
 // together with the write: in the transaction (fencesql), under the file's lock (fencefile) or, for a resource within
 // this process, in fence.Guard.Do.
@@ -38,11 +38,11 @@ const (
 // ErrMissing is the error for a call without a token.
 var ErrMissing = errors.New("fencegrpc: no " + MetadataKey + " in the metadata")
 
-// UnaryServerInterceptor refuses calls whose token is missing, malformed, overtaken or of something else. The handler
+// UnaryServerInterceptor refuses calls whose token is missing, malformed, superseded or of something else. The handler
 // gets the token from fence.FromContext. It raises the guard's mark to every token that it admits, on reads too, and
 // waits for a function that runs in the guard's Do. With a nil guard, it checks only that there is a well-formed token.
 //
-// Anybody can make a token that overtakes all others, so authenticate calls in an earlier interceptor. If the handler
+// Anybody can make a token that supersedes all others, so authenticate calls in an earlier interceptor. If the handler
 // returns UNAUTHENTICATED or PERMISSION_DENIED, the guard forgets the token, but it has refused lower ones meanwhile.
 func UnaryServerInterceptor(guard *fence.Guard) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (response any, err error) {

@@ -2,7 +2,7 @@
 // context. A middleware receives it, refuses tokens that are already known to be stale, and puts the token into the
 // handler's context.
 //
-// The middleware refuses early and saves work. It does not protect the resource, because the handler may be overtaken
+// The middleware refuses early and saves work. It does not protect the resource, because the handler may be superseded
 // between the check and its write. Make the check that protects it together with the write: in the transaction
 // (fencesql), under the file's lock (fencefile) or, for a resource within this process, in fence.Guard.Do.
 package fencehttp
@@ -22,11 +22,11 @@ const Header = "Fencing-Token"
 var ErrMissing = errors.New("fencehttp: no " + Header + " header")
 
 // Handler returns next behind a check of the request's token. It answers 428 without a token, 400 if the token is
-// malformed or there are several, and 412 if the token was overtaken or belongs to something else. It raises the
+// malformed or there are several, and 412 if the token was superseded or belongs to something else. It raises the
 // guard's mark to every token that it admits, on reads too, and waits for a function that runs in the guard's Do. next
 // gets the token from fence.FromContext. With a nil guard, Handler checks only that there is a well-formed token.
 //
-// Anybody can make a token that overtakes all others, so authenticate requests before they reach Handler. If next
+// Anybody can make a token that supersedes all others, so authenticate requests before they reach Handler. If next
 // answers 401 or 403, the guard forgets the token, but it has refused lower ones while next ran.
 func Handler(guard *fence.Guard, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

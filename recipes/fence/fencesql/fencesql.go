@@ -3,7 +3,7 @@
 // later), with any driver.
 //
 // The check is one statement: it inserts or raises the mark, or it changes no row and the token is refused. It locks
-// the mark's row until the transaction ends. So an overtaken holder cannot change what the transaction reads
+// the mark's row until the transaction ends. So a superseded holder cannot change what the transaction reads
 // afterwards, and everything that it wrote before is visible. Make the check the first statement.
 //
 // A transaction that fails, by a serialization failure (SQLSTATE class 40) or because SQLite was busy, has written
@@ -15,7 +15,7 @@
 // wait.
 //
 // An administrator may delete a row of the table to accept the tokens of another cluster, and for no other reason:
-// without the row, overtaken holders are admitted again.
+// without the row, superseded holders are admitted again.
 package fencesql
 
 import (
@@ -94,7 +94,7 @@ func New(db *sql.DB, resource string, slots ...string) *Guard {
 	return &Guard{db: db, scope: fence.NewScope(resource, slots...)}
 }
 
-// Advance raises the mark to t, in its own transaction. When it returns nil, transactions with tokens that t overtook
+// Advance raises the mark to t, in its own transaction. When it returns nil, transactions with tokens that t superseded
 // have ended, and new ones are refused. A holder calls it before it first reads what it will write. The errors are
 // those of Admit.
 func (g *Guard) Advance(ctx context.Context, t fence.Token) error {
@@ -103,7 +103,7 @@ func (g *Guard) Advance(ctx context.Context, t fence.Token) error {
 
 // Do raises the mark to t, runs write, and commits both or neither: if write fails or panics, the transaction is rolled
 // back. Transactions for one slot run one at a time. The errors are those of Admit, of write, and of the commit. If the
-// connection breaks during the commit, its outcome is unknown; a repeated Do passes unless t was overtaken.
+// connection breaks during the commit, its outcome is unknown; a repeated Do passes unless t was superseded.
 func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error) (err error) {
 	tx, err := g.db.BeginTx(ctx, nil)
 	if err != nil {
@@ -127,7 +127,7 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 }
 
 // Admit raises the mark to t as part of tx. It should be the first statement of tx; any isolation level is sufficient.
-// If it fails, roll tx back. The error is fence.ErrStale for a token that was overtaken, fence.ErrIncomparable for a
+// If it fails, roll tx back. The error is fence.ErrStale for a stale token, fence.ErrIncomparable for a
 // token of another cluster, resource or slot, and the database's for everything else.
 func (g *Guard) Admit(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	if err := g.scope.Covers(t); err != nil {

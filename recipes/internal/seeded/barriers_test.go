@@ -36,7 +36,7 @@ func (barrier) round(wk *worker) {
 // checkBarrier checks that the barrier was closed, or open, at a moment during a call.
 func (w *world) checkBarrier(what string, since int64, closed bool) {
 	if w.store.firstSince(since, func(k keys) bool { return isClosed(k) == closed }) == 0 {
-		w.complain("%s returned, but the barrier was never closed=%t during the call", what, closed)
+		w.fail("%s returned, but the barrier was never closed=%t during the call", what, closed)
 	}
 }
 
@@ -80,7 +80,7 @@ func (ls *latches) round(wk *worker) {
 // checkCount checks how many operations a call found remaining. counted is how many were counted before the call.
 func (l *latch) checkCount(w *world, counted, remaining int) {
 	if remaining < latchCount-len(l.begun) || remaining > max(0, latchCount-counted) {
-		w.complain("%d of %d operations remain, but %d were counted and %d begun", remaining, latchCount, counted, len(l.begun))
+		w.fail("%d of %d operations remain, but %d were counted and %d begun", remaining, latchCount, counted, len(l.begun))
 	}
 }
 
@@ -125,13 +125,13 @@ func partiesOf(k keys, generation int64) int {
 
 func (wk *worker) checkEntered(generation int64) {
 	if wk.store.firstSince(wk.round, func(k keys) bool { return partiesOf(k, generation) == parties }) == 0 {
-		wk.complain("Enter returned, but round %d never had all its parties", generation)
+		wk.fail("Enter returned, but round %d never had all its parties", generation)
 	}
 }
 
 func (b *doubleBarrier) checkLeft(w *world, generation int64) {
 	alive := slices.ContainsFunc(b.working[generation], func(s *session) bool { return s.Valid() == nil })
 	if alive || partiesOf(w.store.now(), generation) > 0 {
-		w.complain("Leave returned, but round %d still has a party", generation)
+		w.fail("Leave returned, but round %d still has a party", generation)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// callBound is how long a call may take while at most one member is ill, not counting the time in which it waits for
+// callBound is how long a call may take while at most one member is degraded, not counting the time in which it waits for
 // other programs.
 const callBound = 20 * time.Second
 
@@ -38,7 +38,7 @@ func (w *world) checkCalls() {
 			c.since = time.Now()
 		}
 		if w.isAvailable() && time.Since(c.since) > callBound {
-			w.complain("%s has waited for %v without a reason", c.what, callBound)
+			w.fail("%s has waited for %v without a reason", c.what, callBound)
 		}
 	}
 }
@@ -80,13 +80,13 @@ func (wk *worker) call(ctx context.Context, what string, blocked func() bool, f 
 // checkLoss checks the loss of a key in a session that lives. Only the operator can cause that.
 func (wk *worker) checkLoss(what string, err error) {
 	if wk.session.lastRemoval <= wk.round && wk.store.hasLease(wk.session.Lease()) {
-		wk.complain("false loss: nobody has deleted a key, but %s returned: %v", what, err)
+		wk.fail("false loss: nobody has deleted a key, but %s returned: %v", what, err)
 	}
 }
 
 // checkFailure checks an error that only the cluster can have caused.
 func (w *world) checkFailure(what string, err error) {
 	if w.isAvailable() {
-		w.complain("%s failed although two members are healthy: %v", what, err)
+		w.fail("%s failed although two members are healthy: %v", what, err)
 	}
 }

@@ -7,7 +7,7 @@
 // would answer from there.
 //
 // After every step, checkers compare what the programs were told with the true store. Runs with at most
-// one ill member at a time also check that sessions keep their leases and that calls finish.
+// one degraded member at a time also check that sessions keep their leases and that calls finish.
 //
 // A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
 // or the member at which the round robin begins. So the command that a failure prints runs its seed many times.

@@ -82,7 +82,7 @@ func (e election) lead(wk *worker, named *recipes.Election) {
 		return
 	}
 	// A try that finds the work of an earlier one undone cannot tell that from a loss.
-	to := pick(wk.dice, places[1:]...).Key
+	to := pick(wk.random, places[1:]...).Key
 	transfer := func(ctx context.Context) error { return l.Transfer(ctx, to) }
 	if wk.do("Transfer", transfer, recipes.ErrNoCandidate, recipes.ErrLost) == nil {
 		e.checkTransfer(wk, to)
@@ -92,13 +92,13 @@ func (e election) lead(wk *worker, named *recipes.Election) {
 
 func (w *world) checkProclaimed(h *hold, value string) {
 	if found := string(w.store.Now[h.Key()].GetValue()); h.stands && found != value {
-		w.complain("%s has proclaimed %q, but its value is %q", h, value, found)
+		w.fail("%s has proclaimed %q, but its value is %q", h, value, found)
 	}
 }
 
 func (e election) checkTransfer(wk *worker, candidate string) {
 	if wk.store.firstSince(wk.round, func(k keys) bool { return k[e.leaders()+path.Base(candidate)] != nil }) == 0 {
-		wk.complain("Transfer succeeded, but %s has not led", candidate)
+		wk.fail("Transfer succeeded, but %s has not led", candidate)
 	}
 }
 
@@ -128,7 +128,7 @@ func (e election) observe(wk *worker, named *recipes.Election) {
 // checkState checks that a state was true at the revision or later, and returns when.
 func (e election) checkState(w *world, since int64, state recipes.LeaderState) (revision int64) {
 	if revision = w.store.firstSince(since, e.leads(state.KV)); revision == 0 {
-		w.complain("%q was reported as the leader, but has not been since revision %d", state.KV.GetKey(), since)
+		w.fail("%q was reported as the leader, but has not been since revision %d", state.KV.GetKey(), since)
 		return since
 	}
 	return revision

@@ -2,13 +2,13 @@ package seeded
 
 import "time"
 
-// illness says how ill a cluster is.
-type illness string
+// degradation says how degraded a cluster is.
+type fault string
 
 const (
-	oneLagging illness = "one-lagging" // for the whole run
-	oneIll     illness = "one-ill"     // at a time, in any way
-	manyIll    illness = "many-ill"    // each member has faults of its own
+	oneLagging fault = "one-lagging" // for the whole run
+	oneIll     fault = "one-ill"     // at a time, in any way
+	manyIll    fault = "many-ill"    // each member has faults of its own
 )
 
 // longestLag is that of oneLagging. It is too short for sessions to move their watches away from the member.
@@ -31,8 +31,8 @@ func (w *world) beginFaults() {
 	}
 }
 
-// injectFaults makes one of the members ill after the other, until the run ends.
-func (w *world) injectFaults(d dice, pause time.Duration, members ...*member) {
+// injectFaults makes one of the members degraded after the other, until the run ends.
+func (w *world) injectFaults(d random, pause time.Duration, members ...*member) {
 	for w.sleep(w.ctx, d.upTo(pause)) {
 		m := pick(d, members...)
 		switch d.IntN(8) {
@@ -48,8 +48,8 @@ func (w *world) injectFaults(d dice, pause time.Duration, members ...*member) {
 	}
 }
 
-// suffer makes the member ill for a while. Some illnesses outlast every bound of the checkers.
-func (m *member) suffer(d dice, h health) {
+// suffer makes the member degraded for a while. Some illnesses outlast every bound of the checkers.
+func (m *member) suffer(d random, h health) {
 	length := d.upTo(pick(d, 3*time.Second, 10*time.Second, 20*time.Second))
 	if m.isAvailable() && d.oneIn(3) {
 		length += callBound

@@ -64,9 +64,9 @@ func (w *world) checkHolds() {
 			switch {
 			case !h.excludes(earlier):
 			case h.stands && earlier.stands:
-				w.complain("two holders: the guards of %s and %s both pass", earlier, h)
+				w.fail("two holders: the guards of %s and %s both pass", earlier, h)
 			case w.isTrusted(h) && w.isTrusted(earlier):
-				w.complain("two holders: %s and %s are both valid", earlier, h)
+				w.fail("two holders: %s and %s are both valid", earlier, h)
 			}
 		}
 	}
@@ -80,9 +80,9 @@ func (w *world) checkHolds() {
 func (w *world) checkBelief(h *hold, valid error) {
 	switch {
 	case valid == nil && !h.stands && !w.store.removed[h.key]:
-		w.complain("%s is valid, but its guard fails", h)
+		w.fail("%s is valid, but its guard fails", h)
 	case errors.Is(valid, recipes.ErrKeyDeleted) && h.stands:
-		w.complain("false loss: the guard of %s passes, but %v", h, valid)
+		w.fail("false loss: the guard of %s passes, but %v", h, valid)
 	}
 }
 
@@ -92,7 +92,7 @@ func (w *world) checkToken(h *hold) {
 	for _, slot := range h.slots {
 		m := w.marks[slot]
 		if h.stands && (revision < m.exclusive || !h.shared && revision <= m.all) {
-			w.complain("tokens out of order: %s comes after %+v", h, m)
+			w.fail("tokens out of order: %s comes after %+v", h, m)
 		}
 		if m.all = max(m.all, revision); !h.shared {
 			m.exclusive = max(m.exclusive, revision)
@@ -104,7 +104,7 @@ func (w *world) checkToken(h *hold) {
 // use keeps a hold for a while, and asks the store about it.
 func (wk *worker) use(h *hold) {
 	for range 1 + wk.IntN(2) {
-		wk.sleep(h.Context(), wk.upTo(pick(wk.dice, time.Millisecond, 100*time.Millisecond, time.Second)))
+		wk.sleep(h.Context(), wk.upTo(pick(wk.random, time.Millisecond, 100*time.Millisecond, time.Second)))
 		wk.step()
 		if wk.oneIn(12) {
 			wk.breakPlace(h.key)
@@ -138,9 +138,9 @@ func (wk *worker) awaitLoss(h *hold) {
 func (w *world) checkVerify(h *hold, stood bool, err error) {
 	switch {
 	case err == nil && !stood:
-		w.complain("Verify confirmed %s, which had ended before the call", h)
+		w.fail("Verify confirmed %s, which had ended before the call", h)
 	case errors.Is(err, recipes.ErrKeyDeleted) && h.stands:
-		w.complain("Verify denied %s, whose guard passes", h)
+		w.fail("Verify denied %s, whose guard passes", h)
 	}
 }
 
@@ -151,7 +151,7 @@ func (wk *worker) askStanding(h *hold) {
 	}
 	claim, err := recipes.NewClaim(wk.client, h.Token(), "")
 	if err != nil {
-		wk.complain("no claim for %s: %v", h, err)
+		wk.fail("no claim for %s: %v", h, err)
 		return
 	}
 	stood, standing := h.stands, recipes.Stale
@@ -166,7 +166,7 @@ func (wk *worker) askStanding(h *hold) {
 
 func (w *world) checkStanding(h *hold, stood bool, standing recipes.Standing) {
 	if current := standing == recipes.Current; current != stood && current != h.stands {
-		w.complain("the standing of %s is %d, but its guard says %t", h, standing, h.stands)
+		w.fail("the standing of %s is %d, but its guard says %t", h, standing, h.stands)
 	}
 }
 
@@ -182,6 +182,6 @@ func (wk *worker) release(h *hold, what string, f func(context.Context) error, a
 
 func (w *world) checkRelease(h *hold, err error) {
 	if err == nil && h.stands {
-		w.complain("%s was released, but its guard passes", h)
+		w.fail("%s was released, but its guard passes", h)
 	}
 }

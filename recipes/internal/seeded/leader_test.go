@@ -17,7 +17,7 @@ func (w *world) quorum() []*member {
 	return voters
 }
 
-// reconsiderLeader follows a change of a member's health. A leader that is ill, or has no quorum, is replaced.
+// reconsiderLeader follows a change of a member's health. A leader that is degraded, or has no quorum, is replaced.
 func (w *world) reconsiderLeader() {
 	if w.leader != nil && !slices.Contains(w.quorum(), w.leader) {
 		w.leader = nil

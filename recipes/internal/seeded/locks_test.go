@@ -38,7 +38,7 @@ func (wk *worker) acquire(wait, try acquirer) *hold {
 type mutexes []recipes.MutexOptions
 
 func (layouts mutexes) round(wk *worker) {
-	options := pick(wk.dice, layouts...)
+	options := pick(wk.random, layouts...)
 	m := recipes.NewMutex(wk.session.Session, "it", &options)
 	if h := wk.acquire(m.Lock, m.TryLock); h != nil {
 		wk.use(h)
@@ -129,7 +129,7 @@ func (lockAll) round(wk *worker) {
 		return
 	}
 	first, second := wk.granted(all[0]), wk.granted(all[1])
-	wk.use(pick(wk.dice, first, second))
+	wk.use(pick(wk.random, first, second))
 	wk.checkRelease(second, wk.release(first, "Unlock", all.Unlock))
 }
 
@@ -140,7 +140,7 @@ const semaphoreLimit = 3
 
 func (semaphore) round(wk *worker) {
 	s := recipes.NewSemaphore(wk.session.Session, "it", &recipes.SemaphoreOptions{Limit: semaphoreLimit})
-	weight := pick[int64](wk.dice, 1, 1, 2, 3)
+	weight := pick[int64](wk.random, 1, 1, 2, 3)
 	h := wk.acquire(
 		func(ctx context.Context) (*recipes.Hold, error) { return s.Acquire(ctx, weight) },
 		func(ctx context.Context) (*recipes.Hold, error) { return s.TryAcquire(ctx, weight) })
@@ -154,6 +154,6 @@ func (semaphore) round(wk *worker) {
 func (w *world) checkSlots(h *hold, weight int64) {
 	beyond := func(slot string) bool { return slot >= "it/"+strconv.Itoa(semaphoreLimit) }
 	if int64(len(h.slots)) != weight || slices.ContainsFunc(h.slots, beyond) {
-		w.complain("a weight of %d has the slots %v", weight, h.slots)
+		w.fail("a weight of %d has the slots %v", weight, h.slots)
 	}
 }

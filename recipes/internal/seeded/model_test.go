@@ -12,9 +12,9 @@ import (
 
 // These tests show that the model is as hostile as the stores. Without that, the runs would pass for no reason.
 
-// withIllFollower runs f with a client of one follower. That became ill before the key "k" was put.
+// withIllFollower runs f with a client of one follower. That became degraded before the key "k" was put.
 func withIllFollower(t *testing.T, p product, h health, f func(context.Context, *member, *clientv3.Client)) {
-	complaint := inHealthyWorld(t, p, func(wk *worker, _ *hold) {
+	violation := inHealthyWorld(t, p, func(wk *worker, _ *hold) {
 		m := wk.members[1]
 		client := wk.newClient("test", m)
 		wk.do("connects", func(ctx context.Context) error {
@@ -25,8 +25,8 @@ func withIllFollower(t *testing.T, p product, h health, f func(context.Context, 
 		wk.put("k", "v")
 		wk.outside(func() { f(wk.ctx, m, client) })
 	})
-	if complaint != "" {
-		t.Error(complaint)
+	if violation != "" {
+		t.Error(violation)
 	}
 }
 

@@ -14,11 +14,11 @@ import (
 // operator is the name of the client that takes things away from programs.
 const operator = "operator"
 
-// waiterKey matches the key of a place in a queue, in the layout of recipes.
+// waiterKey matches the key of a position in a queue, in the layout of recipes.
 var waiterKey = regexp.MustCompile(`/q/([rw]/)?[0-9a-f]{32}$`)
 
 // operate breaks holders and waiters, and revokes leases, until ctx ends.
-func (w *world) operate(ctx context.Context, d dice) {
+func (w *world) operate(ctx context.Context, d random) {
 	for w.sleep(ctx, d.upTo(8*time.Second)) {
 		waiters := slices.DeleteFunc(slices.Sorted(maps.Keys(w.store.Now)), func(key string) bool { return !waiterKey.MatchString(key) })
 		switch choice := d.IntN(3); {
@@ -46,11 +46,11 @@ func (w *world) breakPlace(key keyID) {
 
 func (w *world) checkBreak(key keyID, err error) {
 	if (err == nil || errors.Is(err, recipes.ErrKeyDeleted)) && w.store.Now[key.name].GetCreateRevision() == key.created {
-		w.complain("Break returned %v, but %s is still there", err, key.name)
+		w.fail("Break returned %v, but %s is still there", err, key.name)
 	}
 }
 
-// tryOnce runs a call that does not repeat its requests, and so may fail at any ill member.
+// tryOnce runs a call that does not repeat its requests, and so may fail at any degraded member.
 func (w *world) tryOnce(f func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(w.ctx, 2*time.Second)
 	defer cancel()

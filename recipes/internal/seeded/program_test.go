@@ -32,7 +32,7 @@ type session struct {
 // worker is a goroutine that works with a session.
 type worker struct {
 	*program
-	dice
+	random
 	session *session
 	round   int64 // the store's revision when its round began
 }
@@ -56,7 +56,7 @@ func (p *program) run(ctx context.Context) {
 		}
 		var working, crashing sync.WaitGroup
 		for i := range workers {
-			wk := &worker{program: p, dice: p.dice(fmt.Sprint(p.name, n, i)), session: s}
+			wk := &worker{program: p, random: p.dice(fmt.Sprint(p.name, n, i)), session: s}
 			p.spawn(&working, func() { wk.run(ctx, rounds) })
 		}
 		alive, done := context.WithCancel(ctx)
@@ -116,10 +116,10 @@ func (w *world) checkSession(s *session, ended error) {
 	switch {
 	case ended == nil, errors.Is(ended, recipes.ErrSessionClosed):
 	case errors.Is(ended, recipes.ErrLeaseGone) && w.store.hasLease(s.Lease()):
-		w.complain("false loss: the lease exists, but %v", ended)
+		w.fail("false loss: the lease exists, but %v", ended)
 	case errors.Is(ended, recipes.ErrLeaseGone): // by the operator: a lease that expires has ended its session before
 	case w.isAvailable() || !errors.Is(ended, recipes.ErrSessionExpired):
-		w.complain("a session did not keep its lease: %v", ended)
+		w.fail("a session did not keep its lease: %v", ended)
 	}
 }
 
@@ -127,14 +127,14 @@ func (w *world) checkClose(s *session, err error) {
 	if err != nil {
 		w.checkFailure("Close", err)
 	} else if !s.crashed && w.store.hasLease(s.Lease()) {
-		w.complain("Close succeeded, but lease %d is still there", s.Lease())
+		w.fail("Close succeeded, but lease %d is still there", s.Lease())
 	}
 }
 
 // run does some rounds of work.
 func (wk *worker) run(ctx context.Context, rounds int) {
 	for range rounds {
-		if !wk.sleep(ctx, wk.upTo(pick(wk.dice, time.Millisecond, wk.pause/3, wk.pause))) || wk.session.Valid() != nil {
+		if !wk.sleep(ctx, wk.upTo(pick(wk.random, time.Millisecond, wk.pause/3, wk.pause))) || wk.session.Valid() != nil {
 			return
 		}
 		wk.round = wk.store.Revision

@@ -78,11 +78,11 @@ func (q *queue) checkItems(w *world) {
 	for number, it := range q.items {
 		switch n := copies[it]; {
 		case n > 1:
-			w.complain("item %d is in the queue %d times", number, n)
+			w.fail("item %d is in the queue %d times", number, n)
 		case n == 1 && it.acked:
-			w.complain("item %d was acknowledged, but is in the queue", number)
+			w.fail("item %d was acknowledged, but is in the queue", number)
 		case n == 0 && it.put && !it.acking:
-			w.complain("item %d is lost", number)
+			w.fail("item %d is lost", number)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 // TestTriesLeaveAFrozenMember has two sessions on one client. On etcd, their renewals send two reads between two tries of
 // a request. That brings the round robin back to the member of the previous try.
 func TestTriesLeaveAFrozenMember(t *testing.T) {
-	complaint := inHealthyWorld(t, etcd, func(wk *worker, h *hold) {
+	violation := inHealthyWorld(t, etcd, func(wk *worker, h *hold) {
 		second := wk.open(recipes.SessionOptions{TTLSeconds: ttlSeconds})
 		defer wk.outside(second.Detach)
 		wk.spawn(&wk.tasks, func() {
@@ -30,14 +30,14 @@ func TestTriesLeaveAFrozenMember(t *testing.T) {
 			wk.lock(strconv.Itoa(i), recipes.DefaultLockPrefix)
 		}
 	})
-	if complaint != "" {
-		t.Error(complaint)
+	if violation != "" {
+		t.Error(violation)
 	}
 }
 
 // TestWaiterLeavesAFrozenMember lets a waiter ask coordd for its turn, sooner or later at the member that is frozen.
 func TestWaiterLeavesAFrozenMember(t *testing.T) {
-	complaint := inHealthyWorld(t, coordd, func(wk *worker, h *hold) {
+	violation := inHealthyWorld(t, coordd, func(wk *worker, h *hold) {
 		wk.members[1].become(frozen, healthyLag)
 		for i := 0; i < 40 && h != nil; i++ {
 			former := h
@@ -51,8 +51,8 @@ func TestWaiterLeavesAFrozenMember(t *testing.T) {
 			}
 		}
 	})
-	if complaint != "" {
-		t.Error(complaint)
+	if violation != "" {
+		t.Error(violation)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestWaiterLeavesAFrozenMember(t *testing.T) {
 // each step. No hedged step may wait for the timeout of a request.
 func TestShortProgramsLeaveASilentMember(t *testing.T) {
 	for _, ill := range []health{frozen, stalled} {
-		complaint := inHealthyWorld(t, etcd, func(wk *worker, _ *hold) {
+		violation := inHealthyWorld(t, etcd, func(wk *worker, _ *hold) {
 			wk.members[1].become(ill, healthyLag)
 			for i := range 20 {
 				wk.outside(func() {
@@ -71,8 +71,8 @@ func TestShortProgramsLeaveASilentMember(t *testing.T) {
 				wk.step()
 			}
 		})
-		if complaint != "" {
-			t.Error(complaint)
+		if violation != "" {
+			t.Error(violation)
 		}
 	}
 }

@@ -16,7 +16,7 @@ var traceLines = flag.Int("steps", 60, "how many of the last steps a failure pri
 type plan struct {
 	seed     uint64
 	product  product
-	illness  illness
+	illness  fault
 	workload workload
 	programs int
 	workers  int           // of a session, at most
@@ -40,15 +40,15 @@ func (p plan) test(t *testing.T) {
 		w := newWorld(p)
 		w.run()
 		w.close()
-		if w.complaint != "" {
+		if w.violation != "" {
 			steps := strings.Join(w.trace[max(0, len(w.trace)-*traceLines):], "\n")
 			repeat := fmt.Sprintf("go test ./recipes/internal/seeded -run %s -seed %d -seeds 1 -count 100 -failfast", function, p.seed)
-			t.Errorf("%s\nThe last steps:\n%s\nTo repeat: %s", w.complaint, steps, repeat)
+			t.Errorf("%s\nThe last steps:\n%s\nTo repeat: %s", w.violation, steps, repeat)
 		}
 	})
 }
 
-// run lets the programs work while members are ill.
+// run lets the programs work while members are degraded.
 func (w *world) run() {
 	working, stop := context.WithTimeout(w.ctx, w.workTime)
 	defer stop()
@@ -75,6 +75,6 @@ func (w *world) mayBeStuck() bool {
 // checkProgress finds a run that has tested nothing.
 func (w *world) checkProgress() {
 	if w.isAvailable() && w.finished == 0 {
-		w.complain("no call has succeeded")
+		w.fail("no call has succeeded")
 	}
 }

@@ -47,14 +47,14 @@ func (r *runOnce) round(wk *worker) {
 
 func (r *runOnce) checkStart(w *world, h *hold, due time.Time) {
 	if h.stands && !due.After(r.settled) {
-		w.complain("the job of %s runs again", due.Format(time.TimeOnly))
+		w.fail("the job of %s runs again", due.Format(time.TimeOnly))
 	}
 }
 
 // checkResult checks a call of RunOnce that returned no error. completed says that its own job has reached its end.
 func (r *runOnce) checkResult(w *world, due time.Time, ran, completed bool) {
 	if ran != completed || due.After(r.done) {
-		w.complain("RunOnce returned %t for the job of %s, which has not run", ran, due.Format(time.TimeOnly))
+		w.fail("RunOnce returned %t for the job of %s, which has not run", ran, due.Format(time.TimeOnly))
 	}
 }
 

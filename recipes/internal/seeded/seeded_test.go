@@ -46,13 +46,13 @@ func allRecipes() []recipe {
 	}
 }
 
-// TestRecipes runs every recipe. Consecutive seeds go through all combinations of recipe, store and illness.
+// TestRecipes runs every recipe. Consecutive seeds go through all combinations of recipe, store and degradation.
 func TestRecipes(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		all := allRecipes()
 		r, rest := all[seed%uint64(len(all))], seed/uint64(len(all))
 		p := plan{
-			seed: seed, product: products[rest%2], illness: []illness{oneIll, manyIll}[rest/2%2], workload: r.workload,
+			seed: seed, product: products[rest%2], illness: []fault{oneIll, manyIll}[rest/2%2], workload: r.workload,
 			programs: 3, workers: 2, pause: 3 * time.Second, workTime: 20 * time.Second,
 		}
 		t.Run(fmt.Sprintf("%s/%s/%s/%d", r.name, p.product, p.illness, seed), p.test)

@@ -106,7 +106,7 @@ func (w *world) commit(by string, request proto.Message) (proto.Message, error) 
 	case errors.Is(result.Err, kvcore.ErrLeaseNotFound):
 		return nil, rpctypes.ErrGRPCLeaseNotFound
 	case result.Err != nil:
-		w.complain("the store refuses a request of %s: %v: %v", by, result.Err, request)
+		w.fail("the store refuses a request of %s: %v: %v", by, result.Err, request)
 	}
 	return result.Response, result.Err
 }

@@ -21,7 +21,7 @@ type world struct {
 	ctx     context.Context // ends with the run
 	end     context.CancelFunc
 	tasks   sync.WaitGroup
-	network dice
+	network random
 
 	mu       sync.Mutex
 	changed  *sync.Cond // of the store or a member
@@ -39,7 +39,7 @@ type world struct {
 	finished int              // calls that have succeeded
 
 	trace     []string
-	complaint string // the first one; it ends the run
+	violation string // the first one; it ends the run
 }
 
 // newWorld starts a healthy cluster, and returns with mu held.
@@ -85,11 +85,11 @@ func (w *world) logf(format string, args ...any) {
 	}
 }
 
-// complain ends the run with a failure, unless it has ended.
-func (w *world) complain(format string, args ...any) {
+// fail ends the run with a failure, unless it has ended.
+func (w *world) fail(format string, args ...any) {
 	if w.ctx.Err() == nil {
-		w.complaint = fmt.Sprintf(format, args...)
-		w.logf("%s", w.complaint)
+		w.violation = fmt.Sprintf(format, args...)
+		w.logf("%s", w.violation)
 		w.end()
 	}
 }
@@ -142,18 +142,20 @@ func (w *world) await(ctx context.Context, ready func() bool) bool {
 	return ctx.Err() == nil
 }
 
-// dice are the choices of one actor. Each has its own, so that the order of goroutines does not change them.
-type dice struct{ *rand.Rand }
+// random are the choices of one actor. Each has its own, so that the order of goroutines does not change them.
+type random struct{ *rand.Rand }
 
-func (w *world) dice(actor string) dice {
+func (w *world) dice(actor string) random {
 	var seed [32]byte
 	copy(seed[:], fmt.Sprint(w.seed, " ", actor))
-	return dice{rand.New(rand.NewChaCha8(seed))}
+	return random{rand.New(rand.NewChaCha8(seed))}
 }
 
-func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+func (d random) oneIn(n int) bool { return d.IntN(n) == 0 }
 
 // upTo returns a duration above 0.
-func (d dice) upTo(most time.Duration) time.Duration { return 1 + time.Duration(d.Int64N(int64(most))) }
+func (d random) upTo(most time.Duration) time.Duration {
+	return 1 + time.Duration(d.Int64N(int64(most)))
+}
 
-func pick[T any](d dice, from ...T) T { return from[d.IntN(len(from))] }
+func pick[T any](d random, from ...T) T { return from[d.IntN(len(from))] }

@@ -48,7 +48,7 @@ func limitedFixture(t *testing.T, keys, bytes int64) *fixture {
 }
 
 // The store becomes full while a job runs. The run is recorded, so the host that has waited does not run it again, neither
-// now nor when there is room again. The next job does not begin.
+// now nor when there is space again. The next job does not begin.
 func TestRunIsRecordedInAFullStore(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
 		job, due, runs := f.mutex(f.session, "nightly"), time.Now(), 0
@@ -127,7 +127,7 @@ func TestHoldsEndInAFullStore(t *testing.T) {
 	})
 }
 
-func TestRunForeverWaitsForRoom(t *testing.T) {
+func TestRunForeverWaitsForSpace(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
 		free, enough := f.fill(), errors.New("it has led")
 		ended := later(func() error {
@@ -136,7 +136,7 @@ func TestRunForeverWaitsForRoom(t *testing.T) {
 		select {
 		case err := <-ended:
 			f.Fatalf("in a full store, RunForever returns %v", err)
-		case <-time.After(renewPause / 2):
+		case <-time.After(restartDelay / 2):
 		}
 		if free(); !errors.Is(<-ended, enough) {
 			f.Error("the candidate does not lead when there is room again")
@@ -144,7 +144,7 @@ func TestRunForeverWaitsForRoom(t *testing.T) {
 	})
 }
 
-func TestMarksAreNotListed(t *testing.T) {
+func TestTombstonesAreNotListed(t *testing.T) {
 	f := newFixture(t)
 	m := NewMutex(f.session, "marked", &MutexOptions{Prefix: "/" + newAttemptID(), Attempt: newAttemptID()})
 	f.unlock(f.lock(m))
@@ -248,7 +248,7 @@ func TestFullQueueIsEmptied(t *testing.T) {
 	}
 }
 
-// An item that has no room to move still waits for its delay. If there is no room for that either, no lease remains.
+// An item that has no space to move still waits for its delay. If there is no space for that either, no lease remains.
 func TestItemThatCannotMove(t *testing.T) {
 	for refusedDir, want := range map[string]error{itemsDir: ErrLocked, claimsDir: nil} {
 		var faults faults

@@ -7,17 +7,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// cell is a key that is set while it has a value. fill sets it in two transactions: one creates the key without a
+// flagKey is a key that is set while it has a value. set does that in two transactions: one creates the key without a
 // value, and one puts the value if the key's revision is still the one that was read. A request whose reply was lost
-// may arrive late or twice, after the cell was cleared. Then the first transaction leaves an empty key, and the second
+// may arrive late or twice, after the key was cleared. Then the first transaction leaves an empty key, and the second
 // finds another revision. A single put that compares only that there is no key would restore a cleared value.
-type cell struct {
+type flagKey struct {
 	session *Session
 	key     string
 }
 
-// fill returns the key with its value: the given one, or that of an earlier caller.
-func (s cell) fill(ctx context.Context, value string, opts ...clientv3.OpOption) (*mvccpb.KeyValue, error) {
+// set returns the key with its value: the given one, or that of an earlier caller.
+func (s flagKey) set(ctx context.Context, value string, opts ...clientv3.OpOption) (*mvccpb.KeyValue, error) {
 	for {
 		found, err := s.put(ctx, absent(s.key), "")
 		if found != nil && len(found.Value) == 0 {
@@ -30,7 +30,7 @@ func (s cell) fill(ctx context.Context, value string, opts ...clientv3.OpOption)
 }
 
 // put puts the value if the condition holds, and returns the resulting key.
-func (s cell) put(
+func (s flagKey) put(
 	ctx context.Context, condition clientv3.Cmp, value string, opts ...clientv3.OpOption,
 ) (*mvccpb.KeyValue, error) {
 	get := clientv3.OpGet(s.key)
@@ -42,9 +42,9 @@ func (s cell) put(
 	return keyOf(resp, len(resp.Responses)-1), nil
 }
 
-// clear deletes the key that it finds, with or without a value, and performs the operations in with. A fill that is
+// clear deletes the key that it finds, with or without a value, and performs the operations in with. A set that is
 // still on its way then finds another revision. A value that was set after clear began stays.
-func (s cell) clear(ctx context.Context, with ...clientv3.Op) error {
+func (s flagKey) clear(ctx context.Context, with ...clientv3.Op) error {
 	found, err := s.session.get(ctx, s.key)
 	if err != nil || found == nil {
 		return err

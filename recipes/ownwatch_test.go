@@ -14,11 +14,11 @@ func TestOwnRemovalCostsNothing(t *testing.T) {
 	h := f.lock(f.mutex(f.session, "one"))
 	watch := &ownWatch{entry: h.entry, key: h.entry.key}
 	removal := clientv3.WatchResponse{Events: []*clientv3.Event{{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: []byte(watch.key), ModRevision: h.entry.revision + 1}}}}
-	if watch.take(removal) == nil {
+	if watch.handle(removal) == nil {
 		t.Error("a hold ignores the deletion of its key")
 	}
 	f.unlock(h)
-	if watch.take(removal) != nil {
+	if watch.handle(removal) != nil {
 		t.Error("a released hold looks for the reason why its key is gone")
 	}
 }

@@ -6,19 +6,19 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// asReleased makes a session wait as those of earlier releases do: it never stands in for silent waiters.
+// asReleased makes a session wait as those of earlier releases do: it never bypasses stalled waiters.
 func (s *Session) asReleased(path string) {
-	d := &deputy{inUse: make(chan struct{})}
+	d := &bypassLock{inUse: make(chan struct{})}
 	d.users.Add(1)
-	s.deputies.Store(path, d)
+	s.bypassLocks.Store(path, d)
 }
 
 // A dead waiter is first, one of an earlier release is next, and a new one is last. The new one does not wait for the
-// others. The earlier one keeps its place and gets the other slot when the lease of the dead one ends.
-func TestStandInBesideAnEarlierRelease(t *testing.T) {
+// others. The earlier one keeps its position and gets the other slot when the lease of the dead one ends.
+func TestBypassBesideAnEarlierRelease(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx, s, dead, old := f.Context(), f.semaphore(f.session, 2), openSession(f.T, f.client, 60), openSession(f.T, f.client, 60)
-		all := f.must(s.Acquire(ctx, 2))
+		all := f.mustHold(s.Acquire(ctx, 2))
 		request := dead.holder("")
 		request.Weight = 1
 		if _, err := f.client.Put(ctx, s.path+queueDir+newAttemptID(), request.String(), clientv3.WithLease(dead.Lease())); err != nil {

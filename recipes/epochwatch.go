@@ -26,36 +26,36 @@ func (s *Session) listen() {
 	}
 	tick := min(s.ttl, defaultTTL) / 2
 	period := time.Tick(tick)
-	for begun := time.Now(); ; {
+	for started := time.Now(); ; {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-s.reconnected:
 		case <-period:
-			if time.Since(begun) <= s.checkInterval()-tick/2 { // ticks are not exact
+			if time.Since(started) <= s.checkInterval()-tick/2 { // ticks are not exact
 				continue
 			}
 		}
-		begun = time.Now()
-		s.settle()
+		started = time.Now()
+		s.recordRevision()
 		former := end
 		end = s.watchEpoch(0)
 		former()
 	}
 }
 
-// longestSilence bounds the time between two checks of the stream.
-const longestSilence = time.Minute
+// maxCheckInterval bounds the time between two checks of the stream.
+const maxCheckInterval = time.Minute
 
 const defaultTTL = DefaultTTLSeconds * time.Second
 
 // checkPeriod is the time between two checks of a stream that watches holds. If another member could serve the stream, a
-// long TTL is no reason to wait longer for one that is ill.
+// long TTL is no reason to wait longer for one that is degraded.
 func (s *Session) checkPeriod() time.Duration {
 	if s.hasSeveralEndpoints() {
 		return min(s.ttl, defaultTTL)
 	}
-	return min(s.ttl, longestSilence)
+	return min(s.ttl, maxCheckInterval)
 }
 
 // checkInterval returns the time between two checks of the stream. It is shorter while a call waits for events, and
@@ -64,15 +64,15 @@ func (s *Session) checkInterval() time.Duration {
 	switch {
 	case s.waiting.Load() > 0:
 		return s.checkPeriod() / 2
-	case s.stream.Load().watches.Load() > 1, s.shared.begun.Load(): // one watch is the epoch's
+	case s.stream.Load().watches.Load() > 1, s.shared.started.Load(): // one watch is the epoch's
 		return s.checkPeriod()
 	}
-	return longestSilence
+	return maxCheckInterval
 }
 
-// settle reads the store's revision, and gives all members some time to reach it. From then on, a member without it is
+// recordRevision reads the store's revision, and gives all members some time to reach it. From then on, a member without it is
 // behind.
-func (s *Session) settle() {
+func (s *Session) recordRevision() {
 	if !s.hasSeveralEndpoints() {
 		return
 	}
@@ -99,7 +99,7 @@ func (s *Session) watchEpoch(since int64) (end context.CancelFunc) {
 	created, tell := context.WithCancel(ctx)
 	s.spawn(func() {
 		defer tell()
-		for pause := time.Duration(0); sleep(ctx, pause); pause, since = min(s.ttl/10, time.Second), 0 {
+		for backoff := time.Duration(0); sleep(ctx, backoff); backoff, since = min(s.ttl/10, time.Second), 0 {
 			for resp := range s.watch(ctx, EpochKey, clientv3.WithRev(since)) {
 				if resp.Created && !resp.Canceled {
 					tell()

@@ -14,22 +14,22 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// inHealthyWorld runs f with a worker that holds the lock "it", and returns the complaint.
-func inHealthyWorld(t *testing.T, p product, f func(*worker, *hold)) (complaint string) {
+// inHealthyWorld runs f with a worker that holds the lock "it", and returns the violation.
+func inHealthyWorld(t *testing.T, p product, f func(*worker, *hold)) (violation string) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(plan{product: p, illness: oneIll})
 		defer w.close()
-		wk := &worker{program: &program{world: w, name: "p", client: w.newClient("p", w.members...)}, dice: w.dice("p")}
+		wk := &worker{program: &program{world: w, name: "p", client: w.newClient("p", w.members...)}, random: w.dice("p")}
 		wk.session = wk.open(recipes.SessionOptions{TTLSeconds: ttlSeconds})
 		defer w.outside(wk.session.Detach)
 		h := wk.granted(wk.lock("it", recipes.DefaultLockPrefix))
-		if w.complaint != "" {
-			t.Fatalf("a complaint before anything was wrong: %s", w.complaint)
+		if w.violation != "" {
+			t.Fatalf("a violation before anything was wrong: %s", w.violation)
 		}
 		f(wk, h)
-		complaint = w.complaint
+		violation = w.violation
 	})
-	return complaint
+	return violation
 }
 
 // lock takes a free lock. To the checkers, locks of one name are the same lock whatever their prefix.
@@ -42,14 +42,14 @@ func (wk *worker) lock(name, prefix string) (given *recipes.Hold) {
 }
 
 func (w *world) put(key, value string) {
-	_, _ = w.commit("test", &pb.PutRequest{Key: []byte(key), Value: []byte(value)}) // commit complains of errors
+	_, _ = w.commit("test", &pb.PutRequest{Key: []byte(key), Value: []byte(value)}) // commit reports errors
 }
 
 func (w *world) delete(by, key string) {
-	_, _ = w.commit(by, &pb.DeleteRangeRequest{Key: []byte(key)}) // commit complains of errors
+	_, _ = w.commit(by, &pb.DeleteRangeRequest{Key: []byte(key)}) // commit reports errors
 }
 
-func TestCheckersComplain(t *testing.T) {
+func TestCheckersFindViolations(t *testing.T) {
 	deleted := &recipes.LostError{Err: recipes.ErrKeyDeleted}
 	failing := func(err error) func(context.Context) error { return func(context.Context) error { return err } }
 	for want, misbehave := range map[string]func(*worker, *hold){
@@ -125,7 +125,7 @@ func TestCheckersComplain(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			if got := inHealthyWorld(t, coordd, misbehave); !strings.Contains(got, want) {
-				t.Errorf("the complaint is %q", got)
+				t.Errorf("the violation is %q", got)
 			}
 		})
 	}

@@ -9,24 +9,24 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// shortPast is how many revisions back a watch of several keys may start. The store examines all events since then, so
+// maxReplayRevisions is how many revisions back a watch of several keys may start. The store examines all events since then, so
 // beyond that a read of the keys costs less.
-const shortPast = 1000
+const maxReplayRevisions = 1000
 
-// ownWatchPause delays the watch of an entry's own key, so that a short hold needs no watch. A loss is seen later by at
+// ownWatchDelay delays the watch of an entry's own key, so that a short hold needs no watch. A loss is seen later by at
 // most this time.
-const ownWatchPause = 5 * time.Millisecond
+const ownWatchDelay = 5 * time.Millisecond
 
-// watchOwn watches the entry's own keys after a pause, unless they are watched already. It ends e.ctx when somebody
+// watchOwn watches the entry's own keys after a delay, unless they are watched already. It ends e.ctx when somebody
 // deletes one. At the revision known, the entry existed and nobody had asked for its release; 0 means unknown.
-func (e *entry) watchOwn(known int64, pause time.Duration) {
+func (e *entry) watchOwn(known int64, delay time.Duration) {
 	if e.watch != nil && !e.watch.Stop() {
 		return
 	}
-	e.watch = time.AfterFunc(pause, func() {
+	e.watch = time.AfterFunc(delay, func() {
 		e.watchKey(e.key, known)
-		if e.twin != "" {
-			e.watchKey(e.twin, known)
+		if e.mirror != "" {
+			e.watchKey(e.mirror, known)
 		}
 	})
 }
@@ -41,15 +41,15 @@ type ownWatch struct {
 
 func (e *entry) watchKey(key string, known int64) {
 	s, w := e.session, &ownWatch{entry: e, key: key, known: known}
-	if key == e.askable() {
+	if key == e.nativeKey() {
 		w.to = clientv3.GetPrefixRangeEnd(key)
 	}
-	if known != 0 && s.onCoordd.Load() && e.answer.Load().GetRevision()-known <= shortPast {
+	if known != 0 && s.onCoordd.Load() && e.lastHeader.Load().GetRevision()-known <= maxReplayRevisions {
 		w.from = known + 1
 	}
 	switch {
 	case e.ctx.Err() != nil:
-	case s.isDirect() && !e.inEtcdLayout() && e.twin == "":
+	case s.isDirect() && !e.inEtcdLayout() && e.mirror == "":
 		s.shared.add(w)
 	default:
 		s.spawn(w.run)
@@ -63,7 +63,7 @@ func (w *ownWatch) run() {
 		opts = append(opts, clientv3.WithFilterPut())
 	}
 	for resp := range w.entry.session.watch(w.entry.ctx, w.key, opts...) {
-		if next := w.take(resp); next != nil {
+		if next := w.handle(resp); next != nil {
 			next()
 		}
 	}
@@ -73,12 +73,12 @@ func (w *ownWatch) run() {
 // broke replaces a watch that has ended. w may be nil.
 func (w *ownWatch) broke() {
 	if w != nil && w.entry.ctx.Err() == nil {
-		time.AfterFunc(rewatchPause, func() { w.entry.watchKey(w.key, 0) })
+		time.AfterFunc(rewatchDelay, func() { w.entry.watchKey(w.key, 0) })
 	}
 }
 
-// take tells the entry what a response says. It returns the rest of the work, which may send requests, or nil.
-func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
+// handle tells the entry what a response says. It returns the rest of the work, which may send requests, or nil.
+func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 	e, deleted := w.entry, false
 	// A member that is behind also sends what happened to an earlier key with this name.
 	for _, event := range after(e.revision, resp.Events) {
@@ -93,7 +93,7 @@ func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
 	switch {
 	case !deleted && !missed, e.ctx.Err() != nil: // an entry that has ended may still see its own removal
 		return nil
-	case e.twin != "" && w.key != e.askable():
+	case e.mirror != "" && w.key != e.nativeKey():
 		return func() { w.checkEtcdKey(deleted) }
 	case deleted:
 		return func() { e.cancel(e.lost()) }
@@ -105,34 +105,34 @@ func (w *ownWatch) take(resp clientv3.WatchResponse) (next func()) {
 // of the other one ends it, after it has seen who asked for the release.
 func (w *ownWatch) checkEtcdKey(seenDeleted bool) {
 	e := w.entry
-	resp, err := e.session.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.askable(), clientv3.WithKeysOnly()))
+	resp, err := e.session.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.nativeKey(), clientv3.WithKeysOnly()))
 	if err != nil && seenDeleted || err == nil && keyOf(resp, 0).GetCreateRevision() != e.revision && keyOf(resp, 1) != nil {
 		e.cancel(e.lost())
 	}
 }
 
-// askable returns the entry's key in recipes' own layout, below which others ask for its release, or "" without one.
-func (e *entry) askable() string {
+// nativeKey returns the entry's key in recipes' own layout, below which others ask for its release, or "" without one.
+func (e *entry) nativeKey() string {
 	if e.inEtcdLayout() {
-		return e.twin
+		return e.mirror
 	}
 	return e.key
 }
 
 // recheck ends e.ctx if e is gone, and reads whether somebody has asked to release it.
 func (e *entry) recheck() {
-	if e.askable() == "" {
+	if e.nativeKey() == "" {
 		_, _ = e.read(e.ctx) // a loss ends e.ctx
 		return
 	}
-	if resp, err := e.read(e.ctx, clientv3.OpGet(e.askable()+askSuffix)); err == nil && keyOf(resp, 0) != nil {
+	if resp, err := e.read(e.ctx, clientv3.OpGet(e.nativeKey()+askSuffix)); err == nil && keyOf(resp, 0) != nil {
 		e.ask(keyOf(resp, 0))
 	}
 }
 
-// readMark returns the read of the mark that Break leaves, if anybody can ask e for its release.
-func (e *entry) readMark() []clientv3.Op {
-	path, _, attempt, ok := splitKey(e.askable())
+// readTombstone returns the read of the tombstone that Break leaves, if anybody can ask e for its release.
+func (e *entry) readTombstone() []clientv3.Op {
+	path, _, attempt, ok := splitKey(e.nativeKey())
 	if !ok || e.session.attached {
 		return nil
 	}
@@ -140,14 +140,14 @@ func (e *entry) readMark() []clientv3.Op {
 }
 
 // findBreaker reads who has broken e and why, if no watch has reported that. Break has deleted its request together with
-// e's keys, so it is in the revision before the mark, until a compaction. mark may be nil.
-func (e *entry) findBreaker(ctx context.Context, mark *mvccpb.KeyValue) {
-	if string(mark.GetValue()) != evicted {
+// e's keys, so it is in the revision before the tombstone, until a compaction. tombstone may be nil.
+func (e *entry) findBreaker(ctx context.Context, tombstone *mvccpb.KeyValue) {
+	if string(tombstone.GetValue()) != evicted {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, explainTime)
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	resp, err := newHedgedReads(e.session.client).Get(ctx, e.askable()+askSuffix, clientv3.WithRev(mark.ModRevision-1))
+	resp, err := newHedgedReads(e.session.client).Get(ctx, e.nativeKey()+askSuffix, clientv3.WithRev(tombstone.ModRevision-1))
 	if err == nil && len(resp.Kvs) > 0 {
 		e.ask(resp.Kvs[0])
 	}

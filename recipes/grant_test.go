@@ -13,18 +13,18 @@ import (
 func TestSemaphoreGrantsNoMoreThanIsLeft(t *testing.T) {
 	f := newFixture(t)
 	s := f.semaphore(f.session, 3)
-	h := f.must(s.Acquire(t.Context(), 2))
+	h := f.mustHold(s.Acquire(t.Context(), 2))
 	if _, err := s.TryAcquire(t.Context(), 2); !errors.Is(err, ErrLocked) {
 		t.Errorf("TryAcquire of 2 with 1 of 3 slots free: %v, want ErrLocked", err)
 	}
-	f.unlock(f.must(s.TryAcquire(t.Context(), 1)))
+	f.unlock(f.mustHold(s.TryAcquire(t.Context(), 1)))
 	f.unlock(h)
 }
 
 func TestTryAcquireDoesNotOvertakeAWaiter(t *testing.T) {
 	f := newFixture(t)
 	s := f.semaphore(f.session, 2)
-	h := f.must(s.Acquire(t.Context(), 1))
+	h := f.mustHold(s.Acquire(t.Context(), 1))
 	large := f.later(acquire(s, 2))
 	f.awaitWaiting(s, 1)
 	if _, err := s.TryAcquire(t.Context(), 1); !errors.Is(err, ErrLocked) {

@@ -68,7 +68,7 @@ func TestLatePlaceInTheQueueOfASemaphore(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	s, ctx := f.semaphore(f.session, 1), t.Context()
-	first := f.must(s.Acquire(ctx, 1))
+	first := f.mustHold(s.Acquire(ctx, 1))
 	deliver := f.holdBack(&faults, puts(queueDir))
 	later := f.later(acquire(s, 1))
 	f.awaitWaiting(s, 1)
@@ -83,8 +83,8 @@ func TestLateWriterAfterADowngrade(t *testing.T) {
 	f := newFixture(t, faults.option())
 	m, other, ctx := f.rw(f.session, "one"), f.rw(openSession(t, f.client, 60), "one"), t.Context()
 	deliver := f.holdBack(&faults, puts(writersDir))
-	reading := f.must(m.Downgrade(ctx, f.must(m.Lock(ctx))))
-	beside := f.must(other.RLock(ctx))
+	reading := f.mustHold(m.Downgrade(ctx, f.mustHold(m.Lock(ctx))))
+	beside := f.mustHold(other.RLock(ctx))
 	deliver()
 	if _, err := m.TryUpgrade(ctx, reading); !errors.Is(err, ErrLocked) {
 		t.Fatalf("TryUpgrade with another reader: %v, want ErrLocked", err)
@@ -98,9 +98,9 @@ func TestLateUpgradeAfterADowngrade(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	m, ctx := f.rw(f.session, "one"), t.Context()
-	reading := f.must(m.RLock(ctx))
+	reading := f.mustHold(m.RLock(ctx))
 	deliver := f.holdBack(&faults, puts(writersDir))
-	reading = f.must(m.Downgrade(ctx, f.must(m.TryUpgrade(ctx, reading))))
+	reading = f.mustHold(m.Downgrade(ctx, f.mustHold(m.TryUpgrade(ctx, reading))))
 	deliver()
 	f.unlock(reading)
 	f.empty(m.path, queueDir)
@@ -111,7 +111,7 @@ func TestLateReaderAfterAnUpgrade(t *testing.T) {
 	f := newFixture(t, faults.option())
 	m, ctx := f.rw(f.session, "one"), t.Context()
 	deliver := f.holdBack(&faults, puts(readersDir))
-	f.unlock(f.must(m.TryUpgrade(ctx, f.must(m.RLock(ctx)))))
+	f.unlock(f.mustHold(m.TryUpgrade(ctx, f.mustHold(m.RLock(ctx)))))
 	deliver()
 	f.empty(m.path, queueDir)
 }
@@ -269,14 +269,14 @@ func TestReleasedAttemptCannotAcquire(t *testing.T) {
 		"lock": NewMutex(f.session, "one", &m).Lock, "try": NewMutex(f.session, "two", &m).TryLock, "read": NewRWMutex(f.session, "three", &m).RLock,
 		"semaphore": acquire(NewSemaphore(f.session, "one", &s), 1), "election": campaign,
 	} {
-		f.unlock(f.must(take(ctx)))
+		f.unlock(f.mustHold(take(ctx)))
 		if _, err := take(ctx); !errors.Is(err, ErrLost) || !errors.Is(err, ErrKeyDeleted) {
 			t.Errorf("%s: second use of a released attempt: %v, want ErrLost", what, err)
 		}
 	}
 	f.empty(f.options.Prefix, "/one"+queueDir, "/two"+queueDir, "/three"+queueDir, "-semaphores/one"+queueDir, "-elections/one"+queueDir)
 	rw := NewRWMutex(f.session, "four", &m)
-	f.must(rw.RLock(ctx))
+	f.mustHold(rw.RLock(ctx))
 	if _, err := rw.Lock(ctx); !errors.Is(err, ErrKeyDeleted) {
 		t.Errorf("Lock with a reader's attempt: %v, want ErrKeyDeleted", err)
 	}
@@ -285,7 +285,7 @@ func TestReleasedAttemptCannotAcquire(t *testing.T) {
 func TestAskedReaderUpgrades(t *testing.T) {
 	f := newFixture(t)
 	m, ctx := f.rw(f.session, "one"), t.Context()
-	reading := f.must(m.RLock(ctx))
+	reading := f.mustHold(m.RLock(ctx))
 	places, err := m.Places(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -294,7 +294,7 @@ func TestAskedReaderUpgrades(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-reading.ReleaseAsked()
-	f.unlock(f.must(m.TryUpgrade(ctx, reading)))
+	f.unlock(f.mustHold(m.TryUpgrade(ctx, reading)))
 	f.empty(m.path, queueDir)
 }
 
@@ -302,7 +302,7 @@ func TestChangedEpochEndsUpgradesAndTransfers(t *testing.T) {
 	f := newOwnStoreFixture(t)
 	ctx := t.Context()
 	m := f.rw(f.session, "one")
-	reading := f.must(m.RLock(ctx))
+	reading := f.mustHold(m.RLock(ctx))
 	if _, err := f.client.Put(ctx, EpochKey, "7"); err != nil {
 		t.Fatal(err)
 	}
@@ -351,9 +351,9 @@ func TestNoSpaceMayHaveBeenApplied(t *testing.T) {
 	f.empty(m.path, queueDir)
 }
 
-// There is no room for the mark of an attempt in doubt. Its lock is released nevertheless, and the mark follows when there is
-// room, together with the removal of what the late request has put.
-func TestNoRoomForTheMark(t *testing.T) {
+// There is no space for the mark of an attempt in doubt. Its lock is released nevertheless, and the mark follows when
+// there is space, together with the removal of what the late request has put.
+func TestNoSpaceForTheTombstone(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	m := f.mutex(f.session, "one")
@@ -461,7 +461,7 @@ func TestAttemptOfAnotherSessionStays(t *testing.T) {
 	f := newFixture(t)
 	m, s, ctx := *f.options, SemaphoreOptions{Prefix: f.semaphores(), Limit: 1}, t.Context()
 	m.Attempt, s.Attempt = newAttemptID(), newAttemptID()
-	lock, slot := f.must(NewMutex(f.session, "one", &m).Lock(ctx)), f.must(NewSemaphore(f.session, "one", &s).Acquire(ctx, 1))
+	lock, slot := f.mustHold(NewMutex(f.session, "one", &m).Lock(ctx)), f.mustHold(NewSemaphore(f.session, "one", &s).Acquire(ctx, 1))
 	other := openSession(t, dial(t, startServer(t), faults.option()), 60)
 	for what, take := range map[string]func(context.Context) (*Hold, error){
 		"lock": NewMutex(other, "one", &m).Lock, "semaphore": acquire(NewSemaphore(other, "one", &s), 1),
@@ -500,7 +500,7 @@ func TestConcurrentUpgrades(t *testing.T) {
 	f := newFixture(t)
 	m, ctx := f.rw(f.session, "one"), t.Context()
 	for range 20 {
-		reading := f.must(m.RLock(ctx))
+		reading := f.mustHold(m.RLock(ctx))
 		var turned [4]<-chan outcome
 		for i := range turned {
 			turned[i] = f.later(func(ctx context.Context) (*Hold, error) { return m.TryUpgrade(ctx, reading) })
@@ -521,7 +521,7 @@ func TestConcurrentUpgrades(t *testing.T) {
 		}
 		f.unlock(holds[0])
 
-		reading = f.must(m.RLock(ctx))
+		reading = f.mustHold(m.RLock(ctx))
 		later := f.later(func(ctx context.Context) (*Hold, error) { return m.TryUpgrade(ctx, reading) })
 		unlocked := reading.Unlock(ctx)
 		if o := <-later; o.err == nil {
@@ -558,20 +558,20 @@ func TestLateUpgrade(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	rw, ctx := f.rw(f.session, "one"), t.Context()
-	reader, other := f.must(rw.RLock(ctx)), f.must(rw.RLock(ctx))
+	reader, other := f.mustHold(rw.RLock(ctx)), f.mustHold(rw.RLock(ctx))
 	deliver := f.holdBack(&faults, puts(writersDir))
 	if _, err := rw.TryUpgrade(ctx, reader); !errors.Is(err, ErrLocked) {
 		t.Fatalf("TryUpgrade beside another reader: %v, want ErrLocked", err)
 	}
 	f.unlock(other)
 	deliver()
-	f.unlock(f.must(rw.TryRLock(ctx)))
-	f.unlock(f.must(rw.TryUpgrade(ctx, reader)))
+	f.unlock(f.mustHold(rw.TryRLock(ctx)))
+	f.unlock(f.mustHold(rw.TryUpgrade(ctx, reader)))
 
 	fresh := f.rw(f.session, "two")
-	reader = f.must(fresh.RLock(ctx))
+	reader = f.mustHold(fresh.RLock(ctx))
 	deliver = f.holdBack(&faults, puts(writersDir))
-	f.must(fresh.Downgrade(ctx, f.must(fresh.TryUpgrade(ctx, reader))))
+	f.mustHold(fresh.Downgrade(ctx, f.mustHold(fresh.TryUpgrade(ctx, reader))))
 	deliver()
-	f.unlock(f.must(fresh.TryRLock(ctx)))
+	f.unlock(f.mustHold(fresh.TryRLock(ctx)))
 }

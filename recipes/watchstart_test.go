@@ -29,7 +29,7 @@ func TestSessionKnowsItsStore(t *testing.T) {
 // openWatching returns a session that waits with watches. It gets the given header from any store.
 func (f *fixture) openWatching(c *clientv3.Client, header metadata.MD) *Session {
 	f.Helper()
-	leases := headedLeases{clientv3.RetryLeaseClient(c), header, make(chan struct{}, 1)}
+	leases := headerLeases{clientv3.RetryLeaseClient(c), header, make(chan struct{}, 1)}
 	s, err := NewSession(f.Context(), c, &SessionOptions{TTLSeconds: 60, Leases: leases})
 	if err != nil {
 		f.Fatal(err)
@@ -40,26 +40,26 @@ func (f *fixture) openWatching(c *clientv3.Client, header metadata.MD) *Session 
 	return s
 }
 
-// headedLeases replaces the header of keepalive streams.
-type headedLeases struct {
+// headerLeases replaces the header of keepalive streams.
+type headerLeases struct {
 	pb.LeaseClient
 	header metadata.MD
 	known  chan struct{} // receives a value once the session has the header
 }
 
-func (l headedLeases) LeaseKeepAlive(ctx context.Context, opts ...grpc.CallOption) (pb.Lease_LeaseKeepAliveClient, error) {
+func (l headerLeases) LeaseKeepAlive(ctx context.Context, opts ...grpc.CallOption) (pb.Lease_LeaseKeepAliveClient, error) {
 	stream, err := l.LeaseClient.LeaseKeepAlive(ctx, opts...)
-	return headedStream{stream, l}, err
+	return headerStream{stream, l}, err
 }
 
-type headedStream struct {
+type headerStream struct {
 	pb.Lease_LeaseKeepAliveClient
-	leases headedLeases
+	leases headerLeases
 }
 
-func (s headedStream) Header() (metadata.MD, error) { return s.leases.header, nil }
+func (s headerStream) Header() (metadata.MD, error) { return s.leases.header, nil }
 
-func (s headedStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
+func (s headerStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
 	offer(s.leases.known)
 	return s.Lease_LeaseKeepAliveClient.Recv()
 }
@@ -69,7 +69,7 @@ func (s headedStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
 func TestReleaseBeforeTheWatchIsSeen(t *testing.T) {
 	for _, header := range []metadata.MD{nil, metadata.Pairs(coordv1.ServerHeader, "")} {
 		onEachStore(t, func(f *fixture) {
-			away, bill, gate := *f, &bill{}, newWatchGate()
+			away, bill, gate := *f, &callCounts{}, newWatchGate()
 			away.client = dial(f.T, f.client.Endpoints()[0], append(bill.options(), gate.option())...)
 			away.session = f.openWatching(away.client, header)
 			<-gate.passed // the watch of the epoch
@@ -91,7 +91,7 @@ func TestReleaseBeforeTheWatchIsSeen(t *testing.T) {
 }
 
 // A waiter whose key is deleted before it watches learns that it has lost its place.
-func TestPlaceDeletedBeforeTheWatch(t *testing.T) {
+func TestWaiterDeletedBeforeTheWatch(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		away, gate := *f, newWatchGate()
 		away.client = dial(f.T, f.client.Endpoints()[0], gate.option())
@@ -114,20 +114,20 @@ func TestPlaceDeletedBeforeTheWatch(t *testing.T) {
 	})
 }
 
-// In a long line, a waiter does not watch its own key at once. It still sees the loss of its place.
-func TestPlaceDeletedInALongLine(t *testing.T) {
+// In a long line, a waiter does not watch its own key at once. It still sees the loss of its position.
+func TestWaiterDeletedInALongQueue(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		m := f.mutex(f.session, "one")
 		var others []clientv3.Op
-		for i := range shortLine + 1 {
+		for i := range shortQueue + 1 {
 			others = append(others, clientv3.OpPut(fmt.Sprintf("%s%s%02d", m.path, writersDir, i), ""))
 		}
 		if _, err := f.client.Txn(f.Context()).Then(others...).Commit(); err != nil {
 			f.Fatal(err)
 		}
 		later := f.lockLater(f.Context(), m)
-		keys := f.awaitQueue(m, shortLine+2)
-		if _, err := f.client.Delete(f.Context(), keys[shortLine+1]); err != nil {
+		keys := f.awaitQueue(m, shortQueue+2)
+		if _, err := f.client.Delete(f.Context(), keys[shortQueue+1]); err != nil {
 			f.Fatal(err)
 		}
 		if o := <-later; !errors.Is(o.err, ErrKeyDeleted) {

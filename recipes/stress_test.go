@@ -44,7 +44,7 @@ type storm struct {
 	over     atomic.Bool       // no more requests are lost or late
 	late     sync.WaitGroup    // requests that are in flight after their callers gave up
 	programs [stormPrograms]*program
-	room     room
+	room     criticalSection
 }
 
 type program struct {
@@ -146,8 +146,8 @@ func (t *stormTxn) sendLate() {
 	})
 }
 
-// room records the present holders of each lock, slot or item.
-type room struct {
+// criticalSection records the present holders of each lock, slot or item.
+type criticalSection struct {
 	mu     sync.Mutex
 	inside map[string][]*visit
 	marks  map[string]*marks
@@ -173,7 +173,7 @@ func (v *visit) counts() bool {
 	return !revoked && v.valid() == nil
 }
 
-func (r *room) enter(v *visit, what string) {
+func (r *criticalSection) enter(v *visit, what string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	exclusive, revision := v.token.Fields().Mode == fence.Exclusive, v.token.Revision()
@@ -199,7 +199,7 @@ func (r *room) enter(v *visit, what string) {
 	r.inside[what] = append(r.inside[what], v)
 }
 
-func (r *room) leave(v *visit, what string) {
+func (r *criticalSection) leave(v *visit, what string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, o := range r.inside[what] {
@@ -270,8 +270,8 @@ func (p *program) work(ctx context.Context, k kind, s *recipes.Session, working 
 		if !more {
 			return
 		}
-		patience, cancel := context.WithTimeout(ctx, p.upTo(20*time.Second))
-		if err := k.work(patience, p, s); !expected(err) {
+		waitCtx, cancel := context.WithTimeout(ctx, p.upTo(20*time.Second))
+		if err := k.work(waitCtx, p, s); !expected(err) {
 			p.Errorf("a worker got an unexpected error: %v", err)
 		}
 		cancel()
@@ -304,7 +304,7 @@ func (w *storm) blow(ctx context.Context, random *rand.Rand) {
 }
 
 func (k kind) storm(t *testing.T, seed uint64) {
-	w := &storm{T: t, server: coordtest.Start(t), room: room{inside: map[string][]*visit{}, marks: map[string]*marks{}}}
+	w := &storm{T: t, server: coordtest.Start(t), room: criticalSection{inside: map[string][]*visit{}, marks: map[string]*marks{}}}
 	w.calm = w.server.NewClient(t)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -347,8 +347,8 @@ func (w *storm) nothingLeft(k kind) {
 	}
 }
 
-// giveBack releases a hold, and may give up before that is confirmed.
-func (p *program) giveBack(unlock func(context.Context) error) {
+// requeue releases a hold, and may give up before that is confirmed.
+func (p *program) requeue(unlock func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.upTo(10*time.Second))
 	defer cancel()
 	if err := unlock(ctx); !expected(err) {
@@ -383,7 +383,7 @@ func workOnLock(ctx context.Context, p *program, s *recipes.Session) error {
 		}
 	}
 	p.stay(s, h.Valid, h.Token())
-	p.giveBack(h.Unlock)
+	p.requeue(h.Unlock)
 	return nil
 }
 
@@ -399,7 +399,7 @@ func workAsTwo(ctx context.Context, p *program, _ *recipes.Session) error {
 			p.stay(s, h.Valid, h.Token())
 		}
 		if err == nil && s.Valid() == nil {
-			p.giveBack(h.Unlock)
+			p.requeue(h.Unlock)
 		}
 		return err
 	}
@@ -440,7 +440,7 @@ func workOnEtcdsLock(ctx context.Context, p *program, s *recipes.Session) error 
 		return err
 	}
 	p.stay(s, h.Valid, h.Token())
-	p.giveBack(h.Unlock)
+	p.requeue(h.Unlock)
 	return nil
 }
 
@@ -453,7 +453,7 @@ func workOnEtcdsElection(ctx context.Context, p *program, s *recipes.Session) er
 	if err := l.Proclaim(ctx, "more"); !expected(err) {
 		return err
 	}
-	p.giveBack(l.Resign)
+	p.requeue(l.Resign)
 	return nil
 }
 
@@ -475,7 +475,7 @@ func workOnSemaphore(ctx context.Context, p *program, s *recipes.Session) error 
 		tokens = append(tokens, token)
 	}
 	p.stay(s, h.Valid, tokens...)
-	p.giveBack(h.Unlock)
+	p.requeue(h.Unlock)
 	return nil
 }
 
@@ -495,10 +495,10 @@ func workOnElection(ctx context.Context, p *program, s *recipes.Session) error {
 	places, err := e.Places(ctx)
 	if err == nil && len(places) > 1 && p.dice(2) == 0 {
 		to := places[1+p.dice(len(places)-1)].Key
-		p.giveBack(func(ctx context.Context) error { return l.Transfer(ctx, to) })
+		p.requeue(func(ctx context.Context) error { return l.Transfer(ctx, to) })
 		return nil
 	}
-	p.giveBack(l.Resign)
+	p.requeue(l.Resign)
 	return nil
 }
 
@@ -513,14 +513,14 @@ func workOnQueue(ctx context.Context, p *program, s *recipes.Session) error {
 	}
 	p.stay(s, d.Valid, d.Token())
 	if p.dice(3) == 0 {
-		p.giveBack(d.Unlock)
+		p.requeue(d.Unlock)
 	} else {
-		p.giveBack(d.Ack)
+		p.requeue(d.Ack)
 	}
 	return nil
 }
 
-func TestStorm(t *testing.T) {
+func TestStress(t *testing.T) {
 	for what, k := range map[string]kind{
 		"lock":                      {workOnLock, recipes.DefaultLockPrefix + "/it", []string{"/q/"}, 0},
 		"lock with delay":           {workOnLock, recipes.DefaultLockPrefix + "/it", []string{"/q/"}, 3 * time.Second},
