@@ -1,0 +1,117 @@
+# The rules of make lint, for all modules and their tests. A rule is left out only where it finds no faults in this code.
+version: "2"
+
+run:
+  relative-path-mode: cfg
+  allow-parallel-runners: true
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+
+formatters:
+  enable: [gofmt]
+
+linters:
+  default: none
+  enable: [errcheck, errorlint, gosec, govet, nolintlint, revive, staticcheck, unused]
+
+  settings:
+    errcheck: # Elsewhere, an error is dropped with "_ =" and a comment that says why.
+      exclude-functions:
+        # Text for a terminal or a buffer, and responses to a client that has left.
+        - fmt.Fprint
+        - fmt.Fprintf
+        - fmt.Fprintln
+        - (net/http.ResponseWriter).Write
+        # These never fail, or Flush returns their first error.
+        - (*github.com/cespare/xxhash/v2.Digest).Write
+        - (*bufio.Writer).Write
+        - (*bufio.Writer).WriteString
+        # Closing a connection loses nothing, and a deadline fails only if the next read or write does.
+        - (net.Conn).Close
+        - (net.Conn).SetDeadline
+        - (net.Conn).SetReadDeadline
+        - (net.Conn).SetWriteDeadline
+        - (net.Listener).Close
+        - (*net/http.Server).Close
+        - (*google.golang.org/grpc.ClientConn).Close
+        - (*go.etcd.io/etcd/client/v3.Client).Close
+
+    errorlint:
+      errorf: false # %v hides a cause from errors.Is on purpose, or prints an error that may be nil
+
+    gosec:
+      excludes:
+        - G103 # unsafe: system calls need it
+        - G104 # errcheck does that
+        - G115 # integer conversions: revisions, indexes and sizes change their sign at each API
+        - G404 # math/rand: for jitter and simulation
+        - G602 # guesses about slice bounds
+        # Operators name the programs, files and addresses.
+        - G204
+        - G304
+        - G701
+        - G702
+        - G703
+        - G704
+        - G705
+        - G706
+      config: # Others may read what is not secret, and never write.
+        G301: "0755"
+        G302: "0755"
+        G306: "0755"
+
+    nolintlint:
+      require-explanation: true
+      require-specific: true
+
+    revive: # The default rules, but for empty-block (loops that wait), and unused-parameter (names document a signature).
+      rules:
+        - name: blank-imports
+        - name: context-as-argument
+          arguments: [{allowTypesBefore: "*testing.T,testing.TB"}]
+        - name: context-keys-type
+        - name: dot-imports
+        - name: error-naming
+        - name: error-return
+        - name: error-strings
+        - name: errorf
+        - name: exported
+          arguments: [disableChecksOnMethods] # most implement an interface, which has the comment
+        - name: increment-decrement
+        - name: indent-error-flow
+        - name: package-comments
+        - name: range
+        - name: receiver-naming
+        - name: redefines-builtin-id
+        - name: superfluous-else
+        - name: time-naming
+        - name: unexported-return
+        - name: unreachable-code
+        - name: var-declaration
+        - name: var-naming
+
+    staticcheck: # Its own defaults: revive checks names and comments, and QF are suggestions for editors.
+      checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
+
+  exclusions:
+    rules:
+      # Deferred cleanup. Code that writes a file checks Sync or Close before it reports success.
+      - linters: [errcheck]
+        source: ^\s*defer .*(\.Close|os\.RemoveAll)\(
+      # Tests stop what may have ended already.
+      - linters: [errcheck]
+        path: _test\.go$|^e2e/|test/
+        text: (\.(Close|CloseSend|CloseWrite|Kill|Serve|Signal)|os\.RemoveAll)`
+      # Tests send HTTP/2 frames that may end the connection, and check what they read afterwards.
+      - linters: [errcheck]
+        path: _test\.go$|^e2e/
+        text: \.Write(Continuation|Data|DataPadded|Field|Headers|Ping|RawFrame|RSTStream|Settings|SettingsAck|WindowUpdate)`
+      # The harness compares the response and the error of each call with etcd's.
+      - linters: [errcheck]
+        path: ^e2e/conformance/
+      # Tests have fixed passwords, and servers and clients of their own.
+      - linters: [gosec]
+        path: _test\.go$
+        text: ^G(101|107|112|122|402)
