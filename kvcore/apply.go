@@ -28,7 +28,7 @@ type Result struct {
 func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 	s.mu.Lock()
 	first := s.beginEntry(index, term)
-	if len(reqs) > 0 { // an empty entry has no time, and that of SetTime may be from before a received store
+	if len(reqs) > 0 { // an empty entry has no time, and that of SetTime may be from before a received snapshot
 		s.current.times.advance(s.millis, s.current.revision+1)
 	}
 	results := make([]Result, len(reqs))
@@ -84,11 +84,10 @@ func (s *Store) applyRequest(req proto.Message) (proto.Message, error) {
 	}
 	switch r := req.(type) {
 	case *pb.PutRequest:
-		err := s.checkPut(r)
-		if err == nil {
-			err = s.checkLimits(r)
+		if err := s.checkPut(r); err != nil {
+			return nil, err
 		}
-		if err != nil {
+		if err := s.checkLimits(r); err != nil {
 			return nil, err
 		}
 		return s.put(r), nil
@@ -135,7 +134,7 @@ func (s *Store) record(kv *mvccpb.KeyValue, tombstone bool) {
 	}
 	data := s.arena.encode(kv)
 	e := s.current.tail.append()
-	e.rev, e.data, e.tombstone, e.stamp = s.txn, data, tombstone, s.sign()
+	e.rev, e.data, e.tombstone, e.writeInfo = s.txn, data, tombstone, s.sign()
 	keyEnd := 1 + protowire.SizeBytes(len(kv.Key)) // the key is the first field
 	e.key = data[keyEnd-len(kv.Key) : keyEnd : keyEnd]
 	s.current.revision = s.txn.Main
@@ -183,9 +182,12 @@ func (s *Store) put(r *pb.PutRequest) *pb.PutResponse {
 	return &reply.response
 }
 
+// maxReplies is how many put responses share one allocation.
+const maxReplies = 64
+
 func (s *Store) reply() *putReply {
 	if len(s.replies) == 0 {
-		s.replies = make([]putReply, min(max(s.left, 1), 64))
+		s.replies = make([]putReply, min(max(s.left, 1), maxReplies))
 	}
 	reply := &s.replies[0]
 	s.replies = s.replies[1:]
@@ -195,9 +197,9 @@ func (s *Store) reply() *putReply {
 
 // get returns the current record of a key, or nil. Only the writer may call it.
 func (s *Store) get(key []byte) *mvccpb.KeyValue {
-	r := s.reading()
+	r := s.newReadTxn()
 	kv := r.get(key, r.revision)
-	must(r.close())
+	assertIntact(r.close())
 	return kv
 }
 
@@ -210,13 +212,13 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 
 func (s *Store) deleteRange(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	s.counts.Deletes.Add(1)
-	before := s.reading()
+	before := s.newReadTxn()
 	found := slices.Collect(before.index.Ascend(r.Key, r.RangeEnd, before.revision))
 	response := &pb.DeleteRangeResponse{Deleted: int64(len(found))}
 	if r.PrevKv && len(found) > 0 {
 		response.PrevKvs = before.loadAll(found, false)
 	}
-	must(before.close())
+	assertIntact(before.close())
 	for _, k := range found {
 		s.delete(k.Key)
 	}
@@ -238,9 +240,9 @@ func (s *Store) header() *pb.ResponseHeader {
 	return &pb.ResponseHeader{Revision: s.current.revision}
 }
 
-// must panics if a read by the writer fails. Each record in the index is in the tail or
+// assertIntact panics if a read by the writer fails. Each record in the index is in the tail or
 // in the backend, unless the store is damaged.
-func must(err error) {
+func assertIntact(err error) {
 	if err != nil {
 		panic(fmt.Sprintf("kvcore: the index and the records differ: %v", err))
 	}

@@ -236,9 +236,12 @@ func (l *links) at(index uint64) (Link, error) {
 	return Link{Index: index, Chain: uint64(l.values[index-l.first]), First: l.first}, nil
 }
 
+// chainBytes is the size of the value of chainKey without a format: the index and the chain.
+const chainBytes = 16
+
 func encodeChain(p position, format byte) []byte {
 	value := words(p.index, uint64(p.chain))
-	if format > 1 {
+	if format > formatFirst {
 		value = append(value, format)
 	}
 	return value
@@ -246,9 +249,9 @@ func encodeChain(p position, format byte) []byte {
 
 // loadFormat fails if this release does not know the format that the store needs.
 func loadFormat(st *loaded, r *backend.Reader) error {
-	st.format = 1
-	if v := r.Get(backend.Meta, chainKey); len(v) == 17 {
-		st.format = v[16]
+	st.format = formatFirst
+	if v := r.Get(backend.Meta, chainKey); len(v) == chainBytes+1 {
+		st.format = v[chainBytes]
 	}
 	if st.format > Format {
 		return fmt.Errorf("the store has format %d, and this release knows only %d: use the release that wrote it, or a later one", st.format, Format)
@@ -263,8 +266,8 @@ func loadChain(st *loaded, r *backend.Reader) error {
 	case v == nil && st.applied.index == 0:
 		st.applied.chain = chainBegin
 	case v == nil:
-	case len(v) != 16 && len(v) != 17:
-		return fmt.Errorf("%s: %d bytes, not 16 or 17", chainKey, len(v))
+	case len(v) != chainBytes && len(v) != chainBytes+1:
+		return fmt.Errorf("%s: %d bytes, not %d or %d", chainKey, len(v), chainBytes, chainBytes+1)
 	case binary.BigEndian.Uint64(v) == st.applied.index:
 		st.applied.chain = chain(binary.BigEndian.Uint64(v[8:]))
 	}

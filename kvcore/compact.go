@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// mostFound is the maximum number of records found but not removed, 24 bytes each.
-	mostFound = 1 << 20
-	// mostPieces is the maximum number of steps to remove them. With more steps, writes
+	// maxFound is the maximum number of records found but not removed, 24 bytes each.
+	maxFound = 1 << 20
+	// maxPieces is the maximum number of steps to remove them. With more steps, writes
 	// could create obsolete records faster than CompactStep removes them.
-	mostPieces = 128
+	maxPieces = 128
 )
 
 // compaction is the physical part of a compaction: it removes the history before the compact
@@ -72,7 +72,7 @@ func (s *Store) CompactStep(limit int) (removed int, more bool) {
 		s.searchObsolete(limit)
 	default:
 		removed = min(max(limit, c.piece), len(c.found))
-		must(s.thinJournal(c.found[:removed]))
+		assertIntact(s.pruneJournal(c.found[:removed]))
 		for _, e := range c.found[:removed] {
 			s.queue(backend.Key, appendRevision(make([]byte, 0, tombstoneBytes), e.rev, e.tombstone), nil)
 		}
@@ -95,9 +95,9 @@ func (s *Store) searchObsolete(limit int) {
 		}
 	})
 	s.publish()
-	if c.from == nil || len(c.found) >= mostFound {
+	if c.from == nil || len(c.found) >= maxFound {
 		c.searching = false
-		c.piece = len(c.found) / mostPieces
+		c.piece = len(c.found) / maxPieces
 		slices.SortFunc(c.found, func(a, b recordID) int { return a.rev.Compare(b.rev) })
 	}
 }

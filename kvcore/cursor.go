@@ -30,7 +30,7 @@ type WatchOptions struct {
 // from the tail or the backend. One goroutine at a time may use it.
 type Cursor struct {
 	store *Store
-	id    uint64 // distinguishes ranges with one start; for a single key, the place in its list. Guarded by registry.mu
+	id    uint64 // distinguishes ranges with one start; for a single key, the position in its list. Guarded by registry.mu
 	key   string
 	end   string // as in a range request: empty for a single key
 	start int64  // WatchOptions.StartRevision; 0: the revision after the current one
@@ -156,7 +156,7 @@ func (c *Cursor) Next(maxBytes int) (events []*mvccpb.Event, more bool, err erro
 			Cursor:  c,
 			from:    max(c.next, wake),
 			budget:  maxBytes,
-			reading: reading{view: v, store: c.store, mayWait: c.mayWait},
+			readTxn: readTxn{view: v, store: c.store, mayWait: c.mayWait},
 		}
 		sc.run()
 		switch err := sc.close(); {
@@ -188,8 +188,8 @@ func (c *Cursor) markCaughtUp(v *view) bool {
 // Limits on the records that one call of Next scans; it always finishes the current
 // revision. Records in the backend must be decoded.
 const (
-	mostRecent = 16384
-	mostStored = 2048
+	maxRecent = 16384
+	maxStored = 2048
 	// With fewer revisions to process, a single-key cursor scans the tail, not the index.
 	fewRevisions = 16
 )
@@ -197,7 +197,7 @@ const (
 // scan is one pass of a cursor through the revision log.
 type scan struct {
 	*Cursor
-	reading
+	readTxn
 	from   int64 // first revision not scanned yet
 	budget int   // bytes left
 	looked int
@@ -230,7 +230,7 @@ func (sc *scan) full(rev int64, limit int) bool {
 // above the compact revision. So the cursor skips the changes of other keys.
 func (sc *scan) scanIndex() {
 	for rev, tombstone := range sc.index.History([]byte(sc.key), sc.from) {
-		if sc.full(rev.Main, mostStored) {
+		if sc.full(rev.Main, maxStored) {
 			return
 		}
 		if sc.wants(tombstone) {
@@ -245,7 +245,7 @@ func (sc *scan) scanIndex() {
 func (sc *scan) scanTail() {
 	for i := sc.tail.search(index.Revision{Main: sc.from}); i < sc.tail.next; i++ {
 		e := sc.tail.at(i)
-		if sc.full(e.rev.Main, mostRecent) {
+		if sc.full(e.rev.Main, maxRecent) {
 			return
 		}
 		if sc.wants(e.tombstone) && sc.matches(e.key) {
@@ -259,7 +259,7 @@ func (sc *scan) scanTail() {
 func (sc *scan) scanBackend() {
 	for k, v := range sc.stored(sc.from, sc.tail.floor) {
 		var r storedRecord
-		if !sc.ok(r.parse(k, v)) || sc.full(r.rev.Main, mostStored) {
+		if !sc.ok(r.parse(k, v)) || sc.full(r.rev.Main, maxStored) {
 			return
 		}
 		if sc.wants(r.tombstone) && sc.matches(r.kv.Key) {
@@ -294,7 +294,7 @@ type eventParts struct {
 	kv    mvccpb.KeyValue
 }
 
-func (r *reading) newEvent(rev index.Revision, tombstone bool, data []byte) *mvccpb.Event {
+func (r *readTxn) newEvent(rev index.Revision, tombstone bool, data []byte) *mvccpb.Event {
 	p := &eventParts{}
 	r.decode(&p.kv, rev, data)
 	p.event.Kv = &p.kv

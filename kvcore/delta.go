@@ -2,7 +2,6 @@ package kvcore
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -117,30 +116,30 @@ func MergeDelta(b backend.Backend, delta io.ReadSeeker) error {
 		}
 		return nil
 	})
-	if err == nil {
-		_, err = delta.Seek(0, io.SeekStart)
-	}
-	if err == nil {
-		m := merging{Backend: b, ownJournal: len(applied) == 0 || !bytes.HasPrefix(times, applied)}
-		err = m.run(delta)
-	}
 	if err != nil {
+		return fmt.Errorf("kvcore: merge: %w", err)
+	}
+	if _, err := delta.Seek(0, io.SeekStart); err != nil {
+		return fmt.Errorf("kvcore: merge: %w", err)
+	}
+	m := merger{Backend: b, keepJournal: len(applied) == 0 || !bytes.HasPrefix(times, applied)}
+	if err := m.run(delta); err != nil {
 		return fmt.Errorf("kvcore: merge: %w", err)
 	}
 	return nil
 }
 
-// merging is the state of a running merge.
-type merging struct {
+// merger is the state of a running merge.
+type merger struct {
 	backend.Backend
-	batch      []backend.Change
-	bytes      int   // of batch
-	last       bool  // the last batch has begun
-	ownJournal bool  // an earlier release wrote the delta: the store keeps its own journal
-	err        error // of the first commit that failed. No other one follows
+	batch       []backend.Change
+	bytes       int   // of batch
+	last        bool  // the last batch has begun
+	keepJournal bool  // an earlier release wrote the delta: the store keeps its own journal
+	err         error // of the first commit that failed. No other one follows
 }
 
-func (m *merging) run(delta io.Reader) error {
+func (m *merger) run(delta io.Reader) error {
 	r := m.Reader()
 	if r == nil {
 		return backend.ErrClosed
@@ -160,14 +159,18 @@ func (m *merging) run(delta io.Reader) error {
 		m.add(backend.Change{Bucket: bucket, Key: key, Value: value})
 		return m.err
 	})
-	if err == nil {
-		m.commit()
+	if m.err != nil { // not a fault of the delta
+		return m.err
 	}
-	return cmp.Or(m.err, err)
+	if err != nil {
+		return err
+	}
+	m.commit()
+	return m.err
 }
 
 // clear deletes all keys of a bucket that the store does not keep.
-func (m *merging) clear(r *backend.Reader, bucket backend.Bucket) {
+func (m *merger) clear(r *backend.Reader, bucket backend.Bucket) {
 	for k := range r.Ascend(bucket, nil, nil) {
 		m.add(backend.Change{Bucket: bucket, Key: k})
 	}
@@ -175,8 +178,8 @@ func (m *merging) clear(r *backend.Reader, bucket backend.Bucket) {
 
 // add adds a change to the batch, and commits a full one. The store keeps its own progress of physical compaction, so
 // that it runs a compaction that the delta has scheduled.
-func (m *merging) add(c backend.Change) {
-	if c.Bucket == backend.Meta && bytes.Equal(c.Key, finishedCompactKey) || m.ownJournal && isJournal(c.Bucket, c.Key) {
+func (m *merger) add(c backend.Change) {
+	if c.Bucket == backend.Meta && bytes.Equal(c.Key, finishedCompactKey) || m.keepJournal && isJournal(c.Bucket, c.Key) {
 		return
 	}
 	m.batch, m.bytes = append(m.batch, c), m.bytes+len(c.Key)+len(c.Value)
@@ -185,7 +188,7 @@ func (m *merging) add(c backend.Change) {
 	}
 }
 
-func (m *merging) commit() {
+func (m *merger) commit() {
 	if m.err == nil {
 		m.err = m.Commit(m.Begin(0, 0).Add(m.batch...))
 	}

@@ -40,7 +40,7 @@ func (s *Store) EpochDue() bool { return s.view.Load().cluster.epochDue != 0 }
 // others are for clients with a namespace: they raise keys that end in EpochKey and hold
 // a number. They are requests of user root, which all releases apply in the same way.
 func (s *Store) NextEpochs(unixMicro uint64) ([]proto.Message, error) {
-	return read(s, ReadOptions{}, func(r *reading) (requests []proto.Message) {
+	return read(s, ReadOptions{}, func(r *readTxn) (requests []proto.Message) {
 		for _, key := range s.epochs.below(r.view) {
 			kv := r.get(key, r.revision)
 			if epoch, isNumber := nextEpoch(kv, unixMicro); isNumber {

@@ -52,7 +52,7 @@ func (s *Store) Flush() (index uint64, err error) {
 	if !slices.Equal(v.loans, s.saved) {
 		b.Add(v.loans.change())
 	}
-	if format := v.format(); v.applied.chain != 0 || format > 1 || len(s.saved) > 0 { // the last loan takes its format along
+	if format := v.format(); v.applied.chain != 0 || format > formatFirst || len(s.saved) > 0 { // the last loan takes its format along
 		b.Put(backend.Meta, chainKey, encodeChain(v.applied, format))
 	}
 	journal := v.writeJournal(b, s.journal, first)

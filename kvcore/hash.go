@@ -24,7 +24,7 @@ type Hash struct {
 // have flushed or physically compacted different parts. The checksum is CRC32C over the
 // bucket's name and the records with their keys, as in etcd.
 func (s *Store) HashKV(rev int64) (Hash, error) {
-	return read(s, ReadOptions{}, func(r *reading) Hash {
+	return read(s, ReadOptions{}, func(r *readTxn) Hash {
 		at := cmp.Or(rev, r.revision)
 		if at > 0 && !r.readable(at) {
 			return Hash{}
@@ -33,7 +33,7 @@ func (s *Store) HashKV(rev int64) (Hash, error) {
 	})
 }
 
-func (r *reading) sum(at int64) uint32 {
+func (r *readTxn) sum(at int64) uint32 {
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	sum.Write([]byte(backend.Key.String()))
 	add := func(k, v []byte) {

@@ -24,7 +24,7 @@ type Change struct {
 // History returns the changes of a key, newest first: those before a revision, or all if that is 0. It stops after more
 // than a number of changes, or of bytes in values. Compactions remove all changes before the value that was current then.
 func (s *Store) History(key []byte, before int64, changes, valueBytes int) (all []Change, more bool, err error) {
-	all, err = read(s, ReadOptions{}, func(r *reading) (all []Change) {
+	all, err = read(s, ReadOptions{}, func(r *readTxn) (all []Change) {
 		var found []recordID
 		for rev, deleted := range r.index.History(key, 0) {
 			if rev.Main <= r.compact {
@@ -44,7 +44,7 @@ func (s *Store) History(key []byte, before int64, changes, valueBytes int) (all 
 	return all, more, err
 }
 
-func (r *reading) change(key []byte, id recordID) Change {
+func (r *readTxn) change(key []byte, id recordID) Change {
 	c := Change{Deleted: id.tombstone, KV: &mvccpb.KeyValue{Key: key, ModRevision: id.rev.Main}}
 	if !c.Deleted {
 		r.load(c.KV, id.rev, false)
@@ -58,7 +58,7 @@ func (r *reading) change(key []byte, id recordID) Change {
 // RevisionAt returns the revision that was current at a time, in milliseconds since 1970. It fails with ErrCompacted if
 // that revision cannot be read any more, and with ErrNoTime.
 func (s *Store) RevisionAt(millis int64) (int64, error) {
-	return read(s, ReadOptions{}, func(r *reading) int64 {
+	return read(s, ReadOptions{}, func(r *readTxn) int64 {
 		first := max(r.compact, 1)
 		later := sort.Search(int(r.revision-first)+1, func(i int) bool { return r.written(first+int64(i)).millis > millis })
 		revision := first + int64(later) - 1
@@ -70,17 +70,17 @@ func (s *Store) RevisionAt(millis int64) (int64, error) {
 }
 
 // written returns when and by whom a revision was written.
-func (r *reading) written(revision int64) stamp {
-	found := r.stampOf(revision)
+func (r *readTxn) written(revision int64) writeInfo {
+	found := r.writeInfoOf(revision)
 	found.millis = r.times.of(revision, found.millis)
 	return found
 }
 
-// stampOf is written without the ceilings of the timeline.
-func (r *reading) stampOf(revision int64) stamp {
-	none := stamp{author: author{kind: unknown}}
+// writeInfoOf is written without the bounds of the timeline.
+func (r *readTxn) writeInfoOf(revision int64) writeInfo {
+	none := writeInfo{author: author{kind: unknown}}
 	if i := r.tail.search(index.Revision{Main: revision + 1}); revision >= r.tail.floor && i > r.tail.first {
-		return *r.tail.at(i - 1).stamp
+		return *r.tail.at(i - 1).writeInfo
 	}
 	if !r.open() || !r.ok(r.stale) {
 		return none
@@ -91,7 +91,7 @@ func (r *reading) stampOf(revision int64) stamp {
 	}
 	_, runs, _, err := blockAt(r.reader, revision)
 	if i := sort.Search(len(runs), func(i int) bool { return runs[i].first > revision }); r.ok(err) && i > 0 {
-		return runs[i-1].stamp
+		return runs[i-1].writeInfo
 	}
 	return none
 }
@@ -99,10 +99,10 @@ func (r *reading) stampOf(revision int64) stamp {
 // TimeOf returns when a revision was written, in milliseconds since 1970. It fails with ErrCompacted, ErrFutureRevision
 // or ErrNoTime.
 func (s *Store) TimeOf(revision int64) (millis int64, err error) {
-	return read(s, ReadOptions{}, func(r *reading) int64 { return r.timeOf(revision) })
+	return read(s, ReadOptions{}, func(r *readTxn) int64 { return r.timeOf(revision) })
 }
 
-func (r *reading) timeOf(revision int64) (millis int64) {
+func (r *readTxn) timeOf(revision int64) (millis int64) {
 	if !r.readable(revision) {
 		return 0
 	}

@@ -29,10 +29,10 @@ func (n *interval[T]) with(start, end string, id uint64, value T) *interval[T] {
 
 func (n *interval[T]) update() {
 	n.reach, n.unbounded = n.end, n.end == unbounded
-	for _, kid := range [...]*interval[T]{n.left, n.right} {
-		if kid != nil {
-			n.reach = max(n.reach, kid.reach)
-			n.unbounded = n.unbounded || kid.unbounded
+	for _, child := range [...]*interval[T]{n.left, n.right} {
+		if child != nil {
+			n.reach = max(n.reach, child.reach)
+			n.unbounded = n.unbounded || child.unbounded
 		}
 	}
 }

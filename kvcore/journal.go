@@ -2,7 +2,6 @@ package kvcore
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -15,7 +14,7 @@ import (
 	"github.com/coordd/coordd/kvcore/index"
 )
 
-// The journal says when and by whom each revision was written. Records in the tail have a stamp; Flush writes the stamps
+// The journal says when and by whom each revision was written. Records in the tail have a writeInfo; Flush writes them
 // to the backend as runs. A run has the revisions from its first one up to the next run. Blocks of runs are in bucket
 // cluster, because etcd and earlier releases keep what they do not know there:
 //
@@ -26,9 +25,9 @@ import (
 //
 // The hash chain omits the journal, because members of earlier releases have none.
 
-// stamp is when and by whom a record was written.
-type stamp struct {
-	millis int64 // before the ceilings of the timeline
+// writeInfo is when and by whom a record was written.
+type writeInfo struct {
+	millis int64 // before the bounds of the timeline
 	author author
 }
 
@@ -47,22 +46,22 @@ const (
 	firstUser                   // see the journal's encoding
 )
 
-// sign returns the stamp of the current request.
-func (s *Store) sign() *stamp {
-	now := stamp{s.current.times.now, s.author}
+// sign returns the writeInfo of the current request.
+func (s *Store) sign() *writeInfo {
+	now := writeInfo{s.current.times.now, s.author}
 	if s.millis == 0 {
 		now.author = author{kind: unknown}
 	}
-	if *s.stamp != now {
-		s.stamp = new(now)
+	if *s.lastWrite != now {
+		s.lastWrite = new(now)
 	}
-	return s.stamp
+	return s.lastWrite
 }
 
-// run is the stamp of the revisions from first on.
+// run is the writeInfo of the revisions from first on.
 type run struct {
 	first int64
-	stamp
+	writeInfo
 }
 
 // block is an encoded group of runs.
@@ -118,10 +117,10 @@ func decodeBlock(first int64, data []byte) (b block, runs []run, err error) {
 			b.users, b.names = append(b.users, string(name)), b.names+len(name)
 			in.Next(n)
 		}
-		if cmp.Or(errRevisions, errMillis, errWho) != nil || who >= uint64(firstUser)+uint64(len(b.users)) {
+		if errRevisions != nil || errMillis != nil || errWho != nil || who >= uint64(firstUser)+uint64(len(b.users)) {
 			return b, nil, fmt.Errorf("%w: the journal from revision %d", backend.ErrDamaged, first)
 		}
-		b.last = run{b.last.first + int64(revisions), stamp{b.last.millis + millis, author{kind: authorKind(who)}}}
+		b.last = run{b.last.first + int64(revisions), writeInfo{b.last.millis + millis, author{kind: authorKind(who)}}}
 		if who >= uint64(firstUser) {
 			b.last.author = author{user: b.users[who-uint64(firstUser)]}
 		}
@@ -161,7 +160,7 @@ func (b *block) isComplete() bool {
 // with returns the block that ends with another run. If b is complete, that is a new one, and with passes b to full.
 func (b block) with(r run, full func(block)) block {
 	switch {
-	case b.data != nil && b.last.stamp == r.stamp:
+	case b.data != nil && b.last.writeInfo == r.writeInfo:
 		return b
 	case b.isComplete():
 		full(b)
@@ -176,19 +175,19 @@ func (b block) with(r run, full func(block)) block {
 // loadJournal loads the last block. If another program has written since, a run for its revisions follows.
 func loadJournal(st *loaded, r *backend.Reader) (err error) {
 	if st.journal, _, _, err = blockAt(r, st.revision); err == nil && st.journaled < st.revision {
-		gap := run{st.journaled + 1, stamp{st.times.now, author{kind: unknown}}}
+		gap := run{st.journaled + 1, writeInfo{st.times.now, author{kind: unknown}}}
 		st.journal = st.journal.with(gap, func(block) {}) // a complete block is in the backend
 	}
 	return err
 }
 
-// writeJournal adds the stamps of the records from first on to a batch. It returns the last block.
+// writeJournal adds the writeInfo of the records from first on to a batch. It returns the last block.
 func (v *view) writeJournal(b *backend.Batch, last block, first uint64) block {
 	put := func(one block) { b.Put(backend.Cluster, blockKey(one.first), one.data) }
-	var before *stamp
+	var before *writeInfo
 	for i := first; i < v.tail.next; i++ {
-		if e := v.tail.at(i); e.stamp != before {
-			last, before = last.with(run{e.rev.Main, *e.stamp}, put), e.stamp
+		if e := v.tail.at(i); e.writeInfo != before {
+			last, before = last.with(run{e.rev.Main, *e.writeInfo}, put), e.writeInfo
 		}
 	}
 	if last.data != nil {
@@ -198,10 +197,10 @@ func (v *view) writeJournal(b *backend.Batch, last block, first uint64) block {
 	return last
 }
 
-// thinJournal removes the runs that lose all their records with some obsolete ones, which are sorted by revision. It does
+// pruneJournal removes the runs that lose all their records with some obsolete ones, which are sorted by revision. It does
 // not touch the last block, which a Flush may be extending.
-func (s *Store) thinJournal(obsolete []recordID) error {
-	r := s.reading()
+func (s *Store) pruneJournal(obsolete []recordID) error {
+	r := s.newReadTxn()
 	for len(obsolete) > 0 && r.open() {
 		b, runs, end, err := blockAt(r.reader, obsolete[0].rev.Main)
 		if !r.ok(err) || end == math.MaxInt64 {
@@ -224,7 +223,7 @@ func (s *Store) thinJournal(obsolete []recordID) error {
 }
 
 // keepsRecord reports whether there is a record from one revision up to another that is not obsolete.
-func (r *reading) keepsRecord(from, to int64, obsolete []recordID) bool {
+func (r *readTxn) keepsRecord(from, to int64, obsolete []recordID) bool {
 	for k := range r.stored(from, to) {
 		rev, _, err := ParseRevision(k)
 		_, found := slices.BinarySearchFunc(obsolete, rev, func(e recordID, rev index.Revision) int { return e.rev.Compare(rev) })
@@ -242,23 +241,23 @@ func isJournal(bucket backend.Bucket, key []byte) bool {
 // keepJournal copies the journal to the backend of another member, if its own one is older: an earlier release has
 // written that backend.
 func (s *Store) keepJournal(to backend.Backend) error {
-	theirs, own := to.Reader(), s.view.Load().backend.Reader()
-	if theirs == nil || own == nil {
+	remote, local := to.Reader(), s.view.Load().backend.Reader()
+	if remote == nil || local == nil {
 		return ErrClosed
 	}
-	defer theirs.Release()
-	defer own.Release()
-	if st, err := loadSome(theirs, loadTimeline); err != nil || st.journaled >= s.Revision() {
+	defer remote.Release()
+	defer local.Release()
+	if st, err := loadSome(remote, loadTimeline); err != nil || st.journaled >= s.Revision() {
 		return err
 	}
 	b := to.Begin(0, 0)
 	for _, bucket := range []backend.Bucket{backend.Cluster, backend.Meta} {
-		for k := range theirs.Ascend(bucket, nil, nil) {
+		for k := range remote.Ascend(bucket, nil, nil) {
 			if isJournal(bucket, k) {
 				b.Delete(bucket, k)
 			}
 		}
-		for k, v := range own.Ascend(bucket, nil, nil) {
+		for k, v := range local.Ascend(bucket, nil, nil) {
 			if isJournal(bucket, k) {
 				b.Put(bucket, k, v)
 			}

@@ -12,7 +12,7 @@ import (
 func FuzzDecodeBlock(f *testing.F) {
 	seed := newBlock(7)
 	for i, who := range []author{{user: "alice"}, {kind: expiry}, {user: "bob"}, {user: "alice"}, {kind: unknown}} {
-		seed.append(run{int64(7 + 2*i), stamp{int64(1000 - i), who}})
+		seed.append(run{int64(7 + 2*i), writeInfo{int64(1000 - i), who}})
 	}
 	f.Add(seed.data)
 	f.Add(seed.data[:5])

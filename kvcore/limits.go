@@ -100,10 +100,10 @@ func (s *Store) checkLimits(write ...proto.Message) error {
 			continue
 		}
 		for i := l.around(put.Key); i >= 0; i = l.outer[i] {
-			room := &s.room[i]
-			room.Keys--
-			room.Bytes -= index.RecordBytes(len(put.Key), len(put.Value))
-			fits = fits && room.Keys >= 0 && room.Bytes >= 0
+			headroom := &s.headroom[i]
+			headroom.Keys--
+			headroom.Bytes -= index.RecordBytes(len(put.Key), len(put.Value))
+			fits = fits && headroom.Keys >= 0 && headroom.Bytes >= 0
 		}
 	}
 	if fits {
@@ -112,7 +112,7 @@ func (s *Store) checkLimits(write ...proto.Message) error {
 	return s.measure(s.sizesAfter(write))
 }
 
-// measure is checkLimits without estimates, for a write after which keys take these sizes. It updates the room of the
+// measure is checkLimits without estimates, for a write after which keys take these sizes. It updates the headroom of the
 // prefixes.
 func (s *Store) measure(sizes map[string]int64) error {
 	if s.raisesEpoch(sizes) {
@@ -132,16 +132,16 @@ func (s *Store) measure(sizes map[string]int64) error {
 	}
 	for _, i := range slices.Sorted(maps.Keys(growth)) {
 		limit, grows, has := l.all[i], growth[i], s.tree.Usage(PrefixRange(l.all[i].Prefix))
-		// The room is negative above the limit.
-		room := index.Usage{Keys: cmp.Or(limit.Keys, math.MaxInt64) - has.Keys, Bytes: cmp.Or(limit.Bytes, math.MaxInt64) - has.Bytes}
+		// The headroom is negative above the limit.
+		headroom := index.Usage{Keys: cmp.Or(limit.Keys, math.MaxInt64) - has.Keys, Bytes: cmp.Or(limit.Bytes, math.MaxInt64) - has.Bytes}
 		switch {
-		case grows.Keys > max(0, room.Keys):
+		case grows.Keys > max(0, headroom.Keys):
 			return &LimitError{limit.Prefix, "keys", limit.Keys, has.Keys}
-		case grows.Bytes > max(0, room.Bytes):
+		case grows.Bytes > max(0, headroom.Bytes):
 			return &LimitError{limit.Prefix, "bytes", limit.Bytes, has.Bytes}
 		}
 		// Another limit may still refuse the write, so what shrinks does not count.
-		s.room[i] = index.Usage{Keys: room.Keys - max(0, grows.Keys), Bytes: room.Bytes - max(0, grows.Bytes)}
+		s.headroom[i] = index.Usage{Keys: headroom.Keys - max(0, grows.Keys), Bytes: headroom.Bytes - max(0, grows.Bytes)}
 	}
 	return nil
 }
@@ -179,8 +179,8 @@ func (s *Store) sizesAfter(write []proto.Message) map[string]int64 {
 // because no other write is possible before.
 func (s *Store) raisesEpoch(sizes map[string]int64) bool {
 	for key, after := range sizes {
-		const longest = len("18446744073709551615")
-		return len(sizes) == 1 && strings.HasSuffix(key, EpochKey) && s.tree.Size([]byte(key)) > 0 && after <= index.RecordBytes(len(key), longest)
+		const maxDigits = len("18446744073709551615")
+		return len(sizes) == 1 && strings.HasSuffix(key, EpochKey) && s.tree.Size([]byte(key)) > 0 && after <= index.RecordBytes(len(key), maxDigits)
 	}
 	return false
 }
@@ -261,12 +261,12 @@ func (s *Store) setLimit(r *coordpb.LimitRequest) (*coordpb.LimitResponse, error
 
 // useLimits makes limits current. It forgets how much each prefix can grow.
 func (s *Store) useLimits(l *limits) {
-	s.current.limits, s.room = l, make([]index.Usage, len(l.all))
+	s.current.limits, s.headroom = l, make([]index.Usage, len(l.all))
 }
 
 func loadLimits(st *loaded, r *backend.Reader) error {
 	var stored coordpb.Limits
-	if st.format > 1 { // otherwise, an earlier release has restored a backup and ignored the limits in it
+	if st.format >= formatLimits { // otherwise, an earlier release has restored a backup and ignored the limits in it
 		if err := proto.Unmarshal(r.Get(backend.Meta, limitsKey), &stored); err != nil {
 			return fmt.Errorf("limits: %w", err)
 		}

@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// loadedParts is the maximum number of parts per processor. Several parts balance the
+	// loadedParts is the maximum number of parts per CPU. Several parts balance the
 	// load, because a compaction leaves many records in some parts and few in others.
 	loadedParts = 8
 	// partRevisions is the approximate minimum number of revisions per part.
 	partRevisions = 10_000
 )
 
-// loadKeys reads all records. Each processor reads one part of the revisions at a time.
+// loadKeys reads all records. Each CPU reads one part of the revisions at a time.
 func loadKeys(st *loaded, r *backend.Reader) error {
-	processors := runtime.GOMAXPROCS(0)
-	bounds := partition(r, loadedParts*processors)
-	loaders := make([]keyLoader, min(processors, len(bounds)-1))
+	cpus := runtime.GOMAXPROCS(0)
+	bounds := partition(r, loadedParts*cpus)
+	loaders := make([]keyLoader, min(cpus, len(bounds)-1))
 	var next atomic.Int64 // number of the part taken last
 	var g errgroup.Group
 	for i := range loaders {
@@ -64,9 +64,9 @@ func loadKeys(st *loaded, r *backend.Reader) error {
 
 // partition splits bucket key into parts that span equally many revisions. It returns the
 // borders of the parts; the first and the last one are nil.
-func partition(r *backend.Reader, most int) (bounds [][]byte) {
+func partition(r *backend.Reader, maxParts int) (bounds [][]byte) {
 	last := lastRevision(r)
-	parts := min(int64(most), 1+last/partRevisions)
+	parts := min(int64(maxParts), 1+last/partRevisions)
 	bounds = make([][]byte, parts+1)
 	for i := int64(1); i < parts; i++ {
 		bounds[i] = revisionKey(last / parts * i)

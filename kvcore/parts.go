@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// leastMaxParts is the lowest limit for the parts of a request, even if few operations are allowed.
-	leastMaxParts = 1 << 16
+	// minMaxParts is the lowest limit for the parts of a request, even if few operations are allowed.
+	minMaxParts = 1 << 16
 	// partsOfOp is how many parts each allowed operation adds to the limit: operations can be nested.
 	partsOfOp = 16
 	// unboundedBytes is the size up to which requests are decoded without a count.
@@ -26,7 +26,7 @@ const (
 
 // MaxParts returns how many messages a request may contain. An empty message takes two bytes on the wire and a
 // hundred in memory, so they are counted before the request is decoded.
-func MaxParts(maxTxnOps int) int { return max(leastMaxParts, partsOfOp*maxTxnOps) }
+func MaxParts(maxTxnOps int) int { return max(minMaxParts, partsOfOp*maxTxnOps) }
 
 // CheckParts refuses a large encoded transaction with too many parts, before it is decoded.
 func CheckParts(txn []byte, maxTxnOps int) error {

@@ -9,7 +9,7 @@ import (
 
 // Point identifies the state after the last applied entry. The store does not know the cluster's ID.
 func (s *Store) Point() (*coordv1.Point, error) {
-	return read(s, ReadOptions{}, func(r *reading) *coordv1.Point {
+	return read(s, ReadOptions{}, func(r *readTxn) *coordv1.Point {
 		return r.identify(&coordv1.Point{Index: r.applied.index, Chain: uint64(r.applied.chain), Revision: r.revision, TimeMillis: r.times.now})
 	})
 }
@@ -24,7 +24,7 @@ func (s *Store) PointOf(snapshot Snapshot) (*coordv1.Point, error) {
 		Index: snapshot.Index, Chain: uint64(st.applied.chain), TimeMillis: st.times.now,
 		Revision: max(lastRevision(snapshot.Reader), st.compact, 1),
 	}
-	return read(s, ReadOptions{}, func(r *reading) *coordv1.Point { return r.identify(p) })
+	return read(s, ReadOptions{}, func(r *readTxn) *coordv1.Point { return r.identify(p) })
 }
 
 // Passed reports whether the store can prove that it once had the state p, and that the cluster was not restored or
@@ -33,34 +33,34 @@ func (s *Store) Passed(p *coordv1.Point) (bool, error) {
 	if applied, _ := s.Applied(); p.GetIndex() == 0 || p.GetIndex() > applied || p.GetRevision() < 1 || p.GetRevision() > s.Revision() {
 		return false, nil
 	}
-	own, err := read(s, ReadOptions{}, func(r *reading) *coordv1.Point { return r.identify(&coordv1.Point{Revision: p.GetRevision()}) })
-	if err != nil || own.EpochHash != p.GetEpochHash() {
+	local, err := read(s, ReadOptions{}, func(r *readTxn) *coordv1.Point { return r.identify(&coordv1.Point{Revision: p.GetRevision()}) })
+	if err != nil || local.EpochHash != p.GetEpochHash() {
 		return false, err
 	}
 	if link, err := s.LinkAt(p.GetIndex()); err == nil && p.GetChain() != 0 {
 		return link.Chain == p.GetChain(), nil
 	}
-	return own.RevisionHash != 0 && own.RevisionHash == p.GetRevisionHash(), nil
+	return local.RevisionHash != 0 && local.RevisionHash == p.GetRevisionHash(), nil
 }
 
 // Parent identifies the last revision before the epoch began, which is the one that was restored. Its time is that of the
 // beginning. Parent returns nil in the first epoch, and after a compaction of that revision.
 func (s *Store) Parent() (*coordv1.Point, error) {
-	return read(s, ReadOptions{}, func(r *reading) *coordv1.Point {
+	return read(s, ReadOptions{}, func(r *readTxn) *coordv1.Point {
 		began := r.get([]byte(EpochKey), r.revision).GetModRevision()
 		p := r.identify(&coordv1.Point{Revision: began - 1})
 		if p.RevisionHash == 0 {
 			return nil
 		}
-		return &coordv1.Point{Revision: p.Revision, RevisionHash: p.RevisionHash, TimeMillis: r.stampOf(began).millis}
+		return &coordv1.Point{Revision: p.Revision, RevisionHash: p.RevisionHash, TimeMillis: r.writeInfoOf(began).millis}
 	})
 }
 
 // identify sets the hashes of the current epoch, and of the revision of p. It returns p.
-func (r *reading) identify(p *coordv1.Point) *coordv1.Point {
+func (r *readTxn) identify(p *coordv1.Point) *coordv1.Point {
 	p.EpochHash, p.RevisionHash = xxhash.Sum64(r.get([]byte(EpochKey), r.revision).GetValue()), 0
 	if p.Revision >= max(r.compact, 2) { // revision 1 has no record
-		written := r.stampOf(p.Revision)
+		written := r.writeInfoOf(p.Revision)
 		if written.author.kind == unknown {
 			written.millis = 0
 		}
@@ -70,7 +70,7 @@ func (r *reading) identify(p *coordv1.Point) *coordv1.Point {
 }
 
 // firstRecord returns the first record of a revision that is not compacted. It is valid until close.
-func (r *reading) firstRecord(revision int64) []byte {
+func (r *readTxn) firstRecord(revision int64) []byte {
 	if e := r.tail.find(index.Revision{Main: revision}); e != nil {
 		return e.data
 	}

@@ -1,7 +1,6 @@
 package kvcore
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -59,9 +58,15 @@ func (c *cluster) changedPolicy(r *coordv1.KeepRequest) (*coordv1.VoterPolicy, e
 	if c.policy != nil {
 		next = proto.CloneOf(c.policy)
 	}
-	next.Voters = *cmp.Or(r.Voters, &next.Voters)
-	next.WaitSeconds = *cmp.Or(r.WaitSeconds, &next.WaitSeconds)
-	next.Paused = *cmp.Or(r.Paused, &next.Paused)
+	if r.Voters != nil {
+		next.Voters = *r.Voters
+	}
+	if r.WaitSeconds != nil {
+		next.WaitSeconds = *r.WaitSeconds
+	}
+	if r.Paused != nil {
+		next.Paused = *r.Paused
+	}
 	for _, name := range r.Allow {
 		at := slices.Index(next.Barred, name)
 		if at < 0 {

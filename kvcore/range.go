@@ -23,7 +23,7 @@ func (s *Store) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeRespo
 // RangeWith is Range with options.
 func (s *Store) RangeWith(ctx context.Context, req *pb.RangeRequest, options ReadOptions) (*pb.RangeResponse, error) {
 	s.counts.Ranges.Add(1)
-	return read(s, options, func(r *reading) *pb.RangeResponse { return r.rangeKeys(ctx, req) })
+	return read(s, options, func(r *readTxn) *pb.RangeResponse { return r.rangeKeys(ctx, req) })
 }
 
 // rangeReply holds the response to a range of one key in one allocation.
@@ -34,7 +34,7 @@ type rangeReply struct {
 	kvs      [1]*mvccpb.KeyValue
 }
 
-func (r *reading) rangeKeys(ctx context.Context, req *pb.RangeRequest) *pb.RangeResponse {
+func (r *readTxn) rangeKeys(ctx context.Context, req *pb.RangeRequest) *pb.RangeResponse {
 	at := req.Revision
 	if at <= 0 {
 		at = r.revision
@@ -57,7 +57,7 @@ func (r *reading) rangeKeys(ctx context.Context, req *pb.RangeRequest) *pb.Range
 	return response
 }
 
-func (r *reading) rangeOne(req *pb.RangeRequest, at int64, reply *rangeReply) {
+func (r *readTxn) rangeOne(req *pb.RangeRequest, at int64, reply *rangeReply) {
 	k, ok := r.index.Get(req.Key, at)
 	reply.response.Count = int64(bit(ok))
 	if bounds := boundsOf(req); ok && !req.CountOnly && bounds.Admit(k) {
@@ -73,7 +73,7 @@ func isExtreme(req *pb.RangeRequest) bool {
 		(req.SortTarget == pb.RangeRequest_CREATE || req.SortTarget == pb.RangeRequest_MOD)
 }
 
-func (r *reading) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse) {
+func (r *readTxn) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse) {
 	q := index.ExtremeQuery{
 		ByModify: req.SortTarget == pb.RangeRequest_MOD, Largest: req.SortOrder == pb.RangeRequest_DESCEND, Bounds: boundsOf(req),
 	}
@@ -92,7 +92,7 @@ func (r *reading) rangeExtreme(req *pb.RangeRequest, response *pb.RangeResponse)
 	response.Kvs = r.loadAll([]index.Key{k}, req.KeysOnly)
 }
 
-func (r *reading) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64, response *pb.RangeResponse) {
+func (r *readTxn) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64, response *pb.RangeResponse) {
 	keys, count := r.collect(ctx, req, at)
 	response.Count = count
 	limit := len(keys)
@@ -121,40 +121,43 @@ func (r *reading) rangeMany(ctx context.Context, req *pb.RangeRequest, at int64,
 	}
 }
 
+// keysPerCancelCheck is how many keys collect visits between two checks of its context.
+const keysPerCancelCheck = 1024
+
 // collect returns the candidate keys in key order, and the number of keys in the whole
 // range. If only key order matters, it returns at most one key more than the limit. Like
 // etcd, it does the same for a request with a sort target but no sort order, which sorts
 // only the beginning of the range.
-func (r *reading) collect(ctx context.Context, req *pb.RangeRequest, at int64) (keys []index.Key, count int64) {
-	most, bounds := int64(math.MaxInt64), boundsOf(req)
+func (r *readTxn) collect(ctx context.Context, req *pb.RangeRequest, at int64) (keys []index.Key, count int64) {
+	maxKeys, bounds := int64(math.MaxInt64), boundsOf(req)
 	filtered := bounds != index.Bounds{}
 	inKeyOrder := req.SortOrder == pb.RangeRequest_NONE ||
 		req.SortTarget == pb.RangeRequest_KEY && req.SortOrder == pb.RangeRequest_ASCEND
-	if req.Limit > 0 && req.Limit < most && inKeyOrder && !filtered {
-		most = req.Limit + 1
+	if req.Limit > 0 && req.Limit < maxKeys && inKeyOrder && !filtered {
+		maxKeys = req.Limit + 1
 	}
 	oneByOne := at != r.revision && !r.options.Uncounted
 	each := keyBytes // bytes to spend for each key that is found
 	var all int64    // keys in the range, if the index can count them and no filter applies
 	if at == r.revision && !filtered {
 		all = r.index.Count(req.Key, req.RangeEnd, at)
-		n := min(all, most)
+		n := min(all, maxKeys)
 		if !r.spend(int(n) * keyBytes) {
 			return nil, 0
 		}
 		keys, each = make([]index.Key, 0, n), 0
 	}
 	for k := range r.index.Ascend(req.Key, req.RangeEnd, at) {
-		if count++; count%1024 == 0 && !r.ok(ctx.Err()) {
+		if count++; count%keysPerCancelCheck == 0 && !r.ok(ctx.Err()) {
 			return nil, 0
 		}
-		if count <= most && bounds.Admit(k) {
+		if count <= maxKeys && bounds.Admit(k) {
 			keys = append(keys, k)
 			if !r.spend(each) {
 				return nil, 0
 			}
 		}
-		if count >= most && !oneByOne {
+		if count >= maxKeys && !oneByOne {
 			break
 		}
 	}

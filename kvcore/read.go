@@ -2,7 +2,6 @@ package kvcore
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -18,11 +17,11 @@ import (
 // errStale means that the backend may lack data of the view: read again with a new one.
 var errStale = errors.New("kvcore: view is stale")
 
-// reading reads records as of a view. It keeps its first error. After that, what its methods return means nothing.
+// readTxn reads records as of a view. It keeps its first error. After that, what its methods return means nothing.
 //
 // It opens a backend reader when it first needs one, and keeps it until close. That reader may be newer than the view.
 // It then holds every record that the view's tail lacks, unless there was a compaction in between.
-type reading struct {
+type readTxn struct {
 	*view
 	store   *Store // nil for the writer, which no compaction can overtake
 	options ReadOptions
@@ -34,9 +33,9 @@ type reading struct {
 }
 
 // read returns what f reads from the newest view. It calls f again after errStale.
-func read[T any](s *Store, options ReadOptions, f func(r *reading) T) (none T, _ error) {
+func read[T any](s *Store, options ReadOptions, f func(r *readTxn) T) (none T, _ error) {
 	for {
-		r := reading{view: s.view.Load(), store: s, options: options}
+		r := readTxn{view: s.view.Load(), store: s, options: options}
 		found := f(&r)
 		switch err := r.close(); {
 		case err == nil:
@@ -47,11 +46,11 @@ func read[T any](s *Store, options ReadOptions, f func(r *reading) T) (none T, _
 	}
 }
 
-// reading returns a reading for the writer.
-func (s *Store) reading() *reading { return &reading{view: s.currentView()} }
+// newReadTxn returns a readTxn for the writer.
+func (s *Store) newReadTxn() *readTxn { return &readTxn{view: s.currentView()} }
 
 // ok keeps err if it is the first error, and reports whether there is still none.
-func (r *reading) ok(err error) bool {
+func (r *readTxn) ok(err error) bool {
 	if r.err == nil {
 		r.err = err
 	}
@@ -59,7 +58,7 @@ func (r *reading) ok(err error) bool {
 }
 
 // close releases the backend and returns the first error. It returns errStale only if there is a newer view.
-func (r *reading) close() error {
+func (r *readTxn) close() error {
 	if r.reader != nil {
 		r.reader.Release()
 	}
@@ -70,7 +69,7 @@ func (r *reading) close() error {
 }
 
 // open opens the backend reader, and reports whether there is one.
-func (r *reading) open() bool {
+func (r *readTxn) open() bool {
 	if r.reader == nil && r.err == nil {
 		if r.mayWait != nil {
 			r.mayWait()
@@ -86,7 +85,7 @@ func (r *reading) open() bool {
 
 // stored yields the backend's records of the main revisions [from, to). It fails if the reader is stale, because it
 // could not tell what is missing.
-func (r *reading) stored(from, to int64) iter.Seq2[[]byte, []byte] {
+func (r *readTxn) stored(from, to int64) iter.Seq2[[]byte, []byte] {
 	if !r.open() || !r.ok(r.stale) {
 		return func(func(k, v []byte) bool) {}
 	}
@@ -95,7 +94,7 @@ func (r *reading) stored(from, to int64) iter.Seq2[[]byte, []byte] {
 
 // find returns the record at rev, and its entry if it is in the tail. Without an entry, the
 // bytes are valid only until close.
-func (r *reading) find(rev index.Revision, tombstone bool) (data []byte, e *entry) {
+func (r *readTxn) find(rev index.Revision, tombstone bool) (data []byte, e *entry) {
 	if e := r.tail.find(rev); e != nil {
 		return e.data, e
 	}
@@ -104,21 +103,26 @@ func (r *reading) find(rev index.Revision, tombstone bool) (data []byte, e *entr
 	}
 	// Records never change, so one that a stale reader has is right.
 	var key [tombstoneBytes]byte
-	if data = r.reader.Get(backend.Key, appendRevision(key[:0], rev, tombstone)); data == nil {
-		r.err = cmp.Or(r.stale, fmt.Errorf("kvcore: no record at revision %d.%d", rev.Main, rev.Sub))
+	data = r.reader.Get(backend.Key, appendRevision(key[:0], rev, tombstone))
+	switch {
+	case data != nil:
+	case r.stale != nil:
+		r.err = r.stale
+	default:
+		r.err = fmt.Errorf("kvcore: no record at revision %d.%d", rev.Main, rev.Sub)
 	}
 	return data, nil
 }
 
 // decode fills kv from the record at rev. Key and value alias data.
-func (r *reading) decode(kv *mvccpb.KeyValue, rev index.Revision, data []byte) {
+func (r *readTxn) decode(kv *mvccpb.KeyValue, rev index.Revision, data []byte) {
 	if err := decodeKeyValue(kv, data); err != nil {
 		r.ok(fmt.Errorf("revision %d.%d: %w", rev.Main, rev.Sub, err))
 	}
 }
 
 // load decodes the record at rev into kv. The bytes in kv stay valid after close.
-func (r *reading) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) {
+func (r *readTxn) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) {
 	data, e := r.find(rev, false)
 	if e == nil && !keysOnly {
 		data = bytes.Clone(data)
@@ -133,7 +137,7 @@ func (r *reading) load(kv *mvccpb.KeyValue, rev index.Revision, keysOnly bool) {
 }
 
 // get returns the record of a key as of a revision, or nil if the key did not exist.
-func (r *reading) get(key []byte, at int64) (kv *mvccpb.KeyValue) {
+func (r *readTxn) get(key []byte, at int64) (kv *mvccpb.KeyValue) {
 	if k, ok := r.index.Get(key, at); ok {
 		kv = new(mvccpb.KeyValue)
 		r.load(kv, k.Modified, false)
@@ -142,10 +146,10 @@ func (r *reading) get(key []byte, at int64) (kv *mvccpb.KeyValue) {
 }
 
 // spend reports whether the budget allows more bytes.
-func (r *reading) spend(bytes int) bool { return r.err == nil && r.ok(r.options.Budget.Spend(bytes)) }
+func (r *readTxn) spend(bytes int) bool { return r.err == nil && r.ok(r.options.Budget.Spend(bytes)) }
 
 // loadAll loads the record of each key.
-func (r *reading) loadAll(keys []index.Key, keysOnly bool) []*mvccpb.KeyValue {
+func (r *readTxn) loadAll(keys []index.Key, keysOnly bool) []*mvccpb.KeyValue {
 	if !r.spend(len(keys) * recordBytes) {
 		return nil
 	}
@@ -164,7 +168,7 @@ func (r *reading) loadAll(keys []index.Key, keysOnly bool) []*mvccpb.KeyValue {
 // encodeAll adds the stored records of the keys to the response without decoding them,
 // because the stored format is also the wire format. They become unknown fields of the
 // response, and so do the fields that follow them on the wire.
-func (r *reading) encodeAll(keys []index.Key, response *pb.RangeResponse) {
+func (r *readTxn) encodeAll(keys []index.Key, response *pb.RangeResponse) {
 	if !r.spend(len(keys) * recordPointerBytes) {
 		return
 	}
@@ -186,7 +190,7 @@ func (r *reading) encodeAll(keys []index.Key, response *pb.RangeResponse) {
 }
 
 // readable reports whether a revision can be read. If not, that is an error.
-func (r *reading) readable(revision int64) bool {
+func (r *readTxn) readable(revision int64) bool {
 	switch {
 	case revision > r.revision:
 		return r.ok(ErrFutureRevision)

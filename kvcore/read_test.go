@@ -34,7 +34,7 @@ func TestCompactionOvertakesReader(t *testing.T) {
 			flush(t, s)
 			req := &pb.RangeRequest{Key: []byte("k"), Revision: c.revision}
 			tries := 0
-			_, err = read(s, ReadOptions{}, func(r *reading) *pb.RangeResponse {
+			_, err = read(s, ReadOptions{}, func(r *readTxn) *pb.RangeResponse {
 				if tries++; tries == 1 {
 					s.Apply(2, 1, append([]proto.Message{key}, puts...))
 					s.Apply(3, 1, []proto.Message{&pb.CompactionRequest{Revision: s.Revision()}})
@@ -82,7 +82,7 @@ func TestCompactionOvertakesPreviousValue(t *testing.T) {
 			last -= int64(len(puts))
 		}
 		c := s.Watch(WatchOptions{Key: put.Key, StartRevision: last, PrevKV: true}, func() {})
-		sc := scan{Cursor: c, from: last, budget: 1, reading: reading{view: s.view.Load(), store: s}}
+		sc := scan{Cursor: c, from: last, budget: 1, readTxn: readTxn{view: s.view.Load(), store: s}}
 		s.Apply(4, 1, []proto.Message{&pb.CompactionRequest{Revision: last}})
 		for more := true; more; _, more = s.CompactStep(10) {
 		}
@@ -167,7 +167,7 @@ func TestReadBesideCompaction(t *testing.T) {
 	}
 	s.Apply(1, 1, puts)
 	flush(t, s)
-	r := reading{view: s.view.Load(), store: s}
+	r := readTxn{view: s.view.Load(), store: s}
 	s.Apply(2, 1, []proto.Message{&pb.CompactionRequest{Revision: s.Revision()}})
 	for more := true; more; _, more = s.CompactStep(100) {
 	}

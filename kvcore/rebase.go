@@ -57,7 +57,7 @@ func Rebase(b backend.Backend, o Origin) error {
 		batch.Put(backend.Members, memberKey(m.Id), encodeMember(m))
 	}
 	batch.Put(backend.Meta, confStateKey, encodeConfState(o.ConfState))
-	batch.Add(ownRelease.versions()...)
+	batch.Add(localRelease.versions()...)
 	batch.Delete(backend.Cluster, downgradeKey)
 	batch.Delete(backend.Meta, forcedKey) // it refers to the old log
 	batch.Put(backend.Meta, epochDueKey, words(o.Index))

@@ -37,8 +37,8 @@ func ParseRelease(version string) (Release, error) {
 // StorageVersion is the etcd release whose file layout the backend has. etcd's tools look
 // for it under these keys, in a store and in a snapshot.
 const (
-	StorageVersion = string(ownRelease) + ".0"
-	ownRelease     = Etcd37
+	StorageVersion = string(localRelease) + ".0"
+	localRelease   = Etcd37
 )
 
 var (
@@ -63,7 +63,7 @@ func (r Release) versions() []backend.Change {
 // loadVersions finds the versions that are missing or different in the backend.
 func loadVersions(st *loaded, r *backend.Reader) error {
 	isStored := func(v backend.Change) bool { return bytes.Equal(r.Get(v.Bucket, v.Key), v.Value) }
-	st.outdated = slices.DeleteFunc(ownRelease.versions(), isStored)
+	st.outdated = slices.DeleteFunc(localRelease.versions(), isStored)
 	return nil
 }
 

@@ -38,8 +38,8 @@ const (
 	maxReserveBytes = 1<<20 + 64<<10
 
 	// Consumers of a queue write until they are refused, and may have the same user and prefix as the operator. So they leave
-	// this part of the reserve to brakes and records. A third of the rest is enough for the largest write.
-	brakesShare = 8
+	// this part of the reserve to throttles and records. A third of the rest is enough for the largest write.
+	throttlesDivisor = 8
 )
 
 // loansKey, in bucket meta, holds all loans. The store then needs format 3.
@@ -190,9 +190,9 @@ func (s *Store) borrow(r *coordpb.ReserveRequest, write []proto.Message) error {
 func reserveFor(r *coordpb.ReserveRequest) index.Usage {
 	size := index.Usage{Keys: reserveKeys, Bytes: reserveBytes, History: r.HistoryBytes}
 	if r.Consumer {
-		size.Keys -= size.Keys / brakesShare
-		size.Bytes -= size.Bytes / brakesShare
-		size.History -= size.History / brakesShare
+		size.Keys -= size.Keys / throttlesDivisor
+		size.Bytes -= size.Bytes / throttlesDivisor
+		size.History -= size.History / throttlesDivisor
 	}
 	return size
 }
@@ -271,7 +271,7 @@ func (l loans) change() backend.Change {
 
 func loadLoans(st *loaded, r *backend.Reader) error {
 	var stored coordpb.Loans
-	if st.format > 2 { // as in loadLimits
+	if st.format >= formatLoans { // as in loadLimits
 		if err := proto.Unmarshal(r.Get(backend.Meta, loansKey), &stored); err != nil {
 			return fmt.Errorf("loans: %w", err)
 		}

@@ -215,7 +215,7 @@ func TestReserveWorksOffAQueue(t *testing.T) {
 	}
 }
 
-// Consumers that use up the share of their user and prefix leave room for a brake.
+// Consumers that use up the share of their user and prefix leave space for a throttle.
 func TestConsumersLeaveRoomForBrakes(t *testing.T) {
 	for name, test := range map[string]struct {
 		full  bool

@@ -29,6 +29,13 @@ import (
 //   - 3: the reserve.
 const Format = 3
 
+// The formats, by what each one added to the store.
+const (
+	formatFirst  = 1
+	formatLimits = 2
+	formatLoans  = 3
+)
+
 // Options bound the memory of a store.
 type Options struct {
 	// RecentEvents and RecentBytes limit the flushed history that stays in memory for
@@ -78,14 +85,14 @@ type Store struct {
 	tree        *index.Tree
 	current     view           // the writer's state; its index may lag behind tree
 	txn         index.Revision // revision of the next change
-	room        []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
+	headroom    []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
 	arena       arena
 	left        int              // requests of the entry without a response, including the current one
 	replies     []putReply       // preallocated for them
 	millis      int64            // see SetTime; owned by the writer
 	author      author           // of the current request
 	deletedLoan bool             // the current request has deleted a key that has a loan
-	stamp       *stamp           // of the last record
+	lastWrite   *writeInfo       // of the last record
 	pending     []backend.Change // for the next Flush, in addition to the tail
 	flushed     uint64           // sequence number up to which the tail is in the backend
 	recent      int              // bytes of the tail that are flushed
@@ -115,14 +122,14 @@ type view struct {
 func (v *view) format() byte {
 	switch {
 	case len(v.loans) > 0:
-		return 3
+		return formatLoans
 	case len(v.limits.all) > 0:
-		return 2
+		return formatLimits
 	}
-	return 1
+	return formatFirst
 }
 
-// position is a place in the replicated log, with the chain after that entry.
+// position is an entry of the replicated log, with the hash chain after it.
 type position struct {
 	index, term uint64
 	chain       chain
@@ -146,7 +153,7 @@ func Open(b backend.Backend, o Options) (*Store, error) {
 
 // adopt replaces the writer's state with the loaded one, and publishes it.
 func (s *Store) adopt(st *loaded, b backend.Backend) {
-	s.tree, s.current, s.journal, s.stamp = st.tree, st.view, st.journal, new(stamp)
+	s.tree, s.current, s.journal, s.lastWrite = st.tree, st.view, st.journal, new(writeInfo)
 	s.current.tail, s.current.backend = tail{floor: st.revision + 1}, b
 	s.useLimits(st.limits)
 	s.saved = st.loans

@@ -17,7 +17,7 @@ type entry struct {
 	key       []byte // within data
 	data      []byte
 	tombstone bool
-	stamp     *stamp                       // shared by consecutive records
+	writeInfo *writeInfo                   // shared by consecutive records
 	event     atomic.Pointer[mvccpb.Event] // created by the first cursor that needs it, shared by all
 }
 
@@ -95,11 +95,11 @@ const arenaBytes = 64 << 10
 
 // encode returns the record of kv.
 func (a *arena) encode(kv *mvccpb.KeyValue) []byte {
-	most := len(kv.Key) + len(kv.Value) + 6*(1+binary.MaxVarintLen64) // each field has a tag and a varint
-	if most > arenaBytes/8 {
-		return appendKeyValue(make([]byte, 0, most), kv)
+	maxBytes := len(kv.Key) + len(kv.Value) + 6*(1+binary.MaxVarintLen64) // each field has a tag and a varint
+	if maxBytes > arenaBytes/8 {
+		return appendKeyValue(make([]byte, 0, maxBytes), kv)
 	}
-	if len(a.free) < most {
+	if len(a.free) < maxBytes {
 		a.free = make([]byte, arenaBytes)
 	}
 	record := appendKeyValue(a.free[:0], kv)

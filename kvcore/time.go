@@ -13,23 +13,23 @@ import (
 // get the same result from the same log.
 //
 // If a leader's clock is behind the last entry, time stands still until the clock has caught up. If it is still behind
-// after patience, the clocks before were ahead: from then on, every earlier revision counts as written at this time at
+// after skewTimeoutMillis, the clocks before were ahead: from then on, every earlier revision counts as written at this time at
 // the latest.
 type timeline struct {
-	now      int64 // time of the last entry
-	behind   int64 // first time of a clock that is behind now; 0: it is not
-	ceilings []ceiling
+	now    int64 // time of the last entry
+	behind int64 // first time of a clock that is behind now; 0: it is not
+	bounds []timeBound
 }
 
-// ceiling says that the revisions before one were written at a time at the latest. Ceilings are sorted by both fields, and
+// timeBound says that the revisions before one were written at a time at the latest. Bounds are sorted by both fields, and
 // replaced, never changed.
-type ceiling struct{ before, millis int64 }
+type timeBound struct{ before, millis int64 }
 
 const (
-	// patience is how many milliseconds a clock must advance while it is behind until it is believed.
-	patience = 60_000
-	// mostCeilings bounds the number of wrong clocks that are remembered.
-	mostCeilings = 64
+	// skewTimeoutMillis is how many milliseconds a clock must advance while it is behind until it is believed.
+	skewTimeoutMillis = 60_000
+	// maxTimeBounds bounds the number of wrong clocks that are remembered.
+	maxTimeBounds = 64
 )
 
 // SetTime sets the time of the entries to be applied next, in milliseconds since 1970. 0 means that it is not known: an
@@ -47,17 +47,17 @@ func (t *timeline) advance(millis, next int64) {
 		t.now, t.behind = millis, 0
 	case t.behind == 0 || millis < t.behind:
 		t.behind = millis
-	case millis-t.behind > patience:
+	case millis-t.behind > skewTimeoutMillis:
 		t.now, t.behind = millis, 0
-		t.ceilings = slices.DeleteFunc(slices.Clone(t.ceilings), func(l ceiling) bool { return l.millis >= millis })
-		t.ceilings = append(t.ceilings, ceiling{next, millis})
-		t.ceilings = t.ceilings[max(len(t.ceilings)-mostCeilings, 0):]
+		t.bounds = slices.DeleteFunc(slices.Clone(t.bounds), func(l timeBound) bool { return l.millis >= millis })
+		t.bounds = append(t.bounds, timeBound{next, millis})
+		t.bounds = t.bounds[max(len(t.bounds)-maxTimeBounds, 0):]
 	}
 }
 
 // of returns the time of a revision that was written with a time.
 func (t *timeline) of(revision, millis int64) int64 {
-	for _, l := range t.ceilings { // the first one that applies is the lowest
+	for _, l := range t.bounds { // the first one that applies is the lowest
 		if revision < l.before {
 			return min(millis, l.millis)
 		}
@@ -71,7 +71,7 @@ var timesKey = []byte("coorddTimes")
 
 func (t *timeline) encode(index uint64, revision int64) []byte {
 	value := words(int64(index), revision, t.now, t.behind)
-	for _, l := range t.ceilings {
+	for _, l := range t.bounds {
 		value = append(value, words(l.before, l.millis)...)
 	}
 	return value
@@ -83,13 +83,14 @@ func loadTimeline(st *loaded, r *backend.Reader) error {
 	if value == nil {
 		return nil
 	}
-	if len(value) < 32 || len(value)%16 != 0 {
+	const headBytes, boundBytes = 4 * 8, 2 * 8
+	if len(value) < headBytes || len(value)%boundBytes != 0 {
 		return fmt.Errorf("%w: %s has %d bytes", backend.ErrDamaged, timesKey, len(value))
 	}
 	number := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
 	st.journaled, st.times.now, st.times.behind = number(1), number(2), number(3)
 	for i := 4; i < len(value)/8; i += 2 {
-		st.times.ceilings = append(st.times.ceilings, ceiling{number(i), number(i + 1)})
+		st.times.bounds = append(st.times.bounds, timeBound{number(i), number(i + 1)})
 	}
 	if uint64(number(0)) == st.applied.index {
 		st.journaled = math.MaxInt64

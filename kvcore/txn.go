@@ -41,7 +41,7 @@ func (s *Store) Txn(ctx context.Context, req *pb.TxnRequest, options ReadOptions
 		return nil, fmt.Errorf("%w: transaction is not read-only", ErrMalformed)
 	}
 	s.counts.Txns.Add(1)
-	return read(s, options, func(r *reading) *pb.TxnResponse {
+	return read(s, options, func(r *readTxn) *pb.TxnResponse {
 		response := s.plan(r, req)
 		response.Header.Revision = r.revision
 		for i, op := range branch(req, response) {
@@ -52,9 +52,9 @@ func (s *Store) Txn(ctx context.Context, req *pb.TxnRequest, options ReadOptions
 }
 
 // plan returns a response that says which branch the transaction takes. Of its operations, only the nested transactions have
-// a response yet: their own plan. All comparisons use the state before the transaction. The reading fails if an operation would
+// a response yet: their own plan. All comparisons use the state before the transaction. The readTxn fails if an operation would
 // fail, so that transactions are atomic.
-func (s *Store) plan(r *reading, t *pb.TxnRequest) *pb.TxnResponse {
+func (s *Store) plan(r *readTxn, t *pb.TxnRequest) *pb.TxnResponse {
 	plan := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: !slices.ContainsFunc(t.Compare, r.fails)}
 	plan.Responses = make([]*pb.ResponseOp, len(branch(t, plan)))
 	for i, op := range branch(t, plan) {
@@ -83,7 +83,7 @@ func branch(t *pb.TxnRequest, plan *pb.TxnResponse) []*pb.RequestOp {
 
 // fails reports whether a comparison is false for a key in its range. An empty range
 // compares like a key with zero fields, but a comparison of its value is false.
-func (r *reading) fails(c *pb.Compare) bool {
+func (r *readTxn) fails(c *pb.Compare) bool {
 	empty := true
 	for k := range r.index.Ascend(c.GetKey(), c.GetRangeEnd(), r.revision) {
 		empty = false
@@ -127,7 +127,7 @@ func holds(c *pb.Compare, kv *mvccpb.KeyValue) bool {
 	return true
 }
 
-func (s *Store) rangeOp(ctx context.Context, r *reading, req *pb.RangeRequest) *pb.ResponseOp {
+func (s *Store) rangeOp(ctx context.Context, r *readTxn, req *pb.RangeRequest) *pb.ResponseOp {
 	s.counts.Ranges.Add(bit(r.err == nil))
 	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r.rangeKeys(ctx, req)}}
 }
@@ -135,7 +135,7 @@ func (s *Store) rangeOp(ctx context.Context, r *reading, req *pb.RangeRequest) *
 // applyTxn applies a transaction. Unless reserve is nil, it may use the reserve.
 func (s *Store) applyTxn(req *pb.TxnRequest, reserve *coordpb.ReserveRequest) (*pb.TxnResponse, error) {
 	s.counts.Txns.Add(1)
-	r := s.reading()
+	r := s.newReadTxn()
 	response := s.plan(r, req)
 	err := r.close()
 	switch {
@@ -159,9 +159,9 @@ func (s *Store) execute(t *pb.TxnRequest, response *pb.TxnResponse) {
 	for i, op := range branch(t, response) {
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			r := s.reading()
+			r := s.newReadTxn()
 			response.Responses[i] = s.rangeOp(context.Background(), r, op.RequestRange)
-			must(r.close())
+			assertIntact(r.close())
 		case *pb.RequestOp_RequestPut:
 			response.Responses[i] = &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: s.put(op.RequestPut)}}
 		case *pb.RequestOp_RequestDeleteRange:

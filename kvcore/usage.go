@@ -8,14 +8,14 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Folder is what the keys with a prefix take.
+// Folder is a key prefix and its usage.
 type Folder struct {
 	Prefix []byte
 	index.Usage
 	Limit *coordpb.Limit // of this prefix; nil: none. Do not modify it
 }
 
-// maxFolders bounds the answer of Usage.
+// maxFolders bounds the result of Usage.
 const maxFolders = 10_000
 
 // Usage returns what the keys with a prefix take now, and then the same for the folders below it, down to depth levels.

@@ -1,7 +1,6 @@
 package kvcore
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 
@@ -133,9 +132,12 @@ func (c *writeSet) changes(key string) (found bool) {
 }
 
 func (c *writeSet) addNested(t *pb.TxnRequest) error {
-	nested, errSuccess := writeSetOf(t.Success)
-	failure, errFailure := writeSetOf(t.Failure)
-	if err := cmp.Or(errSuccess, errFailure); err != nil {
+	nested, err := writeSetOf(t.Success)
+	if err != nil {
+		return err
+	}
+	failure, err := writeSetOf(t.Failure)
+	if err != nil {
 		return err
 	}
 	nested.join(failure)

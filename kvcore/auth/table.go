@@ -108,7 +108,7 @@ func (t *Table) Permit(id Identity, kind authpb.Permission_Type, key, rangeEnd [
 	case id.Revision < t.revision:
 		return ErrOldRevision
 	}
-	if u := t.user(id.User); u == nil || !u.rightsBy(t).allow(kind, key, rangeEnd) {
+	if u := t.user(id.User); u == nil || !u.permissionsBy(t).allow(kind, key, rangeEnd) {
 		return ErrDenied
 	}
 	return nil

@@ -193,9 +193,9 @@ func TestChangesWithManyUsers(t *testing.T) {
 	}
 }
 
-// TestRightsFollowTheRole checks that cached rights follow each change of the role, and
+// TestPermissionsFollowTheRole checks that cached permissions follow each change of the role, and
 // that earlier tables do not change.
-func TestRightsFollowTheRole(t *testing.T) {
+func TestPermissionsFollowTheRole(t *testing.T) {
 	b, table := open(t)
 	key, other := []byte("k"), []byte("other")
 	for _, r := range []proto.Message{

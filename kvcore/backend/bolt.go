@@ -2,7 +2,6 @@ package backend
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -66,21 +65,25 @@ func openOrCreate(path string, growth int) (*bolt, error) {
 	if err := createBolt(path); err != nil {
 		return nil, fmt.Errorf("backend: create %s: %w", path, err)
 	}
-	return openVerified(path, growth, tally.compareOurs)
+	return openVerified(path, growth, verifyResult.compareStrictly)
 }
 
 // AdoptBolt is OpenBolt for a file that etcd or its tools may have created, or changed
 // last: it accepts their records without a digest, and writes one for the next OpenBolt.
-func AdoptBolt(path string) (Backend, error) { return openVerified(path, growthBytes, tally.compare) }
+func AdoptBolt(path string) (Backend, error) {
+	return openVerified(path, growthBytes, verifyResult.compare)
+}
 
 // OpenBoltReadOnly opens the store in the file at path and never changes the file. Buckets
 // may be missing, and data may follow the last page, such as the checksum of a backup.
 // Every Commit fails. Others may read the file at the same time. OpenBoltReadOnly fails
 // with ErrInUse while the file is open for writing, and with ErrDamaged as AdoptBolt does.
-func OpenBoltReadOnly(path string) (Backend, error) { return openVerified(path, 0, tally.compare) }
+func OpenBoltReadOnly(path string) (Backend, error) {
+	return openVerified(path, 0, verifyResult.compare)
+}
 
 // openVerified opens a file that check accepts, for reading only if growth is 0.
-func openVerified(path string, growth int, check func(tally) error) (b *bolt, err error) {
+func openVerified(path string, growth int, check func(verifyResult) error) (b *bolt, err error) {
 	defer describe(&err, "open", path)
 	found, err := verifyFile(path, check)
 	if err != nil {
@@ -108,15 +111,17 @@ func openVerified(path string, growth int, check func(tally) error) (b *bolt, er
 }
 
 // prepare syncs the last commit, deletes an unfinished copy, and adds missing buckets.
-func (b *bolt) prepare(found tally) error {
-	err := syncLastCommit(b.path, b.file.db.Info().PageSize)
-	if err == nil {
-		err = removeStale(b.path + defragSuffix)
+func (b *bolt) prepare(found verifyResult) error {
+	if err := syncLastCommit(b.path, b.file.db.Info().PageSize); err != nil {
+		return err
 	}
-	if err == nil && !found.ours() {
-		err = b.file.db.Update(b.digest.begin)
+	if err := removeStale(b.path + defragSuffix); err != nil {
+		return err
 	}
-	return err
+	if found.writtenByCoordd() {
+		return nil
+	}
+	return b.file.db.Update(b.digest.begin)
 }
 
 // writable returns the options to create a file, or to write one with a verified structure.
@@ -139,7 +144,7 @@ func openFile(path string, options bbolt.Options) (db *bbolt.DB, err error) {
 		if p := recover(); p != nil {
 			// bbolt has mapped the file, so closing it does not release the lock.
 			unlock(file)
-			file.Close() // nothing was written
+			_ = file.Close() // nothing was written
 			db, err = nil, fmt.Errorf("%w: %v", ErrDamaged, p)
 		}
 	}()
@@ -162,7 +167,8 @@ func createBolt(path string) error {
 		return err
 	}
 	partial := path + ".partial"
-	db, err := openEmpty(partial, 1<<20)
+	const mapBytes = 1 << 20 // enough for the empty buckets
+	db, err := openEmpty(partial, mapBytes)
 	if err != nil {
 		return err
 	}
@@ -241,7 +247,10 @@ func (b *bolt) Commit(batch *Batch) (err error) {
 	b.commit.Lock()
 	defer b.commit.Unlock()
 	changes, err := batch.all()
-	if err := cmp.Or(err, b.usable()); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := b.usable(); err != nil {
 		return err
 	}
 	db, next := b.file.db, b.digest
@@ -299,7 +308,9 @@ func write(tx *bbolt.Tx, changes []Change, d *digest) error {
 
 func (b *bolt) Close() (err error) {
 	defer describe(&err, "close", b.path)
-	b.readers.Close()
+	if err := b.readers.Close(); err != nil {
+		return err
+	}
 	return b.file.err
 }
 

@@ -2,7 +2,6 @@ package backend
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,8 +68,11 @@ func (b *bolt) Defragment(ctx context.Context, progress func(done, total int64))
 func (b *bolt) beginCopy() (*defragmentation, error) {
 	b.commit.Lock()
 	defer b.commit.Unlock()
-	if err := b.usable(); err != nil || b.copying != nil {
-		return nil, cmp.Or(err, ErrBusy)
+	if err := b.usable(); err != nil {
+		return nil, err
+	}
+	if b.copying != nil {
+		return nil, ErrBusy
 	}
 	total, _ := b.Size()
 	db, err := openEmpty(b.path+defragSuffix, int(total)+b.growth)

@@ -3,7 +3,6 @@ package backend
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -75,8 +74,12 @@ func ReadDelta(r io.Reader, record func(bucket Bucket, key, value []byte) error)
 func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) error) error {
 	sum := crc32.New(castagnoli)
 	in, head := io.TeeReader(r, sum), make([]byte, recordBytes)
-	if magic, err := readBytes(in, uint32(len(deltaMagic))); err != nil || string(magic) != deltaMagic {
-		return cmp.Or(err, damaged("starts with %q", magic))
+	magic, err := readBytes(in, uint32(len(deltaMagic)))
+	if err != nil {
+		return err
+	}
+	if string(magic) != deltaMagic {
+		return damaged("starts with %q", magic)
 	}
 	for {
 		switch _, err := io.ReadFull(in, head[:1]); {
@@ -90,9 +93,12 @@ func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) 
 		if _, err := io.ReadFull(in, head[1:]); err != nil {
 			return err
 		}
-		key, errKey := readBytes(in, binary.BigEndian.Uint32(head[1:]))
-		value, errValue := readBytes(in, binary.BigEndian.Uint32(head[5:]))
-		if err := cmp.Or(errKey, errValue); err != nil {
+		key, err := readBytes(in, binary.BigEndian.Uint32(head[1:]))
+		if err != nil {
+			return err
+		}
+		value, err := readBytes(in, binary.BigEndian.Uint32(head[5:]))
+		if err != nil {
 			return err
 		}
 		if err := record(Bucket(head[0]), key, value); err != nil {
@@ -103,7 +109,8 @@ func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) 
 
 // readBytes reads n bytes. It allocates a large result as data arrives, because n may be wrong.
 func readBytes(r io.Reader, n uint32) ([]byte, error) {
-	if n < 64<<10 {
+	const maxPreallocated = 64 << 10
+	if n < maxPreallocated {
 		b := make([]byte, n)
 		_, err := io.ReadFull(r, b)
 		return b, err

@@ -42,7 +42,7 @@ const digestBytes = 24
 // ErrDamaged as OpenBolt does, and with ErrInUse while the file is open for writing.
 func VerifyBolt(path string) (err error) {
 	defer describe(&err, "verify", path)
-	_, err = verifyFile(path, tally.compareOurs)
+	_, err = verifyFile(path, verifyResult.compareStrictly)
 	return err
 }
 
@@ -97,8 +97,8 @@ func (d digest) save(tx *bbolt.Tx) error {
 	return bucket.Put(digestKey, value)
 }
 
-// tally is the result of verifying a file.
-type tally struct {
+// verifyResult is the result of verifying a file.
+type verifyResult struct {
 	fileBytes   int64
 	digest              // of all records in the file
 	transaction uint64  // of the newest meta page
@@ -107,7 +107,7 @@ type tally struct {
 }
 
 // readSaved decodes the record of the digest's bucket.
-func (t *tally) readSaved(key, value []byte) error {
+func (t *verifyResult) readSaved(key, value []byte) error {
 	if !bytes.Equal(key, digestKey) || len(value) != digestBytes {
 		return damaged("%q of %d bytes is no digest", key, len(value))
 	}
@@ -115,25 +115,25 @@ func (t *tally) readSaved(key, value []byte) error {
 	return nil
 }
 
-// ours reports whether the last transaction was ours.
-func (t tally) ours() bool { return t.saved != nil && t.savedBy == t.transaction }
+// writtenByCoordd reports whether the last transaction was made by this package.
+func (t verifyResult) writtenByCoordd() bool { return t.saved != nil && t.savedBy == t.transaction }
 
 // compare returns ErrDamaged if the records are not the committed ones. It accepts a file
 // that etcd or one of its tools changed last, because its digest is outdated or missing.
-func (t tally) compare() error {
-	if t.ours() && *t.saved != t.digest {
+func (t verifyResult) compare() error {
+	if t.writtenByCoordd() && *t.saved != t.digest {
 		return fmt.Errorf("%w: its %d records, with digest %016x, are not the %d committed, with %016x",
 			ErrDamaged, t.records, t.sum, t.saved.records, t.saved.sum)
 	}
 	return nil
 }
 
-// compareOurs is compare for a file that only this package has written.
-func (t tally) compareOurs() error {
+// compareStrictly is compare for a file that only this package has written.
+func (t verifyResult) compareStrictly() error {
 	switch {
 	case t.saved == nil:
 		return damaged("it has no digest of its %d records", t.records)
-	case !t.ours():
+	case !t.writtenByCoordd():
 		return damaged("the digest of its records is of transaction %d, the file is of %d", t.savedBy, t.transaction)
 	}
 	return t.compare()

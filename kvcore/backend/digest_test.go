@@ -50,7 +50,7 @@ func TestDigestMatchesRecords(t *testing.T) {
 	}
 	want := b.digest
 	mustClose(t, b)
-	if got, err := verifyFile(path, tally.compare); err != nil || got.digest != want || !got.ours() {
+	if got, err := verifyFile(path, verifyResult.compare); err != nil || got.digest != want || !got.writtenByCoordd() {
 		t.Errorf("verifyFile = %+v, %v; want %+v", got, err, want)
 	}
 }

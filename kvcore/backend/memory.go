@@ -2,7 +2,6 @@ package backend
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -52,9 +51,12 @@ func (m *memory) Commit(b *Batch) error {
 	m.commit.Lock()
 	defer m.commit.Unlock()
 	changes, err := b.all()
+	if err != nil {
+		return fmt.Errorf("backend: commit to memory: %w", err)
+	}
 	newest := m.newest.Load()
-	if err != nil || newest == nil {
-		return fmt.Errorf("backend: commit to memory: %w", cmp.Or(err, ErrClosed))
+	if newest == nil {
+		return fmt.Errorf("backend: commit to memory: %w", ErrClosed)
 	}
 	next := *newest.Content.(*memoryState)
 	next.tree = next.tree.Copy() // in constant time

@@ -2,7 +2,6 @@ package backend
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -27,6 +26,13 @@ const (
 	elementBytes = 16
 	bucketBytes  = 16
 
+	// Offsets in the header of a page.
+	flagsOffset    = 8
+	countOffset    = 10
+	overflowOffset = 12
+
+	metaPages = 2 // at the start of the file
+
 	branchPage   = 0x01
 	leafPage     = 0x02
 	freelistPage = 0x10
@@ -39,26 +45,33 @@ const (
 // verifyFile verifies the structure of the bbolt file at path, and checks the digest of its
 // records. It returns ErrDamaged if the structure is invalid, and ErrInUse if the file is
 // open for writing. It does not use bbolt, which trusts the meta pages.
-func verifyFile(path string, check func(tally) error) (tally, error) {
+func verifyFile(path string, check func(verifyResult) error) (verifyResult, error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return tally{}, err
+		return verifyResult{}, err
 	}
 	defer file.Close() // it was only read
-	errLock := lockShared(file)
+	if err := lockShared(file); err != nil {
+		return verifyResult{}, err
+	}
 	defer unlock(file) // a child process that is just starting has a copy of the descriptor, and would keep the lock
 	info, err := file.Stat()
-	if err := cmp.Or(errLock, err); err != nil {
-		return tally{}, err
+	if err != nil {
+		return verifyResult{}, err
 	}
 	m, err := newestMeta(file, info.Size())
 	if err != nil {
-		return tally{}, err
+		return verifyResult{}, err
 	}
 	v := verifier{file: file, pageBytes: uint64(m.PageBytes), pages: m.Pages, seen: make([]atomic.Uint64, m.Pages/64+1)}
-	v.found = tally{transaction: m.Transaction, fileBytes: info.Size()}
-	err = cmp.Or(v.tree(m.Root, span{}, 0), v.freelist(m.Freelist))
-	return v.found, cmp.Or(err, check(v.found))
+	v.found = verifyResult{transaction: m.Transaction, fileBytes: info.Size()}
+	if err := v.tree(m.Root, span{}, 0); err != nil {
+		return verifyResult{}, err
+	}
+	if err := v.freelist(m.Freelist); err != nil {
+		return verifyResult{}, err
+	}
+	return v.found, check(v.found)
 }
 
 // verifier walks the pages of a file. The verifiers of its parts share the fields above found.
@@ -67,7 +80,7 @@ type verifier struct {
 	pageBytes uint64
 	pages     uint64
 	seen      []atomic.Uint64 // bit set of pages
-	found     tally
+	found     verifyResult
 	window    []byte // the pages read last, from page begin on
 	begin     uint64
 
@@ -82,7 +95,7 @@ type span struct{ from, to []byte }
 
 // claim marks a page as used. It fails if the page is already marked.
 func (v *verifier) claim(id uint64) error {
-	if id < 2 || id >= v.pages {
+	if id < metaPages || id >= v.pages {
 		return damaged("page %d of %d", id, v.pages)
 	}
 	bit := uint64(1) << (id % 64)
@@ -97,14 +110,14 @@ func (v *verifier) read(id uint64) ([]byte, error) {
 	if err := v.claim(id); err != nil {
 		return nil, err
 	}
-	page, err := v.look(id, 1)
+	page, err := v.pagesAt(id, 1)
 	if err != nil {
 		return nil, err
 	}
 	if got := binary.NativeEndian.Uint64(page); got != id {
 		return nil, damaged("page %d at offset %d says it is %d", id, id*v.pageBytes, got)
 	}
-	overflow := uint64(binary.NativeEndian.Uint32(page[12:]))
+	overflow := uint64(binary.NativeEndian.Uint32(page[overflowOffset:]))
 	if overflow >= v.pages-id {
 		return nil, damaged("page %d goes on for %d pages, of %d", id, overflow, v.pages)
 	}
@@ -113,14 +126,14 @@ func (v *verifier) read(id uint64) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return v.look(id, 1+overflow)
+	return v.pagesAt(id, 1+overflow)
 }
 
 // windowPages are read at a time: neighbours in the tree are mostly neighbours in the file.
 const windowPages = 16
 
-// look returns n pages from id on.
-func (v *verifier) look(id, n uint64) ([]byte, error) {
+// pagesAt returns n pages from id on.
+func (v *verifier) pagesAt(id, n uint64) ([]byte, error) {
 	if id < v.begin || id+n > v.begin+uint64(len(v.window))/v.pageBytes {
 		size := int(min(max(windowPages, n), v.pages-id) * v.pageBytes)
 		v.window = slices.Grow(v.window[:0], size)[:size]
@@ -141,7 +154,7 @@ func (v *verifier) tree(id uint64, within span, depth int) error {
 	if err != nil {
 		return err
 	}
-	flags := binary.NativeEndian.Uint16(page[8:])
+	flags := binary.NativeEndian.Uint16(page[flagsOffset:])
 	if flags != leafPage || !v.inBucket {
 		page = bytes.Clone(page) // v.read reuses the buffer for the pages below
 	}
@@ -170,7 +183,7 @@ type element struct {
 // order, and within the span. A span from a branch must begin with the first key of the
 // page: bbolt uses that key to find the page in the branch when it changes the page.
 func elementsOf(page []byte, within span, leaf bool) ([]element, error) {
-	count := int(binary.NativeEndian.Uint16(page[10:]))
+	count := int(binary.NativeEndian.Uint16(page[countOffset:]))
 	if headerBytes+count*elementBytes > len(page) {
 		return nil, damaged("%d elements in %d bytes", count, len(page))
 	}
@@ -199,8 +212,11 @@ func elementsOf(page []byte, within span, leaf bool) ([]element, error) {
 
 func (v *verifier) branch(page []byte, within span, depth int) error {
 	all, err := elementsOf(page, within, false)
+	if err != nil {
+		return err
+	}
 	if len(all) == 0 {
-		return cmp.Or(err, damaged("branch without elements"))
+		return damaged("branch without elements")
 	}
 	below := func(v *verifier, i int) error {
 		within := span{from: all[i].key, to: within.to}
@@ -210,7 +226,7 @@ func (v *verifier) branch(page []byte, within span, depth int) error {
 		return v.tree(all[i].page, within, depth+1)
 	}
 	if v.inBucket && !v.isPart && v.pages >= sharedPages {
-		return v.share(len(all), below)
+		return v.inParallel(len(all), below)
 	}
 	for i := range all {
 		if err := below(v, i); err != nil {
@@ -220,17 +236,17 @@ func (v *verifier) branch(page []byte, within span, depth int) error {
 	return nil
 }
 
-// sharedPages is the size of a file, in pages, from which on several processors verify it.
+// sharedPages is the size of a file, in pages, from which on several CPUs verify it.
 const sharedPages = 1024
 
-// share lets all processors verify the n parts of a bucket.
-func (v *verifier) share(n int, verify func(part *verifier, i int) error) error {
+// inParallel lets all CPUs verify the n parts of a bucket.
+func (v *verifier) inParallel(n int, verify func(part *verifier, i int) error) error {
 	parts := make([]verifier, n)
 	var g errgroup.Group
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range parts {
 		parts[i] = *v
-		parts[i].isPart, parts[i].found, parts[i].window = true, tally{}, nil
+		parts[i].isPart, parts[i].found, parts[i].window = true, verifyResult{}, nil
 		g.Go(func() error { return verify(&parts[i], i) })
 	}
 	err := g.Wait()
@@ -274,7 +290,7 @@ func (v *verifier) bucket(name, value []byte, depth int) error {
 		return v.tree(root, span{}, depth+1)
 	}
 	page := value[bucketBytes:]
-	if len(page) < headerBytes || binary.NativeEndian.Uint16(page[8:]) != leafPage {
+	if len(page) < headerBytes || binary.NativeEndian.Uint16(page[flagsOffset:]) != leafPage {
 		return damaged("no page inside")
 	}
 	return v.leaf(page, span{}, depth+1)
@@ -289,11 +305,11 @@ func (v *verifier) freelist(id uint64) error {
 	if err != nil {
 		return fmt.Errorf("freelist: %w", err)
 	}
-	if flags := binary.NativeEndian.Uint16(page[8:]); flags != freelistPage {
+	if flags := binary.NativeEndian.Uint16(page[flagsOffset:]); flags != freelistPage {
 		return damaged("freelist page %d has flags %#x", id, flags)
 	}
 	ids := page[headerBytes:]
-	count := uint64(binary.NativeEndian.Uint16(page[10:]))
+	count := uint64(binary.NativeEndian.Uint16(page[countOffset:]))
 	if count == math.MaxUint16 {
 		count, ids = binary.NativeEndian.Uint64(ids), ids[8:]
 	}

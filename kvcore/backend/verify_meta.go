@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"hash/fnv"
@@ -36,20 +35,26 @@ func newestMeta(file *os.File, fileBytes int64) (*meta, error) {
 	for at := int64(minPageBytes); sized == nil && err == nil && at <= maxPageBytes; at *= 2 {
 		sized, err = readMeta(file, at)
 	}
+	if err != nil {
+		return nil, err
+	}
 	if sized == nil {
-		return nil, cmp.Or(err, damaged("it has no meta page"))
+		return nil, damaged("it has no meta page")
 	}
 	pageBytes := sized.PageBytes
 	if pageBytes < minPageBytes || pageBytes > maxPageBytes || pageBytes&(pageBytes-1) != 0 {
 		return nil, damaged("pages of %d bytes", pageBytes)
 	}
 	newest, err := readMeta(file, int64(pageBytes))
+	if err != nil {
+		return nil, err
+	}
 	if newest == nil || first != nil && first.Transaction >= newest.Transaction {
 		newest = first
 	}
 	switch {
-	case err != nil || newest == nil:
-		return nil, cmp.Or(err, damaged("it has no meta page"))
+	case newest == nil:
+		return nil, damaged("it has no meta page")
 	case newest.PageBytes != pageBytes:
 		return nil, damaged("pages of %d bytes and of %d", pageBytes, newest.PageBytes)
 	case newest.Pages > uint64(fileBytes)/uint64(pageBytes):

@@ -120,7 +120,7 @@ func expectDamaged(t *testing.T, path string) {
 	}
 }
 
-// TestPartsOfALargeFile verifies a file that is so large that several processors verify it
+// TestPartsOfALargeFile verifies a file that is so large that several CPUs verify it
 // in parts. The digest covers all parts, and damage in any part is found.
 func TestPartsOfALargeFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
@@ -143,9 +143,9 @@ func TestPartsOfALargeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if pages := len(data) / os.Getpagesize(); pages < sharedPages {
-		t.Fatalf("the file has only %d pages: one processor verifies it", pages)
+		t.Fatalf("the file has only %d pages: one CPU verifies it", pages)
 	}
-	if found, err := verifyFile(path, tally.compare); err != nil || found.digest != want {
+	if found, err := verifyFile(path, verifyResult.compare); err != nil || found.digest != want {
 		t.Errorf("verifyFile = %+v, %v; want %+v", found, err, want)
 	}
 	for i := 0; i < records; i += records / 20 {

@@ -43,7 +43,7 @@ func (t *Tree) removeLocated() {
 	t.path[level].node.remove(t.slot)
 	for ; level > 0; level-- {
 		n, parent := t.path[level].node, t.path[level-1].node
-		i := slices.IndexFunc(parent.kids, func(k kid) bool { return k.node == n })
+		i := slices.IndexFunc(parent.children, func(k child) bool { return k.node == n })
 		if n.len() == 0 {
 			parent.remove(i)
 		} else if n.len() >= fanOut/4 || !t.join(parent, i) && !t.join(parent, i-1) {
@@ -54,17 +54,17 @@ func (t *Tree) removeLocated() {
 		if t.top.node.len() == 0 {
 			t.top.node = &node{epoch: t.epoch}
 		} else {
-			t.top.node = t.top.node.kids[0].node
+			t.top.node = t.top.node.children[0].node
 		}
 	}
 }
 
-// join moves the slots of kid i+1 to kid i, if there are such kids and both fit into one.
+// join moves the slots of child i+1 to child i, if there are such children and both fit into one.
 func (t *Tree) join(parent *node, i int) bool {
-	if i < 0 || i+1 >= len(parent.kids) {
+	if i < 0 || i+1 >= len(parent.children) {
 		return false
 	}
-	left, right := &parent.kids[i], parent.kids[i+1]
+	left, right := &parent.children[i], parent.children[i+1]
 	if left.node.len()+right.node.len() > fanOut || len(left.node.items.names)+len(right.node.items.names) > nameBytes {
 		return false
 	}
@@ -79,7 +79,7 @@ func (t *Tree) join(parent *node, i int) bool {
 		if slot == 0 { // this name may be too high
 			low = parent.items.name(i + 1)
 		}
-		n.insertKid(n.len(), low, right.node.kids[slot])
+		n.insertChild(n.len(), low, right.node.children[slot])
 	}
 	left.summary = left.summary.merge(right.summary)
 	n.sizes = n.sizes.plus(right.node.sizes)
@@ -89,5 +89,5 @@ func (t *Tree) join(parent *node, i int) bool {
 
 // nextStale returns the first key at or after from that may have something to compact.
 func (t *Tree) nextStale(from []byte) (item, bool) {
-	return t.top.first(span{from: from}, func(k *kid) bool { return k.stale > 0 }, func(it item) bool { return it.summary().stale > 0 })
+	return t.top.first(span{from: from}, func(k *child) bool { return k.stale > 0 }, func(it item) bool { return it.summary().stale > 0 })
 }

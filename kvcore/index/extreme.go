@@ -90,10 +90,10 @@ func (e *search) node(n *node, b span) {
 		return
 	}
 	// Read the most promising slots first, so that the others can be skipped.
-	var room [fanOut]candidate
-	queue := room[:0]
+	var buffer [fanOut]candidate
+	queue := buffer[:0]
 	for i := first; i < last; i++ {
-		if s := &n.kids[i].summary; e.query.overlap(s) {
+		if s := &n.children[i].summary; e.query.overlap(s) {
 			queue = append(queue, candidate{i, e.query.rank(s)})
 		}
 	}
@@ -104,7 +104,7 @@ func (e *search) node(n *node, b span) {
 			c.rank == e.rank && c.slot > 0 && string(e.best.key) < string(n.items.name(c.slot))) {
 			continue
 		}
-		e.node(n.kids[c.slot].node, b.within(c.slot, first, last))
+		e.node(n.children[c.slot].node, b.within(c.slot, first, last))
 	}
 }
 

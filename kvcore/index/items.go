@@ -9,9 +9,9 @@ import (
 // here. While every key of a leaf was written only once, a key costs 20 bytes besides its
 // name. Keys without older states have no pointers that the garbage collector must follow.
 type items struct {
-	names []byte // all names, concatenated; immutable, because readers share them
-	slots []slot
-	lives []life // parallel to slots; nil while every key was written only once
+	names    []byte // all names, concatenated; immutable, because readers share them
+	slots    []slot
+	versions []versions // parallel to slots; nil while every key was written only once
 }
 
 // slot holds the end of a key's name, and the revision and value size of the key's newest change.
@@ -23,8 +23,8 @@ type slot struct {
 
 func (s *slot) revision() int64 { return int64(s.main[0])<<32 | int64(s.main[1]) }
 
-// life is the rest of a key's states.
-type life struct {
+// versions is the rest of a key's states.
+type versions struct {
 	created, version int64
 	past             *history // nil without older states
 }
@@ -151,16 +151,16 @@ func (s *items) name(i int) []byte {
 }
 
 // live reports whether key i is not deleted.
-func (s *items) live(i int) bool { return s.lives == nil || s.lives[i].version != 0 }
+func (s *items) live(i int) bool { return s.versions == nil || s.versions[i].version != 0 }
 
 // at returns key i.
 func (s *items) at(i int) item {
 	at := &s.slots[i]
 	it := item{key: s.name(i), state: state{main: at.revision(), sub: at.sub, size: at.size}}
 	switch {
-	case s.lives != nil:
-		it.created, it.version = s.lives[i].created, s.lives[i].version
-		if past := s.lives[i].past; past != nil {
+	case s.versions != nil:
+		it.created, it.version = s.versions[i].created, s.versions[i].version
+		if past := s.versions[i].past; past != nil {
 			it.past = *past
 		}
 	case !it.fresh():
@@ -172,21 +172,21 @@ func (s *items) at(i int) item {
 // set changes the states of key i.
 func (s *items) set(i int, it item) {
 	writtenOnce := it.created == it.main && it.version == 1 && len(it.past.states) == 0
-	if s.lives == nil && !writtenOnce {
-		lives := make([]life, len(s.slots), cap(s.slots))
-		for i := range lives {
+	if s.versions == nil && !writtenOnce {
+		all := make([]versions, len(s.slots), cap(s.slots))
+		for i := range all {
 			old := s.at(i)
-			lives[i] = life{old.created, old.version, nil}
+			all[i] = versions{old.created, old.version, nil}
 		}
-		s.lives = lives
+		s.versions = all
 	}
 	at := &s.slots[i]
 	at.main, at.sub, at.size = [2]uint32{uint32(it.main >> 32), uint32(it.main)}, it.sub, it.size
-	if s.lives != nil {
-		s.lives[i] = life{it.created, it.version, nil}
+	if s.versions != nil {
+		s.versions[i] = versions{it.created, it.version, nil}
 		if len(it.past.states) > 0 {
 			past := it.past
-			s.lives[i].past = &past
+			s.versions[i].past = &past
 		}
 	}
 }
@@ -222,8 +222,8 @@ func (s *items) insert(i int, key []byte) {
 	for j := range s.slots[i:] {
 		s.slots[i+j].end += uint32(len(key))
 	}
-	if s.lives != nil {
-		s.lives = insert(s.lives, i, life{})
+	if s.versions != nil {
+		s.versions = insert(s.versions, i, versions{})
 	}
 }
 
@@ -234,16 +234,16 @@ func (s *items) remove(i int) {
 	for j := range s.slots[i:] {
 		s.slots[i+j].end -= end - start
 	}
-	if s.lives != nil {
-		s.lives = slices.Delete(s.lives, i, i+1)
+	if s.versions != nil {
+		s.versions = slices.Delete(s.versions, i, i+1)
 	}
 }
 
 // clone returns a copy for the writer. It shares the names, which are immutable.
 func (s *items) clone() items {
 	c := items{names: s.names, slots: fitted(s.slots)}
-	if s.lives != nil {
-		c.lives = fitted(s.lives)
+	if s.versions != nil {
+		c.versions = fitted(s.versions)
 	}
 	return c
 }
@@ -255,8 +255,8 @@ func (s *items) part(from, to int) items {
 	for i := range p.slots {
 		p.slots[i].end -= start
 	}
-	if s.lives != nil {
-		p.lives = fitted(s.lives[from:to])
+	if s.versions != nil {
+		p.versions = fitted(s.versions[from:to])
 	}
 	return p
 }
@@ -265,8 +265,8 @@ func (s *items) part(from, to int) items {
 func (s *items) push(it item) {
 	s.names = append(s.names, it.key...)
 	s.slots = append(s.slots, slot{end: uint32(len(s.names))})
-	if s.lives != nil {
-		s.lives = append(s.lives, life{})
+	if s.versions != nil {
+		s.versions = append(s.versions, versions{})
 	}
 	s.set(s.len()-1, it)
 }

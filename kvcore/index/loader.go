@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Changes sorted together stay in a processor's cache: at most so many, and bytes of keys.
+	// Changes sorted together stay in a CPU's cache: at most so many, and bytes of keys.
 	runRecords = 64 << 10
 	runBytes   = 4 << 20
 	// filled is the number of slots that a new node gets, so that it does not split soon.
@@ -20,7 +20,7 @@ const (
 // Loader builds a tree from the changes that a store has on disk. The changes come in order
 // of time, so their keys are in random order. Loader sorts runs of changes by key and merges
 // the runs, so that it writes the tree from the first leaf to the last. This takes half the
-// time of single puts, and uses all processors.
+// time of single puts, and uses all CPUs.
 type Loader struct {
 	newest Revision
 	runs   runs // the last one still grows
@@ -121,7 +121,7 @@ func (l *Loader) Tree() *Tree {
 	}
 	l.runs.sort()
 	parts := l.runs.divide(min(len(l.runs), runtime.GOMAXPROCS(0)))
-	merged := make([][]placed, len(parts))
+	merged := make([][]keyedChild, len(parts))
 	var merging sync.WaitGroup
 	for i, part := range parts {
 		merging.Go(func() {
@@ -136,7 +136,7 @@ func (l *Loader) Tree() *Tree {
 	for len(level) > 1 {
 		level = above(level)
 	}
-	return &Tree{top: level[0].kid, newest: l.newest}
+	return &Tree{top: level[0].child, newest: l.newest}
 }
 
 // samples is how many keys of each run divide reads to estimate the distribution of keys.
@@ -171,7 +171,7 @@ func (h runs) divide(parts int) []runs {
 }
 
 // merge returns leaves with all keys of the runs. It empties the runs.
-func (h runs) merge() []placed {
+func (h runs) merge() []keyedChild {
 	byFirst := func(i, j int) int { return compare(h[i], &h[i].records[0], h[j], &h[j].records[0]) }
 	var order []int // of the runs that have changes left, by the first of them
 	for i := range h {
@@ -202,16 +202,16 @@ func (h runs) merge() []placed {
 
 func (r *run) first() []byte { return r.key(r.records[0]) }
 
-// placed is a kid whose keys start at low.
-type placed struct {
+// keyedChild is a child whose keys start at low.
+type keyedChild struct {
 	low []byte
-	kid
+	child
 }
 
 // leaves builds the leaves in key order.
 type leaves struct {
 	open items // the last leaf, which still grows
-	done []placed
+	done []keyedChild
 }
 
 func (l *leaves) add(it item) {
@@ -228,18 +228,18 @@ func (l *leaves) close() {
 		before := &l.done[len(l.done)-1].node.items
 		low = separator(before.name(before.len()-1), low)
 	}
-	l.done = append(l.done, placed{low, n.asKid()})
+	l.done = append(l.done, keyedChild{low, n.asChild()})
 	l.open = items{names: l.open.names[:0], slots: l.open.slots[:0]}
 }
 
 // above returns the level of inner nodes above level.
-func above(level []placed) (inner []placed) {
+func above(level []keyedChild) (inner []keyedChild) {
 	for below := range slices.Chunk(level, filled) {
-		n := &node{kids: make([]kid, 0, len(below))}
+		n := &node{children: make([]child, 0, len(below))}
 		for i, k := range below {
-			n.insertKid(i, k.low, k.kid)
+			n.insertChild(i, k.low, k.child)
 		}
-		inner = append(inner, placed{below[0].low, n.asKid()})
+		inner = append(inner, keyedChild{below[0].low, n.asChild()})
 	}
 	return inner
 }

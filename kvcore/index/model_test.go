@@ -238,7 +238,7 @@ func verify(t *testing.T, tree *Tree) {
 	var visit func(n *node, level int, low string) summary
 	visit = func(n *node, level int, low string) summary {
 		measured := *n
-		if measured.asKid(); measured.bytes != n.bytes || measured.history != n.history || measured.slashes > n.slashes {
+		if measured.asChild(); measured.bytes != n.bytes || measured.history != n.history || measured.slashes > n.slashes {
 			t.Fatalf("node with sizes %+v, want %+v", n.sizes, measured.sizes)
 		}
 		if n.len() > fanOut || n.len() == 0 && level > 0 {
@@ -263,7 +263,7 @@ func verify(t *testing.T, tree *Tree) {
 			}
 			return n.summarize()
 		}
-		for i, k := range n.kids {
+		for i, k := range n.children {
 			if i > 0 {
 				low = string(n.items.name(i))
 			}

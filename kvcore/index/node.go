@@ -10,24 +10,24 @@ const fanOut = 32
 // Long keys may exceed it: an oversized leaf splits before its third key.
 const nameBytes = 4 << 10
 
-// node is a leaf or an inner node with kids.
+// node is a leaf or an inner node with children.
 //
 // Readers share the items of an inner node, which are names only. The name in a slot is a
-// lower bound for the keys of its kid, except in slot 0, and an upper one for earlier kids.
+// lower bound for the keys of its child, except in slot 0, and an upper one for earlier children.
 type node struct {
-	epoch uint64 // of the tree when this node was made
-	items items
-	kids  []kid // of an inner node, in key order
-	sizes       // not in kid, which the writer copies with all its neighbours
+	epoch    uint64 // of the tree when this node was made
+	items    items
+	children []child // of an inner node, in key order
+	sizes            // not in child, which the writer copies with all its neighbours
 }
 
-// kid is a slot of an inner node.
-type kid struct {
+// child is a slot of an inner node.
+type child struct {
 	node *node
 	summary
 }
 
-func (n *node) leaf() bool { return n.kids == nil }
+func (n *node) leaf() bool { return n.children == nil }
 func (n *node) len() int   { return n.items.len() }
 
 // full reports whether n must split before it gets another slot.
@@ -40,18 +40,18 @@ func (n *node) clone(epoch uint64) *node {
 	if n.leaf() {
 		return &node{epoch: epoch, items: n.items.clone(), sizes: n.sizes}
 	}
-	return &node{epoch: epoch, items: n.items, kids: fitted(n.kids), sizes: n.sizes}
+	return &node{epoch: epoch, items: n.items, children: fitted(n.children), sizes: n.sizes}
 }
 
-// child returns the slot of the kid that key belongs to.
-func (n *node) child(key []byte) int {
+// childIndex returns the slot of the child that key belongs to.
+func (n *node) childIndex(key []byte) int {
 	return n.items.after(key, 1) - 1 // slot 0 also holds the keys below its name
 }
 
 // find returns the key, if it is in the tree.
 func (n *node) find(key []byte) (it item, ok bool) {
 	for !n.leaf() {
-		n = n.kids[n.child(key)].node
+		n = n.children[n.childIndex(key)].node
 	}
 	i, ok := n.items.search(key)
 	if ok {
@@ -69,8 +69,8 @@ func (n *node) summarize() summary {
 			s = s.merge(it.summary())
 		}
 	}
-	for i := range n.kids {
-		s = s.merge(n.kids[i].summary)
+	for i := range n.children {
+		s = s.merge(n.children[i].summary)
 	}
 	return s
 }
@@ -78,7 +78,7 @@ func (n *node) summarize() summary {
 // split moves the upper half of the full child i, which the writer owns, to a new sibling.
 // If key sorts after all its slots, only the last one moves, so that ascending keys fill nodes.
 func (n *node) split(i int, key []byte) {
-	left := n.kids[i].node
+	left := n.children[i].node
 	right := &node{epoch: left.epoch}
 	at := left.len() / 2
 	if last := left.len() - 1; string(left.items.name(last)) < string(key) {
@@ -88,11 +88,11 @@ func (n *node) split(i int, key []byte) {
 	if left.leaf() {
 		low = separator(left.items.name(at-1), low)
 	} else {
-		left.kids, right.kids = fitted(left.kids[:at]), fitted(left.kids[at:])
+		left.children, right.children = fitted(left.children[:at]), fitted(left.children[at:])
 	}
 	left.items, right.items = left.items.part(0, at), left.items.part(at, left.len())
-	n.kids[i] = left.asKid()
-	n.insertKid(i+1, low, right.asKid())
+	n.children[i] = left.asChild()
+	n.insertChild(i+1, low, right.asChild())
 }
 
 // separator returns the shortest name that is above left and not above right.
@@ -100,18 +100,18 @@ func separator(left, right []byte) []byte {
 	return right[:shared(left, right)+1]
 }
 
-// insertKid inserts a kid as slot i. The keys of the kid start at low.
-func (n *node) insertKid(i int, low []byte, k kid) {
+// insertChild inserts a child as slot i. The keys of the child start at low.
+func (n *node) insertChild(i int, low []byte, k child) {
 	n.items = n.items.clone()
 	n.items.insert(i, low)
-	n.kids = insert(n.kids, i, k)
+	n.children = insert(n.children, i, k)
 }
 
 // remove removes slot i.
 func (n *node) remove(i int) {
 	if !n.leaf() {
 		n.items = n.items.clone()
-		n.kids = slices.Delete(n.kids, i, i+1)
+		n.children = slices.Delete(n.children, i, i+1)
 	}
 	n.items.remove(i)
 }

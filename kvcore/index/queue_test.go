@@ -126,7 +126,7 @@ func depth(n *node) int {
 	if n.leaf() {
 		return 1
 	}
-	return 1 + depth(n.kids[0].node)
+	return 1 + depth(n.children[0].node)
 }
 
 // TestAnyStopsAtTheFirst: Any reads one path to find a key, even if the bounds divide the
@@ -157,12 +157,12 @@ func TestCountReadsTheBorders(t *testing.T) {
 // without returns a copy of the tree that lacks the nodes strictly within the range.
 func without(n *node, from, to string, cut *int) *node {
 	c := n.clone(n.epoch)
-	for i := range c.kids {
-		if kid := &c.kids[i]; i > 0 && string(c.items.name(i)) > from && i+1 < len(c.kids) && string(c.items.name(i+1)) < to {
-			kid.node = nil
+	for i := range c.children {
+		if inner := &c.children[i]; i > 0 && string(c.items.name(i)) > from && i+1 < len(c.children) && string(c.items.name(i+1)) < to {
+			inner.node = nil
 			*cut++
 		} else {
-			kid.node = without(kid.node, from, to, cut)
+			inner.node = without(inner.node, from, to, cut)
 		}
 	}
 	return c

@@ -8,7 +8,7 @@ import "iter"
 // Its methods read the state at a main revision, which must not be below the compacted
 // revision. For a revision above the newest one they return the newest state.
 type Snapshot struct {
-	top    kid
+	top    child
 	newest int64 // main revision of the last change
 }
 
@@ -91,10 +91,10 @@ func (n *node) slots(b span) (first, last int) {
 		return first, last
 	}
 	if b.from != nil {
-		first = n.child(b.from)
+		first = n.childIndex(b.from)
 	}
 	if b.to != nil {
-		last = n.child(b.to) + 1
+		last = n.childIndex(b.to) + 1
 	}
 	return first, last
 }
@@ -126,7 +126,7 @@ func (n *node) count(b span, live int64) int64 {
 		return count
 	}
 	for i := first; i < last; i++ {
-		count += n.kids[i].node.count(b.within(i, first, last), n.kids[i].live)
+		count += n.children[i].node.count(b.within(i, first, last), n.children[i].live)
 	}
 	return count
 }
@@ -145,10 +145,10 @@ func (n *node) ascend(b span, at int64, current bool, visit func(Key) bool) bool
 		return true
 	}
 	for i := first; i < last; i++ {
-		if current && n.kids[i].live == 0 {
+		if current && n.children[i].live == 0 {
 			continue
 		}
-		if !n.kids[i].node.ascend(b.within(i, first, last), at, current, visit) {
+		if !n.children[i].node.ascend(b.within(i, first, last), at, current, visit) {
 			return false
 		}
 	}
@@ -156,7 +156,7 @@ func (n *node) ascend(b span, at int64, current bool, visit func(Key) bool) bool
 }
 
 // first returns the first item of the range that matches. It skips the subtrees for which mayMatch is false.
-func (k *kid) first(b span, mayMatch func(*kid) bool, matches func(item) bool) (item, bool) {
+func (k *child) first(b span, mayMatch func(*child) bool, matches func(item) bool) (item, bool) {
 	if !mayMatch(k) {
 		return item{}, false
 	}
@@ -164,7 +164,7 @@ func (k *kid) first(b span, mayMatch func(*kid) bool, matches func(item) bool) (
 	first, last := n.slots(b)
 	for i := first; i < last; i++ {
 		if !n.leaf() {
-			if it, ok := n.kids[i].first(b.within(i, first, last), mayMatch, matches); ok {
+			if it, ok := n.children[i].first(b.within(i, first, last), mayMatch, matches); ok {
 				return it, true
 			}
 		} else if it := n.items.at(i); matches(it) {

@@ -32,18 +32,18 @@ type Key struct {
 
 // Tree is the writer's handle. It is not safe for concurrent use; its snapshots are.
 type Tree struct {
-	top    kid
+	top    child
 	newest Revision
 	epoch  uint64 // snapshots share the nodes of older epochs
 
 	// The path to the key last located: the nodes from top to the leaf, and the slot in it.
-	path []*kid
+	path []*child
 	slot int
 }
 
 // New returns an empty tree.
 func New() *Tree {
-	return &Tree{top: kid{node: &node{}}}
+	return &Tree{top: child{node: &node{}}}
 }
 
 // Snapshot returns the tree as it is now, in constant time.
@@ -100,7 +100,7 @@ func (t *Tree) update(before, it item) {
 }
 
 // own makes sure that no snapshot shares the node of k, and returns it.
-func (t *Tree) own(k *kid) *node {
+func (t *Tree) own(k *child) *node {
 	if k.node.epoch != t.epoch {
 		k.node = k.node.clone(t.epoch)
 	}
@@ -113,19 +113,19 @@ func (t *Tree) own(k *kid) *node {
 func (t *Tree) locate(key []byte, insert bool) item {
 	n := t.own(&t.top)
 	if insert && n.full() {
-		n = &node{epoch: t.epoch, items: items{slots: []slot{{}}}, kids: []kid{t.top}, sizes: n.sizes}
+		n = &node{epoch: t.epoch, items: items{slots: []slot{{}}}, children: []child{t.top}, sizes: n.sizes}
 		n.split(0, key)
 		t.top.node = n
 	}
 	t.path = append(t.path[:0], &t.top)
 	for !n.leaf() {
-		i := n.child(key)
-		if t.own(&n.kids[i]).full() && insert {
+		i := n.childIndex(key)
+		if t.own(&n.children[i]).full() && insert {
 			n.split(i, key)
-			i = n.child(key)
+			i = n.childIndex(key)
 		}
-		t.path = append(t.path, &n.kids[i])
-		n = n.kids[i].node
+		t.path = append(t.path, &n.children[i])
+		n = n.children[i].node
 	}
 	var found bool
 	if t.slot, found = n.items.search(key); !found {

@@ -353,7 +353,7 @@ func TestLoaderOfManyRuns(t *testing.T) {
 
 // longestNames returns the largest number of bytes of names in one leaf.
 func longestNames(n *node) (most int) {
-	for _, k := range n.kids {
+	for _, k := range n.children {
 		most = max(most, longestNames(k.node))
 	}
 	return max(most, len(n.items.names))

@@ -9,9 +9,12 @@ type Usage struct {
 	History int64 // bytes that a compaction of all revisions would free
 }
 
+// recordOverhead is what a record takes besides its key and value.
+const recordOverhead = 64
+
 // RecordBytes returns about what a revision of a key takes in the store file: its key and value,
-// and 64 bytes for the rest of the record and its place in a page.
-func RecordBytes(key, value int) int64 { return int64(64 + key + value) }
+// and 64 bytes for the rest of the record and its entry in a page.
+func RecordBytes(key, value int) int64 { return int64(recordOverhead + key + value) }
 
 // Usage returns what the keys of [key, end) take now. The end {0} means all keys from key on. It
 // takes logarithmic time.
@@ -31,7 +34,7 @@ func (t *Tree) Size(key []byte) int64 {
 // NextDeep returns the first key of [key, end) with more than so many slashes, or nil. It also
 // finds deleted keys that have a history. It skips subtrees without such keys.
 func (s Snapshot) NextDeep(key, end []byte, slashes int) []byte {
-	it, _ := s.top.first(spanOf(key, end), func(k *kid) bool { return k.node.slashes > slashes }, func(it item) bool { return slashesIn(it.key) > slashes })
+	it, _ := s.top.first(spanOf(key, end), func(k *child) bool { return k.node.slashes > slashes }, func(it item) bool { return slashesIn(it.key) > slashes })
 	return it.key
 }
 
@@ -63,21 +66,21 @@ func (it *item) sizes() sizes {
 
 func slashesIn(key []byte) int { return bytes.Count(key, []byte{'/'}) }
 
-// asKid computes the sizes and the summary of the node from its slots.
-func (n *node) asKid() kid {
+// asChild computes the sizes and the summary of the node from its slots.
+func (n *node) asChild() child {
 	n.sizes = sizes{}
 	for i := range n.len() {
 		if n.leaf() {
 			it := n.items.at(i)
 			n.sizes = n.plus(it.sizes())
 		} else {
-			n.sizes = n.plus(n.kids[i].node.sizes)
+			n.sizes = n.plus(n.children[i].node.sizes)
 		}
 	}
-	return kid{n, n.summarize()}
+	return child{n, n.summarize()}
 }
 
-func (k *kid) usage(b span) (all Usage) {
+func (k *child) usage(b span) (all Usage) {
 	n := k.node
 	if b.from == nil && b.to == nil {
 		return Usage{k.live, n.bytes, n.history}
@@ -89,7 +92,7 @@ func (k *kid) usage(b span) (all Usage) {
 			it := n.items.at(i)
 			part = Usage{it.summary().live, it.sizes().bytes, it.sizes().history}
 		} else {
-			part = n.kids[i].usage(b.within(i, first, last))
+			part = n.children[i].usage(b.within(i, first, last))
 		}
 		all = Usage{all.Keys + part.Keys, all.Bytes + part.Bytes, all.History + part.History}
 	}

@@ -75,7 +75,7 @@ func CompareState(s *kvcore.Store, m *Model) error {
 		same(s.CompactRevision(), m.Compact, "compact revision")
 		same(s.Alarms(), m.Alarms, "alarms")
 		same(s.Members(), m.sortedMembers(), "members")
-		for id := range uint64(mostMembers + 1) {
+		for id := range uint64(maxMembers + 1) {
 			same(s.Removed(id), m.Removed[id], "member %d is removed", id)
 		}
 		if s.ConfState() != nil || len(m.Members) > 0 { // a store that never had a member has no configuration

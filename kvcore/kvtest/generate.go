@@ -278,12 +278,12 @@ func (g *Generator) userCommand() proto.Message {
 	})
 }
 
-// mostMembers is the highest ID of a member.
-const mostMembers = 60
+// maxMembers is the highest ID of a member.
+const maxMembers = 60
 
 // change draws a change of the Raft configuration. It must be the only request in its entry.
 func (g *Generator) change() proto.Message {
-	added := &coordpb.Member{Id: 1 + g.Uint64N(mostMembers), PeerUrls: g.urls(), IsLearner: g.IntN(2) == 0}
+	added := &coordpb.Member{Id: 1 + g.Uint64N(maxMembers), PeerUrls: g.urls(), IsLearner: g.IntN(2) == 0}
 	if len(g.Model.Removed) > 0 && g.IntN(4) == 0 {
 		added.Id = oneOf(g, slices.Sorted(maps.Keys(g.Model.Removed))...)
 	}
@@ -297,7 +297,7 @@ func (g *Generator) change() proto.Message {
 // member draws a member ID, mostly that of an existing member.
 func (g *Generator) member() uint64 {
 	if len(g.Model.Members) == 0 || g.IntN(5) == 0 {
-		return 1 + g.Uint64N(mostMembers)
+		return 1 + g.Uint64N(maxMembers)
 	}
 	return oneOf(g, slices.Sorted(maps.Keys(g.Model.Members))...)
 }

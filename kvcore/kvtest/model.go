@@ -148,7 +148,7 @@ func has[K comparable, V any](m map[K]V, key K) bool {
 }
 
 // exceedsLimit reports whether a request has made a prefix grow beyond its limit, unless it has only changed an existing epoch.
-// What a key with a loan gives up is no room for others.
+// What a key with a loan gives up is no space for others.
 func (m *Model) exceedsLimit() bool {
 	if changes := m.Log[len(m.before.Log):]; len(changes) == 1 &&
 		bytes.HasSuffix(changes[0].PrevKv.GetKey(), []byte(kvcore.EpochKey)) && len(changes[0].Kv.Value) <= 20 {
@@ -264,21 +264,21 @@ func (m *Model) txn(r *pb.TxnRequest) *pb.TxnResponse {
 		response.Succeeded, ops = false, r.Failure
 	}
 	for _, op := range ops {
-		answer := &pb.ResponseOp{}
+		result := &pb.ResponseOp{}
 		switch r := requestOf(op).(type) {
 		case *pb.RangeRequest:
 			refuse(r.Revision > m.before.Revision, kvcore.ErrFutureRevision)
-			answer.Response = &pb.ResponseOp_ResponseRange{ResponseRange: must(m.Range(r))}
+			result.Response = &pb.ResponseOp_ResponseRange{ResponseRange: must(m.Range(r))}
 		case *pb.PutRequest:
-			answer.Response = &pb.ResponseOp_ResponsePut{ResponsePut: m.put(r)}
+			result.Response = &pb.ResponseOp_ResponsePut{ResponsePut: m.put(r)}
 		case *pb.DeleteRangeRequest:
-			answer.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: m.deleteRange(r)}
+			result.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: m.deleteRange(r)}
 		case *pb.TxnRequest:
-			answer.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: m.txn(r)}
+			result.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: m.txn(r)}
 		default:
 			check(kvcore.ErrMalformed)
 		}
-		response.Responses = append(response.Responses, answer)
+		response.Responses = append(response.Responses, result)
 	}
 	return response
 }

@@ -77,7 +77,7 @@ func (m *Model) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if r.SortOrder == pb.RangeRequest_NONE && !filtered {
 		all = all[:min(limit+1, len(all))]
 	}
-	outside := func(rev, least, most int64) bool { return rev < least || most != 0 && rev > most }
+	outside := func(rev, lowest, highest int64) bool { return rev < lowest || highest != 0 && rev > highest }
 	all = slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool {
 		return outside(kv.ModRevision, r.MinModRevision, r.MaxModRevision) ||
 			outside(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)

@@ -41,14 +41,14 @@ func uncheckedUntil(recorded time.Duration) time.Duration {
 	return recorded - min(recorded/2, maxUncheckpointed)
 }
 
-// Checkpoints returns up to max leases whose checkpoints are due, with their remaining
+// Checkpoints returns up to limit leases whose checkpoints are due, with their remaining
 // seconds at now. The caller must propose them to the log in this term, and call
 // Checkpointed when the proposal has succeeded or failed.
-func (t *Table) Checkpoints(now time.Time, max int) []Lease {
+func (t *Table) Checkpoints(now time.Time, limit int) []Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var found []Lease
-	for len(found) < max && len(t.checks) > 0 && !now.Before(t.checks[0].at) {
+	for len(found) < limit && len(t.checks) > 0 && !now.Before(t.checks[0].at) {
 		e := heap.Pop(&t.checks).(*timer).entry
 		e.checked = false
 		left := e.deadline.at.Sub(now)

@@ -163,9 +163,9 @@ func (t *Table) promotedEntry(id ID) (*entry, error) {
 	return nil, ErrNotFound
 }
 
-// Due returns up to max leases whose deadline has passed, the earliest first, and each lease
+// Due returns up to limit leases whose deadline has passed, the earliest first, and each lease
 // once per term as leader. The TTL of leases granted since the last call begins at now.
-func (t *Table) Due(now time.Time, max int) []Lease {
+func (t *Table) Due(now time.Time, limit int) []Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.granted {
@@ -175,7 +175,7 @@ func (t *Table) Due(now time.Time, max int) []Lease {
 	}
 	t.granted = nil
 	var found []Lease
-	for len(found) < max && len(t.queue) > 0 && !now.Before(t.queue[0].at) {
+	for len(found) < limit && len(t.queue) > 0 && !now.Before(t.queue[0].at) {
 		e := heap.Pop(&t.queue).(*timer).entry
 		e.state = due
 		found = append(found, e.Lease)

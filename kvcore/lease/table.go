@@ -15,6 +15,7 @@ import (
 	"sync"
 )
 
+// The errors of a Table.
 var (
 	ErrExists      = errors.New("lease: exists")
 	ErrNotFound    = errors.New("lease: not found")

@@ -25,10 +25,10 @@ func table(t *testing.T, ttls map[lease.ID]int64) *lease.Table {
 	return tab
 }
 
-func wantDue(t *testing.T, tab *lease.Table, seconds, max int, want ...lease.ID) {
+func wantDue(t *testing.T, tab *lease.Table, seconds, limit int, want ...lease.ID) {
 	t.Helper()
 	var got []lease.ID
-	for _, l := range tab.Due(after(seconds), max) {
+	for _, l := range tab.Due(after(seconds), limit) {
 		got = append(got, l.ID)
 	}
 	if !slices.Equal(got, want) {

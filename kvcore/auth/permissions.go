@@ -11,27 +11,27 @@ import (
 // user is a user's record. All tables share it until the record changes.
 type user struct {
 	*authpb.User
-	rights atomic.Pointer[rights] // cached by rightsBy
+	permissions atomic.Pointer[permissions] // cached by permissionsBy
 }
 
-// rights are the permissions that a user's roles give.
-type rights struct {
+// permissions are what a user's roles allow.
+type permissions struct {
 	revision    uint64 // of the table that they come from
 	root        bool
 	read, write ranges
 }
 
-func (r *rights) allow(kind authpb.Permission_Type, key, rangeEnd []byte) bool {
+func (r *permissions) allow(kind authpb.Permission_Type, key, rangeEnd []byte) bool {
 	if kind == authpb.Permission_WRITE {
 		return r.root || r.write.covers(rangeOf(key, rangeEnd))
 	}
 	return r.root || r.read.covers(rangeOf(key, rangeEnd))
 }
 
-// rightsBy returns the user's rights by a table. It computes them on demand, so that the
+// permissionsBy returns the user's permissions by a table. It computes them on demand, so that the
 // change of a role does no work for each user with that role.
-func (u *user) rightsBy(t *Table) *rights {
-	if known := u.rights.Load(); known != nil && known.revision == t.revision {
+func (u *user) permissionsBy(t *Table) *permissions {
+	if known := u.permissions.Load(); known != nil && known.revision == t.revision {
 		return known
 	}
 	var read, write []keyRange
@@ -46,8 +46,8 @@ func (u *user) rightsBy(t *Table) *rights {
 			}
 		}
 	}
-	r := &rights{revision: t.revision, root: slices.Contains(u.Roles, Root), read: merge(read), write: merge(write)}
-	u.rights.Store(r)
+	r := &permissions{revision: t.revision, root: slices.Contains(u.Roles, Root), read: merge(read), write: merge(write)}
+	u.permissions.Store(r)
 	return r
 }
 
