@@ -11,6 +11,8 @@ import (
 	_ "github.com/coordd/coordd/coordd" // registers all services of a member
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // notAsked maps the services and routes without a row to the reason.
@@ -99,7 +101,7 @@ func askedOf(t *testing.T, patterns []string) map[string][]*http.Request {
 // methodsOf returns the methods that a member lists when it refuses another one.
 func (r *rig) methodsOf(t *testing.T, path string) []string {
 	t.Helper()
-	request, err := http.NewRequestWithContext(within(t, patience), http.MethodPatch, r.leader.ClientURL+path, nil)
+	request, err := http.NewRequestWithContext(harness.WithTimeout(t, patience), http.MethodPatch, r.leader.ClientURL+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

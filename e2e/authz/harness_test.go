@@ -1,7 +1,6 @@
 package authz
 
 import (
-	"context"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -94,7 +94,7 @@ func start(t *testing.T, size int, flags ...string) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.cluster, err = cluster.Start(within(t, patience), cluster.Spec{
+	r.cluster, err = cluster.Start(harness.WithTimeout(t, patience), cluster.Spec{
 		Program: program, Size: size, Dir: t.TempDir(), Plain: true, Flags: flags,
 		PeerFront: func(listen string) string { return r.front(t, listen) },
 	})
@@ -121,7 +121,7 @@ func (r *rig) findRoles(t *testing.T) {
 	t.Helper()
 	for _, m := range r.cluster.Members {
 		at := connect(t, m)
-		status, err := pb.NewMaintenanceClient(at.conn).Status(within(t, patience), &pb.StatusRequest{})
+		status, err := pb.NewMaintenanceClient(at.conn).Status(harness.WithTimeout(t, patience), &pb.StatusRequest{})
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -160,7 +160,7 @@ func (r *rig) restart(t *testing.T) {
 	r.spies = append(r.spies, r.returned.spy(t))
 	err := r.returned.Start()
 	if err == nil {
-		err = r.returned.AwaitReady(within(t, patience))
+		err = r.returned.AwaitReady(harness.WithTimeout(t, patience))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func (r *rig) restart(t *testing.T) {
 func (m *member) awaitConnection(t *testing.T) {
 	t.Helper()
 	health := grpc_health_v1.NewHealthClient(m.conn)
-	if _, err := health.Check(within(t, patience), &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
+	if _, err := health.Check(harness.WithTimeout(t, patience), &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -202,17 +202,9 @@ func (r *rig) add(t *testing.T, m *cluster.Member, learner bool) uint64 {
 	if learner {
 		add = r.admin.MemberAddAsLearner
 	}
-	added, err := add(within(t, patience), []string{m.PeerURL})
+	added, err := add(harness.WithTimeout(t, patience), []string{m.PeerURL})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return added.Member.ID
-}
-
-// within returns a context with a timeout for one step of a test.
-func within(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
 }

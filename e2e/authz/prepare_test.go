@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -84,7 +85,7 @@ func (r *rig) prepare(t *testing.T) {
 // putV2 creates the v2 node that the table reads, and returns its index.
 func (r *rig) putV2(t *testing.T) string {
 	t.Helper()
-	q, err := http.NewRequestWithContext(within(t, patience), http.MethodPut, r.leader.ClientURL+"/v2/keys/a/x?value=old", nil)
+	q, err := http.NewRequestWithContext(harness.WithTimeout(t, patience), http.MethodPut, r.leader.ClientURL+"/v2/keys/a/x?value=old", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func (r *rig) putV2(t *testing.T) string {
 // lead wins an election of etcd's election service.
 func (r *rig) lead(t *testing.T) {
 	t.Helper()
-	won, err := v3electionpb.NewElectionClient(r.leader.conn).Campaign(within(t, patience),
+	won, err := v3electionpb.NewElectionClient(r.leader.conn).Campaign(harness.WithTimeout(t, patience),
 		&v3electionpb.CampaignRequest{Name: []byte("/b/office"), Lease: session, Value: []byte("me")})
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +152,7 @@ func granted(t *testing.T, stream grpc.ServerStreamingClient[coordv1.HoldEvent])
 // switchUsersOn enables authentication and connects as root.
 func (r *rig) switchUsersOn(t *testing.T) {
 	t.Helper()
-	if _, err := pb.NewAuthClient(r.leader.conn).AuthEnable(within(t, patience), &pb.AuthEnableRequest{}); err != nil {
+	if _, err := pb.NewAuthClient(r.leader.conn).AuthEnable(harness.WithTimeout(t, patience), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
 	var err error
@@ -167,7 +168,7 @@ func (r *rig) switchUsersOn(t *testing.T) {
 // logIn gets a token.
 func (m *member) logIn(t *testing.T, name, password string) (token string) {
 	t.Helper()
-	answer, err := pb.NewAuthClient(m.conn).Authenticate(within(t, patience), &pb.AuthenticateRequest{Name: name, Password: password})
+	answer, err := pb.NewAuthClient(m.conn).Authenticate(harness.WithTimeout(t, patience), &pb.AuthenticateRequest{Name: name, Password: password})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // state is the part of the cluster's state that no refused request may change. Each change of users, roles and
@@ -24,7 +26,7 @@ type state struct {
 // look reads the state from the leader.
 func (r *rig) look(t *testing.T) (s state) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := harness.WithTimeout(t, patience)
 	fail := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -70,7 +72,7 @@ func list[T any](things []T) string {
 // mend reverts effects of permitted requests that would change later answers or end by themselves.
 func (r *rig) mend(t *testing.T) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := harness.WithTimeout(t, patience)
 	now := r.look(t)
 	if now == r.state {
 		return

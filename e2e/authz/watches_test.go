@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // watch is a stream with one watcher.
@@ -94,7 +96,7 @@ func wantNext(t *testing.T, w *watch, want string) {
 // put writes a key as root.
 func (r *rig) put(t *testing.T, key, value string) {
 	t.Helper()
-	if _, err := r.admin.Put(within(t, patience), key, value); err != nil {
+	if _, err := r.admin.Put(harness.WithTimeout(t, patience), key, value); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -110,7 +112,7 @@ func (r *rig) testOldWatches(t *testing.T) {
 // addUser creates a user who may read below a prefix, and returns a token.
 func (r *rig) addUser(t *testing.T, name, prefix string) (token string) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := harness.WithTimeout(t, patience)
 	_, err := r.admin.UserAdd(ctx, name, "old")
 	if err == nil {
 		_, err = r.admin.RoleAdd(ctx, name)
@@ -133,7 +135,7 @@ func (r *rig) testRoleTakenAway(t *testing.T) {
 	w := r.follower.watch(t, token, "/d/")
 	r.put(t, "/d/x", "1")
 	wantNext(t, w, "/d/x=1")
-	if _, err := r.admin.UserRevokeRole(within(t, patience), "dismissed", "dismissed"); err != nil {
+	if _, err := r.admin.UserRevokeRole(harness.WithTimeout(t, patience), "dismissed", "dismissed"); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/d/x", "secret")
@@ -144,7 +146,7 @@ func (r *rig) testRoleTakenAway(t *testing.T) {
 func (r *rig) testNewPassword(t *testing.T) {
 	changed := r.follower.watch(t, r.addUser(t, "changed", "/e/"), "/e/")
 	other := r.follower.watch(t, r.addUser(t, "other", "/e/"), "/e/")
-	if _, err := r.admin.UserChangePassword(within(t, patience), "changed", "new"); err != nil {
+	if _, err := r.admin.UserChangePassword(harness.WithTimeout(t, patience), "changed", "new"); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/e/x", "secret")
@@ -167,7 +169,7 @@ func TestExpiredTokenEndsNoWatch(t *testing.T) {
 		token = r.leader.logIn(t, "user", "old")
 		w = r.leader.askToWatch(t, token, "/f/")
 	}
-	ctx := metadata.AppendToOutgoingContext(within(t, patience), rpctypes.TokenFieldNameGRPC, token)
+	ctx := metadata.AppendToOutgoingContext(harness.WithTimeout(t, patience), rpctypes.TokenFieldNameGRPC, token)
 	for look := time.NewTicker(20 * time.Millisecond); ; <-look.C {
 		if _, err := pb.NewKVClient(r.leader.conn).Range(ctx, &pb.RangeRequest{Key: []byte("/f/x")}); status.Code(err) == codes.Unauthenticated {
 			break
@@ -223,7 +225,7 @@ func (m *member) watchAll(ctx context.Context) string {
 // callers without credentials.
 func (r *rig) testSpies(t *testing.T) {
 	r.fronts[0].Heal()
-	if err := r.joining.AwaitReady(within(t, patience)); err != nil {
+	if err := r.joining.AwaitReady(harness.WithTimeout(t, patience)); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/a/x", "secret")
@@ -233,7 +235,7 @@ func (r *rig) testSpies(t *testing.T) {
 			if told != rpctypes.ErrGRPCUserEmpty.Error() {
 				t.Errorf("at %s, a stranger's watch got %q, want %q", s.at.role, told, rpctypes.ErrGRPCUserEmpty.Error())
 			}
-		case <-within(t, patience).Done():
+		case <-harness.WithTimeout(t, patience).Done():
 			t.Errorf("at %s, a stranger's watch is neither refused nor ended", s.at.role)
 		}
 	}

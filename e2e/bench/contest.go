@@ -58,7 +58,7 @@ func (c contest) measure(t *experiment.T, s *side) result {
 	compete(field[0])
 	first, begin, before, n := revision(t, client), s.usage(t), acquired.Load(), int64(0)
 	for n == 0 && time.Since(begin.at) < longestHandoff {
-		t.Pause(s.duration)
+		t.Sleep(s.duration)
 		n = acquired.Load() - before
 	}
 	r := s.usage(t).since(begin, int(max(n, 1)))

@@ -19,7 +19,7 @@ func writeGap(signal syscall.Signal) measure {
 		for _, m := range s.followers(t) {
 			go writeSteadily(t, s.only(m).client(t), acknowledged)
 		}
-		t.Pause(500 * time.Millisecond)
+		t.Sleep(500 * time.Millisecond)
 		for len(acknowledged) > 0 {
 			<-acknowledged
 		}
@@ -38,7 +38,7 @@ func writeGap(signal syscall.Signal) measure {
 
 // writeSteadily sends a write every 5 ms, without waiting for the previous ones.
 func writeSteadily(ctx context.Context, client *clientv3.Client, acknowledged chan<- time.Time) {
-	for experiment.Pause(ctx, 5*time.Millisecond) == nil {
+	for experiment.Sleep(ctx, 5*time.Millisecond) == nil {
 		sent := time.Now()
 		go func() {
 			if _, err := client.Put(ctx, "bench/gap", ""); err == nil {

@@ -39,7 +39,7 @@ func behind(keys int, observer bool) measure {
 		all.rest(t)
 		late.Kill()
 		each(keys/100, func(k int) *pb.RequestOp { return putOp(keyAt(k*100), value, 0) }).exhaust(t, s.only(leader))
-		t.Pause(2 * time.Second) // a flush of the store truncates the log
+		t.Sleep(2 * time.Second) // a flush of the store truncates the log
 		before := carried(links)
 		launch(t, late)
 		size := all.agree(t)
@@ -61,7 +61,7 @@ func carried(links []*local.Proxy) (bytes int64) {
 // member's store.
 func (s *side) agree(t *experiment.T) (size int64) {
 	client := s.client(t)
-	for ; ; t.Pause(50 * time.Millisecond) {
+	for ; ; t.Sleep(50 * time.Millisecond) {
 		revisions := map[int64]bool{}
 		for _, m := range s.Members {
 			status := experiment.Must(client.Status(t, m.ClientURL))

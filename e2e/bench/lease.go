@@ -67,13 +67,13 @@ func massExpiry(leases int, puts load) measure {
 		const lead = 25 * time.Second // to create the leases
 		due, client := time.Now().Add(lead), s.client(t)
 		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
-		t.Pause(time.Until(due.Add(-1500 * time.Millisecond))) // the first lease expires 1 s before due
+		t.Sleep(time.Until(due.Add(-1500 * time.Millisecond))) // the first lease expires 1 s before due
 		if n := countKeys(t, client, leasedPrefix); n != leases {
 			t.Fatalf("only %d of %d leases exist shortly before their expiry", n, leases)
 		}
 		return puts.lateness(t, s, due, func() {
 			for countKeys(t, client, leasedPrefix) > 0 {
-				t.Pause(20 * time.Millisecond)
+				t.Sleep(20 * time.Millisecond)
 			}
 		})
 	}
@@ -95,6 +95,6 @@ func countKeys(t *experiment.T, client *clientv3.Client, prefix string) int {
 // awaitKeys waits until at least n keys begin with prefix.
 func awaitKeys(t *experiment.T, client *clientv3.Client, prefix string, n int) {
 	for countKeys(t, client, prefix) < n {
-		t.Pause(20 * time.Millisecond)
+		t.Sleep(20 * time.Millisecond)
 	}
 }

@@ -130,13 +130,13 @@ func (r *running) answered(c *client) error {
 
 // drive runs the load for the side's duration and measures it.
 func (l load) drive(t *experiment.T, s *side) result {
-	return l.driveWhile(t, s, func() { t.Pause(s.duration) })
+	return l.driveWhile(t, s, func() { t.Sleep(s.duration) })
 }
 
 // driveWhile is like drive, but measures for as long as other runs.
 func (l load) driveWhile(t *experiment.T, s *side, other func()) result {
 	r := l.start(t, s, false)
-	t.Pause(warmUp)
+	t.Sleep(warmUp)
 	begin := s.usage(t)
 	r.counting.Store(true)
 	other()

@@ -84,6 +84,6 @@ func expireTogether(t *experiment.T, s *side) result {
 	})
 	renewals.stream, renewals.check = true, renewedFor(ttlSeconds)
 	renewals.exhaust(t, s)
-	t.Pause((ttlSeconds - 1) * time.Second)
+	t.Sleep((ttlSeconds - 1) * time.Second)
 	return paced(1, 5*time.Millisecond, putOf(1)).lateness(t, s, due, func() { t.Check(waiting.Wait()) })
 }

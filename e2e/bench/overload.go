@@ -82,12 +82,12 @@ func slowDown(t *experiment.T, s *side) (peak float64) {
 		}
 		return puts.request(client)
 	}}
-	return loop(100, 100, mix).driveWhile(t, s, func() { t.Pause(phaseLength) })[perSecond]
+	return loop(100, 100, mix).driveWhile(t, s, func() { t.Sleep(phaseLength) })[perSecond]
 }
 
 // renew renews a lease until ctx ends.
 func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
-	for experiment.Pause(ctx, 100*time.Millisecond) == nil {
+	for experiment.Sleep(ctx, 100*time.Millisecond) == nil {
 		replies, err := client.KeepAlive(ctx, lease)
 		for err == nil && <-replies != nil { // the client gives up after a TTL without a reply
 		}
@@ -104,7 +104,7 @@ func overload(t *experiment.T, s *side, peak, times float64, stalls bool) result
 		for _, m := range s.Members {
 			file := filepath.Join(m.DataDir, "stall")
 			stalling.Go(func() error {
-				return errors.Join(experiment.Pause(t, stallBegins), os.WriteFile(file, nil, 0o600), experiment.Pause(t, stallLength), os.Remove(file))
+				return errors.Join(experiment.Sleep(t, stallBegins), os.WriteFile(file, nil, 0o600), experiment.Sleep(t, stallLength), os.Remove(file))
 			})
 		}
 	}

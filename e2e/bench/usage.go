@@ -57,7 +57,7 @@ func statusOf(pid int) procfs.ProcStatus {
 // cpuDuring waits for d, and returns the processor time that the members have used meanwhile.
 func (s *side) cpuDuring(t *experiment.T, d time.Duration) time.Duration {
 	begin := s.usage(t)
-	t.Pause(d)
+	t.Sleep(d)
 	return s.usage(t).cpu - begin.cpu
 }
 

@@ -67,7 +67,7 @@ func startZooKeeper(t *experiment.T) *zookeeper {
 	for i := 0; i < len(z.sessions); {
 		if err := experiment.Run(t, func(*experiment.T) { z.sessions[i] = dialZooKeeper(t, port) }); err == nil {
 			i++
-		} else if t.Pause(100 * time.Millisecond); time.Now().After(deadline) {
+		} else if t.Sleep(100 * time.Millisecond); time.Now().After(deadline) {
 			t.Fatalf("ZooKeeper does not create a session: %w", err)
 		}
 	}

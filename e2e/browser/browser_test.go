@@ -22,12 +22,10 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
-
-// patience limits the wait for an event. It is long, because machines can be slow.
-const patience = 2 * time.Minute
 
 var (
 	browser   context.Context // all tests share it; each has its own tabs
@@ -65,7 +63,7 @@ func startSpec(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 	}
 	spec.Program, spec.Dir = program(t, "coordd"), t.TempDir()
 	spec.Flags = append([]string{"--client-cert-auth=false", "--trusted-ca-file", ""}, spec.Flags...) // the browser has no certificate
-	c, err := cluster.Start(within(t, patience), spec)
+	c, err := cluster.Start(harness.Context(t), spec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,27 +84,13 @@ func program(t *testing.T, name string) string {
 func connect(t *testing.T, c *cluster.Cluster) *clientv3.Client {
 	t.Helper()
 	config := cluster.Config(c.Endpoints()...)
-	config.DialTimeout = patience
+	config.DialTimeout = harness.Timeout
 	client, err := clientv3.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
 	return client
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func within(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
 }
 
 // page is a tab that shows the console of a member.
@@ -218,7 +202,7 @@ func (p *page) listen(event any) {
 
 func (p *page) do(actions ...chromedp.Action[chromedp.Void]) {
 	p.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, harness.Timeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
 		p.Fatal(err)
@@ -235,7 +219,7 @@ func eval[T any](p *page, script string, arguments ...any) T {
 		}
 		script = strings.ReplaceAll(script, fmt.Sprintf("$%d", i+1), string(text))
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, harness.Timeout)
 	defer cancel()
 	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](script, chromedp.EvalAwaitPromise))
 	if err != nil && !errors.Is(err, chromedp.ErrJSUndefined) {
@@ -318,7 +302,7 @@ func (p *page) download(action string) string {
 	}); err != nil {
 		p.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, harness.Timeout)
 	defer cancel()
 	progress := chromedp.BrowserEvents(ctx, cdp.DownloadProgress)
 	p.press(action)
@@ -356,7 +340,7 @@ func (p *page) text(selector string) string {
 // awaitStreams waits until exactly these paths have requests in progress.
 func (p *page) awaitStreams(want ...string) {
 	p.Helper()
-	late := time.After(patience)
+	late := time.After(harness.Timeout)
 	for {
 		p.mu.Lock()
 		under := slices.Sorted(maps.Values(p.under))

@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -89,7 +90,7 @@ func testSizes(t *testing.T, member string, store *clientv3.Client) {
 }
 
 func testEdit(t *testing.T, member string, store *clientv3.Client) {
-	lease, err := store.Grant(within(t, patience), 3600)
+	lease, err := store.Grant(harness.Context(t), 3600)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +107,7 @@ func testEdit(t *testing.T, member string, store *clientv3.Client) {
 	}
 	p.press("Save")
 	p.sees("Saved.")
-	port, err := store.Get(within(t, patience), "edit/port")
+	port, err := store.Get(harness.Context(t), "edit/port")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +149,7 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 	old := contents(t, store, "time/")
 	put(t, store, "time/changed", "new")
 	put(t, store, "time/created", "more")
-	if _, err := store.Delete(within(t, patience), "time/deleted"); err != nil {
+	if _, err := store.Delete(harness.Context(t), "time/deleted"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -164,8 +165,8 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 	p.await(`[...document.querySelectorAll(".keys tbody tr")].map((row) => row.innerText.split(/\s+/).slice(0, 2).join(" ")).join() ===
 		"changed changed,created created,deleted deleted"`)
 
-	changes, err := coordv1.NewHistoryClient(store.ActiveConnection()).Changes(within(t, patience), &coordv1.ChangesRequest{Key: []byte("time/deleted")})
-	must(t, err)
+	changes, err := coordv1.NewHistoryClient(store.ActiveConnection()).Changes(harness.Context(t), &coordv1.ChangesRequest{Key: []byte("time/deleted")})
+	harness.Must(t, err)
 	written := changes.GetChanges()[1].GetTimeMillis()
 	p.await(`Date.parse(document.querySelector(".history .moment").innerText.split(", ").at(-1)) === $1`, written)
 	for minutes, want := range map[int]string{0: "1970-01-02T00:00:00.007Z", -330: "1970-01-02T05:30:00.007+05:30", 480: "1970-01-01T16:00:00.007-08:00"} {
@@ -194,8 +195,8 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 	for first := 0; first < 1100; first += 100 {
 		putMany(t, store, "time/many/", first, 100)
 	}
-	lease, err := store.Grant(within(t, patience), 3600)
-	must(t, err)
+	lease, err := store.Grant(harness.Context(t), 3600)
+	harness.Must(t, err)
 	put(t, store, "time/leased", "mine", clientv3.WithLease(lease.ID))
 	put(t, store, "time/coordd/barriers/b/closed", "{}")
 	old["time/leased"], old["time/coordd/barriers/b/closed"] = "mine", "{}"
@@ -214,7 +215,7 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 // testRestore writes an old state of one key back, but not over a change that the user has not seen.
 func testRestore(t *testing.T, member string, store *clientv3.Client) {
 	then := put(t, store, "undo/a", "good")
-	if _, err := store.Delete(within(t, patience), "undo/a"); err != nil {
+	if _, err := store.Delete(harness.Context(t), "undo/a"); err != nil {
 		t.Fatal(err)
 	}
 	p := open(t, member, fmt.Sprintf("#/keys/undo/?key=undo/a&revision=%d", then))
@@ -311,7 +312,7 @@ func testFiles(t *testing.T, member string, store *clientv3.Client) {
 	putMany(t, store, "files/many/", 0, 100)
 	putMany(t, store, "files/many/", 100, 100)
 	want := contents(t, store, "files/")
-	lease, err := store.Grant(within(t, patience), 3600)
+	lease, err := store.Grant(harness.Context(t), 3600)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +324,7 @@ func testFiles(t *testing.T, member string, store *clientv3.Client) {
 	if err != nil || !json.Valid(exported) || !bytes.Contains(exported, []byte(`{"key":"files/many/0000007","value":"v"}`)) {
 		t.Fatalf("the exported file is %.300q, %v", exported, err)
 	}
-	if _, err := store.Delete(within(t, patience), "files/", clientv3.WithPrefix()); err != nil {
+	if _, err := store.Delete(harness.Context(t), "files/", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
 	compare := func(file string) {
@@ -386,7 +387,7 @@ func testSpace(t *testing.T, member string, store *clientv3.Client) {
 	p.confirm("Set the limit")
 	p.sees("3 of 3")
 	p.sees("150 KiB of 1.5 MiB")
-	if _, err := store.Put(within(t, patience), "sizes/more", ""); err == nil {
+	if _, err := store.Put(harness.Context(t), "sizes/more", ""); err == nil {
 		t.Error("the store has accepted a key beyond the limit")
 	}
 	p.press("Change…")
@@ -446,14 +447,14 @@ func putMany(t *testing.T, store *clientv3.Client, prefix string, first, n int) 
 	for i := range puts {
 		puts[i] = clientv3.OpPut(fmt.Sprintf("%s%07d", prefix, first+i), "v")
 	}
-	if _, err := store.Txn(within(t, patience)).Then(puts...).Commit(); err != nil {
+	if _, err := store.Txn(harness.Context(t)).Then(puts...).Commit(); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func put(t *testing.T, store *clientv3.Client, key, value string, options ...clientv3.OpOption) (revision int64) {
 	t.Helper()
-	answer, err := store.Put(within(t, patience), key, value, options...)
+	answer, err := store.Put(harness.Context(t), key, value, options...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -463,7 +464,7 @@ func put(t *testing.T, store *clientv3.Client, key, value string, options ...cli
 // contents returns the keys that begin with a prefix, and their values.
 func contents(t *testing.T, store *clientv3.Client, prefix string) map[string]string {
 	t.Helper()
-	answer, err := store.Get(within(t, patience), prefix, clientv3.WithPrefix())
+	answer, err := store.Get(harness.Context(t), prefix, clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // acquire requests a lock over HTTP and returns the lines of the response.
@@ -28,7 +30,7 @@ func acquire(ctx context.Context, t *testing.T, member, lock string) <-chan stri
 // awaitLine waits for a line with these texts.
 func awaitLine(t *testing.T, told <-chan string, texts ...string) {
 	t.Helper()
-	late := time.After(patience)
+	late := time.After(harness.Timeout)
 	for {
 		select {
 		case line, ok := <-told:
@@ -49,7 +51,7 @@ func awaitLine(t *testing.T, told <-chan string, texts ...string) {
 }
 
 func testLocks(t *testing.T, member string, client *clientv3.Client) {
-	ctx := within(t, 4*patience)
+	ctx := harness.WithTimeout(t, 4*harness.Timeout)
 	p := open(t, member, "#/locks/")
 	p.sees("Nobody holds anything.")
 	holder := acquire(ctx, t, member, `{"name": "backup", "identity": "web-1", "reason": "<b>nightly</b>"}`)
@@ -80,12 +82,12 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 	p.await(`/second.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 
 	_, err := client.Put(ctx, "report/state", "monday")
-	must(t, err)
+	harness.Must(t, err)
 	blocked := acquire(ctx, t, member, `{"name": "report", "identity": "third"}`)
 	p.await(`/third.* waits for [^]*Blocked by the key report\/state/.test(document.body.innerText)`)
 	p.await(`/third.* waits for ([2-9]|\d\d+) /.test(document.body.innerText)`)
 	_, err = client.Delete(ctx, "report/state")
-	must(t, err)
+	harness.Must(t, err)
 	awaitLine(t, blocked, "granted")
 	p.await(`/third.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 

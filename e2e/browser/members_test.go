@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -37,21 +38,21 @@ func testMembers(t *testing.T, c *cluster.Cluster, store *clientv3.Client) {
 	p.fill("revision", fmt.Sprint(revision+1))
 	p.press("Compact")
 	p.sees("The history begins at revision")
-	if _, err := store.Get(within(t, patience), "compact", clientv3.WithRev(revision)); !errors.Is(err, rpctypes.ErrCompacted) {
+	if _, err := store.Get(harness.Context(t), "compact", clientv3.WithRev(revision)); !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Errorf("a read of a compacted revision: %v, want ErrCompacted", err)
 	}
 
-	request(within(t, patience), t, asked.ClientURL, "/v3/maintenance/alarm", `{"action":"ACTIVATE","memberID":5,"alarm":"NOSPACE"}`).Body.Close()
+	request(harness.Context(t), t, asked.ClientURL, "/v3/maintenance/alarm", `{"action":"ACTIVATE","memberID":5,"alarm":"NOSPACE"}`).Body.Close()
 	p.press("Clear the alarm…")
 	p.press("Clear the alarm")
 	p.await(`!document.body.innerText.includes("NOSPACE")`)
-	if alarms, err := store.AlarmList(within(t, patience)); err != nil || len(alarms.Alarms) != 0 {
+	if alarms, err := store.AlarmList(harness.Context(t)); err != nil || len(alarms.Alarms) != 0 {
 		t.Errorf("after the alarm was cleared, the alarms are %v, %v", alarms, err)
 	}
 
-	request(within(t, patience), t, asked.ClientURL, "/coord.v1/voters/keep", `{"voters":3,"bar":["`+c.Members[2].Name+`"],"paused":true}`).Body.Close()
+	request(harness.Context(t), t, asked.ClientURL, "/coord.v1/voters/keep", `{"voters":3,"bar":["`+c.Members[2].Name+`"],"paused":true}`).Body.Close()
 	p.sees("Must not vote: " + c.Members[2].Name + ".")
-	request(within(t, patience), t, asked.ClientURL, "/coord.v1/voters/keep", `{"allow":["`+c.Members[2].Name+`"],"paused":false}`).Body.Close()
+	request(harness.Context(t), t, asked.ClientURL, "/coord.v1/voters/keep", `{"allow":["`+c.Members[2].Name+`"],"paused":false}`).Body.Close()
 	p.sees("The cluster keeps 3 voters. One that is silent for 30 min loses its vote to another machine.")
 	p.sees("Next step: none, because all voters answer.")
 
@@ -117,7 +118,7 @@ func TestChangeMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.confirm("Close")
-	if err := fresh.AwaitReady(within(t, patience)); err != nil {
+	if err := fresh.AwaitReady(harness.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	p.pressIn(fresh.Name, "Promote…")
@@ -136,7 +137,7 @@ func TestChangeMembers(t *testing.T) {
 	p.fill("name", "later")
 	p.fill("url", fresh.PeerURL)
 	p.confirm("Add")
-	list, err := connect(t, c).MemberList(within(t, patience))
+	list, err := connect(t, c).MemberList(harness.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +153,7 @@ func TestChangeMembers(t *testing.T) {
 // leader returns the member that leads.
 func leader(t *testing.T, store *clientv3.Client, c *cluster.Cluster) uint64 {
 	t.Helper()
-	status, err := store.Status(within(t, patience), c.Members[0].ClientURL)
+	status, err := store.Status(harness.Context(t), c.Members[0].ClientURL)
 	if err != nil {
 		t.Fatal(err)
 	}

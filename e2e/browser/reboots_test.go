@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/locksmith/slots"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -14,7 +15,7 @@ import (
 func testReboots(t *testing.T, member string, _ *clientv3.Client) {
 	locksmithctl := func(arguments ...string) []byte {
 		t.Helper()
-		out, err := exec.CommandContext(within(t, patience), program(t, "locksmithctl"), append([]string{"--endpoint", member, "--group", "web"}, arguments...)...).Output()
+		out, err := exec.CommandContext(harness.Context(t), program(t, "locksmithctl"), append([]string{"--endpoint", member, "--group", "web"}, arguments...)...).Output()
 		if err != nil {
 			t.Fatalf("locksmithctl %v: %v", arguments, err)
 		}
@@ -68,24 +69,24 @@ func testReboots(t *testing.T, member string, _ *clientv3.Client) {
 
 // testTurns checks when the page expects the turns of a machine in the queue, and of one whose window is closed.
 func testTurns(t *testing.T, member string, store *clientv3.Client) {
-	ctx, now := within(t, patience), time.Now()
+	ctx, now := harness.Context(t), time.Now()
 	group, err := slots.NewGroup(store, slots.DefaultPrefix, "db")
-	must(t, err)
+	harness.Must(t, err)
 	lease, err := store.Grant(ctx, 3600)
-	must(t, err)
+	harness.Must(t, err)
 	earlier, err := group.Acquire(ctx, slots.Record{ID: "db-0", Since: now})
-	must(t, err)
-	must(t, earlier.ReleaseReturned(ctx, now.Add(10*time.Hour))) // so a reboot takes ten hours
+	harness.Must(t, err)
+	harness.Must(t, earlier.ReleaseReturned(ctx, now.Add(10*time.Hour))) // so a reboot takes ten hours
 	_, err = group.Acquire(ctx, slots.Record{ID: "db-1", Since: now})
-	must(t, err)
-	must(t, group.Enqueue(ctx, lease.ID, slots.Record{ID: "db-2", Since: now}))
+	harness.Must(t, err)
+	harness.Must(t, group.Enqueue(ctx, lease.ID, slots.Record{ID: "db-2", Since: now}))
 	opens := now.Add(30 * time.Hour)
-	must(t, group.Report(ctx, lease.ID, slots.Status{ID: "db-3", State: "closed", Wanted: "a new kernel", Blocked: []string{"the window is closed"}, Opens: opens}))
+	harness.Must(t, group.Report(ctx, lease.ID, slots.Status{ID: "db-3", State: "closed", Wanted: "a new kernel", Blocked: []string{"the window is closed"}, Opens: opens}))
 
 	p := open(t, member, "#/reboots/db")
 	p.sees("it opens " + opens.Format("2006-01-02 15:04") + ", in 30 h")
 	const turns = `[...document.querySelectorAll("[data-label='Expected turn']")].map((cell) => cell.innerText.split(", ").at(-1)).join() === $1`
 	p.await(turns, ",in 10 h,in 30 h")
-	must(t, group.Pause(ctx, slots.Pause{By: "root", Reason: "a holiday", Since: now}))
+	harness.Must(t, group.Pause(ctx, slots.Pause{By: "root", Reason: "a holiday", Since: now}))
 	p.await(turns, ",cannot be foreseen,cannot be foreseen")
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 var screenshot = flag.String("screenshot", "", "write the picture of the manual to this file")
@@ -26,7 +28,7 @@ func TestScreenshot(t *testing.T) {
 	put(t, store, "config/shop/log-level", "debug")
 	put(t, store, "config/shop/settings", fmt.Sprintf(settings, 16, true))
 	put(t, store, "config/shop/regions", "eu us")
-	if _, err := store.Delete(within(t, patience), "config/shop/sale"); err != nil {
+	if _, err := store.Delete(harness.Context(t), "config/shop/sale"); err != nil {
 		t.Fatal(err)
 	}
 	p := open(t, c.Members[0].ClientURL, fmt.Sprintf("#/keys/config/shop/?revision=%d&view=changes&key=config/shop/settings", then))

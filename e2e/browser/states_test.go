@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // screens are the addresses of all screens, with what each shows for an empty store, and which permission it names to a
@@ -27,10 +28,10 @@ var screens = map[string]struct{ empty, needs string }{
 func TestStatesOfScreens(t *testing.T) {
 	c := start(t, 1)
 	m, store := c.Members[0], connect(t, c)
-	_, err := store.UserAdd(within(t, patience), "anna", "secret")
-	must(t, err)
-	_, err = store.UserGrantRole(within(t, patience), "anna", "root")
-	must(t, err)
+	_, err := store.UserAdd(harness.Context(t), "anna", "secret")
+	harness.Must(t, err)
+	_, err = store.UserGrantRole(harness.Context(t), "anna", "root")
+	harness.Must(t, err)
 	pages := map[string]*page{}
 	for address := range screens {
 		pages[address] = openTab(t, m.ClientURL, address)
@@ -58,20 +59,20 @@ func TestStatesOfScreens(t *testing.T) {
 	}
 
 	// A restart keeps the tokens of the logins that it replays from the log. A snapshot first writes the log to the store.
-	snapshot, err := store.SnapshotWithVersion(within(t, patience))
-	must(t, err)
-	must(t, snapshot.Snapshot.Close())
+	snapshot, err := store.SnapshotWithVersion(harness.Context(t))
+	harness.Must(t, err)
+	harness.Must(t, snapshot.Snapshot.Close())
 	m.Kill()
 	for address, p := range pages {
 		p.awaitOld()
 		p.sees(screens[address].empty)
 	}
-	must(t, m.Start())
+	harness.Must(t, m.Start())
 	signIn() // the restart has ended the tokens
 	areCurrent()
 
-	_, err = store.UserChangePassword(within(t, patience), "anna", "secret") // this ends them too
-	must(t, err)
+	_, err = store.UserChangePassword(harness.Context(t), "anna", "secret") // this ends them too
+	harness.Must(t, err)
 	for _, p := range pages {
 		p.sees("Your session has ended.")
 		p.awaitOld()
@@ -79,16 +80,16 @@ func TestStatesOfScreens(t *testing.T) {
 	signIn()
 	areCurrent()
 
-	_, err = store.UserRevokeRole(within(t, patience), "anna", "root")
-	must(t, err)
+	_, err = store.UserRevokeRole(harness.Context(t), "anna", "root")
+	harness.Must(t, err)
 	for address, p := range pages {
 		if needs := screens[address].needs; needs != "" {
 			p.await(`[...document.querySelectorAll("main .refused")].some((e) => e.innerText.includes($1))`, needs)
 			p.await(`!document.querySelector(".empty") && !document.body.innerText.includes("Loading…")`)
 		}
 	}
-	_, err = store.UserGrantRole(within(t, patience), "anna", "root")
-	must(t, err)
+	_, err = store.UserGrantRole(harness.Context(t), "anna", "root")
+	harness.Must(t, err)
 	areCurrent()
 }
 
@@ -114,13 +115,13 @@ func TestMemberInTrouble(t *testing.T) {
 func TestOtherCluster(t *testing.T) {
 	c, other := startSpec(t, cluster.Spec{Size: 1, NoUsers: true}), startSpec(t, cluster.Spec{Size: 1, NoUsers: true})
 	m, err := c.Joiner()
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(m.Kill)
-	must(t, m.Start())
-	must(t, m.AwaitReady(within(t, patience)))
+	harness.Must(t, m.Start())
+	harness.Must(t, m.AwaitReady(harness.Context(t)))
 	m.Stop()
-	must(t, m.Start(m.JoinFlags(append(c.Members, other.Members...))...))
-	must(t, m.AwaitReady(within(t, patience)))
+	harness.Must(t, m.Start(m.JoinFlags(append(c.Members, other.Members...))...))
+	harness.Must(t, m.AwaitReady(harness.Context(t)))
 	p := openTab(t, m.ClientURL, "#/cluster/")
 	p.sees("There is another cluster.")
 	p.sees(other.Members[0].PeerURL)

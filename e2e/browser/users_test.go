@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -13,7 +14,7 @@ func TestUsers(t *testing.T) {
 	c := startSpec(t, cluster.Spec{Size: 1, NoUsers: true, Flags: []string{
 		"--bcrypt-cost", "4", "--cors", "https://elsewhere.example.com", "--host-whitelist", "127.0.0.1",
 	}})
-	store, ctx := connect(t, c), within(t, patience)
+	store, ctx := connect(t, c), harness.Context(t)
 	put(t, store, "a/mine", "for the reader")
 	put(t, store, "b/secret", "for others")
 	_, err1 := store.RoleAdd(ctx, "reader")
@@ -69,11 +70,11 @@ func TestManageUsers(t *testing.T) {
 	mayWrite := func(password, key string, want bool) {
 		t.Helper()
 		config := cluster.Config(c.Endpoints()...)
-		config.Username, config.Password, config.DialTimeout = "anna", password, patience
+		config.Username, config.Password, config.DialTimeout = "anna", password, harness.Timeout
 		client, err := clientv3.New(config)
 		if err == nil {
 			defer client.Close()
-			_, err = client.Put(within(t, patience), key, "")
+			_, err = client.Put(harness.Context(t), key, "")
 		}
 		if (err == nil) != want {
 			t.Errorf("anna writes %s with the password %s: %v; allowed: %t", key, password, err, want)

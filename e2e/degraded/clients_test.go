@@ -20,7 +20,7 @@ import (
 
 // keepWriting makes a disk that hangs matter.
 func keepWriting(ctx context.Context, client *clientv3.Client) {
-	for experiment.Pause(ctx, 200*time.Millisecond) == nil {
+	for experiment.Sleep(ctx, 200*time.Millisecond) == nil {
 		_, _ = client.Put(ctx, "written", "") // it may fail while the leader changes
 	}
 }

@@ -155,7 +155,7 @@ func play(t *experiment.T, r *rig, leads bool, ill illness) error {
 	ill.inflict(r, patient)
 	since := time.Now()
 	close(begun)
-	t.Pause(2 * ttl()) // a new leader may extend a lease by its TTL
+	t.Sleep(2 * ttl()) // a new leader may extend a lease by its TTL
 	close(lasted)
 
 	finishing, cancel := context.WithTimeout(t, 30*time.Second) // longer than any timeout of a member

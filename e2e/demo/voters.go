@@ -47,7 +47,7 @@ func (d *demo) replaceLeader(t *experiment.T) {
 			d.line(color.FgYellow, d.spare.Name, "%s, and no operator did anything", color.GreenString("votes"))
 			return
 		}
-		experiment.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, experiment.Pause(t, 200*time.Millisecond))
+		experiment.Step(d.spare.Name+" has not got the vote of "+d.lost.Name, experiment.Sleep(t, 200*time.Millisecond))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -186,7 +187,7 @@ func TestEverySyncOfTheFirstStartFails(t *testing.T) {
 			if err := m.Start(); err != nil {
 				t.Fatal(err)
 			}
-			if m.AwaitReady(within(t, time.Minute)) == nil {
+			if m.AwaitReady(harness.WithTimeout(t, time.Minute)) == nil {
 				break
 			}
 			if words := awaitExit(t, m); !strings.Contains(words, d.Path()) || !strings.Contains(words, "input/output error") {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // TestFullDisk fills the disk of one of three members. When its store must grow, the member must stop and say why,
@@ -78,7 +79,7 @@ func TestNoRoomForAReceivedStore(t *testing.T) {
 	inject(t, d, fault)
 	l.await(t, 400)
 	// The leader drops entries only after a flush of its store. A snapshot waits for one.
-	flushed, err := newClient(t, r.Members[leader].ClientURL).SnapshotWithVersion(within(t, time.Minute))
+	flushed, err := newClient(t, r.Members[leader].ClientURL).SnapshotWithVersion(harness.WithTimeout(t, time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,7 @@ func TestNoRoomForAReceivedStore(t *testing.T) {
 		t.Errorf("the lagging member does not log that it cannot receive the store: %v", err)
 	}
 	clearFaults(t, d)
-	if err := r.Members[lagging].AwaitReady(within(t, time.Minute)); err != nil {
+	if err := r.Members[lagging].AwaitReady(harness.WithTimeout(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.conclude(t, l); err != nil {

@@ -1,7 +1,6 @@
 package disks_test
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -139,7 +139,7 @@ func planRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, stri
 func (r rig[D]) await(t testing.TB, members ...*cluster.Member) {
 	t.Helper()
 	for _, m := range members {
-		if err := m.AwaitReady(within(t, time.Minute)); err != nil {
+		if err := m.AwaitReady(harness.WithTimeout(t, time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -189,7 +189,7 @@ func awaitExit(t testing.TB, m *cluster.Member) (lastLine string) {
 	t.Helper()
 	select {
 	case <-m.Exited():
-	case <-within(t, time.Minute).Done():
+	case <-harness.WithTimeout(t, time.Minute).Done():
 		t.Fatalf("%s still runs, want its exit", m.Name)
 	}
 	if m.ExitCode() == 0 {
@@ -221,17 +221,10 @@ func newClient(t testing.TB, endpoints ...string) *clientv3.Client {
 	return c
 }
 
-func within(t testing.TB, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // poll calls ok until it returns true. After a minute, it fails the test and says what it waited for.
 func poll(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for ctx := within(t, time.Minute); !ok(); {
+	for ctx := harness.WithTimeout(t, time.Minute); !ok(); {
 		select {
 		case <-ctx.Done():
 			t.Fatalf("timeout while waiting for %s", what)

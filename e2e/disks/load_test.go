@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/history"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -134,11 +135,11 @@ func (r rig[D]) conclude(t testing.TB, l *load) error {
 	var last *clientv3.PutResponse
 	poll(t, "a last write", func() bool { // a member whose disk has hung refuses writes until it has caught up
 		var err error
-		last, err = c.Put(within(t, 30*time.Second), loadPrefix+"last", "0")
+		last, err = c.Put(harness.WithTimeout(t, 30*time.Second), loadPrefix+"last", "0")
 		return err == nil
 	})
 	for _, m := range r.Members {
-		events, err := eventsOf(within(t, time.Minute), newClient(t, m.ClientURL), last.Header.Revision)
+		events, err := eventsOf(harness.WithTimeout(t, time.Minute), newClient(t, m.ClientURL), last.Header.Revision)
 		if err != nil {
 			t.Fatalf("history of %s: %v", m.Name, err)
 		}
@@ -157,11 +158,11 @@ func (r rig[D]) compareHashes(t testing.TB) error {
 	for _, m := range r.Members {
 		c := newClient(t, m.ClientURL)
 		// A linearizable read: afterwards, the member has this revision.
-		now, err := c.Get(within(t, 30*time.Second), loadPrefix, clientv3.WithCountOnly())
+		now, err := c.Get(harness.WithTimeout(t, 30*time.Second), loadPrefix, clientv3.WithCountOnly())
 		if err != nil {
 			t.Fatal(err)
 		}
-		hash, err := c.HashKV(within(t, 30*time.Second), m.ClientURL, now.Header.Revision)
+		hash, err := c.HashKV(harness.WithTimeout(t, 30*time.Second), m.ClientURL, now.Header.Revision)
 		if err != nil {
 			t.Fatalf("hash of %s: %v", m.Name, err)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // TestRotOfTheLog changes single bits in the log of a stopped member. The member must refuse to start and name the
@@ -74,7 +75,7 @@ func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (ref
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if m.AwaitReady(within(t, time.Minute)) == nil {
+	if m.AwaitReady(harness.WithTimeout(t, time.Minute)) == nil {
 		t.Logf("bit %08b of byte %d of %s: the member starts", mask, offset, path)
 		return false
 	}

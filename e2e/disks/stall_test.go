@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/disks"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // leader returns the index of the leader.
@@ -20,7 +21,7 @@ func (r rig[D]) leader(t testing.TB) int {
 	leader := -1
 	poll(t, "a leader", func() bool {
 		for i, m := range r.Members {
-			status, err := c.Status(within(t, time.Minute), m.ClientURL)
+			status, err := c.Status(harness.WithTimeout(t, time.Minute), m.ClientURL)
 			if err == nil && status.Leader == status.Header.MemberId {
 				leader = i
 			}
@@ -86,12 +87,12 @@ func TestStalledLeader(t *testing.T) {
 		answered <- err
 	}()
 	follower := newClient(t, r.Members[next].ClientURL)
-	granted, err := follower.Grant(within(t, time.Minute), 60)
+	granted, err := follower.Grant(harness.WithTimeout(t, time.Minute), 60)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.awaitLeader(t, next, last)
-	if _, err := follower.KeepAliveOnce(within(t, time.Minute), granted.ID); err != nil {
+	if _, err := follower.KeepAliveOnce(harness.WithTimeout(t, time.Minute), granted.ID); err != nil {
 		t.Errorf("the next leader does not renew a lease: %v", err)
 	}
 	l.await(t, 200)
@@ -104,7 +105,7 @@ func TestStalledLeader(t *testing.T) {
 	clearFaults(t, r.disks[leader])
 	t.Log("a client of the member with the stalled disk got:", <-answered)
 	poll(t, "a write through the member whose disk was stalled", func() bool {
-		_, err := own.Put(within(t, time.Minute), "own", "")
+		_, err := own.Put(harness.WithTimeout(t, time.Minute), "own", "")
 		return err == nil
 	})
 	if err := r.conclude(t, l); err != nil {
@@ -121,15 +122,15 @@ func TestHungMemberIsMadeLeader(t *testing.T) {
 	leader := r.leader(t)
 	hung, last := (leader+1)%3, (leader+2)%3
 	c := newClient(t, r.Members[leader].ClientURL)
-	if _, err := c.Put(within(t, time.Minute), "before", ""); err != nil {
+	if _, err := c.Put(harness.WithTimeout(t, time.Minute), "before", ""); err != nil {
 		t.Fatal(err)
 	}
 	inject(t, r.disks[hung], disks.Fault{Op: "sync", Path: "*.wal", Stall: true})
-	status, err := c.Status(within(t, time.Minute), r.Members[hung].ClientURL)
+	status, err := c.Status(harness.WithTimeout(t, time.Minute), r.Members[hung].ClientURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = c.MoveLeader(within(t, time.Minute), status.Header.MemberId)
+	_, err = c.MoveLeader(harness.WithTimeout(t, time.Minute), status.Header.MemberId)
 	t.Log("move leadership to the member with the stalled disk:", err)
 	l := startLoad(t, 4, r.Members[leader].ClientURL, r.Members[last].ClientURL)
 	l.await(t, 200)
@@ -147,7 +148,7 @@ func (r rig[D]) awaitLeader(t testing.TB, which ...int) {
 	c := newClient(t, r.Endpoints()...)
 	poll(t, fmt.Sprintf("one of the members %v to lead", which), func() bool {
 		for _, i := range which {
-			status, err := c.Status(within(t, time.Minute), r.Members[i].ClientURL)
+			status, err := c.Status(harness.WithTimeout(t, time.Minute), r.Members[i].ClientURL)
 			if err == nil && status.Leader == status.Header.MemberId {
 				return true
 			}
@@ -197,7 +198,7 @@ func TestStalledQuorum(t *testing.T) {
 			}
 			healthy := newClient(t, r.Members[(leader+size-1)%size].ClientURL)
 			for range 3 { // in all, longer than a leader may stop applying entries
-				if _, err := healthy.Put(within(t, 5*time.Second), loadPrefix+"nobody", "0"); err == nil {
+				if _, err := healthy.Put(harness.WithTimeout(t, 5*time.Second), loadPrefix+"nobody", "0"); err == nil {
 					t.Error("a write was acknowledged without a quorum")
 				}
 			}
@@ -218,7 +219,7 @@ func TestStalledQuorum(t *testing.T) {
 // term returns the Raft term that a member knows.
 func (r rig[D]) term(t testing.TB, i int) uint64 {
 	t.Helper()
-	status, err := newClient(t, r.Members[i].ClientURL).Status(within(t, time.Minute), r.Members[i].ClientURL)
+	status, err := newClient(t, r.Members[i].ClientURL).Status(harness.WithTimeout(t, time.Minute), r.Members[i].ClientURL)
 	if err != nil {
 		t.Fatal(err)
 	}

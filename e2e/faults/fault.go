@@ -158,9 +158,9 @@ func blinking(h harm, shortest, longest time.Duration) harm {
 		s.lab.tell("every %v:", 2*length)
 		return ticking(func(ctx context.Context) {
 			end := h(s)
-			experiment.Pause(ctx, length)
+			experiment.Sleep(ctx, length)
 			end()
-			experiment.Pause(ctx, length)
+			experiment.Sleep(ctx, length)
 		})
 	}
 }

@@ -37,7 +37,7 @@ func inTurn(pause time.Duration, do func(*server)) begin {
 		return "", ticking(func(ctx context.Context) {
 			n++
 			do(l.first[n%len(l.first)])
-			experiment.Pause(ctx, pause)
+			experiment.Sleep(ctx, pause)
 		})
 	}
 }

@@ -163,7 +163,7 @@ func lasting(d time.Duration) context.Context { return within(context.Background
 // insist repeats a trial, each time for up to requestTimeout, until it succeeds or ctx ends.
 func insist(ctx context.Context, do func(t *experiment.T)) error {
 	for {
-		if err := experiment.Run(within(ctx, requestTimeout), do); err == nil || experiment.Pause(ctx, 50*time.Millisecond) != nil {
+		if err := experiment.Run(within(ctx, requestTimeout), do); err == nil || experiment.Sleep(ctx, 50*time.Millisecond) != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (l *Lab) startLoad(t *experiment.T) (stop func()) {
 		working.Go(func() {
 			for ctx.Err() == nil {
 				act(ctx, random)
-				experiment.Pause(ctx, time.Duration(random.Int64N(int64(restAtMost))))
+				experiment.Sleep(ctx, time.Duration(random.Int64N(int64(restAtMost))))
 			}
 		})
 	}

@@ -74,7 +74,7 @@ func (u lockUser) work(ctx context.Context) {
 			patience = within(ctx, rand.N(200*time.Millisecond))
 		}
 		l.use(u, patience, path.Base(l.path))
-		experiment.Pause(ctx, rand.N(80*time.Millisecond))
+		experiment.Sleep(ctx, rand.N(80*time.Millisecond))
 	}
 }
 
@@ -108,7 +108,7 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 		if since := now(); h.Valid() == nil {
 			held(h, since, "valid")
 		}
-		experiment.Pause(ctx, 50*time.Millisecond)
+		experiment.Sleep(ctx, 50*time.Millisecond)
 	})()
 	for token := range h.Tokens() {
 		defer u.increment(h, token)()

@@ -17,7 +17,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -101,8 +100,12 @@ func runAll(t *experiment.T, runs iter.Seq[Options]) {
 		fmt.Println(o.again())
 		chronicle := experiment.Must(os.Create(filepath.Join(o.Dir, "chronicle")))
 		run, err := play(t, o, o.steps(), io.MultiWriter(os.Stdout, chronicle))
-		if chronicle.Close(); err != nil || !run.Good() {
-			t.Fatalf("%w\nlogs and history: %s\nrepeat: %s", cmp.Or(err, errors.New("a checker has found a problem, or could not judge")), o.Dir, o.again())
+		t.Check(chronicle.Close())
+		if err == nil && !run.Good() {
+			err = errors.New("a checker has found a problem, or could not decide")
+		}
+		if err != nil {
+			t.Fatalf("%w\nlogs and history: %s\nrepeat: %s", err, o.Dir, o.again())
 		}
 		t.Check(os.RemoveAll(o.Dir))
 		total.Steps, total.Answered = total.Steps+run.Steps, total.Answered+run.Answered

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"iter"
@@ -98,13 +97,13 @@ func (r Run) Good() bool {
 
 // happen starts the faults of a step one after the other, and ends them together.
 func (l *Lab) happen(ctx context.Context, s step) {
-	experiment.Pause(ctx, s.calm)
+	experiment.Sleep(ctx, s.calm)
 	var ends []func()
 	for _, f := range s.faults {
 		detail, end := f.begin(l)
 		l.tell("%s: %s", f.Name, detail)
 		ends = append(ends, end)
-		experiment.Pause(ctx, s.hold/time.Duration(len(s.faults)))
+		experiment.Sleep(ctx, s.hold/time.Duration(len(s.faults)))
 	}
 	endAll(ends)
 	ended := l.journal.now()
@@ -121,7 +120,11 @@ func (l *Lab) recover() {
 	ctx := lasting(recovery)
 	for _, m := range l.servers() {
 		write := func(t *experiment.T) { experiment.Must(m.admin.Put(t, "recovery/"+m.Name, "")) }
-		if err := cmp.Or(m.AwaitReady(ctx), insist(ctx, write)); err != nil {
+		err := m.AwaitReady(ctx)
+		if err == nil {
+			err = insist(ctx, write)
+		}
+		if err != nil {
 			l.complain("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)
 			return
 		}

@@ -49,7 +49,7 @@ func (s *server) start(flags ...string) error {
 // awaitLine waits until the current process has printed a line, and complains if it does not do that.
 func (s *server) awaitLine(ctx context.Context, line string) {
 	for log := ""; !strings.Contains(log, line); log, _ = s.Output() {
-		if experiment.Pause(ctx, 20*time.Millisecond) != nil {
+		if experiment.Sleep(ctx, 20*time.Millisecond) != nil {
 			s.lab.complain("%s does not print %q", s.Name, line)
 			return
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -97,7 +96,7 @@ func workIfWorker() {
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	workers[i].counters = experiment.Must(rpc.Dial("unix", os.Args[2]))
 	fmt.Println(startedLine)
-	for experiment.Pause(ctx, 100*time.Millisecond) == nil {
+	for experiment.Sleep(ctx, 100*time.Millisecond) == nil {
 		workers[i].session(ctx, os.Args[3:])
 	}
 	workers[i].stuck.Lock()
@@ -125,7 +124,7 @@ func (w *worker) session(ctx context.Context, endpoints []string) {
 		}
 		for i := range residents {
 			users.Go(func() {
-				for s.Valid() == nil && experiment.Pause(ctx, rand.N(80*time.Millisecond)) == nil {
+				for s.Valid() == nil && experiment.Sleep(ctx, rand.N(80*time.Millisecond)) == nil {
 					w.reside(ctx, client, fmt.Sprintf("%s-%d", w.name, i))
 				}
 			})
@@ -182,7 +181,10 @@ func (w *worker) stuckRequests(users context.Context) grpc.DialOption {
 			return invoke(ctx, method, req, reply, cc, opts...)
 		}
 		if fate == 1 {
-			return cmp.Or(invoke(ctx, method, req, reply, cc, opts...), broken)
+			if err := invoke(ctx, method, req, reply, cc, opts...); err != nil {
+				return err
+			}
+			return broken
 		}
 		outgoing, _ := metadata.FromOutgoingContext(ctx)
 		late := metadata.NewOutgoingContext(lasting(20*time.Second), outgoing)

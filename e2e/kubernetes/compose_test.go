@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // stopGrace is how long Docker waits after SIGTERM.
@@ -62,7 +64,7 @@ func TestCompose(t *testing.T) {
 	p.up(all...)
 	before := votersIn(p.coordctl("coordd-0", "member list"))
 	p.down("coordd-1")
-	check(t, os.RemoveAll(filepath.Join(p.dir, p.Services["coordd-1"].Volumes[0].Source)))
+	harness.Must(t, os.RemoveAll(filepath.Join(p.dir, p.Services["coordd-1"].Volumes[0].Source)))
 	p.up("coordd-1")
 	await(t, "the member that lost its volume has a new vote", func() error {
 		if now := votersIn(p.coordctl("coordd-0", "member list")); len(now) != 3 || now["coordd-1"] == before["coordd-1"] {
@@ -84,8 +86,8 @@ func readProject(t *testing.T) *project {
 	p.site = newSite(t, p.lookup)
 	config.Env = []string{"HOME=" + p.dir, "DOCKER_HOST=unix://" + p.dir + "/none"}
 	out, err := output(p.control, config)
-	check(t, err)
-	check(t, json.Unmarshal([]byte(out), p))
+	harness.Must(t, err)
+	harness.Must(t, json.Unmarshal([]byte(out), p))
 	t.Cleanup(func() { p.down(slices.Collect(maps.Keys(p.stops))...); p.showLogs(t, "*") })
 	return p
 }
@@ -112,12 +114,12 @@ func (p *project) up(names ...string) {
 
 func (p *project) start(name string, s service) {
 	c, err := p.newContainer(name, "")
-	check(p.t, err)
+	harness.Must(p.t, err)
 	for _, v := range s.Volumes { // a new volume gets its owner from the image
 		dir := filepath.Join(p.dir, v.Source)
-		check(p.t, os.MkdirAll(dir, 0o755))
-		check(p.t, os.Chown(dir, imageUser, imageUser))
-		check(p.t, c.mount(dir, v.Target))
+		harness.Must(p.t, os.MkdirAll(dir, 0o755))
+		harness.Must(p.t, os.Chown(dir, imageUser, imageUser))
+		harness.Must(p.t, c.mount(dir, v.Target))
 	}
 	for variable, value := range s.Environment {
 		c.env = append(c.env, variable+"="+value)
@@ -134,7 +136,7 @@ func (p *project) start(name string, s service) {
 		stop()
 		running.Wait()
 		p.running.Delete(name)
-		check(p.t, c.remove())
+		harness.Must(p.t, c.remove())
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -37,14 +38,14 @@ func newSite(t *testing.T, lookup func(name string) []string) *site {
 	t.Cleanup(s.net.Close)
 	var err error
 	s.control, err = s.net.AddHost("control")
-	check(t, err)
+	harness.Must(t, err)
 	serveDNS(t, s.control, lookup)
 	for _, name := range []string{"coordd", "coordctl"} {
 		program, err := os.ReadFile("../../bin/" + name)
 		if err != nil {
 			t.Fatalf("%v; run 'make build' first", err)
 		}
-		check(t, writeFile(filepath.Join(s.dir, "image", name), program, 0o755))
+		harness.Must(t, writeFile(filepath.Join(s.dir, "image", name), program, 0o755))
 	}
 	return s
 }

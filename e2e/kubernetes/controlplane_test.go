@@ -19,6 +19,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 const (
@@ -67,13 +69,13 @@ func startControlPlane(t *testing.T) *controlPlane {
 
 func (p *controlPlane) writeCredentials(t *testing.T) {
 	ca, err := certs.NewAuthority("kubernetes", nil)
-	check(t, err)
+	harness.Must(t, err)
 	pair, err := ca.Issue("api", func(c *x509.Certificate) { c.DNSNames = []string{apiName} })
-	check(t, err)
-	check(t, certs.WriteCert(p.dir+"/ca.crt", ca.Cert))
-	check(t, certs.WritePair(p.dir+"/api.crt", p.dir+"/api.key", pair))
-	check(t, os.WriteFile(p.dir+"/tokens", []byte(adminToken+",admin,admin,system:masters\n"), 0o600))
-	check(t, os.WriteFile(p.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
+	harness.Must(t, err)
+	harness.Must(t, certs.WriteCert(p.dir+"/ca.crt", ca.Cert))
+	harness.Must(t, certs.WritePair(p.dir+"/api.crt", p.dir+"/api.key", pair))
+	harness.Must(t, os.WriteFile(p.dir+"/tokens", []byte(adminToken+",admin,admin,system:masters\n"), 0o600))
+	harness.Must(t, os.WriteFile(p.dir+"/kubeconfig", []byte(kubeconfig), 0o600))
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	p.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DialContext: p.dial, ForceAttemptHTTP2: true}}
@@ -86,11 +88,11 @@ func (p *controlPlane) dial(ctx context.Context, _, address string) (net.Conn, e
 // start runs a program until the test ends.
 func (p *controlPlane) start(t *testing.T, program string, args ...string) {
 	log, err := os.Create(filepath.Join(p.dir, "control-"+filepath.Base(program)+".log"))
-	check(t, err)
+	harness.Must(t, err)
 	defer log.Close()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, []string{}, log, log, local.Apart()
-	check(t, p.control.Do(cmd.Start))
+	harness.Must(t, p.control.Do(cmd.Start))
 	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
 }
 
@@ -143,7 +145,7 @@ func watch[T any](t *testing.T, p *controlPlane, path string, changed func(objec
 	var watching sync.WaitGroup
 	t.Cleanup(watching.Wait)
 	watching.Go(func() {
-		for ; t.Context().Err() == nil; pause(t.Context(), pollEvery) {
+		for ; t.Context().Err() == nil; _ = experiment.Sleep(t.Context(), pollEvery) {
 			events, err := p.request(t.Context(), "GET", path+"?watch=true", "")
 			if err != nil {
 				continue

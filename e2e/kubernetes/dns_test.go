@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/network"
 )
 
@@ -19,7 +20,7 @@ const cachedFor = 3 * time.Second
 // serveDNS runs a name server until the test ends. lookup returns the IPv4 addresses of a name; none if it does not exist.
 func serveDNS(t *testing.T, host *network.Host, lookup func(name string) []string) {
 	var conn net.PacketConn
-	check(t, host.Do(func() (err error) {
+	harness.Must(t, host.Do(func() (err error) {
 		conn, err = net.ListenPacket("udp", host.Address+":53")
 		return err
 	}))

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 func TestKubernetes(t *testing.T) {
@@ -107,11 +109,11 @@ func testVolumes(t *testing.T, r *release) {
 	r.apply()
 	r.awaitReady(3)
 	l, old := r.startLoad(), t.TempDir()+"/old"
-	r.replace("coordd-1", func(volume string) { check(t, exec.Command("cp", "-a", volume, old).Run()) })
+	r.replace("coordd-1", func(volume string) { harness.Must(t, exec.Command("cp", "-a", volume, old).Run()) })
 	r.works(l, 3)
 	putBack := func(volume string) {
-		check(t, os.RemoveAll(volume))
-		check(t, exec.Command("cp", "-a", old, volume).Run())
+		harness.Must(t, os.RemoveAll(volume))
+		harness.Must(t, exec.Command("cp", "-a", old, volume).Run())
 	}
 	// The first time, the volume is of the same member. The cluster replaces that member, unless its leader is new and does not
 	// know what the member had. So the second time, the volume is mostly of a former member.
@@ -185,7 +187,7 @@ func testBackup(t *testing.T, r *release) {
 // commandsUnder returns the arguments of kubectl in a section of the manual.
 func commandsUnder(t *testing.T, heading string) (lines []string) {
 	page, err := os.ReadFile("../../docs/KUBERNETES.md")
-	check(t, err)
+	harness.Must(t, err)
 	_, section, _ := strings.Cut(string(page), heading)
 	section, _, _ = strings.Cut(section, "\n#")
 	for _, m := range regexp.MustCompile(`(?m)^    kubectl (.*)$`).FindAllStringSubmatch(section, -1) {

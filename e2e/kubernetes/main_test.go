@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -26,19 +28,12 @@ const (
 func tool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := filepath.Abs("../../bin/kubernetes/bin/" + name)
-	check(t, err)
+	harness.Must(t, err)
 	if _, err = os.Stat(path); err != nil {
 		path, err = exec.LookPath(name)
 	}
 	testenv.Need(t, err)
 	return path
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // await waits until condition returns nil. It gives up if the test has failed.
@@ -47,18 +42,8 @@ func await(t *testing.T, what string, condition func() error) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for err := condition(); err != nil; err = condition() {
-		if !pause(ctx, pollEvery) || t.Failed() {
+		if experiment.Sleep(ctx, pollEvery) != nil || t.Failed() {
 			t.Fatalf("waiting until %s: %v", what, err)
 		}
-	}
-}
-
-// pause returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -13,6 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // restartDelay is the kubelet's pause before it starts a failed container again.
@@ -75,7 +78,7 @@ type pod struct {
 
 func startNode(t *testing.T, p *controlPlane, namespace string) *node {
 	n := &node{controlPlane: p, t: t, namespace: namespace}
-	check(t, p.call(t.Context(), "POST", "/api/v1/nodes", fmt.Sprintf(`{"metadata": {"name": %q}}`, namespace), nil))
+	harness.Must(t, p.call(t.Context(), "POST", "/api/v1/nodes", fmt.Sprintf(`{"metadata": {"name": %q}}`, namespace), nil))
 	var pods sync.WaitGroup
 	t.Cleanup(func() { pods.Wait(); p.showLogs(t, namespace+"-*") })
 	stops := map[string]context.CancelFunc{} // by UID
@@ -126,7 +129,7 @@ func (p *pod) live(ctx context.Context) (err error) {
 		fmt.Sprintf(`{"gracePeriodSeconds": 0, "preconditions": {"uid": %q}}`, p.Metadata.UID), nil)
 	defer p.attached.Range(func(claim, _ any) bool { p.attached.CompareAndDelete(claim, p); return true })
 	for p.bind(ctx) != nil {
-		if !pause(ctx, pollEvery) {
+		if experiment.Sleep(ctx, pollEvery) != nil {
 			return nil
 		}
 	}
@@ -241,7 +244,7 @@ func (p *pod) runContainer(ctx context.Context) error {
 	probes.Go(func() { p.runProbes(probing) })
 	grace := time.Duration(p.Spec.TerminationGracePeriodSeconds) * time.Second
 	err := p.container.run(ctx, grace, argv)
-	if err != nil && p.Spec.RestartPolicy == "OnFailure" && pause(ctx, restartDelay) { // a new Role takes effect late
+	if err != nil && p.Spec.RestartPolicy == "OnFailure" && experiment.Sleep(ctx, restartDelay) == nil { // a new Role takes effect late
 		err = p.container.run(ctx, grace, argv)
 	}
 	if err == nil && ctx.Err() == nil && p.Spec.RestartPolicy == "Always" {
@@ -289,7 +292,7 @@ func (p *pod) repeat(ctx context.Context, pr *probe, result func(passes bool) bo
 		}
 	}
 	client := &http.Client{Timeout: time.Duration(pr.TimeoutSeconds) * time.Second, Transport: &http.Transport{DialContext: p.dial, DisableKeepAlives: true}}
-	for failures := 0; ; pause(ctx, time.Duration(pr.PeriodSeconds)*time.Second) {
+	for failures := 0; ; _ = experiment.Sleep(ctx, time.Duration(pr.PeriodSeconds)*time.Second) {
 		failures++
 		request, _ := http.NewRequestWithContext(ctx, "GET", url, nil)
 		if response, err := client.Do(request); err == nil {

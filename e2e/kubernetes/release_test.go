@@ -19,6 +19,9 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+
+	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // release is deploy/kubernetes in a namespace of its own, which allows only restricted pods.
@@ -27,7 +30,7 @@ type release struct {
 }
 
 func newRelease(t *testing.T, p *controlPlane, namespace string) *release {
-	check(t, p.call(t.Context(), "POST", "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q, "labels": {
+	harness.Must(t, p.call(t.Context(), "POST", "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q, "labels": {
 		"pod-security.kubernetes.io/enforce": "restricted", "pod-security.kubernetes.io/warn": "restricted"}}}`, namespace), nil))
 	return &release{startNode(t, p, namespace)}
 }
@@ -37,7 +40,7 @@ func (r *release) run(line string) string {
 	r.t.Helper()
 	r.t.Log("kubectl", line)
 	out, err := r.kubectl(r.t.Context(), r.namespace, strings.Fields(line)...)
-	check(r.t, err)
+	harness.Must(r.t, err)
 	return out
 }
 
@@ -113,7 +116,7 @@ func (r *release) replace(pod string, change func(volume string)) {
 	defer r.held.Delete(pod)
 	r.delete("pod " + pod)
 	volume, err := r.volume(r.t.Context(), "data-"+pod)
-	check(r.t, err)
+	harness.Must(r.t, err)
 	change(volume)
 }
 
@@ -147,7 +150,7 @@ func (r *release) awaitBackup(key string) {
 			Revision int64 `json:"mod_revision"`
 		}
 	}
-	check(r.t, json.Unmarshal([]byte(r.coordctl("coordd-0", "get -w json "+key)), &read))
+	harness.Must(r.t, json.Unmarshal([]byte(r.coordctl("coordd-0", "get -w json "+key)), &read))
 	await(r.t, "the backup has "+key, func() error {
 		var backup struct {
 			Ranges []struct {
@@ -155,7 +158,7 @@ func (r *release) awaitBackup(key string) {
 			}
 		}
 		list := r.coordctl("coordd-backup-0", "backup list -w json /backup/coordd")
-		check(r.t, json.Unmarshal([]byte(list), &backup))
+		harness.Must(r.t, json.Unmarshal([]byte(list), &backup))
 		if n := len(backup.Ranges); n == 0 || backup.Ranges[n-1].LastRevision < read.KVs[0].Revision {
 			return fmt.Errorf("it has %s, but not revision %d", list, read.KVs[0].Revision)
 		}
@@ -167,11 +170,11 @@ func (r *release) awaitBackup(key string) {
 func (r *release) clientTLS(own, trusted string) *tls.Config {
 	r.t.Helper()
 	files, err := r.secret(r.t.Context(), own)
-	check(r.t, err)
+	harness.Must(r.t, err)
 	pair, err := tls.X509KeyPair(files["tls.crt"], files["tls.key"])
-	check(r.t, err)
+	harness.Must(r.t, err)
 	files, err = r.secret(r.t.Context(), trusted)
-	check(r.t, err)
+	harness.Must(r.t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(files["ca.crt"])
 	return &tls.Config{RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }}
@@ -199,12 +202,12 @@ func (r *release) startLoad() *load {
 			Backoff: backoff.Config{BaseDelay: pollEvery, MaxDelay: pollEvery}, MinConnectTimeout: 5 * time.Second,
 		})},
 	})
-	check(r.t, err)
+	harness.Must(r.t, err)
 	l := new(load)
 	var writing sync.WaitGroup
 	r.t.Cleanup(func() { writing.Wait(); client.Close() })
 	writing.Go(func() {
-		for i := 0; pause(r.t.Context(), pollEvery/5); i++ {
+		for i := 0; experiment.Sleep(r.t.Context(), pollEvery/5) == nil; i++ {
 			key := fmt.Sprint("load/", i)
 			if _, err := client.Put(r.t.Context(), key, ""); err == nil {
 				l.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
@@ -22,7 +23,7 @@ func TestBackupUnit(t *testing.T) {
 		Vital: []string{"coordd.service"},
 	})
 	m.Start()
-	m.WaitBoots(within(t, time.Minute), 1)
+	m.WaitBoots(harness.WithTimeout(t, time.Minute), 1)
 	await(t, m, "coordctl put k v")
 	await(t, m, "coordctl snapshot restore /var/lib/coordd-backup --rev 2 --data-dir /tmp/restored")
 	execute(t, m, "systemctl", "stop", "coordd-backup.service")

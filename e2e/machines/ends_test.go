@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
@@ -38,7 +39,7 @@ func TestEndsOfUnits(t *testing.T) {
 		Files:    map[string]string{"/usr/lib/sysusers.d/coordd.conf": deployed(t, "coordd-sysusers.conf")},
 	})
 	m.Start()
-	m.WaitBoots(within(t, time.Minute), 1)
+	m.WaitBoots(harness.WithTimeout(t, time.Minute), 1)
 	for _, e := range []end{
 		{name: "off", of: agent, settings: "strategy: off\n"},
 		{name: "rebooted", of: agent, settings: rebootsAtOnce},
@@ -61,7 +62,7 @@ func (e *end) check(t *testing.T, m *machines.Machine) {
 	m.WriteFile("/etc/systemd/system/"+unit+".d/container.conf", deployed(t, "locksmithd-container.conf"))
 	m.WriteFile(e.of.settings, e.settings)
 	execute(t, m, "systemctl", "daemon-reload")
-	if _, err := m.Exec(within(t, time.Minute), "systemctl", "start", unit); (err != nil) != e.isRefused {
+	if _, err := m.Exec(harness.WithTimeout(t, time.Minute), "systemctl", "start", unit); (err != nil) != e.isRefused {
 		t.Errorf("%s: systemctl start returned %v", e.name, err)
 	}
 	if e.by != nil {
@@ -71,13 +72,13 @@ func (e *end) check(t *testing.T, m *machines.Machine) {
 	if e.again {
 		says = "Scheduled restart job, restart counter is at 1"
 	}
-	m.WaitJournal(within(t, time.Minute), unit, says)
+	m.WaitJournal(harness.WithTimeout(t, time.Minute), unit, says)
 	if state := show(t, m, unit, "ActiveState"); !e.again && state != "inactive" {
 		t.Errorf("%s: the unit is %s, want inactive", e.name, state)
 	}
 	m.WriteFile(e.of.settings, e.of.runs) // systemd starts the program again after the settings are corrected
 	if e.again {
-		m.WaitJournal(within(t, time.Minute), unit, "Started ")
+		m.WaitJournal(harness.WithTimeout(t, time.Minute), unit, "Started ")
 	}
 	execute(t, m, "systemctl", "stop", unit)
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -32,7 +33,7 @@ type guide struct {
 func readGuide(t *testing.T) guide {
 	t.Helper()
 	text, err := os.ReadFile(guideFile)
-	must(t, err)
+	harness.Must(t, err)
 	_, section, found := strings.Cut(string(text), guideHeading)
 	section, _, more := strings.Cut(section, "\n## ")
 	if !found || !more {
@@ -95,7 +96,7 @@ systemctl is-active coordd && coordctl endpoint health
 // debian returns the dpkg status of the packages that ours depend on.
 func debian(t *testing.T) string {
 	t.Helper()
-	known, err := exec.CommandContext(within(t, rolloutTime), "dpkg-query", "--status", "systemd", "dbus").Output()
+	known, err := exec.CommandContext(harness.WithTimeout(t, rolloutTime), "dpkg-query", "--status", "systemd", "dbus").Output()
 	if err == nil {
 		_, err = exec.LookPath("dpkg-deb")
 	}
@@ -130,7 +131,7 @@ func buildPackages(t *testing.T) map[string]string {
 	t.Helper()
 	program(t, "coordd")
 	dir := t.TempDir()
-	cmd := exec.CommandContext(within(t, rolloutTime), "deploy/debian/build.sh", dir)
+	cmd := exec.CommandContext(harness.WithTimeout(t, rolloutTime), "deploy/debian/build.sh", dir)
 	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build.sh: %v: %s", err, out)
@@ -156,14 +157,14 @@ func (r *rollout) everywhere(f func(i int, m *machines.Machine) error) {
 	}
 	all.Wait()
 	for _, err := range errs {
-		must(r.T, err)
+		harness.Must(r.T, err)
 	}
 }
 
 // run runs commands of the guide in a machine.
 func run(t *testing.T, m *machines.Machine, commands ...string) error {
 	for _, command := range commands {
-		if out, err := m.Exec(within(t, rolloutTime), strings.Fields(command)...); err != nil {
+		if out, err := m.Exec(harness.WithTimeout(t, rolloutTime), strings.Fields(command)...); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 	}
@@ -189,7 +190,7 @@ func TestGuide(t *testing.T) {
 	}
 
 	a.WriteFile(agentSettings, address(g.agent))
-	must(t, run(t, a, "locksmithd config")) // with its window
+	harness.Must(t, run(t, a, "locksmithd config")) // with its window
 	for _, m := range r.Machines {
 		m.WriteFile("/etc/coordd/coordd.env", address(g.store))
 		m.WriteFile(agentSettings, g.withoutWindows(t))
@@ -224,15 +225,15 @@ func TestGuide(t *testing.T) {
 func (r *rollout) enable(commands []string) {
 	r.Helper()
 	first, others := r.Machines[0], r.Machines[1:]
-	must(r.T, run(r.T, first, commands...))
-	first.WaitJournal(within(r.T, rolloutTime), "locksmithd.service", "Started locksmithd.service") // without a store
+	harness.Must(r.T, run(r.T, first, commands...))
+	first.WaitJournal(harness.WithTimeout(r.T, rolloutTime), "locksmithd.service", "Started locksmithd.service") // without a store
 	if state := show(r.T, first, "coordd.service", "ActiveState"); state != "activating" {
 		r.Errorf("the member of %s is %s while it is alone, want activating", first.Name, state)
 	}
 	for _, m := range others {
-		must(r.T, run(r.T, m, commands...))
+		harness.Must(r.T, run(r.T, m, commands...))
 	}
-	must(r.T, run(r.T, first, "systemctl start coordd")) // waits until the cluster serves clients
+	harness.Must(r.T, run(r.T, first, "systemctl start coordd")) // waits until the cluster serves clients
 }
 
 // tryGuide runs the last step of the guide: a plan, a request on all machines, and a watch.
@@ -272,13 +273,13 @@ func (r *rollout) settled(plan string) {
 // watch starts locksmithctl. seen ends it and returns its output.
 func (r *rollout) watch(args ...string) (seen func() string) {
 	r.Helper()
-	cmd := exec.CommandContext(within(r.T, rolloutTime), program(r.T, "locksmithctl"),
+	cmd := exec.CommandContext(harness.WithTimeout(r.T, rolloutTime), program(r.T, "locksmithctl"),
 		append([]string{"-endpoint", strings.Join(r.endpoints, ",")}, args...)...)
 	var shown bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &shown, &shown
-	must(r.T, cmd.Start())
+	harness.Must(r.T, cmd.Start())
 	return func() string {
-		must(r.T, cmd.Process.Signal(os.Interrupt))
+		harness.Must(r.T, cmd.Process.Signal(os.Interrupt))
 		if err := cmd.Wait(); err != nil {
 			r.Errorf("the watch ended with %v:\n%s", err, &shown)
 		}

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/isolate"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -65,24 +66,10 @@ func tell(t *testing.T, f *machines.Fleet) {
 	}
 }
 
-func within(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func execute(t *testing.T, m *machines.Machine, argv ...string) string {
 	t.Helper()
-	out, err := m.Exec(within(t, 30*time.Second), argv...)
-	must(t, err)
+	out, err := m.Exec(harness.WithTimeout(t, 30*time.Second), argv...)
+	harness.Must(t, err)
 	return strings.TrimSpace(out)
 }
 
@@ -95,7 +82,7 @@ func bootMachines(t *testing.T, f *machines.Fleet, n int) []*machines.Machine {
 	start := time.Now()
 	f.Start()
 	for _, m := range f.Machines {
-		m.WaitBoots(within(t, time.Minute), 1)
+		m.WaitBoots(harness.WithTimeout(t, time.Minute), 1)
 	}
 	took := time.Since(start)
 	var memory int
@@ -141,7 +128,7 @@ func TestRebootThroughLogind(t *testing.T) {
 	execute(t, m, "systemd-cat", "--identifier=test", "echo", "before the reboot")
 
 	execute(t, m, "systemctl", "reboot")
-	m.WaitBoots(within(t, time.Minute), 2)
+	m.WaitBoots(harness.WithTimeout(t, time.Minute), 2)
 	second := execute(t, m, "cat", bootIDFile)
 	if second == first || m.Boots()[1] != second {
 		t.Errorf("Boots returns %v, but the machine has the boot ID %s", m.Boots(), second)
@@ -156,7 +143,7 @@ func TestRebootThroughLogind(t *testing.T) {
 		t.Errorf("the journal has the boots %s, want two", list)
 	}
 	journal, err := m.Journal(t.Context(), "")
-	must(t, err)
+	harness.Must(t, err)
 	if !strings.Contains(journal, "before the reboot") || !strings.Contains(journal, "System is rebooting") {
 		t.Errorf("the journal does not mention the reboot: %s", journal)
 	}
@@ -194,7 +181,7 @@ func TestPowerAndNetworkCuts(t *testing.T) {
 	a, b, c := booted[0], booted[1], booted[2]
 
 	execute(t, a, "systemctl", "poweroff")
-	a.WaitEnd(within(t, time.Minute))
+	a.WaitEnd(harness.WithTimeout(t, time.Minute))
 
 	b.PowerCut()
 	b.StayOff()
@@ -209,7 +196,7 @@ func TestPowerAndNetworkCuts(t *testing.T) {
 		}
 	}
 	b.Start()
-	b.WaitBoots(within(t, time.Minute), 2)
+	b.WaitBoots(harness.WithTimeout(t, time.Minute), 2)
 
 	if got := execute(t, c, "getent", "hosts", b.Name); !strings.HasPrefix(got, b.IP) {
 		t.Errorf("the name %s resolves to %q, want %s", b.Name, got, b.IP)
@@ -228,7 +215,7 @@ func TestPowerAndNetworkCuts(t *testing.T) {
 
 	c.StayOff()
 	execute(t, c, "systemctl", "reboot")
-	c.WaitEnd(within(t, time.Minute))
+	c.WaitEnd(harness.WithTimeout(t, time.Minute))
 	execute(t, b, "true")
 	if got := c.Boots(); len(got) != 1 {
 		t.Errorf("a machine that must stay off has the boots %v", got)
@@ -283,12 +270,12 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 		select {}
 	}
 	newFleet(t) // skips the test if this host cannot run machines
-	cmd := exec.CommandContext(within(t, time.Minute), os.Args[0], "-test.run=^TestKilledProgramLeavesNothing$")
+	cmd := exec.CommandContext(harness.WithTimeout(t, time.Minute), os.Args[0], "-test.run=^TestKilledProgramLeavesNothing$")
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, isolate.Variable) }), hangVariable+"=1")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	harness.Must(t, err)
+	harness.Must(t, cmd.Start())
 	lines := bufio.NewReader(out)
 	for line := ""; !strings.Contains(line, hangVariable); {
 		if line, err = lines.ReadString('\n'); err != nil {
@@ -299,7 +286,7 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 	if procs := processes(group); len(procs) < 5 {
 		t.Errorf("the program and its machine have only the processes %v", procs)
 	}
-	must(t, cmd.Process.Kill())
+	harness.Must(t, cmd.Process.Kill())
 	io.Copy(io.Discard, lines) // returns when all processes with this output have ended
 	cmd.Wait()
 	machines.Sweep(machines.GroupRoot)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
@@ -69,7 +70,7 @@ func TestUnhealthyMachine(t *testing.T) {
 	w := r.startWriter()
 	ill, next := r.Machines[1], r.Machines[2]
 	r.wantReboots(ill)
-	ill.WaitBoots(within(t, rolloutTime), 2)
+	ill.WaitBoots(harness.WithTimeout(t, rolloutTime), 2)
 	r.wantReboots(next)
 	r.awaitAgent(ill, "failed", "test")
 	r.awaitAgent(next, "queued", "")

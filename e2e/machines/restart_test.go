@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
@@ -66,7 +67,7 @@ func newRestarts(t *testing.T, size int) *restarts {
 // begin starts the restart lock on these machines at the same time. The results go to ends.
 func (r *restarts) begin(machines ...*machines.Machine) {
 	for _, m := range machines {
-		ctx := within(r.T, rolloutTime)
+		ctx := harness.WithTimeout(r.T, rolloutTime)
 		go func() {
 			_, err := m.Exec(ctx, "systemctl", "start", lockRestart)
 			r.ends <- ended{m, err}
@@ -87,8 +88,8 @@ func (r *restarts) awaitDone(n int) {
 // awaitWaiting waits until a machine reports that it waits, and why.
 func (r *restarts) awaitWaiting(m *machines.Machine, why string) {
 	r.Helper()
-	line := m.WaitJournal(within(r.T, rolloutTime), lockRestart, "waits: "+why)
-	status, err := m.Exec(within(r.T, rolloutTime), "systemctl", "status", lockRestart)
+	line := m.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "waits: "+why)
+	status, err := m.Exec(harness.WithTimeout(r.T, rolloutTime), "systemctl", "status", lockRestart)
 	if want := fmt.Sprintf("Status: %q", line); !strings.Contains(status, want) {
 		r.Errorf("%s waits, but its status does not contain %s (%v):\n%s", m.Name, want, err, status)
 	}
@@ -112,10 +113,10 @@ func (r *restarts) outages() (all []machines.Outage, times map[string]int) {
 	times = map[string]int{}
 	for _, m := range r.Machines {
 		execute(r.T, m, "journalctl", "--sync")
-		journal, err := m.Journal(within(r.T, time.Minute), "x.service")
-		must(r.T, err)
+		journal, err := m.Journal(harness.WithTimeout(r.T, time.Minute), "x.service")
+		harness.Must(r.T, err)
 		out, err := machines.OutagesOfService(m.Name, journal)
-		must(r.T, err)
+		harness.Must(r.T, err)
 		all = append(all, out...)
 		times[m.Name] = len(out)
 	}
@@ -157,7 +158,7 @@ func (r *restarts) testBadRelease() (stopped *machines.Machine) {
 	if stopped = end.machine; end.err == nil {
 		r.Fatalf("the restart on %s succeeded with a bad release", stopped.Name)
 	}
-	stopped.WaitJournal(within(r.T, rolloutTime), lockRestart, "keeps its slot of unit-x.service")
+	stopped.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "keeps its slot of unit-x.service")
 	if code := show(r.T, stopped, lockRestart, "ExecMainStatus"); code != "1" {
 		r.Errorf("the failed restart ended with exit code %s, want 1", code)
 	}

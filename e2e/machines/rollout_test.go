@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/history"
 	"github.com/coordd/coordd/e2e/internal/machines"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -79,7 +80,7 @@ func (r *rollout) boot() {
 	r.Helper()
 	r.Start()
 	for _, m := range r.Machines {
-		m.WaitBoots(within(r.T, rolloutTime), 1)
+		m.WaitBoots(harness.WithTimeout(r.T, rolloutTime), 1)
 	}
 }
 
@@ -90,7 +91,7 @@ func (r *rollout) connect() {
 		Endpoints: r.endpoints, Logger: zap.NewNop(),
 		DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second, // a machine that is off answers nothing
 	})
-	must(r.T, err)
+	harness.Must(r.T, err)
 	r.Cleanup(func() { client.Close() })
 	r.client = client
 }
@@ -118,14 +119,14 @@ func (r *rollout) makeMember(spec *machines.Spec, clientURL, cluster string) {
 func deployed(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../deploy/systemd", name))
-	must(t, err)
+	harness.Must(t, err)
 	return string(text)
 }
 
 func program(t *testing.T, name string) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join("../../bin", name))
-	must(t, err)
+	harness.Must(t, err)
 	if _, err := os.Stat(path); err != nil {
 		t.Fatalf("%v; build it first with 'make build'", err)
 	}
@@ -143,13 +144,13 @@ func (r *rollout) wantReboots(machines ...*machines.Machine) {
 // changes returns all changes of the store since its beginning.
 func (r *rollout) changes() (changes []history.Event) {
 	r.Helper()
-	ctx := within(r.T, time.Minute)
+	ctx := harness.WithTimeout(r.T, time.Minute)
 	present, err := r.client.Get(ctx, counterKey)
-	must(r.T, err)
+	harness.Must(r.T, err)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for resp := range r.client.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(1)) {
-		must(r.T, resp.Err())
+		harness.Must(r.T, resp.Err())
 		for _, e := range resp.Events {
 			changes = append(changes, history.EventOf(e))
 		}
@@ -175,7 +176,7 @@ func (r *rollout) awaitHolders(what string, wanted func(phases map[string]string
 		case c.Deleted:
 			delete(phases, name)
 		default:
-			must(r.T, json.Unmarshal([]byte(c.Value), &record))
+			harness.Must(r.T, json.Unmarshal([]byte(c.Value), &record))
 			phases[name] = record.Phase
 		}
 		return wanted(phases)
@@ -195,7 +196,7 @@ func (r *rollout) awaitAgent(m *machines.Machine, state, why string) {
 			State   string   `json:"state"`
 			Blocked []string `json:"blocked"`
 		}
-		must(r.T, json.Unmarshal([]byte(c.Value), &status))
+		harness.Must(r.T, json.Unmarshal([]byte(c.Value), &status))
 		reached = status.State == state && strings.Contains(strings.Join(status.Blocked, "\n"), why)
 		return reached
 	}, func() string {
@@ -207,9 +208,9 @@ func (r *rollout) awaitAgent(m *machines.Machine, state, why string) {
 // seen returns true for the empty change or a later one.
 func (r *rollout) follow(prefix string, seen func(history.Event) bool, failed func() string) {
 	r.Helper()
-	ctx := clientv3.WithRequireLeader(within(r.T, rolloutTime))
+	ctx := clientv3.WithRequireLeader(harness.WithTimeout(r.T, rolloutTime))
 	present, err := r.client.Get(ctx, prefix, clientv3.WithPrefix())
-	must(r.T, err)
+	harness.Must(r.T, err)
 	for _, kv := range present.Kvs {
 		seen(history.EventOf(&clientv3.Event{Kv: kv}))
 	}
@@ -320,7 +321,7 @@ func (w *writer) check(r *rollout, changes []history.Event) {
 func (r *rollout) awaitReboots(machines ...*machines.Machine) {
 	r.Helper()
 	for _, m := range machines {
-		m.WaitBoots(within(r.T, rolloutTime), 2)
+		m.WaitBoots(harness.WithTimeout(r.T, rolloutTime), 2)
 	}
 	r.awaitHolders("all slots to be free", func(phases map[string]string) bool { return len(phases) == 0 })
 }
@@ -377,7 +378,7 @@ func testLost(t *testing.T, resolve func(*rollout, *machines.Machine) machines.R
 	lost, others := r.Machines[3], r.Machines[:3]
 	lost.StayOff()
 	r.wantReboots(lost)
-	lost.WaitEnd(within(t, rolloutTime))
+	lost.WaitEnd(harness.WithTimeout(t, rolloutTime))
 	r.wantReboots(others...)
 	for _, m := range others {
 		r.awaitAgent(m, "queued", "")
@@ -406,7 +407,7 @@ func TestLimitOfTwo(t *testing.T) {
 	}
 	r.wantReboots(lost...)
 	for _, m := range lost {
-		m.WaitEnd(within(t, rolloutTime))
+		m.WaitEnd(harness.WithTimeout(t, rolloutTime))
 	}
 	if wrong := r.judge(machines.Rules{MaxDown: 1}, r.changes()); len(wrong) != 2 ||
 		!strings.Contains(wrong[0], "down at") || !strings.Contains(wrong[1], "held by m2 and m3") {
@@ -445,19 +446,19 @@ func TestMachineThatIsCutOff(t *testing.T) {
 // endLease ends the lease of a machine's agent, which would otherwise take a minute.
 func (r *rollout) endLease(m *machines.Machine) {
 	r.Helper()
-	present, err := r.client.Get(within(r.T, time.Minute), slotsPrefix+"agents/default/"+m.ID)
-	must(r.T, err)
+	present, err := r.client.Get(harness.WithTimeout(r.T, time.Minute), slotsPrefix+"agents/default/"+m.ID)
+	harness.Must(r.T, err)
 	if len(present.Kvs) != 1 || present.Kvs[0].Lease == 0 {
 		r.Fatalf("the agent of %s has no lease: %v", m.Name, present.Kvs)
 	}
-	_, err = r.client.Revoke(within(r.T, time.Minute), clientv3.LeaseID(present.Kvs[0].Lease))
-	must(r.T, err)
+	_, err = r.client.Revoke(harness.WithTimeout(r.T, time.Minute), clientv3.LeaseID(present.Kvs[0].Lease))
+	harness.Must(r.T, err)
 }
 
 // locksmithctl runs a command of an operator and returns its output.
 func (r *rollout) locksmithctl(args ...string) string {
 	r.Helper()
-	cmd := exec.CommandContext(within(r.T, time.Minute), program(r.T, "locksmithctl"),
+	cmd := exec.CommandContext(harness.WithTimeout(r.T, time.Minute), program(r.T, "locksmithctl"),
 		append([]string{"-endpoint", strings.Join(r.endpoints, ",")}, args...)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
@@ -46,7 +47,7 @@ printf 'HTTP/1.0 200 OK\r\n\r\nok'
 func examples(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(settingsFile)
-	must(t, err)
+	harness.Must(t, err)
 	found := map[string]string{}
 	for _, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllStringSubmatch(string(text), -1) {
 		setting, _, _ := strings.Cut(block[1], ":")
@@ -64,7 +65,7 @@ func examples(t *testing.T) map[string]string {
 func prometheus(t *testing.T) (url string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", machines.HostIP+":0")
-	must(t, err)
+	harness.Must(t, err)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"status":"success","data":{"resultType":"vector","result":[]}}`)
 	})}

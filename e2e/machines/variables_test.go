@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
 
@@ -15,7 +16,7 @@ func TestVariablesAsSystemdReadsThem(t *testing.T) {
 	f := newFleet(t)
 	m := f.Add(machines.Spec{Name: "m1", Programs: map[string]string{"/usr/bin/locksmithd": program(t, "locksmithd")}})
 	m.Start()
-	m.WaitBoots(within(t, time.Minute), 1)
+	m.WaitBoots(harness.WithTimeout(t, time.Minute), 1)
 	for _, value := range []string{
 		`plain`, ` spaces at both ends  `, `"double \"quoted\" \n\$\\"`, `'single "x" \'`, `Anna's server`, `19" rack`, `'Anna's server'`, `"a"'b' c`, `"a" "b"`,
 		`a "b" c`, `a\ b\'`, `a\` + "\n" + `b`, `"a\` + "\n" + `b"`, `x # no remark`, `"x" # no remark`, `'#'`, `\#x`, `x\\`, `a=b=c`, `"x "`, "x\r",
@@ -25,7 +26,7 @@ func TestVariablesAsSystemdReadsThem(t *testing.T) {
 		var shown struct {
 			Config struct{ Reboot struct{ Reason string } }
 		}
-		must(t, json.Unmarshal([]byte(execute(t, m, "locksmithd", "config", "--output=json")), &shown))
+		harness.Must(t, json.Unmarshal([]byte(execute(t, m, "locksmithd", "config", "--output=json")), &shown))
 		if got := shown.Config.Reboot.Reason; strings.TrimSpace(got) != want {
 			t.Errorf("value %s: the agent reads %q, but systemd reads %q", value, got, want)
 		}

@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -39,19 +40,12 @@ func startRig(t *testing.T) *rig {
 	r := &rig{T: t, ctx: ctx, web: &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}}
 	var err error
 	r.environ, err = cluster.Environ(t.TempDir())
-	r.must(err)
+	harness.Must(r.T, err)
 	r.Cluster, err = cluster.Start(ctx, cluster.Spec{Program: "../../bin/coordd", Size: 3, Dir: t.TempDir()})
-	r.must(err)
+	harness.Must(r.T, err)
 	t.Cleanup(r.Kill)
 	r.succeeds(r.Members[0], "member keep --voters 3")
 	return r
-}
-
-func (r *rig) must(err error) {
-	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
 }
 
 // await repeats a check until it passes.
@@ -70,9 +64,9 @@ func (r *rig) await(check func() error) {
 func (r *rig) join(flags ...string) *cluster.Member {
 	r.Helper()
 	m, err := r.Joiner()
-	r.must(err)
+	harness.Must(r.T, err)
 	m.Flags = append(m.Flags, flags...)
-	r.must(m.Start())
+	harness.Must(r.T, m.Start())
 	r.Cleanup(m.Kill)
 	return m
 }
@@ -255,7 +249,7 @@ func TestVotersFail(t *testing.T) {
 	r.await(func() error { return r.ready(observer) })
 	a.Kill()
 	observer.Stop()
-	r.must(observer.Start())
+	harness.Must(r.T, observer.Start())
 	r.await(func() error { return r.ready(observer) })
 
 	b.Kill()
@@ -271,18 +265,18 @@ func TestVotersFail(t *testing.T) {
 func TestOtherCluster(t *testing.T) {
 	r := startRig(t)
 	other, err := cluster.Start(r.ctx, cluster.Spec{Program: "../../bin/coordd", Size: 1, Dir: t.TempDir()})
-	r.must(err)
+	harness.Must(r.T, err)
 	t.Cleanup(other.Kill)
 	stranger := other.Members[0].PeerURL
 	m := r.join()
 	r.await(func() error { return r.ready(m) })
 	m.Stop()
-	r.must(m.Start(m.JoinFlags(slices.Concat(r.Members, other.Members))...))
+	harness.Must(r.T, m.Start(m.JoinFlags(slices.Concat(r.Members, other.Members))...))
 	r.succeeds(m, "member plan", "Warning: ", stranger)
 	r.fails(m, "endpoint health", stranger)
 	for path, want := range map[string]string{"/readyz": stranger, "/health": stranger, "/metrics": "coordd_other_clusters 1"} {
 		_, body, err := r.get(m, path)
-		r.must(err)
-		r.must(contains(body, []string{want}))
+		harness.Must(r.T, err)
+		harness.Must(r.T, contains(body, []string{want}))
 	}
 }

@@ -24,28 +24,38 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/coordd/coordd/coordd/certs"
-	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // The user that clusters have, who may do everything.
 const userName, userPassword = "root", "correct horse"
 
-// authority returns the authority of all certificates. Its key is public, so that every process of a test can make
-// certificates that the others accept.
-func authority() *certs.Authority {
-	key := experiment.Must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32)))
-	return experiment.Must(certs.NewAuthority("e2e", key))
+// newCA returns the CA of all certificates. Its key is public, so that every process of a test can make certificates that
+// the others accept. Like issue, it has fixed input, so an error is a bug.
+func newCA() *certs.Authority {
+	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32))
+	if err != nil {
+		panic(err)
+	}
+	ca, err := certs.NewAuthority("e2e", key)
+	if err != nil {
+		panic(err)
+	}
+	return ca
 }
 
 // issue returns a certificate without a common name: etcd would take it for the user, and refuse it in its gateway.
 func issue(edit func(*x509.Certificate)) tls.Certificate {
-	return experiment.Must(authority().Issue("", edit))
+	pair, err := newCA().Issue("", edit)
+	if err != nil {
+		panic(err)
+	}
+	return pair
 }
 
 // TLS returns the configuration of clients. Their certificate names no user.
 func TLS() *tls.Config {
 	pool := x509.NewCertPool()
-	pool.AddCert(authority().Cert)
+	pool.AddCert(newCA().Cert)
 	return &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{issue(nil)}}
 }
 
@@ -101,7 +111,7 @@ func filesOf(dir, name string) certFiles {
 }
 
 func (f certFiles) write(pair tls.Certificate) error {
-	return errors.Join(certs.WriteCert(f.ca, authority().Cert), certs.WritePair(f.cert, f.key, pair))
+	return errors.Join(certs.WriteCert(f.ca, newCA().Cert), certs.WritePair(f.cert, f.key, pair))
 }
 
 // certify writes a member's certificate, unless the cluster uses none.
@@ -138,19 +148,23 @@ func (s *Spec) proxyFlags(p *Member) (flags []string) {
 
 // EnableUsers creates the user of [Config], and makes the members refuse clients without a user. [Start] does this, but
 // after [Plan] it is up to the caller.
-func (c *Cluster) EnableUsers(ctx context.Context, dial ...grpc.DialOption) (err error) {
-	defer experiment.Catch(&err)
+func (c *Cluster) EnableUsers(ctx context.Context, dial ...grpc.DialOption) error {
 	if c.spec.NoUsers {
 		return nil
 	}
 	config := Config(c.Endpoints()...)
 	config.DialOptions = dial
-	client := experiment.Must(clientv3.New(config))
+	client, err := clientv3.New(config)
+	if err != nil {
+		return err
+	}
 	defer client.Close()
 	_, errUser := client.UserAdd(ctx, userName, userPassword)
 	_, errRole := client.UserGrantRole(ctx, userName, "root")
 	_, errEnable := client.AuthEnable(ctx)
-	experiment.Step("cluster: enable users", errors.Join(errUser, errRole, errEnable))
+	if err := errors.Join(errUser, errRole, errEnable); err != nil {
+		return fmt.Errorf("cluster: enable users: %w", err)
+	}
 	return nil
 }
 
@@ -164,13 +178,17 @@ func (c *Cluster) Login(ctx context.Context) (token string, err error) {
 
 // Login is [Cluster.Login] for the URL of a member.
 func Login(ctx context.Context, url string) (token string, err error) {
-	defer experiment.Catch(&err)
-	client := experiment.Must(clientv3.New(Config(url)))
+	client, err := clientv3.New(Config(url))
+	if err != nil {
+		return "", err
+	}
 	defer client.Close()
 	login, err := client.Authenticate(ctx, userName, userPassword)
 	if errors.Is(err, rpctypes.ErrAuthNotEnabled) {
 		return "", nil
 	}
-	experiment.Step("cluster: log in", err)
+	if err != nil {
+		return "", fmt.Errorf("cluster: log in: %w", err)
+	}
 	return login.Token, nil
 }

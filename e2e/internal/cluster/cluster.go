@@ -71,20 +71,25 @@ func Start(ctx context.Context, spec Spec) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range c.Members {
-		err = cmp.Or(err, m.Start())
-	}
-	for i := 0; i < len(c.Members) && err == nil; i++ {
-		err = c.Members[i].AwaitReady(ctx)
-	}
-	if err == nil {
-		err = c.EnableUsers(ctx)
-	}
-	if err != nil {
+	if err := c.start(ctx); err != nil {
 		c.Kill()
 		return nil, err
 	}
 	return c, nil
+}
+
+func (c *Cluster) start(ctx context.Context) error {
+	for _, m := range c.Members {
+		if err := m.Start(); err != nil {
+			return err
+		}
+	}
+	for _, m := range c.Members {
+		if err := m.AwaitReady(ctx); err != nil {
+			return err
+		}
+	}
+	return c.EnableUsers(ctx)
 }
 
 // Plan assigns each member its name, addresses, directory and flags, but starts none.
@@ -148,16 +153,20 @@ func (c *Cluster) Forget(m *Member) {
 
 // newMember returns a member with a new name and these flags, on loopback at two free ports or where the spec says.
 func (c *Cluster) newMember(flags func(*Member) []string) (m *Member, err error) {
-	defer experiment.Catch(&err)
 	c.placed++
 	name := fmt.Sprintf("n%d", c.placed)
 	var host Host
 	if c.spec.Host != nil {
-		host = experiment.Must(c.spec.Host(name))
+		if host, err = c.spec.Host(name); err != nil {
+			return nil, err
+		}
 	}
 	at := []int{clientPort, peerPort}
 	if host.Address == "" {
-		host.Address, at = "127.0.0.1", experiment.Must(local.TakePorts(2))
+		host.Address = "127.0.0.1"
+		if at, err = local.TakePorts(2); err != nil {
+			return nil, err
+		}
 	}
 	m = &Member{
 		Name:       name,
@@ -168,7 +177,8 @@ func (c *Cluster) newMember(flags func(*Member) []string) (m *Member, err error)
 		Program:    c.spec.Program,
 		Launch:     host.Do,
 	}
-	if m.PeerURL = m.PeerListen; c.spec.PeerFront != nil {
+	m.PeerURL = m.PeerListen
+	if c.spec.PeerFront != nil {
 		m.PeerURL = c.spec.PeerFront(m.PeerListen)
 	}
 	m.Flags = flags(m)
@@ -204,14 +214,15 @@ func (c *Cluster) Leader(ctx context.Context, client *clientv3.Client) (*Member,
 			if err != nil {
 				continue
 			}
-			if leaders[s.Leader] = true; s.Leader == s.Header.MemberId {
+			leaders[s.Leader] = true
+			if s.Leader == s.Header.MemberId {
 				leader = m
 			}
 		}
 		if leader != nil && len(leaders) == 1 {
 			return leader, nil
 		}
-		if err := experiment.Pause(ctx, 50*time.Millisecond); err != nil {
+		if err := experiment.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("cluster: no leader: %w", err)
 		}
 	}

@@ -39,5 +39,5 @@ func Isolated(run func() int) int {
 		return run()
 	}
 	namespaces := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID}
-	return isolate.Run(func() int { return isolate.Enter(namespaces) }, run)
+	return isolate.Run(func() (int, error) { return isolate.Enter(namespaces) }, func() (int, error) { return run(), nil })
 }

@@ -25,12 +25,15 @@ type Ext4 struct {
 // NewExt4 creates an image beside path and mounts it at path, which it creates. A member of coordd
 // needs up to 128 MiB for its log.
 func NewExt4(path string, mebibytes int) (d *Ext4, err error) {
-	defer experiment.Catch(&err)
 	d = &Ext4{path: path, image: path + ".ext4"}
-	experiment.Step("create the mount point", os.Mkdir(path, 0o755))
+	if err := os.Mkdir(path, 0o755); err != nil {
+		return nil, fmt.Errorf("create the mount point: %w", err)
+	}
 	// No reserve for root, and no initialization in the background.
 	options := []string{"-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"}
-	experiment.Step("create the image", experiment.Exec(exec.Command("mkfs.ext4", append(options, d.image, fmt.Sprint(mebibytes, "M"))...)))
+	if err := experiment.Exec(exec.Command("mkfs.ext4", append(options, d.image, fmt.Sprint(mebibytes, "M"))...)); err != nil {
+		return nil, fmt.Errorf("create the image: %w", err)
+	}
 	return d, d.mount()
 }
 
@@ -64,11 +67,15 @@ func (d *Ext4) Restore() error {
 }
 
 // Fill fills the disk.
-func (d *Ext4) Fill() (err error) {
-	defer experiment.Catch(&err)
+func (d *Ext4) Fill() error {
 	var s unix.Statfs_t
-	experiment.Step("statfs "+d.path, unix.Statfs(d.path, &s))
-	f := experiment.Must(os.Create(filepath.Join(d.path, ballast)))
+	if err := unix.Statfs(d.path, &s); err != nil {
+		return fmt.Errorf("statfs %s: %w", d.path, err)
+	}
+	f, err := os.Create(filepath.Join(d.path, ballast))
+	if err != nil {
+		return err
+	}
 	err = unix.ENOSPC
 	for size := int64(s.Bavail) * s.Bsize; size > 0 && errors.Is(err, unix.ENOSPC); size -= 64 << 10 { // the metadata need space too
 		err = unix.Fallocate(int(f.Fd()), 0, 0, size)

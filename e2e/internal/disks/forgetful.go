@@ -9,8 +9,6 @@ import (
 	"os/exec"
 	"syscall"
 	"time"
-
-	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Fault is a fault of some operations on some files.
@@ -68,13 +66,24 @@ type Forgetful struct {
 
 // NewForgetful creates a path and mounts a new disk there. program is forgetfs, which make disks builds.
 func NewForgetful(program, path string) (d *Forgetful, err error) {
-	defer experiment.Catch(&err)
 	d = &Forgetful{path: path, cmd: exec.Command(program, path)}
 	d.cmd.Stderr = os.Stderr
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it ends with its input
-	d.client = rpc.NewClient(Pipes{experiment.Must(d.cmd.StdoutPipe()), experiment.Must(d.cmd.StdinPipe())})
-	experiment.Step("create the mount point", os.Mkdir(path, 0o755))
-	experiment.Step("start forgetfs", d.cmd.Start())
+	out, err := d.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	in, err := d.cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	d.client = rpc.NewClient(Pipes{out, in})
+	if err := os.Mkdir(path, 0o755); err != nil {
+		return nil, fmt.Errorf("create the mount point: %w", err)
+	}
+	if err := d.cmd.Start(); err != nil {
+		return nil, fmt.Errorf("start forgetfs: %w", err)
+	}
 	if _, err := d.Stats(); err != nil { // it answers when it is mounted
 		return nil, errors.Join(err, d.cmd.Wait())
 	}

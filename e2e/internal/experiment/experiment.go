@@ -121,11 +121,11 @@ func Exec(cmd *exec.Cmd) error {
 	return nil
 }
 
-// Pause waits for d. It ends the experiment if the context ends before.
-func (t *T) Pause(d time.Duration) { t.Check(Pause(t, d)) }
+// Sleep waits for d. It ends the experiment if the context ends before.
+func (t *T) Sleep(d time.Duration) { t.Check(Sleep(t, d)) }
 
-// Pause waits for d. If ctx ends before, it returns the cause.
-func Pause(ctx context.Context, d time.Duration) error {
+// Sleep waits for d. If ctx ends before, it returns the cause.
+func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil

@@ -26,11 +26,11 @@ func TestFirstErrorEndsTrial(t *testing.T) {
 	}
 }
 
-func TestPauseEndsWithContext(t *testing.T) {
+func TestSleepEndsWithContext(t *testing.T) {
 	enough := errors.New("enough")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(enough)
-	if err := Run(ctx, func(t *T) { t.Pause(time.Hour) }); err != enough {
+	if err := Run(ctx, func(t *T) { t.Sleep(time.Hour) }); err != enough {
 		t.Errorf("the pause ended with %v, want the context's cause", err)
 	}
 }

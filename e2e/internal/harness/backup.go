@@ -22,6 +22,7 @@ type Backup struct {
 	ended   <-chan struct{}
 }
 
+// StartBackup runs a continuous backup into dir until the test ends.
 func StartBackup(t *testing.T, dir string, endpoints []string, flags ...string) *Backup {
 	t.Helper()
 	args := append([]string{"backup", "run", dir, "--endpoints", strings.Join(endpoints, ","), "--dial-timeout", "2m"}, flags...)
@@ -34,7 +35,8 @@ func StartBackup(t *testing.T, dir string, endpoints []string, flags ...string) 
 	Must(t, err)
 	b.ended = alive.Done()
 	t.Cleanup(func() {
-		if b.End(t, syscall.SIGKILL); t.Failed() {
+		b.End(t, syscall.SIGKILL)
+		if t.Failed() {
 			t.Logf("log of the backup:\n%s", ReadFile(t, b.LogFile))
 		}
 	})
@@ -65,6 +67,7 @@ func AwaitBackedUp(t *testing.T, dir string, client *clientv3.Client) (revision 
 	return revision, ranges
 }
 
+// AskMoment asks for the revision at a time, or the time of a revision, until the cluster responds.
 func AskMoment(t *testing.T, client *clientv3.Client, r *coordv1.MomentRequest) (found *coordv1.MomentResponse) {
 	t.Helper()
 	Await(t, "the cluster does not tell a moment", func() bool {
@@ -74,6 +77,7 @@ func AskMoment(t *testing.T, client *clientv3.Client, r *coordv1.MomentRequest) 
 	return found
 }
 
+// TimeOfRevision returns when a revision was written.
 func TimeOfRevision(t *testing.T, client *clientv3.Client, revision int64) time.Time {
 	t.Helper()
 	return time.UnixMilli(AskMoment(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_Revision{Revision: revision}}).GetTimeMillis())

@@ -18,6 +18,7 @@ type CA struct {
 	Dir string
 }
 
+// NewCA creates a CA in a temporary directory.
 func NewCA(t *testing.T, name string) CA {
 	dir := t.TempDir()
 	return CA{certtest.NewAuthority(t, dir, name), dir}
@@ -32,7 +33,7 @@ func (a CA) ClientFlags(own certtest.Pair) []string {
 	return []string{"--cert-file", own.CertFile, "--key-file", own.KeyFile, "--trusted-ca-file", a.File, "--client-cert-auth"}
 }
 
-// PeerFlags is [ClientFlags] for other members.
+// PeerFlags is [CA.ClientFlags] for other members.
 func (a CA) PeerFlags(own certtest.Pair) []string {
 	return []string{"--peer-cert-file", own.CertFile, "--peer-key-file", own.KeyFile, "--peer-trusted-ca-file", a.File, "--peer-client-cert-auth"}
 }

@@ -39,6 +39,7 @@ func Login(t *testing.T, name, password string, endpoints ...string) *clientv3.C
 	return Connect(t, config)
 }
 
+// Connect returns a client with this configuration until the test ends.
 func Connect(t *testing.T, config clientv3.Config) *clientv3.Client {
 	t.Helper()
 	config.DialTimeout, config.Logger = Timeout, zap.NewNop()
@@ -80,6 +81,7 @@ func Retry[R any](t *testing.T, call func(context.Context) (R, error), also ...e
 	}
 }
 
+// IsTransient reports whether a busy machine can cause an error.
 func IsTransient(err error) bool {
 	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		return known.Code() == codes.Unavailable || known == rpctypes.ErrTooManyRequests
@@ -93,6 +95,7 @@ func Put(t *testing.T, c *clientv3.Client, key, value string, opts ...clientv3.O
 	return Retry(t, func(ctx context.Context) (*clientv3.PutResponse, error) { return c.Put(ctx, key, value, opts...) }).Header.Revision
 }
 
+// Get reads a key or a range.
 func Get(t *testing.T, c *clientv3.Client, key string, opts ...clientv3.OpOption) *clientv3.GetResponse {
 	t.Helper()
 	return Retry(t, func(ctx context.Context) (*clientv3.GetResponse, error) { return c.Get(ctx, key, opts...) })
@@ -157,21 +160,25 @@ func Compact(t *testing.T, c *clientv3.Client, revision int64) {
 	Must(t, err)
 }
 
+// GrantLease returns a new lease.
 func GrantLease(t *testing.T, c *clientv3.Client, ttlSeconds int64) clientv3.LeaseID {
 	t.Helper()
 	return Retry(t, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) { return c.Grant(ctx, ttlSeconds) }).ID
 }
 
+// StatusOf returns the status of a member.
 func StatusOf(t *testing.T, c *clientv3.Client, m *cluster.Member) *clientv3.StatusResponse {
 	t.Helper()
 	return Retry(t, func(ctx context.Context) (*clientv3.StatusResponse, error) { return c.Status(ctx, m.ClientURL) })
 }
 
+// MemberID asks a member for its ID.
 func MemberID(t *testing.T, c *clientv3.Client, m *cluster.Member) uint64 {
 	t.Helper()
 	return StatusOf(t, c, m).Header.MemberId
 }
 
+// ListMembers returns the members of the cluster.
 func ListMembers(t *testing.T, c *clientv3.Client) []*pb.Member {
 	t.Helper()
 	return Retry(t, func(ctx context.Context) (*clientv3.MemberListResponse, error) { return c.MemberList(ctx) }).Members
@@ -223,6 +230,7 @@ func Scrape(t *testing.T, url string) string {
 	return metrics
 }
 
+// NewSession opens a session of package recipes until the test ends.
 func NewSession(t *testing.T, c *clientv3.Client) *recipes.Session {
 	t.Helper()
 	session, err := recipes.NewSession(Context(t), c, &recipes.SessionOptions{TTLSeconds: 60})

@@ -46,7 +46,8 @@ func ContentOf(t *testing.T, m *cluster.Member, revision int64) Content {
 	h := Content{Keys: list(revision), Leases: map[int64][]string{}}
 	hash, err := client.HashKV(ctx, m.ClientURL, revision)
 	Must(t, err)
-	if h.Revision, h.Hash = revision, hash.Hash; revision == 0 {
+	h.Revision, h.Hash = revision, hash.Hash
+	if revision == 0 {
 		h.Revision = hash.Header.Revision
 	}
 	if earlier := max(hash.CompactRevision, 0) + 10; earlier < h.Revision {

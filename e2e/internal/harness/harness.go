@@ -39,7 +39,8 @@ func Main(m *testing.M) {
 	m.Run()
 }
 
-func Must(t *testing.T, err error) {
+// Must fails the test if err is not nil.
+func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -47,27 +48,27 @@ func Must(t *testing.T, err error) {
 }
 
 // Context returns a context for one step of a test. It ends after [Timeout].
-func Context(t *testing.T) context.Context { return WithTimeout(t, Timeout) }
+func Context(t testing.TB) context.Context { return WithTimeout(t, Timeout) }
 
 // WithTimeout is [Context] with another timeout.
-func WithTimeout(t *testing.T, d time.Duration) context.Context {
+func WithTimeout(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Await waits until a condition holds. If it never does, the test fails with the message not.
-func Await(t *testing.T, not string, holds func() bool) {
+// Await waits until a condition holds. If it never does, the test fails with the message failure.
+func Await(t *testing.T, failure string, holds func() bool) {
 	t.Helper()
-	AwaitEvery(t, 20*time.Millisecond, not, holds)
+	AwaitEvery(t, 20*time.Millisecond, failure, holds)
 }
 
-// AwaitEvery is await with another pause between two checks.
-func AwaitEvery(t *testing.T, pause time.Duration, not string, holds func() bool) {
+// AwaitEvery is [Await] with another interval between two checks.
+func AwaitEvery(t *testing.T, pause time.Duration, failure string, holds func() bool) {
 	t.Helper()
 	for ctx := Context(t); !holds(); time.Sleep(pause) {
 		if ctx.Err() != nil {
-			t.Fatal(not)
+			t.Fatal(failure)
 		}
 	}
 }
@@ -80,6 +81,7 @@ func FreeAddress(t *testing.T) string {
 	return fmt.Sprintf("127.0.0.1:%d", taken[0])
 }
 
+// ReadFile returns the content of a file.
 func ReadFile(t *testing.T, file string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(file)
@@ -87,11 +89,13 @@ func ReadFile(t *testing.T, file string) []byte {
 	return data
 }
 
+// WriteFile writes a file that only its owner can read.
 func WriteFile(t *testing.T, file string, data []byte) {
 	t.Helper()
 	Must(t, os.WriteFile(file, data, 0o600))
 }
 
+// RemoveAll removes files and directories.
 func RemoveAll(t *testing.T, names ...string) {
 	t.Helper()
 	for _, name := range names {

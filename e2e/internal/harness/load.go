@@ -24,7 +24,7 @@ const (
 )
 
 // Load is a mix of clients that write and read while a test disturbs their cluster. They pause between requests, except
-// after [load.rush], so that waits for elections cost little processor time.
+// after [Load.Rush], so that waits for elections cost little processor time.
 type Load struct {
 	Cluster *cluster.Cluster
 	Client  *clientv3.Client   // of the operator
@@ -223,7 +223,7 @@ func (l *Load) history(t *testing.T) (history []event, last int64) {
 	return history, last
 }
 
-// Compact compacts the history, and keeps a copy for check.
+// Compact compacts the history, and keeps a copy for [Load.Check].
 func (l *Load) Compact(t *testing.T) {
 	history, last := l.history(t)
 	l.past = history
@@ -270,7 +270,8 @@ func (l *Load) RestartAll(t *testing.T) {
 	_, followers := SplitLeader(t, l.Cluster)
 	restart := func(m *cluster.Member) {
 		l.Rush(t)
-		if m.Stop(); m.ExitCode() != 0 {
+		m.Stop()
+		if m.ExitCode() != 0 {
 			t.Errorf("%s ended with exit code %d", m.Name, m.ExitCode())
 		}
 		StartReady(t, m)

@@ -23,6 +23,7 @@ func AddMember(t *testing.T, c *cluster.Cluster, client *clientv3.Client, learne
 	return m, Retry(t, func(ctx context.Context) (*clientv3.MemberAddResponse, error) { return add(ctx, []string{m.PeerURL}) }).Member.ID
 }
 
+// Promote makes a learner a voter, once it has caught up.
 func Promote(t *testing.T, client *clientv3.Client, id uint64) {
 	t.Helper()
 	Retry(t, func(ctx context.Context) (*clientv3.MemberPromoteResponse, error) {
@@ -39,6 +40,7 @@ func RemoveMember(t *testing.T, c *cluster.Cluster, client *clientv3.Client, m *
 	c.Forget(m)
 }
 
+// WasRemoved is what a removed member logs.
 const WasRemoved = "was removed from the cluster and cannot rejoin"
 
 // StartObserver runs an observer of a cluster until the test ends.
@@ -51,6 +53,7 @@ func StartObserver(t *testing.T, c *cluster.Cluster, flags ...string) *cluster.M
 	return o
 }
 
+// The flag that rebuilds a member, and what the member logs at the end.
 const (
 	RebuildFlag     = "--rebuild-from-peers"
 	RebuildComplete = "completed the rebuild"
@@ -62,6 +65,7 @@ func Upgrade(t *testing.T, m *cluster.Member) {
 	RestartWith(t, m, Coordd)
 }
 
+// RestartWith restarts a member with another program.
 func RestartWith(t *testing.T, m *cluster.Member, path string) {
 	t.Helper()
 	m.Stop()

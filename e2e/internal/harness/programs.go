@@ -80,6 +80,7 @@ func MustExitWith(t *testing.T, code int, args []string, texts ...string) {
 	}
 }
 
+// ContainsAll reports whether s contains each of the texts.
 func ContainsAll(s string, texts []string) bool {
 	return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(s, text) })
 }
@@ -93,7 +94,7 @@ func RunEtcdctl(t *testing.T, endpoints string, args ...string) (string, error) 
 	return string(out), err
 }
 
-// WantEtcdctl runs ctl, which must succeed and print a text.
+// WantEtcdctl is [RunEtcdctl], which must succeed and print a text.
 func WantEtcdctl(t *testing.T, want, endpoints string, args ...string) {
 	t.Helper()
 	if out, err := RunEtcdctl(t, endpoints, args...); err != nil || !strings.Contains(out, want) {

@@ -59,7 +59,8 @@ func Plan(t *testing.T, spec cluster.Spec) *cluster.Cluster {
 // KillOnCleanup kills a server when the test ends. If the test has failed, it prints the end of the log.
 func KillOnCleanup(t *testing.T, m *cluster.Member) {
 	t.Cleanup(func() {
-		if m.Kill(); t.Failed() && m.Started() {
+		m.Kill()
+		if t.Failed() && m.Started() {
 			log := ReadFile(t, m.LogFile)
 			t.Logf("log of %s:\n%s", m.Name, log[max(0, len(log)-4096):])
 		}
@@ -97,6 +98,7 @@ func SplitLeader(t *testing.T, c *cluster.Cluster) (leader *cluster.Member, foll
 	return leader, followers
 }
 
+// StoreFile returns the path of a member's database file.
 func StoreFile(m *cluster.Member) string { return filepath.Join(m.DataDir, "member", "snap", "db") }
 
 // LogOf returns what a server has logged since its last start.
@@ -194,6 +196,7 @@ func CheckChains(t *testing.T, c *cluster.Cluster, client *clientv3.Client) {
 	}
 }
 
+// CheckLogs is [CheckLog] for several members.
 func CheckLogs(t *testing.T, members []*cluster.Member) {
 	t.Helper()
 	for _, m := range members {

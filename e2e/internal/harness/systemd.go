@@ -21,6 +21,7 @@ type Systemd struct {
 	heard   chan string
 }
 
+// NewSystemd listens for notifications until the test ends.
 func NewSystemd(t *testing.T) *Systemd {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "notify") // the path of a socket must be short

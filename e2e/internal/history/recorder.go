@@ -70,7 +70,7 @@ func (r *Recorder) follow(ctx context.Context, client *clientv3.Client, prefix s
 			}
 		})
 	}
-	return experiment.Pause(ctx, resumePause)
+	return experiment.Sleep(ctx, resumePause)
 }
 
 func (r *Recorder) change(f func()) {

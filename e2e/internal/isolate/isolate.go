@@ -3,15 +3,12 @@
 package isolate
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
 	"syscall"
-
-	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Variable is set in the environment of a program that [Enter] started, and of its children.
@@ -35,18 +32,14 @@ func Lacking(devices, programs []string, packages string) error {
 	return nil
 }
 
-// Run runs the calling program again in its own namespaces, which enter chooses, and calls run there. Both functions are
-// trials. Run returns the exit code in both programs. Call it on the main goroutine.
-func Run(enter, run func() (code int)) (code int) {
-	err := experiment.Run(context.Background(), func(*experiment.T) {
-		if os.Getenv(Variable) == "" {
-			code = enter()
-			return
-		}
-		experiment.Step("keep mounts private", syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
-		experiment.Step("mount /proc", syscall.Mount("proc", "/proc", "proc", 0, ""))
-		code = run()
-	})
+// Run runs the calling program again in its own namespaces, which enter chooses, and calls run there. It returns the exit
+// code in both programs. Call it on the main goroutine.
+func Run(enter, run func() (code int, err error)) int {
+	step := enter
+	if os.Getenv(Variable) != "" {
+		step = func() (int, error) { return runInside(run) }
+	}
+	code, err := step()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "isolate:", err)
 		return 1
@@ -54,9 +47,20 @@ func Run(enter, run func() (code int)) (code int) {
 	return code
 }
 
+// runInside prepares the new namespaces, and calls run.
+func runInside(run func() (int, error)) (code int, err error) {
+	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
+		return 0, fmt.Errorf("keep mounts private: %w", err)
+	}
+	if err := syscall.Mount("proc", "/proc", "proc", 0, ""); err != nil {
+		return 0, fmt.Errorf("mount /proc: %w", err)
+	}
+	return run()
+}
+
 // Enter runs the calling program again with the same arguments, in the namespaces that attr names, and
 // returns its exit code. The new program is killed when the caller ends. Only root may call Enter, within [Run].
-func Enter(attr *syscall.SysProcAttr) (code int) {
+func Enter(attr *syscall.SysProcAttr) (code int, err error) {
 	runtime.LockOSThread() // the child is killed when the thread that started it ends
 	attr.Pdeathsig = syscall.SIGKILL
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
@@ -64,9 +68,11 @@ func Enter(attr *syscall.SysProcAttr) (code int) {
 	cmd.Env = append(os.Environ(), Variable+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = attr
-	experiment.Step("enter namespaces", cmd.Start())
-	if cmd.Wait() != nil {
-		return max(cmd.ProcessState.ExitCode(), 1) // the code is -1 if it was killed
+	if err := cmd.Start(); err != nil {
+		return 0, fmt.Errorf("enter namespaces: %w", err)
 	}
-	return 0
+	if cmd.Wait() != nil {
+		return max(cmd.ProcessState.ExitCode(), 1), nil // the code is -1 if it was killed
+	}
+	return 0, nil
 }

@@ -1,14 +1,11 @@
 package machines
 
 import (
-	"cmp"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
-
-	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 const (
@@ -35,30 +32,43 @@ func (m *Machine) Start() {
 
 // awaitEnd waits for the end of a machine that powerOn has started, and returns how it has ended.
 func (m *Machine) awaitEnd(cmd *exec.Cmd, err error) (how string) {
+	rebooted := false
 	if err == nil {
-		if err = cmd.Wait(); cmd.ProcessState.ExitCode() == rebootCode {
-			how = byReboot
-		}
+		err = cmd.Wait()
+		rebooted = cmd.ProcessState.ExitCode() == rebootCode
 	}
 	// The kernel removes the interface of a killed machine with a delay, and the next boot would find its name in use.
-	ip("link del " + m.cable()) // fails if the kernel was faster
-	how = cmp.Or(how, cmp.Or(errors.Join(err, removeGroup(m.Group())), errors.New("power off")).Error())
+	_ = ip("link del " + m.cable()) // fails if the kernel was faster
+	err = errors.Join(err, removeGroup(m.Group()))
+	switch {
+	case rebooted:
+		how = byReboot
+	case err != nil:
+		how = err.Error()
+	default:
+		how = "power off"
+	}
 	m.Fleet.record(m.Name, Ended, how)
 	return how
 }
 
 // powerOn starts the machine in its own control group. It returns no command if the machine must stay off.
 func (m *Machine) powerOn() (cmd *exec.Cmd, err error) {
-	defer experiment.Catch(&err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stay {
 		return nil, nil
 	}
 	m.Fleet.record(m.Name, Booting, "")
-	log := experiment.Must(os.OpenFile(filepath.Join(m.Fleet.Logs, m.Name+".console"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644))
+	log, err := os.OpenFile(filepath.Join(m.Fleet.Logs, m.Name+".console"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return nil, err
+	}
 	defer log.Close()
-	group := newGroup(m.Group())
+	group, err := newGroup(m.Group())
+	if err != nil {
+		return nil, err
+	}
 	defer group.Close()
 	args := []string{
 		"--quiet", "--boot", "--register=no", "--keep-unit", "--console=pipe",
@@ -85,7 +95,7 @@ func (m *Machine) StayOff() {
 // machine stays off until Start is called.
 func (m *Machine) PowerCut() {
 	m.Fleet.record(m.Name, Cut, "")
-	ip("link set " + m.cable() + " down") // fails if the machine is off
+	_ = ip("link set " + m.cable() + " down") // fails if the machine is off
 	m.kill()
 }
 

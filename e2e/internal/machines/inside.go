@@ -2,7 +2,6 @@ package machines
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -64,7 +63,8 @@ func (m *Machine) WaitJournal(ctx context.Context, unit, text string) string {
 	m.Fleet.t.Helper()
 	cmd := m.journalctl(ctx, "--follow", "--lines=all", "--output=cat", "--unit="+unit)
 	out, err := cmd.StdoutPipe()
-	m.Fleet.check(cmp.Or(err, cmd.Start()))
+	m.Fleet.check(err)
+	m.Fleet.check(cmd.Start())
 	defer cmd.Wait()
 	defer cmd.Process.Kill()
 	for lines := bufio.NewScanner(out); lines.Scan(); {

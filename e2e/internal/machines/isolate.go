@@ -1,7 +1,6 @@
 package machines
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,67 +21,88 @@ import (
 const stateDir = "/run/machines"
 
 // Lacking returns an error if this host cannot run machines.
-func Lacking() (err error) {
-	defer experiment.Catch(&err)
+func Lacking() error {
 	programs := []string{"systemd-nspawn", "systemd-sysusers", "journalctl", "dbus-daemon", "ip", "nsenter", "setpriv"}
-	experiment.Step("machines", isolate.Lacking(nil, programs, "systemd-container dbus iproute2"))
-	unifiedHierarchy()
-	return nil
+	if err := isolate.Lacking(nil, programs, "systemd-container dbus iproute2"); err != nil {
+		return fmt.Errorf("machines: %w", err)
+	}
+	_, err := unifiedHierarchy()
+	return err
 }
 
 // Isolated runs the calling program again in its own namespaces, and calls run there. It returns the exit code
 // in both programs. Call it on the main goroutine.
 func Isolated(run func() int) int {
-	return isolate.Run(enter, func() int {
-		prepare()
-		return run()
+	return isolate.Run(enter, func() (int, error) {
+		if err := prepare(); err != nil {
+			return 0, err
+		}
+		return run(), nil
 	})
 }
 
 // enter runs this program in its own control group and namespaces.
-func enter() (code int) {
-	hierarchy := unifiedHierarchy()
+func enter() (code int, err error) {
+	hierarchy, err := unifiedHierarchy()
+	if err != nil {
+		return 0, err
+	}
 	Sweep(hierarchy)
-	group := newGroup(filepath.Join(hierarchy, fmt.Sprint(GroupPrefix, os.Getpid())))
+	group, err := newGroup(filepath.Join(hierarchy, fmt.Sprint(GroupPrefix, os.Getpid())))
+	if err != nil {
+		return 0, err
+	}
 	defer group.Close()
-	defer func() { experiment.Step("remove the control group", removeGroup(group.Name())) }()
-	return isolate.Enter(&syscall.SysProcAttr{
+	code, err = isolate.Enter(&syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWCGROUP,
 		UseCgroupFD: true, CgroupFD: int(group.Fd()),
 	})
+	return code, errors.Join(err, removeGroup(group.Name()))
 }
 
 // prepare prepares the namespaces so that machines can boot.
-func prepare() {
+func prepare() error {
 	// The same hierarchy cannot be mounted on itself, with another root.
-	if err := syscall.Unmount(GroupRoot, syscall.MNT_DETACH); !errors.Is(err, syscall.EINVAL) {
-		experiment.Step("unmount "+GroupRoot, err)
+	if err := syscall.Unmount(GroupRoot, syscall.MNT_DETACH); err != nil && !errors.Is(err, syscall.EINVAL) {
+		return fmt.Errorf("unmount %s: %w", GroupRoot, err)
 	}
-	mount := func(kind, at, options string) {
-		experiment.Step("mount "+at, cmp.Or(os.MkdirAll(at, 0o755), syscall.Mount(kind, at, kind, 0, options)))
+	for _, m := range []struct{ kind, at, options string }{
+		{"tmpfs", "/run", "mode=755"},
+		{"cgroup2", GroupRoot, ""},
+		{"tmpfs", stateDir, "mode=755"},
+	} {
+		if err := os.MkdirAll(m.at, 0o755); err != nil {
+			return err
+		}
+		if err := syscall.Mount(m.kind, m.at, m.kind, 0, m.options); err != nil {
+			return fmt.Errorf("mount %s: %w", m.at, err)
+		}
 	}
-	mount("tmpfs", "/run", "mode=755")
-	mount("cgroup2", GroupRoot, "")
-	mount("tmpfs", stateDir, "mode=755")
-	experiment.Step("loopback", ip("link set lo up"))
+	return ip("link set lo up")
 }
 
-// ip runs the program ip. Its arguments must not contain blanks.
+// ip runs the program ip. Its arguments must not contain spaces.
 func ip(command string) error { return experiment.Exec(exec.Command("ip", strings.Fields(command)...)) }
 
 // unifiedHierarchy returns the mount point of the unified control groups.
-func unifiedHierarchy() string {
-	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(experiment.Must(os.ReadFile("/proc/self/mounts")), -1)
-	if len(found) == 0 {
-		experiment.Step("machines", errors.New("no cgroup2 is mounted on this host"))
+func unifiedHierarchy() (string, error) {
+	mounts, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return "", err
 	}
-	return string(found[len(found)-1][1]) // the last one may cover an earlier one
+	found := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindAllSubmatch(mounts, -1)
+	if len(found) == 0 {
+		return "", errors.New("machines: no cgroup2 is mounted on this host")
+	}
+	return string(found[len(found)-1][1]), nil // the last one may cover an earlier one
 }
 
 // newGroup creates a control group and opens it.
-func newGroup(path string) *os.File {
-	experiment.Step("create a control group", os.Mkdir(path, 0o755))
-	return experiment.Must(os.Open(path))
+func newGroup(path string) (*os.File, error) {
+	if err := os.Mkdir(path, 0o755); err != nil {
+		return nil, fmt.Errorf("create a control group: %w", err)
+	}
+	return os.Open(path)
 }
 
 // Sweep removes the control groups of programs that were killed.
@@ -91,11 +111,12 @@ func Sweep(hierarchy string) {
 	for _, group := range left {
 		pid, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(group), GroupPrefix))
 		if err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
-			removeGroup(group) // fails if another program does the same
+			_ = removeGroup(group) // fails if another program does the same
 		}
 	}
 }
 
+// The control groups of programs that run machines.
 const (
 	GroupPrefix = "coordd-machines."
 	GroupRoot   = "/sys/fs/cgroup" // where systemd expects the unified hierarchy

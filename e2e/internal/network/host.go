@@ -74,30 +74,42 @@ func (n *Network) listen(h *Host) {
 
 // create moves the calling thread to a new namespace and creates its interface.
 func (h *Host) create() (err error) {
-	defer experiment.Catch(&err)
-	experiment.Step("unshare", unix.Unshare(unix.CLONE_NEWNET))
-	h.namespace = experiment.Must(os.Open(threadNamespace))
-	h.openTap()
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("unshare: %w", err)
+	}
+	if h.namespace, err = os.Open(threadNamespace); err != nil {
+		return err
+	}
+	if err := h.openTap(); err != nil {
+		return fmt.Errorf("%s: %w", device, err)
+	}
 	for _, command := range []string{
 		"link set lo up",
 		fmt.Sprintf("link set %s address %s", interfaceName, net.HardwareAddr(h.mac)),
 		fmt.Sprintf("addr add %s/24 dev %s", h.Address, interfaceName),
 		"link set " + interfaceName + " up",
 	} {
-		experiment.Step("configure", experiment.Exec(exec.Command("ip", strings.Fields(command)...)))
+		if err := experiment.Exec(exec.Command("ip", strings.Fields(command)...)); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
 // openTap creates the interface in the namespace of the calling thread.
-func (h *Host) openTap() {
-	request := experiment.Must(unix.NewIfreq(interfaceName))
+func (h *Host) openTap() error {
+	request, err := unix.NewIfreq(interfaceName)
+	if err != nil {
+		return err
+	}
 	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
 	fd, err := unix.Open(device, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	experiment.Step(device, err)
+	if err != nil {
+		return err
+	}
 	err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
 	h.cable = os.NewFile(uintptr(fd), device) // it can be polled only after the ioctl
-	experiment.Step(device, err)
+	return err
 }
 
 func (h *Host) close() {

@@ -118,7 +118,7 @@ func (n *Network) sendLocked(l Link, to *Host, frame []byte) {
 			delay += time.Duration(n.random.Int64N(int64(l.Jitter)))
 		}
 		if delay == 0 {
-			to.cable.Write(frame) // if the host does not accept it, the frame is lost
+			_, _ = to.cable.Write(frame) // if the host does not accept it, the frame is lost
 			continue
 		}
 		due, at := time.Now().Add(delay), len(n.late)
@@ -146,7 +146,7 @@ func (n *Network) deliverDue() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for len(n.late) > 0 && !n.late[0].due.After(time.Now()) {
-		n.late[0].to.cable.Write(n.late[0].frame)
+		_, _ = n.late[0].to.cable.Write(n.late[0].frame) // a frame may be lost
 		n.late = n.late[1:]
 	}
 }

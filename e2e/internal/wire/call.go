@@ -7,8 +7,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
 // Call is a request in progress. It can be sent again after it has ended.
@@ -62,7 +60,10 @@ type Request struct {
 // NewRequest encodes a message for a method such as "/etcdserverpb.KV/Put". Conn.Send replaces each occurrence
 // of key in the message by another key of the same length.
 func NewRequest(method string, m proto.Message, key []byte) *Request {
-	encoded := experiment.Must(proto.Marshal(m))
+	encoded, err := proto.Marshal(m)
+	if err != nil {
+		panic(err) // the messages are those of the benchmarks
+	}
 	r := &Request{method: method, body: append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(encoded))), encoded...)}
 	for at := 0; len(key) > 0; at += len(key) {
 		i := bytes.Index(r.body[at:], key)

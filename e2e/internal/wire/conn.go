@@ -6,7 +6,6 @@ package wire
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -135,10 +134,15 @@ func (f flushing) Read(p []byte) (n int, err error) {
 		}
 		return true
 	})
-	if n <= 0 {
-		return 0, cmp.Or(ended, err, io.EOF)
+	switch {
+	case n > 0:
+		return n, nil
+	case ended != nil:
+		return 0, ended
+	case err != nil:
+		return 0, err
 	}
-	return n, nil
+	return 0, io.EOF
 }
 
 // Close closes the connection. Next then returns an error.
