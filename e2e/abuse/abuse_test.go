@@ -41,8 +41,8 @@ func strength(usual, inFull int) int {
 }
 
 const (
-	patience = time.Minute // limit for events that must happen, also on a slow machine
-	mib      = 1 << 20
+	waitTimeout = time.Minute // limit for events that must happen, also on a slow machine
+	mib         = 1 << 20
 	// noise is how much the memory of an idle member may vary.
 	noise = 48 * mib
 )
@@ -74,7 +74,7 @@ func newSiege(t *testing.T, spec cluster.Spec, config *tls.Config) *siege {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	spec.Program, spec.Dir, spec.Plain = program, t.TempDir(), config == nil
 	spec.Flags = append([]string{"--enable-pprof"}, spec.Flags...)
@@ -113,7 +113,7 @@ func hostOf(url string) string { return url[strings.Index(url, "://")+3:] }
 
 func newClient(t testing.TB, cfg clientv3.Config) *clientv3.Client {
 	t.Helper()
-	cfg.Logger, cfg.DialTimeout = zap.NewNop(), patience
+	cfg.Logger, cfg.DialTimeout = zap.NewNop(), waitTimeout
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -161,7 +161,7 @@ func (s *siege) atRest(t *testing.T) (r rest) {
 // recover waits until the member uses no more than before the attack.
 func (s *siege) recover(t *testing.T, before rest) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		now := s.atRest(t)
 		if now.heap <= before.heap+noise && now.goroutines <= before.goroutines+50 {
@@ -194,7 +194,7 @@ func (s *siege) log(t *testing.T) string {
 
 func (s *siege) get(t *testing.T, path string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, s.member.ClientURL+path, nil)
 	if err != nil {
@@ -287,7 +287,7 @@ func (w *witness) run(ctx context.Context, client *clientv3.Client) error {
 }
 
 func (w *witness) round(ctx context.Context, client *clientv3.Client, events clientv3.WatchChan) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	value := fmt.Sprint(w.rounds.Load())
 	var put *clientv3.PutResponse
@@ -344,7 +344,7 @@ func repeated(ctx context.Context, call func() error) error {
 // await waits for a number of further rounds.
 func (w *witness) await(t *testing.T, rounds int64) {
 	t.Helper()
-	deadline := time.After(2 * patience)
+	deadline := time.After(2 * waitTimeout)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for from := w.rounds.Load(); w.rounds.Load() < from+rounds; {

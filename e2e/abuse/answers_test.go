@@ -78,7 +78,7 @@ func TestUnreadAnswers(t *testing.T) {
 					flood(a.calls, func(int) error { return w.call(a.method, a.request) })
 				}
 				// Other clients must get large responses: the server disconnects clients that do not read.
-				ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+				ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 				defer cancel()
 				client := newClient(t, clientv3.Config{Endpoints: []string{s.member.ClientURL}, MaxCallRecvMsgSize: 1 << 30})
 				var got *clientv3.GetResponse
@@ -107,7 +107,7 @@ func (s *siege) postUnread(t *testing.T, n int, path, body string) (conns []net.
 	answered = map[string]int{}
 	for _, conn := range conns {
 		status := make([]byte, len("HTTP/1.1 200"))
-		conn.SetReadDeadline(time.Now().Add(patience))
+		conn.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.ReadFull(conn, status); err != nil {
 			t.Fatalf("the server did not answer: %v", err)
 		}
@@ -126,7 +126,7 @@ func TestUnreadJSON(t *testing.T) {
 		if built, refused := answered["HTTP/1.1 200"], answered["HTTP/1.1 429"]; built < 2 || built+refused != len(conns) {
 			t.Errorf("the answers are %v, want several whole ones and otherwise refusals", answered)
 		}
-		response, err := (&http.Client{Timeout: patience}).Post(s.member.ClientURL+"/v3/kv/range", "", strings.NewReader(`{"key":"L3dpdG5lc3M="}`))
+		response, err := (&http.Client{Timeout: waitTimeout}).Post(s.member.ClientURL+"/v3/kv/range", "", strings.NewReader(`{"key":"L3dpdG5lc3M="}`))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,14 +142,14 @@ func TestUnreadJSON(t *testing.T) {
 // must get their events.
 func TestUnreadJSONWatches(t *testing.T) {
 	// A member gives up on a write after two election timeouts and five seconds. On a busy machine it needs longer while
-	// it encodes the first events of all watches. The only member holds no elections, so its limit can match patience.
+	// it encodes the first events of all watches. The only member holds no elections, so its limit can match waitTimeout.
 	s := besiege(t, "--election-timeout", "25000")
 	s.fill(t, "/past/", 60, 900<<10)
 	s.endure(t, 1500*mib, func(t *testing.T) func() {
 		conns, _ := s.postUnread(t, strength(450, 2000), "/v3/watch",
 			`{"create_request":{"key":"L3Bhc3Qv","range_end":"L3Bhc3Qw","start_revision":"1"}}`)
 		const writes = 5
-		ctx, cancel := context.WithTimeout(t.Context(), writes*patience)
+		ctx, cancel := context.WithTimeout(t.Context(), writes*waitTimeout)
 		defer cancel()
 		client := s.client(t)
 		events := client.Watch(ctx, "/seen")

@@ -33,7 +33,7 @@ func TestConnections(t *testing.T) {
 			s.endure(t, int64(n)*128<<10, func(t *testing.T) func() {
 				var conns []net.Conn
 				for range n {
-					conn, err := net.DialTimeout("tcp", s.address(), patience)
+					conn, err := net.DialTimeout("tcp", s.address(), waitTimeout)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -47,7 +47,7 @@ func TestConnections(t *testing.T) {
 	t.Run("come and go", func(t *testing.T) {
 		s.endure(t, 64*mib, func(t *testing.T) func() {
 			for range strength(1000, 50_000) {
-				conn, err := net.DialTimeout("tcp", s.address(), patience)
+				conn, err := net.DialTimeout("tcp", s.address(), waitTimeout)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -73,7 +73,7 @@ func TestConnectionsOfOneAddress(t *testing.T) {
 		}
 		refused := 0
 		for _, conn := range conns[100:] {
-			conn.SetReadDeadline(time.Now().Add(patience))
+			conn.SetReadDeadline(time.Now().Add(waitTimeout))
 			if _, err := io.Copy(io.Discard, conn); !errors.Is(err, os.ErrDeadlineExceeded) {
 				refused++
 			}
@@ -117,7 +117,7 @@ func drip(t *testing.T, conn net.Conn, request string) {
 	}()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for at := 0; ; {
 		select {
 		case <-gone:

@@ -26,7 +26,7 @@ func askLock(t *testing.T, url, body string) int {
 		t.Fatal(err)
 	}
 	r.Header.Set("fleet-lock-protocol", "true")
-	response, err := (&http.Client{Timeout: patience}).Do(r)
+	response, err := (&http.Client{Timeout: waitTimeout}).Do(r)
 	if err != nil {
 		return 0 // closed, because the body is too large
 	}
@@ -120,7 +120,7 @@ func TestLockServer(t *testing.T) {
 		t.Errorf("during the attack, another host got status %d, want 200", code)
 	}
 	for _, conn := range conns {
-		conn.SetReadDeadline(time.Now().Add(patience))
+		conn.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, conn); err != nil {
 			if e, ok := err.(net.Error); ok && e.Timeout() {
 				t.Fatal("the server does not close a slow connection")

@@ -35,7 +35,7 @@ func TestGarbage(t *testing.T) {
 			"upgrade to h2c":           "GET /health HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQAAP__\r\n\r\n",
 		} {
 			conn := dial(t, at)
-			conn.SetDeadline(time.Now().Add(patience))
+			conn.SetDeadline(time.Now().Add(waitTimeout))
 			io.WriteString(conn, bytes) // the server may have closed the connection already
 			conn.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {

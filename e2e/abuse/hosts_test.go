@@ -10,7 +10,7 @@ import (
 // from dials from another address of loopback.
 func from(t *testing.T, host byte, address string) net.Conn {
 	t.Helper()
-	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}, Timeout: patience}).Dial("tcp", address)
+	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}, Timeout: waitTimeout}).Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}

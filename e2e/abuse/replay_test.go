@@ -120,7 +120,7 @@ func TestReplayedRaftMessages(t *testing.T) {
 				return err
 			}
 			err := put()
-			for deadline := time.Now().Add(patience); err != nil; err = put() { // an election can fail a write
+			for deadline := time.Now().Add(waitTimeout); err != nil; err = put() { // an election can fail a write
 				if time.Now().After(deadline) {
 					t.Fatal(err)
 				}

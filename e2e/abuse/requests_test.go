@@ -122,7 +122,7 @@ func TestMalformedJSON(t *testing.T) {
 				var all sync.WaitGroup
 				for range strength(8, 64) {
 					all.Go(func() {
-						client := http.Client{Timeout: patience, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+						client := http.Client{Timeout: waitTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 						response, err := client.Post(s.member.ClientURL+a.path, "application/json", strings.NewReader(a.body))
 						if err != nil {
 							return // closed, because the body is too large
@@ -138,7 +138,7 @@ func TestMalformedJSON(t *testing.T) {
 					})
 				}
 				all.Wait()
-				client := &http.Client{Timeout: patience}
+				client := &http.Client{Timeout: waitTimeout}
 				response, err := client.Post(s.member.ClientURL+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"YQ=="}`))
 				if err != nil {
 					t.Fatal(err)

@@ -79,7 +79,7 @@ func (s *siege) token(t *testing.T, user string) string {
 // works checks that a user is served, with an old token too.
 func (s *siege) works(t *testing.T, c *clientv3.Client, token string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if _, err := c.Put(ctx, "/coordd/small", "v"); err != nil {
 		t.Errorf("a put of another user: %v", err)

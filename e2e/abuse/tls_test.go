@@ -18,24 +18,24 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// besiegeTLS starts a member that requires client certificates of an authority on both ports.
-func besiegeTLS(t *testing.T) (s *siege, authority *certtest.Authority, dir string) {
+// besiegeTLS starts a member that requires client certificates of a CA on both ports.
+func besiegeTLS(t *testing.T) (s *siege, ca *certtest.Authority, dir string) {
 	t.Helper()
 	dir = t.TempDir()
-	authority = certtest.NewAuthority(t, dir, "ca")
-	p := authority.Issue(t, dir, "member", "member", nil)
+	ca = certtest.NewAuthority(t, dir, "ca")
+	p := ca.Issue(t, dir, "member", "member", nil)
 	s = besiegeSpec(t, cluster.Spec{Size: 1, ClientScheme: "https", PeerScheme: "https", Flags: []string{
-		"--cert-file", p.CertFile, "--key-file", p.KeyFile, "--trusted-ca-file", authority.File, "--client-cert-auth",
-		"--peer-cert-file", p.CertFile, "--peer-key-file", p.KeyFile, "--peer-trusted-ca-file", authority.File,
+		"--cert-file", p.CertFile, "--key-file", p.KeyFile, "--trusted-ca-file", ca.File, "--client-cert-auth",
+		"--peer-cert-file", p.CertFile, "--peer-key-file", p.KeyFile, "--peer-trusted-ca-file", ca.File,
 		"--peer-client-cert-auth", "--peer-cert-allowed-cn", "member",
-	}}, showing(t, authority, p))
-	return s, authority, dir
+	}}, showing(t, ca, p))
+	return s, ca, dir
 }
 
 // showing returns a client configuration with a certificate.
-func showing(t *testing.T, authority *certtest.Authority, p certtest.Pair) *tls.Config {
+func showing(t *testing.T, ca *certtest.Authority, p certtest.Pair) *tls.Config {
 	t.Helper()
-	config := trusting(t, authority)
+	config := trusting(t, ca)
 	pair, err := tls.LoadX509KeyPair(p.CertFile, p.KeyFile)
 	if err != nil {
 		t.Fatal(err)
@@ -44,9 +44,9 @@ func showing(t *testing.T, authority *certtest.Authority, p certtest.Pair) *tls.
 	return config
 }
 
-func trusting(t *testing.T, authority *certtest.Authority) *tls.Config {
+func trusting(t *testing.T, ca *certtest.Authority) *tls.Config {
 	t.Helper()
-	pem, err := os.ReadFile(authority.File)
+	pem, err := os.ReadFile(ca.File)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestHandshakes(t *testing.T) {
 			"the hello twice":          hello + hello,
 		} {
 			conn := dial(t, at)
-			conn.SetDeadline(time.Now().Add(patience))
+			conn.SetDeadline(time.Now().Add(waitTimeout))
 			io.WriteString(conn, bytes) // the server may have closed the connection already
 			conn.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -120,23 +120,23 @@ func TestHandshakes(t *testing.T) {
 
 // TestForeignCertificates checks that both ports refuse clients without a valid certificate.
 func TestForeignCertificates(t *testing.T) {
-	s, authority, dir := besiegeTLS(t)
+	s, ca, dir := besiegeTLS(t)
 	other := certtest.NewAuthority(t, dir, "other")
-	expired := authority.Issue(t, dir, "expired", "member", func(c *x509.Certificate) {
+	expired := ca.Issue(t, dir, "expired", "member", func(c *x509.Certificate) {
 		c.NotBefore, c.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
 	})
-	serverOnly := authority.Issue(t, dir, "server-only", "member", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
+	serverOnly := ca.Issue(t, dir, "server-only", "member", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
 	clients, peers := s.address(), hostOf(s.member.PeerURL)
 	for _, a := range []struct {
 		name   string
 		config *tls.Config
 		served map[string]bool
 	}{
-		{"none", trusting(t, authority), nil},
-		{"another authority's", showing(t, authority, other.Issue(t, dir, "foreign", "member", nil)), nil},
-		{"expired", showing(t, authority, expired), nil},
-		{"for servers only", showing(t, authority, serverOnly), nil},
-		{"a client's", showing(t, authority, authority.Issue(t, dir, "client", "client", nil)), map[string]bool{clients: true}},
+		{"none", trusting(t, ca), nil},
+		{"another CA's", showing(t, ca, other.Issue(t, dir, "foreign", "member", nil)), nil},
+		{"expired", showing(t, ca, expired), nil},
+		{"for servers only", showing(t, ca, serverOnly), nil},
+		{"a client's", showing(t, ca, ca.Issue(t, dir, "client", "client", nil)), map[string]bool{clients: true}},
 		{"a member's", s.tls, map[string]bool{clients: true, peers: true}},
 	} {
 		for _, at := range []string{clients, peers} {
@@ -148,11 +148,11 @@ func TestForeignCertificates(t *testing.T) {
 			t.Errorf("certificate: %s, connection for messages: %v, want it accepted: %t", a.name, err, a.served[peers])
 		}
 	}
-	config := showing(t, authority, other.Issue(t, dir, "foreign", "member", nil))
+	config := showing(t, ca, other.Issue(t, dir, "foreign", "member", nil))
 	s.endure(t, noise, func(t *testing.T) func() { // each costs the member a handshake
 		for range strength(200, 5000) {
 			if greet(t, peers, config) == nil {
-				t.Fatal("the peer port accepts a certificate of another authority")
+				t.Fatal("the peer port accepts a certificate of another CA")
 			}
 		}
 		return func() {}
@@ -164,7 +164,7 @@ func askPeer(t *testing.T, at string, config *tls.Config) error {
 	t.Helper()
 	config = config.Clone()
 	config.NextProtos = []string{"http/1.1"}
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: waitTimeout}
 	response, err := client.Get("https://" + at)
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func greet(t *testing.T, at string, config *tls.Config) error {
 	t.Helper()
 	raw := dial(t, at)
 	defer raw.Close()
-	raw.SetDeadline(time.Now().Add(patience))
+	raw.SetDeadline(time.Now().Add(waitTimeout))
 	conn := tls.Client(raw, config)
 	if err := conn.Handshake(); err != nil {
 		return err

@@ -227,7 +227,7 @@ func TestProbing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kv, leases, cluster, upkeep := pb.NewKVClient(conn), pb.NewLeaseClient(conn), pb.NewClusterClient(conn), pb.NewMaintenanceClient(conn)
+	kv, leases, cluster, maintenance := pb.NewKVClient(conn), pb.NewLeaseClient(conn), pb.NewClusterClient(conn), pb.NewMaintenanceClient(conn)
 	for who, ctx := range map[string]context.Context{"a stranger": ctx, "alice": with(ctx, in.Token)} {
 		probe := func(name string, call func(key []byte) error) {
 			there, missing := call([]byte("/secret/there")), call([]byte("/secret/missing"))
@@ -250,8 +250,8 @@ func TestProbing(t *testing.T) {
 		})
 		for name, call := range map[string]func() error{
 			"members":    func() error { _, err := cluster.MemberList(ctx, &pb.MemberListRequest{}); return err },
-			"hash":       func() error { _, err := upkeep.HashKV(ctx, &pb.HashKVRequest{}); return err },
-			"defragment": func() error { _, err := upkeep.Defragment(ctx, &pb.DefragmentRequest{}); return err },
+			"hash":       func() error { _, err := maintenance.HashKV(ctx, &pb.HashKVRequest{}); return err },
+			"defragment": func() error { _, err := maintenance.Defragment(ctx, &pb.DefragmentRequest{}); return err },
 			"everything": func() error {
 				_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 				return err
@@ -261,7 +261,7 @@ func TestProbing(t *testing.T) {
 				return err
 			},
 			"snapshot": func() error {
-				stream, err := upkeep.Snapshot(ctx, &pb.SnapshotRequest{})
+				stream, err := maintenance.Snapshot(ctx, &pb.SnapshotRequest{})
 				if err == nil {
 					_, err = stream.Recv()
 				}

@@ -26,7 +26,7 @@ type wire struct {
 
 func dial(t testing.TB, address string) net.Conn {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", address, patience)
+	conn, err := net.DialTimeout("tcp", address, waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func prefixed(compressed bool, length uint32, data []byte) []byte {
 // ended first.
 func (w *wire) grpcStatus(t testing.TB, stream uint32) (code, message string) {
 	t.Helper()
-	w.SetReadDeadline(time.Now().Add(patience))
+	w.SetReadDeadline(time.Now().Add(waitTimeout))
 	w.AllowIllegalReads = false
 	w.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	for {

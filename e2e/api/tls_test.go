@@ -22,7 +22,7 @@ import (
 )
 
 // TestMutualTLS runs three members that require certificates from each other and from clients. Then it replaces all
-// certificates and their authority.
+// certificates and their CA.
 func TestMutualTLS(t *testing.T) {
 	t.Parallel()
 	ca := harness.NewCA(t, "ca")
@@ -33,8 +33,8 @@ func TestMutualTLS(t *testing.T) {
 	harness.WantEtcdctl(t, "OK", endpoints, ca.Args(client, "put", "key", "value")...)
 	harness.WantEtcdctl(t, "value", endpoints, ca.Args(client, "get", "key")...)
 	for who, args := range map[string][]string{
-		"with a certificate of another authority": ca.Args(harness.NewCA(t, "other").Issue(t, "someone")),
-		"without a certificate":                   {"--cacert", ca.File},
+		"with a certificate of another CA": ca.Args(harness.NewCA(t, "other").Issue(t, "someone")),
+		"without a certificate":            {"--cacert", ca.File},
 	} {
 		if out, err := harness.RunEtcdctl(t, endpoints, append(args, "--dial-timeout=1s", "--command-timeout=1s", "get", "key")...); err == nil || strings.Contains(out, "value") {
 			t.Errorf("the members serve a client %s: %v: %s", who, err, out)
@@ -50,12 +50,12 @@ func TestMutualTLS(t *testing.T) {
 		t.Errorf("/version answers with %s, %s, %v; want HTTP/2 and etcd 3.7", response.Proto, version, err)
 	}
 
-	replaceAuthority(t, c, ca, client)
+	replaceCA(t, c, ca, client)
 }
 
-// replaceAuthority follows the manual: trust both authorities, replace the certificates, then trust only the new
-// authority. After each step, it restarts a member, which then connects to all others.
-func replaceAuthority(t *testing.T, c *cluster.Cluster, ca harness.CA, client certtest.Pair) {
+// replaceCA follows the manual: trust both authorities, replace the certificates, then trust only the new
+// CA. After each step, it restarts a member, which then connects to all others.
+func replaceCA(t *testing.T, c *cluster.Cluster, ca harness.CA, client certtest.Pair) {
 	next := harness.CA{Authority: certtest.NewAuthority(t, ca.Dir, "next"), Dir: ca.Dir} // its certificates replace those of ca
 	oldPEM, newPEM := harness.ReadFile(t, ca.File), harness.ReadFile(t, next.File)
 	before := ca.Config(t, client)
@@ -76,7 +76,7 @@ func replaceAuthority(t *testing.T, c *cluster.Cluster, ca harness.CA, client ce
 	harness.Must(t, err)
 	defer former.Close()
 	if _, err := former.Put(harness.WithTimeout(t, time.Second), "key", "value"); err == nil {
-		t.Error("the members accept a certificate of the replaced authority")
+		t.Error("the members accept a certificate of the replaced CA")
 	}
 }
 

@@ -65,7 +65,7 @@ func jsonPaths(m protoreflect.MethodDescriptor) (paths []string) {
 }
 
 // fill replaces <x> and $x: see row.
-func (r *rig) fill(text string) string {
+func (r *fixture) fill(text string) string {
 	text = os.Expand(text, func(name string) string {
 		if name == "n" {
 			return strconv.FormatInt(r.number.Add(1), 10)
@@ -86,8 +86,8 @@ func (r *rig) fill(text string) string {
 }
 
 // ask sends one request to a member.
-func (r *rig) ask(ctx context.Context, at *member, way, request string, as caller) reply {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (r *fixture) ask(ctx context.Context, at *member, way, request string, as caller) reply {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	way, request = r.fill(way), r.fill(request)
 	if isHTTP(way) {
@@ -96,7 +96,7 @@ func (r *rig) ask(ctx context.Context, at *member, way, request string, as calle
 	return r.askGRPC(ctx, at, way, request, as)
 }
 
-func (r *rig) askGRPC(ctx context.Context, at *member, way, request string, as caller) reply {
+func (r *fixture) askGRPC(ctx context.Context, at *member, way, request string, as caller) reply {
 	method, err := calls.Find(way)
 	if err != nil {
 		return failure(err)
@@ -138,7 +138,7 @@ func canceled(reason string) reply {
 	return reply{code: codes.Unknown, text: reason}
 }
 
-func (r *rig) askHTTP(ctx context.Context, at *member, way, request string, as caller) reply {
+func (r *fixture) askHTTP(ctx context.Context, at *member, way, request string, as caller) reply {
 	method, path, _ := strings.Cut(way, " ")
 	q, err := http.NewRequestWithContext(ctx, method, at.ClientURL+path, strings.NewReader(request))
 	if err != nil {
@@ -170,7 +170,7 @@ func isGateway(path string) bool {
 }
 
 // identify adds the caller's credentials in the form that the path expects.
-func (r *rig) identify(q *http.Request, as caller) {
+func (r *fixture) identify(q *http.Request, as caller) {
 	switch path := q.URL.Path; {
 	case as == stranger:
 	case isGateway(path):

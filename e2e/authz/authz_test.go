@@ -65,15 +65,15 @@ func (r row) questions(t *testing.T, members ...*member) (all []question) {
 }
 
 // each sends requests in parallel, and calls f with one reply at a time.
-func (r *rig) each(ctx context.Context, questions []question, f func(question, reply)) {
+func (r *fixture) each(ctx context.Context, questions []question, f func(question, reply)) {
 	var asking sync.WaitGroup
 	var mu sync.Mutex
-	places := make(chan struct{}, atOnce)
+	permits := make(chan struct{}, atOnce)
 	for _, q := range questions {
-		places <- struct{}{}
+		permits <- struct{}{}
 		asking.Go(func() {
 			got := r.ask(ctx, q.at, q.way, q.row.request, q.as)
-			<-places
+			<-permits
 			mu.Lock()
 			defer mu.Unlock()
 			f(q, got)
@@ -83,14 +83,14 @@ func (r *rig) each(ctx context.Context, questions []question, f func(question, r
 }
 
 // testTable tests members that serve clients.
-func (r *rig) testTable(t *testing.T) {
+func (r *fixture) testTable(t *testing.T) {
 	r.state = r.look(t)
 	for _, row := range table {
 		t.Run(row.method, func(t *testing.T) { r.testRow(t, row) })
 	}
 }
 
-func (r *rig) testRow(t *testing.T, row row) {
+func (r *fixture) testRow(t *testing.T, row row) {
 	var refused, allowed []question
 	for _, q := range row.questions(t, r.ready()...) {
 		if row.rule.gets[q.as] == served {
@@ -116,7 +116,7 @@ func (r *rig) testRow(t *testing.T, row row) {
 }
 
 // testJoining tests the member that has not caught up.
-func (r *rig) testJoining(t *testing.T) {
+func (r *fixture) testJoining(t *testing.T) {
 	r.state = r.look(t)
 	var all []question
 	for _, row := range table {

@@ -99,9 +99,9 @@ func askedOf(t *testing.T, patterns []string) map[string][]*http.Request {
 }
 
 // methodsOf returns the methods that a member lists when it refuses another one.
-func (r *rig) methodsOf(t *testing.T, path string) []string {
+func (r *fixture) methodsOf(t *testing.T, path string) []string {
 	t.Helper()
-	request, err := http.NewRequestWithContext(harness.WithTimeout(t, patience), http.MethodPatch, r.leader.ClientURL+path, nil)
+	request, err := http.NewRequestWithContext(harness.WithTimeout(t, waitTimeout), http.MethodPatch, r.leader.ClientURL+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

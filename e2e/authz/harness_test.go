@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	patience = time.Minute // for one reply, also on a busy machine
+	waitTimeout = time.Minute // for one reply, also on a busy machine
 	// quota is the size limit of the store. A request of that size is valid, but the store never has room for it.
 	quota = 500_000
 	// fleetLockToken is the token in the file that FleetLock reads.
@@ -42,8 +42,8 @@ type member struct {
 	conn *grpc.ClientConn
 }
 
-// rig is one cluster with authentication, shared by all tests here.
-type rig struct {
+// fixture is one cluster with authentication, shared by all tests here.
+type fixture struct {
 	cluster *cluster.Cluster
 	fronts  []*local.Proxy // proxies in front of the peer URLs of joining members
 
@@ -63,10 +63,10 @@ type rig struct {
 	spies      []*spy   // connected to members that started later
 }
 
-func (r *rig) ready() []*member { return []*member{r.leader, r.follower, r.returned} }
+func (r *fixture) ready() []*member { return []*member{r.leader, r.follower, r.returned} }
 
 // front puts a proxy in front of each joining member's peer URL, so that the test can cut its connections.
-func (r *rig) front(t *testing.T, listen string) string {
+func (r *fixture) front(t *testing.T, listen string) string {
 	t.Helper()
 	if r.leader == nil {
 		return listen
@@ -80,7 +80,7 @@ func (r *rig) front(t *testing.T, listen string) string {
 }
 
 // start runs a cluster with all APIs until the test ends.
-func start(t *testing.T, size int, flags ...string) *rig {
+func start(t *testing.T, size int, flags ...string) *fixture {
 	t.Helper()
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	if err := os.WriteFile(tokens, []byte(fleetLockToken), 0o600); err != nil {
@@ -88,13 +88,13 @@ func start(t *testing.T, size int, flags ...string) *rig {
 	}
 	flags = append(flags, "--enable-v2", "--enable-pprof", "--fleet-lock", "--fleet-lock-token-file", tokens, "--fleet-lock-user", "machines",
 		"--strict-reconfig-check=false", "--max-learners", "5", "--quota-backend-bytes", strconv.Itoa(quota), "--bcrypt-cost", "4")
-	r := &rig{web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: atOnce}}, names: map[string]string{}}
+	r := &fixture{web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: atOnce}}, names: map[string]string{}}
 	t.Cleanup(r.web.CloseIdleConnections)
 	program, err := filepath.Abs("../../bin/coordd")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.cluster, err = cluster.Start(harness.WithTimeout(t, patience), cluster.Spec{
+	r.cluster, err = cluster.Start(harness.WithTimeout(t, waitTimeout), cluster.Spec{
 		Program: program, Size: size, Dir: t.TempDir(), Plain: true, Flags: flags,
 		PeerFront: func(listen string) string { return r.front(t, listen) },
 	})
@@ -117,11 +117,11 @@ func start(t *testing.T, size int, flags ...string) *rig {
 }
 
 // findRoles finds the leader and the followers.
-func (r *rig) findRoles(t *testing.T) {
+func (r *fixture) findRoles(t *testing.T) {
 	t.Helper()
 	for _, m := range r.cluster.Members {
 		at := connect(t, m)
-		status, err := pb.NewMaintenanceClient(at.conn).Status(harness.WithTimeout(t, patience), &pb.StatusRequest{})
+		status, err := pb.NewMaintenanceClient(at.conn).Status(harness.WithTimeout(t, waitTimeout), &pb.StatusRequest{})
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -145,7 +145,7 @@ func connect(t *testing.T, m *cluster.Member) *member {
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		// Reconnect quickly when a member starts.
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: patience,
+			Backoff: backoff.Config{BaseDelay: time.Millisecond, Multiplier: 1, MaxDelay: time.Millisecond}, MinConnectTimeout: waitTimeout,
 		}))
 	if err != nil {
 		t.Fatal(err)
@@ -155,12 +155,12 @@ func connect(t *testing.T, m *cluster.Member) *member {
 }
 
 // restart starts the member that was down.
-func (r *rig) restart(t *testing.T) {
+func (r *fixture) restart(t *testing.T) {
 	t.Helper()
 	r.spies = append(r.spies, r.returned.spy(t))
 	err := r.returned.Start()
 	if err == nil {
-		err = r.returned.AwaitReady(harness.WithTimeout(t, patience))
+		err = r.returned.AwaitReady(harness.WithTimeout(t, waitTimeout))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -172,13 +172,13 @@ func (r *rig) restart(t *testing.T) {
 func (m *member) awaitConnection(t *testing.T) {
 	t.Helper()
 	health := grpc_health_v1.NewHealthClient(m.conn)
-	if _, err := health.Check(harness.WithTimeout(t, patience), &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
+	if _, err := health.Check(harness.WithTimeout(t, waitTimeout), &grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true)); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // join adds a member that answers clients but cannot receive from the other members.
-func (r *rig) join(t *testing.T) {
+func (r *fixture) join(t *testing.T) {
 	t.Helper()
 	m, err := r.cluster.Prepare()
 	if err != nil {
@@ -196,13 +196,13 @@ func (r *rig) join(t *testing.T) {
 }
 
 // add adds a member to the cluster and returns its ID.
-func (r *rig) add(t *testing.T, m *cluster.Member, learner bool) uint64 {
+func (r *fixture) add(t *testing.T, m *cluster.Member, learner bool) uint64 {
 	t.Helper()
 	add := r.admin.MemberAdd
 	if learner {
 		add = r.admin.MemberAddAsLearner
 	}
-	added, err := add(harness.WithTimeout(t, patience), []string{m.PeerURL})
+	added, err := add(harness.WithTimeout(t, waitTimeout), []string{m.PeerURL})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,7 @@ var makeOthers = []step{
 }
 
 // take sends requests without a user, before authentication is enabled.
-func (r *rig) take(t *testing.T, steps []step) {
+func (r *fixture) take(t *testing.T, steps []step) {
 	t.Helper()
 	for _, s := range steps {
 		if got := r.ask(t.Context(), r.leader, s.method, s.request, stranger); !got.is(served) {
@@ -71,7 +71,7 @@ func (r *rig) take(t *testing.T, steps []step) {
 }
 
 // prepare creates everything that the table uses, before authentication is enabled.
-func (r *rig) prepare(t *testing.T) {
+func (r *fixture) prepare(t *testing.T) {
 	t.Helper()
 	r.take(t, makeRoot)
 	r.take(t, makeOthers)
@@ -83,9 +83,9 @@ func (r *rig) prepare(t *testing.T) {
 }
 
 // putV2 creates the v2 node that the table reads, and returns its index.
-func (r *rig) putV2(t *testing.T) string {
+func (r *fixture) putV2(t *testing.T) string {
 	t.Helper()
-	q, err := http.NewRequestWithContext(harness.WithTimeout(t, patience), http.MethodPut, r.leader.ClientURL+"/v2/keys/a/x?value=old", nil)
+	q, err := http.NewRequestWithContext(harness.WithTimeout(t, waitTimeout), http.MethodPut, r.leader.ClientURL+"/v2/keys/a/x?value=old", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,9 +102,9 @@ func (r *rig) putV2(t *testing.T) string {
 }
 
 // lead wins an election of etcd's election service.
-func (r *rig) lead(t *testing.T) {
+func (r *fixture) lead(t *testing.T) {
 	t.Helper()
-	won, err := v3electionpb.NewElectionClient(r.leader.conn).Campaign(harness.WithTimeout(t, patience),
+	won, err := v3electionpb.NewElectionClient(r.leader.conn).Campaign(harness.WithTimeout(t, waitTimeout),
 		&v3electionpb.CampaignRequest{Name: []byte("/b/office"), Lease: session, Value: []byte("me")})
 	if err != nil {
 		t.Fatal(err)
@@ -118,10 +118,10 @@ func (r *rig) lead(t *testing.T) {
 
 // hold acquires a lock and wins an election of coord.v1. Then it ends the streams. So no member renews or ends them,
 // and both last until their TTL ends.
-func (r *rig) hold(t *testing.T) {
+func (r *fixture) hold(t *testing.T) {
 	t.Helper()
 	const ttl = 3600
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	lock, err := coordv1.NewLocksClient(r.leader.conn).Acquire(ctx, &coordv1.LockRequest{Name: "/b/held", TtlSeconds: ttl})
 	if err != nil {
@@ -150,14 +150,14 @@ func granted(t *testing.T, stream grpc.ServerStreamingClient[coordv1.HoldEvent])
 }
 
 // switchUsersOn enables authentication and connects as root.
-func (r *rig) switchUsersOn(t *testing.T) {
+func (r *fixture) switchUsersOn(t *testing.T) {
 	t.Helper()
-	if _, err := pb.NewAuthClient(r.leader.conn).AuthEnable(harness.WithTimeout(t, patience), &pb.AuthEnableRequest{}); err != nil {
+	if _, err := pb.NewAuthClient(r.leader.conn).AuthEnable(harness.WithTimeout(t, waitTimeout), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
 	var err error
 	r.admin, err = clientv3.New(clientv3.Config{
-		Endpoints: []string{r.leader.ClientURL}, Username: "root", Password: passwords[root], DialTimeout: patience, Logger: zap.NewNop(),
+		Endpoints: []string{r.leader.ClientURL}, Username: "root", Password: passwords[root], DialTimeout: waitTimeout, Logger: zap.NewNop(),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func (r *rig) switchUsersOn(t *testing.T) {
 // logIn gets a token.
 func (m *member) logIn(t *testing.T, name, password string) (token string) {
 	t.Helper()
-	answer, err := pb.NewAuthClient(m.conn).Authenticate(harness.WithTimeout(t, patience), &pb.AuthenticateRequest{Name: name, Password: password})
+	answer, err := pb.NewAuthClient(m.conn).Authenticate(harness.WithTimeout(t, waitTimeout), &pb.AuthenticateRequest{Name: name, Password: password})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func (m *member) logIn(t *testing.T, name, password string) (token string) {
 }
 
 // logIn gets each caller a token.
-func (r *rig) logIn(t *testing.T) {
+func (r *fixture) logIn(t *testing.T) {
 	t.Helper()
 	r.tokens[impostor] = "no-token.5"
 	for as := reader; as < callers; as++ {
@@ -185,7 +185,7 @@ func (r *rig) logIn(t *testing.T) {
 }
 
 // addLearner adds a member that never runs, and reserves addresses for more.
-func (r *rig) addLearner(t *testing.T) {
+func (r *fixture) addLearner(t *testing.T) {
 	t.Helper()
 	var spare [3]*cluster.Member
 	for i := range spare {

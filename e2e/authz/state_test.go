@@ -24,9 +24,9 @@ type state struct {
 }
 
 // look reads the state from the leader.
-func (r *rig) look(t *testing.T) (s state) {
+func (r *fixture) look(t *testing.T) (s state) {
 	t.Helper()
-	ctx := harness.WithTimeout(t, patience)
+	ctx := harness.WithTimeout(t, waitTimeout)
 	fail := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -52,7 +52,7 @@ func (r *rig) look(t *testing.T) (s state) {
 }
 
 // wantUnchanged fails the test if the state has changed.
-func (r *rig) wantUnchanged(t *testing.T, by string) {
+func (r *fixture) wantUnchanged(t *testing.T, by string) {
 	t.Helper()
 	if diff := cmp.Diff(r.state, r.look(t), cmp.AllowUnexported(state{})); diff != "" {
 		t.Errorf("%s changed the state (-before +after):\n%s", by, diff)
@@ -70,9 +70,9 @@ func list[T any](things []T) string {
 }
 
 // mend reverts effects of permitted requests that would change later answers or end by themselves.
-func (r *rig) mend(t *testing.T) {
+func (r *fixture) mend(t *testing.T) {
 	t.Helper()
-	ctx := harness.WithTimeout(t, patience)
+	ctx := harness.WithTimeout(t, waitTimeout)
 	now := r.look(t)
 	if now == r.state {
 		return

@@ -44,7 +44,7 @@ var (
 // row is a method, a request for it, and the rule for that request.
 //
 // A gRPC method is called over gRPC and through the JSON gateway. The request is JSON for both. In it, <x> means the
-// base64 of x, and $n a new number in each request. [rig.prepare] sets the other names with $.
+// base64 of x, and $n a new number in each request. [fixture.prepare] sets the other names with $.
 type row struct {
 	method  string
 	request string

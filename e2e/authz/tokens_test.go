@@ -34,19 +34,19 @@ func TestFormerTokens(t *testing.T) {
 	r.switchUsersOn(t)
 	r.addLearner(t)
 	t.Run("a deleted user", func(t *testing.T) {
-		r.testFormerToken(t, "deleted", func() error { _, err := r.admin.UserDelete(harness.WithTimeout(t, patience), "deleted"); return err })
+		r.testFormerToken(t, "deleted", func() error { _, err := r.admin.UserDelete(harness.WithTimeout(t, waitTimeout), "deleted"); return err })
 	})
 	t.Run("a new password", func(t *testing.T) {
 		r.testFormerToken(t, "changed", func() error {
-			_, err := r.admin.UserChangePassword(harness.WithTimeout(t, patience), "changed", "new")
+			_, err := r.admin.UserChangePassword(harness.WithTimeout(t, waitTimeout), "changed", "new")
 			return err
 		})
 	})
 }
 
-func (r *rig) testFormerToken(t *testing.T, name string, end func() error) {
+func (r *fixture) testFormerToken(t *testing.T, name string, end func() error) {
 	r.addUser(t, name, "/a/")
-	if _, err := r.admin.UserGrantRole(harness.WithTimeout(t, patience), name, "root"); err != nil {
+	if _, err := r.admin.UserGrantRole(harness.WithTimeout(t, waitTimeout), name, "root"); err != nil {
 		t.Fatal(err)
 	}
 	r.tokens[root] = r.leader.logIn(t, name, "old")

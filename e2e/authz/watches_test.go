@@ -65,7 +65,7 @@ func (m *member) askToWatch(t *testing.T, token, prefix string) *watch {
 
 // next returns the next result of the stream: see await.
 func (w *watch) next() string {
-	defer time.AfterFunc(patience, w.cancel).Stop()
+	defer time.AfterFunc(waitTimeout, w.cancel).Stop()
 	return w.await()
 }
 
@@ -94,15 +94,15 @@ func wantNext(t *testing.T, w *watch, want string) {
 }
 
 // put writes a key as root.
-func (r *rig) put(t *testing.T, key, value string) {
+func (r *fixture) put(t *testing.T, key, value string) {
 	t.Helper()
-	if _, err := r.admin.Put(harness.WithTimeout(t, patience), key, value); err != nil {
+	if _, err := r.admin.Put(harness.WithTimeout(t, waitTimeout), key, value); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // testOldWatches checks that watches from before 'auth enable' end at each member.
-func (r *rig) testOldWatches(t *testing.T) {
+func (r *fixture) testOldWatches(t *testing.T) {
 	r.put(t, "/a/x", "secret")
 	for _, w := range r.oldWatches {
 		wantNext(t, w, codes.Unavailable.String())
@@ -110,9 +110,9 @@ func (r *rig) testOldWatches(t *testing.T) {
 }
 
 // addUser creates a user who may read below a prefix, and returns a token.
-func (r *rig) addUser(t *testing.T, name, prefix string) (token string) {
+func (r *fixture) addUser(t *testing.T, name, prefix string) (token string) {
 	t.Helper()
-	ctx := harness.WithTimeout(t, patience)
+	ctx := harness.WithTimeout(t, waitTimeout)
 	_, err := r.admin.UserAdd(ctx, name, "old")
 	if err == nil {
 		_, err = r.admin.RoleAdd(ctx, name)
@@ -130,12 +130,12 @@ func (r *rig) addUser(t *testing.T, name, prefix string) (token string) {
 }
 
 // testRoleTakenAway checks that the revocation of a role on one member ends a watch on another.
-func (r *rig) testRoleTakenAway(t *testing.T) {
+func (r *fixture) testRoleTakenAway(t *testing.T) {
 	token := r.addUser(t, "dismissed", "/d/")
 	w := r.follower.watch(t, token, "/d/")
 	r.put(t, "/d/x", "1")
 	wantNext(t, w, "/d/x=1")
-	if _, err := r.admin.UserRevokeRole(harness.WithTimeout(t, patience), "dismissed", "dismissed"); err != nil {
+	if _, err := r.admin.UserRevokeRole(harness.WithTimeout(t, waitTimeout), "dismissed", "dismissed"); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/d/x", "secret")
@@ -143,10 +143,10 @@ func (r *rig) testRoleTakenAway(t *testing.T) {
 }
 
 // testNewPassword checks that a new password ends the streams of its user only.
-func (r *rig) testNewPassword(t *testing.T) {
+func (r *fixture) testNewPassword(t *testing.T) {
 	changed := r.follower.watch(t, r.addUser(t, "changed", "/e/"), "/e/")
 	other := r.follower.watch(t, r.addUser(t, "other", "/e/"), "/e/")
-	if _, err := r.admin.UserChangePassword(harness.WithTimeout(t, patience), "changed", "new"); err != nil {
+	if _, err := r.admin.UserChangePassword(harness.WithTimeout(t, waitTimeout), "changed", "new"); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/e/x", "secret")
@@ -169,7 +169,7 @@ func TestExpiredTokenEndsNoWatch(t *testing.T) {
 		token = r.leader.logIn(t, "user", "old")
 		w = r.leader.askToWatch(t, token, "/f/")
 	}
-	ctx := metadata.AppendToOutgoingContext(harness.WithTimeout(t, patience), rpctypes.TokenFieldNameGRPC, token)
+	ctx := metadata.AppendToOutgoingContext(harness.WithTimeout(t, waitTimeout), rpctypes.TokenFieldNameGRPC, token)
 	for look := time.NewTicker(20 * time.Millisecond); ; <-look.C {
 		if _, err := pb.NewKVClient(r.leader.conn).Range(ctx, &pb.RangeRequest{Key: []byte("/f/x")}); status.Code(err) == codes.Unauthenticated {
 			break
@@ -223,9 +223,9 @@ func (m *member) watchAll(ctx context.Context) string {
 
 // testSpies checks that a joining member, and one that was down when authentication was enabled, never show data to
 // callers without credentials.
-func (r *rig) testSpies(t *testing.T) {
+func (r *fixture) testSpies(t *testing.T) {
 	r.fronts[0].Heal()
-	if err := r.joining.AwaitReady(harness.WithTimeout(t, patience)); err != nil {
+	if err := r.joining.AwaitReady(harness.WithTimeout(t, waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	r.put(t, "/a/x", "secret")
@@ -235,7 +235,7 @@ func (r *rig) testSpies(t *testing.T) {
 			if told != rpctypes.ErrGRPCUserEmpty.Error() {
 				t.Errorf("at %s, a stranger's watch got %q, want %q", s.at.role, told, rpctypes.ErrGRPCUserEmpty.Error())
 			}
-		case <-harness.WithTimeout(t, patience).Done():
+		case <-harness.WithTimeout(t, waitTimeout).Done():
 			t.Errorf("at %s, a stranger's watch is neither refused nor ended", s.at.role)
 		}
 	}

@@ -11,15 +11,15 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-// rig is a cluster that some workloads share, and the number of keys in its store.
-type rig struct {
-	members, keys int                            // 0: the workloads start their own members
-	secure        bool                           // with TLS for clients and members, and with users
-	prepare       func(t *experiment.T, s *side) // runs before the workloads; may be nil
+// setup is a cluster that some workloads share, and the number of keys in its store.
+type setup struct {
+	members, keys int                              // 0: the workloads start their own members
+	secure        bool                             // with TLS for clients and members, and with users
+	prepare       func(t *experiment.T, s *system) // runs before the workloads; may be nil
 	workloads     []*workload
 }
 
-// workload is what both sides execute, with the targets for coordd and the results.
+// workload is what both systems execute, with the targets for coordd and the results.
 type workload struct {
 	Name    string
 	measure measure
@@ -28,20 +28,20 @@ type workload struct {
 	etcd, coordd int         // number of measurements: once or never; 0: as many as -pairs says
 	zookeeper    zkOperation // nil: ZooKeeper is not measured
 
-	Results map[string][]result // by the name of the side
+	Results map[string][]result // by the name of the system
 	Error   string              `json:",omitempty"` // why measurements are missing
 }
 
 const once, never = 1, -1
 
-// measure runs a workload on one side, for about the side's duration unless the workload has its own end.
-type measure func(t *experiment.T, s *side) result
+// measure runs a workload on one system, for about the system's duration unless the workload has its own end.
+type measure func(t *experiment.T, s *system) result
 
 // limit is the longest duration of one measurement.
 const limit = 5 * time.Minute
 
-// apart measures in a trial of its own: all that the measurement starts has ended afterwards.
-func (m measure) apart(t *experiment.T, s *side) (r result) {
+// apart measures in an experiment of its own: all that the measurement starts has ended afterwards.
+func (m measure) apart(t *experiment.T, s *system) (r result) {
 	ctx, cancel := context.WithTimeoutCause(t, limit, fmt.Errorf("not finished after %s", limit))
 	defer cancel()
 	if err := experiment.Run(ctx, func(t *experiment.T) { r = m(t, s) }); err != nil {
@@ -50,20 +50,20 @@ func (m measure) apart(t *experiment.T, s *side) (r result) {
 	return r
 }
 
-// selected returns the workloads of a rig that -run selects.
-func (b *bench) selected(r rig) []*workload {
+// selected returns the workloads of a setup that -run selects.
+func (b *bench) selected(r setup) []*workload {
 	return slices.DeleteFunc(r.workloads, func(w *workload) bool { return !b.only.MatchString(w.Name) })
 }
 
-// start starts the cluster of a rig, and loads the keys.
-func (r rig) start(t *experiment.T, s *side, flags ...string) *side {
+// start starts the cluster of a setup, and loads the keys.
+func (r setup) start(t *experiment.T, s *system, flags ...string) *system {
 	if r.members == 0 {
 		return s
 	}
 	progress("%s: %d member(s), %d keys", s.name, r.members, r.keys)
 	s = s.start(t, cluster.Spec{Size: r.members, Plain: !r.secure, Flags: flags})
 	leader := slices.Index(s.Members, s.leader(t))
-	slices.Reverse(s.Members[:leader+1]) // a single client calls the first member: on both sides the leader
+	slices.Reverse(s.Members[:leader+1]) // a single client calls the first member: on both systems the leader
 	fill(t, s, r.keys)
 	if r.prepare != nil {
 		r.prepare(t, s)
@@ -71,8 +71,8 @@ func (r rig) start(t *experiment.T, s *side, flags ...string) *side {
 	return s
 }
 
-// compare measures the workloads of a rig. If one fails, it records the error and continues with the next one.
-func (b *bench) compare(t *experiment.T, r rig) {
+// compare measures the workloads of a setup. If one fails, it records the error and continues with the next one.
+func (b *bench) compare(t *experiment.T, r setup) {
 	workloads, etcd := b.selected(r), &b.etcd
 	if len(workloads) == 0 {
 		return
@@ -94,11 +94,11 @@ func (b *bench) compare(t *experiment.T, r rig) {
 	b.addZooKeeper(t, workloads, r.keys)
 }
 
-// alternate measures a workload on both sides in turn.
-func (b *bench) alternate(t *experiment.T, w *workload, etcd, coordd *side) {
-	rounds := map[*side]int{etcd: cmp.Or(w.etcd, b.pairs), coordd: cmp.Or(w.coordd, b.pairs)}
+// alternate measures a workload on both systems in turn.
+func (b *bench) alternate(t *experiment.T, w *workload, etcd, coordd *system) {
+	rounds := map[*system]int{etcd: cmp.Or(w.etcd, b.pairs), coordd: cmp.Or(w.coordd, b.pairs)}
 	for round := range max(rounds[etcd], rounds[coordd]) {
-		for _, s := range []*side{etcd, coordd} {
+		for _, s := range []*system{etcd, coordd} {
 			if round < rounds[s] {
 				progress("%s: %s, %d of %d", w.Name, s.name, round+1, rounds[s])
 				w.Results[s.name] = append(w.Results[s.name], w.measure.apart(t, s))
@@ -107,9 +107,9 @@ func (b *bench) alternate(t *experiment.T, w *workload, etcd, coordd *side) {
 	}
 }
 
-// profile writes a CPU profile of coordd under the workloads of a rig to file, for profile-guided optimization (PGO).
+// profile writes a CPU profile of coordd under the workloads of a setup to file, for profile-guided optimization (PGO).
 // It takes a minute.
-func (b *bench) profile(t *experiment.T, r rig, file string) {
+func (b *bench) profile(t *experiment.T, r setup, file string) {
 	s, workloads := r.start(t, &b.coordd, "--enable-pprof"), b.selected(r)
 	url, profiled := s.Members[0].ClientURL+"/debug/pprof/profile?seconds=60", make(chan error, 1)
 	go func() {

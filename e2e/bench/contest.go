@@ -17,8 +17,8 @@ import (
 const (
 	// aConnection is how many contenders share a connection if there are many.
 	aConnection = 500
-	// longestHandoff limits the wait for the first handoff; after that, it counts as done.
-	longestHandoff = 10 * time.Second
+	// maxHandoffWait limits the wait for the first handoff; after that, it counts as done.
+	maxHandoffWait = 10 * time.Second
 )
 
 // contest is a set of contenders that pass one lock on without pauses.
@@ -30,7 +30,7 @@ type contest struct {
 // measure counts handoffs. All contenders first create their sessions. The measurement begins
 // when all except the lock's holder wait in the queue. Before both steps, measure waits until the
 // server is idle.
-func (c contest) measure(t *experiment.T, s *side) result {
+func (c contest) measure(t *experiment.T, s *system) result {
 	field, client := c.enter(t, s), s.only(s.Members[0]).client(t)
 	s.rest(t)
 	t.Check(field[0].lock(t))
@@ -57,7 +57,7 @@ func (c contest) measure(t *experiment.T, s *side) result {
 	t.Check(field[0].unlock(running))
 	compete(field[0])
 	first, begin, before, n := revision(t, client), s.usage(t), acquired.Load(), int64(0)
-	for n == 0 && time.Since(begin.at) < longestHandoff {
+	for n == 0 && time.Since(begin.at) < maxHandoffWait {
 		t.Sleep(s.duration)
 		n = acquired.Load() - before
 	}
@@ -71,8 +71,8 @@ func (c contest) measure(t *experiment.T, s *side) result {
 	return r
 }
 
-// enter creates the contenders, who leave at the end of the trial. Few get a connection each, and many share them.
-func (c contest) enter(t *experiment.T, s *side) []contender {
+// enter creates the contenders, who leave at the end of the experiment. Few get a connection each, and many share them.
+func (c contest) enter(t *experiment.T, s *system) []contender {
 	clients, field := make([]*clientv3.Client, c.contenders), make([]contender, c.contenders)
 	if c.contenders > 10 {
 		clients = clients[:max(4, c.contenders/aConnection)]
@@ -85,10 +85,10 @@ func (c contest) enter(t *experiment.T, s *side) []contender {
 	return field
 }
 
-// ownLocks is a contest with the locks that each side recommends: those of etcd's client library on etcd, and recipes on
+// ownLocks is a contest with the locks that each system recommends: those of etcd's client library on etcd, and recipes on
 // coordd.
 func ownLocks(contenders int) measure {
-	return func(t *experiment.T, s *side) result {
+	return func(t *experiment.T, s *system) result {
 		return contest{map[string]library{"etcd": etcdLocks, "coordd": recipesLocks}[s.name], contenders}.measure(t, s)
 	}
 }

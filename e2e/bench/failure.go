@@ -13,7 +13,7 @@ import (
 // writeGap measures the longest time without an acknowledged write after a signal to the leader. Then it restarts the
 // leader and waits until all members are healthy.
 func writeGap(signal syscall.Signal) measure {
-	return func(t *experiment.T, s *side) result {
+	return func(t *experiment.T, s *system) result {
 		leader := s.leader(t)
 		acknowledged := make(chan time.Time, 10_000) // when each acknowledged write was sent
 		for _, m := range s.followers(t) {
@@ -48,7 +48,7 @@ func writeSteadily(ctx context.Context, client *clientv3.Client, acknowledged ch
 	}
 }
 
-// receive waits for a value, or ends the trial with its context.
+// receive waits for a value, or ends the experiment with its context.
 func receive[V any](t *experiment.T, from <-chan V) (v V) {
 	select {
 	case v = <-from:
@@ -60,7 +60,7 @@ func receive[V any](t *experiment.T, from <-chan V) (v V) {
 
 // restart kills the only member and measures how long a new process takes to answer a linearizable
 // read.
-func restart(t *experiment.T, s *side) result {
+func restart(t *experiment.T, s *system) result {
 	m := s.Members[0]
 	m.Kill()
 	begin := time.Now()

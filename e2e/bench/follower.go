@@ -15,7 +15,7 @@ import (
 // and lets the leader discard that part of its log. Then it counts all bytes that the servers exchange until the server
 // has caught up.
 func behind(keys int, observer bool) measure {
-	return func(t *experiment.T, s *side) result {
+	return func(t *experiment.T, s *system) result {
 		var links []*local.Proxy // in front of all members
 		front := func(listen string) string {
 			link := experiment.Must(local.StartProxy(strings.TrimPrefix(listen, "http://")))
@@ -59,7 +59,7 @@ func carried(links []*local.Proxy) (bytes int64) {
 
 // agree waits until all members have the same revision, and returns the bytes in use in one
 // member's store.
-func (s *side) agree(t *experiment.T) (size int64) {
+func (s *system) agree(t *experiment.T) (size int64) {
 	client := s.client(t)
 	for ; ; t.Sleep(50 * time.Millisecond) {
 		revisions := map[int64]bool{}

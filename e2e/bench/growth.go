@@ -14,13 +14,13 @@ import (
 	"github.com/coordd/coordd/e2e/internal/wire"
 )
 
-// growthRigs returns the workloads of -growth: the same operations with growing numbers of keys, waiters, versions and
+// growthSetups returns the workloads of -growth: the same operations with growing numbers of keys, waiters, versions and
 // users.
-func growthRigs(shrink int) (rigs []rig) {
+func growthSetups(shrink int) (setups []setup) {
 	const fewest = 10_000
 	for _, n := range []int{fewest, 100_000, 1_000_000, 4_000_000} {
 		keys := n / shrink
-		rigs = append(rigs, rig{members: 1, keys: keys, workloads: []*workload{
+		setups = append(setups, setup{members: 1, keys: keys, workloads: []*workload{
 			growing("put, %s keys", fewest, n, logarithm(fewest, n), loop(1000, 100, putOf(keys)).drive),
 			growing("range, %s keys", fewest, n, logarithm(fewest, n), loop(1000, 100, rangeOf(keys, false)).drive),
 		}})
@@ -34,7 +34,7 @@ func growthRigs(shrink int) (rigs []rig) {
 	waiters := func(n int) measure { return contest{recipesLocks, n + 1}.measure }
 	versions := func(n int) measure { return besideHistory(n/shrink, 200_000/shrink) }
 	users := func(n int) measure { return besideUsers(n/shrink, 10_000/shrink) }
-	return slices.Concat(rigs, spaceRigs(4_000_000/shrink), []rig{
+	return slices.Concat(setups, spaceSetups(4_000_000/shrink), []setup{
 		{members: 1, workloads: fewAndMany("lock handoff, %s waiters", 10, 10_000, logarithm(10, 10_000), waiters)},
 		{workloads: fewAndMany("new keys beside one with %s versions", 10_000, 100_000, 1.5, versions)},
 		{workloads: fewAndMany("changes of users and a role among %s users", 1000, 10_000, 1.5, users)},
@@ -58,7 +58,7 @@ func growing(name string, fewest, n int, allowed float64, m measure) *workload {
 // besideHistory writes new keys next to a key with many versions.
 func besideHistory(versions, keys int) measure {
 	last := wire.NewRequest(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("/jobs/last"), Value: value}, nil)
-	return fresh(1, func(t *experiment.T, s *side) result {
+	return fresh(1, func(t *experiment.T, s *system) result {
 		times(versions, func(int) *wire.Request { return last }).exhaust(t, s)
 		s.rest(t)
 		return each(keys, func(k int) *pb.RequestOp { return putOp(fmt.Appendf(nil, "/jobs/id-%08d", k), value, 0) }).exhaust(t, s)
@@ -84,7 +84,7 @@ func besideUsers(users, changes int) measure {
 		}
 		return request(pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: name(i / 2 % users), Role: role})
 	}
-	return fresh(1, func(t *experiment.T, s *side) result {
+	return fresh(1, func(t *experiment.T, s *system) result {
 		times(users+1, create).exhaust(t, s)
 		s.rest(t)
 		return times(changes, change).exhaust(t, s)

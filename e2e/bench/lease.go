@@ -18,7 +18,7 @@ const longTTLSeconds = 600
 
 // keepAlive is a number of clients that each renew one lease continuously on a separate stream.
 func keepAlive(clients, connections int) measure {
-	return func(t *experiment.T, s *side) result {
+	return func(t *experiment.T, s *system) result {
 		base := grant(t, s, clients, func() int64 { return longTTLSeconds })
 		renewals := make([]*wire.Request, clients)
 		for i := range renewals {
@@ -41,7 +41,7 @@ func renewedFor(ttlSeconds int) func(*client, []byte) error {
 }
 
 // grant creates n leases with consecutive IDs, and returns the first one.
-func grant(t *experiment.T, s *side, n int, ttlSeconds func() int64) (base int64) {
+func grant(t *experiment.T, s *system, n int, ttlSeconds func() int64) (base int64) {
 	base = rand.Int64N(1 << 62)
 	times(n, func(i int) *wire.Request {
 		lease := &pb.LeaseGrantRequest{ID: base + int64(i), TTL: ttlSeconds()}
@@ -54,7 +54,7 @@ func grant(t *experiment.T, s *side, n int, ttlSeconds func() int64) (base int64
 const leasedPrefix = "bench/l/"
 
 // attach puts a key for each of n leases from base on. In etcd's layout, the i-th key holds the lock leasedPrefix + i.
-func attach(t *experiment.T, s *side, n int, base int64) {
+func attach(t *experiment.T, s *system, n int, base int64) {
 	each(n, func(i int) *pb.RequestOp {
 		return putOp(fmt.Appendf(nil, "%s%d/1", leasedPrefix, i), nil, base+int64(i))
 	}).exhaust(t, s)
@@ -63,7 +63,7 @@ func attach(t *experiment.T, s *side, n int, base int64) {
 // massExpiry lets many leases, each with one key, expire in the same second, beside puts. It measures how long after that
 // second the last key is deleted.
 func massExpiry(leases int, puts load) measure {
-	return func(t *experiment.T, s *side) result {
+	return func(t *experiment.T, s *system) result {
 		const lead = 25 * time.Second // to create the leases
 		due, client := time.Now().Add(lead), s.client(t)
 		attach(t, s, leases, grant(t, s, leases, func() int64 { return int64(time.Until(due) / time.Second) }))
@@ -80,7 +80,7 @@ func massExpiry(leases int, puts load) measure {
 }
 
 // lateness runs the load until await returns, and measures how long after due that is.
-func (l load) lateness(t *experiment.T, s *side, due time.Time, await func()) (r result) {
+func (l load) lateness(t *experiment.T, s *system, due time.Time, await func()) (r result) {
 	l.driveWhile(t, s, func() {
 		await()
 		r = result{took: max(0, time.Since(due)).Seconds()}

@@ -54,7 +54,7 @@ type running struct {
 
 // start connects to the members in turn and starts the clients. With all, they count every
 // request from the start; without, counting begins later.
-func (l load) start(t *experiment.T, s *side, all bool) *running {
+func (l load) start(t *experiment.T, s *system, all bool) *running {
 	r := &running{load: l, all: make([]client, l.clients), insists: all}
 	r.counting.Store(all)
 	conns := make([]*wire.Conn, l.connections)
@@ -128,13 +128,13 @@ func (r *running) answered(c *client) error {
 	return r.check(c, c.call.Message)
 }
 
-// drive runs the load for the side's duration and measures it.
-func (l load) drive(t *experiment.T, s *side) result {
+// drive runs the load for the system's duration and measures it.
+func (l load) drive(t *experiment.T, s *system) result {
 	return l.driveWhile(t, s, func() { t.Sleep(s.duration) })
 }
 
 // driveWhile is like drive, but measures for as long as other runs.
-func (l load) driveWhile(t *experiment.T, s *side, other func()) result {
+func (l load) driveWhile(t *experiment.T, s *system, other func()) result {
 	r := l.start(t, s, false)
 	t.Sleep(warmUp)
 	begin := s.usage(t)
@@ -148,7 +148,7 @@ func (l load) driveWhile(t *experiment.T, s *side, other func()) result {
 }
 
 // exhaust runs the load until its clients have nothing left to do.
-func (l load) exhaust(t *experiment.T, s *side) result {
+func (l load) exhaust(t *experiment.T, s *system) result {
 	begin := s.usage(t)
 	r := l.start(t, s, true)
 	t.Check(r.group.Wait())
@@ -178,7 +178,7 @@ func (r *running) result(t *experiment.T, begin, end usage) result {
 }
 
 // fill writes every key once, with many keys per transaction.
-func fill(t *experiment.T, s *side, keys int) {
+func fill(t *experiment.T, s *system, keys int) {
 	if keys > 0 {
 		each(keys, func(k int) *pb.RequestOp { return putOp(keyAt(k), value, 0) }).exhaust(t, s)
 	}

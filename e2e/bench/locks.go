@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// lockRigs returns the workloads of -locks: what is claimed of locks.
-func lockRigs() []rig {
+// lockSetups returns the workloads of -locks: what is claimed of locks.
+func lockSetups() []setup {
 	const two, ten, thousand = "lock handoffs, 2 contenders", "lock handoffs, 10 contenders", "lock handoffs, 1000 contenders"
 	const single, etcds = "lock and unlock without contention", ", concurrency.Mutex"
 	both := func(name string, contenders int, targets ...target) []*workload {
@@ -22,7 +22,7 @@ func lockRigs() []rig {
 			{Name: name + ", recipes.Mutex", measure: contest{recipesLocks, contenders}.measure, targets: targets},
 		}
 	}
-	return []rig{{members: 1, workloads: slices.Concat(
+	return []setup{{members: 1, workloads: slices.Concat(
 		both(two, 2, atLeast(perSecond, 50).of("etcd", two+etcds)),
 		both(ten, 10, atLeast(perSecond, 10).of("etcd", ten+etcds)),
 		both(thousand, 1000, atLeast(perSecond, 5).of("etcd", thousand+etcds)),
@@ -37,7 +37,7 @@ func lockRigs() []rig {
 
 // deleteOwnKeys deletes the keys of holds one after the other, on a different connection than the
 // holder's. It measures how long after the reply to the deletion the hold's context ends.
-func deleteOwnKeys(t *experiment.T, s *side) result {
+func deleteOwnKeys(t *experiment.T, s *system) result {
 	const trials = 500
 	session := newSession(t, s.client(t))
 	defer session.Close()
@@ -55,7 +55,7 @@ func deleteOwnKeys(t *experiment.T, s *side) result {
 
 // expireTogether lets the leases of many lock holders expire together, beside a few puts. It measures how long after that
 // the last waiter holds its lock.
-func expireTogether(t *experiment.T, s *side) result {
+func expireTogether(t *experiment.T, s *system) result {
 	const locks, ttlSeconds = 10_000, 20 // enough time to queue all waiters
 	base := grant(t, s, locks, func() int64 { return ttlSeconds })
 	attach(t, s, locks, base)

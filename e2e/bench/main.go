@@ -3,7 +3,7 @@
 // -locks it checks the claims about locks; with -growth it measures how costs grow with keys,
 // waiters, history and users; with -fanout it measures observers and etcd's gRPC proxies with many
 // clients; with -overload it sends up to ten times what a member can answer. Both sides sync every
-// acknowledged write to the disk. Measurements alternate between the sides, so that other load on the
+// acknowledged write to the disk. Measurements alternate between the systems, so that other load on the
 // machine affects both. The output shows medians and their ratios. Some rows also show ZooKeeper, if
 // it is installed.
 package main
@@ -25,7 +25,7 @@ func main() { experiment.Main(run) }
 
 // bench is one comparison of etcd and coordd.
 type bench struct {
-	etcd, coordd side
+	etcd, coordd system
 	pairs        int
 	only         regexp.Regexp // names of workloads
 	shrink       int           // divisor for the numbers of keys
@@ -34,7 +34,7 @@ type bench struct {
 }
 
 func run(t *experiment.T) {
-	b := &bench{etcd: side{name: "etcd"}, coordd: side{name: "coordd"}, only: *regexp.MustCompile("")}
+	b := &bench{etcd: system{name: "etcd"}, coordd: system{name: "coordd"}, only: *regexp.MustCompile("")}
 	b.etcd.program, b.coordd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd"), "bin/coordd"
 	flag.IntVar(&b.pairs, "pairs", 5, "how often each side is measured")
 	flag.DurationVar(&b.coordd.duration, "duration", 2*time.Second, "length of one measurement")
@@ -52,26 +52,26 @@ func run(t *experiment.T) {
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
 	flag.Parse()
 	b.etcd.duration = b.coordd.duration
-	rigs := append([]rig{production(b.shrink)}, plainRigs(b.shrink)...)
+	setups := append([]setup{production(b.shrink)}, plainSetups(b.shrink)...)
 	switch {
 	case *list:
-		for _, r := range slices.Concat(rigs, lockRigs(), fanOutRigs(b.shrink), growthRigs(b.shrink)) {
+		for _, r := range slices.Concat(setups, lockSetups(), fanOutSetups(b.shrink), growthSetups(b.shrink)) {
 			b.done = append(b.done, b.selected(r)...)
 		}
-		rigs = nil
+		setups = nil
 	case *pgo != "":
-		b.profile(t, plainRigs(b.shrink)[0], *pgo)
+		b.profile(t, plainSetups(b.shrink)[0], *pgo)
 		return
 	case *locks:
-		rigs = lockRigs()
+		setups = lockSetups()
 	case *fanOut:
-		rigs = fanOutRigs(b.shrink)
+		setups = fanOutSetups(b.shrink)
 	case *growth:
-		rigs = growthRigs(b.shrink)
+		setups = growthSetups(b.shrink)
 	case *overload:
-		b.coordd.program, rigs = buildSlow(t), []rig{overloadRig(*members)}
+		b.coordd.program, setups = buildSlow(t), []setup{overloadSetup(*members)}
 	}
-	for _, r := range rigs {
+	for _, r := range setups {
 		t.Check(experiment.Run(t, func(t *experiment.T) { b.compare(t, r) }))
 	}
 	progress("")

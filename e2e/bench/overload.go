@@ -34,16 +34,16 @@ const (
 	floodReads     = 5 // one request in this many is a read, the others are puts
 )
 
-// overloadRig returns the workloads of -overload.
-func overloadRig(members int) rig {
+// overloadSetup returns the workloads of -overload.
+func overloadSetup(members int) setup {
 	var peak float64 // answers per second in a closed loop
 	row := func(name string, times float64, stalls bool) *workload {
 		return &workload{
-			Name: name, measure: func(t *experiment.T, s *side) result { return overload(t, s, peak, times, stalls) }, etcd: never, coordd: once,
+			Name: name, measure: func(t *experiment.T, s *system) result { return overload(t, s, peak, times, stalls) }, etcd: never, coordd: once,
 			targets: []target{alone(highWater, 512), alone(elections, 0), alone(leasesLost, 0), alone(recovered, 10)},
 		}
 	}
-	return rig{members: members, prepare: func(t *experiment.T, s *side) { peak = slowDown(t, s) }, workloads: []*workload{
+	return setup{members: members, prepare: func(t *experiment.T, s *system) { peak = slowDown(t, s) }, workloads: []*workload{
 		row("1 × the peak", 1, false),
 		row("10 × the peak", 10, false),
 		row(fmt.Sprint("10 × the peak, nothing applied for ", stallLength), 10, true),
@@ -57,9 +57,9 @@ func buildSlow(t *experiment.T) (program string) {
 	return program
 }
 
-// slowDown moves the members to one half of the processors and this program to the other, and lets the members apply slowly.
-// It grants leases that are renewed until the trial ends. Then it returns how many requests are answered per second.
-func slowDown(t *experiment.T, s *side) (peak float64) {
+// slowDown moves the members to one half of the CPUs and this program to the other, and lets the members apply slowly.
+// It grants leases that are renewed until the experiment ends. Then it returns how many requests are answered per second.
+func slowDown(t *experiment.T, s *system) (peak float64) {
 	confine := func(pid, first, end int) {
 		t.Command(nil, "taskset", "-a", "-c", "-p", fmt.Sprintf("%d-%d", first, end-1), fmt.Sprint(pid))
 	}
@@ -96,7 +96,7 @@ func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID)
 
 // overload sends a multiple of the peak. With stalls, the members meanwhile apply nothing for stallLength. It returns how many
 // requests are answered in time, and how soon they are again.
-func overload(t *experiment.T, s *side, peak, times float64, stalls bool) result {
+func overload(t *experiment.T, s *system, peak, times float64, stalls bool) result {
 	length, from := phaseLength, 0 // second from which on members should answer
 	var stalling errgroup.Group
 	if stalls {
@@ -128,7 +128,7 @@ func overload(t *experiment.T, s *side, peak, times float64, stalls bool) result
 }
 
 // term returns the highest term that a member knows. Elections raise it.
-func (s *side) term(t *experiment.T) (term uint64) {
+func (s *system) term(t *experiment.T) (term uint64) {
 	client := s.client(t)
 	for _, m := range s.Members {
 		term = max(term, experiment.Must(client.Status(t, m.ClientURL)).RaftTerm)
@@ -138,7 +138,7 @@ func (s *side) term(t *experiment.T) (term uint64) {
 
 // flood sends requests at a rate per second, whether or not answers come. Half of them have a deadline of one second, and
 // half of five. It returns how many were answered in time, by the second in which the answer came.
-func flood(t *experiment.T, s *side, rate float64, length time.Duration) []int64 {
+func flood(t *experiment.T, s *system, rate float64, length time.Duration) []int64 {
 	clients := make([]*clientv3.Client, 100)
 	for i := range clients {
 		clients[i] = s.only(s.server(i)).client(t)

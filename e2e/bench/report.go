@@ -35,13 +35,13 @@ func (b *bench) report() report {
 		if results[name] = w.Results; w.Error != "" {
 			r.Table, name = append(r.Table, []string{name, w.Error}), ""
 		}
-		for _, f := range figures {
+		for _, f := range metrics {
 			etcd, coordd := valuesOf(w.Results["etcd"], f), valuesOf(w.Results["coordd"], f)
 			zookeeper := valuesOf(w.Results["ZooKeeper"], f)
 			line := []string{name, string(f), spread(etcd), spread(coordd), spread(ratios(coordd, etcd)), spread(zookeeper), "", ""}
-			if i := slices.IndexFunc(w.targets, func(t target) bool { return t.figure == f }); i >= 0 {
+			if i := slices.IndexFunc(w.targets, func(t target) bool { return t.metric == f }); i >= 0 {
 				t := w.targets[i]
-				values, met := t.judge(results[cmp.Or(t.against, w.Name)][t.side], w.Results["coordd"])
+				values, met := t.evaluate(results[cmp.Or(t.against, w.Name)][t.system], w.Results["coordd"])
 				if line[6] = t.String(); met && w.Error == "" {
 					line[7] = "yes: " + spread(values)
 					r.Met++

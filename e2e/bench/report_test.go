@@ -35,8 +35,8 @@ func TestPageIsWellFormed(t *testing.T) {
 	}
 }
 
-// TestReportJudges covers a target against another workload, and a workload with an error.
-func TestReportJudges(t *testing.T) {
+// TestReportEvaluates covers a target against another workload, and a workload with an error.
+func TestReportEvaluates(t *testing.T) {
 	b := &bench{done: []*workload{
 		{Name: "few", Results: map[string][]result{"coordd": of(took, 2)}},
 		{Name: "many", Results: map[string][]result{"coordd": of(took, 3)}, targets: []target{atMost(took, 2).of("coordd", "few"), alone(p99, 2)}},
@@ -52,10 +52,10 @@ func TestReportJudges(t *testing.T) {
 	}
 }
 
-// TestEveryTargetIsJudged finds two targets for one figure: the report has one line for it.
-func TestEveryTargetIsJudged(t *testing.T) {
+// TestEveryTargetIsEvaluated finds two targets for one metric: the report has one line for it.
+func TestEveryTargetIsEvaluated(t *testing.T) {
 	b, targets := new(bench), 0
-	for _, r := range slices.Concat([]rig{production(1), overloadRig(1)}, plainRigs(100), lockRigs(), fanOutRigs(1), growthRigs(1)) {
+	for _, r := range slices.Concat([]setup{production(1), overloadSetup(1)}, plainSetups(100), lockSetups(), fanOutSetups(1), growthSetups(1)) {
 		for _, w := range r.workloads {
 			b.done, targets = append(b.done, w), targets+len(w.targets)
 		}

@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-func of(f figure, vs ...float64) (rs []result) {
+func of(f metric, vs ...float64) (rs []result) {
 	for _, v := range vs {
 		rs = append(rs, result{f: v})
 	}
 	return rs
 }
 
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		target       target
@@ -31,7 +31,7 @@ func TestJudge(t *testing.T) {
 		{"no measurement of etcd", atMost(took, 2), nil, of(took, 1), nil, false},
 		{"a measurement of 0 for etcd", atMost(took, 2), of(took, 0), of(took, 1), nil, false},
 	} {
-		measured, met := c.target.judge(c.etcd, c.coordd)
+		measured, met := c.target.evaluate(c.etcd, c.coordd)
 		if met != c.met || !slices.Equal(measured, c.measured) {
 			t.Errorf("%s: %v, met %t; want %v, %t", c.name, measured, met, c.measured, c.met)
 		}

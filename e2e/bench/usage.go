@@ -9,13 +9,13 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-// usage is what a side's members together, and this program, have used so far.
+// usage is what a system's members together, and this program, have used so far.
 type usage struct {
 	at          time.Time
 	cpu, client time.Duration
 }
 
-func (s *side) usage(t *experiment.T) usage {
+func (s *system) usage(t *experiment.T) usage {
 	u := usage{at: time.Now()}
 	for _, m := range s.Members {
 		stat := experiment.Must(experiment.Must(procfs.NewProc(m.PID())).Stat())
@@ -37,7 +37,7 @@ func (u usage) since(begin usage, n int) result {
 }
 
 // resident returns the anonymous memory of the members, in MB.
-func (s *side) resident(t *experiment.T) (total float64) {
+func (s *system) resident(t *experiment.T) (total float64) {
 	for _, m := range s.Members {
 		total += float64(statusOf(m.PID()).RssAnon) / 1e6
 	}
@@ -45,7 +45,7 @@ func (s *side) resident(t *experiment.T) (total float64) {
 }
 
 // memory measures the resident memory of idle members.
-func memory(t *experiment.T, s *side) result {
+func memory(t *experiment.T, s *system) result {
 	s.rest(t)
 	return result{resident: s.resident(t)}
 }
@@ -54,16 +54,16 @@ func statusOf(pid int) procfs.ProcStatus {
 	return experiment.Must(experiment.Must(procfs.NewProc(pid)).NewStatus())
 }
 
-// cpuDuring waits for d, and returns the processor time that the members have used meanwhile.
-func (s *side) cpuDuring(t *experiment.T, d time.Duration) time.Duration {
+// cpuDuring waits for d, and returns the CPU time that the members have used meanwhile.
+func (s *system) cpuDuring(t *experiment.T, d time.Duration) time.Duration {
 	begin := s.usage(t)
 	t.Sleep(d)
 	return s.usage(t).cpu - begin.cpu
 }
 
 // rest waits until the members are almost idle. It observes them for a long interval, because a
-// process gets little processor time on a busy machine.
-func (s *side) rest(t *experiment.T) {
+// process gets little CPU time on a busy machine.
+func (s *system) rest(t *experiment.T) {
 	for s.cpuDuring(t, 500*time.Millisecond) > 20*time.Millisecond {
 	}
 }

@@ -24,8 +24,8 @@ type watchers struct {
 }
 
 // watch opens the streams, watches the keys that keyOf returns, and waits until all are confirmed. The watches end with
-// the trial.
-func watch(t *experiment.T, s *side, streams, perStream, perConn int, keyOf func(i int) []byte) *watchers {
+// the experiment.
+func watch(t *experiment.T, s *system, streams, perStream, perConn int, keyOf func(i int) []byte) *watchers {
 	w := &watchers{done: make(chan error, streams+1), missing: streams * perStream}
 	for first := 0; first < streams; first += perConn {
 		conn := s.dial(t, first/perConn)
@@ -89,11 +89,11 @@ func readWatch(message []byte) (created bool, events int) {
 // events is a key with many watches, on streams with several watches each.
 type events struct {
 	streams, perStream int
-	puts               *side // nil: the servers of the watches
+	puts               *system // nil: the servers of the watches
 }
 
 // measure puts the key again each time all watches have received the event.
-func (e events) measure(t *experiment.T, s *side) result {
+func (e events) measure(t *experiment.T, s *system) result {
 	const perConn = 10
 	key := fmt.Sprintf("bench/w/%08x", rand.Uint32()) // a server that lags may still send events of the key before
 	w := watch(t, s, e.streams, e.perStream, perConn, func(int) []byte { return []byte(key) })
@@ -116,7 +116,7 @@ func (e events) measure(t *experiment.T, s *side) result {
 
 // idleWatches measures what a new member needs for connections with watches, all of different keys, that receive nothing.
 func idleWatches(connections, perConn int) measure {
-	return fresh(1, func(t *experiment.T, s *side) result {
+	return fresh(1, func(t *experiment.T, s *system) result {
 		before := s.resident(t)
 		watch(t, s, connections, perConn, 1, keyAt)
 		s.rest(t)

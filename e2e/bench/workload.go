@@ -3,9 +3,9 @@ package main
 import "syscall"
 
 // production returns the workloads on clusters as operators run them.
-func production(shrink int) rig {
+func production(shrink int) setup {
 	keys := 100_000 / shrink
-	return rig{members: 3, keys: keys, secure: true, workloads: []*workload{
+	return setup{members: 3, keys: keys, secure: true, workloads: []*workload{
 		{Name: "production: put, 300 clients", measure: loop(300, 30, putOf(keys)).drive, targets: []target{atMost(cpuPerOp, 0.25), atLeast(perSecond, 3)}},
 		{Name: "production: linearizable range of one key, 300 clients", measure: loop(300, 30, rangeOf(keys, false)).drive, targets: []target{atMost(cpuPerOp, 0.13), atLeast(perSecond, 4)}},
 		{Name: "production: put, 1 client", measure: loop(1, 1, putOf(keys)).drive, targets: []target{atMost(p50, 0.7)}},
@@ -15,8 +15,8 @@ func production(shrink int) rig {
 	}}
 }
 
-// plainRigs returns the workloads without TLS and users.
-func plainRigs(shrink int) []rig {
+// plainSetups returns the workloads without TLS and users.
+func plainSetups(shrink int) []setup {
 	million := 1_000_000 / shrink
 	puts, few := loop(1000, 100, putOf(million)), loop(8, 4, putOf(million))
 	lists := loop(8, 8, listOf(million, 10_000/min(shrink, 10)))
@@ -40,7 +40,7 @@ func plainRigs(shrink int) []rig {
 		{Name: "put beside a compaction of 2,000,000 keys", measure: beside(few, compact), etcd: once, targets: []target{alone(slower, 1.5)}},
 		{Name: "put beside a defragmentation of 2,000,000 keys", measure: beside(few, defragment), etcd: once, targets: []target{alone(slower, 1.5)}},
 	}
-	return []rig{
+	return []setup{
 		{members: 1, keys: million, workloads: one},
 		{members: 3, keys: million, workloads: []*workload{
 			{Name: "put, 1,000 clients, 3 members", measure: puts.drive, targets: []target{atLeast(perSecond, 1.8), atMost(cpuPerOp, 0.33)}},

@@ -51,11 +51,11 @@ func (b *bench) addZooKeeper(t *experiment.T, workloads []*workload, znodes int)
 
 // zookeeper is a running server with sessions. It answers the requests of each session in order.
 type zookeeper struct {
-	*side
+	*system
 	sessions [100]*bufio.ReadWriter
 }
 
-// startZooKeeper starts a server until the end of the trial.
+// startZooKeeper starts a server until the end of the experiment.
 func startZooKeeper(t *experiment.T) *zookeeper {
 	port, dir := experiment.Must(local.TakePorts(1))[0], t.TempDir()
 	config := fmt.Sprintf("tickTime=2000\ndataDir=%s/data\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", dir, port)
@@ -63,7 +63,7 @@ func startZooKeeper(t *experiment.T) *zookeeper {
 	server := &cluster.Member{Name: "ZooKeeper", Program: "java", LogFile: dir + "/log"}
 	t.Check(server.Start("-cp", zookeeperJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", dir+"/config"))
 	t.Cleanup(server.Kill)
-	z, deadline := &zookeeper{side: side{}.only(server)}, time.Now().Add(time.Minute)
+	z, deadline := &zookeeper{system: system{}.only(server)}, time.Now().Add(time.Minute)
 	for i := 0; i < len(z.sessions); {
 		if err := experiment.Run(t, func(*experiment.T) { z.sessions[i] = dialZooKeeper(t, port) }); err == nil {
 			i++

@@ -44,7 +44,7 @@ func run(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	if err := cluster.Equip(dir); err != nil {
+	if err := cluster.SetUpClients(dir); err != nil {
 		panic(err)
 	}
 	return m.Run()

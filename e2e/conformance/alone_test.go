@@ -11,7 +11,7 @@ import (
 // TestRequestsThatCrashEtcd sends coordd the requests that make etcd 3.7.3 panic. coordd must refuse them, store nothing and
 // continue to serve.
 func TestRequestsThatCrashEtcd(t *testing.T) {
-	r := newRig(t, startServers(t, "bin/coordd", &group{noUsers: true}), nil)
+	r := newFixture(t, startServers(t, "bin/coordd", &group{noUsers: true}), nil)
 	for what, ask := range map[string]func() error{
 		"an unknown action on alarms": func() error {
 			_, err := r.Alarm(r.ctx, &pb.AlarmRequest{Action: 9, MemberID: 5, Alarm: pb.AlarmType_NOSPACE})

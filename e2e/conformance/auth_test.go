@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// login returns a rig with the token of a user. The token is not in the transcript.
-func (r *rig) login(user, password string) *rig {
+// login returns a fixture with the token of a user. The token is not in the transcript.
+func (r *fixture) login(user, password string) *fixture {
 	r.Helper()
 	lines := r.transcript.lines
 	m, err := r.Authenticate(r.ctx, &pb.AuthenticateRequest{Name: user, Password: password})
@@ -26,7 +26,7 @@ func permission(kind authpb.Permission_Type, from, to string) *authpb.Permission
 }
 
 // everything makes one call of each kind.
-func (r *rig) everything() {
+func (r *fixture) everything() {
 	r.Helper()
 	r.Range(r.ctx, &pb.RangeRequest{Key: key("pub/a")})
 	r.Range(r.ctx, &pb.RangeRequest{Key: key("pub/"), RangeEnd: key("pub0")})
@@ -89,13 +89,13 @@ func (r *rig) everything() {
 }
 
 var authBodies = []body{
-	{"before", func(r *rig) {
+	{"before", func(r *fixture) {
 		r.AuthStatus(r.ctx, &pb.AuthStatusRequest{})
 		r.Authenticate(r.ctx, &pb.AuthenticateRequest{Name: "root", Password: "r"})
 		r.AuthEnable(r.ctx, &pb.AuthEnableRequest{})
 		r.AuthDisable(r.ctx, &pb.AuthDisableRequest{})
 	}},
-	{"users", func(r *rig) {
+	{"users", func(r *fixture) {
 		for _, u := range []*pb.AuthUserAddRequest{
 			{Name: "root", Password: "r"}, {Name: "alice", Password: "a"}, {Name: "alice", Password: "b"}, {Name: ""}, {Name: "empty"},
 			{Name: "nopass", Options: &authpb.UserAddOptions{NoPassword: true}}, {Name: "bob", Password: "b"}, {Name: "carol", Password: "c"},
@@ -117,7 +117,7 @@ var authBodies = []body{
 		r.UserChangePassword(r.ctx, &pb.AuthUserChangePasswordRequest{Name: "bob", Password: "bb"})
 		r.UserChangePassword(r.ctx, &pb.AuthUserChangePasswordRequest{Name: "nopass", Password: "x"})
 	}},
-	{"roles", func(r *rig) {
+	{"roles", func(r *fixture) {
 		for _, name := range []string{"reader", "writer", "reader", "", "root", "gone"} {
 			r.RoleAdd(r.ctx, &pb.AuthRoleAddRequest{Name: name})
 		}
@@ -157,7 +157,7 @@ var authBodies = []body{
 		r.UserRevokeRole(r.ctx, &pb.AuthUserRevokeRoleRequest{Name: "bob", Role: "reader"})
 		r.UserRevokeRole(r.ctx, &pb.AuthUserRevokeRoleRequest{Name: "none", Role: "reader"})
 	}},
-	{"enable", func(r *rig) {
+	{"enable", func(r *fixture) {
 		r.put("pub/a", "1")
 		r.put("priv/a", "1")
 		r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: 50, TTL: 1000})
@@ -166,11 +166,11 @@ var authBodies = []body{
 		r.AuthEnable(r.ctx, &pb.AuthEnableRequest{})
 		r.AuthStatus(r.ctx, &pb.AuthStatusRequest{})
 	}},
-	{"nobody", func(r *rig) { r.everything() }},
-	{"a wrong token", func(r *rig) { r.as("garbage.1").everything() }},
-	{"a reader", func(r *rig) { r.login("alice", "a").everything() }},
-	{"a writer", func(r *rig) { r.login("bob", "bb").everything() }},
-	{"root", func(r *rig) {
+	{"nobody", func(r *fixture) { r.everything() }},
+	{"a wrong token", func(r *fixture) { r.as("garbage.1").everything() }},
+	{"a reader", func(r *fixture) { r.login("alice", "a").everything() }},
+	{"a writer", func(r *fixture) { r.login("bob", "bb").everything() }},
+	{"root", func(r *fixture) {
 		root := r.login("root", "r")
 		root.everything()
 		root.put("open/a", "1")
@@ -180,7 +180,7 @@ var authBodies = []body{
 		root.RoleGrantPermission(root.ctx, &pb.AuthRoleGrantPermissionRequest{Name: "root", Perm: permission(authpb.READ, "a", "")})
 		root.Status(root.ctx, &pb.StatusRequest{})
 	}},
-	{"passwords", func(r *rig) {
+	{"passwords", func(r *fixture) {
 		r.login("alice", "wrong")
 		r.login("none", "x")
 		r.login("", "")
@@ -193,7 +193,7 @@ var authBodies = []body{
 		r.login("only hashed", "")
 		r.login("no hash", "?")
 	}},
-	{"watch and lease", func(r *rig) {
+	{"watch and lease", func(r *fixture) {
 		root, alice := r.login("root", "r"), r.login("alice", "a")
 		w := alice.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("pub/"), RangeEnd: key("pub0"), PrevKv: true})
@@ -215,10 +215,10 @@ var authBodies = []body{
 		alice.LeaseRevoke(alice.ctx, &pb.LeaseRevokeRequest{ID: 52})
 		root.LeaseRevoke(root.ctx, &pb.LeaseRevokeRequest{ID: 52})
 	}},
-	{"locks", func(r *rig) {
+	{"locks", func(r *fixture) {
 		root, alice, bob := r.login("root", "r"), r.login("alice", "a"), r.login("bob", "bb")
 		root.LeaseGrant(root.ctx, &pb.LeaseGrantRequest{ID: 0x53, TTL: 1000})
-		for _, who := range []*rig{r, alice, bob, root} {
+		for _, who := range []*fixture{r, alice, bob, root} {
 			unnoted := r.apart()
 			_, err := unnoted.Lock(who.ctx, &v3lockpb.LockRequest{Name: key("pub/lock"), Lease: 0x53})
 			r.told("lock", err)
@@ -229,7 +229,7 @@ var authBodies = []body{
 		}
 		root.LeaseRevoke(root.ctx, &pb.LeaseRevokeRequest{ID: 0x53})
 	}},
-	{"changes end tokens", func(r *rig) {
+	{"changes end tokens", func(r *fixture) {
 		root, alice, bob := r.login("root", "r"), r.login("alice", "a"), r.login("bob", "bb")
 		alice.Range(alice.ctx, &pb.RangeRequest{Key: key("pub/a")})
 		root.UserChangePassword(root.ctx, &pb.AuthUserChangePasswordRequest{Name: "alice", Password: "aa"})
@@ -248,7 +248,7 @@ var authBodies = []body{
 		root.UserGet(root.ctx, &pb.AuthUserGetRequest{Name: "alice"})
 		root.AuthStatus(root.ctx, &pb.AuthStatusRequest{})
 	}},
-	{"open ranges", func(r *rig) {
+	{"open ranges", func(r *fixture) {
 		root := r.login("root", "r")
 		root.RoleAdd(root.ctx, &pb.AuthRoleAddRequest{Name: "open"})
 		root.RoleGrantPermission(root.ctx, &pb.AuthRoleGrantPermissionRequest{Name: "open", Perm: permission(authpb.READ, "m", "\x00")})
@@ -263,7 +263,7 @@ var authBodies = []body{
 			alice.Range(alice.ctx, &pb.RangeRequest{Key: key(ends[0]), RangeEnd: key(ends[1]), CountOnly: true})
 		}
 	}},
-	{"disable", func(r *rig) {
+	{"disable", func(r *fixture) {
 		root := r.login("root", "r")
 		r.AuthDisable(r.ctx, &pb.AuthDisableRequest{})
 		root.AuthDisable(root.ctx, &pb.AuthDisableRequest{})

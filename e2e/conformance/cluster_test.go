@@ -11,7 +11,7 @@ import (
 )
 
 // members returns the members, sorted by name.
-func (r *rig) members() []*pb.Member {
+func (r *fixture) members() []*pb.Member {
 	r.Helper()
 	m, err := r.unnoted().MemberList(r.ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil {
@@ -29,7 +29,7 @@ func (r *rig) members() []*pb.Member {
 }
 
 // noteMembers notes the name and role of each member. IDs and ports differ between the clusters.
-func (r *rig) noteMembers() {
+func (r *fixture) noteMembers() {
 	r.Helper()
 	m, err := r.unnoted().MemberList(r.ctx, &pb.MemberListRequest{})
 	if err != nil {
@@ -51,7 +51,7 @@ func (r *rig) noteMembers() {
 }
 
 // add adds a member and returns its ID. It notes the answer without IDs.
-func (r *rig) add(req *pb.MemberAddRequest) uint64 {
+func (r *fixture) add(req *pb.MemberAddRequest) uint64 {
 	r.Helper()
 	m, err := r.unnoted().MemberAdd(r.ctx, req)
 	if err != nil {
@@ -63,7 +63,7 @@ func (r *rig) add(req *pb.MemberAddRequest) uint64 {
 }
 
 var clusterBodies = []body{
-	{"member list", func(r *rig) {
+	{"member list", func(r *fixture) {
 		r.noteMembers()
 		filler := r.apart()
 		for i := range 50 { // in a shorter log, one missing entry would count as far behind
@@ -73,7 +73,7 @@ var clusterBodies = []body{
 			r.note("%s: %d peer URLs, %d client URLs, learner %t", m.Name, len(m.PeerURLs), len(m.ClientURLs), m.IsLearner)
 		}
 	}},
-	{"healthy", func(r *rig) {
+	{"healthy", func(r *fixture) {
 		// Members count as healthy after they have been connected for some seconds. Until then, all changes of members
 		// are refused.
 		unnoted := r.apart()
@@ -88,7 +88,7 @@ var clusterBodies = []body{
 			}
 		}
 	}},
-	{"wrong members", func(r *rig) {
+	{"wrong members", func(r *fixture) {
 		r.add(&pb.MemberAddRequest{})
 		r.add(&pb.MemberAddRequest{PeerURLs: []string{"127.0.0.1:1"}})
 		r.add(&pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1"}})
@@ -109,7 +109,7 @@ var clusterBodies = []body{
 		r.note("add a member's URLs: %s", errorText(add))
 		r.note("update to another's URLs: %s", errorText(update))
 	}},
-	{"learner", func(r *rig) {
+	{"learner", func(r *fixture) {
 		id := r.add(&pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:1"}, IsLearner: true})
 		r.noteMembers()
 		r.add(&pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:2"}, IsLearner: true})
@@ -129,13 +129,13 @@ var clusterBodies = []body{
 		r.note("promote after the removal: %s", errorText(gone))
 		r.noteMembers()
 	}},
-	{"move leader", func(r *rig) {
+	{"move leader", func(r *fixture) {
 		lines := r.transcript.lines
 		status, err := r.Status(r.ctx, &pb.StatusRequest{})
 		if err != nil {
 			r.Fatal(err)
 		}
-		var leader, follower *rig
+		var leader, follower *fixture
 		var target uint64
 		for i, m := range r.members() {
 			if m.ID == status.Leader {
@@ -160,7 +160,7 @@ var clusterBodies = []body{
 		r.note("move to the leader itself: %s", errorText(self))
 		r.note("move to a follower: %s; the follower leads: %t", errorText(moved), after.Leader == target)
 	}},
-	{"remove a voter", func(r *rig) {
+	{"remove a voter", func(r *fixture) {
 		unnoted := r.apart()
 		last := unnoted.members()[2]
 		_, err := r.unnoted().MemberRemove(r.ctx, &pb.MemberRemoveRequest{ID: last.ID})
@@ -192,7 +192,7 @@ var clusterBodies = []body{
 }
 
 // membersHere lists the members that this one knows. The first is the called member, or the one behind an observer.
-func (r *rig) membersHere() []*pb.Member {
+func (r *fixture) membersHere() []*pb.Member {
 	r.Helper()
 	m, err := r.MemberList(r.ctx, &pb.MemberListRequest{})
 	if err != nil {
@@ -208,7 +208,7 @@ func (r *rig) membersHere() []*pb.Member {
 
 // addAgain adds a member that exists. Callers with the permission to add members get the error for that. Wrong URLs
 // would not test the permission, because etcd refuses them first.
-func (r *rig) addAgain() {
+func (r *fixture) addAgain() {
 	r.Helper()
 	_, err := r.unnoted().MemberAdd(r.ctx, &pb.MemberAddRequest{PeerURLs: []string{r.cluster.Members[0].PeerURL}})
 	r.note("add a member's URLs: %s", errorText(err))

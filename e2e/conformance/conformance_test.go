@@ -27,7 +27,7 @@ type group struct {
 // body makes calls that both servers must answer in the same way.
 type body struct {
 	name string
-	run  func(r *rig)
+	run  func(r *fixture)
 }
 
 func TestConformance(t *testing.T) {
@@ -49,16 +49,16 @@ func (g *group) run(t *testing.T, seen *coverage) {
 	coordd := startServers(t, "bin/coordd", g)
 	observed := startServers(t, "bin/coordd", g)
 	behind := observe(t, observed)
-	newRig(t, etcd, nil).settle()
-	newRig(t, coordd, nil).settle()
-	newRig(t, observed, nil).settle()
+	newFixture(t, etcd, nil).settle()
+	newFixture(t, coordd, nil).settle()
+	newFixture(t, observed, nil).settle()
 	for _, b := range g.bodies {
 		t.Run(b.name, func(t *testing.T) {
-			want := play(newRig(t, etcd, nil), b)
-			if diff := want.diff(play(newRig(t, coordd, seen), b)); diff != "" {
+			want := play(newFixture(t, etcd, nil), b)
+			if diff := want.diff(play(newFixture(t, coordd, seen), b)); diff != "" {
 				t.Errorf("etcd (-) and coordd (+) answer differently:\n%s", diff)
 			}
-			r := newRig(t, observed, nil)
+			r := newFixture(t, observed, nil)
 			r.transcript.observer, r.behind = true, behind
 			if diff := want.diff(play(r, b)); diff != "" {
 				t.Errorf("etcd (-) and an observer (+) answer differently:\n%s", diff)
@@ -116,13 +116,13 @@ func observe(t *testing.T, c *cluster.Cluster) (behind *grpc.ClientConn) {
 	if err := o.AwaitReady(ctx); err != nil {
 		t.Fatal(err)
 	}
-	behind = newRig(t, c, nil).conn
+	behind = newFixture(t, c, nil).conn
 	c.Members[0].ClientURL = o.ClientURL
 	return behind
 }
 
 // play runs a body and returns the transcript of its calls.
-func play(r *rig, b body) *transcript {
+func play(r *fixture, b body) *transcript {
 	r.Helper()
 	b.run(r)
 	return r.transcript

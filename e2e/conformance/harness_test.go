@@ -17,9 +17,9 @@ import (
 // callTimeout bounds one unary call.
 const callTimeout = 15 * time.Second
 
-// rig makes a body's calls to one of the servers. The transcript gets all unary calls automatically. Bodies note the
+// fixture makes a body's calls to one of the servers. The transcript gets all unary calls automatically. Bodies note the
 // content of streams themselves, because servers may divide it into messages differently.
-type rig struct {
+type fixture struct {
 	testing.TB
 	ctx        context.Context
 	cluster    *cluster.Cluster
@@ -41,15 +41,15 @@ type rig struct {
 	behind *grpc.ClientConn // to the member behind an observer; nil without one
 }
 
-// newRig connects to the cluster's first member.
-func newRig(t testing.TB, c *cluster.Cluster, seen *coverage) *rig {
+// newFixture connects to the cluster's first member.
+func newFixture(t testing.TB, c *cluster.Cluster, seen *coverage) *fixture {
 	t.Helper()
-	r := &rig{TB: t, ctx: t.Context(), cluster: c, transcript: new(transcript), seen: seen}
+	r := &fixture{TB: t, ctx: t.Context(), cluster: c, transcript: new(transcript), seen: seen}
 	return r.again().member(0)
 }
 
-// again returns a rig with a new token of the cluster's user, if it has one.
-func (r *rig) again() *rig {
+// again returns a fixture with a new token of the cluster's user, if it has one.
+func (r *fixture) again() *fixture {
 	r.Helper()
 	token, err := r.cluster.Login(r.ctx)
 	if err != nil {
@@ -61,8 +61,8 @@ func (r *rig) again() *rig {
 	return r.as(token)
 }
 
-// member returns a rig with the same transcript that calls another member.
-func (r *rig) member(i int) *rig {
+// member returns a fixture with the same transcript that calls another member.
+func (r *fixture) member(i int) *fixture {
 	r.Helper()
 	at := *r
 	at.at = i
@@ -82,34 +82,34 @@ func (r *rig) member(i int) *rig {
 	return &at
 }
 
-// unnoted returns a rig for calls whose whole answers are not in the transcript.
-func (r *rig) unnoted() *rig {
+// unnoted returns a fixture for calls whose whole answers are not in the transcript.
+func (r *fixture) unnoted() *fixture {
 	r.Helper()
 	at := *r
 	at.transcript = new(transcript)
 	return at.member(r.at)
 }
 
-// apart returns a rig for calls whose answers depend on timing, or that run in parallel. They are neither in the
+// apart returns a fixture for calls whose answers depend on timing, or that run in parallel. They are neither in the
 // transcript nor in the coverage.
-func (r *rig) apart() *rig {
+func (r *fixture) apart() *fixture {
 	r.Helper()
 	at := *r
 	at.seen = nil
 	return at.unnoted()
 }
 
-// as returns a rig whose calls have a user's token.
-func (r *rig) as(token string) *rig {
+// as returns a fixture whose calls have a user's token.
+func (r *fixture) as(token string) *fixture {
 	at := *r
 	at.token, at.ctx = token, metadata.NewOutgoingContext(r.ctx, metadata.Pairs("token", token))
 	return &at
 }
 
 // note adds a line to the transcript.
-func (r *rig) note(format string, args ...any) { r.transcript.addf(format, args...) }
+func (r *fixture) note(format string, args ...any) { r.transcript.addf(format, args...) }
 
-func (r *rig) recordUnary(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (r *fixture) recordUnary(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if r.behind != nil && r.at == 0 && method == pb.Maintenance_MoveLeader_FullMethodName {
@@ -124,7 +124,7 @@ func (r *rig) recordUnary(ctx context.Context, method string, req, resp any, con
 	return err
 }
 
-func (r *rig) recordStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, start grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (r *fixture) recordStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, start grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	stream, err := start(ctx, desc, conn, method, opts...)
 	if err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 
 // http makes one HTTP request to the client port and notes the answer. Each request has its own client and so its own
 // connection.
-func (r *rig) http(method, path, body string, header ...string) (status int, answer []byte) {
+func (r *fixture) http(method, path, body string, header ...string) (status int, answer []byte) {
 	r.Helper()
 	server := r.cluster.Members[r.at].ClientURL
 	if r.behind != nil && path == "/v3/maintenance/transfer-leadership" {
@@ -47,8 +47,8 @@ func (r *rig) http(method, path, body string, header ...string) (status int, ans
 	return resp.StatusCode, answer
 }
 
-// do makes a request on its own connection, as the user of the rig unless the request names another one.
-func (r *rig) do(req *http.Request) (*http.Response, error) {
+// do makes a request on its own connection, as the user of the fixture unless the request names another one.
+func (r *fixture) do(req *http.Request) (*http.Response, error) {
 	// As curl and browsers. Without it, etcd takes the certificate of its own gateway for the caller's.
 	req.Header.Set("Accept", "*/*")
 	if r.token != "" && req.Header.Get("Authorization") == "" {
@@ -117,7 +117,7 @@ func (t *transcript) idText(id string) string {
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
 // post posts JSON. In it, <x> means the base64 of x.
-func (r *rig) post(path, body string) {
+func (r *fixture) post(path, body string) {
 	r.Helper()
 	for {
 		before, rest, ok := strings.Cut(body, "<")
@@ -131,7 +131,7 @@ func (r *rig) post(path, body string) {
 }
 
 // postUnnoted is post without a note of the whole answer.
-func (r *rig) postUnnoted(path, body string) (status int, answer []byte) {
+func (r *fixture) postUnnoted(path, body string) (status int, answer []byte) {
 	r.Helper()
 	lines := r.transcript.lines
 	status, answer = r.http("POST", path, body)
@@ -140,7 +140,7 @@ func (r *rig) postUnnoted(path, body string) (status int, answer []byte) {
 }
 
 // stream posts JSON and notes the first n lines of an endless answer.
-func (r *rig) stream(path, body string, n int, meanwhile func()) {
+func (r *fixture) stream(path, body string, n int, meanwhile func()) {
 	r.Helper()
 	req, err := http.NewRequestWithContext(r.ctx, "POST", r.cluster.Members[r.at].ClientURL+path, strings.NewReader(body))
 	if err != nil {
@@ -169,7 +169,7 @@ func (r *rig) stream(path, body string, n int, meanwhile func()) {
 }
 
 var gatewayBodies = []body{
-	{"kv", func(r *rig) {
+	{"kv", func(r *fixture) {
 		r.post("/v3/kv/put", `{"key":<a>,"value":<1>}`)
 		r.post("/v3/kv/put", `{"key":<a>,"value":<2>,"prev_kv":true}`)
 		r.post("/v3/kv/put", `{"key":<b>,"value":<2>,"prevKv":true}`)
@@ -200,7 +200,7 @@ var gatewayBodies = []body{
 		r.post("/v3/kv/compaction", `{"revision":"300"}`)
 		r.post("/v3/kv/range_stream", `{"key":<a>}`)
 	}},
-	{"lease", func(r *rig) {
+	{"lease", func(r *fixture) {
 		r.post("/v3/lease/grant", `{"TTL":100,"ID":7}`)
 		r.post("/v3/lease/grant", `{"TTL":"100","ID":"7"}`)
 		r.post("/v3/lease/grant", `{"TTL":"9000000001"}`)
@@ -213,11 +213,11 @@ var gatewayBodies = []body{
 		r.post("/v3/lease/revoke", `{"ID":7}`)
 		r.post("/v3/kv/lease/revoke", `{"ID":7}`)
 	}},
-	{"watch", func(r *rig) {
+	{"watch", func(r *fixture) {
 		r.stream("/v3/watch", `{"create_request":{"key":"dw=="}}`, 2, func() { r.post("/v3/kv/put", `{"key":<w>,"value":<1>}`) })
 		r.stream("/v3/watch", `{"createRequest":{"key":"dw==","start_revision":"1"}}`, 2, nil)
 	}},
-	{"maintenance", func(r *rig) {
+	{"maintenance", func(r *fixture) {
 		r.post("/v3/maintenance/status", `{}`)
 		r.post("/v3/maintenance/alarm", `{"action":"GET"}`)
 		r.post("/v3/maintenance/alarm", `{"action":"DEACTIVATE","memberID":5,"alarm":"NOSPACE"}`)
@@ -237,7 +237,7 @@ var gatewayBodies = []body{
 		r.post("/v3/cluster/member/update", `{"ID":"404","peerURLs":["http://127.0.0.1:1"]}`)
 		r.post("/v3/cluster/member/add", `{"peerURLs":["no url"]}`)
 	}},
-	{"locks", func(r *rig) {
+	{"locks", func(r *fixture) {
 		r.post("/v3/lease/grant", `{"TTL":100,"ID":9}`)
 		r.post("/v3/lock/lock", `{"name":<lock>,"lease":"9"}`)
 		r.post("/v3/lock/unlock", `{"key":<lock/9>}`)
@@ -249,7 +249,7 @@ var gatewayBodies = []body{
 		r.stream("/v3/election/observe", `{"name":"ZQ=="}`, 1, nil)
 		r.post("/v3/election/resign", `{"leader":{"name":<e>,"key":<e/9>,"rev":"1","lease":"9"}}`)
 	}},
-	{"routes", func(r *rig) {
+	{"routes", func(r *fixture) {
 		r.http("GET", "/v3/kv/range", "")
 		r.http("PUT", "/v3/kv/range", "{}")
 		r.http("POST", "/v3/kv/nothing", "{}")
@@ -263,7 +263,7 @@ var gatewayBodies = []body{
 
 // gatewayAuthBodies create users of their own.
 var gatewayAuthBodies = []body{
-	{"auth", func(r *rig) {
+	{"auth", func(r *fixture) {
 		r.post("/v3/auth/status", `{}`)
 		r.post("/v3/auth/authenticate", `{"name":"root","password":"r"}`)
 		r.post("/v3/auth/user/add", `{"name":"root","password":"r"}`)
@@ -294,7 +294,7 @@ var gatewayAuthBodies = []body{
 }
 
 var healthBodies = []body{
-	{"health", func(r *rig) {
+	{"health", func(r *fixture) {
 		for _, path := range []string{
 			"/health", "/health?serializable=true", "/health?serializable=1", "/health?serializable=false", "/health?exclude=NOSPACE", "/health?exclude=nonsense",
 			"/livez", "/livez?verbose", "/livez?exclude=serializable_read", "/livez?exclude=nothing&verbose", "/livez/serializable_read", "/livez/nothing",
@@ -308,7 +308,7 @@ var healthBodies = []body{
 			r.http("DELETE", path, "")
 		}
 	}},
-	{"alarms", func(r *rig) {
+	{"alarms", func(r *fixture) {
 		r.post("/v3/maintenance/alarm", `{"action":"ACTIVATE","memberID":"5","alarm":"NOSPACE"}`)
 		for _, path := range []string{"/health", "/health?exclude=NOSPACE", "/health?exclude=CORRUPT", "/livez?verbose", "/readyz?verbose"} {
 			r.http("GET", path, "")
@@ -325,7 +325,7 @@ var healthBodies = []body{
 
 // settle waits until the versions of cluster and store are known. etcd's members agree on them only after they have
 // begun to serve.
-func (r *rig) settle() {
+func (r *fixture) settle() {
 	r.Helper()
 	lines := r.transcript.lines
 	for deadline := time.Now().Add(callTimeout); ; time.Sleep(50 * time.Millisecond) {

@@ -13,7 +13,7 @@ import (
 func key(s string) []byte { return []byte(s) }
 
 // put writes a key, and fails the test after an error.
-func (r *rig) put(k, v string) {
+func (r *fixture) put(k, v string) {
 	r.Helper()
 	if _, err := r.Put(r.ctx, &pb.PutRequest{Key: key(k), Value: []byte(v)}); err != nil {
 		r.Fatalf("put %q: %v", k, err)
@@ -24,7 +24,7 @@ func (r *rig) put(k, v string) {
 func all() *pb.RangeRequest { return &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}} }
 
 var putBodies = []body{
-	{"put", func(r *rig) {
+	{"put", func(r *fixture) {
 		r.put("a", "1")
 		r.put("a", "2")
 		r.put("a", "")
@@ -35,7 +35,7 @@ var putBodies = []body{
 		r.Put(r.ctx, &pb.PutRequest{Key: []byte{0}, Value: []byte{0xff, 0}})
 		r.Range(r.ctx, all())
 	}},
-	{"put ignore_value", func(r *rig) {
+	{"put ignore_value", func(r *fixture) {
 		r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: 77, TTL: 1000})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("iv"), IgnoreValue: true})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("iv"), Value: key("v"), Lease: 77})
@@ -45,7 +45,7 @@ var putBodies = []body{
 		r.Put(r.ctx, &pb.PutRequest{Key: key("iv"), Value: key("x"), IgnoreValue: true})
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("iv")})
 	}},
-	{"put ignore_lease", func(r *rig) {
+	{"put ignore_lease", func(r *fixture) {
 		r.Put(r.ctx, &pb.PutRequest{Key: key("il"), IgnoreLease: true})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("il"), Value: key("v"), Lease: 77})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("il"), Value: key("w"), IgnoreLease: true})
@@ -56,7 +56,7 @@ var putBodies = []body{
 		r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: 77})
 		r.Range(r.ctx, all())
 	}},
-	{"put too large", func(r *rig) {
+	{"put too large", func(r *fixture) {
 		for _, size := range []int{1536 << 10, 1536<<10 - 100, 3 << 20} {
 			_, err := r.KVClient.Put(r.ctx, &pb.PutRequest{Key: key("large"), Value: make([]byte, size)})
 			r.transcript.lines = nil // only the note below counts
@@ -67,14 +67,14 @@ var putBodies = []body{
 }
 
 var rangeBodies = []body{
-	{"range fill", func(r *rig) {
+	{"range fill", func(r *fixture) {
 		r.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		for i, k := range []string{"c", "a", "b", "d", "e", "b", "a", "a"} {
 			r.put("r/"+k, fmt.Sprint(9-i))
 		}
 		r.Range(r.ctx, all())
 	}},
-	{"range of keys", func(r *rig) {
+	{"range of keys", func(r *fixture) {
 		for _, req := range []*pb.RangeRequest{
 			{},
 			{Key: key("r/a")},
@@ -101,7 +101,7 @@ var rangeBodies = []body{
 			r.Range(r.ctx, req)
 		}
 	}},
-	{"range at revisions", func(r *rig) {
+	{"range at revisions", func(r *fixture) {
 		now, err := r.KVClient.Range(r.ctx, all())
 		if err != nil {
 			r.Fatal(err)
@@ -114,7 +114,7 @@ var rangeBodies = []body{
 		}
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("r/a"), Revision: -5})
 	}},
-	{"range sorted", func(r *rig) {
+	{"range sorted", func(r *fixture) {
 		for target := pb.RangeRequest_KEY; target <= pb.RangeRequest_VALUE; target++ {
 			for order := pb.RangeRequest_NONE; order <= pb.RangeRequest_DESCEND; order++ {
 				for _, limit := range []int64{0, 1, 2, 3, 10} {
@@ -130,7 +130,7 @@ var rangeBodies = []body{
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("r/"), RangeEnd: key("r0"), SortOrder: 9})
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("r/"), RangeEnd: key("r0"), SortOrder: -1})
 	}},
-	{"range filtered by revision", func(r *rig) {
+	{"range filtered by revision", func(r *fixture) {
 		now, err := r.KVClient.Range(r.ctx, all())
 		if err != nil {
 			r.Fatal(err)
@@ -149,11 +149,11 @@ var rangeBodies = []body{
 			}
 		}
 	}},
-	{"range serializable", func(r *rig) {
+	{"range serializable", func(r *fixture) {
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("r/a"), Serializable: true})
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("r/"), RangeEnd: key("r0"), Serializable: true, Limit: 2})
 	}},
-	{"range stream", func(r *rig) {
+	{"range stream", func(r *fixture) {
 		for i := range 300 {
 			r.put(fmt.Sprintf("s/%04d", i), string(bytes.Repeat([]byte{byte('a' + i%26)}, i)))
 		}
@@ -181,7 +181,7 @@ var rangeBodies = []body{
 }
 
 // rangeStream joins the messages of a stream. Only the last one has a header.
-func (r *rig) rangeStream(req *pb.RangeRequest) {
+func (r *fixture) rangeStream(req *pb.RangeRequest) {
 	r.Helper()
 	r.note("KV/RangeStream %s", r.transcript.text(req))
 	stream, err := r.RangeStream(r.ctx, req)
@@ -212,7 +212,7 @@ func (r *rig) rangeStream(req *pb.RangeRequest) {
 }
 
 var deleteBodies = []body{
-	{"delete", func(r *rig) {
+	{"delete", func(r *fixture) {
 		for _, k := range []string{"d/a", "d/b", "d/c", "d/d"} {
 			r.put(k, "v"+k)
 		}
@@ -248,7 +248,7 @@ func opTxn(t *pb.TxnRequest) *pb.RequestOp {
 func ops(all ...*pb.RequestOp) []*pb.RequestOp { return all }
 
 var txnBodies = []body{
-	{"txn", func(r *rig) {
+	{"txn", func(r *fixture) {
 		r.put("t/a", "1")
 		for _, t := range []*pb.TxnRequest{
 			{},
@@ -277,7 +277,7 @@ var txnBodies = []body{
 		}
 		r.Range(r.ctx, all())
 	}},
-	{"txn compares", func(r *rig) {
+	{"txn compares", func(r *fixture) {
 		r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: 88, TTL: 1000})
 		r.put("c/a", "m")
 		r.Put(r.ctx, &pb.PutRequest{Key: key("c/b"), Value: key("m"), Lease: 88})
@@ -307,7 +307,7 @@ var txnBodies = []body{
 		r.Txn(r.ctx, &pb.TxnRequest{Compare: []*pb.Compare{{Key: key("c/a"), Target: 9}}})
 		r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: 88})
 	}},
-	{"txn limits", func(r *rig) {
+	{"txn limits", func(r *fixture) {
 		for _, n := range []int{127, 128, 129} {
 			var puts []*pb.RequestOp
 			var compares []*pb.Compare
@@ -325,7 +325,7 @@ var txnBodies = []body{
 			}
 		}
 	}},
-	{"txn with options", func(r *rig) {
+	{"txn with options", func(r *fixture) {
 		op := func(p *pb.PutRequest) *pb.TxnRequest {
 			return &pb.TxnRequest{Success: ops(&pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: p}})}
 		}
@@ -350,7 +350,7 @@ var txnBodies = []body{
 }
 
 var compactBodies = []body{
-	{"compact", func(r *rig) {
+	{"compact", func(r *fixture) {
 		r.Compact(r.ctx, &pb.CompactionRequest{Revision: 1 << 40})
 		r.Compact(r.ctx, &pb.CompactionRequest{Revision: -1})
 		r.HashKV(r.ctx, &pb.HashKVRequest{})
@@ -379,7 +379,7 @@ var compactBodies = []body{
 		r.HashKV(r.ctx, &pb.HashKVRequest{})
 	}},
 	// A stream ends with an error if its revision is compacted.
-	{"range stream while the past is compacted", func(r *rig) {
+	{"range stream while the past is compacted", func(r *fixture) {
 		unnoted := r.apart()
 		for i := range 160 {
 			if _, err := unnoted.Put(r.ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "big/%04d", i), Value: make([]byte, 128<<10)}); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 var leaseBodies = []body{
-	{"grant and revoke", func(r *rig) {
+	{"grant and revoke", func(r *fixture) {
 		for _, g := range []*pb.LeaseGrantRequest{
 			{ID: 1, TTL: 100}, {ID: 1, TTL: 100}, {ID: 2, TTL: 1}, {ID: 3, TTL: 0}, {ID: 4, TTL: -1},
 			{ID: 5, TTL: 9_000_000_000}, {ID: 6, TTL: 9_000_000_001}, {ID: -1, TTL: 100}, {TTL: 100},
@@ -22,7 +22,7 @@ var leaseBodies = []body{
 		r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: 2})
 		r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{})
 	}},
-	{"keys of a lease", func(r *rig) {
+	{"keys of a lease", func(r *fixture) {
 		r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: 10, TTL: 1000})
 		r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: 11, TTL: 1000})
 		for _, k := range []string{"b", "a", "c"} {
@@ -42,16 +42,16 @@ var leaseBodies = []body{
 		w.events(1)
 		r.Range(r.ctx, all())
 	}},
-	{"time to live", func(r *rig) {
+	{"time to live", func(r *fixture) {
 		r.timeToLive(&pb.LeaseTimeToLiveRequest{})
 		r.timeToLive(&pb.LeaseTimeToLiveRequest{ID: 404})
 		r.timeToLive(&pb.LeaseTimeToLiveRequest{ID: 404, Keys: true})
 		r.timeToLive(&pb.LeaseTimeToLiveRequest{ID: 1})
 	}},
-	{"keep alive", func(r *rig) {
+	{"keep alive", func(r *fixture) {
 		r.keepAlive(1, 404, 0, 5, 1)
 	}},
-	{"expiry", func(r *rig) {
+	{"expiry", func(r *fixture) {
 		r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: 20, TTL: 2})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("x/2"), Value: key("v"), Lease: 20})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("x/1"), Value: key("v"), Lease: 20})
@@ -65,7 +65,7 @@ var leaseBodies = []body{
 }
 
 // keepAlive renews leases over one stream.
-func (r *rig) keepAlive(ids ...int64) {
+func (r *fixture) keepAlive(ids ...int64) {
 	r.Helper()
 	stream, err := r.LeaseKeepAlive(r.ctx)
 	if err != nil {
@@ -86,7 +86,7 @@ func (r *rig) keepAlive(ids ...int64) {
 }
 
 // leases lists the leases, sorted by ID: etcd sorts them by expiry.
-func (r *rig) leases() {
+func (r *fixture) leases() {
 	r.Helper()
 	lines := r.transcript.lines
 	m, err := r.LeaseLeases(r.ctx, &pb.LeaseLeasesRequest{})
@@ -100,7 +100,7 @@ func (r *rig) leases() {
 }
 
 // timeToLive notes the answer without the exact remaining time.
-func (r *rig) timeToLive(req *pb.LeaseTimeToLiveRequest) {
+func (r *fixture) timeToLive(req *pb.LeaseTimeToLiveRequest) {
 	r.Helper()
 	lines := r.transcript.lines
 	m, err := r.LeaseTimeToLive(r.ctx, req)

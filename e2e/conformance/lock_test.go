@@ -20,13 +20,13 @@ func below(name string) *pb.RangeRequest {
 
 // told notes only the text of a refusal. etcd's lock and election services lose the code of the store's errors, and
 // coordd's keep it.
-func (r *rig) told(what string, err error) {
+func (r *fixture) told(what string, err error) {
 	r.Helper()
 	r.note("%s: %s", what, status.Convert(err).Message())
 }
 
 // awaitKeys waits until n keys have a prefix.
-func (r *rig) awaitKeys(prefix string, n int64) {
+func (r *fixture) awaitKeys(prefix string, n int64) {
 	r.Helper()
 	unnoted, end := r.apart(), key(prefix)
 	end[len(end)-1]++
@@ -46,7 +46,7 @@ func (r *rig) awaitKeys(prefix string, n int64) {
 
 // waiting starts a call that must wait, with its own client. It returns when there are n keys below the name. The
 // returned function waits for the end of the call.
-func (r *rig) waiting(name string, n int64, call func(r *rig) error) (outcome func() error) {
+func (r *fixture) waiting(name string, n int64, call func(r *fixture) error) (outcome func() error) {
 	r.Helper()
 	other, done := r.apart(), make(chan error, 1)
 	go func() { done <- call(other) }()
@@ -61,18 +61,18 @@ func (r *rig) waiting(name string, n int64, call func(r *rig) error) (outcome fu
 	}
 }
 
-func (r *rig) lease(id int64) {
+func (r *fixture) lease(id int64) {
 	r.Helper()
 	r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{ID: id, TTL: 1000})
 }
 
 // abandonedBodies need clusters without users: with them, etcd does not delete the entry of a waiter that gives up.
 var abandonedBodies = []body{
-	{"a waiter gives up", func(r *rig) {
+	{"a waiter gives up", func(r *fixture) {
 		r.lease(0x50)
 		r.lease(0x51)
 		r.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("w"), Lease: 0x51})
-		outcome := r.waiting("w", 2, func(r *rig) error {
+		outcome := r.waiting("w", 2, func(r *fixture) error {
 			ctx, cancel := context.WithTimeout(r.ctx, time.Second)
 			defer cancel()
 			_, err := r.Lock(ctx, &v3lockpb.LockRequest{Name: key("w"), Lease: 0x50})
@@ -85,7 +85,7 @@ var abandonedBodies = []body{
 }
 
 var lockBodies = []body{
-	{"lock", func(r *rig) {
+	{"lock", func(r *fixture) {
 		r.lease(0x50)
 		r.lease(0x51)
 		r.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("l"), Lease: 0x50})
@@ -101,7 +101,7 @@ var lockBodies = []body{
 		_, err = unnoted.Unlock(r.ctx, &v3lockpb.UnlockRequest{})
 		r.told("unlock without a key", err)
 	}},
-	{"lock without a lease", func(r *rig) {
+	{"lock without a lease", func(r *fixture) {
 		unnoted := r.unnoted()
 		m, err := unnoted.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("own")})
 		if err != nil {
@@ -119,9 +119,9 @@ var lockBodies = []body{
 		_, err = unnoted.Unlock(r.ctx, &v3lockpb.UnlockRequest{Key: m.Key})
 		r.note("unlock: %s", errorText(err))
 	}},
-	{"waiting", func(r *rig) {
+	{"waiting", func(r *fixture) {
 		r.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("w"), Lease: 0x50})
-		outcome := r.waiting("w", 2, func(r *rig) error {
+		outcome := r.waiting("w", 2, func(r *fixture) error {
 			_, err := r.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("w"), Lease: 0x51})
 			return err
 		})
@@ -129,7 +129,7 @@ var lockBodies = []body{
 		r.note("the next waiter: %s", errorText(outcome()))
 		r.Range(r.ctx, below("w"))
 		r.lease(0x52)
-		outcome = r.waiting("w", 2, func(r *rig) error {
+		outcome = r.waiting("w", 2, func(r *fixture) error {
 			_, err := r.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("w"), Lease: 0x52})
 			return err
 		})
@@ -139,10 +139,10 @@ var lockBodies = []body{
 		r.Range(r.ctx, all())
 	}},
 	// The service and etcd's lock library for Go see each other's locks.
-	{"keys of etcd's lock library", func(r *rig) {
+	{"keys of etcd's lock library", func(r *fixture) {
 		r.lease(0x53)
 		r.Put(r.ctx, &pb.PutRequest{Key: key("lib/53"), Lease: 0x53})
-		outcome := r.waiting("lib", 2, func(r *rig) error {
+		outcome := r.waiting("lib", 2, func(r *fixture) error {
 			_, err := r.Lock(r.ctx, &v3lockpb.LockRequest{Name: key("lib"), Lease: 0x50})
 			return err
 		})
@@ -151,7 +151,7 @@ var lockBodies = []body{
 		r.Range(r.ctx, &pb.RangeRequest{Key: key("lib/"), RangeEnd: key("lib0")})
 		r.Unlock(r.ctx, &v3lockpb.UnlockRequest{Key: key("lib/50")})
 	}},
-	{"election", func(r *rig) {
+	{"election", func(r *fixture) {
 		r.lease(0x60)
 		r.lease(0x61)
 		r.Leader(r.ctx, &v3electionpb.LeaderRequest{Name: key("e")})
@@ -181,7 +181,7 @@ var lockBodies = []body{
 		observe()
 		r.Proclaim(r.ctx, &v3electionpb.ProclaimRequest{Leader: leader, Value: key("d")})
 		observe()
-		outcome := r.waiting("e", 2, func(r *rig) error {
+		outcome := r.waiting("e", 2, func(r *fixture) error {
 			_, err := r.Campaign(r.ctx, &v3electionpb.CampaignRequest{Name: key("e"), Lease: 0x61, Value: key("second")})
 			return err
 		})
@@ -198,7 +198,7 @@ var lockBodies = []body{
 		r.told("a lease that does not exist", err)
 		r.Range(r.ctx, all())
 	}},
-	{"while the store is full", func(r *rig) {
+	{"while the store is full", func(r *fixture) {
 		r.Alarm(r.ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 5, Alarm: pb.AlarmType_NOSPACE})
 		_, err := r.apart().Lock(r.ctx, &v3lockpb.LockRequest{Name: key("full"), Lease: 0x50})
 		r.told("lock", err)
@@ -207,7 +207,7 @@ var lockBodies = []body{
 }
 
 // snapshotOutcome reads a whole snapshot and notes only whether it ended with an error.
-func (r *rig) snapshotOutcome() {
+func (r *fixture) snapshotOutcome() {
 	r.Helper()
 	stream, err := r.Snapshot(r.ctx, &pb.SnapshotRequest{})
 	for err == nil {

@@ -10,14 +10,14 @@ import (
 )
 
 // defragment notes only the error: coordd's answer has a header, and etcd's has none.
-func (r *rig) defragment() {
+func (r *fixture) defragment() {
 	r.Helper()
 	_, err := r.unnoted().Defragment(r.ctx, &pb.DefragmentRequest{})
 	r.note("Maintenance/Defragment: %s", errorText(err))
 }
 
 var maintenanceBodies = []body{
-	{"status", func(r *rig) {
+	{"status", func(r *fixture) {
 		r.Status(r.ctx, &pb.StatusRequest{})
 		r.put("a", "1")
 		r.put("b", "1")
@@ -29,7 +29,7 @@ var maintenanceBodies = []body{
 		r.HashKV(r.ctx, &pb.HashKVRequest{Revision: 2})
 		r.HashKV(r.ctx, &pb.HashKVRequest{Revision: -2})
 	}},
-	{"alarms", func(r *rig) {
+	{"alarms", func(r *fixture) {
 		list := func() { r.Alarm(r.ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_GET}) }
 		list()
 		r.Alarm(r.ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 5, Alarm: pb.AlarmType_NOSPACE})
@@ -61,7 +61,7 @@ var maintenanceBodies = []body{
 	}},
 	// For an alarm with a member's ID, etcd stops all writes of the cluster, but no reads. coordd stops only that
 	// member, on purpose.
-	{"corrupt alarm", func(r *rig) {
+	{"corrupt alarm", func(r *fixture) {
 		r.Alarm(r.ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("c"), Value: key("1")})
 		r.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: key("a")})
@@ -73,12 +73,12 @@ var maintenanceBodies = []body{
 		r.Alarm(r.ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_CORRUPT})
 		r.Put(r.ctx, &pb.PutRequest{Key: key("c"), Value: key("1")})
 	}},
-	{"defragment", func(r *rig) {
+	{"defragment", func(r *fixture) {
 		r.defragment()
 		r.Range(r.ctx, all())
 		r.HashKV(r.ctx, &pb.HashKVRequest{})
 	}},
-	{"snapshot", func(r *rig) {
+	{"snapshot", func(r *fixture) {
 		for i := range 8 {
 			if _, err := r.unnoted().Put(r.ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "large/%d", i), Value: make([]byte, 1<<20)}); err != nil {
 				r.Fatal(err)
@@ -109,7 +109,7 @@ var maintenanceBodies = []body{
 		r.note("snapshot: checksum is right: %t, size is a multiple of 512: %t, remaining bytes decrease: %t to %d, version %s",
 			string(sum[:]) == string(blob[trailer:]), trailer%512 == 0, falling, left, version)
 	}},
-	{"downgrade", func(r *rig) {
+	{"downgrade", func(r *fixture) {
 		for _, d := range []*pb.DowngradeRequest{
 			{}, {Action: pb.DowngradeRequest_VALIDATE, Version: "x"}, {Action: pb.DowngradeRequest_VALIDATE, Version: "3.7.0"},
 			// VALIDATE of 3.6.0 is not tested: etcd has such a release, and coordd has none on purpose.
@@ -120,7 +120,7 @@ var maintenanceBodies = []body{
 			r.Downgrade(r.ctx, d)
 		}
 	}},
-	{"move leader of one member", func(r *rig) {
+	{"move leader of one member", func(r *fixture) {
 		r.MoveLeader(r.ctx, &pb.MoveLeaderRequest{TargetID: 7})
 		r.MoveLeader(r.ctx, &pb.MoveLeaderRequest{})
 	}},
@@ -128,7 +128,7 @@ var maintenanceBodies = []body{
 
 // quotaBodies need a low --quota-backend-bytes.
 var quotaBodies = []body{
-	{"quota", func(r *rig) {
+	{"quota", func(r *fixture) {
 		r.Status(r.ctx, &pb.StatusRequest{})
 		value := make([]byte, 512<<10)
 		refused := false

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// learner adds and starts a learner, and returns a rig that calls it.
-func (r *rig) learner() *rig {
+// learner adds and starts a learner, and returns a fixture that calls it.
+func (r *fixture) learner() *fixture {
 	r.Helper()
 	m, err := r.cluster.Prepare()
 	if err != nil {
@@ -34,7 +34,7 @@ func (r *rig) learner() *rig {
 
 // awaitServing waits until the member answers with the last write. A learner serves no linearizable reads, so the
 // test cannot ask for them.
-func (r *rig) awaitServing() {
+func (r *fixture) awaitServing() {
 	r.Helper()
 	unnoted := r.apart()
 	for deadline := time.Now().Add(2 * callTimeout); ; time.Sleep(50 * time.Millisecond) {
@@ -49,7 +49,7 @@ func (r *rig) awaitServing() {
 }
 
 var learnerBodies = []body{
-	{"learner", func(r *rig) {
+	{"learner", func(r *fixture) {
 		r.put("before", "1")
 		l := r.learner()
 		l.Range(l.ctx, &pb.RangeRequest{Key: key("before"), Serializable: true})
@@ -83,7 +83,7 @@ var learnerBodies = []body{
 			l.http("GET", path, "")
 		}
 	}},
-	{"promote", func(r *rig) {
+	{"promote", func(r *fixture) {
 		members, unnoted := r.members(), r.unnoted()
 		for deadline := time.Now().Add(callTimeout); ; time.Sleep(100 * time.Millisecond) {
 			_, err := unnoted.MemberPromote(r.ctx, &pb.MemberPromoteRequest{ID: members[1].ID})
@@ -103,7 +103,7 @@ var learnerBodies = []body{
 }
 
 // awaitLeader waits until the member knows a leader.
-func (r *rig) awaitLeader() {
+func (r *fixture) awaitLeader() {
 	r.Helper()
 	unnoted := r.apart()
 	for deadline := time.Now().Add(callTimeout); ; time.Sleep(50 * time.Millisecond) {
@@ -118,14 +118,14 @@ func (r *rig) awaitLeader() {
 }
 
 // require adds the metadata with which a call fails if there is no leader.
-func (r *rig) requireLeader() *rig {
+func (r *fixture) requireLeader() *fixture {
 	at := *r
 	at.ctx = metadata.AppendToOutgoingContext(r.ctx, "hasleader", "true")
 	return &at
 }
 
 var leaderlessBodies = []body{
-	{"with a leader", func(r *rig) {
+	{"with a leader", func(r *fixture) {
 		at := r.requireLeader()
 		at.put("a", "1")
 		at.Range(at.ctx, &pb.RangeRequest{Key: key("a")})
@@ -135,7 +135,7 @@ var leaderlessBodies = []body{
 		at.put("a", "3")
 		at.Range(at.ctx, &pb.RangeRequest{Key: key("a")})
 	}},
-	{"without a leader", func(r *rig) {
+	{"without a leader", func(r *fixture) {
 		at := r.requireLeader()
 		w, plain := at.watch(), r.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("a")})
@@ -174,7 +174,7 @@ var leaderlessBodies = []body{
 
 // limitedBodies need low limits for requests.
 var limitedBodies = []body{
-	{"operations", func(r *rig) {
+	{"operations", func(r *fixture) {
 		for n := 3; n <= 6; n++ {
 			var puts []*pb.RequestOp
 			for i := range n {
@@ -184,7 +184,7 @@ var limitedBodies = []body{
 			r.Txn(r.ctx, &pb.TxnRequest{Success: ops(opGet("a"), opTxn(&pb.TxnRequest{Success: puts[1:]}))})
 		}
 	}},
-	{"size", func(r *rig) {
+	{"size", func(r *fixture) {
 		for _, size := range []int{60 << 10, 64 << 10, 128 << 10, 600 << 10} {
 			value := make([]byte, size)
 			unnoted := r.apart()
@@ -201,7 +201,7 @@ var limitedBodies = []body{
 
 // notifiedBodies need a short --watch-progress-notify-interval.
 var notifiedBodies = []body{
-	{"periodic progress", func(r *rig) {
+	{"periodic progress", func(r *fixture) {
 		r.put("a", "1")
 		w := r.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("b"), ProgressNotify: true})
@@ -226,7 +226,7 @@ var notifiedBodies = []body{
 
 // compactedBodies need a short --auto-compaction-retention.
 var compactedBodies = []body{
-	{"automatic compaction", func(r *rig) {
+	{"automatic compaction", func(r *fixture) {
 		for i := range 3 {
 			r.put("a", fmt.Sprint(i))
 		}

@@ -22,8 +22,8 @@ func TestNamespace(t *testing.T) {
 		t.Run(g.name, func(t *testing.T) {
 			etcd := startServers(t, "e2e/peers/bin/etcd", g)
 			c := startServers(t, "bin/coordd", g)
-			newRig(t, etcd, nil).settle()
-			newRig(t, c, nil).settle()
+			newFixture(t, etcd, nil).settle()
+			newFixture(t, c, nil).settle()
 			proxy, err := c.Proxy("--namespace", namespace)
 			if err != nil {
 				t.Fatal(err)
@@ -38,16 +38,16 @@ func TestNamespace(t *testing.T) {
 				log, _ := os.ReadFile(proxy.LogFile)
 				t.Fatalf("%v\n%s", err, log)
 			}
-			member := newRig(t, c, nil)
+			member := newFixture(t, c, nil)
 			c.Members[0].ClientURL = proxy.ClientURL
 			for _, b := range g.bodies {
 				if b.name == "compact" {
 					continue // it reads hashes, which cover whole keys
 				}
 				t.Run(b.name, func(t *testing.T) {
-					r := newRig(t, c, nil)
+					r := newFixture(t, c, nil)
 					r.transcript.observer = true
-					if diff := play(newRig(t, etcd, nil), b).diff(play(r, b)); diff != "" {
+					if diff := play(newFixture(t, etcd, nil), b).diff(play(r, b)); diff != "" {
 						t.Errorf("etcd (-) and a proxy with a namespace (+) answer differently:\n%s", diff)
 					}
 				})

@@ -11,12 +11,12 @@ import (
 
 // watching is a watch stream.
 type watching struct {
-	r            *rig
+	r            *fixture
 	cancelStream context.CancelFunc
 	pb.Watch_WatchClient
 }
 
-func (r *rig) watch() *watching {
+func (r *fixture) watch() *watching {
 	r.Helper()
 	ctx, cancel := context.WithCancel(r.ctx)
 	r.Cleanup(cancel)
@@ -92,7 +92,7 @@ func (w *watching) events(n int) {
 }
 
 var watchBodies = []body{
-	{"watch", func(r *rig) {
+	{"watch", func(r *fixture) {
 		w := r.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("w/"), RangeEnd: key("w0")})
 		w.answer()
@@ -112,7 +112,7 @@ var watchBodies = []body{
 		w.create(&pb.WatchCreateRequest{})
 		w.answer()
 	}},
-	{"watch history", func(r *rig) {
+	{"watch history", func(r *fixture) {
 		for i := range 5 {
 			r.put("h", fmt.Sprint(i))
 		}
@@ -134,7 +134,7 @@ var watchBodies = []body{
 			w.CloseSend()
 		}
 	}},
-	{"watch ids", func(r *rig) {
+	{"watch ids", func(r *fixture) {
 		w := r.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("i"), WatchId: 5})
 		w.answer()
@@ -153,7 +153,7 @@ var watchBodies = []body{
 		w.create(&pb.WatchCreateRequest{Key: key("i"), WatchId: 5})
 		w.answer()
 	}},
-	{"watch filters", func(r *rig) {
+	{"watch filters", func(r *fixture) {
 		for _, filters := range [][]pb.WatchCreateRequest_FilterType{
 			{pb.WatchCreateRequest_NOPUT}, {pb.WatchCreateRequest_NODELETE},
 		} {
@@ -173,7 +173,7 @@ var watchBodies = []body{
 		both.progress()
 		both.answer()
 	}},
-	{"watch prev_kv", func(r *rig) {
+	{"watch prev_kv", func(r *fixture) {
 		w := r.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("prev"), PrevKv: true})
 		w.answer()
@@ -188,7 +188,7 @@ var watchBodies = []body{
 		past.answer()
 		past.events(5)
 	}},
-	{"watch future", func(r *rig) {
+	{"watch future", func(r *fixture) {
 		now, err := r.KVClient.Range(r.ctx, all())
 		if err != nil {
 			r.Fatal(err)
@@ -201,7 +201,7 @@ var watchBodies = []body{
 		}
 		w.events(2)
 	}},
-	{"watch progress", func(r *rig) {
+	{"watch progress", func(r *fixture) {
 		w := r.watch()
 		w.create(&pb.WatchCreateRequest{Key: key("p")})
 		w.answer()
@@ -215,7 +215,7 @@ var watchBodies = []body{
 		w.progress()
 		w.answer()
 	}},
-	{"watch fragments", func(r *rig) {
+	{"watch fragments", func(r *fixture) {
 		var large []*pb.RequestOp
 		for i := range 6 {
 			large = append(large, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Appendf(nil, "g/%d", i), Lease: 0, Value: make([]byte, 200<<10)}}})
@@ -247,7 +247,7 @@ var watchBodies = []body{
 			r.note("fragment %t: %d events, fragments: %t", fragment, events, unfinished > 0)
 		}
 	}},
-	{"watch compacted", func(r *rig) {
+	{"watch compacted", func(r *fixture) {
 		now, err := r.KVClient.Range(r.ctx, all())
 		if err != nil {
 			r.Fatal(err)

@@ -70,7 +70,7 @@ func endOf(recv func() (*coordv1.HoldEvent, error)) error {
 	}
 }
 
-// waitInMember waits for a lock of coord.v1 that is never free. An ill member must send the caller elsewhere.
+// waitInMember waits for a lock of coord.v1 that is never free. A degraded member must send the caller elsewhere.
 func waitInMember(t *experiment.T, client *clientv3.Client, name string) outcome {
 	const longerThanTheTest = 3600
 	locks, request := coordv1.NewLocksClient(client.ActiveConnection()), &coordv1.LockRequest{Name: name, TtlSeconds: longerThanTheTest}
@@ -85,7 +85,7 @@ func waitInMember(t *experiment.T, client *clientv3.Client, name string) outcome
 	})
 }
 
-// leaveMember holds a lock of coord.v1. An ill member would not see that it is broken, so it must end the stream.
+// leaveMember holds a lock of coord.v1. A degraded member would not see that it is broken, so it must end the stream.
 func leaveMember(t *experiment.T, client *clientv3.Client, name string) outcome {
 	request := &coordv1.LockRequest{Name: name, TtlSeconds: *ttlSeconds}
 	holder := experiment.Must(coordv1.NewLocksClient(client.ActiveConnection()).Acquire(t, request))
@@ -98,7 +98,7 @@ func leaveMember(t *experiment.T, client *clientv3.Client, name string) outcome 
 	})
 }
 
-// waitForTurn waits in a queue that never moves. An ill member must return without a turn.
+// waitForTurn waits in a queue that never moves. A degraded member must return without a turn.
 func waitForTurn(t *experiment.T, client *clientv3.Client, name string) outcome {
 	queue := "queue/" + name + "/"
 	experiment.Must(client.Put(t, queue+"first", ""))
@@ -114,7 +114,7 @@ func waitForTurn(t *experiment.T, client *clientv3.Client, name string) outcome 
 
 // useRecipes starts a program that holds a lock, leads, and runs a job, and a second one that waits for all three. At the end,
 // the first one finishes. The second one must get the lock and the leadership, and must not run the job again.
-func useRecipes(t *experiment.T, r *rig, name string, end <-chan struct{}) outcome {
+func useRecipes(t *experiment.T, r *fixture, name string, end <-chan struct{}) outcome {
 	newSession := func() *recipes.Session {
 		s := experiment.Must(recipes.NewSession(t, r.connect(t, r.members...), &recipes.SessionOptions{TTLSeconds: *ttlSeconds}))
 		t.Cleanup(func() { go s.Detach() })

@@ -1,4 +1,4 @@
-// Package degraded tests the promise of docs/CLUSTER.md: while any one member of three is ill, programs that can reach a
+// Package degraded tests the promise of docs/CLUSTER.md: while any one member of three is degraded, programs that can reach a
 // healthy one keep their leases and locks, and finish what they began. It needs root on Linux:
 //
 //	make build disks
@@ -32,47 +32,47 @@ var (
 
 func ttl() time.Duration { return time.Duration(*ttlSeconds) * time.Second }
 
-// illness is a fault of one member. It lasts until the cluster ends.
-type illness struct {
-	name       string
-	inflict    func(r *rig, m *member)
-	silent     bool // the member answers no client
-	needsDisks bool
+// fault degrades one member. It lasts until the cluster ends.
+type fault struct {
+	name         string
+	inflict      func(r *fixture, m *member)
+	unresponsive bool // the member answers no client
+	needsDisks   bool
 }
 
 // TCP soon stops in both directions if the packets of one are lost. A firewall that blocks the connections of one
 // direction lets the messages of the other pass for ever.
-var illnesses = []illness{
-	{name: "killed", inflict: func(_ *rig, m *member) { m.Kill() }, silent: true},
-	{name: "frozen", inflict: func(_ *rig, m *member) { m.Signal(syscall.SIGSTOP) }, silent: true},
+var faults = []fault{
+	{name: "killed", inflict: func(_ *fixture, m *member) { m.Kill() }, unresponsive: true},
+	{name: "frozen", inflict: func(_ *fixture, m *member) { m.Signal(syscall.SIGSTOP) }, unresponsive: true},
 	{name: "disk hangs", inflict: hangDisk, needsDisks: true},
-	{name: "cut off", inflict: func(r *rig, m *member) { r.outbound(m, r.cut); r.inbound(m, r.cut) }},
-	{name: "cannot send packets", inflict: func(r *rig, m *member) { r.outbound(m, r.cut) }},
-	{name: "cannot receive packets", inflict: func(r *rig, m *member) { r.inbound(m, r.cut) }},
-	{name: "cannot send messages", inflict: func(r *rig, m *member) { r.outbound(m, block) }},
-	{name: "cannot receive messages", inflict: func(r *rig, m *member) { r.inbound(m, block) }},
+	{name: "cut off", inflict: func(r *fixture, m *member) { r.outbound(m, r.cut); r.inbound(m, r.cut) }},
+	{name: "cannot send packets", inflict: func(r *fixture, m *member) { r.outbound(m, r.cut) }},
+	{name: "cannot receive packets", inflict: func(r *fixture, m *member) { r.inbound(m, r.cut) }},
+	{name: "cannot send messages", inflict: func(r *fixture, m *member) { r.outbound(m, block) }},
+	{name: "cannot receive messages", inflict: func(r *fixture, m *member) { r.inbound(m, block) }},
 }
 
-func hangDisk(_ *rig, m *member) {
+func hangDisk(_ *fixture, m *member) {
 	experiment.Step("stall the disk", m.disk.Inject(disks.Fault{Op: "sync", Stall: true}))
 }
 
 // outbound harms the links from a member to the others. Clients still reach it, so they may wait there in vain.
-func (r *rig) outbound(m *member, harm func(sender, receiver *member)) {
+func (r *fixture) outbound(m *member, harm func(sender, receiver *member)) {
 	for _, other := range r.others(m) {
 		harm(m, other)
 	}
 }
 
 // inbound harms the links from the others to a member.
-func (r *rig) inbound(m *member, harm func(sender, receiver *member)) {
+func (r *fixture) inbound(m *member, harm func(sender, receiver *member)) {
 	for _, other := range r.others(m) {
 		harm(other, m)
 	}
 }
 
 // cut drops all packets from one member to another.
-func (r *rig) cut(sender, receiver *member) {
+func (r *fixture) cut(sender, receiver *member) {
 	r.network.Impose(func(from, to *network.Host) network.Link {
 		return network.Link{Cut: from == sender.host && to == receiver.host}
 	})
@@ -85,14 +85,14 @@ func block(sender, receiver *member) {
 	experiment.Step("block", sender.host.Do(func() error { return experiment.Exec(rule) }))
 }
 
-func TestOneMemberIsIll(t *testing.T) {
+func TestOneMemberIsDegraded(t *testing.T) {
 	need(t)
-	var rows errgroup.Group // they mostly wait, so more of them run than there are processors
+	var rows errgroup.Group // they mostly wait, so more of them run than there are CPUs
 	rows.SetLimit(*clusters)
 	for _, role := range []string{"leader", "follower"} {
-		for _, ill := range illnesses {
+		for _, f := range faults {
 			rows.Go(func() error {
-				t.Run(role+"/"+ill.name, func(t *testing.T) { testRow(t, role == "leader", ill) })
+				t.Run(role+"/"+f.name, func(t *testing.T) { testRow(t, role == "leader", f) })
 				return nil
 			})
 		}
@@ -100,11 +100,11 @@ func TestOneMemberIsIll(t *testing.T) {
 	rows.Wait()
 }
 
-func testRow(t *testing.T, leads bool, ill illness) {
+func testRow(t *testing.T, leads bool, f fault) {
 	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute+3*ttl())
 	defer cancel()
-	if err := experiment.Run(ctx, func(t *experiment.T) { t.Check(play(t, startRig(t, dir, ill.needsDisks), leads, ill)) }); err != nil {
+	if err := experiment.Run(ctx, func(t *experiment.T) { t.Check(play(t, startFixture(t, dir, f.needsDisks), leads, f)) }); err != nil {
 		t.Error(err)
 		logs, _ := filepath.Glob(filepath.Join(dir, "*.log"))
 		for _, name := range logs {
@@ -120,14 +120,14 @@ const phases = 4
 
 // check is a client that has begun its work.
 type check struct {
-	name   string
-	at     *member // the only member that it knows; nil: it knows all
-	atIll  bool    // it counts if that member is the ill one, not if it is healthy
-	result outcome
+	name       string
+	at         *member // the only member that it knows; nil: it knows all
+	atDegraded bool    // it counts if that member is the degraded one, not if it is healthy
+	result     outcome
 }
 
-// play starts the clients, makes a member ill, and returns what went wrong.
-func play(t *experiment.T, r *rig, leads bool, ill illness) error {
+// play starts the clients, degrades a member, and returns what went wrong.
+func play(t *experiment.T, r *fixture, leads bool, f fault) error {
 	begun, lasted := make(chan struct{}), make(chan struct{})
 	var checks []check
 	for _, m := range r.members {
@@ -151,8 +151,8 @@ func play(t *experiment.T, r *rig, leads bool, ill illness) error {
 			check{"recipes, ending later", nil, false, useRecipes(t, r, fmt.Sprint("late", phase), lasted)})
 		receive(t, next)
 	}
-	patient := r.inRole(t, leads)
-	ill.inflict(r, patient)
+	degraded := r.inRole(t, leads)
+	f.inflict(r, degraded)
 	since := time.Now()
 	close(begun)
 	t.Sleep(2 * ttl()) // a new leader may extend a lease by its TTL
@@ -162,14 +162,14 @@ func play(t *experiment.T, r *rig, leads bool, ill illness) error {
 	defer cancel()
 	var failures []error
 	for _, c := range checks {
-		if c.atIll != (c.at == patient) || c.atIll && ill.silent {
+		if c.atDegraded != (c.at == degraded) || c.atDegraded && f.unresponsive {
 			continue
 		}
 		if c.at != nil {
 			c.name += " at " + c.at.Name
 		}
 		if err := c.result.await(finishing); err != nil {
-			failures = append(failures, fmt.Errorf("%s, with %s ill since %s: %w", c.name, patient.Name, since.Format("15:04:05.000"), err))
+			failures = append(failures, fmt.Errorf("%s, with %s degraded since %s: %w", c.name, degraded.Name, since.Format("15:04:05.000"), err))
 		}
 	}
 	return errors.Join(failures...)

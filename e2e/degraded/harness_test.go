@@ -19,7 +19,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-var bin = flag.String("bin", "../../bin", "folder with coordd and forgetfs")
+var bin = flag.String("bin", "../../bin", "directory with coordd and forgetfs")
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -41,20 +41,20 @@ func need(t *testing.T) {
 type member struct {
 	*cluster.Member
 	host *network.Host
-	disk *disks.Forgetful // nil: an ordinary folder
+	disk *disks.Lossy // nil: an ordinary directory
 }
 
-// rig is a cluster of three members with TLS and users, and a host for their clients.
-type rig struct {
+// fixture is a cluster of three members with TLS and users, and a host for their clients.
+type fixture struct {
 	cluster *cluster.Cluster
 	members []*member
 	network *network.Network
 	clients *network.Host
 }
 
-// startRig starts a cluster in dir, until the trial ends. Disks that can fail cost much memory and CPU time.
-func startRig(t *experiment.T, dir string, withDisks bool) *rig {
-	r := &rig{network: network.New(1)}
+// startFixture starts a cluster in dir, until the experiment ends. Disks that can fail cost much memory and CPU time.
+func startFixture(t *experiment.T, dir string, withDisks bool) *fixture {
+	r := &fixture{network: network.New(1)}
 	t.Cleanup(r.network.Close)
 	r.clients = experiment.Must(r.network.AddHost("clients"))
 	hosts := map[string]*network.Host{}
@@ -68,7 +68,7 @@ func startRig(t *experiment.T, dir string, withDisks bool) *rig {
 	for _, planned := range r.cluster.Members {
 		m := &member{Member: planned, host: hosts[planned.Name]}
 		if withDisks {
-			m.disk = experiment.Must(disks.NewForgetful(filepath.Join(*bin, "forgetfs"), m.DataDir))
+			m.disk = experiment.Must(disks.NewLossy(filepath.Join(*bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { m.disk.Close() })
 		}
 		t.Cleanup(m.Kill)
@@ -85,8 +85,8 @@ func startRig(t *experiment.T, dir string, withDisks bool) *rig {
 	return r
 }
 
-// connect returns etcd's client with its defaults, until the trial ends. It has no DialKeepAliveTime.
-func (r *rig) connect(t *experiment.T, members ...*member) *clientv3.Client {
+// connect returns etcd's client with its defaults, until the experiment ends. It has no DialKeepAliveTime.
+func (r *fixture) connect(t *experiment.T, members ...*member) *clientv3.Client {
 	var endpoints []string
 	for _, m := range members {
 		endpoints = append(endpoints, m.ClientURL)
@@ -100,19 +100,19 @@ func (r *rig) connect(t *experiment.T, members ...*member) *clientv3.Client {
 }
 
 // inRole returns the leader, or a follower.
-func (r *rig) inRole(t *experiment.T, leads bool) *member {
+func (r *fixture) inRole(t *experiment.T, leads bool) *member {
 	leader := experiment.Must(r.cluster.Leader(t, r.connect(t, r.members...)))
 	return r.members[slices.IndexFunc(r.members, func(m *member) bool { return (m.Member == leader) == leads })]
 }
 
-func (r *rig) others(m *member) []*member {
+func (r *fixture) others(m *member) []*member {
 	return slices.DeleteFunc(slices.Clone(r.members), func(other *member) bool { return other == m })
 }
 
 // outcome is the result of a function that runs in the background.
 type outcome <-chan error
 
-// begin runs a trial in the background.
+// begin runs an experiment in the background.
 func begin(ctx context.Context, do func(t *experiment.T)) outcome {
 	done := make(chan error, 1)
 	go func() { done <- experiment.Run(ctx, do) }()
@@ -132,7 +132,7 @@ func (o outcome) await(ctx context.Context) error {
 	}
 }
 
-// receive waits for a channel, or ends the trial.
+// receive waits for a channel, or ends the experiment.
 func receive[V any](t *experiment.T, c <-chan V) (v V) {
 	select {
 	case v = <-c:

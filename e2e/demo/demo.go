@@ -70,10 +70,10 @@ func (d *demo) run(t *experiment.T) []claim {
 	members := experiment.Must(d.client.MemberList(t))
 	last := experiment.Must(d.client.Put(t, "demo/end", ""))
 	events := experiment.Must(recorder.Until(last.Header.Revision))
-	return append(judge(events, d.writes, group.HoldersPrefix(), down), judgeVoters(members.Members, d.lost.Name, d.spare.Name))
+	return append(checkRun(events, d.writes, group.HoldersPrefix(), down), checkVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
-// spawn runs a trial as a task of a group.
+// spawn runs an experiment as a task of a group.
 func spawn(ctx context.Context, tasks *errgroup.Group, do func(*experiment.T)) {
 	tasks.Go(func() error { return experiment.Run(ctx, do) })
 }
@@ -134,8 +134,8 @@ type claim struct {
 	wrong []string
 }
 
-// judge checks the history of the store, and when each machine was down.
-func judge(events []history.Event, writes []history.Reply, holders string, down [machineCount][]machines.Outage) []claim {
+// checkRun checks the history of the store, and when each machine was down.
+func checkRun(events []history.Event, writes []history.Reply, holders string, down [machineCount][]machines.Outage) []claim {
 	written := claim{fmt.Sprintf("%d acknowledged writes are there, in order", len(writes)), history.Serial(events, writes)}
 	if len(writes) == 0 {
 		written.wrong = []string{"no write was acknowledged"}
@@ -143,7 +143,7 @@ func judge(events []history.Event, writes []history.Reply, holders string, down 
 	rules := machines.Rules{Group: slots.DefaultGroup, MaxDown: slots.DefaultMax}
 	rebooted := claim{
 		fmt.Sprintf("%d machines rebooted once, each with a slot, never more than %d at a time", machineCount, slots.DefaultMax),
-		rules.Judge(slices.Concat(down[:]...), events),
+		rules.Check(slices.Concat(down[:]...), events),
 	}
 	for i, reboots := range down {
 		if len(reboots) != 1 {

@@ -40,8 +40,8 @@ func story(lines []string) (events []history.Event, down [machineCount][]machine
 	return events, down
 }
 
-// TestVerdict changes a correct story and expects the complaint.
-func TestVerdict(t *testing.T) {
+// TestCheckRun changes a correct story and expects the violation.
+func TestCheckRun(t *testing.T) {
 	correct := []string{"m1 granted", "m1 released", "write 1"} // a reboot that could not be started
 	for i := range machineCount {
 		for _, line := range []string{"granted", "down", "up", "returned"} {
@@ -69,16 +69,16 @@ func TestVerdict(t *testing.T) {
 			events = slices.Delete(events, 2, 4) // the second line
 		}
 		var wrong []string
-		for _, c := range judge(events, []history.Reply{{Revision: 4, Put: map[string]string{counterKey: "1"}}}, prefix, down) {
+		for _, c := range checkRun(events, []history.Reply{{Revision: 4, Put: map[string]string{counterKey: "1"}}}, prefix, down) {
 			wrong = append(wrong, c.wrong...)
 		}
 		if got := strings.Join(wrong, "; "); test.want == "" && got != "" || !strings.Contains(got, test.want) {
-			t.Errorf("%s: judge reports %q, want %q", name, got, test.want)
+			t.Errorf("%s: checkRun reports %q, want %q", name, got, test.want)
 		}
 	}
 }
 
-func TestVerdictAboutVoters(t *testing.T) {
+func TestCheckVoters(t *testing.T) {
 	for members, want := range map[string]string{
 		"n2 n3 n4":    "",
 		"n1 n2 n3":    "n1 is still a member; n4 does not vote",
@@ -90,8 +90,8 @@ func TestVerdictAboutVoters(t *testing.T) {
 		for name := range strings.FieldsSeq(members) { // a learner is in parentheses
 			list = append(list, &pb.Member{Name: strings.Trim(name, "()"), IsLearner: name[0] == '('})
 		}
-		if got := strings.Join(judgeVoters(list, "n1", "n4").wrong, "; "); got != want {
-			t.Errorf("with the members %s, judgeVoters reports %q, want %q", members, got, want)
+		if got := strings.Join(checkVoters(list, "n1", "n4").wrong, "; "); got != want {
+			t.Errorf("with the members %s, checkVoters reports %q, want %q", members, got, want)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (d *demo) replaceLeader(t *experiment.T) {
 			shown = plan.GetStep()
 			d.line(color.FgYellow, "leader", "%s: %s", shown, plan.GetReason())
 		}
-		if err == nil && len(judgeVoters(members.Members, d.lost.Name, d.spare.Name).wrong) == 0 {
+		if err == nil && len(checkVoters(members.Members, d.lost.Name, d.spare.Name).wrong) == 0 {
 			d.line(color.FgYellow, d.spare.Name, "%s, and no operator did anything", color.GreenString("votes"))
 			return
 		}
@@ -51,8 +51,8 @@ func (d *demo) replaceLeader(t *experiment.T) {
 	}
 }
 
-// judgeVoters checks that the spare machine has replaced the lost one.
-func judgeVoters(members []*pb.Member, lost, spare string) claim {
+// checkVoters checks that the spare machine has replaced the lost one.
+func checkVoters(members []*pb.Member, lost, spare string) claim {
 	c := claim{what: fmt.Sprintf("%d members vote again: %s has replaced %s", memberCount, spare, lost)}
 	var voters []string
 	for _, m := range members {

@@ -18,7 +18,7 @@ import (
 func TestBoltSeesWhatItWrites(t *testing.T) {
 	need(t)
 	t.Parallel()
-	d := forgetful(t, filepath.Join(t.TempDir(), "disk"))
+	d := lossy(t, filepath.Join(t.TempDir(), "disk"))
 	db, err := bbolt.Open(filepath.Join(d.Path(), "b"), 0o600, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestStoreIsDurableOnceOpen(t *testing.T) {
 	need(t)
 	t.Parallel()
 	for opens, want := range map[bool]uint64{false: 1, true: 2} {
-		d := forgetful(t, filepath.Join(t.TempDir(), "disk"))
+		d := lossy(t, filepath.Join(t.TempDir(), "disk"))
 		open := func(want uint64) backend.Backend {
 			t.Helper()
 			b, err := backend.OpenBolt(filepath.Join(d.Path(), "db"))
@@ -109,7 +109,7 @@ func TestStoreIsDurableOnceOpen(t *testing.T) {
 }
 
 // cutAndRestore cuts the power, calls end and ignores its error, and restores the power.
-func cutAndRestore(t testing.TB, d *disks.Forgetful, end func() error) {
+func cutAndRestore(t testing.TB, d *disks.Lossy, end func() error) {
 	t.Helper()
 	if err := d.Cut(disks.KeepNone, 0); err != nil {
 		t.Fatal(err)

@@ -19,13 +19,13 @@ import (
 // failures are faults of a member's files while it runs. Each strikes once, unless it says otherwise. The kernel splits a
 // write at a page that it has not cached. If only the second part fails, Go sees a short write and repeats the rest.
 var failures = map[string]disks.Fault{
-	"sync of the log":             {Op: "sync", Path: "*.wal", Nth: 20, Error: "EIO"},
-	"write to the log":            {Op: "write", Path: "*.wal", Nth: 20, Times: 2, Error: "EIO"},
-	"sync of the store's pages":   {Op: "sync", Path: "db", Nth: 1, Error: "EIO"},
-	"sync of the store's meta":    {Op: "sync", Path: "db", Nth: 2, Error: "EIO"},
-	"write to the store":          {Op: "write", Path: "db", Nth: 3, Error: "EIO"},
-	"no room for the store":       {Op: "write", Path: "db", Nth: 2, Error: "ENOSPC"},
-	"no room for the store's end": {Op: "truncate", Path: "db", Nth: 1, Error: "ENOSPC"},
+	"sync of the log":              {Op: "sync", Path: "*.wal", Nth: 20, Error: "EIO"},
+	"write to the log":             {Op: "write", Path: "*.wal", Nth: 20, Times: 2, Error: "EIO"},
+	"sync of the store's pages":    {Op: "sync", Path: "db", Nth: 1, Error: "EIO"},
+	"sync of the store's meta":     {Op: "sync", Path: "db", Nth: 2, Error: "EIO"},
+	"write to the store":           {Op: "write", Path: "db", Nth: 3, Error: "EIO"},
+	"no space for the store":       {Op: "write", Path: "db", Nth: 2, Error: "ENOSPC"},
+	"no space for the store's end": {Op: "truncate", Path: "db", Nth: 1, Error: "ENOSPC"},
 }
 
 // TestDiskErrorStopsTheMember lets a write or sync fail. The member must stop at once, name the file, and not retry.
@@ -37,7 +37,7 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 	for name, fault := range failures {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := forgetfulRig(t, 1)
+			r := lossyFixture(t, 1)
 			l := startLoad(t, 4, r.Endpoints()...)
 			l.await(t, 20)
 			fault.Times = max(fault.Times, 1)
@@ -52,7 +52,7 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 			clearFaults(t, r.disks[0])
 			r.start(t, 0)
 			l.await(t, 50)
-			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Lossy) error { return d.Cut(disks.KeepNone, 0) })
 			r.restart(t, []int{0})
 			l.await(t, 20)
 			if err := r.conclude(t, l); err != nil {
@@ -62,14 +62,14 @@ func TestDiskErrorStopsTheMember(t *testing.T) {
 	}
 }
 
-func inject(t testing.TB, d *disks.Forgetful, f disks.Fault) {
+func inject(t testing.TB, d *disks.Lossy, f disks.Fault) {
 	t.Helper()
 	if err := d.Inject(f); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func stats(t testing.TB, d *disks.Forgetful) disks.Stats {
+func stats(t testing.TB, d *disks.Lossy) disks.Stats {
 	t.Helper()
 	s, err := d.Stats()
 	if err != nil {
@@ -119,7 +119,7 @@ func TestMetaPageOnlyInCache(t *testing.T) {
 	for cutAt := 2; cutAt <= 4; cutAt++ {
 		t.Run(fmt.Sprint("cut at sync ", cutAt), func(t *testing.T) {
 			t.Parallel()
-			r := forgetfulRig(t, 1)
+			r := lossyFixture(t, 1)
 			d := r.disks[0]
 			l := startLoad(t, 4, r.Endpoints()...)
 			l.await(t, 200)
@@ -129,7 +129,7 @@ func TestMetaPageOnlyInCache(t *testing.T) {
 			inject(t, d, disks.Fault{Op: "sync", Path: "db", Nth: cutAt, Stall: true})
 			r.start(t, 0)
 			poll(t, "a sync of the store", func() bool { return stats(t, d).Hits[0] > 0 })
-			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Lossy) error { return d.Cut(disks.KeepNone, 0) })
 			clearFaults(t, d)
 			r.restart(t, []int{0})
 			l.await(t, 20)
@@ -140,7 +140,7 @@ func TestMetaPageOnlyInCache(t *testing.T) {
 	}
 }
 
-func clearFaults(t testing.TB, d *disks.Forgetful) {
+func clearFaults(t testing.TB, d *disks.Lossy) {
 	t.Helper()
 	if err := d.Clear(); err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ func clearFaults(t testing.TB, d *disks.Forgetful) {
 func TestDiskErrorLeavesTheOthers(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3)
+	r := lossyFixture(t, 3)
 	l := startLoad(t, 6, r.Endpoints()...)
 	for i, name := range []string{"sync of the log", "sync of the store's meta", "write to the log"} {
 		l.await(t, 20)
@@ -165,7 +165,7 @@ func TestDiskErrorLeavesTheOthers(t *testing.T) {
 		r.start(t, i)
 	}
 	all := []int{0, 1, 2}
-	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *disks.Lossy) error { return d.Cut(disks.KeepNone, 0) })
 	r.restart(t, all)
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {
@@ -179,7 +179,7 @@ func TestEverySyncOfTheFirstStartFails(t *testing.T) {
 	need(t)
 	t.Parallel()
 	for _, op := range []string{"sync", "syncdir"} {
-		r := planRig(t, 1, forgetful, program(t, "coordd"))
+		r := planFixture(t, 1, lossy, program(t, "coordd"))
 		m, d := r.Members[0], r.disks[0]
 		failed := 0
 		for ; ; failed++ {
@@ -219,7 +219,7 @@ func TestFirstStartThatWasInterrupted(t *testing.T) {
 	} {
 		t.Run(made, func(t *testing.T) {
 			t.Parallel()
-			r := planRig(t, 1, forgetful, program(t, "coordd"))
+			r := planFixture(t, 1, lossy, program(t, "coordd"))
 			m, d := r.Members[0], r.disks[0]
 			fault.Op, fault.Times, fault.Error = "syncdir", 1, "EIO"
 			inject(t, d, fault)
@@ -233,7 +233,7 @@ func TestFirstStartThatWasInterrupted(t *testing.T) {
 			r.start(t, 0)
 			l := startLoad(t, 1, r.Endpoints()...)
 			l.await(t, 5)
-			r.cut(t, []int{0}, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
+			r.cut(t, []int{0}, func(_ int, d *disks.Lossy) error { return d.Cut(disks.KeepNone, 0) })
 			r.restart(t, []int{0})
 			if err := r.conclude(t, l); err != nil {
 				t.Error(err)
@@ -255,7 +255,7 @@ exec %[1]s "$@"
 		t.Fatal(err)
 	}
 	testenv.NeedProgram(t, "strace")
-	r := startRig(t, 1, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, traced)
+	r := startFixture(t, 1, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, traced)
 	l := startLoad(t, 4, r.Endpoints()...)
 	words := awaitExit(t, r.Members[0])
 	for _, want := range []string{r.Members[0].DataDir, "input/output error", "this member stops"} {

@@ -15,7 +15,7 @@ import (
 func TestFullDisk(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := ext4Rig(t, 3)
+	r := ext4Fixture(t, 3)
 	l := startLoad(t, 6, r.Endpoints()...)
 	l.await(t, 20)
 	full := r.leader(t)
@@ -39,12 +39,12 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestNoRoomForTheNextSegment lets the creation of the next log segment fail. The member must accept writes until the
+// TestNoSpaceForTheNextSegment lets the creation of the next log segment fail. The member must accept writes until the
 // present segment is full, then stop. With free space, it must start again.
-func TestNoRoomForTheNextSegment(t *testing.T) {
+func TestNoSpaceForTheNextSegment(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 1)
+	r := lossyFixture(t, 1)
 	d := r.disks[0]
 	l := startLoad(t, 2, r.Endpoints()...)
 	l.await(t, 20)
@@ -63,12 +63,12 @@ func TestNoRoomForTheNextSegment(t *testing.T) {
 	}
 }
 
-// TestNoRoomForAReceivedStore lets a lagging member run out of space while it receives a store. It must keep running,
+// TestNoSpaceForAReceivedSnapshot lets a lagging member run out of space while it receives a store. It must keep running,
 // and catch up when there is space.
-func TestNoRoomForAReceivedStore(t *testing.T) {
+func TestNoSpaceForAReceivedSnapshot(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3, "--snapshot-catchup-entries", "10")
+	r := lossyFixture(t, 3, "--snapshot-catchup-entries", "10")
 	leader := r.leader(t)
 	lagging := (leader + 1) % 3
 	d := r.disks[lagging]

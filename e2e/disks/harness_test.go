@@ -53,9 +53,9 @@ func program(t testing.TB, name string) string {
 	return abs
 }
 
-func forgetful(t testing.TB, path string) *disks.Forgetful {
+func lossy(t testing.TB, path string) *disks.Lossy {
 	t.Helper()
-	d, err := disks.NewForgetful(program(t, "forgetfs"), path)
+	d, err := disks.NewLossy(program(t, "forgetfs"), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,26 +80,26 @@ func closed(t testing.TB, d disks.Disk) {
 	}
 }
 
-// rig is a cluster whose data directories are separate disks.
-type rig[D disks.Disk] struct {
+// fixture is a cluster whose data directories are separate disks.
+type fixture[D disks.Disk] struct {
 	*cluster.Cluster
 	disks []D
 }
 
-// forgetfulRig starts a cluster on forgetful disks.
-func forgetfulRig(t testing.TB, size int, flags ...string) rig[*disks.Forgetful] {
+// lossyFixture starts a cluster on forgetful disks.
+func lossyFixture(t testing.TB, size int, flags ...string) fixture[*disks.Lossy] {
 	t.Helper()
-	return startRig(t, size, forgetful, program(t, "coordd"), flags...)
+	return startFixture(t, size, lossy, program(t, "coordd"), flags...)
 }
 
-func ext4Rig(t testing.TB, size int, flags ...string) rig[*disks.Ext4] {
+func ext4Fixture(t testing.TB, size int, flags ...string) fixture[*disks.Ext4] {
 	t.Helper()
-	return startRig(t, size, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, program(t, "coordd"), flags...)
+	return startFixture(t, size, func(t testing.TB, path string) *disks.Ext4 { return ext4(t, path, 400) }, program(t, "coordd"), flags...)
 }
 
-func startRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) rig[D] {
+func startFixture[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) fixture[D] {
 	t.Helper()
-	r := planRig(t, size, newDisk, server, flags...)
+	r := planFixture(t, size, newDisk, server, flags...)
 	for _, m := range r.Members {
 		if err := m.Start(); err != nil {
 			t.Fatal(err)
@@ -109,19 +109,19 @@ func startRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, str
 	return r
 }
 
-func planRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) rig[D] {
+func planFixture[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, string) D, server string, flags ...string) fixture[D] {
 	t.Helper()
 	c, err := cluster.Plan(cluster.Spec{Program: server, Size: size, Dir: t.TempDir(), Flags: flags, Plain: true}) // a login needs a disk that works
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := rig[D]{Cluster: c}
+	r := fixture[D]{Cluster: c}
 	for _, m := range c.Members {
 		r.disks = append(r.disks, newDisk(t, m.DataDir))
 	}
 	t.Cleanup(func() {
 		for _, d := range r.disks {
-			if d, ok := any(d).(*disks.Forgetful); ok {
+			if d, ok := any(d).(*disks.Lossy); ok {
 				clearFaults(t, d) // a process that hangs cannot be killed
 			}
 		}
@@ -136,7 +136,7 @@ func planRig[D disks.Disk](t testing.TB, size int, newDisk func(testing.TB, stri
 }
 
 // await waits until members are ready.
-func (r rig[D]) await(t testing.TB, members ...*cluster.Member) {
+func (r fixture[D]) await(t testing.TB, members ...*cluster.Member) {
 	t.Helper()
 	for _, m := range members {
 		if err := m.AwaitReady(harness.WithTimeout(t, time.Minute)); err != nil {
@@ -146,7 +146,7 @@ func (r rig[D]) await(t testing.TB, members ...*cluster.Member) {
 }
 
 // cut cuts the power of some members at once and kills them.
-func (r rig[D]) cut(t testing.TB, which []int, cut func(i int, d D) error) {
+func (r fixture[D]) cut(t testing.TB, which []int, cut func(i int, d D) error) {
 	t.Helper()
 	var all sync.WaitGroup
 	for _, i := range which {
@@ -161,7 +161,7 @@ func (r rig[D]) cut(t testing.TB, which []int, cut func(i int, d D) error) {
 }
 
 // restart restores the power and starts members.
-func (r rig[D]) restart(t testing.TB, which []int) {
+func (r fixture[D]) restart(t testing.TB, which []int) {
 	t.Helper()
 	for _, i := range which {
 		if err := r.disks[i].Restore(); err != nil {
@@ -172,7 +172,7 @@ func (r rig[D]) restart(t testing.TB, which []int) {
 }
 
 // start starts members and waits until they are ready.
-func (r rig[D]) start(t testing.TB, which ...int) {
+func (r fixture[D]) start(t testing.TB, which ...int) {
 	t.Helper()
 	for _, i := range which {
 		if err := r.Members[i].Start(); err != nil {

@@ -128,7 +128,7 @@ func (l *load) check(events []history.Event) error {
 }
 
 // conclude ends the load and compares its results with every member's history.
-func (r rig[D]) conclude(t testing.TB, l *load) error {
+func (r fixture[D]) conclude(t testing.TB, l *load) error {
 	t.Helper()
 	l.end()
 	c := newClient(t, r.Endpoints()...)
@@ -152,7 +152,7 @@ func (r rig[D]) conclude(t testing.TB, l *load) error {
 }
 
 // compareHashes returns an error if members differ at the present revision.
-func (r rig[D]) compareHashes(t testing.TB) error {
+func (r fixture[D]) compareHashes(t testing.TB) error {
 	t.Helper()
 	var first *clientv3.HashKVResponse
 	for _, m := range r.Members {
@@ -195,7 +195,7 @@ func eventsOf(ctx context.Context, c *clientv3.Client, last int64) ([]history.Ev
 	return nil, errors.Join(errors.New("the watch ended early"), ctx.Err())
 }
 
-func TestLoadCheckComplains(t *testing.T) {
+func TestLoadCheckReports(t *testing.T) {
 	event := func(revision, value int64) history.Event {
 		return history.Event{Revision: revision, Key: loadPrefix + "k", Value: strconv.FormatInt(value, 10)}
 	}

@@ -7,14 +7,14 @@ import (
 	"github.com/coordd/coordd/e2e/internal/disks"
 )
 
-func TestPowerCutsOfOneForgetful(t *testing.T)   { testPowerCuts(t, 1, forgetfulRig) }
-func TestPowerCutsOfThreeForgetful(t *testing.T) { testPowerCuts(t, 3, forgetfulRig) }
-func TestPowerCutsOfOneExt4(t *testing.T)        { testPowerCuts(t, 1, ext4Rig) }
-func TestPowerCutsOfThreeExt4(t *testing.T)      { testPowerCuts(t, 3, ext4Rig) }
+func TestPowerCutsOfOneLossy(t *testing.T)   { testPowerCuts(t, 1, lossyFixture) }
+func TestPowerCutsOfThreeLossy(t *testing.T) { testPowerCuts(t, 3, lossyFixture) }
+func TestPowerCutsOfOneExt4(t *testing.T)    { testPowerCuts(t, 1, ext4Fixture) }
+func TestPowerCutsOfThreeExt4(t *testing.T)  { testPowerCuts(t, 3, ext4Fixture) }
 
 // testPowerCuts cuts the power of one or more members at random moments under load. No acknowledged write may be
 // lost, reads must be linearizable, and all members must end with the same store.
-func testPowerCuts[D disks.Disk](t *testing.T, size int, start func(testing.TB, int, ...string) rig[D]) {
+func testPowerCuts[D disks.Disk](t *testing.T, size int, start func(testing.TB, int, ...string) fixture[D]) {
 	need(t)
 	t.Parallel()
 	bySeed(t, func(t *testing.T, seed uint64) {
@@ -46,7 +46,7 @@ func testPowerCuts[D disks.Disk](t *testing.T, size int, start func(testing.TB, 
 func TestLyingDisksAreFound(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3)
+	r := lossyFixture(t, 3)
 	all := []int{0, 1, 2}
 	// No member runs while only some disks lie. It could keep a committed entry that the others lose, and never be ready again.
 	r.Kill()
@@ -59,7 +59,7 @@ func TestLyingDisksAreFound(t *testing.T) {
 	l := startLoad(t, 4, r.Endpoints()...)
 	l.await(t, 100)
 	l.end()
-	r.cut(t, all, func(_ int, d *disks.Forgetful) error { return d.Cut(disks.KeepNone, 0) })
+	r.cut(t, all, func(_ int, d *disks.Lossy) error { return d.Cut(disks.KeepNone, 0) })
 	for _, d := range r.disks {
 		clearFaults(t, d)
 	}

@@ -22,7 +22,7 @@ func TestRotOfTheLog(t *testing.T) {
 	t.Parallel()
 	bySeed(t, func(t *testing.T, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		r := forgetfulRig(t, 1)
+		r := lossyFixture(t, 1)
 		l := startLoad(t, 4, r.Endpoints()...)
 		refused := 0
 		for range 4 * *rounds {
@@ -48,7 +48,7 @@ func TestRotOfTheStore(t *testing.T) {
 	t.Parallel()
 	bySeed(t, func(t *testing.T, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		r := forgetfulRig(t, 3)
+		r := lossyFixture(t, 3)
 		l := startLoad(t, 4, r.Endpoints()...)
 		l.await(t, 300)
 		l.end()
@@ -65,9 +65,9 @@ func TestRotOfTheStore(t *testing.T) {
 
 // rot kills a member, changes a bit of a file, and starts the member again. If it refuses to start, rot changes the
 // bit back and starts it.
-func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (refused bool) {
+func (r fixture[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (refused bool) {
 	t.Helper()
-	m, d := r.Members[i], any(r.disks[i]).(*disks.Forgetful)
+	m, d := r.Members[i], any(r.disks[i]).(*disks.Lossy)
 	m.Kill()
 	path, offset := rottenByte(t, d, pattern, random)
 	mask := byte(1) << random.IntN(8)
@@ -88,7 +88,7 @@ func (r rig[D]) rot(t testing.TB, i int, pattern string, random *rand.Rand) (ref
 }
 
 // rottenByte picks a random byte of a matching file. It skips zeros, which may be unused space.
-func rottenByte(t testing.TB, d *disks.Forgetful, pattern string, random *rand.Rand) (path string, offset int64) {
+func rottenByte(t testing.TB, d *disks.Lossy, pattern string, random *rand.Rand) (path string, offset int64) {
 	t.Helper()
 	var files []string
 	err := filepath.WalkDir(d.Path(), func(name string, e fs.DirEntry, err error) error {

@@ -15,7 +15,7 @@ import (
 )
 
 // leader returns the index of the leader.
-func (r rig[D]) leader(t testing.TB) int {
+func (r fixture[D]) leader(t testing.TB) int {
 	t.Helper()
 	c := newClient(t, r.Endpoints()...)
 	leader := -1
@@ -35,7 +35,7 @@ func (r rig[D]) leader(t testing.TB) int {
 func TestSlowDisk(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3)
+	r := lossyFixture(t, 3)
 	l := startLoad(t, 6, r.Endpoints()...)
 	for _, slow := range [][]int{{r.leader(t)}, {0, 1, 2}} {
 		for _, i := range slow {
@@ -46,7 +46,7 @@ func TestSlowDisk(t *testing.T) {
 			clearFaults(t, r.disks[i])
 		}
 	}
-	r.cut(t, []int{0, 1, 2}, func(i int, d *disks.Forgetful) error { return d.Cut(disks.KeepSome, uint64(i)) })
+	r.cut(t, []int{0, 1, 2}, func(i int, d *disks.Lossy) error { return d.Cut(disks.KeepSome, uint64(i)) })
 	r.restart(t, []int{0, 1, 2})
 	l.await(t, 20)
 	if err := r.conclude(t, l); err != nil {
@@ -58,7 +58,7 @@ func TestSlowDisk(t *testing.T) {
 func TestStalledFollower(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3)
+	r := lossyFixture(t, 3)
 	follower := (r.leader(t) + 1) % 3
 	l := startLoad(t, 6, r.Endpoints()...)
 	inject(t, r.disks[follower], disks.Fault{Op: "sync", Stall: true})
@@ -74,7 +74,7 @@ func TestStalledFollower(t *testing.T) {
 func TestStalledLeader(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3)
+	r := lossyFixture(t, 3)
 	leader := r.leader(t)
 	next, last := (leader+1)%3, (leader+2)%3
 	l := startLoad(t, 6, r.Members[next].ClientURL, r.Members[last].ClientURL)
@@ -118,7 +118,7 @@ func TestStalledLeader(t *testing.T) {
 func TestHungMemberIsMadeLeader(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3)
+	r := lossyFixture(t, 3)
 	leader := r.leader(t)
 	hung, last := (leader+1)%3, (leader+2)%3
 	c := newClient(t, r.Members[leader].ClientURL)
@@ -143,7 +143,7 @@ func TestHungMemberIsMadeLeader(t *testing.T) {
 }
 
 // awaitLeader waits until one of these members leads.
-func (r rig[D]) awaitLeader(t testing.TB, which ...int) {
+func (r fixture[D]) awaitLeader(t testing.TB, which ...int) {
 	t.Helper()
 	c := newClient(t, r.Endpoints()...)
 	poll(t, fmt.Sprintf("one of the members %v to lead", which), func() bool {
@@ -164,7 +164,7 @@ var steady = []string{"--election-timeout", "3000"}
 func TestSlowLeader(t *testing.T) {
 	need(t)
 	t.Parallel()
-	r := forgetfulRig(t, 3, steady...)
+	r := lossyFixture(t, 3, steady...)
 	leader := r.leader(t)
 	term := r.term(t, leader)
 	l := startLoad(t, 6, r.Endpoints()...)
@@ -188,7 +188,7 @@ func TestStalledQuorum(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " members"), func(t *testing.T) {
 			t.Parallel()
-			r := forgetfulRig(t, size, steady...)
+			r := lossyFixture(t, size, steady...)
 			leader := r.leader(t)
 			term := r.term(t, leader)
 			l := startLoad(t, 6, r.Endpoints()...)
@@ -217,7 +217,7 @@ func TestStalledQuorum(t *testing.T) {
 }
 
 // term returns the Raft term that a member knows.
-func (r rig[D]) term(t testing.TB, i int) uint64 {
+func (r fixture[D]) term(t testing.TB, i int) uint64 {
 	t.Helper()
 	status, err := newClient(t, r.Members[i].ClientURL).Status(harness.WithTimeout(t, time.Minute), r.Members[i].ClientURL)
 	if err != nil {
@@ -227,7 +227,7 @@ func (r rig[D]) term(t testing.TB, i int) uint64 {
 }
 
 // metric returns the value of a metric without labels.
-func (r rig[D]) metric(t testing.TB, i int, name string) float64 {
+func (r fixture[D]) metric(t testing.TB, i int, name string) float64 {
 	t.Helper()
 	resp, err := http.Get(r.Members[i].ClientURL + "/metrics")
 	if err != nil {

@@ -41,7 +41,7 @@ func newCounters() *counters {
 	return &counters{byName: map[string]*counter{}, accesses: map[string][]operation[counterAccess]{}}
 }
 
-// serveCounters serves new counters until the end of the trial. No network fault affects a Unix socket, so a worker
+// serveCounters serves new counters until the end of the experiment. No network fault affects a Unix socket, so a worker
 // that has lost the store still reaches them.
 func serveCounters(t *experiment.T, socket string) *counters {
 	c := newCounters()

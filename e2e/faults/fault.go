@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-// Fault is an event that begins in a lab and ends again.
+// Fault is an event that begins in a testbed and ends again.
 type Fault struct {
 	// Kind groups similar faults. Name is unique; users select faults by it.
 	Kind, Name string
@@ -21,8 +21,8 @@ type Fault struct {
 	begin begin
 }
 
-// begin starts a fault. The lab remains usable for other faults until end is called. detail describes the random choices.
-type begin func(l *Lab) (detail string, end func())
+// begin starts a fault. The testbed remains usable for other faults until end is called. detail describes the random choices.
+type begin func(l *Testbed) (detail string, end func())
 
 // harm begins a fault of one server.
 type harm func(s *server) (end func())
@@ -66,23 +66,23 @@ func alone(faults ...Fault) []Fault {
 // target selects the servers that a fault affects together.
 type target struct {
 	name   string
-	choose func(*Lab) []*server
+	choose func(*Testbed) []*server
 }
 
 var (
-	theLeader   = target{"leader", func(l *Lab) []*server { return []*server{l.leader()} }}
-	aFollower   = target{"follower", func(l *Lab) []*server { return []*server{l.follower()} }}
-	aMember     = target{"member", func(l *Lab) []*server { return l.shuffled()[:1] }}
-	aQuorum     = target{"quorum", func(l *Lab) []*server { return l.shuffled()[:len(l.first)/2+1] }}
-	everyone    = target{"all", func(l *Lab) []*server { return l.first }}
-	theObserver = target{"observer", func(l *Lab) []*server { return []*server{l.observer} }}
-	aWorker     = target{"worker", func(l *Lab) []*server { return []*server{l.workers[l.random.IntN(len(l.workers))]} }}
+	theLeader   = target{"leader", func(l *Testbed) []*server { return []*server{l.leader()} }}
+	aFollower   = target{"follower", func(l *Testbed) []*server { return []*server{l.follower()} }}
+	aMember     = target{"member", func(l *Testbed) []*server { return l.shuffled()[:1] }}
+	aQuorum     = target{"quorum", func(l *Testbed) []*server { return l.shuffled()[:len(l.first)/2+1] }}
+	everyone    = target{"all", func(l *Testbed) []*server { return l.first }}
+	theObserver = target{"observer", func(l *Testbed) []*server { return []*server{l.observer} }}
+	aWorker     = target{"worker", func(l *Testbed) []*server { return []*server{l.workers[l.random.IntN(len(l.workers))]} }}
 	eitherKind  = []target{theLeader, aFollower}
 )
 
 // suffers returns the begin of a fault that harms each server of the target.
 func (t target) suffers(h harm) begin {
-	return func(l *Lab) (string, func()) {
+	return func(l *Testbed) (string, func()) {
 		var names []string
 		var ends []func()
 		for _, s := range t.choose(l) {
@@ -100,10 +100,10 @@ func endAll(ends []func()) {
 }
 
 // leader returns the member that claims to lead in the newest term, or any member if none does.
-func (l *Lab) leader() *server { return cmp.Or(l.claimant(), l.shuffled()[0]) }
+func (l *Testbed) leader() *server { return cmp.Or(l.claimant(), l.shuffled()[0]) }
 
 // claimant is like leader, but returns nil if none claims to lead.
-func (l *Lab) claimant() *server {
+func (l *Testbed) claimant() *server {
 	terms := make([]uint64, len(l.first)) // in which the members lead
 	var asking sync.WaitGroup
 	for i, s := range l.first {
@@ -121,7 +121,7 @@ func (l *Lab) claimant() *server {
 }
 
 // follower returns a member that is not the leader, if there is one.
-func (l *Lab) follower() *server {
+func (l *Testbed) follower() *server {
 	members := l.shuffled()
 	if members[0] == l.leader() {
 		return members[len(members)-1]
@@ -130,7 +130,7 @@ func (l *Lab) follower() *server {
 }
 
 // shuffled returns the initial members in random order.
-func (l *Lab) shuffled() []*server {
+func (l *Testbed) shuffled() []*server {
 	members := slices.Clone(l.first)
 	l.random.Shuffle(len(members), reflect.Swapper(members))
 	return members
@@ -154,8 +154,8 @@ func ticking(do func(ctx context.Context)) (end func()) {
 // blinking returns a harm that begins and ends repeatedly. It lasts, and pauses, for one random length.
 func blinking(h harm, shortest, longest time.Duration) harm {
 	return func(s *server) func() {
-		length := shortest + time.Duration(s.lab.random.Int64N(int64(longest-shortest)))
-		s.lab.tell("every %v:", 2*length)
+		length := shortest + time.Duration(s.testbed.random.Int64N(int64(longest-shortest)))
+		s.testbed.tell("every %v:", 2*length)
 		return ticking(func(ctx context.Context) {
 			end := h(s)
 			experiment.Sleep(ctx, length)

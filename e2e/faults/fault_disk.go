@@ -24,9 +24,9 @@ func diskFaults(members int) []Fault {
 // powerCut cuts the power of a member: it loses some or all of what it had not synced.
 func powerCut(s *server) func() {
 	restart := s.kill()
-	s.lab.check(s.disk.PowerCut(s.lab.random.Uint64()))
+	s.testbed.check(s.disk.PowerCut(s.testbed.random.Uint64()))
 	return func() {
-		s.lab.check(s.disk.Restore())
+		s.testbed.check(s.disk.Restore())
 		restart()
 	}
 }
@@ -36,15 +36,15 @@ func powerCut(s *server) func() {
 func badDisk(f disks.Fault) harm {
 	return func(s *server) func() {
 		if f.Error == "" {
-			s.lab.check(s.disk.Inject(f))
-			return func() { s.lab.check(s.disk.Clear()) }
+			s.testbed.check(s.disk.Inject(f))
+			return func() { s.testbed.check(s.disk.Clear()) }
 		}
 		s.expectEnd()
-		s.lab.check(s.disk.Inject(f))
+		s.testbed.check(s.disk.Inject(f))
 		return func() {
 			s.awaitFailure("its disk has failed")
-			s.lab.check(s.disk.Clear())
-			s.lab.check(s.start())
+			s.testbed.check(s.disk.Clear())
+			s.testbed.check(s.start())
 		}
 	}
 }

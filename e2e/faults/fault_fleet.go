@@ -43,7 +43,7 @@ func wipeMachine(s *server) func() {
 
 // ofVoter returns a fault that harms a voter, often the leader. It lasts until the fleet has replaced that voter.
 func ofVoter(h harm) begin {
-	return func(l *Lab) (string, func()) {
+	return func(l *Testbed) (string, func()) {
 		voters := l.awaitVoters(0)
 		if voters == nil {
 			return "", func() {}
@@ -61,7 +61,7 @@ func ofVoter(h harm) begin {
 }
 
 // machineOf returns the machine at the recorded address of a member, or nil.
-func (l *Lab) machineOf(m *pb.Member) *server {
+func (l *Testbed) machineOf(m *pb.Member) *server {
 	for _, s := range l.first {
 		if slices.Contains(m.PeerURLs, s.PeerURL) {
 			return s
@@ -71,18 +71,18 @@ func (l *Lab) machineOf(m *pb.Member) *server {
 }
 
 // keepVoters sets the policy of a fleet, and waits until it has its voters.
-func (l *Lab) keepVoters(t *experiment.T) {
+func (l *Testbed) keepVoters(t *experiment.T) {
 	voters := coordv1.NewVotersClient(l.first[0].admin.ActiveConnection())
 	policy := &coordv1.KeepRequest{Voters: new(uint32(l.Members)), WaitSeconds: new(uint32(fleetWaitSeconds))}
-	t.Check(insist(t, func(t *experiment.T) { experiment.Must(voters.Keep(t, policy)) }))
+	t.Check(retry(t, func(t *experiment.T) { experiment.Must(voters.Keep(t, policy)) }))
 	l.awaitVoters(0)
 }
 
 // awaitVoters waits until the fleet has the wanted voters, without the member lost, and each runs at its address. If that
-// takes too long, it complains and returns nil.
-func (l *Lab) awaitVoters(lost uint64) (voters []*pb.Member) {
+// takes too long, it fails the run and returns nil.
+func (l *Testbed) awaitVoters(lost uint64) (voters []*pb.Member) {
 	turn := 0
-	l.check(insist(lasting(replacement), func(t *experiment.T) {
+	l.check(retry(lasting(replacement), func(t *experiment.T) {
 		turn++
 		listed := experiment.Must(l.first[turn%len(l.first)].admin.MemberList(t)).Members
 		if len(listed) != l.Members || slices.ContainsFunc(listed, func(m *pb.Member) bool { return m.IsLearner || m.ID == lost }) {

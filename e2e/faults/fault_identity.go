@@ -15,7 +15,7 @@ func identityFaults(o Options) []Fault {
 	faults := []Fault{
 		simple("all machines move", withVoters(moveAll)),
 		simple("a voter moves", withVoters(moveVoter)),
-		simple("fresh copy", withVoters(startCopy(func(*Lab, []*pb.Member) {}))),
+		simple("fresh copy", withVoters(startCopy(func(*Testbed, []*pb.Member) {}))),
 		simple("old copy", withVoters(startCopy(moveAll))),
 	}
 	if o.Spares >= o.Members {
@@ -25,8 +25,8 @@ func identityFaults(o Options) []Fault {
 }
 
 // withVoters returns a fault that begins in a fleet with all its voters, and lasts until the fleet has them again.
-func withVoters(do func(l *Lab, voters []*pb.Member)) begin {
-	return func(l *Lab) (string, func()) {
+func withVoters(do func(l *Testbed, voters []*pb.Member)) begin {
+	return func(l *Testbed) (string, func()) {
 		if voters := l.awaitVoters(0); voters != nil {
 			do(l, voters)
 		}
@@ -35,16 +35,16 @@ func withVoters(do func(l *Lab, voters []*pb.Member)) begin {
 }
 
 // moveAll gives each machine the address of another one, as DHCP may after a power cut.
-func moveAll(l *Lab, _ []*pb.Member) { l.rotate(l.shuffled()) }
+func moveAll(l *Testbed, _ []*pb.Member) { l.rotate(l.shuffled()) }
 
 // moveVoter lets a voter and an observer swap their addresses.
-func moveVoter(l *Lab, voters []*pb.Member) {
+func moveVoter(l *Testbed, voters []*pb.Member) {
 	l.rotate([]*server{l.machineOf(voters[l.random.IntN(len(voters))]), l.spare(voters)})
 }
 
 // rotate kills servers, and starts each with the data of the next one.
-func (l *Lab) rotate(servers []*server) {
-	_, restart := target{choose: func(*Lab) []*server { return servers }}.suffers((*server).kill)(l)
+func (l *Testbed) rotate(servers []*server) {
+	_, restart := target{choose: func(*Testbed) []*server { return servers }}.suffers((*server).kill)(l)
 	free := servers[0].DataDir + ".moving"
 	l.check(os.Rename(servers[0].DataDir, free))
 	for i, s := range servers[1:] {
@@ -55,7 +55,7 @@ func (l *Lab) rotate(servers []*server) {
 }
 
 // spare returns a machine without a vote.
-func (l *Lab) spare(voters []*pb.Member) *server {
+func (l *Testbed) spare(voters []*pb.Member) *server {
 	return slices.DeleteFunc(l.shuffled(), func(s *server) bool {
 		return slices.ContainsFunc(voters, func(v *pb.Member) bool { return l.machineOf(v) == s })
 	})[0]
@@ -63,8 +63,8 @@ func (l *Lab) spare(voters []*pb.Member) *server {
 
 // startCopy returns a fault that copies the directory of a voter, lets something happen, and starts the copy on a spare machine.
 // The original runs by then: otherwise the copy could not always be detected.
-func startCopy(meanwhile func(*Lab, []*pb.Member)) func(*Lab, []*pb.Member) {
-	return func(l *Lab, voters []*pb.Member) {
+func startCopy(meanwhile func(*Testbed, []*pb.Member)) func(*Testbed, []*pb.Member) {
+	return func(l *Testbed, voters []*pb.Member) {
 		original := l.machineOf(voters[l.random.IntN(len(voters))])
 		copied := original.DataDir + ".copy"
 		restart := original.kill()
@@ -83,7 +83,7 @@ func startCopy(meanwhile func(*Lab, []*pb.Member)) func(*Lab, []*pb.Member) {
 
 // eraseListed loses one listed machine after the other, and starts them together when the votes are elsewhere. They must not found
 // a second cluster, whose history would be another one.
-func eraseListed(l *Lab, voters []*pb.Member) {
+func eraseListed(l *Testbed, voters []*pb.Member) {
 	var restarts []func()
 	for _, s := range l.first[:l.Members] {
 		lost := uint64(0)

@@ -41,11 +41,11 @@ func (k links) rule(host string) network.Rule {
 	}
 }
 
-func (k links) harm(s *server) func() { return s.lab.Net.Impose(k.rule(s.Name)) }
+func (k links) harm(s *server) func() { return s.testbed.Net.Impose(k.rule(s.Name)) }
 
 // everywhere returns a fault of every link, with a random strength from 0 to 1.
 func everywhere(name string, of func(strength float64) network.Link) Fault {
-	return simple(name, func(l *Lab) (string, func()) {
+	return simple(name, func(l *Testbed) (string, func()) {
 		link := of(l.random.Float64())
 		return fmt.Sprintf("%+v", link), l.Net.Impose(func(_, _ *network.Host) network.Link { return link })
 	})
@@ -97,7 +97,7 @@ func halfOpen(s *server) func() {
 
 // bridge separates the members into two halves that both reach one more member. With three members,
 // it cuts one link.
-func bridge(l *Lab) (string, func()) {
+func bridge(l *Testbed) (string, func()) {
 	var names []string
 	for _, s := range l.shuffled() {
 		names = append(names, s.Name)
@@ -125,7 +125,7 @@ func splits(members int) (faults []Fault) {
 			}
 			return sides
 		}
-		faults = append(faults, Fault{Kind: "split", Name: "split " + strings.Join(sides(members)[0], " "), begin: func(l *Lab) (string, func()) {
+		faults = append(faults, Fault{Kind: "split", Name: "split " + strings.Join(sides(members)[0], " "), begin: func(l *Testbed) (string, func()) {
 			both := sides(len(l.first)) // a fleet has a spare machine
 			return fmt.Sprint(both), l.Net.Impose(apart(both[0], both[1]))
 		}})

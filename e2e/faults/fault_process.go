@@ -32,7 +32,7 @@ func groupFaults() []Fault {
 
 // inTurn returns a fault that does something to one member after the other, with pauses.
 func inTurn(pause time.Duration, do func(*server)) begin {
-	return func(l *Lab) (string, func()) {
+	return func(l *Testbed) (string, func()) {
 		n := l.random.IntN(len(l.first))
 		return "", ticking(func(ctx context.Context) {
 			n++
@@ -49,7 +49,7 @@ func killBriefly(s *server) {
 }
 
 func makeLeader(s *server) {
-	ctx, from := lasting(requestTimeout), s.lab.claimant()
+	ctx, from := lasting(requestTimeout), s.testbed.claimant()
 	if status, err := s.admin.Status(ctx, s.ClientURL); err == nil && from != nil {
 		from.admin.MoveLeader(ctx, status.Header.MemberId) // the leadership may have moved already
 	}
@@ -66,7 +66,7 @@ func restartLoop(s *server) func() {
 // wipe deletes a member's data. The member must not continue as if nothing had happened: it must
 // refuse to start, and joins as a new member after the old one was removed.
 func wipe(s *server) func() {
-	l := s.lab
+	l := s.testbed
 	s.end()
 	s.removeData()
 	return func() {

@@ -106,11 +106,11 @@ func survive(t *testing.T, o Options, steps []step) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, v := range run.Verdicts {
+	for _, v := range run.Results {
 		if !v.Good() {
 			t.Error(v)
 		}
-		if v.Judged == 0 && !testing.Short() {
+		if v.Checked == 0 && !testing.Short() {
 			t.Errorf("the checker has checked nothing: %s", v.Checker)
 		}
 	}
@@ -124,8 +124,8 @@ func survive(t *testing.T, o Options, steps []step) {
 func TestLostWritesAreFound(t *testing.T) {
 	t.Parallel()
 	o := options(t, 1, 3)
-	rollBack := simple("roll back", func(l *Lab) (string, func()) {
-		_, restart := target{choose: (*Lab).servers}.suffers((*server).kill)(l) // an observer ends if its cluster has another history
+	rollBack := simple("roll back", func(l *Testbed) (string, func()) {
+		_, restart := target{choose: (*Testbed).servers}.suffers((*server).kill)(l) // an observer ends if its cluster has another history
 		for _, m := range l.first {
 			old := m.DataDir + ".old"
 			if _, err := os.Stat(old); err != nil {
@@ -144,7 +144,7 @@ func TestLostWritesAreFound(t *testing.T) {
 	if run.Good() {
 		t.Fatal("no checker has found the lost writes")
 	}
-	for _, v := range run.Verdicts {
+	for _, v := range run.Results {
 		if v.Checker == serialChecker && len(v.Wrong) == 0 {
 			t.Error("the checker of replies has not found the lost writes")
 		}

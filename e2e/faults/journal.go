@@ -22,9 +22,9 @@ type journal struct {
 	begin            time.Time
 	answered, failed atomic.Int64 // requests
 
-	mu      sync.Mutex
-	replies []history.Reply // and writes with unknown outcomes
-	tenures []*history.Tenure
+	mu           sync.Mutex
+	replies      []history.Reply // and writes with unknown outcomes
+	leaseRecords []*history.LeaseRecord
 }
 
 func (j *journal) now() time.Duration { return time.Since(j.begin) }
@@ -60,8 +60,8 @@ func (j *journal) note(r history.Reply, err error) {
 	}
 }
 
-func (j *journal) addTenure(t *history.Tenure) {
+func (j *journal) addLeaseRecord(t *history.LeaseRecord) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.tenures = append(j.tenures, t)
+	j.leaseRecords = append(j.leaseRecords, t)
 }

@@ -19,19 +19,19 @@ const (
 	leaseMarks  = leasePrefix + "mark/"
 )
 
-const shortestTTL, longestTTL = 2, 4 // seconds
+const minTTL, maxTTL = 2, 4 // seconds
 
 // rent gets a lease, renews it for a while, and then revokes it or lets it expire. It records only what is certain.
 func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand.Rand) {
 	sent := j.now()
-	granted, err := client.Grant(within(ctx, requestTimeout), shortestTTL+random.Int64N(longestTTL-shortestTTL+1))
+	granted, err := client.Grant(within(ctx, requestTimeout), minTTL+random.Int64N(maxTTL-minTTL+1))
 	if !j.count(err) {
 		return
 	}
 	id, ttl := granted.ID, time.Duration(granted.TTL)*time.Second
-	tenure := &history.Tenure{Lease: int64(id), Key: fmt.Sprintf("%s%016x", leaseMarks, id), Renewals: []history.Renewal{{Sent: sent, TTL: ttl}}}
+	leaseRecord := &history.LeaseRecord{Lease: int64(id), Key: fmt.Sprintf("%s%016x", leaseMarks, id), Renewals: []history.Renewal{{Sent: sent, TTL: ttl}}}
 	_, err = client.Txn(within(ctx, requestTimeout)).Then(
-		clientv3.OpPut(tenure.Key, "", clientv3.WithLease(id)),
+		clientv3.OpPut(leaseRecord.Key, "", clientv3.WithLease(id)),
 		clientv3.OpPut(fmt.Sprintf("%salso/%016x", leasePrefix, id), "", clientv3.WithLease(id)),
 	).Commit()
 	if !j.count(err) {
@@ -41,12 +41,12 @@ func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand
 		experiment.Sleep(ctx, ttl/3)
 		sent := j.now()
 		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err) {
-			tenure.Renewals = append(tenure.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})
+			leaseRecord.Renewals = append(leaseRecord.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})
 		}
 	}
-	if tenure.Revoked = random.IntN(3) == 0; tenure.Revoked {
+	if leaseRecord.Revoked = random.IntN(3) == 0; leaseRecord.Revoked {
 		_, err := client.Revoke(within(ctx, requestTimeout), id)
 		j.count(err)
 	}
-	j.addTenure(tenure)
+	j.addLeaseRecord(leaseRecord)
 }

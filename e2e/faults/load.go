@@ -21,7 +21,7 @@ const (
 )
 
 // startLoad starts the users of the cluster, who work until stop is called. The watches continue.
-func (l *Lab) startLoad(t *experiment.T) (stop func()) {
+func (l *Testbed) startLoad(t *experiment.T) (stop func()) {
 	clients := []*clientv3.Client{l.client, l.dial(t, l.cluster.Endpoints()...), l.observer.admin}
 	l.startWatches(t)
 	l.startWorkers(t) // after the watches, which must see everything

@@ -93,10 +93,10 @@ func held(h *recipes.Hold, since time.Duration, evidence string) {
 	}
 }
 
-// complain reports a wrong answer to the owner h, unless h may have lost its lock before that answer.
-func complain(h *recipes.Hold, format string, args ...any) {
+// fail reports a wrong answer to the owner h, unless h may have lost its lock before that answer.
+func fail(h *recipes.Hold, format string, args ...any) {
 	if h.Valid() == nil {
-		report(claim{Complaint: h.Key() + " is valid, but " + fmt.Sprintf(format, args...)})
+		report(claim{Violation: h.Key() + " is valid, but " + fmt.Sprintf(format, args...)})
 	}
 }
 
@@ -118,7 +118,7 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 		if resp, err := u.client.Txn(within(h.Context(), lockPatience)).If(h.Guard()).Then(record).Commit(); err == nil && resp.Succeeded {
 			held(h, since, "guarded")
 		} else if err == nil {
-			complain(h, "the store refuses its guard")
+			fail(h, "the store refuses its guard")
 		}
 		time.Sleep(rand.N(10 * time.Millisecond))
 	}
@@ -130,11 +130,11 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 func (u lockUser) increment(h *recipes.Hold, token fence.Token) (write func()) {
 	ask := func(request CounterRequest) (reply CounterReply) {
 		if err := u.counters.Call("Counters.Access", request, &reply); err != nil {
-			report(claim{Complaint: fmt.Sprintf("the counter of %s: %v", token, err)})
+			report(claim{Violation: fmt.Sprintf("the counter of %s: %v", token, err)})
 			return CounterReply{Refused: true}
 		}
 		if reply.Refused {
-			complain(h, "the counter refuses its token")
+			fail(h, "the counter refuses its token")
 		}
 		return reply
 	}
@@ -220,7 +220,7 @@ func (u lockUser) takeSlots(ctx context.Context, name string) {
 		return
 	}
 	if tokens := slices.Collect(hold.Tokens()); len(tokens) != weight {
-		complain(hold, "it has the tokens %v for a weight of %d", tokens, weight)
+		fail(hold, "it has the tokens %v for a weight of %d", tokens, weight)
 	}
 	u.visit(hold, since)
 	release(hold, hold.Unlock)
@@ -240,7 +240,7 @@ func (u lockUser) lead(ctx context.Context, name string) {
 	hold := leadership.Hold()
 	u.visit(hold, since)
 	if state, err := e.Leader(lasting(time.Second)); errors.Is(err, recipes.ErrNoLeader) || err == nil && string(state.KV.Key) != hold.Key() {
-		complain(hold, "it does not see itself as the leader: %v, %v", state, err)
+		fail(hold, "it does not see itself as the leader: %v, %v", state, err)
 	}
 	places, _ := e.Places(lasting(time.Second))
 	candidates := slices.DeleteFunc(places, func(p recipes.Place) bool { return p.State != recipes.Waiting })

@@ -1,7 +1,7 @@
 // Command faults runs clusters of real processes on separate network hosts, injects faults of processes,
 // networks and disks, and checks every reply that the users got. The users read and write keys, hold leases,
 // watch, and use all kinds of locks, under which they increment counters that check fencing tokens. Most checkers
-// compare replies with the store's history. Porcupine judges keys, locks and counters without it.
+// compare replies with the store's history. Porcupine checks keys, locks and counters without it.
 //
 //	faults -seed 7 -duration 60s -members 3
 //
@@ -39,7 +39,7 @@ import (
 
 // Options configure a run.
 type Options struct {
-	Bin      string // folder of the executables coordd and forgetfs
+	Bin      string // directory of the executables coordd and forgetfs
 	Dir      string // for data and logs
 	Seed     uint64
 	Members  int
@@ -91,7 +91,7 @@ func main() {
 	}))
 }
 
-// runAll executes runs, each in a new folder, until one finds a problem. Only that folder remains.
+// runAll executes runs, each in a new directory, until one finds a problem. Only that directory remains.
 func runAll(t *experiment.T, runs iter.Seq[Options]) {
 	t.Check(network.Lacking())
 	var total Run

@@ -14,13 +14,13 @@ import (
 )
 
 // changeMembers adds a member as a learner, starts it, promotes it, and removes it.
-func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
+func (l *Testbed) changeMembers(ctx context.Context, _ *rand.Rand) {
 	m, err := l.cluster.Prepare()
 	if l.check(err); err != nil {
 		return
 	}
 	defer l.cluster.Forget(m)
-	s := &server{Member: m, lab: l}
+	s := &server{Member: m, testbed: l}
 	if l.add(ctx, s, l.client.MemberAddAsLearner) == nil { // these calls fail only when the run ends
 		l.check(s.start())
 		l.withID(ctx, s, func(t *experiment.T, id uint64) {
@@ -34,7 +34,7 @@ func (l *Lab) changeMembers(ctx context.Context, _ *rand.Rand) {
 }
 
 // add adds a member unless an earlier attempt has added it.
-func (l *Lab) add(ctx context.Context, m *server, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
+func (l *Testbed) add(ctx context.Context, m *server, add func(context.Context, []string) (*clientv3.MemberAddResponse, error)) error {
 	return l.withID(ctx, m, func(t *experiment.T, id uint64) {
 		if id == 0 {
 			experiment.Must(add(t, []string{m.PeerURL}))
@@ -43,7 +43,7 @@ func (l *Lab) add(ctx context.Context, m *server, add func(context.Context, []st
 }
 
 // remove removes a member, if it exists, and ends its process, which may already have ended.
-func (l *Lab) remove(m *server) error {
+func (l *Testbed) remove(m *server) error {
 	if m.Started() {
 		m.expectEnd()
 		defer m.Kill()
@@ -56,8 +56,8 @@ func (l *Lab) remove(m *server) error {
 }
 
 // withID calls do with the ID of a member, or 0 if the cluster does not have it, until do succeeds.
-func (l *Lab) withID(ctx context.Context, m *server, do func(t *experiment.T, id uint64)) error {
-	return insist(ctx, func(t *experiment.T) {
+func (l *Testbed) withID(ctx context.Context, m *server, do func(t *experiment.T, id uint64)) error {
+	return retry(ctx, func(t *experiment.T) {
 		id := uint64(0)
 		for _, other := range experiment.Must(l.client.MemberList(t)).Members {
 			if slices.Contains(other.PeerURLs, m.PeerURL) {

@@ -41,19 +41,19 @@ type model[S, O any] struct {
 	resume func(S) S
 }
 
-// judge checks independent histories by their names. For each violation, it writes a visualization into dir.
-func (m model[S, O]) judge(histories map[string][]operation[O], dir string, timeout time.Duration) Verdict {
-	v := Verdict{Checker: m.checker}
+// evaluate checks independent histories by their names. For each violation, it writes a visualization into dir.
+func (m model[S, O]) evaluate(histories map[string][]operation[O], dir string, timeout time.Duration) Result {
+	v := Result{Checker: m.checker}
 	for _, name := range slices.Sorted(maps.Keys(histories)) {
 		var state S
 		for _, piece := range m.cut(histories[name]) {
 			spec := m.from(state)
 			result, info := porcupine.CheckOperationsVerbose(spec, inLanes(piece), timeout)
 			if result == porcupine.Unknown {
-				v.NotJudged = append(v.NotJudged, fmt.Sprintf("%s: no result for %d operations after %v", name, len(piece), timeout))
+				v.Undecided = append(v.Undecided, fmt.Sprintf("%s: no result for %d operations after %v", name, len(piece), timeout))
 				break
 			}
-			v.Judged += len(piece)
+			v.Checked += len(piece)
 			if result == porcupine.Illegal {
 				file := filepath.Join(dir, "porcupine-"+url.QueryEscape(name)+".html")
 				if err := porcupine.VisualizePath(spec, info, file); err != nil {

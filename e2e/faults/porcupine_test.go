@@ -13,12 +13,12 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 )
 
-// expectVerdict checks that a model accepts the histories, or else complains and names a visualization.
-func expectVerdict[S, O any](t *testing.T, m model[S, O], histories map[string][]operation[O], legal bool) {
+// expectResult checks that a model accepts the histories, or else reports a violation and names a visualization.
+func expectResult[S, O any](t *testing.T, m model[S, O], histories map[string][]operation[O], legal bool) {
 	t.Helper()
-	v := m.judge(histories, t.TempDir(), searchTimeout)
-	if v.Judged == 0 || len(v.NotJudged) > 0 || v.Good() != legal {
-		t.Fatalf("the verdict is %q, but legal = %t", v, legal)
+	v := m.evaluate(histories, t.TempDir(), searchTimeout)
+	if v.Checked == 0 || len(v.Undecided) > 0 || v.Good() != legal {
+		t.Fatalf("the result is %q, but legal = %t", v, legal)
 	}
 	for _, finding := range v.Wrong {
 		_, file, _ := strings.Cut(finding, ": ")
@@ -28,8 +28,8 @@ func expectVerdict[S, O any](t *testing.T, m model[S, O], histories map[string][
 	}
 }
 
-// TestPorcupineJudgesKeys has replies that come one after the other, unless they have times.
-func TestPorcupineJudgesKeys(t *testing.T) {
+// TestPorcupineChecksKeys has replies that come one after the other, unless they have times.
+func TestPorcupineChecksKeys(t *testing.T) {
 	type reply = history.Reply
 	values := func(values ...string) map[string]string {
 		byKey := map[string]string{}
@@ -74,14 +74,14 @@ func TestPorcupineJudgesKeys(t *testing.T) {
 				r := &c.replies[i]
 				r.Call, r.Return = time.Duration(10*i), max(r.Return, time.Duration(10*i+5))
 			}
-			expectVerdict(t, keysModel, keyHistories(c.replies), c.legal)
+			expectResult(t, keysModel, keyHistories(c.replies), c.legal)
 		})
 	}
 }
 
-// TestPorcupineJudgesLongHistories has overlapping requests, and hundreds with unknown outcomes. A stale read is found
+// TestPorcupineChecksLongHistories has overlapping requests, and hundreds with unknown outcomes. A stale read is found
 // also if it is the first operation of a piece.
-func TestPorcupineJudgesLongHistories(t *testing.T) {
+func TestPorcupineChecksLongHistories(t *testing.T) {
 	const key = "group/0"
 	random, store := rand.New(rand.NewPCG(1, 1)), map[string]string{key: ""}
 	var replies []history.Reply
@@ -105,7 +105,7 @@ func TestPorcupineJudgesLongHistories(t *testing.T) {
 		replies = append(replies, r)
 	}
 	histories := keyHistories(replies)
-	expectVerdict(t, keysModel, histories, true)
+	expectResult(t, keysModel, histories, true)
 
 	pieces := keysModel.cut(histories["group"])
 	if len(pieces) < 4 {
@@ -115,11 +115,11 @@ func TestPorcupineJudgesLongHistories(t *testing.T) {
 	end := first[len(first)-1].ret
 	stale := operation[keyAccess]{end + 1, end + 2, keyAccess{saw: map[string]string{key: "old"}}}
 	old := operation[keyAccess]{-100, -99, keyAccess{put: stale.did.saw}}
-	expectVerdict(t, keysModel, map[string][]operation[keyAccess]{"group": append(first, old, stale)}, false)
+	expectResult(t, keysModel, map[string][]operation[keyAccess]{"group": append(first, old, stale)}, false)
 }
 
-// TestPorcupineJudgesLocks has claims that come one after the other, unless they have times.
-func TestPorcupineJudgesLocks(t *testing.T) {
+// TestPorcupineChecksLocks has claims that come one after the other, unless they have times.
+func TestPorcupineChecksLocks(t *testing.T) {
 	holds := func(token int64) claim { return claim{Lock: "m", Token: token} }
 	gets := func(token int64) claim { return claim{Lock: "m", Token: token, Evidence: acquired} }
 	shared := func(c claim) claim { c.Shared = true; return c }
@@ -154,12 +154,12 @@ func TestPorcupineJudgesLocks(t *testing.T) {
 				claim := &c.claims[i]
 				claim.Since, claim.Until = time.Duration(10*i), max(claim.Until, time.Duration(10*i+5))
 			}
-			expectVerdict(t, lockModel, lockHistories(c.claims), c.legal)
+			expectResult(t, lockModel, lockHistories(c.claims), c.legal)
 		})
 	}
 }
 
-func TestPorcupineJudgesCounters(t *testing.T) {
+func TestPorcupineChecksCounters(t *testing.T) {
 	type access = counterAccess
 	read := func(token, value int64) access { return access{Token: token, Value: value} }
 	write := func(token, value int64) access { return access{Token: token, Write: true, Value: value} }
@@ -183,7 +183,7 @@ func TestPorcupineJudgesCounters(t *testing.T) {
 			for i, a := range c.accesses {
 				ops = append(ops, operation[access]{time.Duration(10 * i), time.Duration(10*i + 5), a})
 			}
-			expectVerdict(t, counterModel, map[string][]operation[access]{"counter/m": ops}, c.legal)
+			expectResult(t, counterModel, map[string][]operation[access]{"counter/m": ops}, c.legal)
 		})
 	}
 }
@@ -207,7 +207,7 @@ func TestCountersRecordWhatTheyAnswer(t *testing.T) {
 				}
 			}
 		}
-		expectVerdict(t, counterModel, c.histories(), legal)
+		expectResult(t, counterModel, c.histories(), legal)
 	}
 }
 
@@ -218,8 +218,8 @@ func TestATimeoutIsNoPass(t *testing.T) {
 	for range 64 {
 		ops = append(ops, operation[bool]{0, 1, true})
 	}
-	v := m.judge(map[string][]operation[bool]{"history": ops}, t.TempDir(), time.Millisecond)
-	if (Run{Verdicts: []Verdict{v}}).Good() || v.Judged != 0 || !strings.HasPrefix(v.String(), "NOT JUDGED") {
-		t.Errorf("the verdict is %q, want NOT JUDGED and a run that is not good", v)
+	v := m.evaluate(map[string][]operation[bool]{"history": ops}, t.TempDir(), time.Millisecond)
+	if (Run{Results: []Result{v}}).Good() || v.Checked != 0 || !strings.HasPrefix(v.String(), "UNDECIDED") {
+		t.Errorf("the result is %q, want UNDECIDED and a run that is not good", v)
 	}
 }

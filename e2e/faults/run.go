@@ -87,16 +87,16 @@ func (o Options) steps() iter.Seq[step] {
 type Run struct {
 	Steps    int
 	Answered int64 // requests
-	Verdicts []Verdict
+	Results  []Result
 }
 
-// Good reports whether all checkers ran without findings.
+// Good reports whether all checkers ran without violations.
 func (r Run) Good() bool {
-	return len(r.Verdicts) > 0 && !slices.ContainsFunc(r.Verdicts, func(v Verdict) bool { return !v.Good() })
+	return len(r.Results) > 0 && !slices.ContainsFunc(r.Results, func(v Result) bool { return !v.Good() })
 }
 
 // happen starts the faults of a step one after the other, and ends them together.
-func (l *Lab) happen(ctx context.Context, s step) {
+func (l *Testbed) happen(ctx context.Context, s step) {
 	experiment.Sleep(ctx, s.calm)
 	var ends []func()
 	for _, f := range s.faults {
@@ -107,45 +107,45 @@ func (l *Lab) happen(ctx context.Context, s step) {
 	}
 	endAll(ends)
 	ended := l.journal.now()
-	if len(l.complaints()) == 0 {
+	if len(l.failures()) == 0 {
 		l.recover()
 	}
 	l.tell("recovered after %d ms; %d requests answered, %d not",
 		(l.journal.now() - ended).Milliseconds(), l.journal.answered.Load(), l.journal.failed.Load())
 }
 
-// recover waits until every member is ready and has acknowledged a write, and complains if that
+// recover waits until every member is ready and has acknowledged a write, and fails the run if that
 // takes too long. It ignores the end of the run's duration.
-func (l *Lab) recover() {
+func (l *Testbed) recover() {
 	ctx := lasting(recovery)
 	for _, m := range l.servers() {
 		write := func(t *experiment.T) { experiment.Must(m.admin.Put(t, "recovery/"+m.Name, "")) }
 		err := m.AwaitReady(ctx)
 		if err == nil {
-			err = insist(ctx, write)
+			err = retry(ctx, write)
 		}
 		if err != nil {
-			l.complain("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)
+			l.fail("no write through %s for %v after all faults have ended: %v", m.Name, recovery, err)
 			return
 		}
 	}
 }
 
-// play runs steps in a new lab and checks the result. The error reports problems of the test
-// program; problems of the members are in the run's verdicts.
+// play runs steps in a new testbed and checks the result. The error reports problems of the test
+// program; problems of the members are in the run's results.
 func play(ctx context.Context, o Options, steps iter.Seq[step], chronicle io.Writer) (run Run, err error) {
 	err = experiment.Run(ctx, func(t *experiment.T) {
-		l := newLab(t, o, chronicle)
+		l := newTestbed(t, o, chronicle)
 		stop := l.startLoad(t)
 		for s := range steps {
 			run.Steps++
-			if l.happen(t, s); t.Err() != nil || len(l.complaints()) > 0 {
+			if l.happen(t, s); t.Err() != nil || len(l.failures()) > 0 {
 				break
 			}
 		}
 		stop()
-		run.Verdicts = l.judge()
-		for _, v := range run.Verdicts {
+		run.Results = l.evaluate()
+		for _, v := range run.Results {
 			l.tell("%s", v)
 		}
 		run.Answered = l.journal.answered.Load()

@@ -20,16 +20,16 @@ import (
 // server is a member, an observer or a worker. Several faults may affect it at the same time.
 type server struct {
 	*cluster.Member
-	lab   *Lab
-	admin *clientv3.Client // talks only to this server; nil for a worker
-	disk  *disks.Forgetful // nil unless disks have faults
+	testbed *Testbed
+	admin   *clientv3.Client // talks only to this server; nil for a worker
+	disk    *disks.Lossy     // nil unless disks have faults
 
 	mu            sync.Mutex
 	down, stopped int      // numbers of faults that keep it so
 	mayEnd        sync.Map // has the Exited channels of the processes whose end is expected
 }
 
-// start starts a process, and complains if it ends unexpectedly.
+// start starts a process, and fails the run if it ends unexpectedly.
 func (s *server) start(flags ...string) error {
 	if err := s.Start(flags...); err != nil {
 		return err
@@ -40,17 +40,17 @@ func (s *server) start(flags ...string) error {
 		if _, expected := s.mayEnd.Load(exited); !expected {
 			log, _ := os.ReadFile(s.LogFile)
 			log = bytes.TrimSpace(log)
-			s.lab.complain("%s ended without a fault, with exit code %d: %s", s.Name, s.ExitCode(), log[bytes.LastIndexByte(log, '\n')+1:])
+			s.testbed.fail("%s ended without a fault, with exit code %d: %s", s.Name, s.ExitCode(), log[bytes.LastIndexByte(log, '\n')+1:])
 		}
 	}()
 	return nil
 }
 
-// awaitLine waits until the current process has printed a line, and complains if it does not do that.
+// awaitLine waits until the current process has printed a line, and fails the run if it does not do that.
 func (s *server) awaitLine(ctx context.Context, line string) {
 	for log := ""; !strings.Contains(log, line); log, _ = s.Output() {
 		if experiment.Sleep(ctx, 20*time.Millisecond) != nil {
-			s.lab.complain("%s does not print %q", s.Name, line)
+			s.testbed.fail("%s does not print %q", s.Name, line)
 			return
 		}
 	}
@@ -59,21 +59,21 @@ func (s *server) awaitLine(ctx context.Context, line string) {
 // expectEnd marks that the current process may end.
 func (s *server) expectEnd() { s.mayEnd.Store(s.Exited(), true) }
 
-// end kills the process without a complaint.
+// end kills the process without failing the run.
 func (s *server) end() {
 	s.expectEnd()
 	s.Kill()
 }
 
-// awaitFailure waits until a member that cannot work has ended with an error, and complains if it does not do that.
+// awaitFailure waits until a member that cannot work has ended with an error, and fails the run if it does not do that.
 func (s *server) awaitFailure(why string) {
 	select {
 	case <-s.Exited():
 		if s.ExitCode() == 0 {
-			s.lab.complain("%s ended with exit code 0, although %s", s.Name, why)
+			s.testbed.fail("%s ended with exit code 0, although %s", s.Name, why)
 		}
 	case <-time.After(recovery):
-		s.lab.complain("%s still runs, although %s", s.Name, why)
+		s.testbed.fail("%s still runs, although %s", s.Name, why)
 		s.Kill()
 	}
 }
@@ -95,7 +95,7 @@ func (s *server) overlap(active *int, begin, end func()) func() {
 
 // kill kills the process, and returns the function that starts a new one.
 func (s *server) kill() (restart func()) {
-	return s.overlap(&s.down, s.end, func() { s.lab.check(s.start()) })
+	return s.overlap(&s.down, s.end, func() { s.testbed.check(s.start()) })
 }
 
 // stop is like kill, with SIGSTOP and SIGCONT.
@@ -107,6 +107,6 @@ func (s *server) stop() (resume func()) {
 func (s *server) removeData() {
 	files, _ := filepath.Glob(filepath.Join(s.DataDir, "*"))
 	for _, file := range files {
-		s.lab.check(os.RemoveAll(file))
+		s.testbed.check(os.RemoveAll(file))
 	}
 }

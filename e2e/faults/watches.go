@@ -22,7 +22,7 @@ type watch struct {
 }
 
 // startWatches starts a watch of all keys at each server, and one of each prefix at any member.
-func (l *Lab) startWatches(t *experiment.T) {
+func (l *Testbed) startWatches(t *experiment.T) {
 	for _, s := range l.servers() {
 		l.watches = append(l.watches, watch{"all at " + s.Name, "", experiment.Must(history.Record(t, s.admin, ""))})
 	}
@@ -32,13 +32,13 @@ func (l *Lab) startWatches(t *experiment.T) {
 }
 
 // endWatches puts a last key below each prefix, and returns what each watch has seen up to there.
-func (l *Lab) endWatches(ctx context.Context) (histories [][]history.Event, err error) {
+func (l *Testbed) endWatches(ctx context.Context) (histories [][]history.Event, err error) {
 	var puts []clientv3.Op
 	for _, prefix := range prefixes {
 		puts = append(puts, clientv3.OpPut(prefix+"end", ""))
 	}
 	var last int64
-	if err := insist(ctx, func(t *experiment.T) { last = experiment.Must(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
+	if err := retry(ctx, func(t *experiment.T) { last = experiment.Must(l.client.Txn(t).Then(puts...).Commit()).Header.Revision }); err != nil {
 		return nil, err
 	}
 	for _, w := range l.watches {

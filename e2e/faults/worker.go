@@ -53,12 +53,12 @@ var workers = []*worker{
 	{name: usersHost + "-3", options: recipes.SessionOptions{TTLSeconds: lockTTLSeconds}},
 }
 
-// startWorkers starts the workers, each on its own host, until the end of the trial.
-func (l *Lab) startWorkers(t *experiment.T) {
+// startWorkers starts the workers, each on its own host, until the end of the experiment.
+func (l *Testbed) startWorkers(t *experiment.T) {
 	socket := filepath.Join(l.Dir, "counters")
 	l.counters = serveCounters(t, socket)
 	for _, w := range workers {
-		s := &server{Member: new(cluster.Member), lab: l}
+		s := &server{Member: new(cluster.Member), testbed: l}
 		s.Name, s.LogFile, s.Launch = w.name, filepath.Join(l.Dir, w.name+".log"), experiment.Must(l.Net.AddHost(w.name)).Do
 		s.Program, s.Flags = experiment.Must(os.Executable()), append([]string{w.name, socket}, l.cluster.Endpoints()...)
 		t.Cleanup(s.Kill)
@@ -69,7 +69,7 @@ func (l *Lab) startWorkers(t *experiment.T) {
 
 // settleWorkers makes the workers release their locks, and waits until the leases of killed workers
 // have expired. Entries that remain in a queue after that are stuck.
-func (l *Lab) settleWorkers(ctx context.Context) {
+func (l *Testbed) settleWorkers(ctx context.Context) {
 	for _, w := range l.workers {
 		w.awaitLine(ctx, startedLine)
 		w.Signal(syscall.SIGTERM)

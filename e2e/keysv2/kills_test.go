@@ -146,8 +146,8 @@ func killInTurn(ctx context.Context, c *cluster.Cluster, enough func() bool) err
 	return nil
 }
 
-// leastSwaps is how many acknowledged swaps the test needs.
-const leastSwaps = 100
+// minSwaps is how many acknowledged swaps the test needs.
+const minSwaps = 100
 
 // TestSwapsAndWatchersWhenMembersAreKilled checks that compare-and-swap is strictly serializable on any member, and
 // that watchers with waitIndex miss no event, while members are killed in turn.
@@ -176,9 +176,9 @@ func TestSwapsAndWatchersWhenMembersAreKilled(t *testing.T) {
 	first.note(0, history.Reply{Revision: made.Node.ModifiedIndex, Put: map[string]string{counterKey: "0"}})
 
 	clients := []*client{first}
-	patient, stop := context.WithTimeout(t.Context(), 5*time.Minute)
+	overall, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
-	loaded, endLoad := context.WithCancel(patient)
+	loaded, endLoad := context.WithCancel(overall)
 	defer endLoad()
 	var swaps atomic.Int64
 	var running, watching sync.WaitGroup
@@ -197,15 +197,15 @@ func TestSwapsAndWatchersWhenMembersAreKilled(t *testing.T) {
 	watched := make([]error, len(heard))
 	for i := range heard {
 		watching.Go(func() {
-			heard[i], watched[i] = (&client{members: c.Members, next: i}).watch(patient, made.Node.ModifiedIndex)
+			heard[i], watched[i] = (&client{members: c.Members, next: i}).watch(overall, made.Node.ModifiedIndex)
 		})
 	}
-	if err := killInTurn(patient, c, func() bool { return swaps.Load() >= leastSwaps }); err != nil {
+	if err := killInTurn(overall, c, func() bool { return swaps.Load() >= minSwaps }); err != nil {
 		t.Fatal(err)
 	}
 	endLoad()
 	running.Wait()
-	status, last, _, err := (&client{members: c.Members}).send(patient, http.MethodPut, "", url.Values{"value": {"last"}})
+	status, last, _, err := (&client{members: c.Members}).send(overall, http.MethodPut, "", url.Values{"value": {"last"}})
 	if err != nil || status != http.StatusOK {
 		t.Fatal(status, err)
 	}
@@ -216,7 +216,7 @@ func TestSwapsAndWatchersWhenMembersAreKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	events = values(events)
-	judge(t, events[:len(events)-1], clients)
+	checkHistory(t, events[:len(events)-1], clients)
 	for i := range heard {
 		if watched[i] != nil {
 			t.Errorf("watcher %d failed: %v", i, watched[i])
@@ -225,8 +225,8 @@ func TestSwapsAndWatchersWhenMembersAreKilled(t *testing.T) {
 	}
 }
 
-// judge compares the answers to clients with the events of the store.
-func judge(t *testing.T, events []history.Event, clients []*client) {
+// checkHistory compares the answers to clients with the events of the store.
+func checkHistory(t *testing.T, events []history.Event, clients []*client) {
 	var replies []history.Reply
 	swaps, unknown := 0, 0
 	for _, c := range clients {
@@ -239,7 +239,7 @@ func judge(t *testing.T, events []history.Event, clients []*client) {
 		}
 	}
 	t.Logf("%d events, %d acknowledged swaps, %d with an unknown result, %d answers", len(events), swaps, unknown, len(replies))
-	if swaps < leastSwaps {
+	if swaps < minSwaps {
 		t.Errorf("only %d swaps were acknowledged, so this test proves nothing", swaps)
 	}
 	for _, wrong := range history.Serial(events, replies) {

@@ -98,7 +98,7 @@ func (p *controlPlane) start(t *testing.T, program string, args ...string) {
 
 // kubectl runs kubectl in the root of the repository. A warning is an error.
 func (p *controlPlane) kubectl(ctx context.Context, namespace string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.kubectlPath, append([]string{"--namespace", namespace, "--warnings-as-errors"}, args...)...)
 	cmd.Dir, cmd.Env = "../..", []string{"HOME=" + p.dir, "KUBECONFIG=" + p.dir + "/kubeconfig"}

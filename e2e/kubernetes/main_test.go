@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// patience limits each wait.
-	patience  = 4 * time.Minute
-	pollEvery = 500 * time.Millisecond
+	// waitTimeout limits each wait.
+	waitTimeout = 4 * time.Minute
+	pollEvery   = 500 * time.Millisecond
 )
 
 // tool returns the path of a program in bin/kubernetes, or else in PATH.
@@ -39,7 +39,7 @@ func tool(t *testing.T, name string) string {
 // await waits until condition returns nil. It gives up if the test has failed.
 func await(t *testing.T, what string, condition func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for err := condition(); err != nil; err = condition() {
 		if experiment.Sleep(ctx, pollEvery) != nil || t.Failed() {

@@ -166,7 +166,7 @@ func (r *release) awaitBackup(key string) {
 	})
 }
 
-// clientTLS returns the configuration of a client that has the certificate of a Secret, and trusts the authority of another.
+// clientTLS returns the configuration of a client that has the certificate of a Secret, and trusts the CA of another.
 func (r *release) clientTLS(own, trusted string) *tls.Config {
 	r.t.Helper()
 	files, err := r.secret(r.t.Context(), own)

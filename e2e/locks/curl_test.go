@@ -21,9 +21,9 @@ import (
 // coordEvent is a line of a coord.v1 stream in JSON.
 type coordEvent struct {
 	Result struct {
-		Waiting *coordPlace
+		Waiting *acquisition
 		Granted *struct {
-			coordPlace
+			acquisition
 			Token      string
 			ValidForMs int `json:"valid_for_ms"`
 		}
@@ -39,8 +39,8 @@ type coordEvent struct {
 	}
 }
 
-// coordPlace identifies an acquisition, so that another connection can resume it.
-type coordPlace struct{ Session, Attempt string }
+// acquisition identifies an acquisition, so that another connection can resume it.
+type acquisition struct{ Session, Attempt string }
 
 // curl is a curl that runs a stream of coord.v1.
 type curl struct {
@@ -82,8 +82,8 @@ func (c *curl) next() (e coordEvent, ok bool) {
 	return e, false
 }
 
-// begun returns the place from the first event.
-func (c *curl) begun() coordPlace {
+// begun returns the acquisition from the first event.
+func (c *curl) begun() acquisition {
 	c.t.Helper()
 	e, _ := c.next()
 	if e.Result.Waiting == nil {
@@ -92,8 +92,8 @@ func (c *curl) begun() coordPlace {
 	return *e.Result.Waiting
 }
 
-// granted waits for the grant and returns its token and place.
-func (c *curl) granted() (token fence.Token, place coordPlace) {
+// granted waits for the grant and returns its token and acquisition.
+func (c *curl) granted() (token fence.Token, contender acquisition) {
 	c.t.Helper()
 	for {
 		e, ok := c.next()
@@ -105,7 +105,7 @@ func (c *curl) granted() (token fence.Token, place coordPlace) {
 			if err != nil || e.Result.Granted.ValidForMs <= 0 {
 				c.t.Fatalf("the grant %s has no valid token or validity: %v", c.lines.Text(), err)
 			}
-			return token, e.Result.Granted.coordPlace
+			return token, e.Result.Granted.acquisition
 		}
 	}
 }
@@ -144,7 +144,7 @@ func coord(t *testing.T, status int, url, method string, message body) (answer b
 	return answer
 }
 
-func wantStanding(t *testing.T, url string, token fence.Token, want string) {
+func wantState(t *testing.T, url string, token fence.Token, want string) {
 	t.Helper()
 	if got := coord(t, http.StatusOK, url, "holds/verify", body{"token": token})["standing"]; got != "STANDING_"+want {
 		t.Errorf("the token %s is %v, want %s", token, got, want)
@@ -184,7 +184,7 @@ func TestCurlAndGoExcludeEachOther(t *testing.T) {
 		t.Fatalf("TryRLock while curl holds the lock: %v, want ErrLocked", err)
 	}
 	startCurl(t, url, "locks/acquire", body{"name": name, "try": true}).wantEnd(codes.AlreadyExists)
-	wantStanding(t, url, first, "CURRENT")
+	wantState(t, url, first, "CURRENT")
 	if !coordRelease(t, url, first) || coordRelease(t, url, first) {
 		t.Error("the first release reports false, or the second one true")
 	}
@@ -192,12 +192,12 @@ func TestCurlAndGoExcludeEachOther(t *testing.T) {
 	hold, err := mutex.Lock(ctx)
 	harness.Must(t, err)
 	rises(t, first, hold.Token())
-	wantStanding(t, url, first, "STALE")
+	wantState(t, url, first, "STALE")
 
 	waiter := startCurl(t, url, "locks/acquire", body{"name": name})
 	waiter.begun()
 	harness.AwaitKeys(t, client, "/coordd/locks/", 2)
-	wantStanding(t, url, hold.Token(), "CURRENT")
+	wantState(t, url, hold.Token(), "CURRENT")
 	harness.Must(t, hold.Unlock(ctx))
 	second, _ := waiter.granted()
 	rises(t, hold.Token(), second)
@@ -206,7 +206,7 @@ func TestCurlAndGoExcludeEachOther(t *testing.T) {
 	_, err = client.Delete(ctx, "/coordd/locks/", clientv3.WithPrefix())
 	harness.Must(t, err)
 	waiter.wantEnd(codes.Aborted)
-	wantStanding(t, url, second, "STALE")
+	wantState(t, url, second, "STALE")
 }
 
 // TestCurlShares checks that shared holders exclude exclusive ones.
@@ -262,8 +262,8 @@ func TestCurlAndGoShareASemaphore(t *testing.T) {
 	forged.Slot = "7"
 	other, err := fence.New(forged)
 	harness.Must(t, err)
-	wantStanding(t, url, token, "CURRENT")
-	wantStanding(t, url, other, "STALE")
+	wantState(t, url, token, "CURRENT")
+	wantState(t, url, other, "STALE")
 }
 
 // TestCurlObservesAnElection checks that an observer learns of each leader, of each proclaimed value, and that there
@@ -289,7 +289,7 @@ func TestCurlObservesAnElection(t *testing.T) {
 	coord(t, http.StatusOK, url, "elections/proclaim", body{"token": term, "value": "uno"})
 	sees("uno")
 	passed := startCurl(t, url, "elections/campaign", body{"name": "office", "value": "two"})
-	place := passed.begun()
+	contender := passed.begun()
 	heir := startCurl(t, url, "elections/campaign", body{"name": "office", "value": "three"})
 	candidate := heir.begun().Attempt
 	harness.AwaitKeys(t, harness.NewClient(t, url), "/coordd/elections/office/q/", 4) // two keys for each candidate
@@ -304,7 +304,7 @@ func TestCurlObservesAnElection(t *testing.T) {
 	}
 	sees("three")
 	coord(t, http.StatusConflict, url, "elections/proclaim", body{"token": term, "value": "late"})
-	coord(t, http.StatusOK, url, "holds/abandon", body{"session": place.Session})
+	coord(t, http.StatusOK, url, "holds/abandon", body{"session": contender.Session})
 	passed.wantEnd(codes.Aborted) // it has left the queue, so nobody follows the heir
 	coordRelease(t, url, next)
 	heir.wantEnd(codes.OK)
@@ -324,7 +324,7 @@ func TestCurlIsCutOff(t *testing.T) {
 	mutex := recipes.NewMutex(session, "l", nil)
 
 	holder := startCurl(t, killed.ClientURL, "locks/acquire", body{"name": "l", "ttl_seconds": 20})
-	token, place := holder.granted()
+	token, contender := holder.granted()
 	next := make(chan fence.Token, 1)
 	go func() {
 		hold, err := mutex.Lock(ctx)
@@ -338,9 +338,9 @@ func TestCurlIsCutOff(t *testing.T) {
 	harness.AwaitKeys(t, client, "/coordd/locks/l/", 2)
 	resume := func(url string) *curl {
 		t.Helper()
-		again := startCurl(t, url, "locks/acquire", body{"name": "l", "session": place.Session, "attempt": place.Attempt})
-		if got, at := again.granted(); got != token || at != place {
-			t.Fatalf("the resumed stream has token and place %s %v, want %s %v", got, at, token, place)
+		again := startCurl(t, url, "locks/acquire", body{"name": "l", "session": contender.Session, "attempt": contender.Attempt})
+		if got, at := again.granted(); got != token || at != contender {
+			t.Fatalf("the resumed stream has token and place %s %v, want %s %v", got, at, token, contender)
 		}
 		return again
 	}
@@ -353,7 +353,7 @@ func TestCurlIsCutOff(t *testing.T) {
 	holder.wantEnd(codes.Unavailable)
 	harness.Must(t, killed.AwaitReady(ctx))
 	holder = resume(left[1].ClientURL)
-	wantStanding(t, left[1].ClientURL, token, "CURRENT")
+	wantState(t, left[1].ClientURL, token, "CURRENT")
 	select {
 	case <-next:
 		t.Fatal("the next holder got the lock while the first one still holds it")
@@ -361,7 +361,7 @@ func TestCurlIsCutOff(t *testing.T) {
 	}
 	holder.kill() // this time, the holder does not resume
 	rises(t, token, <-next)
-	late := startCurl(t, left[1].ClientURL, "locks/acquire", body{"name": "l", "session": place.Session, "attempt": place.Attempt})
+	late := startCurl(t, left[1].ClientURL, "locks/acquire", body{"name": "l", "session": contender.Session, "attempt": contender.Attempt})
 	late.wantEnd(codes.Aborted)
 }
 
@@ -379,16 +379,16 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 	harness.AwaitKeys(t, client, "/coordd/locks/l/", 2)
 	list := func(kind, name string) []any {
 		t.Helper()
-		places, _ := coord(t, http.StatusOK, url, kind+"/list", body{"name": name})["places"].([]any)
-		return places
+		contenders, _ := coord(t, http.StatusOK, url, kind+"/list", body{"name": name})["places"].([]any)
+		return contenders
 	}
-	places := list("locks", "l")
-	if len(places) != 2 {
-		t.Fatalf("the list is %v, want a holder and a waiter", places)
+	contenders := list("locks", "l")
+	if len(contenders) != 2 {
+		t.Fatalf("the list is %v, want a holder and a waiter", contenders)
 	}
-	holder, waits := places[0].(map[string]any), places[1].(map[string]any)
+	holder, waits := contenders[0].(map[string]any), contenders[1].(map[string]any)
 	if holder["token"] != hold.Token().String() || holder["reason"] != "by Go" || waits["token"] != nil || waits["identity"] != "curl" {
-		t.Fatalf("the list is %v, want Go as holder and curl as waiter", places)
+		t.Fatalf("the list is %v, want Go as holder and curl as waiter", contenders)
 	}
 	ask := body{"token": holder["token"], "identity": "me", "reason": "it is urgent"}
 	coord(t, http.StatusOK, url, "holds/asktorelease", ask)
@@ -398,8 +398,8 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 	}
 	harness.Must(t, hold.Unlock(ctx))
 	token, _ := waiter.granted()
-	if places := list("locks", "l"); len(places) != 1 || places[0].(map[string]any)["token"] != token.String() {
-		t.Fatalf("the list is %v, want only the new holder", places)
+	if contenders := list("locks", "l"); len(contenders) != 1 || contenders[0].(map[string]any)["token"] != token.String() {
+		t.Fatalf("the list is %v, want only the new holder", contenders)
 	}
 	coord(t, http.StatusNotFound, url, "holds/asktorelease", ask)
 	ask["token"] = token
@@ -408,16 +408,16 @@ func TestCurlSeesWhoHolds(t *testing.T) {
 		t.Errorf("the holder's stream has %s, want a request to release", waiter.lines.Text())
 	}
 	startCurl(t, url, "semaphores/acquire", body{"name": "s", "weight": 3, "limit": 5}).granted()
-	place := list("semaphores", "s")[0].(map[string]any)
-	slot, err := fence.Parse(place["token"].(string))
-	if err != nil || place["slots"] != "0-2" {
-		t.Errorf("the semaphore's holder is listed as %v, %v", place, err)
+	contender := list("semaphores", "s")[0].(map[string]any)
+	slot, err := fence.Parse(contender["token"].(string))
+	if err != nil || contender["slots"] != "0-2" {
+		t.Errorf("the semaphore's holder is listed as %v, %v", contender, err)
 	}
-	wantStanding(t, url, slot, "CURRENT")
+	wantState(t, url, slot, "CURRENT")
 	term, _ := startCurl(t, url, "elections/campaign", body{"name": "e", "value": "v"}).granted()
-	place = list("elections", "e")[0].(map[string]any)
-	if place["token"] != term.String() || place["value"] != "v" {
-		t.Errorf("the leader is listed as %v", place)
+	contender = list("elections", "e")[0].(map[string]any)
+	if contender["token"] != term.String() || contender["value"] != "v" {
+		t.Errorf("the leader is listed as %v", contender)
 	}
 }
 

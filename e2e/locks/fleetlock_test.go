@@ -25,22 +25,22 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// door is a FleetLock server with its base URLs, without a slash at the end, and the endpoints of its store.
-type door struct {
+// fleetLockServer is a FleetLock server with its base URLs, without a slash at the end, and the endpoints of its store.
+type fleetLockServer struct {
 	bases []string
 	store []string
 }
 
-// doors starts a cluster of coordd with FleetLock, and locksmithctl serve in front of a real etcd.
-func doors(t *testing.T, groups string) map[string]door {
+// startFleetLockServers starts a cluster of coordd with FleetLock, and locksmithctl serve in front of a real etcd.
+func startFleetLockServers(t *testing.T, groups string) map[string]fleetLockServer {
 	t.Helper()
 	c := harness.StartCluster(t, 3, "--fleet-lock", "--fleet-lock-user", "root", "--fleet-lock-groups", groups)
-	own := door{store: c.Endpoints()}
+	own := fleetLockServer{store: c.Endpoints()}
 	for _, endpoint := range c.Endpoints() {
 		own.bases = append(own.bases, endpoint+"/fleetlock")
 	}
 	theirs := harness.StartSpec(t, cluster.Spec{Program: harness.Etcd}).Endpoints()
-	return map[string]door{"coordd": own, "etcd": {[]string{startServe(t, "-endpoint", theirs[0], "serve", "-groups", groups)}, theirs}}
+	return map[string]fleetLockServer{"coordd": own, "etcd": {[]string{startServe(t, "-endpoint", theirs[0], "serve", "-groups", groups)}, theirs}}
 }
 
 // startServe runs locksmithctl serve until the test ends. Then it must exit with 0.
@@ -76,8 +76,8 @@ func startServe(t *testing.T, args ...string) (base string) {
 	return base
 }
 
-// locksmithctl runs a command on the store of a door, for a group.
-func (d door) locksmithctl(t *testing.T, group string, args ...string) string {
+// locksmithctl runs a command on the store of a server, for a group.
+func (d fleetLockServer) locksmithctl(t *testing.T, group string, args ...string) string {
 	t.Helper()
 	return harness.MustRun(t, harness.Locksmithctl, append([]string{"-endpoint", strings.Join(d.store, ","), "-group", group}, args...)...)
 }
@@ -108,7 +108,7 @@ func askBy(ctx context.Context, client *http.Client, base, operation, id, group 
 	return response.StatusCode, r, json.NewDecoder(response.Body).Decode(&r)
 }
 
-func wantAnswer(t *testing.T, base, operation, id, group string, status int, kind string) refusal {
+func wantResponse(t *testing.T, base, operation, id, group string, status int, kind string) refusal {
 	t.Helper()
 	got, r, err := ask(harness.Context(t), base, operation, id, group)
 	if err != nil || got != status || r.Kind != kind {
@@ -119,12 +119,12 @@ func wantAnswer(t *testing.T, base, operation, id, group string, status int, kin
 
 func TestFleetLock(t *testing.T) {
 	t.Parallel()
-	for name, d := range doors(t, "workers,default") {
+	for name, d := range startFleetLockServers(t, "workers,default") {
 		t.Run(name, func(t *testing.T) {
 			t.Run("raw requests", func(t *testing.T) { testRawFleetLock(t, d) })
 			t.Run("fifty at once", func(t *testing.T) { testFleetLockAtOnce(t, d) })
 			t.Run("beside locksmithctl", func(t *testing.T) { testFleetLockBesideOthers(t, d) })
-			wantAnswer(t, d.bases[0], "pre-reboot", "a", "nobody.knows", 400, "unknown_group")
+			wantResponse(t, d.bases[0], "pre-reboot", "a", "nobody.knows", 400, "unknown_group")
 			harness.WantKeys(t, harness.NewClient(t, d.store...), "locksmith/groups/nobody", 0)
 		})
 	}
@@ -166,7 +166,7 @@ func exchange(t *testing.T, base, request string, n int) (answers []string) {
 	return answers
 }
 
-func testRawFleetLock(t *testing.T, d door) {
+func testRawFleetLock(t *testing.T, d fleetLockServer) {
 	body := fleetLockBody("c988d2509fdf5cdcbed39037c56406fb", "workers")
 	zincati := func(operation string) string { // reqwest: these headers, in this order, and no content type
 		return "POST BASE/v1/" + operation + " HTTP/1.1\r\nfleet-lock-protocol: true\r\naccept: */*\r\nhost: HOST\r\n" +
@@ -202,7 +202,7 @@ func testRawFleetLock(t *testing.T, d door) {
 }
 
 // testFleetLockAtOnce lets fifty machines ask at once, at all members. Three must get a slot.
-func testFleetLockAtOnce(t *testing.T, d door) {
+func testFleetLockAtOnce(t *testing.T, d fleetLockServer) {
 	d.locksmithctl(t, "workers", "set-max", "3")
 	ctx := harness.Context(t)
 	answers := make([]string, 50)
@@ -223,7 +223,7 @@ func testFleetLockAtOnce(t *testing.T, d door) {
 	}
 	for i, a := range answers {
 		if a == "200<nil>" {
-			wantAnswer(t, d.bases[(i+1)%len(d.bases)], "steady-state", fmt.Sprint("m", i), "workers", 200, "")
+			wantResponse(t, d.bases[(i+1)%len(d.bases)], "steady-state", fmt.Sprint("m", i), "workers", 200, "")
 		}
 	}
 	if got := d.locksmithctl(t, "workers", "status"); got != "Available: 3\nMax: 3\n" {
@@ -232,23 +232,23 @@ func testFleetLockAtOnce(t *testing.T, d door) {
 }
 
 // testFleetLockBesideOthers checks that FleetLock uses the same slots as locksmithctl and locksmithd.
-func testFleetLockBesideOthers(t *testing.T, d door) {
+func testFleetLockBesideOthers(t *testing.T, d fleetLockServer) {
 	base := d.bases[0]
 	d.locksmithctl(t, "default", "lock", "operated")
-	if r := wantAnswer(t, base, "pre-reboot", "asking", "default", 409, "failed_lock_semaphore_full"); !strings.Contains(r.Value, "held by operated since") {
+	if r := wantResponse(t, base, "pre-reboot", "asking", "default", 409, "failed_lock_semaphore_full"); !strings.Contains(r.Value, "held by operated since") {
 		t.Errorf("the refusal does not name the holder: %s", r.Value)
 	}
-	wantAnswer(t, base, "pre-reboot", "operated", "default", 200, "")
-	wantAnswer(t, base, "steady-state", "operated", "default", 200, "")
+	wantResponse(t, base, "pre-reboot", "operated", "default", 200, "")
+	wantResponse(t, base, "steady-state", "operated", "default", 200, "")
 	if got := d.locksmithctl(t, "default", "status"); !strings.Contains(got, "operated") {
 		t.Errorf("a FleetLock client has released an operator's slot: %s", got)
 	}
 	d.locksmithctl(t, "default", "unlock", "operated")
-	wantAnswer(t, base, "pre-reboot", "asking", "default", 200, "")
+	wantResponse(t, base, "pre-reboot", "asking", "default", 200, "")
 	d.locksmithctl(t, "default", "unlock", "asking") // as if the machine never returned
-	wantAnswer(t, base, "pre-reboot", "next", "default", 200, "")
-	wantAnswer(t, base, "steady-state", "asking", "default", 200, "") // but it does return
-	wantAnswer(t, base, "steady-state", "next", "default", 200, "")
+	wantResponse(t, base, "pre-reboot", "next", "default", 200, "")
+	wantResponse(t, base, "steady-state", "asking", "default", 200, "") // but it does return
+	wantResponse(t, base, "steady-state", "next", "default", 200, "")
 }
 
 // TestFleetLockWithoutAQuorum checks that both servers report a store without a quorum, and continue once it is back.
@@ -256,14 +256,14 @@ func TestFleetLockWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--fleet-lock", "--fleet-lock-user", "root")
 	bases := []string{c.Members[0].ClientURL + "/fleetlock", startServe(t, "-endpoint", c.Members[0].ClientURL, "-timeout", "2s", "serve")}
-	wantAnswer(t, bases[0], "pre-reboot", "a", "default", 200, "")
+	wantResponse(t, bases[0], "pre-reboot", "a", "default", 200, "")
 	for _, m := range c.Members[1:] {
 		m.Kill()
 	}
 	var asking sync.WaitGroup
 	for _, base := range bases {
-		asking.Go(func() { wantAnswer(t, base, "steady-state", "a", "default", 503, "store_unavailable") })
-		asking.Go(func() { wantAnswer(t, base, "pre-reboot", "b", "default", 503, "store_unavailable") })
+		asking.Go(func() { wantResponse(t, base, "steady-state", "a", "default", 503, "store_unavailable") })
+		asking.Go(func() { wantResponse(t, base, "pre-reboot", "b", "default", 503, "store_unavailable") })
 	}
 	asking.Wait()
 	const refused = `locksmith_fleetlock_requests_total{operation="steady-state",result="store_unavailable"} 1`
@@ -271,9 +271,9 @@ func TestFleetLockWithoutAQuorum(t *testing.T) {
 		t.Errorf("metrics without a quorum:\n%s", text)
 	}
 	harness.StartAll(t, c.Members[1:]...)
-	wantAnswer(t, bases[1], "pre-reboot", "a", "default", 200, "")
-	wantAnswer(t, bases[1], "pre-reboot", "b", "default", 409, "failed_lock_semaphore_full")
-	wantAnswer(t, bases[0], "steady-state", "a", "default", 200, "")
+	wantResponse(t, bases[1], "pre-reboot", "a", "default", 200, "")
+	wantResponse(t, bases[1], "pre-reboot", "b", "default", 409, "failed_lock_semaphore_full")
+	wantResponse(t, bases[0], "steady-state", "a", "default", 200, "")
 }
 
 // withUsers enables authentication. The user fleetlock may change slots.
@@ -289,8 +289,8 @@ func TestFleetLockWithUsers(t *testing.T) {
 	t.Run("nobody", func(t *testing.T) {
 		m := harness.StartSpec(t, cluster.Spec{NoUsers: true, Flags: []string{"--fleet-lock"}}).Members[0]
 		withUsers(t, harness.NewClient(t, m.ClientURL))
-		wantAnswer(t, m.ClientURL+"/fleetlock", "pre-reboot", "a", "default", 403, "permission_denied")
-		wantAnswer(t, m.ClientURL+"/fleetlock", "steady-state", "a", "default", 403, "permission_denied")
+		wantResponse(t, m.ClientURL+"/fleetlock", "pre-reboot", "a", "default", 403, "permission_denied")
+		wantResponse(t, m.ClientURL+"/fleetlock", "steady-state", "a", "default", 403, "permission_denied")
 	})
 	t.Run("token", func(t *testing.T) {
 		tokens := filepath.Join(t.TempDir(), "tokens")
@@ -300,10 +300,10 @@ func TestFleetLockWithUsers(t *testing.T) {
 		}}).Members[0]
 		withUsers(t, harness.NewClient(t, m.ClientURL))
 		base := m.ClientURL + "/fleetlock"
-		wantAnswer(t, base, "pre-reboot", "a", "default", 401, "unauthorized")
+		wantResponse(t, base, "pre-reboot", "a", "default", 401, "unauthorized")
 		shown := strings.Replace(base, "://", "://zincati:0123456789abcdef@", 1) // as in a client's settings
-		wantAnswer(t, shown, "pre-reboot", "a", "default", 200, "")
-		wantAnswer(t, shown, "steady-state", "a", "default", 200, "")
+		wantResponse(t, shown, "pre-reboot", "a", "default", 200, "")
+		wantResponse(t, shown, "steady-state", "a", "default", 200, "")
 	})
 	t.Run("certificate", testFleetLockByCertificate)
 	t.Run("certificate or nothing", testFleetLockUserOfCertificates)
@@ -317,12 +317,12 @@ func testFleetLockUserOfCertificates(t *testing.T) {
 	c := harness.StartSpec(t, cluster.Spec{ClientScheme: "https", Flags: append(ca.ClientFlags(ca.Issue(t, "server")),
 		"--listen-client-http-urls", clear+","+secured, "--fleet-lock", "--fleet-lock-user", "fleetlock")})
 	machine := ca.Config(t, ca.Issue(t, "machine")) // no user has this name
-	wantAnswer(t, clear+"/fleetlock", "pre-reboot", "early", "default", 200, "")
-	wantAnswer(t, clear+"/fleetlock", "steady-state", "early", "default", 200, "")
+	wantResponse(t, clear+"/fleetlock", "pre-reboot", "early", "default", 200, "")
+	wantResponse(t, clear+"/fleetlock", "steady-state", "early", "default", 200, "")
 	withUsers(t, harness.NewTLSClient(t, machine, c.Endpoints()...))
 	for _, base := range []string{clear + "/fleetlock", clear} {
-		wantAnswer(t, base, "pre-reboot", "stranger", "default", 403, "permission_denied")
-		wantAnswer(t, base, "steady-state", "stranger", "default", 403, "permission_denied")
+		wantResponse(t, base, "pre-reboot", "stranger", "default", 403, "permission_denied")
+		wantResponse(t, base, "steady-state", "stranger", "default", 403, "permission_denied")
 	}
 	client := harness.NewHTTPClient(t, &http.Transport{TLSClientConfig: machine})
 	if status, r, err := askBy(harness.Context(t), client, secured+"/fleetlock", "pre-reboot", "m", "default"); err != nil || status != 200 {
@@ -384,12 +384,12 @@ func TestRebootsEndAtALimit(t *testing.T) {
 	harness.MustRun(t, harness.Locksmithctl, "--endpoint", m.ClientURL, "lock", "b")
 	harness.MustRun(t, harness.Locksmithctl, "--endpoint", m.ClientURL, "set-max", "2")
 	base := strings.Replace(m.ClientURL, "://", "://zincati:0123456789abcdef@", 1) + "/fleetlock"
-	wantAnswer(t, base, "pre-reboot", "a", "default", 200, "")
+	wantResponse(t, base, "pre-reboot", "a", "default", 200, "")
 	harness.MustRun(t, harness.Coordctl, "--endpoints", m.ClientURL, "limit", "locksmith/", "--bytes", "1")
 	withUsers(t, harness.NewClient(t, m.ClientURL))
 
-	wantAnswer(t, base, "steady-state", "a", "default", 200, "")
-	wantAnswer(t, base, "pre-reboot", "c", "default", 503, "store_unavailable")
+	wantResponse(t, base, "steady-state", "a", "default", 200, "")
+	wantResponse(t, base, "pre-reboot", "c", "default", 503, "store_unavailable")
 	session, err := harness.Login(t, "fleetlock", "fleetlock", m.ClientURL).Authenticate(harness.Context(t), "fleetlock", "fleetlock")
 	harness.Must(t, err)
 	for route, body := range map[string]string{"pause": `{"reason": "full"}`, "set-max": `{"max": 0}`, "unlock": `{"machine": "b", "reason": "full"}`} {

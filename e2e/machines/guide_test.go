@@ -205,7 +205,7 @@ func TestGuide(t *testing.T) {
 	r.tryGuide(g.commands)
 
 	changes := r.changes()
-	for _, wrong := range r.judge(machines.Rules{MaxDown: 1}, changes) {
+	for _, wrong := range r.violations(machines.Rules{MaxDown: 1}, changes) {
 		t.Error(wrong)
 	}
 	for _, m := range r.Machines {

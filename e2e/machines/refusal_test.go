@@ -58,7 +58,7 @@ func TestLogindRefuses(t *testing.T) {
 	r.wantReboots(free)
 	r.awaitReboots(free)
 	stayed(t, refused)
-	refused.WriteFile(policyFile, "<busconfig/>") // the bus watches the folder
+	refused.WriteFile(policyFile, "<busconfig/>") // the bus watches the directory
 	r.awaitReboots(refused)
 	r.conclude(w, machines.Rules{MaxDown: 1})
 }
@@ -68,18 +68,18 @@ func TestUnhealthyMachine(t *testing.T) {
 	const well = "/var/lib/well"
 	r := newRollout(t, 3, 1, settings("m2", "health: {exec: [[test, -e, "+well+"]], deadline: 2s}\n"))
 	w := r.startWriter()
-	ill, next := r.Machines[1], r.Machines[2]
-	r.wantReboots(ill)
-	ill.WaitBoots(harness.WithTimeout(t, rolloutTime), 2)
+	unhealthy, next := r.Machines[1], r.Machines[2]
+	r.wantReboots(unhealthy)
+	unhealthy.WaitBoots(harness.WithTimeout(t, rolloutTime), 2)
 	r.wantReboots(next)
-	r.awaitAgent(ill, "failed", "test")
+	r.awaitAgent(unhealthy, "failed", "test")
 	r.awaitAgent(next, "queued", "")
 	r.awaitHolders("only the unhealthy machine to hold a slot", func(phases map[string]string) bool {
-		return len(phases) == 1 && phases[ill.Name] == "verifying"
+		return len(phases) == 1 && phases[unhealthy.Name] == "verifying"
 	})
 	stayed(t, next)
-	ill.WriteFile(well, "")
-	r.awaitReboots(ill, next)
+	unhealthy.WriteFile(well, "")
+	r.awaitReboots(unhealthy, next)
 	r.conclude(w, machines.Rules{MaxDown: 1})
 }
 

@@ -136,7 +136,7 @@ func TestRestartLocks(t *testing.T) {
 
 	outages, times := r.outages()
 	rules := machines.Rules{Names: r.names(), Group: "unit-x.service", MaxDown: 1}
-	for _, wrong := range rules.Judge(outages, r.changes()) {
+	for _, wrong := range rules.Check(outages, r.changes()) {
 		t.Error(wrong)
 	}
 	for i, m := range r.Machines {

@@ -241,14 +241,14 @@ func (r *rollout) names() machines.Names {
 	return names
 }
 
-// judge returns violations of the rules, to which it adds the names, the group and the members.
-func (r *rollout) judge(rules machines.Rules, changes []history.Event) []string {
+// violations returns violations of the rules, to which it adds the names, the group and the members.
+func (r *rollout) violations(rules machines.Rules, changes []history.Event) []string {
 	for _, m := range r.members {
 		rules.Members = append(rules.Members, m.Name)
 	}
 	rules.Names, rules.Group = r.names(), "default"
 	down, wrong := machines.Outages(r.Events())
-	return append(wrong, rules.Judge(down, changes)...)
+	return append(wrong, rules.Check(down, changes)...)
 }
 
 // ack is a write that the store has acknowledged.
@@ -333,7 +333,7 @@ func (r *rollout) conclude(w *writer, rules machines.Rules) {
 	w.runs.Wait()
 	changes := r.changes()
 	w.check(r, changes)
-	for _, wrong := range r.judge(rules, changes) {
+	for _, wrong := range r.violations(rules, changes) {
 		r.Error(wrong)
 	}
 }
@@ -396,7 +396,7 @@ func testLost(t *testing.T, resolve func(*rollout, *machines.Machine) machines.R
 	r.conclude(w, rules)
 }
 
-// TestLimitOfTwo has two machines down. The checker must complain if only one may be down.
+// TestLimitOfTwo has two machines down. The checker must report it if only one may be down.
 func TestLimitOfTwo(t *testing.T) {
 	r := newRollout(t, 3, 1)
 	w := r.startWriter()
@@ -409,9 +409,9 @@ func TestLimitOfTwo(t *testing.T) {
 	for _, m := range lost {
 		m.WaitEnd(harness.WithTimeout(t, rolloutTime))
 	}
-	if wrong := r.judge(machines.Rules{MaxDown: 1}, r.changes()); len(wrong) != 2 ||
+	if wrong := r.violations(machines.Rules{MaxDown: 1}, r.changes()); len(wrong) != 2 ||
 		!strings.Contains(wrong[0], "down at") || !strings.Contains(wrong[1], "held by m2 and m3") {
-		t.Errorf("two machines are down, but the complaints are %q", wrong)
+		t.Errorf("two machines are down, but the violations are %q", wrong)
 	}
 	for _, m := range lost {
 		m.Start()

@@ -24,8 +24,8 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// rig is a cluster of three members with TLS and users, which keeps three voters.
-type rig struct {
+// fixture is a cluster of three members with TLS and users, which keeps three voters.
+type fixture struct {
 	*testing.T
 	*cluster.Cluster
 	ctx     context.Context
@@ -33,11 +33,11 @@ type rig struct {
 	web     *http.Client
 }
 
-func startRig(t *testing.T) *rig {
+func startFixture(t *testing.T) *fixture {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	r := &rig{T: t, ctx: ctx, web: &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}}
+	r := &fixture{T: t, ctx: ctx, web: &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}}
 	var err error
 	r.environ, err = cluster.Environ(t.TempDir())
 	harness.Must(r.T, err)
@@ -49,7 +49,7 @@ func startRig(t *testing.T) *rig {
 }
 
 // await repeats a check until it passes.
-func (r *rig) await(check func() error) {
+func (r *fixture) await(check func() error) {
 	r.Helper()
 	for err := check(); err != nil; err = check() {
 		select {
@@ -61,7 +61,7 @@ func (r *rig) await(check func() error) {
 }
 
 // join starts a new machine with --join.
-func (r *rig) join(flags ...string) *cluster.Member {
+func (r *fixture) join(flags ...string) *cluster.Member {
 	r.Helper()
 	m, err := r.Joiner()
 	harness.Must(r.T, err)
@@ -72,7 +72,7 @@ func (r *rig) join(flags ...string) *cluster.Member {
 }
 
 // whyNotRestart asks the cluster what a tool asks before it restarts a voter.
-func (r *rig) whyNotRestart(client *clientv3.Client, voter *cluster.Member) ([]string, error) {
+func (r *fixture) whyNotRestart(client *clientv3.Client, voter *cluster.Member) ([]string, error) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	plan, err := coordv1.NewVotersClient(client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
@@ -96,7 +96,7 @@ func (r *rig) whyNotRestart(client *clientv3.Client, voter *cluster.Member) ([]s
 }
 
 // ctl runs coordctl. Its error has the output.
-func (r *rig) ctl(at *cluster.Member, line string) (string, error) {
+func (r *fixture) ctl(at *cluster.Member, line string) (string, error) {
 	cmd := exec.CommandContext(r.ctx, "../../bin/coordctl", append(strings.Fields(line), "--endpoints", at.ClientURL)...)
 	cmd.Env = append(os.Environ(), r.environ...)
 	out, err := cmd.CombinedOutput()
@@ -107,7 +107,7 @@ func (r *rig) ctl(at *cluster.Member, line string) (string, error) {
 }
 
 // succeeds repeats a command until it succeeds and prints the texts.
-func (r *rig) succeeds(at *cluster.Member, line string, texts ...string) {
+func (r *fixture) succeeds(at *cluster.Member, line string, texts ...string) {
 	r.Helper()
 	r.await(func() error {
 		out, err := r.ctl(at, line)
@@ -119,7 +119,7 @@ func (r *rig) succeeds(at *cluster.Member, line string, texts ...string) {
 }
 
 // fails repeats a command until its error has the texts. It must never succeed.
-func (r *rig) fails(at *cluster.Member, line string, texts ...string) {
+func (r *fixture) fails(at *cluster.Member, line string, texts ...string) {
 	r.Helper()
 	r.await(func() error {
 		out, err := r.ctl(at, line)
@@ -137,7 +137,7 @@ func contains(out string, texts []string) error {
 	return nil
 }
 
-func (r *rig) get(m *cluster.Member, path string) (status int, body string, err error) {
+func (r *fixture) get(m *cluster.Member, path string) (status int, body string, err error) {
 	response, err := r.web.Get(m.ClientURL + path)
 	if err != nil {
 		return 0, "", err
@@ -147,7 +147,7 @@ func (r *rig) get(m *cluster.Member, path string) (status int, body string, err 
 	return response.StatusCode, string(text), err
 }
 
-func (r *rig) ready(m *cluster.Member) error {
+func (r *fixture) ready(m *cluster.Member) error {
 	status, body, err := r.get(m, "/readyz")
 	if err == nil && status != http.StatusOK {
 		return fmt.Errorf("%s is not ready: %s", m.Name, body)
@@ -155,7 +155,7 @@ func (r *rig) ready(m *cluster.Member) error {
 	return err
 }
 
-func (r *rig) connect(m *cluster.Member) (client *clientv3.Client) {
+func (r *fixture) connect(m *cluster.Member) (client *clientv3.Client) {
 	r.Helper()
 	r.await(func() (err error) {
 		client, err = clientv3.New(cluster.Config(m.ClientURL))
@@ -166,7 +166,7 @@ func (r *rig) connect(m *cluster.Member) (client *clientv3.Client) {
 }
 
 // voters returns the IDs of the voters by their peer URL.
-func (r *rig) voters(client *clientv3.Client) map[string]string {
+func (r *fixture) voters(client *clientv3.Client) map[string]string {
 	r.Helper()
 	voters := map[string]string{}
 	r.await(func() error {
@@ -183,7 +183,7 @@ func (r *rig) voters(client *clientv3.Client) map[string]string {
 
 // TestReinstall: between the loss of a vote and its return, every check says that no other voter may stop.
 func TestReinstall(t *testing.T) {
-	r := startRig(t)
+	r := startFixture(t)
 	lost, next := r.Members[0], r.Members[1]
 	client := r.connect(next)
 	voters := r.voters(client)
@@ -227,7 +227,7 @@ func TestReinstall(t *testing.T) {
 
 // TestRetire gives the vote of a machine to an observer with the same name.
 func TestRetire(t *testing.T) {
-	r := startRig(t)
+	r := startFixture(t)
 	old, stays := r.Members[0], r.Members[1]
 	client := r.connect(stays)
 	id := r.voters(client)[old.PeerURL]
@@ -243,7 +243,7 @@ func TestRetire(t *testing.T) {
 // TestVotersFail: an observer with its data is ready while a voter is down. Without a majority, nobody can log in, but a user
 // with a password gets the plan.
 func TestVotersFail(t *testing.T) {
-	r := startRig(t)
+	r := startFixture(t)
 	a, b, c := r.Members[0], r.Members[1], r.Members[2]
 	observer := r.join()
 	r.await(func() error { return r.ready(observer) })
@@ -263,7 +263,7 @@ func TestVotersFail(t *testing.T) {
 
 // TestOtherCluster: a machine whose list names two clusters says so wherever an operator looks.
 func TestOtherCluster(t *testing.T) {
-	r := startRig(t)
+	r := startFixture(t)
 	other, err := cluster.Start(r.ctx, cluster.Spec{Program: "../../bin/coordd", Size: 1, Dir: t.TempDir()})
 	harness.Must(r.T, err)
 	t.Cleanup(other.Kill)

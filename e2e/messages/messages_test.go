@@ -97,7 +97,7 @@ func prepare(env *testscript.Env, bin string) error {
 
 // certify writes NAME.pem and NAME-key.pem: a good certificate, and others that are wrong as their name says.
 func certify(dir string) error {
-	authority, err := certs.NewAuthority("ca", nil)
+	ca, err := certs.NewAuthority("ca", nil)
 	if err != nil {
 		return err
 	}
@@ -111,11 +111,11 @@ func certify(dir string) error {
 		of   *certs.Authority
 		edit func(*x509.Certificate)
 	}{
-		{"good", authority, nil},
+		{"good", ca, nil},
 		{"stranger", other, nil},
-		{"expired", authority, func(c *x509.Certificate) { c.NotBefore, c.NotAfter = now.Add(-2*time.Hour), now.Add(-time.Hour) }},
-		{"future", authority, func(c *x509.Certificate) { c.NotBefore, c.NotAfter = now.Add(time.Hour), now.Add(2*time.Hour) }},
-		{"elsewhere", authority, func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"web.example"} }},
+		{"expired", ca, func(c *x509.Certificate) { c.NotBefore, c.NotAfter = now.Add(-2*time.Hour), now.Add(-time.Hour) }},
+		{"future", ca, func(c *x509.Certificate) { c.NotBefore, c.NotAfter = now.Add(time.Hour), now.Add(2*time.Hour) }},
+		{"elsewhere", ca, func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"web.example"} }},
 	} {
 		pair, err := c.of.Issue(c.name, c.edit)
 		if err != nil {
@@ -128,5 +128,5 @@ func certify(dir string) error {
 	if err := certs.WriteCert(filepath.Join(dir, "other.pem"), other.Cert); err != nil {
 		return err
 	}
-	return certs.WriteCert(filepath.Join(dir, "ca.pem"), authority.Cert)
+	return certs.WriteCert(filepath.Join(dir, "ca.pem"), ca.Cert)
 }

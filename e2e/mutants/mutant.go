@@ -30,7 +30,7 @@ const (
 	simTest   = "sim"   // a whole cluster on a virtual clock, network and disk
 	modelTest = "model" // compares with a naive model or a second instance
 	crashTest = "crash" // crashes, lost and damaged bytes
-	// Programs that use recipes, on a virtual clock, with members that are ill. A seed does not repeat exactly.
+	// Programs that use recipes, on a virtual clock, with degraded members. A seed does not repeat exactly.
 	seededTest = "seeded"
 	unitTest   = "unit"
 )

@@ -179,12 +179,12 @@ func TestHuntInterrupted(t *testing.T) {
 }
 
 func TestSummary(t *testing.T) {
-	results := []result{{Verdict: killed, Seconds: 9}, {Verdict: killed, Seconds: 1}, {Verdict: hung, Seconds: 3}}
+	results := []result{{Outcome: killed, Seconds: 9}, {Outcome: killed, Seconds: 1}, {Outcome: hung, Seconds: 3}}
 	if err := summarize(io.Discard, results); err != nil {
 		t.Errorf("all were killed: %v", err)
 	}
 	var out strings.Builder
-	err := summarize(&out, append(results, result{Verdict: survived, Seconds: 3600}, result{Verdict: notTried}))
+	err := summarize(&out, append(results, result{Outcome: survived, Seconds: 3600}, result{Outcome: notTried}))
 	if err == nil || !strings.Contains(err.Error(), "2 survived or could not be tried") {
 		t.Errorf("the error is %v", err)
 	}

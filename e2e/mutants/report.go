@@ -10,23 +10,23 @@ import (
 // result is a mutant with the result of its test.
 type result struct {
 	mutant
-	Verdict string  `json:"verdict"`
+	Outcome string  `json:"verdict"`
 	Seconds float64 `json:"seconds"`         // from the start of the test to its first failure, or to its end
 	Error   string  `json:"error,omitempty"` // why it could not be tried
 	output  string
 }
 
-// The verdicts.
+// The outcomes.
 const killed, hung, survived, notTried = "killed", "killed (hung)", "SURVIVED", "ERROR"
 
 // summarize prints the mutants that were not killed, and the totals. It returns an error unless all were killed.
 func summarize(w io.Writer, results []result) error {
 	var took []float64
 	for _, r := range results {
-		if r.Verdict == killed || r.Verdict == hung {
+		if r.Outcome == killed || r.Outcome == hung {
 			took = append(took, r.Seconds)
 		} else {
-			fmt.Fprintf(w, "\n%s %s: %s\n    go run ./e2e/mutants -run '^%[2]s$'\n", r.Verdict, r.Name, cmp.Or(r.Error, r.What))
+			fmt.Fprintf(w, "\n%s %s: %s\n    go run ./e2e/mutants -run '^%[2]s$'\n", r.Outcome, r.Name, cmp.Or(r.Error, r.What))
 		}
 	}
 	if slices.Sort(took); len(took) > 0 {

@@ -34,7 +34,7 @@ func (h hunter) hunt(t *experiment.T, w io.Writer, mutants []mutant) []result {
 	for _, m := range mutants {
 		if _, known := usual[m.test]; !known {
 			r := h.run(t, mutant{test: m.test}, time.Hour)
-			if usual[m.test] = time.Duration(r.Seconds * float64(time.Second)); r.Verdict != survived {
+			if usual[m.test] = time.Duration(r.Seconds * float64(time.Second)); r.Outcome != survived {
 				t.Fatalf("%s of %s fails without a mutant\n%s", m.Function, m.Package, r.output)
 			}
 		}
@@ -45,15 +45,15 @@ func (h hunter) hunt(t *experiment.T, w io.Writer, mutants []mutant) []result {
 			m, r := mutants[i], &results[i]
 			if err := experiment.Run(t, func(t *experiment.T) { *r = h.run(t, m, h.timeout+slowdown*usual[m.test]) }); err != nil {
 				t.Check(t.Err())
-				*r = result{mutant: m, Verdict: notTried, Error: err.Error()}
+				*r = result{mutant: m, Outcome: notTried, Error: err.Error()}
 			}
-			fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", r.Verdict, r.Seconds, m.Name, m.What)
+			fmt.Fprintf(w, "%-14s%7.2f s  %-36s %s\n", r.Outcome, r.Seconds, m.Name, m.What)
 		}
 	})
 	return results
 }
 
-// run runs the test of a mutant with the mutant in the code. It ends the trial if the test does not run.
+// run runs the test of a mutant with the mutant in the code. It ends the experiment if the test does not run.
 func (h hunter) run(t *experiment.T, m mutant, timeout time.Duration) result {
 	dir, replace := t.TempDir(), map[string]string{}
 	for file, text := range experiment.Must(m.mutated(h.root)) {
@@ -73,14 +73,14 @@ func (h hunter) run(t *experiment.T, m mutant, timeout time.Duration) result {
 	cmd.Dir, cmd.Stderr = h.root, os.Stderr
 	events, err := cmd.Output()
 	t.Check(t.Err())
-	r := result{mutant: m, Verdict: killed}
+	r := result{mutant: m, Outcome: killed}
 	switch ran := r.read(events); {
 	case !ran:
 		t.Fatalf("%s of %s did not run\n%s", m.Function, m.Package, r.output)
 	case err == nil:
-		r.Verdict = survived
+		r.Outcome = survived
 	case strings.Contains(r.output, "panic: test timed out"):
-		r.Verdict = hung
+		r.Outcome = hung
 	}
 	return r
 }

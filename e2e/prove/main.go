@@ -51,10 +51,10 @@ type scenario func(t *experiment.T, s *stage, name string, n int, ttlSeconds int
 // arms returns all experiments.
 func arms(n int) []*arm {
 	return []*arm{
-		{name: "1 unfenced, cut off past the TTL after Valid", finds: true, n: n, run: overtaking{unfenced: true}.run},
-		{name: "1 the same, fenced", n: n, run: overtaking{advance: true}.run},
-		{name: "2 a mark that is not raised before the first read", finds: true, n: n, run: overtaking{early: true}.run},
-		{name: "2 the same, raised", n: n, run: overtaking{advance: true, early: true}.run},
+		{name: "1 unfenced, cut off past the TTL after Valid", finds: true, n: n, run: staleHolder{unfenced: true}.run},
+		{name: "1 the same, fenced", n: n, run: staleHolder{advance: true}.run},
+		{name: "2 a mark that is not raised before the first read", finds: true, n: n, run: staleHolder{early: true}.run},
+		{name: "2 the same, raised", n: n, run: staleHolder{advance: true, early: true}.run},
 		{name: "3 a backup restored, the epoch as before", finds: true, n: n, run: restore(false)},
 		{name: "3 the same, the epoch raised", n: n, run: restore(true)},
 		{name: "3 restored under load, the epoch raised", n: min(n, 20), run: restoreUnderLoad},
@@ -62,12 +62,12 @@ func arms(n int) []*arm {
 }
 
 const (
-	shortTTLSeconds   = 4   // of leases whose expiry trials wait for
-	longestTTLSeconds = 32  // of the same on a busy machine
-	steadyTTLSeconds  = 600 // of holders without faults
+	shortTTLSeconds  = 4   // of leases whose expiry trials wait for
+	maxTTLSeconds    = 32  // of the same on a busy machine
+	steadyTTLSeconds = 600 // of holders without faults
 )
 
-// prove runs the arms concurrently. They share a cluster. bin is the folder of coordd and coordctl.
+// prove runs the arms concurrently. They share a cluster. bin is the directory of coordd and coordctl.
 func prove(t *experiment.T, bin, dir string, arms []*arm) {
 	s := newStage(t, bin, dir, 3)
 	t.Each(len(arms), func(i int) { arms[i].try(t, s, fmt.Sprint("arm", i)) })
@@ -76,7 +76,7 @@ func prove(t *experiment.T, bin, dir string, arms []*arm) {
 // try runs an arm. A session that expires although nothing has cut it off says nothing about the locks: the machine is too busy for
 // short leases. Then the arm begins again with longer ones.
 func (a *arm) try(t *experiment.T, s *stage, name string) {
-	for ttl := int64(shortTTLSeconds); ttl <= longestTTLSeconds; ttl *= 2 {
+	for ttl := int64(shortTTLSeconds); ttl <= maxTTLSeconds; ttl *= 2 {
 		a.err = experiment.Run(t, func(t *experiment.T) { a.violations = a.run(t, s, fmt.Sprintf("%s-ttl%d", name, ttl), a.n, ttl) })
 		if !errors.Is(a.err, recipes.ErrSessionExpired) && !errors.Is(a.err, recipes.ErrLeaseGone) {
 			return

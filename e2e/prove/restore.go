@@ -88,7 +88,7 @@ func restoreUnderLoad(t *experiment.T, of *stage, name string, n int, ttlSeconds
 func writeInTurn(ctx context.Context, c *counter, m *recipes.Mutex) (err error) {
 	for err == nil {
 		err = m.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
-			return experiment.Run(ctx, func(t *experiment.T) { overtaking{advance: true}.read(t, c, hold)() })
+			return experiment.Run(ctx, func(t *experiment.T) { staleHolder{advance: true}.read(t, c, hold)() })
 		})
 	}
 	return err

@@ -15,13 +15,13 @@ import (
 
 // stage is a cluster with its files.
 type stage struct {
-	bin    string // folder of coordd and coordctl
+	bin    string // directory of coordd and coordctl
 	dir    string
 	store  *cluster.Cluster
 	access []string // variables of coordctl
 }
 
-// newStage starts a new cluster in a folder, which it creates. The cluster ends with the trial.
+// newStage starts a new cluster in a directory, which it creates. The cluster ends with the experiment.
 func newStage(t *experiment.T, bin, dir string, size int) *stage {
 	t.Check(os.MkdirAll(dir, 0o700))
 	store := experiment.Must(cluster.Start(t, cluster.Spec{Program: filepath.Join(bin, "coordd"), Size: size, Dir: dir}))
@@ -29,7 +29,7 @@ func newStage(t *experiment.T, bin, dir string, size int) *stage {
 	return &stage{bin, dir, store, experiment.Must(cluster.Environ(dir))}
 }
 
-// in returns a path in the stage's folder.
+// in returns a path in the stage's directory.
 func (s *stage) in(name string) string { return filepath.Join(s.dir, name) }
 
 // link returns endpoints that lead to the members until cut is called. Then nothing passes, and no connection ends.

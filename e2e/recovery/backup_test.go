@@ -79,7 +79,7 @@ func TestContinuousBackup(t *testing.T) {
 	restored.Kill()
 
 	at := harness.TimeOfRevision(t, client, nearest(late))
-	then := harness.AskMoment(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
+	then := harness.PointInTime(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
 	restored = harness.StartRestored(t, cluster.Spec{}, dir, "--at", at.Format(datatool.TimeFormat))
 	checkRestored(t, restored, c.Members[1], then.GetRevision())
 	if got := harness.TimeOfRevision(t, harness.NewClient(t, restored.Endpoints()...), early); !got.Equal(harness.TimeOfRevision(t, client, early)) {

@@ -91,9 +91,9 @@ func Environ(dir string) ([]string, error) {
 	}, err
 }
 
-// Equip lets http.DefaultClient and the commands that this process runs reach members, as [Environ] says. TestMain calls
+// SetUpClients lets http.DefaultClient and the commands that this process runs reach members, as [Environ] says. TestMain calls
 // it. It writes files to dir.
-func Equip(dir string) error {
+func SetUpClients(dir string) error {
 	variables, err := Environ(dir)
 	for _, variable := range variables {
 		name, value, _ := strings.Cut(variable, "=")
@@ -103,7 +103,7 @@ func Equip(dir string) error {
 	return err
 }
 
-// certFiles are the files of a certificate with its key and its authority.
+// certFiles are the files of a certificate with its key and its CA.
 type certFiles struct{ ca, cert, key string }
 
 func filesOf(dir, name string) certFiles {

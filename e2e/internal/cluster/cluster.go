@@ -58,8 +58,8 @@ type Member = local.Server
 type Cluster struct {
 	Members []*Member
 
-	spec   Spec
-	placed int // number of members that ever got a name
+	spec  Spec
+	named int // number of members that ever got a name
 }
 
 // Start starts a new cluster and waits until every member is ready.
@@ -153,8 +153,8 @@ func (c *Cluster) Forget(m *Member) {
 
 // newMember returns a member with a new name and these flags, on loopback at two free ports or where the spec says.
 func (c *Cluster) newMember(flags func(*Member) []string) (m *Member, err error) {
-	c.placed++
-	name := fmt.Sprintf("n%d", c.placed)
+	c.named++
+	name := fmt.Sprintf("n%d", c.named)
 	var host Host
 	if c.spec.Host != nil {
 		if host, err = c.spec.Host(name); err != nil {

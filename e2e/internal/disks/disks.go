@@ -1,5 +1,5 @@
 // Package disks runs servers on disks that fail: a file system that loses unsynced data, fails and
-// hangs ([Forgetful]), and a real ext4 that can lose its power or be full ([Ext4]). Both need root on
+// hangs ([Lossy]), and a real ext4 that can lose its power or be full ([Ext4]). Both need root on
 // Linux:
 //
 //	make build disks

@@ -89,7 +89,7 @@ func (t *T) Fatalf(format string, args ...any) { t.Check(fmt.Errorf(format, args
 // Cleanup calls f when the experiment has ended, the last one first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
-// TempDir returns a new folder, which is removed when the experiment has ended.
+// TempDir returns a new directory, which is removed when the experiment has ended.
 func (t *T) TempDir() string {
 	dir := Must(os.MkdirTemp("", "coordd-experiment-"))
 	t.Cleanup(func() { os.RemoveAll(dir) })

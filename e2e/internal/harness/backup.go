@@ -67,8 +67,8 @@ func AwaitBackedUp(t *testing.T, dir string, client *clientv3.Client) (revision 
 	return revision, ranges
 }
 
-// AskMoment asks for the revision at a time, or the time of a revision, until the cluster responds.
-func AskMoment(t *testing.T, client *clientv3.Client, r *coordv1.MomentRequest) (found *coordv1.MomentResponse) {
+// PointInTime asks for the revision at a time, or the time of a revision, until the cluster responds.
+func PointInTime(t *testing.T, client *clientv3.Client, r *coordv1.MomentRequest) (found *coordv1.MomentResponse) {
 	t.Helper()
 	Await(t, "the cluster does not tell a moment", func() bool {
 		found, _ = coordv1.NewHistoryClient(client.ActiveConnection()).Moment(WithTimeout(t, 10*time.Second), r)
@@ -80,5 +80,5 @@ func AskMoment(t *testing.T, client *clientv3.Client, r *coordv1.MomentRequest) 
 // TimeOfRevision returns when a revision was written.
 func TimeOfRevision(t *testing.T, client *clientv3.Client, revision int64) time.Time {
 	t.Helper()
-	return time.UnixMilli(AskMoment(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_Revision{Revision: revision}}).GetTimeMillis())
+	return time.UnixMilli(PointInTime(t, client, &coordv1.MomentRequest{Moment: &coordv1.MomentRequest_Revision{Revision: revision}}).GetTimeMillis())
 }

@@ -28,7 +28,7 @@ func (a CA) Issue(t *testing.T, commonName string) certtest.Pair {
 	return a.Authority.Issue(t, a.Dir, "of-"+commonName, commonName, nil)
 }
 
-// ClientFlags returns the flags of a member that requires certificates of this authority from clients.
+// ClientFlags returns the flags of a member that requires certificates of this CA from clients.
 func (a CA) ClientFlags(own certtest.Pair) []string {
 	return []string{"--cert-file", own.CertFile, "--key-file", own.KeyFile, "--trusted-ca-file", a.File, "--client-cert-auth"}
 }

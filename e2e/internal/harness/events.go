@@ -67,7 +67,7 @@ func (r *recorder) take() []event {
 // follow watches a prefix until it has seen all events up to revision last, which must be that of an event under the
 // prefix. If last is 0, it returns nil when ctx ends.
 //
-// A server that has restarted or received a store does not know earlier tokens. After a new connection, etcd's client may
+// A server that has restarted or received a snapshot does not know earlier tokens. After a new connection, etcd's client may
 // show it one, and then ends the watch. Programs must watch again, and so does follow.
 func (r *recorder) follow(ctx context.Context, c *clientv3.Client, prefix string, last int64) error {
 	for {

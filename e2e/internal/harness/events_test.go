@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestCheckersComplain(t *testing.T) {
+func TestCheckersReport(t *testing.T) {
 	history := []event{{false, "a", "1", 2}, {false, "b", "1", 3}, {true, "a", "", 4}}
 	if err := checkWatch(history, history); err != nil {
 		t.Errorf("checkWatch reports a correct watch: %v", err)

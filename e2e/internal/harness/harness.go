@@ -20,7 +20,7 @@ import (
 const Timeout = 2 * time.Minute
 
 // Main lets the commands and HTTP clients of all tests reach members as those of operators do. Tests mostly wait for
-// elections and leases, so by default more of them run at once than there are processors.
+// elections and leases, so by default more of them run at once than there are CPUs.
 func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "e2e-")
 	if err != nil {
@@ -28,7 +28,7 @@ func Main(m *testing.M) {
 	}
 	defer os.RemoveAll(dir)
 	err = errors.Join(
-		cluster.Equip(dir),
+		cluster.SetUpClients(dir),
 		os.Setenv("ETCDCTL_DIAL_TIMEOUT", Timeout.String()),
 		os.Setenv("ETCDCTL_COMMAND_TIMEOUT", Timeout.String()),
 		flag.Set("test.parallel", fmt.Sprint(3*runtime.GOMAXPROCS(0))),
@@ -64,9 +64,9 @@ func Await(t *testing.T, failure string, holds func() bool) {
 }
 
 // AwaitEvery is [Await] with another interval between two checks.
-func AwaitEvery(t *testing.T, pause time.Duration, failure string, holds func() bool) {
+func AwaitEvery(t *testing.T, interval time.Duration, failure string, holds func() bool) {
 	t.Helper()
-	for ctx := Context(t); !holds(); time.Sleep(pause) {
+	for ctx := Context(t); !holds(); time.Sleep(interval) {
 		if ctx.Err() != nil {
 			t.Fatal(failure)
 		}

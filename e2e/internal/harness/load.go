@@ -24,7 +24,7 @@ const (
 )
 
 // Load is a mix of clients that write and read while a test disturbs their cluster. They pause between requests, except
-// after [Load.Rush], so that waits for elections cost little processor time.
+// after [Load.Rush], so that waits for elections cost little CPU time.
 type Load struct {
 	Cluster *cluster.Cluster
 	Client  *clientv3.Client   // of the operator

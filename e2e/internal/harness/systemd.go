@@ -16,9 +16,9 @@ import (
 
 // Systemd acts like systemd: it opens sockets, receives notifications and starts coordd.
 type Systemd struct {
-	t       *testing.T
-	Notices *net.UnixConn
-	heard   chan string
+	t        *testing.T
+	Notices  *net.UnixConn
+	received chan string
 }
 
 // NewSystemd listens for notifications until the test ends.
@@ -28,9 +28,9 @@ func NewSystemd(t *testing.T) *Systemd {
 	Must(t, err)
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
 	Must(t, err)
-	m := &Systemd{t: t, Notices: conn, heard: make(chan string, 1000)}
-	var hearing sync.WaitGroup
-	hearing.Go(func() {
+	m := &Systemd{t: t, Notices: conn, received: make(chan string, 1000)}
+	var receiving sync.WaitGroup
+	receiving.Go(func() {
 		buffer := make([]byte, 4096)
 		for {
 			n, err := conn.Read(buffer)
@@ -38,11 +38,11 @@ func NewSystemd(t *testing.T) *Systemd {
 				return
 			}
 			for line := range strings.SplitSeq(string(buffer[:n]), "\n") {
-				m.heard <- line
+				m.received <- line
 			}
 		}
 	})
-	t.Cleanup(func() { conn.Close(); hearing.Wait(); os.RemoveAll(dir) })
+	t.Cleanup(func() { conn.Close(); receiving.Wait(); os.RemoveAll(dir) })
 	return m
 }
 
@@ -75,7 +75,7 @@ func (m *Systemd) Await(want string) {
 	timeout := time.After(Timeout)
 	for {
 		select {
-		case got := <-m.heard:
+		case got := <-m.received:
 			if got == want {
 				return
 			}

@@ -28,10 +28,10 @@ func EventOf(ev *clientv3.Event) Event {
 	}
 }
 
-// findings collects violations.
-type findings []string
+// violations collects violations.
+type violations []string
 
-func (f *findings) add(revision int64, format string, args ...any) {
+func (f *violations) add(revision int64, format string, args ...any) {
 	*f = append(*f, fmt.Sprintf("revision %d: ", revision)+fmt.Sprintf(format, args...))
 }
 
@@ -49,7 +49,7 @@ func revisions(events []Event) (groups [][]Event) {
 // Complete checks that a history contains every revision from its first to its last in order, and each key at most once
 // per revision. Without that, no other check proves anything.
 func Complete(events []Event) []string {
-	var wrong findings
+	var wrong violations
 	changed := map[string]int64{} // last revision by key
 	for i, ev := range events {
 		if i > 0 && ev.Revision != events[i-1].Revision && ev.Revision != events[i-1].Revision+1 {
@@ -66,7 +66,7 @@ func Complete(events []Event) []string {
 // Watched compares what a watch of a prefix saw with the history: it must see each change once and
 // in order.
 func Watched(events, seen []Event, prefix string) []string {
-	var wrong findings
+	var wrong violations
 	want := slices.DeleteFunc(slices.Clone(events), func(ev Event) bool { return !strings.HasPrefix(ev.Key, prefix) })
 	for i := range max(len(want), len(seen)) {
 		switch {

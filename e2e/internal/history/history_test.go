@@ -35,13 +35,13 @@ func story(revisions ...string) (events []Event) {
 	return events
 }
 
-// judgement is a history with the expected finding; "": none.
-type judgement struct {
+// checkCase is a history with the expected violation; "": none.
+type checkCase struct {
 	events []Event
 	want   string
 }
 
-func judge(t *testing.T, check func([]Event) []string, cases map[string]judgement) {
+func runCases(t *testing.T, check func([]Event) []string, cases map[string]checkCase) {
 	t.Helper()
 	for what, c := range cases {
 		got := strings.Join(check(c.events), "; ")
@@ -52,7 +52,7 @@ func judge(t *testing.T, check func([]Event) []string, cases map[string]judgemen
 }
 
 func TestComplete(t *testing.T) {
-	judge(t, Complete, map[string]judgement{
+	runCases(t, Complete, map[string]checkCase{
 		"nothing":            {nil, ""},
 		"every revision":     {story("a=", "b= + c=", "-a"), ""},
 		"a missing revision": {[]Event{{Revision: 2, Key: "a"}, {Revision: 4, Key: "a"}}, "revision 4: follows 2"},
@@ -63,7 +63,7 @@ func TestComplete(t *testing.T) {
 }
 
 func TestLock(t *testing.T) {
-	judge(t, Lock{Queue: "l/q/", Visits: "v"}.Check, map[string]judgement{
+	runCases(t, Lock{Queue: "l/q/", Visits: "v"}.Check, map[string]checkCase{
 		"in order": {story("l/q/w/a=", "l/q/w/b=", "v=enter l/q/w/a", "v=leave l/q/w/a", "-l/q/w/a",
 			"v=enter l/q/w/b", "v=leave l/q/w/b", "-l/q/w/b"), ""},
 		"two inside": {story("l/q/w/a=", "l/q/w/b=", "v=enter l/q/w/a", "-l/q/w/a", "v=enter l/q/w/b", "-l/q/w/b"),
@@ -90,7 +90,7 @@ func TestLock(t *testing.T) {
 }
 
 func TestSemaphore(t *testing.T) {
-	judge(t, func(events []Event) []string { return Semaphore(events, "s") }, map[string]judgement{
+	runCases(t, func(events []Event) []string { return Semaphore(events, "s") }, map[string]checkCase{
 		"up to the limit, in order": {story("s/limit=2", "s/h/a=#0-1", "s/q/b=", "s/q/c=", "-s/h/a", "s/h/b=#0 + -s/q/b", "s/h/c=#1 + -s/q/c",
 			"-s/h/b", "-s/h/c"), ""},
 		"beyond the limit":            {story("s/limit=2", "s/h/a=#0-1", "s/h/b=#2"), "b is granted slots [2], which makes 3 of 2"},
@@ -106,7 +106,7 @@ func TestSemaphore(t *testing.T) {
 }
 
 func TestElection(t *testing.T) {
-	judge(t, func(events []Event) []string { return Election(events, "e") }, map[string]judgement{
+	runCases(t, func(events []Event) []string { return Election(events, "e") }, map[string]checkCase{
 		"in turn":         {story("e/h/a=", "e/q/b=", "e/q/c=", "e/h/a=other", "-e/h/a", "e/h/b= + -e/q/b", "-e/h/b", "e/h/c= + -e/q/c", "-e/h/c"), ""},
 		"a transfer":      {story("e/h/a=", "e/q/b=", "e/q/c=", "-e/h/a + e/h/c= + -e/q/c", "-e/h/c", "e/h/b= + -e/q/b", "-e/h/b"), ""},
 		"two leaders":     {story("e/h/a=", "e/h/b="), "b leads beside others: a, b"},
@@ -115,7 +115,7 @@ func TestElection(t *testing.T) {
 }
 
 func TestLeases(t *testing.T) {
-	judge(t, func(events []Event) []string { return Leases(events, "m/") }, map[string]judgement{
+	runCases(t, func(events []Event) []string { return Leases(events, "m/") }, map[string]checkCase{
 		"ends with all of its keys": {story("m/1@1=", "q/a@1=", "q/b@2=", "-m/1 + -q/a", "-q/b"), ""},
 		"a key outlives it":         {story("m/1@1=", "q/a@1=", "-m/1"), "q/a outlives lease 0000000000000001"},
 		"a key on a dead lease":     {story("m/1@1=", "-m/1", "q/a@1="), "q/a is put with lease 0000000000000001"},

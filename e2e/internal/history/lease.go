@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Tenure is a lease as its user saw it. The user has attached a key to the lease that only the end
+// LeaseRecord is a lease as its user saw it. The user has attached a key to the lease that only the end
 // of the lease deletes.
-type Tenure struct {
+type LeaseRecord struct {
 	Lease    int64
 	Key      string
 	Renewals []Renewal // acknowledged renewals, including the grant
@@ -23,18 +23,18 @@ type Renewal struct {
 	TTL  time.Duration
 }
 
-// Tenures checks that every lease has ended, that none ended too early, and that none was renewed after its end. It knows
-// the end of a lease only from the first reply with that revision. So every finding is true, but
+// LeaseRecords checks that every lease has ended, that none ended too early, and that none was renewed after its end. It knows
+// the end of a lease only from the first reply with that revision. So every violation is true, but
 // a lease that ended too early can remain undetected if no user saw that revision soon.
-func Tenures(events []Event, tenures []*Tenure, replies []Reply) []string {
+func LeaseRecords(events []Event, records []*LeaseRecord, replies []Reply) []string {
 	ended := map[string]int64{}
 	for _, ev := range events {
 		if ev.Deleted {
 			ended[ev.Key] = ev.Revision
 		}
 	}
-	var wrong findings
-	for _, t := range tenures {
+	var wrong violations
+	for _, t := range records {
 		revision, gone := ended[t.Key]
 		if !gone {
 			wrong = append(wrong, fmt.Sprintf("lease %016x did not end", t.Lease))
@@ -61,7 +61,7 @@ func Tenures(events []Event, tenures []*Tenure, replies []Reply) []string {
 // Leases reports every key that was put with an ended lease, and every key that outlived its lease. It knows the end of a lease
 // from a marker key below marks, which the store deletes with it, and ignores leases without a marker.
 func Leases(events []Event, marks string) []string {
-	var wrong findings
+	var wrong violations
 	ended := map[int64]bool{}
 	leaseOf := map[string]int64{} // of the live keys
 	for _, changes := range revisions(events) {

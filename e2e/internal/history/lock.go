@@ -49,7 +49,7 @@ func (l Lock) conflict(a, b string) bool {
 
 type lockReplay struct {
 	Lock
-	wrong  findings
+	wrong  violations
 	queue  map[string]int64 // create revisions of the live keys
 	inside string           // the key of the holder that has entered and not left
 	newest int64            // the token of the last holder that has entered

@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-// resumePause is the pause before a broken watch is restarted.
-const resumePause = 50 * time.Millisecond
+// resumeDelay is the pause before a broken watch is restarted.
+const resumeDelay = 50 * time.Millisecond
 
 // Recorder records the changes of the store from its start. The record is complete up to Revision,
 // even if members and connections fail. It is safe for concurrent use.
@@ -70,7 +70,7 @@ func (r *Recorder) follow(ctx context.Context, client *clientv3.Client, prefix s
 			}
 		})
 	}
-	return experiment.Sleep(ctx, resumePause)
+	return experiment.Sleep(ctx, resumeDelay)
 }
 
 func (r *Recorder) change(f func()) {

@@ -39,7 +39,7 @@ func Settle(events []Event, replies []Reply) (settled []Reply, unexplained []str
 			asked[put{key, value}]++
 		}
 	}
-	var wrong findings
+	var wrong violations
 	written := map[put]int64{} // deletions are not unique, so they stay unknown
 	for _, ev := range events {
 		p := put{ev.Key, ev.Value}
@@ -68,7 +68,7 @@ func Settle(events []Event, replies []Reply) (settled []Reply, unexplained []str
 // read returns the state at its revision; and the order of revisions agrees with time, so that no
 // read is stale. Because the revisions define the order, this takes linear time.
 func Serial(events []Event, replies []Reply) []string {
-	var wrong findings
+	var wrong violations
 	byRevision := slices.SortedStableFunc(slices.Values(replies), func(a, b Reply) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(len(a.Read), len(b.Read))) // writes first
 	})
@@ -132,7 +132,7 @@ func has(state, values map[string]string) bool {
 
 // realTime compares revisions with time: a call after a response must not get an older revision.
 func realTime(replies []Reply) []string {
-	var wrong findings
+	var wrong violations
 	byCall := slices.SortedFunc(slices.Values(replies), func(a, b Reply) int { return cmp.Compare(a.Call, b.Call) })
 	byReturn := slices.SortedFunc(slices.Values(replies), func(a, b Reply) int { return cmp.Compare(a.Return, b.Return) })
 	newest := int64(0) // in any response before the call

@@ -66,7 +66,7 @@ func Election(events []Event, path string) []string {
 // checkGrants replays the keys below a path. After each revision that puts the key of a holder, it calls check with the
 // holder's attempt, the values of all holders by attempt, and all values by key.
 func checkGrants(events []Event, path string, check func(id string, holding, store map[string]string) error) []string {
-	var wrong findings
+	var wrong violations
 	store := map[string]string{}
 	events = slices.DeleteFunc(slices.Clone(events), func(ev Event) bool { return !strings.HasPrefix(ev.Key, path+"/") })
 	for _, changes := range revisions(events) {

@@ -106,27 +106,27 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-func TestTenures(t *testing.T) {
+func TestLeaseRecords(t *testing.T) {
 	events := story("k@7=", "x=", "-k", "y=") // the lease ends at revision 4
 	seen := []Reply{{Revision: 3, Return: 10}, {Revision: 5, Return: 100}, {Revision: 4, Return: 120}}
 	for what, c := range map[string]struct {
-		tenure Tenure
+		record LeaseRecord
 		want   string
 	}{
-		"in time":                 {Tenure{Renewals: []Renewal{{50, 50}}}, ""},
-		"early":                   {Tenure{Renewals: []Renewal{{20, 10}, {60, 50}}}, "revision 4: lease 0000000000000007 ended at least 10ns early"},
-		"early after the grant":   {Tenure{Renewals: []Renewal{{0, 200}}}, "early"},
-		"revoked":                 {Tenure{Renewals: []Renewal{{60, 50}}, Revoked: true}, ""},
-		"renewed after its end":   {Tenure{Renewals: []Renewal{{110, 50}}}, "10ns after its end"},
-		"renewed after a revoke":  {Tenure{Renewals: []Renewal{{110, 50}}, Revoked: true}, "after its end"},
-		"never ended":             {Tenure{Key: "x", Renewals: []Renewal{{0, 500}}}, "lease 0000000000000007 did not end"},
-		"renewed while it ended?": {Tenure{Renewals: []Renewal{{100, 0}}}, ""},
+		"in time":                 {LeaseRecord{Renewals: []Renewal{{50, 50}}}, ""},
+		"early":                   {LeaseRecord{Renewals: []Renewal{{20, 10}, {60, 50}}}, "revision 4: lease 0000000000000007 ended at least 10ns early"},
+		"early after the grant":   {LeaseRecord{Renewals: []Renewal{{0, 200}}}, "early"},
+		"revoked":                 {LeaseRecord{Renewals: []Renewal{{60, 50}}, Revoked: true}, ""},
+		"renewed after its end":   {LeaseRecord{Renewals: []Renewal{{110, 50}}}, "10ns after its end"},
+		"renewed after a revoke":  {LeaseRecord{Renewals: []Renewal{{110, 50}}, Revoked: true}, "after its end"},
+		"never ended":             {LeaseRecord{Key: "x", Renewals: []Renewal{{0, 500}}}, "lease 0000000000000007 did not end"},
+		"renewed while it ended?": {LeaseRecord{Renewals: []Renewal{{100, 0}}}, ""},
 	} {
-		c.tenure.Lease = 7
-		if c.tenure.Key == "" {
-			c.tenure.Key = "k"
+		c.record.Lease = 7
+		if c.record.Key == "" {
+			c.record.Key = "k"
 		}
-		got := strings.Join(Tenures(events, []*Tenure{&c.tenure}, seen), "; ")
+		got := strings.Join(LeaseRecords(events, []*LeaseRecord{&c.record}, seen), "; ")
 		if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: the check reports %q, want %q", what, got, c.want)
 		}

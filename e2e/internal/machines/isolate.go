@@ -136,8 +136,8 @@ func removeGroup(group string) error {
 	if err := killGroup(group); err != nil {
 		return err
 	}
-	const pause, patience = 10 * time.Millisecond, 10 * time.Second
-	for tries := patience / pause; ; tries-- {
+	const interval, timeout = 10 * time.Millisecond, 10 * time.Second
+	for tries := timeout / interval; ; tries-- {
 		err := experiment.Exec(exec.Command("find", group, "-depth", "-type", "d", "-delete"))
 		if _, gone := os.Stat(group); errors.Is(gone, fs.ErrNotExist) {
 			return nil
@@ -145,6 +145,6 @@ func removeGroup(group string) error {
 		if tries == 0 {
 			return err
 		}
-		time.Sleep(pause)
+		time.Sleep(interval)
 	}
 }

@@ -64,13 +64,13 @@ func dial(t *testing.T, from *Host, address string) net.Conn {
 }
 
 // echo sends data and waits until it returns.
-func echo(t *testing.T, c net.Conn, size int, patience time.Duration) error {
+func echo(t *testing.T, c net.Conn, size int, timeout time.Duration) error {
 	t.Helper()
 	said, heard := make([]byte, size), make([]byte, size)
 	for i := range said {
 		said[i] = byte(i * 7)
 	}
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(timeout))
 	go c.Write(said)
 	if _, err := io.ReadFull(c, heard); err != nil {
 		return err

@@ -55,16 +55,16 @@ const token = "secret"
 
 func dial(t *testing.T, scheme string) *Conn {
 	t.Helper()
-	authority, err := certs.NewAuthority("wire", nil)
+	ca, err := certs.NewAuthority("wire", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pair, err := authority.Issue("", nil)
+	pair, err := ca.Issue("", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := Dialer{TLS: &tls.Config{RootCAs: x509.NewCertPool()}, Token: token}
-	d.TLS.RootCAs.AddCert(authority.Cert)
+	d.TLS.RootCAs.AddCert(ca.Cert)
 	server := grpc.NewServer()
 	if scheme == "https" {
 		server = grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&pair)))

@@ -87,10 +87,10 @@ type Rules struct {
 	GivenUp []string // names of machines whose slots an operator has released; they do not count
 }
 
-// Judge reports too many machines, or two members, that were down or held a slot at the same time, and outages
+// Check reports too many machines, or two members, that were down or held a slot at the same time, and outages
 // without a slot. changes are all changes of the store.
-func (r *Rules) Judge(outages []Outage, changes []history.Event) (wrong []string) {
-	tenures, wrongSlots := r.judgeSlots(changes)
+func (r *Rules) Check(outages []Outage, changes []history.Event) (wrong []string) {
+	holds, wrongSlots := r.checkSlots(changes)
 	outages = slices.DeleteFunc(slices.Clone(outages), func(o Outage) bool { return slices.Contains(r.GivenUp, o.Machine) })
 	slices.SortFunc(outages, func(a, b Outage) int { return a.From.Compare(b.From) })
 	for i, o := range outages {
@@ -103,7 +103,7 @@ func (r *Rules) Judge(outages []Outage, changes []history.Event) (wrong []string
 		if why := r.tooMany(down); why != "" {
 			wrong = append(wrong, fmt.Sprintf("down at %s: %s", at, why))
 		}
-		if !o.Cut && !slices.ContainsFunc(tenures[o.Machine], o.isWithin) {
+		if !o.Cut && !slices.ContainsFunc(holds[o.Machine], o.isWithin) {
 			wrong = append(wrong, fmt.Sprintf("%s went down at %s without a slot, or came back after it", o.Machine, at))
 		}
 	}
@@ -123,20 +123,20 @@ func (r *Rules) tooMany(machines map[string]bool) string {
 	return ""
 }
 
-// isWithin reports whether an outage begins and ends in a tenure: a time when its machine held a slot.
-func (o Outage) isWithin(tenure Outage) bool {
-	return !o.From.Before(tenure.From) && (tenure.To.IsZero() || !o.To.IsZero() && !o.To.After(tenure.To))
+// isWithin reports whether an outage begins and ends in a hold: a time when its machine held a slot.
+func (o Outage) isWithin(hold Outage) bool {
+	return !o.From.Before(hold.From) && (hold.To.IsZero() || !o.To.IsZero() && !o.To.After(hold.To))
 }
 
-// judgeSlots replays the group's holders and its history, and returns the tenures by machine.
-func (r *Rules) judgeSlots(changes []history.Event) (tenures map[string][]Outage, wrong []string) {
+// checkSlots replays the group's holders and its history, and returns the holds by machine.
+func (r *Rules) checkSlots(changes []history.Event) (holds map[string][]Outage, wrong []string) {
 	held := map[string]bool{}
-	tenures = map[string][]Outage{}
+	holds = map[string][]Outage{}
 	for _, c := range changes {
 		name := r.Names.Of(c.Key)
 		switch {
 		case strings.Contains(c.Key, "/history/"+r.Group+"/") && !c.Deleted:
-			if err := r.follow(tenures, c.Value); err != nil {
+			if err := r.follow(holds, c.Value); err != nil {
 				wrong = append(wrong, fmt.Sprintf("history at revision %d: %v", c.Revision, err))
 			}
 		case !strings.Contains(c.Key, "/holders/"+r.Group+"/") || slices.Contains(r.GivenUp, name):
@@ -149,11 +149,11 @@ func (r *Rules) judgeSlots(changes []history.Event) (tenures map[string][]Outage
 			}
 		}
 	}
-	return tenures, wrong
+	return holds, wrong
 }
 
 // follow replays an event of the group's history.
-func (r *Rules) follow(tenures map[string][]Outage, value string) error {
+func (r *Rules) follow(holds map[string][]Outage, value string) error {
 	var event struct {
 		Time time.Time `json:"time"`
 		Kind string    `json:"event"`
@@ -163,9 +163,9 @@ func (r *Rules) follow(tenures map[string][]Outage, value string) error {
 		return fmt.Errorf("no event: %w", err)
 	}
 	name := r.Names.Of(event.ID)
-	switch of := tenures[name]; event.Kind {
+	switch of := holds[name]; event.Kind {
 	case "granted":
-		tenures[name] = append(of, Outage{From: event.Time})
+		holds[name] = append(of, Outage{From: event.Time})
 	case "returned", "released", "ended", "unlocked":
 		if len(of) > 0 {
 			of[len(of)-1].To = event.Time

@@ -28,11 +28,11 @@ func planted() (*journal, []history.Event) {
 	j := &journal{}
 	j.note(history.Reply{Return: 5, Revision: 2, Put: map[string]string{"key/1/0": "a"}}, nil)
 	j.note(history.Reply{Call: 10, Return: 100, Revision: 4, Read: map[string]string{"key/1/0": "a"}}, nil)
-	j.addTenure(&history.Tenure{Lease: 7, Key: leaseMarks + "7", Renewals: []history.Renewal{{Sent: 10, TTL: 50}}})
+	j.addLeaseRecord(&history.LeaseRecord{Lease: 7, Key: leaseMarks + "7", Renewals: []history.Renewal{{Sent: 10, TTL: 50}}})
 	return j, events
 }
 
-func TestJudgesComplain(t *testing.T) {
+func TestCheckersReport(t *testing.T) {
 	for what, c := range map[string]struct {
 		harm func(*journal, []history.Event) []history.Event
 		want string // the checker that must report the problem; "": none
@@ -49,7 +49,7 @@ func TestJudgesComplain(t *testing.T) {
 		"an unexplained write": {func(j *journal, e []history.Event) []history.Event {
 			return append(e, history.Event{Revision: 5, Key: "key/1/0", Value: "b", Created: 2})
 		}, "every change was requested once"},
-		"a lease that ends early": {func(j *journal, e []history.Event) []history.Event { j.tenures[0].Renewals[0].TTL = 500; return e },
+		"a lease that ends early": {func(j *journal, e []history.Event) []history.Event { j.leaseRecords[0].Renewals[0].TTL = 500; return e },
 			"all leases end, and none early"},
 		"a lease that never ends": {func(_ *journal, e []history.Event) []history.Event { return e[:2] }, "all leases end, and none early"},
 		"a key on an ended lease": {func(_ *journal, e []history.Event) []history.Event {
@@ -58,17 +58,17 @@ func TestJudgesComplain(t *testing.T) {
 	} {
 		j, events := planted()
 		events = c.harm(j, events)
-		var complained []string
-		for _, v := range judgeJournal(j, events) {
-			if v.Judged == 0 {
+		var reported []string
+		for _, v := range checkJournal(j, events) {
+			if v.Checked == 0 {
 				t.Errorf("%s: the checker has checked nothing: %s", what, v.Checker)
 			}
 			if len(v.Wrong) > 0 {
-				complained = append(complained, v.Checker)
+				reported = append(reported, v.Checker)
 			}
 		}
-		if c.want == "" && complained != nil || c.want != "" && !slices.Contains(complained, c.want) {
-			t.Errorf("%s: problems found by %q, want by %q", what, complained, c.want)
+		if c.want == "" && reported != nil || c.want != "" && !slices.Contains(reported, c.want) {
+			t.Errorf("%s: problems found by %q, want by %q", what, reported, c.want)
 		}
 	}
 }
@@ -124,13 +124,13 @@ func TestJournal(t *testing.T) {
 	}
 }
 
-func TestVerdicts(t *testing.T) {
-	good, bad := Verdict{Checker: "good"}, verdict("bad", 1, []string{"lost"})
+func TestResults(t *testing.T) {
+	good, bad := Result{Checker: "good"}, newResult("bad", 1, []string{"lost"})
 	for what, c := range map[string]struct {
-		verdicts []Verdict
-		good     bool
-	}{"all good": {[]Verdict{good, good}, true}, "one bad": {[]Verdict{good, bad}, false}, "none": {nil, false}} {
-		if got := (Run{Verdicts: c.verdicts}).Good(); got != c.good {
+		results []Result
+		good    bool
+	}{"all good": {[]Result{good, good}, true}, "one bad": {[]Result{good, bad}, false}, "none": {nil, false}} {
+		if got := (Run{Results: c.results}).Good(); got != c.good {
 			t.Errorf("%s: Good() = %t", what, got)
 		}
 	}
@@ -139,8 +139,8 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// TestClaimsAreJudged has claims that come one after the other, unless they have times.
-func TestClaimsAreJudged(t *testing.T) {
+// TestClaimsAreChecked has claims that come one after the other, unless they have times.
+func TestClaimsAreChecked(t *testing.T) {
 	holds := func(token int64) claim { return claim{Lock: "m", Token: token} }
 	gets := func(token int64) claim { return claim{Lock: "m", Token: token, Evidence: acquired} }
 	shared := func(c claim) claim { c.Shared = true; return c }
@@ -167,23 +167,23 @@ func TestClaimsAreJudged(t *testing.T) {
 		"a writer beside a reader":       {[]claim{shared(gets(1)), gets(2), shared(holds(1))}, "comes after"},
 		"a writer between readers":       {[]claim{gets(2), shared(gets(3)), shared(gets(1))}, "comes after"},
 		"past the successor":             {[]claim{transfer("c")}, "not the next leader"},
-		"a complaint":                    {[]claim{{Complaint: "refused"}}, "refused"},
+		"a violation":                    {[]claim{{Violation: "refused"}}, "refused"},
 	} {
 		for i, claim := range c.claims {
 			if claim.Until == 0 {
 				c.claims[i] = during(time.Duration(10*i), time.Duration(10*i+5), claim)
 			}
 		}
-		if got := strings.Join(judgeClaims(c.claims, leaders).Wrong, "; "); c.want == "" && got != "" || !strings.Contains(got, c.want) {
-			t.Errorf("%s: judgeClaims reports %q, want %q", what, got, c.want)
+		if got := strings.Join(checkClaims(c.claims, leaders).Wrong, "; "); c.want == "" && got != "" || !strings.Contains(got, c.want) {
+			t.Errorf("%s: checkClaims reports %q, want %q", what, got, c.want)
 		}
 	}
 }
 
-func TestQueuesAreJudged(t *testing.T) {
+func TestQueuesAreChecked(t *testing.T) {
 	for _, key := range []string{locks[0].path + "/q/w/a", bothLayouts + "/a", semaphore + "/q/a", election + "/h/a"} {
-		if v := judgeQueues([]history.Event{{Revision: 2, Key: key, Created: 2}}); len(v.Wrong) != 1 || !strings.Contains(v.Wrong[0], "forever") {
-			t.Errorf("judgeQueues reports %v if %s stays", v.Wrong, key)
+		if v := checkQueues([]history.Event{{Revision: 2, Key: key, Created: 2}}); len(v.Wrong) != 1 || !strings.Contains(v.Wrong[0], "forever") {
+			t.Errorf("checkQueues reports %v if %s stays", v.Wrong, key)
 		}
 	}
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/coordd/coordd/e2e/internal/network"
 )
 
-// Lab is a cluster whose members have separate hosts, with one more host for the users.
-type Lab struct {
+// Testbed is a cluster whose members have separate hosts, with one more host for the users.
+type Testbed struct {
 	Options
 	Net   *network.Network
 	Users *network.Host
@@ -38,13 +38,13 @@ type Lab struct {
 	workers   []*server
 	counters  *counters // the resource that the workers' locks protect
 
-	mu        sync.Mutex
-	complaint []string // behavior of members that no fault explains, and errors
+	mu     sync.Mutex
+	failed []string // behavior of members that no fault explains, and errors
 }
 
-// newLab starts a new cluster, which ends with the trial.
-func newLab(t *experiment.T, o Options, chronicle io.Writer) *Lab {
-	l := &Lab{
+// newTestbed starts a new cluster, which ends with the experiment.
+func newTestbed(t *experiment.T, o Options, chronicle io.Writer) *Testbed {
+	l := &Testbed{
 		Options: o, chronicle: chronicle, journal: &journal{begin: time.Now()},
 		Net: network.New(o.Seed), random: rand.New(rand.NewPCG(o.Seed, 1)),
 	}
@@ -76,7 +76,7 @@ func newLab(t *experiment.T, o Options, chronicle io.Writer) *Lab {
 	return l
 }
 
-func (l *Lab) addHost(name string) (cluster.Host, error) {
+func (l *Testbed) addHost(name string) (cluster.Host, error) {
 	h, err := l.Net.AddHost(name)
 	if err != nil {
 		return cluster.Host{}, err
@@ -84,12 +84,12 @@ func (l *Lab) addHost(name string) (cluster.Host, error) {
 	return cluster.Host{Address: h.Address, Do: h.Do}, nil
 }
 
-// launch starts servers until the end of the trial, perhaps each on its own disk, and waits until all are ready.
-func (l *Lab) launch(t *experiment.T, withDisks bool, members ...*cluster.Member) (servers []*server) {
+// launch starts servers until the end of the experiment, perhaps each on its own disk, and waits until all are ready.
+func (l *Testbed) launch(t *experiment.T, withDisks bool, members ...*cluster.Member) (servers []*server) {
 	for _, m := range members {
-		s := &server{Member: m, lab: l}
+		s := &server{Member: m, testbed: l}
 		if withDisks {
-			s.disk = experiment.Must(disks.NewForgetful(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
+			s.disk = experiment.Must(disks.NewLossy(filepath.Join(l.Bin, "forgetfs"), m.DataDir))
 			t.Cleanup(func() { s.disk.Close() })
 		}
 		t.Cleanup(s.Kill)
@@ -103,10 +103,10 @@ func (l *Lab) launch(t *experiment.T, withDisks bool, members ...*cluster.Member
 }
 
 // servers returns the initial members and the observer.
-func (l *Lab) servers() []*server { return append(slices.Clone(l.first), l.observer) }
+func (l *Testbed) servers() []*server { return append(slices.Clone(l.first), l.observer) }
 
-// dial returns a client on the users' host that connects to these endpoints. It ends with the trial.
-func (l *Lab) dial(t *experiment.T, endpoints ...string) *clientv3.Client {
+// dial returns a client on the users' host that connects to these endpoints. It ends with the experiment.
+func (l *Testbed) dial(t *experiment.T, endpoints ...string) *clientv3.Client {
 	client := experiment.Must(newClient(endpoints, grpc.WithContextDialer(l.connect)))
 	t.Cleanup(func() { go client.Close() }) // it may wait for responses until the network is closed
 	return client
@@ -118,7 +118,7 @@ func newClient(endpoints []string, opts ...grpc.DialOption) (*clientv3.Client, e
 	return clientv3.New(config)
 }
 
-func (l *Lab) connect(ctx context.Context, address string) (net.Conn, error) {
+func (l *Testbed) connect(ctx context.Context, address string) (net.Conn, error) {
 	if u, err := url.Parse(address); err == nil && u.Host != "" {
 		address = u.Host
 	}
@@ -126,28 +126,28 @@ func (l *Lab) connect(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // tell writes a line to the chronicle.
-func (l *Lab) tell(format string, args ...any) {
+func (l *Testbed) tell(format string, args ...any) {
 	fmt.Fprintf(l.chronicle, "%8.3f %s\n", l.journal.now().Seconds(), fmt.Sprintf(format, args...))
 }
 
-// complain records behavior that must not occur.
-func (l *Lab) complain(format string, args ...any) {
+// fail records behavior that must not occur.
+func (l *Testbed) fail(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.complaint = append(l.complaint, fmt.Sprintf("%.3f ", l.journal.now().Seconds())+fmt.Sprintf(format, args...))
+	l.failed = append(l.failed, fmt.Sprintf("%.3f ", l.journal.now().Seconds())+fmt.Sprintf(format, args...))
 }
 
-// check complains about an error.
-func (l *Lab) check(err error) {
+// check fails the run on an error.
+func (l *Testbed) check(err error) {
 	if err != nil {
-		l.complain("%v", err)
+		l.fail("%v", err)
 	}
 }
 
-func (l *Lab) complaints() []string {
+func (l *Testbed) failures() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.complaint)
+	return slices.Clone(l.failed)
 }
 
 // within returns a context that ends after d at the latest.
@@ -160,8 +160,8 @@ func within(ctx context.Context, d time.Duration) context.Context {
 // lasting returns a context that ends after d, whether or not the run has ended before.
 func lasting(d time.Duration) context.Context { return within(context.Background(), d) }
 
-// insist repeats a trial, each time for up to requestTimeout, until it succeeds or ctx ends.
-func insist(ctx context.Context, do func(t *experiment.T)) error {
+// retry repeats an experiment, each time for up to requestTimeout, until it succeeds or ctx ends.
+func retry(ctx context.Context, do func(t *experiment.T)) error {
 	for {
 		if err := experiment.Run(within(ctx, requestTimeout), do); err == nil || experiment.Sleep(ctx, 50*time.Millisecond) != nil {
 			return err

@@ -14,8 +14,8 @@ import (
 	"github.com/coordd/coordd/e2e/internal/wire"
 )
 
-// side is one of the compared programs, with the servers that clients call.
-type side struct {
+// system is one of the compared programs, with the servers that clients call.
+type system struct {
 	name, program    string
 	duration         time.Duration // of one measurement
 	*cluster.Cluster               // nil before a start
@@ -25,8 +25,8 @@ type side struct {
 // user is the name, password and role of all clients if the cluster has users.
 const user = "bench"
 
-// start returns the side with a new cluster, which ends with the trial.
-func (s side) start(t *experiment.T, spec cluster.Spec) *side {
+// start returns the system with a new cluster, which ends with the experiment.
+func (s system) start(t *experiment.T, spec cluster.Spec) *system {
 	spec.Program, spec.Dir = s.program, t.TempDir()
 	spec.Flags = append(spec.Flags, "--quota-backend-bytes", fmt.Sprint(16<<30))
 	s.Cluster = experiment.Must(cluster.Start(t, spec))
@@ -39,13 +39,13 @@ func (s side) start(t *experiment.T, spec cluster.Spec) *side {
 
 // fresh returns a measurement on a new cluster without TLS and users.
 func fresh(members int, m measure) measure {
-	return func(t *experiment.T, s *side) result {
+	return func(t *experiment.T, s *system) result {
 		return m(t, s.start(t, cluster.Spec{Size: members, Plain: true}))
 	}
 }
 
 // addUser creates the user of the clients, who may use the keys of the workloads.
-func (s *side) addUser(t *experiment.T) {
+func (s *system) addUser(t *experiment.T) {
 	admin := experiment.Must(clientv3.New(cluster.Config(s.Endpoints()...)))
 	defer admin.Close()
 	experiment.Must(admin.RoleAdd(t, user))
@@ -60,14 +60,14 @@ func (s *side) addUser(t *experiment.T) {
 	}
 }
 
-// only returns the side for clients that call these servers.
-func (s side) only(servers ...*cluster.Member) *side {
+// only returns the system for clients that call these servers.
+func (s system) only(servers ...*cluster.Member) *system {
 	s.Cluster = &cluster.Cluster{Members: servers}
 	return &s
 }
 
-// fronts starts n servers in front of the members: observers, or etcd's gRPC proxies. They end with the trial.
-func (s *side) fronts(t *experiment.T, n int, flags ...string) *side {
+// fronts starts n servers in front of the members: observers, or etcd's gRPC proxies. They end with the experiment.
+func (s *system) fronts(t *experiment.T, n int, flags ...string) *system {
 	add, fronts := s.Observer, s.only()
 	if s.name == "etcd" {
 		add = s.Proxy
@@ -88,21 +88,21 @@ func launch(t *experiment.T, m *cluster.Member) {
 }
 
 // leader returns the leader once the members agree on it.
-func (s *side) leader(t *experiment.T) *cluster.Member {
+func (s *system) leader(t *experiment.T) *cluster.Member {
 	return experiment.Must(s.Leader(t, s.client(t)))
 }
 
 // followers returns the members that do not lead.
-func (s *side) followers(t *experiment.T) []*cluster.Member {
+func (s *system) followers(t *experiment.T) []*cluster.Member {
 	leader := slices.Index(s.Members, s.leader(t))
 	return slices.Delete(slices.Clone(s.Members), leader, leader+1)
 }
 
 // server returns the server for the i-th of many connections.
-func (s *side) server(i int) *cluster.Member { return s.Members[i%len(s.Members)] }
+func (s *system) server(i int) *cluster.Member { return s.Members[i%len(s.Members)] }
 
-// client returns a client, which ends with the trial.
-func (s *side) client(t *experiment.T) *clientv3.Client {
+// client returns a client, which ends with the experiment.
+func (s *system) client(t *experiment.T) *clientv3.Client {
 	config := cluster.Config(s.Endpoints()...)
 	if config.Username != "" {
 		config.Username, config.Password = user, user
@@ -112,8 +112,8 @@ func (s *side) client(t *experiment.T) *clientv3.Client {
 	return client
 }
 
-// dial returns the i-th of many connections, which ends with the trial.
-func (s *side) dial(t *experiment.T, i int) *wire.Conn {
+// dial returns the i-th of many connections, which ends with the experiment.
+func (s *system) dial(t *experiment.T, i int) *wire.Conn {
 	dialer := s.dialer
 	dialer.From = net.IPv4(127, 0, 0, byte(1+i%4)) // coordd accepts no more than half of its connections from one address
 	conn := experiment.Must(dialer.Dial(s.server(i).ClientURL))

@@ -10,8 +10,8 @@ import (
 )
 
 // beside measures puts while other runs, and how much slower they are than before.
-func beside(puts load, other func(t *experiment.T, s *side)) measure {
-	return func(t *experiment.T, s *side) result {
+func beside(puts load, other func(t *experiment.T, s *system)) measure {
+	return func(t *experiment.T, s *system) result {
 		quiet, lasted := puts.drive(t, s), time.Duration(0)
 		r := puts.driveWhile(t, s, func() {
 			begin := time.Now()
@@ -23,17 +23,17 @@ func beside(puts load, other func(t *experiment.T, s *side)) measure {
 	}
 }
 
-func defragment(t *experiment.T, s *side) {
+func defragment(t *experiment.T, s *system) {
 	experiment.Must(s.client(t).Defragment(t, s.Members[0].ClientURL))
 }
 
 // compact removes all history, and returns when it is deleted from the store.
-func compact(t *experiment.T, s *side) {
+func compact(t *experiment.T, s *system) {
 	client := s.client(t)
 	experiment.Must(client.Compact(t, revision(t, client), clientv3.WithCompactPhysical()))
 }
 
-func snapshot(t *experiment.T, s *side) {
+func snapshot(t *experiment.T, s *system) {
 	experiment.Must(io.Copy(io.Discard, experiment.Must(s.client(t).Snapshot(t))))
 }
 

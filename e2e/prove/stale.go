@@ -7,16 +7,16 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// overtaking is a holder that is cut off for longer than its lease lasts, just before a write, while the next holder
+// staleHolder is a holder that is cut off for longer than its lease lasts, just before a write, while the next holder
 // works. The holder never looks whether it still has the lock, like a process that was stopped meanwhile.
-type overtaking struct {
+type staleHolder struct {
 	unfenced bool // holders write without a token
 	advance  bool // holders raise the mark before they read
 	early    bool // the old holder writes before the new one, not after
 }
 
 // run returns how many counters lost an update.
-func (o overtaking) run(t *experiment.T, s *stage, name string, n int, ttlSeconds int64) int {
+func (o staleHolder) run(t *experiment.T, s *stage, name string, n int, ttlSeconds int64) int {
 	through, cut := s.link(t)
 	counters, old, writeOld := make([]counter, n), make([]*recipes.Hold, n), make([]func() bool, n)
 	session := newSession(t, through, ttlSeconds)
@@ -47,7 +47,7 @@ func (o overtaking) run(t *experiment.T, s *stage, name string, n int, ttlSecond
 }
 
 // read reads a counter, and returns the function that writes the next number.
-func (o overtaking) read(t *experiment.T, c *counter, h *recipes.Hold) (write func() (admitted bool)) {
+func (o staleHolder) read(t *experiment.T, c *counter, h *recipes.Hold) (write func() (admitted bool)) {
 	reader, writer := h.Token(), h.Token()
 	if !o.advance {
 		reader = unfenced

@@ -10,10 +10,10 @@ import (
 	"github.com/coordd/coordd/e2e/internal/history"
 )
 
-// judge builds a history of two members of the store, a and b, and of c, one line a second, and judges it. The lines
+// checkStory builds a history of two members of the store, a and b, and of c, one line a second, and checks it. The lines
 // are events of a machine such as "a up 1", of its slot such as "a: granted", and of a service on it: "a starts",
 // "a stops" and "a dies".
-func judge(t *testing.T, r Rules, lines ...string) []string {
+func checkStory(t *testing.T, r Rules, lines ...string) []string {
 	t.Helper()
 	r.Names, r.Group = map[string]string{"0a": "a", "0b": "b", "0c": "c"}, "unit-x.service"
 	var events []Event
@@ -43,7 +43,7 @@ func judge(t *testing.T, r Rules, lines ...string) []string {
 		}
 		all = append(all, out...)
 	}
-	return append(wrong, r.Judge(all, changes)...)
+	return append(wrong, r.Check(all, changes)...)
 }
 
 // goodTrip is how a machine reboots as it should.
@@ -51,14 +51,14 @@ func goodTrip(name string) string {
 	return strings.ReplaceAll("N: granted,N stopping 1,N ended,N booting,N up 2,N: returned,", "N", name)
 }
 
-// TestCheckerComplains gives the checker correct histories, and others with one mistake.
-func TestCheckerComplains(t *testing.T) {
+// TestCheckerReports gives the checker correct histories, and others with one mistake.
+func TestCheckerReports(t *testing.T) {
 	rules := Rules{MaxDown: 1, Members: []string{"a", "b"}}
 	two := Rules{MaxDown: 2, Members: rules.Members}
 	for name, c := range map[string]struct {
 		script string
 		rules  Rules
-		want   string // in the first complaint; "": none
+		want   string // in the first violation; "": none
 	}{
 		"one after the other":                {goodTrip("a") + goodTrip("b") + goodTrip("c"), rules, ""},
 		"a reboot that could not be started": {"a: granted,a: released", rules, ""},
@@ -88,14 +88,14 @@ func TestCheckerComplains(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lines := append(strings.Split("a booting,a up 1,b up 1,c up 1,a starts,b starts", ","), strings.Split(c.script, ",")...)
-			wrong := judge(t, c.rules, slices.DeleteFunc(lines, func(line string) bool { return line == "" })...)
+			wrong := checkStory(t, c.rules, slices.DeleteFunc(lines, func(line string) bool { return line == "" })...)
 			if c.want == "" && len(wrong) > 0 || c.want != "" && (len(wrong) == 0 || !strings.Contains(wrong[0], c.want)) {
-				t.Errorf("Judge reports %q, want %q", wrong, c.want)
+				t.Errorf("Check reports %q, want %q", wrong, c.want)
 			}
 		})
 	}
 	broken := Rules{Group: "g"}
-	if wrong := broken.Judge(nil, []history.Event{{Key: "locksmith/history/g/1", Value: "nonsense"}}); len(wrong) != 1 || !strings.Contains(wrong[0], "no event") {
-		t.Errorf("Judge reports %q about an unreadable history, want one complaint", wrong)
+	if wrong := broken.Check(nil, []history.Event{{Key: "locksmith/history/g/1", Value: "nonsense"}}); len(wrong) != 1 || !strings.Contains(wrong[0], "no event") {
+		t.Errorf("Check reports %q about an unreadable history, want one violation", wrong)
 	}
 }

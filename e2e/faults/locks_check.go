@@ -23,14 +23,14 @@ type claim struct {
 	Evidence     string
 
 	Successor string `json:",omitempty"` // the key of the leader to which this one has transferred
-	Complaint string `json:",omitempty"` // a wrong answer, instead of all other fields
+	Violation string `json:",omitempty"` // a wrong answer, instead of all other fields
 }
 
 // acquired is the evidence of a hold's first claim.
 const acquired = "acquired"
 
 // claims returns the claims of all workers, also of killed ones.
-func (l *Lab) claims() (claims []claim) {
+func (l *Testbed) claims() (claims []claim) {
 	for _, w := range l.workers {
 		log, _ := os.ReadFile(w.LogFile) // without it, the checker reports that it has checked nothing
 		for line := range bytes.Lines(log) {
@@ -42,23 +42,23 @@ func (l *Lab) claims() (claims []claim) {
 	return claims
 }
 
-// judgeQueues replays the changes of the locks' keys. It counts the visits of the least visited lock.
-func judgeQueues(events []history.Event) Verdict {
-	v := verdict("locks exclude and keep the order in the store", math.MaxInt, history.Leases(events, sessionMarks))
+// checkQueues replays the changes of the locks' keys. It counts the visits of the least visited lock.
+func checkQueues(events []history.Event) Result {
+	v := newResult("locks exclude and keep the order in the store", math.MaxInt, history.Leases(events, sessionMarks))
 	for _, l := range locks {
 		v.Wrong = append(v.Wrong, about(l.path, l.check(events, l.path))...)
-		v.Judged = min(v.Judged, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+l.path })))
+		v.Checked = min(v.Checked, len(slices.DeleteFunc(slices.Clone(events), func(ev history.Event) bool { return ev.Key != visits+l.path })))
 	}
 	return v
 }
 
-// judgeClaims checks what the users of locks were told.
-func judgeClaims(claims []claim, events []history.Event) Verdict {
-	wrong, granted := overtaken(claims), map[claim]int{}
+// checkClaims checks what the users of locks were told.
+func checkClaims(claims []claim, events []history.Event) Result {
+	wrong, granted := staleClaims(claims), map[claim]int{}
 	for _, c := range claims {
 		switch {
-		case c.Complaint != "":
-			wrong = append(wrong, c.Complaint)
+		case c.Violation != "":
+			wrong = append(wrong, c.Violation)
 		case c.Successor != "":
 			next := slices.IndexFunc(events, func(ev history.Event) bool {
 				return ev.Created > c.Token && path.Dir(ev.Key) == path.Dir(c.Successor)
@@ -73,12 +73,12 @@ func judgeClaims(claims []claim, events []history.Event) Verdict {
 			}
 		}
 	}
-	return verdict("holders take turns in the order of their tokens, in real time", len(granted), wrong)
+	return newResult("holders take turns in the order of their tokens, in real time", len(granted), wrong)
 }
 
-// overtaken returns the claims that begin after a higher token has held the same slot, unless both are shared. If there are none,
+// staleClaims returns the claims that begin after a higher token has held the same slot, unless both are shared. If there are none,
 // no two holders overlapped, and a resource that checks tokens would have refused no current holder.
-func overtaken(claims []claim) (wrong []string) {
+func staleClaims(claims []claim) (wrong []string) {
 	type rivals struct {
 		lock, slot string
 		ofReaders  bool

@@ -9,41 +9,41 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// figure is a measured quantity with its unit.
-type figure string
+// metric is a measured quantity with its unit.
+type metric string
 
 const (
-	perSecond figure = "per second"
-	cpuPerOp  figure = "server CPU/op, µs" // of all members, like the next one
-	resident  figure = "resident, MB"      // anonymous memory
-	p50       figure = "p50, ms"
-	p99       figure = "p99, ms"
-	failed    figure = "failed, %"
-	took      figure = "took, s"
-	slower    figure = "p99 ÷ before"
-	received  figure = "received ÷ store, %"
-	clientCPU figure = "client CPU/op, µs" // of this program
-	commits   figure = "commits/op"
-	late      figure = "after the reply, ms" // 99th percentile
+	perSecond metric = "per second"
+	cpuPerOp  metric = "server CPU/op, µs" // of all members, like the next one
+	resident  metric = "resident, MB"      // anonymous memory
+	p50       metric = "p50, ms"
+	p99       metric = "p99, ms"
+	failed    metric = "failed, %"
+	took      metric = "took, s"
+	slower    metric = "p99 ÷ before"
+	received  metric = "received ÷ store, %"
+	clientCPU metric = "client CPU/op, µs" // of this program
+	commits   metric = "commits/op"
+	late      metric = "after the reply, ms" // 99th percentile
 
-	ofPeak     figure = "of the peak, %" // the figures of -overload
-	recovered  figure = "back after, s"
-	highWater  figure = "peak RSS, MiB"
-	elections  figure = "elections"
-	leasesLost figure = "leases lost"
+	ofPeak     metric = "of the peak, %" // the metrics of -overload
+	recovered  metric = "back after, s"
+	highWater  metric = "peak RSS, MiB"
+	elections  metric = "elections"
+	leasesLost metric = "leases lost"
 
-	connMemory    figure = "memory/connection, kB" // the figures of -fanout
-	watchMemory   figure = "memory/watch, B"
-	membersRatio  figure = "members' CPU/op ÷ before" // without observers and proxies
-	laterByFronts figure = "p99 later, ms"
+	connMemory    metric = "memory/connection, kB" // the metrics of -fanout
+	watchMemory   metric = "memory/watch, B"
+	membersRatio  metric = "members' CPU/op ÷ before" // without observers and proxies
+	laterByFronts metric = "p99 later, ms"
 )
 
-// figures defines the order of output.
-var figures = []figure{perSecond, cpuPerOp, p50, p99, took, late, commits, slower, received, resident, failed, clientCPU,
+// metrics defines the order of output.
+var metrics = []metric{perSecond, cpuPerOp, p50, p99, took, late, commits, slower, received, resident, failed, clientCPU,
 	ofPeak, recovered, highWater, elections, leasesLost, connMemory, watchMemory, membersRatio, laterByFronts}
 
 // result is one measurement.
-type result map[figure]float64
+type result map[metric]float64
 
 // latencies adds the percentiles, and returns r.
 func (r result) latencies(all []time.Duration) result {
@@ -52,8 +52,8 @@ func (r result) latencies(all []time.Duration) result {
 	return r
 }
 
-// valuesOf returns one figure from each result that has it.
-func valuesOf(rs []result, f figure) []float64 {
+// valuesOf returns one metric from each result that has it.
+func valuesOf(rs []result, f metric) []float64 {
 	var vs []float64
 	for _, r := range rs {
 		if v, ok := r[f]; ok {

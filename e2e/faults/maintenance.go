@@ -13,11 +13,11 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 )
 
-// upkeepPatience limits defragmentations and snapshots, which take longer than requests.
-const upkeepPatience = 15 * time.Second
+// maintenanceTimeout limits defragmentations and snapshots, which take longer than requests.
+const maintenanceTimeout = 15 * time.Second
 
 // operate compacts, defragments, takes a snapshot or resizes the semaphore of the lock users.
-func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
+func (l *Testbed) operate(ctx context.Context, random *rand.Rand) {
 	var err error
 	switch s := l.first[random.IntN(len(l.first))]; random.IntN(4) {
 	case 0:
@@ -27,9 +27,9 @@ func (l *Lab) operate(ctx context.Context, random *rand.Rand) {
 		}
 		_, err = l.client.Compact(within(ctx, requestTimeout), seen)
 	case 1:
-		_, err = s.admin.Defragment(within(ctx, upkeepPatience), s.ClientURL)
+		_, err = s.admin.Defragment(within(ctx, maintenanceTimeout), s.ClientURL)
 	case 2:
-		err = experiment.Run(within(ctx, upkeepPatience), s.snapshot)
+		err = experiment.Run(within(ctx, maintenanceTimeout), s.snapshot)
 	case 3:
 		_, err = l.client.Put(within(ctx, requestTimeout), semaphore+"/limit", fmt.Sprint(1+random.IntN(4)))
 	}
@@ -43,6 +43,6 @@ func (s *server) snapshot(t *experiment.T) {
 	backup := experiment.Must(io.ReadAll(r))
 	store := backup[:max(0, len(backup)-sha256.Size)]
 	if sum := sha256.Sum256(store); !bytes.Equal(sum[:], backup[len(store):]) {
-		s.lab.complain("a snapshot of %s of %d bytes does not have its checksum", s.Name, len(backup))
+		s.testbed.fail("a snapshot of %s of %d bytes does not have its checksum", s.Name, len(backup))
 	}
 }

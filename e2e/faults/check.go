@@ -16,39 +16,39 @@ import (
 	"github.com/coordd/coordd/e2e/internal/history"
 )
 
-// Verdict is the result of one checker for a run.
-type Verdict struct {
+// Result is the result of one checker for a run.
+type Result struct {
 	Checker   string
-	Judged    int      // number of checked items
-	Wrong     []string // findings
-	NotJudged []string // what the checker could not decide in time
+	Checked   int      // number of checked items
+	Wrong     []string // violations
+	Undecided []string // what the checker could not decide in time
 }
 
-// verdict returns the result of a checker that always decides.
-func verdict(checker string, judged int, wrong []string) Verdict {
-	return Verdict{Checker: checker, Judged: judged, Wrong: wrong}
+// newResult returns the result of a checker that always decides.
+func newResult(checker string, checked int, wrong []string) Result {
+	return Result{Checker: checker, Checked: checked, Wrong: wrong}
 }
 
-// Good reports whether the checker has judged everything and found no problem.
-func (v Verdict) Good() bool { return len(v.Wrong) == 0 && len(v.NotJudged) == 0 }
+// Good reports whether the checker has checked everything and found no problem.
+func (v Result) Good() bool { return len(v.Wrong) == 0 && len(v.Undecided) == 0 }
 
-// String shows the first findings.
-func (v Verdict) String() string {
+// String shows the first violations.
+func (v Result) String() string {
 	if v.Good() {
-		return fmt.Sprintf("ok: %s, %d", v.Checker, v.Judged)
+		return fmt.Sprintf("ok: %s, %d", v.Checker, v.Checked)
 	}
-	result, findings := "WRONG", slices.Concat(v.Wrong, v.NotJudged)
+	result, findings := "WRONG", slices.Concat(v.Wrong, v.Undecided)
 	if len(v.Wrong) == 0 {
-		result = "NOT JUDGED"
+		result = "UNDECIDED"
 	}
-	text := fmt.Sprintf("%s: %s, %d:", result, v.Checker, v.Judged)
+	text := fmt.Sprintf("%s: %s, %d:", result, v.Checker, v.Checked)
 	for _, w := range findings[:min(len(findings), 3)] {
 		text += fmt.Sprintf("\n         %.400s", w)
 	}
 	return text
 }
 
-// about returns the findings with the name of what they concern.
+// about returns the violations with the name of what they concern.
 func about(name string, findings []string) (all []string) {
 	for _, f := range findings {
 		all = append(all, name+": "+f)
@@ -65,66 +65,66 @@ const (
 // settleAtMost limits the time for leases to expire, and for watches and stores to catch up.
 const settleAtMost = 2 * time.Minute
 
-// judge waits until the cluster has settled, and runs every checker.
-func (l *Lab) judge() []Verdict {
+// evaluate waits until the cluster has settled, and runs every checker.
+func (l *Testbed) evaluate() []Result {
 	ctx := lasting(settleAtMost)
 	l.settleWorkers(ctx)
 	l.check(l.awaitNone(ctx, leasePrefix))
 	histories, err := l.endWatches(ctx)
 	l.check(err)
 	claims := l.claims()
-	verdicts := []Verdict{
-		verdict("no process fails without a fault; workers, leases and watches come to their end", len(l.first), l.complaints()),
-		keysModel.judge(keyHistories(l.journal.replies), l.Dir, searchTimeout),
-		lockModel.judge(lockHistories(claims), l.Dir, searchTimeout),
-		counterModel.judge(l.counters.histories(), l.Dir, searchTimeout),
+	results := []Result{
+		newResult("no process fails without a fault; workers, leases and watches come to their end", len(l.first), l.failures()),
+		keysModel.evaluate(keyHistories(l.journal.replies), l.Dir, searchTimeout),
+		lockModel.evaluate(lockHistories(claims), l.Dir, searchTimeout),
+		counterModel.evaluate(l.counters.histories(), l.Dir, searchTimeout),
 	}
 	if err != nil {
-		return verdicts
+		return results
 	}
 	events := histories[0]
 	var text []byte
 	for _, ev := range events {
 		text = fmt.Appendf(text, "%+v\n", ev)
 	}
-	os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the verdicts
+	os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the results
 	for i, w := range l.watches {
-		verdicts = append(verdicts, verdict("watch of "+w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)))
+		results = append(results, newResult("watch of "+w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)))
 	}
-	verdicts = append(verdicts, judgeJournal(l.journal, events)...)
-	return append(verdicts, judgeQueues(events), judgeClaims(claims, events), l.judgeStores(ctx, events))
+	results = append(results, checkJournal(l.journal, events)...)
+	return append(results, checkQueues(events), checkClaims(claims, events), l.checkStores(ctx, events))
 }
 
-// judgeJournal compares the users' responses with the history.
-func judgeJournal(j *journal, events []history.Event) []Verdict {
+// checkJournal compares the users' responses with the history.
+func checkJournal(j *journal, events []history.Event) []Result {
 	replies, unexplained := history.Settle(events, j.replies)
-	return []Verdict{
-		verdict("no revision is missing", len(events), history.Complete(events)),
-		verdict("every change was requested once", len(j.replies), unexplained),
-		verdict(serialChecker, len(replies), history.Serial(events, replies)),
-		verdict("all leases end, and none early", len(j.tenures), history.Tenures(events, j.tenures, replies)),
-		verdict("no key outlives its lease", len(j.tenures), history.Leases(events, leaseMarks)),
+	return []Result{
+		newResult("no revision is missing", len(events), history.Complete(events)),
+		newResult("every change was requested once", len(j.replies), unexplained),
+		newResult(serialChecker, len(replies), history.Serial(events, replies)),
+		newResult("all leases end, and none early", len(j.leaseRecords), history.LeaseRecords(events, j.leaseRecords, replies)),
+		newResult("no key outlives its lease", len(j.leaseRecords), history.Leases(events, leaseMarks)),
 	}
 }
 
 // awaitNone waits until no key with a prefix remains.
-func (l *Lab) awaitNone(ctx context.Context, prefix string) error {
-	return insist(ctx, func(t *experiment.T) {
+func (l *Testbed) awaitNone(ctx context.Context, prefix string) error {
+	return retry(ctx, func(t *experiment.T) {
 		if n := experiment.Must(l.client.Get(t, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())).Count; n > 0 {
 			t.Fatalf("%d keys below %s still exist", n, prefix)
 		}
 	})
 }
 
-// judgeStores compares the whole store of each server, and the history that it still has, with events. All must also have the
+// checkStores compares the whole store of each server, and the history that it still has, with events. All must also have the
 // same hash, and no alarm.
-func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
+func (l *Testbed) checkStores(ctx context.Context, events []history.Event) Result {
 	last, hashes := events[len(events)-1].Revision, map[uint32][]string{}
 	var wrong []string
 	for _, s := range l.servers() {
 		var hash *clientv3.HashKVResponse
 		var found []string
-		if err := insist(ctx, func(t *experiment.T) {
+		if err := retry(ctx, func(t *experiment.T) {
 			hash = experiment.Must(s.admin.HashKV(t, s.ClientURL, last))
 			store := experiment.Must(s.admin.Get(t, "", clientv3.WithFromKey(), clientv3.WithSerializable(), clientv3.WithRev(last)))
 			found = compareState(events, store)
@@ -144,7 +144,7 @@ func (l *Lab) judgeStores(ctx context.Context, events []history.Event) Verdict {
 	if len(hashes) > 1 {
 		wrong = append(wrong, fmt.Sprintf("hashes at revision %d differ: %v", last, hashes))
 	}
-	return verdict(storesChecker, len(l.servers()), wrong)
+	return newResult(storesChecker, len(l.servers()), wrong)
 }
 
 // compareState compares all keys of a store with their last changes in a history.

@@ -29,7 +29,7 @@ type Fault struct {
 	Stall bool          // the operation hangs until Clear, PowerCut or Close; not even SIGKILL ends its process
 }
 
-// Stats are counters of a [Forgetful].
+// Stats are counters of a [Lossy].
 type Stats struct {
 	Seen []int // matching operations of each active fault, in the order of Inject
 	Hits []int // affected operations of each active fault
@@ -44,7 +44,7 @@ const (
 	KeepNone
 )
 
-// Cut holds the arguments of [Forgetful.Cut].
+// Cut holds the arguments of [Lossy.Cut].
 type Cut struct {
 	Keep Keep
 	Seed uint64
@@ -56,17 +56,17 @@ type Pipes struct {
 	io.WriteCloser
 }
 
-// Forgetful is a file system that is in memory, can lose unsynced writes and names, and
+// Lossy is a file system that is in memory, can lose unsynced writes and names, and
 // has faults. The methods that [Disk] does not have are safe for concurrent use.
-type Forgetful struct {
+type Lossy struct {
 	path   string
 	cmd    *exec.Cmd
 	client *rpc.Client
 }
 
-// NewForgetful creates a path and mounts a new disk there. program is forgetfs, which make disks builds.
-func NewForgetful(program, path string) (d *Forgetful, err error) {
-	d = &Forgetful{path: path, cmd: exec.Command(program, path)}
+// NewLossy creates a path and mounts a new disk there. program is forgetfs, which make disks builds.
+func NewLossy(program, path string) (d *Lossy, err error) {
+	d = &Lossy{path: path, cmd: exec.Command(program, path)}
 	d.cmd.Stderr = os.Stderr
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it ends with its input
 	out, err := d.cmd.StdoutPipe()
@@ -90,7 +90,7 @@ func NewForgetful(program, path string) (d *Forgetful, err error) {
 	return d, nil
 }
 
-func (d *Forgetful) call(method string, args, reply any) error {
+func (d *Lossy) call(method string, args, reply any) error {
 	if err := d.client.Call("Disk."+method, args, reply); err != nil {
 		return fmt.Errorf("disks: %s of %s: %w", method, d.path, err)
 	}
@@ -98,10 +98,10 @@ func (d *Forgetful) call(method string, args, reply any) error {
 }
 
 // Path implements Disk.
-func (d *Forgetful) Path() string { return d.path }
+func (d *Lossy) Path() string { return d.path }
 
 // PowerCut implements Disk. For a quarter of the seeds, no unsynced data survive.
-func (d *Forgetful) PowerCut(seed uint64) error {
+func (d *Lossy) PowerCut(seed uint64) error {
 	if seed%4 == 0 {
 		return d.Cut(KeepNone, seed)
 	}
@@ -109,27 +109,27 @@ func (d *Forgetful) PowerCut(seed uint64) error {
 }
 
 // Cut is like PowerCut with a given choice.
-func (d *Forgetful) Cut(keep Keep, seed uint64) error {
+func (d *Lossy) Cut(keep Keep, seed uint64) error {
 	return d.call("Cut", Cut{keep, seed}, new(bool))
 }
 
 // Restore implements Disk. Faults remain active.
-func (d *Forgetful) Restore() error { return d.call("Restore", false, new(bool)) }
+func (d *Lossy) Restore() error { return d.call("Restore", false, new(bool)) }
 
 // Inject adds a fault.
-func (d *Forgetful) Inject(f Fault) error { return d.call("Inject", f, new(bool)) }
+func (d *Lossy) Inject(f Fault) error { return d.call("Inject", f, new(bool)) }
 
 // Clear ends all faults. Hanging operations continue.
-func (d *Forgetful) Clear() error { return d.call("Clear", false, new(bool)) }
+func (d *Lossy) Clear() error { return d.call("Clear", false, new(bool)) }
 
 // Stats returns the counters.
-func (d *Forgetful) Stats() (s Stats, err error) {
+func (d *Lossy) Stats() (s Stats, err error) {
 	err = d.call("Stats", false, &s)
 	return s, err
 }
 
 // Close implements Disk.
-func (d *Forgetful) Close() error {
+func (d *Lossy) Close() error {
 	if err := errors.Join(d.client.Close(), d.cmd.Wait()); err != nil {
 		return fmt.Errorf("disks: close %s: %w", d.path, err)
 	}
