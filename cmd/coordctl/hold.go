@@ -18,11 +18,18 @@ import (
 // holding runs f with an owner, whose lease is kept alive. After f it revokes the lease, which releases everything f acquired.
 func (r request) holding(ttlSeconds int64, f func(request) error) error {
 	return r.connect(r.endpoints, func(r request) (err error) {
-		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds}); err != nil {
+		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds, Notify: r.warnOfLimit}); err != nil {
 			return err
 		}
 		return cmp.Or(f(r), r.owner.Close())
 	})
+}
+
+// warnOfLimit tells that a semaphore has another limit than the command has asked for.
+func (r request) warnOfLimit(e recipes.Event) {
+	if errors.Is(e.Err, recipes.ErrLimitDiffers) {
+		r.notef("Warning: %v; `coordctl semaphore limit` changes it", e.Err)
+	}
 }
 
 // holdingNothing returns a request for a command that reads or ends what others hold. It works without a lease.
@@ -102,7 +109,7 @@ func awaitEnd(r request, h *recipes.Hold, yield bool) error {
 func whyLost(h *recipes.Hold) error {
 	why := context.Cause(h.Context())
 	if asker := h.Asker(); asker != nil && errors.Is(why, recipes.ErrKeyDeleted) {
-		return fmt.Errorf("%w (%s)", why, asked(new(text), *asker))
+		return fmt.Errorf("it was broken: %w (%s)", why, asked(new(text), *asker))
 	}
 	return why
 }
