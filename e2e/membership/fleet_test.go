@@ -28,6 +28,7 @@ type fleet struct {
 	users    *network.Host
 	machines []*fleetMachine
 	client   *clientv3.Client // of all machines
+	byName   bool             // --join has fleetName instead of addresses; see commandWithName
 }
 
 type fleetMachine struct {
@@ -45,9 +46,9 @@ func newNetwork(t *testing.T) *network.Network {
 	return n
 }
 
-func startFleet(t *testing.T, size int) *fleet {
+func startFleet(t *testing.T, size int, byName bool) *fleet {
 	t.Helper()
-	f := &fleet{t: t, dir: t.TempDir(), net: newNetwork(t)}
+	f := &fleet{t: t, dir: t.TempDir(), net: newNetwork(t), byName: byName}
 	host := func(name string) *network.Host {
 		h, err := f.net.AddHost(name)
 		harness.Must(t, err)
@@ -81,6 +82,9 @@ func (f *fleet) start(m *fleetMachine) {
 	harness.Must(f.t, err)
 	defer log.Close()
 	m.cmd = exec.Command(harness.Program(f.t, harness.Coordd), "--name", m.Name, "--data-dir", filepath.Join(f.dir, m.Name), "--join", strings.Join(listed, ","))
+	if f.byName {
+		m.cmd = f.commandWithName(m)
+	}
 	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = log, log, local.Apart()
 	harness.Must(f.t, m.Do(m.cmd.Start))
 	f.t.Cleanup(func() { f.lose(m) })
@@ -144,7 +148,7 @@ func (f *fleet) voters(ctx context.Context) (names []string) {
 // their places. A lost machine that returns without its data becomes an observer.
 func TestFleetKeepsItself(t *testing.T) {
 	t.Parallel()
-	f := startFleet(t, 5)
+	f := startFleet(t, 5, false)
 	f.awaitVoters()
 	if _, err := coordv1.NewVotersClient(f.client.ActiveConnection()).Keep(t.Context(), &coordv1.KeepRequest{WaitSeconds: new(uint32(5))}); err != nil {
 		t.Fatal(err)
