@@ -24,9 +24,11 @@ type Delivery struct {
 	Item  string
 	Value []byte
 	// Claims is how often the item was claimed, including this time. It omits interrupted claims: see Queue.Claim.
+	// Without MaxClaims, it may omit earlier claims in a full store.
 	Claims int64
 
-	claiming context.Context // of the call of Claim
+	claiming  context.Context // of the call of Claim
+	uncounted bool            // the item's version lacks this claim
 }
 
 // fetch reads the item, which does not change while it is claimed.
@@ -42,6 +44,9 @@ func (d *Delivery) fetch(ctx context.Context) error {
 	_, claims, _ := strings.Cut(d.Item, claimsSeparator)
 	before, _ := strconv.ParseInt(claims, 10, 64) // 0 for an item that was never given back
 	d.Value, d.Claims = item.Value, before+item.Version-1
+	if d.uncounted {
+		d.Claims++
+	}
 	return nil
 }
 

@@ -248,6 +248,25 @@ func TestFullQueueIsEmptied(t *testing.T) {
 	}
 }
 
+// The reserve is smaller than a queue that fills the store, so a claim must not write its item again.
+func TestClaimInAFullStoreLeavesItsItem(t *testing.T) {
+	t.Parallel()
+	f := realCoordd.ownFixture(t)
+	queue := NewQueue(f.session, "mails", nil)
+	f.put(queue, "mail")
+	f.fill()
+	d := f.claim(queue)
+	item, err := f.client.Get(t.Context(), queue.path+itemsDir+d.Item)
+	if err != nil || item.Kvs[0].Version != 1 || d.Claims != 1 || string(d.Value) != "mail" {
+		t.Errorf("after claim %d of %q, the item is %v: %v", d.Claims, d.Value, item, err)
+	}
+	f.unlock(d.Hold)
+	if d = f.claim(queue); d.Claims != 2 {
+		t.Errorf("the item that was given back has %d claims, want 2", d.Claims)
+	}
+	f.ack(d)
+}
+
 // An item that has no space to move still waits for its delay. If there is no space for that either, no lease remains.
 func TestItemThatCannotMove(t *testing.T) {
 	for refusedDir, want := range map[string]error{itemsDir: ErrLocked, claimsDir: nil} {

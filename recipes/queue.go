@@ -245,16 +245,17 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	if q.err != nil {
 		return nil, q.err
 	}
-	who := q.session.holder(q.reason)
-	claims := &itemGranter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems}
-	p := &grantRequest{contended: &q.contended, granter: claims, value: who.String()}
-	if err := p.acquire(coordv1.WithConsumerReserve(ctx), onlyIfThere); err != nil { // only consumers can empty a full queue
+	p, claims, err := q.acquireItem(ctx, onlyIfThere)
+	if coordv1.LacksSpace(err) {
+		return nil, fmt.Errorf("%w; a claim needs space too: compact the history, and disarm NOSPACE if it is raised", err)
+	}
+	if err != nil {
 		return nil, err
 	}
 	var granted Holder
 	_ = json.Unmarshal([]byte(p.holding.value), &granted) // only this package writes it, under the attempt's own name
 	p.holding.alsoRemove(claims.claimOf(granted.Item))
-	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision, nil), queue: q, Item: granted.Item, claiming: ctx}
+	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision, nil), queue: q, Item: granted.Item, claiming: ctx, uncounted: claims.uncounted}
 	d.token, d.remove = d.slotToken(granted.Item), d.requeue
 	if err := d.fetch(ctx); err != nil {
 		p.holding.abandon()
@@ -264,15 +265,35 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	return d, nil
 }
 
+// acquireItem gets the grant of an item. Only consumers can empty a full queue, so they use the reserve. But counting a claim
+// writes the item again, which would soon use that up. So in a full store a claim counts only if MaxClaims depends on it.
+func (q *Queue) acquireItem(ctx context.Context, onlyIfThere bool) (*grantRequest, *itemGranter, error) {
+	acquire := func(ctx context.Context, uncounted bool) (*grantRequest, *itemGranter, error) {
+		who := q.session.holder(q.reason)
+		claims := &itemGranter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems, uncounted: uncounted}
+		p := &grantRequest{contended: &q.contended, granter: claims, value: who.String()}
+		return p, claims, p.acquire(ctx, onlyIfThere)
+	}
+	if q.maxClaims > 0 {
+		return acquire(coordv1.WithConsumerReserve(ctx), false)
+	}
+	p, claims, err := acquire(ctx, false)
+	if coordv1.LacksSpace(err) {
+		return acquire(coordv1.WithConsumerReserve(ctx), true)
+	}
+	return p, claims, err
+}
+
 // firstItems is how many items a consumer reads at first to find an unclaimed one.
 const firstItems = 16
 
 // itemGranter grants the oldest item that nobody has claimed.
 type itemGranter struct {
 	*Queue
-	who   Holder
-	claim string // the name of its claims
-	limit int64
+	who       Holder
+	claim     string // the name of its claims
+	limit     int64
+	uncounted bool // see acquireItem
 }
 
 func (a *itemGranter) reads() []clientv3.Op {
@@ -298,12 +319,15 @@ func (a *itemGranter) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, er
 		who := a.who
 		who.Item = string(kv.Key[len(a.path+itemsDir):])
 		if !claimed[who.Item] {
-			return &grant{
+			g := &grant{
 				when:     []clientv3.Cmp{unchanged(kv), absent(a.path + claimsDir + who.Item + "/").WithPrefix()},
-				puts:     []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())}, // its version counts the claims
 				value:    who.String(),
 				extraKey: a.claimOf(who.Item),
-			}, nil
+			}
+			if !a.uncounted { // the item's version counts the claims
+				g.puts = []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())}
+			}
+			return g, nil
 		}
 	}
 	if items.GetMore() {
