@@ -274,7 +274,7 @@ func TestOnlyResourcesImportFencingKits(t *testing.T) {
 	for _, p := range listPackages(t) {
 		pkg := strings.TrimPrefix(p.ImportPath, module)
 		for _, path := range p.Imports {
-			if kit, ok := strings.CutPrefix(path, module+"recipes/fence/"); ok && within(pkg, "recipes") {
+			if kit, ok := strings.CutPrefix(path, module+"recipes/fence/"); ok && within(pkg, "recipes") && !within(pkg, "recipes/examples") {
 				t.Errorf("%s imports recipes/fence/%s", pkg, kit)
 			}
 		}

@@ -1,52 +1,29 @@
 // Package recipes provides locks, semaphores, elections, barriers, latches and queues on an etcd v3 store: coordd or
 // etcd. They survive lost replies, changes of leaders and crashed holders, and report when ownership is lost.
 //
-// A newcomer needs no more than the four examples below. The first is a complete program; the others replace the body of
-// the function that it passes to Run. On SIGTERM, ctx ends, the work returns, and the next program continues at once.
-// After a crash it continues when the lease has ended.
+// A newcomer needs no more than the four examples below. Each is part of a complete program in the directory examples.
+// The last three replace the body of the function that the first passes to Run. On SIGTERM, ctx ends, the work returns,
+// and the next program continues at once. After a crash it continues when the lease has ended.
 //
-// # A lock: one program works at a time
+// # A lock with a fenced write
 //
-//	package main
-//
-//	import (
-//		"context"
-//		"log"
-//		"os/signal"
-//		"syscall"
-//
-//		clientv3 "go.etcd.io/etcd/client/v3"
-//
-//		"github.com/coordd/coordd/recipes"
-//	)
-//
-//	func main() {
-//		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-//		defer stop()
-//		client, err := clientv3.New(clientv3.Config{Endpoints: []string{"127.0.0.1:2379"}})
-//		if err != nil {
-//			log.Fatal(err)
-//		}
-//		defer client.Close()
-//
-//		err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
-//			mutex := recipes.NewMutex(session, "report", nil)
-//			return mutex.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
-//				log.Print("no other program writes the report")
-//				<-ctx.Done() // your work
-//				return nil
-//			})
+//	err = recipes.Run(ctx, client, nil, func(ctx context.Context, session *recipes.Session) error {
+//		mutex := recipes.NewMutex(session, "report", nil)
+//		return mutex.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
+//			report := fencefile.File{Path: path, Resource: mutex.Resource()}
+//			if err := report.Advance(ctx, hold.Token()); err != nil { // from now on it refuses earlier holders
+//				return err
+//			}
+//			text := fmt.Appendln(nil, "written with token", hold.Token()) // your work
+//			return report.WriteFile(ctx, hold.Token(), text, 0o644)
 //		})
-//		if err != nil && ctx.Err() == nil {
-//			log.Print(err)
-//		}
-//	}
+//	})
 //
 // # A leader that others can find
 //
 //	election := recipes.NewElection(session, "scheduler", nil)
-//	return election.RunForever(ctx, "10.0.0.7:9000", func(ctx context.Context, term *recipes.Leadership) error {
-//		log.Print("this program leads, and others find it at 10.0.0.7:9000")
+//	return election.RunForever(ctx, address, func(ctx context.Context, _ *recipes.Leadership) error {
+//		log.Print("leading at ", address)
 //		<-ctx.Done() // your work
 //		return nil
 //	})
@@ -54,8 +31,8 @@
 // # A job that runs once, although every host starts it
 //
 //	today := time.Now().UTC().Truncate(24 * time.Hour) // the same on every host
-//	ran, err := recipes.NewMutex(session, "cleanup", nil).RunOnce(ctx, today, func(ctx context.Context, hold *recipes.Hold) error {
-//		log.Print("cleaning up") // your work; return early when ctx ends
+//	ran, err := recipes.NewMutex(session, "cleanup", nil).RunOnce(ctx, today, func(context.Context, *recipes.Hold) error {
+//		log.Print("cleaning up") // your work; return early when its context ends
 //		return nil
 //	})
 //	log.Print("it ran on this host: ", ran)
@@ -64,8 +41,8 @@
 // # A semaphore: at most three programs work at a time
 //
 //	downloads := recipes.NewSemaphore(session, "downloads", &recipes.SemaphoreOptions{Limit: 3})
-//	return downloads.WithHold(ctx, 1, func(ctx context.Context, hold *recipes.Hold) error {
-//		log.Print("at most two other programs download")
+//	return downloads.WithHold(ctx, 1, func(ctx context.Context, _ *recipes.Hold) error {
+//		log.Print("downloading, with at most two others")
 //		<-ctx.Done() // your work
 //		return nil
 //	})
