@@ -1,6 +1,6 @@
 # Every target needs Go, git and make alone, but where it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients released play demo test test-long race mutants sim sim-night crash-states fuzz lint gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb image release test-release clean
+.PHONY: help build peers disks clients released play demo test test-long race mutants sim sim-night crash-states fuzz lint vuln gen prove-locks faults soak bench pgo bench-growth bench-locks bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -63,8 +63,8 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo
 
-# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, maintenance, attacks, etcd's v2 API, and Kubernetes.
-LONG := $(addprefix ./e2e/,conformance machines disks faults degraded maintenance abuse keysv2 kubernetes)
+# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, maintenance, packages, attacks, etcd's v2 API, and Kubernetes.
+LONG := $(addprefix ./e2e/,conformance machines disks faults degraded maintenance abuse keysv2 kubernetes packages)
 
 # Runs a command, and then lists the tests that e2e/testenv has skipped.
 listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \
@@ -74,7 +74,7 @@ listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \
 test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)
 	@$(call listing-skips,$(GO) test -count=1 -timeout 30m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$'))
 
-test-long: build peers disks ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn or root)
+test-long: build peers disks released ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian or root)
 	$(GO) test -count=1 -timeout 30m $(LONG)
 	$(GO) test -count=1 -timeout 15m ./recipes -on-etcd -skip TestWaiterTakesOneCall
 	$(GO) test -count=1 -timeout 15m ./cmd/internal/locksmith/agent -on-etcd -skip Explore
@@ -83,7 +83,7 @@ test-long: build peers disks ## the other tests; twenty minutes (some need chrom
 	cd coordd/internal/transport/grpcserver/interop && $(GO) test -count=1 -timeout 15m ./...
 	cd coordd/internal/storage/disk/forgetfs && $(GO) test -count=1 -timeout 15m ./...
 
-test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, zip and root)
+test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
 
 # The packages in which most goroutines share memory. The detector does not see into the processes that e2e starts.
@@ -125,6 +125,9 @@ lint: ## gofmt, go vet, staticcheck, buf lint, and whether messages are still th
 	$(TOOL) staticcheck ./...
 	cd proto && $(TOOL) buf lint
 	git archive $(RELEASED):proto | (cd proto && $(TOOL) buf breaking --against '-#format=tar')
+
+vuln: ## known vulnerabilities in the code that coordd calls, by govulncheck (needs the network)
+	$(GO) tool -modfile=.ci/govulncheck/go.mod govulncheck ./...
 
 gen: ## Go code from proto/
 	cd proto && $(TOOL) buf generate
@@ -173,9 +176,10 @@ systemd := $(to)/lib/systemd
 place = install -d $(dir $(2)) && sed 's|/usr/bin/|$(PREFIX)/bin/|' $(1) > $(2) && chmod 644 $(2)
 # What an operator has changed is not written over.
 keep  = test -e $(2) || install -D -m $(3) $(1) $(2)
-# The program itself writes its completions for bash, zsh and fish.
-describe = install -D -m 644 -t $(to)/share/man/man1 bin/man/$(1).1 && \
-	install -d $(to)/share/bash-completion/completions $(to)/share/zsh/site-functions $(to)/share/fish/vendor_completions.d && \
+# The program itself writes its man pages, and its completions for bash, zsh and fish.
+describe = umask 022 && \
+	install -d $(to)/share/man/man1 $(to)/share/bash-completion/completions $(to)/share/zsh/site-functions $(to)/share/fish/vendor_completions.d && \
+	$(NATIVE)/$(1) __man $(to)/share/man/man1 && \
 	$(NATIVE)/$(1) completion bash > $(to)/share/bash-completion/completions/$(1) && \
 	$(NATIVE)/$(1) completion zsh > $(to)/share/zsh/site-functions/_$(1) && \
 	$(NATIVE)/$(1) completion fish > $(to)/share/fish/vendor_completions.d/$(1).fish
@@ -185,11 +189,7 @@ manual = install -D -m 644 -t $(to)/share/doc/$(1) LICENSE $(wildcard *.md) && \
 
 install: install-coordd install-locksmith ## the programs of make build with units, users, completions, man pages and manual, below DESTDIR and PREFIX (/usr/local)
 
-bin/man/%.1: $(NATIVE)/% deploy/man.sh
-	@mkdir -p bin/man
-	deploy/man.sh $< > $@.new && mv $@.new $@
-
-install-coordd: bin/man/coordd.1 bin/man/coordctl.1
+install-coordd:
 	install -D -m 755 -t $(to)/bin $(BIN)/coordd $(BIN)/coordctl
 	$(call place,deploy/systemd/coordd.service,$(systemd)/system/coordd.service)
 	$(call place,deploy/systemd/coordd-backup.service,$(systemd)/system/coordd-backup.service)
@@ -204,7 +204,7 @@ install-coordd: bin/man/coordd.1 bin/man/coordctl.1
 	$(call describe,coordd)
 	$(call describe,coordctl)
 
-install-locksmith: bin/man/locksmithd.1 bin/man/locksmithctl.1
+install-locksmith:
 	install -D -m 755 -t $(to)/bin $(BIN)/locksmithd $(BIN)/locksmithctl
 	$(call place,deploy/systemd/locksmithd.service,$(systemd)/system/locksmithd.service)
 	$(call place,deploy/systemd/lock-restart@.service,$(systemd)/system/lock-restart@.service)
@@ -220,14 +220,17 @@ install-locksmith: bin/man/locksmithd.1 bin/man/locksmithctl.1
 	$(call describe,locksmithd)
 	$(call describe,locksmithctl)
 
-deb: build ## Debian packages coordd and locksmith in bin/, for the architecture of this machine (needs dpkg-deb)
-	BIN=$(BIN) deploy/debian/build.sh bin
+deb: build ## Debian packages coordd and locksmith in bin/, for the architecture of this machine
+	BIN=$(BIN) VERSION=$(VERSION) deploy/packages/build.sh bin deb
+
+rpm: build ## the same as RPM packages
+	BIN=$(BIN) VERSION=$(VERSION) deploy/packages/build.sh bin rpm
 
 image: ## the container image coordd:VERSION and coordd:latest; GOARCH=arm64 for other machines (needs podman, buildah or docker; ENGINE= chooses)
 	GOOS=linux $(MAKE) --no-print-directory build BIN=bin/image BINARIES='coordd coordctl'
 	deploy/image.sh bin/image $(or $(VERSION),devel)
 
-release: ## archives, packages and images of the last commit in bin/release/, for VERSION=v1.0.0 (needs podman, zip and dpkg-deb)
+release: ## archives, packages and images of the last commit in bin/release/, for VERSION=v1.0.0 (needs podman and zip)
 	@deploy/release.sh '$(VERSION)' bin/release
 
 clean: ## removes what build and peers made

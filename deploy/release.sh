@@ -10,7 +10,7 @@ fail() {
 }
 echo "$version" | grep -Eqx 'v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z][0-9A-Za-z.]*)?' ||
 	fail "The version is '$version'. Give one such as VERSION=v1.0.0 or VERSION=v1.0.0-rc.1."
-for tool in podman dpkg-deb zip; do
+for tool in podman zip; do
 	command -v $tool >/dev/null || fail "A release needs $tool. On Debian: apt-get install podman zip"
 done
 git diff --quiet HEAD || echo 'Warning: the release does not contain your uncommitted changes.' >&2
@@ -25,7 +25,7 @@ umask 022
 
 work=$(mktemp -d)
 podman="podman --root $work/images --storage-driver vfs" # the user's images stay as they are
-trap '$podman rmi --all >/dev/null; rm -rf "$work"' EXIT
+trap 'wait; $podman rmi --all >/dev/null; rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
 files=$work/files
 mkdir "$work/source" "$files"
@@ -88,8 +88,9 @@ for target in $targets; do
 done
 for target in linux-amd64 linux-arm64; do
 	echo "Making the packages and the image for $target."
-	BIN=bin/$target NATIVE=bin/linux-$(go env GOHOSTARCH) deploy/debian/build.sh "$files" >/dev/null
+	BIN=bin/$target NATIVE=bin/linux-$(go env GOHOSTARCH) VERSION=$version deploy/packages/build.sh "$files" deb rpm >/dev/null &
 	image $target
+	wait $!
 done
 deploy/licenses.sh spdx "$version" "$commit" "$(date -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)" bin/*-*/* > "$files/coordd-$version.spdx"
 (cd "$files" && sha256sum -- * > SHA256SUMS)

@@ -24,6 +24,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/locksmith/webapi"
+	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -100,6 +101,7 @@ occurs more than once, the last one counts; only --join adds up.`,
 	bindUnserved(cmd.Flags(), unservedFlags())
 	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr))
 	environment.Spellings(cmd)
+	manpages.AddCommand(cmd)
 	return cmd
 }
 

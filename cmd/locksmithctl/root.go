@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/build"
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -78,6 +79,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
 	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
 	s.completeFlags(root)
 	environment.Spellings(root)
+	manpages.AddCommand(root)
 	return root
 }
 

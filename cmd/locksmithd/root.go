@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/build"
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/manpages"
 )
 
 func newCommand(environ []string) *cobra.Command {
@@ -59,5 +60,6 @@ Exit codes:
 	cmd.Flags().StringVar(&logFormat, "log-format", "text", "text or json; has no effect if the output goes to the journal")
 	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ))
 	environment.Spellings(cmd)
+	manpages.AddCommand(cmd)
 	return cmd
 }

@@ -131,7 +131,7 @@ func buildPackages(t *testing.T) map[string]string {
 	t.Helper()
 	program(t, "coordd")
 	dir := t.TempDir()
-	cmd := exec.CommandContext(harness.WithTimeout(t, rolloutTime), "deploy/debian/build.sh", dir)
+	cmd := exec.CommandContext(harness.WithTimeout(t, rolloutTime), "deploy/packages/build.sh", dir, "deb")
 	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build.sh: %v: %s", err, out)

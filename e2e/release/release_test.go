@@ -1,6 +1,12 @@
+// Package release tests what users download: the files of make release, and the container image.
+//
+//	make test-release
+//
+// The release is that of the last commit, so commit a change before you test it.
 package release
 
 import (
+	"crypto/sha256"
 	"debug/buildinfo"
 	"fmt"
 	"os/exec"
@@ -19,7 +25,7 @@ const (
 )
 
 func TestRelease(t *testing.T) {
-	need(t, "podman", "runc", "zip", "unzip", "dpkg-deb", "locale-gen")
+	need(t, "podman", "runc", "zip", "unzip", "dpkg-deb", "rpm", "locale-gen")
 	dir := makeRelease(t, "umask 022; export TZ=UTC LC_ALL=C")
 	t.Run("checksums", func(t *testing.T) {
 		checked := run(t, dir, "sha256sum", "--check", "--strict", "SHA256SUMS")
@@ -27,20 +33,26 @@ func TestRelease(t *testing.T) {
 			t.Errorf("the release has the files %q, but checksums for:\n%s", files, checked)
 		}
 	})
-	for _, target := range []string{"linux-amd64", "linux-arm64", "darwin-amd64", "darwin-arm64", "windows-amd64"} {
-		t.Run("archive "+target, func(t *testing.T) { testArchive(t, dir, target) })
-	}
 	for _, architecture := range []string{"amd64", "arm64"} {
-		t.Run("packages "+architecture, func(t *testing.T) { testPackages(t, dir, architecture) })
 		t.Run("image "+architecture, func(t *testing.T) { testSavedImage(t, dir, architecture) })
 	}
 	t.Run("same bytes", func(t *testing.T) {
+		t.Parallel()
 		// Another directory and time, and a machine with other habits. The two builds share only Go's cache.
 		locales := t.TempDir()
 		run(t, "", "localedef", "--inputfile=de_DE", "--charmap=UTF-8", filepath.Join(locales, "de_DE.UTF-8"))
 		again := makeRelease(t, "umask 077; export TZ=XYZ-13 LC_ALL=de_DE.UTF-8 GOAMD64=v3 GOFLAGS=-tags=applystall LOCPATH="+locales)
 		if first, second := read(t, dir, "SHA256SUMS"), read(t, again, "SHA256SUMS"); first != second {
 			t.Errorf("two builds differ:\n%s\n%s", first, second)
+		}
+	})
+	t.Run("files", func(t *testing.T) {
+		t.Parallel()
+		for _, target := range []string{"linux-amd64", "linux-arm64", "darwin-amd64", "darwin-arm64", "windows-amd64"} {
+			t.Run("archive "+target, func(t *testing.T) { testArchive(t, dir, target) })
+		}
+		for _, architecture := range []string{"amd64", "arm64"} {
+			t.Run("packages "+architecture, func(t *testing.T) { testPackages(t, dir, architecture) })
 		}
 	})
 }
@@ -123,16 +135,21 @@ func testFirstPut(t *testing.T, dir string) {
 	await(t, "env", "-i", filepath.Join(dir, "coordctl"), "--endpoints", url, "put", "greeting", "hello")
 }
 
-// testPackages checks what is special about the packages of a release. TestDebianPackages in e2e installs packages.
+// testPackages checks what is special about the packages of a release. e2e/packages installs packages.
 func testPackages(t *testing.T, dir, architecture string) {
-	const debianVersion = "1.2.3~rc.1" // it sorts before 1.2.3
+	const packageVersion = "1.2.3~rc.1" // it sorts before 1.2.3
+	rpmArchitecture := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[architecture]
 	for name, programs := range map[string][]string{"coordd": {"coordd", "coordctl"}, "locksmith": {"locksmithd", "locksmithctl"}} {
-		file, root := name+"_"+debianVersion+"_"+architecture+".deb", t.TempDir()
-		contains(t, file, run(t, dir, "dpkg-deb", "--field", file), "\nVersion: "+debianVersion+"\n", "\nArchitecture: "+architecture+"\n")
+		file, root := name+"_"+packageVersion+"_"+architecture+".deb", t.TempDir()
+		contains(t, file, run(t, dir, "dpkg-deb", "--field", file), "\nVersion: "+packageVersion+"\n", "\nArchitecture: "+architecture+"\n")
 		run(t, dir, "dpkg-deb", "--extract", file, root)
+		rpmName := name + "-" + packageVersion + "-1." + rpmArchitecture
+		rpm := run(t, dir, "rpm", "--dbpath", t.TempDir(), "--query", "--queryformat", `%{NVRA}\n[%{FILENAMES} %{FILEDIGESTS}\n]`, "--package", rpmName+".rpm")
+		contains(t, "the RPM package", rpm, rpmName+"\n")
 		for _, program := range programs {
 			checkProgram(t, dir, filepath.Join(root, "usr/bin", program), "linux-"+architecture, read(t, root, "usr/share/doc", name, "THIRD-PARTY"))
-			contains(t, "the man page", run(t, root, "zcat", "usr/share/man/man1/"+program+".1.gz"), ".TH "+strings.ToUpper(program))
+			contains(t, "the man page", run(t, root, "zcat", "usr/share/man/man1/"+program+".1.gz"), `.TH "`+strings.ToUpper(program)+`"`)
+			contains(t, "the RPM package", rpm, fmt.Sprintf("/usr/bin/%s %x\n", program, sha256.Sum256([]byte(read(t, root, "usr/bin", program)))))
 		}
 	}
 }
