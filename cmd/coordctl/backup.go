@@ -206,7 +206,7 @@ The backup may be running, and an interruption does no harm.`,
 			defer r.showElapsed("Thinning " + r.args[0])()
 			thinned, err := datatool.PruneBackup(r.args[0], d)
 			for _, dir := range thinned.Kept {
-				r.notef("Kept the last state of %s: a later series has taken over. Remove it when you no longer need it", dir)
+				r.notef("Kept the last state of %s: it is older than --keep, but only you can delete a series. `coordctl backup list` shows all", dir)
 			}
 			return result{json: thinned, text: func(t *text) {
 				t.linef("Deleted %d files, joined %d", thinned.Deleted, thinned.Joined)

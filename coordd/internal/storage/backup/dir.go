@@ -93,7 +93,7 @@ type series struct {
 	forked  error         // see cutAtFork
 }
 
-// scan returns all series, oldest first. It reads the logs that overlap; of all other files, only the names.
+// scan returns all series, by number. It reads the logs that overlap; of all other files, only the names.
 func (d Dir) scan() ([]*series, error) {
 	all, err := d.scanNames()
 	d.separateForks(begun(all))
@@ -152,6 +152,11 @@ func seriesOf(dir string, names []string) *series {
 		s.newest = file{} // its first base is not finished
 	}
 	return s
+}
+
+// byEnd returns the series in the order of their last times. Their numbers do not tell that: each machine counts for itself.
+func byEnd(all []*series) []*series {
+	return slices.SortedStableFunc(slices.Values(all), func(a, b *series) int { return cmp.Compare(a.newest.millis, b.newest.millis) })
 }
 
 // begun returns the series that have or had a base.

@@ -51,7 +51,11 @@ func (d Dir) cutAtFork(s *series) {
 	s.forked = fmt.Errorf("%s %w, as after a start from a disk image: %s and %s contradict each other. "+
 		"To restore one, copy the series, and delete there the files of the other; the times in their names tell them apart",
 		s.dir, errForked, filepath.Base(f.a.path()), filepath.Base(f.b.path()))
-	s.forget(slices.DeleteFunc(slices.Concat(s.bases, s.steps), func(one file) bool { return one.to < f.index })...)
+	common := func(one file) bool {
+		idle := one.kind == kindLog && one.from == one.to && !s.marksFirstBase(one) // only one history may have been idle until then
+		return one.to < f.index && !idle
+	}
+	s.forget(slices.DeleteFunc(slices.Concat(s.bases, s.steps), common)...)
 }
 
 // contradict reports whether two series cannot have one history.

@@ -67,8 +67,12 @@ func TestCopiesOfOneHistory(t *testing.T) {
 	copyTo(second, first)
 	check(m.restored(first, Moment{}))
 
-	if done := must(first.Thin(m.now, time.Minute)); len(must(first.List())) != 2 {
-		t.Errorf("Thin does %+v and leaves %v, want the last state of both series", done, must(first.List()))
+	done, left := must(first.Thin(m.now.Add(time.Hour), time.Minute)), must(first.List())
+	if len(left) != 2 || !left[1].LastTime.Equal(m.now) {
+		t.Fatalf("Thin leaves %v, want both series, the later one last", left)
+	}
+	if !slices.Equal(done.Kept, []string{left[0].series.dir}) {
+		t.Errorf("Thin calls %v old, want the earlier series", done.Kept)
 	}
 	check(m.restored(first, Moment{}))
 }
@@ -101,6 +105,7 @@ func TestDiskImage(t *testing.T) {
 			}
 			image.now = old.now.Add(time.Minute)
 			r = image.record(second)
+			check(errors.Join(r.end(), r.noteIdle()))
 			for range tc.writes {
 				image.put("meant")
 			}
@@ -116,6 +121,7 @@ func TestDiskImage(t *testing.T) {
 				return
 			}
 			check(old.restored(copies, Moment{Time: common}))
+			wantRefusal(t, old.restored(copies, Moment{Time: old.now}), tc.want)
 			if _, problems, err := copies.Verify(openMemory); err != nil || !errors.Is(errors.Join(problems...), errForked) {
 				t.Errorf("Verify finds %v, %v", problems, err)
 			}

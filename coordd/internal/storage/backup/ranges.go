@@ -130,7 +130,7 @@ func (d Dir) List() ([]Range, error) {
 }
 
 func rangesOf(all []*series) (ranges []Range) {
-	for _, s := range all {
+	for _, s := range byEnd(all) {
 		for _, p := range s.paths() {
 			first := 0
 			for i := 1; i <= len(p); i++ {

@@ -73,7 +73,7 @@ func Run(ctx context.Context, cfg Config) error {
 			err = lost.error
 		case errors.Is(err, syscall.ENOSPC):
 			if !r.makeRoom() {
-				return fmt.Errorf("%w; thinning frees nothing more. Give it more space, a shorter --keep, or delete a series that `coordctl backup list` shows", err)
+				return fmt.Errorf("%w; thinning frees nothing more. Give it more space, or delete an old series that `coordctl backup list` shows. A shorter --keep helps if there are several bases", err)
 			}
 		case !errors.Is(err, errVanished) && !errors.Is(err, errForked):
 			return err

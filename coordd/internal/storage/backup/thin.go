@@ -18,7 +18,7 @@ import (
 type Thinned struct {
 	Deleted int `json:"deleted"` // files that were too old
 	Joined  int `json:"joined"`  // logs that are now part of a larger one
-	// Kept has the directories of the series that are too old. Their last state stays.
+	// Kept has the directories of the series that are too old, except the one that ends last. Their last state stays.
 	Kept []string `json:"kept,omitempty"`
 }
 
@@ -47,7 +47,7 @@ func (d Dir) expire(now time.Time, keep time.Duration) (Thinned, error) {
 	if err != nil || keep == 0 {
 		return Thinned{}, err
 	}
-	all = begun(all)
+	all = byEnd(begun(all))
 	t := &thinning{Dir: d, oldest: now.Add(-keep)}
 	for _, s := range all {
 		if s != all[len(all)-1] && !slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs) {
