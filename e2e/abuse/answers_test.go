@@ -15,6 +15,8 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // fill puts n keys below a prefix.
@@ -100,7 +102,7 @@ func (s *siege) postUnread(t *testing.T, n int, path, body string) (conns []net.
 	t.Helper()
 	for range n {
 		conn := dial(t, s.address())
-		conn.(*net.TCPConn).SetReadBuffer(4 << 10)
+		harness.Must(t, conn.(*net.TCPConn).SetReadBuffer(4<<10))
 		conns = append(conns, conn)
 		fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", path, len(body), body)
 	}

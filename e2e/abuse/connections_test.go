@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
 // TestConnections opens many connections that are idle, incomplete or short.
@@ -37,7 +39,7 @@ func TestConnections(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					io.WriteString(conn, a.begin)
+					sendUnchecked(conn, a.begin)
 					conns = append(conns, conn)
 				}
 				return closeAll(conns)
@@ -51,8 +53,8 @@ func TestConnections(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				io.WriteString(conn, http2.ClientPreface)
-				conn.(*net.TCPConn).SetLinger(0)
+				sendUnchecked(conn, http2.ClientPreface)
+				harness.Must(t, conn.(*net.TCPConn).SetLinger(0))
 				conn.Close()
 			}
 			return func() {}
@@ -68,7 +70,7 @@ func TestConnectionsOfOneAddress(t *testing.T) {
 		var conns []net.Conn
 		for range 200 {
 			conn := from(t, 2, s.address())
-			io.WriteString(conn, http2.ClientPreface)
+			sendUnchecked(conn, http2.ClientPreface)
 			conns = append(conns, conn)
 		}
 		refused := 0
@@ -112,7 +114,7 @@ func TestSlowLoris(t *testing.T) {
 func drip(t *testing.T, conn net.Conn, request string) {
 	gone := make(chan struct{})
 	go func() {
-		io.Copy(io.Discard, conn)
+		_, _ = io.Copy(io.Discard, conn) // ends with the connection
 		close(gone)
 	}()
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -127,7 +129,7 @@ func drip(t *testing.T, conn net.Conn, request string) {
 			return
 		case <-tick.C:
 			if at < len(request) {
-				io.WriteString(conn, request[at:at+1]) // fails once it is gone
+				sendUnchecked(conn, request[at:at+1])
 				at++
 			}
 		}

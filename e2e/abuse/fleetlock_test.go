@@ -2,6 +2,7 @@ package abuse
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -31,7 +32,7 @@ func askLock(t *testing.T, url, body string) int {
 		return 0 // closed, because the body is too large
 	}
 	defer response.Body.Close()
-	io.Copy(io.Discard, response.Body)
+	_, _ = io.Copy(io.Discard, response.Body) // only frees the connection
 	return response.StatusCode
 }
 
@@ -113,7 +114,7 @@ func TestLockServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		io.WriteString(conn, begins[i%len(begins)]) // the server may have closed the connection already
+		sendUnchecked(conn, begins[i%len(begins)])
 		conns = append(conns, conn)
 	}
 	if code := askLock(t, base+"/v1/steady-state", lockBody); code != 200 {
@@ -122,7 +123,7 @@ func TestLockServer(t *testing.T) {
 	for _, conn := range conns {
 		conn.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, conn); err != nil {
-			if e, ok := err.(net.Error); ok && e.Timeout() {
+			if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() {
 				t.Fatal("the server does not close a slow connection")
 			}
 		}
@@ -150,7 +151,7 @@ func startLockServer(t *testing.T, endpoint string) (base string) {
 	}
 	t.Cleanup(func() {
 		cmd.Process.Kill()
-		cmd.Wait()
+		_ = cmd.Wait() // it was told to end
 	})
 	lines := bufio.NewScanner(log)
 	for base == "" && lines.Scan() {
@@ -161,6 +162,6 @@ func startLockServer(t *testing.T, endpoint string) (base string) {
 	if base == "" {
 		t.Fatal("locksmithctl serve ended before it listened")
 	}
-	go io.Copy(io.Discard, log)
+	go func() { _, _ = io.Copy(io.Discard, log) }() // ends with the connection
 	return base
 }

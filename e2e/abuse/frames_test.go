@@ -36,7 +36,7 @@ func TestGarbage(t *testing.T) {
 		} {
 			conn := dial(t, at)
 			conn.SetDeadline(time.Now().Add(waitTimeout))
-			io.WriteString(conn, bytes) // the server may have closed the connection already
+			sendUnchecked(conn, bytes)
 			conn.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("%s on %s: the member does not close the connection", name, at)
@@ -123,7 +123,7 @@ func TestFloodsOfFrames(t *testing.T) {
 			return func(int) error { return w.WriteContinuation(1, false, nil) }
 		}},
 		{"HPACK bomb", func(w *wire) func(int) error { // one byte for 4 KiB
-			w.open(pb.Watch_Watch_FullMethodName, byOne...)
+			_, _ = w.open(pb.Watch_Watch_FullMethodName, byOne...) // the next write fails too
 			indexed := bytes.Repeat([]byte{0x80 | 62}, 16000)
 			return func(int) error {
 				w.stream += 2

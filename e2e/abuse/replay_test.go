@@ -63,7 +63,7 @@ func (e *eavesdropper) forward(from net.Conn) {
 	e.said = append(e.said, heard)
 	e.mu.Unlock()
 	go func() {
-		io.Copy(from, to)
+		_, _ = io.Copy(from, to) // ends with the connection
 		from.Close()
 	}()
 	piece := make([]byte, 32<<10)
@@ -94,8 +94,8 @@ func (e *eavesdropper) replay() (conns []net.Conn) {
 		}
 		conns = append(conns, conn)
 		conn.SetWriteDeadline(time.Now().Add(5 * time.Second))
-		go io.Copy(io.Discard, conn)
-		conn.Write(heard.Bytes())
+		go func() { _, _ = io.Copy(io.Discard, conn) }() // ends with the connection
+		_, _ = conn.Write(heard.Bytes())                 // the member may close the connection
 	}
 	return conns
 }
@@ -256,7 +256,7 @@ func TestStoresWithoutEnd(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.data(stream, false, framed(announce(from)))
+			_ = w.data(stream, false, framed(announce(from))) // the next write fails too
 			flood(strength(40, 400), func(int) error { return w.data(stream, false, chunk(256<<10)) })
 		}
 		return closeAll(conns)

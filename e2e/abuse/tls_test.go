@@ -61,7 +61,7 @@ func helloOf(t *testing.T) []byte {
 	client, server := net.Pipe()
 	defer server.Close()
 	go func() {
-		tls.Client(client, &tls.Config{ServerName: "localhost"}).Handshake() // fails when the other end closes
+		_ = tls.Client(client, &tls.Config{ServerName: "localhost"}).Handshake() // fails when the other end closes
 	}()
 	header := make([]byte, 5)
 	if _, err := io.ReadFull(server, header); err != nil {
@@ -94,7 +94,7 @@ func TestHandshakes(t *testing.T) {
 		} {
 			conn := dial(t, at)
 			conn.SetDeadline(time.Now().Add(waitTimeout))
-			io.WriteString(conn, bytes) // the server may have closed the connection already
+			sendUnchecked(conn, bytes)
 			conn.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("%s on %s: the member does not close the connection", name, at)
@@ -108,7 +108,7 @@ func TestHandshakes(t *testing.T) {
 					var conns []net.Conn
 					for range n {
 						conn := dial(t, at)
-						io.WriteString(conn, begin)
+						sendUnchecked(conn, begin)
 						conns = append(conns, conn)
 					}
 					return closeAll(conns)
@@ -187,7 +187,7 @@ func greet(t *testing.T, at string, config *tls.Config) error {
 		return err
 	}
 	framer := http2.NewFramer(conn, conn)
-	io.WriteString(conn, http2.ClientPreface) // with TLS 1.3, a refusal comes after the handshake
+	sendUnchecked(conn, http2.ClientPreface)
 	framer.WriteSettings()
 	frame, err := framer.ReadFrame()
 	if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -2,6 +2,7 @@ package abuse
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -19,7 +20,7 @@ import (
 // refused reports whether the member refuses one more watch on a stream.
 func refused(t *testing.T, stream pb.Watch_WatchClient) bool {
 	t.Helper()
-	if err := stream.Send(createWatch("/alice/k")); err != nil && err != io.EOF {
+	if err := stream.Send(createWatch("/alice/k")); err != nil && !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
 	r, err := stream.Recv()

@@ -55,7 +55,12 @@ func begin(t testing.TB, conn net.Conn, settings ...http2.Setting) *wire {
 }
 
 // drain discards what the server sends, until the connection ends.
-func (w *wire) drain() { go io.Copy(io.Discard, w.Conn) }
+func (w *wire) drain() {
+	go func() { _, _ = io.Copy(io.Discard, w.Conn) }() // ends with the connection
+}
+
+// sendUnchecked writes to a connection that the server may have closed already.
+func sendUnchecked(conn io.Writer, text string) { _, _ = io.WriteString(conn, text) }
 
 // headers encodes the headers of a call.
 func (w *wire) headers(method string, more ...hpack.HeaderField) []byte {
@@ -153,7 +158,7 @@ func (w *wire) grpcStatus(t testing.TB, stream uint32) (code, message string) {
 	for {
 		frame, err := w.ReadFrame()
 		if err != nil {
-			if e, ok := err.(net.Error); ok && e.Timeout() {
+			if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() {
 				t.Fatal("the server does not answer the call")
 			}
 			return "closed", err.Error()

@@ -81,7 +81,7 @@ func (c contest) enter(t *experiment.T, s *system) []contender {
 		clients[i] = s.only(s.server(i)).client(t)
 	}
 	t.Each(len(field), func(i int) { field[i] = c.library.enter(t, clients[i%len(clients)]) })
-	t.Cleanup(func() { t.Each(len(field), func(i int) { field[i].leave() }) })
+	t.Cleanup(func() { t.Each(len(field), func(i int) { _ = field[i].leave() }) }) // the cluster may have ended
 	return field
 }
 

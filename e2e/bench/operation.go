@@ -46,7 +46,7 @@ const valueBytes = 256
 // value is what all puts write: random bytes.
 var value = func() []byte {
 	b := make([]byte, valueBytes)
-	rand.NewChaCha8([32]byte{}).Read(b)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b) // never fails
 	return b
 }()
 

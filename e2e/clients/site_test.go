@@ -128,7 +128,7 @@ func (s *site) startProxy(t *testing.T, line, config string, ways []string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { cmd.Wait() })
+	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
 	for _, port := range free {
 		awaitListener(t, port)
 	}

@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"errors"
 	"io"
 	"maps"
 	"slices"
@@ -57,7 +58,7 @@ func (c *coverage) answered(method string, resp proto.Message) {
 // failed records an error. It ignores the end of a stream and errors that the caller caused.
 func (c *coverage) failed(method string, err error) {
 	code := status.Code(err)
-	if c == nil || err == io.EOF || code == codes.Canceled || code == codes.DeadlineExceeded {
+	if c == nil || errors.Is(err, io.EOF) || code == codes.Canceled || code == codes.DeadlineExceeded {
 		return
 	}
 	c.mu.Lock()

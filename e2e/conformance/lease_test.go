@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -73,7 +74,7 @@ func (r *fixture) keepAlive(ids ...int64) {
 	}
 	defer stream.CloseSend()
 	for _, id := range ids {
-		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil && err != io.EOF {
+		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil && !errors.Is(err, io.EOF) {
 			r.Fatal(err)
 		}
 		m, err := stream.Recv()

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -31,7 +32,7 @@ func (w *watching) create(c *pb.WatchCreateRequest) {
 	w.r.Helper()
 	w.r.note("Watch create %s", w.r.transcript.text(c))
 	err := w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: c}})
-	if err != nil && err != io.EOF { // after io.EOF, Recv returns the error of the stream
+	if err != nil && !errors.Is(err, io.EOF) { // after io.EOF, Recv returns the error of the stream
 		w.r.Fatal(err)
 	}
 }

@@ -97,7 +97,7 @@ func TestOneMemberIsDegraded(t *testing.T) {
 			})
 		}
 	}
-	rows.Wait()
+	_ = rows.Wait() // t.Run reports failures
 }
 
 func testRow(t *testing.T, leads bool, f fault) {

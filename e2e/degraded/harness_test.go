@@ -73,7 +73,7 @@ func startFixture(t *experiment.T, dir string, withDisks bool) *fixture {
 		}
 		t.Cleanup(m.Kill)
 		if withDisks {
-			t.Cleanup(func() { m.disk.Clear() }) // first: a process that hangs cannot be killed
+			t.Cleanup(func() { _ = m.disk.Clear() }) // first: a process that hangs cannot be killed
 		}
 		t.Check(m.Start())
 		r.members = append(r.members, m)

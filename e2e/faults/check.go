@@ -87,7 +87,7 @@ func (l *Testbed) evaluate() []Result {
 	for _, ev := range events {
 		text = fmt.Appendf(text, "%+v\n", ev)
 	}
-	os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the results
+	_ = os.WriteFile(filepath.Join(l.Dir, "history"), text, 0o600) // for people; a failure does not affect the results
 	for i, w := range l.watches {
 		results = append(results, newResult("watch of "+w.name, len(histories[i]), history.Watched(events, histories[i], w.prefix)))
 	}

@@ -152,15 +152,15 @@ func ticking(do func(ctx context.Context)) (end func()) {
 }
 
 // blinking returns a harm that begins and ends repeatedly. It lasts, and pauses, for one random length.
-func blinking(h harm, shortest, longest time.Duration) harm {
+func blinking(h harm, minLength, maxLength time.Duration) harm {
 	return func(s *server) func() {
-		length := shortest + time.Duration(s.testbed.random.Int64N(int64(longest-shortest)))
+		length := minLength + time.Duration(s.testbed.random.Int64N(int64(maxLength-minLength)))
 		s.testbed.tell("every %v:", 2*length)
 		return ticking(func(ctx context.Context) {
 			end := h(s)
-			experiment.Sleep(ctx, length)
+			_ = experiment.Sleep(ctx, length) // the fault ends early with the run
 			end()
-			experiment.Sleep(ctx, length)
+			_ = experiment.Sleep(ctx, length)
 		})
 	}
 }

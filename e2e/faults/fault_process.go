@@ -37,7 +37,7 @@ func inTurn(pause time.Duration, do func(*server)) begin {
 		return "", ticking(func(ctx context.Context) {
 			n++
 			do(l.first[n%len(l.first)])
-			experiment.Sleep(ctx, pause)
+			_ = experiment.Sleep(ctx, pause)
 		})
 	}
 }
@@ -51,7 +51,7 @@ func killBriefly(s *server) {
 func makeLeader(s *server) {
 	ctx, from := lasting(requestTimeout), s.testbed.claimant()
 	if status, err := s.admin.Status(ctx, s.ClientURL); err == nil && from != nil {
-		from.admin.MoveLeader(ctx, status.Header.MemberId) // the leadership may have moved already
+		_, _ = from.admin.MoveLeader(ctx, status.Header.MemberId) // the leadership may have moved already
 	}
 }
 
@@ -59,7 +59,7 @@ func restartLoop(s *server) func() {
 	return ticking(func(ctx context.Context) {
 		restart := s.kill()
 		restart()
-		s.AwaitReady(within(ctx, 2*time.Second)) // without a quorum it does not become ready
+		_ = s.AwaitReady(within(ctx, 2*time.Second)) // without a quorum it does not become ready
 	})
 }
 

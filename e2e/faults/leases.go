@@ -38,7 +38,7 @@ func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand
 		return
 	}
 	for range random.IntN(5) {
-		experiment.Sleep(ctx, ttl/3)
+		_ = experiment.Sleep(ctx, ttl/3)
 		sent := j.now()
 		if renewed, err := client.KeepAliveOnce(within(ctx, requestTimeout), id); j.count(err) {
 			leaseRecord.Renewals = append(leaseRecord.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})

@@ -28,13 +28,13 @@ func (l *Testbed) startLoad(t *experiment.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t)
 	var working sync.WaitGroup
 	seeds := rand.New(rand.NewPCG(l.Seed, 1000))
-	// repeat starts a user that rests for up to restAtMost after each action.
-	repeat := func(restAtMost time.Duration, act func(context.Context, *rand.Rand)) {
+	// repeat starts a user that rests for up to maxRest after each action.
+	repeat := func(maxRest time.Duration, act func(context.Context, *rand.Rand)) {
 		random := rand.New(rand.NewPCG(l.Seed, seeds.Uint64()))
 		working.Go(func() {
 			for ctx.Err() == nil {
 				act(ctx, random)
-				experiment.Sleep(ctx, time.Duration(random.Int64N(int64(restAtMost))))
+				_ = experiment.Sleep(ctx, time.Duration(random.Int64N(int64(maxRest))))
 			}
 		})
 	}

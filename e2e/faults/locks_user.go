@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	lockPatience = 5 * time.Second // for what a holder asks of the store
-	slotLimit    = 3               // initial limit of the semaphore
-	lateOneIn    = 10              // one write to a counter in this many is late
+	lockTimeout = 5 * time.Second // for what a holder asks of the store
+	slotLimit   = 3               // initial limit of the semaphore
+	lateOneIn   = 10              // one write to a counter in this many is late
 	// Holders record their visits in a key of the lock's path below this; see history.Lock.
 	visits = "locks/visits/"
 )
@@ -69,12 +69,12 @@ type lockUser struct {
 // work uses one lock after the other, until ctx or the session ends.
 func (u lockUser) work(ctx context.Context) {
 	for ctx.Err() == nil && u.session.Valid() == nil {
-		l, patience := locks[rand.N(len(locks))], ctx
+		l, limited := locks[rand.N(len(locks))], ctx
 		if rand.N(5) == 0 { // give up soon
-			patience = within(ctx, rand.N(200*time.Millisecond))
+			limited = within(ctx, rand.N(200*time.Millisecond))
 		}
-		l.use(u, patience, path.Base(l.path))
-		experiment.Sleep(ctx, rand.N(80*time.Millisecond))
+		l.use(u, limited, path.Base(l.path))
+		_ = experiment.Sleep(ctx, rand.N(80*time.Millisecond))
 	}
 }
 
@@ -108,14 +108,14 @@ func (u lockUser) visit(h *recipes.Hold, since time.Duration) {
 		if since := now(); h.Valid() == nil {
 			held(h, since, "valid")
 		}
-		experiment.Sleep(ctx, 50*time.Millisecond)
+		_ = experiment.Sleep(ctx, 50*time.Millisecond)
 	})()
 	for token := range h.Tokens() {
 		defer u.increment(h, token)()
 	}
 	for range 2 {
 		since := now()
-		if resp, err := u.client.Txn(within(h.Context(), lockPatience)).If(h.Guard()).Then(record).Commit(); err == nil && resp.Succeeded {
+		if resp, err := u.client.Txn(within(h.Context(), lockTimeout)).If(h.Guard()).Then(record).Commit(); err == nil && resp.Succeeded {
 			held(h, since, "guarded")
 		} else if err == nil {
 			fail(h, "the store refuses its guard")
@@ -154,7 +154,7 @@ func (u lockUser) increment(h *recipes.Hold, token fence.Token) (write func()) {
 // release ends a hold with end.
 func release(h *recipes.Hold, end func(context.Context) error) (confirmed bool) {
 	since := now()
-	if confirmed = end(lasting(lockPatience)) == nil; confirmed {
+	if confirmed = end(lasting(lockTimeout)) == nil; confirmed {
 		held(h, since, "released")
 	}
 	return confirmed
@@ -202,7 +202,7 @@ func (u lockUser) readOrWrite(ctx context.Context, name string) {
 	}
 	u.visit(hold, since)
 	if since = now(); rand.N(2) == 0 {
-		if changed, err := change(lasting(lockPatience), hold); err == nil {
+		if changed, err := change(lasting(lockTimeout), hold); err == nil {
 			held(hold, since, "changed")
 			u.visit(changed, since)
 			hold = changed

@@ -16,14 +16,15 @@ import (
 // changeMembers adds a member as a learner, starts it, promotes it, and removes it.
 func (l *Testbed) changeMembers(ctx context.Context, _ *rand.Rand) {
 	m, err := l.cluster.Prepare()
-	if l.check(err); err != nil {
+	if err != nil {
+		l.check(err)
 		return
 	}
 	defer l.cluster.Forget(m)
 	s := &server{Member: m, testbed: l}
 	if l.add(ctx, s, l.client.MemberAddAsLearner) == nil { // these calls fail only when the run ends
 		l.check(s.start())
-		l.withID(ctx, s, func(t *experiment.T, id uint64) {
+		_ = l.withID(ctx, s, func(t *experiment.T, id uint64) {
 			_, err := l.client.MemberPromote(t, id)
 			if !errors.Is(err, rpctypes.ErrMemberNotLearner) { // otherwise an earlier attempt has promoted it
 				t.Check(err)

@@ -19,7 +19,7 @@ type step struct {
 }
 
 // pace limits the durations of steps.
-type pace struct{ shortest, longest, calm time.Duration }
+type pace struct{ minLength, maxLength, calm time.Duration }
 
 var (
 	usualPace = pace{500 * time.Millisecond, 4 * time.Second, time.Second}
@@ -39,7 +39,7 @@ const (
 func newStep(random *rand.Rand, p pace, faults ...Fault) step {
 	return step{
 		faults: faults, calm: time.Duration(random.Int64N(int64(p.calm))),
-		hold: p.shortest + time.Duration(random.Int64N(int64(p.longest-p.shortest))),
+		hold: p.minLength + time.Duration(random.Int64N(int64(p.maxLength-p.minLength))),
 	}
 }
 
@@ -97,13 +97,13 @@ func (r Run) Good() bool {
 
 // happen starts the faults of a step one after the other, and ends them together.
 func (l *Testbed) happen(ctx context.Context, s step) {
-	experiment.Sleep(ctx, s.calm)
+	_ = experiment.Sleep(ctx, s.calm)
 	var ends []func()
 	for _, f := range s.faults {
 		detail, end := f.begin(l)
 		l.tell("%s: %s", f.Name, detail)
 		ends = append(ends, end)
-		experiment.Sleep(ctx, s.hold/time.Duration(len(s.faults)))
+		_ = experiment.Sleep(ctx, s.hold/time.Duration(len(s.faults)))
 	}
 	endAll(ends)
 	ended := l.journal.now()

@@ -75,12 +75,12 @@ func (l *Testbed) settleWorkers(ctx context.Context) {
 		w.Signal(syscall.SIGTERM)
 		w.awaitLine(ctx, settledLine)
 	}
-	patience := within(ctx, 4*lockTTLSeconds*time.Second)
+	limited := within(ctx, 4*lockTTLSeconds*time.Second)
 	for _, lock := range locks {
-		l.awaitNone(patience, lock.path+"/q/")
-		l.awaitNone(patience, lock.path+"/h/")
+		_ = l.awaitNone(limited, lock.path+"/q/") // checkQueues reports keys that stay
+		_ = l.awaitNone(limited, lock.path+"/h/")
 	}
-	l.awaitNone(patience, bothLayouts+"/")
+	_ = l.awaitNone(limited, bothLayouts+"/")
 }
 
 // A worker prints startedLine when it handles SIGTERM. After that signal, it prints settledLine when its users have released
@@ -141,7 +141,7 @@ func (w *worker) session(ctx context.Context, endpoints []string) {
 // visitor asks, the resident has just released the lock and acquired it again. A member that lags has yet to report
 // that release.
 func (w *worker) reside(ctx context.Context, client *clientv3.Client, name string) {
-	resident, err := recipes.NewSession(within(ctx, lockPatience), client, &w.options)
+	resident, err := recipes.NewSession(within(ctx, lockTimeout), client, &w.options)
 	if err != nil {
 		return
 	}
@@ -156,7 +156,7 @@ func (w *worker) reside(ctx context.Context, client *clientv3.Client, name strin
 	}
 	for hold, err := lock(); err == nil; {
 		var visitor *recipes.Session
-		if visitor, err = recipes.NewSession(within(ctx, lockPatience), client, &w.options); err != nil {
+		if visitor, err = recipes.NewSession(within(ctx, lockTimeout), client, &w.options); err != nil {
 			return
 		}
 		release(hold, hold.Unlock)
@@ -191,7 +191,7 @@ func (w *worker) stuckRequests(users context.Context) grpc.DialOption {
 		w.stuck.RLock()
 		time.AfterFunc(rand.N(2*lockTTLSeconds*time.Second), func() {
 			defer w.stuck.RUnlock()
-			invoke(late, method, req, &pb.TxnResponse{}, cc) // no caller waits for the reply
+			_ = invoke(late, method, req, &pb.TxnResponse{}, cc) // no caller waits for the reply
 		})
 		return broken
 	})

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -134,7 +135,7 @@ func (c *container) run(ctx context.Context, grace time.Duration, argv []string)
 	if err = c.host.Do(cmd.Start); err == nil {
 		err = cmd.Wait()
 	}
-	if err == ctx.Err() {
+	if errors.Is(err, ctx.Err()) {
 		return nil
 	}
 	return err

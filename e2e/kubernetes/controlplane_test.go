@@ -93,7 +93,7 @@ func (p *controlPlane) start(t *testing.T, program string, args ...string) {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = p.dir, []string{}, log, log, local.Apart()
 	harness.Must(t, p.control.Do(cmd.Start))
-	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	t.Cleanup(func() { cmd.Process.Kill(); _ = cmd.Wait() }) // it was killed
 }
 
 // kubectl runs kubectl in the root of the repository. A warning is an error.

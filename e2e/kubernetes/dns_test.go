@@ -42,7 +42,7 @@ func serveDNS(t *testing.T, host *network.Host, lookup func(name string) []strin
 				cache[name], asked[name] = lookup(name), time.Now()
 			}
 			if reply, err := answer(m.ID, m.Questions[0], cache[name]).Pack(); err == nil {
-				conn.WriteTo(reply, from) // the client asks again if this fails
+				_, _ = conn.WriteTo(reply, from) // the client asks again if this fails
 			}
 		}
 	})

@@ -85,7 +85,7 @@ func startNode(t *testing.T, p *controlPlane, namespace string) *node {
 	watch(t, p, n.path("pods"), func(seen *pod, deleted bool) {
 		uid := seen.Metadata.UID
 		if stops[uid] == nil {
-			ctx, stop := context.WithCancel(t.Context())
+			ctx, stop := context.WithCancel(t.Context()) //nolint:gosec // stops keeps it until the pod is deleted
 			seen.node, stops[uid] = n, stop
 			pods.Go(func() {
 				if err := seen.live(ctx); err != nil && t.Context().Err() == nil {
@@ -125,8 +125,10 @@ func (n *node) secret(ctx context.Context, name string) (map[string][]byte, erro
 func (p *pod) live(ctx context.Context) (err error) {
 	name := p.Metadata.Name
 	// The pod may be gone already, if it was never bound or has ended.
-	defer p.call(p.t.Context(), "DELETE", p.path("pods", name),
-		fmt.Sprintf(`{"gracePeriodSeconds": 0, "preconditions": {"uid": %q}}`, p.Metadata.UID), nil)
+	defer func() {
+		_ = p.call(p.t.Context(), "DELETE", p.path("pods", name),
+			fmt.Sprintf(`{"gracePeriodSeconds": 0, "preconditions": {"uid": %q}}`, p.Metadata.UID), nil)
+	}()
 	defer p.attached.Range(func(claim, _ any) bool { p.attached.CompareAndDelete(claim, p); return true })
 	for p.bind(ctx) != nil {
 		if experiment.Sleep(ctx, pollEvery) != nil {
@@ -262,7 +264,7 @@ func (p *pod) runProbes(ctx context.Context) {
 		}
 		return passes
 	}
-	p.report(ctx, "Running", false)
+	_ = p.report(ctx, "Running", false) // the pod may be gone
 	p.repeat(ctx, spec.StartupProbe, func(passes bool) bool { p.started.Store(mustPass("startup", passes)); return false })
 	var liveness sync.WaitGroup
 	defer liveness.Wait()
@@ -270,7 +272,7 @@ func (p *pod) runProbes(ctx context.Context) {
 		p.repeat(ctx, spec.LivenessProbe, func(passes bool) bool { return mustPass("liveness", passes) })
 	})
 	if spec.ReadinessProbe == nil {
-		p.report(ctx, "Running", true)
+		_ = p.report(ctx, "Running", true) // the pod may be gone
 	}
 	p.repeat(ctx, spec.ReadinessProbe, func(passes bool) bool {
 		if passes != p.ready.Load() && p.report(ctx, "Running", passes) == nil {

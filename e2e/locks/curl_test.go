@@ -64,7 +64,7 @@ func startCurl(t *testing.T, url, method string, request any) *curl {
 
 func (c *curl) kill() {
 	c.cmd.Process.Kill() // fails only if it has ended
-	c.cmd.Wait()
+	_ = c.cmd.Wait()     // the test checks its output
 }
 
 // next returns the next event, except for renewals; false: the stream has ended.

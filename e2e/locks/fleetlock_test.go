@@ -64,7 +64,7 @@ func startServe(t *testing.T, args ...string) (base string) {
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
-		io.Copy(io.Discard, lines)
+		_, _ = io.Copy(io.Discard, lines) // ends with the process
 	}()
 	t.Cleanup(func() {
 		cmd.Process.Signal(syscall.SIGTERM)
@@ -145,7 +145,7 @@ func exchange(t *testing.T, base, request string, n int) (answers []string) {
 	}
 	harness.Must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 	request = strings.NewReplacer("BASE", u.Path, "HOST", u.Host).Replace(request)
-	go io.WriteString(conn, request) // the server may respond before it has read everything
+	go func() { _, _ = io.WriteString(conn, request) }() // the server may respond before it has read everything
 	reader := bufio.NewReader(conn)
 	for len(answers) < n {
 		response, err := http.ReadResponse(reader, nil)
@@ -313,14 +313,14 @@ func TestFleetLockWithUsers(t *testing.T) {
 // clients of another URL that requires none.
 func testFleetLockUserOfCertificates(t *testing.T) {
 	ca := harness.NewCA(t, "ca")
-	clear, secured := "http://"+harness.FreeAddress(t), "https://"+harness.FreeAddress(t)
+	plain, secured := "http://"+harness.FreeAddress(t), "https://"+harness.FreeAddress(t)
 	c := harness.StartSpec(t, cluster.Spec{ClientScheme: "https", Flags: append(ca.ClientFlags(ca.Issue(t, "server")),
-		"--listen-client-http-urls", clear+","+secured, "--fleet-lock", "--fleet-lock-user", "fleetlock")})
+		"--listen-client-http-urls", plain+","+secured, "--fleet-lock", "--fleet-lock-user", "fleetlock")})
 	machine := ca.Config(t, ca.Issue(t, "machine")) // no user has this name
-	wantResponse(t, clear+"/fleetlock", "pre-reboot", "early", "default", 200, "")
-	wantResponse(t, clear+"/fleetlock", "steady-state", "early", "default", 200, "")
+	wantResponse(t, plain+"/fleetlock", "pre-reboot", "early", "default", 200, "")
+	wantResponse(t, plain+"/fleetlock", "steady-state", "early", "default", 200, "")
 	withUsers(t, harness.NewTLSClient(t, machine, c.Endpoints()...))
-	for _, base := range []string{clear + "/fleetlock", clear} {
+	for _, base := range []string{plain + "/fleetlock", plain} {
 		wantResponse(t, base, "pre-reboot", "stranger", "default", 403, "permission_denied")
 		wantResponse(t, base, "steady-state", "stranger", "default", 403, "permission_denied")
 	}

@@ -54,7 +54,7 @@ func readGuide(t *testing.T) guide {
 // address replaces the addresses of the guide with those of the machines.
 func address(text string) string {
 	for i := range 3 {
-		text = strings.ReplaceAll(text, guideIP(i), fmt.Sprintf(machines.IpFormat, machines.FirstIP+i))
+		text = strings.ReplaceAll(text, guideIP(i), fmt.Sprintf(machines.IPFormat, machines.FirstIP+i))
 	}
 	return text
 }
@@ -120,7 +120,7 @@ func newGuideFleet(t *testing.T, status string, packages map[string]string) *rol
 			},
 		})
 		r.members = append(r.members, m)
-		r.endpoints = append(r.endpoints, fmt.Sprintf("http://%s:2379", fmt.Sprintf(machines.IpFormat, machines.FirstIP+i)))
+		r.endpoints = append(r.endpoints, fmt.Sprintf("http://%s:2379", fmt.Sprintf(machines.IPFormat, machines.FirstIP+i)))
 	}
 	r.boot()
 	return r

@@ -287,8 +287,8 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 		t.Errorf("the program and its machine have only the processes %v", procs)
 	}
 	harness.Must(t, cmd.Process.Kill())
-	io.Copy(io.Discard, lines) // returns when all processes with this output have ended
-	cmd.Wait()
+	_, _ = io.Copy(io.Discard, lines) // returns when all processes with this output have ended
+	_ = cmd.Wait()                    // it was killed
 	machines.Sweep(machines.GroupRoot)
 	if _, err := os.Stat(group); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the control group %s still exists: %v", group, err)
@@ -297,7 +297,7 @@ func TestKilledProgramLeavesNothing(t *testing.T) {
 
 // processes returns the process IDs in a control group and below.
 func processes(group string) (pids []string) {
-	filepath.WalkDir(group, func(path string, entry fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(group, func(path string, entry fs.DirEntry, err error) error { // the function returns no error
 		if err == nil && entry.Name() == "cgroup.procs" {
 			here, _ := os.ReadFile(path)
 			pids = append(pids, strings.Fields(string(here))...)

@@ -43,7 +43,7 @@ func newRollout(t *testing.T, size, members int, adjust ...func(*machines.Spec))
 	r := &rollout{T: t, Fleet: newFleet(t)}
 	var cluster []string
 	for i := range members {
-		address := fmt.Sprintf(machines.IpFormat, machines.FirstIP+i)
+		address := fmt.Sprintf(machines.IPFormat, machines.FirstIP+i)
 		r.endpoints = append(r.endpoints, "http://"+address+":2379")
 		cluster = append(cluster, fmt.Sprintf("m%d=http://%s:2380", i+1, address))
 	}

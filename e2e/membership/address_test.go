@@ -49,7 +49,7 @@ func TestAddressIsFollowed(t *testing.T) {
 		harness.Must(t, host.Do(cmd.Start))
 		t.Cleanup(func() {
 			cmd.Process.Kill()
-			cmd.Wait()
+			_ = cmd.Wait() // it was killed
 		})
 		return cmd
 	}

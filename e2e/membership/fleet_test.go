@@ -98,7 +98,7 @@ func (f *fleet) lose(m *fleetMachine) {
 			return network.Link{Cut: from == m.Host || to == m.Host}
 		})
 		m.cmd.Process.Kill()
-		m.cmd.Wait()
+		_ = m.cmd.Wait() // it was killed
 	}
 	os.RemoveAll(filepath.Join(f.dir, m.Name))
 }

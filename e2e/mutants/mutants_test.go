@@ -98,8 +98,8 @@ func writeModule(t *testing.T) (root string) {
 	return root
 }
 
-func sum(function, old, new string) mutant {
-	return mutate("small", "", test{unitTest, ".", function}, edit{"sum.go", old, new})
+func sum(function, before, after string) mutant {
+	return mutate("small", "", test{unitTest, ".", function}, edit{"sum.go", before, after})
 }
 
 func TestHunt(t *testing.T) {

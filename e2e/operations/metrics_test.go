@@ -97,7 +97,7 @@ func names(metrics string) (all []string) {
 // absent returns the entry of notServed for a metric.
 func absent(name string) (key string, ok bool) {
 	for key := range notServed {
-		if prefix, any := strings.CutSuffix(key, "*"); key == name || any && strings.HasPrefix(name, prefix) {
+		if prefix, wildcard := strings.CutSuffix(key, "*"); key == name || wildcard && strings.HasPrefix(name, prefix) {
 			return key, true
 		}
 	}

@@ -97,6 +97,6 @@ func tabulate(out io.Writer, arms []*arm) (expected bool) {
 		}
 		fmt.Fprintf(table, "%s\t%d\t%d\t%t\t%s\n", a.name, a.n, a.violations, a.finds, result)
 	}
-	table.Flush()
+	_ = table.Flush() // text for a terminal
 	return expected
 }

@@ -75,7 +75,7 @@ func TestShortLeases(t *testing.T) {
 			}
 			return 0
 		}}
-		experiment.Run(t.Context(), func(t *experiment.T) { a.try(t, nil, "arm") })
+		_ = experiment.Run(t.Context(), func(t *experiment.T) { a.try(t, nil, "arm") }) // a.err has the result
 		if !errors.Is(a.err, c.result) || !slices.Equal(ttls, c.ttls) {
 			t.Errorf("%v below %d s: the leases are %v and the error is %v, want %v and %v", c.fails, c.below, ttls, a.err, c.ttls, c.result)
 		}

@@ -67,7 +67,7 @@ func restoreUnderLoad(t *experiment.T, of *stage, name string, n int, ttlSeconds
 	for i := range 2 * n {
 		go func() {
 			for t.Err() == nil { // Run returns when the new store does not know the session
-				recipes.Run(t, client, options, func(ctx context.Context, session *recipes.Session) error {
+				_ = recipes.Run(t, client, options, func(ctx context.Context, session *recipes.Session) error {
 					return writeInTurn(ctx, &counters[i%n], recipes.NewMutex(session, fmt.Sprint(i%n), nil))
 				})
 			}

@@ -253,31 +253,31 @@ func mix(t *testing.T, client *clientv3.Client, random *rand.Rand, n int) {
 			opts = append(opts, clientv3.WithLease(leases[random.IntN(len(leases))]))
 		}
 		put := clientv3.OpPut(key(), fmt.Sprint(i), opts...)
-		switch random.IntN(10) {
+		switch random.IntN(10) { // some requests fail, which is part of the mix
 		case 0:
 			if granted, err := client.Grant(ctx, 3600+int64(random.IntN(1000))); err == nil {
 				leases = append(leases, granted.ID)
 			}
 		case 1:
 			if len(leases) > 0 {
-				client.Revoke(ctx, leases[random.IntN(len(leases))]) // fails if it is already revoked
+				_, _ = client.Revoke(ctx, leases[random.IntN(len(leases))]) // fails if it is already revoked
 			}
 		case 2:
-			client.Delete(ctx, key(), clientv3.WithRange(key()), clientv3.WithPrevKV())
+			_, _ = client.Delete(ctx, key(), clientv3.WithRange(key()), clientv3.WithPrevKV())
 		case 3:
-			client.Txn(ctx).If(clientv3.Compare(clientv3.Version(key()), ">", random.Int64N(4))).
+			_, _ = client.Txn(ctx).If(clientv3.Compare(clientv3.Version(key()), ">", random.Int64N(4))).
 				Then(put, clientv3.OpDelete("key/x"), clientv3.OpGet(key())).
 				Else(clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut("key/x", "nested")}, nil)).Commit()
 		case 4:
-			client.Put(ctx, key(), "", clientv3.WithIgnoreValue())
+			_, _ = client.Put(ctx, key(), "", clientv3.WithIgnoreValue())
 		case 5:
-			client.Put(ctx, key(), fmt.Sprint(i), clientv3.WithIgnoreLease())
+			_, _ = client.Put(ctx, key(), fmt.Sprint(i), clientv3.WithIgnoreLease())
 		case 6:
 			if got, err := client.Put(ctx, key(), "before a compaction"); err == nil && random.IntN(5) == 0 {
-				client.Compact(ctx, got.Header.Revision-random.Int64N(50))
+				_, _ = client.Compact(ctx, got.Header.Revision-random.Int64N(50))
 			}
 		default:
-			client.Do(ctx, put)
+			_, _ = client.Do(ctx, put)
 		}
 	}
 }

@@ -122,7 +122,7 @@ func recordReleased(t *testing.T) {
 		_, err = holds.Read(make([]byte, 1)) // it prints the key of its lock
 		harness.Must(t, err)
 		holder.Process.Kill() // its lock lives as long as the lease
-		holder.Wait()
+		_ = holder.Wait()     // it was killed
 	}
 
 	text, err := json.MarshalIndent(answersOf(t, m, 0), "", "\t")

@@ -153,7 +153,7 @@ func TestReleasedExitCodes(t *testing.T) {
 			run.Dir = t.TempDir()
 			run.Env = append(os.Environ(), "PATH="+filepath.Dir(harness.Program(t, dir+"/coordctl"))+":"+os.Getenv("PATH"),
 				"COORDCTL_ENDPOINTS="+at, "LOCKSMITHCTL_ENDPOINT="+at, "NOBODY="+nobody)
-			run.Run() // the exit code is the result
+			_ = run.Run() // the exit code is the result
 			all = append(all, fmt.Sprintf("%d: %s", run.ProcessState.ExitCode(), strings.TrimSpace(line)))
 		}
 		return all

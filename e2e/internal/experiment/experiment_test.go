@@ -18,7 +18,7 @@ func TestFirstErrorEndsTrial(t *testing.T) {
 		t.Check(broken)
 		did = append(did, "went on")
 	})
-	if err != broken || len(did) != 2 || did[1] != "cleaned up" {
+	if !errors.Is(err, broken) || len(did) != 2 || did[1] != "cleaned up" {
 		t.Errorf("Run returned %v after the steps %q", err, did)
 	}
 	if err := Run(t.Context(), func(*T) {}); err != nil {
@@ -30,7 +30,7 @@ func TestSleepEndsWithContext(t *testing.T) {
 	enough := errors.New("enough")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(enough)
-	if err := Run(ctx, func(t *T) { t.Sleep(time.Hour) }); err != enough {
+	if err := Run(ctx, func(t *T) { t.Sleep(time.Hour) }); !errors.Is(err, enough) {
 		t.Errorf("the pause ended with %v, want the context's cause", err)
 	}
 }
@@ -46,7 +46,7 @@ func TestEachEndsTrialAfterAllCalls(t *testing.T) {
 		})
 		t.Fatalf("went on")
 	})
-	if err != broken || calls.Load() != 200 {
+	if !errors.Is(err, broken) || calls.Load() != 200 {
 		t.Errorf("Run returned %v after %d calls", err, calls.Load())
 	}
 }
@@ -57,5 +57,5 @@ func TestOtherPanicsPass(t *testing.T) {
 			t.Errorf("the panic is %v", value)
 		}
 	}()
-	Run(t.Context(), func(*T) { panic("bug") })
+	_ = Run(t.Context(), func(*T) { panic("bug") }) // does not return
 }

@@ -84,7 +84,7 @@ func Retry[R any](t *testing.T, call func(context.Context) (R, error), also ...e
 // IsTransient reports whether a busy machine can cause an error.
 func IsTransient(err error) bool {
 	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
-		return known.Code() == codes.Unavailable || known == rpctypes.ErrTooManyRequests
+		return known.Code() == codes.Unavailable || errors.Is(known, rpctypes.ErrTooManyRequests)
 	}
 	return status.Code(err) == codes.Unavailable
 }

@@ -20,7 +20,7 @@ import (
 const Timeout = 2 * time.Minute
 
 // Main lets the commands and HTTP clients of all tests reach members as those of operators do. Tests mostly wait for
-// elections and leases, so by default more of them run at once than there are CPUs.
+// elections and leases, so by default one more runs at once than there are CPUs. make test runs several suites at once.
 func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "e2e-")
 	if err != nil {
@@ -31,7 +31,7 @@ func Main(m *testing.M) {
 		cluster.SetUpClients(dir),
 		os.Setenv("ETCDCTL_DIAL_TIMEOUT", Timeout.String()),
 		os.Setenv("ETCDCTL_COMMAND_TIMEOUT", Timeout.String()),
-		flag.Set("test.parallel", fmt.Sprint(3*runtime.GOMAXPROCS(0))),
+		flag.Set("test.parallel", fmt.Sprint(runtime.GOMAXPROCS(0)+1)),
 	)
 	if err != nil {
 		panic(err)

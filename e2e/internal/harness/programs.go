@@ -55,7 +55,7 @@ func Background(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	cmd.Stderr = t.Output()
 	Must(t, cmd.Start())
-	t.Cleanup(func() { cmd.Wait() })
+	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
 }
 
 // MustRun runs a program that must succeed.

@@ -61,7 +61,7 @@ func (m *Systemd) Start(sockets []*os.File, names string, flags ...string) (proc
 	Must(m.t, cmd.Start())
 	m.t.Cleanup(func() {
 		cmd.Process.Kill()
-		cmd.Wait()
+		_ = cmd.Wait() // it was killed
 		if m.t.Failed() {
 			m.t.Logf("log:\n%s", log)
 		}

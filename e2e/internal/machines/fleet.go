@@ -33,11 +33,12 @@ import (
 	"time"
 )
 
+// The network of the machines, and their pipe to the host.
 const (
 	bridge   = "br0"
 	HostIP   = "192.0.2.1"
 	FirstIP  = 11
-	IpFormat = "192.0.2.%d"
+	IPFormat = "192.0.2.%d"
 	pipePath = stateDir + "/events" // to which all machines report their state, so that the events have one order
 )
 
@@ -114,7 +115,7 @@ func (f *Fleet) Add(spec Spec) *Machine {
 	f.t.Helper()
 	n := FirstIP + len(f.Machines)
 	m := &Machine{
-		Name: spec.Name, IP: fmt.Sprintf(IpFormat, n), ID: fmt.Sprintf("%032x", n),
+		Name: spec.Name, IP: fmt.Sprintf(IPFormat, n), ID: fmt.Sprintf("%032x", n),
 		Fleet: f, spec: spec, dir: filepath.Join(stateDir, spec.Name),
 	}
 	m.install()
@@ -133,6 +134,7 @@ func (f *Fleet) Start() {
 // What is the kind of an event.
 type What string
 
+// The kinds of events.
 const (
 	Booting  What = "booting"  // the boot has begun
 	Up       What = "up"       // its vital units are active

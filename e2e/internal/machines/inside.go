@@ -65,7 +65,7 @@ func (m *Machine) WaitJournal(ctx context.Context, unit, text string) string {
 	out, err := cmd.StdoutPipe()
 	m.Fleet.check(err)
 	m.Fleet.check(cmd.Start())
-	defer cmd.Wait()
+	defer func() { _ = cmd.Wait() }() // it is killed
 	defer cmd.Process.Kill()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.Contains(lines.Text(), text) {

@@ -46,7 +46,7 @@ func serve(t *testing.T, h *Host) (address string) {
 			}
 			go func() {
 				defer c.Close()
-				io.Copy(c, c)
+				_, _ = io.Copy(c, c) // ends with the connection
 			}()
 		}
 	}()
@@ -71,7 +71,7 @@ func echo(t *testing.T, c net.Conn, size int, timeout time.Duration) error {
 		said[i] = byte(i * 7)
 	}
 	c.SetDeadline(time.Now().Add(timeout))
-	go c.Write(said)
+	go func() { _, _ = c.Write(said) }() // ends with the connection
 	if _, err := io.ReadFull(c, heard); err != nil {
 		return err
 	}

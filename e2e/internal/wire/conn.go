@@ -7,6 +7,7 @@ import (
 	"bufio"
 	"bytes"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -125,10 +126,10 @@ type flushing struct {
 
 func (f flushing) Read(p []byte) (n int, err error) {
 	ended := f.raw.Read(func(fd uintptr) (done bool) {
-		for n, err = syscall.Read(int(fd), p); err == syscall.EINTR; {
+		for n, err = syscall.Read(int(fd), p); errors.Is(err, syscall.EINTR); {
 			n, err = syscall.Read(int(fd), p)
 		}
-		if err == syscall.EAGAIN {
+		if errors.Is(err, syscall.EAGAIN) {
 			_, err = f.c.out.WriteTo(f.c.conn)
 			return err != nil
 		}
