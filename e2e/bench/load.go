@@ -102,7 +102,8 @@ func (r *running) ask(conn *wire.Conn, c *client) (sent bool) {
 	if r.every > 0 {
 		time.Sleep(r.every - time.Since(c.call.Begun))
 	}
-	if c.request = r.request(c.call.Number); c.request == nil || r.end.Load() {
+	c.request = r.request(c.call.Number)
+	if c.request == nil || r.end.Load() {
 		return false
 	}
 	if r.keys > 0 {

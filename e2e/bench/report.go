@@ -32,7 +32,8 @@ func (b *bench) report() report {
 	results := map[string]map[string][]result{}
 	for _, w := range b.done {
 		name := w.Name // only in its first line
-		if results[name] = w.Results; w.Error != "" {
+		results[name] = w.Results
+		if w.Error != "" {
 			r.Table, name = append(r.Table, []string{name, w.Error}), ""
 		}
 		for _, f := range metrics {
@@ -42,7 +43,8 @@ func (b *bench) report() report {
 			if i := slices.IndexFunc(w.targets, func(t target) bool { return t.metric == f }); i >= 0 {
 				t := w.targets[i]
 				values, met := t.evaluate(results[cmp.Or(t.against, w.Name)][t.system], w.Results["coordd"])
-				if line[6] = t.String(); met && w.Error == "" {
+				line[6] = t.String()
+				if met && w.Error == "" {
 					line[7] = "yes: " + spread(values)
 					r.Met++
 				} else if w.Results != nil {

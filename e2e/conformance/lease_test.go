@@ -91,7 +91,8 @@ func (r *fixture) leases() {
 	r.Helper()
 	lines := r.transcript.lines
 	m, err := r.LeaseLeases(r.ctx, &pb.LeaseLeasesRequest{})
-	if r.transcript.lines = lines; err != nil {
+	r.transcript.lines = lines
+	if err != nil {
 		r.Fatal(err)
 	}
 	slices.SortFunc(m.Leases, func(a, b *pb.LeaseStatus) int {

@@ -29,7 +29,8 @@ func runWithPostgres(m *testing.M) (code int) {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if server = started; server == nil {
+	server = started
+	if server == nil {
 		return m.Run()
 	}
 	defer func() {

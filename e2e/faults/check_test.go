@@ -115,7 +115,8 @@ func TestJournal(t *testing.T) {
 		{write, errors.New("anything"), true},
 	} {
 		var j journal
-		if j.note(c.request, c.err); (len(j.replies) == 1) != c.recorded {
+		j.note(c.request, c.err)
+		if (len(j.replies) == 1) != c.recorded {
 			t.Errorf("after %+v with the error %v, the journal has %+v", c.request, c.err, j.replies)
 		}
 		if answered, failed := j.answered.Load(), j.failed.Load(); answered+failed != 1 || (answered == 1) != (c.err == nil) {

@@ -83,7 +83,8 @@ func (c *counters) Access(request CounterRequest, reply *CounterReply) error {
 		reply.Value = counter.value
 		return nil
 	})
-	if reply.Refused = errors.Is(err, fence.ErrStale); err != nil && !reply.Refused {
+	reply.Refused = errors.Is(err, fence.ErrStale)
+	if err != nil && !reply.Refused {
 		return err
 	}
 	access := counterAccess{Token: f.Revision, Shared: f.Mode == fence.Shared, Write: request.Write != 0, Refused: reply.Refused, Value: reply.Value}

@@ -71,7 +71,8 @@ func startCopy(meanwhile func(*Testbed, []*pb.Member)) func(*Testbed, []*pb.Memb
 		l.check(os.CopyFS(copied, os.DirFS(original.DataDir)))
 		restart()
 		meanwhile(l, voters)
-		if voters = l.awaitVoters(0); voters == nil {
+		voters = l.awaitVoters(0)
+		if voters == nil {
 			return
 		}
 		s := l.spare(voters)

@@ -44,7 +44,8 @@ func rent(ctx context.Context, client *clientv3.Client, j *journal, random *rand
 			leaseRecord.Renewals = append(leaseRecord.Renewals, history.Renewal{Sent: sent, TTL: time.Duration(renewed.TTL) * time.Second})
 		}
 	}
-	if leaseRecord.Revoked = random.IntN(3) == 0; leaseRecord.Revoked {
+	leaseRecord.Revoked = random.IntN(3) == 0
+	if leaseRecord.Revoked {
 		_, err := client.Revoke(within(ctx, requestTimeout), id)
 		j.count(err)
 	}

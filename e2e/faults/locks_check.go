@@ -68,7 +68,8 @@ func checkClaims(claims []claim, events []history.Event) Result {
 			}
 		case c.Evidence == acquired:
 			c.Since, c.Until = 0, 0
-			if granted[c]++; granted[c] > 1 {
+			granted[c]++
+			if granted[c] > 1 {
 				wrong = append(wrong, fmt.Sprintf("a token was granted twice: %+v", c))
 			}
 		}

@@ -154,7 +154,8 @@ func (u lockUser) increment(h *recipes.Hold, token fence.Token) (write func()) {
 // release ends a hold with end.
 func release(h *recipes.Hold, end func(context.Context) error) (confirmed bool) {
 	since := now()
-	if confirmed = end(lasting(lockTimeout)) == nil; confirmed {
+	confirmed = end(lasting(lockTimeout)) == nil
+	if confirmed {
 		held(h, since, "released")
 	}
 	return confirmed
@@ -201,7 +202,8 @@ func (u lockUser) readOrWrite(ctx context.Context, name string) {
 		return
 	}
 	u.visit(hold, since)
-	if since = now(); rand.N(2) == 0 {
+	since = now()
+	if rand.N(2) == 0 {
 		if changed, err := change(lasting(lockTimeout), hold); err == nil {
 			held(hold, since, "changed")
 			u.visit(changed, since)

@@ -31,7 +31,8 @@ func (s lockState) after(e lockEvent) (lockState, bool) {
 	var ok bool
 	switch {
 	case e.Release && e.Shared:
-		if ok = reads; ok {
+		ok = reads
+		if ok {
 			s.readers = slices.Concat(s.readers[:i], s.readers[i+1:])
 		}
 	case e.Release:

@@ -75,7 +75,8 @@ func (u *user) request(ctx context.Context, random *rand.Rand) {
 	if err == nil {
 		learn(&r, keys, response)
 	}
-	if u.journal.note(r, err); err != nil {
+	u.journal.note(r, err)
+	if err != nil {
 		return
 	}
 	for _, learned := range []map[string]string{r.Put, r.Read} {

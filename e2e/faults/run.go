@@ -139,7 +139,8 @@ func play(ctx context.Context, o Options, steps iter.Seq[step], chronicle io.Wri
 		stop := l.startLoad(t)
 		for s := range steps {
 			run.Steps++
-			if l.happen(t, s); t.Err() != nil || len(l.failures()) > 0 {
+			l.happen(t, s)
+			if t.Err() != nil || len(l.failures()) > 0 {
 				break
 			}
 		}

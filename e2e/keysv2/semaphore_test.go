@@ -149,7 +149,8 @@ func TestOldAndNewLocksmiths(t *testing.T) {
 	holds := func(n int) {
 		mu.Lock()
 		defer mu.Unlock()
-		if held += n; held > 2 {
+		held += n
+		if held > 2 {
 			t.Errorf("the clients hold %d slots, want at most 2", held)
 		}
 	}

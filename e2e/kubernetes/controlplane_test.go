@@ -60,7 +60,8 @@ func startControlPlane(t *testing.T) *controlPlane {
 	watch(t, p, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.slices[s.Metadata.UID] = s; deleted {
+		p.slices[s.Metadata.UID] = s
+		if deleted {
 			delete(p.slices, s.Metadata.UID)
 		}
 	})

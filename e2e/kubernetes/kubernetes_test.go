@@ -78,7 +78,8 @@ func checkCertificates(t *testing.T, r *release) {
 			if got := accepts(port.number, config); got != (secret == port.client) {
 				t.Errorf("port %s accepts the certificate of %s: %t", port.number, secret, got)
 			}
-			if config.GetClientCertificate = nil; accepts(port.number, config) {
+			config.GetClientCertificate = nil
+			if accepts(port.number, config) {
 				t.Errorf("port %s needs no certificate", port.number)
 			}
 		}
@@ -144,7 +145,8 @@ func testReplicas(t *testing.T, r *release) {
 	}
 	for _, replicas := range []int{3, 2, 0, 4} { // in the end, coordd-3 returns with its old volume
 		r.run(fmt.Sprint("scale statefulset/coordd --replicas=", replicas))
-		if r.awaitReady(replicas); replicas > 0 {
+		r.awaitReady(replicas)
+		if replicas > 0 {
 			r.works(l, replicas)
 		}
 	}

@@ -298,7 +298,8 @@ func (p *pod) repeat(ctx context.Context, pr *probe, result func(passes bool) bo
 		failures++
 		request, _ := http.NewRequestWithContext(ctx, "GET", url, nil)
 		if response, err := client.Do(request); err == nil {
-			if response.Body.Close(); response.StatusCode == http.StatusOK {
+			response.Body.Close()
+			if response.StatusCode == http.StatusOK {
 				failures = 0
 			}
 		}

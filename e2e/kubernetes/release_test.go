@@ -229,7 +229,8 @@ func (l *load) awaitWrite(t *testing.T) (keys []string) {
 	}
 	before := len(known())
 	await(t, "the application writes", func() error {
-		if keys = known(); len(keys) == before {
+		keys = known()
+		if len(keys) == before {
 			return errors.New("no write is acknowledged")
 		}
 		return nil

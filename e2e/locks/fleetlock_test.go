@@ -398,7 +398,8 @@ func TestRebootsEndAtALimit(t *testing.T) {
 		request.Header = http.Header{"Authorization": {session.Token}, "Content-Type": {"application/json"}}
 		response, err := http.DefaultClient.Do(request)
 		harness.Must(t, err)
-		if response.Body.Close(); response.StatusCode != http.StatusOK {
+		response.Body.Close()
+		if response.StatusCode != http.StatusOK {
 			t.Errorf("%s: %s", route, response.Status)
 		}
 	}

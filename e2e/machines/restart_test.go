@@ -155,7 +155,8 @@ func (r *restarts) testBadRelease() (stopped *machines.Machine) {
 	}
 	r.begin(r.Machines...)
 	end := <-r.ends
-	if stopped = end.machine; end.err == nil {
+	stopped = end.machine
+	if end.err == nil {
 		r.Fatalf("the restart on %s succeeded with a bad release", stopped.Name)
 	}
 	stopped.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "keeps its slot of unit-x.service")

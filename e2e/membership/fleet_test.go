@@ -113,7 +113,8 @@ func (f *fleet) awaitVoters(lost ...string) (names []string) {
 	f.t.Helper()
 	ctx := harness.WithTimeout(f.t, 2*harness.Timeout)
 	for ctx.Err() == nil {
-		if names = f.voters(ctx); len(names) == 3 && !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(lost, name) }) {
+		names = f.voters(ctx)
+		if len(names) == 3 && !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(lost, name) }) {
 			return names
 		}
 		time.Sleep(200 * time.Millisecond)
@@ -134,7 +135,8 @@ func (f *fleet) voters(ctx context.Context) (names []string) {
 		if m.IsLearner {
 			return nil
 		}
-		if names = append(names, m.Name); len(m.ClientURLs) == 0 {
+		names = append(names, m.Name)
+		if len(m.ClientURLs) == 0 {
 			return nil
 		}
 		if s, err := f.client.Status(ctx, m.ClientURLs[0]); err == nil && s.Leader == m.ID {

@@ -29,7 +29,8 @@ func summarize(w io.Writer, results []result) error {
 			fmt.Fprintf(w, "\n%s %s: %s\n    go run ./e2e/mutants -run '^%[2]s$'\n", r.Outcome, r.Name, cmp.Or(r.Error, r.What))
 		}
 	}
-	if slices.Sort(took); len(took) > 0 {
+	slices.Sort(took)
+	if len(took) > 0 {
 		fmt.Fprintf(w, "\n%d/%d killed (%.1f %%), after a median of %.2f s and at most %.2f s\n",
 			len(took), len(results), 100*float64(len(took))/float64(len(results)), took[len(took)/2], took[len(took)-1])
 	}

@@ -34,7 +34,8 @@ func (h hunter) hunt(t *experiment.T, w io.Writer, mutants []mutant) []result {
 	for _, m := range mutants {
 		if _, known := usual[m.test]; !known {
 			r := h.run(t, mutant{test: m.test}, time.Hour)
-			if usual[m.test] = time.Duration(r.Seconds * float64(time.Second)); r.Outcome != survived {
+			usual[m.test] = time.Duration(r.Seconds * float64(time.Second))
+			if r.Outcome != survived {
 				t.Fatalf("%s of %s fails without a mutant\n%s", m.Function, m.Package, r.output)
 			}
 		}

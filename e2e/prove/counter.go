@@ -41,7 +41,8 @@ func (c *counter) read(token fence.Token) (value int, admitted bool) {
 func (c *counter) write(token fence.Token, value int) (admitted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if admitted = c.admitLocked(token); admitted {
+	admitted = c.admitLocked(token)
+	if admitted {
 		c.value = value
 		c.writes++
 	}

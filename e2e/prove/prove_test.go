@@ -70,7 +70,8 @@ func TestShortLeases(t *testing.T) {
 	} {
 		var ttls []int64
 		a := arm{run: func(t *experiment.T, _ *stage, _ string, _ int, ttlSeconds int64) int {
-			if ttls = append(ttls, ttlSeconds); ttlSeconds < c.below {
+			ttls = append(ttls, ttlSeconds)
+			if ttlSeconds < c.below {
 				t.Check(c.fails)
 			}
 			return 0

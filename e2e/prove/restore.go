@@ -101,7 +101,8 @@ func awaitWrites(t *experiment.T, counters []counter) error {
 	for i := range counters {
 		before, _ := counters[i].read(unfenced)
 		for value := before; value <= before; value, _ = counters[i].read(unfenced) {
-			if t.Sleep(10 * time.Millisecond); time.Now().After(end) {
+			t.Sleep(10 * time.Millisecond)
+			if time.Now().After(end) {
 				return fmt.Errorf("no holder writes under lock %d, perhaps because of this: %w", i, recipes.ErrSessionExpired)
 			}
 		}

@@ -40,7 +40,8 @@ func TestEachEndsTrialAfterAllCalls(t *testing.T) {
 	var calls atomic.Int64
 	err := Run(t.Context(), func(t *T) {
 		t.Each(200, func(i int) {
-			if calls.Add(1); i == 7 {
+			calls.Add(1)
+			if i == 7 {
 				Must(i, broken)
 			}
 		})

@@ -166,7 +166,8 @@ func (f *Fleet) record(machine string, what What, detail string) {
 func (f *Fleet) append(e Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.events = append(f.events, e); len(f.news) == 0 {
+	f.events = append(f.events, e)
+	if len(f.news) == 0 {
 		f.news <- struct{}{}
 	}
 }

@@ -256,7 +256,8 @@ func (c *Conn) handle(frame http2.Frame) (ended bool, err error) {
 
 // data handles received data of a call.
 func (c *Conn) data(f *http2.DataFrame) {
-	if c.received += uint32(len(f.Data())); c.received > receiveWindow/2 {
+	c.received += uint32(len(f.Data()))
+	if c.received > receiveWindow/2 {
 		c.framer.WriteWindowUpdate(0, c.received)
 		c.received = 0
 	}
