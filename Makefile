@@ -63,25 +63,43 @@ demo: ## six machines reboot one at a time while the store replaces a killed mem
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo
 
-# Packages whose tests take minutes: the comparison with etcd, booted machines, failing disks, members with faults or illnesses, maintenance, packages, attacks, etcd's v2 API, and Kubernetes.
-LONG := $(addprefix ./e2e/,conformance machines disks faults degraded maintenance abuse keysv2 kubernetes packages)
+# The packages of make test-long, the slowest first. Those with faults or attacks keep the CPUs busy; the others mostly wait.
+LONG_BUSY    := $(addprefix e2e/,degraded faults abuse disks)
+LONG_WAITING := $(addprefix e2e/,machines browser conformance packages keysv2 kubernetes databases clients prove maintenance demo) \
+	$(addprefix coordd/internal/,transport/grpcserver/interop storage/disk/forgetfs)
+# make test-long runs these packages of make test again, on etcd.
+ON_ETCD      := recipes cmd/internal/locksmith/agent
+# make test starts its slowest packages first, so that none of them runs alone at the end.
+SLOWEST      := $(addprefix e2e/,upgrade membership recovery) recipes cmd/coordctl cmd/internal/locksmith/agent coordd $(addprefix e2e/,operations locks api)
+# Many tests wait for elections and leases, so one more package runs than there are CPUs.
+JOBS         := $$(($$(getconf _NPROCESSORS_ONLN) + 1))
+# make lint runs go vet.
+TEST         := $(GO) test -count=1 -timeout 30m -vet=off
 
 # Runs a command, and then lists the tests that e2e/testenv has skipped.
 listing-skips = export TEST_SKIP_LOG=$$(mktemp); $(1); code=$$?; \
 	echo "Skipped tests: $$(wc -l <$$TEST_SKIP_LOG)"; sort $$TEST_SKIP_LOG | sed 's|^$(CURDIR)/|  |'; rm $$TEST_SKIP_LOG; exit $$code
 
-# Many tests wait for elections and leases, so one more package runs than there are processors. make lint runs go vet.
 test: build peers disks released ## the tests of each change; under ten minutes on two cores, after compiling (some need root)
-	@$(call listing-skips,$(GO) test -count=1 -timeout 30m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $$($(GO) list ./... | grep -v $(LONG:./%=-e '/%$$') -e '/e2e/release$$'))
+	@$(call listing-skips,$(TEST) -p $(JOBS) $(SLOWEST:%=./%) \
+		$$($(GO) list ./... | grep -v $(patsubst %,-e '/%$$',$(LONG_BUSY) $(LONG_WAITING) e2e/release)))
 
-test-long: build peers disks released ## the other tests; twenty minutes (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian or root)
-	$(GO) test -count=1 -timeout 30m $(LONG)
-	$(GO) test -count=1 -timeout 15m ./recipes -on-etcd -skip TestWaiterTakesOneCall
-	$(GO) test -count=1 -timeout 15m ./cmd/internal/locksmith/agent -on-etcd -skip Explore
-	cd e2e/browser && $(GO) test -count=1 -timeout 20m ./...
-	cd e2e/databases && $(GO) test -count=1 -timeout 15m ./...
-	cd coordd/internal/transport/grpcserver/interop && $(GO) test -count=1 -timeout 15m ./...
-	cd coordd/internal/storage/disk/forgetfs && $(GO) test -count=1 -timeout 15m ./...
+test-long: build peers disks released ## the other tests; a quarter of an hour (some need chromium, PostgreSQL, systemd-nspawn, rpm, lintian, make clients or root)
+	@$(call listing-skips,$(MAKE) --no-print-directory long-runs)
+
+.PHONY: long-runs
+long-runs:
+	$(TEST) $(LONG_BUSY:%=./%)
+	@$(MAKE) --no-print-directory -k -j$(JOBS) $(ON_ETCD:%=on-etcd/%) $(LONG_WAITING:%=long/%)
+
+# One target for each package, because some are modules of their own. Tests that run make must not get our flags.
+long/%:
+	@cd $* && MAKEFLAGS= $(TEST) .
+
+on-etcd/recipes: SKIP := TestWaiterTakesOneCall
+on-etcd/cmd/internal/locksmith/agent: SKIP := Explore
+on-etcd/%:
+	@$(TEST) ./$* -on-etcd -skip $(SKIP)
 
 test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs podman, runc, rpm, zip and root)
 	$(GO) test -count=1 -timeout 30m ./e2e/release
@@ -90,7 +108,7 @@ test-release: ## builds a release twice, compares the two, and runs its programs
 RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/internal/,transport/clientconn transport/grpcserver transport/peer api/httpapi api/keysv2 api/rpc cluster/raftnode cluster/replica cluster/maintenance) ./locksmith/slots
 
 race: build peers ## the tests of concurrent packages under the race detector; RACE=packages for others (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -count=1 -timeout 20m -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $(RACE)
+	CGO_ENABLED=1 $(GO) test -race -count=1 -timeout 20m -vet=off -p $(JOBS) $(RACE)
 
 mutants: peers ## known defects put back one at a time: how many are found, and how soon. MUTANTS=regexp for some, JSON=file
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)
