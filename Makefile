@@ -105,7 +105,7 @@ test-release: ## builds a release twice, compares the two, and runs its programs
 	$(GO) test -count=1 -timeout 30m ./e2e/release
 
 # The packages in which most goroutines share memory. The detector does not see into the processes that e2e starts.
-RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/internal/,transport/clientconn transport/grpcserver transport/peer api/httpapi api/keysv2 api/rpc cluster/raftnode cluster/replica cluster/maintenance) ./locksmith/slots
+RACE ?= ./recipes/... ./coordd $(addprefix ./coordd/internal/,transport/clientconn transport/grpcserver transport/peer api/httpapi api/keysv2 api/admission api/rpc api/etcdapi api/coordapi cluster/raftnode cluster/replica cluster/maintenance) ./locksmith/slots
 
 race: build peers ## the tests of concurrent packages under the race detector; RACE=packages for others (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -count=1 -timeout 20m -vet=off -p $(JOBS) $(RACE)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/api"
 	"github.com/coordd/coordd/coordd/internal/api/httpapi"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/api/token"
@@ -36,7 +37,7 @@ type clients struct {
 	replica *replica.Replica
 	backup  *backupReport
 
-	rpc       *rpc.Server
+	rpc       *api.Server
 	http      *http.Server
 	probes    *http.Server
 	splitters []*clientconn.Splitter
@@ -77,7 +78,7 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 }
 
 // newRPC returns the gRPC server for clients.
-func (c *clients) newRPC() (*rpc.Server, error) {
+func (c *clients) newRPC() (*api.Server, error) {
 	hasServed, joins, err := c.replica.History()
 	if err != nil {
 		return nil, err
@@ -91,7 +92,7 @@ func (c *clients) newRPC() (*rpc.Server, error) {
 	if c.replica.InMemory {
 		memberStore = c.replica.MemberStore
 	}
-	return rpc.New(rpc.Config{
+	return api.New(rpc.Config{
 		MemberStore:         memberStore,
 		Namespace:           c.cfg.Namespace,
 		ProxyURL:            c.cfg.ProxyURL,

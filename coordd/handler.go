@@ -28,7 +28,7 @@ func (c *clients) handler(ctx context.Context) (http.Handler, error) {
 		otherClusters = c.replica.OtherClusters
 	}
 	return httpapi.NewHandler(httpapi.Config{
-		Server:        c.rpc,
+		Server:        c.rpc.Server,
 		PeerURLs:      c.openPeerURLs,
 		MaxLag:        maxLag,
 		AwaitsVote:    c.replica.AwaitsVote,

@@ -1,7 +1,7 @@
 package coordd
 
 import (
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/admission"
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 )
 
@@ -42,17 +42,17 @@ const (
 )
 
 // limits returns the limits for gRPC calls.
-func limits(cfg *Config) *rpc.Limits {
+func limits(cfg *Config) *admission.Limits {
 	leases := maxLeases
 	if quota := cfg.quotaBytes(); quota > 0 {
 		leases = int(min(maxLeases, quota/leaseShare/leaseBytes))
 	}
-	return &rpc.Limits{
-		Calls:        rpc.Shares{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},
-		Acquisitions: rpc.Shares{All: maxAcquisitions},
-		Backups:      rpc.Shares{All: maxBackups},
-		Watches:      rpc.Shares{Each: cfg.MaxWatchesPerUser, All: usersPerMember * cfg.MaxWatchesPerUser},
-		Leases:       rpc.Shares{All: leases},
+	return &admission.Limits{
+		Calls:        admission.Shares{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},
+		Acquisitions: admission.Shares{All: maxAcquisitions},
+		Backups:      admission.Shares{All: maxBackups},
+		Watches:      admission.Shares{Each: cfg.MaxWatchesPerUser, All: usersPerMember * cfg.MaxWatchesPerUser},
+		Leases:       admission.Shares{All: leases},
 		ConnWatches:  clientconn.Shares[*clientconn.Address]{Each: cfg.MaxWatchesPerConnection},
 	}
 }

@@ -88,7 +88,7 @@ func withLearner(t *testing.T) (voter, learner *joiner) {
 	voter.await(false)
 	learner.await(true)
 	record := &coordpb.Member{Id: learner.server.storage.MemberID, PeerUrls: learner.ListenPeerURLs, IsLearner: true, Kept: true}
-	if err := voter.server.clients.rpc.Admit(t.Context(), record); err != nil {
+	if err := voter.server.clients.rpc.Etcd.Admit(t.Context(), record); err != nil {
 		t.Fatal(err)
 	}
 	learner.await(false)

@@ -11,6 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api"
+	"github.com/coordd/coordd/coordd/internal/api/admission"
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/coordd/internal/api/token"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
@@ -21,10 +29,6 @@ import (
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
-	"go.etcd.io/raft/v3/raftpb"
-	"golang.org/x/crypto/bcrypt"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -46,6 +50,7 @@ type Config struct {
 // Member is a running member.
 type Member struct {
 	*rpc.Server
+	Etcd    *etcdapi.Services
 	tb      testing.TB
 	running sync.WaitGroup
 }
@@ -78,7 +83,8 @@ func Start(tb testing.TB, cfg Config) *Member {
 	if cfg.Change != nil {
 		cfg.Change(&services)
 	}
-	m := &Member{Server: rpc.New(services), tb: tb}
+	server := api.New(services)
+	m := &Member{Server: server.Server, Etcd: server.Etcd, tb: tb}
 	expirer := maintenance.Expirer{Member: maintenance.NewMember(pausing{node, cfg.Paused}, store, services.Logger)}
 	expirer.Now = services.Now
 	ctx, cancel := context.WithCancel(context.Background())
@@ -91,6 +97,18 @@ func Start(tb testing.TB, cfg Config) *Member {
 	return m
 }
 
+// StartFast is Start for tests of the services: elections are fast, any change of members is allowed, and clients may ping.
+// change may be nil.
+func StartFast(tb testing.TB, self *coordpb.Member, others []uint64, change func(*rpc.Config)) *Member {
+	tb.Helper()
+	return Start(tb, Config{Self: self, Others: others, Tick: 10 * time.Millisecond, Change: func(c *rpc.Config) {
+		c.ElectionTimeout, c.StrictReconfigCheck, c.Connections.MinPingInterval = 50*time.Millisecond, false, 0
+		if change != nil {
+			change(c)
+		}
+	}})
+}
+
 // defaults returns the configuration of a real member's services.
 func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Config {
 	tokens, _ := token.Options{}.Open(store.Tokens(), 5*time.Minute, time.Now) // simple tokens need no keys
@@ -99,7 +117,7 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 	return rpc.Config{
 		Node: node, Store: store, ClusterID: ClusterID, MemberID: node.Status().ID, CaughtUp: caughtUp, Now: time.Now, Logger: log,
 		MaxRequestBytes: 1536 << 10, MaxTxnOps: 128, MinLeaseTTLSeconds: 2,
-		Limits: new(rpc.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
+		Limits: new(admission.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
 		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
 		Connections:         grpcserver.Config{MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
 		StrictReconfigCheck: true, ActiveSince: nobody{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},

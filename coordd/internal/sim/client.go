@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
 )
@@ -181,7 +181,7 @@ func (c *client) keepAlive(p *process, id int64) (answered bool) {
 	w := c.world
 	sent := w.now
 	r := c.call(p, c.leader(), func(n taskNode) kvcore.Result {
-		ttl, err := rpc.LeaderLeases{Node: n, Table: n.machine.store.Leases(), Now: n.machine.now, Await: n.await}.Renew(context.Background(), id)
+		ttl, err := etcdapi.LeaderLeases{Node: n, Table: n.machine.store.Leases(), Now: n.machine.now, Await: n.await}.Renew(context.Background(), id)
 		return kvcore.Result{Response: &pb.LeaseKeepAliveResponse{TTL: ttl}, Err: err}
 	})
 	w.note("keepalive "+outcomeOf(r.Err), uint64(c.id))

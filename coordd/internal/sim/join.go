@@ -18,7 +18,7 @@ import (
 //	join_ledger.go     the checks
 //
 // Production code decides what a machine is: packages storage and bootstrap, replica.Presence, the checks of peer.Server, and
-// rpc.Replacer. That code reads the clock, so RunJoin must run in a bubble of [testing/synctest], whose clock it advances.
+// etcdapi.Replacer. That code reads the clock, so RunJoin must run in a bubble of [testing/synctest], whose clock it advances.
 func RunJoin(o Options) *Report {
 	w := newJoinWorld(o)
 	defer w.end()

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/cluster/address"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage"
@@ -179,7 +179,7 @@ func (d *daemon) Replace(ctx context.Context, urls []string, r *coordpb.MemberRe
 		if other == nil || other.node == nil || other.data.ClusterID != r.GetClusterId() || other.data.MemberID == r.GetId() {
 			continue
 		}
-		replacer := rpc.Replacer{
+		replacer := etcdapi.Replacer{
 			Store: other.data.Store, MemberID: other.data.MemberID, ActiveSince: other.ActiveSince, Now: time.Now,
 			ReadIndex: other.node.ReadIndex, ProposeConfChange: other.node.ProposeConfChange, Add: other.addMember,
 		}

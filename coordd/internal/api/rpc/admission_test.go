@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -18,28 +16,24 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/api/admission"
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 )
 
-func keepsUp() raftnode.Lag  { return raftnode.Lag{} }
-func isBehind() raftnode.Lag { return raftnode.Lag{Behind: true} }
+// unlimited is a limit of calls in flight that no test reaches.
+const unlimited = 8192
 
-// TestMemberThatIsBehindRefusesOnlyUnderLoad checks that writes wait for a slow sync, and that their number is bounded even
-// if their callers give up.
-func TestMemberThatIsBehindRefusesOnlyUnderLoad(t *testing.T) {
-	lag := raftnode.Lag{Behind: true}
-	a := newAdmission(func() raftnode.Lag { return lag }, originOf)
-	for period := range 2 {
-		admitted := 0
-		for range 10 * leastUnderWay {
-			if in, err := a.enter(t.Context(), pb.KV_Put_FullMethodName); err == nil {
-				admitted++
-				in.leave(false)
-			}
+// fallBehind makes a server count as behind, with a full backlog of writes.
+func fallBehind(s *Server) {
+	s.Admission = admission.NewController(func() raftnode.Lag { return raftnode.Lag{Behind: true} }, originOf)
+	for {
+		permit, err := s.Admission.Acquire(context.Background(), pb.KV_Put_FullMethodName)
+		if err != nil {
+			return
 		}
-		if admitted != leastUnderWay {
-			t.Errorf("period %d behind: %d writes were admitted, want %d", period, admitted, leastUnderWay)
-		}
-		lag.Lost += 3 * time.Second
+		permit.Release(false)
 	}
 }
 
@@ -48,16 +42,17 @@ func TestMemberThatIsBehindRefusesOnlyUnderLoad(t *testing.T) {
 func TestClosedGateRefusesKeyRequests(t *testing.T) {
 	for _, c := range []struct {
 		name          string
-		close         func(*admission)
+		close         func(*Server)
 		reads, writes bool // are refused
 	}{
-		{"writes", func(a *admission) { a.writes.limit.Store(0) }, false, true},
-		{"reads", func(a *admission) { a.reads.limit.Store(0) }, true, false},
-		{"behind", func(a *admission) { a.lag, a.backlog.writes = isBehind, leastUnderWay }, false, true},
+		{"writes", func(s *Server) { s.Admission.SetLimits(unlimited, 0) }, false, true},
+		{"reads", func(s *Server) { s.Admission.SetLimits(0, unlimited) }, true, false},
+		{"behind", fallBehind, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, nil)
-			c.close(r.server.admits)
+			c.close(r.server)
+			r.changed()
 			check := func(what string, refused bool, err error) {
 				t.Helper()
 				if refused != errors.Is(err, rpctypes.ErrTooManyRequests) || !refused && err != nil {
@@ -65,21 +60,21 @@ func TestClosedGateRefusesKeyRequests(t *testing.T) {
 				}
 			}
 			ctx := t.Context()
-			_, err := r.client.Put(ctx, "k", "")
+			_, err := r.Client.Put(ctx, "k", "")
 			check("put", c.writes, err)
-			_, err = r.client.Delete(ctx, "k")
+			_, err = r.Client.Delete(ctx, "k")
 			check("delete", c.writes, err)
-			_, err = r.client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()
+			_, err = r.Client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()
 			check("txn", c.writes, err)
-			_, err = r.client.Get(ctx, "k")
+			_, err = r.Client.Get(ctx, "k")
 			check("get", c.reads, err)
-			lease, err := r.client.Grant(ctx, 60)
+			lease, err := r.Client.Grant(ctx, 60)
 			check("grant", false, err)
-			_, err = r.client.KeepAliveOnce(ctx, lease.ID)
+			_, err = r.Client.KeepAliveOnce(ctx, lease.ID)
 			check("keepalive", false, err)
-			_, err = r.client.Revoke(ctx, lease.ID)
+			_, err = r.Client.Revoke(ctx, lease.ID)
 			check("revoke", false, err)
-			_, err = r.client.MemberList(ctx)
+			_, err = r.Client.MemberList(ctx)
 			check("member list", false, err)
 		})
 	}
@@ -97,7 +92,7 @@ func (unreadable) Marshal(any) (mem.BufferSlice, error) {
 // TestEveryCallLeavesTheGate checks that a call leaves the gate no matter how it ends.
 func TestEveryCallLeavesTheGate(t *testing.T) {
 	r := newRig(t, nil)
-	kv := pb.NewKVClient(r.conn)
+	kv := pb.NewKVClient(r.Conn)
 	put := &pb.PutRequest{Key: []byte("k")}
 	if _, err := kv.Put(t.Context(), put); err != nil {
 		t.Fatal(err)
@@ -115,93 +110,15 @@ func TestEveryCallLeavesTheGate(t *testing.T) {
 	}
 	ctx, done := context.WithTimeout(t.Context(), time.Minute)
 	defer done()
-	eventually(ctx, t, func() bool { return !r.server.admits.busy() })
-}
-
-// TestShortDeadlineIsRefusedEarlier checks that a call with a short deadline meets a shorter queue.
-func TestShortDeadlineIsRefusedEarlier(t *testing.T) {
-	a := newAdmission(keepsUp, originOf)
-	a.writes.limit.Store(1000)
-	enter := func(left time.Duration) (entered int) {
-		ctx, cancel := context.WithTimeout(t.Context(), left)
-		defer cancel()
-		for {
-			in, err := a.enter(ctx, pb.KV_Put_FullMethodName)
-			if err != nil {
-				return entered
-			}
-			defer in.leave(true)
-			entered++
-		}
-	}
-	if got := enter(time.Minute); got != 1000 {
-		t.Errorf("%d calls with a deadline of a minute were admitted, want 1000", got)
-	}
-	if got := enter(time.Second); got < 400 || got > 500 {
-		t.Errorf("%d calls with a deadline of a second were admitted, want 400 to 500", got)
-	}
-}
-
-// TestLateCallIsNoOverload checks that a call whose deadline has passed ends with that reason, and that it does not
-// count as refused for overload.
-func TestLateCallIsNoOverload(t *testing.T) {
-	a := newAdmission(isBehind, originOf)
-	ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
-	defer cancel()
-	for _, method := range []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.Lease_LeaseGrant_FullMethodName} {
-		if _, err := a.enter(ctx, method); status.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("%s: a late call ended with %v, want DeadlineExceeded", method, err)
-		}
-	}
-	if n := a.reads.refused.Load() + a.writes.refused.Load() + a.refusedBehind.Load(); n != 0 {
-		t.Errorf("%d late calls count as refused for overload", n)
-	}
-}
-
-// TestParallelKeepAlives checks that renewals in parallel are answered in the order of their requests.
-func TestParallelKeepAlives(t *testing.T) {
-	r := newRig(t, nil)
-	const n = 3 * keptTogether
-	var want, got []int64
-	for i := range int64(n) {
-		if _, err := pb.NewLeaseClient(r.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: i + 1, TTL: 60}); err != nil {
-			t.Fatal(err)
-		}
-		want = append(want, i+1)
-	}
-	stream, err := pb.NewLeaseClient(r.conn).LeaseKeepAlive(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, id := range want {
-		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := stream.CloseSend(); err != nil {
-		t.Fatal(err)
-	}
-	for range want {
-		response, err := stream.Recv()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if response.TTL != 60 {
-			t.Errorf("lease %d was renewed for %d s, want 60", response.ID, response.TTL)
-		}
-		got = append(got, response.ID)
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the renewals were answered in the order %v, want ascending ids", got)
-	}
+	apitest.Eventually(ctx, t, func() bool { return !r.server.Admission.Busy() })
 }
 
 // TestFloodIsBounded sends far more requests than the limit. Refused requests must fail with
 // ResourceExhausted, and every acknowledged write must exist.
 func TestFloodIsBounded(t *testing.T) {
 	r := newRig(t, nil)
-	r.server.admits.writes.limit.Store(50)
-	kv := pb.NewKVClient(r.conn)
+	r.server.Admission.SetLimits(unlimited, 50)
+	kv := pb.NewKVClient(r.Conn)
 	const calls = 2000
 	var acknowledged, refused atomic.Int64
 	ended := make(chan error, calls)
@@ -223,11 +140,11 @@ func TestFloodIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := r.client.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly())
+	got, err := r.Client.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || got.Count != acknowledged.Load() {
 		t.Errorf("the store has %d keys, %v; but %d puts were acknowledged, %d refused", got.Count, err, acknowledged.Load(), refused.Load())
 	}
-	if term := r.node.Status().Term; term != 2 {
+	if term := r.Node.Status().Term; term != 2 {
 		t.Errorf("term %d, want 2: the flood caused an election", term)
 	}
 }
@@ -240,15 +157,15 @@ func TestWaitingLargeReadsDoNotBlockOthers(t *testing.T) {
 	idle := r.readLater(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	eventually(ctx, t, func() bool { return r.server.GRPC.Unsent() >= 1<<20 })
+	apitest.Eventually(ctx, t, func() bool { return r.server.GRPC.Unsent() >= 1<<20 })
 
 	const many = 20
-	r.server.admits.reads.limit.Store(many / 4)
+	r.server.Admission.SetLimits(many/4, unlimited)
 	ended := make(chan error, many)
 	for range many {
 		go func() {
 			for {
-				_, err := pb.NewKVClient(r.conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")})
+				_, err := pb.NewKVClient(r.Conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")})
 				if status.Code(err) != codes.ResourceExhausted {
 					ended <- err
 					return
@@ -257,10 +174,10 @@ func TestWaitingLargeReadsDoNotBlockOthers(t *testing.T) {
 		}()
 	}
 	read := r.server.methods[pb.KV_Range_FullMethodName]
-	eventually(ctx, t, func() bool {
-		return read.started.Load() == many+1 && r.server.admits.reads.underWay.Load() == 0
+	apitest.Eventually(ctx, t, func() bool {
+		return read.started.Load() == many+1 && !r.server.Admission.Busy()
 	})
-	if _, err := pb.NewKVClient(r.conn).Range(ctx, &pb.RangeRequest{Key: []byte("small")}); err != nil {
+	if _, err := pb.NewKVClient(r.Conn).Range(ctx, &pb.RangeRequest{Key: []byte("small")}); err != nil {
 		t.Error(err)
 	}
 	if err := idle.RecvMsg(new(pb.RangeResponse)); err != nil {
@@ -271,5 +188,5 @@ func TestWaitingLargeReadsDoNotBlockOthers(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	eventually(ctx, t, func() bool { return !r.server.admits.busy() && r.server.GRPC.Unsent() == 0 })
+	apitest.Eventually(ctx, t, func() bool { return !r.server.Admission.Busy() && r.server.GRPC.Unsent() == 0 })
 }

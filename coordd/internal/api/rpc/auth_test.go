@@ -2,9 +2,6 @@ package rpc
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"net"
@@ -15,53 +12,22 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/kvcore/auth"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/kvcore/auth"
 )
-
-// newAuthRig returns a rig with authentication enabled and the user root with password r.
-func newAuthRig(t *testing.T, change func(*Config)) *rig {
-	t.Helper()
-	r := newRig(t, change)
-	r.enableAuth(t)
-	return r
-}
-
-func (r *rig) enableAuth(t *testing.T) {
-	t.Helper()
-	_, err := r.client.UserAdd(t.Context(), "root", "r")
-	if err == nil {
-		_, err = r.client.UserGrantRole(t.Context(), "root", "root")
-	}
-	if err == nil {
-		_, err = r.client.AuthEnable(t.Context())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// login returns a context with a token of a user.
-func (r *rig) login(t *testing.T, name, password string) context.Context {
-	t.Helper()
-	answer, err := r.client.Authenticate(t.Context(), name, password)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, answer.Token)
-}
 
 // serviceMethods lists all calls of etcd's API, by full name.
 func serviceMethods() (methods []protoreflect.MethodDescriptor) {
@@ -107,9 +73,9 @@ func TestEveryCallNeedsAUser(t *testing.T) {
 			t.Errorf("%s without a user: %v, want %v", name, err, rpctypes.ErrUserEmpty)
 		}
 	}
-	s := r.watch(t)
-	s.create(&pb.WatchCreateRequest{Key: []byte("a")})
-	if got := s.next(); !got.Created || !got.Canceled || got.WatchId != -1 || got.CancelReason != rpctypes.ErrGRPCUserEmpty.Error() {
+	s := r.Watch(t)
+	s.Create(&pb.WatchCreateRequest{Key: []byte("a")})
+	if got := s.Next(); !got.Created || !got.Canceled || got.WatchId != -1 || got.CancelReason != rpctypes.ErrGRPCUserEmpty.Error() {
 		t.Errorf("a watch without a user: %v", got)
 	}
 }
@@ -127,9 +93,9 @@ func newMessage(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 func (r *rig) call(ctx context.Context, m protoreflect.MethodDescriptor, request, response proto.Message) error {
 	path := "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
 	if !m.IsStreamingServer() {
-		return r.conn.Invoke(ctx, path, request, response)
+		return r.Conn.Invoke(ctx, path, request, response)
 	}
-	stream, err := r.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: m.IsStreamingClient()}, path)
+	stream, err := r.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: m.IsStreamingClient()}, path)
 	if err != nil {
 		return err
 	}
@@ -144,46 +110,35 @@ func (r *rig) call(ctx context.Context, m protoreflect.MethodDescriptor, request
 
 func TestPasswordsAreStoredHashed(t *testing.T) {
 	r := newAuthRig(t, nil)
-	hash, err := r.store.Auth().PasswordHash("root")
+	hash, err := r.Store.Auth().PasswordHash("root")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if cost, err := bcrypt.Cost(hash); err != nil || cost != bcrypt.MinCost {
 		t.Errorf("the stored hash %q has cost %d, %v", hash, cost, err)
 	}
-	ctx := r.login(t, "root", "r")
-	if _, err := r.client.UserChangePassword(ctx, "root", "new"); err != nil {
+	ctx := r.Login(t, "root", "r")
+	if _, err := r.Client.UserChangePassword(ctx, "root", "new"); err != nil {
 		t.Fatal(err)
 	}
 	// r.client would retry for seconds.
-	if _, err := pb.NewKVClient(r.conn).Range(ctx, &pb.RangeRequest{Key: []byte("a")}); !errors.Is(rpctypes.Error(err), rpctypes.ErrInvalidAuthToken) {
+	if _, err := pb.NewKVClient(r.Conn).Range(ctx, &pb.RangeRequest{Key: []byte("a")}); !errors.Is(rpctypes.Error(err), rpctypes.ErrInvalidAuthToken) {
 		t.Errorf("a read with a token of the old password returned %v", err)
 	}
-	if _, err := r.client.Authenticate(t.Context(), "root", "r"); !errors.Is(err, rpctypes.ErrAuthFailed) {
+	if _, err := r.Client.Authenticate(t.Context(), "root", "r"); !errors.Is(err, rpctypes.ErrAuthFailed) {
 		t.Errorf("Authenticate with the old password returned %v", err)
 	}
-	r.login(t, "root", "new")
-}
-
-// incoming returns the context of a call as the server gets it.
-func incoming(commonName string, fields ...string) context.Context {
-	ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs(fields...))
-	if commonName == "" {
-		return ctx
-	}
-	leaf := &x509.Certificate{Subject: pkix.Name{CommonName: commonName}}
-	state := tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{}, {leaf}}}
-	return peer.NewContext(ctx, &peer.Peer{AuthInfo: credentials.TLSInfo{State: state}})
+	r.Login(t, "root", "new")
 }
 
 func TestIdentify(t *testing.T) {
 	r := newAuthRig(t, func(c *Config) { c.ClientCertAuth = true })
-	r.withAlice(t)
-	answer, err := r.client.Authenticate(t.Context(), "root", "r")
+	r.WithAlice(t)
+	answer, err := r.Client.Authenticate(t.Context(), "root", "r")
 	if err != nil {
 		t.Fatal(err)
 	}
-	revision := r.store.Auth().Revision()
+	revision := r.Store.Auth().Revision()
 	root, alice, nobody := auth.Identity{User: "root", Revision: revision}, auth.Identity{User: "alice", Revision: revision}, auth.Identity{}
 	for _, c := range []struct {
 		name string
@@ -191,24 +146,24 @@ func TestIdentify(t *testing.T) {
 		want auth.Identity
 		err  error
 	}{
-		{"no identity", incoming(""), nobody, nil},
-		{"token", incoming("", "token", answer.Token), root, nil},
-		{"token of a gateway", incoming("", "authorization", answer.Token, "grpcgateway-accept", "*/*"), root, nil},
-		{"bearer token", incoming("", "authorization", "Bearer "+answer.Token), root, nil},
-		{"wrong token", incoming("", "token", strings.Repeat("A", len(answer.Token))), nobody, auth.ErrInvalidToken},
-		{"empty token", incoming("", "token", ""), nobody, auth.ErrInvalidToken},
-		{"certificate", incoming("alice"), alice, nil},
-		{"certificate of an unknown user", incoming("bob"), auth.Identity{User: "bob", Revision: revision}, nil},
-		{"certificate of a gateway", incoming("alice", "grpcgateway-accept", "*/*"), nobody, nil},
-		{"token before certificate", incoming("alice", "token", answer.Token), root, nil},
-		{"wrong token before certificate", incoming("alice", "token", "x"), nobody, auth.ErrInvalidToken},
+		{"no identity", apitest.Incoming(""), nobody, nil},
+		{"token", apitest.Incoming("", "token", answer.Token), root, nil},
+		{"token of a gateway", apitest.Incoming("", "authorization", answer.Token, "grpcgateway-accept", "*/*"), root, nil},
+		{"bearer token", apitest.Incoming("", "authorization", "Bearer "+answer.Token), root, nil},
+		{"wrong token", apitest.Incoming("", "token", strings.Repeat("A", len(answer.Token))), nobody, auth.ErrInvalidToken},
+		{"empty token", apitest.Incoming("", "token", ""), nobody, auth.ErrInvalidToken},
+		{"certificate", apitest.Incoming("alice"), alice, nil},
+		{"certificate of an unknown user", apitest.Incoming("bob"), auth.Identity{User: "bob", Revision: revision}, nil},
+		{"certificate of a gateway", apitest.Incoming("alice", "grpcgateway-accept", "*/*"), nobody, nil},
+		{"token before certificate", apitest.Incoming("alice", "token", answer.Token), root, nil},
+		{"wrong token before certificate", apitest.Incoming("alice", "token", "x"), nobody, auth.ErrInvalidToken},
 	} {
 		if got, _, err := r.server.identify(c.ctx); got != c.want || !errors.Is(err, c.err) {
 			t.Errorf("%s: %v, %v; want %v, %v", c.name, got, err, c.want, c.err)
 		}
 	}
 	r.server.ClientCertAuth = false
-	if got, _, err := r.server.identify(incoming("alice")); got != nobody || err != nil {
+	if got, _, err := r.server.identify(apitest.Incoming("alice")); got != nobody || err != nil {
 		t.Errorf("without ClientCertAuth, a certificate identifies %v, %v", got, err)
 	}
 }
@@ -217,7 +172,7 @@ func TestIdentify(t *testing.T) {
 // read: the data may be newer than the permission.
 func TestReadFailsAfterRevocation(t *testing.T) {
 	r := newAuthRig(t, nil)
-	root, alice := r.withAlice(t)
+	root, alice := r.WithAlice(t)
 	md, _ := metadata.FromOutgoingContext(alice)
 	inside := metadata.NewIncomingContext(t.Context(), md)
 	for _, c := range []struct {
@@ -225,10 +180,10 @@ func TestReadFailsAfterRevocation(t *testing.T) {
 		change func() error
 		want   error
 	}{
-		{"another role", func() error { _, err := r.client.RoleAdd(root, "other"); return err }, nil},
-		{"alice's role", func() error { _, err := r.client.UserRevokeRole(root, "alice", "role"); return err }, auth.ErrDenied},
+		{"another role", func() error { _, err := r.Client.RoleAdd(root, "other"); return err }, nil},
+		{"alice's role", func() error { _, err := r.Client.UserRevokeRole(root, "alice", "role"); return err }, auth.ErrDenied},
 	} {
-		if err := r.server.read(inside, &pb.RangeRequest{Key: []byte("mine/a")}, true, c.change); !errors.Is(err, c.want) {
+		if err := r.server.Read(inside, &pb.RangeRequest{Key: []byte("mine/a")}, true, c.change); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
 	}
@@ -237,7 +192,7 @@ func TestReadFailsAfterRevocation(t *testing.T) {
 // TestLogIn checks that a caller with a password keeps the identity until the password changes.
 func TestLogIn(t *testing.T) {
 	r := newAuthRig(t, nil)
-	root, _ := r.withAlice(t)
+	root, _ := r.WithAlice(t)
 	if _, err := r.server.LogIn(t.Context(), "alice", "wrong"); !errors.Is(err, rpctypes.ErrGRPCAuthFailed) {
 		t.Errorf("LogIn with a wrong password returned %v", err)
 	}
@@ -248,13 +203,13 @@ func TestLogIn(t *testing.T) {
 	if user, err := r.server.User(ctx); user != "alice" || err != nil {
 		t.Errorf("user %q, %v; want alice", user, err)
 	}
-	if _, err := r.client.UserChangePassword(root, "alice", "new"); err != nil {
+	if _, err := r.Client.UserChangePassword(root, "alice", "new"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.server.User(ctx); status.Code(err) != codes.Unavailable {
 		t.Errorf("after a password change, User returned %v, want Unavailable", err)
 	}
-	if _, err := r.client.AuthDisable(root); err != nil {
+	if _, err := r.Client.AuthDisable(root); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.server.LogIn(t.Context(), "alice", "wrong"); err != nil {
@@ -288,7 +243,7 @@ func TestPasswordsTakeTurns(t *testing.T) {
 		}
 		login("198.51.100.1", "alice")
 		synctest.Wait()
-		if _, err := p.hash(from("198.51.100.1"), "one too many"); !errors.Is(err, raftnode.ErrTooManyRequests) {
+		if _, err := p.Hash(from("198.51.100.1"), "one too many"); !errors.Is(err, raftnode.ErrTooManyRequests) {
 			t.Errorf("a password above the host's limit returned %v", err)
 		}
 		login("203.0.113.1", "bob")
@@ -313,7 +268,7 @@ func TestPasswordsWaitForALimitedTime(t *testing.T) {
 		for range cap(p.turns) {
 			p.turns <- struct{}{}
 		}
-		if _, err := p.hash(from("198.51.100.1"), "x"); !errors.Is(err, raftnode.ErrTimeout) {
+		if _, err := p.Hash(from("198.51.100.1"), "x"); !errors.Is(err, raftnode.ErrTimeout) {
 			t.Errorf("hash without a free turn returned %v, want a timeout", err)
 		}
 		if p.waiting != 0 || len(p.lines) != 0 {
@@ -331,25 +286,25 @@ func from(host string) context.Context {
 // TestCorrectPasswordIsRemembered checks that a correct password is hashed once, until the user gets a new password.
 func TestCorrectPasswordIsRemembered(t *testing.T) {
 	r := newAuthRig(t, nil)
-	root := r.login(t, "root", "r")
-	p := r.server.bcrypt
-	before := r.store.Auth()
-	if _, err := r.client.UserChangePassword(root, "root", "new"); err != nil {
+	root := r.Login(t, "root", "r")
+	p := r.server.Passwords
+	before := r.Store.Auth()
+	if _, err := r.Client.UserChangePassword(root, "root", "new"); err != nil {
 		t.Fatal(err)
 	}
 	p.timeout = 0
 	for range cap(p.turns) {
 		p.turns <- struct{}{}
 	}
-	if err := p.check(t.Context(), before, "root", "r"); err != nil {
+	if err := p.Check(t.Context(), before, "root", "r"); err != nil {
 		t.Errorf("a correct password was not remembered: %v", err)
 	}
 	for _, password := range []string{"r", "new", ""} {
-		if err := p.check(t.Context(), r.store.Auth(), "root", password); !errors.Is(err, raftnode.ErrTimeout) {
+		if err := p.Check(t.Context(), r.Store.Auth(), "root", password); !errors.Is(err, raftnode.ErrTimeout) {
 			t.Errorf("password %q with the new hash: %v, want it to wait for a turn", password, err)
 		}
 	}
-	if err := p.check(t.Context(), before, "root", "new"); !errors.Is(err, raftnode.ErrTimeout) {
+	if err := p.Check(t.Context(), before, "root", "new"); !errors.Is(err, raftnode.ErrTimeout) {
 		t.Errorf("another password: %v, want it to wait for a turn", err)
 	}
 }
@@ -369,7 +324,7 @@ func TestUnknownUserCostsAHash(t *testing.T) {
 // turn, cost the same comparison, and get the same answer.
 func TestWrongNameLooksLikeWrongPassword(t *testing.T) {
 	r := newAuthRig(t, nil)
-	table := r.store.Auth()
+	table := r.Store.Auth()
 	p := newPasswords(bcrypt.MinCost, 0)
 	hash, err := table.PasswordHash("root")
 	if err != nil {
@@ -384,7 +339,7 @@ func TestWrongNameLooksLikeWrongPassword(t *testing.T) {
 		p.turns <- struct{}{}
 	}
 	for name, guess := range guesses {
-		if err := p.check(t.Context(), table, guess[0], guess[1]); !errors.Is(err, raftnode.ErrTimeout) {
+		if err := p.Check(t.Context(), table, guess[0], guess[1]); !errors.Is(err, raftnode.ErrTimeout) {
 			t.Errorf("%s, without a free turn: %v, want a timeout", name, err)
 		}
 	}
@@ -393,11 +348,11 @@ func TestWrongNameLooksLikeWrongPassword(t *testing.T) {
 	}
 	p.timeout = time.Minute
 	for name, guess := range guesses {
-		if err := p.check(t.Context(), table, guess[0], guess[1]); !errors.Is(err, auth.ErrWrongPassword) {
+		if err := p.Check(t.Context(), table, guess[0], guess[1]); !errors.Is(err, auth.ErrWrongPassword) {
 			t.Errorf("%s: %v, want ErrWrongPassword", name, err)
 		}
 	}
-	if err := p.check(t.Context(), table, "root", "r"); err != nil {
+	if err := p.Check(t.Context(), table, "root", "r"); err != nil {
 		t.Errorf("the correct password was refused: %v", err)
 	}
 }

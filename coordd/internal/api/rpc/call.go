@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -13,6 +11,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api/admission"
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/kvcore"
 )
 
 // All unary calls take the same steps:
@@ -26,7 +28,7 @@ import (
 
 // unaryCall is a unary call from its admission to its answer.
 type unaryCall struct {
-	place
+	admission.Permit
 	server  *Server
 	method  *method
 	request proto.Message
@@ -51,29 +53,32 @@ func scopeOf(ctx context.Context) scope {
 	return sc
 }
 
-// timesOf returns where a handler adds the time that it waits for the cluster.
-func timesOf(ctx context.Context) *raftnode.Times {
+// TimesOf returns where a handler adds the time that it waits for the cluster.
+func TimesOf(ctx context.Context) *raftnode.Times {
 	if c := scopeOf(ctx).call; c != nil {
 		return &c.times
 	}
 	return new(raftnode.Times)
 }
 
-// readIndex is Node.ReadIndex for a handler.
-func (s *Server) readIndex(ctx context.Context) error {
+// ReleasePermit ends the admission of a unary call that goes on to wait for other clients: that wait is no overload.
+func ReleasePermit(ctx context.Context) { scopeOf(ctx).call.Release(true) }
+
+// ReadIndex is Node.ReadIndex for a handler.
+func (s *Server) ReadIndex(ctx context.Context) error {
 	begin := time.Now()
-	defer func() { timesOf(ctx).ReadIndex += time.Since(begin) }()
+	defer func() { TimesOf(ctx).ReadIndex += time.Since(begin) }()
 	return s.Node.ReadIndex(ctx)
 }
 
 // unary is the interceptor of all calls that have a goroutine from the start.
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	in, err := s.admits.enter(ctx, info.FullMethod)
+	in, err := s.Admission.Acquire(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err
 	}
 	m := s.methods[info.FullMethod]
-	c := &unaryCall{place: in, server: s, method: m, request: m.prefix.add(req.(proto.Message))}
+	c := &unaryCall{Permit: in, server: s, method: m, request: m.prefix.add(req.(proto.Message))}
 	c.begin(ctx)
 	response, err := c.answer(ctx, handler)
 	if c.end(ctx, err); err != nil {
@@ -101,9 +106,9 @@ func (c *unaryCall) begin(ctx context.Context) {
 
 // end counts a call that ended, and logs it if it was slow.
 func (c *unaryCall) end(ctx context.Context, err error) {
-	c.leave(ctx.Err() == nil)
+	c.Release(ctx.Err() == nil)
 	s, m := c.server, c.method
-	took := time.Since(c.since)
+	took := time.Since(c.Start)
 	m.end(err, took)
 	if err == nil {
 		m.sent.Add(1)
@@ -136,11 +141,11 @@ func (s *Server) accept(ctx context.Context, m *method, request proto.Message, s
 	defer s.Limits.Calls.GiveBack(whose, 1)
 	switch {
 	case m.admin:
-		if _, err := s.prepare(ctx, request, !needsNewestUsers(request)); err != nil {
+		if _, err := s.Prepare(ctx, request, !needsNewestUsers(request)); err != nil {
 			return err
 		}
 	case m.acquires:
-		leave, ok := s.acquires(ctx)
+		leave, ok := s.CountAcquisition(ctx)
 		if !ok {
 			return errTooManyStreams
 		}
@@ -182,7 +187,7 @@ func (s *Server) awaitOpening(ctx context.Context) error {
 		case <-time.After(s.ElectionTimeout): // look again whether there is a leader
 		case <-timeout:
 			return errNotCaughtUp
-		case <-s.stopping.Done():
+		case <-s.Stopping.Done():
 			return raftnode.ErrStopped
 		case <-ctx.Done():
 			return ctx.Err()
@@ -205,9 +210,9 @@ func (s *Server) isOpen() bool {
 // learner that the cluster itself has added continues to serve the clients that it had as an observer.
 func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 	switch status := s.Node.Status(); {
-	case status.Learner && !byLearner && !s.record(s.MemberID).GetKept():
+	case status.Learner && !byLearner && !s.MemberRecord(s.MemberID).GetKept():
 		return rpctypes.ErrGRPCNotSupportedForLearner
-	case (status.Leader == 0 || s.stall.isLeaderless()) && requiresLeader(ctx):
+	case (status.Leader == 0 || s.stall.isLeaderless()) && RequiresLeader(ctx):
 		return rpctypes.ErrGRPCNoLeader
 	case data && s.Store.Corrupt(s.MemberID):
 		return kvcore.ErrCorrupt
@@ -215,7 +220,7 @@ func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 	return nil
 }
 
-func requiresLeader(ctx context.Context) bool {
+func RequiresLeader(ctx context.Context) bool {
 	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }

@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/coordd/coordd/coordd/internal/api/token"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
-	"github.com/coordd/coordd/proto/coordpb"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // operation is a read or a write on its way through the checks.
@@ -60,7 +60,7 @@ func (s *Server) pass(o *operation) error {
 		wait, err := s.examine(o)
 		switch {
 		case errors.Is(err, errNotCurrent):
-			err = s.readIndex(o.ctx)
+			err = s.ReadIndex(o.ctx)
 			o.current = true
 		case wait != nil:
 			err = wait()
@@ -73,96 +73,30 @@ func (s *Server) pass(o *operation) error {
 	}
 }
 
-// commit takes a write through the checks and replicates it.
-func (s *Server) commit(o *operation) (proto.Message, error) {
-	response, err := s.replicate(o)
-	if o.mayUseReserve(err) {
-		return s.commitFromReserve(o, err)
-	}
-	return response, err
+// CheckWrite takes a write through the checks, and does not commit it.
+func (s *Server) CheckWrite(ctx context.Context, r proto.Message) error {
+	return s.pass(&operation{ctx: ctx, request: r})
 }
 
-// replicate is commit without a second try from the reserve.
-func (s *Server) replicate(o *operation) (response proto.Message, err error) {
-	for {
-		if err := s.pass(o); err != nil {
-			return nil, err
-		}
-		command, err := s.command(o)
-		if err != nil {
-			return nil, err
-		}
-		response, err = s.Node.ProposeTimed(o.ctx, command, timesOf(o.ctx))
-		if !s.isOutdated(o, err) {
-			return response, err
-		}
-	}
-}
-
-type headed interface {
-	proto.Message
-	GetHeader() *pb.ResponseHeader
-}
-
-// propose commits a write and completes the header of the response. A refused write has changed nothing.
-func propose[R headed](ctx context.Context, s *Server, r proto.Message) (response R, err error) {
-	m, err := s.commit(&operation{ctx: ctx, request: r})
-	if err != nil {
-		return response, err
-	}
-	response = m.(R)
-	s.fill(response.GetHeader())
-	return response, nil
-}
-
-// prepare takes a request that changes no data through the checks. Unless it is serializable, this member has then applied
+// Prepare takes a request that changes no data through the checks. Unless it is serializable, this member has then applied
 // every write that was acknowledged before. prepare returns the users and roles that decided about the permission.
-func (s *Server) prepare(ctx context.Context, r proto.Message, serializable bool) (*auth.Table, error) {
+func (s *Server) Prepare(ctx context.Context, r proto.Message, serializable bool) (*auth.Table, error) {
 	o := operation{ctx: ctx, request: r, reads: true, serializable: serializable, users: s.Store.Auth()}
 	err := s.pass(&o)
 	return o.users, err
 }
 
-// read calls read if the caller may make the request. If users or roles change meanwhile, it checks the permission
+// Read calls read if the caller may make the request. If users or roles change meanwhile, it checks the permission
 // again: data must not be newer than the permission to read them.
-func (s *Server) read(ctx context.Context, r proto.Message, serializable bool, read func() error) error {
-	table, err := s.prepare(ctx, r, serializable)
+func (s *Server) Read(ctx context.Context, r proto.Message, serializable bool, read func() error) error {
+	table, err := s.Prepare(ctx, r, serializable)
 	if err != nil {
 		return err
 	}
 	if err = read(); err == nil && s.Store.Auth() != table {
-		_, _, err = s.authorize(ctx, r)
+		_, _, err = s.Authorize(ctx, r)
 	}
 	return err
-}
-
-// isOutdated reports whether a write was refused because users changed after the checks. The caller may still have the
-// permission, so the checks must start again.
-func (s *Server) isOutdated(o *operation, err error) bool {
-	return isRefusal(err) && s.Store.Auth() != o.users
-}
-
-// command returns what to propose for a write that has passed the checks. The permission is checked again when the
-// command is applied.
-func (s *Server) command(o *operation) (proto.Message, error) {
-	if o.refusal != nil {
-		r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
-		return &coordpb.ReserveRequest{Request: r, HistoryBytes: s.Quota.ReserveBytes(), HistoryFull: o.historyFull, Consumer: isConsumer(o.ctx)}, err
-	}
-	// Members make some requests themselves, without a user. A client's request must not look like one of those:
-	// users may be enabled in the cluster, and this member may not know it yet.
-	switch r := o.request.(type) {
-	case *coordpb.LimitRequest:
-		r.User, r.AuthRevision = o.by.User, o.by.Revision
-		return r, nil
-	case *pb.CompactionRequest, *pb.AlarmRequest:
-	default:
-		if !o.users.Enabled() {
-			return o.request, nil
-		}
-	}
-	r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
-	return &coordpb.Decoded{UserRequest: r, Request: o.request}, err
 }
 
 func (s *Server) isServed(o *operation) (wait func() error, err error) {
@@ -190,8 +124,8 @@ func (s *Server) isCurrent(o *operation) (wait func() error, err error) {
 
 // isPermitted refuses a write only if this member knows the newest users: they may have given the caller the permission.
 func (s *Server) isPermitted(o *operation) (wait func() error, err error) {
-	o.by, o.users, err = s.authorize(o.ctx, o.request)
-	if !o.current && (errors.Is(err, token.ErrUnknown) || !o.reads && isRefusal(err)) {
+	o.by, o.users, err = s.Authorize(o.ctx, o.request)
+	if !o.current && (errors.Is(err, token.ErrUnknown) || !o.reads && IsRefusal(err)) {
 		return nil, errNotCurrent
 	}
 	return nil, err
@@ -232,4 +166,15 @@ func (s *Server) hasEpoch(o *operation) (wait func() error, err error) {
 		o.raised = true
 		return s.Quota.RaiseEpoch(o.ctx)
 	}, nil
+}
+
+// checkParts refuses a request with too many parts before it is decoded.
+func (s *Server) checkParts(request []byte, into any) error {
+	if _, ok := into.(*pb.TxnRequest); ok {
+		return kvcore.CheckParts(request, s.MaxTxnOps)
+	}
+	if s.CheckEncoded != nil {
+		return s.CheckEncoded(request, into)
+	}
+	return nil
 }

@@ -12,16 +12,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/api/keysv2"
-	"github.com/coordd/coordd/locksmith/fleetlock"
-	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/v3electionpb"
-	"github.com/coordd/coordd/proto/v3lockpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/api/keysv2"
+	"github.com/coordd/coordd/locksmith/fleetlock"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/v3electionpb"
+	"github.com/coordd/coordd/proto/v3lockpb"
 )
 
 // writes returns a request for each method that changes keys, leases, alarms or users. The caller holds a lock and leads.
@@ -103,15 +105,15 @@ func notEOF(err error) error {
 // beside the checks would make the write succeed.
 func TestEveryDoorHasAllChecks(t *testing.T) {
 	r := newRig(t, nil)
-	if _, err := coordv1.NewBarriersClient(r.conn).Hold(t.Context(), &coordv1.HoldBarrierRequest{Name: "b"}); err != nil {
+	if _, err := coordv1.NewBarriersClient(r.Conn).Hold(t.Context(), &coordv1.HoldBarrierRequest{Name: "b"}); err != nil {
 		t.Fatal(err)
 	}
-	lock := r.acquire(t, t.Context(), &coordv1.LockRequest{Name: "held"}).granted()
-	campaign, err := coordv1.NewElectionsClient(r.conn).Campaign(t.Context(), &coordv1.CampaignRequest{Name: "led"})
+	lock := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "held"}).Granted()
+	campaign, err := coordv1.NewElectionsClient(r.Conn).Campaign(t.Context(), &coordv1.CampaignRequest{Name: "led"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	writes := writes(lock, acquired{t, campaign}.granted())
+	writes := writes(lock, apitest.Acquisition{T: t, ServerStreamingClient: campaign}.Granted())
 	var refused, waited atomic.Int64
 	refusal := errors.New("refused by the new check")
 	r.server.checks = append(r.server.checks, func(_ *Server, o *operation) (func() error, error) {
@@ -132,7 +134,7 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 	}
 	gateway := NewGateway(r.server)
 	v2 := keysv2.New(keysv2.Config{
-		Conn: r.server.Conn(), Node: r.node, Store: r.store, MemberID: testMember, MaxRequestBytes: 1 << 20, RequestTimeout: time.Minute,
+		Conn: r.server.Conn(), Node: r.Node, Store: r.Store, MemberID: apitest.MemberID, MaxRequestBytes: 1 << 20, RequestTimeout: time.Minute,
 		Now: time.Now, Permitted: r.server.Permitted, LogIn: r.server.LogIn, Reserve: func(http.ResponseWriter, int) error { return nil },
 	})
 	reboots, err := fleetlock.New(fleetlock.Config{Client: r.server.InProcess("", false)})
@@ -161,7 +163,7 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 	}
 	for name, request := range writes {
 		doors[name] = func() error {
-			s, err := r.conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, name)
+			s, err := r.Conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, name)
 			if err == nil {
 				err = s.SendMsg(request)
 			}
@@ -173,10 +175,10 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 	}
 	for name, door := range doors {
 		for _, waits := range []int64{0, 1} {
-			before, revision := refused.Load(), r.store.Revision()
+			before, revision := refused.Load(), r.Store.Revision()
 			waited.Store(waits)
 			err := door()
-			if err == nil || refused.Load() == before || r.store.Revision() != revision {
+			if err == nil || refused.Load() == before || r.Store.Revision() != revision {
 				t.Errorf("%s: the write returned %v, and the check refused %d operations", name, err, refused.Load()-before)
 			}
 		}
@@ -187,7 +189,7 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 // fails if its caller lost the permission, and succeeds otherwise.
 func TestUsersChangeDuringACall(t *testing.T) {
 	r := newAuthRig(t, nil)
-	root, alice := r.withAlice(t)
+	root, alice := r.WithAlice(t)
 	var change atomic.Pointer[func() error] // to be made once, after the checks
 	r.server.checks = append(r.server.checks, func(*Server, *operation) (func() error, error) {
 		if change := change.Swap(nil); change != nil {
@@ -196,11 +198,11 @@ func TestUsersChangeDuringACall(t *testing.T) {
 		return nil, nil
 	})
 	r.changed()
-	kv := pb.NewKVClient(r.conn)
+	kv := pb.NewKVClient(r.Conn)
 	put := func() error { _, err := kv.Put(alice, &pb.PutRequest{Key: []byte("mine/a")}); return err }
 	get := func() error { _, err := kv.Range(alice, &pb.RangeRequest{Key: []byte("mine/a")}); return err }
-	other := func() error { _, err := r.client.RoleAdd(root, rand.Text()); return err }
-	revoke := func() error { _, err := r.client.UserRevokeRole(root, "alice", "role"); return err }
+	other := func() error { _, err := r.Client.RoleAdd(root, rand.Text()); return err }
+	revoke := func() error { _, err := r.Client.UserRevokeRole(root, "alice", "role"); return err }
 	for _, c := range []struct {
 		name         string
 		call, change func() error
@@ -211,13 +213,13 @@ func TestUsersChangeDuringACall(t *testing.T) {
 		{"a put, alice's role", put, revoke, rpctypes.ErrPermissionDenied},
 		{"a read, alice's role", get, revoke, rpctypes.ErrPermissionDenied},
 	} {
-		r.client.UserGrantRole(root, "alice", "role") // fails unless an earlier case has revoked it
-		revision := r.store.Revision()
+		r.Client.UserGrantRole(root, "alice", "role") // fails unless an earlier case has revoked it
+		revision := r.Store.Revision()
 		change.Store(&c.change)
 		if err := c.call(); !errors.Is(rpctypes.Error(err), c.want) || change.Load() != nil {
 			t.Errorf("%s: the call returned %v, want %v", c.name, err, c.want)
 		}
-		if c.want != nil && r.store.Revision() != revision {
+		if c.want != nil && r.Store.Revision() != revision {
 			t.Errorf("%s: the refused call changed the store", c.name)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -35,20 +36,20 @@ func TestEpochIsRaisedBeforeClientWrites(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, func(cfg *Config) {
 				last, _ := cfg.Store.Applied()
-				self := &coordpb.Member{Id: testMember, Name: "m", PeerUrls: []string{"http://127.0.0.1:1"}}
+				self := &coordpb.Member{Id: apitest.MemberID, Name: "m", PeerUrls: []string{"http://127.0.0.1:1"}}
 				if err := cfg.Store.Force(self, last); err != nil {
 					t.Fatal(err)
 				}
 			})
-			if !r.store.EpochDue() {
+			if !r.Store.EpochDue() {
 				t.Fatal("the epoch is not due")
 			}
-			if err := write(t.Context(), r.client); err != nil {
+			if err := write(t.Context(), r.Client); err != nil {
 				t.Fatal(err)
 			}
-			got, err := r.store.Range(t.Context(), &pb.RangeRequest{Key: []byte(kvcore.EpochKey)})
-			if err != nil || got.Count != 1 || got.Kvs[0].ModRevision != 2 || r.store.EpochDue() {
-				t.Errorf("the epoch key is %v, %v, due %t; want it written at revision 2", got, err, r.store.EpochDue())
+			got, err := r.Store.Range(t.Context(), &pb.RangeRequest{Key: []byte(kvcore.EpochKey)})
+			if err != nil || got.Count != 1 || got.Kvs[0].ModRevision != 2 || r.Store.EpochDue() {
+				t.Errorf("the epoch key is %v, %v, due %t; want it written at revision 2", got, err, r.Store.EpochDue())
 			}
 		})
 	}

@@ -47,7 +47,7 @@ var wireErrors = []struct{ inside, wire error }{
 	{kvcore.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{kvcore.ErrLastVoter, rpctypes.ErrGRPCMemberNotEnoughStarted},
 	{kvcore.ErrForcedAway, rpctypes.ErrGRPCUnhealthy}, // a change from before --force-new-cluster: no client waits for it
-	{errNoSuccessor, rpctypes.ErrGRPCUnhealthy},
+	{ErrNoSuccessor, rpctypes.ErrGRPCUnhealthy},
 	{kvcore.ErrVoterCount, status.Error(codes.InvalidArgument, "coordd: the number of voters must be 1, 3, 5 or 7")},
 	{kvcore.ErrNoWait, status.Error(codes.InvalidArgument, "coordd: a voter must be silent for at least a second before another machine gets its vote")},
 	{kvcore.ErrNoVoterPolicy, status.Error(codes.FailedPrecondition, "coordd: the number of voters is not set yet; set it first, for example with coordctl member keep --voters 3")},
@@ -92,17 +92,6 @@ var wireErrors = []struct{ inside, wire error }{
 	{recipes.ErrNoLeader, status.Error(codes.Unknown, "election: no leader")},
 }
 
-var (
-	errTooManyStreams = status.Error(codes.ResourceExhausted, "rpc: this client has too many open acquisitions on this member")
-	errTooManyLeases  = status.Error(codes.ResourceExhausted, "rpc: this client has too many leases from this member; revoke those that it does not need")
-	errTooManyPlaces  = status.Error(codes.ResourceExhausted, "rpc: too many holders and waiters to show them all; list single names instead")
-)
-
-// invalid returns the error of a coord.v1 request that is itself wrong.
-func invalid(why string) error {
-	return status.Error(codes.InvalidArgument, "rpc: invalid request: "+why)
-}
-
 // wireErrorOf returns the error of a method as clients get it. coord.v1 is not part of etcd's API: its errors keep their
 // text.
 func wireErrorOf(method string, err error) error {
@@ -121,7 +110,7 @@ func wireErrorOf(method string, err error) error {
 	case isAny(err, recipes.ErrNoCandidate, recipes.ErrNoLeader, recipes.ErrKeyDeleted):
 		return status.Error(codes.NotFound, err.Error())
 	}
-	return wireError(err)
+	return WireError(err)
 }
 
 func isAny(err error, targets ...error) bool {
@@ -133,9 +122,9 @@ type statusError interface {
 	GRPCStatus() *status.Status
 }
 
-// wireError returns err as clients get it. A gRPC status in err stays as it is, an error in wireErrors becomes its
+// WireError returns err as clients get it. A gRPC status in err stays as it is, an error in wireErrors becomes its
 // entry, a context error becomes its gRPC code, and any other one Unknown.
-func wireError(err error) error {
+func WireError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -156,3 +145,6 @@ func wireError(err error) error {
 	}
 	return status.FromContextError(err).Err()
 }
+
+// ErrNoSuccessor says that a leader has nobody to transfer its leadership to.
+var ErrNoSuccessor = errors.New("rpc: no other voter is connected")

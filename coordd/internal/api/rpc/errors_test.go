@@ -28,12 +28,12 @@ func TestWireErrors(t *testing.T) {
 		{context.DeadlineExceeded, status.Error(codes.DeadlineExceeded, "context deadline exceeded")},
 		{errors.New("never heard of"), status.Error(codes.Unknown, "never heard of")},
 	} {
-		got := wireError(c.err)
+		got := WireError(c.err)
 		if status.Code(got) != status.Code(c.want) || got.Error() != c.want.Error() {
 			t.Errorf("wireError(%v) = %v, want %v", c.err, got, c.want)
 		}
 	}
-	if err := wireError(nil); err != nil {
+	if err := WireError(nil); err != nil {
 		t.Errorf("wireError(nil) = %v", err)
 	}
 }

@@ -6,9 +6,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/coordd/coordd/coordd/internal/api/token"
-	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
-	"github.com/coordd/coordd/kvcore/auth"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -17,6 +14,11 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api/token"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
+	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 // gatewayHeader marks calls from an HTTP gateway. The certificate of such a connection belongs to the gateway, not to
@@ -53,7 +55,7 @@ func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, erro
 // certificate. Its error is in wire form.
 func (s *Server) User(ctx context.Context) (string, error) {
 	id, _, err := s.identify(ctx)
-	return id.User, wireError(err)
+	return id.User, WireError(err)
 }
 
 // identifyCaller is identify without the context's login, while users are enabled.
@@ -129,26 +131,26 @@ func (s *Server) LongCall(ctx context.Context) context.Context {
 // releases created users with an empty one if a request lacked it. The error is in wire form.
 func (s *Server) LogIn(ctx context.Context, user, password string) (context.Context, error) {
 	if err := s.awaitOpening(ctx); err != nil {
-		return nil, wireError(err)
+		return nil, WireError(err)
 	}
 	table := s.Store.Auth()
 	if table.Enabled() && password == "" {
-		return nil, wireError(auth.ErrWrongPassword)
+		return nil, WireError(auth.ErrWrongPassword)
 	}
-	err := s.bcrypt.check(ctx, table, user, password)
+	err := s.Passwords.Check(ctx, table, user, password)
 	if errors.Is(err, auth.ErrWrongPassword) { // this member may not know the newest password yet
 		if err := s.Node.ReadIndex(ctx); err != nil {
-			return nil, wireError(err)
+			return nil, WireError(err)
 		}
 		if now := s.Store.Auth(); now != table {
-			table, err = now, s.bcrypt.check(ctx, now, user, password)
+			table, err = now, s.Passwords.Check(ctx, now, user, password)
 		}
 	}
 	if errors.Is(err, auth.ErrNoPasswordUser) {
 		err = auth.ErrWrongPassword
 	}
 	if err != nil && !errors.Is(err, auth.ErrNotEnabled) {
-		return nil, wireError(err)
+		return nil, WireError(err)
 	}
 	l := &login{enabled: table.Enabled(), named: true, user: user}
 	l.password, _ = table.Login(user)
@@ -162,8 +164,8 @@ func (l *login) ended(table *auth.Table) bool {
 	return table.Enabled() && !l.member && (!l.enabled || exists && password != l.password)
 }
 
-// clientOf returns the address of the client connection of a call, or nil if the call came another way.
-func clientOf(ctx context.Context) *clientconn.Address {
+// ConnOf returns the address of the client connection of a call, or nil if the call came another way.
+func ConnOf(ctx context.Context) *clientconn.Address {
 	if p, ok := peer.FromContext(ctx); ok {
 		a, _ := p.Addr.(*clientconn.Address)
 		return a
@@ -175,7 +177,7 @@ func clientOf(ctx context.Context) *clientconn.Address {
 // through this member's own gateway, it uses the last entry of x-forwarded-for: the gateway adds it after the
 // client's own entries.
 func originOf(ctx context.Context) string {
-	if a := clientOf(ctx); a != nil {
+	if a := ConnOf(ctx); a != nil {
 		return a.Origin
 	}
 	if values := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(values) > 0 {
@@ -185,9 +187,9 @@ func originOf(ctx context.Context) string {
 	return ""
 }
 
-// authorize checks whether the caller may make a request, by the users and roles that this member knows. It returns the
+// Authorize checks whether the caller may make a request, by the users and roles that this member knows. It returns the
 // caller's identity and those users and roles. It does not wait, and fails with token.ErrUnknown as identify does.
-func (s *Server) authorize(ctx context.Context, r proto.Message) (auth.Identity, *auth.Table, error) {
+func (s *Server) Authorize(ctx context.Context, r proto.Message) (auth.Identity, *auth.Table, error) {
 	if _, ok := r.(*pb.AuthStatusRequest); ok {
 		if _, shown := tokenOf(ctx); !shown {
 			return auth.Identity{}, s.Store.Auth(), nil
@@ -200,8 +202,16 @@ func (s *Server) authorize(ctx context.Context, r proto.Message) (auth.Identity,
 	return id, table, err
 }
 
-// isRefusal reports whether an error says that the caller has no permission. After other errors, the permission is
+// IsRefusal reports whether an error says that the caller has no permission. After other errors, the permission is
 // unknown.
-func isRefusal(err error) bool {
+func IsRefusal(err error) bool {
 	return isAny(err, auth.ErrDenied, auth.ErrInvalidToken, auth.ErrOldRevision, auth.ErrUserEmpty, auth.ErrUserNotFound)
+}
+
+// AuthorizeForward checks whether the caller may make a request, as far as this member knows. It returns the caller's identity
+// for another member, which decides.
+func (s *Server) AuthorizeForward(ctx context.Context, r proto.Message) (*coordpb.Caller, error) {
+	o := operation{ctx: ctx, request: r, reads: true, serializable: true}
+	err := s.pass(&o)
+	return &coordpb.Caller{User: o.by.User, AuthRevision: o.by.Revision}, err
 }

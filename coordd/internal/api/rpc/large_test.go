@@ -8,14 +8,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
-	"github.com/coordd/coordd/kvcore"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
+	"github.com/coordd/coordd/kvcore"
 )
 
 // fillRange puts n keys with values of the given size.
@@ -26,7 +28,7 @@ func (r *rig) fillRange(t *testing.T, n, size int) {
 	for i := range n {
 		ops = append(ops, clientv3.OpPut(fmt.Sprintf("large/%06d", i), value))
 		if len(ops) == 100 || i == n-1 {
-			if _, err := r.client.Txn(t.Context()).Then(ops...).Commit(); err != nil {
+			if _, err := r.Client.Txn(t.Context()).Then(ops...).Commit(); err != nil {
 				t.Fatal(err)
 			}
 			ops = nil
@@ -47,16 +49,16 @@ func TestLargeAnswers(t *testing.T) {
 	var readers sync.WaitGroup
 	for range 20 {
 		readers.Go(func() {
-			got, err := r.client.Get(t.Context(), "large/", all...)
+			got, err := r.Client.Get(t.Context(), "large/", all...)
 			if err != nil || len(got.Kvs) != 2000 || got.Count != 2000 || string(got.Kvs[1999].Key) != "large/001999" || len(got.Kvs[7].Value) != 1000 {
 				t.Errorf("Get returned %d keys, %v; want 2000 complete keys", len(got.Kvs), err)
 			}
-			txn, err := r.client.Txn(t.Context()).Then(clientv3.OpGet("large/", all...), clientv3.OpGet("large/", clientv3.WithPrefix(), clientv3.WithLimit(1))).Commit()
+			txn, err := r.Client.Txn(t.Context()).Then(clientv3.OpGet("large/", all...), clientv3.OpGet("large/", clientv3.WithPrefix(), clientv3.WithLimit(1))).Commit()
 			if err != nil || len(txn.Responses[0].GetResponseRange().Kvs) != 2000 || len(txn.Responses[1].GetResponseRange().Kvs) != 1 {
 				t.Errorf("Txn returned %v, %v; want 2000 keys and 1 key", txn, err)
 			}
 			// This takes much memory to compute, but the response is small.
-			sorted, err := r.client.Get(t.Context(), "large/", clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly(),
+			sorted, err := r.Client.Get(t.Context(), "large/", clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly(),
 				clientv3.WithSort(clientv3.SortByValue, clientv3.SortDescend))
 			if err != nil || len(sorted.Kvs) != 1 {
 				t.Errorf("the sorted Get returned %v, %v; want 1 key", sorted, err)
@@ -66,14 +68,14 @@ func TestLargeAnswers(t *testing.T) {
 	readers.Wait()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	eventually(ctx, t, r.allRoom)
+	apitest.Eventually(ctx, t, r.allRoom)
 }
 
 // readLater requests all keys below large/ on a connection with small windows. The client receives only when the
 // caller does.
 func (r *rig) readLater(t *testing.T) grpc.ClientStream {
 	t.Helper()
-	conn, err := grpc.NewClient(r.conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient(r.Conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	if err != nil {
 		t.Fatal(err)
@@ -100,15 +102,15 @@ func TestLargeAnswerToAClientThatDoesNotRead(t *testing.T) {
 	stream := r.readLater(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	eventually(ctx, t, func() bool { return !r.allRoom() })
-	if _, err := r.client.Get(ctx, "large/", clientv3.WithPrefix(), clientv3.WithLimit(10)); err != nil {
+	apitest.Eventually(ctx, t, func() bool { return !r.allRoom() })
+	if _, err := r.Client.Get(ctx, "large/", clientv3.WithPrefix(), clientv3.WithLimit(10)); err != nil {
 		t.Error(err)
 	}
 	got := new(pb.RangeResponse)
 	if err := stream.RecvMsg(got); err != nil || proto.Size(got) < 2_000_000 {
 		t.Errorf("the slow client received %d bytes, %v; want the whole response", proto.Size(got), err)
 	}
-	eventually(ctx, t, r.allRoom)
+	apitest.Eventually(ctx, t, r.allRoom)
 }
 
 // TestRangeStreamOfUnevenValues checks that chunks stay small even if values suddenly become much larger.
@@ -117,9 +119,9 @@ func TestRangeStreamOfUnevenValues(t *testing.T) {
 	r.fillRange(t, 1000, 10)
 	value := string(make([]byte, 60<<10))
 	for i := range 100 {
-		r.put(t, fmt.Sprintf("larger/%03d", i), value)
+		r.Put(t, fmt.Sprintf("larger/%03d", i), value)
 	}
-	stream, err := pb.NewKVClient(r.conn).RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("l"), RangeEnd: []byte("m")})
+	stream, err := pb.NewKVClient(r.Conn).RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("l"), RangeEnd: []byte("m")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,11 +148,10 @@ func TestRangeStreamOfUnevenValues(t *testing.T) {
 // toward its user's share.
 func TestWaitingReadsCountForTheirUser(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Limits.Calls.Each = 1 })
-	reads := r.server.admits.reads
 	read := func(during func()) error {
 		why := grpcserver.ErrNoRoom
 		handler := func(ctx context.Context, req any) (any, error) {
-			return query(ctx, r.server, req.(proto.Message), true, func(kvcore.ReadOptions) (*pb.RangeResponse, error) {
+			return Query(ctx, r.server, req.(proto.Message), true, func(kvcore.ReadOptions) (*pb.RangeResponse, error) {
 				if !errors.Is(why, grpcserver.ErrNoRoom) {
 					during()
 				}
@@ -165,14 +166,14 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 		return err
 	}
 	read(func() {
-		if n := reads.underWay.Load(); n != 0 {
-			t.Errorf("the gate counts %d reads after one has waited for memory, want 0", n)
+		if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
+			t.Errorf("the gate counts %d reads after one has waited for memory, want 0", reads.InFlight)
 		}
 		if err := read(func() {}); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Errorf("a read above the user's limit returned %v", err)
 		}
 	})
-	if n := reads.underWay.Load(); n != 0 {
-		t.Errorf("the gate counts %d reads after all have ended", n)
+	if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
+		t.Errorf("the gate counts %d reads after all have ended", reads.InFlight)
 	}
 }

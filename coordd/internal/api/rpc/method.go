@@ -81,3 +81,13 @@ func (m *method) ended() (calls uint64) {
 	}
 	return calls
 }
+
+// ExchangeCounter returns a function that counts one request and its response, for a stream that handles them on the
+// fast path.
+func (s *Server) ExchangeCounter(fullMethod string) func() {
+	m := s.methods[fullMethod]
+	return func() {
+		m.received.Add(1)
+		m.sent.Add(1)
+	}
+}

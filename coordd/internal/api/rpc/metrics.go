@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,6 +16,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/coordd/coordd/coordd/internal/api/admission"
 )
 
 // registerMetrics makes the registry. Metrics have etcd's names where the meaning is the same, so that dashboards for etcd
@@ -94,14 +95,15 @@ func (s collector) collectCalls(out samples) {
 }
 
 func (s collector) collectLoad(out samples) {
+	reads, writes, refusedBehind := s.Admission.Stats()
 	const refused = `Requests for keys that were refused with "too many requests".`
-	out.counter("coordd_requests_refused_total", refused, s.admits.refusedBehind.Load(), "reason", "apply behind")
-	for kind, g := range map[string]*gate{"reads": s.admits.reads, "writes": s.admits.writes} {
-		out.counter("coordd_requests_refused_total", refused, g.refused.Load(), "reason", kind)
-		out.gauge("coordd_requests_under_way", "Requests for keys that are being answered.", float64(g.underWay.Load()), "kind", kind)
-		out.gauge("coordd_requests_limit", "How many of them there may be now.", float64(g.limit.Load()), "kind", kind)
+	out.counter("coordd_requests_refused_total", refused, refusedBehind, "reason", "apply behind")
+	for kind, g := range map[string]admission.Stats{"reads": reads, "writes": writes} {
+		out.counter("coordd_requests_refused_total", refused, g.Refused, "reason", kind)
+		out.gauge("coordd_requests_under_way", "Requests for keys that are being answered.", float64(g.InFlight), "kind", kind)
+		out.gauge("coordd_requests_limit", "How many of them there may be now.", float64(g.Limit), "kind", kind)
 		out.gauge("coordd_requests_delay_seconds", "What the quickest of them took, in the last half second with any.",
-			time.Duration(g.delay.Load()).Seconds(), "kind", kind)
+			g.MinLatency.Seconds(), "kind", kind)
 	}
 	out.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of the messages received from clients.", s.GRPC.Received.Load())
 	out.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of the messages sent to clients.", s.GRPC.Sent.Load())

@@ -11,12 +11,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 )
 
 // slowRig logs every unary call as slow.
@@ -47,7 +49,7 @@ func (r *rig) lastSlow(t *testing.T, log *bytes.Buffer) map[string]any {
 
 func TestSlowRequestsLogTheirPhases(t *testing.T) {
 	r, log := slowRig(t)
-	kv, ctx := pb.NewKVClient(r.conn), t.Context()
+	kv, ctx := pb.NewKVClient(r.Conn), t.Context()
 	for _, c := range []struct {
 		call    func() error
 		method  string
@@ -63,12 +65,12 @@ func TestSlowRequestsLogTheirPhases(t *testing.T) {
 			return err
 		}, "/etcdserverpb.KV/Range", `keys "a" to "z" limit 3`, []string{"read_index"}},
 		{func() error {
-			_, err := r.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision("key"), "=", 0)).
+			_, err := r.Client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision("key"), "=", 0)).
 				Then(clientv3.OpPut("key", "secret")).Commit()
 			return err
 		}, "/etcdserverpb.KV/Txn", `1 compares, the first of key "key", 1 and 0 operations`, []string{"queue", "replicate", "apply"}},
 		{func() error {
-			_, err := r.client.Grant(ctx, 60)
+			_, err := r.Client.Grant(ctx, 60)
 			return err
 		}, "/etcdserverpb.Lease/LeaseGrant", "lease ", []string{"queue", "replicate", "apply"}},
 	} {
@@ -115,9 +117,9 @@ func TestVersionsOfClientsAreBounded(t *testing.T) {
 	s := newRig(t, nil).server
 	v := &s.clients
 	v.count(t.Context(), "unary")
-	v.count(incoming("", "client-api-version", "\xff"), "unary")
+	v.count(apitest.Incoming("", "client-api-version", "\xff"), "unary")
 	for i := range 2 * maxVersions {
-		v.count(incoming("", "client-api-version", fmt.Sprint("3.", i)), "stream")
+		v.count(apitest.Incoming("", "client-api-version", fmt.Sprint("3.", i)), "stream")
 	}
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(collector{s})
@@ -139,17 +141,17 @@ func TestVersionsOfClientsAreBounded(t *testing.T) {
 
 func TestMethodsAreCounted(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Extensive = true })
-	r.put(t, "k", "v")
-	if _, err := r.client.Put(t.Context(), "", "v"); err == nil {
+	r.Put(t, "k", "v")
+	if _, err := r.Client.Put(t.Context(), "", "v"); err == nil {
 		t.Fatal("a put without a key succeeded")
 	}
-	s := r.watch(t)
-	s.create(&pb.WatchCreateRequest{Key: []byte("k")})
-	s.next()
+	s := r.Watch(t)
+	s.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+	s.Next()
 	ctx, done := context.WithTimeout(t.Context(), time.Minute)
 	defer done()
 	// A stream counts a message after sending it.
-	eventually(ctx, t, func() bool { return r.server.methods[pb.Watch_Watch_FullMethodName].sent.Load() > 0 })
+	apitest.Eventually(ctx, t, func() bool { return r.server.methods[pb.Watch_Watch_FullMethodName].sent.Load() > 0 })
 	body := exposition(t, r.server.Metrics)
 	const put = `grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"`
 	const watch = `grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"`

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
 )
 
 // TestOpening checks that a joining member refuses calls, and that a member without a quorum answers from its own
@@ -27,17 +29,17 @@ func TestOpening(t *testing.T) {
 			caughtUp := make(chan struct{})
 			r := newRig(t, func(cfg *Config) { cfg.CaughtUp, cfg.Joins, cfg.HasServed = caughtUp, c.joins, !c.joins }, c.others...)
 			read := func() error {
-				_, err := pb.NewKVClient(r.conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), Serializable: true})
+				_, err := pb.NewKVClient(r.Conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 				return err
 			}
 			watch := func() error {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				s, err := pb.NewWatchClient(r.conn).Watch(ctx)
+				s, err := pb.NewWatchClient(r.Conn).Watch(ctx)
 				if err != nil {
 					return err
 				}
-				(&stream{t, s}).create(&pb.WatchCreateRequest{Key: []byte("a")})
+				(&apitest.WatchStream{T: t, Watch_WatchClient: s}).Create(&pb.WatchCreateRequest{Key: []byte("a")})
 				_, err = s.Recv()
 				return err
 			}
@@ -46,7 +48,7 @@ func TestOpening(t *testing.T) {
 					t.Errorf("%s: %v, want %v", name, err, c.want)
 				}
 			}
-			if _, err := grpc_health_v1.NewHealthClient(r.conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{}); err != nil {
+			if _, err := grpc_health_v1.NewHealthClient(r.Conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{}); err != nil {
 				t.Errorf("the health check failed: %v", err)
 			}
 			close(caughtUp)
@@ -63,7 +65,7 @@ func TestFirstClientWaits(t *testing.T) {
 	r := newRig(t, func(cfg *Config) { cfg.CaughtUp = caughtUp })
 	answered := make(chan error)
 	go func() {
-		_, err := pb.NewKVClient(r.conn).Put(t.Context(), &pb.PutRequest{Key: []byte("early")})
+		_, err := pb.NewKVClient(r.Conn).Put(t.Context(), &pb.PutRequest{Key: []byte("early")})
 		answered <- err
 	}()
 	for r.server.methods[pb.KV_Put_FullMethodName].started.Load() == 0 {

@@ -74,7 +74,7 @@ func newPasswords(cost int, timeout time.Duration) *passwords {
 	return p
 }
 
-func (p *passwords) hash(ctx context.Context, password string) (hash []byte, err error) {
+func (p *passwords) Hash(ctx context.Context, password string) (hash []byte, err error) {
 	err = p.inTurn(ctx, "", func() error {
 		hash, err = bcrypt.GenerateFromPassword([]byte(password), p.cost)
 		return err
@@ -82,9 +82,9 @@ func (p *passwords) hash(ctx context.Context, password string) (hash []byte, err
 	return hash, err
 }
 
-// check returns nil if the password is correct for the user. It fails with auth.ErrWrongPassword, or as
+// Check returns nil if the password is correct for the user. It fails with auth.ErrWrongPassword, or as
 // auth.Table.PasswordHash does.
-func (p *passwords) check(ctx context.Context, table *auth.Table, user, password string) error {
+func (p *passwords) Check(ctx context.Context, table *auth.Table, user, password string) error {
 	hash, unknown := table.PasswordHash(user)
 	if errors.Is(unknown, auth.ErrWrongPassword) {
 		hash, user = p.nobody, nobodyKnown

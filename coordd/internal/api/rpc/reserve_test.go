@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -30,7 +31,7 @@ func withSmallQuota(c *Config) {
 
 func (r *rig) limit(t *testing.T, prefix string, keys, bytes int64) {
 	t.Helper()
-	if _, err := coordv1.NewSpaceClient(r.conn).Limit(t.Context(), &coordv1.LimitRequest{Prefix: []byte(prefix), MaxKeys: &keys, MaxBytes: &bytes}); err != nil {
+	if _, err := coordv1.NewSpaceClient(r.Conn).Limit(t.Context(), &coordv1.LimitRequest{Prefix: []byte(prefix), MaxKeys: &keys, MaxBytes: &bytes}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -82,12 +83,13 @@ func TestReserve(t *testing.T) {
 					t.Fatalf("%s: got %v, want %q", what, err, test.refusal)
 				}
 			}
-			isRefused("without the header", untilRefused(t, func(int) error { return write(ctx, r.client) }))
+			isRefused("without the header", untilRefused(t, func(int) error { return write(ctx, r.Client) }))
 
 			reserve := coordv1.WithReserve(ctx)
-			forCaller, leases := r.server.clientFor(ctx)
+			conn := r.server.ConnFor(ctx)
+			forCaller, leases := KVClient(ctx, conn), pb.NewLeaseClient(conn)
 			for way, kv := range map[string]clientv3.KV{
-				"gRPC": r.client, "Conn": kvClient(ctx, r.server.Conn()), "InProcess": r.server.InProcess("", false), "clientFor": forCaller,
+				"gRPC": r.Client, "Conn": KVClient(ctx, r.server.Conn()), "InProcess": r.server.InProcess("", false), "ConnFor": forCaller,
 			} {
 				if err := write(reserve, kv); err != nil {
 					t.Errorf("%s, with the header: %v", way, err)
@@ -98,11 +100,11 @@ func TestReserve(t *testing.T) {
 				t.Errorf("a lease, with the header: %v", err)
 			}
 
-			isRefused("in a loop", untilRefused(t, func(int) error { return write(reserve, r.client) }))
-			if writes := r.store.Counts().ReserveWrites.Load(); writes < 10 || writes > 15 {
+			isRefused("in a loop", untilRefused(t, func(int) error { return write(reserve, r.Client) }))
+			if writes := r.Store.Counts().ReserveWrites.Load(); writes < 10 || writes > 15 {
 				t.Errorf("%d writes of 100 KiB came from the reserve, want a third of 4 MiB", writes)
 			}
-			if err := putInTxn(reserve, r.client, "b/pause", 200); err != nil {
+			if err := putInTxn(reserve, r.Client, "b/pause", 200); err != nil {
 				t.Errorf("another prefix: %v", err)
 			}
 		})
@@ -113,10 +115,10 @@ func TestReserve(t *testing.T) {
 func TestReserveIsOnlyForRefusedWrites(t *testing.T) {
 	r := newRig(t, nil)
 	r.limit(t, "a/", 1, 0)
-	if _, err := r.client.Grant(coordv1.WithReserve(t.Context()), 60); err != nil {
+	if _, err := r.Client.Grant(coordv1.WithReserve(t.Context()), 60); err != nil {
 		t.Fatal(err)
 	}
-	if writes := r.store.Counts().ReserveWrites.Load(); writes != 0 {
+	if writes := r.Store.Counts().ReserveWrites.Load(); writes != 0 {
 		t.Errorf("%d writes came from the reserve", writes)
 	}
 }
@@ -138,10 +140,10 @@ func (r release) State(context.Context, *coordpb.StateRequest, ...grpc.CallOptio
 func TestReserveWaitsForAllMembers(t *testing.T) {
 	other := release{format: new(atomic.Uint32), observer: new(atomic.Uint32)}
 	r := newRig(t, func(c *Config) { c.MaxLearners, c.Member = 1, func(uint64) coordpb.PeerClient { return other } })
-	if _, err := r.client.MemberAddAsLearner(t.Context(), []string{"http://127.0.0.1:3"}); err != nil {
+	if _, err := r.Client.MemberAddAsLearner(t.Context(), []string{"http://127.0.0.1:3"}); err != nil {
 		t.Fatal(err)
 	}
-	r.alarm(t, pb.AlarmRequest_ACTIVATE, testMember, pb.AlarmType_NOSPACE)
+	r.Alarm(t, pb.AlarmRequest_ACTIVATE, apitest.MemberID, pb.AlarmType_NOSPACE)
 	for _, step := range []struct {
 		what             string
 		format, observer uint32
@@ -159,7 +161,7 @@ func TestReserveWaitsForAllMembers(t *testing.T) {
 		r.server.formats.mu.Lock()
 		r.server.formats.next = time.Time{}
 		r.server.formats.mu.Unlock()
-		if _, err := r.client.Grant(coordv1.WithReserve(t.Context()), 60); !errors.Is(err, step.want) {
+		if _, err := r.Client.Grant(coordv1.WithReserve(t.Context()), 60); !errors.Is(err, step.want) {
 			t.Errorf("another member %s: got %v, want %v", step.what, err, step.want)
 		}
 	}
@@ -188,17 +190,17 @@ func TestReserveAfterARestart(t *testing.T) {
 			}
 		})
 		for _, url := range []string{"http://127.0.0.1:3", "http://127.0.0.1:4"} {
-			added, err := r.client.MemberAddAsLearner(t.Context(), []string{url})
+			added, err := r.Client.MemberAddAsLearner(t.Context(), []string{url})
 			if err != nil {
 				t.Fatal(err)
 			}
 			down.CompareAndSwap(0, added.Member.ID)
 		}
-		r.alarm(t, pb.AlarmRequest_ACTIVATE, testMember, pb.AlarmType_NOSPACE)
-		if _, err := r.client.Grant(coordv1.WithReserve(t.Context()), 60); !errors.Is(err, want) {
+		r.Alarm(t, pb.AlarmRequest_ACTIVATE, apitest.MemberID, pb.AlarmType_NOSPACE)
+		if _, err := r.Client.Grant(coordv1.WithReserve(t.Context()), 60); !errors.Is(err, want) {
 			t.Errorf("the member that is down had format %d: got %v, want %v", format, err, want)
 		}
-		if told := r.server.state().GetHeardFormats()[down.Load()]; told != format {
+		if told := r.server.MemberState().GetHeardFormats()[down.Load()]; told != format {
 			t.Errorf("the next member that restarts would hear of format %d, want %d", told, format)
 		}
 	}

@@ -1,14 +1,28 @@
-// Package rpc serves the etcd v3 gRPC API from one member. It checks requests, proposes writes through raftnode,
-// reads from kvcore, and converts the results to etcd's messages, codes and texts.
+// Package rpc is what all gRPC services of a member share. It takes a call from the connection to the store:
+//
+//	call.go, streams.go  the steps of every call; fastpath.go takes them without a goroutine
+//	identity.go          who the caller is
+//	checks.go            refuses what is invalid, not permitted, or finds no space; package admission refuses overload
+//	commit.go, read.go   propose a write, read keys
+//	errors.go            etcd's codes and texts
+//
+// Packages etcdapi and coordapi have the services.
 package rpc
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/coordd/coordd/coordd/internal/api/admission"
 	"github.com/coordd/coordd/coordd/internal/api/token"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
@@ -17,12 +31,6 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/v3electionpb"
-	"github.com/coordd/coordd/proto/v3lockpb"
-	"github.com/prometheus/client_golang/prometheus"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/health"
-	"google.golang.org/grpc/health/grpc_health_v1"
 )
 
 const (
@@ -44,13 +52,13 @@ type Config struct {
 	Store               *kvcore.Store
 	ClusterID, MemberID uint64
 
-	MaxRequestBytes    int           // encoded size of one request
-	MaxTxnOps          int           // operations in one branch of a transaction
-	Limits             *Limits       // of what users share
-	ElectionTimeout    time.Duration // of the cluster
-	RequestTimeout     time.Duration // limit for a request to the leader
-	ProgressInterval   time.Duration // between progress responses of an idle watcher; up to a tenth is added at random
-	MinLeaseTTLSeconds int64         // shorter leases get this TTL
+	MaxRequestBytes    int               // encoded size of one request
+	MaxTxnOps          int               // operations in one branch of a transaction
+	Limits             *admission.Limits // of what users share
+	ElectionTimeout    time.Duration     // of the cluster
+	RequestTimeout     time.Duration     // limit for a request to the leader
+	ProgressInterval   time.Duration     // between progress responses of an idle watcher; up to a tenth is added at random
+	MinLeaseTTLSeconds int64             // shorter leases get this TTL
 	Tokens             token.Provider
 	BcryptCost         int  // for new passwords
 	ClientCertAuth     bool // the common name of a client's certificate names its user
@@ -106,10 +114,14 @@ type Config struct {
 // Server is one member's gRPC server.
 type Server struct {
 	Config
-	GRPC    *grpcserver.Server   // serves the connections
-	Metrics *prometheus.Registry // of the server, the node and the store; other parts may add theirs
+	GRPC      *grpcserver.Server   // serves the connections
+	Metrics   *prometheus.Registry // of the server, the node and the store; other parts may add theirs
+	Admission *admission.Controller
+	Passwords *passwords
+	Stopping  context.Context // ends when Stop begins
+	// CheckEncoded may refuse a request before it is decoded into a message. A service sets it before Start.
+	CheckEncoded func(request []byte, into any) error
 
-	etcd       *etcdServer
 	methods    map[string]*method // by full name; immutable
 	clients    clientVersions
 	rangeTimes map[bool]prometheus.Observer // by success
@@ -117,97 +129,44 @@ type Server struct {
 	slowLines  clientconn.Sparse // of the log
 	health     *health.Server
 	stall      stall
-	bcrypt     *passwords
 	checks     []check // of reads and writes
-	admits     *admission
 	cold       coldPages
 	long       sync.Map // of *func(): see onChange
-	grants     grants
-	members    view[*coordv1.ObserveMembersResponse]
-	formats    view[map[uint64]uint32]           // by member: see allKnowReserve
+	members    Cache[*coordv1.ObserveMembersResponse]
+	formats    Cache[map[uint64]uint32]          // by member: see allKnowReserve
 	heard      atomic.Pointer[map[uint64]uint32] // the latest formats, for readers that cannot wait while members are asked
 
 	reserveLines clientconn.Sparse // of the log
 
-	stopping context.Context
-	stop     context.CancelFunc
-	done     sync.WaitGroup
+	stop context.CancelFunc
+	done sync.WaitGroup
 }
 
-// New returns a server that is ready for GRPC.Serve. The caller must call Stop.
+// New returns a server without services. The caller registers them with GRPC, and calls Start and later Stop.
 func New(cfg Config) *Server {
-	s := &Server{Config: cfg, health: health.NewServer(), checks: allChecks(), bcrypt: newPasswords(cfg.BcryptCost, cfg.RequestTimeout)}
-	s.grants = grants{shares: &cfg.Limits.Leases, leases: cfg.Store.Leases()}
+	s := &Server{Config: cfg, health: health.NewServer(), checks: allChecks(), Passwords: newPasswords(cfg.BcryptCost, cfg.RequestTimeout)}
 	s.stall.node = cfg.Node
-	s.admits = newAdmission(cfg.Node.Lag, s.gateShareOf)
-	s.stopping, s.stop = context.WithCancel(context.Background())
+	s.Admission = admission.NewController(cfg.Node.Lag, s.gateShareOf)
+	s.Stopping, s.stop = context.WithCancel(context.Background())
 	c := cfg.Connections
 	c.Unary, c.Stream, c.Check, c.ShareOf = s.unary, s.stream, s.checkParts, s.ShareOf
 	c.MaxRequestBytes, c.MaxHeaderBytes, c.Logger = cfg.MaxRequestBytes+overheadBytes, headerBytes, cfg.Logger
-	s.GRPC, s.etcd = grpcserver.New(c), &etcdServer{Server: s}
-	s.registerServices()
-	s.registerMetrics()
-	if cfg.Namespace == "" {
-		s.beginQuickly()
-	}
-	s.done.Go(s.tellChanges)
+	s.GRPC = grpcserver.New(c)
+	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
 	return s
 }
 
-// etcdServer implements all services of etcd. Each file has the methods of one subject.
-type etcdServer struct {
-	pb.UnimplementedKVServer
-	pb.UnimplementedWatchServer
-	pb.UnimplementedLeaseServer
-	pb.UnimplementedClusterServer
-	pb.UnimplementedMaintenanceServer
-	pb.UnimplementedAuthServer
-	v3lockpb.UnimplementedLockServer
-	v3electionpb.UnimplementedElectionServer
-	*Server
-}
-
-// coordServer implements most services of coord.v1. The others have a type each, because their methods have the same
-// names.
-type coordServer struct {
-	coordv1.UnimplementedMembersServer
-	coordv1.UnimplementedVotersServer
-	coordv1.UnimplementedSpaceServer
-	coordv1.UnimplementedHistoryServer
-	coordv1.UnimplementedRecoveryServer
-	coordv1.UnimplementedHoldsServer
-	coordv1.UnimplementedTurnsServer
-	*Server
-}
-
-func (s *Server) registerServices() {
-	pb.RegisterKVServer(s.GRPC, s.etcd)
-	pb.RegisterWatchServer(s.GRPC, s.etcd)
-	pb.RegisterLeaseServer(s.GRPC, s.etcd)
-	pb.RegisterClusterServer(s.GRPC, s.etcd)
-	pb.RegisterMaintenanceServer(s.GRPC, s.etcd)
-	pb.RegisterAuthServer(s.GRPC, s.etcd)
-	v3lockpb.RegisterLockServer(s.GRPC, s.etcd)
-	v3electionpb.RegisterElectionServer(s.GRPC, s.etcd)
-	if s.Namespace == "" {
-		coordv1.RegisterLocksServer(s.GRPC, &coordLocks{Server: s})
-		coordv1.RegisterSemaphoresServer(s.GRPC, &coordSemaphores{Server: s})
-		coordv1.RegisterElectionsServer(s.GRPC, &coordElections{Server: s})
-		coordv1.RegisterHoldsServer(s.GRPC, &coordServer{Server: s})
-		coordv1.RegisterBarriersServer(s.GRPC, &coordBarriers{Server: s})
-		coordv1.RegisterTurnsServer(s.GRPC, &coordServer{Server: s})
-		coordv1.RegisterMembersServer(s.GRPC, &coordServer{Server: s})
-		coordv1.RegisterVotersServer(s.GRPC, &coordServer{Server: s})
-		coordv1.RegisterPlacesServer(s.GRPC, &coordPlaces{Server: s})
-		coordv1.RegisterSpaceServer(s.GRPC, &coordServer{Server: s})
-		coordv1.RegisterHistoryServer(s.GRPC, &coordServer{Server: s})
-		coordv1.RegisterRecoveryServer(s.GRPC, &coordServer{Server: s})
-	}
-	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
+// Start makes the server ready for GRPC.Serve.
+func (s *Server) Start() {
 	s.methods = map[string]*method{}
 	for _, info := range s.GRPC.Methods() {
 		s.methods[info.FullMethod] = newMethod(info, namespace(s.Namespace))
 	}
+	s.registerMetrics()
+	if s.Namespace == "" {
+		s.beginQuickly()
+	}
+	s.done.Go(s.tellChanges)
 }
 
 // Stop ends all streams with etcd's "server stopped". It waits for unary calls, at most for grace, and then closes
@@ -222,7 +181,8 @@ func (s *Server) Stop(grace time.Duration) {
 	s.done.Wait()
 }
 
-func (s *Server) header(revision int64) *pb.ResponseHeader {
+// Header returns the header of a response at a revision.
+func (s *Server) Header(revision int64) *pb.ResponseHeader {
 	return s.fill(&pb.ResponseHeader{Revision: revision})
 }
 
@@ -230,4 +190,12 @@ func (s *Server) header(revision int64) *pb.ResponseHeader {
 func (s *Server) fill(h *pb.ResponseHeader) *pb.ResponseHeader {
 	h.ClusterId, h.MemberId, h.RaftTerm = s.ClusterID, s.MemberID, s.Node.Status().Term
 	return h
+}
+
+// StoreFile is a store as a bbolt file.
+type StoreFile struct {
+	Index   uint64 // of its last entry
+	Bytes   int64
+	WriteTo func(io.Writer) (int64, error)
+	Close   func()
 }

@@ -77,20 +77,23 @@ func (o *onset) lasted(holds bool, now time.Time) time.Duration {
 	return now.Sub(o.at)
 }
 
-// untilStalled returns a context that ends with ctx, or when this member has stalled. Its cause is then stall.reason.
-func (s *Server) untilStalled(ctx context.Context) (context.Context, context.CancelFunc) {
-	return s.untilStalledAnd(ctx, func() bool { return true })
+// StuckFor returns for how long this member has applied none of the entries that are committed.
+func (s *Server) StuckFor() time.Duration { return time.Duration(s.stall.stuckFor.Load()) }
+
+// UntilStalled returns a context that ends with ctx, or when this member has stalled. Its cause is then stall.reason.
+func (s *Server) UntilStalled(ctx context.Context) (context.Context, context.CancelFunc) {
+	return s.UntilStalledAnd(ctx, func() bool { return true })
 }
 
-// untilStalledAnd is untilStalled for a call that continues during a stall until urgent reports true. urgent must not block.
-func (s *Server) untilStalledAnd(ctx context.Context, urgent func() bool) (context.Context, context.CancelFunc) {
+// UntilStalledAnd is untilStalled for a call that continues during a stall until urgent reports true. urgent must not block.
+func (s *Server) UntilStalledAnd(ctx context.Context, urgent func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	look := func() {
 		if why := s.stall.reason(); why != nil && urgent() {
 			cancel(why)
 		}
 	}
-	stop := s.onChange(look)
+	stop := s.OnChange(look)
 	look()
 	return ctx, func() {
 		stop()

@@ -7,37 +7,19 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
-	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/kvcore/lease"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/proto/v3lockpb"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/grpc"
 )
-
-// follow sends the heartbeats of another leader until the test ends. The member has no connection to it. A leader with a higher
-// id has a later term.
-func (r *rig) follow(t *testing.T, leader uint64) {
-	heartbeat := func() *raftpb.Message {
-		return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: new(uint64(testMember)), Term: new(100 * leader)}
-	}
-	go func() {
-		for r.node.Step(t.Context(), heartbeat()) == nil && retry.Sleep(t.Context(), time.Millisecond) {
-		}
-	}()
-}
-
-func minute(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
 
 // leasesOf is another member. It answers requests about leases, or hangs.
 type leasesOf struct {
@@ -65,59 +47,34 @@ func TestRenewalLeavesTheOldLeader(t *testing.T) {
 		c.RequestTimeout = time.Hour
 		c.Member = func(id uint64) coordpb.PeerClient { return leasesOf{hangs: id == 2, waiting: &waiting} }
 	}, 2, 3)
-	ctx := minute(t)
-	r.follow(t, 2)
-	stream, err := pb.NewLeaseClient(r.conn).LeaseKeepAlive(ctx)
+	ctx := apitest.Minute(t)
+	r.Follow(t, 2)
+	stream, err := pb.NewLeaseClient(r.Conn).LeaseKeepAlive(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(ctx, t, func() bool { return waiting.Load() > 0 })
-	r.follow(t, 3)
+	apitest.Eventually(ctx, t, func() bool { return waiting.Load() > 0 })
+	r.Follow(t, 3)
 	if got, err := stream.Recv(); got.GetTTL() != 7 {
 		t.Errorf("the renewal returned %v, %v; want the answer of the new leader", got, err)
 	}
 }
 
-// TestDeposedLeaderGivesRenewalsBack checks a renewal that waits for the log. Members of earlier releases do not cancel it.
-func TestDeposedLeaderGivesRenewalsBack(t *testing.T) {
-	r, ctx := newRig(t, nil), minute(t)
-	granted, err := r.client.Grant(ctx, 1000)
-	if err != nil {
-		t.Fatal(err)
-	}
-	table, later := r.store.Leases(), time.Now().Add(900*time.Second)
-	eventually(ctx, t, func() bool { return len(table.Checkpoints(later, 1)) > 0 }) // its proposal never ends
-	before, _ := table.Remaining(lease.ID(granted.ID), later)
-	ended := make(chan error)
-	go func() {
-		_, err := r.server.Peer().LeaseRenew(ctx, &coordpb.LeaseRenewRequest{Id: int64(granted.ID)})
-		ended <- err
-	}()
-	eventually(ctx, t, func() bool {
-		now, _ := table.Remaining(lease.ID(granted.ID), later)
-		return now > before
-	})
-	r.follow(t, 2)
-	if err := <-ended; !errors.Is(err, raftnode.ErrLeaderChanged) {
-		t.Errorf("the renewal ended with %v, want %v", err, raftnode.ErrLeaderChanged)
-	}
-}
-
 func TestTurnIsNotAwaitedWithoutLeader(t *testing.T) {
 	r := newRig(t, nil)
-	r.put(t, "q/a", "")
-	entered := r.enter(t, "q/b", time.Hour)
-	r.awaitWatchers(t, 2)
-	r.follow(t, 2)
+	r.Put(t, "q/a", "")
+	entered := r.Enter(t, "q/b", time.Hour)
+	r.AwaitWatchers(t, 2)
+	r.Follow(t, 2)
 	select {
 	case got := <-entered:
 		if got.GetTurn() != nil || !got.GetTxn().GetSucceeded() {
 			t.Errorf("Enter returned %v, want its transaction and no turn", got)
 		}
-	case <-minute(t).Done():
+	case <-apitest.Minute(t).Done():
 		t.Error("Enter still waits")
 	}
 }
@@ -133,19 +90,19 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 	for name, prepare := range map[string]func(*testing.T, context.Context, *rig) (call func() error){
 		"coord.v1 lock": func(t *testing.T, ctx context.Context, r *rig) func() error {
 			request := &coordv1.LockRequest{Name: "l", TtlSeconds: 3600}
-			r.acquire(t, ctx, request).granted()
-			waiter := r.acquire(t, ctx, request)
-			session := lease.ID(waiter.begun().Session)
+			r.Acquire(t, ctx, request).Granted()
+			waiter := r.Acquire(t, ctx, request)
+			session := lease.ID(waiter.Begun().Session)
 			return func() error {
-				_, err := waiter.next()
-				if _, kept := r.store.Leases().Lookup(session); !kept {
+				_, err := waiter.Next()
+				if _, kept := r.Store.Leases().Lookup(session); !kept {
 					t.Error("the session is gone, so the caller cannot resume it")
 				}
 				return err
 			}
 		},
 		"barrier": func(t *testing.T, ctx context.Context, r *rig) func() error {
-			barriers := coordv1.NewBarriersClient(r.conn)
+			barriers := coordv1.NewBarriersClient(r.Conn)
 			_, err := barriers.Hold(ctx, &coordv1.HoldBarrierRequest{Name: "b"})
 			must(t, err)
 			return func() error {
@@ -154,7 +111,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 			}
 		},
 		"coord.v1 observer": func(t *testing.T, ctx context.Context, r *rig) func() error {
-			stream, err := coordv1.NewElectionsClient(r.conn).Observe(ctx, &coordv1.ObserveRequest{Name: "e"})
+			stream, err := coordv1.NewElectionsClient(r.Conn).Observe(ctx, &coordv1.ObserveRequest{Name: "e"})
 			must(t, err)
 			_, err = stream.Recv()
 			must(t, err)
@@ -165,7 +122,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 		},
 		"etcd's lock with require-leader": func(t *testing.T, ctx context.Context, r *rig) func() error {
 			lock := func() error {
-				_, err := v3lockpb.NewLockClient(r.conn).Lock(clientv3.WithRequireLeader(ctx), &v3lockpb.LockRequest{Name: []byte("l")})
+				_, err := v3lockpb.NewLockClient(r.Conn).Lock(clientv3.WithRequireLeader(ctx), &v3lockpb.LockRequest{Name: []byte("l")})
 				return err
 			}
 			must(t, lock())
@@ -173,7 +130,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 		},
 		"etcd's election with require-leader": func(t *testing.T, ctx context.Context, r *rig) func() error {
 			campaign := func() error {
-				_, err := v3electionpb.NewElectionClient(r.conn).Campaign(clientv3.WithRequireLeader(ctx), &v3electionpb.CampaignRequest{Name: []byte("e")})
+				_, err := v3electionpb.NewElectionClient(r.Conn).Campaign(clientv3.WithRequireLeader(ctx), &v3electionpb.CampaignRequest{Name: []byte("e")})
 				return err
 			}
 			must(t, campaign())
@@ -182,12 +139,12 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, ctx := newRig(t, nil), minute(t)
+			r, ctx := newRig(t, nil), apitest.Minute(t)
 			call, ended := prepare(t, ctx, r), make(chan error)
 			go func() { ended <- call() }()
-			eventually(ctx, t, func() bool { return r.store.Watchers() > 0 })
-			r.follow(t, 2)
-			wantStatus(t, name, <-ended, rpctypes.ErrGRPCNoLeader)
+			apitest.Eventually(ctx, t, func() bool { return r.Store.Watchers() > 0 })
+			r.Follow(t, 2)
+			apitest.WantStatus(t, name, <-ended, rpctypes.ErrGRPCNoLeader)
 		})
 	}
 }
@@ -199,15 +156,15 @@ func TestHolderLeavesOnlyWhenItsTimeRunsOut(t *testing.T) {
 	r := newRig(t, func(c *Config) {
 		c.Member = func(uint64) coordpb.PeerClient { return leasesOf{hangs: true, waiting: new(atomic.Int64)} }
 	})
-	ctx := minute(t)
-	long := r.acquire(t, ctx, &coordv1.LockRequest{Name: "long", TtlSeconds: 3600})
-	long.granted()
-	short := r.acquire(t, ctx, &coordv1.LockRequest{Name: "short", TtlSeconds: 8})
-	short.granted()
-	r.follow(t, 2)
-	wantStatus(t, "the hold with a short TTL", short.ended(), rpctypes.ErrGRPCNoLeader)
+	ctx := apitest.Minute(t)
+	long := r.Acquire(t, ctx, &coordv1.LockRequest{Name: "long", TtlSeconds: 3600})
+	long.Granted()
+	short := r.Acquire(t, ctx, &coordv1.LockRequest{Name: "short", TtlSeconds: 8})
+	short.Granted()
+	r.Follow(t, 2)
+	apitest.WantStatus(t, "the hold with a short TTL", short.Ended(), rpctypes.ErrGRPCNoLeader)
 	r.server.stop()
-	wantStatus(t, "the hold with a long TTL", long.ended(), rpctypes.ErrGRPCStopped)
+	apitest.WantStatus(t, "the hold with a long TTL", long.Ended(), rpctypes.ErrGRPCStopped)
 }
 
 // seen is a node at one moment.
@@ -244,4 +201,15 @@ func TestWhenAMemberHasStalled(t *testing.T) {
 			t.Errorf("second %d: the reason is %v, want %v", step.second, got, step.want)
 		}
 	}
+}
+
+func TestStreamsLearnThatTheLeaderIsLost(t *testing.T) {
+	led := newRig(t, nil)
+	if led.server.stall.isLeaderless() {
+		t.Error("the server reports a lost leader, but the cluster has one")
+	}
+	alone := newRig(t, nil, 2, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	apitest.Eventually(ctx, t, alone.server.stall.isLeaderless)
 }

@@ -24,17 +24,17 @@ func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServ
 				cancel(why)
 			}
 		}
-		defer s.onChange(look)()
+		defer s.OnChange(look)()
 		look() // something may have changed since the check
-		return explain(ctx, handler(srv, &servedStream{stream, ctx, m}))
+		return WithCause(ctx, handler(srv, &servedStream{stream, ctx, m}))
 	})
 	err = wireErrorOf(m.name, err)
 	m.end(err, time.Since(began))
 	return err
 }
 
-// explain replaces an error with the reason why ctx has ended, if it has.
-func explain(ctx context.Context, err error) error {
+// WithCause replaces an error with the reason why ctx has ended, if it has.
+func WithCause(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -45,9 +45,9 @@ func explain(ctx context.Context, err error) error {
 func (s *Server) endReason(ctx context.Context, m *method) error {
 	l := scopeOf(ctx).login
 	switch {
-	case s.stopping.Err() != nil:
+	case s.Stopping.Err() != nil:
 		return raftnode.ErrStopped
-	case s.stall.isLeaderless() && requiresLeader(ctx):
+	case s.stall.isLeaderless() && RequiresLeader(ctx):
 		return raftnode.ErrNoLeader
 	case m.data && s.Store.Corrupt(s.MemberID):
 		return kvcore.ErrCorrupt
@@ -56,7 +56,7 @@ func (s *Server) endReason(ctx context.Context, m *method) error {
 	case l.ended(s.Store.Auth()):
 		return errLoginEnded
 	case m.admin && l.user != "":
-		_, _, err := s.authorize(ctx, nil)
+		_, _, err := s.Authorize(ctx, nil)
 		return err
 	}
 	return nil
@@ -93,10 +93,10 @@ func (s *servedStream) RecvMsg(into any) error {
 	return nil
 }
 
-// onChange calls changed after each change that may concern a long call: of the leader, of alarms, and of users, roles
+// OnChange calls changed after each change that may concern a long call: of the leader, of alarms, and of users, roles
 // or permissions. It also calls it repeatedly during a stall. changed must not block.
 // It may still be called once after stop.
-func (s *Server) onChange(changed func()) (stop func()) {
+func (s *Server) OnChange(changed func()) (stop func()) {
 	s.long.Store(&changed, nil)
 	return func() { s.long.Delete(&changed) }
 }
@@ -106,7 +106,7 @@ func (s *Server) tellChanges() {
 	ticker := time.NewTicker(s.ElectionTimeout / stallChecks)
 	defer ticker.Stop()
 	for last, changed := false, true; !last; {
-		last = s.stopping.Err() != nil
+		last = s.Stopping.Err() != nil
 		node, store := s.Node.Changed(), s.Store.Changed()
 		s.stall.check(time.Now(), stallTimeouts*s.ElectionTimeout)
 		if changed || last || s.stall.reason() != nil {
@@ -119,9 +119,19 @@ func (s *Server) tellChanges() {
 		select {
 		case <-node:
 		case <-store:
-		case <-s.stopping.Done():
+		case <-s.Stopping.Done():
 		case <-ticker.C:
 			changed = false
 		}
+	}
+}
+
+// Await returns nil once done is closed, or the error of ctx.
+func Await(ctx context.Context, done <-chan struct{}) error {
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/retry"
 	"github.com/coordd/coordd/coordd/internal/storage"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
@@ -129,7 +129,7 @@ func (r *Replica) HandOver() {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, r.ElectionTimeout)
 	defer cancel()
-	to, err := rpc.Successor(ctx, r.Node, r.mayLeadSince)
+	to, err := etcdapi.Successor(ctx, r.Node, r.mayLeadSince)
 	if err == nil {
 		err = r.Node.TransferLeader(ctx, to)
 	}

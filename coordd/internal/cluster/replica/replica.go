@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api"
 	"github.com/coordd/coordd/coordd/internal/cluster/maintenance"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/storage"
@@ -57,7 +57,7 @@ type Replica struct {
 	self     peer.Self
 	presence *Presence
 	source   *peer.Source // nil unless this is an observer
-	services *rpc.Server  // set by Run
+	services *api.Server  // set by Run
 	yielder  *maintenance.Yielder
 	differ   sync.Map               // has the members that know other logs than this one as keys
 	lacking  chan struct{}          // capacity 1: a member does not know this one's log
@@ -108,7 +108,7 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 
 // Run starts the background work, and returns the server for the other machines. Both use the services of the clients.
 // turnAway must make the machine stop serving clients.
-func (r *Replica) Run(services *rpc.Server, turnAway func()) *peer.Server {
+func (r *Replica) Run(services *api.Server, turnAway func()) *peer.Server {
 	r.services = services
 	work := append(r.upkeep(), services.LearnFormats, func(ctx context.Context) { r.followMembers(ctx, turnAway) })
 	if r.Joins() {

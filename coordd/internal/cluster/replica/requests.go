@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordpb"
@@ -16,7 +16,7 @@ import (
 
 func (r *Replica) newPeerServer() *peer.Server {
 	return &peer.Server{
-		Self: r.self, PeerServer: requests{r.services.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
+		Self: r.self, PeerServer: requests{r.services.Etcd.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
 		Meet: r.meet, Called: r.calledBy, HungUp: r.hungUp,
 		Removed: func(id uint64) bool { return r.ConfirmsRemoval(id, r.hasLeader()) },
 		Node:    r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
@@ -34,7 +34,7 @@ func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
 
 // requests answers the requests of other members. peer.proto documents the methods.
 type requests struct {
-	rpc.Peer
+	etcdapi.Peer
 	replica *Replica
 }
 
@@ -50,7 +50,7 @@ func (r requests) Members(_ context.Context, q *coordpb.MembersRequest) (*coordp
 }
 
 func (r requests) MemberRemove(ctx context.Context, _ *coordpb.MemberRemoveRequest) (*coordpb.MemberRemoveResponse, error) {
-	err := r.replica.services.Remove(ctx, peer.Caller(ctx))
+	err := r.replica.services.Etcd.Remove(ctx, peer.Caller(ctx))
 	return &coordpb.MemberRemoveResponse{Members: r.replica.Store.Members()}, err
 }
 

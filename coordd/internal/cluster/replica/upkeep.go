@@ -66,8 +66,8 @@ func (r *Replica) Collectors() []prometheus.Collector {
 // keepVoters keeps the wanted voters until ctx ends.
 func (r *Replica) keepVoters(ctx context.Context) {
 	v := r.Voters
-	v.Observe, v.Heard, v.Add = r.services.Members, r.services.Heard, r.services.Admit
-	v.Promote, v.Remove = r.services.Promote, r.services.Remove
+	v.Observe, v.Heard, v.Add = r.services.Members, r.services.Heard, r.services.Etcd.Admit
+	v.Promote, v.Remove = r.services.Etcd.Promote, r.services.Etcd.Remove
 	v.Reach = func(ctx context.Context, o *coordpb.Member) error { return r.services.Reach(ctx, o, r.callObserver) }
 	v.Run(ctx)
 }

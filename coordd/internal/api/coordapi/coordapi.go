@@ -1,0 +1,55 @@
+// Package coordapi implements the gRPC services of coord.v1: locks and the other recipes, members and voters, space,
+// history and recovery. The files in proto/coordv1 document the methods.
+package coordapi
+
+import (
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// coordService is what all services of coord.v1 have.
+type coordService struct {
+	*rpc.Server
+	etcd *etcdapi.Services
+}
+
+// coordServer implements most services of coord.v1. The others have a type each, because their methods have the same
+// names.
+type coordServer struct {
+	coordv1.UnimplementedMembersServer
+	coordv1.UnimplementedVotersServer
+	coordv1.UnimplementedSpaceServer
+	coordv1.UnimplementedHistoryServer
+	coordv1.UnimplementedRecoveryServer
+	coordv1.UnimplementedHoldsServer
+	coordv1.UnimplementedTurnsServer
+	*coordService
+}
+
+// Register adds the services of coord.v1 to a server that has not started.
+func Register(core *rpc.Server, etcd *etcdapi.Services) {
+	base := &coordService{Server: core, etcd: etcd}
+	most := &coordServer{coordService: base}
+	coordv1.RegisterLocksServer(core.GRPC, &coordLocks{coordService: base})
+	coordv1.RegisterSemaphoresServer(core.GRPC, &coordSemaphores{coordService: base})
+	coordv1.RegisterElectionsServer(core.GRPC, &coordElections{coordService: base})
+	coordv1.RegisterBarriersServer(core.GRPC, &coordBarriers{coordService: base})
+	coordv1.RegisterPlacesServer(core.GRPC, &coordPlaces{coordService: base})
+	coordv1.RegisterHoldsServer(core.GRPC, most)
+	coordv1.RegisterTurnsServer(core.GRPC, most)
+	coordv1.RegisterMembersServer(core.GRPC, most)
+	coordv1.RegisterVotersServer(core.GRPC, most)
+	coordv1.RegisterSpaceServer(core.GRPC, most)
+	coordv1.RegisterHistoryServer(core.GRPC, most)
+	coordv1.RegisterRecoveryServer(core.GRPC, most)
+	core.CheckEncoded = checkRestoreParts
+}
+
+// invalid returns the error of a coord.v1 request that is itself wrong.
+func invalid(why string) error {
+	return status.Error(codes.InvalidArgument, "rpc: invalid request: "+why)
+}

@@ -1,0 +1,84 @@
+package coordapi
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
+	ctx := stream.Context()
+	var shown *coordv1.ObserveMembersResponse
+	var shownAt time.Time
+	for ctx.Err() == nil {
+		now, next := s.PollMembers()
+		if _, _, err := s.Authorize(ctx, &pb.StatusRequest{}); err != nil {
+			return err
+		}
+		if now != shown || time.Since(shownAt) >= viewSilence {
+			if err := stream.Send(now); err != nil {
+				return err
+			}
+			shown, shownAt = now, time.Now()
+		}
+		retry.Sleep(ctx, time.Until(next))
+	}
+	return ctx.Err()
+}
+
+func (s *coordServer) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderRequest) (*coordv1.MoveLeaderResponse, error) {
+	by, err := s.AuthorizeForward(ctx, &pb.MoveLeaderRequest{})
+	if err != nil {
+		return nil, err
+	}
+	request := &coordpb.MoveLeaderRequest{Caller: by, TargetId: r.GetTargetId()}
+	switch leader := s.Node.Status().Leader; leader {
+	case 0:
+		err = raftnode.ErrNoLeader
+	case s.MemberID:
+		_, err = s.etcd.Peer().MoveLeader(ctx, request)
+	default:
+		_, err = s.Member(leader).MoveLeader(ctx, request)
+	}
+	return &coordv1.MoveLeaderResponse{}, passedOn(err)
+}
+
+func (s *coordServer) Defragment(ctx context.Context, r *coordv1.DefragmentRequest) (*coordv1.DefragmentResponse, error) {
+	by, err := s.AuthorizeForward(ctx, &pb.DefragmentRequest{})
+	if err != nil {
+		return nil, err
+	}
+	request := &coordpb.DefragmentRequest{Caller: by}
+	switch id := r.GetMemberId(); {
+	case id == s.MemberID:
+		_, err = s.etcd.Peer().Defragment(ctx, request)
+	case s.MemberRecord(id) != nil:
+		_, err = s.Member(id).Defragment(ctx, request)
+	default:
+		err = kvcore.ErrMemberNotFound
+	}
+	return &coordv1.DefragmentResponse{}, passedOn(err)
+}
+
+// passedOn replaces the error of another member whose older release does not know the request.
+func passedOn(err error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return status.Error(codes.FailedPrecondition,
+			"coordd: that member runs an older release, which takes this from its own clients only; ask it at its client URL")
+	}
+	return err
+}
+
+// viewSilence is the longest time without a message on a stream that shows the cluster. Callers use it to detect a
+// lost connection.
+const viewSilence = 10 * time.Second

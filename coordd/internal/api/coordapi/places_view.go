@@ -1,0 +1,225 @@
+package coordapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+)
+
+const (
+	// settleTime is how long to wait after a change for related changes, such as a release and the next grant.
+	settleTime = 50 * time.Millisecond
+	// restFactor limits the load: after a read of all places, the next one waits restFactor times as long as the read
+	// took.
+	restFactor = 50
+	// maxViewBytes limits how much of the store one read of all places may take.
+	maxViewBytes = 32 << 20
+	// maxShownPlaces limits the places that are sent per name. maxShownBytes limits each value.
+	maxShownPlaces = 1000
+	maxShownBytes  = 1024
+)
+
+// placeView lists holders and waiters. It is immutable.
+type placeView struct {
+	revision int64                       // includes all changes up to this revision
+	listings map[string]*coordv1.Listing // by path
+}
+
+// changed returns the sorted paths whose listings are not the same messages as before.
+func (v placeView) changed(before placeView) []string {
+	paths := slices.AppendSeq(slices.Collect(maps.Keys(v.listings)), maps.Keys(before.listings))
+	paths = slices.DeleteFunc(paths, func(path string) bool { return v.listings[path] == before.listings[path] })
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// readPlaces reads the places again if the store has changed. Listings that have not changed are the same messages as
+// before.
+func (s *coordPlaces) readPlaces(latest placeView) (now placeView, next time.Time, err error) {
+	begun := time.Now()
+	if latest.revision == s.Store.Revision() {
+		return latest, begun, nil
+	}
+	now, err = s.readAll(s.Stopping)
+	next = time.Now().Add(max(settleTime, restFactor*time.Since(begun)))
+	if err != nil {
+		return latest, next, err
+	}
+	for path, l := range now.listings {
+		if before := latest.listings[path]; proto.Equal(before, l) {
+			now.listings[path] = before
+		}
+	}
+	return now, next, nil
+}
+
+func (s *coordService) readAll(ctx context.Context) (placeView, error) {
+	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxViewBytes, errTooManyPlaces)})
+	defer client.Close()
+	view := placeView{revision: s.Store.Revision(), listings: map[string]*coordv1.Listing{}}
+	epoch, _, err := recipes.ReadEpoch(ctx, client)
+	if err != nil {
+		return view, err
+	}
+	kinds, err := recipes.ListKinds(ctx, client, recipes.Kinds())
+	if err != nil {
+		return view, err
+	}
+	barriers, err := recipes.ListBarriers(ctx, client, recipes.DefaultBarrierPrefix)
+	if err != nil {
+		return view, err
+	}
+	for _, of := range append(kinds, recipes.KindListing{Kind: recipes.Kind{Name: "barrier"}, Listings: barriers}) {
+		for _, l := range of.Listings {
+			if len(l.Places) > 0 || l.Limit != nil {
+				shown := s.listing(of.Kind, l, epoch)
+				view.listings[string(shown.Path)] = shown
+			}
+		}
+	}
+	return view, nil
+}
+
+var kindsOfPlaces = map[string]coordv1.Kind{
+	"lock": coordv1.Kind_KIND_LOCK, "semaphore": coordv1.Kind_KIND_SEMAPHORE, "election": coordv1.Kind_KIND_ELECTION,
+	"queue": coordv1.Kind_KIND_QUEUE, "barrier": coordv1.Kind_KIND_BARRIER,
+}
+
+func (s *coordService) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
+	shown := &coordv1.Listing{
+		Kind: kindsOfPlaces[kind.Name], Name: l.Name, Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
+	}
+	if !utf8.ValidString(l.Name) {
+		shown.Name = url.PathEscape(l.Name)
+	}
+	for _, p := range l.Places[:min(len(l.Places), maxShownPlaces)] {
+		p.Value = p.Value[:min(len(p.Value), maxShownBytes)]
+		place := s.place(p, epoch)
+		if shown.Kind == coordv1.Kind_KIND_BARRIER {
+			place.Attempt = "" // it has none
+		}
+		shown.Places = append(shown.Places, place)
+	}
+	return shown
+}
+
+// storeClient returns a client that reads the store directly, without a read index and without permission checks.
+func (s *coordService) storeClient(ctx context.Context, options kvcore.ReadOptions) *clientv3.Client {
+	var mu sync.Mutex // guards the budget in options
+	conn := s.GRPC.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (response any, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		switch r := req.(type) {
+		case *pb.RangeRequest:
+			response, err = s.Store.RangeWith(ctx, r, options)
+		case *pb.TxnRequest:
+			response, err = s.Store.Txn(ctx, r, options)
+		case *pb.LeaseLeasesRequest:
+			response = &pb.LeaseLeasesResponse{Leases: etcdapi.LeaseStatuses(s.Store.Leases().List())}
+		case *pb.LeaseTimeToLiveRequest:
+			response = &pb.LeaseTimeToLiveResponse{ID: r.GetID(), Keys: etcdapi.LeaseKeys(s.Store.Leases(), r.GetID())}
+		}
+		return response, rpc.WireError(err)
+	}, nil)
+	client := rpc.KVClient(ctx, conn)
+	client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(conn), client, 0)
+	return client
+}
+
+// list returns places, with tokens for the holders. The tokens have the current epoch. If the epoch is raised
+// meanwhile, they have the previous one and count as stale.
+func (s *coordService) list(ctx context.Context, name string, places func(context.Context, *recipes.Session) ([]recipes.Place, error)) (*coordv1.ListResponse, error) {
+	response := &coordv1.ListResponse{}
+	return response, s.look(ctx, name, func(ctx context.Context, session *recipes.Session) error {
+		client, _ := s.etcd.ClientFor(ctx)
+		defer client.Close()
+		epoch, _, err := recipes.ReadEpoch(ctx, client)
+		if err != nil {
+			return err
+		}
+		all, err := places(ctx, session)
+		if err != nil {
+			return err
+		}
+		for _, p := range all {
+			if p.State != recipes.Delayed {
+				response.Places = append(response.Places, s.place(p, epoch))
+			}
+		}
+		return nil
+	})
+}
+
+// resolveUnknown replaces the state Unknown in the places of a lock, for a caller who may not read the keys below its
+// name. It reveals none of those keys. The store is at least as new as the places, which were read from it.
+func (s *coordService) resolveUnknown(ctx context.Context, name string, places []recipes.Place) error {
+	if !slices.ContainsFunc(places, func(p recipes.Place) bool { return p.State == recipes.Unknown }) {
+		return nil
+	}
+	client := s.storeClient(ctx, kvcore.ReadOptions{})
+	defer client.Close()
+	session := recipes.AttachSession(ctx, client, clientv3.NoLease)
+	defer session.Close()
+	known, err := recipes.NewMutex(session, name, nil).Places(ctx)
+	if err != nil {
+		return err
+	}
+	states := map[int64]recipes.State{} // by create revision
+	for _, p := range known {
+		states[p.Revision] = p.State
+	}
+	for i, p := range places {
+		if state, ok := states[p.Revision]; ok && p.State == recipes.Unknown {
+			places[i].State = state
+		}
+	}
+	return nil
+}
+
+var placeStates = map[recipes.State]coordv1.PlaceState{
+	recipes.Holding: coordv1.PlaceState_PLACE_STATE_HOLDING,
+	recipes.Waiting: coordv1.PlaceState_PLACE_STATE_WAITING,
+	recipes.Delayed: coordv1.PlaceState_PLACE_STATE_DELAYED,
+	recipes.Unknown: coordv1.PlaceState_PLACE_STATE_UNKNOWN,
+}
+
+func (s *coordService) place(p recipes.Place, epoch uint64) *coordv1.Place {
+	place := &coordv1.Place{
+		Shared: p.Shared, Attempt: path.Base(p.Key), Session: int64(p.Lease), Value: strings.ToValidUTF8(p.Value, "\uFFFD"),
+		Identity: p.Holder.Identity, Host: p.Holder.Host, Reason: p.Holder.Reason,
+		Weight: p.Holder.Weight, Slots: p.Holder.Slots,
+		Key: []byte(p.Key), CreateRevision: p.Revision, State: placeStates[p.State], BlockedBy: []byte(p.BlockedBy),
+	}
+	if !p.Holder.Since.IsZero() {
+		place.Since = p.Holder.Since.Format(time.RFC3339Nano)
+	}
+	if by := p.AskedBy; by != nil {
+		place.ReleaseAsked = &coordv1.ReleaseAsked{Identity: by.Identity, Host: by.Host, Reason: by.Reason}
+	}
+	if token, ok := p.Token(s.ClusterID, epoch); ok {
+		place.Token = token.String()
+	}
+	return place
+}
+
+var errTooManyPlaces = status.Error(codes.ResourceExhausted, "rpc: too many holders and waiters to show them all; list single names instead")

@@ -1,0 +1,48 @@
+package coordapi
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+func (s *coordServer) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) (*coordv1.GetUsageResponse, error) {
+	response := &coordv1.GetUsageResponse{}
+	key, end := kvcore.PrefixRange(r.GetPrefix())
+	return response, s.Read(ctx, &pb.RangeRequest{Key: key, RangeEnd: end}, false, func() error {
+		var folders []kvcore.Folder
+		if r.GetLimited() {
+			folders = s.Store.Limited(r.GetPrefix())
+		} else {
+			folders, response.More = s.Store.Usage(r.GetPrefix(), int(r.GetDepth()))
+		}
+		for _, f := range folders {
+			response.Folders = append(response.Folders, &coordv1.Folder{
+				Prefix: f.Prefix, Keys: f.Keys, Bytes: f.Bytes, History: f.History, MaxKeys: f.Limit.GetKeys(), MaxBytes: f.Limit.GetBytes(),
+			})
+		}
+		return nil
+	})
+}
+
+func (s *coordServer) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coordv1.LimitResponse, error) {
+	if r.GetMaxKeys() < 0 || r.GetMaxBytes() < 0 {
+		return nil, invalid("a limit is negative")
+	}
+	request := &coordpb.LimitRequest{Prefix: r.GetPrefix(), Keys: r.MaxKeys, Bytes: r.MaxBytes}
+	if err := s.CheckWrite(ctx, request); err != nil { // others must not learn what the members run
+		return nil, err
+	}
+	if len(s.Store.Limited(nil)) == 0 { // later changes work while a member is down
+		if err := s.RequireFormat(rpc.LimitsFormat, "limits"); err != nil {
+			return nil, err
+		}
+	}
+	_, err := s.Write(ctx, request)
+	return &coordv1.LimitResponse{}, err
+}

@@ -1,0 +1,115 @@
+package coordapi
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/cluster/roster"
+	"github.com/coordd/coordd/coordd/internal/retry"
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// Keep proposes the change as a command of its own, not within a UserRequest: members of an earlier release would refuse
+// that one and continue, with another policy than the others.
+func (s *coordServer) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
+	if _, err := s.Prepare(ctx, r, false); err != nil {
+		return nil, err
+	}
+	r, err := s.resolveMachines(r)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Store.CheckKeep(r); err != nil {
+		return nil, err
+	}
+	if s.Store.VoterPolicy() == nil {
+		if err := s.RequireFormat(rpc.PolicyFormat, "wanted voters"); err != nil {
+			return nil, err
+		}
+	}
+	response, err := s.Node.ProposeTimed(ctx, r, rpc.TimesOf(ctx))
+	kept, _ := response.(*coordv1.KeepResponse)
+	return kept, err
+}
+
+// resolveMachines returns a request that has its machines as the policy stores them.
+func (s *coordService) resolveMachines(r *coordv1.KeepRequest) (_ *coordv1.KeepRequest, err error) {
+	if len(r.GetBar())+len(r.GetAllow()) == 0 {
+		return r, nil
+	}
+	all, policy := s.Roster(), s.Store.VoterPolicy()
+	resolved := proto.CloneOf(r)
+	for i, word := range r.GetBar() {
+		if resolved.Bar[i], err = all.Bar(policy, word); err != nil {
+			return nil, machineError(err)
+		}
+	}
+	resolved.Allow = nil
+	for _, word := range r.GetAllow() {
+		entries, err := all.Allow(policy, word)
+		if err != nil {
+			return nil, machineError(err)
+		}
+		resolved.Allow = append(resolved.Allow, entries...)
+	}
+	return resolved, nil
+}
+
+func machineError(err error) error {
+	if errors.Is(err, roster.ErrNoMachine) {
+		return status.Error(codes.NotFound, "coordd: "+err.Error())
+	}
+	return status.Error(codes.InvalidArgument, "coordd: "+err.Error())
+}
+
+func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.PlanResponse, err error) {
+	if r.GetUser() != "" {
+		if ctx, err = s.LogIn(ctx, r.GetUser(), r.GetPassword()); err != nil {
+			return nil, err
+		}
+	}
+	if _, _, err := s.Authorize(ctx, &pb.StatusRequest{}); err != nil {
+		return nil, err
+	}
+	now := s.plannedView(ctx)
+	response := &coordv1.PlanResponse{
+		Policy: s.Store.VoterPolicy(), Plan: roster.Plan(now), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters(),
+	}
+	for _, o := range roster.Candidates(now, nil) {
+		if roster.Barred(response.Policy, o.GetId(), o.GetName()) {
+			response.BarredObservers = append(response.BarredObservers, o)
+		} else {
+			response.Candidates = append(response.Candidates, o)
+		}
+	}
+	if roster.MajorityLost(now) {
+		response.Plan, response.Recovery = roster.Recovery(now, s.Store.Members(), s.Survey(ctx))
+	}
+	return response, nil
+}
+
+// planTimeout is how long a change takes to show: the leader plans every two seconds, and the view is up to one second old.
+const planTimeout = 2*time.Second + rpc.ViewInterval
+
+// plannedView returns the state of all members. Just after a change, it waits for the leader's next plan.
+func (s *coordService) plannedView(ctx context.Context) *coordv1.ObserveMembersResponse {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	defer cancel()
+	retry.Until(ctx, rpc.ViewInterval/4, func() bool { return !roster.PlanIsStale(s.Members(), s.Store.Members()) })
+	return s.Members()
+}
+
+// listedIfFew returns how many machines --join lists, if that can matter. It may ask DNS.
+func (s *coordService) listedIfFew() int {
+	if s.Listed == nil || len(s.Store.ConfState().GetVoters()) > 2 {
+		return 0
+	}
+	return s.Listed()
+}

@@ -1,0 +1,18 @@
+package etcdapi_test
+
+import (
+	"net"
+	"testing"
+
+	"github.com/coordd/coordd/coordd/internal/api/apitest"
+	"github.com/coordd/coordd/coordd/internal/api/etcdapi"
+	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/coordd/internal/membertest"
+)
+
+func init() {
+	etcdapi.StartMember = func(t testing.TB, others []uint64, change func(*rpc.Config)) (*rpc.Server, *etcdapi.Services, func(net.Listener)) {
+		m := membertest.StartFast(t, apitest.Self(), others, change)
+		return m.Server, m.Etcd, m.ServeOn
+	}
+}

@@ -1,0 +1,32 @@
+package rpc
+
+import (
+	"sync"
+	"time"
+)
+
+// Cache caches a state that many streams show: the first stream that needs a newer one reads it for all.
+type Cache[T any] struct {
+	mu     sync.Mutex
+	latest T
+	next   time.Time // when to read again
+	err    error     // of the last read
+}
+
+// Poll returns the state and when to look again. read gets the latest state, and returns it if nothing has changed.
+func (v *Cache[T]) Poll(read func(latest T) (now T, next time.Time, err error)) (T, time.Time, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !time.Now().Before(v.next) {
+		v.latest, v.next, v.err = read(v.latest)
+	}
+	return v.latest, v.next, v.err
+}
+
+// refresh reads the state now. It does not change when look reads next.
+func (v *Cache[T]) refresh(read func(latest T) (now T, next time.Time, err error)) T {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.latest, _, v.err = read(v.latest)
+	return v.latest
+}

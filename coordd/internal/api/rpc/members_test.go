@@ -1,0 +1,32 @@
+package rpc
+
+import (
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/proto/coordv1"
+)
+
+// TestObserversShareRequests checks that all observers share one request to the members.
+func TestObserversShareRequests(t *testing.T) {
+	r := newRig(t, nil)
+	look := func() *coordv1.ObserveMembersResponse {
+		now, _, _ := r.server.members.Poll(r.server.askMembers)
+		return now
+	}
+	first := look()
+	r.server.members.next = time.Now().Add(time.Hour)
+	r.Put(t, "a", "b")
+	if again := look(); again != first {
+		t.Error("a second observer caused another request within the interval")
+	}
+	r.server.members.next = time.Time{}
+	changed := look()
+	if changed == first {
+		t.Error("the observer did not see a change")
+	}
+	r.server.members.next = time.Time{}
+	if again := look(); again != changed {
+		t.Error("the observer got a new message without a change")
+	}
+}
