@@ -165,7 +165,7 @@ func (s *session) readTLS() (_ *tls.Config, err error) {
 		config.GetClientCertificate, err = fetch.ClientCertificate(spec.Cert, spec.Key)
 	}
 	if err == nil {
-		config.RootCAs, err = fetch.Authorities(spec.Cacert)
+		config.RootCAs, err = fetch.ReadCAs(spec.Cacert)
 	}
 	if err == nil {
 		return config, nil

@@ -34,7 +34,7 @@ HOST is a hostname, a machine id, or the beginning of one.`,
 	})
 }
 
-var meanings = map[plan.Standing]string{
+var meanings = map[plan.Progress]string{
 	plan.Holds:   "holds a slot",
 	plan.Next:    "is next",
 	plan.Waits:   "waits in the queue",

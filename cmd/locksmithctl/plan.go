@@ -59,7 +59,7 @@ func (s *session) warnIfFull(ctx context.Context) {
 }
 
 func printPlan(w io.Writer, p *plan.Plan, all bool) {
-	count := map[plan.Standing]int{}
+	count := map[plan.Progress]int{}
 	for _, m := range p.Machines {
 		count[m.Standing]++
 	}
@@ -95,7 +95,7 @@ func standing(m plan.Machine) string {
 	if m.Standing == plan.Holds {
 		return "holds (" + string(m.Phase) + ")"
 	}
-	return cmp.Or(map[plan.Standing]string{plan.Kept: "blocked", plan.Settled: "idle"}[m.Standing], string(m.Standing))
+	return cmp.Or(map[plan.Progress]string{plan.Kept: "blocked", plan.Settled: "idle"}[m.Standing], string(m.Standing))
 }
 
 const mostDamage = 5

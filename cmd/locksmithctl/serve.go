@@ -166,7 +166,7 @@ func (d *service) tls() (*tls.Config, error) {
 	}
 	if d.clientCAFile != "" {
 		t.ClientAuth = tls.RequireAndVerifyClientCert
-		if t.ClientCAs, err = fetch.Authorities(d.clientCAFile); err != nil {
+		if t.ClientCAs, err = fetch.ReadCAs(d.clientCAFile); err != nil {
 			return nil, fmt.Errorf("-client-ca-file: %w", err)
 		}
 	}

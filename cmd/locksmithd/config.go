@@ -33,7 +33,7 @@ func withSettings(cmd *cobra.Command, environ []string, run func(*cobra.Command,
 		}
 		return set(setting, value, "--set")
 	})
-	for _, s := range config.Shortcuts {
+	for _, s := range config.Aliases {
 		f.Func(s.Name, s.Help+" ("+s.Setting+")", func(text string) error { return set(s.Setting, text, "--"+s.Name) })
 	}
 	return cmd

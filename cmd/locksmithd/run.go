@@ -37,7 +37,7 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 		return err
 	}
 	supervisor, registry := newSupervisor(), prometheus.NewRegistry()
-	p.Metrics, p.Tell = agent.NewMetrics(registry, p.Schedule), supervisor.tell
+	p.Metrics, p.OnStatus = agent.NewMetrics(registry, p.Schedule), supervisor.tell
 	if c.Triggers.UpdateEngine {
 		switch file, err := claimCoordinator(coordinatorFile); {
 		case errors.Is(err, errTaken):
@@ -46,7 +46,7 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 			p.Log.Warn("cannot write the coordinator file for update_engine", "error", err)
 		default:
 			defer file.Close()
-			p.Tell = func(s slots.Status, within time.Duration) {
+			p.OnStatus = func(s slots.Status, within time.Duration) {
 				supervisor.tell(s, within)
 				_ = tellCoordinator(file, c.Strategy, s.State) // if the file system in memory is full, a later call writes the state
 			}
@@ -101,7 +101,7 @@ func newParts(c *config.Config, log *slog.Logger) (*parts, error) {
 	return &parts{agent.Config{
 		Settings: c, Group: group, Machine: h, Schedule: schedule, StateDir: h.StateDir, Log: log, Changed: h.Changed,
 		Self:    slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
-		Version: build.Version(), Notes: host.OtherRebooters("/"), Boots: agent.Boots(host.DefaultStateDir),
+		Version: build.Version(), Notes: host.RebootingUpdaters("/"), Boots: agent.Boots(host.DefaultStateDir),
 	}, h}, err
 }
 

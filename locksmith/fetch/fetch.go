@@ -26,7 +26,7 @@ import (
 // Request says what to get.
 type Request struct {
 	URL       string
-	CAFile    string // PEM; empty: the system's certificate authorities
+	CAFile    string // PEM; empty: the system's CAs
 	TokenFile string // its content is sent as the bearer token; empty: none
 	MaxBody   int64  // bytes; a longer body is an error. 0: the body is not read
 }
@@ -73,21 +73,21 @@ func (r *Request) send(ctx context.Context) (*http.Response, error) {
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	authorities, err := Authorities(r.CAFile)
+	pool, err := ReadCAs(r.CAFile)
 	if err != nil {
 		return nil, err
 	}
 	transport := http.Transport{
-		TLSClientConfig:        &tls.Config{RootCAs: authorities, MinVersion: tls.VersionTLS12},
+		TLSClientConfig:        &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12},
 		DisableKeepAlives:      true,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
 	return transport.RoundTrip(req)
 }
 
-// Authorities reads certificate authorities from a PEM file. Without a file it returns nil,
+// ReadCAs reads CAs from a PEM file. Without a file it returns nil,
 // and Go uses those of the system.
-func Authorities(file string) (*x509.CertPool, error) {
+func ReadCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}

@@ -91,11 +91,12 @@ var operations = map[string]string{"v1/pre-reboot": "pre-reboot", "v1/steady-sta
 // the path, because clients add one even if the base URL ends in a slash.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	operation := cmp.Or(operations[strings.TrimLeft(r.URL.Path, "/")], "unknown")
-	a := answer{status: http.StatusOK}
+	a := response{status: http.StatusOK}
 	if err := h.serve(w, r, operation); err != nil {
-		// Only faults of the server are warnings: clients learn of their own errors, and anybody can cause any number of them.
+		// Only errors of the server are warnings: clients learn of their own errors, and anybody can cause any number of them.
 		level := slog.LevelDebug
-		if a = answerTo(err); a.status >= http.StatusInternalServerError && !errors.Is(err, context.Canceled) {
+		a = responseFor(err)
+		if a.status >= http.StatusInternalServerError && !errors.Is(err, context.Canceled) {
 			level = slog.LevelWarn
 		}
 		h.Logger.Log(r.Context(), level, "FleetLock request refused", "operation", operation, "kind", a.Kind, "error", err)

@@ -68,7 +68,7 @@ func check(t *testing.T, h http.Handler, r *http.Request, status int, kind strin
 	return got.Value
 }
 
-func decode(t testing.TB, r *http.Response) (a answer) {
+func decode(t testing.TB, r *http.Response) (a response) {
 	t.Helper()
 	if got := r.Header.Get("Content-Type"); got != "application/json" {
 		t.Errorf("the content type is %q", got)
@@ -287,7 +287,7 @@ func testFull(t *testing.T, h *Handler) {
 		t.Errorf("the refusal does not name the holders: %q", value)
 	}
 	long := errBody.Value + strings.Repeat("é", 2000)
-	if got := answerTo(fmt.Errorf("%w%s", errBody, long[len(errBody.Value):])).Value; len(got) > maxValueBytes+len("…") || !strings.HasPrefix(long, strings.TrimSuffix(got, "…")) {
+	if got := responseFor(fmt.Errorf("%w%s", errBody, long[len(errBody.Value):])).Value; len(got) > maxValueBytes+len("…") || !strings.HasPrefix(long, strings.TrimSuffix(got, "…")) {
 		t.Errorf("the long value was shortened to %d bytes", len(got))
 	}
 }
@@ -475,7 +475,7 @@ func TestRefusals(t *testing.T) {
 	kinds := map[string]bool{}
 	check := func(err error, status int, kind string) {
 		kinds[kind] = true
-		if a := answerTo(fmt.Errorf("why: %w", err)); a.status != status || a.Kind != kind || a.Value == "" {
+		if a := responseFor(fmt.Errorf("why: %w", err)); a.status != status || a.Kind != kind || a.Value == "" {
 			t.Errorf("the answer to the error %v is %+v", err, a)
 		}
 		row := regexp.MustCompile("(?m)^\\| .*`" + kind + "`.* \\|.*" + fmt.Sprint(status) + ".*\\|.*\\|$")
@@ -483,7 +483,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("docs/FLEETLOCK.md has no row for %s with %d", kind, status)
 		}
 	}
-	for _, r := range []*answer{errNotFound, errMethod, errToken, errHeader, errTooLarge, errBody, errGroup} {
+	for _, r := range []*response{errNotFound, errMethod, errToken, errHeader, errTooLarge, errBody, errGroup} {
 		check(r, r.status, r.Kind)
 	}
 	check(slots.ErrName, 400, "invalid_request")

@@ -5,8 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const (
@@ -28,7 +29,7 @@ var gauges = []*prometheus.Desc{
 	newDesc("max", "Reboot slots in total."),
 	newDesc("waiting", "Machines waiting for a slot."),
 	newDesc("failed", "Machines that were not healthy in time after their reboot."),
-	newDesc("paused", "1 while the group or the cluster is paused, else 0."),
+	newDesc("paused", "Whether the group or the cluster is paused: 1 or 0."),
 	newDesc("oldest_timestamp_seconds", "When the oldest slot in use was taken, in seconds since 1970; 0 without one."),
 }
 

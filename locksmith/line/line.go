@@ -9,7 +9,7 @@ import (
 )
 
 // Printable replaces invalid UTF-8 and every character that a terminal or a journal would
-// interpret, such as a line break, with a blank.
+// interpret, such as a line break, with a space.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -19,21 +19,21 @@ func Printable(s string) string {
 	}, strings.ToValidUTF8(s, " "))
 }
 
-// Of is Printable with single blanks between words, cut to a number of bytes,
+// Of is Printable with single spaces between words, cut to a number of bytes,
 // at least three. A text that was cut ends with ….
-func Of(s string, most int) string {
-	more := len(s) > 2*most // the rest is not worth the work
-	words := strings.Join(strings.Fields(Printable(s[:min(len(s), 2*most)])), " ")
-	if !more && len(words) <= most {
+func Of(s string, limit int) string {
+	more := len(s) > 2*limit // the rest is not worth the work
+	words := strings.Join(strings.Fields(Printable(s[:min(len(s), 2*limit)])), " ")
+	if !more && len(words) <= limit {
 		return words
 	}
-	return strings.ToValidUTF8(words[:min(len(words), most-len("…"))], "") + "…"
+	return strings.ToValidUTF8(words[:min(len(words), limit-len("…"))], "") + "…"
 }
 
 // Few joins the first words of a list, and says how many more there are.
-func Few(words []string, separator string, most int) string {
-	if more := len(words) - most; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(words[:most], separator), more)
+func Few(words []string, separator string, limit int) string {
+	if more := len(words) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(words[:limit], separator), more)
 	}
 	return strings.Join(words, separator)
 }

@@ -13,45 +13,45 @@ import (
 	"unicode/utf8"
 )
 
-// Faults collects what is wrong with settings.
-type Faults []error
+// Errors collects what is wrong with settings.
+type Errors []error
 
-// If adds a fault of a setting, if there is one.
-func (f *Faults) If(isWrong bool, setting, format string, args ...any) {
+// If adds an error about a setting, if it is wrong.
+func (f *Errors) If(isWrong bool, setting, format string, args ...any) {
 	if isWrong {
 		f.Add(setting, fmt.Errorf(format, args...))
 	}
 }
 
 // Add adds an error about a setting, unless it is nil.
-func (f *Faults) Add(setting string, err error) {
+func (f *Errors) Add(setting string, err error) {
 	if err != nil {
 		*f = append(*f, fmt.Errorf("%s: %w", setting, err))
 	}
 }
 
 // IfSet checks a text that may be empty.
-func (f *Faults) IfSet(setting, value string, check func(string) error) {
+func (f *Errors) IfSet(setting, value string, check func(string) error) {
 	if value != "" {
 		f.Add(setting, check(value))
 	}
 }
 
-// Between adds a fault if a duration is out of range.
-func (f *Faults) Between(setting string, d, least, most time.Duration) {
-	f.If(d < least || d > most, setting, "%v must be from %v to %v", d, least, most)
+// Between adds an error if a duration is out of range.
+func (f *Errors) Between(setting string, d, lowest, highest time.Duration) {
+	f.If(d < lowest || d > highest, setting, "%v must be from %v to %v", d, lowest, highest)
 }
 
-// Timeout adds a fault if the timeout of a check of the machine is out of range.
-func (f *Faults) Timeout(setting string, d time.Duration) {
-	const most = 2 * time.Minute // the agent runs the checks every few seconds
-	f.If(d <= 0 || d > most, setting, "%v must be above 0s and at most %v", d, most)
+// Timeout adds an error if the timeout of a check of the machine is out of range.
+func (f *Errors) Timeout(setting string, d time.Duration) {
+	const highest = 2 * time.Minute // the agent runs the checks every few seconds
+	f.If(d <= 0 || d > highest, setting, "%v must be above 0s and at most %v", d, highest)
 }
 
 // MaxTextBytes limits names, also those in the store.
 const MaxTextBytes = 256
 
-// Text rejects a value that cannot be a name in the store or a line for people.
+// Text rejects a value that cannot be a name in the store or a line for operators.
 func Text(value string) error {
 	if len(value) > MaxTextBytes {
 		return fmt.Errorf("%d bytes, at most %d are allowed", len(value), MaxTextBytes)

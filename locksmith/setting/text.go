@@ -7,32 +7,32 @@ import (
 	"unicode/utf8"
 )
 
-// Clean returns a text that a person typed or copied as it looks: without blanks and hidden
-// characters at its ends, and with a plain blank for every other kind. It refuses a hidden character
+// Clean returns a text that a person typed or copied as it looks: without spaces and hidden
+// characters at its ends, and with a plain space for every other kind. It refuses a hidden character
 // inside, which would make two texts differ that look the same.
 func Clean(text string) (string, error) {
-	blank := func(r rune) rune {
+	normalizeSpace := func(r rune) rune {
 		if r != ' ' && unicode.Is(unicode.Zs, r) {
 			return ' '
 		}
 		return r
 	}
 	if utf8.ValidString(text) {
-		text = strings.Map(blank, text)
+		text = strings.Map(normalizeSpace, text)
 	}
 	return clean(text, true)
 }
 
-// Exact is Clean for secrets and for names that other programs compare exactly: plain blanks at the
-// ends stay, and other blanks inside are refused.
+// Exact is Clean for secrets and for names that other programs compare exactly: plain spaces at the
+// ends stay, and other spaces inside are refused.
 func Exact(text string) (string, error) { return clean(text, false) }
 
-func clean(text string, trimsBlanks bool) (string, error) {
+func clean(text string, trimSpaces bool) (string, error) {
 	if !utf8.ValidString(text) {
 		return text, Hidden(text)
 	}
 	all := []rune(text)
-	isEdge := func(i int) bool { return trimsBlanks && all[i] == ' ' || hidden(all, i) != "" }
+	isEdge := func(i int) bool { return trimSpaces && all[i] == ' ' || hidden(all, i) != "" }
 	begin, end := 0, len(all)
 	for begin < end && isEdge(begin) {
 		begin++
@@ -44,7 +44,7 @@ func clean(text string, trimsBlanks bool) (string, error) {
 	return text, Hidden(text)
 }
 
-// Hidden names the first character of a text that nobody sees, with its place. It returns nil if
+// Hidden names the first character of a text that nobody sees, with its position. It returns nil if
 // there is none.
 func Hidden(text string) error {
 	all := []rune(text)
@@ -69,9 +69,9 @@ var hiddenNames = map[rune]string{
 
 // hidden returns what people call a character that they do not see, or "".
 func hidden(text []rune, i int) string {
-	const latin = '\u024f'                                // the last letter
-	const blankLetters = "\u2800\u3164\uffa0\u115f\u1160" // Unicode counts them as letters and symbols
-	isNeeded := i > 0 && text[i-1] > latin                // emoji and other scripts need formatting characters
+	const latin = '\u024f'                                    // the last letter
+	const invisibleLetters = "\u2800\u3164\uffa0\u115f\u1160" // Unicode counts them as letters and symbols
+	isNeeded := i > 0 && text[i-1] > latin                    // emoji and other scripts need formatting characters
 	switch r := text[i]; {
 	case r == ' ', hiddenNames[r] != "":
 		return hiddenNames[r]
@@ -79,7 +79,7 @@ func hidden(text []rune, i int) string {
 		return "a control character"
 	case unicode.IsSpace(r):
 		return "a special blank"
-	case strings.ContainsRune(blankLetters, r), !isNeeded && unicode.In(r, unicode.Cf, unicode.Variation_Selector):
+	case strings.ContainsRune(invisibleLetters, r), !isNeeded && unicode.In(r, unicode.Cf, unicode.Variation_Selector):
 		return "an invisible character"
 	}
 	return ""

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Unread returns a warning for each file of variables in a folder that no unit reads, because its name is not quite
-// right. use tells people the right names, and isRead reports whether a name is one of them.
+// Unread returns a warning for each file of variables in a directory that no unit reads, because its name is not quite
+// right. use tells operators the right names, and isRead reports whether a name is one of them.
 func Unread(folder, use string, isRead func(name string) bool, environ []string) (warnings []string) {
-	entries, _ := os.ReadDir(folder) // without the folder there are no such files
+	entries, _ := os.ReadDir(folder) // without the directory there are no such files
 	for _, e := range entries {
 		seen, _ := Clean(e.Name())
 		if e.IsDir() || isRead(e.Name()) || !strings.HasSuffix(strings.TrimSuffix(strings.ToLower(seen), ".txt"), ".env") {
@@ -28,7 +28,7 @@ func Unread(folder, use string, isRead func(name string) bool, environ []string)
 	return warnings
 }
 
-// WrongName tells people to use other names than that of a file, and which hidden character it has.
+// WrongName tells operators to use other names than that of a file, and which hidden character it has.
 func WrongName(name, use string) string {
 	if hidden := Hidden(name); hidden != nil {
 		use += "; " + hidden.Error()

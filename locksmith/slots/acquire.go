@@ -51,7 +51,7 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 
 // decide returns the record of the machine's slot, and the writes that grant it if it is new. If the machine
 // gets no slot, but a dead holder can be released, decide returns only the writes for that.
-func (g *Group) decide(t *task, want Record, now time.Time, inTurn bool) (held *Record, ops []clientv3.Op, err error) {
+func (g *Group) decide(t *operation, want Record, now time.Time, inTurn bool) (held *Record, ops []clientv3.Op, err error) {
 	var ahead []clientv3.Op
 	if inTurn {
 		if ahead, err = g.ahead(t, want); err != nil {
@@ -72,10 +72,14 @@ func (g *Group) decide(t *task, want Record, now time.Time, inTurn bool) (held *
 		return nil, nil, t.wrap(ErrNotQueued)
 	}
 	if refused := g.refuses(v, want, now, inTurn); refused != nil {
-		if ops, err = g.endDead(t, v, now); ops != nil && !g.dryRun {
-			return nil, ops, nil
+		ops, err = g.releaseDead(t, v, now)
+		if err != nil {
+			return nil, nil, err
 		}
-		return nil, nil, cmp.Or(err, refused)
+		if ops == nil || g.dryRun {
+			return nil, nil, refused
+		}
+		return nil, ops, nil
 	}
 	t.require(g.noGrantSince(v))
 	return &want, append(g.grants(want), ops...), nil
@@ -84,7 +88,7 @@ func (g *Group) decide(t *task, want Record, now time.Time, inTurn bool) (held *
 // refuses returns why want gets no slot now. In turn, v has the machines ahead in the queue.
 func (g *Group) refuses(v *Snapshot, want Record, now time.Time, inTurn bool) error {
 	own, rules := v.group(g.group), v.Rules(g.group)
-	rules.Standing.Returned = g.witness.look(own, now)
+	rules.Standing.Returned = g.skew.correct(own, now)
 	if !inTurn {
 		return rules.Refuses(v.Holders(), want)
 	}
@@ -95,7 +99,7 @@ func (g *Group) refuses(v *Snapshot, want Record, now time.Time, inTurn bool) er
 }
 
 // noGrantSince is the condition that no group has granted a slot since v was read. Holders that
-// left since then only make room.
+// left since then only free slots.
 func (g *Group) noGrantSince(v *Snapshot) clientv3.Cmp {
 	return clientv3.Compare(clientv3.CreateRevision(g.allHolders()), "<", v.Revision+1).WithPrefix()
 }
@@ -103,23 +107,25 @@ func (g *Group) noGrantSince(v *Snapshot) clientv3.Cmp {
 func (g *Group) grants(want Record) []clientv3.Op {
 	return []clientv3.Op{
 		putJSON(g.holderKey(want.ID), want),
-		g.noteOf(want, Granted, want.TakenBy, want.Reason, want.PhaseSince),
+		g.putRecordEvent(want, Granted, want.TakenBy, want.Reason, want.PhaseSince),
 	}
 }
 
-// endDead returns the writes that release one slot of the group whose machine is dead by the group's
+// releaseDead returns the writes that release one slot of the group whose machine is dead by the group's
 // policy, and that count a failed return. It returns nil if there is no such slot.
-func (g *Group) endDead(t *task, v *Snapshot, now time.Time) ([]clientv3.Op, error) {
+func (g *Group) releaseDead(t *operation, v *Snapshot, now time.Time) ([]clientv3.Op, error) {
 	terms := v.terms(g.group)
 	for _, r := range v.group(g.group).Holders {
 		if !terms.Policy.isDead(r, now) {
 			continue
 		}
 		if terms.Policy.DeadHolder == ReleaseIfAbsent {
-			// Another task reads it, because a transaction has no room for a condition on every agent.
-			if agent, err := g.begin(t.ctx, t.what).get(g.agentKey(r.ID)); err != nil {
+			// Another operation reads it, because a transaction cannot have a condition on every agent.
+			agent, err := g.begin(t.ctx, t.what).get(g.agentKey(r.ID))
+			if err != nil {
 				return nil, err
-			} else if agent != nil {
+			}
+			if agent != nil {
 				continue
 			}
 			t.require(clientv3.Compare(clientv3.CreateRevision(g.agentKey(r.ID)), "=", 0))
@@ -129,7 +135,7 @@ func (g *Group) endDead(t *task, v *Snapshot, now time.Time) ([]clientv3.Op, err
 		return []clientv3.Op{
 			clientv3.OpDelete(g.holderKey(r.ID)),
 			putJSON(g.standingKey(), terms.Standing.fail(terms.Policy, why, now)),
-			g.noteOf(r, Ended, string(terms.Policy.DeadHolder), why, now),
+			g.putRecordEvent(r, Ended, string(terms.Policy.DeadHolder), why, now),
 		}, nil
 	}
 	return nil, nil

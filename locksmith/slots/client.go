@@ -23,7 +23,7 @@ import (
 // ClientConfig is the address of the store and the credentials for it.
 type ClientConfig struct {
 	Endpoints []string // URLs; at least one
-	CAFile    string   // PEM; empty: the system's certificate authorities
+	CAFile    string   // PEM; empty: the system's CAs
 	CertFile  string   // PEM; needs KeyFile
 	KeyFile   string   // PEM; needs CertFile
 	Username  string   // empty: no user authentication
@@ -54,7 +54,7 @@ func NewClient(c ClientConfig) (*clientv3.Client, error) {
 		DialTimeout:          c.Timeout,
 		DialKeepAliveTime:    5 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
-		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(nameCause), recipes.HedgeLogins(c.Endpoints)},
+		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(addDialError), recipes.HedgeLogins(c.Endpoints)},
 		Logger:               zap.NewNop(), // errors are returned; the default logger would print them as well
 	})
 	if err != nil {
@@ -70,7 +70,7 @@ func (c *ClientConfig) TLS() (*tls.Config, error) {
 	if c.CAFile == "" && c.CertFile == "" && !slices.ContainsFunc(c.Endpoints, isHTTPS) {
 		return nil, nil
 	}
-	authorities, err := fetch.Authorities(c.CAFile)
+	authorities, err := fetch.ReadCAs(c.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
@@ -84,9 +84,9 @@ func (c *ClientConfig) TLS() (*tls.Config, error) {
 	return t, nil
 }
 
-// nameCause is a gRPC interceptor. If a request timed out while it waited for a connection, etcd's client would report
+// addDialError is a gRPC interceptor. If a request timed out while it waited for a connection, etcd's client would report
 // only the timeout and drop the cause, such as an untrusted certificate or a port where nobody listens.
-func nameCause(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func addDialError(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	err := invoke(ctx, method, req, reply, conn, opts...)
 	_, why, ok := strings.Cut(status.Convert(err).Message(), "latest balancer error: ")
 	if !ok || status.Code(err) != codes.DeadlineExceeded {

@@ -15,7 +15,7 @@ import (
 )
 
 // secured is a port that only does TLS handshakes. It demands a client
-// certificate from authority.
+// certificate from ca.
 func secured(t *testing.T, own certtest.Pair, authority string) (endpoint string) {
 	t.Helper()
 	certificate, err := tls.LoadX509KeyPair(own.CertFile, own.KeyFile)

@@ -44,7 +44,7 @@ const (
 // RefusedError says why a machine cannot get a slot now.
 type RefusedError struct {
 	Kind Refusal
-	Why  string // for people, with names and numbers
+	Why  string // for operators, with names and numbers
 
 	// Only RefusedFull has the following fields.
 

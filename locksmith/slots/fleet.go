@@ -98,8 +98,8 @@ func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
 	}
 }
 
-func (t *task) readPages() (*Snapshot, error) {
-	all, err := t.look(t.gets()...)
+func (t *operation) readPages() (*Snapshot, error) {
+	all, err := t.readSnapshot(t.gets()...)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,8 @@ func (t *task) readPages() (*Snapshot, error) {
 			if err != nil {
 				return nil, err
 			}
-			if all.add(t.prefix, page); !page.More {
+			all.add(t.prefix, page)
+			if !page.More {
 				break
 			}
 			from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
@@ -120,9 +121,9 @@ func (t *task) readPages() (*Snapshot, error) {
 	return all, nil
 }
 
-// look is read for parts of the fleet. It returns a [*DamagedError] if one of them blocks the grants
-// of the task's scope.
-func (t *task) look(ops ...clientv3.Op) (*Snapshot, error) {
+// readSnapshot is read for parts of the fleet. It returns a [*DamagedError] if one of them blocks the grants
+// of the operation's scope.
+func (t *operation) readSnapshot(ops ...clientv3.Op) (*Snapshot, error) {
 	answers, revision, err := t.read(ops...)
 	if err != nil {
 		return nil, err

@@ -24,7 +24,7 @@ type Scope struct {
 func (s *Scope) policyKey() string   { return s.base + "policy" }
 func (s *Scope) standingKey() string { return s.base + "standing" }
 
-// Terms are the policy and the standing of a group, or of all groups together.
+// Terms are the configuration and the status, that is the [Policy] and the [Standing], of a group, or of all groups together.
 type Terms struct {
 	Policy   Policy   `json:"policy"`
 	Standing Standing `json:"standing"`
@@ -35,8 +35,8 @@ func (s *Scope) gets() []clientv3.Op {
 	return []clientv3.Op{clientv3.OpGet(s.policyKey()), clientv3.OpGet(s.standingKey())}
 }
 
-func (t *task) readTerms() (Terms, error) {
-	seen, err := t.look(t.gets()...)
+func (t *operation) readTerms() (Terms, error) {
+	seen, err := t.readSnapshot(t.gets()...)
 	if err != nil {
 		return Terms{}, err
 	}
@@ -55,30 +55,36 @@ func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, ch
 	t := s.begin(ctx, "set policy")
 	err = t.change(func() ([]clientv3.Op, error) {
 		was, err := t.readTerms()
-		if t.lost == nil { // otherwise an earlier attempt may have written the current policy
+		if err != nil {
+			return nil, err
+		}
+		if t.ambiguous == nil { // otherwise an earlier attempt may have written the current policy
 			old = was.Policy
 		}
 		changed = was.Policy
-		t.purpose = begins
+		t.class = startWrite
 		before := was.Policy.strictness(s.group != "") // change may write through the pointers of the policy
 		change(&changed)
-		if !before.exceeds(changed.strictness(s.group != "")) { // a brake
-			t.purpose = ends
+		if !before.exceeds(changed.strictness(s.group != "")) { // a stricter policy stops reboots
+			t.class = stopWrite
 		}
-		return []clientv3.Op{putJSON(s.policyKey(), changed)}, cmp.Or(err, changed.Check(s.group != ""))
+		if err := changed.Check(s.group != ""); err != nil {
+			return nil, err
+		}
+		return []clientv3.Op{putJSON(s.policyKey(), changed)}, nil
 	})
 	return old, changed, err
 }
 
 // Pause stops grants until Resume. It replaces an earlier pause.
 func (s *Scope) Pause(ctx context.Context, p Pause) error {
-	return s.changeStanding(ctx, "pause", ends, Event{Time: p.Since, Kind: Paused, By: p.By, Reason: p.Reason},
+	return s.changeStanding(ctx, "pause", stopWrite, Event{Time: p.Since, Kind: Paused, By: p.By, Reason: p.Reason},
 		func(st *Standing) { st.Pause = &p })
 }
 
 // Resume ends a pause and resets the count of failed returns.
 func (s *Scope) Resume(ctx context.Context, by string, now time.Time) error {
-	return s.changeStanding(ctx, "resume", begins, Event{Time: now, Kind: Resumed, By: by},
+	return s.changeStanding(ctx, "resume", startWrite, Event{Time: now, Kind: Resumed, By: by},
 		func(st *Standing) { st.Pause, st.Failures = nil, 0 })
 }
 
@@ -86,21 +92,24 @@ func (s *Scope) Resume(ctx context.Context, by string, now time.Time) error {
 // released. Machines of later stages wait for the soak time.
 func (g *Group) ReturnWithoutSlot(ctx context.Context, r Record, now time.Time) error {
 	event := Event{Time: now, Kind: Returned, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, Reason: "its slot had been released before"}
-	return g.changeStanding(ctx, "return", ends, event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
+	return g.changeStanding(ctx, "return", stopWrite, event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
 }
 
-func (s *Scope) changeStanding(ctx context.Context, what string, p purpose, event Event, change func(*Standing)) error {
-	t, note := s.begin(ctx, what), s.note(event)
-	t.purpose = p
+func (s *Scope) changeStanding(ctx context.Context, what string, p writeClass, event Event, change func(*Standing)) error {
+	t, note := s.begin(ctx, what), s.putEvent(event)
+	t.class = p
 	return t.change(func() ([]clientv3.Op, error) {
-		if t.lost != nil { // a second write would undo later changes by others
+		if t.ambiguous != nil { // a second write would undo later changes by others
 			if noted, err := t.get(string(note.KeyBytes())); noted != nil || err != nil {
 				return nil, err
 			}
 		}
 		was, err := t.readTerms()
+		if err != nil {
+			return nil, err
+		}
 		change(&was.Standing)
-		return []clientv3.Op{putJSON(s.standingKey(), was.Standing), note}, err
+		return []clientv3.Op{putJSON(s.standingKey(), was.Standing), note}, nil
 	})
 }
 
@@ -114,8 +123,8 @@ const (
 // Group is a set of machines that share slots. It may be used concurrently.
 type Group struct {
 	Scope
-	Fleet   *Scope // all groups with the same prefix
-	witness witness
+	Fleet *Scope // all groups with the same prefix
+	skew  skewCorrector
 }
 
 // NewGroup returns a group in the store behind c. The prefix separates users of the same
@@ -136,6 +145,7 @@ func groupOf(c *clientv3.Client, prefix, name string) *Group {
 // slot has no fence, and no dead holder is released.
 func (g *Group) DryRun() { g.dryRun, g.Fleet.dryRun = true, true }
 
+// Name returns the name of the group.
 func (g *Group) Name() string { return g.group }
 
 // HoldersPrefix returns the prefix that only the keys of the group's holders have.
@@ -144,11 +154,11 @@ func (g *Group) HoldersPrefix() string { return g.allHolders() + url.QueryEscape
 func (g *Group) allHolders() string         { return g.prefix + holders }
 func (g *Group) holderKey(id string) string { return g.HoldersPrefix() + url.QueryEscape(id) }
 
-// view reads what decides on grants in the task's group: the policies, the standings, and the holders
+// view reads what decides on grants in the operation's group: the policies, the standings, and the holders
 // below a key prefix. It also executes further reads.
-func (t *task) view(holders string, also ...clientv3.Op) (*Snapshot, error) {
+func (t *operation) view(holders string, also ...clientv3.Op) (*Snapshot, error) {
 	ops := slices.Concat(NewFleet(t.client, t.prefix).gets(), t.gets(), []clientv3.Op{clientv3.OpGet(holders, clientv3.WithPrefix())}, also)
-	return t.look(ops...)
+	return t.readSnapshot(ops...)
 }
 
 // State is a group at one revision of the store.

@@ -44,7 +44,7 @@ type Event struct {
 
 const (
 	keptEvents = 1000 // of a history, after each release
-	trimmed    = 100  // events that one trim deletes at most: an etcd transaction has room for 128 operations
+	maxTrimmed = 100  // events that one trim deletes at most: an etcd transaction can have 128 operations
 	// clusterHistory replaces the group name in the keys of events of the whole
 	// cluster. No escaped group name has this form.
 	clusterHistory = "%cluster"
@@ -54,14 +54,14 @@ func (s *Scope) historyPrefix() string {
 	return s.prefix + histories + cmp.Or(url.QueryEscape(s.group), clusterHistory) + "/"
 }
 
-// note returns the write of an event. The time in the key does not order the history.
-func (s *Scope) note(e Event) clientv3.Op {
+// putEvent returns the write of an event. The time in the key does not order the history.
+func (s *Scope) putEvent(e Event) clientv3.Op {
 	e.Group = s.group
 	return putJSON(fmt.Sprintf("%s%016x-%s-%s", s.historyPrefix(), e.Time.UnixNano(), e.Kind, url.QueryEscape(e.ID)), e)
 }
 
-func (s *Scope) noteOf(r Record, kind Kind, by, reason string, now time.Time) clientv3.Op {
-	return s.note(Event{Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence})
+func (s *Scope) putRecordEvent(r Record, kind Kind, by, reason string, now time.Time) clientv3.Op {
+	return s.putEvent(Event{Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence})
 }
 
 func (s *Scope) newest(n int64, opts ...clientv3.OpOption) clientv3.Op {
@@ -92,9 +92,9 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 }
 
 // trim deletes the oldest events above keptEvents. After an error, the next call does it.
-func (t *task) trim() {
+func (t *operation) trim() {
 	resp, _, err := t.send(t.ctx, nil, clientv3.OpGet(t.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
-		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(trimmed)))
+		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(maxTrimmed)))
 	if err != nil {
 		return
 	}

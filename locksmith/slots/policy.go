@@ -47,14 +47,21 @@ const (
 var ErrPolicy = errors.New("invalid policy")
 
 // Check checks the policy of a group or, with fewer settings, that of all groups together. It returns
-// [ErrMax] for a limit out of range and [ErrPolicy] for any other fault.
+// [ErrMax] for a limit out of range and [ErrPolicy] for any other mistake.
 func (p *Policy) Check(ofGroup bool) error {
 	if limits := (Policy{Max: p.Max, PerZone: p.PerZone, Zones: p.Zones}); !ofGroup && *p != limits {
 		return fmt.Errorf("slots: policy of the cluster: %w: it has only max, per_zone and zones", ErrPolicy)
 	}
-	if err := cmp.Or(inRange("max of", p.MaxOr(0), MaxSlots, ErrMax), inRange("per_zone of", p.PerZone, MaxSlots, ErrMax),
-		inRange("zones of", p.Zones, MaxSlots, ErrMax), inRange("breaker of", p.BreakerOr(0), MaxSlots, ErrMax)); err != nil {
-		return err
+	limits := []struct {
+		name  string
+		value int
+	}{
+		{"max of", p.MaxOr(0)}, {"per_zone of", p.PerZone}, {"zones of", p.Zones}, {"breaker of", p.BreakerOr(0)},
+	}
+	for _, limit := range limits {
+		if err := inRange(limit.name, limit.value, MaxSlots, ErrMax); err != nil {
+			return err
+		}
 	}
 	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent
 	switch {
@@ -65,8 +72,10 @@ func (p *Policy) Check(ofGroup bool) error {
 	case !releases && p.DeadAfterSeconds != 0:
 		return fmt.Errorf("slots: dead_after_seconds: %w: it needs dead_holder %q or %q", ErrPolicy, ReleaseAfter, ReleaseIfAbsent)
 	}
-	return cmp.Or(inRange("dead_after_seconds of", p.DeadAfterSeconds, maxSeconds, ErrPolicy),
-		inRange("soak_seconds of", p.SoakSeconds, maxSeconds, ErrPolicy))
+	if err := inRange("dead_after_seconds of", p.DeadAfterSeconds, maxSeconds, ErrPolicy); err != nil {
+		return err
+	}
+	return inRange("soak_seconds of", p.SoakSeconds, maxSeconds, ErrPolicy)
 }
 
 // MaxOr returns the limit, or none if no limit is set.
@@ -111,7 +120,7 @@ func (p *Policy) isDead(r Record, now time.Time) bool {
 	return releases && r.Failed == "" && r.TakenBy != TakenByOperator && !now.Before(deadAt)
 }
 
-// Standing is the current condition of a group, or of all groups together.
+// Standing is the status of a group, or of all groups together.
 // Operators change it when they pause and resume, machines when they return.
 type Standing struct {
 	Pause    *Pause            `json:"pause,omitempty"`

@@ -22,7 +22,7 @@ func (g *Group) queueKey(want Record) string { return g.rankPrefix(want) + url.Q
 
 // Enqueue adds the machine want.ID to the queue, which is ordered by stage, then priority,
 // then arrival. The machine stays there until [Group.AcquireInTurn] or [Group.Leave] removes
-// it, or until the lease ends. A machine that is already in the queue keeps its place and
+// it, or until the lease ends. A machine that is already in the queue keeps its position and
 // gets the new lease. Enqueue returns rpctypes.ErrLeaseNotFound if the lease has ended.
 func (g *Group) Enqueue(ctx context.Context, lease clientv3.LeaseID, want Record) error {
 	if err := want.Check(); err != nil {
@@ -46,20 +46,20 @@ func CompareInQueue(a, b Record) int {
 	return cmp.Or(cmp.Compare(a.Stage, b.Stage), cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Fence, b.Fence))
 }
 
-// farAhead limits each read of the machines ahead in the queue. A machine with more of them
+// maxAhead limits each read of the machines ahead in the queue. A machine with more of them
 // ahead gets no slot, even if none of them can get one.
-const farAhead = 64
+const maxAhead = 64
 
 // ahead returns the reads of the machines ahead in the queue: those of better ranks, and those of the
 // same rank that came earlier. It returns nil if the machine is not in the queue.
-func (g *Group) ahead(t *task, want Record) ([]clientv3.Op, error) {
+func (g *Group) ahead(t *operation, want Record) ([]clientv3.Op, error) {
 	at, err := t.get(g.queueKey(want))
 	if at == nil {
 		return nil, err
 	}
 	return []clientv3.Op{
-		clientv3.OpGet(g.queuePrefix(), clientv3.WithRange(g.rankPrefix(want)), clientv3.WithLimit(farAhead)),
+		clientv3.OpGet(g.queuePrefix(), clientv3.WithRange(g.rankPrefix(want)), clientv3.WithLimit(maxAhead)),
 		clientv3.OpGet(g.rankPrefix(want), clientv3.WithPrefix(), clientv3.WithMaxCreateRev(at.CreateRevision-1),
-			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(farAhead)),
+			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(maxAhead)),
 	}, nil
 }

@@ -146,7 +146,7 @@ func testNotQueued(t *testing.T, g *Group) {
 
 func testManyAhead(t *testing.T, g *Group) {
 	lease := newLease(t, g.client)
-	for i := range farAhead + 2 {
+	for i := range maxAhead + 2 {
 		if err := g.Enqueue(t.Context(), lease, Record{ID: fmt.Sprintf("m%03d", i), Zone: "z1"}); err != nil {
 			t.Fatal(err)
 		}
@@ -449,7 +449,7 @@ func testHistory(t *testing.T, g *Group) {
 	}
 
 	fill(t, g, keptEvents, func(i int) clientv3.Op {
-		return g.note(Event{Time: noon.Add(time.Duration(i)), Kind: Granted, ID: "old"})
+		return g.putEvent(Event{Time: noon.Add(time.Duration(i)), Kind: Granted, ID: "old"})
 	})
 	release(t, acquire(t, g, "c"))
 	all, err := g.History(t.Context(), 2*keptEvents)

@@ -31,7 +31,7 @@ const (
 type Record struct {
 	ID       string `json:"id"`                 // machine id, unique in the group
 	Group    string `json:"group"`              // set by Acquire and Enqueue
-	Hostname string `json:"hostname,omitempty"` // for people
+	Hostname string `json:"hostname,omitempty"` // for operators
 	Zone     string `json:"zone,omitempty"`     // failure domain
 	Stage    int    `json:"stage,omitempty"`    // 0 to MaxStage: earlier ones go first
 	Priority int    `json:"priority,omitempty"` // 0 to MaxPriority: within a stage, higher ones go first
@@ -48,7 +48,7 @@ type Record struct {
 	Since      time.Time `json:"since"`                              // when the slot was taken or, in the queue, when the reboot was requested
 
 	// Fence is the create revision of the record's key: for a holder the fence, in the queue
-	// the place. It is 0 in a record that was not read from the store.
+	// the position. It is 0 in a record that was not read from the store.
 	Fence    int64 `json:"fence,omitempty"`
 	modified int64 // mod revision of the key
 }
@@ -83,39 +83,57 @@ func SameHost(a, b string) bool {
 
 // Check returns what is wrong with a record before it is stored: an [ErrName], or nil.
 func (r Record) Check() error {
-	return cmp.Or(checkName("machine id", r.ID), inRange("stage", r.Stage, MaxStage, ErrName), inRange("priority", r.Priority, MaxPriority, ErrName))
+	if err := checkName("machine id", r.ID); err != nil {
+		return err
+	}
+	if err := inRange("stage", r.Stage, MaxStage, ErrName); err != nil {
+		return err
+	}
+	return inRange("priority", r.Priority, MaxPriority, ErrName)
 }
 
-// inRange returns an error of a kind unless n is from 0 to most.
-func inRange[N int | int64](what string, n, most N, kind error) error {
-	if n < 0 || n > most {
-		return fmt.Errorf("slots: %s %d: %w: 0 to %d are allowed", what, n, kind, most)
+// inRange returns an error of a kind unless n is from 0 to limit.
+func inRange[N int | int64](what string, n, limit N, kind error) error {
+	if n < 0 || n > limit {
+		return fmt.Errorf("slots: %s %d: %w: 0 to %d are allowed", what, n, kind, limit)
 	}
 	return nil
 }
 
+// Where the group is among the parts of a key, counted from the end.
+const (
+	holderGroupAt = 2 // <group>/<id>
+	queuedGroupAt = 3 // <group>/<rank>/<id>
+)
+
 // DecodeHolder reads a record from the key and value of a holder. It returns a
 // [*DamagedError] if the value cannot be read, or if it names another machine or group
 // than the key.
-func DecodeHolder(kv *mvccpb.KeyValue) (Record, error) { return decodeRecord(kv, 2) }
+func DecodeHolder(kv *mvccpb.KeyValue) (Record, error) { return decodeRecord(kv, holderGroupAt) }
 
 // decodeQueued is DecodeHolder for an entry of a queue, whose key also has a rank.
-func decodeQueued(kv *mvccpb.KeyValue) (Record, error) { return decodeRecord(kv, 3) }
+func decodeQueued(kv *mvccpb.KeyValue) (Record, error) { return decodeRecord(kv, queuedGroupAt) }
 
 // decodeRecord reads a record. The id is the last part of the key, and the group is the
 // given part, counted from the end.
 func decodeRecord(kv *mvccpb.KeyValue, groupAt int) (r Record, err error) {
 	path := strings.Split(string(kv.Key), "/")
-	group, groupErr := url.QueryUnescape(path[len(path)-groupAt])
+	group, err := url.QueryUnescape(path[len(path)-groupAt])
 	id, idErr := url.QueryUnescape(path[len(path)-1])
-	err = cmp.Or(groupErr, idErr, json.Unmarshal(kv.Value, &r))
+	if err == nil {
+		err = idErr
+	}
+	if err == nil {
+		err = json.Unmarshal(kv.Value, &r)
+	}
 	r.Group = cmp.Or(r.Group, group) // records had no group at first
 	if err == nil && (r.ID != id || r.Group != group) {
 		err = fmt.Errorf("it is the record of machine %q of group %q", r.ID, r.Group)
 	}
 	if err != nil {
 		d := damaged(kv, err)
-		if d.Group = group; groupAt == 2 { // a holder
+		d.Group = group
+		if groupAt == holderGroupAt {
 			d.ID = id
 		}
 		return Record{}, d
@@ -136,7 +154,11 @@ func checkName(what, name string) error {
 	err := setting.Name(name)
 	if err == nil && strings.ContainsFunc(name, func(c rune) bool { return !unicode.IsGraphic(c) }) {
 		// Characters for the text direction would change how people read the rest of a line.
-		err = fmt.Errorf("%q: %w", name, cmp.Or(setting.Hidden(name), errors.New("it has hidden characters")))
+		hidden := setting.Hidden(name)
+		if hidden == nil {
+			hidden = errors.New("it has hidden characters")
+		}
+		err = fmt.Errorf("%q: %w", name, hidden)
 	}
 	if err != nil {
 		return fmt.Errorf("slots: %s: %w: %w", what, ErrName, err)

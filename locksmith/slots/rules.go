@@ -1,7 +1,6 @@
 package slots
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -21,10 +20,10 @@ type Rules struct {
 // other members of the store that hold a slot; the limits of the group and of the cluster;
 // their zone limits. Machines without a zone share one zone without a name.
 func (r *Rules) Refuses(holders []Record, want Record) error {
-	return r.refuses(newCensus(holders), &want)
+	return r.refuses(newHolderCounts(holders), &want)
 }
 
-func (r *Rules) refuses(down *census, want *Record) error {
+func (r *Rules) refuses(down *holderCounts, want *Record) error {
 	what, pause := "the cluster", r.ClusterStanding.Pause
 	if pause == nil {
 		what, pause = "the group", r.Standing.Pause
@@ -46,7 +45,10 @@ func (r *Rules) refuses(down *census, want *Record) error {
 	if limit := r.Cluster.MaxOr(MaxSlots); len(all.names) >= limit {
 		return refuse(RefusedCluster, "%d machines of all groups hold a slot, at most %d may: %s", len(all.names), limit, all.names)
 	}
-	return cmp.Or(r.Group.refusesZone("group", own, want.Zone), r.Cluster.refusesZone("cluster", all, want.Zone))
+	if err := r.Group.refusesZone("group", own, want.Zone); err != nil {
+		return err
+	}
+	return r.Cluster.refusesZone("cluster", all, want.Zone)
 }
 
 // refusesMember prevents two members of the store from being down at once. The same member on
@@ -95,40 +97,42 @@ func (r *Rules) Turn(holders, ahead []Record, want Record, now time.Time) error 
 	return refused
 }
 
-// crowd has the names of machines.
-type crowd []string
+// nameList has the names of machines.
+type nameList []string
 
-func (c crowd) String() string { return line.Few(c, ", ", 5) }
+const maxNamesShown = 5
+
+func (c nameList) String() string { return line.Few(c, ", ", maxNamesShown) }
 
 // usage has the machines that hold slots, all and by zone.
 type usage struct {
 	records []*Record
-	names   crowd
-	zones   map[string]crowd
+	names   nameList
+	zones   map[string]nameList
 }
 
-// census counts the machines that hold slots, as the limits need it.
-type census struct {
+// holderCounts counts the machines that hold slots, as the limits need it.
+type holderCounts struct {
 	groups  map[string]*usage // "" for all groups together
 	members []*Record         // machines that are members of the store
 }
 
-func newCensus(holders []Record) *census {
-	c := &census{groups: map[string]*usage{}}
+func newHolderCounts(holders []Record) *holderCounts {
+	c := &holderCounts{groups: map[string]*usage{}}
 	for i := range holders {
 		c.add(&holders[i])
 	}
 	return c
 }
 
-func (c *census) of(group string) *usage {
+func (c *holderCounts) of(group string) *usage {
 	if c.groups[group] == nil {
-		c.groups[group] = &usage{zones: map[string]crowd{}}
+		c.groups[group] = &usage{zones: map[string]nameList{}}
 	}
 	return c.groups[group]
 }
 
-func (c *census) add(h *Record) {
+func (c *holderCounts) add(h *Record) {
 	for _, u := range []*usage{c.of(""), c.of(h.Group)} {
 		u.records = append(u.records, h)
 		u.names, u.zones[h.Zone] = append(u.names, h.Name()), append(u.zones[h.Zone], h.Name())
@@ -143,9 +147,9 @@ func (c *census) add(h *Record) {
 type Turns struct {
 	rules    *Rules
 	now      time.Time
-	holders  *census
-	then     *census            // the holders, and the machines ahead that could get a slot now
-	first    crowd              // the machines ahead that could get a slot now
+	holders  *holderCounts
+	then     *holderCounts      // the holders, and the machines ahead that could get a slot now
+	first    nameList           // the machines ahead that could get a slot now
 	earliest map[string]*Record // by group: a machine of the earliest stage among holders and machines ahead
 	known    map[machine]bool   // the holders and the machines ahead
 }
@@ -153,7 +157,7 @@ type Turns struct {
 // Turns starts at the front of a queue, with the holders of all groups.
 func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 	t := &Turns{
-		rules: r, now: now, holders: newCensus(holders), then: newCensus(holders),
+		rules: r, now: now, holders: newHolderCounts(holders), then: newHolderCounts(holders),
 		earliest: map[string]*Record{}, known: map[machine]bool{},
 	}
 	for i := range holders {
@@ -168,7 +172,10 @@ func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
 	if t.known[want.machine()] {
 		return true, nil
 	}
-	refused = cmp.Or(t.rules.refuses(t.holders, want), t.refusesStage(want))
+	refused = t.rules.refuses(t.holders, want)
+	if refused == nil {
+		refused = t.refusesStage(want)
+	}
 	switch {
 	case refused != nil:
 	case len(t.first) > 0 && t.Refuses(want) != nil:

@@ -23,8 +23,8 @@ const (
 	// SemaphoreKeys is the prefix of all keys whose changes may change a semaphore.
 	SemaphoreKeys = DefaultPrefix + "/slots/"
 	// takenByV2 marks the slots that were taken through the v2 API, and the history of those released through it.
-	takenByV2   = "locksmith-v2"
-	mostSwapped = 60 // holders that one swap adds and removes: an etcd transaction has room for 128 operations
+	takenByV2  = "locksmith-v2"
+	maxSwapped = 60 // holders that one swap adds and removes: an etcd transaction can have 128 operations
 )
 
 type semaphore struct {
@@ -81,15 +81,21 @@ func (s Semaphores) Groups(ctx context.Context) (groups []string, err error) {
 // an index; 0 allows any changes. It returns the new index, or else a refusal: the value is invalid,
 // the semaphore has changed, or a slot is not granted. After an error the swap may have taken place.
 func (s Semaphores) Swap(ctx context.Context, group string, index int64, value string) (changed int64, refusal string, err error) {
-	to, invalid := parseSemaphore(value)
-	g, unnamed := NewGroup(s.Client, DefaultPrefix, cmp.Or(group, DefaultGroup))
-	if err := cmp.Or(invalid, unnamed, (&Policy{Max: &to.Max}).Check(true)); err != nil {
+	to, err := parseSemaphore(value)
+	if err != nil {
+		return 0, err.Error(), nil
+	}
+	g, err := NewGroup(s.Client, DefaultPrefix, cmp.Or(group, DefaultGroup))
+	if err != nil {
+		return 0, err.Error(), nil
+	}
+	if err := (&Policy{Max: &to.Max}).Check(true); err != nil {
 		return 0, err.Error(), nil
 	}
 	t := g.begin(ctx, "swap semaphore")
 	err = t.change(func() (ops []clientv3.Op, err error) {
-		if t.lost != nil { // a second swap would undo later changes by others
-			return nil, t.lost
+		if t.ambiguous != nil { // a second swap would undo later changes by others
+			return nil, t.ambiguous
 		}
 		v, err := t.view(g.allHolders(), g.lastEvent())
 		if err != nil {
@@ -97,12 +103,13 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		}
 		t.require(g.noGrantSince(v))
 		t.require(clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
-		if changed = v.modified; index != 0 && index != changed {
+		changed = v.modified
+		if index != 0 && index != changed {
 			refusal = fmt.Sprintf("[%d != %d]", index, changed)
 		} else if ops, err = g.swap(v, to, time.Now()); err != nil {
 			refusal = err.Error()
 		}
-		t.purpose = to.purposeAfter(v.group(g.group))
+		t.class = to.classAfter(v.group(g.group))
 		return ops, nil
 	})
 	if err != nil || refusal != "" {
@@ -114,20 +121,20 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	return cmp.Or(t.wrote, changed), "", nil
 }
 
-// purposeAfter returns the purpose of the swap that changes a group to s.
-func (s semaphore) purposeAfter(g *GroupView) purpose {
+// classAfter returns the class of the swap that changes a group to s.
+func (s semaphore) classAfter(g *GroupView) writeClass {
 	for _, id := range s.Holders {
 		if _, holds := HolderOf(g.Holders, id); !holds {
-			return begins
+			return startWrite
 		}
 	}
 	switch was := g.Policy.MaxOr(DefaultMax); {
 	case s.Max > was:
-		return begins
+		return startWrite
 	case s.Max < was:
-		return ends
+		return stopWrite
 	}
-	return releases
+	return releaseWrite
 }
 
 func parseSemaphore(value string) (s semaphore, err error) {
@@ -156,20 +163,23 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 			down = append(down, r)
 			continue
 		}
-		ops = append(ops, clientv3.OpDelete(g.holderKey(r.ID)), g.noteOf(r, Unlocked, takenByV2, "released through the v2 API", now))
+		ops = append(ops, clientv3.OpDelete(g.holderKey(r.ID)), g.putRecordEvent(r, Unlocked, takenByV2, "released through the v2 API", now))
 	}
 	for _, id := range to.Holders {
 		if _, holds := HolderOf(own.Holders, id); holds {
 			continue
 		}
 		want := Record{ID: id, Group: g.group, TakenBy: takenByV2, Reason: "taken through the v2 API", Phase: Held, Since: now.UTC(), PhaseSince: now.UTC()}
-		if err := cmp.Or(want.Check(), rules.Refuses(down, want)); err != nil {
+		if err := want.Check(); err != nil {
+			return nil, err
+		}
+		if err := rules.Refuses(down, want); err != nil {
 			return nil, err
 		}
 		down, ops = append(down, want), append(ops, g.grants(want)...)
 	}
-	if len(ops) > 2*mostSwapped {
-		return nil, refuse(RefusedQueue, "%d slots change at once, at most %d may", len(ops)/2, mostSwapped)
+	if len(ops) > 2*maxSwapped {
+		return nil, refuse(RefusedQueue, "%d slots change at once, at most %d may", len(ops)/2, maxSwapped)
 	}
 	if policy := own.Policy; to.Max != policy.MaxOr(DefaultMax) {
 		policy.Max = &to.Max

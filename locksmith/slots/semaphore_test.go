@@ -253,12 +253,12 @@ func TestBothAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
-	inside, most, taken := 0, 0, map[string]int{}
+	inside, limit, taken := 0, 0, map[string]int{}
 	enter := func(kind string, n int) {
 		mu.Lock()
 		defer mu.Unlock()
 		inside += n
-		most = max(most, inside)
+		limit = max(limit, inside)
 		if n > 0 {
 			taken[kind]++
 		}
@@ -296,8 +296,8 @@ func TestBothAtOnce(t *testing.T) {
 		})
 	}
 	running.Wait()
-	if most > 2 || taken["old"] != 15 || taken["new"] != 15 {
-		t.Errorf("up to %d slots were held, limit 2; locks: %v, want 15 of each kind", most, taken)
+	if limit > 2 || taken["old"] != 15 || taken["new"] != 15 {
+		t.Errorf("up to %d slots were held, limit 2; locks: %v, want 15 of each kind", limit, taken)
 	}
 	if s, err := ours.State(t.Context()); err != nil || len(s.Holders) > 0 {
 		t.Errorf("after all releases the group is %+v, %v", s, err)

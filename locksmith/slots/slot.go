@@ -30,10 +30,13 @@ func (g *Group) Find(ctx context.Context, id string) (*Slot, error) {
 	return &Slot{r, g}, nil
 }
 
-func (g *Group) readHolder(t *task, id string) (Record, error) {
+func (g *Group) readHolder(t *operation, id string) (Record, error) {
 	kv, err := t.get(g.holderKey(id))
+	if err != nil {
+		return Record{}, err
+	}
 	if kv == nil {
-		return Record{}, cmp.Or(err, t.wrap(ErrNotHeld))
+		return Record{}, t.wrap(ErrNotHeld)
 	}
 	return DecodeHolder(kv)
 }
@@ -66,7 +69,7 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 }
 
 // read is readHolder for this grant only.
-func (s *Slot) read(t *task) (Record, error) {
+func (s *Slot) read(t *operation) (Record, error) {
 	r, err := s.group.readHolder(t, s.Record.ID)
 	if err == nil && r.Fence != s.Fence() {
 		return Record{}, t.wrap(fmt.Errorf("%w: fence %d was followed by %d", ErrNotHeld, s.Fence(), r.Fence))
@@ -74,14 +77,14 @@ func (s *Slot) read(t *task) (Record, error) {
 	return r, err
 }
 
-// SetPhase records that the machine enters a phase under a boot id. note is for people and
+// SetPhase records that the machine enters a phase under a boot id. note is for operators and
 // may be empty. SetPhase returns [ErrNotHeld] if this grant has ended, and [ErrPhase] if
 // next must not follow the recorded phase. A full store refuses Draining and Rebooting. It may refuse
 // the other phases too, but not the release: see coordv1.LacksSpace.
 func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) error {
 	t := s.group.begin(ctx, string(next)+" "+s.Record.ID)
 	if next != Draining && next != Rebooting {
-		t.purpose = ends
+		t.class = stopWrite
 	}
 	return t.change(func() (ops []clientv3.Op, err error) {
 		was, err := s.read(t)
@@ -99,7 +102,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 				r.Failed = ""
 			}
 			if next == Rebooting || next == Back { // these phases go into the history, under the same names
-				ops = append(ops, t.noteOf(r, Kind(next), "", note, r.PhaseSince))
+				ops = append(ops, t.putRecordEvent(r, Kind(next), "", note, r.PhaseSince))
 			}
 		}
 		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
@@ -111,7 +114,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 // reason. Fail returns [ErrNotHeld] if this grant has ended.
 func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 	t := s.group.begin(ctx, "fail "+s.Record.ID)
-	t.purpose = ends
+	t.class = stopWrite
 	return t.change(func() (ops []clientv3.Op, err error) {
 		r, err := s.read(t)
 		if err != nil || r.Failed == why {
@@ -123,7 +126,7 @@ func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 				return nil, err
 			}
 			standing := terms.Standing.fail(terms.Policy, r.Name()+": "+why, now)
-			ops = append(ops, putJSON(t.standingKey(), standing), t.noteOf(r, Failed, "", why, now))
+			ops = append(ops, putJSON(t.standingKey(), standing), t.putRecordEvent(r, Failed, "", why, now))
 		}
 		r.Failed = why
 		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
@@ -164,16 +167,16 @@ func (s *Slot) end(
 	ctx context.Context, kind Kind, by, reason string, now time.Time, returns func(Standing, int, time.Time) Standing,
 ) error {
 	t := s.group.begin(ctx, "release "+s.Record.ID)
-	t.purpose = releases
+	t.class = releaseWrite
 	err := t.change(func() ([]clientv3.Op, error) {
 		r, err := s.read(t)
-		if t.lost != nil && errors.Is(err, ErrNotHeld) {
+		if t.ambiguous != nil && errors.Is(err, ErrNotHeld) {
 			return nil, nil // an earlier commit took place
 		}
 		if err != nil {
 			return nil, err
 		}
-		ops := []clientv3.Op{clientv3.OpDelete(s.group.holderKey(r.ID)), t.noteOf(r, kind, by, cmp.Or(reason, r.Note), now)}
+		ops := []clientv3.Op{clientv3.OpDelete(s.group.holderKey(r.ID)), t.putRecordEvent(r, kind, by, cmp.Or(reason, r.Note), now)}
 		if r.TakenBy == TakenByAgent { // an entry left in the queue by a delayed Enqueue would hold up others
 			ops = append(ops, clientv3.OpDelete(s.group.queueKey(r)))
 		}
@@ -193,13 +196,13 @@ func (s *Slot) end(
 // It returns [ErrNotHeld] if the record has changed since.
 func (g *Group) RemoveDamaged(ctx context.Context, damage *DamagedError, by, reason string, now time.Time) error {
 	t := g.begin(ctx, "remove the record of "+damage.ID)
-	t.purpose = releases
+	t.class = releaseWrite
 	return t.change(func() ([]clientv3.Op, error) {
 		switch kv, err := t.get(damage.Key); {
 		case kv != nil && kv.ModRevision == damage.modified:
-			note := g.noteOf(Record{ID: damage.ID, Fence: kv.CreateRevision}, Unlocked, by, reason, now)
+			note := g.putRecordEvent(Record{ID: damage.ID, Fence: kv.CreateRevision}, Unlocked, by, reason, now)
 			return []clientv3.Op{clientv3.OpDelete(damage.Key), note}, nil
-		case err != nil, t.lost != nil: // an earlier commit took place
+		case err != nil, t.ambiguous != nil: // an earlier commit took place
 			return nil, err
 		}
 		return nil, t.wrap(ErrNotHeld)

@@ -23,40 +23,40 @@ import (
 
 const (
 	attemptTimeout = 3 * time.Second // of one request: its member may have died
-	firstPause     = 50 * time.Millisecond
-	longestPause   = time.Second
+	minBackoff     = 50 * time.Millisecond
+	maxBackoff     = time.Second
 )
 
-// purpose says what a commit does if the store is full, or its prefix is at a limit.
-type purpose int
+// writeClass says what a commit does if the store is full, or its prefix is at a limit.
+type writeClass int
 
 const (
-	begins   purpose = iota // it is refused
-	ends                    // it uses the reserve of coordd: it ends a reboot, or stops others
-	releases                // like ends. If that is refused too, it makes only its deletions
+	startWrite   writeClass = iota // it is refused
+	stopWrite                      // it uses the reserve of coordd: it ends a reboot, or stops others
+	releaseWrite                   // like stopWrite. If that is refused too, it makes only its deletions
 )
 
-// task is one operation on the store, with all its attempts.
-type task struct {
+// operation is one read or change of the store, with all its attempts.
+type operation struct {
 	*Scope
 	ctx   context.Context
 	what  string // for errors
-	pause time.Duration
+	delay time.Duration
 
-	purpose    purpose        // of the next commit
+	class      writeClass     // of the next commit
 	conditions []clientv3.Cmp // of the next commit
-	lost       error          // why a commit got no answer: it may have taken place
+	ambiguous  error          // why a commit got no answer: it may have taken place
 	wrote      int64          // revision of the commit that took place
 }
 
-func (s *Scope) begin(ctx context.Context, what string) *task {
-	return &task{Scope: s, ctx: ctx, what: what, pause: firstPause}
+func (s *Scope) begin(ctx context.Context, what string) *operation {
+	return &operation{Scope: s, ctx: ctx, what: what, delay: minBackoff}
 }
 
 // change commits the writes that decide returns, on the condition that each single key that decide has
 // read is unchanged. For a range, decide must call require. If another writer was faster, or an attempt
 // without an answer, change calls decide again. It ends when decide returns no writes.
-func (t *task) change(decide func() ([]clientv3.Op, error)) error {
+func (t *operation) change(decide func() ([]clientv3.Op, error)) error {
 	for {
 		t.conditions = nil
 		ops, err := decide()
@@ -64,7 +64,7 @@ func (t *task) change(decide func() ([]clientv3.Op, error)) error {
 			return err
 		}
 		resp, err := t.commit(ops)
-		if t.purpose == releases && coordv1.LacksSpace(err) {
+		if t.class == releaseWrite && coordv1.LacksSpace(err) {
 			resp, err = t.commit(slices.DeleteFunc(ops, clientv3.Op.IsPut))
 		}
 		if err != nil {
@@ -78,31 +78,31 @@ func (t *task) change(decide func() ([]clientv3.Op, error)) error {
 }
 
 // commit sends writes until a member answers. Their conditions fail if an earlier attempt took place.
-func (t *task) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
+func (t *operation) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	ctx := t.ctx
-	if t.purpose != begins {
+	if t.class != startWrite {
 		ctx = coordv1.WithReserve(ctx)
 	}
 	for {
 		resp, repeated, err := t.send(ctx, t.conditions, ops...)
 		if repeated {
-			t.lost = t.wrap(context.DeadlineExceeded)
+			t.ambiguous = t.wrap(context.DeadlineExceeded)
 		}
 		if err == nil {
 			return resp, nil
 		}
-		t.lost = err
+		t.ambiguous = err
 		if err := t.backOff(err); err != nil {
 			return nil, err
 		}
 	}
 }
 
-func (t *task) require(condition clientv3.Cmp) { t.conditions = append(t.conditions, condition) }
+func (t *operation) require(condition clientv3.Cmp) { t.conditions = append(t.conditions, condition) }
 
 // read reads everything at one revision, linearizably. It needs at least one read: etcd answers a transaction
 // with only conditions from the state of one member.
-func (t *task) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
+func (t *operation) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
 	resp, _, err := t.send(t.ctx, nil, ops...)
 	for err != nil {
 		if err := t.backOff(err); err != nil {
@@ -120,7 +120,7 @@ func (t *task) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision i
 }
 
 // list is read for one range.
-func (t *task) list(op clientv3.Op) (*pb.RangeResponse, error) {
+func (t *operation) list(op clientv3.Op) (*pb.RangeResponse, error) {
 	answers, _, err := t.read(op)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (t *task) list(op clientv3.Op) (*pb.RangeResponse, error) {
 }
 
 // get is read for one key. It returns nil if there is none.
-func (t *task) get(key string) (*mvccpb.KeyValue, error) {
+func (t *operation) get(key string) (*mvccpb.KeyValue, error) {
 	found, err := t.list(clientv3.OpGet(key))
 	return first(found), err
 }
@@ -141,8 +141,9 @@ func first(found *pb.RangeResponse) *mvccpb.KeyValue {
 	return found.Kvs[0]
 }
 
-// send is one attempt of a transaction, which leaves a member that is silent. repeated reports that it has sent copies.
-func (t *task) send(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (_ *clientv3.TxnResponse, repeated bool, _ error) {
+// send is one attempt of a transaction, which leaves a member that does not respond. repeated reports that it has sent
+// copies.
+func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (_ *clientv3.TxnResponse, repeated bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	var copies atomic.Int32
@@ -155,13 +156,13 @@ func (t *task) send(ctx context.Context, conditions []clientv3.Cmp, ops ...clien
 
 // backOff waits after a transient error of the store. It returns every other error, and this one too when the
 // context ends.
-func (t *task) backOff(err error) error {
+func (t *operation) backOff(err error) error {
 	if t.ctx.Err() == nil && !transient(err) {
 		return t.wrap(err)
 	}
 	select {
-	case <-time.After(t.pause):
-		t.pause = min(2*t.pause, longestPause)
+	case <-time.After(t.delay):
+		t.delay = min(2*t.delay, maxBackoff)
 		return nil
 	case <-t.ctx.Done():
 		if !errors.Is(err, t.ctx.Err()) {
@@ -171,7 +172,7 @@ func (t *task) backOff(err error) error {
 	}
 }
 
-func (t *task) wrap(err error) error {
+func (t *operation) wrap(err error) error {
 	if t.group == "" {
 		return fmt.Errorf("slots: cluster: %s: %w", t.what, err)
 	}

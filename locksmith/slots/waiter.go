@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// Waiter is a machine that waits for its turn. Its place in the queue and its status have the lease
+// Waiter is a machine that waits for its turn. Its position in the queue and its status have the lease
 // of a session, and end with it. Only one goroutine may use a Waiter.
 type Waiter struct {
 	Group   *Group
@@ -21,9 +21,9 @@ type Waiter struct {
 	// program or to a machine with the same id. It returns "" for the waiter's own slot.
 	Foreign func(Record) string
 
-	InDoubt bool             // an attempt got no answer: the machine may have a slot
-	Session *recipes.Session // nil: there is none yet, or it has ended
-	told    *Status          // what the store has under that lease
+	InDoubt  bool             // an attempt got no answer: the machine may have a slot
+	Session  *recipes.Session // nil: there is none yet, or it has ended
+	reported *Status          // what the store has under that lease
 }
 
 // withLease runs writes under the lease of the session. It starts a new session if needed.
@@ -45,21 +45,21 @@ func (w *Waiter) Detach() {
 	if w.Session != nil {
 		w.Session.Detach()
 	}
-	w.Session, w.told = nil, nil
+	w.Session, w.reported = nil, nil
 }
 
 // Report is [Group.Report].
 func (w *Waiter) Report(ctx context.Context, s Status) error {
 	err := w.withLease(ctx, func(lease clientv3.LeaseID) error { return w.Group.Report(ctx, lease, s) })
 	if err == nil {
-		w.told = &s
+		w.reported = &s
 	}
 	return err
 }
 
 // HasReported reports whether the store has this status, as far as the waiter knows.
 func (w *Waiter) HasReported(s Status) bool {
-	return reflect.DeepEqual(&s, w.told) && w.Session.Valid() == nil
+	return reflect.DeepEqual(&s, w.reported) && w.Session.Valid() == nil
 }
 
 // Acquire is [Group.AcquireInTurn] that first adds the machine to the queue if needed. While

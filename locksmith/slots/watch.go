@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// watchPause is how long Watch waits after an error that is not transient.
-const watchPause = 10 * time.Second
+// rewatchDelay is how long Watch waits after an error that is not transient.
+const rewatchDelay = 10 * time.Second
 
 // Watch sends nil when it has started, and after each change that may let a machine go: a slot
 // of any group was released, or a policy or a standing changed. A slow receiver gets one value for
@@ -28,9 +28,9 @@ func (g *Group) Watch(ctx context.Context) <-chan error {
 		defer close(changed)
 		for t := g.begin(ctx, "watch"); ctx.Err() == nil; {
 			if err := t.backOff(g.watchOnce(t, changed)); err != nil && ctx.Err() == nil {
-				offer(changed, err)
+				notify(changed, err)
 				select {
-				case <-time.After(watchPause):
+				case <-time.After(rewatchDelay):
 				case <-ctx.Done():
 				}
 			}
@@ -39,7 +39,7 @@ func (g *Group) Watch(ctx context.Context) <-chan error {
 	return changed
 }
 
-func offer(changed chan<- error, err error) {
+func notify(changed chan<- error, err error) {
 	select {
 	case changed <- err:
 	default:
@@ -47,19 +47,19 @@ func offer(changed chan<- error, err error) {
 }
 
 // watchOnce serves one watch. It returns why the watch has ended.
-func (g *Group) watchOnce(t *task, changed chan<- error) error {
+func (g *Group) watchOnce(t *operation, changed chan<- error) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(t.ctx))
 	defer cancel()
-	makesRoom := func(e *clientv3.Event) bool {
+	freesSlot := func(e *clientv3.Event) bool {
 		return e.Type == clientv3.EventTypeDelete || !strings.HasPrefix(string(e.Kv.Key), g.allHolders())
 	}
 	for resp := range g.client.Watch(ctx, g.prefix+"/slots/", clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
 		if err := resp.Err(); err != nil {
 			return err
 		}
-		if resp.Created || slices.ContainsFunc(resp.Events, makesRoom) {
-			t.pause = firstPause
-			offer(changed, nil)
+		if resp.Created || slices.ContainsFunc(resp.Events, freesSlot) {
+			t.delay = minBackoff
+			notify(changed, nil)
 		}
 	}
 	if err := g.client.Ctx().Err(); err != nil {

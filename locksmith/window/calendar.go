@@ -106,9 +106,9 @@ func parseDate(text string) days {
 // parseNumbers parses *, and numbers, ranges and steps such as 1,8..14,20/2. A step
 // without an end continues to the end of the month, which is 1 if the days count from
 // there.
-func parseNumbers(text string, most int, fromEnd bool) (set uint32) {
+func parseNumbers(text string, limit int, fromEnd bool) (set uint32) {
 	if text == "*" {
-		text = fmt.Sprintf("1..%d", most)
+		text = fmt.Sprintf("1..%d", limit)
 	}
 	number := func(text string) int {
 		n, _ := strconv.ParseUint(text, 10, 8) // an error gives a number out of range
@@ -122,13 +122,13 @@ func parseNumbers(text string, most int, fromEnd bool) (set uint32) {
 			step = number(by)
 		}
 		switch {
-		case min(first, step) < 1, max(last, step) > most, last < first:
+		case min(first, step) < 1, max(last, step) > limit, last < first:
 			return 0
 		case !hasStep, strings.Contains(part, ".."):
 		case fromEnd:
 			step = -step
 		default:
-			last = most
+			last = limit
 		}
 		for n := first; 1 <= n && n <= last; n += step {
 			set |= 1 << n
@@ -145,9 +145,9 @@ func parseRange(text string, parse func(string) int) (first, last int) {
 	return parse(text), parse(text)
 }
 
-// furthest is a limit for the offset of a zone from UTC. No zone changes its clocks twice
+// maxZoneOffset is a limit for the offset of a zone from UTC. No zone changes its clocks twice
 // within twice that time.
-const furthest = 16 * time.Hour
+const maxZoneOffset = 16 * time.Hour
 
 // atWall returns the moment at which the clocks of loc show the time that wall shows in
 // UTC: the first one or, with isLast, the last. If they skip that time, atWall returns the
@@ -155,8 +155,8 @@ const furthest = 16 * time.Hour
 // [time.Date] does not define the result for skipped and repeated times, and
 // [time.Time.ZoneBounds] is wrong on the last day of some leap years.
 func atWall(wall time.Time, loc *time.Location, isLast bool) (t time.Time, exists bool) {
-	_, before := wall.Add(-furthest).In(loc).Zone()
-	_, after := wall.Add(furthest).In(loc).Zone()
+	_, before := wall.Add(-maxZoneOffset).In(loc).Zone()
+	_, after := wall.Add(maxZoneOffset).In(loc).Zone()
 	offsets := []int{max(before, after), min(before, after)} // the larger offset gives the earlier moment
 	if isLast {
 		slices.Reverse(offsets)
@@ -167,8 +167,8 @@ func atWall(wall time.Time, loc *time.Location, isLast bool) (t time.Time, exist
 			return candidate, true
 		}
 	}
-	start := wall.Add(-furthest)
-	skip := start.Add(time.Second * time.Duration(sort.Search(int(2*furthest/time.Second), func(n int) bool {
+	start := wall.Add(-maxZoneOffset)
+	skip := start.Add(time.Second * time.Duration(sort.Search(int(2*maxZoneOffset/time.Second), func(n int) bool {
 		_, offset := start.Add(time.Duration(n) * time.Second).In(loc).Zone()
 		return offset != before
 	}))).In(loc)

@@ -13,13 +13,13 @@ import (
 )
 
 // daysOf lists the first days of a set from the beginning of 2026.
-func daysOf(t *testing.T, text string, most int) (list []string) {
+func daysOf(t *testing.T, text string, limit int) (list []string) {
 	t.Helper()
 	d, err := parseDays(text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC); len(list) < most && day.Year() < 2080; day = day.AddDate(0, 0, 1) {
+	for day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC); len(list) < limit && day.Year() < 2080; day = day.AddDate(0, 0, 1) {
 		if d.contains(day) {
 			list = append(list, day.Format("Mon 2006-01-02"))
 		}

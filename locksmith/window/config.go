@@ -37,14 +37,14 @@ type Blackout struct {
 	From   string `yaml:"from"`   // 2026-12-20, 2026-12-20 18:00 or RFC 3339; a date is the beginning of the day
 	To     string `yaml:"to"`     // in the same form; the first moment after the blackout
 	Zone   string `yaml:"zone"`   // IANA name; empty: the machine's time zone. RFC 3339 includes an offset
-	Reason string `yaml:"reason"` // for people; one line
+	Reason string `yaml:"reason"` // for operators; one line
 }
 
 // New returns the schedule of one machine. local is the zone of windows and
 // blackouts that name none. The error joins one error for each wrong setting.
 func New(c Config, machineID string, local *time.Location) (*Schedule, error) {
 	s := &Schedule{machineID: machineID, local: local, expected: c.ExpectedDuration, jitter: c.Jitter}
-	var f setting.Faults
+	var f setting.Errors
 	f.If(c.ExpectedDuration < 0 || c.ExpectedDuration >= MaxLength,
 		"expected_duration", "%v must not be negative and must be shorter than %v", c.ExpectedDuration, MaxLength)
 	f.Between("jitter", c.Jitter, 0, MaxJitter)
@@ -63,7 +63,7 @@ func New(c Config, machineID string, local *time.Location) (*Schedule, error) {
 	return s, nil
 }
 
-func (w *Window) compile(f *setting.Faults, prefix string, local *time.Location, expected time.Duration) recurrence {
+func (w *Window) compile(f *setting.Errors, prefix string, local *time.Location, expected time.Duration) recurrence {
 	r := recurrence{length: w.Length}
 	for i, text := range w.Days {
 		d, err := parseDays(text)
@@ -89,7 +89,7 @@ func (w *Window) compile(f *setting.Faults, prefix string, local *time.Location,
 	return r
 }
 
-func (b *Blackout) compile(f *setting.Faults, prefix string, local *time.Location) span {
+func (b *Blackout) compile(f *setting.Errors, prefix string, local *time.Location) span {
 	loc, err := zone(b.Zone, local)
 	if err != nil {
 		f.Add(prefix+"zone", err)
@@ -97,8 +97,8 @@ func (b *Blackout) compile(f *setting.Faults, prefix string, local *time.Locatio
 	}
 	// If a local time occurs twice, choose the longer blackout: no reboot is
 	// better than a wrong one.
-	start, fromErr := moment(b.From, loc, false)
-	end, toErr := moment(b.To, loc, true)
+	start, fromErr := parseTime(b.From, loc, false)
+	end, toErr := parseTime(b.To, loc, true)
 	f.Add(prefix+"from", fromErr)
 	f.Add(prefix+"to", toErr)
 	f.If(fromErr == nil && toErr == nil && !start.Before(end),
@@ -140,14 +140,20 @@ func timeOfDay(text string) (hour, minute int, err error) {
 	return t.Hour(), t.Minute(), nil
 }
 
-// moment parses a date, a local time in a zone, or RFC 3339.
-func moment(text string, loc *time.Location, isLast bool) (time.Time, error) {
+// The years that a blackout can have.
+const (
+	minYear = 1970
+	maxYear = 9000
+)
+
+// parseTime parses a date, a local time in a zone, or RFC 3339.
+func parseTime(text string, loc *time.Location, isLast bool) (time.Time, error) {
 	for _, layout := range []string{time.RFC3339, time.DateOnly, "2006-01-02 15:04", time.DateTime} {
 		t, err := time.Parse(layout, text)
 		switch {
 		case err != nil:
 			continue
-		case t.Year() < 1970 || t.Year() > 9000:
+		case t.Year() < minYear || t.Year() > maxYear:
 			return t, fmt.Errorf("the year %d is out of range", t.Year())
 		case layout != time.RFC3339:
 			t, _ = atWall(t, loc, isLast)

@@ -35,12 +35,12 @@ type span struct {
 	reason     string         // of a blackout; may be empty
 }
 
-// Verdict is what a schedule says about one moment.
+// Verdict is the state of a schedule at one time: open or closed.
 type Verdict struct {
 	Open  bool
 	Until time.Time // if open: the first moment at which it is closed; zero: no end for weeks
 	Next  time.Time // if closed: the first moment at which it is open; zero: none for twenty years
-	Why   string    // for people, with the time zone
+	Why   string    // for operators, with the time zone
 }
 
 const (
@@ -68,14 +68,14 @@ func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 			if !o.start.Before(from.Add(chunk / 2)) {
 				break
 			}
-			first, end, ok := s.turn(o, now, wantedSince)
+			first, end, ok := s.jittered(o, now, wantedSince)
 			switch {
 			case !ok:
 			case now.Before(first):
-				why := fmt.Sprintf("closed: %s; opens %s, in %s", reason, clock(first, o.zone), rough(first.Sub(now)))
+				why := fmt.Sprintf("closed: %s; opens %s, in %s", reason, formatTime(first, o.zone), formatDuration(first.Sub(now)))
 				return Verdict{Next: first, Why: why}
 			case o.end.Before(to):
-				return Verdict{Open: true, Until: end, Why: "open: a reboot may start until " + clock(end, o.zone)}
+				return Verdict{Open: true, Until: end, Why: "open: a reboot may start until " + formatTime(end, o.zone)}
 			default:
 				return Verdict{Open: true, Why: "open"}
 			}
@@ -88,8 +88,8 @@ func (s *Schedule) At(now, wantedSince time.Time) Verdict {
 	return Verdict{Why: "closed: " + reason + "; no window opens for many years"}
 }
 
-// turn returns when this machine's part of an opening begins and ends. ok says that it is not empty and not over.
-func (s *Schedule) turn(o span, now, wantedSince time.Time) (first, end time.Time, ok bool) {
+// jittered returns when this machine's part of an opening begins and ends. ok says that it is not empty and not over.
+func (s *Schedule) jittered(o span, now, wantedSince time.Time) (first, end time.Time, ok bool) {
 	first, end = o.start, o.end.Add(-s.expected)
 	key := strconv.FormatInt(o.start.Unix(), 10)
 	if len(s.windows) == 0 && wantedSince.After(first) && !wantedSince.After(now) {
@@ -97,17 +97,17 @@ func (s *Schedule) turn(o span, now, wantedSince time.Time) (first, end time.Tim
 		// lost that time waits as long again, not longer.
 		first, key = wantedSince, "wanted"
 	}
-	room := end.Sub(first)
-	if room <= 0 || !now.Before(end) {
+	length := end.Sub(first)
+	if length <= 0 || !now.Before(end) {
 		return first, end, false
 	}
-	return first.Add(s.delay(key, min(s.jitter, room))), end, true
+	return first.Add(s.delay(key, min(s.jitter, length))), end, true
 }
 
-// delay returns whole seconds below most, evenly distributed over machines and keys.
-func (s *Schedule) delay(key string, most time.Duration) time.Duration {
+// delay returns whole seconds below limit, evenly distributed over machines and keys.
+func (s *Schedule) delay(key string, limit time.Duration) time.Duration {
 	sum := sha256.Sum256([]byte(key + "\x00" + s.machineID))
-	part, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(most))
+	part, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(limit))
 	return time.Duration(part).Truncate(time.Second)
 }
 
@@ -190,23 +190,23 @@ func (s *Schedule) lastBlackout(t time.Time) (last *span) {
 
 func (s *Schedule) closedBecause(now, wantedSince time.Time, openings []span) string {
 	if b := s.lastBlackout(now); b != nil && b.reason != "" {
-		return fmt.Sprintf("blackout (%s) until %s", b.reason, clock(b.end, b.zone))
+		return fmt.Sprintf("blackout (%s) until %s", b.reason, formatTime(b.end, b.zone))
 	} else if b != nil {
-		return "blackout until " + clock(b.end, b.zone)
+		return "blackout until " + formatTime(b.end, b.zone)
 	}
 	for _, o := range openings {
 		if now.Before(o.start) || !now.Before(o.end) {
 			continue
 		}
-		if _, _, ok := s.turn(o, now, wantedSince); !ok {
-			return fmt.Sprintf("a reboot takes %s, which does not fit before %s", rough(s.expected), clock(o.end, o.zone))
+		if _, _, ok := s.jittered(o, now, wantedSince); !ok {
+			return fmt.Sprintf("a reboot takes %s, which does not fit before %s", formatDuration(s.expected), formatTime(o.end, o.zone))
 		}
 		return "waiting for the jitter"
 	}
 	return "outside the windows"
 }
 
-func clock(t time.Time, zone *time.Location) string {
+func formatTime(t time.Time, zone *time.Location) string {
 	layout := "Mon 2006-01-02 15:04 MST"
 	if t.Second() != 0 || t.Nanosecond() != 0 {
 		layout = "Mon 2006-01-02 15:04:05 MST"
@@ -218,7 +218,7 @@ func clock(t time.Time, zone *time.Location) string {
 	return text
 }
 
-func rough(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= time.Hour:
 		d = d.Round(time.Minute)

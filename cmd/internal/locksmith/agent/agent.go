@@ -20,7 +20,7 @@ import (
 
 const (
 	storeTimeout = 10 * time.Second // of one exchange with the store; then the agent retries the step
-	lookTimeout  = 5 * time.Minute  // of one check of the machine: all triggers in sequence, or blockers, sessions or health checks
+	checkTimeout = 5 * time.Minute  // of one check of the machine: all triggers in sequence, or blockers, sessions or health checks
 )
 
 // Machine is what an agent needs from its machine: a [host.Host] or a simulation. All calls
@@ -58,15 +58,15 @@ type Config struct {
 	Metrics  *Metrics
 
 	Self    slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
-	Notes   []string     // for people, in every status
-	Version string       // of the program, for people
+	Notes   []string     // for operators, in every status
+	Version string       // of the program, for operators
 	Boots   []string     // earlier boot ids of the machine that other programs have saved
 
 	// Changed, if not nil, signals that Machine.Wanted may have a new answer.
 	Changed <-chan struct{}
-	// Tell, if not nil, gets the status before each step and each pause. Unless the agent
+	// OnStatus, if not nil, gets the status before each step and each sleep. Unless the agent
 	// hangs, it calls Tell again within the given time.
-	Tell func(s slots.Status, within time.Duration)
+	OnStatus func(s slots.Status, within time.Duration)
 }
 
 // Agent is the state machine of one machine. Only one goroutine may use it.
@@ -76,71 +76,72 @@ type Agent struct {
 	since  time.Time // when the state was entered
 	bootID string    // of the current boot; set in Starting
 
-	wanted      string    // why a reboot is requested, for people; "": it is not
-	requests    string    // the reasons of the triggers, joined by "; "
-	wantedSince time.Time // since when a reboot is requested
-	spent       spent     // requests that the last reboot completed
-	opens       time.Time // when the closed window opens
-	why         []string  // what keeps the agent in its state
-	fault       string    // why the last step failed; "": it did not fail
+	wanted      string          // why a reboot is requested, for operators; "": it is not
+	requests    string          // the reasons of the triggers, joined by "; "
+	wantedSince time.Time       // since when a reboot is requested
+	handled     handledRequests // requests that the last reboot completed
+	opens       time.Time       // when the closed window opens
+	why         []string        // what keeps the agent in its state
+	stepError   string          // why the last step failed; "": it did not fail
 
 	member   string    // name of the store's member on this machine, "" if there is none
 	memberAt time.Time // when the store last confirmed member
 
-	waiter slots.Waiter      // has the status and the place in the queue
+	waiter slots.Waiter      // has the status and the position in the queue
 	claim  string            // of the last slot that the agent requested, see slots.Record; "": none
 	warned map[string]string // the last error by the message of its warning
 
-	memory    memory    // see memory.go
-	compared  time.Time // when the agent last compared the machine with the store
-	foreign   string    // who else has a slot with the machine's id
-	scheduled string    // the shutdown that another program has scheduled
+	persisted persistedState // see persist.go
+	compared  time.Time      // when the agent last compared the machine with the store
+	foreign   string         // who else has a slot with the machine's id
+	scheduled string         // the shutdown that another program has scheduled
 
-	slot    *slots.Slot // from Holding to GivingUp, in Verifying and Failed; nil without a group
-	attempt             // to reboot, from Holding on
-	over    bool        // in Gone: the agent cannot notice a cancellation, so Run ends
-	until   time.Time   // in Asked and BackingOff: end of the state
-	failure error       // in Asked and GivingUp: why the attempt failed
-	retreat State       // in GivingUp: the next state
-	watch   watch       // in Verifying and Failed
-	returns bool        // in Verifying and Failed: the machine has rebooted
+	slot       *slots.Slot   // from Holding to GivingUp, in Verifying and Failed; nil without a group
+	attempt                  // to reboot, from Holding on
+	over       bool          // in Gone: the agent cannot notice a cancellation, so Run ends
+	until      time.Time     // in Asked and BackingOff: end of the state
+	failure    error         // in Asked and GivingUp: why the attempt failed
+	afterAbort State         // in GivingUp: the next state
+	health     healthTracker // in Verifying and Failed
+	returns    bool          // in Verifying and Failed: the machine has rebooted
 }
 
 type attempt struct {
-	grace   grace
+	grace   gracePeriod
 	drained bool // programs before the reboot have run
-	looked  bool // in Rebooting: the last check found nothing against the reboot
+	checked bool // in Rebooting: the last check found nothing against the reboot
 	leaving bool // in Gone: logind has confirmed the shutdown
 }
 
-// sessionTTL is how long after the last contact with the store an agent counts as alive
-// and keeps its place in the queue.
-const sessionTTL = 60 // seconds
+// sessionTTLSeconds is how long after the last contact with the store an agent counts as alive
+// and keeps its position in the queue.
+const sessionTTLSeconds = 60
 
 // New returns an agent in state Starting.
 func New(c Config) *Agent {
 	a := &Agent{Config: c, warned: map[string]string{}}
-	a.waiter = slots.Waiter{Group: c.Group, Foreign: a.foreignInQueue, Options: &recipes.SessionOptions{TTLSeconds: sessionTTL, Identity: c.Self.ID}}
+	a.waiter = slots.Waiter{Group: c.Group, Foreign: a.foreignInQueue, Options: &recipes.SessionOptions{TTLSeconds: sessionTTLSeconds, Identity: c.Self.ID}}
 	return a
 }
 
+// State returns the current state.
 func (a *Agent) State() State { return a.state }
 
-// Step executes one step of the current state. idle is how long the agent may then pause,
-// unless a slot becomes free or a trigger signals a change; 0 is no pause. After an error
+// Step executes one step of the current state. idle is how long the agent may then sleep,
+// unless a slot becomes free or a trigger signals a change; 0 is no sleep. After an error
 // the state is unchanged, and the step can be retried.
 func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, err error) {
 	defer func() {
 		if err == nil {
-			a.fault = ""
+			a.stepError = ""
 		} else if ctx.Err() == nil {
-			a.fault = err.Error()
+			a.stepError = err.Error()
 		}
 	}()
 	switch a.state {
 	case Starting:
 		if err = a.start(ctx, now); err == nil {
-			a.forget()
+			a.removeLastReboot()
 		}
 		return 0, err
 	case Idle, Closed, Blocked, Queued, BackingOff:
@@ -167,31 +168,31 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 	if now.Before(a.until) { // BackingOff
 		return a.until.Sub(now), nil
 	}
-	a.become(Idle, now)
+	a.transition(Idle, now)
 	return 0, nil
 }
 
-// longest returns how long the step of the current state, with the report of the status
+// stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
-func (a *Agent) longest() time.Duration {
-	const looks, talks = 2, 14 // per step, at most: see reconcile and wait
-	d := looks*lookTimeout + talks*storeTimeout
+func (a *Agent) stepTimeout() time.Duration {
+	const checks, exchanges = 2, 14 // per step, at most: see reconcile and wait
+	d := checks*checkTimeout + exchanges*storeTimeout
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:
-		d += a.longestCall()
+		d += a.callTimeout()
 	}
 	return d
 }
 
-// longestCall is the limit for all hooks of one side, and for logind, which uses its timeout twice.
-func (a *Agent) longestCall() time.Duration {
+// callTimeout is the limit for all hooks of one side, and for logind, which uses its timeout twice.
+func (a *Agent) callTimeout() time.Duration {
 	hooks := &a.Settings.Hooks
 	programs := time.Duration(max(len(hooks.Before), len(hooks.After))) * hooks.Timeout
 	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
 }
 
-// become changes the state. why tells people what the machine waits for in the new state.
-func (a *Agent) become(next State, now time.Time, why ...string) {
+// transition changes the state. why tells operators what the machine waits for in the new state.
+func (a *Agent) transition(next State, now time.Time, why ...string) {
 	if !slices.Contains(states[a.state].next, next) {
 		panic(fmt.Sprintf("agent: %s cannot become %s", a.state, next))
 	}
@@ -227,25 +228,25 @@ func (a *Agent) warn(message string, err error) {
 }
 
 // inStore runs one exchange with the store. Without a group it does nothing.
-func (a *Agent) inStore(ctx context.Context, talk func(ctx context.Context) error) error {
+func (a *Agent) inStore(ctx context.Context, exchange func(ctx context.Context) error) error {
 	if a.Group == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	err := talk(ctx)
+	err := exchange(ctx)
 	if err == nil || errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued) {
-		a.Metrics.heard.SetToCurrentTime()
+		a.Metrics.lastContact.SetToCurrentTime()
 	}
 	return err
 }
 
 // onSlot is inStore for the machine's slot. Without a slot it does nothing.
-func (a *Agent) onSlot(ctx context.Context, talk func(ctx context.Context) error) error {
+func (a *Agent) onSlot(ctx context.Context, exchange func(ctx context.Context) error) error {
 	if a.slot == nil {
 		return nil
 	}
-	return a.inStore(ctx, talk)
+	return a.inStore(ctx, exchange)
 }
 
 // record writes a phase of this grant under the current boot id.
@@ -257,13 +258,13 @@ func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) erro
 func (a *Agent) runHooks(ctx context.Context, side string) error {
 	variables := map[string]string{
 		"MACHINE_ID": a.Self.ID, "HOSTNAME": a.Self.Hostname, "ZONE": a.Self.Zone, "REASON": a.wanted, "BOOT_ID": a.bootID,
-		"REBOOTED": strconv.FormatBool(a.memory.Drained != a.bootID), // the machine has been down since the programs before ran
+		"REBOOTED": strconv.FormatBool(a.persisted.Drained != a.bootID), // the machine has been down since the programs before ran
 		"GROUP":    "", "FENCE": "0",
 	}
 	if a.slot != nil {
 		variables["GROUP"], variables["FENCE"] = a.Group.Name(), strconv.FormatInt(a.slot.Fence(), 10)
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.longestCall())
+	ctx, cancel := context.WithTimeout(ctx, a.callTimeout())
 	defer cancel()
 	return a.Machine.Hooks(ctx, side, variables)
 }

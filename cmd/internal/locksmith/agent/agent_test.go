@@ -116,7 +116,7 @@ type world struct {
 	users    config.Users
 	state    string // directory, as in Config
 	hostname string // "": one
-	reason   string // for people, as in Config
+	reason   string // for operators, as in Config
 	now      time.Time
 	agent    *Agent
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// answer is what an agent does about the slot that the store has for its machine.
-type answer int
+// slotAction is what an agent does about the slot that the store has for its machine.
+type action int
 
 const (
-	carryOn  answer = iota // nothing: store and machine agree
-	undrain                // verify the machine and run the programs after a reboot, without a slot
-	resume                 // continue the reboot of this boot, or give it up
-	comeBack               // verify the machine, then release its slot
-	leave                  // nothing: somebody else has the slot, and an operator must decide
+	noAction         action = iota // nothing: store and machine agree
+	undrain                        // verify the machine and run the programs after a reboot, without a slot
+	resume                         // continue the reboot of this boot, or give it up
+	verifyAndRelease               // verify the machine, then release its slot
+	leaveAlone                     // nothing: somebody else has the slot, and an operator must decide
 )
 
 // owns reports whether a slot with the machine's id belongs to this machine, and not to a
@@ -29,21 +29,21 @@ func (a *Agent) owns(r *slots.Record) bool {
 	case r.BootID != "" && r.BootID == a.bootID:
 		return true
 	case r.Claim != "":
-		return r.Claim == a.claim || slices.Contains(a.memory.Claims, r.Claim)
-	case r.BootID != "" && slices.Contains(slices.Concat(a.memory.Boots, a.Boots), r.BootID):
+		return r.Claim == a.claim || slices.Contains(a.persisted.Claims, r.Claim)
+	case r.BootID != "" && slices.Contains(slices.Concat(a.persisted.Boots, a.Boots), r.BootID):
 		return true
 	}
 	return a.state == Starting && (r.Hostname == "" || slots.SameHost(r.Hostname, a.Self.Hostname))
 }
 
-// compare compares the machine with the record of its slot; nil is no slot. why is for people.
+// compare compares the machine with the record of its slot; nil is no slot. why is for operators.
 // TestCompare has the table of all combinations.
-func (a *Agent) compare(r *slots.Record) (do answer, why string) {
+func (a *Agent) compare(r *slots.Record) (do action, why string) {
 	switch {
 	case r == nil && a.isDrained():
 		return undrain, "the machine is drained, and somebody has released its slot"
 	case r == nil:
-		return carryOn, ""
+		return noAction, ""
 	}
 	sameBoot := r.BootID == a.bootID
 	isBack := r.Phase == slots.Back || r.Phase == slots.Verifying
@@ -54,7 +54,7 @@ func (a *Agent) compare(r *slots.Record) (do answer, why string) {
 	case !a.owns(r):
 		why = fmt.Sprintf("%s has the same machine id and holds a slot: %s", r.Name(), r.Reason)
 	case isBack, !sameBoot:
-		return comeBack, "the machine has booted"
+		return verifyAndRelease, "the machine has booted"
 	case r.Claim == "" && a.state != Starting && a.state != Queued: // locksmithctl reboot may be running
 		why = fmt.Sprintf("another program has taken the slot of this machine: %s", r.Reason)
 	default:
@@ -64,33 +64,33 @@ func (a *Agent) compare(r *slots.Record) (do answer, why string) {
 	if a.isDrained() {
 		return undrain, why
 	}
-	return leave, why
+	return leaveAlone, why
 }
 
 // find reads the slots with this machine's id and compares. If its group has none of its own, a slot
 // counts that the agent took in another group.
-func (a *Agent) find(ctx context.Context) (own *slots.Slot, do answer, why string, err error) {
+func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why string, err error) {
 	var found []*slots.Slot
 	err = a.inStore(ctx, func(ctx context.Context) error {
 		found, err = a.Group.FindAll(ctx, a.Self.ID)
 		return err
 	})
 	if err != nil {
-		return nil, carryOn, "", err
+		return nil, noAction, "", err
 	}
 	a.foreign = ""
 	do, why = a.compare(nil)
 	for _, slot := range found {
 		r := &slot.Record
 		isInGroup := r.Group == a.Group.Name()
-		switch answer, because := a.compare(r); {
-		case (answer == resume || answer == comeBack) && (isInGroup || r.TakenBy == slots.TakenByAgent && r.Hostname != ""):
-			return slot, answer, because, nil
+		switch action, because := a.compare(r); {
+		case (action == resume || action == verifyAndRelease) && (isInGroup || r.TakenBy == slots.TakenByAgent && r.Hostname != ""):
+			return slot, action, because, nil
 		case isInGroup:
-			do, why = answer, because
+			do, why = action, because
 		}
 	}
-	if do == leave {
+	if do == leaveAlone {
 		a.foreign = why
 	}
 	return nil, do, why, nil
@@ -100,14 +100,14 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do answer, why strin
 // the machine's slot at any time, and a restored store can bring back an old one.
 const comparePoll = 15 * time.Second
 
-// reconcile compares, and acts on the answer. moved is true if the state has changed. Without
+// reconcile compares, and acts on the result. moved is true if the state has changed. Without
 // an answer of the store it changes nothing.
 func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err error) {
 	if now.Sub(a.compared) < comparePoll && !now.Before(a.compared) {
 		return false, nil
 	}
 	a.compared = now
-	a.lookForShutdown(ctx)
+	a.checkScheduledShutdown(ctx)
 	if a.Group == nil {
 		return false, nil
 	}
@@ -117,7 +117,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		return false, ctx.Err()
 	}
 	switch do {
-	case carryOn, leave:
+	case noAction, leaveAlone:
 		return false, nil
 	case resume:
 		switch a.state {
@@ -133,7 +133,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		}
 		a.begin(Holding, now, "the store has a slot of this machine")
 		return true, nil
-	case comeBack:
+	case verifyAndRelease:
 		if !a.isDrained() { // the machine returned long ago
 			return false, a.releaseOld(ctx, slot, now)
 		}

@@ -49,18 +49,18 @@ var answers = []struct {
 	store   string
 	does    string
 	matches func(c combination) bool
-	want    answer // for a machine that is not drained; a drained one is never left alone
+	want    action // for a machine that is not drained; a drained one is never left alone
 }{
 	{"no slot of the machine", "nothing; if the machine is drained, it runs the health checks and the `after` hooks",
-		func(c combination) bool { return !c.slot }, carryOn},
+		func(c combination) bool { return !c.slot }, noAction},
 	{"a slot that an operator or another program took for the machine", "leaves it, and names the program and the command that releases it",
-		func(c combination) bool { return !c.byAgent() && !c.isBack() }, leave},
+		func(c combination) bool { return !c.byAgent() && !c.isBack() }, leaveAlone},
 	{"a slot of another machine with the same machine ID", "the same",
-		func(c combination) bool { return !c.isOwn() }, leave},
+		func(c combination) bool { return !c.isOwn() }, leaveAlone},
 	{"its slot, from before the last boot", "releases it; if it has just booted or is drained, after the health checks and the `after` hooks",
-		func(c combination) bool { return c.isBack() || c.boot != "this" }, comeBack},
+		func(c combination) bool { return c.isBack() || c.boot != "this" }, verifyAndRelease},
 	{"its slot, which `locksmithctl reboot` has just taken", "leaves it, and names the command",
-		func(c combination) bool { return c.claim == "none" && c.state == Idle }, leave},
+		func(c combination) bool { return c.claim == "none" && c.state == Idle }, leaveAlone},
 	{"its slot, from this boot", "continues the reboot, or cancels it and releases the slot",
 		func(c combination) bool { return true }, resume},
 }
@@ -88,10 +88,10 @@ func combinations() (all []combination) {
 func TestCompare(t *testing.T) {
 	used := map[int]bool{}
 	for _, c := range combinations() {
-		a := &Agent{state: c.state, bootID: "this", memory: memory{Boots: []string{"earlier", "this"}, Claims: []string{"own"}}}
+		a := &Agent{state: c.state, bootID: "this", persisted: persistedState{Boots: []string{"earlier", "this"}, Claims: []string{"own"}}}
 		a.Self.Hostname = "web-3"
 		if c.drained {
-			a.memory.Drained = "earlier"
+			a.persisted.Drained = "earlier"
 		}
 		var r *slots.Record
 		if c.slot {
@@ -109,14 +109,14 @@ func TestCompare(t *testing.T) {
 		}
 		used[row] = true
 		want := answers[row].want
-		if c.drained && (want == carryOn || want == leave) {
+		if c.drained && (want == noAction || want == leaveAlone) {
 			want = undrain
 		}
 		got, why := a.compare(r)
 		if got != want {
 			t.Errorf("%+v: the answer is %d, want %d: %s", c, got, want, answers[row].store)
 		}
-		if answers[row].want == leave && !strings.Contains(why, "locksmithctl --group 'web' unlock 'm1'") {
+		if answers[row].want == leaveAlone && !strings.Contains(why, "locksmithctl --group 'web' unlock 'm1'") {
 			t.Errorf("%+v: %q does not name the command that helps", c, why)
 		}
 	}

@@ -164,7 +164,7 @@ func (e *explorer) step() bool {
 	before, had := e.record()
 	owned := e.agent.slot != nil
 	_, err := e.agent.Step(e.Context(), e.now)
-	for err == nil && e.agent.looked { // the reboot follows its last check at once
+	for err == nil && e.agent.checked { // the reboot follows its last check at once
 		_, err = e.agent.Step(e.Context(), e.now)
 	}
 	e.now = e.now.Add(time.Second)
@@ -267,7 +267,7 @@ func (e *explorer) situation() string {
 	}
 	return fmt.Sprint(
 		a.state, a.wanted != "", a.slot != nil, a.slot != nil && held && a.slot.Fence() == r.Fence,
-		a.memory.Drained == "", a.memory.Drained == a.bootID, a.drained, a.looked, a.leaving, a.over, a.failure != nil, a.retreat, a.until.After(e.now),
+		a.persisted.Drained == "", a.persisted.Drained == a.bootID, a.drained, a.checked, a.leaving, a.over, a.failure != nil, a.afterAbort, a.until.After(e.now),
 		min(e.now.Sub(a.since), 4*time.Second), a.bootID == m.bootID(),
 		m.wanted != nil, m.blocks != nil, m.sick, m.refuse, m.before != nil, m.down, e.closed, e.going, e.drained,
 		held, r.Phase, r.Failed != "", r.BootID == m.bootID(), e.taken != nil, state.Waiting,

@@ -131,14 +131,14 @@ func TestWarningAfterASlowCheck(t *testing.T) {
 func TestLongestAllowsEachStep(t *testing.T) {
 	a := New(Config{Settings: &config.Config{Hooks: config.Hooks{After: [][]string{{"undrain"}}, Timeout: time.Hour}}})
 	for state, want := range map[State]time.Duration{
-		Holding:   2*lookTimeout + 4*storeTimeout, // the check, the users; phase, member, lease and status
-		Queued:    2*lookTimeout + 8*storeTimeout, // the check, the member; find, lease, enter, acquire, leave or count, member, lease and status
-		Rebooting: max(2*lookTimeout, storeTimeout+time.Hour) + 3*storeTimeout,
-		Verifying: lookTimeout + time.Hour + 5*storeTimeout,
-		GivingUp:  lookTimeout + time.Hour + 5*storeTimeout,
+		Holding:   2*checkTimeout + 4*storeTimeout, // the check, the users; phase, member, lease and status
+		Queued:    2*checkTimeout + 8*storeTimeout, // the check, the member; find, lease, enter, acquire, leave or count, member, lease and status
+		Rebooting: max(2*checkTimeout, storeTimeout+time.Hour) + 3*storeTimeout,
+		Verifying: checkTimeout + time.Hour + 5*storeTimeout,
+		GivingUp:  checkTimeout + time.Hour + 5*storeTimeout,
 	} {
-		if a.state = state; a.longest() < want {
-			t.Errorf("%s may take %v, but longest returns %v", state, want, a.longest())
+		if a.state = state; a.stepTimeout() < want {
+			t.Errorf("%s may take %v, but longest returns %v", state, want, a.stepTimeout())
 		}
 	}
 }

@@ -10,23 +10,23 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// retire ends an attempt to reboot. failure is why the machine stays up.
-func (a *Agent) retire(now time.Time, retreat State, failure error) {
-	a.failure, a.retreat = failure, retreat
-	a.become(GivingUp, now, failure.Error())
+// abort ends an attempt to reboot. failure is why the machine stays up.
+func (a *Agent) abort(now time.Time, next State, failure error) {
+	a.failure, a.afterAbort = failure, next
+	a.transition(GivingUp, now, failure.Error())
 }
 
-// retireIfLost ends the attempt if err says that the grant has ended, or that the store has no room for
+// abortIfLost ends the attempt if err says that the grant has ended, or that the store has no space for
 // the next phase. It returns every other error.
-func (a *Agent) retireIfLost(now time.Time, err error) error {
+func (a *Agent) abortIfLost(now time.Time, err error) error {
 	if errors.Is(err, slots.ErrNotHeld) || coordv1.LacksSpace(err) {
-		a.retire(now, BackingOff, err)
+		a.abort(now, BackingOff, err)
 		return nil
 	}
 	return err
 }
 
-// unlessFull returns the error of a write, or nil if the store has no room for it. It is for writes that must not
+// unlessFull returns the error of a write, or nil if the store has no space for it. It is for writes that must not
 // keep a reboot from ending.
 func (a *Agent) unlessFull(err error) error {
 	if !coordv1.LacksSpace(err) {
@@ -42,9 +42,9 @@ const askedPoll = time.Second // between two checks whether the machine goes dow
 // uncertain answer, or because an operator cancels the shutdown while logind delays it. If
 // a program reboots the machine, logind may not know about the shutdown.
 func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error) {
-	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	down, err := a.Machine.GoingDown(looking)
+	down, err := a.Machine.GoingDown(checkCtx)
 	switch {
 	case err != nil:
 		return 0, err
@@ -58,7 +58,7 @@ func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error
 		a.failure = bus.ErrCancelled
 	}
 	a.Metrics.reboots.WithLabelValues("refused").Inc()
-	a.retire(now, BackingOff, a.failure)
+	a.abort(now, BackingOff, a.failure)
 	return 0, nil
 }
 
@@ -83,25 +83,25 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if a.slot != nil {
-		if err := slots.UnlessEnded(a.giveBack(ctx)); err != nil {
+		if err := slots.UnlessEnded(a.releaseUnused(ctx)); err != nil {
 			return err
 		}
 		a.slot = nil
 	}
-	a.forget()
-	if a.retreat == BackingOff {
+	a.removeLastReboot()
+	if a.afterAbort == BackingOff {
 		a.until = now.Add(a.Settings.Reboot.BackOff)
 	}
-	a.become(a.retreat, now, a.failure.Error())
+	a.transition(a.afterAbort, now, a.failure.Error())
 	return nil
 }
 
-// giveBack releases the slot, unless a shutdown is in progress that somebody else has
+// releaseUnused releases the slot, unless a shutdown is in progress that somebody else has
 // requested. An error of logind does not prevent the release.
-func (a *Agent) giveBack(ctx context.Context) error {
-	looking, cancel := context.WithTimeout(ctx, storeTimeout)
+func (a *Agent) releaseUnused(ctx context.Context) error {
+	checkCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if down, err := a.Machine.GoingDown(looking); err == nil && down {
+	if down, err := a.Machine.GoingDown(checkCtx); err == nil && down {
 		return errors.New("a shutdown is in progress; keeping the slot")
 	}
 	if err := a.unlessFull(a.record(ctx, slots.Held, a.failure.Error())); err != nil {

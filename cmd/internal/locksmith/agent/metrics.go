@@ -12,14 +12,14 @@ import (
 
 // Metrics are the metrics of an agent. Only the agent writes them.
 type Metrics struct {
-	state    *prometheus.GaugeVec
-	wanted   *prometheus.GaugeVec // without labels; it has no value until the triggers were asked
-	blocked  *prometheus.GaugeVec
-	waiting  prometheus.Gauge
-	reboots  *prometheus.CounterVec
-	failures prometheus.Counter
-	heard    prometheus.Gauge
-	taken    atomic.Int64 // when the slot was taken, in ns since 1970; 0: no slot
+	state       *prometheus.GaugeVec
+	wanted      *prometheus.GaugeVec // without labels; it has no value until the triggers were asked
+	blocked     *prometheus.GaugeVec
+	waiting     prometheus.Gauge
+	reboots     *prometheus.CounterVec
+	failures    prometheus.Counter
+	lastContact prometheus.Gauge
+	taken       atomic.Int64 // when the slot was taken, in ns since 1970; 0: no slot
 }
 
 // NewMetrics registers the metrics of one agent.
@@ -30,13 +30,13 @@ func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 	}
 	m := &Metrics{
 		state:  in.NewGaugeVec(gauge("locksmithd_state", "1 for the current state of the agent, 0 for all others."), []string{"state"}),
-		wanted: in.NewGaugeVec(gauge("locksmithd_reboot_wanted", "1 while a reboot is requested."), nil),
+		wanted: in.NewGaugeVec(gauge("locksmithd_reboot_wanted", "Whether a reboot is requested: 1 or 0."), nil),
 		blocked: in.NewGaugeVec(gauge("locksmithd_blocked", "Reasons against the requested reboot at the last check, by blocker."),
 			[]string{"blocker"}),
 		waiting: in.NewGauge(gauge("locksmithd_queue_machines",
 			"Machines in the group's queue, including this one; 0 while this machine does not wait.")),
-		heard: in.NewGauge(gauge("locksmithd_store_heard_timestamp_seconds",
-			"When the store last answered, in seconds since 1970; 0 for never.")),
+		lastContact: in.NewGauge(gauge("locksmithd_store_heard_timestamp_seconds",
+			"Unix time of the last response from the store; 0 if there was none.")),
 		reboots: in.NewCounterVec(prometheus.CounterOpts{
 			Name: "locksmithd_reboots_total", Help: "Reboots by result: started, refused, returned, failed.",
 		}, []string{"result"}),
@@ -46,7 +46,7 @@ func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 	}
 	in.NewGaugeFunc(gauge("locksmithd_slot_held_seconds",
 		"Time since this agent learned that its machine holds a slot; 0 without a slot."), m.heldSeconds)
-	in.NewGaugeFunc(gauge("locksmithd_window_open", "1 while windows and blackouts let this machine start a reboot."), func() float64 {
+	in.NewGaugeFunc(gauge("locksmithd_window_open", "Whether windows and blackouts let this machine start a reboot: 1 or 0."), func() float64 {
 		return number(schedule.At(time.Now(), time.Time{}).Open)
 	})
 	for s := range states {

@@ -16,13 +16,13 @@ import (
 // Queued if nothing on the machine forbids the reboot. The same check runs before the
 // queue, with the slot, and right before the reboot.
 func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []string, err error) {
-	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	requests, err := a.Machine.Wanted(looking)
+	requests, err := a.Machine.Wanted(checkCtx)
 	if ctx.Err() != nil {
 		return 0, nil, ctx.Err() // the end of ctx may have caused the missing answers
 	}
-	a.review(looking, requests, err, now)
+	a.review(checkCtx, requests, err, now)
 	if len(requests) == 0 && err != nil {
 		if a.wanted == "" {
 			return 0, nil, err
@@ -34,21 +34,22 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 		a.wantedSince = now
 	}
 	a.requests = reasonsOf(requests)
-	if a.wanted = a.requests; a.wanted != "" {
+	a.wanted = a.requests
+	if a.wanted != "" {
 		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
 	}
 	a.Metrics.wants(a.wanted != "")
 	if a.wanted == "" {
 		return Idle, []string{"the reboot is no longer requested"}, nil
 	}
-	if !a.spent.isZero() {
+	if !a.handled.isZero() {
 		a.Metrics.blocked.WithLabelValues("spent").Inc()
 		return Blocked, []string{"the machine has already rebooted for this request: " + a.requests}, nil
 	}
 	if !a.isOpen(now) {
 		return Closed, []string{windowClosed}, nil
 	}
-	for _, r := range a.Machine.Blocks(looking) {
+	for _, r := range a.Machine.Blocks(checkCtx) {
 		why = append(why, r.String())
 		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
 	}
@@ -85,10 +86,10 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 		return 0, nil
 	case next == Queued:
 		a.newClaim()
-		a.become(Queued, now)
+		a.transition(Queued, now)
 		return 0, nil
 	case next != a.state:
-		a.become(next, now, why...)
+		a.transition(next, now, why...)
 	case next != Idle:
 		a.waits(why...)
 	}
@@ -100,7 +101,7 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 
 // acquire takes a slot if it is the machine's turn.
 func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, error) {
-	if err := a.findMember(ctx, now, lookTimeout); err != nil {
+	if err := a.findMember(ctx, now, checkTimeout); err != nil {
 		return 0, err
 	}
 	want := a.Self
@@ -131,20 +132,20 @@ func (a *Agent) begin(at State, now time.Time, why ...string) {
 	if at != Holding && !a.isDrained() {
 		a.setDrained(a.bootID)
 	}
-	a.become(at, now, why...)
+	a.transition(at, now, why...)
 }
 
 // ready reports whether the machine may continue towards its reboot. If not, it either
 // waits for idle, because logged-in users have time left, or gives up.
 func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time.Duration, err error) {
 	if a.slot != nil && a.slot.Record.Group != a.Group.Name() {
-		a.retire(now, Idle, errors.New("the machine is in group "+a.Group.Name()+" now"))
+		a.abort(now, Idle, errors.New("the machine is in group "+a.Group.Name()+" now"))
 		return false, 0, nil
 	}
 	began := time.Now()
 	next, why, err := a.check(ctx, now)
 	if err == nil && next == Queued { // the time that users get begins after the check above
-		next, why, idle, err = a.people(ctx, now.Add(time.Since(began).Truncate(time.Second)))
+		next, why, idle, err = a.warnUsers(ctx, now.Add(time.Since(began).Truncate(time.Second)))
 	}
 	switch {
 	case err != nil:
@@ -154,9 +155,9 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	case next == Queued:
 		a.waits(why...)
 	case next == Blocked:
-		a.retire(now, BackingOff, errors.New(strings.Join(why, "; ")))
+		a.abort(now, BackingOff, errors.New(strings.Join(why, "; ")))
 	default:
-		a.retire(now, Idle, errors.New(strings.Join(why, "; ")))
+		a.abort(now, Idle, errors.New(strings.Join(why, "; ")))
 	}
 	return false, idle, nil
 }
@@ -165,9 +166,9 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 // gives up.
 func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase slots.Phase) error {
 	if err := a.record(ctx, phase, ""); err != nil {
-		return a.retireIfLost(now, err)
+		return a.abortIfLost(now, err)
 	}
-	a.become(next, now)
+	a.transition(next, now)
 	return nil
 }
 
@@ -188,7 +189,7 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 			return ctx.Err()
 		}
 		if err != nil {
-			a.retire(now, BackingOff, err)
+			a.abort(now, BackingOff, err)
 			return nil
 		}
 		a.drained = true
@@ -199,14 +200,14 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 // reboot is the step of Rebooting. Checking the machine takes time. So the window and the
 // slot, which are quick to check, are checked again afterwards, in the step that reboots.
 func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
-	if !a.looked {
+	if !a.checked {
 		ready, idle, err := a.ready(ctx, now)
-		a.looked = ready
+		a.checked = ready
 		return idle, err
 	}
-	a.looked = false
+	a.checked = false
 	if !a.isOpen(now) {
-		a.retire(now, Idle, errors.New(windowClosed))
+		a.abort(now, Idle, errors.New(windowClosed))
 		return 0, nil
 	}
 	err := a.onSlot(ctx, func(ctx context.Context) error {
@@ -214,32 +215,32 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 		return err
 	})
 	if err != nil {
-		return 0, a.retireIfLost(now, err)
+		return 0, a.abortIfLost(now, err)
 	}
 	return 0, a.ask(ctx, now)
 }
 
-const askedFor = 2 * time.Minute // how long after an uncertain answer the machine may still go down
+const uncertainTimeout = 2 * time.Minute // how long after an uncertain answer the machine may still go down
 
 // ask requests the reboot. If the answer leaves open whether the machine goes down, the
 // machine keeps its slot.
 func (a *Agent) ask(ctx context.Context, now time.Time) error {
-	asking, cancel := context.WithTimeout(ctx, a.longestCall())
+	rebootCtx, cancel := context.WithTimeout(ctx, a.callTimeout())
 	defer cancel()
-	a.remember()
-	err := a.Machine.Reboot(asking)
+	a.saveLastReboot()
+	err := a.Machine.Reboot(rebootCtx)
 	switch {
 	case err == nil:
 		a.Metrics.reboots.WithLabelValues("started").Inc()
-		a.become(Gone, now)
+		a.transition(Gone, now)
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, bus.ErrUncertain):
-		a.failure, a.until = err, now.Add(askedFor)
-		a.become(Asked, now, err.Error())
+		a.failure, a.until = err, now.Add(uncertainTimeout)
+		a.transition(Asked, now, err.Error())
 	default:
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
-		a.retire(now, BackingOff, err)
+		a.abort(now, BackingOff, err)
 	}
 	return nil
 }

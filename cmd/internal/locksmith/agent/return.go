@@ -11,23 +11,23 @@ import (
 
 // start finds out what the last agent was doing when it ended.
 func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
-	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if a.bootID, err = a.Machine.BootID(looking); err != nil {
+	if a.bootID, err = a.Machine.BootID(checkCtx); err != nil {
 		return err
 	}
-	isNew := a.recallMachine()
-	a.recall()
+	isNew := a.loadState()
+	a.loadLastReboot()
 	a.compared = now
-	a.lookForShutdown(looking)
+	a.checkScheduledShutdown(checkCtx)
 	if a.Group == nil {
 		if a.StateDir == "" && !a.isDrained() {
 			a.setDrained(unknownBoot)
 		}
-		a.judgeHealth(looking, Verifying, now, "without a slot there is no record of the last reboot")
+		a.beginVerifying(checkCtx, Verifying, now, "without a slot there is no record of the last reboot")
 		return nil
 	}
-	if err := a.recallClaim(); err != nil {
+	if err := a.loadClaim(); err != nil {
 		return err
 	}
 	slot, do, why, err := a.find(ctx)
@@ -38,19 +38,19 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	case resume: // where the last agent was in this boot
 		r := &slot.Record
 		a.slot, a.wanted, a.wantedSince = slot, r.Reason, r.Since
-		a.keepClaim(r.Claim)
+		a.saveClaim(r.Claim)
 		a.begin(map[slots.Phase]State{slots.Held: Holding, slots.Draining: Draining, slots.Rebooting: Rebooting}[r.Phase], now, why)
-	case comeBack:
+	case verifyAndRelease:
 		if !a.isDrained() && isNew { // also after a reboot by another program
 			a.setDrained(unknownBoot)
 		}
-		return a.verifyReturn(looking, now, slot, why)
+		return a.verifyReturn(checkCtx, now, slot, why)
 	case undrain:
-		return a.verifyReturn(looking, now, nil, why)
-	case leave:
-		a.become(Idle, now, why)
-	case carryOn:
-		a.become(Idle, now)
+		return a.verifyReturn(checkCtx, now, nil, why)
+	case leaveAlone:
+		a.transition(Idle, now, why)
+	case noAction:
+		a.transition(Idle, now)
 	}
 	return nil
 }
@@ -66,30 +66,31 @@ func (a *Agent) verifyReturn(ctx context.Context, now time.Time, slot *slots.Slo
 			a.slot = nil
 			return err
 		}
-		if a.state == Starting && a.spent.isZero() {
-			a.spent = a.spentFor(slot.Record.Reason, slot.Record.PhaseSince)
+		if a.state == Starting && a.handled.isZero() {
+			a.handled = a.handledBy(slot.Record.Reason, slot.Record.PhaseSince)
 		}
 	case slot.Record.Failed != "":
 		next, why = Failed, slot.Record.Failed
 	}
-	a.judgeHealth(ctx, next, now, why)
+	a.beginVerifying(ctx, next, now, why)
 	return nil
 }
 
-// judgeHealth begins to judge the machine's health. After a boot the deadline counts from
+// beginVerifying begins to check the machine's health. After a boot the deadline counts from
 // there, if its time is known, and otherwise from now.
-func (a *Agent) judgeHealth(ctx context.Context, next State, now time.Time, why string) {
+func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, why string) {
 	var uptime time.Duration
 	if a.state == Starting {
 		var err error
 		uptime, err = a.Machine.Uptime(ctx)
 		a.warn("cannot find out when the machine booted; health.deadline counts from now", err)
 	}
-	if a.returns = a.isDrained() && a.memory.Drained != a.bootID; a.returns {
+	a.returns = a.isDrained() && a.persisted.Drained != a.bootID
+	if a.returns {
 		a.Metrics.wants(false) // the reboot has completed the request
 	}
-	a.watch = watch{booted: now.Add(-uptime)}
-	a.become(next, now, why)
+	a.health = healthTracker{booted: now.Add(-uptime)}
+	a.transition(next, now, why)
 }
 
 const healthPoll = 2 * time.Second // between two checks of a machine that is not healthy yet
@@ -97,7 +98,7 @@ const healthPoll = 2 * time.Second // between two checks of a machine that is no
 // verify is the step of Verifying and of Failed: one check of the machine's health.
 func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error) {
 	err := a.record(ctx, slots.Verifying, "")
-	if errors.Is(err, slots.ErrPhase) { // the store had no room for Back
+	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
 		err = a.record(ctx, slots.Back, "")
 	}
 	if err = a.unlessFull(err); errors.Is(err, slots.ErrNotHeld) {
@@ -107,15 +108,15 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.reviewMeanwhile(ctx, now)
-	verdict, why, err := a.judge(ctx, now)
+	result, why, err := a.checkHealth(ctx, now)
 	switch {
 	case err != nil:
 		return 0, err
-	case verdict == Idle:
+	case result == Idle:
 		return 0, a.release(ctx, now)
-	case verdict == Failed && a.state == Verifying:
+	case result == Failed && a.state == Verifying:
 		return 0, a.fail(ctx, now, why)
-	case a.watch.passing.IsZero():
+	case a.health.passing.IsZero():
 		a.waits(why)
 	default: // without the elapsed time, which would change at every check
 		a.waits(fmt.Sprintf("all checks pass; they must pass for %v", a.Settings.Health.StableFor))
@@ -126,21 +127,22 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	return min(healthPoll, a.Settings.Poll), nil
 }
 
-// judge checks the health once. On a healthy machine it runs the programs after the
+// checkHealth checks the health once. On a healthy machine it runs the programs after the
 // reboot. If they fail, the machine is not healthy.
-func (a *Agent) judge(ctx context.Context, now time.Time) (verdict State, why string, err error) {
-	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+func (a *Agent) checkHealth(ctx context.Context, now time.Time) (result State, why string, err error) {
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	instances, failed := a.Machine.Health(looking)
+	instances, failed := a.Machine.Health(checkCtx)
 	if ctx.Err() != nil {
 		return 0, "", ctx.Err()
 	}
-	if verdict, why = a.watch.observe(&a.Settings.Health, now, instances, failed); verdict == Idle {
+	result, why = a.health.observe(&a.Settings.Health, now, instances, failed)
+	if result == Idle {
 		if err := a.runAfter(ctx); err != nil {
-			verdict, why = a.watch.observe(&a.Settings.Health, now, instances, fmt.Errorf("hooks after the reboot: %w", err))
+			result, why = a.health.observe(&a.Settings.Health, now, instances, fmt.Errorf("hooks after the reboot: %w", err))
 		}
 	}
-	return verdict, why, ctx.Err()
+	return result, why, ctx.Err()
 }
 
 func (a *Agent) fail(ctx context.Context, now time.Time, why string) error {
@@ -150,7 +152,7 @@ func (a *Agent) fail(ctx context.Context, now time.Time, why string) error {
 	if a.slot != nil || a.returns {
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
-	a.become(Failed, now, why)
+	a.transition(Failed, now, why)
 	return nil
 }
 
@@ -179,6 +181,6 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		a.Metrics.reboots.WithLabelValues("returned").Inc()
 	}
 	a.slot, a.wanted = nil, ""
-	a.become(Idle, now, why)
+	a.transition(Idle, now, why)
 	return nil
 }

@@ -354,7 +354,7 @@ func restartWhileRebooting(w *world) {
 	w.restart()
 	w.steps(Rebooting, Rebooting)
 	w.machine.wanted = nil
-	w.agent.looked = false
+	w.agent.checked = false
 	w.staysUp(Idle, "no longer requested")
 }
 

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	firstRetry   = 100 * time.Millisecond
-	longestRetry = 10 * time.Second
-	// slack is how much longer than planned a step or a pause may take.
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 10 * time.Second
+	// slack is how much longer than planned a step or a sleep may take.
 	slack = 30 * time.Second
 )
 
@@ -21,27 +21,27 @@ func (a *Agent) Run(ctx context.Context) {
 	var changed <-chan error // of the group, while the machine is in the queue
 	stop := func() {}
 	defer func() { stop() }()
-	retry := firstRetry
+	retry := minBackoff
 	for !a.over && ctx.Err() == nil {
-		a.tell(a.longest())
-		was, fault := a.state, a.fault
+		a.notifyStatus(a.stepTimeout())
+		was, lastError := a.state, a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {
 			break
 		}
-		if err := a.report(ctx, time.Now()); ctx.Err() == nil { // the status is only for people, so nothing waits for it
+		if err := a.report(ctx, time.Now()); ctx.Err() == nil { // the status is only for display, so nothing waits for it
 			a.warn("cannot report the status to the store", err)
 		}
 		if err != nil {
 			a.Metrics.failures.Inc()
-			if a.fault != fault { // log a lasting fault only once; the status shows it
+			if a.stepError != lastError { // log a lasting error only once; the status shows it
 				a.Log.Warn("step failed, retrying", "state", was.String(), "in", retry, "error", err)
 			}
-			a.sleep(ctx, retry, nil)
-			retry = min(2*retry, longestRetry)
+			a.idleFor(ctx, retry, nil)
+			retry = min(2*retry, maxBackoff)
 			continue
 		}
-		retry = firstRetry
+		retry = minBackoff
 		switch isQueued := a.state == Queued; {
 		case isQueued && changed == nil: // before the agent asks for a slot, so that it misses no change
 			watching, cancel := context.WithCancel(ctx)
@@ -51,24 +51,24 @@ func (a *Agent) Run(ctx context.Context) {
 			changed = nil
 			a.Metrics.waiting.Set(0)
 		}
-		a.sleep(ctx, idle, changed)
+		a.idleFor(ctx, idle, changed)
 	}
-	a.tell(slack)
+	a.notifyStatus(slack)
 }
 
-func (a *Agent) tell(within time.Duration) {
-	if a.Tell != nil {
-		a.Tell(a.status(), within+slack)
+func (a *Agent) notifyStatus(within time.Duration) {
+	if a.OnStatus != nil {
+		a.OnStatus(a.status(), within+slack)
 	}
 }
 
-// sleep waits for d, for a change of the group or of the triggers, or for the end of ctx.
-func (a *Agent) sleep(ctx context.Context, d time.Duration, group <-chan error) {
+// idleFor waits for d, for a change of the group or of the triggers, or for the end of ctx.
+func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error) {
 	if d <= 0 {
 		return
 	}
-	d = min(d, max(a.Settings.Poll, longestRetry)) // report the status also during a wait of hours
-	a.tell(d)
+	d = min(d, max(a.Settings.Poll, maxBackoff)) // report the status also during a wait of hours
+	a.notifyStatus(d)
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
@@ -82,8 +82,8 @@ func (a *Agent) leaveQueue(ctx context.Context) error {
 	return a.inStore(ctx, func(ctx context.Context) error { return a.waiter.Leave(ctx, a.Self) })
 }
 
-// byeTimeout limits the last requests of an agent that ends. It leaves time to try another member.
-const byeTimeout = 3 * time.Second
+// shutdownTimeout limits the last requests of an agent that ends. It leaves time to try another member.
+const shutdownTimeout = 3 * time.Second
 
 // end cleans up in the store. If the machine goes down, its status remains until the
 // lease ends. If only the agent ends, the machine leaves the queue at once.
@@ -92,7 +92,7 @@ func (a *Agent) end() {
 		a.waiter.Detach()
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), byeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if a.state == Queued {
 		a.warn("cannot leave the queue; the place ends with its lease", a.leaveQueue(ctx))

@@ -16,7 +16,7 @@ import (
 func (w *world) run() (states <-chan string, end func()) {
 	heard := make(chan string, 1000)
 	was := ""
-	w.agent.Tell = func(s slots.Status, within time.Duration) {
+	w.agent.OnStatus = func(s slots.Status, within time.Duration) {
 		if within <= 0 {
 			w.Errorf("the agent promises its next report within %v, want more than 0", within)
 		}

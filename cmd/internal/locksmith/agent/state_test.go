@@ -91,5 +91,5 @@ func TestTransitions(t *testing.T) {
 			t.Error("the agent changed from starting to gone, which the table forbids")
 		}
 	}()
-	a.become(Gone, noon)
+	a.transition(Gone, noon)
 }

@@ -25,15 +25,16 @@ func (a *Agent) findMember(ctx context.Context, now time.Time, timeout time.Dura
 	return err
 }
 
-// lookForShutdown notices when another program has scheduled a shutdown, which needs no slot.
-func (a *Agent) lookForShutdown(ctx context.Context) {
+// checkScheduledShutdown notices when another program has scheduled a shutdown, which needs no slot.
+func (a *Agent) checkScheduledShutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	note, err := a.Machine.OtherShutdown(ctx)
 	if err != nil || note == a.scheduled {
 		return // without logind nobody schedules one
 	}
-	if a.scheduled = note; note != "" {
+	a.scheduled = note
+	if note != "" {
 		a.Log.Warn(note)
 	}
 }
@@ -48,8 +49,8 @@ func (a *Agent) status() slots.Status {
 	if a.state != Idle {
 		s.Blocked = slices.Clone(a.why)
 	}
-	if a.fault != "" {
-		s.Blocked = append(s.Blocked, "a step failed and is retried: "+a.fault)
+	if a.stepError != "" {
+		s.Blocked = append(s.Blocked, "a step failed and is retried: "+a.stepError)
 	}
 	if a.state == Closed {
 		s.Opens = a.opens.UTC()

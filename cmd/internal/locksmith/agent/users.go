@@ -13,31 +13,37 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
-// grace is the time that logged-in users have between a warning and the reboot:
+// gracePeriod is the time that logged-in users have between a warning and the reboot:
 //
 //	nobody ──► somebody: warn, wait ──► the time is over: reboot
 //	  ▲            │    ▲    │
 //	  └── all left ┘    └────┘ somebody came, or the time is nearly over: warn again, for the same time
 //
 // The time counts from the first warning. Users who log in later do not extend it.
-type grace struct {
+type gracePeriod struct {
 	until  time.Time     // when the machine may reboot; zero: nobody was warned
 	remind time.Time     // when the next warning is due
 	warned []bus.Session // that existed at a warning
 }
 
+// Limits of the text that says who is logged in.
+const (
+	maxUsersShown = 10
+	maxUsersBytes = 500
+)
+
 // observe evaluates who is logged in now. why says who delays the reboot, "" if nobody does. warn is
 // true if all must be told now. With a period of 0, they delay it until they log out.
-func (g *grace) observe(now time.Time, period time.Duration, sessions []bus.Session) (why string, warn bool) {
+func (g *gracePeriod) observe(now time.Time, period time.Duration, sessions []bus.Session) (why string, warn bool) {
 	var who []string
 	for _, s := range sessions {
 		who = append(who, s.String())
 		warn = warn || !slices.ContainsFunc(g.warned, func(w bus.Session) bool { return w.ID == s.ID })
 	}
-	why = "logged in: " + line.Of(line.Few(who, ", ", 10), 500)
+	why = "logged in: " + line.Of(line.Few(who, ", ", maxUsersShown), maxUsersBytes)
 	switch {
 	case len(sessions) == 0:
-		*g = grace{}
+		*g = gracePeriod{}
 		return "", false
 	case period == 0:
 		return why, false
@@ -47,7 +53,8 @@ func (g *grace) observe(now time.Time, period time.Duration, sessions []bus.Sess
 		return "", false
 	}
 	g.warned = sessions
-	if warn = warn || !now.Before(g.remind); warn {
+	warn = warn || !now.Before(g.remind)
+	if warn {
 		g.remind = g.nextReminder(now)
 	}
 	return why + "; the reboot waits until " + g.until.Format(time.RFC3339), warn
@@ -55,7 +62,7 @@ func (g *grace) observe(now time.Time, period time.Duration, sessions []bus.Sess
 
 // nextReminder returns the next of the times at which 14, 10, 5, 2 or 1 minutes are left.
 // logind broadcasts no warning earlier than 15 minutes before the reboot.
-func (g *grace) nextReminder(now time.Time) time.Time {
+func (g *gracePeriod) nextReminder(now time.Time) time.Time {
 	for _, minutes := range []time.Duration{14, 10, 5, 2, 1} {
 		if t := g.until.Add(-minutes * time.Minute); t.After(now) {
 			return t
@@ -64,15 +71,15 @@ func (g *grace) nextReminder(now time.Time) time.Time {
 	return g.until
 }
 
-// people warns logged-in users and returns how long they still have.
-func (a *Agent) people(ctx context.Context, now time.Time) (next State, why []string, idle time.Duration, err error) {
+// warnUsers warns logged-in users and returns how long they still have.
+func (a *Agent) warnUsers(ctx context.Context, now time.Time) (next State, why []string, idle time.Duration, err error) {
 	users := &a.Settings.Blockers.Users
 	if !users.Block {
 		return Queued, nil, 0, nil
 	}
-	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	sessions, err := a.Machine.Sessions(looking)
+	sessions, err := a.Machine.Sessions(checkCtx)
 	if err != nil {
 		return Blocked, []string{"cannot find out who is logged in: " + err.Error()}, 0, ctx.Err()
 	}
@@ -83,7 +90,7 @@ func (a *Agent) people(ctx context.Context, now time.Time) (next State, why []st
 	case users.Grace == 0:
 		return Blocked, []string{who}, 0, nil
 	case warn:
-		if err := a.Machine.Warn(looking, cmp.Or(users.Message, "This machine reboots: "+a.wanted), a.grace.until); err != nil {
+		if err := a.Machine.Warn(checkCtx, cmp.Or(users.Message, "This machine reboots: "+a.wanted), a.grace.until); err != nil {
 			return Blocked, []string{"cannot warn logged-in users: " + err.Error()}, 0, ctx.Err()
 		}
 	}
@@ -95,13 +102,13 @@ func (a *Agent) unwarn(ctx context.Context) error {
 	if a.grace.until.IsZero() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	err := a.Machine.Unwarn(ctx, a.grace.until)
 	if _, refused := errors.AsType[dbus.Error](err); err != nil && !refused {
 		return err // the warning may have left a scheduled shutdown that logind would execute
 	}
 	a.warn("cannot cancel the reboot warning", err)
-	a.grace = grace{}
+	a.grace = gracePeriod{}
 	return nil
 }

@@ -48,7 +48,7 @@ func TestGrace(t *testing.T) {
 		"the clock is set back": {ten, []look{{0, people("1"), true, true, 10 * min}, {-60 * min, people("1"), true, false, 10 * min}, {10 * min, people("1"), false, false, 0}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var g grace
+			var g gracePeriod
 			for i, l := range c.looks {
 				why, warn := g.observe(noon.Add(l.at), c.period, l.who)
 				until := time.Time{}
@@ -61,7 +61,7 @@ func TestGrace(t *testing.T) {
 			}
 		})
 	}
-	var g grace
+	var g gracePeriod
 	if why, _ := g.observe(noon, ten, people("1", "2")); why != "logged in: user1, user2; the reboot waits until 2020-01-01T12:10:00Z" || g.until.IsZero() {
 		t.Errorf("the reason is %q, and the warning ends at %v", why, g.until)
 	}

@@ -20,7 +20,7 @@ import (
 func Connect(ctx context.Context, options ...dbus.ConnOption) (*dbus.Conn, error) {
 	conn, err := dbus.ConnectSystemBus(append(options, dbus.WithContext(ctx))...)
 	if err != nil {
-		return nil, fmt.Errorf("bus: connect: %w", because(ctx, err))
+		return nil, fmt.Errorf("bus: connect: %w", causeOf(ctx, err))
 	}
 	return conn, nil
 }
@@ -46,7 +46,7 @@ func IsRefused(err error, names ...string) bool {
 // if there is no service, is a [dbus.Error]. After any other error, the call may or may
 // not have been executed.
 func Call(ctx context.Context, object dbus.BusObject, method string, args []any, results ...any) error {
-	return Answer(ctx, method, object.CallWithContext(ctx, method, 0, args...), results...)
+	return StoreReply(ctx, method, object.CallWithContext(ctx, method, 0, args...), results...)
 }
 
 const properties = "org.freedesktop.DBus.Properties"
@@ -59,8 +59,8 @@ type object struct {
 	conn    *dbus.Conn // nil: each call opens a new one
 }
 
-// ask is Call for a method of the object's interface.
-func (o object) ask(ctx context.Context, method string, args []any, results ...any) (err error) {
+// call is Call for a method of the object's interface.
+func (o object) call(ctx context.Context, method string, args []any, results ...any) (err error) {
 	if o.conn == nil {
 		if o.conn, err = Connect(ctx); err != nil {
 			return err
@@ -71,11 +71,11 @@ func (o object) ask(ctx context.Context, method string, args []any, results ...a
 }
 
 func (o object) property(ctx context.Context, name string, value any) error {
-	return object{o.service, o.path, properties, o.conn}.ask(ctx, "Get", []any{o.iface, name}, value)
+	return object{o.service, o.path, properties, o.conn}.call(ctx, "Get", []any{o.iface, name}, value)
 }
 
-// Answer stores the reply to a call that has ended, like Call.
-func Answer(ctx context.Context, method string, call *dbus.Call, results ...any) error {
+// StoreReply stores the reply to a call that has ended, like Call.
+func StoreReply(ctx context.Context, method string, call *dbus.Call, results ...any) error {
 	refused, isRefused := errors.AsType[dbus.Error](call.Err)
 	switch {
 	case isRefused && len(refused.Body) > 0: // its text does not contain its name
@@ -83,7 +83,7 @@ func Answer(ctx context.Context, method string, call *dbus.Call, results ...any)
 	case isRefused:
 		return fmt.Errorf("bus: %s: %w", method, refused)
 	case call.Err != nil:
-		return fmt.Errorf("bus: %s: %w", method, because(ctx, call.Err))
+		return fmt.Errorf("bus: %s: %w", method, causeOf(ctx, call.Err))
 	case len(results) == 0:
 		return nil
 	}
@@ -97,7 +97,7 @@ func Answer(ctx context.Context, method string, call *dbus.Call, results ...any)
 // them in values, by name. If one of these is missing, that is an error.
 func allProperties(ctx context.Context, service string, path dbus.ObjectPath, values map[string]any) (map[string]dbus.Variant, error) {
 	var all map[string]dbus.Variant
-	if err := (object{service, path, properties, nil}).ask(ctx, "GetAll", []any{""}, &all); err != nil {
+	if err := (object{service, path, properties, nil}).call(ctx, "GetAll", []any{""}, &all); err != nil {
 		return nil, err
 	}
 	for name, value := range values {
@@ -114,9 +114,9 @@ func allProperties(ctx context.Context, service string, path dbus.ObjectPath, va
 // this process.
 var ErrEnded = errors.New("the connection to the bus has ended")
 
-// because returns why a call has failed. It replaces the different errors of a closed
+// causeOf returns why a call has failed. It replaces the different errors of a closed
 // connection with ErrEnded.
-func because(ctx context.Context, err error) error {
+func causeOf(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

@@ -32,7 +32,7 @@ type Inhibitor struct {
 // themselves. A block-weak lock counts, although systemd lets root and its owner ignore it: before systemd 257 every
 // block lock was like that.
 func (Logind) Inhibitors(ctx context.Context) (list []Inhibitor, err error) {
-	err = logind.ask(ctx, "ListInhibitors", nil, &list)
+	err = logind.call(ctx, "ListInhibitors", nil, &list)
 	return slices.DeleteFunc(list, func(i Inhibitor) bool {
 		return strings.HasPrefix(i.Mode, "delay") || !slices.Contains(strings.Split(i.What, ":"), "shutdown")
 	}), err
@@ -79,7 +79,7 @@ func (s Session) String() string {
 // Sessions lists the sessions that may belong to people.
 func (Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
 	var listed []systemdlogin.Session
-	if err := logind.ask(ctx, "ListSessions", nil, &listed); err != nil {
+	if err := logind.call(ctx, "ListSessions", nil, &listed); err != nil {
 		return nil, err
 	}
 	for _, one := range listed {
@@ -94,7 +94,8 @@ func (Logind) Sessions(ctx context.Context) (sessions []Session, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("logind: session %s: %w", one.ID, err)
 		}
-		if s.Since = time.UnixMicro(int64(since)); s.isUser() {
+		s.Since = time.UnixMicro(int64(since))
+		if s.isUser() {
 			sessions = append(sessions, s)
 		}
 	}

@@ -73,12 +73,12 @@ func (s *shutdown) request(ctx context.Context, soft bool) error {
 	if soft {
 		flags |= softReboot
 	}
-	err := s.ask(asking, "RebootWithFlags", []any{flags})
+	err := s.call(asking, "RebootWithFlags", []any{flags})
 	if soft && IsRefused(err, InvalidArgs, UnknownMethod) { // a logind that does not know the flag
 		return fmt.Errorf("%w: %w", ErrNotSupported, err)
 	}
 	if IsRefused(err, UnknownMethod) { // an older logind
-		err = s.ask(asking, "Reboot", []any{false})
+		err = s.call(asking, "Reboot", []any{false})
 	}
 	_, refused := errors.AsType[dbus.Error](err)
 	if err == nil || refused && !IsRefused(err, NoReply, operationInProgress) {
@@ -91,15 +91,15 @@ func (s *shutdown) request(ctx context.Context, soft bool) error {
 }
 
 func (s *shutdown) isPreparing(ctx context.Context) (preparing bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err = s.property(ctx, "PreparingForShutdown", &preparing)
 	return preparing, err
 }
 
 const (
-	questionTimeout = 10 * time.Second
-	lookInterval    = time.Second // between two checks of a shutdown
+	callTimeout  = 10 * time.Second
+	pollInterval = time.Second // between two checks of a shutdown
 )
 
 // follow waits until logind prepares for the shutdown, and then for a cancellation. It reads
@@ -123,7 +123,7 @@ func (s *shutdown) follow(ctx context.Context) error {
 			return nil
 		}
 		select {
-		case <-time.After(min(lookInterval, time.Until(until))):
+		case <-time.After(min(pollInterval, time.Until(until))):
 		case <-s.conn.Context().Done(): // also when ctx ends
 		}
 	}

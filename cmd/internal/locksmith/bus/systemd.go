@@ -52,7 +52,7 @@ func (u Unit) String() string {
 // Unit reads the state of a unit; systemd loads it if needed. Load says whether it exists.
 func (Systemd) Unit(ctx context.Context, name string) (u Unit, err error) {
 	var at dbus.ObjectPath
-	if err := manager.ask(ctx, "LoadUnit", []any{name}, &at); err != nil {
+	if err := manager.call(ctx, "LoadUnit", []any{name}, &at); err != nil {
 		return Unit{}, err
 	}
 	var id []byte // empty for some units
@@ -76,7 +76,7 @@ func (m Systemd) Restart(ctx context.Context, unit string) error {
 	before, err := m.Unit(ctx, unit)
 	job := object{service: systemd1, iface: systemd1 + ".Job"}
 	if err == nil {
-		err = manager.ask(ctx, "RestartUnit", []any{unit, "replace"}, &job.path)
+		err = manager.call(ctx, "RestartUnit", []any{unit, "replace"}, &job.path)
 	}
 	for err == nil {
 		if err = job.property(ctx, "State", new(string)); err == nil {
@@ -111,7 +111,7 @@ func (Systemd) State(ctx context.Context) (state string, err error) {
 // Failed returns the names of the units that have failed.
 func (Systemd) Failed(ctx context.Context) (names []string, err error) {
 	var units []systemd.UnitStatus
-	err = manager.ask(ctx, "ListUnitsFiltered", []any{[]string{"failed"}}, &units)
+	err = manager.call(ctx, "ListUnitsFiltered", []any{[]string{"failed"}}, &units)
 	for _, u := range units {
 		names = append(names, u.Name)
 	}

@@ -42,17 +42,17 @@ func (l Logind) announce(ctx context.Context, text string, at time.Time, isOn bo
 	}
 	// The wall message lasts until logind is restarted.
 	setWall := func(ctx context.Context, enable bool) error {
-		return logind.ask(ctx, "SetWallMessage", []any{text, enable})
+		return logind.call(ctx, "SetWallMessage", []any{text, enable})
 	}
 	if err := setWall(ctx, isOn); err != nil {
 		return err
 	}
-	err = logind.ask(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), questionTimeout) // even if the caller's ctx has ended
+	err = logind.call(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout) // even if the caller's ctx has ended
 	defer cancel()
 	return errors.Join(err,
 		setWall(ctx, !isOn),
-		logind.ask(ctx, "CancelScheduledShutdown", nil, new(bool)),
+		logind.call(ctx, "CancelScheduledShutdown", nil, new(bool)),
 		setWall(ctx, true)) // for later shutdowns
 }
 

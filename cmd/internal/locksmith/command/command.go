@@ -18,9 +18,9 @@ import (
 	"time"
 )
 
-// afterlife is how long Run waits for output from processes that have left the process
+// waitDelay is how long Run waits for output from processes that have left the process
 // group.
-const afterlife = time.Second
+const waitDelay = time.Second
 
 // Options are the optional settings of a run.
 type Options struct {
@@ -51,12 +51,12 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 	cmd.Env = append(environment(), o.Env...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.Cancel = func() error { return killGroup(cmd.Process.Pid) }
-	cmd.WaitDelay = afterlife
+	cmd.WaitDelay = waitDelay
 	if err := startGroup(cmd); err != nil {
 		return Result{ExitCode: -1}, fmt.Errorf("command: start: %w", err)
 	}
 	awaitExit(cmd.Process.Pid)
-	killGroup(cmd.Process.Pid) // not reaped yet, so its pid is not reused
+	_ = killGroup(cmd.Process.Pid) // not reaped yet, so its pid is not reused; fails if no process is left
 	waitErr := cmd.Wait()
 	if cmd.ProcessState == nil {
 		return Result{ExitCode: -1}, fmt.Errorf("command: wait for %s: %w", argv[0], waitErr)

@@ -19,8 +19,8 @@ const (
 	MaxLines  = 1000     // lines that are passed on
 )
 
-// maxWords limits how many bytes of a program's output a message quotes.
-const maxWords = 300
+// maxQuotedBytes limits how many bytes of a program's output a message quotes.
+const maxQuotedBytes = 300
 
 // FirstLine returns the first line of output that is not blank, without control
 // characters and at most 300 bytes long. It may be empty.
@@ -49,8 +49,9 @@ func Check(ctx context.Context, argv []string, o Options) error {
 
 func firstLine(s string) string {
 	for text := range strings.Lines(s) {
-		if text = strings.TrimSpace(line.Printable(text)); text != "" {
-			return strings.ToValidUTF8(text[:min(len(text), maxWords)], "")
+		text = strings.TrimSpace(line.Printable(text))
+		if text != "" {
+			return strings.ToValidUTF8(text[:min(len(text), maxQuotedBytes)], "")
 		}
 	}
 	return ""
@@ -65,9 +66,9 @@ type capture struct {
 
 // lineWriter passes the lines of two streams to one function.
 type lineWriter struct {
-	line func(string)
-	mu   sync.Mutex // guards told, and lets only one call of line run at a time
-	told int
+	line  func(string)
+	mu    sync.Mutex // guards told, and lets only one call of line run at a time
+	count int
 }
 
 func (c *capture) Write(p []byte) (int, error) {
@@ -86,9 +87,10 @@ func (c *capture) flush() {
 	w := c.lines
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.line != nil && w.told < MaxLines && len(c.partial) > 0 {
+	if w.line != nil && w.count < MaxLines && len(c.partial) > 0 {
 		w.line(strings.TrimRight(line.Printable(string(c.partial)), " "))
-		if w.told++; w.told == MaxLines {
+		w.count++
+		if w.count == MaxLines {
 			w.line("(output truncated)")
 		}
 	}

@@ -5,14 +5,14 @@
 //  1. the defaults;
 //  2. the first of /etc/locksmith/locksmithd.yaml, /run/locksmith/locksmithd.yaml and
 //     /usr/lib/locksmith/locksmithd.yaml that exists;
-//  3. drop-ins, locksmithd.yaml.d/*.yaml in the same folders, sorted by name. If two have
+//  3. drop-ins, locksmithd.yaml.d/*.yaml in the same directories, sorted by name. If two have
 //     the same name, /etc wins over /run, and /run over /usr/lib;
 //  4. update.conf of CoreOS and Flatcar, in /usr/share and then in /etc;
 //  5. the environment;
 //  6. the command line.
 //
 // As in systemd, an empty file or a link to /dev/null counts as no file, and hides files
-// of the same name in the later folders.
+// of the same name in the later directories.
 //
 // Blocks of settings are merged; a list replaces the earlier one. The name of a setting
 // is its path from the top, such as store.ca_file.
@@ -61,7 +61,7 @@ type Machine struct {
 	ID          string `yaml:"id"`           // unique in the group; empty: the content of IDFile
 	IDFile      string `yaml:"id_file"`      // absolute
 	BootIDFile  string `yaml:"boot_id_file"` // absolute; its content differs after every boot
-	Hostname    string `yaml:"hostname"`     // for people; empty: the system's host name
+	Hostname    string `yaml:"hostname"`     // for operators; empty: the system's host name
 	Zone        string `yaml:"zone"`         // failure domain; empty: none
 	Group       string `yaml:"group"`        // the machines of a group share slots
 	Stage       int    `yaml:"stage"`        // 0 to slots.MaxStage: a stage begins when the earlier ones are complete
@@ -109,7 +109,7 @@ type Prometheus struct {
 	Ignore    string `yaml:"ignore"`     // regular expression for whole names of alerts that do not forbid a reboot; empty: none
 	Only      string `yaml:"only"`       // likewise for the only alerts that forbid one; empty: all
 	TokenFile string `yaml:"token_file"` // with the bearer token; empty: none
-	CAFile    string `yaml:"ca_file"`    // PEM; empty: the system's certificate authorities
+	CAFile    string `yaml:"ca_file"`    // PEM; empty: the system's CAs
 }
 
 // Hooks says which programs to run, each with its arguments and without a shell.
@@ -141,7 +141,7 @@ type HTTPCheck struct {
 	URL      string `yaml:"url"`
 	Status   int    `yaml:"status"`   // required status; 0: any from 200 to 299. Redirects are not followed
 	Contains string `yaml:"contains"` // text that must be in the body, which may then have at most 1 MiB
-	CAFile   string `yaml:"ca_file"`  // PEM; empty: the system's certificate authorities
+	CAFile   string `yaml:"ca_file"`  // PEM; empty: the system's CAs
 }
 
 // Reboot says how this machine reboots.
@@ -150,7 +150,7 @@ type Reboot struct {
 	Command []string      `yaml:"command"`  // program and arguments that reboot the machine; exit status 0: the machine goes down; empty: logind reboots it
 	Timeout time.Duration `yaml:"timeout"`  // limit until the shutdown has begun; 1s to 1h
 	BackOff time.Duration `yaml:"back_off"` // pause after a failed reboot; at most 30 days
-	Reason  string        `yaml:"reason"`   // for people, replaces the reasons of the triggers; empty: those reasons
+	Reason  string        `yaml:"reason"`   // for operators, replaces the reasons of the triggers; empty: those reasons
 }
 
 // Method is the kind of reboot that logind executes.

@@ -27,21 +27,21 @@ type decoder struct {
 	Loaded                 // Origins also has the elements of lists, and their keys
 	start, length variable // of CoreOS's window; zero: not set
 
-	place func(*yaml.Node) string // in the current source: a file, a variable or a flag
-	grows string                  // the list to which a repeated flag appends
+	origin func(*yaml.Node) string // in the current source: a file, a variable or a flag
+	grows  string                  // the list to which a repeated flag appends
 
 	errs   []error
 	unread []string // settings whose value could not be read
 }
 
-func (d *decoder) fail(place, format string, args ...any) {
-	d.errs = append(d.errs, fmt.Errorf("%s: %w", place, fmt.Errorf(format, args...)))
+func (d *decoder) fail(origin, format string, args ...any) {
+	d.errs = append(d.errs, fmt.Errorf("%s: %w", origin, fmt.Errorf(format, args...)))
 }
 
 func at(file string, line int) string { return file + ":" + strconv.Itoa(line) }
 
 func (d *decoder) file(name string, data []byte) {
-	d.place = func(n *yaml.Node) string { return at(name, n.Line) }
+	d.origin = func(n *yaml.Node) string { return at(name, n.Line) }
 	top, err := parseYAML(data)
 	switch {
 	case err != nil:
@@ -55,10 +55,18 @@ func (d *decoder) file(name string, data []byte) {
 		d.fail(at(name, line), "%s", text)
 	case top == nil:
 	case top.Kind != yaml.MappingNode:
-		d.fail(d.place(top), "%w", cmp.Or(setting.Hidden(top.Value), errors.New("expected settings such as poll: 5s")))
+		d.fail(d.origin(top), "%w", unexpected(top, "settings such as poll: 5s"))
 	default:
 		d.value("", top, reflect.ValueOf(&d.Config).Elem())
 	}
+}
+
+// unexpected returns the error for a node that is not a block. A hidden character is the likelier cause, if it has one.
+func unexpected(n *yaml.Node, want string) error {
+	if err := setting.Hidden(n.Value); err != nil {
+		return err
+	}
+	return fmt.Errorf("expected %s", want)
 }
 
 // hiddenIn names the first hidden character in a line of a file.
@@ -76,7 +84,8 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	isUTF16 := bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) // the parser reads UTF-16 too
 	line := 0
 	for text := range bytes.Lines(data) {
-		if line++; !isUTF16 && !utf8.Valid(text) {
+		line++
+		if !isUTF16 && !utf8.Valid(text) {
 			return nil, fmt.Errorf("line %d: it is not UTF-8: save the file as UTF-8", line)
 		}
 		if !isUTF16 && bytes.ContainsFunc(text, isForbidden) {
@@ -98,15 +107,17 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	if isNull(top) {
 		return nil, nil
 	}
-	return top, plain(top)
+	return top, checkPlain(top)
 }
 
 // isForbidden reports whether YAML forbids a control character.
-func isForbidden(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\r\n", r) || r == 0x7f }
+func isForbidden(r rune) bool {
+	return r < ' ' && !strings.ContainsRune("\t\r\n", r) || r == unicode.MaxASCII
+}
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-func plain(n *yaml.Node) error {
+func checkPlain(n *yaml.Node) error {
 	switch {
 	case n.Kind == yaml.AliasNode || n.Anchor != "":
 		return fmt.Errorf("line %d: anchors and aliases are not allowed", n.Line)
@@ -114,7 +125,7 @@ func plain(n *yaml.Node) error {
 		return fmt.Errorf("line %d: the tag %s is not allowed", n.Line, n.Tag)
 	}
 	for _, inner := range n.Content {
-		if err := plain(inner); err != nil {
+		if err := checkPlain(inner); err != nil {
 			return err
 		}
 	}
@@ -138,20 +149,20 @@ func (d *decoder) value(name string, n *yaml.Node, v reflect.Value) {
 	if err != nil {
 		d.unreadable(n, name, err)
 	} else if v.Kind() != reflect.Struct {
-		d.Origins[name] = d.place(n)
+		d.Origins[name] = d.origin(n)
 	}
 }
 
 func (d *decoder) unreadable(n *yaml.Node, name string, err error) {
 	d.unread = append(d.unread, name)
-	d.fail(d.place(n), "%s: %w", name, err)
+	d.fail(d.origin(n), "%s: %w", name, err)
 }
 
 // block writes each setting of a block. A block whose settings are all
 // commented out changes nothing.
 func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) error {
 	if n.Kind != yaml.MappingNode && !isNull(n) {
-		return cmp.Or(setting.Hidden(n.Value), errors.New("expected a block of settings"))
+		return unexpected(n, "a block of settings")
 	}
 	keys, values := fields(v)
 	seen := map[string]int{}
@@ -166,8 +177,9 @@ func (d *decoder) block(name string, n *yaml.Node, v reflect.Value) error {
 		case i < 0:
 			d.unreadable(key, inner, fmt.Errorf("there is no such setting; valid here: %s", strings.Join(keys, ", ")))
 		default:
-			if d.value(inner, pair[1], values[i]); d.Origins[inner] != "" {
-				d.Origins[inner] = d.place(key) // use the key, because a list begins below it
+			d.value(inner, pair[1], values[i])
+			if d.Origins[inner] != "" {
+				d.Origins[inner] = d.origin(key) // use the key, because a list begins below it
 			}
 		}
 		seen[key.Value] = cmp.Or(seen[key.Value], key.Line)
@@ -187,7 +199,8 @@ func (d *decoder) list(name string, n *yaml.Node, v reflect.Value) error {
 	for _, element := range n.Content {
 		inner := fmt.Sprintf("%s[%d]", name, v.Len())
 		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
-		if d.Origins[inner] = d.place(element); isNull(element) {
+		d.Origins[inner] = d.origin(element)
+		if isNull(element) {
 			d.unreadable(element, inner, errors.New("it has no value"))
 		} else {
 			d.value(inner, element, v.Index(v.Len()-1))
@@ -204,7 +217,7 @@ var booleans = map[string]bool{"true": true, "yes": true, "on": true, "false": f
 
 // scalar parses n into v, or leaves v as it is.
 func scalar(name string, n *yaml.Node, v reflect.Value) error {
-	text, hidden := typed(name, n.Value)
+	text, hidden := cleanValue(name, n.Value)
 	read, want, ok := any(text), "a text", true
 	switch v.Interface().(type) {
 	case time.Duration:
@@ -232,8 +245,8 @@ func scalar(name string, n *yaml.Node, v reflect.Value) error {
 // freeText matches the settings that can have several lines: two texts, and the arguments of programs.
 var freeText = regexp.MustCompile(`^blockers\.users\.message$|\.contains$|(command|\])\[[1-9]\d*\]$`)
 
-// typed returns what a person meant by a value, or an error that names a hidden character in it.
-func typed(name, text string) (string, error) {
+// cleanValue returns what a person meant by a value, or an error that names a hidden character in it.
+func cleanValue(name, text string) (string, error) {
 	switch {
 	case name == "store.password":
 		return setting.Exact(text)

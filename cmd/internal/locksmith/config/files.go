@@ -22,15 +22,16 @@ const (
 	dropIns      = mainFile + ".d/"
 )
 
-// folders are the configuration folders, the one with the highest priority first (man systemd.unit has the same order).
-var folders = []string{"/etc/locksmith", "/run/locksmith", "/usr/lib/locksmith"}
+// configDirs are the configuration directories, the one with the highest priority first (man systemd.unit has the same
+// order).
+var configDirs = []string{"/etc/locksmith", "/run/locksmith", "/usr/lib/locksmith"}
 
 // files returns the file and the drop-ins to read, in order. It reports those that cannot be used.
 func (d *decoder) files(root string) (found []string) {
-	first := map[string]string{} // path by name, in the folder with the highest priority
-	for _, folder := range folders {
+	first := map[string]string{} // path by name, in the directory with the highest priority
+	for _, dir := range configDirs {
 		for _, below := range []string{"", dropIns} {
-			path := filepath.Join(root, folder, below)
+			path := filepath.Join(root, dir, below)
 			entries, err := os.ReadDir(path)
 			if err != nil && !isMissing(path) {
 				d.fail("config", "%w", err)
@@ -41,7 +42,7 @@ func (d *decoder) files(root string) (found []string) {
 				case name == mainFile, below == dropIns && strings.HasSuffix(name, ".yaml"):
 					first[name] = cmp.Or(first[name], filepath.Join(path, e.Name()))
 				default:
-					d.checkUnread(root, folder, name, e)
+					d.checkUnread(root, dir, name, e)
 				}
 			}
 		}
@@ -59,17 +60,17 @@ func (d *decoder) files(root string) (found []string) {
 	return found
 }
 
-// checkUnread reports a file or folder that is not read, but looks like settings. That is an error among the drop-ins, and if the
-// name is almost right. Other YAML files in /etc/locksmith get a warning.
-func (d *decoder) checkUnread(root, folder, name string, e fs.DirEntry) {
-	path, wrong := filepath.Join(root, folder, name), setting.WrongName(e.Name(), mainFile+" or "+dropIns+"*.yaml")
+// checkUnread reports a file or directory that is not read, but looks like settings. That is an error among the
+// drop-ins, and if the name is almost right. Other YAML files in /etc/locksmith get a warning.
+func (d *decoder) checkUnread(root, dir, name string, e fs.DirEntry) {
+	path, wrong := filepath.Join(root, dir, name), setting.WrongName(e.Name(), mainFile+" or "+dropIns+"*.yaml")
 	switch {
 	case e.IsDir() && !strings.HasSuffix(name, ".d"):
 	case strings.HasPrefix(name, dropIns), isMisnamed(name):
 		if info, err := os.Stat(path); err == nil && info.Size() > 0 {
 			d.fail(path, "%s", wrong)
 		}
-	case folder == folders[0] && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml")):
+	case dir == configDirs[0] && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml")):
 		d.Warnings = append(d.Warnings, path+" is not read: "+wrong)
 	}
 }
@@ -79,10 +80,10 @@ func unreadVariables(in *Input) []string {
 	isRead := func(name string) bool {
 		return name == filepath.Base(unitVariables) || strings.HasPrefix(name, "restart") && strings.HasSuffix(name, ".env") // of lock-restart@.service
 	}
-	return setting.Unread(filepath.Join(in.Root, folders[0]), "locksmith.env, or restart.env and restart-UNIT.env", isRead, in.Environ)
+	return setting.Unread(filepath.Join(in.Root, configDirs[0]), "locksmith.env, or restart.env and restart-UNIT.env", isRead, in.Environ)
 }
 
-// isMisnamed reports whether a name in /etc/locksmith is almost that of the file or of the folder of drop-ins.
+// isMisnamed reports whether a name in /etc/locksmith is almost that of the file or of the directory of drop-ins.
 func isMisnamed(name string) bool {
 	stem, ending, _ := strings.Cut(strings.ToLower(name), ".")
 	if stem != "locksmith" && stem != "locksmithd" || name+"/" == dropIns {
@@ -128,15 +129,26 @@ func readableByOthers(path string) bool {
 
 // ReadID returns the id of a machine or of a boot from its file.
 func ReadID(file string) (string, error) {
-	b, err := readBounded(file, setting.MaxTextBytes+1)
-	id, hidden := setting.Clean(string(b))
-	if id == "uninitialized" { // man machine-id
-		err = errors.New("it is not initialized yet")
-	}
-	if err := cmp.Or(err, hidden, setting.Name(id)); err != nil {
+	id, err := readID(file)
+	if err != nil {
 		return "", fmt.Errorf("config: read the id in %s: %w", file, err)
 	}
 	return id, nil
+}
+
+func readID(file string) (string, error) {
+	b, err := readBounded(file, setting.MaxTextBytes+1)
+	if err != nil {
+		return "", err
+	}
+	id, err := setting.Clean(string(b))
+	if err != nil {
+		return "", err
+	}
+	if id == "uninitialized" { // man machine-id
+		return "", errors.New("it is not initialized yet")
+	}
+	return id, setting.Name(id)
 }
 
 // ReadID returns the machine's id: the setting, or the content of the file.

@@ -21,7 +21,7 @@ type Input struct {
 type Override struct {
 	Setting string // such as store.endpoints
 	Value   string // lists: [YAML], or texts separated by commas
-	Origin  string // for people, such as --endpoints
+	Origin  string // for operators, such as --endpoints
 }
 
 // Loaded is a valid configuration, with the origin of its settings.
@@ -29,7 +29,7 @@ type Loaded struct {
 	Config   Config
 	Origins  map[string]string // where each setting that is not the default was set, such as /etc/…/locksmithd.yaml:3
 	Files    []string          // the files that were read, in order
-	Warnings []string          // for people; they do not stop the agent
+	Warnings []string          // for operators; they do not stop the agent
 }
 
 // Load reads all sources. The error joins all errors in them.
@@ -89,8 +89,8 @@ func (d *decoder) validate() {
 			continue
 		}
 		setting, _, _ := strings.Cut(text, ": ")
-		if place := d.placeOf(setting); place != "" {
-			text = place + ": " + text
+		if origin := d.findOrigin(setting); origin != "" {
+			text = origin + ": " + text
 		}
 		d.errs = append(d.errs, errors.New(text))
 	}
@@ -104,11 +104,11 @@ func (d *decoder) isUnread(word string) bool {
 	})
 }
 
-// placeOf returns where a setting was set, or else the list or block that contains it. "" is a default.
-func (d *decoder) placeOf(setting string) string {
+// findOrigin returns where a setting was set, or else the list or block that contains it. "" is a default.
+func (d *decoder) findOrigin(setting string) string {
 	for setting != "" {
-		if place, ok := d.Origins[setting]; ok {
-			return place
+		if origin, ok := d.Origins[setting]; ok {
+			return origin
 		}
 		setting = setting[:max(0, strings.LastIndexAny(setting, ".["))]
 	}
@@ -120,8 +120,8 @@ func (d *decoder) warnOfSecrets() {
 	if store.PasswordFile != "" && readableByOthers(store.PasswordFile) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.password_file: %s can be read by every user: chmod o-r it", store.PasswordFile))
 	}
-	place := d.Origins["store.password"] // of a file, with the line
-	if path := place[:max(strings.LastIndex(place, ":"), 0)]; store.Password != "" && readableByOthers(path) {
+	origin := d.Origins["store.password"] // of a file, with the line
+	if path := origin[:max(strings.LastIndex(origin, ":"), 0)]; store.Password != "" && readableByOthers(path) {
 		d.Warnings = append(d.Warnings, fmt.Sprintf("store.password: %s can be read by every user: chmod o-r it, or use store.password_file", path))
 	}
 }

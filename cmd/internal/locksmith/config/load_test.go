@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/window"
 )
 
-// tree writes files below a temporary folder. A content that begins with ->
+// tree writes files below a temporary directory. A content that begins with ->
 // makes a link.
 func tree(t *testing.T, files map[string]string) (root string) {
 	t.Helper()

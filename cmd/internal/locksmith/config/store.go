@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 // Store is the address of the store and the credentials for it.
 type Store struct {
 	Endpoints    []string      `yaml:"endpoints"`     // http:// or https:// URLs, or host:port
-	CAFile       string        `yaml:"ca_file"`       // PEM; empty: the system's certificate authorities
+	CAFile       string        `yaml:"ca_file"`       // PEM; empty: the system's CAs
 	CertFile     string        `yaml:"cert_file"`     // PEM; needs KeyFile
 	KeyFile      string        `yaml:"key_file"`      // PEM; needs CertFile
 	Username     string        `yaml:"username"`      // empty: no user authentication
@@ -25,7 +24,7 @@ type Store struct {
 	Timeout      time.Duration `yaml:"timeout"`       // of one request; 100ms to 10m
 }
 
-func (s *Store) validate(f *setting.Faults) {
+func (s *Store) validate(f *setting.Errors) {
 	f.If(len(s.Endpoints) == 0, "store.endpoints", "it is empty")
 	for i, e := range s.Endpoints {
 		f.Add(fmt.Sprintf("store.endpoints[%d]", i), endpoint(e))
@@ -46,6 +45,8 @@ func (s *Store) validate(f *setting.Faults) {
 	f.Between("store.timeout", s.Timeout, 100*time.Millisecond, 10*time.Minute)
 }
 
+const maxPasswordFileBytes = 4 << 10
+
 // ClientConfig returns s for [slots.NewClient]. It reads the password from
 // PasswordFile.
 func (s *Store) ClientConfig() (slots.ClientConfig, error) {
@@ -56,7 +57,7 @@ func (s *Store) ClientConfig() (slots.ClientConfig, error) {
 	if s.PasswordFile == "" {
 		return c, nil
 	}
-	b, err := readBounded(s.PasswordFile, 4096)
+	b, err := readBounded(s.PasswordFile, maxPasswordFileBytes)
 	if err != nil {
 		return slots.ClientConfig{}, fmt.Errorf("store.password_file: %w", err)
 	}
@@ -101,7 +102,7 @@ func (s Secret) shown() string {
 }
 
 // Format writes the same text for every verb.
-func (s Secret) Format(f fmt.State, _ rune) { io.WriteString(f, s.shown()) }
+func (s Secret) Format(f fmt.State, _ rune) { fmt.Fprint(f, s.shown()) }
 
 // MarshalText returns the text for JSON, YAML and logs.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.shown()), nil }

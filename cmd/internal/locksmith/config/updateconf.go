@@ -92,7 +92,8 @@ func mentioned(text string) (name string, line int) {
 	for i, part := range strings.Split(text, "\n") {
 		part, _, _ = strings.Cut(" "+part, " #")
 		for _, word := range strings.FieldsFunc(part, func(r rune) bool { return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) }) {
-			if word = strings.ToUpper(word); settingsByVariable[word] != "" {
+			word = strings.ToUpper(word)
+			if settingsByVariable[word] != "" {
 				return word, i
 			}
 		}
@@ -100,7 +101,7 @@ func mentioned(text string) (name string, line int) {
 	return "", 0
 }
 
-// The parts of a value, without the blanks around them.
+// The parts of a value, without the spaces around them.
 var (
 	quotedPart = regexp.MustCompile(`(?s)^[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)")`)
 	plainPart  = regexp.MustCompile(`(?s)^[ \t]*((?:[^\n\\]|\\.)*?)[ \t]*(?:(\n)|\\?$)`)

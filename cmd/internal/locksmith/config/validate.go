@@ -18,7 +18,7 @@ import (
 
 // Validate returns all errors in c, joined, or nil. Each one begins with the name of its setting.
 func (c *Config) Validate() error {
-	var f setting.Faults
+	var f setting.Errors
 	c.Store.validate(&f)
 	c.Machine.validate(&f)
 	f.If(c.Strategy == "best-effort", // it rebooted without a lock whenever the store could not be reached
@@ -40,7 +40,7 @@ func (c *Config) Validate() error {
 	return errors.Join(f...)
 }
 
-func (m *Machine) validate(f *setting.Faults) {
+func (m *Machine) validate(f *setting.Errors) {
 	f.If(m.Stage < 0 || m.Stage > slots.MaxStage, "machine.stage", "%d must be from 0 to %d", m.Stage, slots.MaxStage)
 	f.If(m.Priority < 0 || m.Priority > slots.MaxPriority,
 		"machine.priority", "%d must be from 0 to %d", m.Priority, slots.MaxPriority)
@@ -55,7 +55,7 @@ func (m *Machine) validate(f *setting.Faults) {
 	f.Add("machine.store_member", setting.Name(m.StoreMember))
 }
 
-func (r *Reboot) validate(f *setting.Faults) {
+func (r *Reboot) validate(f *setting.Errors) {
 	f.If(r.Method != MethodReboot && r.Method != MethodSoftReboot,
 		"reboot.method", "%q must be reboot or soft-reboot", string(r.Method))
 	f.If(len(r.Command) > 0 && r.Command[0] == "", "reboot.command[0]", "it is empty: name the program")
@@ -66,7 +66,7 @@ func (r *Reboot) validate(f *setting.Faults) {
 	f.Add("reboot.reason", setting.Text(r.Reason))
 }
 
-func (t *Triggers) validate(f *setting.Faults) {
+func (t *Triggers) validate(f *setting.Errors) {
 	isSet := t.SentinelFile != "" || len(t.SentinelCommand) > 0 || t.Needrestart || t.UpdateEngine
 	f.If(!isSet, "triggers", "no trigger is set, so the machine would never reboot: set sentinel_file, sentinel_command, needrestart or update_engine")
 	f.IfSet("triggers.sentinel_file", t.SentinelFile, setting.Absolute)
@@ -75,32 +75,32 @@ func (t *Triggers) validate(f *setting.Faults) {
 	}
 }
 
-func (b *Blockers) validate(f *setting.Faults) {
+func (b *Blockers) validate(f *setting.Errors) {
 	p := &b.Prometheus
 	if p.URL != "" {
 		_, err := fetch.ParseURL(p.URL)
 		f.Add("blockers.prometheus.url", err)
 	}
 	f.If(p.URL == "" && *p != (Prometheus{}), "blockers.prometheus.url", "it is empty, but other prometheus settings are set")
-	_, err := Whole(p.Ignore)
+	_, err := CompileAnchored(p.Ignore)
 	f.Add("blockers.prometheus.ignore", err)
-	_, err = Whole(p.Only)
+	_, err = CompileAnchored(p.Only)
 	f.Add("blockers.prometheus.only", err)
 	f.If(b.Users.Grace < 0, "blockers.users.grace", "%v must not be negative", b.Users.Grace)
 	f.If(b.MinUptime < 0, "blockers.min_uptime", "%v must not be negative", b.MinUptime)
 	f.Timeout("blockers.timeout", b.Timeout)
 }
 
-// Whole compiles an expression that must match a whole name, like those of
+// CompileAnchored compiles an expression that must match a whole name, like those of
 // Prometheus.
-func Whole(expression string) (*regexp.Regexp, error) {
+func CompileAnchored(expression string) (*regexp.Regexp, error) {
 	if _, err := regexp.Compile(expression); err != nil {
 		return nil, err // the error quotes the expression as it was written
 	}
 	return regexp.Compile("^(?s:" + expression + ")$")
 }
 
-func (c *Health) validate(f *setting.Faults) {
+func (c *Health) validate(f *setting.Errors) {
 	for i, unit := range c.Units {
 		f.If(!isUnit(unit), fmt.Sprintf("health.units[%d]", i), "%q is not a full unit name such as nginx.service", unit)
 	}

@@ -29,12 +29,12 @@ const (
 	coreOSLength = "LOCKSMITHD_REBOOT_WINDOW_LENGTH"
 )
 
-// Shortcut is a short name of a common setting. Some are older than the file of settings. endpoint is the flag --endpoint
+// Alias is a short name of a common setting. Some are older than the file of settings. endpoint is the flag --endpoint
 // and the variable LOCKSMITHD_ENDPOINT.
-type Shortcut struct{ Name, Setting, Help string }
+type Alias struct{ Name, Setting, Help string }
 
-// Shortcuts are all short names.
-var Shortcuts = []Shortcut{
+// Aliases are all short names.
+var Aliases = []Alias{
 	{"endpoint", "store.endpoints", "URLs of the store's members, separated by commas"},
 	{"endpoints", "store.endpoints", "the same"},
 	{"group", "machine.group", "group of machines that share slots"},
@@ -63,7 +63,7 @@ var settingsByVariable = func() map[string]string {
 		coreOSLength: coreOSLength, "REBOOT_WINDOW_LENGTH": coreOSLength,
 		"REBOOT_STRATEGY": "strategy",
 	}
-	for _, s := range Shortcuts {
+	for _, s := range Aliases {
 		all[Variable(s.Name)] = s.Setting
 	}
 	for _, setting := range Settings() {
@@ -78,7 +78,7 @@ func (d *decoder) variables(in *Input) (layers [][]variable) {
 	for _, name := range updateConfs {
 		layers = append(layers, d.readVariables(in.Root, name))
 	}
-	ofUnit := map[string]string{} // systemd puts these into the environment; the file gives a more exact place
+	ofUnit := map[string]string{} // systemd puts these into the environment; the file gives a more exact origin
 	for _, v := range layers[len(layers)-1] {
 		ofUnit[v.name] = v.value
 	}
@@ -206,7 +206,7 @@ func (d *decoder) override(o Override) {
 		}
 		n = cmp.Or(n, &yaml.Node{Kind: yaml.SequenceNode})
 	}
-	d.place = func(*yaml.Node) string { return o.Origin }
+	d.origin = func(*yaml.Node) string { return o.Origin }
 	d.value(o.Setting, n, v)
 }
 

@@ -367,8 +367,8 @@ func FuzzLoad(f *testing.F) {
 	f.Add("blackouts: [{from: 2026-12-20, to: 2026-12-21}]\npoll: 5s", "REBOOT_WINDOW_START=\"Thu 23:00\"\nREBOOT_WINDOW_LENGTH=1h\n", "store.endpoints", "a:1,b:2")
 	f.Add("? {a: b}\n: *x\n", "=\n\\\n\"", "reboot.command", "[[")
 	root := f.TempDir()
-	for _, folder := range []string{"etc/locksmith", "etc/flatcar"} {
-		if err := os.MkdirAll(filepath.Join(root, folder), 0o755); err != nil {
+	for _, dir := range []string{"etc/locksmith", "etc/flatcar"} {
+		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
 			f.Fatal(err)
 		}
 	}

@@ -88,12 +88,15 @@ func (h *Host) askUsers(ctx context.Context) (why []string, err error) {
 // askUptime blocks a machine that was booted a short time ago. The reason does not change
 // from one check to the next, so that the agent logs it once.
 func (h *Host) askUptime(ctx context.Context) ([]string, error) {
-	least := h.Settings.Blockers.MinUptime
-	if uptime, err := systemdUptime(ctx); err != nil || uptime >= least {
+	minUptime := h.Settings.Blockers.MinUptime
+	if uptime, err := systemdUptime(ctx); err != nil || uptime >= minUptime {
 		return nil, err
 	}
-	return []string{fmt.Sprintf("the last boot was less than %v ago", least)}, nil
+	return []string{fmt.Sprintf("the last boot was less than %v ago", minUptime)}, nil
 }
+
+// exitNo is the exit code with which a blocker or a trigger says no. 0 says yes, and every other code is a failure.
+const exitNo = 1
 
 // askProgram runs a program of the operator. Exit code 0 allows the reboot, 1 forbids it,
 // and the first line of output says why.
@@ -102,7 +105,7 @@ func askProgram(ctx context.Context, argv []string) ([]string, error) {
 	switch {
 	case err != nil, r.ExitCode == 0:
 		return nil, err
-	case r.ExitCode == 1:
+	case r.ExitCode == exitNo:
 		return []string{argv[0] + ": " + cmp.Or(r.FirstLine(), "no reason given")}, nil
 	}
 	return nil, fmt.Errorf("%s: %w", argv[0], r.ExitError())

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +27,12 @@ type boot struct {
 // boot returns the current boot. If a command reboots the machine, there are no soft reboots.
 func (h *Host) boot(ctx context.Context) (b boot, err error) {
 	text, err := os.ReadFile(h.Settings.Machine.BootIDFile)
-	if b.id = strings.TrimSpace(string(text)); err != nil || b.id == "" {
-		return b, fmt.Errorf("agent: read boot id: %w", cmp.Or(err, fmt.Errorf("%s is empty", h.Settings.Machine.BootIDFile)))
+	if err != nil {
+		return b, fmt.Errorf("agent: read boot id: %w", err)
+	}
+	b.id = strings.TrimSpace(string(text))
+	if b.id == "" {
+		return b, fmt.Errorf("agent: read boot id: %s is empty", h.Settings.Machine.BootIDFile)
 	}
 	if len(h.Settings.Reboot.Command) > 0 {
 		return b, nil
@@ -55,8 +58,12 @@ func (h *Host) BootID(ctx context.Context) (string, error) {
 		return b.id, err
 	}
 	if b.byHost {
-		if down, err := h.IsShuttingDown(ctx); err != nil || down {
-			return "", fmt.Errorf("agent: find out the number of soft reboots: %w", cmp.Or(err, errors.New("a soft reboot is in progress")))
+		down, err := h.IsShuttingDown(ctx)
+		if err != nil {
+			return "", fmt.Errorf("agent: find out the number of soft reboots: %w", err)
+		}
+		if down {
+			return "", errors.New("agent: find out the number of soft reboots: a soft reboot is in progress")
 		}
 	}
 	return fmt.Sprintf("%s+%d", b.id, b.soft), nil
@@ -100,8 +107,11 @@ func (h *Host) Uptime(ctx context.Context) (time.Duration, error) {
 
 func systemdUptime(ctx context.Context) (time.Duration, error) {
 	started, err := bus.Systemd{}.Started(ctx)
-	if err != nil || started == 0 || started > monotonic() {
-		return 0, fmt.Errorf("read the boot time: %w", cmp.Or(err, errors.New("systemd reports no start time")))
+	if err != nil {
+		return 0, fmt.Errorf("read the boot time: %w", err)
+	}
+	if started == 0 || started > monotonic() {
+		return 0, errors.New("read the boot time: systemd reports no start time")
 	}
 	return monotonic() - started, nil
 }

@@ -2,11 +2,11 @@ package host
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -29,7 +29,8 @@ const (
 func (h *Host) Health(ctx context.Context) (instances string, err error) {
 	var failed []string
 	for _, p := range h.check(ctx) {
-		if instances += strings.Join(p.found, "") + ","; p.err != nil {
+		instances += strings.Join(p.found, "") + ","
+		if p.err != nil {
 			failed = append(failed, p.name+": "+p.err.Error())
 		}
 	}
@@ -41,39 +42,45 @@ func (h *Host) Health(ctx context.Context) (instances string, err error) {
 
 func (h *Host) check(ctx context.Context) (all probes) {
 	c := &h.Settings.Health
-	add := func(name string, look func(context.Context) error) {
-		all.add(name, func(ctx context.Context) ([]string, error) { return nil, look(ctx) })
+	add := func(name string, check func(context.Context) error) {
+		all.add(name, func(ctx context.Context) ([]string, error) { return nil, check(ctx) })
 	}
 	if c.BootComplete {
-		add("boot", lookBootComplete)
+		add("boot", checkBootComplete)
 	}
 	if c.SystemRunning {
-		add("system", lookSystem)
+		add("system", checkSystem)
 	}
 	for _, name := range c.Units {
 		all.add("unit "+name, func(ctx context.Context) ([]string, error) {
 			u, err := bus.Systemd{}.Unit(ctx, name)
-			return []string{u.Invocation}, cmp.Or(err, inactive(&u))
+			if err == nil {
+				err = inactive(&u)
+			}
+			return []string{u.Invocation}, err
 		})
 	}
 	for _, page := range c.HTTP {
 		u, _ := url.Parse(page.URL) // Validate has parsed it
-		add("http "+u.Redacted(), func(ctx context.Context) error { return lookHTTP(ctx, page) })
+		add("http "+u.Redacted(), func(ctx context.Context) error { return checkHTTP(ctx, page) })
 	}
 	for _, address := range c.TCP {
-		add("tcp "+address, func(ctx context.Context) error { return lookTCP(ctx, address) })
+		add("tcp "+address, func(ctx context.Context) error { return checkTCP(ctx, address) })
 	}
 	for _, argv := range c.Exec {
 		add("exec "+argv[0], func(ctx context.Context) error {
 			result, err := command.Run(ctx, argv, command.Options{})
-			return cmp.Or(err, result.ExitError())
+			if err != nil {
+				return err
+			}
+			return result.ExitError()
 		})
 	}
 	all.run(ctx, checksAtOnce, c.Timeout)
 	return all
 }
 
-func lookHTTP(ctx context.Context, h config.HTTPCheck) error {
+func checkHTTP(ctx context.Context, h config.HTTPCheck) error {
 	request := fetch.Request{URL: h.URL, CAFile: h.CAFile}
 	if h.Contains != "" {
 		request.MaxBody = maxBody
@@ -84,7 +91,7 @@ func lookHTTP(ctx context.Context, h config.HTTPCheck) error {
 		return err
 	case h.Status != 0 && status != h.Status:
 		return fmt.Errorf("status %d instead of %d", status, h.Status)
-	case h.Status == 0 && (status < 200 || status > 299):
+	case h.Status == 0 && (status < http.StatusOK || status >= http.StatusMultipleChoices):
 		return fmt.Errorf("status %d", status)
 	case !bytes.Contains(body, []byte(h.Contains)):
 		return fmt.Errorf("the answer does not contain %q", h.Contains)
@@ -92,7 +99,7 @@ func lookHTTP(ctx context.Context, h config.HTTPCheck) error {
 	return nil
 }
 
-func lookTCP(ctx context.Context, address string) error {
+func checkTCP(ctx context.Context, address string) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err == nil {
 		conn.Close() // an accepted connection is enough
@@ -110,9 +117,9 @@ func inactive(u *bus.Unit) error {
 	return fmt.Errorf("is %s (%s)", u.Active, u.Sub)
 }
 
-// lookBootComplete checks boot-complete.target. Many distributions have no unit that starts
+// checkBootComplete checks boot-complete.target. Many distributions have no unit that starts
 // this target. There the default target counts instead.
-func lookBootComplete(ctx context.Context) error {
+func checkBootComplete(ctx context.Context) error {
 	name := "boot-complete.target"
 	u, err := bus.Systemd{}.Unit(ctx, name)
 	if err == nil && u.Active != "active" && len(u.WantedBy) == 0 && len(u.RequiredBy) == 0 {
@@ -128,7 +135,7 @@ func lookBootComplete(ctx context.Context) error {
 	return nil
 }
 
-func lookSystem(ctx context.Context) error {
+func checkSystem(ctx context.Context) error {
 	state, err := bus.Systemd{}.State(ctx)
 	if err != nil || state == "running" {
 		return err

@@ -29,7 +29,7 @@ func (h *Host) Hooks(ctx context.Context, side string, variables map[string]stri
 	for _, argv := range map[string][][]string{"before": c.Before, "after": c.After}[side] {
 		log := h.Log.With("hook", side, "program", argv[0])
 		start := time.Now()
-		bounded, cancel := within(ctx, c.Timeout)
+		bounded, cancel := withTimeout(ctx, c.Timeout)
 		err := command.Check(bounded, argv, command.Options{Env: env, Line: func(line string) { log.Info(line) }})
 		cancel()
 		if err != nil {

@@ -41,7 +41,7 @@ type Host struct {
 // New returns the host of a valid configuration. store may be nil. A missing program is
 // an error now, and not only when the machine has a slot.
 func New(c *config.Config, store *clientv3.Client, state StateDir, log *slog.Logger) (*Host, error) {
-	var f setting.Faults
+	var f setting.Errors
 	needs := func(name string, argv ...string) {
 		if len(argv) > 0 {
 			_, err := exec.LookPath(argv[0])
@@ -55,7 +55,7 @@ func New(c *config.Config, store *clientv3.Client, state StateDir, log *slog.Log
 	f.If(c.Blockers.Quorum && store == nil, "blockers.quorum", "there is no store to ask")
 	needs("reboot.command", c.Reboot.Command...)
 	h := &Host{Settings: c, Store: store, StateDir: state, Log: log, Changed: make(chan struct{}, 1)}
-	h.engine = updateEngine{changed: h.Changed, log: log, heard: make(chan signal, 16)}
+	h.engine = updateEngine{changed: h.Changed, log: log, signals: make(chan signal, maxQueuedSignals)}
 	h.needrestart.log = log
 	return h, errors.Join(f...)
 }
@@ -99,7 +99,7 @@ func (h *Host) GoingDown(ctx context.Context) (bool, error) {
 	return down, err
 }
 
-// OtherShutdown tells people about a shutdown that another program has scheduled, such as shutdown(8) or
+// OtherShutdown tells operators about a shutdown that another program has scheduled, such as shutdown(8) or
 // unattended-upgrades. It returns "" if there is none, or only the warning of an agent.
 func (h *Host) OtherShutdown(ctx context.Context) (note string, err error) {
 	kind, at, err := h.Scheduled(ctx)

@@ -26,9 +26,9 @@ func (h *Host) Member(ctx context.Context) (string, error) {
 // Member returns the name of the store's member that goes down with this machine, or its id if the name does not tell. It is ""
 // if there is none or no store. setting is config.MemberAuto, config.MemberNone, or the name or id itself.
 func Member(ctx context.Context, store *clientv3.Client, setting string) (name string, err error) {
-	all, ours, err := membersHere(ctx, store, setting)
+	all, local, err := membersHere(ctx, store, setting)
 	for _, m := range all {
-		if ours[m.ID] && !m.IsLearner {
+		if local[m.ID] && !m.IsLearner {
 			return nameOf(m, all), nil
 		}
 	}
@@ -45,7 +45,7 @@ func nameOf(m *pb.Member, all []*pb.Member) string {
 
 // membersHere returns the members of the store, and the ids of those that go down with this
 // machine. setting is as for [Member].
-func membersHere(ctx context.Context, store *clientv3.Client, setting string) (all []*pb.Member, ours map[uint64]bool, err error) {
+func membersHere(ctx context.Context, store *clientv3.Client, setting string) (all []*pb.Member, local map[uint64]bool, err error) {
 	if store == nil || setting == config.MemberNone {
 		return nil, nil, nil
 	}
@@ -54,8 +54,8 @@ func membersHere(ctx context.Context, store *clientv3.Client, setting string) (a
 		return nil, nil, fmt.Errorf("list the members of the store: %w", err)
 	}
 	if setting == config.MemberAuto {
-		ours, err = here(ctx, response.Members)
-		return response.Members, ours, err
+		local, err = here(ctx, response.Members)
+		return response.Members, local, err
 	}
 	named := slices.DeleteFunc(slices.Clone(response.Members), func(m *pb.Member) bool {
 		return m.Name != setting && fmt.Sprintf("%x", m.ID) != setting
@@ -98,7 +98,7 @@ func here(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
 // members returns an error if no member is known to be this machine, but one may be: a
 // name that does not resolve here may be this machine's name elsewhere.
 func (m *machine) members(ctx context.Context, members []*pb.Member) (map[uint64]bool, error) {
-	ours := map[uint64]bool{}
+	local := map[uint64]bool{}
 	var unknown error
 	for _, other := range members {
 		known := hosts(other)
@@ -107,22 +107,23 @@ func (m *machine) members(ctx context.Context, members []*pb.Member) (map[uint64
 		}
 		for _, host := range known {
 			is, err := m.is(ctx, host)
-			if unknown = errors.Join(unknown, err); is {
-				ours[other.ID] = true
+			unknown = errors.Join(unknown, err)
+			if is {
+				local[other.ID] = true
 				break
 			}
 		}
 	}
-	if len(ours) == 0 && unknown != nil {
+	if len(local) == 0 && unknown != nil {
 		return nil, fmt.Errorf("find the member of the store on this machine (or set machine.store_member): %w", unknown)
 	}
-	return ours, nil
+	return local, nil
 }
 
 // hosts returns the different hosts in a member's URLs. Loopback addresses count only if
 // there are no others, because every unconfigured member advertises localhost.
 func hosts(m *pb.Member) []string {
-	var far, near []string
+	var external, loopback []string
 	for _, s := range slices.Concat(m.PeerURLs, m.ClientURLs) {
 		u, err := url.Parse(s)
 		if err != nil || u.Hostname() == "" {
@@ -130,16 +131,16 @@ func hosts(m *pb.Member) []string {
 		}
 		host := u.Hostname()
 		if address, err := netip.ParseAddr(host); err == nil && (address.IsLoopback() || address.IsUnspecified()) || host == "localhost" {
-			near = append(near, host)
+			loopback = append(loopback, host)
 		} else {
-			far = append(far, host)
+			external = append(external, host)
 		}
 	}
-	if len(far) == 0 {
-		far = near
+	if len(external) == 0 {
+		external = loopback
 	}
-	slices.Sort(far)
-	return slices.Compact(far)
+	slices.Sort(external)
+	return slices.Compact(external)
 }
 
 func (m *machine) is(ctx context.Context, host string) (bool, error) {

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,20 +20,23 @@ type needrestart struct {
 	since time.Time // when that answer was requested
 }
 
-// freshness is how long an answer is reused. A run reads every kernel image of the
+// cacheTTL is how long an answer is reused. A run reads every kernel image of the
 // machine, and the agent checks every few seconds.
-const freshness = time.Minute
+const cacheTTL = time.Minute
 
 // Wanted returns what needrestart reported, at most a minute ago. If needrestart does not
 // know the expected kernel, there is neither a request nor an error. In a container, where
 // it reports nothing about the kernel, there is an error.
 func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
-	if time.Since(n.since) < freshness {
+	if time.Since(n.since) < cacheTTL {
 		return Request{Why: n.last.why}, nil
 	}
 	asked := time.Now()
 	r, err := run(ctx, []string{"needrestart", "-b", "-k"}) // batch mode, which restarts nothing; only the kernel
-	if err := cmp.Or(err, r.ExitError()); err != nil {
+	if err != nil {
+		return Request{}, err
+	}
+	if err := r.ExitError(); err != nil {
 		return Request{}, err
 	}
 	k, err := parseKernel(r.Stdout)
@@ -48,7 +50,13 @@ func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
 	return Request{Why: k.why}, nil
 }
 
-const kernelUnknown = "0"
+// The values of NEEDRESTART-KSTA.
+const (
+	kernelUnknown  = "0"
+	kernelCurrent  = "1" // it is the expected kernel
+	kernelRebuilt  = "2" // another build of the same version is installed
+	kernelUpgraded = "3"
+)
 
 // kernel is an answer of needrestart.
 type kernel struct {
@@ -69,10 +77,10 @@ func parseKernel(out string) (kernel, error) {
 	}
 	k := kernel{status: values["NEEDRESTART-KSTA"], running: values["NEEDRESTART-KCUR"]}
 	switch k.status {
-	case kernelUnknown, "1": // 1: it is the expected kernel
-	case "2":
+	case kernelUnknown, kernelCurrent:
+	case kernelRebuilt:
 		k.why = line.Of("kernel "+k.running+" is running, a newer build is installed", maxWhy)
-	case "3":
+	case kernelUpgraded:
 		k.why = line.Of("kernel "+k.running+" is running, "+values["NEEDRESTART-KEXP"]+" is installed", maxWhy)
 	case "":
 		return kernel{}, errors.New("its output has no NEEDRESTART-KSTA")

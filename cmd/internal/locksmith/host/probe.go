@@ -29,16 +29,16 @@ func (all probes) run(ctx context.Context, atOnce int, timeout time.Duration) {
 	asking.SetLimit(atOnce)
 	for i := range all {
 		asking.Go(func() error {
-			ctx, cancel := within(ctx, timeout)
+			ctx, cancel := withTimeout(ctx, timeout)
 			defer cancel()
 			all[i].found, all[i].err = all[i].ask(ctx)
 			return nil
 		})
 	}
-	asking.Wait()
+	_ = asking.Wait() // each probe keeps its error
 }
 
-// within is context.WithTimeout with a cause that names the timeout.
-func within(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+// withTimeout is context.WithTimeout with a cause that names the timeout.
+func withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w after %v", context.DeadlineExceeded, timeout))
 }

@@ -28,8 +28,8 @@ const firing = `ALERTS{alertstate="firing"}`
 func (h *Host) askPrometheus(ctx context.Context) (why []string, err error) {
 	p := &h.Settings.Blockers.Prometheus
 	server, _ := url.Parse(p.URL) // Validate has checked these three
-	ignore, _ := config.Whole(p.Ignore)
-	only, _ := config.Whole(cmp.Or(p.Only, ".*"))
+	ignore, _ := config.CompileAnchored(p.Ignore)
+	only, _ := config.CompileAnchored(cmp.Or(p.Only, ".*"))
 	query := server.JoinPath("api/v1/query")
 	parameters := query.Query()
 	parameters.Set("query", firing)

@@ -18,19 +18,19 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// maxPatience limits the request to one member, because the client keeps asking a member
+// statusTimeout limits the request to one member, because the client keeps asking a member
 // that is gone.
-const maxPatience = 5 * time.Second
+const statusTimeout = 5 * time.Second
 
 // askQuorum forbids a reboot if the remaining members of the store would not be a healthy
 // quorum. It ignores machines without a member.
 func (h *Host) askQuorum(ctx context.Context) ([]string, error) {
-	all, ours, err := membersHere(ctx, h.Store, h.Settings.Machine.StoreMember)
-	if err != nil || len(ours) == 0 {
+	all, local, err := membersHere(ctx, h.Store, h.Settings.Machine.StoreMember)
+	if err != nil || len(local) == 0 {
 		return nil, err
 	}
-	view := viewOf(ctx, h.Store, all, min(maxPatience, h.Settings.Blockers.Timeout/2))
-	return judge(view, ours), nil
+	view := viewOf(ctx, h.Store, all, min(statusTimeout, h.Settings.Blockers.Timeout/2))
+	return quorumReasons(view, local), nil
 }
 
 // WhyNotRestart returns why the member of the store on this machine must not restart now, or nil. setting is as for [Member].
@@ -48,22 +48,22 @@ func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string) 
 	if plan.GetAtRisk() == "" {
 		return nil, nil
 	}
-	all, ours, err := membersHere(ctx, store, setting)
-	if err != nil || len(ours) == 0 {
+	all, local, err := membersHere(ctx, store, setting)
+	if err != nil || len(local) == 0 {
 		return nil, err
 	}
-	return viewOf(ctx, store, all, maxPatience).WhyNotStop(slices.Collect(maps.Keys(ours))...), nil
+	return viewOf(ctx, store, all, statusTimeout).WhyNotStop(slices.Collect(maps.Keys(local))...), nil
 }
 
 // viewOf asks all members at once for their status.
-func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, patience time.Duration) *coordv1.ObserveMembersResponse {
+func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, timeout time.Duration) *coordv1.ObserveMembersResponse {
 	view := &coordv1.ObserveMembersResponse{}
 	var asking sync.WaitGroup
 	for _, m := range all {
 		one := &coordv1.MemberView{Id: m.ID, Name: m.Name, IsLearner: m.IsLearner}
 		view.Members = append(view.Members, one)
 		asking.Go(func() {
-			if s, err := statusOf(ctx, store, m, patience); err != nil {
+			if s, err := statusOf(ctx, store, m, timeout); err != nil {
 				one.Error = err.Error()
 			} else {
 				one.Answered, one.State = true, &coordv1.MemberState{Status: s}
@@ -75,8 +75,8 @@ func viewOf(ctx context.Context, store *clientv3.Client, all []*pb.Member, patie
 }
 
 // statusOf requests the status of a member, at one of its URLs after another.
-func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, patience time.Duration) (*pb.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, timeout time.Duration) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := errors.New("it has no client URL")
 	for _, url := range m.ClientURLs {
@@ -84,7 +84,7 @@ func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, patienc
 		s, err = store.Status(ctx, url)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			err = fmt.Errorf("no answer in %v", patience)
+			err = fmt.Errorf("no answer in %v", timeout)
 		case err == nil && s.Header.GetMemberId() != m.ID:
 			err = fmt.Errorf("%s belongs to another member, %x", url, s.Header.GetMemberId())
 		case err == nil:
@@ -94,10 +94,10 @@ func statusOf(ctx context.Context, store *clientv3.Client, m *pb.Member, patienc
 	return nil, err
 }
 
-// judge returns why the members of ours must not go down: the others are no healthy quorum, or the store has an alarm.
-func judge(view *coordv1.ObserveMembersResponse, ours map[uint64]bool) []string {
+// quorumReasons returns why the local members must not go down: the others are no healthy quorum, or the store has an alarm.
+func quorumReasons(view *coordv1.ObserveMembersResponse, local map[uint64]bool) []string {
 	voters := slices.DeleteFunc(slices.Clone(view.GetMembers()), (*coordv1.MemberView).GetIsLearner)
-	if !slices.ContainsFunc(voters, func(m *coordv1.MemberView) bool { return ours[m.GetId()] }) {
+	if !slices.ContainsFunc(voters, func(m *coordv1.MemberView) bool { return local[m.GetId()] }) {
 		return nil // learners do not count for the quorum
 	}
 	var alarms []string
@@ -106,7 +106,7 @@ func judge(view *coordv1.ObserveMembersResponse, ours map[uint64]bool) []string 
 			alarms = append(alarms, s.GetErrors()...)
 		}
 	}
-	why := view.WhyNotStop(slices.Collect(maps.Keys(ours))...)
+	why := view.WhyNotStop(slices.Collect(maps.Keys(local))...)
 	if why == nil && len(alarms) > 0 {
 		why = []string{"the store has an alarm"}
 	}

@@ -63,38 +63,38 @@ func TestJudge(t *testing.T) {
 	full := func(m *member) { m.status = status(2, 100_000, 100_000, "memberID:2 alarm:NOSPACE ") }
 	for name, c := range map[string]struct {
 		members []member
-		ours    []uint64
+		local   []uint64
 		want    []string
 	}{
-		"one of three":                  {members: []member{well(1), well(2), well(3)}, ours: []uint64{1}},
-		"one of three, one is down":     {members: []member{well(1), well(2), down(3)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: no answer in 5s"}},
-		"this machine's member is down": {members: []member{down(1), well(2), well(3)}, ours: []uint64{1}},
-		"one of five, one is down":      {members: []member{well(1), well(2), down(3), well(4), well(5)}, ours: []uint64{1}},
-		"one of five, two are down":     {members: []member{well(1), well(2), down(3), well(4), down(5)}, ours: []uint64{1}, want: []string{"without this machine only 2 of 5 members of the store would be healthy; a quorum needs 3", "n3: no answer in 5s", "n5: no answer in 5s"}},
-		"one of four":                   {members: []member{well(1), well(2), well(3), well(4)}, ours: []uint64{1}},
-		"one of four, one is down":      {members: []member{well(1), well(2), well(3), down(4)}, ours: []uint64{1}, want: []string{"without this machine only 2 of 4 members of the store would be healthy; a quorum needs 3", "n4: no answer in 5s"}},
-		"one of two":                    {members: []member{well(1), well(2)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 2 members of the store would remain: no quorum"}},
-		"the only one":                  {members: []member{well(1)}, ours: []uint64{1}, want: []string{"without this machine only 0 of 1 members of the store would remain: no quorum"}},
-		"two on this machine":           {members: []member{well(1), well(2), well(3)}, ours: []uint64{1, 2}, want: []string{"without this machine only 1 of 3 members of the store would remain: no quorum"}},
-		"a learner does not count":      {members: []member{well(1), well(2), down(3), with(well(4), learner)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: no answer in 5s"}},
-		"a learner that is down":        {members: []member{well(1), well(2), well(3), with(down(4), learner)}, ours: []uint64{1}},
-		"this machine runs a learner":   {members: []member{with(well(1), learner), well(2), well(3)}, ours: []uint64{1}},
-		"one without a leader":          {members: []member{well(1), well(2), with(well(3), leaderless)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: has no leader"}},
-		"one of five without a leader":  {members: []member{well(1), well(2), with(well(3), leaderless), well(4), well(5)}, ours: []uint64{1}},
-		"one that is behind":            {members: []member{well(1), well(2), with(well(3), behind)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: is 99999 entries behind"}},
-		"one in an old term":            {members: []member{well(1), well(2), with(well(3), oldTerm)}, ours: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: is in term 1, others are in 2"}},
-		"an alarm, reported by each":    {members: []member{well(1), with(well(2), full), with(well(3), full)}, ours: []uint64{1}, want: []string{"the store has an alarm", "the store says: memberID:2 alarm:NOSPACE "}},
+		"one of three":                  {members: []member{well(1), well(2), well(3)}, local: []uint64{1}},
+		"one of three, one is down":     {members: []member{well(1), well(2), down(3)}, local: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: no answer in 5s"}},
+		"this machine's member is down": {members: []member{down(1), well(2), well(3)}, local: []uint64{1}},
+		"one of five, one is down":      {members: []member{well(1), well(2), down(3), well(4), well(5)}, local: []uint64{1}},
+		"one of five, two are down":     {members: []member{well(1), well(2), down(3), well(4), down(5)}, local: []uint64{1}, want: []string{"without this machine only 2 of 5 members of the store would be healthy; a quorum needs 3", "n3: no answer in 5s", "n5: no answer in 5s"}},
+		"one of four":                   {members: []member{well(1), well(2), well(3), well(4)}, local: []uint64{1}},
+		"one of four, one is down":      {members: []member{well(1), well(2), well(3), down(4)}, local: []uint64{1}, want: []string{"without this machine only 2 of 4 members of the store would be healthy; a quorum needs 3", "n4: no answer in 5s"}},
+		"one of two":                    {members: []member{well(1), well(2)}, local: []uint64{1}, want: []string{"without this machine only 1 of 2 members of the store would remain: no quorum"}},
+		"the only one":                  {members: []member{well(1)}, local: []uint64{1}, want: []string{"without this machine only 0 of 1 members of the store would remain: no quorum"}},
+		"two on this machine":           {members: []member{well(1), well(2), well(3)}, local: []uint64{1, 2}, want: []string{"without this machine only 1 of 3 members of the store would remain: no quorum"}},
+		"a learner does not count":      {members: []member{well(1), well(2), down(3), with(well(4), learner)}, local: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: no answer in 5s"}},
+		"a learner that is down":        {members: []member{well(1), well(2), well(3), with(down(4), learner)}, local: []uint64{1}},
+		"this machine runs a learner":   {members: []member{with(well(1), learner), well(2), well(3)}, local: []uint64{1}},
+		"one without a leader":          {members: []member{well(1), well(2), with(well(3), leaderless)}, local: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: has no leader"}},
+		"one of five without a leader":  {members: []member{well(1), well(2), with(well(3), leaderless), well(4), well(5)}, local: []uint64{1}},
+		"one that is behind":            {members: []member{well(1), well(2), with(well(3), behind)}, local: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: is 99999 entries behind"}},
+		"one in an old term":            {members: []member{well(1), well(2), with(well(3), oldTerm)}, local: []uint64{1}, want: []string{"without this machine only 1 of 3 members of the store would be healthy; a quorum needs 2", "n3: is in term 1, others are in 2"}},
+		"an alarm, reported by each":    {members: []member{well(1), with(well(2), full), with(well(3), full)}, local: []uint64{1}, want: []string{"the store has an alarm", "the store says: memberID:2 alarm:NOSPACE "}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ours := map[uint64]bool{}
-			for _, id := range c.ours {
-				ours[id] = true
+			local := map[uint64]bool{}
+			for _, id := range c.local {
+				local[id] = true
 			}
 			view := &coordv1.ObserveMembersResponse{}
 			for _, m := range c.members {
 				view.Members = append(view.Members, m.view())
 			}
-			expect(t, judge(view, ours), c.want...)
+			expect(t, quorumReasons(view, local), c.want...)
 		})
 	}
 }

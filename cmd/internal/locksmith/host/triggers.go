@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxText = 16 << 10 // bytes that are read from a file: its text is only for people
+	maxText = 16 << 10 // bytes that are read from a file: its text is only for display
 	maxWhy  = 300      // bytes of a reason
 )
 
@@ -62,15 +62,18 @@ func (h *Host) askSentinelCommand(ctx context.Context) (Request, error) {
 		return Request{}, err
 	case r.ExitCode == 0:
 		return Request{Why: cmp.Or(r.FirstLine(), "it exited with 0")}, nil
-	case r.ExitCode == 1:
+	case r.ExitCode == exitNo:
 		return Request{}, nil
 	}
 	return Request{}, r.ExitError()
 }
 
+// triggerTimeout is long, because needrestart reads every kernel image of the machine.
+const triggerTimeout = time.Minute
+
 // run runs a program with a limit for its time and for its output.
 func run(ctx context.Context, argv []string) (command.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute) // needrestart reads every kernel image of the machine
+	ctx, cancel := context.WithTimeout(ctx, triggerTimeout)
 	defer cancel()
 	r, err := command.Run(ctx, argv, command.Options{})
 	if err == nil && len(r.Stdout) >= command.MaxOutput {
@@ -92,7 +95,7 @@ func (h *Host) askSentinelFile(context.Context) (Request, error) {
 	}
 	packages, added, err := fetch.File(file+".pkgs", maxText)
 	if err != nil {
-		packages = nil // the list is only for people
+		packages = nil // the list is only for display
 	} else if added.After(made) {
 		made = added
 	}

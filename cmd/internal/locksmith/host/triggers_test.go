@@ -282,7 +282,7 @@ func TestNeedrestartRunsRarely(t *testing.T) {
 	}
 	ask(1, false)
 	ask(1, false)
-	n.since = n.since.Add(-freshness)
+	n.since = n.since.Add(-cacheTTL)
 	if err := os.WriteFile(runs+".broken", []byte("x"), 0o644); err != nil {
 		t.Fatal(err)
 	}

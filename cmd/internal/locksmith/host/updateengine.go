@@ -24,7 +24,10 @@ const (
 	theBus        = "org.freedesktop.DBus"
 
 	callTimeout = 10 * time.Second // of one question
-	retryPause  = time.Second      // between two attempts to listen
+	retryDelay  = time.Second      // between two attempts to listen
+
+	maxQueuedSignals = 16
+	statusSignature  = "xdssx" // of D-Bus; see parseStatus
 )
 
 // updateEngine asks update_engine of CoreOS and Flatcar for its status. A reboot is
@@ -35,7 +38,7 @@ const (
 type updateEngine struct {
 	changed chan<- struct{}
 	log     *slog.Logger
-	heard   chan signal // few, so that no sender can fill the memory; others are dropped
+	signals chan signal // few, so that no sender can fill the memory; others are dropped
 	ignored time.Time   // when an ignored request was last logged; owned by listen
 
 	last      atomic.Pointer[status]
@@ -67,7 +70,7 @@ func (u *updateEngine) Wanted(ctx context.Context) (Request, error) {
 	defer conn.Close()
 	const method = engineManager + ".GetStatus"
 	call := conn.Object(engineService, enginePath).CallWithContext(ctx, method, dbus.FlagNoAutoStart)
-	switch err := bus.Answer(ctx, method, call); {
+	switch err := bus.StoreReply(ctx, method, call); {
 	case err == nil:
 		u.last.Store(new(parseStatus(call.Body)))
 	case bus.IsRefused(err, bus.NoOwner, bus.NoService, bus.NoReply): // it has ended
@@ -83,7 +86,7 @@ func (u *updateEngine) Wanted(ctx context.Context) (Request, error) {
 // last check for updates, progress, operation, version, and size of the update.
 func parseStatus(body []any) status {
 	switch {
-	case dbus.SignatureOf(body...).String() != "xdssx":
+	case dbus.SignatureOf(body...).String() != statusSignature:
 		return status{err: errors.New("invalid status")}
 	case body[2] != needReboot:
 		return status{}
@@ -98,7 +101,10 @@ func parseStatus(body []any) status {
 func (h *Host) Listen(ctx context.Context) {
 	for h.Settings.Triggers.UpdateEngine && ctx.Err() == nil {
 		if err := h.engine.listen(ctx); err != nil {
-			sleep(ctx, retryPause) // Wanted has the same error
+			select { // Wanted has the same error
+			case <-time.After(retryDelay):
+			case <-ctx.Done():
+			}
 		}
 		h.engine.notify()
 	}
@@ -108,13 +114,6 @@ func (u *updateEngine) notify() {
 	select {
 	case u.changed <- struct{}{}:
 	default:
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -136,7 +135,7 @@ func (u *updateEngine) listen(ctx context.Context) error {
 	u.notify() // something may have changed before
 	for {
 		select {
-		case s := <-u.heard:
+		case s := <-u.signals:
 			if err := u.handle(ctx, conn, s); err != nil {
 				return err
 			}
@@ -157,7 +156,7 @@ func (u *updateEngine) DeliverSignal(iface, member string, s *dbus.Signal) {
 		return
 	}
 	select {
-	case u.heard <- heard:
+	case u.signals <- heard:
 	default:
 	}
 }
@@ -213,6 +212,9 @@ func SendNeedReboot(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("trigger: send need-reboot: %w", err)
 	}
-	sleep(ctx, time.Second) // stay on the bus, so that listeners can ask it for the sender's user
+	select { // stay on the bus, so that listeners can ask it for the sender's user
+	case <-time.After(time.Second):
+	case <-ctx.Done():
+	}
 	return nil
 }

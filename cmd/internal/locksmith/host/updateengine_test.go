@@ -311,10 +311,10 @@ func TestDirectSignals(t *testing.T) {
 		"not from the bus":  {"org.freedesktop.DBus", "NameOwnerChanged", dbus.Signal{Sender: ":1.9", Path: "/org/freedesktop/DBus", Body: []any{engineService, "", ":1.9"}}},
 		"another service":   {"org.freedesktop.DBus", "NameOwnerChanged", dbus.Signal{Sender: "org.freedesktop.DBus", Path: "/org/freedesktop/DBus", Body: []any{"com.example", "", ":1.9"}}},
 	} {
-		u := &updateEngine{heard: make(chan signal, 16)}
+		u := &updateEngine{signals: make(chan signal, 16)}
 		u.DeliverSignal(c.iface, c.member, &c.signal)
-		if len(u.heard) != 0 {
-			t.Errorf("%s: the agent accepted the signal %+v", name, <-u.heard)
+		if len(u.signals) != 0 {
+			t.Errorf("%s: the agent accepted the signal %+v", name, <-u.signals)
 		}
 	}
 }
@@ -347,12 +347,12 @@ func TestOtherUsers(t *testing.T) {
 
 // TestManyStrangers: the number and the size of unchecked requests are limited.
 func TestManyStrangers(t *testing.T) {
-	u := &updateEngine{heard: make(chan signal, 16)}
+	u := &updateEngine{signals: make(chan signal, 16)}
 	for i := range 1000 {
 		u.DeliverSignal(engineManager, "StatusUpdate", &dbus.Signal{Sender: string(rune('a' + i)), Path: enginePath, Body: body(needReboot, strings.Repeat("x", 1<<16))})
 	}
-	if first := <-u.heard; len(u.heard) > 20 || len(first.status.why) > maxWhy {
-		t.Errorf("%d more requests are queued, and the first has %d bytes", len(u.heard), len(first.status.why))
+	if first := <-u.signals; len(u.signals) > 20 || len(first.status.why) > maxWhy {
+		t.Errorf("%d more requests are queued, and the first has %d bytes", len(u.signals), len(first.status.why))
 	}
 }
 

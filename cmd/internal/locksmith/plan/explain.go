@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-const explained = 200 // events of the group that an explanation searches
+const maxExplainedEvents = 200 // events of the group that an explanation searches
 
 // Explanation says how far one machine is in its reboot, and what happened to it.
 type Explanation struct {
@@ -61,7 +61,7 @@ func Explain(ctx context.Context, g *slots.Group, name string, now time.Time) (*
 
 func readWithHistory(ctx context.Context, g *slots.Group) (s *slots.Snapshot, events []slots.Event, err error) {
 	if s, err = g.Snapshot(ctx); err == nil {
-		events, err = g.History(ctx, explained)
+		events, err = g.History(ctx, maxExplainedEvents)
 	}
 	return s, events, err
 }

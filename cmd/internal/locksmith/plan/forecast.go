@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	mostTurns = 1000 // of a forecast
+	maxTurns = 1000 // of a forecast
 	// overdue is how many usual reboots a holder may take before a forecast no longer counts on its return.
 	overdue = 3
 )
@@ -46,7 +46,7 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 		return f
 	}
 	s := &simulation{rules: *snapshot.Rules(group), each: each, now: now, closed: behindWindows(g.Agents, group)}
-	for _, r := range g.Queue[:min(len(g.Queue), mostTurns)] {
+	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
 		s.queue = append(s.queue, &r)
 	}
 	for _, r := range snapshot.Holders() {
@@ -61,8 +61,8 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 		for _, r := range goes {
 			f.Turns = append(f.Turns, Turn{r.ID, r.Hostname, s.now.UTC()})
 		}
-		if len(f.Turns) >= mostTurns {
-			f.Turns = f.Turns[:mostTurns]
+		if len(f.Turns) >= maxTurns {
+			f.Turns = f.Turns[:maxTurns]
 			break
 		}
 		if each == 0 { // nobody knows when these return
@@ -83,7 +83,7 @@ func behindWindows(agents []slots.Status, group string) (closed []*slots.Record)
 		}
 	}
 	slices.SortStableFunc(closed, func(a, b *slots.Record) int { return a.PhaseSince.Compare(b.PhaseSince) })
-	closed = closed[:min(len(closed), mostTurns)]
+	closed = closed[:min(len(closed), maxTurns)]
 	for i, r := range closed {
 		r.Fence = math.MaxInt64 - int64(len(closed)-i) // behind all that are in the queue
 	}

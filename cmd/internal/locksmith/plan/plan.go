@@ -14,16 +14,16 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Standing is how far a machine is in its reboot.
-type Standing string
+// Progress is how far a machine is in its reboot.
+type Progress string
 
 const (
-	Holds   Standing = "holds"   // has a slot
-	Next    Standing = "next"    // may get a slot now
-	Waits   Standing = "waits"   // is in the queue
-	Kept    Standing = "kept"    // needs a reboot, but its window or a blocker keeps it from the queue
-	Settled Standing = "settled" // needs no reboot
-	Absent  Standing = "absent"  // its agent does not respond
+	Holds   Progress = "holds"   // has a slot
+	Next    Progress = "next"    // may get a slot now
+	Waits   Progress = "waits"   // is in the queue
+	Kept    Progress = "kept"    // needs a reboot, but its window or a blocker keeps it from the queue
+	Settled Progress = "settled" // needs no reboot
+	Absent  Progress = "absent"  // its agent does not respond
 )
 
 // Machine is one machine of a plan.
@@ -33,12 +33,12 @@ type Machine struct {
 	Zone     string        `json:"zone,omitempty"`
 	Stage    int           `json:"stage"`
 	Priority int           `json:"priority"`
-	Standing Standing      `json:"standing"`
+	Standing Progress      `json:"standing"`
 	Phase    slots.Phase   `json:"phase,omitempty"` // of a machine that holds a slot or waits
 	State    string        `json:"state,omitempty"` // of its agent, "" if the agent is not alive
 	Since    time.Time     `json:"since,omitzero"`  // of the phase, or else of the state
 	Wanted   string        `json:"wanted,omitempty"`
-	Why      []string      `json:"why,omitempty"`    // why it does not continue, for people
+	Why      []string      `json:"why,omitempty"`    // why it does not continue, for operators
 	Opens    time.Time     `json:"opens,omitzero"`   // when its window opens, if it waits for that
 	Holder   *slots.Record `json:"record,omitempty"` // of a machine that holds a slot
 }
@@ -112,7 +112,7 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 		}
 		p.Machines = append(p.Machines, waiting(g.Queue[i], agentOf(g.Queue[i]), refused))
 	}
-	for _, standing := range []Standing{Kept, Settled} {
+	for _, standing := range []Progress{Kept, Settled} {
 		for i, a := range g.Agents {
 			if !taken[&g.Agents[i]] && (a.Wanted != "") == (standing == Kept) {
 				p.Machines = append(p.Machines, alive(a, standing))
@@ -152,14 +152,14 @@ func waiting(r slots.Record, a *slots.Status, refused error) Machine {
 	return m
 }
 
-func of(r slots.Record, standing Standing) Machine {
+func of(r slots.Record, standing Progress) Machine {
 	return Machine{
 		ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, Priority: r.Priority,
 		Standing: standing, Phase: r.Phase, Since: r.PhaseSince,
 	}
 }
 
-func alive(a slots.Status, standing Standing) Machine {
+func alive(a slots.Status, standing Progress) Machine {
 	m := of(a.Record(), standing)
 	m.State, m.Since, m.Wanted, m.Why, m.Opens = a.State, a.Since, a.Wanted, slices.Concat(a.Blocked, a.Notes), a.Opens
 	return m

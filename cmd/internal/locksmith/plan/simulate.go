@@ -63,15 +63,15 @@ type simulation struct {
 // steps advances the time, and yields at each moment at which machines come back or go down.
 func (s *simulation) steps(yield func(back []string, goes []slots.Record) bool) {
 	soak := time.Duration(s.rules.Group.SoakSeconds) * time.Second
-	var moments []time.Time // when something may change
+	var times []time.Time // when something may change
 	for _, at := range s.rules.Standing.Returned {
-		moments = append(moments, at.Add(soak))
+		times = append(times, at.Add(soak))
 	}
 	for _, r := range slices.Concat(s.queue, s.closed) {
-		moments = append(moments, r.PhaseSince, r.Since.Add(soak))
+		times = append(times, r.PhaseSince, r.Since.Add(soak))
 	}
 	for _, r := range s.down {
-		moments = append(moments, r.PhaseSince.Add(s.each))
+		times = append(times, r.PhaseSince.Add(s.each))
 	}
 	for {
 		s.open()
@@ -79,13 +79,13 @@ func (s *simulation) steps(yield func(back []string, goes []slots.Record) bool) 
 			if !yield(back, goes) {
 				return
 			}
-			moments = append(moments, s.now.Add(soak), s.now.Add(s.each))
+			times = append(times, s.now.Add(soak), s.now.Add(s.each))
 		}
-		moments = slices.DeleteFunc(moments, func(at time.Time) bool { return !at.After(s.now) })
-		if len(moments) == 0 {
+		times = slices.DeleteFunc(times, func(at time.Time) bool { return !at.After(s.now) })
+		if len(times) == 0 {
 			return
 		}
-		s.now = slices.MinFunc(moments, time.Time.Compare)
+		s.now = slices.MinFunc(times, time.Time.Compare)
 	}
 }
 

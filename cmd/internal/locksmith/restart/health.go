@@ -8,12 +8,12 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/command"
 )
 
-const lookInterval = 500 * time.Millisecond
+const healthInterval = 500 * time.Millisecond
 
 // awaitStable returns nil when the unit has been active for StableFor without another
 // start, and the check passes.
 func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
-	look := time.Tick(lookInterval)
+	tick := time.Tick(healthInterval)
 	why := fmt.Errorf("%s was not stable for %v", c.Unit, c.StableFor)
 	var since time.Time // when the unit was first seen active
 	var invocation string
@@ -43,7 +43,7 @@ func (c *Config) awaitStable(ctx context.Context, systemd Systemd) error {
 			}
 		}
 		select {
-		case <-look:
+		case <-tick:
 		case <-ctx.Done():
 			return fmt.Errorf("%w, within %v", why, c.Deadline)
 		}

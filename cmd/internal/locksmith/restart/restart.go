@@ -5,7 +5,7 @@
 //	         a slot is free          the record says so         the job is done, and the
 //	waiting ───────────────► held ───────────────► restarting   unit stays well ► slot released
 //	   │                      │                        │
-//	   ▼ given up             ▼ given up               ▼ failed, in doubt or interrupted
+//	   ▼ given up             ▼ given up               ▼ failed, unknown or interrupted
 //	no slot               slot released           slot KEPT, the record says why
 //
 // A crash of this program or of the machine does not release the slot. The machine keeps it
@@ -29,9 +29,9 @@ import (
 // takenBy is the value of Record.TakenBy for the slots of this package.
 const takenBy = "locksmithctl restart"
 
-// storePatience limits how long a restart that is over tries to record its result or to
+// storeTimeout limits how long a restart that is over tries to record its result or to
 // release its slot. It is less than a unit's usual stop timeout.
-const storePatience = time.Minute
+const storeTimeout = time.Minute
 
 // Systemd is what a restart needs from the service manager: a [bus.Systemd], or a
 // simulation.
@@ -52,7 +52,7 @@ type Config struct {
 	StableFor    time.Duration     // how long the unit must stay active
 	Deadline     time.Duration     // limit for the restart and until the unit is stable; above StableFor
 	Check        []string          // program and arguments that must exit with 0 at the end; empty: no check
-	Report       func(line string) // gets the progress for people, one line per call
+	Report       func(line string) // gets the progress for operators, one line per call
 
 	// Blocked returns why the unit must not stop now, or nil. The restart waits for nil, within Wait.
 	Blocked func(context.Context) ([]string, error)
@@ -106,28 +106,28 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 // record first, so a machine that has lost the slot restarts nothing.
 func (c *Config) begin(ctx context.Context, slot *slots.Slot, systemd Systemd) error {
 	before := &slot.Record
-	err := slot.SetPhase(ctx, slots.Rebooting, c.BootID, c.underWay())
+	err := slot.SetPhase(ctx, slots.Rebooting, c.BootID, c.progressNote())
 	switch {
 	case err == nil:
 	case before.Phase != slots.Held: // an earlier restart kept the slot
 		return c.kept(fmt.Errorf("%w; before that: %s", err, cmp.Or(before.Failed, before.Note)))
 	default:
-		return errors.Join(err, c.giveBack(ctx, slot.Release))
+		return errors.Join(err, c.release(ctx, slot.Release))
 	}
-	if err := c.renew(ctx, systemd); err != nil {
+	if err := c.restartUnit(ctx, systemd); err != nil {
 		return c.keep(ctx, slot, err)
 	}
 	returned := func(ctx context.Context) error { return slot.ReleaseReturned(ctx, time.Now()) }
-	if err := c.giveBack(ctx, returned); err != nil {
+	if err := c.release(ctx, returned); err != nil {
 		return c.kept(fmt.Errorf("%s is healthy, but its slot was not released: %w", c.Unit, err))
 	}
 	c.Report(c.Unit + " is healthy")
 	return nil
 }
 
-// renew restarts the unit and watches it. nil means that it is healthy.
-func (c *Config) renew(ctx context.Context, systemd Systemd) error {
-	c.Report(c.underWay())
+// restartUnit restarts the unit and watches it. nil means that it is healthy.
+func (c *Config) restartUnit(ctx context.Context, systemd Systemd) error {
+	c.Report(c.progressNote())
 	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
 	defer cancel()
 	err := systemd.Restart(bounded, c.Unit)
@@ -142,7 +142,7 @@ func (c *Config) renew(ctx context.Context, systemd Systemd) error {
 }
 
 func (c *Config) keep(ctx context.Context, slot *slots.Slot, why error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storePatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	err := slot.Fail(ctx, why.Error(), time.Now())
 	if errors.Is(err, slots.ErrNotHeld) {
@@ -154,10 +154,10 @@ func (c *Config) keep(ctx context.Context, slot *slots.Slot, why error) error {
 	return c.kept(why)
 }
 
-// giveBack releases the slot even if ctx has ended. It succeeds if somebody else has
+// release releases the slot even if ctx has ended. It succeeds if somebody else has
 // released the slot.
-func (c *Config) giveBack(ctx context.Context, release func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storePatience)
+func (c *Config) release(ctx context.Context, release func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	err := release(ctx)
 	if errors.Is(err, slots.ErrNotHeld) {
@@ -167,7 +167,7 @@ func (c *Config) giveBack(ctx context.Context, release func(context.Context) err
 	return err
 }
 
-func (c *Config) underWay() string { return "restarts " + c.Unit }
+func (c *Config) progressNote() string { return "restarts " + c.Unit }
 
 // Release cleans up after a restart whose process was killed. It releases the slot if the
 // restart had not begun. Otherwise the unit may not be healthy: Release keeps the slot,
@@ -192,7 +192,7 @@ func Release(ctx context.Context, c Config) error {
 	case !c.isOurs(slot.Record):
 		return nil
 	case slot.Record.Phase == slots.Held:
-		return c.giveBack(ctx, slot.Release)
+		return c.release(ctx, slot.Release)
 	case slot.Record.Failed != "":
 		return nil
 	}

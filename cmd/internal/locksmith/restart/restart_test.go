@@ -219,7 +219,7 @@ func testInTurn(t *testing.T, f *fleet) {
 	}
 }
 
-// A machine loses its place in the queue soon after its process has ended.
+// A machine loses its position in the queue soon after its process has ended.
 func testNextCrashes(t *testing.T, f *fleet) {
 	slot := f.hold(f.config("holder"))
 	gone, client := f.config("gone"), f.server.NewClient(t)
@@ -458,14 +458,14 @@ func testReleaseWaiting(t *testing.T, f *fleet) {
 	}
 	begin := time.Now()
 	f.hold(f.config("next"))
-	if took := time.Since(begin); took > lookAgain {
+	if took := time.Since(begin); took > pollInterval {
 		t.Errorf("the next machine waited for %v", took)
 	}
 }
 
 func testReleaseUnderWay(t *testing.T, f *fleet) {
 	c := f.config("m")
-	if err := f.hold(c).SetPhase(t.Context(), slots.Rebooting, "boot", c.underWay()); err != nil {
+	if err := f.hold(c).SetPhase(t.Context(), slots.Rebooting, "boot", c.progressNote()); err != nil {
 		t.Fatal(err)
 	}
 	isKept(t, Release(t.Context(), c), "the restart of web.service was killed before the unit was healthy")
@@ -607,7 +607,7 @@ func testStoreGone(t *testing.T, f *fleet) {
 	}
 	c.Group = g
 	isKept(t, Run(t.Context(), c, &fake{restart: func(context.Context) error { client.Partition(); return nil }}), "its slot was not released")
-	if r := f.record(f.config("m")); r.Note != c.underWay() {
+	if r := f.record(f.config("m")); r.Note != c.progressNote() {
 		t.Errorf("the record is %+v, want a restart that is under way", r)
 	}
 }

@@ -39,11 +39,13 @@ func (c *Config) lockMachine(ctx context.Context) (*os.File, error) {
 
 // tryLockMachine returns syscall.EWOULDBLOCK if another process holds the lock.
 func (c *Config) tryLockMachine() (*os.File, error) {
-	dirErr := os.MkdirAll(c.LockDir, 0o755)
+	if err := os.MkdirAll(c.LockDir, 0o755); err != nil {
+		return nil, err
+	}
 	// Programs that the restart runs do not inherit the lock: Go opens files with O_CLOEXEC.
 	file, err := os.OpenFile(filepath.Join(c.LockDir, "restart-"+url.QueryEscape(c.Group.Name())+".lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, cmp.Or(dirErr, err)
+		return nil, err
 	}
 	if err := host.TryLock(file); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", file.Name(), err), file.Close())
@@ -51,9 +53,9 @@ func (c *Config) tryLockMachine() (*os.File, error) {
 	return file, nil
 }
 
-// lookAgain is how often a waiting machine checks the group even if no slot has changed:
+// pollInterval is how often a waiting machine checks the group even if no slot has changed:
 // a machine ahead may have left the queue.
-const lookAgain = 10 * time.Second
+const pollInterval = 10 * time.Second
 
 // blockedInterval is how often a blocked restart asks again.
 const blockedInterval = 2 * time.Second
@@ -61,31 +63,32 @@ const blockedInterval = 2 * time.Second
 // awaitClearTurn is awaitTurn for a moment at which nothing blocks the restart. While it is blocked, it holds no slot: the
 // repair may be a restart on another machine.
 func (c *Config) awaitClearTurn(ctx context.Context) (*slots.Slot, error) {
-	for said := ""; ; {
+	for reported := ""; ; {
 		why := c.blocked(ctx)
 		if why == "" {
 			slot, err := c.awaitTurn(ctx)
-			if errors.Is(err, ErrNoSlot) && said != "" {
-				return nil, fmt.Errorf("%w; before that: %s", err, said)
+			if errors.Is(err, ErrNoSlot) && reported != "" {
+				return nil, fmt.Errorf("%w; before that: %s", err, reported)
 			}
 			if err != nil || slot.Record.Phase != slots.Held { // one that an earlier restart kept came at once, and stays kept
 				return slot, err
 			}
-			if why = c.blocked(ctx); why == "" {
+			why = c.blocked(ctx)
+			if why == "" {
 				return slot, nil
 			}
-			if err := c.giveBack(ctx, slot.Release); err != nil {
+			if err := c.release(ctx, slot.Release); err != nil {
 				return nil, err
 			}
 		}
-		if why != said && (said == "" || ctx.Err() == nil) {
-			said = why
+		if why != reported && (reported == "" || ctx.Err() == nil) {
+			reported = why
 			c.Report("waits: " + why)
 		}
 		select {
 		case <-time.After(blockedInterval):
 		case <-ctx.Done():
-			return nil, c.noSlot(ctx, said)
+			return nil, c.noSlot(ctx, reported)
 		}
 	}
 }
@@ -95,7 +98,7 @@ func (c *Config) blocked(ctx context.Context) string {
 	if c.Blocked == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookAgain)
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
 	why, err := c.Blocked(ctx)
 	if err != nil {
@@ -107,26 +110,26 @@ func (c *Config) blocked(ctx context.Context) string {
 // awaitTurn takes a slot when it is the machine's turn, or takes over the slot that an earlier
 // restart of this unit on this machine kept.
 func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
-	w, said := &slots.Waiter{Group: c.Group, Foreign: c.foreign}, ""
+	w, reported := &slots.Waiter{Group: c.Group, Foreign: c.foreign}, ""
 	for slot == nil && err == nil && ctx.Err() == nil {
-		slot, err = c.look(ctx, w, &said)
+		slot, err = c.poll(ctx, w, &reported)
 	}
 	if slot == nil && ctx.Err() != nil {
-		err = c.noSlot(ctx, cmp.Or(said, "the store has not answered"))
+		err = c.noSlot(ctx, cmp.Or(reported, "the store has not answered"))
 	}
 	if slot == nil && w.InDoubt { // a failed attempt may have taken a slot; one that an earlier restart kept stays kept
-		err = errors.Join(err, c.giveBack(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.want()) }))
+		err = errors.Join(err, c.release(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.want()) }))
 	}
 	if w.Session != nil {
-		_ = w.Session.Close() // if the store does not answer, the place in the queue ends with its lease
+		_ = w.Session.Close() // if the store does not answer, the position in the queue ends with its lease
 	}
 	return slot, err
 }
 
-// look tries to take a slot now and after each change, for at most lookAgain. After that
+// poll tries to take a slot now and after each change, for at most pollInterval. After that
 // time it returns neither a slot nor an error. said is what the machine waits for.
-func (c *Config) look(ctx context.Context, w *slots.Waiter, said *string) (*slots.Slot, error) {
-	bounded, cancel := context.WithTimeout(ctx, lookAgain)
+func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*slots.Slot, error) {
+	bounded, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
 	for err := range c.Group.Watch(bounded) {
 		if err != nil {
@@ -137,9 +140,9 @@ func (c *Config) look(ctx context.Context, w *slots.Waiter, said *string) (*slot
 		if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return slot, err
 		}
-		if isRefused && whyNot(refused) != *said {
-			*said = whyNot(refused)
-			c.Report("waits: " + *said)
+		if isRefused && whyNot(refused) != *reported {
+			*reported = whyNot(refused)
+			c.Report("waits: " + *reported)
 		}
 	}
 	return nil, nil
@@ -168,14 +171,14 @@ func (c *Config) foreign(r slots.Record) string {
 	return describe(r) + "; " + r.HowToRelease()
 }
 
-// whyNot tells people why there is no slot.
+// whyNot tells operators why there is no slot.
 func whyNot(refused *slots.RefusedError) string {
-	var said []string
+	var reported []string
 	for _, r := range refused.Holders {
-		said = append(said, describe(*r))
+		reported = append(reported, describe(*r))
 	}
-	slices.Sort(said)
-	return cmp.Or(strings.Join(said, "; "), refused.Why)
+	slices.Sort(reported)
+	return cmp.Or(strings.Join(reported, "; "), refused.Why)
 }
 
 func describe(r slots.Record) string {

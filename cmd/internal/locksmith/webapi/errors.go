@@ -14,34 +14,36 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-type failure struct {
+type apiError struct {
 	status  int
 	Code    codes.Code `json:"code"`
 	Message string     `json:"message"`
 }
 
-func (f failure) Error() string { return f.Message }
+func (f apiError) Error() string { return f.Message }
 
-func fail(code codes.Code, format string, args ...any) failure {
-	return failure{runtime.HTTPStatusFromCode(code), code, fmt.Sprintf(format, args...)}
+func fail(code codes.Code, format string, args ...any) apiError {
+	return apiError{runtime.HTTPStatusFromCode(code), code, fmt.Sprintf(format, args...)}
 }
 
-func invalid(format string, args ...any) failure { return fail(codes.InvalidArgument, format, args...) }
+func invalid(format string, args ...any) apiError {
+	return fail(codes.InvalidArgument, format, args...)
+}
 
 // Errors in requests that package slots does not check.
 var (
 	errNoRoute   = fail(codes.NotFound, "no such route: use groups, plan, watch, explain, history, pause, resume, set-max or unlock below "+base)
-	errMethod    = failure{http.StatusMethodNotAllowed, codes.Unimplemented, "wrong method: what changes something needs POST, and all else GET or POST"}
-	errTooLarge  = failure{http.StatusRequestEntityTooLarge, codes.InvalidArgument, "the body is too large: shorten the reason"}
+	errMethod    = apiError{http.StatusMethodNotAllowed, codes.Unimplemented, "wrong method: what changes something needs POST, and all else GET or POST"}
+	errTooLarge  = apiError{http.StatusRequestEntityTooLarge, codes.InvalidArgument, "the body is too large: shorten the reason"}
 	errNoMachine = invalid("machine is missing: give a machine id or a hostname")
 	errNoReason  = invalid("reason is missing: say why, for those who read the history")
 	errBusy      = fail(codes.ResourceExhausted, "too many answers wait for their clients: try again later")
 )
 
-// failureOf converts an error to a response that says what went wrong and what
+// apiErrorOf converts an error to a response that says what went wrong and what
 // to do.
-func failureOf(err error) failure {
-	if f, ok := errors.AsType[failure](err); ok {
+func apiErrorOf(err error) apiError {
+	if f, ok := errors.AsType[apiError](err); ok {
 		return f
 	}
 	if name, ok := errors.AsType[*plan.NameError](err); ok {

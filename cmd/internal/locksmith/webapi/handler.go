@@ -23,13 +23,13 @@ const (
 	base = "/locksmith/v1/"          // path prefix of all routes
 	keys = slots.DefaultPrefix + "/" // prefix of all keys about reboots
 
-	timeout = 5 * time.Second // of the store, for one document
-	readers = 4               // requests that may hold the whole fleet in memory at once
-	// unsentBytes limits the memory for documents that clients have not read yet; further ones are refused. A client
-	// must read a document within readTime, plus a second for each readRate bytes.
-	unsentBytes = 64 << 20
-	readTime    = 30 * time.Second
-	readRate    = 256 << 10
+	timeout    = 5 * time.Second // of the store, for one document
+	maxReaders = 4               // requests that may hold the whole fleet in memory at once
+	// maxUnsentBytes limits the memory for documents that clients have not read yet; further ones are refused. A client
+	// must read a document within readTimeout, plus a second for each readRate bytes.
+	maxUnsentBytes = 64 << 20
+	readTimeout    = 30 * time.Second
+	readRate       = 256 << 10
 )
 
 // Config has the dependencies of a [Handler]. The fields are those of coordd.Reboots.
@@ -43,20 +43,20 @@ type Config struct {
 type Handler struct {
 	Config
 	reading *semaphore.Weighted // limits requests to readers
-	unsent  *semaphore.Weighted // limits documents to unsentBytes
+	unsent  *semaphore.Weighted // limits documents to maxUnsentBytes
 }
 
 // New returns a handler.
 func New(c Config) *Handler {
 	return &Handler{
-		Config: c, reading: semaphore.NewWeighted(readers), unsent: semaphore.NewWeighted(unsentBytes),
+		Config: c, reading: semaphore.NewWeighted(maxReaders), unsent: semaphore.NewWeighted(maxUnsentBytes),
 	}
 }
 
 type route struct {
 	methods string // separated by ", "
-	fields  string // that a request may have, separated by blanks
-	answer  func(*request, context.Context) (any, error)
+	fields  string // that a request may have, separated by spaces
+	handle  func(*request, context.Context) (any, error)
 }
 
 // routes maps the path after base to its route. The answer to watch is a stream.
@@ -89,7 +89,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
 	if err := h.serve(w, r); err != nil {
-		f := failureOf(err)
+		f := apiErrorOf(err)
 		w.WriteHeader(f.status)
 		_ = h.send(w, encode(f)) // an error means that the client has gone
 	}
@@ -112,17 +112,18 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	if q.in, err = slots.NewGroup(h.Client, slots.DefaultPrefix, q.Group); err != nil {
 		return err
 	}
-	if q.of = &q.in.Scope; q.Cluster {
+	q.of = &q.in.Scope
+	if q.Cluster {
 		q.of = q.in.Fleet
 	}
-	if route.answer == nil {
+	if route.handle == nil {
 		return h.watch(r.Context(), w, q)
 	}
 	return h.respond(r.Context(), w, func(ctx context.Context) (any, error) {
 		if q.by, err = h.operator(r); err != nil {
 			return nil, err
 		}
-		return route.answer(q, ctx)
+		return route.handle(q, ctx)
 	})
 }
 
@@ -172,13 +173,13 @@ func encode(document any) []byte {
 
 // send writes a document. It returns errBusy before it writes anything, or an error if the client has gone.
 func (h *Handler) send(w http.ResponseWriter, text []byte) error {
-	size := min(int64(len(text)), unsentBytes)
+	size := min(int64(len(text)), maxUnsentBytes)
 	if !h.unsent.TryAcquire(size) {
 		return errBusy
 	}
 	defer h.unsent.Release(size)
 	// This fails without a connection, as in tests.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTime + time.Duration(size/readRate)*time.Second))
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout + time.Duration(size/readRate)*time.Second))
 	_, err := w.Write(text)
 	return err
 }

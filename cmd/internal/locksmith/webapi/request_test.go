@@ -22,8 +22,8 @@ func FuzzParse(f *testing.F) {
 		r.Method, r.URL.RawQuery = method, query
 		q, err := parse(r, allowed)
 		switch {
-		case err != nil && failureOf(err).status != 400:
-			t.Errorf("parse failed with %+v, want status 400", failureOf(err))
+		case err != nil && apiErrorOf(err).status != 400:
+			t.Errorf("parse failed with %+v, want status 400", apiErrorOf(err))
 		case err == nil && query == "" && body == "" && q.Group != slots.DefaultGroup:
 			t.Errorf("an empty request is for group %q", q.Group)
 		}

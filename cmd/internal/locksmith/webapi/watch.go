@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-const rest = 500 * time.Millisecond // at least, between two plans of a stream: many changes give one plan
+const minPlanInterval = 500 * time.Millisecond // at least, between two plans of a stream: many changes give one plan
 
 // watch sends the plan of a group now and after each change, until the client or the member ends the stream. It only
 // returns errors from before the first plan; it sends later ones to the client.
@@ -25,7 +25,7 @@ func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) 
 		return err
 	}
 	if ctx.Err() == nil {
-		_ = h.send(w, encode(map[string]failure{"error": failureOf(err)}))
+		_ = h.send(w, encode(map[string]apiError{"error": apiErrorOf(err)}))
 	}
 	return nil
 }
@@ -37,14 +37,15 @@ func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.
 		return err
 	}
 	defer stop()
-	rested := time.After(rest)
+	intervalOver := time.After(minPlanInterval)
 	var digest string
 	err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
 		p, err := plan.Read(ctx, group)
 		if err != nil {
 			return nil, err
 		}
-		if digest = p.Digest(); digest == *shown {
+		digest = p.Digest()
+		if digest == *shown {
 			return nil, nil
 		}
 		return p, nil
@@ -59,7 +60,7 @@ func (h *Handler) next(ctx context.Context, w http.ResponseWriter, group *slots.
 	case <-ctx.Done():
 	}
 	select {
-	case <-rested:
+	case <-intervalOver:
 	case <-ctx.Done():
 	}
 	return ctx.Err()

@@ -97,7 +97,8 @@ func (l *Logind) SetSessions(list ...bus.Session) { l.Set(func(s *State) { s.Ses
 // Refuse makes a method of the manager return an error from now on. An empty name stops that.
 func (l *Logind) Refuse(method, name, text string) {
 	l.Set(func(s *State) {
-		if delete(s.refusals, method); name != "" {
+		delete(s.refusals, method)
+		if name != "" {
 			s.refusals[method] = dbus.NewError(name, []any{text})
 		}
 	})
@@ -116,7 +117,8 @@ type service struct{ l *Logind }
 // do changes the state, unless the test refuses the method.
 func (v service) do(method string, change func(*State)) (refusal *dbus.Error) {
 	v.l.Set(func(s *State) {
-		if refusal = s.refusals[method]; refusal == nil && change != nil {
+		refusal = s.refusals[method]
+		if refusal == nil && change != nil {
 			change(s)
 		}
 	})
@@ -148,7 +150,8 @@ func (v service) ScheduleShutdown(kind string, at uint64) *dbus.Error {
 
 func (v service) CancelScheduledShutdown() (was bool, err *dbus.Error) {
 	err = v.do("CancelScheduledShutdown", func(s *State) {
-		if was = s.Scheduled.Kind != ""; was {
+		was = s.Scheduled.Kind != ""
+		if was {
 			s.broadcast("System shutdown has been cancelled")
 		}
 		s.Scheduled = nothing

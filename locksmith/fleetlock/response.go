@@ -18,24 +18,24 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// answer is a response. One that refuses a request is also its error.
-type answer struct {
+// response is the status and the body of a reply. One that refuses a request is also its error.
+type response struct {
 	status int
 	Kind   string `json:"kind,omitempty"`
 	Value  string `json:"value,omitempty"`
 }
 
-func (a *answer) Error() string { return a.Value }
+func (a *response) Error() string { return a.Value }
 
 // Errors in requests that package slots does not check.
 var (
-	errNotFound = &answer{http.StatusNotFound, "not_found", "not found: use /v1/pre-reboot or /v1/steady-state below the base URL"}
-	errMethod   = &answer{http.StatusMethodNotAllowed, "method_not_allowed", "use POST"}
-	errToken    = &answer{http.StatusUnauthorized, "unauthorized", "a valid token is required, as bearer token or as password of basic authentication"}
-	errHeader   = &answer{http.StatusBadRequest, "missing_fleet_lock_header", "the header fleet-lock-protocol: true is missing"}
-	errTooLarge = &answer{http.StatusRequestEntityTooLarge, "invalid_request", "the request body is too large"}
-	errBody     = &answer{http.StatusBadRequest, "invalid_request", "invalid FleetLock request"}
-	errGroup    = &answer{http.StatusBadRequest, "unknown_group", "unknown group"}
+	errNotFound = &response{http.StatusNotFound, "not_found", "not found: use /v1/pre-reboot or /v1/steady-state below the base URL"}
+	errMethod   = &response{http.StatusMethodNotAllowed, "method_not_allowed", "use POST"}
+	errToken    = &response{http.StatusUnauthorized, "unauthorized", "a valid token is required, as bearer token or as password of basic authentication"}
+	errHeader   = &response{http.StatusBadRequest, "missing_fleet_lock_header", "the header fleet-lock-protocol: true is missing"}
+	errTooLarge = &response{http.StatusRequestEntityTooLarge, "invalid_request", "the request body is too large"}
+	errBody     = &response{http.StatusBadRequest, "invalid_request", "invalid FleetLock request"}
+	errGroup    = &response{http.StatusBadRequest, "unknown_group", "unknown group"}
 )
 
 const (
@@ -43,34 +43,34 @@ const (
 	maxNamedHolder = 5       // holders that a response names
 )
 
-// answerTo converts an error to a response. There are few kinds, because clients use them as labels of metrics.
-func answerTo(err error) answer {
+// responseFor converts an error to a response. There are few kinds, because clients use them as labels of metrics.
+func responseFor(err error) response {
 	is := func(known ...error) bool {
 		return slices.ContainsFunc(known, func(target error) bool { return errors.Is(err, target) })
 	}
 	text := line.Of(err.Error(), maxValueBytes)
 	ofStore, _ := errors.AsType[rpctypes.EtcdError](err)
-	switch refused, ok := errors.AsType[*answer](err); {
+	switch refused, ok := errors.AsType[*response](err); {
 	case ok:
-		return answer{refused.status, refused.Kind, text}
+		return response{refused.status, refused.Kind, text}
 	case is(slots.ErrName):
-		return answer{http.StatusBadRequest, "invalid_request", text}
+		return response{http.StatusBadRequest, "invalid_request", text}
 	case is(slots.ErrFull):
-		return answer{http.StatusConflict, "failed_lock_semaphore_full", text}
+		return response{http.StatusConflict, "failed_lock_semaphore_full", text}
 	case is(slots.ErrRefused):
-		return answer{http.StatusConflict, "failed_lock_refused", text}
+		return response{http.StatusConflict, "failed_lock_refused", text}
 	case is(rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound),
 		is(rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthFailed):
-		return answer{http.StatusForbidden, "permission_denied", text}
+		return response{http.StatusForbidden, "permission_denied", text}
 	case is(rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), rpctypes.ErrCorrupt), coordv1.LacksSpace(err),
 		is(context.DeadlineExceeded, context.Canceled), ofStore.Code() == codes.Unavailable, status.Code(err) == codes.Unavailable:
-		return answer{http.StatusServiceUnavailable, "store_unavailable", text}
+		return response{http.StatusServiceUnavailable, "store_unavailable", text}
 	}
-	// A fault of the server, which may name files, only goes to its log.
-	return answer{http.StatusInternalServerError, "internal_error", "internal error; see the server's log"}
+	// An internal error, which may name files, only goes to its log.
+	return response{http.StatusInternalServerError, "internal_error", "internal error; see the server's log"}
 }
 
-func (a answer) write(w http.ResponseWriter) {
+func (a response) write(w http.ResponseWriter) {
 	body, _ := json.Marshal(a) // two strings can always be encoded
 	header := w.Header()
 	header.Set("Content-Type", "application/json")

@@ -9,47 +9,47 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 )
 
-// spent are requests that the last reboot completed but that still exist, such as a
+// handledRequests are requests that the last reboot completed but that still exist, such as a
 // sentinel file after a soft reboot. The machine does not reboot for them again.
-type spent struct {
-	reasons string    // joined by "; "
-	all     bool      // the reasons are unknown: all requests that are still there
-	went    time.Time // when the machine went down for them
-	looked  time.Time // when the triggers were last checked during the verification
+type handledRequests struct {
+	reasons   string    // joined by "; "
+	all       bool      // the reasons are unknown: all requests that are still there
+	wentDown  time.Time // when the machine went down for them
+	lastCheck time.Time // when the triggers were last checked during the verification
 }
 
-func (s *spent) isZero() bool { return s.reasons == "" && !s.all }
+func (s *handledRequests) isZero() bool { return s.reasons == "" && !s.all }
 
-// spentFor returns the requests that a reboot completed from its reason for people. The
+// handledBy returns the requests that a reboot completed from its reason for operators. The
 // setting reboot.reason says nothing about them.
-func (a *Agent) spentFor(reason string, went time.Time) spent {
-	return spent{reasons: reason, all: a.Settings.Reboot.Reason != "" && reason == a.Settings.Reboot.Reason, went: went}
+func (a *Agent) handledBy(reason string, went time.Time) handledRequests {
+	return handledRequests{reasons: reason, all: a.Settings.Reboot.Reason != "" && reason == a.Settings.Reboot.Reason, wentDown: went}
 }
 
 // review forgets completed requests that have ended. If there is a new request, it forgets
 // all of them. failed is the error of the triggers that did not answer.
 func (a *Agent) review(ctx context.Context, requests []host.Request, failed error, now time.Time) {
-	if a.spent.isZero() || len(requests) == 0 && failed != nil {
+	if a.handled.isZero() || len(requests) == 0 && failed != nil {
 		return
 	}
 	// The time of the boot by the current clock. If no service manager knows it, the time
 	// when the machine went down is close enough.
-	booted := a.spent.went
+	booted := a.handled.wentDown
 	if uptime, err := a.Machine.Uptime(ctx); err == nil {
 		booted = now.Add(-uptime)
 	}
-	isNew := func(r host.Request) bool { return !a.spent.completed(r, booted, now) }
+	isNew := func(r host.Request) bool { return !a.handled.completed(r, booted, now) }
 	switch {
 	case len(requests) == 0, slices.ContainsFunc(requests, isNew):
-		a.spent = spent{}
+		a.handled = handledRequests{}
 	case failed == nil:
-		a.spent.reasons, a.spent.all = reasonsOf(requests), false
+		a.handled.reasons, a.handled.all = reasonsOf(requests), false
 	}
 }
 
 // completed reports whether the last reboot completed a request: it has the same text, and
 // was not made after the boot.
-func (s *spent) completed(r host.Request, booted, now time.Time) bool {
+func (s *handledRequests) completed(r host.Request, booted, now time.Time) bool {
 	if r.Made.After(booted) && !r.Made.After(now) { // ignore a time in the future
 		return false
 	}
@@ -59,15 +59,15 @@ func (s *spent) completed(r host.Request, booted, now time.Time) bool {
 // reviewMeanwhile is review during the verification of a return. It notices when a
 // request is gone, so that the next one with the same text counts as new.
 func (a *Agent) reviewMeanwhile(ctx context.Context, now time.Time) {
-	if a.spent.isZero() || now.Sub(a.spent.looked) < a.Settings.Poll {
+	if a.handled.isZero() || now.Sub(a.handled.lastCheck) < a.Settings.Poll {
 		return
 	}
-	a.spent.looked = now
-	looking, cancel := context.WithTimeout(ctx, lookTimeout)
+	a.handled.lastCheck = now
+	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	requests, err := a.Machine.Wanted(looking)
+	requests, err := a.Machine.Wanted(checkCtx)
 	if ctx.Err() == nil {
-		a.review(looking, requests, err, now)
+		a.review(checkCtx, requests, err, now)
 	}
 }
 

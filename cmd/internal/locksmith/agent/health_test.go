@@ -76,15 +76,15 @@ func TestWatch(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := watch{booted: noon}
+			w := healthTracker{booted: noon}
 			for _, l := range c.looks {
 				var failed error
 				if l.instance == "" {
 					failed = errors.New("unit x.service: is failed")
 				}
-				verdict, why := w.observe(&config.Health{StableFor: c.stable, Deadline: c.deadline}, noon.Add(l.at), l.instance, failed)
-				if verdict != l.want || !strings.Contains(why, l.why) || w.passing.IsZero() != (l.instance == "") {
-					t.Errorf("after %v: %s %q, want %s %q", l.at, verdict, why, l.want, l.why)
+				result, why := w.observe(&config.Health{StableFor: c.stable, Deadline: c.deadline}, noon.Add(l.at), l.instance, failed)
+				if result != l.want || !strings.Contains(why, l.why) || w.passing.IsZero() != (l.instance == "") {
+					t.Errorf("after %v: %s %q, want %s %q", l.at, result, why, l.want, l.why)
 				}
 			}
 		})

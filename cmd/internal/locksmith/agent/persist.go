@@ -19,7 +19,7 @@ import (
 const (
 	lastRebootFile = "last-reboot" // a lastReboot
 	claimFile      = "slot"        // see slots.Record.Claim
-	machineFile    = "machine"     // a memory
+	machineFile    = "machine"     // a persistedState
 )
 
 // readJSON reads a file of the state directory, and returns when it was written. That is zero for
@@ -35,50 +35,51 @@ func readJSON(dir host.StateDir, name string, value any) (written time.Time, err
 	return written, nil
 }
 
-// memory is what an agent knows about its machine from earlier agents. Without a state
+// persistedState is what an agent knows about its machine from earlier agents. Without a state
 // directory it lasts as long as the agent.
-type memory struct {
+type persistedState struct {
 	Boots   []string `json:"boots"`             // the last boot ids, in order
 	Claims  []string `json:"claims,omitempty"`  // of the last slots, in order
 	Drained string   `json:"drained,omitempty"` // the boot in which the programs before a reboot ran; "": those after it have run since
 }
 
 const (
-	remembered = 100 // boots and claims; a restored store can be that many reboots old
-	// unknownBoot is an earlier boot in which a program without a memory drained the machine.
+	maxPersisted = 100 // boots and claims; a restored store can be that many reboots old
+	// unknownBoot is an earlier boot in which a program without persisted state drained the machine.
 	unknownBoot = "unknown"
 )
 
-func (m *memory) save(dir host.StateDir) error {
-	lastOf := func(all []string) []string { return all[max(0, len(all)-remembered):] }
+func (m *persistedState) save(dir host.StateDir) error {
+	lastOf := func(all []string) []string { return all[max(0, len(all)-maxPersisted):] }
 	m.Boots, m.Claims = lastOf(m.Boots), lastOf(m.Claims)
 	b, _ := json.Marshal(m) // strings can always be encoded
 	return dir.Write(machineFile, string(b)+"\n")
 }
 
-// saveMemory saves durably what a crash must not undo. After an error the agent continues:
+// persist saves durably what a crash must not undo. After an error the agent continues:
 // then the next agent only knows what the store says.
-func (a *Agent) saveMemory() {
-	a.warn("cannot save the state of this machine", a.memory.save(a.StateDir))
+func (a *Agent) persist() {
+	a.warn("cannot save the state of this machine", a.persisted.save(a.StateDir))
 }
 
-// recallMachine reads the memory. isNew is true in the first agent of a boot. If the memory is
+// loadState reads the persisted state. isNew is true in the first agent of a boot. If the persisted state is
 // damaged, the machine may be drained.
-func (a *Agent) recallMachine() (isNew bool) {
-	if _, err := readJSON(a.StateDir, machineFile, &a.memory); err != nil {
+func (a *Agent) loadState() (isNew bool) {
+	if _, err := readJSON(a.StateDir, machineFile, &a.persisted); err != nil {
 		a.warn("cannot read the state of this machine", err)
-		a.memory = memory{Drained: unknownBoot}
+		a.persisted = persistedState{Drained: unknownBoot}
 	}
-	if isNew = !slices.Contains(a.memory.Boots, a.bootID); isNew {
-		a.memory.Boots = append(a.memory.Boots, a.bootID)
-		a.saveMemory()
+	isNew = !slices.Contains(a.persisted.Boots, a.bootID)
+	if isNew {
+		a.persisted.Boots = append(a.persisted.Boots, a.bootID)
+		a.persist()
 	}
 	return isNew
 }
 
 // Boots returns the last boot ids of the machine from the state directory of its agent, or nil.
 func Boots(dir host.StateDir) []string {
-	var m memory
+	var m persistedState
 	_, _ = readJSON(dir, machineFile, &m) // a damaged one has no boot ids
 	return m.Boots
 }
@@ -86,7 +87,7 @@ func Boots(dir host.StateDir) []string {
 // RememberBoot saves a boot id in the state directory, unless an agent has done so. After the next boot, the agent
 // recognizes a slot by it, whatever the machine is called then.
 func RememberBoot(dir host.StateDir, bootID string) error {
-	var m memory
+	var m persistedState
 	if _, err := readJSON(dir, machineFile, &m); err != nil || slices.Contains(m.Boots, bootID) {
 		return err
 	}
@@ -99,13 +100,13 @@ func RememberBoot(dir host.StateDir, bootID string) error {
 
 // isDrained reports whether programs before a reboot may have run, and those after it have
 // not. Then those must run, whatever happens to the slot.
-func (a *Agent) isDrained() bool { return a.memory.Drained != "" }
+func (a *Agent) isDrained() bool { return a.persisted.Drained != "" }
 
 // setDrained records the boot in which the machine was drained, or with "" that it works again.
 func (a *Agent) setDrained(boot string) {
-	if a.memory.Drained != boot {
-		a.memory.Drained = boot
-		a.saveMemory()
+	if a.persisted.Drained != boot {
+		a.persisted.Drained = boot
+		a.persist()
 	}
 }
 
@@ -113,43 +114,43 @@ func (a *Agent) setDrained(boot string) {
 // slot may be gone, and a machine that reboots without a slot has no record.
 type lastReboot struct {
 	BootID   string `json:"boot_id"`            // of the boot in which the reboot was requested
-	Reason   string `json:"reason"`             // why, for people
+	Reason   string `json:"reason"`             // why, for operators
 	Requests string `json:"requests,omitempty"` // the reasons of the triggers; earlier releases do not write them
 }
 
-// remember saves why the machine reboots. The reboot continues after an error: then the
+// saveLastReboot saves why the machine reboots. The reboot continues after an error: then the
 // agent may reboot the machine twice for the same request.
-func (a *Agent) remember() {
+func (a *Agent) saveLastReboot() {
 	if a.StateDir != "" {
 		b, _ := json.Marshal(lastReboot{a.bootID, a.wanted, a.requests}) // strings can always be encoded
 		a.warn("cannot save the reason of the reboot", os.WriteFile(a.StateDir.Path(lastRebootFile), b, 0o600))
 	}
 }
 
-// recall reads why the last agent rebooted the machine, if it did.
-func (a *Agent) recall() {
+// loadLastReboot reads why the last agent rebooted the machine, if it did.
+func (a *Agent) loadLastReboot() {
 	var last lastReboot
 	went, err := readJSON(a.StateDir, lastRebootFile, &last)
 	a.warn("cannot read the reason of the last reboot", err)
 	switch {
 	case went.IsZero(), last.BootID == a.bootID:
 	case last.Requests != "":
-		a.spent = spent{reasons: last.Requests, went: went}
+		a.handled = handledRequests{reasons: last.Requests, wentDown: went}
 	default: // an earlier release has drained the machine
-		a.spent = a.spentFor(last.Reason, went)
-		a.setDrained(cmp.Or(a.memory.Drained, last.BootID))
+		a.handled = a.handledBy(last.Reason, went)
+		a.setDrained(cmp.Or(a.persisted.Drained, last.BootID))
 	}
 }
 
-// forget removes the file that recall reads. So an agent that is restarted by hand may
+// removeLastReboot removes the file that loadLastReboot reads. So an agent that is restarted by hand may
 // reboot for the same request again.
-func (a *Agent) forget() {
+func (a *Agent) removeLastReboot() {
 	if err := os.Remove(a.StateDir.Path(lastRebootFile)); !errors.Is(err, fs.ErrNotExist) {
 		a.warn("cannot delete the reason of the last reboot", err)
 	}
 }
 
-func (a *Agent) recallClaim() error {
+func (a *Agent) loadClaim() error {
 	b, err := os.ReadFile(a.StateDir.Path(claimFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("agent: read the id of this machine's slot: %w", err)
@@ -162,13 +163,13 @@ func (a *Agent) recallClaim() error {
 // no claim if the claim cannot be saved, or would be lost at the next boot.
 func (a *Agent) newClaim() {
 	if a.StateDir.IsDurable() {
-		a.keepClaim(rand.Text())
+		a.saveClaim(rand.Text())
 	}
 }
 
-// keepClaim saves the claim of a slot durably. The store must not have a claim that the
+// saveClaim saves the claim of a slot durably. The store must not have a claim that the
 // machine can lose.
-func (a *Agent) keepClaim(claim string) {
+func (a *Agent) saveClaim(claim string) {
 	if claim == "" || a.claim == claim || a.StateDir == "" {
 		return
 	}
@@ -179,10 +180,11 @@ func (a *Agent) keepClaim(claim string) {
 	}
 }
 
-// rememberClaim is keepClaim for a slot that was granted: a restored store may bring it back.
+// rememberClaim is saveClaim for a slot that was granted: a restored store may bring it back.
 func (a *Agent) rememberClaim(claim string) {
-	if a.keepClaim(claim); a.claim != "" {
-		a.memory.Claims = append(a.memory.Claims, a.claim)
-		a.saveMemory()
+	a.saveClaim(claim)
+	if a.claim != "" {
+		a.persisted.Claims = append(a.persisted.Claims, a.claim)
+		a.persist()
 	}
 }

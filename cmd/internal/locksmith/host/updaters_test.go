@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOtherRebooters(t *testing.T) {
+func TestRebootingUpdaters(t *testing.T) {
 	const apt, dnf = "etc/apt/apt.conf.d/", "etc/dnf/automatic.conf"
 	for _, test := range []struct {
 		files map[string]string
@@ -30,9 +30,9 @@ func TestOtherRebooters(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got := strings.ReplaceAll(strings.Join(OtherRebooters(root), "\n"), root+"/", "")
+		got := strings.ReplaceAll(strings.Join(RebootingUpdaters(root), "\n"), root+"/", "")
 		if test.want == "" && got != "" || !strings.HasSuffix(got, test.want) {
-			t.Errorf("%q: OtherRebooters returned %q, want %q", test.files, got, test.want)
+			t.Errorf("%q: RebootingUpdaters returned %q, want %q", test.files, got, test.want)
 		}
 	}
 }

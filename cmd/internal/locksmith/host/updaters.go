@@ -8,32 +8,32 @@ import (
 	"strings"
 )
 
-// rebooter is a program that installs updates and can then reboot the machine.
-type rebooter struct {
+// autoUpdater is a program that installs updates and can then reboot the machine.
+type autoUpdater struct {
 	name    string
 	files   string         // pattern of its files; the last value in them counts
 	setting *regexp.Regexp // finds the value in a line
-	reboots string         // values with which it reboots, separated by blanks
+	reboots string         // values with which it reboots, separated by spaces
 	instead string         // the line that prevents it
 }
 
-// OtherRebooters returns, for people, which other programs are set to reboot the machine after updates. They need no slot,
-// and schedule the reboot only shortly before it. root replaces /, for tests.
-func OtherRebooters(root string) (notes []string) {
-	for _, r := range []rebooter{
+// RebootingUpdaters returns, for operators, which other programs are set to reboot the machine after updates. They need
+// no slot, and schedule the reboot only shortly before it. root replaces /, for tests.
+func RebootingUpdaters(root string) (notes []string) {
+	for _, r := range []autoUpdater{
 		{"unattended-upgrades", "etc/apt/apt.conf.d/*", regexp.MustCompile(`^\s*(?:Unattended-Upgrade::)?Automatic-Reboot\s+"?(\w+)`),
 			"true yes on 1 with enable", `Unattended-Upgrade::Automatic-Reboot "false";`},
 		{"dnf-automatic", "etc/dnf/automatic.conf", regexp.MustCompile(`^\s*reboot\s*=\s*(\S+)`), "when-needed when-changed", "reboot = never"},
 	} {
-		if place := r.find(root); place != "" {
-			notes = append(notes, fmt.Sprintf("%s may reboot this machine without a slot: write %s in %s", r.name, r.instead, place))
+		if location := r.find(root); location != "" {
+			notes = append(notes, fmt.Sprintf("%s may reboot this machine without a slot: write %s in %s", r.name, r.instead, location))
 		}
 	}
 	return notes
 }
 
 // find returns where a program is told to reboot the machine, or "".
-func (r *rebooter) find(root string) (place string) {
+func (r *autoUpdater) find(root string) (location string) {
 	files, _ := filepath.Glob(filepath.Join(root, r.files)) // the pattern is valid
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // the agent works without the note
@@ -42,11 +42,11 @@ func (r *rebooter) find(root string) (place string) {
 			switch {
 			case value == nil:
 			case strings.Contains(" "+r.reboots+" ", " "+strings.ToLower(value[1])+" "):
-				place = fmt.Sprintf("%s:%d", file, i+1)
+				location = fmt.Sprintf("%s:%d", file, i+1)
 			default:
-				place = ""
+				location = ""
 			}
 		}
 	}
-	return place
+	return location
 }
