@@ -101,7 +101,7 @@ var startsGoroutines = []string{
 	"cmd/locksmithd/run.go",
 	"cmd/coordd/gateway.go",
 	"cmd/internal/play/play.go",
-	"cmd/internal/diagnose/reach.go",
+	"cmd/internal/diagnose/probe.go",
 	"coordd/address.go",
 	"coordd/internal/storage/backup/run.go",
 	"coordd/internal/storage/backup/upkeep.go",

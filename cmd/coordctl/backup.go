@@ -20,15 +20,15 @@ import (
 
 var backupCommand = command{
 	use:   "backup <command>",
-	short: "Keep a continuous backup, from which any moment can be restored",
+	short: "Keep a continuous backup for point-in-time recovery",
 	long: `Keep a continuous backup in a directory: a base, which is an ordinary backup, and then logs with every change.
-coordctl snapshot restore restores any moment from it.`,
+coordctl snapshot restore restores any point in time from it.`,
 	example: `  coordctl backup run /backup/coordd --keep 7d
   coordctl backup list /backup/coordd
   coordctl snapshot restore /backup/coordd --at '10 minutes ago' --data-dir /var/lib/coordd`,
 	sub: []command{withFlags(backupRunCommand), withFlags(backupThinCommand), withFlags(backupVerifyCommand), {
 		use:   "list <directory>",
-		short: "Show which moments can be restored",
+		short: "Show which points in time can be restored",
 		long: `Show the ranges of revisions and times that can be restored, oldest first. What lies between two ranges cannot. This
 command reads only the names of the files; backup verify checks their content.`,
 		example: `  coordctl backup list /backup/coordd -w table`,
@@ -42,7 +42,7 @@ command reads only the names of the files; backup verify checks their content.`,
 	}},
 }
 
-var backupDirectory = oneFilled("the directory of the backup")
+var backupDirectory = oneNonEmpty("the directory of the backup")
 
 // parseKeep reads the value of --keep.
 func parseKeep(text string) (time.Duration, error) {
@@ -53,7 +53,7 @@ func parseKeep(text string) (time.Duration, error) {
 }
 
 func backupRunCommand(f *pflag.FlagSet) command {
-	keep := f.String("keep", "", "thin out every hour, as backup thin does, and keep this long: 7d, 36h (default: only join small files)")
+	keep := f.String("keep", "", "prune every hour, as backup thin does, and keep this long: 7d, 36h (default: only join small files)")
 	giveUp := f.Duration("give-up-after", 10*time.Minute, "fail if nothing that can be restored was saved for so long; 0: never")
 	return command{
 		use:   "run <directory>",
@@ -70,8 +70,8 @@ how far the backup is: see coordctl endpoint status -w table.
 With users enabled, the command needs role root, and fails when the user loses it. The files are not encrypted.`,
 		example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /backup/coordd --keep 7d
   systemctl enable --now coordd-backup`,
-		patient: true,
-		args:    backupDirectory,
+		longRunning: true,
+		args:        backupDirectory,
 		run: func(r request) (err error) {
 			cfg := datatool.BackupConfig{
 				Dir: r.args[0], Endpoints: r.endpoints, Connect: r.dialForBackup, Timeout: r.commandTimeout, GiveUp: *giveUp,
@@ -187,11 +187,11 @@ func verifyBackup(r request, maxAge time.Duration) error {
 }
 
 func backupThinCommand(f *pflag.FlagSet) command {
-	keep := f.String("keep", "", "how long every moment must remain: 7d, 36h")
+	keep := f.String("keep", "", "retention period: 7d, 36h")
 	return command{
 		use:   "thin <directory> --keep TIME",
-		short: "Delete old files, and join small ones",
-		long: `Delete the files that no moment of the last --keep needs, but never the last state of a series that no other one continues:
+		short: "Prune a backup: delete old files, and join small ones",
+		long: `Delete the files that no point in time of the last --keep needs, but never the last state of a series that no other one continues:
 remove its subdirectory when you no longer need it. Join the logs of past hours into one file for each hour.
 The backup may be running, and an interruption does no harm.`,
 		example: `  coordctl backup thin /backup/coordd --keep 7d`,

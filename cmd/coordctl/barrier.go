@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -40,7 +39,7 @@ Exit codes:
 		long:    `Open a barrier, even if another process closed it. If the barrier is already open, nothing happens.`,
 		example: `  coordctl barrier release upgrade`,
 		args:    barrierName,
-		run:     atOnce(func(r request) error { return recipes.NewBarrier(r.owner, r.args[0], nil).Release(r.ctx) }),
+		run:     runBarrierCall(func(r request) error { return recipes.NewBarrier(r.owner, r.args[0], nil).Release(r.ctx) }),
 	}},
 }
 
@@ -54,7 +53,7 @@ func barrierHoldCommand(f *pflag.FlagSet) command {
 		long:    `Close a barrier. It stays closed until coordctl barrier release. The exit code is 124 if it is already closed.`,
 		example: `  coordctl barrier hold upgrade --reason "schema 42"`,
 		args:    barrierName,
-		run: atOnce(func(r request) error {
+		run: runBarrierCall(func(r request) error {
 			err := recipes.NewBarrier(r.owner, r.args[0], &recipes.BarrierOptions{Reason: *reason}).Hold(r.ctx)
 			if errors.Is(err, recipes.ErrLocked) {
 				return withCode(exitNotAcquired, fmt.Errorf("%s is already closed", r.args[0]))
@@ -71,14 +70,14 @@ func barrierWaitCommand(f *pflag.FlagSet) command {
 		long:  `Wait until a barrier is open, if only for a moment. Close it before the others start to wait: a new barrier is open.`,
 		example: `  coordctl barrier wait upgrade
   coordctl barrier wait upgrade --timeout 10m`,
-		patient: true,
-		args:    barrierName,
-		run:     waiting(f, "was not open", func(r request) error { return recipes.NewBarrier(r.owner, r.args[0], nil).Wait(r.ctx) }),
+		longRunning: true,
+		args:        barrierName,
+		run:         runBarrierWait(f, "was not open", func(r request) error { return recipes.NewBarrier(r.owner, r.args[0], nil).Wait(r.ctx) }),
 	}
 }
 
-// atOnce returns the run of a command that calls f with an owner, within the command timeout.
-func atOnce(f func(request) error) func(request) error {
+// runBarrierCall returns the run of a command that calls f with an owner, within the command timeout.
+func runBarrierCall(f func(request) error) func(request) error {
 	return func(r request) error {
 		return r.holdingNothing().holding(barrierTTLSeconds, func(r request) error {
 			return barrierError(r.await(0, "", func(r request) error { return r.timed(f) }))
@@ -86,9 +85,9 @@ func atOnce(f func(request) error) func(request) error {
 	}
 }
 
-// waiting adds --timeout, and returns the run of a command that calls wait with an owner. If the time is over, the error
+// runBarrierWait adds --timeout, and returns the run of a command that calls wait with an owner. If the time is over, the error
 // is the first argument and late.
-func waiting(f *pflag.FlagSet, late string, wait func(request) error) func(request) error {
+func runBarrierWait(f *pflag.FlagSet, late string, wait func(request) error) func(request) error {
 	timeout := f.Duration("timeout", 0, "give up after this time (default: wait without limit)")
 	return func(r request) error {
 		if err := checkTimeout(r, *timeout); err != nil {
@@ -138,11 +137,17 @@ If a party dies or gives up before all have entered, all parties fail with exit 
 a new round. Once all have entered, a party that dies does not make the others fail.`,
 		example: `  coordctl barrier enter step-1 --parties 3 --timeout 5m
   coordctl barrier enter load-test --parties 10 -- run-load`,
-		patient: true,
-		formats: plainFormats,
-		args:    atLeast(1, "the name of a barrier"),
+		longRunning: true,
+		formats:     plainFormats,
+		args:        atLeast(1, "the name of a barrier"),
 		check: func(r request) error {
-			return cmp.Or(checkRange("--parties", int64(*parties), 1, recipes.MaxParties), checkTTL(o.ttlSeconds), checkTimeout(r, o.timeout))
+			if err := checkRange("--parties", int64(*parties), 1, recipes.MaxParties); err != nil {
+				return err
+			}
+			if err := checkTTL(o.ttlSeconds); err != nil {
+				return err
+			}
+			return checkTimeout(r, o.timeout)
 		},
 		run: func(r request) error { return o.enterBarrier(r, *parties) },
 	}
@@ -151,7 +156,8 @@ a new round. Once all have entered, a party that dies does not make the others f
 func (o *runOptions) enterBarrier(r request, parties int) error {
 	var c *child
 	if len(r.args) > 1 {
-		if c = newRunChild(r, o, r.args[1:]); c.Err != nil {
+		c = newRunChild(r, o, r.args[1:])
+		if c.Err != nil {
 			return runExitCode(c.Err) // before anyone waits for this party
 		}
 	}
@@ -168,9 +174,12 @@ func (o *runOptions) enterBarrier(r request, parties int) error {
 			return r.print(number("Generation", round.Generation()))
 		}
 		c.Env = append(os.Environ(), "COORDD_BARRIER="+r.args[0], fmt.Sprintf("COORDD_GENERATION=%d", round.Generation()))
-		ran := runExitCode(c.run(nil, passedOn...))
+		ran := runExitCode(c.run(nil, forwardedSignals...))
 		left := r.await(0, "", func(r request) error { return round.Leave(r.ctx) }) // also after a failure; it waits for the others
-		return cmp.Or(ran, barrierError(left))
+		if ran != nil {
+			return ran
+		}
+		return barrierError(left)
 	})
 }
 
@@ -204,21 +213,21 @@ Exit codes:
 				}
 				return nil
 			},
-			run: atOnce(func(r request) error { return r.latch().Set(r.ctx, count) }),
+			run: runBarrierCall(func(r request) error { return r.latch().Set(r.ctx, count) }),
 		}, {
 			use:     "count-down NAME OPERATION",
 			short:   "Report that an operation is done",
 			long:    `Report that an operation is done. After an error, report it again: it counts only once.`,
 			example: `  coordctl latch count-down index shard-a`,
 			args:    exactly(2, "a name and an operation"),
-			run:     atOnce(func(r request) error { return r.latch().CountDown(r.ctx, r.args[1]) }),
+			run:     runBarrierCall(func(r request) error { return r.latch().CountDown(r.ctx, r.args[1]) }),
 		}, {
 			use:     "delete NAME",
 			short:   "Delete a latch and its count",
 			long:    `Delete a latch and its count. Commands that wait for it fail.`,
 			example: `  coordctl latch delete index`,
 			args:    latchName,
-			run:     atOnce(func(r request) error { return r.latch().Delete(r.ctx) }),
+			run:     runBarrierCall(func(r request) error { return r.latch().Delete(r.ctx) }),
 		}, {
 			use:   "count NAME",
 			short: "Show how many operations remain",
@@ -226,7 +235,7 @@ Exit codes:
   coordctl latch count index -w json`,
 			formats: plainFormats,
 			args:    latchName,
-			run: atOnce(func(r request) error {
+			run: runBarrierCall(func(r request) error {
 				n, err := r.latch().Count(r.ctx)
 				return r.printUnless(number("Remaining", n), err)
 			}),
@@ -245,8 +254,8 @@ func latchWaitCommand(f *pflag.FlagSet) command {
 		short: "Wait until all operations are done",
 		example: `  coordctl latch wait index
   coordctl latch wait index --timeout 1h`,
-		patient: true,
-		args:    latchName,
-		run:     waiting(f, "did not open", func(r request) error { return r.latch().Wait(r.ctx) }),
+		longRunning: true,
+		args:        latchName,
+		run:         runBarrierWait(f, "did not open", func(r request) error { return r.latch().Wait(r.ctx) }),
 	}
 }

@@ -31,10 +31,24 @@ var checkCommand = command{
 // loadNames maps the long names of the loads to the short ones.
 var loadNames = map[string]string{"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
 
-// sizes are the loads of etcdctl: perf puts at a rate for a minute, and datascale a number of keys.
-var sizes = map[string]struct{ clients, perSecond, keys int }{
+// loadSizes are the loads of etcdctl: perf puts at a rate for a minute, and datascale a number of keys.
+var loadSizes = map[string]struct{ clients, perSecond, keys int }{
 	"s": {50, 150, 10_000}, "m": {200, 1000, 100_000}, "l": {500, 8000, 1_000_000}, "xl": {1000, 15_000, 3_000_000},
 }
+
+// The shapes of etcdctl's loads, and what its check perf requires.
+const (
+	datascaleKeyBytes   = 512
+	datascaleValueBytes = 512
+
+	perfSeconds    = 60
+	perfKeyBytes   = 256
+	perfValueBytes = 1024
+
+	minThroughput = 0.9 // fraction of the rate
+	maxLatency    = 500 * time.Millisecond
+	maxStddev     = 100 * time.Millisecond
+)
 
 // load is a number of puts by several clients at once, with random keys below a prefix.
 type load struct {
@@ -55,13 +69,13 @@ func withLoad(f *pflag.FlagSet, prefix string, rated bool, check func(request, *
 	f.BoolVar(&l.autoDefrag, "auto-defrag", false, "afterwards defragment the endpoints")
 	setChoices(f, "load", "small", "medium", "large", "xLarge")
 	return func(r request) (err error) {
-		size, ok := sizes[cmp.Or(loadNames[*name], *name)]
+		size, ok := loadSizes[cmp.Or(loadNames[*name], *name)]
 		if !ok {
 			return withCode(exitBadFeature, fmt.Errorf("unknown load option %s; use s, m, l or xl", *name))
 		}
-		l.puts, l.keyBytes, l.valueBytes = size.keys, 512, 512
+		l.puts, l.keyBytes, l.valueBytes = size.keys, datascaleKeyBytes, datascaleValueBytes
 		if rated {
-			l.puts, l.perSecond, l.keyBytes, l.valueBytes = 60*size.perSecond, size.perSecond, 256, 1024
+			l.puts, l.perSecond, l.keyBytes, l.valueBytes = perfSeconds*size.perSecond, size.perSecond, perfKeyBytes, perfValueBytes
 		}
 		defer r.untilInterrupted()()
 		for range size.clients {
@@ -92,7 +106,7 @@ func (l *load) checkUnused(r request) error {
 func (l *load) clean(r request) error {
 	r.ctx = context.WithoutCancel(r.ctx)
 	defer r.untilInterrupted()()
-	defer r.untilRefused(diagnose.Patience, r.endpoints...)() // the check may end because the server did
+	defer r.untilRefused(diagnose.RestartGrace, r.endpoints...)() // the check may end because the server did
 	stop := r.showElapsed("Deleting the keys of the check")
 	deleted, err := r.Delete(r.ctx, l.prefix, clientv3.WithPrefix())
 	stop()
@@ -123,22 +137,22 @@ func (l *load) clean(r request) error {
 	return nil
 }
 
-// putting is the state of a running load of puts, and its measurements.
-type putting struct {
+// putStats is the state of a running load of puts, and its measurements.
+type putStats struct {
 	mu        sync.Mutex // guards the fields below
 	latencies []time.Duration
 	errors    map[string]int // number of errors by text
 }
 
 // run puts the load's keys, until ctx ends. If it falls behind the rate, it catches up.
-func (l *load) run(ctx context.Context, status io.Writer) *putting {
+func (l *load) run(ctx context.Context, status io.Writer) *putStats {
 	each, unit := 1, "keys"
 	if l.perSecond > 0 {
 		each, unit = l.perSecond, "seconds"
 	}
 	step, finish := showProgress(status, l.puts/each, unit)
 	defer finish()
-	p := &putting{errors: make(map[string]int)}
+	p := &putStats{errors: make(map[string]int)}
 	keys, value := make(chan string, len(l.clients)), strings.Repeat("\x00", l.valueBytes)
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -171,7 +185,7 @@ func (l *load) run(ctx context.Context, status io.Writer) *putting {
 	return p
 }
 
-func (p *putting) record(ctx context.Context, took time.Duration, err error) {
+func (p *putStats) record(ctx context.Context, took time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -182,8 +196,8 @@ func (p *putting) record(ctx context.Context, took time.Duration, err error) {
 	}
 }
 
-// spread returns the slowest put and the standard deviation of all.
-func (p *putting) spread() (slowest, stddev time.Duration) {
+// latencySpread returns the slowest put and the standard deviation of all.
+func (p *putStats) latencySpread() (slowest, stddev time.Duration) {
 	n := float64(max(len(p.latencies), 1))
 	var sum, squares float64
 	for _, l := range p.latencies {
@@ -196,7 +210,7 @@ func (p *putting) spread() (slowest, stddev time.Duration) {
 }
 
 // reportErrors lists the errors, and returns whether there are any.
-func (p *putting) reportErrors(w io.Writer) bool {
+func (p *putStats) reportErrors(w io.Writer) bool {
 	if len(p.errors) > 0 {
 		fmt.Fprintln(w, "FAIL: too many errors")
 	}
@@ -240,10 +254,10 @@ deviation is at most 100 ms.`,
 	}
 }
 
-// reportPerf writes the verdict and returns whether the check passed.
-func reportPerf(w io.Writer, p *putting, wantPerSecond float64, took time.Duration) (passed bool) {
+// reportPerf writes the result and returns whether the check passed.
+func reportPerf(w io.Writer, p *putStats, wantPerSecond float64, took time.Duration) (passed bool) {
 	passed = !p.reportErrors(w)
-	verdict := func(ok bool, pass, fail string, value any) {
+	check := func(ok bool, pass, fail string, value any) {
 		if ok {
 			fmt.Fprintf(w, "PASS: "+pass+"\n", value)
 		} else {
@@ -252,10 +266,10 @@ func reportPerf(w io.Writer, p *putting, wantPerSecond float64, took time.Durati
 		}
 	}
 	rate := float64(len(p.latencies)) / took.Seconds()
-	slowest, stddev := p.spread()
-	verdict(rate/wantPerSecond > 0.9, "Throughput is %d writes/s", "FAIL: Throughput too low: %d writes/s", int(rate)+1)
-	verdict(slowest <= 500*time.Millisecond, "Slowest request took %fs", "Slowest request took too long: %fs", slowest.Seconds())
-	verdict(stddev <= 100*time.Millisecond, "Stddev is %fs", "Stddev too high: %fs", stddev.Seconds())
+	slowest, stddev := p.latencySpread()
+	check(rate/wantPerSecond > minThroughput, "Throughput is %d writes/s", "FAIL: Throughput too low: %d writes/s", int(rate)+1)
+	check(slowest <= maxLatency, "Slowest request took %fs", "Slowest request took too long: %fs", slowest.Seconds())
+	check(stddev <= maxStddev, "Stddev is %fs", "Stddev too high: %fs", stddev.Seconds())
 	if passed {
 		fmt.Fprintln(w, "PASS")
 	} else {
@@ -296,9 +310,11 @@ func checkDatascaleCommand(f *pflag.FlagSet) command {
 	}
 }
 
+const metricsTimeout = 30 * time.Second
+
 // residentMemory returns the resident memory of the first endpoint's process, in bytes.
 func residentMemory(r request) (float64, error) {
-	defer r.within(30 * time.Second)()
+	defer r.within(metricsTimeout)()
 	cfg, _ := r.shared() // the clients use it already
 	metrics, err := diagnose.Get(r.ctx, r.endpoints[0], "/metrics", cfg.TLS)
 	if err != nil {

@@ -32,8 +32,8 @@ func TestPutAtRate(t *testing.T) {
 }
 
 func TestReportPerf(t *testing.T) {
-	even := func(n int, took time.Duration) *putting {
-		p := &putting{errors: map[string]int{}}
+	even := func(n int, took time.Duration) *putStats {
+		p := &putStats{errors: map[string]int{}}
 		for range n {
 			p.latencies = append(p.latencies, took)
 		}
@@ -48,7 +48,7 @@ func TestReportPerf(t *testing.T) {
 	failed := even(100, time.Millisecond)
 	failed.record(t.Context(), 0, context.DeadlineExceeded)
 	for name, c := range map[string]struct {
-		p    *putting
+		p    *putStats
 		want string
 	}{
 		"good":   {even(100, time.Millisecond), "PASS: Throughput is 101 writes/s\nPASS: Slowest request took 0.001000s\nPASS: Stddev is 0.000000s\nPASS\n"},

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +19,8 @@ import (
 // child is a command that runs while coordctl holds a lock or another hold.
 type child struct {
 	*exec.Cmd
-	options *runOptions // of the hold
-	whole   bool        // it ends only when its whole process group has ended
+	options      *runOptions // of the hold
+	waitForGroup bool        // it ends only when its whole process group has ended
 
 	why     error  // why run has told the child to end; nil: it has not
 	did     string // "terminated" or "killed"
@@ -42,7 +41,7 @@ func newRunChild(r request, o *runOptions, command []string) *child {
 	if !logging.IsTerminal(os.Stdin) {
 		c.Stdin = r.cmd.InOrStdin()
 	}
-	c.whole = true
+	c.waitForGroup = true
 	ownGroup(c.Cmd)
 	adopt(c.Cmd)
 	return c
@@ -63,7 +62,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 	ended := make(chan error, 1)
 	go func() {
 		err := c.Wait()
-		if c.whole {
+		if c.waitForGroup {
 			awaitGroup(c.Process.Pid)
 		}
 		ended <- err
@@ -79,7 +78,7 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 			c.forward(s)
 		case <-asked:
 			asked = nil
-			tellAsked(c.Stderr, hold.Asker())
+			printReleaseRequest(c.Stderr, hold.Asker())
 			if c.options.yield {
 				c.yielded = true
 				c.forward(syscall.SIGTERM)
@@ -87,7 +86,8 @@ func (c *child) run(hold *recipes.Hold, signals ...os.Signal) error {
 		case <-lost:
 			lost, due = nil, c.protect(hold)
 		case <-due:
-			if due = c.protect(hold); due == nil {
+			due = c.protect(hold)
+			if due == nil {
 				lost = nil
 			}
 		case err := <-ended:
@@ -113,27 +113,42 @@ func (c *child) finished() bool {
 	return !ok || !status.Signaled() || !slices.Contains(stops, status.Signal())
 }
 
-// verifyTime limits the delay after a command if the cluster does not answer.
-const verifyTime = time.Second
+// verifyTimeout limits the delay after a command if the cluster does not answer.
+const verifyTimeout = time.Second
 
 // verify notices a loss of the hold that was not reported before the child ended.
 func (c *child) verify(hold *recipes.Hold) {
-	ctx, cancel := context.WithTimeout(context.Background(), verifyTime)
+	ctx, cancel := context.WithTimeout(context.Background(), verifyTimeout)
 	defer cancel()
 	if err := hold.Verify(ctx); errors.Is(err, recipes.ErrLost) {
-		c.why, c.did = cmp.Or(whyLost(hold), err), "that was before the end of"
+		c.why, c.did = whyLostOr(hold, err), "that was before the end of"
 	}
 }
 
-// protect ends the child before another client can get what it holds. It returns a channel that tells when to look again
+// whyLostOr returns why the hold has ended or, if its context does not say that yet, the fallback.
+func whyLostOr(hold *recipes.Hold, fallback error) error {
+	if why := whyLost(hold); why != nil {
+		return why
+	}
+	return fallback
+}
+
+// Bounds of how long before a hold may expire the child gets KILL. That covers the time that the kernel needs, and
+// late timers.
+const (
+	minKillMargin = 100 * time.Millisecond
+	maxKillMargin = time.Second
+)
+
+// protect ends the child before another client can get what it holds. It returns a channel that tells when to check again
 // if the session is not renewed, or nil once it has killed the child.
 func (c *child) protect(hold *recipes.Hold) (again <-chan time.Time) {
-	// KILL comes this long before the hold may expire. That covers the time that the kernel needs, and late timers.
-	margin := min(max(time.Duration(c.options.ttlSeconds)*time.Second/20, 100*time.Millisecond), time.Second)
+
+	margin := min(max(time.Duration(c.options.ttlSeconds)*time.Second/20, minKillMargin), maxKillMargin)
 	remaining := hold.Remaining()
 	late := fmt.Errorf("the cluster has not answered in time, and another client may get the lock in %v", remaining.Round(time.Millisecond))
 	if remaining <= margin {
-		c.why, c.did = cmp.Or(whyLost(hold), late), "killed"
+		c.why, c.did = whyLostOr(hold, late), "killed"
 		c.forward(os.Kill)
 		return nil
 	}
@@ -147,6 +162,9 @@ func (c *child) protect(hold *recipes.Hold) (again <-chan time.Time) {
 	return time.After(remaining - margin)
 }
 
+// exitSignalBase plus the number of a signal is the exit code for a command that the signal has ended, as in a shell.
+const exitSignalBase = 128
+
 // childError converts a command's exit status into an exit code.
 func childError(err error) error {
 	exit, ok := errors.AsType[*exec.ExitError](err)
@@ -154,7 +172,7 @@ func childError(err error) error {
 		return err
 	}
 	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return withCode(128+int(status.Signal()), err)
+		return withCode(exitSignalBase+int(status.Signal()), err)
 	}
 	return withCode(exit.ExitCode(), err)
 }

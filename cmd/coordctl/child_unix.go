@@ -19,9 +19,9 @@ func (c *child) forward(s os.Signal) {
 	switch {
 	case s == syscall.SIGTSTP: // Ctrl-Z
 	case c.SysProcAttr != nil && c.SysProcAttr.Setpgid:
-		syscall.Kill(-c.Process.Pid, s.(syscall.Signal)) // fails if all processes have ended, which is fine
+		_ = syscall.Kill(-c.Process.Pid, s.(syscall.Signal)) // fails if all processes have ended, which is fine
 	case s != os.Interrupt:
-		c.Process.Signal(s)
+		_ = c.Process.Signal(s) // fails if the process has ended
 	}
 }
 
@@ -30,19 +30,19 @@ func ownGroup(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 }
 
-// passedOn are the signals that coordctl passes on to a command. It also catches Ctrl-Z, but does not pass it on:
+// forwardedSignals are the signals that coordctl passes on to a command. It also catches Ctrl-Z, but does not pass it on:
 // coordctl must not stop while the command runs.
-var passedOn = []os.Signal{
+var forwardedSignals = []os.Signal{
 	os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP,
 }
 
-// groupPoll is the pause between checks for the end of a group whose last processes are not coordctl's children.
+// groupPoll is the delay between checks for the end of a group whose last processes are not coordctl's children.
 const groupPoll = 10 * time.Millisecond
 
 // awaitGroup returns when no process of a group remains. The group's leader must have ended and been waited for.
 func awaitGroup(group int) {
 	for {
-		if _, err := syscall.Wait4(-group, nil, 0, nil); err == nil || err == syscall.EINTR {
+		if _, err := syscall.Wait4(-group, nil, 0, nil); err == nil || errors.Is(err, syscall.EINTR) {
 			continue // coordctl may have more children in the group
 		}
 		if err := syscall.Kill(-group, 0); errors.Is(err, syscall.ESRCH) {

@@ -12,7 +12,7 @@ func newCommand(argv []string) *exec.Cmd {
 	return &exec.Cmd{Path: argv[0], Args: argv, Err: errors.New("coordctl cannot run commands on Windows: use Linux, WSL or macOS")}
 }
 
-var passedOn = []os.Signal{os.Interrupt}
+var forwardedSignals = []os.Signal{os.Interrupt}
 
 func (*child) forward(os.Signal) {}
 

@@ -23,8 +23,8 @@ type command struct {
 	define                    func(*pflag.FlagSet) command // see withFlags
 	edit                      func(*cobra.Command)         // sets what few commands need
 
-	offline bool // it talks to no server
-	patient bool // it waits for events, for its turn or for input, so also for a cluster that does not run yet
+	offline     bool // it talks to no server
+	longRunning bool // it waits for events, for its turn or for input, so also for a cluster that does not run yet
 
 	// These are checked in this order, before the command connects. If a change succeeded but printing failed, the user
 	// might repeat it.
@@ -79,8 +79,8 @@ func showGroup(cmd *cobra.Command, args []string) error {
 	return cmd.Help()
 }
 
-// execute runs the command. It fails soon if no server listens at any endpoint, unless the command is patient or has
-// --command-timeout. Its error explains why no response came; a patient command warns.
+// execute runs the command. It fails soon if no server listens at any endpoint, unless the command is long-running or has
+// --command-timeout. Its error explains why no response came; a long-running command warns.
 func (c command) execute(r request) error {
 	if c.offline {
 		return c.checkAndRun(r)
@@ -88,11 +88,11 @@ func (c command) execute(r request) error {
 	switch err := r.discover(); {
 	case err != nil:
 		return err
-	case c.patient:
-		r.patient = true
-		defer time.AfterFunc(r.commandTimeout, r.warnOfObstacle).Stop()
+	case c.longRunning:
+		r.longRunning = true
+		defer time.AfterFunc(r.commandTimeout, r.warnIfUnreachable).Stop()
 	case !r.changed("command-timeout"):
-		defer r.untilRefused(diagnose.Patience, r.endpoints...)()
+		defer r.untilRefused(diagnose.RestartGrace, r.endpoints...)()
 		r.cmd.SetContext(r.ctx)
 	}
 	return r.explain(c.checkAndRun(r))
@@ -102,13 +102,18 @@ func (c command) checkAndRun(r request) error {
 	if c.ask != nil {
 		c.formats = cmp.Or(c.formats, messageFormats)
 	}
-	err := cmp.Or(r.checkFormat(c.formats), c.args.check(r))
-	if err == nil && c.check != nil {
-		err = c.check(r)
+	if err := r.checkFormat(c.formats); err != nil {
+		return err
+	}
+	if err := c.args.check(r); err != nil {
+		return err
+	}
+	if c.check != nil {
+		if err := c.check(r); err != nil {
+			return err
+		}
 	}
 	switch {
-	case err != nil:
-		return err
 	case c.ask != nil && c.offline:
 		return r.printUnless(c.ask(r))
 	case c.ask != nil:
@@ -116,22 +121,27 @@ func (c command) checkAndRun(r request) error {
 	case c.formats == recordFormats:
 		buffered := bufio.NewWriter(r.stdout)
 		r.stdout = buffered
-		return cmp.Or(c.run(r), buffered.Flush())
+		err := c.run(r)
+		flushErr := buffered.Flush() // also the records before a failure
+		if err != nil {
+			return err
+		}
+		return flushErr
 	}
 	return c.run(r)
 }
 
 // arity says which arguments a command needs. The zero value allows none.
 type arity struct {
-	fewest, most int
-	what         string // such as "a key"
-	filled       bool   // no argument may be empty
+	minArgs, limit int
+	what           string // such as "a key"
+	nonEmpty       bool   // no argument may be empty
 }
 
 func exactly(n int, what string) arity        { return between(n, n, what) }
 func atLeast(n int, what string) arity        { return between(n, math.MaxInt, what) }
 func between(from, to int, what string) arity { return arity{from, to, what, false} }
-func oneFilled(what string) arity             { return arity{1, 1, what, true} }
+func oneNonEmpty(what string) arity           { return arity{1, 1, what, true} }
 
 // anyArguments is for a command that checks its arguments itself.
 var anyArguments = atLeast(0, "")
@@ -139,11 +149,11 @@ var anyArguments = atLeast(0, "")
 func (a arity) check(r request) error {
 	name := strings.TrimPrefix(r.cmd.CommandPath(), r.cmd.Root().Name()+" ")
 	switch n := len(r.args); {
-	case n > 0 && a.what == "" && a.most == 0:
+	case n > 0 && a.what == "" && a.limit == 0:
 		return badArguments("%s takes no arguments, but got %q", r.cmd.CommandPath(), r.args)
-	case n < a.fewest || n > a.most:
+	case n < a.minArgs || n > a.limit:
 		return badArguments("%s needs %s; it has %d arguments", name, a.what, n)
-	case a.filled && slices.Contains(r.args, ""):
+	case a.nonEmpty && slices.Contains(r.args, ""):
 		return badArguments("%s needs %s, but its argument is empty", name, a.what)
 	}
 	return nil

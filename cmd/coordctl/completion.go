@@ -51,8 +51,9 @@ const completionTimeout = time.Second
 // maxKeys limits the number of suggested keys: each one costs a request.
 const maxKeys = 100
 
-// suggest lists possible values of an argument that begin with begun. A tab separates a value from its description.
-type suggest func(r request, begun string) ([]string, error)
+// completer lists possible values of an argument that begin with the typed text. A tab separates a value from its
+// description.
+type completer func(r request, typed string) ([]string, error)
 
 // addSuggestions adds shell completion to the commands whose arguments name something in the cluster.
 func (s *session) addSuggestions(root *cobra.Command) {
@@ -63,15 +64,15 @@ func (s *session) addSuggestions(root *cobra.Command) {
 		}
 		return cmd
 	}
-	barriers, latches, semaphores := below(recipes.DefaultBarrierPrefix), below(recipes.DefaultLatchPrefix), heldAs("semaphore")
-	for path, arguments := range map[string][]suggest{
+	barriers, latches, semaphores := namesBelow(recipes.DefaultBarrierPrefix), namesBelow(recipes.DefaultLatchPrefix), heldAs("semaphore")
+	for path, arguments := range map[string][]completer{
 		"get": {keys, keys}, "put": {keys}, "del": {keys, keys}, "watch": {keys, keys}, "du": {keys}, "limit": {keys},
 		"lease revoke": {leases}, "lease timetolive": {leases}, "lease keep-alive": {leases},
 		"member remove": {members}, "member update": {members}, "member promote": {members}, "move-leader": {members},
 		"user get": {users}, "user delete": {users}, "user passwd": {users}, "user grant-role": {users, roles}, "user revoke-role": {users, roles},
 		"role get": {roles}, "role delete": {roles},
 		"role grant-permission": {roles, permissions, keys, keys}, "role revoke-permission": {roles, keys, keys},
-		"barrier release": {barriers}, "barrier wait": {barriers}, "barrier enter": {below(recipes.DefaultDoubleBarrierPrefix)},
+		"barrier release": {barriers}, "barrier wait": {barriers}, "barrier enter": {namesBelow(recipes.DefaultDoubleBarrierPrefix)},
 		"latch count-down": {latches}, "latch delete": {latches}, "latch count": {latches}, "latch wait": {latches},
 		"semaphore limit": {semaphores}, "semaphore status": {semaphores}, "semaphore acquire": {semaphores},
 		"lock": {heldAs("lock")}, "elect": {heldAs("election")},
@@ -84,8 +85,8 @@ func (s *session) addSuggestions(root *cobra.Command) {
 
 // complete completes each argument with its own function, and a flag with the only one. There are no suggestions if the
 // cluster does not respond in time, or requires a password that is not set.
-func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) (found []string, directive cobra.ShellCompDirective) {
+func (s *session) complete(arguments ...completer) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
 		directive = cobra.ShellCompDirectiveNoFileComp
 		cmd.SetErr(io.Discard) // warnings would disturb the command line that the user types
 		r := s.newRequest(cmd, args)
@@ -95,10 +96,10 @@ func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
 		defer r.untilRefused(0, s.endpoints...)()
 		s.spec.DialTimeout, s.commandTimeout = min(s.spec.DialTimeout, completionTimeout), min(s.commandTimeout, completionTimeout)
 		_ = r.call(func(r request) (err error) { // the shell cannot show an error
-			found, err = arguments[len(args)](r, begun)
+			found, err = arguments[len(args)](r, typed)
 			return err
 		})
-		found = slices.DeleteFunc(found, func(name string) bool { return !strings.HasPrefix(name, begun) })
+		found = slices.DeleteFunc(found, func(name string) bool { return !strings.HasPrefix(name, typed) })
 		if slices.ContainsFunc(found, func(name string) bool { return strings.HasSuffix(name, "/") }) {
 			directive |= cobra.ShellCompDirectiveNoSpace // more follows, as after a directory name
 		}
@@ -106,8 +107,8 @@ func (s *session) complete(arguments ...suggest) cobra.CompletionFunc {
 	}
 }
 
-// below returns a function that suggests the names with keys below a prefix of recipes.
-func below(prefix string) suggest {
+// namesBelow returns a function that suggests the names with keys below a prefix of recipes.
+func namesBelow(prefix string) completer {
 	return func(r request, _ string) (names []string, err error) {
 		found, err := recipes.List(r.ctx, r.Client, prefix)
 		for _, l := range found {
@@ -118,9 +119,9 @@ func below(prefix string) suggest {
 }
 
 // heldAs returns a function that suggests the names of one kind that have holders or waiters, or of all kinds for "".
-func heldAs(kind string) suggest {
+func heldAs(kind string) completer {
 	return func(r request, _ string) (names []string, err error) {
-		found, err := (&placesQuery{kind: kind}).list(r, nil)
+		found, err := (&contenderQuery{kind: kind}).list(r, nil)
 		for _, l := range found.Listings {
 			names = append(names, l.Name)
 		}
@@ -128,15 +129,15 @@ func heldAs(kind string) suggest {
 	}
 }
 
-func heldAsKind(r request, begun string) ([]string, error) {
-	return heldAs(r.cmd.Flag("kind").Value.String())(r, begun)
+func heldAsKind(r request, typed string) ([]string, error) {
+	return heldAs(r.cmd.Flag("kind").Value.String())(r, typed)
 }
 
-func heldByRun(r request, begun string) ([]string, error) {
+func heldByRun(r request, typed string) ([]string, error) {
 	if r.changed("slots") {
-		return heldAs("semaphore")(r, begun)
+		return heldAs("semaphore")(r, typed)
 	}
-	return heldAs("lock")(r, begun)
+	return heldAs("lock")(r, typed)
 }
 
 // printable removes names with control characters, which a shell cannot show.
@@ -145,8 +146,8 @@ func printable(names []string) []string {
 }
 
 // keys suggests keys like file names: up to the next slash. With an error, it returns those found before.
-func keys(r request, begun string) (found []string, err error) {
-	from, end := cmp.Or(begun, openEnd), clientv3.GetPrefixRangeEnd(begun)
+func keys(r request, typed string) (found []string, err error) {
+	from, end := cmp.Or(typed, openEnd), clientv3.GetPrefixRangeEnd(typed)
 	for range maxKeys {
 		resp, err := r.Get(r.ctx, from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly(), clientv3.WithSerializable())
 		if err != nil || len(resp.Kvs) == 0 {
@@ -154,8 +155,8 @@ func keys(r request, begun string) (found []string, err error) {
 		}
 		key := string(resp.Kvs[0].Key)
 		from = key + "\x00"
-		if slash := strings.IndexByte(key[len(begun):], '/'); slash >= 0 {
-			key = key[:len(begun)+slash+1]
+		if slash := strings.IndexByte(key[len(typed):], '/'); slash >= 0 {
+			key = key[:len(typed)+slash+1]
 			from = clientv3.GetPrefixRangeEnd(key)
 		}
 		found = append(found, key)

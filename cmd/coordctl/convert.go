@@ -51,7 +51,8 @@ one run of convert. To go back to etcd, restore a backup of coordd with etcdutl.
 					return err
 				}
 				defer m.Close() // its lock protected only reads
-				if found = append(found, m); m.ClusterID != found[0].ClusterID {
+				found = append(found, m)
+				if m.ClusterID != found[0].ClusterID {
 					return fmt.Errorf("%s is of cluster %x, %s of cluster %x: give the directories of one cluster", found[0].DataDir, found[0].ClusterID, dir, m.ClusterID)
 				}
 			}

@@ -124,7 +124,8 @@ func describeValue(f protoreflect.FieldDescriptor, v protoreflect.Value) string 
 	case f.IsList():
 		list, separator := make([]string, v.List().Len()), " "
 		for i := range list {
-			if list[i] = v.List().Get(i).String(); f.Message() != nil {
+			list[i] = v.List().Get(i).String()
+			if f.Message() != nil {
 				list[i], separator = describeFields(v.List().Get(i).Message()), ", "
 			}
 		}

@@ -87,8 +87,8 @@ func overview(r request, b backend.Backend, store *backend.Reader) {
 	entryFilter{}.list(r, store, backend.Meta, false)
 }
 
-// bucketUse describes how much a bucket contains.
-type bucketUse struct {
+// bucketUsage describes how much a bucket contains.
+type bucketUsage struct {
 	Bucket        string `json:"bucket"`
 	Entries       int    `json:"entries"`
 	Bytes         int64  `json:"bytes"` // of keys and values
@@ -97,7 +97,7 @@ type bucketUse struct {
 }
 
 func showUse(r request, store *backend.Reader, bucket backend.Bucket) {
-	u, revisions := bucketUse{Bucket: bucket.String()}, ""
+	u, revisions := bucketUsage{Bucket: bucket.String()}, ""
 	for k, v := range store.Ascend(bucket, nil, nil) {
 		u.Entries++
 		u.Bytes += int64(len(k) + len(v))
@@ -125,8 +125,8 @@ func revisionText(b []byte) string {
 	return text
 }
 
-// stored is one entry of a bucket.
-type stored struct {
+// bucketEntry is one entry of a bucket.
+type bucketEntry struct {
 	Bucket string `json:"bucket"`
 	Key    []byte `json:"key"`
 	Value  []byte `json:"value"`
@@ -150,7 +150,7 @@ func (f entryFilter) list(r request, store *backend.Reader, bucket backend.Bucke
 		if hex {
 			text = fmt.Sprintf("%x = %x", k, v)
 		}
-		r.record(stored{bucket.String(), k, v, means}, "%-7s %s", bucket, text)
+		r.record(bucketEntry{bucket.String(), k, v, means}, "%-7s %s", bucket, text)
 	}
 }
 
@@ -164,11 +164,11 @@ func (f entryFilter) selects(k, v []byte) bool {
 
 // shortened quotes the first 64 bytes of b.
 func shortened(b []byte) string {
-	const most = 64
-	if len(b) <= most {
+	const limit = 64
+	if len(b) <= limit {
 		return strconv.Quote(string(b))
 	}
-	return fmt.Sprintf("%q… (%d bytes)", b[:most], len(b))
+	return fmt.Sprintf("%q… (%d bytes)", b[:limit], len(b))
 }
 
 // explain describes an entry, or returns "" if its bytes need no explanation.

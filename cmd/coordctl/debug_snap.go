@@ -12,12 +12,12 @@ func debugSnapCommand(f *pflag.FlagSet) command {
 	dir := bindDataDir(f)
 	return command{
 		use:   "snap",
-		short: "Show the store, and the stores received from the leader",
-		long: `Show the files in member/snap and check the stores for damage. The files are:
+		short: "Show the store, and the snapshots received from the leader",
+		long: `Show the files in member/snap and check them for damage. The files are:
 
   - the current store
-  - stores received from the leader, which replace the current one
-  - rests of interrupted transfers, which the member deletes when it starts`,
+  - snapshots received from the leader, which replace it
+  - remains of interrupted transfers, which the member deletes when it starts`,
 		example: `  coordctl debug snap --data-dir /var/lib/coordd`,
 		offline: true,
 		formats: recordFormats,

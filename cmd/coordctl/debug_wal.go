@@ -23,7 +23,7 @@ func debugWALCommand(f *pflag.FlagSet) command {
 		use:   "wal",
 		short: "Show the log and check it for damage",
 		long: `Show the write-ahead log in the order in which it was written: entries with their commands, votes and commit indexes, and
-the points where the log restarted after a store was received from the leader.
+the points where the log restarted after a snapshot was received from the leader.
 
 If an index appears twice, a new leader replaced the entry: the later one counts. If the log is damaged, the command names
 the file and offset, explains the consequence, and ends with exit code 1.`,

@@ -33,7 +33,8 @@ func defragEach(r request, targets []string) (failed error) {
 		err := r.askOne(endpoint, func(r request) error {
 			defer r.showElapsed(fmt.Sprintf("Defragmenting etcd member[%s]", endpoint))()
 			err := r.beginLong()
-			if begun = err == nil; begun {
+			begun = err == nil
+			if begun {
 				_, err = r.Defragment(r.ctx, endpoint)
 			}
 			return err

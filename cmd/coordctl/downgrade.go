@@ -22,13 +22,13 @@ The downgrade ends when all servers have the target version, or with downgrade c
 		use:     "validate <TARGET_VERSION>",
 		short:   "Check whether a downgrade to a version is possible",
 		example: `  coordctl downgrade validate 3.6`,
-		args:    oneFilled("a target version"),
+		args:    oneNonEmpty("a target version"),
 		ask:     downgrade(clientv3.DowngradeValidate),
 	}, {
 		use:     "enable <TARGET_VERSION>",
 		short:   "Start a downgrade to a version",
 		example: `  coordctl downgrade enable 3.6`,
-		args:    oneFilled("a target version"),
+		args:    oneNonEmpty("a target version"),
 		ask:     downgrade(clientv3.DowngradeEnable),
 	}, {
 		use:     "cancel",

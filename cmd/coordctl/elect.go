@@ -13,8 +13,8 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// electTTL is how many seconds a crashed leader remains the leader.
-const electTTL = 60
+// electTTLSeconds is how many seconds a crashed leader remains the leader.
+const electTTLSeconds = 60
 
 func electCommand(f *pflag.FlagSet) command {
 	var options recipes.ElectionOptions
@@ -33,9 +33,9 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 		example: `  coordctl elect scheduler 10.0.0.7:9000
   coordctl elect --listen scheduler
   coordctl elect --etcd-layout=false --yield scheduler 10.0.0.7:9000`,
-		patient: true,
-		formats: allFormats,
-		args:    between(1, 2, "the name of an election, and may have a proposal"),
+		longRunning: true,
+		formats:     allFormats,
+		args:        between(1, 2, "the name of an election, and may have a proposal"),
 		run: func(r request) error {
 			switch {
 			case *yield && options.EtcdLayout:
@@ -47,7 +47,7 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 			case *listen:
 				return r.follow(func(r request) error { return observeLeaders(r, &options) })
 			}
-			return r.holding(electTTL, func(r request) error {
+			return r.holding(electTTLSeconds, func(r request) error {
 				defer r.untilInterrupted()()
 				leadership, err := recipes.NewElection(r.owner, r.args[0], &options).Campaign(r.ctx, r.args[1])
 				if err != nil {
@@ -62,7 +62,7 @@ coordctl locks ask NAME --kind election. It prints the request, and resigns if i
 	}
 }
 
-// observeLeaders prints each new leader. With several endpoints it uses a session, which leaves a member that is ill.
+// observeLeaders prints each new leader. With several endpoints it uses a session, which leaves a member that is degraded.
 func observeLeaders(r request, options *recipes.ElectionOptions) error {
 	var last *mvccpb.KeyValue // a new session begins with the leader that is known already
 	observe := func(ctx context.Context, s *recipes.Session) error {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,8 +65,11 @@ func forTargets(cluster *bool, run func(r request, targets []string) error) func
 			}
 			return nil
 		})
+		if err != nil {
+			return err
+		}
 		if len(targets) == 0 {
-			return cmp.Or(err, errors.New("no member has announced a client address; name them with --endpoints"))
+			return errors.New("no member has announced a client address; name them with --endpoints")
 		}
 		return run(r, targets)
 	}
@@ -97,7 +99,7 @@ func (r request) reportFailure(err error, format string, args ...any) error {
 func (r request) askOne(endpoint string, ask func(request) error) error {
 	return r.connect([]string{endpoint}, func(r request) error {
 		if !r.changed("command-timeout") {
-			defer r.untilRefused(diagnose.Patience, endpoint)()
+			defer r.untilRefused(diagnose.RestartGrace, endpoint)()
 		}
 		err := r.timed(func(r request) error { return clientv3.ContextError(r.ctx, ask(r)) })
 		if refused, ok := errors.AsType[*diagnose.RefusedError](context.Cause(r.ctx)); ok && err != nil {
@@ -175,8 +177,8 @@ func checkRisk(r request) error {
 	return err
 }
 
-// checkFit fails if a member of coordd says that it is not healthy, although it answers.
-func checkFit(r request) error {
+// checkMemberErrors fails if a member of coordd says that it is not healthy, although it answers.
+func checkMemberErrors(r request) error {
 	status, err := pb.NewMaintenanceClient(r.ActiveConnection()).Status(r.ctx, &pb.StatusRequest{})
 	if err != nil && unreachable(err) { // etcd tells its status only to root
 		return fmt.Errorf("get the status: %w", err)
@@ -209,7 +211,7 @@ func checkHealth(r request, endpoint string) endpointHealth {
 			}
 			return errors.New(raised)
 		}
-		return checkFit(r)
+		return checkMemberErrors(r)
 	})
 	if err != nil {
 		health.Error, health.advice = err.Error(), advise(err)
@@ -250,7 +252,7 @@ func showHashes(r request, targets []string, rev int64) error {
 		}
 		return err
 	})
-	return cmp.Or(r.print(result{json: hashes, text: func(t *text) {
+	err := r.print(result{json: hashes, text: func(t *text) {
 		t.table("endpoint", "hash", "hash_revision")
 		for _, e := range hashes {
 			t.rowAndLine(e.Endpoint, e.HashKV.GetHash(), e.HashKV.GetHashRevision())
@@ -260,5 +262,9 @@ func showHashes(r request, targets []string, rev int64) error {
 			t.field("HashRevision", e.HashKV.GetHashRevision())
 			t.gap()
 		}
-	}}), failed)
+	}})
+	if err != nil {
+		return err
+	}
+	return failed
 }

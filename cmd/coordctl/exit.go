@@ -159,8 +159,8 @@ func advise(err error) string {
 	return ""
 }
 
-// ifUnknown returns instead if err says that the server does not know the request, and otherwise err.
-func ifUnknown(err, instead error) error {
+// ifUnimplemented returns instead if err says that the server does not know the request, and otherwise err.
+func ifUnimplemented(err, instead error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return instead
 	}

@@ -27,19 +27,32 @@ func getOp(f *pflag.FlagSet) opParser {
 	minMod := f.Int64("min-mod-rev", 0, "leave out keys last modified before this revision")
 	maxMod := f.Int64("max-mod-rev", 0, "leave out keys last modified after this revision")
 	return func(args []string) (clientv3.Op, error) {
-		err := keys.parse("get", args)
-		if err == nil && *keysOnly && *countOnly {
-			err = badArguments("get: use either --keys-only or --count-only")
+		if err := keys.parse("get", args); err != nil {
+			return clientv3.Op{}, err
 		}
-		sort, errSort := parseSort(*sortBy, *order)
+		if *keysOnly && *countOnly {
+			return clientv3.Op{}, badArguments("get: use either --keys-only or --count-only")
+		}
+		if err := checkBounds("create", *minCreate, *maxCreate); err != nil {
+			return clientv3.Op{}, err
+		}
+		if err := checkBounds("mod", *minMod, *maxMod); err != nil {
+			return clientv3.Op{}, err
+		}
+		if err := checkConsistency(*consistency); err != nil {
+			return clientv3.Op{}, err
+		}
+		sort, err := parseSort(*sortBy, *order)
+		if err != nil {
+			return clientv3.Op{}, err
+		}
 		op := clientv3.OpGet(keys.key, clientv3.WithRange(keys.end), sort, clientv3.WithLimit(*limit), clientv3.WithRev(*rev),
 			clientv3.WithMinCreateRev(*minCreate), clientv3.WithMaxCreateRev(*maxCreate),
 			clientv3.WithMinModRev(*minMod), clientv3.WithMaxModRev(*maxMod),
 			optionIf(*consistency == "s", clientv3.WithSerializable()),
 			optionIf(*keysOnly, clientv3.WithKeysOnly()),
 			optionIf(*countOnly, clientv3.WithCountOnly()))
-		return op, cmp.Or(err, checkBounds("create", *minCreate, *maxCreate), checkBounds("mod", *minMod, *maxMod),
-			checkConsistency(*consistency), errSort)
+		return op, nil
 	}
 }
 
@@ -103,7 +116,8 @@ func getCommand(f *pflag.FlagSet) command {
 		formats: allFormats,
 		args:    anyArguments,
 		check: func(r request) (err error) {
-			switch op, err = parse(r.args); {
+			op, err = parse(r.args)
+			switch {
 			case err != nil:
 				return err
 			case op.IsCountOnly() && r.format == "simple":
@@ -113,7 +127,7 @@ func getCommand(f *pflag.FlagSet) command {
 			case *at != "" && op.Rev() != 0:
 				return badArguments("get: use either --at or --rev")
 			case *at != "":
-				then, err = parseMoment(*at)
+				then, err = parseTime(*at)
 			}
 			return err
 		},

@@ -47,7 +47,7 @@ func changesOf(r request, key string, limit int) (found []*coordv1.Change, err e
 		page, err := coordv1.NewHistoryClient(r.ActiveConnection()).Changes(r.ctx, ask)
 		found = append(found, page.GetChanges()...)
 		if !page.GetMore() || len(found) >= limit {
-			return found, ifUnknown(err, errNoHistory)
+			return found, ifUnimplemented(err, errNoHistory)
 		}
 		ask.BeforeRevision = found[len(found)-1].GetRevision()
 	}
@@ -146,8 +146,8 @@ func parseAgo(text string) (_ time.Duration, ok bool) {
 	return d, err == nil && d >= 0
 }
 
-// parseMoment reads a time, or how long ago it was.
-func parseMoment(text string) (time.Time, error) {
+// parseTime reads a time, or how long ago it was.
+func parseTime(text string) (time.Time, error) {
 	if d, ok := parseAgo(text); ok {
 		return time.Now().Add(-d), nil
 	}
@@ -163,7 +163,7 @@ func parseMoment(text string) (time.Time, error) {
 func revisionAt(r request, at time.Time) (int64, error) {
 	then, err := coordv1.NewHistoryClient(r.ActiveConnection()).Moment(r.ctx,
 		&coordv1.MomentRequest{Moment: &coordv1.MomentRequest_TimeMillis{TimeMillis: at.UnixMilli()}})
-	return then.GetRevision(), ifUnknown(err, errNoHistory)
+	return then.GetRevision(), ifUnimplemented(err, errNoHistory)
 }
 
 // revisionSince returns the first revision that was written at a time or later.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +20,12 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 		if r.owner, err = r.openSession(&recipes.SessionOptions{TTLSeconds: ttlSeconds, Notify: r.warnOfLimit}); err != nil {
 			return err
 		}
-		return cmp.Or(f(r), r.owner.Close())
+		err = f(r)
+		closeErr := r.owner.Close() // also after a failure
+		if err != nil {
+			return err
+		}
+		return closeErr
 	})
 }
 
@@ -96,7 +100,7 @@ func awaitEnd(r request, h *recipes.Hold, yield bool) error {
 			return fmt.Errorf("%w: %w", errLost, whyLost(h))
 		case <-askedFor:
 			askedFor = nil
-			tellAsked(r.stderr, h.Asker())
+			printReleaseRequest(r.stderr, h.Asker())
 			if yield {
 				return nil
 			}
@@ -114,8 +118,8 @@ func whyLost(h *recipes.Hold) error {
 	return why
 }
 
-// tellAsked prints who asks for the release of the hold.
-func tellAsked(stderr io.Writer, asker *recipes.Holder) {
+// printReleaseRequest prints who asks for the release of the hold.
+func printReleaseRequest(stderr io.Writer, asker *recipes.Holder) {
 	fmt.Fprintln(stderr, "coordctl:", asked(new(text), *asker))
 }
 

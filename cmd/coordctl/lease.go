@@ -163,10 +163,10 @@ func leaseKeepAliveCommand(f *pflag.FlagSet) command {
 		long:  "Renew a lease until you interrupt the command, or until the lease expires or is revoked. Interrupting does not revoke it.",
 		example: `  coordctl lease keep-alive 694d7c1cbd2c8a0a
   coordctl lease keep-alive --once 694d7c1cbd2c8a0a`,
-		patient: true,
-		formats: messageFormats,
-		args:    oneLease,
-		check:   checkLease,
+		longRunning: true,
+		formats:     messageFormats,
+		args:        oneLease,
+		check:       checkLease,
 		run: func(r request) error {
 			if !*once {
 				return r.follow(keepAlive)
@@ -229,14 +229,14 @@ func listLeases(r request) (result, error) {
 	}}, nil
 }
 
-// leasesAtATime bounds the concurrent requests for leases.
-const leasesAtATime = 32
+// maxLeaseRequests bounds the concurrent requests for leases.
+const maxLeaseRequests = 32
 
 // leaseRows asks for the details of each lease. They are empty if the user may not read its keys.
 func leaseRows(r request, leases []clientv3.LeaseStatus) ([][]any, error) {
 	rows := make([][]any, len(leases))
 	asked, ctx := errgroup.WithContext(r.ctx)
-	asked.SetLimit(leasesAtATime)
+	asked.SetLimit(maxLeaseRequests)
 	for i, l := range leases {
 		rows[i] = []any{fmt.Sprintf("%016x", l.ID), "", "", ""}
 		asked.Go(func() error {

@@ -12,8 +12,8 @@ import (
 )
 
 func lockCommand(f *pflag.FlagSet) command {
-	o := &runOptions{timeout: -1}
-	f.Int64Var(&o.ttlSeconds, "ttl", 10, "seconds until a crashed holder loses the lock")
+	o := &runOptions{timeout: noTimeout}
+	f.Int64Var(&o.ttlSeconds, "ttl", recipes.DefaultTTLSeconds, "seconds until a crashed holder loses the lock")
 	f.BoolVar(&o.etcdLayout, "etcd-layout", true, "print the key as etcdctl does; false: the key of coordd's recipes and a fencing token")
 	f.BoolVar(&o.yield, "yield", false, yieldUsage)
 	return command{
@@ -33,9 +33,9 @@ The command can read from a terminal, but gets no other standard input. Use coor
 		example: `  coordctl lock nightly-backup -- /usr/local/bin/backup --full
   coordctl lock maintenance --ttl 30
   coordctl lock inventory --etcd-layout=false`,
-		patient: true,
-		formats: allFormats,
-		args:    atLeast(1, "the name of a lock, and may have a command"),
+		longRunning: true,
+		formats:     allFormats,
+		args:        atLeast(1, "the name of a lock, and may have a command"),
 		run: func(r request) error {
 			if err := r.checkFormat(plainFormats); err != nil && !o.etcdLayout {
 				return err

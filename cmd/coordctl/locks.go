@@ -21,14 +21,14 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// placesQuery selects which holders and waiters to show.
-type placesQuery struct {
+// contenderQuery selects which holders and waiters to show.
+type contenderQuery struct {
 	kind   string // "" means all
 	prefix string // "" means the kind's default
 }
 
 func locksCommand(f *pflag.FlagSet) command {
-	q := bindPlacesQuery(f)
+	q := bindContenderQuery(f)
 	watch := f.Bool("watch", false, "show the list again after each change, until interrupted")
 	return command{
 		use:   "locks [NAME...]",
@@ -65,8 +65,8 @@ read. With --watch -w json, each list is one line.`,
 	}
 }
 
-func bindPlacesQuery(f *pflag.FlagSet) *placesQuery {
-	q := new(placesQuery)
+func bindContenderQuery(f *pflag.FlagSet) *contenderQuery {
+	q := new(contenderQuery)
 	f.StringVar(&q.kind, "kind", "", "show only one kind: lock, semaphore, election or queue")
 	f.StringVar(&q.prefix, "prefix", "", "prefix of the keys of --kind, if it is not the default")
 	setChoices(f, "kind", kindNames()...)
@@ -80,7 +80,7 @@ func kindNames() (names []string) {
 	return names
 }
 
-func (q *placesQuery) check(request) error {
+func (q *contenderQuery) check(request) error {
 	switch {
 	case q.kind != "" && !slices.Contains(kindNames(), q.kind):
 		return badArguments("--kind is %q: give %s", q.kind, strings.Join(kindNames(), ", "))
@@ -93,7 +93,7 @@ func (q *placesQuery) check(request) error {
 }
 
 // list reads the places of these names; none: of all. It omits kinds that the user may not read, unless --kind selects one.
-func (q *placesQuery) list(r request, names []string) (listings, error) {
+func (q *contenderQuery) list(r request, names []string) (listings, error) {
 	var kinds []recipes.Kind
 	for _, k := range recipes.Kinds() {
 		if q.kind == "" || q.kind == k.Name {
@@ -116,7 +116,7 @@ func (q *placesQuery) list(r request, names []string) (listings, error) {
 }
 
 // show prints the places of the names in the arguments.
-func (q *placesQuery) show(r request) error {
+func (q *contenderQuery) show(r request) error {
 	found, err := q.list(r, r.args)
 	if err := r.printUnless(found.result(), err); err != nil {
 		return err
@@ -137,26 +137,26 @@ func nothingHeld(name string) error {
 	}
 }
 
-// settle is the pause after a change that collects related changes, such as a release and the next grant.
-const settle = 50 * time.Millisecond
+// debounceDelay is the delay after a change that collects related changes, such as a release and the next grant.
+const debounceDelay = 50 * time.Millisecond
 
-// refresh is how often the list is read even if no watch reports a change. The keys of etcd's own locks can have any
+// refreshInterval is how often the list is read even if no watch reports a change. The keys of etcd's own locks can have any
 // name, so no watch covers them.
-const refresh = 2 * time.Second
+const refreshInterval = 2 * time.Second
 
 // watch shows the list now and after each change, until interrupted.
-func (q *placesQuery) watch(r request) error {
+func (q *contenderQuery) watch(r request) error {
 	screen := logging.IsTerminal(r.stdout) && (r.format == "simple" || r.format == "table")
 	var shown *listings
 	var changed chan struct{}
-	for refreshes, failing := time.Tick(refresh), false; ; {
+	for refreshes, failing := time.Tick(refreshInterval), false; ; {
 		found, err := q.list(r, r.args)
-		if shown != nil && mayPass(err) && r.ctx.Err() == nil {
+		if shown != nil && isTransient(err) && r.ctx.Err() == nil {
 			if !failing {
 				r.notef("Warning: the list is out of date; trying again: %v", err)
 			}
 			failing = true
-			time.Sleep(refresh / 4)
+			time.Sleep(refreshInterval / 4)
 			continue
 		}
 		if failing && err == nil {
@@ -169,12 +169,13 @@ func (q *placesQuery) watch(r request) error {
 		if err != nil {
 			return err
 		}
-		if shown = &found; changed == nil {
+		shown = &found
+		if changed == nil {
 			changed = watchKinds(r.ctx, r.Client, found.readable)
 		}
 		select {
 		case <-changed:
-			time.Sleep(settle)
+			time.Sleep(debounceDelay)
 		case <-refreshes:
 		case <-r.ctx.Done():
 			return nil
@@ -182,8 +183,8 @@ func (q *placesQuery) watch(r request) error {
 	}
 }
 
-// mayPass reports whether an error comes from members that are busy or ill.
-func mayPass(err error) bool {
+// isTransient reports whether an error comes from members that are busy or degraded.
+func isTransient(err error) bool {
 	code := status.Code(err)
 	if answer, ok := errors.AsType[rpctypes.EtcdError](err); ok {
 		code = answer.Code()

@@ -44,7 +44,7 @@ func locksBreakCommand(f *pflag.FlagSet) command {
 a lock delay. With KEY, as coordctl locks -w json shows it, only that holder or waiter is removed. NAME includes a
 client whose state is unknown. A plain key that blocks the lock is never deleted.
 
-A running holder notices at once, or up to about 20 s later while a member is ill: its Hold.Context ends, and coordctl
+A running holder notices at once, or up to about 20 s later while a member is degraded: its Hold.Context ends, and coordctl
 run kills its command. A holder that is disconnected or frozen does not notice, and may still write when it continues.
 Resources that check fencing tokens refuse such writes. For other resources, make sure that the holder has ended before you
 break its lock.
@@ -69,18 +69,18 @@ On a terminal, coordctl asks for confirmation; elsewhere it needs --force. The e
 
 // action is an operation on the places that match a name or key.
 type action struct {
-	*placesQuery
+	*contenderQuery
 	verb     string
-	do       placeOperation
+	do       contenderOperation
 	states   []recipes.State // of the places that a name selects
 	reason   string
 	confirms bool // it asks the user first
 }
 
-type placeOperation = func(s *recipes.Session, ctx context.Context, p recipes.Place, reason string) error
+type contenderOperation = func(s *recipes.Session, ctx context.Context, p recipes.Place, reason string) error
 
-func newAction(f *pflag.FlagSet, verb string, do placeOperation, states ...recipes.State) *action {
-	a := &action{placesQuery: bindPlacesQuery(f), verb: verb, do: do, states: states}
+func newAction(f *pflag.FlagSet, verb string, do contenderOperation, states ...recipes.State) *action {
+	a := &action{contenderQuery: bindContenderQuery(f), verb: verb, do: do, states: states}
 	f.StringVar(&a.reason, "reason", "", "reason that the holder sees")
 	return a
 }
@@ -89,7 +89,7 @@ func (a *action) check(r request) error {
 	if len(a.reason) > recipes.MaxReasonBytes {
 		return badArguments("--reason has %d bytes; the maximum is %d", len(a.reason), recipes.MaxReasonBytes)
 	}
-	return a.placesQuery.check(r)
+	return a.contenderQuery.check(r)
 }
 
 func (a *action) run(r request) error {

@@ -17,10 +17,10 @@ import (
 	"go.etcd.io/etcd/client/v3/mirror"
 )
 
-const mirrorReport = 30 * time.Second
+const mirrorReportInterval = 30 * time.Second
 
-// copier writes the keys of one cluster to another.
-type copier struct {
+// mirrorer writes the keys of one cluster to another.
+type mirrorer struct {
 	prefix, destPrefix string
 	rev                int64
 	maxTxnOps          uint
@@ -29,7 +29,7 @@ type copier struct {
 }
 
 func makeMirrorCommand(f *pflag.FlagSet) command {
-	c, destination := new(copier), new(session)
+	c, destination := new(mirrorer), new(session)
 	f.StringVar(&c.prefix, "prefix", "", "copy only keys with this prefix")
 	f.Int64Var(&c.rev, "rev", 0, "copy only changes since this revision, not the existing keys")
 	f.UintVar(&c.maxTxnOps, "max-txn-ops", 128, "maximum number of operations in a transaction of the destination")
@@ -47,12 +47,12 @@ func makeMirrorCommand(f *pflag.FlagSet) command {
 		long: fmt.Sprintf(`Copy keys to another cluster, then copy every change until interrupted. A transaction stays one transaction in the
 destination, unless it has more operations than --max-txn-ops. Leases are not copied.
 
-Every %v the command prints how many keys it has written or deleted so far.`, mirrorReport),
+Every %v the command prints how many keys it has written or deleted so far.`, mirrorReportInterval),
 		example: `  coordctl --endpoints 10.0.0.1:2379 make-mirror --prefix /config/ 10.9.0.1:2379
   coordctl make-mirror --prefix /a/ --dest-prefix /b/ --rev 1200 10.9.0.1:2379`,
-		patient: true,
-		formats: allFormats,
-		args:    exactly(1, "one destination"),
+		longRunning: true,
+		formats:     allFormats,
+		args:        exactly(1, "one destination"),
 		run: func(r request) error {
 			switch {
 			case *noDestPrefix && c.destPrefix != "":
@@ -70,7 +70,7 @@ Every %v the command prints how many keys it has written or deleted so far.`, mi
 }
 
 // run copies until the user interrupts it.
-func (c *copier) run(r request, destination *session) (err error) {
+func (c *mirrorer) run(r request, destination *session) (err error) {
 	if c.to, err = destination.client(r.args[0]); err != nil {
 		return err
 	}
@@ -84,8 +84,8 @@ func (c *copier) run(r request, destination *session) (err error) {
 }
 
 // report prints the number of keys written at regular intervals until the context ends.
-func (c *copier) report(r request) {
-	for reports := time.Tick(mirrorReport); ; {
+func (c *mirrorer) report(r request) {
+	for reports := time.Tick(mirrorReportInterval); ; {
 		select {
 		case <-r.ctx.Done():
 			return
@@ -95,7 +95,7 @@ func (c *copier) report(r request) {
 	}
 }
 
-func (c *copier) copy(ctx context.Context, source *clientv3.Client) error {
+func (c *mirrorer) copy(ctx context.Context, source *clientv3.Client) error {
 	syncer := mirror.NewSyncer(source, c.prefix, max(c.rev-1, 0))
 	if c.rev <= 1 {
 		answers, failed := syncer.SyncBase(ctx)
@@ -123,12 +123,13 @@ func (c *copier) copy(ctx context.Context, source *clientv3.Client) error {
 const mirrorBytes = 512 << 10
 
 // putAll puts the keys in as few transactions as possible.
-func (c *copier) putAll(ctx context.Context, kvs []*mvccpb.KeyValue) error {
+func (c *mirrorer) putAll(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	var ops []clientv3.Op
 	bytes := 0
 	for _, kv := range kvs {
 		size := len(kv.GetKey()) + len(kv.GetValue())
-		if bytes += size; bytes > mirrorBytes {
+		bytes += size
+		if bytes > mirrorBytes {
 			if err := c.commit(ctx, ops); err != nil {
 				return err
 			}
@@ -141,7 +142,7 @@ func (c *copier) putAll(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 
 // apply writes the changes of each revision in one transaction, so that readers of the destination never see half of
 // one.
-func (c *copier) apply(ctx context.Context, events []*clientv3.Event) error {
+func (c *mirrorer) apply(ctx context.Context, events []*clientv3.Event) error {
 	var ops []clientv3.Op
 	for i, event := range events {
 		if i > 0 && event.Kv.GetModRevision() != events[i-1].Kv.GetModRevision() {
@@ -160,7 +161,7 @@ func (c *copier) apply(ctx context.Context, events []*clientv3.Event) error {
 }
 
 // commit writes ops, in several transactions if there are more than --max-txn-ops.
-func (c *copier) commit(ctx context.Context, ops []clientv3.Op) error {
+func (c *mirrorer) commit(ctx context.Context, ops []clientv3.Op) error {
 	for part := range slices.Chunk(ops, int(min(c.maxTxnOps, math.MaxInt32))) {
 		if _, err := c.to.Txn(ctx).Then(part...).Commit(); err != nil {
 			return fmt.Errorf("write to the destination: %w", err)
@@ -170,6 +171,6 @@ func (c *copier) commit(ctx context.Context, ops []clientv3.Op) error {
 	return nil
 }
 
-func (c *copier) key(kv *mvccpb.KeyValue) string {
+func (c *mirrorer) key(kv *mvccpb.KeyValue) string {
 	return c.destPrefix + strings.TrimPrefix(string(kv.GetKey()), c.prefix)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -85,7 +84,12 @@ func memberUpdateCommand(f *pflag.FlagSet) command {
 		short:   "Change the peer URLs of a member",
 		example: `  coordctl member update 8e9e05c52164694d --peer-urls=http://10.0.0.5:2380`,
 		args:    oneMember,
-		check:   func(r request) error { return cmp.Or(checkMember(r), checkPeerURLs(*urls)) },
+		check: func(r request) error {
+			if err := checkMember(r); err != nil {
+				return err
+			}
+			return checkPeerURLs(*urls)
+		},
 		ask: func(r request) (result, error) {
 			resp, err := r.MemberUpdate(r.ctx, r.member(), strings.Split(*urls, ","))
 			return memberChanged(r, (*pb.MemberUpdateResponse)(resp), "updated in"), err
@@ -187,8 +191,13 @@ Use --learner to add a member safely. A learner receives all data but does not v
 keeps its majority even if the new server does not start.`,
 		example: `  coordctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
   coordctl member add n4 --peer-urls=http://10.0.0.4:2380`,
-		args:  anyArguments,
-		check: func(r request) error { return cmp.Or(checkMemberName(r.args), checkPeerURLs(*urls)) },
+		args: anyArguments,
+		check: func(r request) error {
+			if err := checkMemberName(r.args); err != nil {
+				return err
+			}
+			return checkPeerURLs(*urls)
+		},
 		ask: func(r request) (result, error) {
 			add := r.MemberAdd
 			if *learner {
@@ -250,7 +259,7 @@ var moveLeaderCommand = command{
 in --endpoints.`,
 	example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader n2`,
 	formats: messageFormats,
-	args:    oneFilled("the ID or the name of a member"),
+	args:    oneNonEmpty("the ID or the name of a member"),
 	run:     func(r request) error { return r.timed(moveLeader) },
 }
 
@@ -280,9 +289,12 @@ func moveLeader(r request) error {
 			return err
 		}
 		defer c.Close()
-		if member, err := c.Status(r.ctx, endpoint); err != nil {
+		member, err := c.Status(r.ctx, endpoint)
+		if err != nil {
 			failed = fmt.Errorf("ask %s whether it leads: %w", endpoint, err)
-		} else if member.Header.GetMemberId() == member.Leader {
+			continue
+		}
+		if member.Header.GetMemberId() == member.Leader {
 			to, err := findMember(r, c)
 			if err != nil {
 				return err

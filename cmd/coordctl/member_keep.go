@@ -16,7 +16,7 @@ import (
 func memberKeepCommand(f *pflag.FlagSet) command {
 	change := &coordv1.KeepRequest{}
 	voters := f.Uint32("voters", 0, "number of voters: 1, 3, 5 or 7")
-	wait := f.Duration("wait", 0, "how long a voter may be silent until another machine gets its vote (default 30m at first)")
+	wait := f.Duration("wait", 0, "how long a voter may be unreachable until another machine gets its vote (default 30m at first)")
 	pause := f.Bool("pause", false, "change no members until --resume")
 	resume := f.Bool("resume", false, "change members again")
 	f.StringSliceVar(&change.Bar, "bar", nil, "names or IDs of machines that must not vote")
@@ -26,8 +26,8 @@ func memberKeepCommand(f *pflag.FlagSet) command {
 		short: "Set how many members vote, and let the cluster replace lost ones",
 		long: `Set how many members vote, and let the cluster replace lost ones. Without flags, show the setting.
 
-If a voter is silent for longer than --wait, a machine that was started with --join gets its vote. A machine that holds a
-reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
+This is the autopilot. If a voter is unreachable for longer than --wait, a machine that was started with --join gets its vote.
+A machine that holds a reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 		example: `  coordctl member keep --voters 3 --wait 30m
   coordctl member keep --pause
   coordctl member keep --bar n4      # another machine gets its vote; 'member retire' waits for that
@@ -49,10 +49,10 @@ reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
 			}
 			if proto.Equal(change, &coordv1.KeepRequest{}) {
 				now, err := client.Plan(r.ctx, &coordv1.PlanRequest{})
-				return policyResult(now.GetPolicy()), ifUnknown(err, errNoVoters)
+				return policyResult(now.GetPolicy()), ifUnimplemented(err, errNoVoters)
 			}
 			now, err := client.Keep(r.ctx, change)
-			return policyResult(now.GetPolicy()), ifUnknown(err, errNoVoters)
+			return policyResult(now.GetPolicy()), ifUnimplemented(err, errNoVoters)
 		},
 	}
 }

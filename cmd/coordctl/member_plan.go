@@ -35,7 +35,7 @@ Without a majority, it shows who is missing, who has the newest data, and what t
 
 func askPlan(r request) (*coordv1.PlanResponse, error) {
 	plan, err := coordv1.NewVotersClient(r.ActiveConnection()).Plan(r.ctx, &coordv1.PlanRequest{})
-	return plan, ifUnknown(err, errNoVoters)
+	return plan, ifUnimplemented(err, errNoVoters)
 }
 
 // askPlanWithoutLogin sends the password with the request: a login needs a majority.

@@ -24,7 +24,7 @@ The exit code is 0 when it may stop.
 The machine becomes an observer, and gets no vote until 'coordctl member keep --allow NAME'. That also holds if you interrupt
 the command. It needs another machine with --join, or fewer wanted voters. It has no time limit unless you set --command-timeout.`,
 	example: `  coordctl member retire n2 && ssh n2 poweroff`,
-	args:    oneFilled("the name or the ID of a machine"),
+	args:    oneNonEmpty("the name or the ID of a machine"),
 	run:     func(r request) error { return r.connect(r.endpoints, retire) },
 }
 
@@ -38,18 +38,18 @@ func retire(r request) error {
 	}
 	err := r.timed(func(r request) error {
 		_, err := coordv1.NewVotersClient(r.ActiveConnection()).Keep(r.ctx, &coordv1.KeepRequest{Bar: r.args})
-		return ifUnknown(err, errNoVoters)
+		return ifUnimplemented(err, errNoVoters)
 	})
 	if err != nil {
 		return err
 	}
 	progress := retirement{machine: r.args[0]}
-	for said := ""; ; {
+	for reported := ""; ; {
 		err := r.timed(progress.check)
 		switch {
 		case r.ctx.Err() != nil:
 			return &advisedError{
-				fmt.Errorf("%s must keep running: %s", progress.machine, cmp.Or(said, "the cluster has not answered")),
+				fmt.Errorf("%s must keep running: %s", progress.machine, cmp.Or(reported, "the cluster has not answered")),
 				fmt.Sprintf("the cluster continues; run this command again, or undo it with `coordctl member keep --allow %s`", progress.machine),
 			}
 		case err != nil && !unreachable(err) && !changesLeader(err):
@@ -60,9 +60,9 @@ func retire(r request) error {
 			_, err := fmt.Fprintf(r.stdout, "%s has no vote and may stop\n", progress.machine)
 			return err
 		}
-		if progress.waits != said {
-			said = progress.waits
-			r.notef("Waiting: %s", said)
+		if progress.waits != reported {
+			reported = progress.waits
+			r.notef("Waiting: %s", reported)
 		}
 		select {
 		case <-time.After(retireInterval):

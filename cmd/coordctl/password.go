@@ -28,8 +28,11 @@ func askPassword(cmd *cobra.Command, prompt string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("turn off the terminal's echo: %w", err)
 	}
-	defer term.Restore(terminal, before)
-	return readPassword(in, '\r')
+	password, err := readPassword(in, '\r')
+	if restoreErr := term.Restore(terminal, before); restoreErr != nil && err == nil {
+		return "", fmt.Errorf("turn on the terminal's echo: %w", restoreErr)
+	}
+	return password, err
 }
 
 // newPassword asks twice for the password of a user, or reads one line of standard input.
@@ -57,6 +60,14 @@ func newPassword(cmd *cobra.Command, user string, interactive bool) (string, err
 
 const maxPassword = 64 << 10
 
+// Control characters of a terminal.
+const (
+	ctrlC     = 0x03
+	ctrlD     = 0x04
+	ctrlU     = 0x15
+	deleteKey = 0x7f
+)
+
 // readPassword reads one line byte by byte, and leaves the rest of the input for the next call. It handles the control
 // characters that a terminal without line editing delivers; enter is what its Enter key sends.
 func readPassword(in io.Reader, enter byte) (string, error) {
@@ -67,17 +78,17 @@ func readPassword(in io.Reader, enter byte) (string, error) {
 			return "", err
 		}
 		switch c := b[0]; {
-		case err != nil, c == '\n', c == enter, c == 0x04: // Ctrl-D
+		case err != nil, c == '\n', c == enter, c == ctrlD:
 			password, err := setting.Exact(string(line))
 			if err == nil && password == "" {
 				err = errors.New("it is empty")
 			}
 			return password, err
-		case c == 0x03: // Ctrl-C
+		case c == ctrlC:
 			return "", errors.New("interrupted")
-		case c == 0x15: // Ctrl-U
+		case c == ctrlU:
 			line = nil
-		case c == '\b', c == 0x7f:
+		case c == '\b', c == deleteKey:
 			line = line[:max(len(line)-1, 0)]
 		default:
 			line = append(line, c)

@@ -109,6 +109,6 @@ func openBrowser(url string) {
 	browser := exec.Command(opener, url)
 	ownGroup(browser) // Ctrl-C ends the playground, not the browser
 	if browser.Start() == nil {
-		browser.Process.Release()
+		_ = browser.Process.Release() // nobody waits for it
 	}
 }

@@ -122,6 +122,6 @@ func (r request) record(value any, format string, args ...any) {
 	if r.format != "json" {
 		fmt.Fprintf(r.stdout, format+"\n", args...)
 	} else if value != nil {
-		json.NewEncoder(r.stdout).Encode(value)
+		_ = json.NewEncoder(r.stdout).Encode(value) // the buffer keeps a write error for its Flush
 	}
 }

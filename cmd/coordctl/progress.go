@@ -28,7 +28,8 @@ func showProgress(w io.Writer, total int, unit string) (step, finish func()) {
 	}
 	done := 0
 	return func() {
-		if done++; done*10/total > (done-1)*10/total {
+		done++
+		if done*10/total > (done-1)*10/total {
 			fmt.Fprintf(w, "%d of %d %s\n", done, total, unit)
 		}
 	}, func() {}

@@ -84,15 +84,15 @@ func (r *request) within(d time.Duration) (stop func()) {
 	return stop
 }
 
-// untilRefused lets the context end if no server has listened at any endpoint for patience, or with stop.
-func (r *request) untilRefused(patience time.Duration, endpoints ...string) (stop func()) {
-	r.ctx, stop = diagnose.UntilRefused(r.ctx, endpoints, patience)
+// untilRefused lets the context end if no server has listened at any endpoint for the timeout, or with stop.
+func (r *request) untilRefused(timeout time.Duration, endpoints ...string) (stop func()) {
+	r.ctx, stop = diagnose.UntilRefused(r.ctx, endpoints, timeout)
 	return stop
 }
 
-// cleanupTime is how long an interrupted command ignores further signals, so that it can release what it holds. timeout(1) sends
+// cleanupTimeout is how long an interrupted command ignores further signals, so that it can release what it holds. timeout(1) sends
 // its signal twice.
-const cleanupTime = 5 * time.Second
+const cleanupTimeout = 5 * time.Second
 
 // untilInterrupted lets SIGINT and SIGTERM cancel the context, until stop.
 func (r *request) untilInterrupted() (stop func()) {
@@ -100,7 +100,7 @@ func (r *request) untilInterrupted() (stop func()) {
 	r.ctx = ctx
 	return func() {
 		if ctx.Err() != nil {
-			time.AfterFunc(cleanupTime, restore)
+			time.AfterFunc(cleanupTimeout, restore)
 			return
 		}
 		restore()

@@ -62,7 +62,7 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 				cfg.InitialClusterToken = rand.Text()
 			}
 			if info, err := os.Stat(cfg.Snapshot); r.changed("at") || r.changed("rev") || err == nil && info.IsDir() {
-				return restoreMoment(r, cfg, *at, *revision)
+				return restorePointInTime(r, cfg, *at, *revision)
 			}
 			stop := r.showElapsed("Restoring " + cfg.Snapshot)
 			err := datatool.Restore(cfg)
@@ -75,12 +75,12 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
 	}
 }
 
-// restoreMoment restores a moment of a continuous backup.
-func restoreMoment(r request, cfg datatool.RestoreConfig, at string, revision int64) (err error) {
+// restorePointInTime restores a point in time of a continuous backup.
+func restorePointInTime(r request, cfg datatool.RestoreConfig, at string, revision int64) (err error) {
 	m := datatool.PointInTime{Revision: revision}
 	byTime, byRevision := r.changed("at"), r.changed("rev")
 	if byTime {
-		if m.Time, err = parseMoment(at); err != nil {
+		if m.Time, err = parseTime(at); err != nil {
 			return err
 		}
 	}

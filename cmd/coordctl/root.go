@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -32,11 +31,16 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // cobra has not parsed the flags of the line to complete, which override the environment
 			}
-			err := cmp.Or(cleanNames(cmd, args), s.prepare(cmd))
+			if err := cleanNames(cmd, args); err != nil {
+				return err
+			}
+			if err := s.prepare(cmd); err != nil {
+				return err
+			}
 			if s.format == "text" { // locksmithctl's name for simple
 				s.format = "simple"
 			}
-			return err
+			return nil
 		},
 	}
 	root.SetFlagErrorFunc(usageError)
@@ -66,7 +70,7 @@ The names of locksmithctl's flags work too: --endpoint, --etcd-cafile, --etcd-ce
 		withFlags(playCommand), withFlags(makeMirrorCommand), checkCommand, optionsCommand, completionCommand(), versionCommand)
 	root.SetHelpCommandGroupID("other")
 	s.addSuggestions(root)
-	environment.Spellings(root)
+	environment.AddAliases(root)
 	return root
 }
 

@@ -26,6 +26,9 @@ const (
 	exitNotFound    = 127
 )
 
+// noTimeout is the timeout of a command that waits without limit. 0 means that it does not wait.
+const noTimeout time.Duration = -1
+
 // runOptions configure the lock or semaphore under which a command runs.
 type runOptions struct {
 	lock       string
@@ -36,7 +39,7 @@ type runOptions struct {
 	reason     string
 	ttlSeconds int64
 	killAfter  time.Duration // between TERM and KILL if the hold is in danger; 0: no TERM
-	timeout    time.Duration // negative: wait without limit
+	timeout    time.Duration // or noTimeout
 	oncePer    time.Duration // above 0: skip the command if it already ran for the same scheduled time
 	yield      bool          // release, or send TERM to the command, when another client asks for the release
 }
@@ -65,7 +68,7 @@ all processes of the group have ended.
 
 If the cluster does not confirm the lock in time, the group gets TERM and, after --kill-after, KILL. Only then can
 another client get the lock. If somebody breaks the lock, the group gets KILL as soon as coordctl hears of it: at
-once, or up to about 20 s later while a member is ill. These processes can continue:
+once, or up to about 20 s later while a member is degraded. These processes can continue:
   - processes that left the group, as daemons do, or that run as another user
   - child processes of the command, if coordctl is killed; on Linux, the command itself ends
   - all, while coordctl is stopped (SIGSTOP, a frozen machine); only a check of the token protects resources then
@@ -73,7 +76,7 @@ once, or up to about 20 s later while a member is ill. These processes can conti
 --once-per runs a job on one host, although a timer starts it on several. A job does not run if another has begun within
 half of that duration, by the hosts' clocks. The other hosts wait while it runs, and then exit with 0, even if the job has
 failed. Another host runs the job if it was interrupted: its host died or lost the lock, coordctl got INT or TERM, or one
-of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no room to record it.
+of INT, TERM, HUP, QUIT and KILL ended the command. A job does not begin while the store has no space to record it.
 
 If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield the group also gets TERM.
 
@@ -90,11 +93,11 @@ Exit codes:
   coordctl run --lock builders -n 3 --reason "build 4711" -- make
   coordctl run --lock inventory --shared -- report
   coordctl run --lock report --once-per 24h -- report --mail   # on each host, by the same timer`,
-		edit:    func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
-		patient: true,
-		args:    anyArguments,
-		check:   o.checkRun,
-		run:     func(r request) error { return o.run(r, r.args) },
+		edit:        func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
+		longRunning: true,
+		args:        anyArguments,
+		check:       o.checkRun,
+		run:         func(r request) error { return o.run(r, r.args) },
 	}
 }
 
@@ -126,7 +129,9 @@ func (o *runOptions) checkRun(r request) error {
 		return badArguments("--once-per excludes -n, --shared and --etcd-layout")
 	case slots:
 		o.weight = 1
-		return cmp.Or(checkRange("-n", o.limit, 1, recipes.MaxLimit), o.check(r))
+		if err := checkRange("-n", o.limit, 1, recipes.MaxLimit); err != nil {
+			return err
+		}
 	}
 	return o.check(r)
 }
@@ -143,7 +148,7 @@ func (o *runOptions) check(r request) error {
 		return badArguments("--kill-after is %v: give at most half of --ttl, %v", o.killAfter, ttl/2)
 	}
 	if !r.changed("timeout") {
-		o.timeout = -1
+		o.timeout = noTimeout
 	}
 	if !r.changed("kill-after") {
 		o.killAfter = ttl / 10
@@ -169,7 +174,7 @@ func (o *runOptions) run(r request, command []string) error {
 		if o.oncePer > 0 {
 			return o.runOnce(r, c, hold, begun)
 		}
-		return runExitCode(c.run(hold, passedOn...))
+		return runExitCode(c.run(hold, forwardedSignals...))
 	})
 }
 
@@ -180,7 +185,8 @@ func (o *runOptions) runOnce(r request, c *child, hold *recipes.Hold, begun time
 	defer interrupt()
 	var outcome error
 	ran, err := hold.RunOnce(ctx, begun, o.oncePer/2, func(context.Context) error {
-		if outcome = c.run(hold, passedOn...); !c.finished() {
+		outcome = c.run(hold, forwardedSignals...)
+		if !c.finished() {
 			interrupt()
 		}
 		return nil

@@ -30,7 +30,7 @@ func piped(t *testing.T, file string) string {
 	return pipe
 }
 
-// TestPipesAreReadOnce opens two connections with a certificate, key and authorities from pipes.
+// TestPipesAreReadOnce opens two connections with a certificate, key and CAs from pipes.
 func TestPipesAreReadOnce(t *testing.T) {
 	dir := t.TempDir()
 	ca := certtest.NewAuthority(t, dir, "ca")
@@ -46,7 +46,7 @@ func TestPipesAreReadOnce(t *testing.T) {
 		}
 		shown, err := cfg.TLS.GetClientCertificate(nil)
 		if err != nil || shown.Leaf.Subject.CommonName != "alice" || cfg.TLS.RootCAs == nil {
-			t.Errorf("the client shows %v, %v; want the certificate of alice, and authorities", shown, err)
+			t.Errorf("the client shows %v, %v; want the certificate of alice, and CAs", shown, err)
 		}
 	}
 }

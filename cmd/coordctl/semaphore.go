@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"strconv"
 
 	"github.com/spf13/pflag"
@@ -48,7 +47,7 @@ slots of a client that crashes become free.`,
   coordctl semaphore status builders -w json`,
 			formats: tableFormats,
 			args:    atLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)"),
-			run:     func(r request) error { return r.call((&placesQuery{kind: "semaphore"}).show) },
+			run:     func(r request) error { return r.call((&contenderQuery{kind: "semaphore"}).show) },
 		}},
 	}
 }
@@ -82,17 +81,21 @@ Exit codes without a command:
 		example: `  coordctl semaphore acquire builders -n 2 --limit 4 -- make -j2
   coordctl semaphore acquire licences --timeout 0 -- simulate   # fails if no slot is free
   coordctl semaphore acquire licences --reason "by hand"        # until Ctrl-C`,
-		patient: true,
-		formats: plainFormats,
-		args:    atLeast(1, "the name of a semaphore, and may have a command after --"),
+		longRunning: true,
+		formats:     plainFormats,
+		args:        atLeast(1, "the name of a semaphore, and may have a command after --"),
 		check: func(r request) error {
 			if err := checkRange("--limit", o.limit, 1, recipes.MaxLimit); err != nil && r.changed("limit") {
 				return err
 			}
-			return cmp.Or(checkRange("-n", o.weight, 1, recipes.MaxLimit), o.check(r))
+			if err := checkRange("-n", o.weight, 1, recipes.MaxLimit); err != nil {
+				return err
+			}
+			return o.check(r)
 		},
 		run: func(r request) error {
-			if o.lock = r.args[0]; len(r.args) > 1 {
+			o.lock = r.args[0]
+			if len(r.args) > 1 {
 				return o.run(r, r.args[1:])
 			}
 			return r.holding(o.ttlSeconds, o.holdSlots)

@@ -43,7 +43,7 @@ type session struct {
 	format         string
 	hex            bool
 	debug          bool
-	patient        bool // of the command that runs
+	longRunning    bool // of the command that runs
 
 	shared func() (clientv3.Config, error) // spec with credentials and TLS; set by readOnce
 }
@@ -57,11 +57,11 @@ func (s *session) bind(fs *pflag.FlagSet) {
 	fs.IntVar(&s.spec.MaxCallSendMsgSize, "max-request-bytes", 0, "largest request to send, in bytes; 0 means 2 MiB")
 	fs.IntVar(&s.spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "largest response to accept, in bytes; 0 means no limit")
 
-	fs.BoolVar(&s.secure.InsecureTransport, "insecure-transport", true, "allow connections without TLS; false uses TLS with the system's authorities even without --cacert")
+	fs.BoolVar(&s.secure.InsecureTransport, "insecure-transport", true, "allow connections without TLS; false uses TLS with the system's CAs even without --cacert")
 	fs.BoolVar(&s.secure.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify the server's certificate; for tests only")
 	fs.StringVar(&s.secure.Cert, "cert", "", "file with the client's TLS certificate")
 	fs.StringVar(&s.secure.Key, "key", "", "file with the key of the client's TLS certificate")
-	fs.StringVar(&s.secure.Cacert, "cacert", "", "file with the authorities that sign the servers' certificates")
+	fs.StringVar(&s.secure.Cacert, "cacert", "", "file with the CAs that sign the servers' certificates")
 	fs.StringVar(&s.user, "user", "", "user, as NAME:PASSWORD or NAME; without a password, the command asks for it")
 	fs.StringVar(&s.password, "password", "", "password of --user")
 	fs.StringVar(&s.token, "auth-jwt-token", "", "JWT token, instead of a user and password")
@@ -143,7 +143,7 @@ func (s *session) client(endpoints ...string) (*clientv3.Client, error) {
 }
 
 func (s *session) clientWith(cfg clientv3.Config, endpoints ...string) (*clientv3.Client, error) {
-	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{recipes.HedgeLogins(endpoints), passWaiting(len(endpoints), s.patient)}
+	cfg.Endpoints, cfg.DialOptions = endpoints, []grpc.DialOption{recipes.HedgeLogins(endpoints), skipWaitingMachines(len(endpoints), s.longRunning)}
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return nil, withCode(exitBadConnection, loginError{err})
@@ -231,6 +231,9 @@ func (r request) discover() error {
 	return nil
 }
 
+// grpcVerbosity is the level of gRPC's log with --debug, as in etcdctl.
+const grpcVerbosity = 4
+
 // showDebug prints the effective global flags without secrets, and turns on gRPC's log.
 func showDebug(w io.Writer, flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -246,5 +249,5 @@ func showDebug(w io.Writer, flags *pflag.FlagSet) {
 		}
 		fmt.Fprintf(w, "%s=%s\n", "COORDCTL_"+strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")), value)
 	})
-	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(os.Stderr, os.Stderr, os.Stderr, 4))
+	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(os.Stderr, os.Stderr, os.Stderr, grpcVerbosity))
 }

@@ -38,7 +38,7 @@ format (empty before 3.6). The file can also be the store of a stopped member: m
 	}},
 }
 
-var oneFile = oneFilled("a file name")
+var oneFile = oneNonEmpty("a file name")
 
 func inspectSnapshot(r request) (result, error) {
 	defer r.showElapsed("Reading " + r.args[0])()

@@ -18,7 +18,7 @@ func duCommand(f *pflag.FlagSet) command {
 	depth := f.Uint32("depth", 1, "levels of folders to show; 0 shows only the sum")
 	return command{
 		use:   "du [PREFIX]",
-		short: "Show what fills the store",
+		short: "Show the space usage of prefixes",
 		long: `Show what the keys with a prefix take in the store, and then the folders below it, the largest first. A folder is what the
 keys up to their next "/" have in common. The answer takes milliseconds, also for millions of keys.
 
@@ -37,13 +37,13 @@ take: coordctl compaction frees it.`,
 var optionalPrefix = between(0, 1, "at most one prefix")
 
 func limitCommand(f *pflag.FlagSet) command {
-	keys := f.Int64("keys", 0, "most keys; 0: no limit")
-	bytes := f.String("bytes", "", "most bytes, a `size` such as 100MB; 0: no limit")
+	keys := f.Int64("keys", 0, "maximum number of keys; 0: no limit")
+	bytes := f.String("bytes", "", "maximum `size`, such as 100MB; 0: no limit")
 	var size uint64
 	return command{
 		use:   "limit [PREFIX]",
-		short: "Show or set what the keys with a prefix may take",
-		long: `Show or set what the keys with a prefix may take. Without flags, it shows the limits of all prefixes that begin with PREFIX.
+		short: "Show or set the quota of a prefix",
+		long: `Show or set the quota of a prefix. Without flags, it shows the limits of all prefixes that begin with PREFIX.
 
 All members refuse a write that makes a prefix grow beyond its limit. Deletions and smaller values pass. Limits of
 longer and shorter prefixes apply as well. coordctl du shows the same sizes. Only role root may set limits.
@@ -57,7 +57,8 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
 		formats: allFormats,
 		args:    optionalPrefix,
 		check: func(r request) (err error) {
-			switch size, err = humanize.ParseBytes(*bytes); {
+			size, err = humanize.ParseBytes(*bytes)
+			switch {
 			case r.changed("bytes") && (err != nil || size > math.MaxInt64):
 				return usageError(r.cmd, fmt.Errorf("--bytes is %q: give a size such as 100MB, 1GiB or 5000", *bytes))
 			case len(r.args) == 0 && (r.changed("keys") || r.changed("bytes")):
@@ -71,7 +72,7 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
 			set := &coordv1.LimitRequest{Prefix: []byte(r.arg(0)), MaxKeys: ifChanged(r, "keys", *keys), MaxBytes: ifChanged(r, "bytes", int64(size))}
 			if set.MaxKeys != nil || set.MaxBytes != nil {
 				if _, err := coordv1.NewSpaceClient(r.ActiveConnection()).Limit(r.ctx, set); err != nil {
-					return result{}, knowsSpace(err)
+					return result{}, explainSpaceError(err)
 				}
 			}
 			return usageOf(r, &coordv1.GetUsageRequest{Prefix: set.Prefix, Limited: true})
@@ -103,16 +104,16 @@ func usageOf(r request, ask *coordv1.GetUsageRequest) (result, error) {
 		if usage.GetMore() {
 			t.line("There are more folders: give a longer prefix or a lower --depth.")
 		}
-	}}, knowsSpace(err)
+	}}, explainSpaceError(err)
 }
 
 func (t *text) folder(f *coordv1.Folder) {
 	size, keys := humanBytes(f.GetBytes()), strconv.FormatInt(f.GetKeys(), 10)
-	if most := f.GetMaxBytes(); most > 0 {
-		size += " of " + humanBytes(most)
+	if limit := f.GetMaxBytes(); limit > 0 {
+		size += " of " + humanBytes(limit)
 	}
-	if most := f.GetMaxKeys(); most > 0 {
-		keys += " of " + strconv.FormatInt(most, 10)
+	if limit := f.GetMaxKeys(); limit > 0 {
+		keys += " of " + strconv.FormatInt(limit, 10)
 	}
 	cells := []any{size, humanBytes(f.GetHistory()), keys, cmp.Or(t.cell(f.GetPrefix()), "(all keys)")}
 	t.row(cells...)
@@ -125,7 +126,7 @@ func (t *text) folder(f *coordv1.Folder) {
 	t.field("MaxBytes", f.GetMaxBytes())
 }
 
-// knowsSpace adds advice if the server has no service Space.
-func knowsSpace(err error) error {
-	return ifUnknown(err, &advisedError{err, "etcd and earlier releases of coordd do not know this command"})
+// explainSpaceError adds advice if the server has no service Space.
+func explainSpaceError(err error) error {
+	return ifUnimplemented(err, &advisedError{err, "etcd and earlier releases of coordd do not know this command"})
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,7 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// text collects a result in one of the formats for people and shell scripts. A result describes itself for all three;
+// text collects a result in one of the formats for operators and shell scripts. A result describes itself for all three;
 // each method has an effect only in its own format:
 //
 //	simple  line, linef, pair
@@ -55,8 +54,8 @@ func (t *text) align(flags uint) {
 	}
 	var aligned strings.Builder
 	columns := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', flags)
-	t.out.WriteTo(columns)
-	columns.Flush()
+	_, _ = t.out.WriteTo(columns) // writes to memory do not fail
+	_ = columns.Flush()
 	for line := range strings.Lines(aligned.String()) {
 		t.line(strings.TrimRight(line, " \n"))
 	}
@@ -127,8 +126,13 @@ func (t *text) grid() ([]byte, error) {
 	cfg := tablewriter.NewConfigBuilder().WithRowAlignment(tw.AlignRight).Build()
 	table := tablewriter.NewTable(&t.out, tablewriter.WithConfig(cfg))
 	table.Header(t.columns)
-	err := cmp.Or(table.Bulk(t.rows), table.Render())
-	return t.out.Bytes(), err
+	if err := table.Bulk(t.rows); err != nil {
+		return nil, err
+	}
+	if err := table.Render(); err != nil {
+		return nil, err
+	}
+	return t.out.Bytes(), nil
 }
 
 // bytesOf returns b unchanged, or with --hex every byte as \x and two digits.

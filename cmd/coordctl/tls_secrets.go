@@ -26,7 +26,7 @@ Secrets, as the Job in deploy/kubernetes does. It creates those that are missing
   PREFIX-server   members show it to clients; signed by PREFIX-ca
   PREFIX-client   for clients, as the user root; signed by PREFIX-ca
 
-Each has the keys tls.crt, tls.key and ca.crt. An authority and its certificates expire ten years after its creation.`,
+Each has the keys tls.crt, tls.key and ca.crt. A CA and its certificates expire ten years after its creation.`,
 		example: `  coordctl tls-secrets coordd --api-server https://kubernetes.default.svc \
     --hosts coordd,localhost --peer-hosts '*.coordd-members'`,
 		offline: true,

@@ -121,7 +121,8 @@ func readBlock[T any](s *txnScript, parse func(line string) (T, error), wrong st
 			return nil, fmt.Errorf("read the transaction: %w", err)
 		}
 		s.lines++
-		if line = strings.TrimSpace(line); line == "" {
+		line = strings.TrimSpace(line)
+		if line == "" {
 			return block, nil
 		}
 		parsed, err := parse(line)
@@ -155,7 +156,8 @@ func parseCompare(line string) (clientv3.Cmp, error) {
 	if err != nil {
 		return clientv3.Cmp{}, fmt.Errorf("value: %w", err)
 	}
-	if rest = strings.TrimSpace(rest); rest != "" {
+	rest = strings.TrimSpace(rest)
+	if rest != "" {
 		return clientv3.Cmp{}, fmt.Errorf("unexpected %q at the end", rest)
 	}
 	return compare(strings.TrimSpace(target), key, operator, value)

@@ -18,7 +18,7 @@ import (
 type undo struct {
 	to, backup     string
 	prefix, dryRun bool
-	moment         datatool.PointInTime
+	target         datatool.PointInTime
 	key, end       []byte // as in a range request
 
 	from                           int64 // the revision whose state is wanted
@@ -28,7 +28,7 @@ type undo struct {
 func undoCommand(f *pflag.FlagSet) command {
 	u := new(undo)
 	f.StringVar(&u.to, "to", "", "the time whose value to restore: 10m, '10 minutes ago' or 2026-12-22T10:00")
-	f.Int64Var(&u.moment.Revision, "rev", 0, "the revision whose value to restore")
+	f.Int64Var(&u.target.Revision, "rev", 0, "the revision whose value to restore")
 	f.BoolVar(&u.prefix, "prefix", false, "restore all keys that begin with the argument")
 	f.BoolVar(&u.dryRun, "dry-run", false, "print what would change, and write nothing")
 	f.StringVar(&u.backup, "from", "", "read the old state from this backup, a file or a directory; without --to and --rev, its newest state")
@@ -66,15 +66,15 @@ func (u *undo) check(r request) (err error) {
 		return badArguments("undo needs one key, and --to, --rev or --from")
 	case u.to != "" && byRevision:
 		return badArguments("give --to or --rev, not both")
-	case byRevision && u.moment.Revision < 1:
+	case byRevision && u.target.Revision < 1:
 		return badArguments("undo: --rev must be at least 1")
 	}
 	keys := clientv3.OpGet(r.args[0], optionIf(u.prefix, clientv3.WithPrefix()))
 	u.key, u.end = keys.KeyBytes(), keys.RangeBytes()
 	if u.to != "" {
-		u.moment.Time, err = parseMoment(u.to)
+		u.target.Time, err = parseTime(u.to)
 	}
-	if u.to != "" && err == nil && u.moment.Time.IsZero() { // the zero moment is the newest one
+	if u.to != "" && err == nil && u.target.Time.IsZero() { // the zero moment is the newest one
 		return badArguments("undo: --to must be after the year 1")
 	}
 	return err
@@ -93,9 +93,10 @@ func (u *undo) run(r request) error {
 }
 
 func (u *undo) fromHistory(r request) error {
-	if u.from = u.moment.Revision; u.from == 0 {
+	u.from = u.target.Revision
+	if u.from == 0 {
 		err := r.timed(func(r request) (err error) {
-			u.from, err = revisionAt(r, u.moment.Time)
+			u.from, err = revisionAt(r, u.target.Time)
 			return err
 		})
 		if err != nil {
@@ -137,7 +138,8 @@ func (u *undo) restore(r request, source restoreSource) error {
 		if err := u.printBatch(r, answer); err != nil {
 			return err
 		}
-		if base, key = answer.GetBaseRevision(), answer.GetNextKey(); len(key) == 0 {
+		base, key = answer.GetBaseRevision(), answer.GetNextKey()
+		if len(key) == 0 {
 			key = after
 		}
 	}

@@ -27,7 +27,7 @@ func (u *undo) fromBackup(r request) (err error) {
 	}
 	defer os.RemoveAll(dir)
 	stop := r.showElapsed("Reading " + u.backup)
-	store, err := datatool.OpenBackup(u.backup, u.moment, dir)
+	store, err := datatool.OpenBackup(u.backup, u.target, dir)
 	stop()
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (u *undo) fromBackup(r request) (err error) {
 // nothing was written, and has checked the time.
 func (u *undo) checkEnd(store *kvcore.Store) error {
 	end := time.UnixMilli(store.LastTime())
-	if info, err := os.Stat(u.backup); err != nil || info.IsDir() || !u.moment.Time.After(end) {
+	if info, err := os.Stat(u.backup); err != nil || info.IsDir() || !u.target.Time.After(end) {
 		return err
 	}
 	return &advisedError{
@@ -60,12 +60,12 @@ func (u *undo) checkEnd(store *kvcore.Store) error {
 // revisionIn returns the wanted revision of a backup's store.
 func (u *undo) revisionIn(store *kvcore.Store) (revision int64, err error) {
 	first, last := max(store.CompactRevision(), 1), store.Revision()
-	revision = cmp.Or(u.moment.Revision, last)
-	if !u.moment.Time.IsZero() {
-		revision, err = store.RevisionAt(u.moment.Time.UnixMilli())
+	revision = cmp.Or(u.target.Revision, last)
+	if !u.target.Time.IsZero() {
+		revision, err = store.RevisionAt(u.target.Time.UnixMilli())
 	}
 	if err != nil || revision < first || revision > last {
-		return 0, &advisedError{fmt.Errorf("%s does not have %s", u.backup, u.moment), fmt.Sprintf("give --rev from %d to %d", first, last)}
+		return 0, &advisedError{fmt.Errorf("%s does not have %s", u.backup, u.target), fmt.Sprintf("give --rev from %d to %d", first, last)}
 	}
 	return revision, nil
 }
@@ -79,7 +79,8 @@ func (u *undo) batchOf(r request, store *kvcore.Store, key []byte) (_ *coordv1.R
 	}
 	ask, bytes := &coordv1.RestoreRequest{Key: key, RangeEnd: u.end}, 0
 	for i, kv := range page.GetKvs() {
-		if bytes += len(kv.Key) + len(kv.Value); i == undoBatchKeys || i > 0 && bytes > undoBatchBytes {
+		bytes += len(kv.Key) + len(kv.Value)
+		if i == undoBatchKeys || i > 0 && bytes > undoBatchBytes {
 			ask.RangeEnd = kv.Key
 			return ask, kv.Key, nil
 		}

@@ -17,7 +17,7 @@ import (
 
 const noLeaderAdvice = "the cluster has no leader: most of its members are down or cannot reach each other; `coordctl member list --consistency s` lists them"
 
-const adviceTime = 500 * time.Millisecond // to ask a server for its leader
+const adviceTimeout = 500 * time.Millisecond // to ask a server for its leader
 
 // loginError is why a client could not be created.
 type loginError struct{ error }
@@ -49,11 +49,11 @@ func (r request) explain(err error) error {
 	} else if _, ok := errors.AsType[loginError](err); ok {
 		likely = fmt.Sprintf("the login took longer than %v; allow more time with --dial-timeout", r.spec.DialTimeout)
 	}
-	return &advisedError{err, cmp.Or(r.obstacle(r.ctx), likely)}
+	return &advisedError{err, cmp.Or(r.diagnoseCluster(r.ctx), likely)}
 }
 
-func (r request) warnOfObstacle() {
-	if why := r.obstacle(r.ctx); why != "" {
+func (r request) warnIfUnreachable() {
+	if why := r.diagnoseCluster(r.ctx); why != "" {
 		r.notef("Warning: still waiting for an answer: %s", why)
 	}
 }
@@ -63,26 +63,26 @@ func canceled(err error) bool {
 	return errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled
 }
 
-// obstacle returns why no response can arrive: no connection, no leader, or a machine that waits. It returns "" if it finds
+// diagnoseCluster returns why no response can arrive: no connection, no leader, or a machine that waits. It returns "" if it finds
 // none of these.
-func (s *session) obstacle(ctx context.Context) (why string) {
+func (s *session) diagnoseCluster(ctx context.Context) (why string) {
 	cfg, err := s.shared()
 	if err != nil {
 		return "" // the same settings worked before
 	}
-	answering, obstacles := diagnose.Survey(ctx, s.endpoints, cfg.TLS)
+	answering, problems := diagnose.ProbeAll(ctx, s.endpoints, cfg.TLS)
 	if len(answering) == 0 {
-		return obstacles + "; check --endpoints"
+		return problems + "; check --endpoints"
 	}
 	cfg.Endpoints, cfg.Username, cfg.Password = s.endpoints, "", "" // a login needs a quorum
-	cfg.DialOptions = []grpc.DialOption{passWaiting(1, false)}
+	cfg.DialOptions = []grpc.DialOption{skipWaitingMachines(1, false)}
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		return ""
 	}
 	defer c.Close()
 	for _, endpoint := range answering {
-		ctx, cancel := context.WithTimeout(ctx, adviceTime)
+		ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
 		member, err := c.Status(ctx, endpoint)
 		cancel()
 		if err == nil && member.Leader != 0 {

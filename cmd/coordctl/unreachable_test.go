@@ -7,7 +7,7 @@ import (
 
 // TestHints checks that a hint names exactly the reason why no response comes.
 func TestHints(t *testing.T) {
-	slow, leaderless := &standIn{leader: 1}, &standIn{}
+	slow, leaderless := &fakeServer{leader: 1}, &fakeServer{}
 	slowAt, leaderlessAt := slow.start(t), leaderless.start(t)
 	for _, c := range []struct {
 		line, want string

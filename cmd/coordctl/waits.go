@@ -19,8 +19,8 @@ const (
 	waitsAdvice = "the machine serves clients when that is solved; until then, another machine may answer"
 )
 
-// connectTime is how long the other endpoints get to connect when one has refused a request.
-const connectTime = 250 * time.Millisecond
+// connectDelay is how long the other endpoints get to connect when one has refused a request.
+const connectDelay = 250 * time.Millisecond
 
 // waitsError is the answer of a machine that waits. It has no gRPC status, so that etcd's client does not retry.
 type waitsError string
@@ -32,9 +32,9 @@ func isWaitsError(err error) bool {
 	return ok
 }
 
-// passWaiting returns an interceptor that repeats a request which a waiting machine has refused, for the other endpoints. If
-// they all wait, it fails with a waitsError, or for a patient command with their answer.
-func passWaiting(endpoints int, patient bool) grpc.DialOption {
+// skipWaitingMachines returns an interceptor that repeats a request which a waiting machine has refused, for the other endpoints. If
+// they all wait, it fails with a waitsError, or for a long-running command with their answer.
+func skipWaitingMachines(endpoints int, longRunning bool) grpc.DialOption {
 	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn,
 		invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 	) error {
@@ -49,9 +49,9 @@ func passWaiting(endpoints int, patient bool) grpc.DialOption {
 				return err
 			case endpoints > 1 && try < 2*endpoints:
 				if try == endpoints { // the other endpoints may not be connected yet
-					time.Sleep(connectTime)
+					time.Sleep(connectDelay)
 				}
-			case patient:
+			case longRunning:
 				return err
 			default:
 				return waitsError(answer.Message())

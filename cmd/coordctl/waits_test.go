@@ -33,7 +33,7 @@ func TestWaitingMachineIsQuoted(t *testing.T) {
 }
 
 func TestWaitingMachineIsPassed(t *testing.T) {
-	endpoints := startWaiting(t) + ",http://" + (&standIn{leader: 1}).start(t)
+	endpoints := startWaiting(t) + ",http://" + (&fakeServer{leader: 1}).start(t)
 	for range 10 {
 		if code, _, stderr := runLine(t, "--endpoints "+endpoints+" compaction 5"); code != 0 {
 			t.Fatalf("exit code %d:\n%s", code, stderr)

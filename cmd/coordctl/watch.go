@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,9 +35,9 @@ You can also set the key in COORDCTL_WATCH_KEY and COORDCTL_WATCH_RANGE_END, or 
   coordctl watch --prefix /config/ --since 1h
   coordctl watch --prefix /config/ -- systemctl reload web
   echo 'watch --prefix /services/' | coordctl watch -i`,
-		patient: true,
-		formats: messageFormats,
-		args:    anyArguments,
+		longRunning: true,
+		formats:     messageFormats,
+		args:        anyArguments,
 		run: func(r request) error {
 			if *interactive {
 				return r.follow(watchInteractively)
@@ -96,12 +95,13 @@ func (w *watch) parse(args []string, dash int) error {
 	if len(keys) > 0 && len(args) > 0 {
 		return badArguments("watch: give the key either in the environment (%q) or as an argument (%q)", keys[0], args)
 	}
-	switch err = w.keys.parse("watch", slices.Concat(args, keys)); {
+	err = w.keys.parse("watch", slices.Concat(args, keys))
+	switch {
 	case err != nil || w.since == "":
 	case w.rev != 0:
 		err = badArguments("watch: use either --since or --rev")
 	default:
-		w.from, err = parseMoment(w.since)
+		w.from, err = parseTime(w.since)
 	}
 	return err
 }
@@ -223,7 +223,10 @@ func interpret(r request, line string, end context.CancelCauseFunc) error {
 	}
 	f := newLineFlags()
 	w := bindWatch(f)
-	if err := cmp.Or(f.Parse(words[1:]), w.parse(f.Args(), f.ArgsLenAtDash())); err != nil {
+	if err := f.Parse(words[1:]); err != nil {
+		return err
+	}
+	if err := w.parse(f.Args(), f.ArgsLenAtDash()); err != nil {
 		return err
 	}
 	go func() {

@@ -24,7 +24,7 @@ func configure(t *testing.T, file string, env []string, args ...string) (coordd.
 	cfg := settings{Config: coordd.Defaults()}
 	f := pflag.NewFlagSet("coordd", pflag.ContinueOnError)
 	bindFlags(f, &cfg)
-	bindUnserved(f, unservedFlags())
+	bindIgnored(f, ignoredMemberFlags())
 	if err := f.Parse(args); err != nil {
 		t.Fatal(err)
 	}

@@ -68,10 +68,10 @@ func bindMember(f *pflag.FlagSet, cfg *settings) {
 }
 
 func bindCluster(f *pflag.FlagSet, cfg *settings) {
-	f.Var((*growingList)(&cfg.Join), "join", "addresses or DNS names of some machines of the cluster, the same on every machine: the cluster starts by itself, chooses its voters, and replaces lost ones")
+	f.Var((*appendList)(&cfg.Join), "join", "addresses or DNS names of some machines of the cluster, the same on every machine: the cluster starts by itself, chooses its voters, and replaces lost ones")
 	f.BoolVar(&cfg.VoteOnlyIfListed, "vote-only-if-listed", false, "stay an observer unless --join has the --initial-advertise-peer-urls of this machine: the machines that are not listed can go away at any time")
 	f.StringVar(&cfg.MovedTo, "moved-to", "", "the new address of this machine, if it waits for voters that will not come: confirms that its data were moved, not copied. It has no effect at another address")
-	f.StringVar(&cfg.Zone, "zone", "", "what fails together with this machine, such as a rack or data center: the voters of --join are spread over the zones")
+	f.StringVar(&cfg.Zone, "zone", "", "failure domain of this machine, such as a rack or data center: the voters of --join are spread over the zones")
 	f.Var((*list)(&cfg.InitialAdvertisePeerURLs), "initial-advertise-peer-urls", "URLs at which other members reach this one")
 	f.StringVar(&cfg.InitialCluster, "initial-cluster", "", "all members of the cluster: name=url,name=url (default: only this member)")
 	f.StringVar(&cfg.InitialClusterState, "initial-cluster-state", cfg.InitialClusterState, "new, or existing to join a cluster after 'member add'; ignored if the member has data")
@@ -105,14 +105,14 @@ func bindSecurity(f *pflag.FlagSet, cfg *settings) {
 func bindTLS(f *pflag.FlagSet, t *coordd.TLS, prefix, who string) {
 	f.StringVar(&t.CertFile, prefix+"cert-file", "", "certificate that this member shows to "+who)
 	f.StringVar(&t.KeyFile, prefix+"key-file", "", "private key of --"+prefix+"cert-file")
-	f.StringVar(&t.TrustedCAFile, prefix+"trusted-ca-file", "", "authorities that sign the certificates of "+who)
+	f.StringVar(&t.TrustedCAFile, prefix+"trusted-ca-file", "", "CAs that sign the certificates of "+who)
 	f.BoolVar(&t.ClientCertAuth, prefix+"client-cert-auth", false, "require a valid certificate from "+who)
 	f.BoolVar(&t.Auto, prefix+"auto-tls", false, "create a self-signed certificate: it encrypts connections but does not prove who the member is")
 }
 
 func bindUsers(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.AuthToken, "auth-token", cfg.AuthToken, "simple, or jwt with options: jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m")
-	f.Var(count{&cfg.AuthTokenTTL, time.Second}, "auth-token-ttl", "time until an unused simple token expires, in seconds")
+	f.Var(unitDuration{&cfg.AuthTokenTTL, time.Second}, "auth-token-ttl", "time until an unused simple token expires, in seconds")
 	f.IntVar(&cfg.BcryptCost, "bcrypt-cost", cfg.BcryptCost, "bcrypt cost of new passwords, 4 to 31")
 }
 
@@ -142,8 +142,8 @@ func bindStore(f *pflag.FlagSet, cfg *settings) {
 }
 
 func bindReplication(f *pflag.FlagSet, cfg *settings) {
-	f.Var(count{&cfg.HeartbeatInterval, time.Millisecond}, "heartbeat-interval", "time between heartbeats of the leader, in milliseconds")
-	f.Var(count{&cfg.ElectionTimeout, time.Millisecond}, "election-timeout", "time without a heartbeat until members elect a new leader, in milliseconds")
+	f.Var(unitDuration{&cfg.HeartbeatInterval, time.Millisecond}, "heartbeat-interval", "time between heartbeats of the leader, in milliseconds")
+	f.Var(unitDuration{&cfg.ElectionTimeout, time.Millisecond}, "election-timeout", "time without a heartbeat until members elect a new leader, in milliseconds")
 	f.BoolVar(&cfg.PreVote, "pre-vote", cfg.PreVote, "hold a test vote before each election, so that a member that reconnects does not interrupt the leader")
 	f.Uint64Var(&cfg.SnapshotCatchupEntries, "snapshot-catchup-entries", cfg.SnapshotCatchupEntries, "log entries to keep for slow members; members further behind receive a snapshot")
 }
@@ -185,12 +185,12 @@ func (l *list) Set(s string) error {
 	return nil
 }
 
-// growingList is a list to which a repeated flag adds.
-type growingList list
+// appendList is a list to which a repeated flag adds.
+type appendList list
 
-func (l *growingList) String() string { return (*list)(l).String() }
-func (l *growingList) Type() string   { return (*list)(l).Type() }
-func (l *growingList) Set(s string) error {
+func (l *appendList) String() string { return (*list)(l).String() }
+func (l *appendList) Type() string   { return (*list)(l).Type() }
+func (l *appendList) Set(s string) error {
 	var more list
 	err := more.Set(s)
 	if s == "" { // as with other lists, it takes the earlier ones back
@@ -200,15 +200,15 @@ func (l *growingList) Set(s string) error {
 	return err
 }
 
-// count is a flag for a duration whose value is a number of units, as in etcd.
-type count struct {
+// unitDuration is a flag for a duration whose value is a number of units, as in etcd.
+type unitDuration struct {
 	duration *time.Duration
 	unit     time.Duration
 }
 
-func (c count) String() string { return fmt.Sprint(int64(*c.duration / c.unit)) }
-func (c count) Type() string   { return strings.TrimPrefix(c.unit.String(), "1") }
-func (c count) Set(s string) error {
+func (c unitDuration) String() string { return fmt.Sprint(int64(*c.duration / c.unit)) }
+func (c unitDuration) Type() string   { return strings.TrimPrefix(c.unit.String(), "1") }
+func (c unitDuration) Set(s string) error {
 	d, err := time.ParseDuration(s + c.Type())
 	if err != nil || d < 0 {
 		return fmt.Errorf("give a number of %s, without the unit", c.Type())

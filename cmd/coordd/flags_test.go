@@ -20,7 +20,7 @@ func parse(t *testing.T, env []string, args ...string) (coordd.Config, error) {
 	cfg := settings{Config: coordd.Defaults()}
 	f := pflag.NewFlagSet("coordd", pflag.ContinueOnError)
 	bindFlags(f, &cfg)
-	bindUnserved(f, unservedFlags())
+	bindIgnored(f, ignoredMemberFlags())
 	if err := f.Parse(doubleDashes(args, f)); err != nil {
 		return cfg.Config, err
 	}

@@ -63,7 +63,7 @@ others, and tries it again after --retry-delay.`,
 	f.StringSliceVar(&g.addresses, "endpoints", []string{"127.0.0.1:2379"}, "client addresses of the members, separated by commas")
 	f.DurationVar(&g.retryDelay, "retry-delay", time.Minute, "time before an endpoint that could not be reached is tried again")
 	g.discovery.bind(f)
-	f.StringVar(&g.caFile, "trusted-ca-file", "", "file of the authorities that sign the certificates of members found by --discovery-srv")
+	f.StringVar(&g.caFile, "trusted-ca-file", "", "file of the CAs that sign the certificates of members found by --discovery-srv")
 	cmd := &cobra.Command{Use: "gateway", Short: "Forward TCP connections to a cluster (gateway start)", Args: cobra.NoArgs}
 	cmd.AddCommand(start)
 	return cmd
@@ -126,7 +126,7 @@ func isSelf(listener *net.TCPAddr, address string) bool {
 const (
 	// endpointDialTimeout limits how long a client waits for a machine that does not respond.
 	endpointDialTimeout = 5 * time.Second
-	// acceptRetryDelay is the pause after a failed accept, usually for lack of file descriptors.
+	// acceptRetryDelay is the delay after a failed accept, usually for lack of file descriptors.
 	acceptRetryDelay = 100 * time.Millisecond
 )
 
@@ -185,13 +185,16 @@ func (g *gateway) dial(ctx context.Context) net.Conn {
 		if err != nil && ctx.Err() != nil {
 			return nil
 		}
-		g.note(e, err)
+		g.recordDial(e, err)
 		if err == nil {
 			return conn
 		}
 	}
 	return nil
 }
+
+// minWeight gives an endpoint of weight 0 a small chance to come first.
+const minWeight = 0.01
 
 // order sorts the endpoints as RFC 2782 does: by priority, and at random by weight within
 // one. Endpoints that failed recently come last.
@@ -200,7 +203,7 @@ func (g *gateway) order(now time.Time) []*endpoint {
 	defer g.mu.Unlock()
 	rank := map[*endpoint]float64{}
 	for _, e := range g.endpoints {
-		rank[e] = rand.ExpFloat64() / (float64(e.weight) + 0.01)
+		rank[e] = rand.ExpFloat64() / (float64(e.weight) + minWeight)
 	}
 	class := func(e *endpoint) int {
 		if now.Before(e.retryAt) {
@@ -213,8 +216,8 @@ func (g *gateway) order(now time.Time) []*endpoint {
 	})
 }
 
-// note remembers whether the endpoint could be reached, and logs changes.
-func (g *gateway) note(e *endpoint, err error) {
+// recordDial remembers whether the endpoint could be reached, and logs changes.
+func (g *gateway) recordDial(e *endpoint, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch failed := !e.retryAt.IsZero(); {

@@ -63,7 +63,7 @@ So it must reach those URLs too, and --cert must be valid there.
 	}
 	start.Flags().SortFlags = false
 	s.bind(start.Flags())
-	bindUnserved(start.Flags(), unservedProxyFlags())
+	bindIgnored(start.Flags(), ignoredProxyFlags())
 	cmd := &cobra.Command{Use: "grpc-proxy", Short: "Serve clients from a copy of the store (grpc-proxy start)", Args: cobra.NoArgs}
 	cmd.AddCommand(start)
 	return cmd
@@ -94,7 +94,7 @@ func (s *proxySettings) run(ctx context.Context, flags *pflag.FlagSet, stderr io
 
 func (s *proxySettings) bind(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "client addresses of the members, separated by commas")
-	f.StringVar(&s.PeerTLS.TrustedCAFile, "cacert", "", "authorities that sign the members' certificates")
+	f.StringVar(&s.PeerTLS.TrustedCAFile, "cacert", "", "CAs that sign the members' certificates")
 	f.StringVar(&s.PeerTLS.ClientCertFile, "cert", "", "certificate that the proxy shows to members; it must be valid at their peer URLs")
 	f.StringVar(&s.PeerTLS.ClientKeyFile, "key", "", "private key of --cert")
 	f.BoolVar(&s.PeerTLS.TrustAnyServer, "insecure-skip-tls-verify", false, "do not verify the members' certificates; for tests only")
@@ -104,7 +104,7 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 	f.StringVar(&s.Namespace, "namespace", "", "prefix that the proxy adds to all keys; clients see only these keys, without the prefix")
 	f.StringVar(&s.ClientTLS.CertFile, "cert-file", "", "certificate that the proxy shows to clients")
 	f.StringVar(&s.ClientTLS.KeyFile, "key-file", "", "private key of --cert-file")
-	f.StringVar(&s.ClientTLS.TrustedCAFile, "trusted-ca-file", "", "accept only clients with a certificate of these authorities")
+	f.StringVar(&s.ClientTLS.TrustedCAFile, "trusted-ca-file", "", "accept only clients with a certificate of these CAs")
 	f.BoolVar(&s.ClientTLS.Auto, "auto-tls", false, "create a self-signed certificate for clients, in --data-dir")
 	f.StringVar(&s.certDir, "data-dir", "default.proxy", "directory for the certificate of --auto-tls")
 	f.Var((*list)(&s.CipherSuites), "listen-cipher-suites", "cipher suites for TLS1.2 (default: chosen by Go)")
@@ -121,10 +121,10 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 	}
 }
 
-// unservedProxyFlags returns the flags of 'etcd grpc-proxy start' without effect.
-func unservedProxyFlags() []unserved {
+// ignoredProxyFlags returns the flags of 'etcd grpc-proxy start' without effect.
+func ignoredProxyFlags() []ignoredFlags {
 	const noRegister = "name all proxies in the --endpoints of the clients, or in DNS"
-	return []unserved{
+	return []ignoredFlags{
 		{names: "dial-keepalive-time dial-keepalive-timeout endpoints-auto-sync-interval max-recv-bytes"},
 		{names: "permit-without-stream serializable-ordering enable-grpc-logging", isBool: true},
 		{names: "resolver-prefix", harmless: []string{""}, why: noRegister},
@@ -209,14 +209,18 @@ func (s *proxySettings) peerURLs(ctx context.Context, endpoints []string) (urls 
 		urls, err = openPeerURLs(ctx, endpoints, secure)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--endpoints: no member answers at %s: %w", strings.Join(endpoints, ", "), cmp.Or(diagnose.Probe(context.WithoutCancel(ctx), endpoints[0], secure), err))
+		if cause := diagnose.Probe(context.WithoutCancel(ctx), endpoints[0], secure); cause != nil {
+			err = cause
+		}
+		return nil, fmt.Errorf("--endpoints: no member answers at %s: %w", strings.Join(endpoints, ", "), err)
 	}
 	if len(urls) == 0 {
 		return nil, errors.New("--endpoints is the address of a proxy: give the client addresses of members")
 	}
 	var refusal error
 	for _, url := range urls {
-		if refusal = nil; strings.HasPrefix(url, "https://") {
+		refusal = nil
+		if strings.HasPrefix(url, "https://") {
 			refusal = diagnose.Probe(ctx, url, secure)
 		}
 		if refusal == nil {
@@ -235,7 +239,9 @@ func openPeerURLs(ctx context.Context, endpoints []string, secure *tls.Config) (
 		var own []string
 		body, failed := diagnose.Get(ctx, endpoint, "/peer-urls", secure)
 		cancel()
-		failed = cmp.Or(failed, json.Unmarshal(body, &own))
+		if failed == nil {
+			failed = json.Unmarshal(body, &own)
+		}
 		answered = answered || failed == nil
 		urls, err = append(urls, own...), errors.Join(err, failed)
 	}

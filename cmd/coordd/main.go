@@ -84,11 +84,11 @@ occurs more than once, the last one counts; only --join adds up.`,
     --listen-peer-urls http://10.0.0.1:2380 --initial-advertise-peer-urls http://10.0.0.1:2380 \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
 
-  # clients need a certificate from the given authority
+  # clients need a certificate from the given CA
   coordd --listen-client-urls https://10.0.0.1:2379 --advertise-client-urls https://10.0.0.1:2379 \
     --cert-file server.pem --key-file server-key.pem --trusted-ca-file ca.pem --client-cert-auth`,
 		Version:       build.Version(),
-		Args:          noWords,
+		Args:          noArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cfg.run(cmd.Context(), cmd.Flags(), stderr) },
@@ -98,9 +98,9 @@ occurs more than once, the last one counts; only --join adds up.`,
 		return fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())
 	})
 	setUsage(cmd, bindFlags(cmd.Flags(), cfg))
-	bindUnserved(cmd.Flags(), unservedFlags())
+	bindIgnored(cmd.Flags(), ignoredMemberFlags())
 	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr))
-	environment.Spellings(cmd)
+	environment.AddAliases(cmd)
 	manpages.AddCommand(cmd)
 	return cmd
 }
@@ -125,8 +125,8 @@ func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Wr
 	return serve(ctx, cfg.Config, flags, logs)
 }
 
-// findOut removes the defaults of what a machine with --join finds out by itself.
-func findOut(flags *pflag.FlagSet, cfg *coordd.Config) {
+// clearJoinDefaults removes the defaults of what a machine with --join finds out by itself.
+func clearJoinDefaults(flags *pflag.FlagSet, cfg *coordd.Config) {
 	for name, urls := range map[string]*[]string{
 		"listen-peer-urls": &cfg.ListenPeerURLs, "initial-advertise-peer-urls": &cfg.InitialAdvertisePeerURLs,
 		"listen-client-urls": &cfg.ListenClientURLs, "advertise-client-urls": &cfg.AdvertiseClientURLs,
@@ -140,8 +140,8 @@ func findOut(flags *pflag.FlagSet, cfg *coordd.Config) {
 	}
 }
 
-// noWords refuses arguments that are no flags. The value of a boolean flag needs =.
-func noWords(cmd *cobra.Command, args []string) error {
+// noArgs refuses arguments that are no flags. The value of a boolean flag needs =.
+func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -206,7 +206,7 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 		cfg.ListenPeerURLs = nil // others copy the store from an observer only if its operator wants that
 	}
 	if len(cfg.Join) > 0 {
-		findOut(flags, &cfg.Config)
+		clearJoinDefaults(flags, &cfg.Config)
 	}
 	return unknown, nil
 }
@@ -259,10 +259,10 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 	defer unwatch()
 	notify(logs.Logger, "STATUS=waiting for its cluster")
 	ready := server.Ready()
-	look, waits := time.Tick(time.Second), ""
+	poll, waits := time.Tick(time.Second), ""
 	for {
 		select {
-		case <-look:
+		case <-poll:
 			if reason := server.Waits(); reason != waits && reason != "" {
 				waits = reason
 				notify(logs.Logger, "STATUS=waiting for its cluster: "+strings.ReplaceAll(reason, "\n", "; "))
@@ -270,7 +270,7 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 		case <-ready:
 			logs.Info("ready to serve client requests", "name", cfg.Name, "urls", server.ClientURLs())
 			notify(logs.Logger, daemon.SdNotifyReady+"\nSTATUS=serving")
-			ready, look = nil, nil
+			ready, poll = nil, nil
 		case <-toggles:
 			logs.toggle()
 		case <-hangups:

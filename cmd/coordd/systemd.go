@@ -36,15 +36,15 @@ func inheritedSockets() ([]coordd.Socket, error) {
 // watchdog notifies systemd's watchdog until ctx ends, three times within WatchdogSec=. It
 // stops while replication or the disk makes no progress, so that systemd restarts the member.
 func watchdog(ctx context.Context, alive func(context.Context) error, log *slog.Logger) {
-	patience, err := daemon.SdWatchdogEnabled(false)
+	timeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("cannot use the systemd watchdog", "error", err)
 	}
-	if patience == 0 {
+	if timeout == 0 {
 		return
 	}
-	for tick := time.Tick(max(patience/3, time.Millisecond)); ; {
-		probe, cancel := context.WithTimeout(ctx, patience/2)
+	for tick := time.Tick(max(timeout/3, time.Millisecond)); ; {
+		probe, cancel := context.WithTimeout(ctx, timeout/2)
 		err := alive(probe)
 		cancel()
 		if err == nil {

@@ -45,7 +45,7 @@ func TestFlagsAreEtcds(t *testing.T) {
 		}
 	}
 	refused := []string{"| flag | accepted value | why |", "|---|---|---|"}
-	for _, u := range unservedFlags() {
+	for _, u := range ignoredMemberFlags() {
 		for name := range strings.FieldsSeq(u.names) {
 			if len(u.harmless) > 0 {
 				refused = append(refused, "| `--"+name+"` | "+cmp.Or(u.harmless[0], "empty")+" | "+u.why+" |")

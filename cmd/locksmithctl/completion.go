@@ -32,13 +32,13 @@ func (s *session) completeFlags(root *cobra.Command) {
 // completeMachines completes the first argument with machines of the group: by
 // name and, after the first character, also by id.
 func (s *session) completeMachines(wanted func(*plan.Machine) bool) cobra.CompletionFunc {
-	return s.complete(1, func(snapshot *slots.Snapshot, begun string) (found []string) {
+	return s.complete(1, func(snapshot *slots.Snapshot, typed string) (found []string) {
 		for _, m := range plan.Of(snapshot, s.groupName(), time.Now()).Machines {
 			if !wanted(&m) {
 				continue
 			}
 			found = append(found, m.Name())
-			if begun != "" && m.ID != m.Name() {
+			if typed != "" && m.ID != m.Name() {
 				found = append(found, m.ID)
 			}
 		}
@@ -46,12 +46,12 @@ func (s *session) completeMachines(wanted func(*plan.Machine) bool) cobra.Comple
 	})
 }
 
-// complete suggests those results of list that begin with the typed text, for the first most
+// complete suggests those results of list that begin with the typed text, for the first maxArgs
 // arguments. Without a store it suggests nothing.
-func (s *session) complete(most int, list func(snapshot *slots.Snapshot, begun string) []string) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) (found []string, _ cobra.ShellCompDirective) {
+func (s *session) complete(maxArgs int, list func(snapshot *slots.Snapshot, typed string) []string) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, typed string) (found []string, _ cobra.ShellCompDirective) {
 		cmd.SetErr(io.Discard) // the user is typing a command, which errors would disturb
-		if len(args) >= most || cmd.Root().PersistentPreRunE(cmd, args) != nil {
+		if len(args) >= maxArgs || cmd.Root().PersistentPreRunE(cmd, args) != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		s.client.Timeout = min(s.client.Timeout, completionTimeout)
@@ -61,12 +61,12 @@ func (s *session) complete(most int, list func(snapshot *slots.Snapshot, begun s
 		_ = s.ask(cmd, "completing", func(ctx context.Context) error { // after an error there are no suggestions
 			snapshot, err := s.group.Snapshot(ctx)
 			if err == nil {
-				found = list(snapshot, begun)
+				found = list(snapshot, typed)
 			}
 			return err
 		})
 		return slices.DeleteFunc(found, func(name string) bool {
-			return !strings.HasPrefix(name, begun) || strings.ContainsFunc(name, unicode.IsControl)
+			return !strings.HasPrefix(name, typed) || strings.ContainsFunc(name, unicode.IsControl)
 		}), cobra.ShellCompDirectiveNoFileComp
 	}
 }

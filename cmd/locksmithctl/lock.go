@@ -31,9 +31,9 @@ The machine keeps this slot until 'unlock', so others cannot use it.`,
 		}
 		record := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + operator(), Since: time.Now().UTC()}
 		if len(args) == 0 {
-			record.Hostname, _ = os.Hostname() // only for people: it may be empty
+			record.Hostname, _ = os.Hostname() // only for display: it may be empty
 		}
-		if err := located(ctx, s.group, &record); err != nil {
+		if err := copyAgentStatus(ctx, s.group, &record); err != nil {
 			return err
 		}
 		return s.lock(ctx, record)

@@ -44,12 +44,12 @@ func newPlanCommand(s *session) *cobra.Command {
 	return cmd
 }
 
-// alarmsTime limits the request for alarms. It goes through the log, and a plan must not need that.
-const alarmsTime = 2 * time.Second
+// alarmsTimeout limits the request for alarms. It goes through the log, and a plan must not need that.
+const alarmsTimeout = 2 * time.Second
 
 // warnIfFull says on standard error that a full store stops all reboots. Without an answer, it says nothing.
 func (s *session) warnIfFull(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, alarmsTime)
+	ctx, cancel := context.WithTimeout(ctx, alarmsTimeout)
 	defer cancel()
 	raised, err := recipes.Hedge(ctx, s.store, s.store.AlarmList)
 	isFull := func(a *pb.AlarmMember) bool { return a.GetAlarm() == pb.AlarmType_NOSPACE }
@@ -85,29 +85,29 @@ func printMachines(w io.Writer, machines []plan.Machine, all bool) {
 			continue
 		}
 		why := cmp.Or(strings.Join(m.Why, "; "), m.Wanted)
-		fmt.Fprintf(w, "%s%s\t%s\t%s\t%s\t%s\n", header, dash(m.Name()), dash(m.Zone), standing(m), age(m.Since), dash(why))
+		fmt.Fprintf(w, "%s%s\t%s\t%s\t%s\t%s\n", header, dash(m.Name()), dash(m.Zone), stateText(m), age(m.Since), dash(why))
 		header = ""
 	}
 }
 
-// standing returns the text for the column STATE.
-func standing(m plan.Machine) string {
+// stateText returns the text for the column STATE.
+func stateText(m plan.Machine) string {
 	if m.Standing == plan.Holds {
 		return "holds (" + string(m.Phase) + ")"
 	}
 	return cmp.Or(map[plan.Progress]string{plan.Kept: "blocked", plan.Settled: "idle"}[m.Standing], string(m.Standing))
 }
 
-const mostDamage = 5
+const maxDamageShown = 5
 
 func printDamage(w io.Writer, damaged []*slots.DamagedError) {
-	for _, d := range damaged[:min(len(damaged), mostDamage)] {
+	for _, d := range damaged[:min(len(damaged), maxDamageShown)] {
 		fmt.Fprintf(w, "CANNOT READ %s: %s\n", d.Key, line.Printable(d.Why))
 		if d.ID != "" {
 			fmt.Fprintf(w, "  No machine gets a slot until it is removed: locksmithctl -group %s unlock --force %s\n", d.Group, d.ID)
 		}
 	}
-	if more := len(damaged) - mostDamage; more > 0 {
+	if more := len(damaged) - maxDamageShown; more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
 	}
 }

@@ -15,9 +15,9 @@ import (
 
 // policyFlags adds a flag for each setting of a policy. apply changes a policy by the flags that were given, if any.
 func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
-	most := f.Int("max", slots.DefaultMax, "most machines down at once; 0 stops all reboots")
-	perZone := f.Int("per-zone", 0, "most machines down at once in one zone; 0: no limit")
-	zones := f.Int("zones", 0, "most zones with machines down at once; 0: no limit")
+	maxDown := f.Int("max", slots.DefaultMax, "maximum number of machines down at once; 0 stops all reboots")
+	perZone := f.Int("per-zone", 0, "maximum number of machines down at once in one zone; 0: no limit")
+	zones := f.Int("zones", 0, "maximum number of zones with machines down at once; 0: no limit")
 	deadHolder := f.String("dead-holder", string(slots.Hold), "what happens to the slot of a machine that does not return: hold, release-after or release-if-absent")
 	deadAfter := f.Duration("dead-after", 0, "when release-after and release-if-absent release the slot, counted from the machine's last change of phase")
 	breaker := f.Int("breaker", slots.DefaultBreaker, "failed returns in a row after which the group pauses; 0: never")
@@ -30,11 +30,12 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 			}
 		}
 		with("dead-holder", func() {
-			if p.DeadHolder = slots.DeadHolder(*deadHolder); p.DeadHolder == slots.Hold {
+			p.DeadHolder = slots.DeadHolder(*deadHolder)
+			if p.DeadHolder == slots.Hold {
 				p.DeadAfterSeconds = 0
 			}
 		})
-		with("max", func() { p.Max = most })
+		with("max", func() { p.Max = maxDown })
 		with("per-zone", func() { p.PerZone = *perZone })
 		with("zones", func() { p.Zones = *zones })
 		with("dead-after", func() { p.DeadAfterSeconds = seconds(*deadAfter) })

@@ -67,7 +67,7 @@ func (r *reboot) prepare(ctx context.Context, reason string) error {
 	if err := thisMachine(&r.want); err != nil {
 		return err
 	}
-	if err := located(ctx, r.group, &r.want); err != nil {
+	if err := copyAgentStatus(ctx, r.group, &r.want); err != nil {
 		return err
 	}
 	slot, err := r.group.Find(ctx, r.want.ID)
@@ -90,11 +90,11 @@ func (r *reboot) prepare(ctx context.Context, reason string) error {
 	return nil
 }
 
-// located copies the location of the machine from the status of its agent, if the agent is
+// copyAgentStatus copies the location of the machine from the status of its agent, if the agent is
 // alive: the limits of zones and of the store's members depend on it. It also copies the host
 // name and the boot id, by which the agent recognizes its slot. After a soft reboot, the
 // agent's boot id has a suffix.
-func located(ctx context.Context, g *slots.Group, r *slots.Record) error {
+func copyAgentStatus(ctx context.Context, g *slots.Group, r *slots.Record) error {
 	a, alive, err := g.StatusOf(ctx, r.ID)
 	isClone := r.BootID != "" && a.BootID != "" && !strings.HasPrefix(a.BootID, r.BootID)
 	if alive && err == nil && !isClone {
@@ -125,7 +125,7 @@ func (r *reboot) run(ctx context.Context) error {
 		return err
 	}
 	if err := slot.SetPhase(short, slots.Rebooting, r.want.BootID, r.want.Reason); err != nil {
-		return r.giveBack(ctx, slot, err)
+		return r.releaseUnused(ctx, slot, err)
 	}
 	fmt.Fprintln(r.cmd.ErrOrStderr(), "The hooks before a reboot do not run.")
 	if err := agent.RememberBoot(r.stateDir, r.want.BootID); err != nil && !errors.Is(err, fs.ErrPermission) { // the host name usually suffices
@@ -137,15 +137,15 @@ func (r *reboot) run(ctx context.Context) error {
 			hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: locksmithctl unlock"}
 	}
 	if err != nil {
-		return r.explain("rebooting", r.giveBack(ctx, slot, err))
+		return r.explain("rebooting", r.releaseUnused(ctx, slot, err))
 	}
 	return r.say(map[string]any{"id": r.want.ID, "fence": slot.Fence()}, "")
 }
 
-// giveBack releases the slot that was taken for a reboot that did not happen, even if the
-// command was interrupted. A slot that the machine had before is kept. giveBack returns
+// releaseUnused releases the slot that was taken for a reboot that did not happen, even if the
+// command was interrupted. A slot that the machine had before is kept. releaseUnused returns
 // why.
-func (r *reboot) giveBack(ctx context.Context, slot *slots.Slot, why error) error {
+func (r *reboot) releaseUnused(ctx context.Context, slot *slots.Slot, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.client.Timeout)
 	defer cancel()
 	err := slot.SetPhase(ctx, slots.Held, r.want.BootID, "no reboot: "+why.Error())

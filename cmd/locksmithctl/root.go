@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -52,20 +51,23 @@ Errors are text on standard error, also with -o json. Standard output is then em
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			if s.cmd = cmd; cmd.Name() == cobra.ShellCompRequestCmd {
+			s.cmd = cmd
+			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // the flags of the line to complete override the environment, and are not read yet
 			}
 			unknown, err := environment.Set(cmd.Flags(), "LOCKSMITHCTL_", environ)
 			for _, name := range unknown {
 				fmt.Fprintf(cmd.ErrOrStderr(), "Warning: ignoring %s: locksmithctl has no such flag\n", name)
 			}
-			if err == nil && !slices.Contains([]string{"text", "json", "simple", "table"}, s.output) {
-				err = fmt.Errorf("locksmithctl: output %q is neither text nor json", s.output)
+			switch {
+			case err != nil:
+				return err
+			case !slices.Contains([]string{"text", "json", "simple", "table"}, s.output):
+				return fmt.Errorf("locksmithctl: output %q is neither text nor json", s.output)
+			case s.client.Timeout <= 0:
+				return fmt.Errorf("locksmithctl: timeout %v: it must be above 0", s.client.Timeout)
 			}
-			if err == nil && s.client.Timeout <= 0 {
-				err = fmt.Errorf("locksmithctl: timeout %v: it must be above 0", s.client.Timeout)
-			}
-			return cmp.Or(err, s.clean(args))
+			return s.clean(args)
 		},
 	}
 	root.SetVersionTemplate("locksmithctl version {{.Version}}\n")
@@ -78,7 +80,7 @@ Errors are text on standard error, also with -o json. Standard output is then em
 	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
 	addGroup(root, "services", "Restart and start services one after another:", linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
 	s.completeFlags(root)
-	environment.Spellings(root)
+	environment.AddAliases(root)
 	manpages.AddCommand(root)
 	return root
 }

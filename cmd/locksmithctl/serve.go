@@ -105,7 +105,7 @@ func (d *service) serve(ctx context.Context, log *slog.Logger) error {
 	}
 	server := &http.Server{
 		Handler:        d.withMonitoring(handler),
-		ConnState:      (&shares{most: maxConnectionsOfAddress, open: map[string]int{}}).observe,
+		ConnState:      (&connLimiter{limit: maxConnectionsOfAddress, open: map[string]int{}}).observe,
 		TLSConfig:      secured,
 		ReadTimeout:    requestTimeout,
 		WriteTimeout:   handler.Timeout + requestTimeout,
@@ -198,27 +198,29 @@ func (d *service) withMonitoring(h *fleetlock.Handler) http.Handler {
 	})
 }
 
-// shares limits the open connections of each address. It closes connections above that at
+// connLimiter limits the open connections of each address. It closes connections above that at
 // once, so that a client with many idle connections does not lock out others.
-type shares struct {
-	most int
+type connLimiter struct {
+	limit int
 
 	mu   sync.Mutex
 	open map[string]int // by IP address
 }
 
 // observe is the ConnState of an http.Server.
-func (s *shares) observe(conn net.Conn, state http.ConnState) {
+func (s *connLimiter) observe(conn net.Conn, state http.ConnState) {
 	from, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // a TCP address always has a port
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		if s.open[from]++; s.open[from] > s.most {
+		s.open[from]++
+		if s.open[from] > s.limit {
 			conn.Close()
 		}
 	case http.StateClosed:
-		if s.open[from]--; s.open[from] == 0 {
+		s.open[from]--
+		if s.open[from] == 0 {
 			delete(s.open, from)
 		}
 	}

@@ -193,7 +193,7 @@ func TestServeSecured(t *testing.T) {
 // TestConnectionsOfOneAddress checks that the server closes a third connection at once, until one of the others ends.
 func TestConnectionsOfOneAddress(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
-	server.Config.ConnState = (&shares{most: 2, open: map[string]int{}}).observe
+	server.Config.ConnState = (&connLimiter{limit: 2, open: map[string]int{}}).observe
 	server.Start()
 	defer server.Close()
 	// ask opens a connection, and reports whether it gets an answer.

@@ -58,7 +58,8 @@ func (s *session) ask(cmd *cobra.Command, doing string, f func(context.Context) 
 // connected runs f with a client of the store, without a time limit.
 func (s *session) connected(cmd *cobra.Command, doing string, f func() error) (err error) {
 	out := io.Discard
-	if s.cmd = cmd; s.debug {
+	s.cmd = cmd
+	if s.debug {
 		out = cmd.ErrOrStderr()
 	}
 	log := slog.New(slog.NewTextHandler(out, nil))
@@ -83,7 +84,7 @@ func (s *session) within(f func(context.Context) error) error {
 	defer cancel()
 	if !s.cmd.Flags().Changed("timeout") {
 		var stop context.CancelFunc
-		ctx, stop = diagnose.UntilRefused(ctx, s.client.Endpoints, diagnose.Patience)
+		ctx, stop = diagnose.UntilRefused(ctx, s.client.Endpoints, diagnose.RestartGrace)
 		defer stop()
 	}
 	err := f(ctx)
@@ -93,7 +94,7 @@ func (s *session) within(f func(context.Context) error) error {
 	return err
 }
 
-// show writes a value for programs or, without -o json, what print writes for people.
+// show writes a value for programs or, without -o json, what print writes for operators.
 // Cells of tables end with tabs.
 func (s *session) show(value any, print func(w io.Writer)) error {
 	if s.json() {
@@ -105,12 +106,14 @@ func (s *session) show(value any, print func(w io.Writer)) error {
 	var b bytes.Buffer
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	print(t)
-	t.Flush()
+	if err := t.Flush(); err != nil {
+		return err
+	}
 	_, err := s.cmd.OutOrStdout().Write(b.Bytes())
 	return err
 }
 
-// say writes a value for programs or, without -o json, a sentence for people.
+// say writes a value for programs or, without -o json, a sentence for operators.
 func (s *session) say(value any, format string, args ...any) error {
 	return s.show(value, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
 }
@@ -172,8 +175,8 @@ func (s *session) explain(doing string, err error) error {
 		text = fmt.Sprintf("no answer from %s within %v: %v", strings.Join(s.client.Endpoints, ", "), s.client.Timeout, err)
 		hint = "Check that a majority of the store's members is running, or allow more time with -timeout."
 		if secure, err := s.client.TLS(); err == nil {
-			if answering, obstacles := diagnose.Survey(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
-				hint = obstacles + ". Check -endpoint."
+			if answering, problems := diagnose.ProbeAll(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
+				hint = problems + ". Check -endpoint."
 			}
 		}
 	default:
@@ -182,7 +185,7 @@ func (s *session) explain(doing string, err error) error {
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
 }
 
-// scope returns the group or, with --cluster, all groups. name is its name for people.
+// scope returns the group or, with --cluster, all groups. name is its name for operators.
 func (s *session) scope(cluster bool) (what *slots.Scope, name string) {
 	if cluster {
 		return s.group.Fleet, "the cluster"
@@ -201,7 +204,7 @@ func machineID(args []string) (string, error) {
 	return config.ReadID("/etc/machine-id")
 }
 
-// thisMachine sets the id, the boot id and the host name, which is only for people and may be empty.
+// thisMachine sets the id, the boot id and the host name, which is only for display and may be empty.
 func thisMachine(r *slots.Record) (err error) {
 	r.Hostname, _ = os.Hostname()
 	if r.ID, err = machineID(nil); err == nil {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,7 +78,7 @@ func (s *session) simulated(cmd *cobra.Command, fleetFile string) (rules *slots.
 			return err
 		}
 		rules = snapshot.Rules(s.groupName()) // adds the group if it has no keys
-		known := map[string]bool{}            // machines that were cloned with their id share a place in the queue
+		known := map[string]bool{}            // machines that were cloned with their id share a position in the queue
 		for _, a := range snapshot.Groups[s.groupName()].Agents {
 			if !known[a.ID] {
 				known[a.ID], machines = true, append(machines, a.Record())
@@ -110,8 +109,11 @@ func readFleet(in io.Reader, name, group string) ([]slots.Record, error) {
 // not 1.1, and a rack no is not false.
 func parseFleet(in io.Reader, group string) (machines []slots.Record, err error) {
 	text, err := io.ReadAll(io.LimitReader(in, maxFleetBytes+1))
-	if err != nil || len(text) > maxFleetBytes {
-		return nil, cmp.Or(err, fmt.Errorf("it is larger than %d bytes", maxFleetBytes))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxFleetBytes {
+		return nil, fmt.Errorf("it is larger than %d bytes", maxFleetBytes)
 	}
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
@@ -131,8 +133,11 @@ func parseFleet(in io.Reader, group string) (machines []slots.Record, err error)
 				return nil, fmt.Errorf("%q: %w", *name, err)
 			}
 		}
-		if err := r.Check(); err != nil || known[r.ID] {
-			return nil, cmp.Or(err, fmt.Errorf("machine %q occurs twice", r.ID))
+		if err := r.Check(); err != nil {
+			return nil, err
+		}
+		if known[r.ID] {
+			return nil, fmt.Errorf("machine %q occurs twice", r.ID)
 		}
 		known[r.ID], r.Group = true, group
 	}
@@ -140,17 +145,17 @@ func parseFleet(in io.Reader, group string) (machines []slots.Record, err error)
 }
 
 func printRollout(w io.Writer, r *plan.Rollout, machines int) {
-	most := 0
+	peak := 0
 	fmt.Fprintln(w, "AFTER\tDOWN\tGO\tBACK")
 	for _, s := range r.Steps {
-		most = max(most, s.Down)
-		goes, back := line.Few(s.Goes, " ", mostInCell), line.Few(s.Back, " ", mostInCell)
+		peak = max(peak, s.Down)
+		goes, back := line.Few(s.Goes, " ", maxNamesInCell), line.Few(s.Back, " ", maxNamesInCell)
 		fmt.Fprintf(w, "%v\t%d\t%s\t%s\n", s.After, s.Down, dash(goes), dash(back))
 	}
-	fmt.Fprintf(w, "\n%d of %d machines reboot in %v, at most %d down at once.\n", machines-len(r.Never), machines, r.Took, most)
+	fmt.Fprintf(w, "\n%d of %d machines reboot in %v, at most %d down at once.\n", machines-len(r.Never), machines, r.Took, peak)
 	for _, m := range r.Never {
 		fmt.Fprintf(w, "%s never reboots: %s\n", m.Name(), strings.Join(m.Why, "; "))
 	}
 }
 
-const mostInCell = 20 // names: the widest cell sets the width of its column
+const maxNamesInCell = 20 // names: the widest cell sets the width of its column

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -60,7 +59,7 @@ NotifyAccess=exec or all. Exit code 124: no slot within --wait.`,
 			case wait <= 0:
 				return fmt.Errorf("--wait %v must be above 0", wait)
 			}
-			hostname, _ := os.Hostname() // only for people: it may be empty
+			hostname, _ := os.Hostname() // only for display: it may be empty
 			o.Reason, o.Attempt = "start on "+hostname, os.Getenv("INVOCATION_ID")
 			extendTimeout(wait)
 			return s.startSlot(cmd, "acquiring", wait, func(ctx context.Context) error {
@@ -106,9 +105,11 @@ func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duratio
 	})
 }
 
+const invocationIDBytes = 16
+
 func leaseOf(invocation string) (clientv3.LeaseID, error) {
 	b, err := hex.DecodeString(invocation)
-	if err != nil || len(b) != 16 {
+	if err != nil || len(b) != invocationIDBytes {
 		return 0, fmt.Errorf("invocation id %q does not have 32 hexadecimal digits", invocation)
 	}
 	id := clientv3.LeaseID(binary.BigEndian.Uint64(b) & math.MaxInt64)
@@ -128,7 +129,10 @@ func acquireStart(ctx context.Context, client *clientv3.Client, name string, ttl
 	lease := &pb.LeaseGrantRequest{ID: int64(id), TTL: int64(ttl / time.Second)}
 	_, err = clientv3.RetryLeaseClient(client).LeaseGrant(ctx, lease)
 	if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) { // of an earlier attempt for the same start
-		return fmt.Errorf("grant lease: %w", cmp.Or(ctx.Err(), err))
+		if ctx.Err() != nil {
+			err = ctx.Err() // the exit code depends on it, and gRPC's error does not wrap it
+		}
+		return fmt.Errorf("grant lease: %w", err)
 	}
 	session, err := recipes.ResumeSession(ctx, client, id, &recipes.SessionOptions{TTLSeconds: lease.TTL})
 	if err != nil {

@@ -35,10 +35,10 @@ change.`,
 
 func (s *session) watch(ctx context.Context, interval time.Duration) error {
 	inPlace := logging.IsTerminal(s.cmd.OutOrStdout()) && !s.json()
-	look := time.Tick(interval)
+	tick := time.Tick(interval)
 	for shown := ""; ; {
-		looking, cancel := context.WithTimeout(ctx, s.client.Timeout)
-		p, err := plan.Read(looking, s.group)
+		readCtx, cancel := context.WithTimeout(ctx, s.client.Timeout)
+		p, err := plan.Read(readCtx, s.group)
 		cancel()
 		if ctx.Err() != nil {
 			return nil
@@ -46,7 +46,7 @@ func (s *session) watch(ctx context.Context, interval time.Duration) error {
 		if err != nil {
 			return err
 		}
-		if said := p.Digest(); inPlace || said != shown {
+		if digest := p.Digest(); inPlace || digest != shown {
 			if err := s.show(p, func(w io.Writer) {
 				if inPlace {
 					fmt.Fprint(w, "\x1b[H\x1b[2J") // clears the screen
@@ -57,12 +57,12 @@ func (s *session) watch(ctx context.Context, interval time.Duration) error {
 			}); err != nil {
 				return err
 			}
-			shown = said
+			shown = digest
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look:
+		case <-tick:
 		}
 	}
 }

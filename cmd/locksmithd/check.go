@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,6 +15,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// checkTimeout limits all checks together.
+const checkTimeout = 2 * time.Minute
+
 // newCheckCommand runs the checks of the agent once, and changes nothing.
 func newCheckCommand(environ []string) *cobra.Command {
 	return withSettings(&cobra.Command{
@@ -29,11 +30,11 @@ prints each result. The exit code is 0 whatever the results are, and 1 if a sett
 			fmt.Fprintln(cmd.OutOrStdout(), "strategy   off: nothing will reboot this machine")
 			return nil
 		}
-		p, err := newParts(&loaded.Config, slog.New(slog.DiscardHandler))
+		p, err := newAgentSetup(&loaded.Config, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 		defer cancel()
 		p.check(ctx, cmd.OutOrStdout())
 		return nil
@@ -41,7 +42,7 @@ prints each result. The exit code is 0 whatever the results are, and 1 if a sett
 }
 
 // check writes one line for each result.
-func (p *parts) check(ctx context.Context, out io.Writer) {
+func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 	c := p.Settings
 	say := func(what, format string, args ...any) {
 		fmt.Fprintf(out, "%-10s %s\n", what, line.Of(fmt.Sprintf(format, args...), maxLine))
@@ -83,15 +84,18 @@ func (p *parts) check(ctx context.Context, out io.Writer) {
 	for _, note := range p.Notes {
 		say("others", "%s", note)
 	}
-	_, failed := p.host.Health(ctx)
-	say("health", "%v", cmp.Or(failed, errors.New("all checks pass")))
+	if _, err := p.host.Health(ctx); err != nil {
+		say("health", "%v", err)
+	} else {
+		say("health", "all checks pass")
+	}
 	for _, missing := range missingPrograms(c) {
 		say("missing", "%s", missing)
 	}
 	p.checkStore(ctx, say, c)
 }
 
-func (p *parts) checkStore(ctx context.Context, say func(what, format string, args ...any), c *config.Config) {
+func (p *agentSetup) checkStore(ctx context.Context, say func(what, format string, args ...any), c *config.Config) {
 	if p.Group == nil {
 		say("slot", "not needed with strategy %s", c.Strategy)
 		return

@@ -76,7 +76,7 @@ func TestQuorumWithoutASlot(t *testing.T) {
 	c.Strategy, c.Machine.ID, c.Store.Endpoints = config.StrategyReboot, "m1", []string{coorddtest.Start(t)}
 	for _, quorum := range []bool{true, false} {
 		c.Blockers = config.Blockers{Quorum: quorum, Timeout: time.Minute}
-		p, err := newParts(&c, slog.New(slog.DiscardHandler))
+		p, err := newAgentSetup(&c, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

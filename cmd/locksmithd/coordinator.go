@@ -44,7 +44,7 @@ func claimCoordinator(path string) (*os.File, error) {
 	if err = host.TryLock(file); err == nil {
 		err = errors.Join(file.Chmod(0o644), file.Truncate(0))
 	} else if errors.Is(err, syscall.EWOULDBLOCK) {
-		said, _ := io.ReadAll(io.LimitReader(file, coordinatorBytes)) // for people
+		said, _ := io.ReadAll(io.LimitReader(file, coordinatorBytes)) // for operators
 		err = fmt.Errorf("coordinator: %w: %s is locked and says %s", errTaken, path, line.Of(string(said), coordinatorBytes))
 	}
 	if err != nil {
@@ -53,8 +53,8 @@ func claimCoordinator(path string) (*os.File, error) {
 	return file, nil
 }
 
-// tellCoordinator writes the state of the agent. It converts the agent's name for the state to Flatcar's.
-func tellCoordinator(file *os.File, strategy config.Strategy, agentState string) error {
+// writeCoordinator writes the state of the agent. It converts the agent's name for the state to Flatcar's.
+func writeCoordinator(file *os.File, strategy config.Strategy, agentState string) error {
 	state := "reboot-planned"
 	switch agentState {
 	case agent.Starting.String():

@@ -30,7 +30,7 @@ func TestCoordinator(t *testing.T) {
 	for _, state := range []struct{ agent, want string }{
 		{"starting", "starting"}, {"idle", "running"}, {"queued", "reboot-planned"}, {"draining", "reboot-planned"}, {"gone", "rebooting"}, {"verifying", "running"},
 	} {
-		if err := tellCoordinator(f, "etcd-lock", state.agent); err != nil {
+		if err := writeCoordinator(f, "etcd-lock", state.agent); err != nil {
 			t.Fatal(err)
 		}
 		if got := greeting(t, path); got != "locksmithd etcd-lock "+state.want {
@@ -51,7 +51,7 @@ func TestCoordinator(t *testing.T) {
 	if got := greeting(t, path); got != "No Reboots" {
 		t.Errorf("after Close the greeting is %q, want No Reboots", got)
 	}
-	if f, err = claimCoordinator(path); err != nil || tellCoordinator(f, "reboot", "starting") != nil || greeting(t, path) != "locksmithd reboot starting" {
+	if f, err = claimCoordinator(path); err != nil || writeCoordinator(f, "reboot", "starting") != nil || greeting(t, path) != "locksmithd reboot starting" {
 		t.Errorf("Claim after Close failed or left a wrong greeting: %v", err)
 	} else if err := f.Close(); err != nil {
 		t.Error(err)

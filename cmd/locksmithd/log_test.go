@@ -53,7 +53,7 @@ func TestLogFormat(t *testing.T) {
 func TestSupervisor(t *testing.T) {
 	s := &supervisor{}
 	for within, want := range map[time.Duration]string{time.Hour: `200 {"alive":true,`, -time.Hour: `503 {"alive":false,"error":"the agent hangs`} {
-		s.tell(slots.Status{State: "idle"}, within)
+		s.report(slots.Status{State: "idle"}, within)
 		w := httptest.NewRecorder()
 		s.ServeHTTP(w, nil)
 		if got := fmt.Sprint(w.Code, " ", w.Body); !strings.HasPrefix(got, want) || !strings.Contains(got, `"state":"idle"`) {

@@ -59,7 +59,7 @@ Exit codes:
 	})
 	cmd.Flags().StringVar(&logFormat, "log-format", "text", "text or json; has no effect if the output goes to the journal")
 	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ))
-	environment.Spellings(cmd)
+	environment.AddAliases(cmd)
 	manpages.AddCommand(cmd)
 	return cmd
 }

@@ -32,12 +32,12 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 		notify(daemon.SdNotifyReady, "STATUS=off") // otherwise systemd would start it again
 		return nil
 	}
-	p, err := newParts(c, log)
+	p, err := newAgentSetup(c, log)
 	if err != nil {
 		return err
 	}
 	supervisor, registry := newSupervisor(), prometheus.NewRegistry()
-	p.Metrics, p.OnStatus = agent.NewMetrics(registry, p.Schedule), supervisor.tell
+	p.Metrics, p.OnStatus = agent.NewMetrics(registry, p.Schedule), supervisor.report
 	if c.Triggers.UpdateEngine {
 		switch file, err := claimCoordinator(coordinatorFile); {
 		case errors.Is(err, errTaken):
@@ -47,8 +47,8 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 		default:
 			defer file.Close()
 			p.OnStatus = func(s slots.Status, within time.Duration) {
-				supervisor.tell(s, within)
-				_ = tellCoordinator(file, c.Strategy, s.State) // if the file system in memory is full, a later call writes the state
+				supervisor.report(s, within)
+				_ = writeCoordinator(file, c.Strategy, s.State) // if the file system in memory is full, a later call writes the state
 			}
 		}
 	}
@@ -79,15 +79,15 @@ func run(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	return nil
 }
 
-// parts are a host and the configuration of its agent.
-type parts struct {
+// agentSetup are a host and the configuration of its agent.
+type agentSetup struct {
 	agent.Config
 	host *host.Host
 }
 
-// newParts finds errors at the start that would otherwise appear only after the machine
+// newAgentSetup finds errors at the start that would otherwise appear only after the machine
 // has a slot.
-func newParts(c *config.Config, log *slog.Logger) (*parts, error) {
+func newAgentSetup(c *config.Config, log *slog.Logger) (*agentSetup, error) {
 	m := &c.Machine
 	id, idErr := m.ReadID()
 	hostname, nameErr := os.Hostname()
@@ -98,7 +98,7 @@ func newParts(c *config.Config, log *slog.Logger) (*parts, error) {
 	}
 	log = log.With("machine", id, "group", m.Group)
 	h, err := host.New(c, client, host.StateDir(os.Getenv("STATE_DIRECTORY")), log) // the unit sets it
-	return &parts{agent.Config{
+	return &agentSetup{agent.Config{
 		Settings: c, Group: group, Machine: h, Schedule: schedule, StateDir: h.StateDir, Log: log, Changed: h.Changed,
 		Self:    slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		Version: build.Version(), Notes: host.RebootingUpdaters("/"), Boots: agent.Boots(host.DefaultStateDir),

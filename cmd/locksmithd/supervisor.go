@@ -35,9 +35,9 @@ func newSupervisor() *supervisor {
 // service manager notices missing messages.
 func notify(lines ...string) { _, _ = daemon.SdNotify(false, strings.Join(lines, "\n")) }
 
-// tell records the status, and when the agent will report again. It adjusts the watchdog
+// report records the status, and when the agent will report again. It adjusts the watchdog
 // timeout to that, because hooks may take longer than the unit file allows.
-func (s *supervisor) tell(status slots.Status, within time.Duration) {
+func (s *supervisor) report(status slots.Status, within time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status, s.until = status, time.Now().Add(within)
@@ -80,10 +80,17 @@ func (s *supervisor) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer) // an error means that the client has gone
 }
 
+// Limits of the HTTP server.
+const (
+	readTimeout    = 10 * time.Second
+	writeTimeout   = 30 * time.Second
+	maxHeaderBytes = 16 << 10
+)
+
 // server serves /healthz and the metrics.
 func (s *supervisor) server(registry *prometheus.Registry) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.Handle("GET /healthz", s)
-	return &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 16 << 10}
+	return &http.Server{Handler: mux, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, MaxHeaderBytes: maxHeaderBytes}
 }

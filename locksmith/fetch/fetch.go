@@ -93,11 +93,11 @@ func ReadCAs(file string) (*x509.CertPool, error) {
 	}
 	pem, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read authorities: %w", err)
+		return nil, fmt.Errorf("read CA certificates: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // some editors begin a file with a byte-order mark
-		return nil, &fs.PathError{Op: "read authorities:", Path: file, Err: errors.New("it contains no certificate")}
+		return nil, &fs.PathError{Op: "read CA certificates:", Path: file, Err: errors.New("it contains no certificate")}
 	}
 	return pool, nil
 }

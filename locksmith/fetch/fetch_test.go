@@ -96,7 +96,7 @@ func TestGetFails(t *testing.T) {
 		"long headers":               {Request{URL: server.URL + "/headers"}, nil, "header"},
 		"a truncated body":           {Request{URL: server.URL + "/broken", MaxBody: 1 << 10}, nil, "EOF"},
 		"no server":                  {Request{URL: closed.URL}, nil, "refused"},
-		"no authorities":             {Request{URL: server.URL, CAFile: missing}, fs.ErrNotExist, ""},
+		"no CA certificate":          {Request{URL: server.URL, CAFile: missing}, fs.ErrNotExist, ""},
 		"no certificate in the file": {Request{URL: server.URL, CAFile: os.DevNull}, nil, "no certificate"},
 		"no token":                   {Request{URL: server.URL, TokenFile: missing}, fs.ErrNotExist, ""},
 		"no URL":                     {Request{URL: "http://[::1"}, nil, "parse"},

@@ -78,7 +78,7 @@ func hidden(text []rune, i int) string {
 	case unicode.IsControl(r):
 		return "a control character"
 	case unicode.IsSpace(r):
-		return "a special blank"
+		return "a special space"
 	case strings.ContainsRune(invisibleLetters, r), !isNeeded && unicode.In(r, unicode.Cf, unicode.Variation_Selector):
 		return "an invisible character"
 	}

@@ -16,7 +16,7 @@ func TestText(t *testing.T) {
 		{"\tweb \u00a0\u200b", "web", "web "},
 		{"\u00a0 \u2003", "", " "},
 		{"two\u00a0words", "two words", "!character 4 is a no-break space (U+00A0)"},
-		{"two\u3000words", "two words", "!character 4 is a special blank (U+3000)"},
+		{"two\u3000words", "two words", "!character 4 is a special space (U+3000)"},
 		{"we\tb", "!character 3 is a tab (U+0009)", "!character 3 is a tab (U+0009)"},
 		{"we\rb", "!character 3 is a carriage return (U+000D)", "!character 3 is a carriage return"},
 		{"we\nb", "!character 3 is a line break (U+000A)", "!character 3 is a line break"},

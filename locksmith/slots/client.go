@@ -70,11 +70,11 @@ func (c *ClientConfig) TLS() (*tls.Config, error) {
 	if c.CAFile == "" && c.CertFile == "" && !slices.ContainsFunc(c.Endpoints, isHTTPS) {
 		return nil, nil
 	}
-	authorities, err := fetch.ReadCAs(c.CAFile)
+	roots, err := fetch.ReadCAs(c.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("slots: %w", err)
 	}
-	t := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: authorities}
+	t := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}
 	if c.CertFile == "" {
 		return t, nil
 	}

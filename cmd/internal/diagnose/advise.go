@@ -12,14 +12,14 @@ import (
 	"syscall"
 )
 
-// Advise says what to repair if err does not: the folder that keeps this process from a file, the address on which it
+// Advise says what to repair if err does not: the directory that keeps this process from a file, the address on which it
 // cannot listen, or the URL of a server that does not know the requested service. It returns "" for other errors.
 func Advise(err error) string {
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
-		return obstacle(failed.Path, failed.Err)
+		return advisePath(failed.Path, failed.Err)
 	}
 	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "listen" {
-		return inTheWay(failed)
+		return adviseListen(failed)
 	}
 	switch text := err.Error(); {
 	case strings.Contains(text, "unknown service etcdserverpb."):
@@ -30,8 +30,8 @@ func Advise(err error) string {
 	return ""
 }
 
-// obstacle says why a call with this path failed.
-func obstacle(path string, why error) string {
+// advisePath says why a call with this path failed.
+func advisePath(path string, why error) string {
 	path, err := filepath.Abs(path)
 	switch {
 	case err != nil:
@@ -47,14 +47,14 @@ func obstacle(path string, why error) string {
 	return ""
 }
 
-// inTheWay says what to do about an address on which this process cannot listen.
-func inTheWay(failed *net.OpError) string {
+// adviseListen says what to do about an address on which this process cannot listen.
+func adviseListen(failed *net.OpError) string {
 	socket, isSocket := failed.Addr.(*net.UnixAddr)
 	switch {
 	case isSocket && errors.Is(failed, syscall.EINVAL):
 		return "the path of a socket has at most 107 bytes"
 	case isSocket:
-		return obstacle(socket.Name, failed.Err)
+		return advisePath(socket.Name, failed.Err)
 	case errors.Is(failed, syscall.EADDRINUSE):
 		return "give another port, or stop the process that has this one: 'ss -ltnp' shows it"
 	case errors.Is(failed, syscall.EADDRNOTAVAIL):
@@ -65,7 +65,7 @@ func inTheWay(failed *net.OpError) string {
 	return ""
 }
 
-// denied says what this process may not do, and with which file or folder.
+// denied says what this process may not do, and with which file or directory.
 func denied(path string) string {
 	_, err := os.Stat(path)
 	if errors.Is(err, fs.ErrPermission) {

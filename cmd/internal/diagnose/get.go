@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// mostBodyBytes is more than the metrics of a member take.
-const mostBodyBytes = 64 << 20
+// maxBodyBytes is more than the metrics of a member take.
+const maxBodyBytes = 64 << 20
 
 // Get requests a path of an endpoint over HTTP and returns the body. secure is as for Probe.
 func Get(ctx context.Context, endpoint, path string, secure *tls.Config) ([]byte, error) {
@@ -38,5 +38,5 @@ func Get(ctx context.Context, endpoint, path string, secure *tls.Config) ([]byte
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: %s", to.String(), response.Status)
 	}
-	return io.ReadAll(io.LimitReader(response.Body, mostBodyBytes))
+	return io.ReadAll(io.LimitReader(response.Body, maxBodyBytes))
 }

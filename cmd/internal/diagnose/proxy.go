@@ -45,25 +45,38 @@ func connect(ctx context.Context, proxy *url.URL, address string) (net.Conn, err
 		password, _ := u.Password()
 		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(u.Username()+":"+password)))
 	}
-	deadline, _ := ctx.Deadline() // zero is none
-	answer := bufio.NewReader(conn)
-	if err = cmp.Or(conn.SetDeadline(deadline), request.Write(conn)); err == nil {
-		var response *http.Response
-		if response, err = http.ReadResponse(answer, request); err == nil && response.StatusCode != http.StatusOK {
-			err = fmt.Errorf("its answer is %s", response.Status)
-		}
-	}
+	t, err := openTunnel(ctx, conn, request)
 	if err != nil {
 		conn.Close() // the first error matters
 		return nil, err
 	}
-	return &tunnel{conn, answer}, nil
+	return t, nil
+}
+
+// openTunnel sends a CONNECT request to a proxy, and reads its response.
+func openTunnel(ctx context.Context, conn net.Conn, request *http.Request) (*tunnel, error) {
+	deadline, _ := ctx.Deadline() // zero is none
+	if err := conn.SetDeadline(deadline); err != nil {
+		return nil, err
+	}
+	if err := request.Write(conn); err != nil {
+		return nil, err
+	}
+	in := bufio.NewReader(conn)
+	response, err := http.ReadResponse(in, request)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("its answer is %s", response.Status)
+	}
+	return &tunnel{conn, in}, nil
 }
 
 // tunnel is a connection whose first bytes may have come with the proxy's answer.
 type tunnel struct {
 	net.Conn
-	answer *bufio.Reader
+	in *bufio.Reader
 }
 
-func (t *tunnel) Read(b []byte) (int, error) { return t.answer.Read(b) }
+func (t *tunnel) Read(b []byte) (int, error) { return t.in.Read(b) }

@@ -37,10 +37,10 @@ func Set(flags *pflag.FlagSet, prefix string, environ []string) (unknown []strin
 	return unknown, nil
 }
 
-// Spellings accepts the flag names of the project's other programs, on the command line and in the environment, and
+// AddAliases accepts the flag names of the project's other programs, on the command line and in the environment, and
 // values as people see them: without hidden characters. It also adds the command version, which does the same as
 // --version. Call it after all commands were added to root.
-func Spellings(root *cobra.Command) {
+func AddAliases(root *cobra.Command) {
 	known := map[string]bool{}
 	for _, c := range tree(root) {
 		for _, flags := range []*pflag.FlagSet{c.PersistentFlags(), c.Flags()} {
@@ -92,7 +92,7 @@ func addShorthands(c *cobra.Command, flags *pflag.FlagSet) {
 			if flags.ShorthandLookup(short) != nil {
 				continue
 			}
-			flags.VarPF(&sameAs{format.Value, flags, name}, short, short, format.Usage).Hidden = true
+			flags.VarPF(&aliasValue{format.Value, flags, name}, short, short, format.Usage).Hidden = true
 			if complete, ok := c.GetFlagCompletionFunc(name); ok {
 				_ = c.RegisterFlagCompletionFunc(short, complete) // the flag exists and has no completion yet
 			}
@@ -100,14 +100,14 @@ func addShorthands(c *cobra.Command, flags *pflag.FlagSet) {
 	}
 }
 
-// sameAs is a flag value that sets another flag.
-type sameAs struct {
+// aliasValue is a flag value that sets another flag.
+type aliasValue struct {
 	pflag.Value
 	flags *pflag.FlagSet
 	name  string
 }
 
-func (v *sameAs) Set(text string) error { return v.flags.Set(v.name, text) }
+func (v *aliasValue) Set(text string) error { return v.flags.Set(v.name, text) }
 
 func newVersionCommand() *cobra.Command {
 	return &cobra.Command{

@@ -1,4 +1,4 @@
-// Package logging writes log records as text for people.
+// Package logging writes log records as text for operators.
 package logging
 
 import (

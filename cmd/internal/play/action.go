@@ -20,10 +20,10 @@ type action struct {
 }
 
 const (
-	actionTimeout = 30 * time.Second // for membership changes
-	unhealthyWait = 10 * time.Second // how long a refused membership change is repeated
-	mostDiskDelay = 5000             // milliseconds
-	stopGrace     = 5 * time.Second  // how long a member may take to end after SIGTERM
+	actionTimeout      = 30 * time.Second // for membership changes
+	unhealthyWait      = 10 * time.Second // how long a refused membership change is repeated
+	maxDiskDelayMillis = 5000             // milliseconds
+	stopGrace          = 5 * time.Second  // how long a member may take to end after SIGTERM
 )
 
 // do executes an action and records an event that explains it.
@@ -38,17 +38,17 @@ func (p *Playground) do(ctx context.Context, a action) error {
 	case "add":
 		name, err := p.addVoter(ctx)
 		if err == nil {
-			p.record.tell(act, "You added %s. %s", name, p.look().size())
+			p.record.addEvent(act, "You added %s. %s", name, p.currentView().size())
 		}
 		return err
 	case "spare":
 		return p.addSpare(ctx)
 	case "heal":
 		p.locked(func() { clear(p.faults) })
-		p.record.tell(act, "You repaired all links.")
+		p.record.addEvent(act, "You repaired all links.")
 		return nil
 	case "work":
-		p.record.tell(act, "Three workers take turns on a ledger. A lock in the cluster says whose turn it is.")
+		p.record.addEvent(act, "Three workers take turns on a ledger. A lock in the cluster says whose turn it is.")
 		return p.startLedger(a.Tokens)
 	case "rest":
 		p.setLedger(nil)
@@ -71,28 +71,28 @@ func (p *Playground) do(ctx context.Context, a action) error {
 
 // doTo executes an action on one member.
 func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
-	now := p.look()
+	now := p.currentView()
 	was := now.find(n.Name).Process
 	if a.Do == "kill" && !was.exists() || a.Do == "freeze" && was != running {
 		return fmt.Errorf("%s does not run", n.Name)
 	}
 	switch a.Do {
 	case "kill":
-		p.record.tell(act, "You killed %s. %s", n.Name, now.lost(n.Name))
+		p.record.addEvent(act, "You killed %s. %s", n.Name, now.lost(n.Name))
 		n.Kill()
 	case "freeze":
 		n.Signal(syscall.SIGSTOP)
 		p.setProcess(n, frozen)
-		p.record.tell(act, "You froze %s: its process exists and does nothing. %s%s", n.Name,
+		p.record.addEvent(act, "You froze %s: its process exists and does nothing. %s%s", n.Name,
 			now.ifOthers("The others cannot know whether it is dead or slow, so they wait for a second. ", ""), now.lost(n.Name))
 	case "start":
 		return p.resume(n, was, now)
 	case "restart":
-		p.record.tell(act, "You restart %s, as for an upgrade. %s", n.Name,
+		p.record.addEvent(act, "You restart %s, as for an upgrade. %s", n.Name,
 			now.ifOthers("A leader first hands over to another member.", "It is the only member, so writes wait until it is back."))
 		return p.restart(n)
 	case "wipe":
-		p.record.tell(act, "You destroyed the disk of %s. %s", n.Name, now.lost(n.Name))
+		p.record.addEvent(act, "You destroyed the disk of %s. %s", n.Name, now.lost(n.Name))
 		n.Kill()
 		if err := os.RemoveAll(n.DataDir); err != nil {
 			return fmt.Errorf("playground: %w", err)
@@ -103,7 +103,7 @@ func (p *Playground) doTo(ctx context.Context, n *node, a action) error {
 		if err := p.remove(ctx, n); err != nil {
 			return err
 		}
-		p.record.tell(act, "You removed %s. %s", n.Name, p.look().size())
+		p.record.addEvent(act, "You removed %s. %s", n.Name, p.currentView().size())
 	case "disk":
 		return p.slowDisk(n, a.Delay, now)
 	case "link":
@@ -131,7 +131,7 @@ func (p *Playground) resume(n *node, was process, now view) (err error) {
 		err = p.start(n)
 	}
 	if err == nil {
-		p.record.tell(act, "%s%s", n.Name, text)
+		p.record.addEvent(act, "%s%s", n.Name, text)
 	}
 	return err
 }
@@ -150,21 +150,21 @@ func (p *Playground) restart(n *node) error {
 
 // slowDisk delays each flush of a member to its disk.
 func (p *Playground) slowDisk(n *node, delay int64, now view) error {
-	if delay < 0 || delay > mostDiskDelay {
-		return fmt.Errorf("the delay of a disk is 0 to %d milliseconds", mostDiskDelay)
+	if delay < 0 || delay > maxDiskDelayMillis {
+		return fmt.Errorf("the delay of a disk is 0 to %d milliseconds", maxDiskDelayMillis)
 	}
-	if n.diskMillis.Load() < 0 {
+	if n.diskMillis.Load() == cannotSlowDisk {
 		return errors.New("this system cannot slow down a disk: that needs Linux with seccomp")
 	}
 	n.diskMillis.Store(delay)
 	if delay == 0 {
-		p.record.tell(act, "The disk of %s is fast again.", n.Name)
+		p.record.addEvent(act, "The disk of %s is fast again.", n.Name)
 		return nil
 	}
 	effect := "Clients do not notice while the disks of the leader and of a majority are fast."
 	if now.leader().Name == n.Name {
 		effect = "It is the leader, which confirms a write only when its own disk has it. So all writes take longer."
 	}
-	p.record.tell(act, "Each flush to the disk of %s takes %d ms longer. %s", n.Name, delay, effect)
+	p.record.addEvent(act, "Each flush to the disk of %s takes %d ms longer. %s", n.Name, delay, effect)
 	return nil
 }

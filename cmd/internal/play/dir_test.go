@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestKilledPlayground checks that the next playground removes the folder of a killed one, but not that of a running
+// TestKilledPlayground checks that the next playground removes the directory of a killed one, but not that of a running
 // one.
 func TestKilledPlayground(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())

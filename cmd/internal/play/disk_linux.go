@@ -36,7 +36,7 @@ func (p *Playground) attachDisk(life context.Context, n *node) {
 		// A process inherits the filter of the thread that starts it.
 		runtime.LockOSThread() // never unlocked, so that no other goroutine runs under the filter
 		if listener, err := filterSyncs(); err != nil {
-			n.diskMillis.Store(-1)
+			n.diskMillis.Store(cannotSlowDisk)
 		} else {
 			p.spawn(func() { delaySyncs(life, n, listener) })
 		}
@@ -72,19 +72,19 @@ func delaySyncs(life context.Context, n *node, listener int) {
 	open, _ := file.SyscallConn() // fails only for nil
 	control := func(request uintptr, argument unsafe.Pointer) (errno unix.Errno) {
 		// After Close, this does nothing: the number of the descriptor may belong to another file.
-		open.Control(func(fd uintptr) { _, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, request, uintptr(argument)) })
+		_ = open.Control(func(fd uintptr) { _, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, request, uintptr(argument)) })
 		return errno
 	}
 	for life.Err() == nil {
 		var call notification
 		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
-		unix.Poll(ready, int(askInterval.Milliseconds())) // after an error, nothing is ready
+		_, _ = unix.Poll(ready, int(pollInterval.Milliseconds())) // after an error, nothing is ready
 		if ready[0].Revents&unix.POLLIN == 0 || control(unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) != 0 {
 			continue // no call, or its process was killed in the meantime
 		}
 		time.AfterFunc(time.Duration(n.diskMillis.Load())*time.Millisecond, func() {
 			a := answer{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-			control(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&a)) // fails only if the process was killed
+			_ = control(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&a)) // fails only if the process was killed
 		})
 	}
 }

@@ -5,4 +5,4 @@ package play
 import "context"
 
 // attachDisk notes that the disk stays as it is: only Linux can slow it down without root permissions.
-func (*Playground) attachDisk(_ context.Context, n *node) { n.diskMillis.Store(-1) }
+func (*Playground) attachDisk(_ context.Context, n *node) { n.diskMillis.Store(cannotSlowDisk) }

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// replayed is how long before its end the record of an election may begin.
-	replayed = 5 * time.Second
-	// answered is how long after the first message of a new leader its election is recorded, with the answers.
-	answered = 500 * time.Millisecond
+	// replayWindow is how long before its end the record of an election may begin.
+	replayWindow = 5 * time.Second
+	// responseWindow is how long after the first message of a new leader its election is recorded, with the answers.
+	responseWindow = 500 * time.Millisecond
 )
 
 // Election is the messages with which a member became the leader.
@@ -80,11 +80,11 @@ func (t *traffic) election(now time.Time) *Election {
 	passed := now.Sub(t.began)
 	won := slices.IndexFunc(t.messages, func(m message) bool { return m.leads() && m.term > t.term })
 	if won < 0 {
-		t.messages = slices.DeleteFunc(t.messages, func(m message) bool { return m.at < passed-replayed })
+		t.messages = slices.DeleteFunc(t.messages, func(m message) bool { return m.at < passed-replayWindow })
 		return nil
 	}
 	first, old := t.messages[won], t.term
-	if passed < first.at+answered {
+	if passed < first.at+responseWindow {
 		return nil
 	}
 	t.term = first.term

@@ -41,7 +41,7 @@ func TestElectionsInTraffic(t *testing.T) {
 		}
 		var got []string
 		var leader string
-		if e := traffic.election(time.Now().Add(answered)); e != nil {
+		if e := traffic.election(time.Now().Add(responseWindow)); e != nil {
 			leader = e.Leader
 			for _, m := range e.Messages {
 				got = append(got, fmt.Sprintf("%s>%s %s %d", m.From, m.To, strings.TrimPrefix(m.Type, "Msg"), m.Term))
@@ -50,7 +50,7 @@ func TestElectionsInTraffic(t *testing.T) {
 		if leader != c.leader || !slices.Equal(got, want) {
 			t.Errorf("the election of %q has the messages %q, want %q with %q", leader, got, c.leader, want)
 		}
-		if e := traffic.election(time.Now().Add(replayed + time.Second)); e != nil || len(traffic.messages) > 0 {
+		if e := traffic.election(time.Now().Add(replayWindow + time.Second)); e != nil || len(traffic.messages) > 0 {
 			t.Errorf("%s: later, there is the election %+v, and %d messages are left", c.messages, e, len(traffic.messages))
 		}
 	}

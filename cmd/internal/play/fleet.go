@@ -67,7 +67,7 @@ func (p *Playground) startFleet(fences, pause bool) error {
 		p.spawn(func() { m.reboot(group) })
 	}
 	p.now.Fleet = f
-	p.record.tell(act, "Six machines want to reboot for a new kernel. One at a time may: the store has one slot.")
+	p.record.addEvent(act, "Six machines want to reboot for a new kernel. One at a time may: the store has one slot.")
 	return nil
 }
 
@@ -84,7 +84,7 @@ func (m *Machine) reboot(group *slots.Group) {
 		sleep(ctx, drainTime)
 		m.pauseIfAsked(slot)
 		if m.fleet.Fences && errors.Is(slot.SetPhase(ctx, slots.Rebooting, boot, ""), slots.ErrNotHeld) {
-			m.tell(good, "%s compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
+			m.addEvent(good, "%s compares the fence of its slot before it reboots. Another machine has the slot now, so it stays up and waits for the next one.")
 			m.set(wantsSlot)
 			continue
 		}
@@ -93,10 +93,10 @@ func (m *Machine) reboot(group *slots.Group) {
 		m.await(paused, false) // so that the paused machine meets this one, however late it wakes up
 		m.set(hasSlot)
 		// These calls fail only if the slot was freed.
-		slot.SetPhase(ctx, slots.Rebooting, boot, "")
-		slot.SetPhase(ctx, slots.Back, nextBoot, "")
-		slot.SetPhase(ctx, slots.Verifying, nextBoot, "")
-		slot.ReleaseReturned(ctx, time.Now())
+		_ = slot.SetPhase(ctx, slots.Rebooting, boot, "")
+		_ = slot.SetPhase(ctx, slots.Back, nextBoot, "")
+		_ = slot.SetPhase(ctx, slots.Verifying, nextBoot, "")
+		_ = slot.ReleaseReturned(ctx, time.Now())
 		m.set(up)
 		return
 	}
@@ -126,14 +126,14 @@ func (m *Machine) pauseIfAsked(slot *slots.Slot) {
 		return
 	}
 	m.set(paused)
-	m.tell(act, "%s has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
+	m.addEvent(act, "%s has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
 	sleep(m.p.ctx, pauseBefore)
 	if err := slot.Unlock(m.p.ctx, "playground", m.Name+" does not answer", time.Now()); err != nil {
 		return // the playground ends
 	}
-	m.tell(info, "An operator gives up on %s and frees its slot. The next machine gets it.")
+	m.addEvent(info, "An operator gives up on %s and frees its slot. The next machine gets it.")
 	m.await(rebooting, true)
-	m.tell(info, "The agent of %s wakes up while another machine is down. It still believes that it may reboot.")
+	m.addEvent(info, "The agent of %s wakes up while another machine is down. It still believes that it may reboot.")
 }
 
 // await waits until some machine has a state, or until none has it.
@@ -143,9 +143,9 @@ func (m *Machine) await(state string, some bool) {
 	}
 }
 
-// tell records an event about the paused machine. The %s in the text is its name.
-func (m *Machine) tell(kind, text string) {
-	m.p.locked(func() { m.fleet.Verdict = m.p.record.tell(kind, text, m.Name) })
+// addEvent records an event about the paused machine. The %s in the text is its name.
+func (m *Machine) addEvent(kind, text string) {
+	m.p.locked(func() { m.fleet.Verdict = m.p.record.addEvent(kind, text, m.Name) })
 }
 
 // set changes the state of the machine and counts outages of the service.
@@ -156,10 +156,11 @@ func (m *Machine) set(state string) {
 	m.State = state
 	if serving := machineCount - f.count(rebooting); state == rebooting && serving == fleetNeeds-1 {
 		f.Outages++
-		f.Verdict = m.p.record.tell(bad, "%s does not compare the fence and reboots too. Now %d of %d machines are up, and the service needs %d: it is down.", m.Name, serving, machineCount, fleetNeeds)
+		f.Verdict = m.p.record.addEvent(bad, "%s does not compare the fence and reboots too. Now %d of %d machines are up, and the service needs %d: it is down.", m.Name, serving, machineCount, fleetNeeds)
 	}
-	if f.Running = f.count(up) < machineCount; !f.Running {
-		m.p.record.tell(good, "All six machines have rebooted.")
+	f.Running = f.count(up) < machineCount
+	if !f.Running {
+		m.p.record.addEvent(good, "All six machines have rebooted.")
 	}
 }
 

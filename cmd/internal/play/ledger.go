@@ -24,8 +24,8 @@ const (
 )
 
 const (
-	othersBook  = 2 // how many bookings other workers make before a paused worker continues
-	mostEntries = 7
+	othersBook = 2 // how many bookings other workers make before a paused worker continues
+	maxEntries = 7
 )
 
 // Ledger is the resource that the workers' lock protects: a total that each worker in turn increases by one. It checks
@@ -79,8 +79,9 @@ func (p *Playground) startLedger(tokens bool) error {
 		l.Workers = append(l.Workers, w)
 		p.spawn(func() {
 			p.serveWorker(l, w, requests, answers)
-			if <-alive.Done(); ctx.Err() == nil {
-				p.record.tell(bad, "The process of %s has ended (%s). Stop the workers and start them again.", name, cmd.ProcessState)
+			<-alive.Done()
+			if ctx.Err() == nil {
+				p.record.addEvent(bad, "The process of %s has ended (%s). Stop the workers and start them again.", name, cmd.ProcessState)
 			}
 		})
 	}
@@ -128,7 +129,9 @@ func (p *Playground) serveWorker(l *Ledger, w *Worker, requests io.Reader, answe
 			l.read(w, r.Token)
 		}
 		p.mu.Unlock()
-		json.NewEncoder(answers).Encode(answer) // fails only if the process has ended
+		if json.NewEncoder(answers).Encode(answer) != nil {
+			return // the process has ended
+		}
 	}
 }
 
@@ -138,8 +141,8 @@ func (l *Ledger) read(w *Worker, token fence.Token) {
 	if l.pause {
 		l.pause = false
 		w.State = paused
-		w.process.Signal(syscall.SIGSTOP) // fails only if the process has ended
-		l.Verdict = l.record.tell(act, "%s has the lock with token %d, has read the total %d, and is paused now. A long garbage collection or a frozen virtual machine does the same.", w.Name, token.Fields().Revision, l.Total)
+		_ = w.process.Signal(syscall.SIGSTOP) // fails only if the process has ended
+		l.Verdict = l.record.addEvent(act, "%s has the lock with token %d, has read the total %d, and is paused now. A long garbage collection or a frozen virtual machine does the same.", w.Name, token.Fields().Revision, l.Total)
 		l.sleeper, l.wakeAt = w, l.Booked+othersBook
 	}
 }
@@ -150,22 +153,22 @@ func (l *Ledger) write(w *Worker, token fence.Token, total int, refused bool) {
 	switch {
 	case refused:
 		entry.Verdict = "refused"
-		l.Verdict = l.record.tell(good, "The ledger refuses what %s writes: token %d is older than one that it has seen. Nothing is lost.", w.Name, entry.Token)
+		l.Verdict = l.record.addEvent(good, "The ledger refuses what %s writes: token %d is older than one that it has seen. Nothing is lost.", w.Name, entry.Token)
 	case total <= l.Total:
 		entry.Verdict = "damage"
-		l.Verdict = l.record.tell(bad, "The ledger does not compare tokens and accepts what %s writes. The total goes from %d to %d: the bookings in between are lost.", w.Name, l.Total, total)
+		l.Verdict = l.record.addEvent(bad, "The ledger does not compare tokens and accepts what %s writes. The total goes from %d to %d: the bookings in between are lost.", w.Name, l.Total, total)
 	case w.State == paused:
-		l.Verdict = l.record.tell(info, "%s wakes up and still has the lock.", w.Name)
+		l.Verdict = l.record.addEvent(info, "%s wakes up and still has the lock.", w.Name)
 	}
 	w.State = waits
-	l.Entries = appendLatest(l.Entries, mostEntries, entry)
+	l.Entries = appendLatest(l.Entries, maxEntries, entry)
 	if !refused {
 		l.Total = total
 		l.Booked++
 	}
 	if w := l.sleeper; w != nil && l.Booked >= l.wakeAt {
 		l.sleeper = nil
-		l.Verdict = l.record.tell(info, "%s did not renew its lease, so the lock went to other workers, and they have booked. %[1]s wakes up now, knows nothing of that, and writes.", w.Name)
-		w.process.Signal(syscall.SIGCONT)
+		l.Verdict = l.record.addEvent(info, "%s did not renew its lease, so the lock went to other workers, and they have booked. %[1]s wakes up now, knows nothing of that, and writes.", w.Name)
+		_ = w.process.Signal(syscall.SIGCONT) // fails only if the process has ended
 	}
 }

@@ -2,7 +2,6 @@ package play
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +61,7 @@ func (p *Playground) changeLink(from *node, a action) error {
 		return errors.New("only on Linux can the playground tell who has opened a connection, and so cut a link")
 	}
 	p.locked(func() { p.faults[pair{from.Name, to.Name}] = a.Fault })
-	p.record.tell(act, story, from.Name, to.Name)
+	p.record.addEvent(act, story, from.Name, to.Name)
 	return nil
 }
 
@@ -72,7 +71,7 @@ func (p *Playground) open(n *node) (*local.Proxy, error) {
 	return local.StartProxyAt(host(n.PeerURL), host(n.PeerListen), func(ctx context.Context, target io.Writer, caller net.Conn) {
 		in := bufio.NewReaderSize(&link{p: p, ctx: ctx, pair: pair{to: n.Name}, caller: caller, target: target}, 32<<10)
 		tap(in, func(m *raftpb.Message) { p.locked(func() { p.traffic.note(n.Name, m) }) })
-		io.Copy(io.Discard, in)
+		_, _ = io.Copy(io.Discard, in) // reading forwards the rest, until the connection ends
 	})
 }
 
@@ -97,13 +96,16 @@ func (l *link) Read(b []byte) (int, error) {
 		l.from = l.p.callerOf(l.caller)
 	}
 	for l.fault() == cut && l.ctx.Err() == nil {
-		sleep(l.ctx, askInterval)
+		sleep(l.ctx, pollInterval)
 	}
 	if l.fault() == slow {
 		sleep(l.ctx, slowLink)
 	}
 	l.p.locked(func() { l.p.sent[l.pair] += n })
-	return n, cmp.Or(err, l.ctx.Err())
+	if err != nil {
+		return n, err
+	}
+	return n, l.ctx.Err()
 }
 
 func (l *link) fault() fault {
@@ -119,13 +121,14 @@ func (p *Playground) callerOf(conn net.Conn) string {
 		return strings.HasSuffix(field, fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port))
 	}
 	sockets, _ := os.ReadFile("/proc/net/tcp") // only Linux has it
+	const local, remote, inode = 1, 2, 9       // its columns
 	socket := ""
 	for line := range strings.Lines(string(sockets)) {
-		if f := strings.Fields(line); len(f) > 9 && isAt(f[1], conn.RemoteAddr()) && isAt(f[2], conn.LocalAddr()) && f[9] != "0" {
-			socket = "socket:[" + f[9] + "]"
+		if f := strings.Fields(line); len(f) > inode && isAt(f[local], conn.RemoteAddr()) && isAt(f[remote], conn.LocalAddr()) && f[inode] != "0" {
+			socket = "socket:[" + f[inode] + "]"
 		}
 	}
-	for _, m := range p.look() {
+	for _, m := range p.currentView() {
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.PID)) // the pattern is well formed
 		for _, file := range files {
 			if target, err := os.Readlink(file); err == nil && target == socket {

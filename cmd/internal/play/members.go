@@ -31,21 +31,24 @@ const (
 // exists reports whether there is a process.
 func (p process) exists() bool { return p == running || p == frozen }
 
+// cannotSlowDisk is the delay of a disk on a system that cannot slow it down.
+const cannotSlowDisk = -1
+
 // node is one member with its disk and state.
 type node struct {
 	local.Server
 	ctx        context.Context // its end kills the member
 	cancel     context.CancelFunc
-	diskMillis atomic.Int64 // delay of each flush; -1: this system cannot slow down disks
+	diskMillis atomic.Int64 // delay of each flush, or cannotSlowDisk
 
 	acting sync.Mutex // held during an action; allows one at a time
 	// Guarded by acting.
-	front *local.Proxy // of the last process; nil before the first start
+	proxy *local.Proxy // of the last process; nil before the first start
 	empty bool         // its data were deleted once
 
 	// Guarded by Playground.mu.
-	view MemberView // Process is what the last action has left; see look
-	seen sight
+	view     MemberView // Process is what the last action has left; see currentView
+	observed observation
 }
 
 // startMembers starts a cluster.
@@ -96,8 +99,8 @@ func newClient(endpoints ...string) (*clientv3.Client, error) {
 	return c, nil
 }
 
-// reach directs the playground's own client to the members that respond.
-func (p *Playground) reach(all view) {
+// updateEndpoints directs the playground's own client to the members that respond.
+func (p *Playground) updateEndpoints(all view) {
 	var answer []string
 	for _, one := range all {
 		if one.Role != down && one.Role != silent && one.Role != learner { // a learner refuses most calls
@@ -114,17 +117,17 @@ func (p *Playground) start(n *node) error {
 	flags := []string{"--log-format", "text"}
 	others := slices.DeleteFunc(p.servers(), func(s *local.Server) bool { return s == &n.Server })
 	switch {
-	case n.empty && len(others) == 0: // nobody has a copy, so it founds a new cluster
+	case n.empty && len(others) == 0: // nobody has a copy, so it bootstraps a new cluster
 		n.Flags, n.empty = n.MemberFlags(p.servers(), clusterToken, "new"), false
-	case p.keeps() && len(others) > 0: // the cluster decides what the machine is, with or without data
+	case p.hasAutopilot() && len(others) > 0: // the cluster decides what the machine is, with or without data
 		n.Flags, n.empty = n.JoinFlags(others), false
 	case n.empty:
 		flags = append(flags, "--rebuild-from-peers") // no effect if the data are complete
 	}
-	if n.front != nil {
-		n.front.Close() // frees its port, if the end of the last process has not yet
+	if n.proxy != nil {
+		n.proxy.Close() // frees its port, if the end of the last process has not yet
 	}
-	front, err := p.open(n)
+	proxy, err := p.open(n)
 	if err != nil {
 		return err
 	}
@@ -132,15 +135,15 @@ func (p *Playground) start(n *node) error {
 	p.attachDisk(life, n)
 	if err := n.Start(flags...); err != nil {
 		ended()
-		front.Close()
+		proxy.Close()
 		return fmt.Errorf("playground: %w", err)
 	}
-	n.front = front
+	n.proxy = proxy
 	p.setProcess(n, running)
 	exited := n.Exited()
 	p.spawn(func() {
 		defer ended()
-		defer front.Close() // it must refuse connections like an ended process, so that the others notice at once
+		defer proxy.Close() // it must refuse connections like an ended process, so that the others notice at once
 		select {
 		case <-exited:
 		case <-n.ctx.Done():
@@ -168,8 +171,8 @@ func (p *Playground) find(name string) (*node, error) {
 func (p *Playground) add(admit func(*node) error) (name string, err error) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	if len(p.servers()) >= MostMembers {
-		return "", fmt.Errorf("the playground has room for %d members: remove one first", MostMembers)
+	if len(p.servers()) >= MaxMembers {
+		return "", fmt.Errorf("the playground has room for %d members: remove one first", MaxMembers)
 	}
 	n, err := p.newNode()
 	if err != nil {
@@ -189,7 +192,7 @@ func (p *Playground) add(admit func(*node) error) (name string, err error) {
 // addVoter adds a member as an operator does with 'member add'.
 func (p *Playground) addVoter(ctx context.Context) (name string, err error) {
 	return p.add(func(n *node) error {
-		if p.keeps() {
+		if p.hasAutopilot() {
 			return errors.New("the cluster chooses its voters itself: add a spare machine")
 		}
 		n.Flags = n.MemberFlags(append(p.servers(), &n.Server), clusterToken, "existing")
@@ -231,7 +234,7 @@ func (n *node) in(list *clientv3.MemberListResponse) *pb.Member {
 // whenHealthy repeats a membership change while the cluster refuses it because some member has been connected for only
 // a few seconds.
 func whenHealthy[M, R any](ctx context.Context, change func(context.Context, M) (R, error), member M) error {
-	for end := time.Now().Add(unhealthyWait); ; sleep(ctx, askInterval) {
+	for end := time.Now().Add(unhealthyWait); ; sleep(ctx, pollInterval) {
 		if _, err := change(ctx, member); !errors.Is(err, rpctypes.ErrUnhealthy) || time.Now().After(end) {
 			return err
 		}

@@ -25,8 +25,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// MostMembers is the largest cluster of a playground.
-const MostMembers = 7
+// MaxMembers is the largest cluster of a playground.
+const MaxMembers = 7
 
 // Config configures a playground. Every field is required.
 type Config struct {
@@ -93,7 +93,7 @@ func Start(c Config) (_ *Playground, err error) {
 	}
 	p.URL = "http://" + listener.Addr().String() + "/"
 	p.http.Handler, p.http.ReadHeaderTimeout = p.handler(), 10*time.Second
-	p.spawn(func() { p.http.Serve(listener) }) // returns when Stop closes the server
+	p.spawn(func() { _ = p.http.Serve(listener) }) // returns when Stop closes the server
 	return p, nil
 }
 
@@ -125,16 +125,16 @@ func (p *Playground) Stop() error {
 
 const dirPattern = "coordd-play-*"
 
-// newDir creates the folder of a playground and locks it for the playground's lifetime. It also removes the unlocked
-// folders of killed playgrounds.
+// newDir creates the directory of a playground and locks it for the playground's lifetime. It also removes the unlocked
+// directories of killed playgrounds.
 func newDir() (*os.File, error) {
 	found, _ := filepath.Glob(filepath.Join(os.TempDir(), dirPattern)) // the pattern is well formed
 	for _, name := range found {
 		if content, err := os.ReadDir(name); err != nil || len(content) == 0 {
-			continue // another user's folder, or one whose playground has not locked it yet
+			continue // another user's directory, or one whose playground has not locked it yet
 		}
 		if dir, err := lockDir(name); err == nil {
-			os.RemoveAll(name) // the next playground removes the rest
+			_ = os.RemoveAll(name) // the next playground removes the rest
 			dir.Close()
 		}
 	}

@@ -80,7 +80,7 @@ func startPlayground(t testing.TB, members int) *user {
 	return u
 }
 
-// patience limits the wait for one event. It is long, because machines can be slow.
+// timeout limits the wait for one event. It is long, because machines can be slow.
 const patience = 2 * time.Minute
 
 // await returns the first moment for which wanted returns true.
@@ -230,7 +230,7 @@ func TestSpareMachine(t *testing.T) {
 	t.Parallel()
 	u := startPlayground(t, 3)
 	lost := view(u.await("a leader", healthy(3)).Members).leader().Name
-	has := func(m Moment, name string, s seat, roles ...role) bool {
+	has := func(m Moment, name string, s memberKind, roles ...role) bool {
 		one := view(m.Members).find(name)
 		return one.Seat == s && slices.Contains(roles, one.Role)
 	}

@@ -10,7 +10,7 @@ import (
 
 const (
 	momentInterval = 200 * time.Millisecond
-	mostMoments    = 1500 // five minutes
+	maxMoments     = 1500 // five minutes
 )
 
 // Moment is everything that the page shows at one time, in the JSON form that the page receives.
@@ -28,16 +28,16 @@ type Moment struct {
 
 // MemberView is one member.
 type MemberView struct {
-	Name    string   `json:"name"`
-	URL     string   `json:"url"` // for clients
-	PID     int      `json:"pid"`
-	Process process  `json:"process"`
-	Role    role     `json:"role"`
-	Seat    seat     `json:"seat,omitempty"`
-	Term    uint64   `json:"term"`
-	Index   uint64   `json:"index"` // of the newest entry that the member knows to be committed
-	Disk    int64    `json:"disk"`  // delay in milliseconds; -1: disks cannot be slowed down
-	Log     []string `json:"log"`
+	Name    string     `json:"name"`
+	URL     string     `json:"url"` // for clients
+	PID     int        `json:"pid"`
+	Process process    `json:"process"`
+	Role    role       `json:"role"`
+	Seat    memberKind `json:"seat,omitempty"`
+	Term    uint64     `json:"term"`
+	Index   uint64     `json:"index"` // of the newest entry that the member knows to be committed
+	Disk    int64      `json:"disk"`  // delay in milliseconds; -1: disks cannot be slowed down
+	Log     []string   `json:"log"`
 }
 
 // The kinds of events.
@@ -61,7 +61,7 @@ type recorder struct {
 
 	mu      sync.Mutex
 	events  []Event       // for the next moment
-	moments [][]byte      // at most mostMoments
+	moments [][]byte      // at most maxMoments
 	count   int           // of all moments so far
 	changed chan struct{} // closed when there is a new moment
 }
@@ -70,8 +70,8 @@ func newRecorder(began time.Time) *recorder {
 	return &recorder{began: began, changed: make(chan struct{})}
 }
 
-// tell adds an event to the next moment. It returns the event for a scene that shows it next to its buttons.
-func (r *recorder) tell(kind, format string, args ...any) *Event {
+// addEvent adds an event to the next moment. It returns the event for a scene that shows it next to its buttons.
+func (r *recorder) addEvent(kind, format string, args ...any) *Event {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e := Event{At: time.Since(r.began).Milliseconds(), Kind: kind, Text: fmt.Sprintf(format, args...)}
@@ -88,16 +88,16 @@ func (r *recorder) add(m Moment) {
 	if err != nil {
 		panic("playground: a moment cannot be encoded: " + err.Error())
 	}
-	r.moments = appendLatest(r.moments, mostMoments, data)
+	r.moments = appendLatest(r.moments, maxMoments, data)
 	r.count++
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
 // appendLatest appends to a list, and keeps at most so many of its last items.
-func appendLatest[T any](list []T, most int, items ...T) []T {
+func appendLatest[T any](list []T, limit int, items ...T) []T {
 	list = append(list, items...)
-	return list[max(0, len(list)-most):]
+	return list[max(0, len(list)-limit):]
 }
 
 // after waits until there are moments from number next on, and returns them. It returns none after ctx has ended.
@@ -122,10 +122,10 @@ func (r *recorder) after(ctx context.Context, next int) (moments [][]byte, first
 
 // observe records a moment at every interval until the playground ends.
 func (p *Playground) observe() {
-	story := storyteller{say: p.record.tell, behind: map[string]bool{}}
+	story := narrator{say: p.record.addEvent, behind: map[string]bool{}}
 	for ; p.ctx.Err() == nil; sleep(p.ctx, momentInterval) {
-		members := p.look()
-		p.reach(members)
+		members := p.currentView()
+		p.updateEndpoints(members)
 		p.mu.Lock()
 		m := &p.now
 		m.Members, m.Links, m.Election = members, p.links(), p.traffic.election(time.Now())
@@ -140,8 +140,8 @@ func (p *Playground) observe() {
 	}
 }
 
-// look returns the current state of all members.
-func (p *Playground) look() view {
+// currentView returns the current state of all members.
+func (p *Playground) currentView() view {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := view{} // not nil, so that JSON has a list
@@ -152,7 +152,7 @@ func (p *Playground) look() view {
 		} else if m.Process.exists() {
 			m.Process = stopped
 		}
-		m.Role, m.Disk = n.seen.role(m), n.diskMillis.Load()
+		m.Role, m.Disk = n.observed.role(m), n.diskMillis.Load()
 		all = append(all, m)
 	}
 	return all

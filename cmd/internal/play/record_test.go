@@ -11,23 +11,23 @@ import (
 // reader that asks for earlier ones.
 func TestRecorderIsBounded(t *testing.T) {
 	r := newRecorder(time.Now())
-	r.tell(info, "before the first moment")
-	for range mostMoments + 10 {
+	r.addEvent(info, "before the first moment")
+	for range maxMoments + 10 {
 		r.add(Moment{})
 	}
 	moments, first := r.after(t.Context(), 0)
-	if len(moments) != mostMoments || first != 10 {
+	if len(moments) != maxMoments || first != 10 {
 		t.Errorf("a reader that asks from 0 on gets %d moments from %d on", len(moments), first)
 	}
-	if moments, first = r.after(t.Context(), mostMoments+9); len(moments) != 1 || first != mostMoments+9 {
+	if moments, first = r.after(t.Context(), maxMoments+9); len(moments) != 1 || first != maxMoments+9 {
 		t.Errorf("the recorder returns %d moments from %d on, want only the last one", len(moments), first)
 	}
-	if moments, first = r.after(t.Context(), 1_000_000); len(moments) != mostMoments || first != 10 {
+	if moments, first = r.after(t.Context(), 1_000_000); len(moments) != maxMoments || first != 10 {
 		t.Errorf("for a number beyond the last moment, the recorder returns %d moments from %d on", len(moments), first)
 	}
 	ended, end := context.WithCancel(t.Context())
 	end()
-	if moments, _ = r.after(ended, mostMoments+10); len(moments) != 0 {
+	if moments, _ = r.after(ended, maxMoments+10); len(moments) != 0 {
 		t.Errorf("after its context has ended, a reader gets %d new moments", len(moments))
 	}
 }
@@ -35,8 +35,8 @@ func TestRecorderIsBounded(t *testing.T) {
 // TestEventsBelongToOneMoment checks that each event is in exactly one moment, so that the page shows it once.
 func TestEventsBelongToOneMoment(t *testing.T) {
 	r := newRecorder(time.Now())
-	r.tell(info, "a")
-	r.tell(bad, "b")
+	r.addEvent(info, "a")
+	r.addEvent(bad, "b")
 	r.add(Moment{})
 	r.add(Moment{})
 	moments, _ := r.after(t.Context(), 0)

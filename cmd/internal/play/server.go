@@ -17,13 +17,13 @@ var page embed.FS
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// mostActionBytes limits the body of an action.
-const mostActionBytes = 1 << 10
+// maxActionBytes limits the body of an action.
+const maxActionBytes = 1 << 10
 
 // handler serves the page, its moments and its actions. It refuses requests for any host name except the server's own
 // address. Otherwise any web page could act here through a host name that resolves to loopback (DNS rebinding).
 func (p *Playground) handler() http.Handler {
-	files, _ := fs.Sub(page, "page") // cannot fail: the folder is embedded
+	files, _ := fs.Sub(page, "page") // cannot fail: the directory is embedded
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /moments", p.serveMoments)
@@ -73,7 +73,7 @@ func (p *Playground) serveMoments(w http.ResponseWriter, r *http.Request) {
 // serveAction executes an action of the user. An error is one line of text for the user.
 func (p *Playground) serveAction(w http.ResponseWriter, r *http.Request) {
 	var a action
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, mostActionBytes))
+	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxActionBytes))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&a); err != nil {
 		http.Error(w, "this is no action: "+err.Error(), http.StatusBadRequest)

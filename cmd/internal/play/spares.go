@@ -18,13 +18,13 @@ const (
 	planInterval    = 400 * time.Millisecond
 )
 
-// seat is what a machine is in the list of members.
-type seat string
+// memberKind is what a machine is in the list of members.
+type memberKind string
 
 const (
-	votes  seat = ""
-	learns seat = "learner" // it gets the log, and will vote
-	spare  seat = "spare"   // it is not in the list
+	votes  memberKind = ""
+	learns memberKind = "learner" // it gets the log, and will vote
+	spare  memberKind = "spare"   // it is not in the list
 )
 
 // PlanView is what 'coordctl member plan' prints.
@@ -39,17 +39,17 @@ type PlanView struct {
 func (p *Playground) addSpare(ctx context.Context) error {
 	name, err := p.add(func(n *node) error {
 		n.view.Seat = spare
-		return p.keep(ctx)
+		return p.enableAutopilot(ctx)
 	})
 	if err == nil {
-		p.record.tell(act, "%s starts with 'coordd --join'. It is an observer: it copies the data and serves clients, but does not vote.", name)
+		p.record.addEvent(act, "%s starts with 'coordd --join'. It is an observer: it copies the data and serves clients, but does not vote.", name)
 	}
 	return err
 }
 
-// keep makes the cluster keep its voters, unless it does already. The caller holds changing.
-func (p *Playground) keep(ctx context.Context) error {
-	if p.keeps() {
+// enableAutopilot makes the cluster keep its voters, unless it does already. The caller holds changing.
+func (p *Playground) enableAutopilot(ctx context.Context) error {
+	if p.hasAutopilot() {
 		return nil
 	}
 	const fewest = 3 // a cluster of one cannot replace its voter
@@ -59,13 +59,13 @@ func (p *Playground) keep(ctx context.Context) error {
 		return fmt.Errorf("all members must answer before the first spare machine joins (%s)", status.Convert(err).Message())
 	}
 	p.locked(func() { p.now.Plan = &PlanView{Voters: voters, Wait: keepWaitSeconds} })
-	p.record.tell(act, "You ran 'coordctl member keep --voters %d --wait %ds'. From now on, the cluster chooses its voters itself.", voters, keepWaitSeconds)
+	p.record.addEvent(act, "You ran 'coordctl member keep --voters %d --wait %ds'. From now on, the cluster chooses its voters itself.", voters, keepWaitSeconds)
 	p.spawn(p.watchPlan)
 	return nil
 }
 
-// keeps reports whether the cluster keeps its voters.
-func (p *Playground) keeps() bool {
+// hasAutopilot reports whether the cluster keeps its voters.
+func (p *Playground) hasAutopilot() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.now.Plan != nil
@@ -75,8 +75,8 @@ func (p *Playground) keeps() bool {
 func (p *Playground) watchPlan() {
 	for ; p.ctx.Err() == nil; sleep(p.ctx, planInterval) {
 		ctx, cancel := context.WithTimeout(p.ctx, 2*time.Second)
-		if list, err := p.client.MemberList(ctx); err == nil { // without a majority, no seat changes
-			p.locked(func() { p.setSeats(list) })
+		if list, err := p.client.MemberList(ctx); err == nil { // without a majority, no role changes
+			p.locked(func() { p.setKinds(list) })
 		}
 		answer, _ := coordv1.NewVotersClient(p.client.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{}) // nil after an error
 		cancel()
@@ -90,10 +90,11 @@ func (p *Playground) watchPlan() {
 	}
 }
 
-func (p *Playground) setSeats(list *clientv3.MemberListResponse) {
+func (p *Playground) setKinds(list *clientv3.MemberListResponse) {
 	for _, n := range p.nodes {
 		member := n.in(list)
-		switch n.seen.listed = member.GetID(); {
+		n.observed.listed = member.GetID()
+		switch {
 		case member == nil:
 			n.view.Seat = spare
 		case member.IsLearner:

@@ -30,7 +30,9 @@ func tap(conn io.Reader, note func(*raftpb.Message)) {
 		}
 	}
 	if greeting.ProtoMajor == 2 {
-		in.Discard(len("SM\r\n\r\n")) // the rest of the preface
+		if _, err := in.Discard(len("SM\r\n\r\n")); err != nil { // the rest of the preface
+			return
+		}
 		tapCalls(in, decode)
 		return
 	}

@@ -1,7 +1,6 @@
 package play
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"os"
@@ -12,9 +11,9 @@ import (
 )
 
 const (
-	lockName = "ledger"
-	lockTTL  = 2 // seconds until a paused worker loses the lock
-	workTime = 700 * time.Millisecond
+	lockName       = "ledger"
+	lockTTLSeconds = 2 // seconds until a paused worker loses the lock
+	workTime       = 700 * time.Millisecond
 )
 
 // A worker writes its requests to standard output, and reads the answers of the ledger from standard input.
@@ -38,17 +37,17 @@ func Work(ctx context.Context, name string, endpoints []string) error {
 		return err
 	}
 	defer client.Close()
-	options := recipes.SessionOptions{TTLSeconds: lockTTL, Identity: name}
+	options := recipes.SessionOptions{TTLSeconds: lockTTLSeconds, Identity: name}
 	return recipes.Run(ctx, client, &options, func(ctx context.Context, s *recipes.Session) (err error) {
 		for lock := recipes.NewMutex(s, lockName, nil); err == nil; {
-			err = lock.WithHold(ctx, book)
+			err = lock.WithHold(ctx, increment)
 		}
 		return err
 	})
 }
 
-// book increases the total by one. It never checks its lock: a process that is paused just before the write could not.
-func book(_ context.Context, hold *recipes.Hold) error {
+// increment increases the total by one. It never checks its lock: a process that is paused just before the write could not.
+func increment(_ context.Context, hold *recipes.Hold) error {
 	done := time.Now().Add(workTime)
 	read, err := ask(ledgerRequest{Token: hold.Token()})
 	if err != nil || read.Refused { // after a refusal, the lock is lost
@@ -60,6 +59,9 @@ func book(_ context.Context, hold *recipes.Hold) error {
 }
 
 func ask(r ledgerRequest) (answer ledgerAnswer, err error) {
-	err = cmp.Or(json.NewEncoder(os.Stdout).Encode(r), json.NewDecoder(os.Stdin).Decode(&answer))
+	if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
+		return answer, err
+	}
+	err = json.NewDecoder(os.Stdin).Decode(&answer)
 	return answer, err
 }

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	writerCount  = 3
-	writePause   = 80 * time.Millisecond
-	writeTimeout = time.Second
+	writerCount   = 3
+	writeInterval = 80 * time.Millisecond
+	writeTimeout  = time.Second
 )
 
 // outcome is what a client knows about the result of its write.
@@ -66,7 +66,7 @@ func (w *writer) run(member int) {
 		if w.ctx.Err() == nil {
 			w.count(o, answer, time.Now())
 		}
-		sleep(w.ctx, writePause)
+		sleep(w.ctx, writeInterval)
 	}
 }
 

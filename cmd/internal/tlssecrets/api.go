@@ -18,8 +18,8 @@ import (
 
 const (
 	requestTimeout = 30 * time.Second
-	// answerBytes limits an answer. A Secret has at most 1 MiB of data.
-	answerBytes = 4 << 20
+	// maxResponseBytes limits an answer. A Secret has at most 1 MiB of data.
+	maxResponseBytes = 4 << 20
 )
 
 var errMissing = errors.New("not found")
@@ -94,7 +94,7 @@ func (a *API) call(ctx context.Context, method, name string, body []byte, found 
 		return err
 	}
 	defer response.Body.Close()
-	answer := json.NewDecoder(io.LimitReader(response.Body, answerBytes))
+	answer := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes))
 	switch {
 	case response.StatusCode == http.StatusNotFound:
 		return errMissing

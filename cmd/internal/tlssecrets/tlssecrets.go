@@ -1,6 +1,6 @@
 // Package tlssecrets creates the certificates of a cluster as Secrets of Kubernetes.
 //
-// Each Secret has the keys tls.crt, tls.key and ca.crt, like those of cert-manager. An authority is stored before it signs
+// Each Secret has the keys tls.crt, tls.key and ca.crt, like those of cert-manager. A CA is stored before it signs
 // anything, and no Secret is ever changed. So a run can be interrupted and repeated.
 package tlssecrets
 
@@ -22,23 +22,23 @@ type Config struct {
 	Report    io.Writer // gets a line for each certificate
 }
 
-// Create creates the Secrets that are missing. Members have an authority of their own, so that no client can act as one.
+// Create creates the Secrets that are missing. Members have a CA of their own, so that no client can act as one.
 func Create(ctx context.Context, api *API, c Config) error {
 	server, client := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
 	for _, wanted := range []struct {
-		name, authority, commonName string
-		hosts                       []string
-		usages                      []x509.ExtKeyUsage
+		name, ca, commonName string
+		hosts                []string
+		usages               []x509.ExtKeyUsage
 	}{
 		{"-peer", "-peer-ca", "coordd member", c.PeerHosts, []x509.ExtKeyUsage{server, client}},
 		{"-server", "-ca", "coordd", c.Hosts, []x509.ExtKeyUsage{server}},
 		{"-client", "-ca", "root", nil, []x509.ExtKeyUsage{client}},
 	} {
-		name, authority := c.Prefix+wanted.name, c.Prefix+wanted.authority
+		name, ca := c.Prefix+wanted.name, c.Prefix+wanted.ca
 		outcome := "exists"
 		_, err := api.ensure(ctx, name, func() (pair, error) {
 			outcome = "created"
-			issuer, err := api.ensure(ctx, authority, func() (pair, error) { return newAuthority(authority) })
+			issuer, err := api.ensure(ctx, ca, func() (pair, error) { return newCA(ca) })
 			if err != nil {
 				return pair{}, err
 			}
@@ -54,34 +54,34 @@ func Create(ctx context.Context, api *API, c Config) error {
 
 // pair is the data of a Secret, as PEM.
 type pair struct {
-	Cert      []byte `json:"tls.crt"`
-	Key       []byte `json:"tls.key"`
-	Authority []byte `json:"ca.crt"`
+	Cert []byte `json:"tls.crt"`
+	Key  []byte `json:"tls.key"`
+	CA   []byte `json:"ca.crt"`
 }
 
-func newAuthority(name string) (p pair, err error) {
-	authority, err := certs.NewAuthority(name, nil)
+func newCA(name string) (p pair, err error) {
+	ca, err := certs.NewAuthority(name, nil)
 	if err == nil {
-		p.Cert, p.Key, err = certs.Encode(authority.Pair)
+		p.Cert, p.Key, err = certs.Encode(ca.Pair)
 	}
-	p.Authority = p.Cert
+	p.CA = p.Cert
 	return p, err
 }
 
-// issue returns a new certificate that the authority p has signed.
+// issue returns a new certificate that the CA p has signed.
 func (p pair) issue(commonName string, hosts []string, usages []x509.ExtKeyUsage) (issued pair, err error) {
 	issuer, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
 		return issued, fmt.Errorf("read its authority: %w", err)
 	}
-	authority := certs.Authority{Cert: issuer.Leaf, Pair: issuer}
-	signed, err := authority.Issue(commonName, func(c *x509.Certificate) {
+	ca := certs.Authority{Cert: issuer.Leaf, Pair: issuer}
+	signed, err := ca.Issue(commonName, func(c *x509.Certificate) {
 		c.ExtKeyUsage = usages
 		certs.SetHosts(c, hosts...)
 	})
 	if err == nil {
 		issued.Cert, issued.Key, err = certs.Encode(signed)
 	}
-	issued.Authority = p.Cert
+	issued.CA = p.Cert
 	return issued, err
 }

@@ -60,7 +60,7 @@ func (s *server) verify(name, by, host string, usage x509.ExtKeyUsage) error {
 		return err
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(s.secrets[by].Authority)
+	roots.AppendCertsFromPEM(s.secrets[by].CA)
 	_, err = cert.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host, KeyUsages: []x509.ExtKeyUsage{usage}})
 	return err
 }

@@ -138,7 +138,7 @@ func TestLongestAllowsEachStep(t *testing.T) {
 		GivingUp:  checkTimeout + time.Hour + 5*storeTimeout,
 	} {
 		if a.state = state; a.stepTimeout() < want {
-			t.Errorf("%s may take %v, but longest returns %v", state, want, a.stepTimeout())
+			t.Errorf("%s may take %v, but stepTimeout returns %v", state, want, a.stepTimeout())
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (a *Agent) unlessFull(err error) error {
 	if !coordv1.LacksSpace(err) {
 		return err
 	}
-	a.warn("the store has no room to record the end of the reboot", err)
+	a.warn("the store has no space to record the end of the reboot", err)
 	return nil
 }
 

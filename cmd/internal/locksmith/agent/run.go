@@ -95,7 +95,7 @@ func (a *Agent) end() {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if a.state == Queued {
-		a.warn("cannot leave the queue; the place ends with its lease", a.leaveQueue(ctx))
+		a.warn("cannot leave the queue; the entry ends with its lease", a.leaveQueue(ctx))
 	}
 	a.warn("cannot revoke the lease; it will expire", a.waiter.Session.Close())
 }

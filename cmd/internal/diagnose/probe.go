@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	probeTime = 500 * time.Millisecond // for one endpoint
-	probes    = 5                      // endpoints that Survey probes
+	probeTimeout = 500 * time.Millisecond // for one endpoint
+	maxProbes    = 5                      // endpoints that ProbeAll probes
 )
 
 // Probe connects to an endpoint as a client does; secure is the configuration if the endpoint uses TLS. It returns nil
@@ -29,7 +29,7 @@ func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
 	if err := checkForm(endpoint); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := dial(ctx, endpoint)
 	if err != nil {
@@ -44,13 +44,13 @@ func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
 		config.NextProtos = []string{"h2"}
 		conn = tls.Client(conn, config)
 	}
-	return adviseTLS(greet(conn, Address(endpoint)))
+	return adviseTLS(handshake(conn, Address(endpoint)))
 }
 
-// Survey probes endpoints. It returns those that answer, and what is wrong with the others.
-func Survey(ctx context.Context, endpoints []string, secure *tls.Config) (answering []string, obstacles string) {
+// ProbeAll probes endpoints. It returns those that answer, and what is wrong with the others.
+func ProbeAll(ctx context.Context, endpoints []string, secure *tls.Config) (answering []string, problems string) {
 	var all []string
-	for _, endpoint := range endpoints[:min(probes, len(endpoints))] {
+	for _, endpoint := range endpoints[:min(maxProbes, len(endpoints))] {
 		if err := Probe(ctx, endpoint, secure); err != nil {
 			all = append(all, fmt.Sprintf("%s: %v", endpoint, err))
 		} else {
@@ -101,13 +101,15 @@ func Address(endpoint string) string {
 	return endpoint
 }
 
-// greet starts HTTP/2 with the server at address and reads the first byte of the response.
-func greet(conn net.Conn, address string) error {
-	if err := conn.SetDeadline(time.Now().Add(probeTime)); err != nil {
+// clientPreface is how a client begins HTTP/2: the magic and an empty SETTINGS frame (RFC 9113, section 3.4).
+const clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+
+// handshake starts HTTP/2 with the server at address and reads the first byte of the response.
+func handshake(conn net.Conn, address string) error {
+	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
 		return err
 	}
-	// The preface and an empty SETTINGS frame (RFC 9113 §3.4).
-	if _, err := conn.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")); err != nil {
+	if _, err := conn.Write([]byte(clientPreface)); err != nil {
 		return err
 	}
 	var first [1]byte // the SETTINGS frame is short, so its first length byte is 0
@@ -128,7 +130,7 @@ func adviseTLS(err error) error {
 	isAlert = isAlert && alert.Op == "remote error"
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w: give the authority's certificate with --cacert", err)
+		return fmt.Errorf("%w: give the CA certificate with --cacert", err)
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%w: the server does not use TLS; write http:// and leave out the TLS flags", err)
 	case isInvalid && invalid.Reason == x509.Expired:
@@ -150,28 +152,28 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("connection refused: no server listens at %s", strings.Join(e.Endpoints, ", "))
 }
 
-// Patience is how long endpoints may refuse connections while a server restarts.
-const Patience = time.Second
+// RestartGrace is how long endpoints may refuse connections while a server restarts.
+const RestartGrace = time.Second
 
-// lookInterval is the pause before each check of the endpoints. Most requests have their response before the first
+// pollInterval is the delay before each check of the endpoints. Most requests have their response before the first
 // check.
-const lookInterval = 250 * time.Millisecond
+const pollInterval = 250 * time.Millisecond
 
 // UntilRefused returns a context that is canceled with a [RefusedError] as its cause when all endpoints have refused
-// connections for the duration patience. It stops checking when one endpoint accepts a connection.
-func UntilRefused(ctx context.Context, endpoints []string, patience time.Duration) (context.Context, context.CancelFunc) {
+// connections for the timeout. It stops checking when one endpoint accepts a connection.
+func UntilRefused(ctx context.Context, endpoints []string, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		look := time.Tick(min(lookInterval, max(patience, time.Millisecond)))
+		poll := time.Tick(min(pollInterval, max(timeout, time.Millisecond)))
 		for start := time.Now(); ; {
 			select {
 			case <-ctx.Done():
 				return
-			case now := <-look:
+			case now := <-poll:
 				if !allRefuse(ctx, endpoints) {
 					return
 				}
-				if now.Sub(start) >= patience {
+				if now.Sub(start) >= timeout {
 					cancel(&RefusedError{endpoints})
 					return
 				}
@@ -183,7 +185,7 @@ func UntilRefused(ctx context.Context, endpoints []string, patience time.Duratio
 
 func allRefuse(ctx context.Context, endpoints []string) bool {
 	for _, endpoint := range endpoints {
-		ctx, cancel := context.WithTimeout(ctx, probeTime)
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		conn, err := dial(ctx, endpoint)
 		cancel()
 		if err == nil {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// standIn is a server with the responses that a test needs.
-type standIn struct {
+// fakeServer is a server with the responses that a test needs.
+type fakeServer struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedAuthServer
 	pb.UnimplementedLeaseServer
@@ -28,7 +28,7 @@ type standIn struct {
 }
 
 // start serves until the test ends and returns the address.
-func (s *standIn) start(t *testing.T) (endpoint string) {
+func (s *fakeServer) start(t *testing.T) (endpoint string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *standIn) start(t *testing.T) (endpoint string) {
 	return listener.Addr().String()
 }
 
-func (s *standIn) called(ctx context.Context, name string) {
+func (s *fakeServer) called(ctx context.Context, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, limited := ctx.Deadline(); limited {
@@ -54,7 +54,7 @@ func (s *standIn) called(ctx context.Context, name string) {
 }
 
 // log returns the calls since the last log.
-func (s *standIn) log() string {
+func (s *fakeServer) log() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	calls := strings.Join(s.calls, " ")
@@ -63,41 +63,41 @@ func (s *standIn) log() string {
 }
 
 // Put, LeaseTimeToLive and Authenticate do not respond in time, like a member without a quorum.
-func (s *standIn) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse, error) {
+func (s *fakeServer) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-func (s *standIn) LeaseTimeToLive(ctx context.Context, _ *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *fakeServer) LeaseTimeToLive(ctx context.Context, _ *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-func (s *standIn) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+func (s *fakeServer) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
 // DeleteRange refuses at once, like a member that has just started.
-func (s *standIn) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+func (s *fakeServer) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	return nil, status.Error(codes.Unavailable, "not caught up")
 }
 
-func (s *standIn) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (s *fakeServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	return &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1}, Leader: s.leader}, nil
 }
 
-func (s *standIn) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+func (s *fakeServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	s.called(ctx, "defragment")
 	return &pb.DefragmentResponse{}, s.defragmented
 }
 
-func (s *standIn) HashKV(ctx context.Context, _ *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+func (s *fakeServer) HashKV(ctx context.Context, _ *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	s.called(ctx, "hash")
 	return &pb.HashKVResponse{}, nil
 }
 
-func (s *standIn) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+func (s *fakeServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	s.called(ctx, "compact")
 	return &pb.CompactionResponse{}, nil
 }
@@ -110,7 +110,7 @@ func runLine(t *testing.T, line string) (code int, stdout, stderr string) {
 
 // TestLongOperationsHaveNoDeadline checks that only --command-timeout gives them a deadline.
 func TestLongOperationsHaveNoDeadline(t *testing.T) {
-	server := &standIn{leader: 1}
+	server := &fakeServer{leader: 1}
 	endpoint := server.start(t)
 	for command, call := range map[string]string{
 		"defrag": "defragment", "endpoint hashkv": "hash", "compaction --physical 5": "compact",
@@ -133,7 +133,7 @@ func TestLongOperationsHaveNoDeadline(t *testing.T) {
 // TestDefragStops checks that defrag stops after a member that may still be busy, and continues after a refusal.
 func TestDefragStops(t *testing.T) {
 	t.Parallel()
-	second := &standIn{}
+	second := &fakeServer{}
 	secondEndpoint := second.start(t)
 	for _, c := range []struct {
 		answer error
@@ -145,7 +145,7 @@ func TestDefragStops(t *testing.T) {
 		{status.Error(codes.PermissionDenied, "etcdserver: permission denied"), "defragment"},
 		{status.Error(codes.Unimplemented, "not here"), "defragment"},
 	} {
-		first := &standIn{defragmented: c.answer}
+		first := &fakeServer{defragmented: c.answer}
 		code, _, stderr := runLine(t, "--endpoints "+first.start(t)+","+secondEndpoint+" defrag")
 		if got := second.log(); got != c.next {
 			t.Errorf("after %v: the next member got the call %q, want %q", c.answer, got, c.next)

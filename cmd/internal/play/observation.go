@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	askInterval = 150 * time.Millisecond
+	pollInterval = 150 * time.Millisecond
 	// silentAfter is how long a member may give no response before the page shows it as silent.
 	silentAfter = 700 * time.Millisecond
 )
@@ -32,8 +32,8 @@ const (
 	down      role = "down"
 )
 
-// sight is the last known state of a member, from Maintenance.Status and from its log.
-type sight struct {
+// observation is the last known state of a member, from Maintenance.Status and from its log.
+type observation struct {
 	at                time.Time // time of the last response; zero before the first
 	id, leader        uint64
 	learner, campaign bool
@@ -47,7 +47,7 @@ const (
 )
 
 // role returns the role of a machine.
-func (s *sight) role(m MemberView) role {
+func (s *observation) role(m MemberView) role {
 	switch {
 	case !m.Process.exists():
 		return down
@@ -72,12 +72,12 @@ func (p *Playground) watch(n *node) {
 	log := tail{name: n.LogFile}
 	client, err := newClient(n.ClientURL)
 	if err != nil {
-		p.record.tell(bad, "%v", err)
+		p.record.addEvent(bad, "%v", err)
 		return
 	}
 	defer client.Close()
 	conn := client.ActiveConnection()
-	for ; n.ctx.Err() == nil; sleep(n.ctx, askInterval) {
+	for ; n.ctx.Err() == nil; sleep(n.ctx, pollInterval) {
 		lines := log.read()
 		ctx, cancel := context.WithTimeout(n.ctx, time.Second)
 		status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
@@ -86,13 +86,13 @@ func (p *Playground) watch(n *node) {
 		if err != nil {
 			conn.ResetConnectBackoff() // a restarted member must become visible at once
 		} else {
-			n.seen = sight{time.Now(), status.Header.MemberId, status.Leader, status.IsLearner, n.seen.campaign, n.seen.listed}
+			n.observed = observation{time.Now(), status.Header.MemberId, status.Leader, status.IsLearner, n.observed.campaign, n.observed.listed}
 			n.view.Term, n.view.Index = status.RaftTerm, status.RaftIndex
-			p.traffic.names[n.seen.id] = n.Name // it may never get a message
+			p.traffic.names[n.observed.id] = n.Name // it may never get a message
 		}
 		for _, line := range lines {
 			if strings.Contains(line, `"raft state"`) {
-				n.seen.campaign = strings.Contains(line, "Candidate ")
+				n.observed.campaign = strings.Contains(line, "Candidate ")
 			}
 		}
 		n.view.Log = appendLatest(n.view.Log, logLines, lines...)

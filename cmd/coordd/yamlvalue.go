@@ -7,14 +7,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// spelled is the value of a flag that also accepts YAML's spellings of a boolean. An empty value stands for the default
+// yamlValue is the value of a flag that also accepts YAML's spellings of a boolean. An empty value stands for the default
 // where it has no meaning of its own, and so does 0 where etcd takes it for that.
-type spelled struct {
+type yamlValue struct {
 	pflag.Value
 	flag *pflag.Flag
 }
 
-func (v *spelled) Set(text string) error {
+func (v *yamlValue) Set(text string) error {
 	zeroIsDefault := []string{"auth-token-ttl", "bcrypt-cost", "compaction-batch-limit", "max-concurrent-streams", "snapshot-catchup-entries"}
 	switch {
 	case v.Type() == "bool":

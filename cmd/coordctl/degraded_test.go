@@ -99,8 +99,8 @@ func firstCopies(methods ...string) func(method, request string) bool {
 	}
 }
 
-// TestLockCommandsBesideAHangingDisk sends the first copy of each request to the member that is ill. In a quiet cluster, that
-// still answers reads.
+// TestLockCommandsBesideAHangingDisk sends the first copy of each request to the member that is degraded. In a quiet
+// cluster, that still answers reads.
 func TestLockCommandsBesideAHangingDisk(t *testing.T) {
 	t.Parallel()
 	writes := []string{"Txn", "LeaseGrant", "LeaseRevoke", "Authenticate"}

@@ -20,7 +20,7 @@ func program(endpoints, ca, output, short string) (root *cobra.Command, got map[
 	flags := root.PersistentFlags()
 	got["endpoints"], got["ca"] = flags.String(endpoints, "", ""), flags.String(ca, "", "")
 	got["output"] = flags.StringP(output, short, "text", "")
-	environment.Spellings(root)
+	environment.AddAliases(root)
 	return root, got
 }
 
@@ -123,7 +123,7 @@ func TestWrongValues(t *testing.T) {
 		root.Flags().Int("count", 0, "")
 		root.Flags().Uint64("size", 0, "")
 		root.Flags().Duration("wait", 0, "")
-		environment.Spellings(root)
+		environment.AddAliases(root)
 		root.SetArgs([]string{flag})
 		if err := root.Execute(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", flag, err, want)

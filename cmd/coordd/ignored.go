@@ -8,19 +8,19 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// unserved describes etcd flags that have no effect in coordd. coordd accepts them, so that etcd's command lines work, but
+// ignoredFlags describes etcd flags that have no effect in coordd. coordd accepts them, so that etcd's command lines work, but
 // refuses values that request an unsupported function. FLAGS.md says why the other flags have no effect.
-type unserved struct {
+type ignoredFlags struct {
 	names    string // separated by spaces
 	isBool   bool
 	harmless []string // accepted values beside those that ask for nothing; empty: all
 	why      string   // why other values are refused
 }
 
-// unservedFlags returns all etcd flags without effect.
-func unservedFlags() []unserved {
+// ignoredMemberFlags returns all etcd flags without effect.
+func ignoredMemberFlags() []ignoredFlags {
 	off := []string{"false"}
-	return []unserved{
+	return []ignoredFlags{
 		{names: "snapshot-count max-snapshots max-wals backend-bbolt-freelist-type backend-batch-interval backend-batch-limit " +
 			"bootstrap-defrag-threshold-megabytes compaction-sleep-interval downgrade-check-time raft-read-timeout raft-write-timeout " +
 			"warning-apply-duration v2-deprecation logger log-rotation-config-json client-cert-file client-key-file feature-gates " +
@@ -51,10 +51,10 @@ func unservedFlags() []unserved {
 	}
 }
 
-// bindUnserved adds the flags without effect. It makes all flags accept the names of older etcd releases, and [spelled]
+// bindIgnored adds the flags without effect. It makes all flags accept the names of older etcd releases, and [yamlValue]
 // values. Call it after the other flags were bound.
-func bindUnserved(f *pflag.FlagSet, flags []unserved) {
-	f.VisitAll(func(flag *pflag.Flag) { flag.Value = &spelled{flag.Value, flag} })
+func bindIgnored(f *pflag.FlagSet, flags []ignoredFlags) {
+	f.VisitAll(func(flag *pflag.Flag) { flag.Value = &yamlValue{flag.Value, flag} })
 	f.SetNormalizeFunc(currentName)
 	for _, u := range flags {
 		for name := range strings.FieldsSeq(u.names) {
@@ -70,7 +70,8 @@ func bindUnserved(f *pflag.FlagSet, flags []unserved) {
 // currentName maps names of older etcd releases to the current ones: --experimental-corrupt-check-time became
 // --corrupt-check-time.
 func currentName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	switch name = strings.TrimPrefix(name, "experimental-"); name {
+	name = strings.TrimPrefix(name, "experimental-")
+	switch name {
 	case "log-output":
 		name = "log-outputs"
 	case "snapshot-catch-up-entries": // only in configuration files
@@ -79,9 +80,9 @@ func currentName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(name)
 }
 
-func (unserved) String() string { return "" }
-func (unserved) Type() string   { return "etcd" }
-func (v unserved) Set(s string) error {
+func (ignoredFlags) String() string { return "" }
+func (ignoredFlags) Type() string   { return "etcd" }
+func (v ignoredFlags) Set(s string) error {
 	word := yamlWord(s)
 	asksForNothing := word == "" || !v.isBool && word == "false"
 	if asksForNothing || len(v.harmless) == 0 || slices.Contains(v.harmless, word) {
@@ -94,7 +95,7 @@ func (v unserved) Set(s string) error {
 func warnWithoutEffect(logs *logs, flags *pflag.FlagSet) {
 	var names []string
 	flags.Visit(func(f *pflag.Flag) {
-		if _, ok := f.Value.(unserved); ok {
+		if _, ok := f.Value.(ignoredFlags); ok {
 			names = append(names, f.Name)
 		}
 	})

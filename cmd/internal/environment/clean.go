@@ -12,11 +12,11 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
-// typed is the value of a flag that a person typed or copied, on the command line, in the environment or in a file. It
+// cleanValue is the value of a flag that a person typed or copied, on the command line, in the environment or in a file. It
 // does not accept hidden characters.
-type typed struct{ pflag.Value }
+type cleanValue struct{ pflag.Value }
 
-func (v *typed) Set(text string) error {
+func (v *cleanValue) Set(text string) error {
 	clean, err := setting.Exact(text)
 	if err != nil || clean != text {
 		if _, missing := os.Lstat(text); missing == nil { // a file has this very name
@@ -25,29 +25,29 @@ func (v *typed) Set(text string) error {
 	}
 	if err == nil {
 		err = v.Value.Set(clean)
-		if want := wanted[strings.TrimRightFunc(v.Type(), unicode.IsDigit)]; err != nil && want != "" {
+		if want := typeHints[strings.TrimRightFunc(v.Type(), unicode.IsDigit)]; err != nil && want != "" {
 			err = errors.New(want)
 		}
 	}
 	return err
 }
 
-// wanted says what to write as a value of a type of any size, in place of an error of package strconv or time.
-var wanted = map[string]string{
+// typeHints says what to write as a value of a type of any size, in place of an error of package strconv or time.
+var typeHints = map[string]string{
 	"bool":     "give true or false",
 	"int":      "give a whole number",
 	"uint":     "give a whole number, 0 or larger",
 	"duration": "give a time with its unit, such as 30s or 5m",
 }
 
-// cleanValues makes flags refuse hidden characters, except for keys, text for people and secrets. pflag's errors would
+// cleanValues makes flags refuse hidden characters, except for keys, text for operators and secrets. pflag's errors would
 // show a secret, so programs check those when they use them.
 func cleanValues(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		isFree := slices.Contains([]string{"prefix", "dest-prefix", "namespace", "reason", "check", "user", "dest-user", "auth-jwt-token"}, f.Name)
-		_, isDone := f.Value.(*typed)
+		_, isDone := f.Value.(*cleanValue)
 		if !isFree && !isDone && !strings.Contains(f.Name, "password") && !slices.Contains([]string{"func", "etcd"}, f.Value.Type()) {
-			f.Value = &typed{f.Value}
+			f.Value = &cleanValue{f.Value}
 		}
 	})
 }

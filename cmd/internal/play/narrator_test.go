@@ -17,7 +17,7 @@ func member(name string, r role, term, index uint64) MemberView {
 // TestStory checks that each change is reported once, in a useful order.
 func TestStory(t *testing.T) {
 	r := new(recorder)
-	s := storyteller{say: r.tell, behind: map[string]bool{}}
+	s := narrator{say: r.addEvent, behind: map[string]bool{}}
 	for _, step := range []struct {
 		now  view
 		gap  int64

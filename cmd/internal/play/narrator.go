@@ -94,8 +94,8 @@ const farBehind = 20
 // both with a delay.
 const gapMoments = 3
 
-// storyteller describes the changes of the members between two moments.
-type storyteller struct {
+// narrator describes the changes of the members between two moments.
+type narrator struct {
 	say    func(kind, format string, args ...any) *Event
 	before view
 	leader string // the last leader
@@ -108,7 +108,7 @@ type storyteller struct {
 
 // tell compares the members with their previous state. gap is the longest time without an acknowledged write that ended
 // since then.
-func (s *storyteller) tell(now view, gap int64) {
+func (s *narrator) tell(now view, gap int64) {
 	for _, m := range now {
 		switch old := s.before.find(m.Name); {
 		case old.Name == "": // a new member
@@ -132,7 +132,7 @@ func (s *storyteller) tell(now view, gap int64) {
 	s.before = now
 }
 
-func (s *storyteller) tellLeader(now view) {
+func (s *narrator) tellLeader(now view) {
 	l := now.leader()
 	if l.Name == "" || l.Term <= s.term {
 		return
@@ -154,19 +154,20 @@ func (s *storyteller) tellLeader(now view) {
 }
 
 // tellGap describes how long an election prevented writes.
-func (s *storyteller) tellGap(gap int64) {
+func (s *narrator) tellGap(gap int64) {
 	copy(s.gaps[:], s.gaps[1:])
 	s.gaps[len(s.gaps)-1] = gap
 	if s.elected == 0 {
 		return
 	}
-	if s.elected--; s.elected == 0 {
+	s.elected--
+	if s.elected == 0 {
 		s.say(info, "Between the two leaders, no write was acknowledged for %.1f s.", float64(slices.Max(s.gaps[:]))/1000)
 	}
 }
 
 // tellLag reports members that have caught up with the leader.
-func (s *storyteller) tellLag(now view) {
+func (s *narrator) tellLag(now view) {
 	newest := now.newest()
 	for _, m := range now {
 		switch lag := newest - m.Index; {
