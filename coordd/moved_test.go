@@ -356,6 +356,18 @@ func TestOtherClusterIsReported(t *testing.T) {
 	a.until("the end of the report", reports(0))
 }
 
+// TestOldVotersFollowAForcedMachine starts a majority of the old cluster beside the forced one. It must not serve in between.
+func TestOldVotersFollowAForcedMachine(t *testing.T) {
+	a, b, c := threeVoters(t)
+	c.ForceNewCluster = true
+	c.start()
+	c.put("herb")
+	a.ElectionTimeout, b.ElectionTimeout = 3*time.Second, 3*time.Second // they reach c before their election, also on a busy machine
+	startHosts(a, b)
+	a.put("vegetable")
+	c.awaitKeys("fruit", "herb", "vegetable")
+}
+
 // TestMajorityDoesNotGiveWayToAForcedMachine forces a machine that cannot reach the others, which still serve.
 func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	a, b, c := threeVoters(t)

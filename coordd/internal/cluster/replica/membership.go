@@ -92,9 +92,14 @@ func (r *Replica) askIfRemoved(ctx context.Context, asked []*coordpb.Member, tim
 // itself.
 //
 // A member with --join that has a leader does not give way: a machine that was forced claims to have removed all others. If the
-// claim is true, the leader soon falls silent, and the claim comes again.
+// claim is true, the leader soon falls silent, and the claim comes again. Without a leader it stops voting at once: otherwise it
+// could help to elect one, whose writes would be lost.
 func (r *Replica) refused() {
-	if r.Joins() && !r.Observes() && r.Node.Status().Leader != 0 && !r.Store.Removed(r.MemberID) {
+	if r.Joins() && !r.Observes() && !r.Store.Removed(r.MemberID) {
+		if r.Node.Status().Leader == 0 {
+			r.Fail(storage.ErrNewRole)
+			r.Node.Stop()
+		}
 		return
 	}
 	err := storage.ErrNewRole
