@@ -9,6 +9,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,6 +66,7 @@ type Search struct {
 	mu     sync.Mutex
 	meets  []uint64  // the processes at URLs, if all answer
 	told   []string  // URLs of the members of a cluster that has called
+	caller string    // the peer URLs of the machine that did
 	called time.Time // when it last did
 	reason string    // what the last round has waited for
 }
@@ -97,7 +99,7 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(r.GetPeerUrls()) > 0 {
-		s.told, s.called = r.GetPeerUrls(), time.Now()
+		s.told, s.caller, s.called = r.GetPeerUrls(), strings.Join(r.GetCaller().GetPeerUrls(), ","), time.Now()
 	}
 	callers := s.callers.Exchange(time.Now(), r.GetCaller())
 	if !r.GetWaits() {
@@ -227,7 +229,7 @@ func (s *Search) judge(self bool, others []peer.Meeting, obstacle string) (meets
 	slices.Sort(meets)
 	meets = slices.Compact(meets)
 	s.mu.Lock()
-	told, called := s.told, time.Since(s.called) < s.Quiet
+	told, caller, called := s.told, s.caller, time.Since(s.called) < s.Quiet
 	if len(silent) > 0 || called || obstacle != "" {
 		meets = nil
 	}
@@ -238,7 +240,7 @@ func (s *Search) judge(self bool, others []peer.Meeting, obstacle string) (meets
 		return nil, obstacle
 	case called:
 		return nil, "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
-			". If they are lost, start that machine once with --force-new-cluster"
+			". If they are lost, run `coordctl member plan` on " + cmp.Or(caller, "that machine") + ": it says which one to start with --force-new-cluster"
 	case len(silent) > 0:
 		return nil, "no answer from " + strings.Join(silent, ", ") + ". If one of them will never come, remove it from --join on all machines"
 	case !slices.Contains(meets, s.Process):

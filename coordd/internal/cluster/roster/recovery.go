@@ -33,6 +33,10 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 		observers = append(observers, &coordv1.Observer{Id: m.GetId(), Name: m.GetName(), PeerUrls: m.GetPeerUrls(), AppliedIndex: m.GetApplied()})
 	}
 	all := New(members, observers)
+	if at := slices.IndexFunc(found, (*coordpb.Machine).GetHasLeader); at >= 0 {
+		return &coordv1.VoterPlan{Reason: "this machine is not connected to the leader"}, []string{fmt.Sprintf(
+			"%s at %s has a leader: ask there. If this machine stays apart, its log says why.", all.Label(found[at].GetId()), strings.Join(found[at].GetPeerUrls(), ","))}
+	}
 	voters := votersOf(view)
 	var missing []string
 	for _, m := range voters {
@@ -56,6 +60,10 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 		})
 	}
 	lines = []string{"Missing for a majority: " + strings.Join(missing, ", ")}
+	if len(view.GetOtherClusters()) > 0 {
+		return plan, append(lines, "What to do: if the other cluster was restored from this one, stop this machine, move its data directory away, "+
+			"and start it again. Otherwise correct --join.")
+	}
 	start := fmt.Sprintf("What to do: start %d of the missing voters with their data, or repair the network. Then nothing is lost.", needed-answering)
 	id, index := newest(view, observers)
 	if id == 0 {

@@ -126,9 +126,11 @@ func (r Roster) Bar(policy *coordv1.VoterPolicy, word string) (entry string, err
 		return word, nil
 	}
 	if id, err := strconv.ParseUint(word, 16, 64); err == nil {
-		known := slices.ContainsFunc(r, func(m Machine) bool { return slices.Contains(m.IDs, id) })
-		if known || slices.Contains(policy.GetBarred(), idEntry(id)) {
+		if slices.Contains(policy.GetBarred(), idEntry(id)) {
 			return idEntry(id), nil
+		}
+		if slices.ContainsFunc(r, func(m Machine) bool { return slices.Contains(m.IDs, id) }) {
+			return r.Entry(id), nil
 		}
 	}
 	return "", fmt.Errorf("%w %q; `coordctl member plan` shows them", ErrNoMachine, word)

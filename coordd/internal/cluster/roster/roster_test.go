@@ -30,6 +30,7 @@ func TestBar(t *testing.T) {
 		"db":               "db",
 		"gone":             "gone",
 		"b000000000000000": "b000000000000000",
+		"c000000000000000": "db", // the name outlasts a reinstall
 		"D000000000000000": "d000000000000000",
 		"pi":               `3 machines have the name "pi"; give one of their IDs: a000000000000000 (http://a), b000000000000000 (http://b), d000`,
 		"dp":               "no member or running observer",
@@ -139,6 +140,17 @@ func TestRecovery(t *testing.T) {
 			}
 		}
 	}
+
+	neverForces := func(want string, found ...*coordpb.Machine) {
+		t.Helper()
+		_, lines := roster.Recovery(view, members, found)
+		if got := strings.Join(lines, "\n"); !strings.Contains(got, want) || strings.Contains(got, "--force") {
+			t.Errorf("want %q and no advice to force:\n%s", want, got)
+		}
+	}
+	neverForces("m1 at http://m1 has a leader", &coordpb.Machine{Id: members[0].Id, Name: "m1", PeerUrls: urls("m1"), HasLeader: true})
+	view.OtherClusters = []string{"http://m1 of --join belongs to another cluster"}
+	neverForces("move its data directory away")
 }
 
 func TestPlanIsStale(t *testing.T) {
