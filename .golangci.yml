@@ -97,9 +97,9 @@ linters:
 
   exclusions:
     rules:
-      # Deferred cleanup. Code that writes a file checks Sync or Close before it reports success.
+      # Deferred cleanup. Code that writes a file checks Commit, Sync or Close before it reports success.
       - linters: [errcheck]
-        source: ^\s*defer .*(\.Close|os\.RemoveAll)\(
+        source: ^\s*defer .*(\.Abort|\.Close|os\.RemoveAll)\(
       # Tests stop what may have ended already.
       - linters: [errcheck]
         path: _test\.go$|^e2e/|test/

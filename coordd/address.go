@@ -19,15 +19,15 @@ import (
 // findTimeout limits one search for the own address. It lets a resolver go on to its second server.
 const findTimeout = 8 * time.Second
 
-// finder finds the address of a machine with Config.Join whose settings lack URLs.
-type finder struct {
-	list address.List // with the peer URLs that the settings have
-	file string       // has the host of the last start. It is only a hint, so it is not synced
-	own  address.Own  // found by Config.settle
+// addressResolver finds the address of a machine with Config.Join whose settings lack URLs.
+type addressResolver struct {
+	list  address.List  // with the peer URLs that the settings have
+	file  string        // has the host of the last start. It is only a hint, so it is not synced
+	local address.Local // found by Config.settle
 }
 
-func (c *Config) newFinder() *finder {
-	return &finder{
+func (c *Config) newAddressResolver() *addressResolver {
+	return &addressResolver{
 		list: address.List{URLs: c.Join, Advertised: c.InitialAdvertisePeerURLs, Listen: c.ListenPeerURLs},
 		file: c.layout().Host(),
 	}
@@ -36,12 +36,12 @@ func (c *Config) newFinder() *finder {
 // lacksAddress reports whether the machine waits for its address: see awaitAddress.
 func (c *Config) lacksAddress() bool { return c.joins() && len(c.ListenPeerURLs) == 0 }
 
-func (f *finder) last() string {
+func (f *addressResolver) last() string {
 	host, _ := os.ReadFile(f.file) // a new machine has none
 	return strings.TrimSpace(string(host))
 }
 
-func (f *finder) find(ctx context.Context) (address.Own, error) {
+func (f *addressResolver) find(ctx context.Context) (address.Local, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	return f.list.Find(ctx, f.last())
@@ -88,15 +88,15 @@ func (s *Server) followAddress(cfg *Config) {
 	if f == nil {
 		return
 	}
-	if f.last() != f.own.Host {
-		if err := os.WriteFile(f.file, []byte(f.own.Host+"\n"), 0o600); err != nil {
+	if f.last() != f.local.Host {
+		if err := os.WriteFile(f.file, []byte(f.local.Host+"\n"), 0o600); err != nil {
 			s.log.Warn("cannot record the address of this machine", "error", err)
 		}
 	}
 	s.running.Go(func() {
 		for before := ""; retry.Sleep(s.ctx, replica.AnnounceEvery*cfg.ElectionTimeout); {
 			ctx, cancel := context.WithTimeout(s.ctx, findTimeout)
-			why := f.list.Stale(ctx, f.own)
+			why := f.list.Stale(ctx, f.local)
 			cancel()
 			if why != "" && why == before {
 				s.log.Warn("the address of this machine has changed; starting again", "reason", why)

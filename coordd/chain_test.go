@@ -40,11 +40,11 @@ func TestMemberThatMisappliesStopsServing(t *testing.T) {
 			for _, s := range servers {
 				awaitCorrupt(ctx, t, s, bad)
 			}
-			own := connectTo(t, bad)
-			if _, err := own.Get(ctx, "k", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {
+			local := connectTo(t, bad)
+			if _, err := local.Get(ctx, "k", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {
 				t.Errorf("a read at the corrupt member: %v, want ErrCorrupt", err)
 			}
-			if _, err := own.Put(ctx, "k", "v"); !errors.Is(err, rpctypes.ErrCorrupt) {
+			if _, err := local.Put(ctx, "k", "v"); !errors.Is(err, rpctypes.ErrCorrupt) {
 				t.Errorf("a write at the corrupt member: %v, want ErrCorrupt", err)
 			}
 			for _, s := range servers {

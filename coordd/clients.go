@@ -134,13 +134,19 @@ func (c *clients) newRPC() (*api.Server, error) {
 		},
 		Connections: grpcserver.Config{
 			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
-			// As in etcd, gRPC's defaults replace settings of 0.
-			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, 2*time.Hour),
-			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, 20*time.Second),
-			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, 5*time.Minute),
+			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, grpcPingInterval),
+			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, grpcPingTimeout),
+			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, grpcMinPingInterval),
 		},
 	}), nil
 }
+
+// As in etcd, gRPC's defaults replace settings of 0.
+const (
+	grpcPingInterval    = 2 * time.Hour
+	grpcPingTimeout     = 20 * time.Second
+	grpcMinPingInterval = 5 * time.Minute
+)
 
 // clientPlaces returns one place for each client connection that the settings and the file
 // descriptor limit allow. It fails if the limit is too low for the member itself.
@@ -160,19 +166,21 @@ func clientPlaces(cfg *Config) (*clientconn.Places, error) {
 	return clientconn.NewPlaces(n, cmp.Or(cfg.MaxConnectionsPerAddress, (n+1)/2)), nil
 }
 
-// progressInterval returns the interval as etcd does: at least 100 ms, and ten minutes for 0.
+const minProgressInterval = 100 * time.Millisecond
+
+// progressInterval returns the interval as etcd does: at least minProgressInterval, and ten minutes for 0.
 func progressInterval(cfg *Config) time.Duration {
 	if cfg.WatchProgressNotifyInterval <= 0 {
 		return Defaults().WatchProgressNotifyInterval
 	}
-	return max(cfg.WatchProgressNotifyInterval, 100*time.Millisecond)
+	return max(cfg.WatchProgressNotifyInterval, minProgressInterval)
 }
 
 // stop ends streams, waits for running gRPC calls and then for HTTP requests, and
 // closes the connections. It may be called again.
 func (c *clients) stop() {
 	for _, splitter := range c.splitters {
-		splitter.Close()
+		_ = splitter.Close() // never fails
 	}
 	c.rpc.Stop(stopTimeout)
 	// HTTP clients must still receive the results of the calls that just ended.

@@ -81,35 +81,35 @@ func (c *Config) settleURLs() error {
 		return nil
 	}
 	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	c.finder = c.newFinder()
-	own, err := c.finder.find(context.Background())
+	c.finder = c.newAddressResolver()
+	local, err := c.finder.find(context.Background())
 	if err != nil {
-		own = address.Own{Host: loopback.String(), IPs: []netip.Addr{loopback}}
+		local = address.Local{Host: loopback.String(), IPs: []netip.Addr{loopback}}
 	}
-	c.finder.own = own
+	c.finder.local = local
 
 	first, _ := url.Parse(c.Join[0]) // settleJoin has parsed it
 	if len(c.ListenPeerURLs) == 0 {
-		c.ListenPeerURLs = urlsAt(c.PeerTLS.scheme(), own.IPs, cmp.Or(own.Port, first.Port(), peerPort))
+		c.ListenPeerURLs = urlsAt(c.PeerTLS.scheme(), local.IPs, cmp.Or(local.Port, first.Port(), peerPort))
 	}
 	if len(c.InitialAdvertisePeerURLs) == 0 {
-		c.InitialAdvertisePeerURLs = []string{reachable(c.ListenPeerURLs[0], own)}
+		c.InitialAdvertisePeerURLs = []string{reachable(c.ListenPeerURLs[0], local)}
 	}
 	if len(c.ListenClientURLs) == 0 {
-		ips := slices.Clone(own.IPs)
+		ips := slices.Clone(local.IPs)
 		if !ips[0].IsLoopback() { // for commands on this machine
 			ips = append(ips, loopback)
 		}
-		if own.Alias.IsValid() && own.Alias != loopback {
-			ips = append(ips, own.Alias)
+		if local.Alias.IsValid() && local.Alias != loopback {
+			ips = append(ips, local.Alias)
 		}
 		c.ListenClientURLs = urlsAt(c.ClientTLS.scheme(), ips, clientPort)
 	}
 	if len(c.AdvertiseClientURLs) == 0 {
 		if !usesTLS(c.ListenClientURLs[0]) { // only a certificate needs the name, which clients may be unable to resolve
-			own.Host = own.IPs[0].String()
+			local.Host = local.IPs[0].String()
 		}
-		c.AdvertiseClientURLs = []string{reachable(c.ListenClientURLs[0], own)}
+		c.AdvertiseClientURLs = []string{reachable(c.ListenClientURLs[0], local)}
 	}
 	return err
 }
@@ -122,15 +122,15 @@ func urlsAt(scheme string, ips []netip.Addr, port string) (urls []string) {
 }
 
 // reachable returns the URL at which others reach a listen URL.
-func reachable(listen string, own address.Own) string {
+func reachable(listen string, local address.Local) string {
 	u, err := url.Parse(listen)
 	if err != nil || isSocket(u) {
 		return listen
 	}
 	ip, _ := netip.ParseAddr(u.Hostname())
-	isName := own.Host != own.IPs[0].String()
-	if u.Hostname() == "" || ip.IsUnspecified() || isName && slices.Contains(own.IPs, ip) && u.Port() != "0" {
-		return joinURL(u.Scheme, own.Host, u.Port())
+	isName := local.Host != local.IPs[0].String()
+	if u.Hostname() == "" || ip.IsUnspecified() || isName && slices.Contains(local.IPs, ip) && u.Port() != "0" {
+		return joinURL(u.Scheme, local.Host, u.Port())
 	}
 	return listen
 }

@@ -81,6 +81,6 @@ func (c *Config) layout() datadir.Layout { return datadir.Layout{Data: c.dataDir
 
 // initialCluster returns InitialCluster or its default, this member alone.
 func (c *Config) initialCluster() string {
-	own := c.Name + "=" // before each URL
-	return cmp.Or(c.InitialCluster, own+strings.Join(c.InitialAdvertisePeerURLs, ","+own))
+	local := c.Name + "=" // before each URL
+	return cmp.Or(c.InitialCluster, local+strings.Join(c.InitialAdvertisePeerURLs, ","+local))
 }

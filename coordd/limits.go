@@ -32,9 +32,9 @@ const (
 	maxAcquisitions = 10_000
 	// maxBackups limits the streams of continuous backups. A backup has a second one while it saves a base.
 	maxBackups = 16
-	// maxLeases and leaseShare limit leases: by their memory, and by the part of the quota that they may fill.
-	maxLeases  = 1_000_000
-	leaseShare = 8
+	// maxLeases and leaseDivisor limit leases: by their memory, and by the part of the quota that they may fill.
+	maxLeases    = 1_000_000
+	leaseDivisor = 8
 	// leaseBytes is the approximate size of a lease in the store, with the free pages that writes leave.
 	leaseBytes = 192
 	// usersPerMember is how many users can have as much as the flags allow one user.
@@ -45,7 +45,7 @@ const (
 func limits(cfg *Config) *admission.Limits {
 	leases := maxLeases
 	if quota := cfg.quotaBytes(); quota > 0 {
-		leases = int(min(maxLeases, quota/leaseShare/leaseBytes))
+		leases = int(min(maxLeases, quota/leaseDivisor/leaseBytes))
 	}
 	return &admission.Limits{
 		Calls:        admission.Shares{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},

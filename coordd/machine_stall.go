@@ -17,15 +17,15 @@ import (
 // request as long as the file "slow" in the data directory says, and applies nothing while the file
 // "stall" exists. No released binary contains it.
 func stateMachine(data *storage.Storage) raftnode.StateMachine {
-	return slowMachine{data.Store, filepath.Join(data.Dir.Data, "slow"), filepath.Join(data.Dir.Data, "stall")}
+	return stallingMachine{data.Store, filepath.Join(data.Dir.Data, "slow"), filepath.Join(data.Dir.Data, "stall")}
 }
 
-type slowMachine struct {
+type stallingMachine struct {
 	*kvcore.Store
 	slow, stall string
 }
 
-func (m slowMachine) Apply(index, term uint64, reqs []proto.Message) []kvcore.Result {
+func (m stallingMachine) Apply(index, term uint64, reqs []proto.Message) []kvcore.Result {
 	if text, err := os.ReadFile(m.slow); err == nil {
 		d, _ := time.ParseDuration(string(text))
 		time.Sleep(d * time.Duration(len(reqs)))

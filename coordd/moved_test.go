@@ -99,8 +99,8 @@ func (h *host) awaitVote() (id uint64) {
 			return false
 		}
 		id = s.storage.MemberID
-		own := member.ByID(s.storage.Store.Members(), id)
-		return own != nil && !own.IsLearner && slices.Equal(own.PeerUrls, h.InitialAdvertisePeerURLs) && s.replica.Node.ReadIndex(h.t.Context()) == nil
+		local := member.ByID(s.storage.Store.Members(), id)
+		return local != nil && !local.IsLearner && slices.Equal(local.PeerUrls, h.InitialAdvertisePeerURLs) && s.replica.Node.ReadIndex(h.t.Context()) == nil
 	})
 	return id
 }
@@ -201,7 +201,7 @@ func TestMovedVoterShutsOutItsOldAddress(t *testing.T) {
 		t.Errorf("member %x votes as %x after its move, want another ID of the same machine", was, is)
 	}
 	moved.until("the deletion of the old log", func(s *Server) bool {
-		logs, err := moved.layout().AsideLogs(disk.OS())
+		logs, err := moved.layout().QuarantinedLogs(disk.OS())
 		return err == nil && len(logs) == 0
 	})
 	c.start()
@@ -224,7 +224,7 @@ func TestCopyDoesNotVoteBesideItsOriginal(t *testing.T) {
 	if id := c.awaitVote(); id != original {
 		t.Errorf("the original votes as %x, want %x", id, original)
 	}
-	if logs, err := twin.layout().AsideLogs(disk.OS()); err != nil || len(logs) != 1 {
+	if logs, err := twin.layout().QuarantinedLogs(disk.OS()); err != nil || len(logs) != 1 {
 		t.Errorf("the copy has put %d logs aside, want its own: %v", len(logs), err)
 	}
 }

@@ -26,7 +26,7 @@ func serveSearch(p *ports, search *bootstrap.Search) *peers {
 
 // servePeers answers the other machines.
 func servePeers(p *ports, options []grpc.ServerOption, service coordpb.PeerServer, handler http.Handler) *peers {
-	// Wait for handlers: one that receives a store must not write to the directory after Stop.
+	// Wait for handlers: one that receives a snapshot must not write to the directory after Stop.
 	s := &peers{grpc: grpc.NewServer(append(options, grpc.WaitForHandlers(true))...), http: httpapi.NewServer(handler, p.log)}
 	coordpb.RegisterPeerServer(s.grpc, service)
 	s.http.SetKeepAlivesEnabled(false)

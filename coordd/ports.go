@@ -49,9 +49,9 @@ func openPorts(cfg *Config, log *slog.Logger, run func(serve func() error)) (*po
 	return p, err
 }
 
-// ownSocket names a socket that an earlier start has opened itself. If the address of the machine has changed since, no URL
+// localSocket names a socket that an earlier start has opened itself. If the address of the machine has changed since, no URL
 // uses it.
-const ownSocket = "opened by coordd"
+const localSocket = "opened by coordd"
 
 // listener is one open port or local socket with its protocols. URLs with the same address share it.
 type listener struct {
@@ -66,7 +66,7 @@ func listen(cfg *Config) (*ports, error) {
 	p := &ports{given: slices.Clone(cfg.Sockets)}
 	p.urls = slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs, cfg.ListenPeerURLs, cfg.ListenMetricsURLs)
 	p.given = slices.DeleteFunc(p.given, func(s Socket) bool {
-		stale := s.Name == ownSocket && !p.hasURL(s)
+		stale := s.Name == localSocket && !p.hasURL(s)
 		if stale {
 			s.Listener.Close() // nobody uses it
 		}
@@ -146,7 +146,7 @@ func (p *ports) listen(l *listener, socket string) (err error) {
 			return err
 		}
 	}
-	l.socket = ownSocket
+	l.socket = localSocket
 	l.Listener, err = net.Listen(l.network, l.address)
 	return err
 }
@@ -244,7 +244,7 @@ func (p *ports) duplicates() (sockets []Socket, err error) {
 			return sockets, err
 		}
 		duplicate, err := net.FileListener(file)
-		file.Close()
+		_ = file.Close() // only a copy of the descriptor
 		if err != nil {
 			return sockets, err
 		}

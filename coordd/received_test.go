@@ -67,17 +67,17 @@ func (c *trio) leaveReceived(t *testing.T, kind snap.Kind) (name string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, err := kvcore.Open(b, kvcore.Defaults())
+		local, err := kvcore.Open(b, kvcore.Defaults())
 		if err != nil {
 			t.Fatal(err)
 		}
-		mine, err := own.Snapshot()
+		mine, err := local.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
 		delta, ok := snapshot.Delta(mine.Held())
 		mine.Close()
-		if err := own.Close(); err != nil || !ok {
+		if err := local.Close(); err != nil || !ok {
 			t.Fatalf("the last member cannot get a delta: %t, %v", ok, err)
 		}
 		writeTo = delta.WriteTo

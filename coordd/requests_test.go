@@ -24,9 +24,9 @@ func TestRequestsOfMembers(t *testing.T) {
 	if link, err := to.Link(ctx, &coordpb.LinkRequest{Index: at.Index}); link.GetChain() != at.Chain || err != nil {
 		t.Errorf("chain %+v, %v; want %+v", link, err, at)
 	}
-	own, err := follower.storage.Store.HashKV(1)
-	if hash, failed := to.HashKV(ctx, &coordpb.HashKVRequest{Revision: 1}); err != nil || failed != nil || hash.GetHash() != own.Hash {
-		t.Errorf("hash %v, %v; want %v, %v", hash, failed, own, err)
+	local, err := follower.storage.Store.HashKV(1)
+	if hash, failed := to.HashKV(ctx, &coordpb.HashKVRequest{Revision: 1}); err != nil || failed != nil || hash.GetHash() != local.Hash {
+		t.Errorf("hash %v, %v; want %v, %v", hash, failed, local, err)
 	}
 	if lease, err := to.LeaseTimeToLive(ctx, &coordpb.LeaseTimeToLiveRequest{Id: 7}); lease.GetRemainingTtlSeconds() != -1 {
 		t.Errorf("LeaseTimeToLive of an unknown lease: %v, %v", lease, err)

@@ -11,7 +11,6 @@
 package coordd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +43,7 @@ var (
 	// ErrNoSource reports that no source of an observer answers.
 	ErrNoSource = storage.ErrNoSource
 	// ErrNobody reports that no other member can provide the data that a damaged member lacks.
-	ErrNobody = storage.ErrNobody
+	ErrNobody = storage.ErrNoHealthyPeer
 )
 
 // Server is a running member. Its methods may be called concurrently.
@@ -142,10 +141,15 @@ func (s *Server) settle(search *bootstrap.Search) {
 		return
 	}
 	s.peers.grpc.Stop() // from now on, this machine does not wait anymore
-	if err == nil {
-		err = s.storage.Settle(cluster)
+	if err != nil {
+		s.fail(err)
+		return
 	}
-	s.fail(cmp.Or(err, storage.ErrNewRole))
+	if err := s.storage.Settle(cluster); err != nil {
+		s.fail(err)
+		return
+	}
+	s.fail(storage.ErrNewRole)
 }
 
 // Stop transfers leadership to another member if this one leads, then ends the member and waits for
@@ -153,7 +157,7 @@ func (s *Server) settle(search *bootstrap.Search) {
 // applied. After a clean Stop the store is complete: a copy of it is a backup.
 func (s *Server) Stop() {
 	if s.replica != nil && s.Err() == nil {
-		s.replica.HandOver()
+		s.replica.TransferLeadership()
 	}
 	s.stop()
 	if s.replica != nil && s.Err() != nil {

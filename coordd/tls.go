@@ -45,13 +45,13 @@ func (t *TLS) ClientConfig() (*tls.Config, error) {
 func (t *TLS) String() string {
 	switch {
 	case t.CertFile == "" && t.Auto:
-		return "self-made certificate"
+		return "self-signed certificate"
 	case t.CertFile == "":
 		return "off"
 	}
 	s := "certificate " + t.CertFile
 	if t.verifies() {
-		s += ", the other side's is needed, of " + cmp.Or(t.TrustedCAFile, "the system's authorities")
+		s += ", the other side's is needed, of " + cmp.Or(t.TrustedCAFile, "the system's CAs")
 	}
 	if t.CRLFile != "" {
 		s += ", revoked " + t.CRLFile
@@ -72,8 +72,13 @@ func (t *TLS) Enabled() bool { return t.CertFile != "" || t.Auto }
 const maxCertYears = 100
 
 func (c *Config) validateTLS() error {
-	_, err := c.tlsOptions()
-	if err = cmp.Or(c.ClientTLS.validate(""), c.PeerTLS.validate("peer-"), err); err != nil {
+	if err := c.ClientTLS.validate(""); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	if err := c.PeerTLS.validate("peer-"); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	if _, err := c.tlsOptions(); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	return nil
@@ -141,11 +146,11 @@ func openTLS(cfg *Config, log *slog.Logger) (s security, err error) {
 }
 
 // openSide reads the certificates for the connections of clients or members. The flags of that side begin with prefix.
-func (cfg *Config) openSide(t *TLS, side, prefix string, listen []string, log *slog.Logger) (*tlsconfig.Source, error) {
+func (c *Config) openSide(t *TLS, side, prefix string, listen []string, log *slog.Logger) (*tlsconfig.Source, error) {
 	files := tlsconfig.Config(*t)
-	options, _ := cfg.tlsOptions() // Validate has parsed them
+	options, _ := c.tlsOptions() // Validate has parsed them
 	options.CheckClientAddress, options.Logger = side == "peer" && !t.SkipClientSANVerify, log.With("tls", side)
-	var hosts []string // as host:port, for a self-made certificate
+	var hosts []string // as host:port, for a self-signed certificate
 	for _, s := range listen {
 		u, _ := member.ParseURL(s) // likewise
 		if !isSocket(u) && u.Hostname() != "" {
@@ -159,10 +164,10 @@ func (cfg *Config) openSide(t *TLS, side, prefix string, listen []string, log *s
 		options.Logger.Warn("using the given certificate instead of creating one", "cert-file", t.CertFile)
 	} else if t.Auto {
 		var err error
-		dir, hosts := filepath.Join(cfg.dataDir(), "fixtures", side), append(hosts, "localhost:0")
-		files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(dir, hosts, cfg.SelfSignedCertValidity, options.Logger)
+		dir, hosts := filepath.Join(c.dataDir(), "fixtures", side), append(hosts, "localhost:0")
+		files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(dir, hosts, c.SelfSignedCertValidity, options.Logger)
 		if err != nil {
-			return nil, cfg.layout().AdviseAccess(err)
+			return nil, c.layout().AdviseAccess(err)
 		}
 		files.TrustAnyServer = true
 	}

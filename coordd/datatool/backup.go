@@ -28,7 +28,7 @@ type PointInTime struct {
 	Revision int64
 }
 
-func (p PointInTime) String() string { return backup.Moment(p).String() }
+func (p PointInTime) String() string { return backup.PointInTime(p).String() }
 
 // Range is a part of a continuous backup in which every point in time can be restored.
 type Range struct {
@@ -84,7 +84,7 @@ func RunBackup(ctx context.Context, cfg BackupConfig) error {
 	}
 	return backup.Run(ctx, backup.Config{
 		Dir: backup.OSDir(cfg.Dir), Endpoints: cfg.Endpoints, Connect: connect,
-		Patience: cfg.Timeout, Keep: cfg.Keep, GiveUp: cfg.GiveUp, Logger: cfg.Logger,
+		Timeout: cfg.Timeout, Keep: cfg.Keep, GiveUp: cfg.GiveUp, Logger: cfg.Logger,
 	})
 }
 
@@ -112,7 +112,7 @@ type Pruned struct {
 // PruneBackup deletes what no point in time of the last keep needs, but never the last state of a history. It joins the
 // logs of past hours. The backup may be running, and an interruption does no harm.
 func PruneBackup(dir string, keep time.Duration) (Pruned, error) {
-	done, err := backup.OSDir(dir).Thin(time.Now(), keep)
+	done, err := backup.OSDir(dir).Prune(time.Now(), keep)
 	return Pruned{Deleted: done.Deleted, Joined: done.Joined, Kept: done.Kept}, err
 }
 
@@ -130,7 +130,7 @@ func OpenBackup(path string, at PointInTime, scratch string) (*kvcore.Store, err
 	}
 	open := copyInto(scratch)
 	if info.IsDir() {
-		store, _, err := backup.OSDir(path).Restore(backup.Moment(at), open)
+		store, _, err := backup.OSDir(path).Restore(backup.PointInTime(at), open)
 		return store, err
 	}
 	if err := restore.CheckSum(path); err != nil {

@@ -79,7 +79,7 @@ func (d DataDir) Check() (*Report, error) {
 		return nil, err
 	}
 	r := &Report{
-		Whole: found.Verdict() == damage.Sound, Log: newPart(found.Log), Store: newPart(found.Store),
+		Whole: found.Diagnosis() == damage.Sound, Log: newPart(found.Log), Store: newPart(found.Store),
 		ClusterID: found.Identity.Cluster, MemberID: found.Identity.Member,
 		FirstIndex: found.Begin.Index + 1, LastIndex: found.End.Index, TornBytes: found.Torn,
 		Meaning: found.Meaning(), Remedy: found.Remedy(),

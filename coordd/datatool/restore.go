@@ -58,11 +58,11 @@ func (e *PointError) Unwrap() error { return e.Err }
 // RestoreAt is like [Restore] for a point in time of a continuous backup. It needs about as much memory as a member.
 // The error may be a *[PointError].
 func RestoreAt(cfg RestoreConfig, at PointInTime) (Restored, error) {
-	revision, done, err := restore.Moment(cfg.internal(), backup.Moment(at))
+	revision, done, err := restore.Moment(cfg.internal(), backup.PointInTime(at))
 	if open, ok := errors.AsType[*restore.OpenError](err); ok {
 		return Restored{}, &PointError{Err: err, Instead: open.Range.LastTime}
 	}
-	if _, ambiguous := errors.AsType[*backup.ChoiceError](err); !ambiguous && errors.Is(err, backup.ErrNoMoment) {
+	if _, ambiguous := errors.AsType[*backup.ChoiceError](err); !ambiguous && errors.Is(err, backup.ErrNoPointInTime) {
 		return Restored{}, &PointError{Err: err}
 	}
 	if err != nil {

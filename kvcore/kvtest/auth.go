@@ -35,7 +35,7 @@ func (m *Model) admit(req proto.Message) proto.Message {
 	wrapped, ofUser := req.(*coordpb.UserRequest)
 	id := auth.Identity{User: wrapped.GetUser(), Revision: wrapped.GetAuthRevision()}
 	if ofUser {
-		req = must(coordpb.DecodeCommand(wrapped.Command))
+		req = orFail(coordpb.DecodeCommand(wrapped.Command))
 	}
 	if !m.Users.Enabled {
 		return req

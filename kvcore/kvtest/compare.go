@@ -41,7 +41,7 @@ func refuse(condition bool, err error) {
 
 func check(err error) { refuse(err != nil, err) }
 
-func must[T any](value T, err error) T {
+func orFail[T any](value T, err error) T {
 	check(err)
 	return value
 }
@@ -103,14 +103,14 @@ func compareUsers(got *auth.Table, want *Users) {
 	same(got.Users(), slices.Sorted(maps.Keys(want.Users)), "users")
 	same(got.Roles(), slices.Sorted(maps.Keys(want.Roles)), "roles")
 	for name, u := range want.Users {
-		same(must(got.RolesOf(name)), slices.Sorted(maps.Keys(u.Roles)), "roles of %q", name)
+		same(orFail(got.RolesOf(name)), slices.Sorted(maps.Keys(u.Roles)), "roles of %q", name)
 		if hash, unknown := got.PasswordHash(name); unknown == nil {
 			same(string(hash), u.Password, "password of %q", name)
 		}
 	}
 	for name, permissions := range want.Roles {
 		if name != "root" {
-			same(must(got.Permissions(name)), permissions, "permissions of %q", name)
+			same(orFail(got.Permissions(name)), permissions, "permissions of %q", name)
 		}
 	}
 }

@@ -17,11 +17,11 @@ func CrashMemory(s *kvcore.Store) (b backend.Backend, err error) {
 }
 
 func copyMemory(s *kvcore.Store) backend.Backend {
-	snapshot := must(s.Snapshot())
+	snapshot := orFail(s.Snapshot())
 	defer snapshot.Close()
 	var b bytes.Buffer
-	must(snapshot.WriteTo(&b))
-	return must(backend.RestoreMemory(&b))
+	orFail(snapshot.WriteTo(&b))
+	return orFail(backend.RestoreMemory(&b))
 }
 
 // ErrDisk is the error of a Failing backend.

@@ -133,7 +133,7 @@ func (m *Model) apply(term uint64, req proto.Message) proto.Message {
 // responseTo returns a response to a request that has at most a header.
 func (m *Model) responseTo(req proto.Message) proto.Message {
 	name := strings.TrimSuffix(string(proto.MessageName(req)), "Request") + "Response"
-	response := must(protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))).New()
+	response := orFail(protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(name))).New()
 	if header := response.Descriptor().Fields().ByName("header"); header != nil {
 		response.Set(header, protoreflect.ValueOfMessage(m.header().ProtoReflect()))
 	}
@@ -268,7 +268,7 @@ func (m *Model) txn(r *pb.TxnRequest) *pb.TxnResponse {
 		switch r := requestOf(op).(type) {
 		case *pb.RangeRequest:
 			refuse(r.Revision > m.before.Revision, kvcore.ErrFutureRevision)
-			result.Response = &pb.ResponseOp_ResponseRange{ResponseRange: must(m.Range(r))}
+			result.Response = &pb.ResponseOp_ResponseRange{ResponseRange: orFail(m.Range(r))}
 		case *pb.PutRequest:
 			result.Response = &pb.ResponseOp_ResponsePut{ResponsePut: m.put(r)}
 		case *pb.DeleteRangeRequest:

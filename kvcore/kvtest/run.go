@@ -62,7 +62,7 @@ func NewRun(seed uint64, path string) *Run {
 	r.options = kvcore.Options{RecentEvents: r.IntN(2) * 1000, RecentBytes: 1 << 20}
 	r.calm = r.IntN(3) == 0
 	r.open(backend.NewMemory())
-	r.twin = must(kvcore.Open(backend.NewMemory(), kvcore.Defaults()))
+	r.twin = orFail(kvcore.Open(backend.NewMemory(), kvcore.Defaults()))
 	return r
 }
 
@@ -70,9 +70,9 @@ func NewRun(seed uint64, path string) *Run {
 func (r *Run) open(memory backend.Backend) {
 	r.disk = &Failing{memory, math.MaxInt}
 	if r.path != "" {
-		r.disk.Backend = must(backend.OpenBolt(r.path))
+		r.disk.Backend = orFail(backend.OpenBolt(r.path))
 	}
-	r.store = must(kvcore.Open(r.disk, r.options))
+	r.store = orFail(kvcore.Open(r.disk, r.options))
 }
 
 // Close closes both stores.
@@ -127,7 +127,7 @@ func (r *Run) add(e *logged, req proto.Message) {
 func (r *Run) commit(e logged) logged {
 	e.index, e.term = uint64(len(r.log)+1), r.Term
 	r.log = append(r.log, e)
-	e.applyTo(r.twin, must(coordpb.DecodeBatch(must(coordpb.AppendBatch(nil, 1, 1, e.reqs)))))
+	e.applyTo(r.twin, orFail(coordpb.DecodeBatch(orFail(coordpb.AppendBatch(nil, 1, 1, e.reqs)))))
 	return e
 }
 
@@ -160,12 +160,12 @@ func (r *Run) compareResult(req proto.Message, got, want kvcore.Result) {
 }
 
 func (r *Run) compareChain(index uint64) {
-	same(must(r.store.LinkAt(index)).Chain, must(r.twin.LinkAt(index)).Chain, "chain at %d, against the twin", index)
+	same(orFail(r.store.LinkAt(index)).Chain, orFail(r.twin.LinkAt(index)).Chain, "chain at %d, against the twin", index)
 }
 
 func (r *Run) compareState() { check(CompareState(r.store, r.Model)) }
 
-func (r *Run) flush() { r.durable = must(r.store.Flush()) }
+func (r *Run) flush() { r.durable = orFail(r.store.Flush()) }
 
 func (r *Run) compareRange(req *pb.RangeRequest) {
 	var got, want kvcore.Result
@@ -218,7 +218,7 @@ func (r *Run) compactAll() {
 func (r *Run) crashInFlush() {
 	r.disk.Commits = r.IntN(2)
 	if durable, err := r.store.Flush(); !errors.Is(err, ErrDisk) {
-		r.durable = must(durable, err)
+		r.durable = orFail(durable, err)
 	}
 	r.restart()
 }
@@ -227,7 +227,7 @@ func (r *Run) crashInFlush() {
 // must give the same results. Watches continue where they were.
 func (r *Run) restart() {
 	if r.path == "" {
-		r.open(must(CrashMemory(r.store)))
+		r.open(orFail(CrashMemory(r.store)))
 	} else {
 		check(r.store.Close())
 		r.open(nil)
@@ -250,7 +250,7 @@ func (r *Run) install() {
 	for range 1 + r.IntN(6) {
 		r.generate()
 	}
-	r.durable = must(r.twin.Flush())
+	r.durable = orFail(r.twin.Flush())
 	r.disk, r.path = &Failing{copyMemory(r.twin), math.MaxInt}, ""
 	check(r.store.Restore(r.disk))
 	r.compareState()

@@ -58,26 +58,29 @@ type Member struct {
 // Start runs a new, empty member until the test and its subtests end.
 func Start(tb testing.TB, cfg Config) *Member {
 	tb.Helper()
-	must := func(err error) {
-		if err != nil {
-			tb.Fatalf("start a member: %v", err)
-		}
-	}
 	log, first := slog.New(slog.DiscardHandler), wal.Position{Index: 1, Term: 1}
 	store, err := kvcore.Open(backend.NewMemory(), kvcore.Defaults())
-	must(err)
+	if err != nil {
+		tb.Fatalf("start a member: %v", err)
+	}
 	tb.Cleanup(func() { store.Close() })
-	must(store.Bootstrap(first.Term, first.Index, &raftpb.ConfState{Voters: append(cfg.Others, cfg.Self.Id)}, []*coordpb.Member{cfg.Self}))
+	if err := store.Bootstrap(first.Term, first.Index, &raftpb.ConfState{Voters: append(cfg.Others, cfg.Self.Id)}, []*coordpb.Member{cfg.Self}); err != nil {
+		tb.Fatalf("start a member: %v", err)
+	}
 	node, err := raftnode.Start(raftnode.Config{
 		ID: cfg.Self.Id, Tick: cfg.Tick, ElectionTicks: 10, PreVote: true, RequestTimeout: requestTimeout,
 		CatchUpBytes: 1 << 20, CatchUpEntries: 1000, CompactLimit: 1000,
-		Log: raftnode.NoLog{}, Recovered: &wal.Recovered{Snapshot: first}, StateMachine: store, Transport: nobody{},
+		Log: raftnode.NoLog{}, Recovered: &wal.Recovered{Snapshot: first}, StateMachine: store, Transport: noTransport{},
 		Fatal: func(err error) { tb.Errorf("the member failed: %v", err) }, Now: time.Now, Logger: log,
 	})
-	must(err)
+	if err != nil {
+		tb.Fatalf("start a member: %v", err)
+	}
 	tb.Cleanup(node.Stop)
 	if len(cfg.Others) == 0 {
-		must(node.ReadIndex(context.Background()))
+		if err := node.ReadIndex(context.Background()); err != nil {
+			tb.Fatalf("start a member: %v", err)
+		}
 	}
 	services := defaults(node, store, log)
 	if cfg.Change != nil {
@@ -120,7 +123,7 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 		Limits: new(admission.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
 		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
 		Connections:         grpcserver.Config{MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
-		StrictReconfigCheck: true, ActiveSince: nobody{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
+		StrictReconfigCheck: true, ActiveSince: noTransport{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
 		Unfit: func() []string { return nil }, Survey: func(context.Context) []*coordpb.Machine { return nil },
 		Quota: &maintenance.Quota{Member: maintenance.NewMember(node, store, log), Bytes: maintenance.DefaultQuotaBytes},
 	}
@@ -148,8 +151,8 @@ func (p pausing) Propose(ctx context.Context, r proto.Message) (proto.Message, e
 	return p.Node.Propose(ctx, r)
 }
 
-// nobody is the transport of a member that has nobody to send to.
-type nobody struct{}
+// noTransport is the transport of a member that has nobody to send to.
+type noTransport struct{}
 
-func (nobody) Send([]*raftpb.Message)       {}
-func (nobody) ActiveSince(uint64) time.Time { return time.Time{} }
+func (noTransport) Send([]*raftpb.Message)       {}
+func (noTransport) ActiveSince(uint64) time.Time { return time.Time{} }

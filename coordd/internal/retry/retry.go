@@ -16,9 +16,9 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // Until calls attempt until it returns true, with a pause between two calls. It returns false if ctx ends first.
-func Until(ctx context.Context, pause time.Duration, attempt func() (done bool)) bool {
+func Until(ctx context.Context, interval time.Duration, attempt func() (done bool)) bool {
 	for !attempt() {
-		if !Sleep(ctx, pause) {
+		if !Sleep(ctx, interval) {
 			return false
 		}
 	}

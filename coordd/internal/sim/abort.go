@@ -21,15 +21,15 @@ func catch[T any](f func()) (caught T) {
 	return caught
 }
 
-// check panics with failed if there is an error.
-func check(err error) {
+// abortOn panics with failed if there is an error.
+func abortOn(err error) {
 	if err != nil {
 		panic(failed{err})
 	}
 }
 
-func must[T any](value T, err error) T {
-	check(err)
+func orAbort[T any](value T, err error) T {
+	abortOn(err)
 	return value
 }
 

@@ -28,11 +28,11 @@ func (w *world) startAdmin() {
 // change makes one membership change. It keeps a quorum of the remaining members running:
 // it removes a voter only while all members are up.
 func (c *client) change(p *process) {
-	w, members := c.world, c.world.truth.model.Members
+	w, members := c.world, c.world.oracle.model.Members
 	learner, gone := uint64(0), uint64(0)
 	up := 0
 	for _, m := range w.machines {
-		if w.truth.model.Removed[m.id] && !m.left {
+		if w.oracle.model.Removed[m.id] && !m.left {
 			gone = m.id
 		} else if one := members[m.id]; one != nil && one.IsLearner {
 			learner = m.id
@@ -60,7 +60,7 @@ func (c *client) change(p *process) {
 // acknowledged the removal.
 func (c *client) remove(p *process, id uint64) {
 	r := c.reconfigure(p, c.world.machines[c.memberBut(id)-1], &pb.MemberRemoveRequest{ID: id})
-	if outcomeOf(r.Err) == "done" && c.world.truth.model.Removed[id] {
+	if outcomeOf(r.Err) == "done" && c.world.oracle.model.Removed[id] {
 		p.sleep(between(c.random, 0, 5*time.Second))
 		c.world.machines[id-1].leave()
 	}
@@ -69,7 +69,7 @@ func (c *client) remove(p *process, id uint64) {
 // memberBut returns any member except id.
 func (c *client) memberBut(id uint64) uint64 {
 	for {
-		if m := c.anyMachine(); m.id != id && c.world.truth.model.Members[m.id] != nil {
+		if m := c.anyMachine(); m.id != id && c.world.oracle.model.Members[m.id] != nil {
 			return m.id
 		}
 	}
@@ -77,13 +77,13 @@ func (c *client) memberBut(id uint64) uint64 {
 
 func (c *client) reconfigure(p *process, m *machine, req proto.Message) kvcore.Result {
 	r := c.call(p, m, func(n taskNode) kvcore.Result { return n.reconfigure(req) })
-	c.judge(string(req.ProtoReflect().Descriptor().Name()), r, 0)
+	c.check(string(req.ProtoReflect().Descriptor().Name()), r, 0)
 	return r
 }
 
 // follow starts the machine of an added member.
 func (w *world) follow() {
-	if w.truth.model.Members[uint64(len(w.machines))+1] != nil {
+	if w.oracle.model.Members[uint64(len(w.machines))+1] != nil {
 		m := w.addMachine()
 		w.after(between(m.random, 0, 3*time.Second), m.start)
 	}

@@ -80,24 +80,24 @@ func (c *client) call(p *process, m *machine, serve func(n taskNode) kvcore.Resu
 func (c *client) propose(p *process, req proto.Message) (kvcore.Result, bool) {
 	floor := c.world.acknowledged
 	r := c.call(p, c.anyMachine(), func(n taskNode) kvcore.Result { return n.propose(req) })
-	return r, c.judge(fmt.Sprintf("%T", req), r, floor)
+	return r, c.check(fmt.Sprintf("%T", req), r, floor)
 }
 
 // anyMachine returns the machine of a member or an observer.
 func (c *client) anyMachine() *machine { return oneOf(c.random, c.world.hosts()...) }
 
-// headed is a response with a header.
-type headed interface{ GetHeader() *pb.ResponseHeader }
+// withHeader is a response with a header.
+type withHeader interface{ GetHeader() *pb.ResponseHeader }
 
-// judge counts the outcome of an operation and reports whether it has a response. The response's
+// check counts the outcome of an operation and reports whether it has a response. The response's
 // revision must be at least floor, the newest revision that was acknowledged before the operation
 // began.
-func (c *client) judge(what string, r kvcore.Result, floor int64) bool {
+func (c *client) check(what string, r kvcore.Result, floor int64) bool {
 	w := c.world
 	outcome := outcomeOf(r.Err)
 	w.counts["operations "+outcome]++
 	w.note(what+" "+outcome, uint64(c.id))
-	response, ok := r.Response.(headed)
+	response, ok := r.Response.(withHeader)
 	if r.Err != nil || !ok {
 		return r.Err == nil
 	}
@@ -129,13 +129,13 @@ func (c *client) tag() string {
 // settled checks that the fate of a tagged write matches the client's answer.
 func (c *client) settled(tag string, r kvcore.Result, wrote bool) {
 	w := c.world
-	rev, written := w.truth.tags[tag]
+	rev, written := w.oracle.tags[tag]
 	switch outcome := outcomeOf(r.Err); {
 	case outcome == "refused" || outcome == "done" && !wrote:
-		w.truth.refused[tag] = true
+		w.oracle.refused[tag] = true
 		w.require(!written, "client %d was told that %s is not written (%v), but it is, at revision %d", c.id, tag, r.Err, rev)
 	case outcome == "done":
-		told := r.Response.(headed).GetHeader().GetRevision()
+		told := r.Response.(withHeader).GetHeader().GetRevision()
 		w.require(written && rev == told, "client %d was told that %s is written at revision %d: it is at %d", c.id, tag, told, rev)
 	}
 }
@@ -156,7 +156,7 @@ func (c *client) read(p *process, req *pb.RangeRequest) {
 		response, err := n.machine.store.Range(context.Background(), req)
 		return kvcore.Result{Response: response, Err: err}
 	})
-	if c.judge("range", r, floor) {
+	if c.check("range", r, floor) {
 		c.compareRange(req, r.Response.(*pb.RangeResponse))
 	}
 }
@@ -166,10 +166,10 @@ func (c *client) compareRange(req *pb.RangeRequest, got *pb.RangeResponse) {
 	w := c.world
 	req = proto.CloneOf(req)
 	req.Revision = cmp.Or(req.Revision, got.Header.Revision)
-	if req.Revision < w.truth.model.Compact {
+	if req.Revision < w.oracle.model.Compact {
 		return // the model has compacted this revision
 	}
-	want, err := w.truth.model.Range(req)
+	want, err := w.oracle.model.Range(req)
 	w.require(err == nil, "client %d has a range at revision %d, where the model says %v", c.id, req.Revision, err)
 	want.Header.Revision = got.Header.Revision
 	w.require(proto.Equal(got, want), "client %d reads at revision %d\n%v\nand not\n%v", c.id, req.Revision, got, want)
@@ -196,8 +196,8 @@ func (c *client) keepAlive(p *process, id int64) (answered bool) {
 func (c *client) renewed(id, ttlSeconds int64, sent time.Duration) {
 	w := c.world
 	if ttlSeconds > 0 {
-		w.truth.promise(id, ttlSeconds, sent)
-	} else if _, ended := w.truth.ended[id]; !ended {
+		w.oracle.promise(id, ttlSeconds, sent)
+	} else if _, ended := w.oracle.ended[id]; !ended {
 		w.violate("client %d is told that lease %x is no more, but it is", c.id, id)
 	}
 }

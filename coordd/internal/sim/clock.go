@@ -29,7 +29,7 @@ func (m *machine) compareClocks(p *process) {
 		p.sleep(clockInterval)
 		for _, other := range m.world.machines {
 			if m.seen.IsLeader() && other != m && other.observing == nil && m.talksTo(other) {
-				m.node.HeardClock(other.id, other.now())
+				m.node.ObserveClock(other.id, other.now())
 			}
 		}
 	}
@@ -50,15 +50,15 @@ func (w *world) rightClocks() {
 	w.expect(3*recoveryTime+4*time.Minute, "a member does not serve writes", func() bool { return writer.ended })
 }
 
-// mostClocksRight reports whether the members always had a majority of right clocks.
-func (t *truth) mostClocksRight() bool {
+// majorityOfClocksRight reports whether the members always had a majority of right clocks.
+func (t *oracle) majorityOfClocksRight() bool {
 	c := &t.world.config
 	left := slices.ContainsFunc(t.world.machines, func(m *machine) bool { return m.left })
 	return !c.wrongClock || c.members >= 3 && !c.membership && !left && t.world.fleet == nil
 }
 
 // compareTimes checks that all members know the same time for each change. If most clocks are right, so are these times.
-func (t *truth) compareTimes(m *machine) {
+func (t *oracle) compareTimes(m *machine) {
 	keys := t.world.config.keys
 	for i := range keys + 1 {
 		key := fmt.Sprintf("k%02d", i)
@@ -73,7 +73,7 @@ func (t *truth) compareTimes(m *machine) {
 			history += fmt.Sprintf(" %d at %v (expired %t)", one.KV.ModRevision, at, one.Expired)
 			written := t.written[one.KV.ModRevision]
 			first := at < 0 && written < time.Minute // the first leader had not compared its clock yet
-			t.world.require((at-written).Abs() <= clockTolerance || first || !t.mostClocksRight(),
+			t.world.require((at-written).Abs() <= clockTolerance || first || !t.majorityOfClocksRight(),
 				"member %d says that revision %d was written at %v, but that was %v", m.id, one.KV.ModRevision, at, written)
 		}
 		before, known := t.histories[key]

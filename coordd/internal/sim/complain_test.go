@@ -25,7 +25,7 @@ func history(t *testing.T) (*world, *machine) {
 	w := newWorld(Options{Seed: 1})
 	t.Cleanup(w.end)
 	w.config.members, w.config.node.PreVote = 1, true
-	w.truth = newTruth(w)
+	w.oracle = newOracle(w)
 	m := newMachine(w, 1)
 	w.machines = append(w.machines, m)
 	m.start()
@@ -42,9 +42,9 @@ func history(t *testing.T) (*world, *machine) {
 		m.settle()
 		w.until(w.now+time.Second, func() bool { return len(begun) > 0 })
 	}
-	w.until(w.now+10*time.Second, func() bool { return w.truth.ended[7].expired })
-	if w.violation != "" || !w.truth.ended[7].expired {
-		t.Fatalf("violation %q, lease ended: %v", w.violation, w.truth.ended)
+	w.until(w.now+10*time.Second, func() bool { return w.oracle.ended[7].expired })
+	if w.violation != "" || !w.oracle.ended[7].expired {
+		t.Fatalf("violation %q, lease ended: %v", w.violation, w.oracle.ended)
 	}
 	return w, m
 }
@@ -64,41 +64,41 @@ func TestChecksComplain(t *testing.T) {
 		plant      func(w *world, m *machine, c *client)
 	}{
 		{"another entry", "another entry", func(w *world, m *machine, _ *client) {
-			w.truth.compare(m, 3, applied{term: w.truth.entries[1].term, digest: 1})
+			w.oracle.compare(m, 3, applied{term: w.oracle.entries[1].term, digest: 1})
 		}},
 		{"another term", "another entry", func(w *world, m *machine, _ *client) {
-			w.truth.compare(m, 3, applied{term: 99, digest: w.truth.entries[1].digest})
+			w.oracle.compare(m, 3, applied{term: 99, digest: w.oracle.entries[1].digest})
 		}},
 		{"another chain", "chain", func(w *world, m *machine, _ *client) {
-			e := w.truth.entries[1]
+			e := w.oracle.entries[1]
 			e.chain++
-			w.truth.compare(m, 3, e)
+			w.oracle.compare(m, 3, e)
 		}},
 		{"another result", "another result", func(w *world, m *machine, _ *client) {
-			e := w.truth.entries[1]
+			e := w.oracle.entries[1]
 			e.results = []kvcore.Result{{Err: kvcore.ErrCompacted}}
-			w.truth.compare(m, 3, e)
+			w.oracle.compare(m, 3, e)
 		}},
 		{"an entry left out", "nobody has applied", func(w *world, m *machine, _ *client) {
-			w.truth.applied(m, w.truth.last()+2, 1, nil, nil)
+			w.oracle.applied(m, w.oracle.last()+2, 1, nil, nil)
 		}},
 		{"an observer ahead of the members", "before any member", func(w *world, m *machine, _ *client) {
 			m.observing = &observing{}
-			w.truth.applied(m, w.truth.last()+1, 1, nil, nil)
+			w.oracle.applied(m, w.oracle.last()+1, 1, nil, nil)
 		}},
 		{"a wrong result", "PutRequest", func(w *world, _ *machine, _ *client) {
-			w.truth.extend(1, put("k00", "x"), []kvcore.Result{{Response: &pb.PutResponse{Header: header(99)}}})
+			w.oracle.extend(1, put("k00", "x"), []kvcore.Result{{Response: &pb.PutResponse{Header: header(99)}}})
 		}},
 		{"another hash", "holds something else", func(w *world, m *machine, _ *client) {
-			w.truth.hashes[64] = kvcore.Hash{Hash: 1}
-			w.truth.compareHash(m, 64)
+			w.oracle.hashes[64] = kvcore.Hash{Hash: 1}
+			w.oracle.compareHash(m, 64)
 		}},
 		{"written twice", "and again", func(w *world, _ *machine, _ *client) {
-			w.truth.tagged(&mvccpb.KeyValue{Value: []byte("c0.1"), ModRevision: 9})
+			w.oracle.tagged(&mvccpb.KeyValue{Value: []byte("c0.1"), ModRevision: 9})
 		}},
 		{"written though refused", "was told that it is not", func(w *world, _ *machine, _ *client) {
-			w.truth.refused["c0.9"] = true
-			w.truth.tagged(&mvccpb.KeyValue{Value: []byte("c0.9"), ModRevision: 9})
+			w.oracle.refused["c0.9"] = true
+			w.oracle.tagged(&mvccpb.KeyValue{Value: []byte("c0.9"), ModRevision: 9})
 		}},
 		{"acknowledged and not written", "is written at revision", func(_ *world, _ *machine, c *client) {
 			c.settled("c0.9", kvcore.Result{Response: &pb.PutResponse{Header: header(9)}}, true)
@@ -108,7 +108,7 @@ func TestChecksComplain(t *testing.T) {
 		}},
 		{"a stale answer", "acknowledged before it began", func(w *world, _ *machine, c *client) {
 			w.acknowledged = 3
-			c.judge("range", kvcore.Result{Response: &pb.RangeResponse{Header: header(2)}}, 3)
+			c.check("range", kvcore.Result{Response: &pb.RangeResponse{Header: header(2)}}, 3)
 		}},
 		{"a wrong read", "and not", func(_ *world, _ *machine, c *client) {
 			c.compareRange(&pb.RangeRequest{Key: []byte("k00")}, &pb.RangeResponse{Header: header(3)})
@@ -119,12 +119,12 @@ func TestChecksComplain(t *testing.T) {
 			}
 		}},
 		{"two leaders", "both lead", func(w *world, m *machine, _ *client) {
-			w.leaders[m.seen.Term] = reign{member: 2}
+			w.leaders[m.seen.Term] = leaderTerm{member: 2}
 			m.seen.Leader = 2
 			m.observe()
 		}},
 		{"a leader that leads its term again", "again after a restart", func(w *world, m *machine, _ *client) {
-			w.leaders[m.seen.Term] = reign{m.id, m.process - 1}
+			w.leaders[m.seen.Term] = leaderTerm{m.id, m.process - 1}
 			m.seen.Leader = 2
 			m.observe()
 		}},
@@ -146,18 +146,18 @@ func TestChecksComplain(t *testing.T) {
 			(&watcher{world: w, next: 2}).lose(3)
 		}},
 		{"a lease that ends early", "too early", func(w *world, _ *machine, _ *client) {
-			w.truth.promise(8, 100, w.now)
-			w.truth.endLeases(&coordpb.LeaseExpireRequest{}, kvcore.Result{Response: &coordpb.LeaseExpireResponse{Expired: []int64{8}}})
+			w.oracle.promise(8, 100, w.now)
+			w.oracle.endLeases(&coordpb.LeaseExpireRequest{}, kvcore.Result{Response: &coordpb.LeaseExpireResponse{Expired: []int64{8}}})
 		}},
 		{"a lease renewed after its end", "it had ended", func(w *world, _ *machine, _ *client) {
-			w.truth.promise(7, 100, w.now)
+			w.oracle.promise(7, 100, w.now)
 		}},
 		{"a lease wrongly reported as expired", "is no more, but it is", func(w *world, _ *machine, c *client) {
 			c.renewed(9, 0, w.now)
 		}},
 		{"a lease that can not be renewed", "can not be renewed", func(w *world, m *machine, _ *client) {
-			w.truth.model.Leases[9] = 1
-			delete(w.truth.model.Members, m.id) // otherwise the check for missing members reports first
+			w.oracle.model.Leases[9] = 1
+			delete(w.oracle.model.Members, m.id) // otherwise the check for missing members reports first
 			m.crash()
 			w.checkAlive()
 		}},
@@ -173,8 +173,8 @@ func TestChecksComplain(t *testing.T) {
 			w.until(w.now+time.Second, func() bool { return false })
 		}},
 		{"a store that is not the model", "at the end", func(w *world, m *machine, _ *client) {
-			w.truth.model.Now["k00"].Value = []byte("other")
-			w.truth.compareStore(m)
+			w.oracle.model.Now["k00"].Value = []byte("other")
+			w.oracle.compareStore(m)
 		}},
 		{"a cluster that does not come back", "do not serve", func(w *world, m *machine, _ *client) {
 			m.crash()
@@ -185,7 +185,7 @@ func TestChecksComplain(t *testing.T) {
 			w.checkEnd()
 		}},
 		{"a lease that never ends", "have not ended", func(w *world, _ *machine, _ *client) {
-			w.truth.model.Leases[9] = 1
+			w.oracle.model.Leases[9] = 1
 			w.checkEnd()
 		}},
 	} {
@@ -206,7 +206,7 @@ func found(t *testing.T, seeds uint64, spoil func(w *world)) (violation string) 
 		cryptotest.SetGlobalRandom(t, seed)
 		w := newWorld(Options{Seed: seed, Length: 60 * time.Second})
 		w.config.members = 3
-		w.truth = newTruth(w)
+		w.oracle = newOracle(w)
 		spoil(w)
 		catch[violated](w.play)
 		w.end()
@@ -227,7 +227,7 @@ func TestLostQuorumsAreFound(t *testing.T) {
 		c := w.newClient(-2, "planted")
 		w.after(time.Second, func() {
 			w.spawn(func(p *process) {
-				for len(w.truth.model.Members) > 2 {
+				for len(w.oracle.model.Members) > 2 {
 					c.reconfigure(p, c.leader(), &pb.MemberRemoveRequest{ID: c.memberBut(0)})
 				}
 			})

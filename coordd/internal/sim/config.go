@@ -23,7 +23,7 @@ type config struct {
 	Operations        []operation     // of the clients; exported, like Kinds, so that fmt prints the names
 	membership        bool            // members are added and removed
 	Kinds             []kind          // kinds of faults
-	calm              time.Duration   // average time between faults
+	faultInterval     time.Duration   // average time between faults
 	netDelay          time.Duration   // average, one way
 	syncDelay         time.Duration   // average time of a log write
 	commitDelay       time.Duration   // average time of a store flush
@@ -39,19 +39,19 @@ type config struct {
 
 func newConfig(r *rand.Rand) config {
 	c := config{
-		length:      between(r, 60*time.Second, 150*time.Second),
-		members:     oneOf(r, 1, 3, 3, 3, 3, 5),
-		clients:     1 + r.IntN(5),
-		watchers:    r.IntN(4),
-		keys:        oneOf(r, 1, 3, 10, 30),
-		think:       between(r, 20*time.Millisecond, 400*time.Millisecond),
-		callTimeout: between(r, 500*time.Millisecond, 8*time.Second),
-		membership:  r.IntN(3) == 0,
-		calm:        between(r, time.Second, 20*time.Second),
-		netDelay:    between(r, 50*time.Microsecond, 10*time.Millisecond),
-		syncDelay:   between(r, 100*time.Microsecond, 10*time.Millisecond),
-		commitDelay: between(r, time.Millisecond, oneOf(r, 20*time.Millisecond, time.Second)),
-		drift:       oneOf(r, 0, 0.001, 0.01),
+		length:        between(r, 60*time.Second, 150*time.Second),
+		members:       oneOf(r, 1, 3, 3, 3, 3, 5),
+		clients:       1 + r.IntN(5),
+		watchers:      r.IntN(4),
+		keys:          oneOf(r, 1, 3, 10, 30),
+		think:         between(r, 20*time.Millisecond, 400*time.Millisecond),
+		callTimeout:   between(r, 500*time.Millisecond, 8*time.Second),
+		membership:    r.IntN(3) == 0,
+		faultInterval: between(r, time.Second, 20*time.Second),
+		netDelay:      between(r, 50*time.Microsecond, 10*time.Millisecond),
+		syncDelay:     between(r, 100*time.Microsecond, 10*time.Millisecond),
+		commitDelay:   between(r, time.Millisecond, oneOf(r, 20*time.Millisecond, time.Second)),
+		drift:         oneOf(r, 0, 0.001, 0.01),
 		node: raftnode.Config{
 			Logger:         slog.New(slog.DiscardHandler),
 			Tick:           oneOf(r, 50*time.Millisecond, 100*time.Millisecond),

@@ -54,11 +54,11 @@ func failing(kinds ...disk.Kind) func(fault, *machine) {
 	}
 }
 
-// doom is called when a store has been received. If the machine is doomed, its process
+// scheduleCrash is called when a store has been received. If the machine is doomed, its process
 // ends at one of the next disk operations.
-func (m *machine) doom() {
-	if r := m.doomed; r != nil {
-		m.doomed = nil
+func (m *machine) scheduleCrash() {
+	if r := m.crashAt; r != nil {
+		m.crashAt = nil
 		m.damage = endedWrite(r, r.IntN(2) == 0)
 		m.damage.after = r.IntN(10)
 	}

@@ -64,9 +64,9 @@ func (m *machine) publish(p *process) {
 	}
 }
 
-// strangers reports whether two members know different logs, and so refuse each other. That also holds for the last messages
+// foreignLogs reports whether two members know different logs, and so refuse each other. That also holds for the last messages
 // of a process that has ended.
-func strangers(a, b *machine) bool {
+func foreignLogs(a, b *machine) bool {
 	return a.observing == nil && b.observing == nil && a.store != nil && b.store != nil && a.logs().Differ(b.logs()) != 0
 }
 

@@ -31,10 +31,10 @@ var allKinds = []kind{
 	{"killed write", func(f fault, m *machine) { m.damage = endedWrite(f.random, false) }},
 	{"sync error", failing(disk.Sync, disk.SyncDir)},
 	{"write error", failing(disk.Write, disk.Create, disk.Rename)},
-	// A process is killed, or loses power, while it installs a store.
+	// A process is killed, or loses power, while it installs a snapshot.
 	{"installing", func(f fault, _ *machine) {
 		for _, m := range f.hosts() {
-			m.doomed = f.random
+			m.crashAt = f.random
 		}
 	}},
 	{"restarts", restarts},
@@ -51,18 +51,18 @@ var allKinds = []kind{
 		if f.random.IntN(2) == 0 {
 			mask = f.random.Uint64()
 		}
-		f.atEnd(f.network.cutWhere(func(a, b uint64) bool { return mask>>a&1 != mask>>b&1 }))
+		f.atEnd(f.network.partitionWhere(func(a, b uint64) bool { return mask>>a&1 != mask>>b&1 }))
 	}},
 	{"isolate leader", func(f fault, m *machine) { f.atEnd(f.network.isolate(f.leaderOr(f.random, m).id)) }},
 	// A machine cannot send, or cannot receive.
 	{"one way", func(f fault, m *machine) {
 		hears := f.random.IntN(2) == 0
-		f.atEnd(f.network.cutWhere(func(a, b uint64) bool { return hears && a == m.site || !hears && b == m.site }))
+		f.atEnd(f.network.partitionWhere(func(a, b uint64) bool { return hears && a == m.site || !hears && b == m.site }))
 	}},
 	// Only one machine can communicate with both groups.
 	{"bridge", func(f fault, m *machine) {
 		mask := f.random.Uint64()
-		f.atEnd(f.network.cutWhere(func(a, b uint64) bool { return a != m.site && b != m.site && mask>>a&1 != mask>>b&1 }))
+		f.atEnd(f.network.partitionWhere(func(a, b uint64) bool { return a != m.site && b != m.site && mask>>a&1 != mask>>b&1 }))
 	}},
 	{"flap", func(f fault, m *machine) { flap(f, m, 0, 2*time.Second, 2*time.Second) }},
 	{"loss", func(f fault, _ *machine) { set(f, &f.network.loss, f.random.Float64()*0.3) }},
@@ -95,7 +95,7 @@ func (f fault) atEnd(run func()) { f.unlessHealed(f.length, run) }
 // scheduleFaults chooses all faults of a run, and schedules those that the options select.
 func (w *world) scheduleFaults() {
 	r := w.stream("faults")
-	for at := between(r, 0, 5*time.Second); at < w.config.length; at += time.Duration(r.ExpFloat64() * float64(w.config.calm)) {
+	for at := between(r, 0, 5*time.Second); at < w.config.length; at += time.Duration(r.ExpFloat64() * float64(w.config.faultInterval)) {
 		length := oneOf(r, between(r, time.Millisecond, time.Second), between(r, time.Second, 20*time.Second))
 		number, k := len(w.faults), oneOf(r, w.config.Kinds...)
 		f := fault{w, min(length, w.config.length-at), w.stream(fmt.Sprint("fault", number))}
@@ -183,7 +183,8 @@ func (m *machine) urge() {
 	}
 	m.after(0, func() {
 		term, leader := m.node.Status().Term, m.id%uint64(len(m.world.machines))+1
-		m.node.Step(context.Background(), &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &leader, To: &m.id, Term: &term})
+		// The node may drop it, like any message.
+		_ = m.node.Step(context.Background(), &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &leader, To: &m.id, Term: &term})
 	})
 }
 
@@ -210,13 +211,13 @@ func forgotten(f fault, _ *machine) {
 }
 
 // flap repeatedly cuts and restores the links of a machine. Both last at least shortest.
-func flap(f fault, m *machine, shortest, longestCut, longestPause time.Duration) {
+func flap(f fault, m *machine, minTime, maxCut, maxInterval time.Duration) {
 	f.repeat(func(p *process) time.Duration {
 		join := f.network.isolate(m.id)
-		if p.sleep(between(f.random, shortest, longestCut)); !f.healed {
+		if p.sleep(between(f.random, minTime, maxCut)); !f.healed {
 			join()
 		}
-		return between(f.random, shortest, longestPause)
+		return between(f.random, minTime, maxInterval)
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// fleet is a cluster that keeps itself, as with --join. Its leader runs upkeep.Voters, and so package autopilot. Each machine
+// fleet is a cluster that keeps itself, as with --join. Its leader runs maintenance.Voters, and so package autopilot. Each machine
 // is a member or an observer, and changes between both with the code of package datadir.
 type fleet struct {
 	world  *world
@@ -43,8 +43,8 @@ func (w *world) chooseFleet() {
 	}
 	f := &fleet{world: w, voters: oneOf(r, 3, 3, 3, 5), wait: time.Duration(5+r.IntN(36)) * time.Second, zones: 1 + r.IntN(3)}
 	f.size = max(f.voters, c.members) + r.IntN(4)
-	f.operator = operator{owed: max(0, f.voters-c.members), silences: map[uint64]silence{}, leaving: map[uint64]bool{}, voting: map[uint64]bool{}}
-	c.membership, c.observers, c.think, c.calm = false, 0, 4*c.think, 2*c.calm
+	f.operator = operator{owed: max(0, f.voters-c.members), downtimes: map[uint64]downtime{}, leaving: map[uint64]bool{}, voting: map[uint64]bool{}}
+	c.membership, c.observers, c.think, c.faultInterval = false, 0, 4*c.think, 2*c.faultInterval
 	if w.options.Length == 0 {
 		c.length *= 2
 	}
@@ -79,10 +79,10 @@ func (m *machine) zone() string { return fmt.Sprint(int(m.site) % m.world.fleet.
 
 // takeRole reads from the disk what the starting process is. Each process of an observer has a new ID.
 func (m *machine) takeRole() {
-	check(m.disk.MkdirAll(layout.Member()))
-	observes, hasLog := must(layout.Observer(m.disk)).Cluster != 0, must(wal.Exists(m.disk, walDir))
+	abortOn(m.disk.MkdirAll(layout.Member()))
+	observes, hasLog := orAbort(layout.Observer(m.disk)).Cluster != 0, orAbort(wal.Exists(m.disk, walDir))
 	if !observes && !hasLog && m.joins {
-		check(layout.BecomeObserver(m.disk, datadir.Observer{Cluster: 1}))
+		abortOn(layout.BecomeObserver(m.disk, datadir.Observer{Cluster: 1}))
 		observes = true
 	}
 	if m.observing = nil; observes {
@@ -129,7 +129,7 @@ func (w *world) checkKept() {
 		return
 	}
 	w.expect(keepingTime, "the fleet does not have its voters", func() bool {
-		members := w.truth.members()
+		members := w.oracle.members()
 		return len(w.members()) < f.voters ||
 			len(members) == f.voters && !slices.ContainsFunc(members, func(m *coordpb.Member) bool { return m.IsLearner || w.isLost(m.Id) })
 	})

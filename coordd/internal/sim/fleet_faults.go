@@ -23,7 +23,7 @@ var fleetKinds = []kind{
 	}},
 	{"zone cut off", func(f fault, m *machine) {
 		in := func(site uint64) bool { return f.machines[site-1].zone() == m.zone() }
-		f.later(f.network.cutWhere(func(a, b uint64) bool { return in(a) != in(b) }))
+		f.later(f.network.partitionWhere(func(a, b uint64) bool { return in(a) != in(b) }))
 	}},
 }
 

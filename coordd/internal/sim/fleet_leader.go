@@ -52,7 +52,7 @@ func (n taskNode) view() *coordv1.ObserveMembersResponse {
 		view.Members = append(view.Members, one)
 		if !one.Answered {
 			if m.node.Status().IsLeader() {
-				w.fleet.silences[r.Id] = silence{w.fleet.silences[r.Id].times + 1, w.now}
+				w.fleet.downtimes[r.Id] = downtime{w.fleet.downtimes[r.Id].times + 1, w.now}
 			}
 			took = time.Second
 			continue

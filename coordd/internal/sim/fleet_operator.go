@@ -14,8 +14,8 @@ import (
 // lost or was silent for long enough, as fast as the fleet does, and never gives up another vote. Machines lose their
 // data only while that cluster keeps its quorum. So the fleet must keep its own.
 type operator struct {
-	owed     int                // voters that the operator has rightly removed, or not added yet
-	silences map[uint64]silence // by member
+	owed      int                 // voters that the operator has rightly removed, or not added yet
+	downtimes map[uint64]downtime // by member
 	// A change may take effect long after a leader has proposed it. leaving has the members whose removal was right at
 	// that time, and voting those that were to get a vote.
 	leaving, voting map[uint64]bool
@@ -23,16 +23,16 @@ type operator struct {
 	struck          time.Duration // when a machine last lost its data
 }
 
-// silence tells how often and when a member last did not answer a leader.
-type silence struct {
+// downtime tells how often and when a member last did not answer a leader.
+type downtime struct {
 	times int
 	last  time.Duration
 }
 
 const (
 	quorumsLost = "quorums lost that an operator would have kept"
-	// mostPerCheck is the most silence that one check of a leader may count.
-	mostPerCheck = 4 * time.Second
+	// maxPerCheck is the most silence that one check of a leader may count.
+	maxPerCheck = 4 * time.Second
 	// decisionTime is how long a leader may take to execute a step that it has chosen.
 	decisionTime = 30 * time.Second
 )
@@ -45,14 +45,14 @@ func (w *world) isLost(id uint64) bool {
 
 // replaces reports whether the operator may be replacing a member.
 func (f *fleet) replaces(id uint64) bool {
-	s := f.silences[id]
-	return f.world.isLost(id) || f.leaving[id] || time.Duration(s.times)*mostPerCheck > f.wait && f.world.now-s.last < decisionTime
+	s := f.downtimes[id]
+	return f.world.isLost(id) || f.leaving[id] || time.Duration(s.times)*maxPerCheck > f.wait && f.world.now-s.last < decisionTime
 }
 
 // survives reports whether the operator's cluster keeps its quorum if a machine loses its data now.
 func (f *fleet) survives(victim *machine) bool {
 	w := f.world
-	members, missing := w.truth.model.Members, f.owed
+	members, missing := w.oracle.model.Members, f.owed
 	if members[victim.id] == nil {
 		return true
 	}
@@ -83,19 +83,19 @@ func (f *fleet) applied(req proto.Message) {
 		f.owed = max(0, f.owed-1)
 	case *pb.MemberRemoveRequest:
 		if f.replaces(r.ID) {
-			f.owed = min(f.owed+1, max(0, f.voters-len(w.truth.model.ConfState().GetVoters())))
+			f.owed = min(f.owed+1, max(0, f.voters-len(w.oracle.model.ConfState().GetVoters())))
 		}
 	default:
 		return
 	}
-	f.changed = w.truth.last()
+	f.changed = w.oracle.last()
 	f.checkQuorum()
 }
 
 // checkQuorum reports a violation if half of the voters will never return.
 func (f *fleet) checkQuorum() {
 	w := f.world
-	voters := w.truth.model.ConfState().GetVoters()
+	voters := w.oracle.model.ConfState().GetVoters()
 	if left := slices.DeleteFunc(slices.Clone(voters), w.isLost); len(left) <= len(voters)/2 {
 		w.counts[quorumsLost]++
 		w.violate("the fleet has lost a quorum that an operator would have kept: of the voters %v, only %v have their data", voters, left)

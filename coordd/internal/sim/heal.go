@@ -32,7 +32,7 @@ func (w *world) heal() {
 		}
 	}
 	for _, m := range w.hosts() {
-		m.damage, m.doomed, m.slow, m.stalled = damage{}, nil, 0, 0
+		m.damage, m.crashAt, m.slow, m.stalled = damage{}, nil, 0, 0
 		m.resumeAll()
 		w.after(between(m.random, 0, time.Second), m.start)
 	}
@@ -54,11 +54,11 @@ func (w *world) checkAlive() {
 	var probes, renewals []*process
 	for _, m := range w.members() {
 		c := w.newClient(1000+int(m.id), fmt.Sprint("prober", m.id))
-		learner := w.truth.model.Members[m.id].GetIsLearner()
+		learner := w.oracle.model.Members[m.id].GetIsLearner()
 		probes = append(probes, w.spawn(func(p *process) { c.probe(p, m, learner) }))
 	}
 	c := w.newClient(2000, "keeper")
-	for _, id := range slices.Sorted(maps.Keys(w.truth.model.Leases)) {
+	for _, id := range slices.Sorted(maps.Keys(w.oracle.model.Leases)) {
 		renewals = append(renewals, w.spawn(func(p *process) {
 			for !c.keepAlive(p, id) { // the answer may be that the lease has ended
 				p.sleep(100 * time.Millisecond)
@@ -76,13 +76,13 @@ func (w *world) members() []*machine {
 	if w.fleet != nil {
 		return where(w.machines, func(m *machine) bool { return !m.left })
 	}
-	return append(where(w.machines, func(m *machine) bool { return w.truth.model.Members[m.id] != nil && !m.erased }), w.observers...)
+	return append(where(w.machines, func(m *machine) bool { return w.oracle.model.Members[m.id] != nil && !m.erased }), w.observers...)
 }
 
 // probe repeats a write to one member, or a read if the member is a learner, until it succeeds. It
 // also ends if the member is removed, because a removal may still have been in progress.
 func (c *client) probe(p *process, m *machine, learner bool) {
-	for !c.world.truth.model.Removed[m.id] {
+	for !c.world.oracle.model.Removed[m.id] {
 		tag := c.tag()
 		r := c.call(p, m, func(n taskNode) kvcore.Result {
 			if learner {
@@ -100,24 +100,24 @@ func (c *client) probe(p *process, m *machine, learner bool) {
 // checkEnd waits until all leases have ended, all members have applied everything, and all watchers
 // have seen it. Then it compares the members' stores with the model.
 func (w *world) checkEnd() {
-	w.expect(leaseTime, "leases that nobody renews have not ended", func() bool { return len(w.truth.model.Leases) == 0 })
+	w.expect(leaseTime, "leases that nobody renews have not ended", func() bool { return len(w.oracle.model.Leases) == 0 })
 	w.rightClocks()
 	w.expect(recoveryTime, "not all members and watchers have come to entry and revision of the model", w.settled)
 	for _, m := range w.members() {
-		w.truth.compareStore(m)
+		w.oracle.compareStore(m)
 	}
 }
 
 // settled reports whether all members and watchers are up to date.
 func (w *world) settled() bool {
-	return !slices.ContainsFunc(w.members(), func(m *machine) bool { return m.node == nil || m.node.Status().Applied != w.truth.last() }) &&
-		!slices.ContainsFunc(w.watchers, func(c *watcher) bool { return c.next <= w.truth.model.Revision })
+	return !slices.ContainsFunc(w.members(), func(m *machine) bool { return m.node == nil || m.node.Status().Applied != w.oracle.last() }) &&
+		!slices.ContainsFunc(w.watchers, func(c *watcher) bool { return c.next <= w.oracle.model.Revision })
 }
 
 // state describes the model, the members and the watchers.
 func (w *world) state() string {
-	s := fmt.Sprintf("\nmodel: entry %d, revision %d, leases %v", w.truth.last(), w.truth.model.Revision, w.truth.model.Leases)
-	s += fmt.Sprintf(", members %v", w.truth.members())
+	s := fmt.Sprintf("\nmodel: entry %d, revision %d, leases %v", w.oracle.last(), w.oracle.model.Revision, w.oracle.model.Leases)
+	s += fmt.Sprintf(", members %v", w.oracle.members())
 	for _, m := range w.hosts() {
 		if m.node == nil {
 			s += fmt.Sprintf("\nmember %d: no process", m.id)

@@ -15,7 +15,7 @@ import (
 //	join_daemon.go     its process; join_member.go and join_observer.go for the two roles
 //	join_network.go    addresses, DNS and calls
 //	join_incidents.go  what happens to the machines
-//	join_ledger.go     the checks
+//	join_checker.go    the checks
 //
 // Production code decides what a machine is: packages storage and bootstrap, replica.Presence, the checks of peer.Server, and
 // etcdapi.Replacer. That code reads the clock, so RunJoin must run in a bubble of [testing/synctest], whose clock it advances.
@@ -38,7 +38,7 @@ type joinWorld struct {
 	lastIP    netip.Addr // the next one was never used
 	noise     *process   // see disturb
 	clones    []clone    // made earlier
-	ledger
+	checkerState
 }
 
 const (
@@ -51,7 +51,7 @@ const (
 )
 
 func newJoinWorld(o Options) *joinWorld {
-	w := &joinWorld{simulation: newSimulation(o), lastIP: netip.MustParseAddr("10.0.0.0"), ledger: newLedger()}
+	w := &joinWorld{simulation: newSimulation(o), lastIP: netip.MustParseAddr("10.0.0.0"), checkerState: newCheckerState()}
 	w.advanced = sleepRarely()
 	w.random = w.stream("join")
 	w.voters, w.sameNames = oneOf(w.random, 3, 3, 3, 5), w.random.IntN(2) == 0

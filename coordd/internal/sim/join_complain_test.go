@@ -20,7 +20,7 @@ func TestJoinChecksComplain(t *testing.T) {
 		"of the disks that had it": func(w *joinWorld) {
 			w.blackOut(w.hosts...)
 			for _, h := range w.hosts {
-				h.dir.files(joinLayout.Data, func(name string, _ []byte) { check(h.dir.Remove(name)) })
+				h.dir.files(joinLayout.Data, func(name string, _ []byte) { abortOn(h.dir.Remove(name)) })
 			}
 			w.boot(w.hosts...)
 		},

@@ -159,8 +159,8 @@ func (d *daemon) run() {
 	d.server = &peer.Server{
 		Self:    d.data.Self(),
 		Removed: func(id uint64) bool { return d.data.ConfirmsRemoval(id, d.HasLeader()) },
-		Meet: func(_ uint64, theirs member.Logs) error {
-			if d.logs().Differ(theirs) != 0 {
+		Meet: func(_ uint64, remote member.Logs) error {
+			if d.logs().Differ(remote) != 0 {
 				return errors.New("other logs")
 			}
 			return nil

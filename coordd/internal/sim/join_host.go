@@ -106,7 +106,7 @@ var errPowerCut = errors.New("the power has failed")
 // watchDisk is called before each operation on the disk.
 func (h *host) watchDisk(op disk.Op) error {
 	dir := h.dir
-	if op.Name != storeDraft && (op.Kind == disk.Remove || op.Kind == disk.Rename) {
+	if op.Name != pendingName && (op.Kind == disk.Remove || op.Kind == disk.Rename) {
 		dir.changed = true
 		if dir.fuse--; dir.fuse == 0 {
 			h.world.counts["power cuts within a change of the directory"]++
@@ -120,11 +120,11 @@ func (h *host) watchDisk(op disk.Op) error {
 	return nil
 }
 
-// files calls visit for each file below a folder.
-func (dir *directory) files(folder string, visit func(name string, content []byte)) {
-	names, _ := dir.List(folder) // a folder that does not exist has no files
+// files calls visit for each file below a directory.
+func (dir *directory) files(root string, visit func(name string, content []byte)) {
+	names, _ := dir.List(root) // a directory that does not exist has no files
 	for _, name := range names {
-		name = path.Join(folder, name)
+		name = path.Join(root, name)
 		if content, err := dir.read(name); err == nil {
 			visit(name, content)
 		} else {
@@ -133,11 +133,11 @@ func (dir *directory) files(folder string, visit func(name string, content []byt
 	}
 }
 
-// has reports whether a file below a folder contains a text.
-func (dir *directory) has(folder, text string) (found bool) {
+// has reports whether a file below a directory contains a text.
+func (dir *directory) has(path, text string) (found bool) {
 	failing := dir.failing
 	dir.failing = false
-	dir.files(folder, func(_ string, content []byte) { found = found || bytes.Contains(content, []byte(text)) })
+	dir.files(path, func(_ string, content []byte) { found = found || bytes.Contains(content, []byte(text)) })
 	dir.failing = failing
 	return found
 }
@@ -146,8 +146,8 @@ func (dir *directory) has(folder, text string) (found bool) {
 func (dir *directory) copy() *directory {
 	other := newDirectory()
 	dir.files(joinLayout.Data, func(name string, content []byte) {
-		check(other.MkdirAll(path.Dir(name)))
-		check(other.write(name, content))
+		abortOn(other.MkdirAll(path.Dir(name)))
+		abortOn(other.write(name, content))
 	})
 	return other
 }
@@ -161,20 +161,20 @@ func (dir *directory) read(name string) (content []byte, err error) {
 	return content, err
 }
 
-// storeDraft is the temporary name of a file that write replaces.
-const storeDraft = "draft"
+// pendingName is the temporary name of a file that write replaces.
+const pendingName = "draft"
 
 // write replaces a file atomically and durably.
 func (dir *directory) write(name string, content []byte) error {
-	_ = dir.Remove(storeDraft) // a power cut may have left one
-	draft, err := disk.NewDraft(dir, storeDraft)
+	_ = dir.Remove(pendingName) // a power loss may have left one
+	pending, err := disk.NewPendingFile(dir, pendingName)
 	if err != nil {
 		return err
 	}
-	if _, err := draft.Write(content); err != nil {
+	if _, err := pending.Write(content); err != nil {
 		return err
 	}
-	if err := draft.Commit(name); err != nil {
+	if err := pending.Commit(name); err != nil {
 		return err
 	}
 	return dir.SyncDir(".")

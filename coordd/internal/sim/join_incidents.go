@@ -33,7 +33,7 @@ var incidents = []incident{
 	{"restore", (*joinWorld).restore},
 }
 
-// happen plays an incident. Half of them come with short power cuts and partitions, which go on for a while after it.
+// happen plays an incident. Half of them come with short power losses and partitions, which go on for a while after it.
 func (w *joinWorld) happen(i incident) {
 	w.note(i.name)
 	w.faults = append(w.faults, i.name)
@@ -231,7 +231,7 @@ func (w *joinWorld) eraseOne() {
 }
 
 // eraseListed erases one listed machine after the other, and starts them together when the votes are elsewhere. If they are cut
-// off, they must found a second cluster, and the first one must report it afterwards.
+// off, they must bootstrap a second cluster, and the first one must report it afterwards.
 func (w *joinWorld) eraseListed() {
 	if len(w.hosts) < w.voters+listed {
 		return
@@ -282,11 +282,11 @@ func (w *joinWorld) runAlone() {
 
 // restore erases the voters, and restores a backup on a listed machine. The observers keep running.
 func (w *joinWorld) restore() {
-	backup := must(oneOf(w.random, w.clones...).dir.read(joinLayout.Store()))
+	backup := orAbort(oneOf(w.random, w.clones...).dir.read(joinLayout.Store()))
 	h := oneOf(w.random, where(w.hosts, (*host).isListed)...)
 	erased := where(w.hosts, func(o *host) bool { return o == h || o.daemon == nil || !o.daemon.data.Observes() })
 	w.erase(erased...)
-	w.main, w.last, w.clones = lineage{}, write{}, nil
+	w.main, w.last, w.clones = clusterIdentity{}, write{}, nil
 	h.restore(backup)
 	w.boot(erased...)
 }
@@ -294,11 +294,11 @@ func (w *joinWorld) restore() {
 // restore does what package restore does with real files.
 func (h *host) restore(backup []byte) {
 	url := urlOf(h.ip.String())
-	cluster := must(member.Bootstrap(member.Config{Name: h.name(), InitialAdvertisePeerURLs: []string{url}, InitialCluster: h.name() + "=" + url}))
-	check(h.dir.MkdirAll(joinLayout.Snap()))
-	check(h.dir.write(joinLayout.Store(), backup))
+	cluster := orAbort(member.Bootstrap(member.Config{Name: h.name(), InitialAdvertisePeerURLs: []string{url}, InitialCluster: h.name() + "=" + url}))
+	abortOn(h.dir.MkdirAll(joinLayout.Snap()))
+	abortOn(h.dir.write(joinLayout.Store(), backup))
 	at := datadir.Beginning
 	origin := kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(cluster.Members), Members: cluster.Members}
-	check(kvcore.Rebase(must(h.dir.openStore(joinLayout.Store())), origin))
-	check(datadir.CreateLog(h.dir, joinLayout.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, at, joinLog))
+	abortOn(kvcore.Rebase(orAbort(h.dir.openStore(joinLayout.Store())), origin))
+	abortOn(datadir.CreateLog(h.dir, joinLayout.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, at, joinLog))
 }

@@ -268,7 +268,7 @@ func (d *daemon) Send(msgs []*raftpb.Message) {
 				return
 			}
 			w.checkMessage(d, m)
-			check(other.node.Step(other.ctx, m))
+			abortOn(other.node.Step(other.ctx, m))
 		})
 	}
 }
@@ -315,7 +315,7 @@ func (n *daemonNode) ProposeConfChange(_ context.Context, request proto.Message)
 	return response, err
 }
 
-func (n *daemonNode) wait(begun raftnode.Begun, err error) (proto.Message, error) {
+func (n *daemonNode) wait(begun raftnode.Pending, err error) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -55,17 +55,17 @@ func (d *daemon) findSource() *daemon {
 }
 
 func (d *daemon) update() error {
-	at, theirs := d.data.Store.LastLink(), d.source.data.Store
-	if _, err := theirs.Flush(); err != nil {
+	at, remote := d.data.Store.LastLink(), d.source.data.Store
+	if _, err := remote.Flush(); err != nil {
 		return errNoAnswer
 	}
-	if applied, _ := theirs.Applied(); applied < at.Index && d.source.lineage() == d.lineage() { // the source lags
+	if applied, _ := remote.Applied(); applied < at.Index && d.source.lineage() == d.lineage() { // the source lags
 		return nil
 	}
-	if _, err := peer.FeedAfter(theirs, at); err != nil {
+	if _, err := peer.FeedAfter(remote, at); err != nil {
 		return err
 	}
-	if applied, _ := theirs.Applied(); applied == at.Index {
+	if applied, _ := remote.Applied(); applied == at.Index {
 		return nil
 	}
 	meta, err := d.fetchStore(d.source)
@@ -82,19 +82,19 @@ func (d *daemon) fetchStore(from *daemon) (*raftpb.SnapshotMetadata, error) {
 		return nil, err
 	}
 	defer own.Close()
-	theirs, err := from.data.Store.Snapshot()
+	remote, err := from.data.Store.Snapshot()
 	if err != nil {
 		return nil, errNoAnswer
 	}
-	defer theirs.Close()
-	kind, content := snap.Whole, io.WriterTo(theirs)
-	if delta, ok := theirs.Delta(own.Held()); ok {
+	defer remote.Close()
+	kind, content := snap.Whole, io.WriterTo(remote)
+	if delta, ok := remote.Delta(own.Held()); ok {
 		kind, content = snap.Delta, delta
 	} else if d.data.Observes() {
-		content = theirs.All()
+		content = remote.All()
 	}
 	var data bytes.Buffer
-	must(content.WriteTo(&data))
+	orAbort(content.WriteTo(&data))
 
 	receiver, err := d.data.Snaps.Receive()
 	if err != nil {
@@ -104,6 +104,6 @@ func (d *daemon) fetchStore(from *daemon) (*raftpb.SnapshotMetadata, error) {
 	if _, err := receiver.Write(data.Bytes()); err != nil {
 		return nil, err
 	}
-	meta := &raftpb.SnapshotMetadata{Index: &theirs.Index, Term: &theirs.Term, ConfState: theirs.ConfState}
+	meta := &raftpb.SnapshotMetadata{Index: &remote.Index, Term: &remote.Term, ConfState: remote.ConfState}
 	return meta, receiver.Commit(snap.PositionOf(meta), kind)
 }

@@ -40,7 +40,7 @@ type machine struct {
 	durable   uint64                     // the last entry that its store has flushed
 	slow      time.Duration              // added to each log write
 	stalled   time.Duration              // the disk writes nothing until then
-	doomed    *rand.Rand                 // chooses where the process ends after it has received a store; nil: it does not end
+	crashAt   *rand.Rand                 // chooses where the process ends after it has received a snapshot; nil: it does not end
 	observing *observing                 // nil for a member
 
 	// These fields belong to the process. node is nil while no process runs.
@@ -61,11 +61,11 @@ type machine struct {
 	tasks    []*process
 	waiting  []waiter
 	seen     raftnode.Status
-	heard    heard
+	heard    lastContact
 	stopLead context.CancelFunc // stops the expiry of leases when leadership ends
-	sending  map[uint64]bool    // members that are receiving a store from it
+	sending  map[uint64]bool    // members that are receiving a snapshot from it
 	stream   *stream            // of an observer to its source; nil while it has none
-	deciding bool               // raft decides whether it wants a received store
+	deciding bool               // raft decides whether it wants a received snapshot
 }
 
 // waiter is a task that waits for a condition.
@@ -116,7 +116,7 @@ func (m *machine) start() {
 	m.setClock()
 	m.refused, m.hung, m.failure = false, false, nil
 	m.sending, m.seen, m.stream = map[uint64]bool{}, raftnode.Status{}, nil
-	m.heard = heard{from: map[uint64]int{}}
+	m.heard = lastContact{from: map[uint64]int{}}
 	if m.observing != nil && m.observing.inMemory {
 		m.disk, m.stores = disk.NewVolatile(), map[string]backend.Backend{}
 	}
@@ -216,7 +216,7 @@ func (m *machine) checkMember() {
 	refuses := func(o *machine) bool {
 		return o != m && m.talksTo(o) && o.store.RemovedPermanently(m.id)
 	}
-	if !m.refused && w.truth.model.Removed[m.id] && slices.ContainsFunc(w.machines, refuses) {
+	if !m.refused && w.oracle.model.Removed[m.id] && slices.ContainsFunc(w.machines, refuses) {
 		m.refused = true
 		leave := m.leave
 		if w.fleet != nil {
@@ -306,16 +306,16 @@ func (m *machine) observe() {
 	if !status.IsLeader() {
 		return
 	}
-	now := reign{m.id, m.process}
+	now := leaderTerm{m.id, m.process}
 	before := cmp.Or(m.world.leaders[status.Term], now)
 	m.world.require(before.member == m.id, "members %d and %d both lead term %d", before.member, m.id, status.Term)
 	m.world.require(before == now, "member %d leads term %d again after a restart", m.id, status.Term)
 	m.world.leaders[status.Term] = now
 }
 
-// reign identifies the leader of a term: a member and its process. No other process may lead the same term,
+// leaderTerm identifies the leader of a term: a member and its process. No other process may lead the same term,
 // not even an earlier process of the same member, because raft could not distinguish their entries.
-type reign struct {
+type leaderTerm struct {
 	member  uint64
 	process int
 }

@@ -27,18 +27,18 @@ type network struct {
 }
 
 type networkFaults struct {
-	cut                      [sites][sites]int // number of faults that cut a direction between two sites
+	partitions               [sites][sites]int // number of faults that cut a direction between two sites
 	clients                  [sites]int        // number of faults that cut clients off from a site
 	loss, duplicates, shakes float64           // probability that a message is lost, duplicated or reordered
 	slow                     time.Duration     // added to the delay of each message
 }
 
-// isCut reports whether a fault cuts the direction between the machines with two IDs.
-func (n *network) isCut(from, to uint64) bool { return n.cut[from%sites][to%sites] > 0 }
+// isPartitioned reports whether a fault cuts the direction between the machines with two IDs.
+func (n *network) isPartitioned(from, to uint64) bool { return n.partitions[from%sites][to%sites] > 0 }
 
 // linkedTo reports whether no fault cuts either direction between two machines.
 func (m *machine) linkedTo(other *machine) bool {
-	return !m.world.network.isCut(m.id, other.id) && !m.world.network.isCut(other.id, m.id)
+	return !m.world.network.isPartitioned(m.id, other.id) && !m.world.network.isPartitioned(other.id, m.id)
 }
 
 func (n *network) delay() time.Duration {
@@ -52,7 +52,7 @@ func (n *network) send(from, to uint64, arrive func(cut bool)) {
 		at = max(at, n.last[stream])
 		n.last[stream] = at
 	}
-	n.world.after(at-n.world.now, func() { arrive(n.isCut(from, to)) })
+	n.world.after(at-n.world.now, func() { arrive(n.isPartitioned(from, to)) })
 }
 
 // carry delivers a message to another machine. The message may get lost or duplicated.
@@ -78,7 +78,7 @@ func (n *network) deliver(m *raftpb.Message) {
 			}
 			return
 		}
-		if target.store.RemovedPermanently(from) || sender != nil && strangers(sender, target) {
+		if target.store.RemovedPermanently(from) || sender != nil && foreignLogs(sender, target) {
 			return // the receiver's server rejects it: see machine.checkMember and meet in package coordd
 		}
 		target.after(0, func() {
@@ -160,7 +160,7 @@ func (l link) ActiveSince(member uint64) time.Time {
 	return time.Unix(0, 0)
 }
 
-// sendStore sends a store, or its missing part, to another member and reports the result.
+// sendStore sends a snapshot, or its missing part, to another member and reports the result.
 func (m *machine) sendStore(msg *raftpb.Message) {
 	to := msg.GetTo()
 	if m.sending[to] {
@@ -212,7 +212,7 @@ const storeTimeout = 10 * time.Second
 
 // reaches reports whether the process of one machine can send to that of another.
 func (n *network) reaches(from, to *machine) bool {
-	return to != nil && to.node != nil && !to.hung && from.node != nil && !n.isCut(from.id, to.id) && !strangers(from, to)
+	return to != nil && to.node != nil && !to.hung && from.node != nil && !n.isPartitioned(from.id, to.id) && !foreignLogs(from, to)
 }
 
 // talksTo reports whether two machines reach each other.
@@ -223,7 +223,7 @@ func (m *machine) talksTo(other *machine) bool {
 // snapshot returns the durable part of the store.
 func (n taskNode) snapshot() kvcore.Snapshot {
 	n.machine.awaitFlush(n.process)
-	return must(n.machine.store.Snapshot())
+	return orAbort(n.machine.store.Snapshot())
 }
 
 func (n taskNode) held() kvcore.Held {
@@ -255,7 +255,7 @@ func (n taskNode) pack(held kvcore.Held, toObserver bool) *sentStore {
 		sent.kind, content = snap.Delta, delta
 	}
 	var b bytes.Buffer
-	must(content.WriteTo(&b))
+	orAbort(content.WriteTo(&b))
 	sent.data = b.Bytes()
 	n.process.sleep(time.Duration(b.Len()) * time.Microsecond)
 	return sent
@@ -265,43 +265,43 @@ func (n taskNode) pack(held kvcore.Held, toObserver bool) *sentStore {
 // store, and panics with failed after an error of the disk.
 func (n taskNode) receive(msg *raftpb.Message, sent *sentStore) (wanted bool) {
 	m, p := n.machine, n.process
-	receiver := must(m.snaps.Receive())
+	receiver := orAbort(m.snaps.Receive())
 	defer receiver.Abort()
 	for chunk := range slices.Chunk(sent.data, 4<<10) {
-		must(receiver.Write(chunk))
+		orAbort(receiver.Write(chunk))
 		p.sleep(m.diskDelay(m.world.config.syncDelay))
 	}
-	for m.deciding { // as in package peer: two received stores may have the same position
+	for m.deciding { // as in package peer: two received snapshots may have the same position
 		m.await(p, func() bool { return !m.deciding })
 	}
 	m.deciding = true
 	defer func() { m.deciding = false }()
 	position := snap.PositionOf(msg.GetSnapshot().GetMetadata())
-	check(receiver.Commit(position, sent.kind))
+	abortOn(receiver.Commit(position, sent.kind))
 	m.world.counts["received "+map[snap.Kind]string{snap.Whole: "stores", snap.Delta: "deltas"}[sent.kind]]++
-	m.doom()
+	m.scheduleCrash()
 	answer := m.node.BeginSnapshot(msg)
 	m.await(p, func() bool { return poll(answer, &wanted) })
 	if !wanted {
-		check(m.snaps.Discard(position))
+		abortOn(m.snaps.Discard(position))
 	}
 	return wanted
 }
 
 // isolate cuts all connections of a machine.
 func (n *network) isolate(id uint64) (join func()) {
-	return n.cutWhere(func(a, b uint64) bool { return a == id%sites || b == id%sites })
+	return n.partitionWhere(func(a, b uint64) bool { return a == id%sites || b == id%sites })
 }
 
-// cutWhere cuts connections in the selected directions between sites, and returns the function that
+// partitionWhere cuts connections in the selected directions between sites, and returns the function that
 // restores them.
-func (n *network) cutWhere(where func(from, to uint64) bool) (join func()) {
+func (n *network) partitionWhere(where func(from, to uint64) bool) (join func()) {
 	hosts := n.world.hosts()
 	count := func(change int) {
 		for _, a := range hosts {
 			for _, b := range hosts {
 				if a != b && where(a.site, b.site) {
-					n.cut[a.site][b.site] += change
+					n.partitions[a.site][b.site] += change
 				}
 			}
 		}

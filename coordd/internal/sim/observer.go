@@ -65,11 +65,11 @@ func (m *machine) followSources(p *process) {
 // follow gets the entries of the source until that fails or the source is silent for too long.
 func (s *stream) follow(p *process) {
 	m, c := s.observer, &s.observer.world.config
-	patience := 2 * time.Duration(c.node.ElectionTicks) * c.node.Tick
+	timeout := 2 * time.Duration(c.node.ElectionTicks) * c.node.Tick
 	at := m.store.LastLink()
 	s.send(m, s.source, func() { s.source.task(func(p *process) { s.serve(p, at) }) })
 	for {
-		deadline := m.now().Add(patience)
+		deadline := m.now().Add(timeout)
 		m.await(p, func() bool { return s.over() || len(s.unread) > 0 || m.now().After(deadline) })
 		if s.over() || len(s.unread) == 0 {
 			break

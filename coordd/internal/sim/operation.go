@@ -78,7 +78,7 @@ func (c *client) delete(p *process) {
 func (c *client) compareAndPut(p *process) {
 	key := c.key()
 	var rev int64
-	if kv := c.world.truth.model.Now[string(key)]; kv != nil && c.random.IntN(4) > 0 {
+	if kv := c.world.oracle.model.Now[string(key)]; kv != nil && c.random.IntN(4) > 0 {
 		rev = kv.ModRevision
 	}
 	tag := c.tag()
@@ -97,7 +97,7 @@ func (c *client) move(p *process) {
 		ops = append(ops, putOp([]byte("k01"), tag))
 	}
 	var req proto.Message = &pb.TxnRequest{Success: ops}
-	if c.world.truth.model.Revision%4 == 0 {
+	if c.world.oracle.model.Revision%4 == 0 {
 		wrapped, err := coordpb.OnBehalf("", 0, req)
 		c.world.require(err == nil, "encode a transaction: %v", err)
 		req = &coordpb.ReserveRequest{Request: wrapped, HistoryBytes: 1 << 40, HistoryFull: true}
@@ -110,7 +110,7 @@ func putOp(key []byte, value string) *pb.RequestOp {
 }
 
 func (c *client) getOld(p *process) {
-	model := c.world.truth.model
+	model := c.world.oracle.model
 	low := max(model.Compact, 1)
 	c.read(p, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: low + c.random.Int64N(model.Revision-low+2)})
 }
@@ -120,7 +120,7 @@ func (c *client) lease(p *process) {
 	id := c.random.Int64N(1<<62) + 1
 	r, done := c.propose(p, &pb.LeaseGrantRequest{ID: id, TTL: 1 + c.random.Int64N(15)})
 	if done {
-		c.world.truth.promise(id, r.Response.(*pb.LeaseGrantResponse).TTL, sent)
+		c.world.oracle.promise(id, r.Response.(*pb.LeaseGrantResponse).TTL, sent)
 		c.leases = append(c.leases, id)
 	}
 }
@@ -131,7 +131,7 @@ func (c *client) keepOneAlive(p *process) {
 		return
 	}
 	id := oneOf(c.random, c.leases...)
-	if _, ended := c.world.truth.ended[id]; ended && c.random.IntN(4) > 0 {
+	if _, ended := c.world.oracle.ended[id]; ended && c.random.IntN(4) > 0 {
 		c.leases = slices.DeleteFunc(c.leases, func(l int64) bool { return l == id })
 	}
 	c.keepAlive(p, id)
@@ -145,7 +145,7 @@ func (c *client) revoke(p *process) {
 
 func (c *client) compact(p *process) {
 	if c.random.IntN(8) == 0 {
-		rev := c.world.truth.model.Revision - c.random.Int64N(50)
+		rev := c.world.oracle.model.Revision - c.random.Int64N(50)
 		c.propose(p, &pb.CompactionRequest{Revision: max(rev, 1)})
 	}
 }

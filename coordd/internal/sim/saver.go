@@ -58,16 +58,16 @@ func (s *saver) follow(p *process) {
 	w := s.world
 	current := slices.DeleteFunc(running(w.hosts()), func(m *machine) bool {
 		index, _ := m.store.Applied()
-		return index != w.truth.last() || m.store.EpochDue()
+		return index != w.oracle.last() || m.store.EpochDue()
 	})
 	if len(current) == 0 {
 		return
 	}
 	m := oneOf(s.random, current...)
 	process := m.process
-	recorder := must(s.dir.Record(w.config.node.Logger))
+	recorder := orAbort(s.dir.Record(w.config.node.Logger))
 	feed := s.feed(p, m, recorder)
-	check(feed.Start(recorder.Request()))
+	abortOn(feed.Start(recorder.Request()))
 	for range s.random.IntN(40) {
 		if p.sleep(between(s.random, 0, s.pace)); m.process != process {
 			return
@@ -75,11 +75,11 @@ func (s *saver) follow(p *process) {
 		switch s.random.IntN(20) {
 		case 0:
 			base := recorder.ForBase()
-			check(s.feed(p, m, base).Start(base.Request()))
+			abortOn(s.feed(p, m, base).Start(base.Request()))
 		case 1, 2, 3, 4, 5:
-			check(feed.Continue())
+			abortOn(feed.Continue())
 		default:
-			check(feed.EndFile(func() (int64, error) { return 0, nil }))
+			abortOn(feed.EndFile(func() (int64, error) { return 0, nil }))
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (s *saver) feed(p *process, m *machine, to *backup.Recorder) *backup.Feed {
 func (s *saver) checkEnd() {
 	w := s.world
 	s.pace = 100 * time.Millisecond
-	w.expect(recoveryTime, "the backup lacks entries", func() bool { return s.saved.GetIndex() == w.truth.last() })
+	w.expect(recoveryTime, "the backup lacks entries", func() bool { return s.saved.GetIndex() == w.oracle.last() })
 	s.disk.SetFault(nil)
 	ranges, problems, err := s.dir.Verify(backend.RestoreMemory)
 	w.require(err == nil && len(problems) == 0, "the backup: %v", errors.Join(append(problems, err)...))
@@ -139,9 +139,9 @@ func (s *saver) checkEnd() {
 
 // checkRevision restores a revision, or with 0 the newest state, and compares it with the model.
 func (s *saver) checkRevision(dir backup.Dir, rev int64) {
-	store, _, err := dir.Restore(backup.Moment{Revision: rev}, backend.RestoreMemory)
+	store, _, err := dir.Restore(backup.PointInTime{Revision: rev}, backend.RestoreMemory)
 	s.world.require(err == nil, "the backup: %v", err)
 	defer store.Close()
-	err = s.world.truth.compareAt(store, rev)
+	err = s.world.oracle.compareAt(store, rev)
 	s.world.require(err == nil, "the backup at revision %d: %v", rev, err)
 }

@@ -24,40 +24,40 @@ const walDir, snapDir = "wal", "snap"
 
 // open opens the disk like a starting member, and starts the node. It panics with failed.
 func (m *machine) open() {
-	m.snaps = must(snap.Open(m.disk, snapDir))
+	m.snaps = orAbort(snap.Open(m.disk, snapDir))
 	if m.world.fleet != nil {
 		m.takeRole()
 	}
 	var recovered *wal.Recovered
 	var store *kvcore.Store
 	if m.observing != nil {
-		store = must(m.installer().OpenCopy(m.world.truth.members(), m.world.config.node.Logger))
+		store = orAbort(m.installer().OpenCopy(m.world.oracle.members(), m.world.config.node.Logger))
 	} else {
 		recovered = m.openLog()
-		store = must(m.installer().OpenStore(recovered.Snapshot))
+		store = orAbort(m.installer().OpenStore(recovered.Snapshot))
 	}
-	check(m.snaps.Clean())
+	abortOn(m.snaps.Clean())
 	m.store = &observed{Store: store, machine: m}
 	c := m.world.config.node
 	c.ID, c.Observer, c.Log, c.Recovered, c.StateMachine = m.id, m.observing != nil, m.log, recovered, m.store
 	c.Transport, c.Now, c.InstallSnapshot, c.Fatal = link{m}, m.now, m.install, func(err error) { m.failure = err }
-	m.node = must(raftnode.StartStepped(c))
+	m.node = orAbort(raftnode.StartStepped(c))
 }
 
 // openLog opens the log of a member. For a new member, it first creates the store and then the log.
 func (m *machine) openLog() *wal.Recovered {
 	options := m.world.config.log
-	if !must(wal.Exists(m.disk, walDir)) {
+	if !orAbort(wal.Exists(m.disk, walDir)) {
 		members, first := m.world.founders(), datadir.Beginning
 		if m.joins {
-			members, first = m.world.truth.members(), wal.Position{}
+			members, first = m.world.oracle.members(), wal.Position{}
 		}
-		check(m.installer().Create(members, first))
-		check(datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, options))
+		abortOn(m.installer().Create(members, first))
+		abortOn(datadir.CreateLog(m.disk, walDir, datadir.Identity{Cluster: 1, Member: m.id}, first, options))
 	}
 	log, recovered, err := options.Open(m.disk, walDir)
-	check(err)
-	m.id, m.log, m.logID = must(datadir.DecodeIdentity(recovered.Metadata)).Member, log, recovered.ID
+	abortOn(err)
+	m.id, m.log, m.logID = orAbort(datadir.DecodeIdentity(recovered.Metadata)).Member, log, recovered.ID
 	return recovered
 }
 
@@ -116,17 +116,17 @@ func (m *machine) openStore(string) (backend.Backend, error) {
 	default:
 		m.stores[content], err = backend.RestoreMemory(strings.NewReader(content))
 	}
-	return fallible{m.stores[content], m}, err
+	return faultyBackend{m.stores[content], m}, err
 }
 
-// fallible is a store whose commits can fail like the disk. Commits of a flush also take
+// faultyBackend is a store whose commits can fail like the disk. Commits of a flush also take
 // time. A failed commit may or may not have been written.
-type fallible struct {
+type faultyBackend struct {
 	backend.Backend
 	machine *machine
 }
 
-func (b fallible) Commit(batch *backend.Batch) error {
+func (b faultyBackend) Commit(batch *backend.Batch) error {
 	b.pause()
 	err := b.machine.damage.strike(disk.Op{Kind: disk.Sync, Name: snapDir + "/db"})
 	if err == nil || b.machine.random.IntN(2) == 0 {
@@ -140,14 +140,14 @@ func (b fallible) Commit(batch *backend.Batch) error {
 }
 
 // pause makes a flush wait for the disk. The process may end during the pause.
-func (b fallible) pause() {
+func (b faultyBackend) pause() {
 	if m := b.machine; m.flushing != nil {
 		m.flushing.sleep(m.diskDelay(m.world.config.commitDelay / 2))
 	}
 }
 
 // Close does nothing, because the machine may open the store again after a crash.
-func (b fallible) Close() error { return nil }
+func (b faultyBackend) Close() error { return nil }
 
 func (m *machine) installer() snap.Installer {
 	return snap.Installer{Snaps: m.snaps, Options: m.world.config.store, Open: m.openStore, Records: m.observing != nil}
@@ -171,13 +171,13 @@ type observed struct {
 
 func (o *observed) Apply(index, term uint64, reqs []proto.Message) []kvcore.Result {
 	results := o.Store.Apply(index, term, reqs)
-	o.machine.world.truth.applied(o.machine, index, term, reqs, results)
+	o.machine.world.oracle.applied(o.machine, index, term, reqs, results)
 	return results
 }
 
 func (o *observed) ApplyMembership(index, term uint64, req proto.Message, cs *raftpb.ConfState) proto.Message {
 	response := o.Store.ApplyMembership(index, term, req, cs)
-	o.machine.world.truth.applied(o.machine, index, term, []proto.Message{req}, []kvcore.Result{{Response: response}})
+	o.machine.world.oracle.applied(o.machine, index, term, []proto.Message{req}, []kvcore.Result{{Response: response}})
 	return response
 }
 

@@ -49,13 +49,13 @@ func (n taskNode) reconfigure(req proto.Message) kvcore.Result {
 	begun, err := n.BeginConfChange(proto.CloneOf(req))
 	result := n.wait(context.Background(), begun, err)
 	if err == nil {
-		n.await(context.Background(), n.BeginFlush())
+		_ = n.await(context.Background(), n.BeginFlush()) // a flush that fails ends the member
 	}
 	return result
 }
 
 // wait returns the result of a request, or the error with which it did not begin.
-func (n taskNode) wait(ctx context.Context, begun raftnode.Begun, err error) (result kvcore.Result) {
+func (n taskNode) wait(ctx context.Context, begun raftnode.Pending, err error) (result kvcore.Result) {
 	if err != nil {
 		return kvcore.Result{Err: err}
 	}

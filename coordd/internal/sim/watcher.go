@@ -81,7 +81,7 @@ func (c *watcher) follow(p *process, m *machine, pause func() time.Duration) {
 
 // see compares a cursor's events, up to its revision, with the model.
 func (c *watcher) see(m *machine, got []*mvccpb.Event, progress int64) {
-	want := c.world.truth.model.Events(c.options, c.next, progress)
+	want := c.world.oracle.model.Events(c.options, c.next, progress)
 	c.world.note("watched", m.id, uint64(c.next), uint64(progress), uint64(len(got)))
 	c.world.require(slices.EqualFunc(got, want, func(a, b *mvccpb.Event) bool { return proto.Equal(a, b) }),
 		"watch on member %d from revision %d to %d shows %d events\n%v\nand not %d\n%v", m.id, c.next, progress, len(got), got, len(want), want)
@@ -90,7 +90,7 @@ func (c *watcher) see(m *machine, got []*mvccpb.Event, progress int64) {
 
 // lose handles a compaction of events that the watcher has not seen.
 func (c *watcher) lose(compact int64) {
-	limit := c.world.truth.model.Compact
+	limit := c.world.oracle.model.Compact
 	c.world.require(c.next < compact && compact <= limit,
 		"a watch at revision %d is told that it is compacted up to %d; the model is, up to %d", c.next, compact, limit)
 	c.next = compact

@@ -3,7 +3,7 @@
 // term, members with different data, a watch with a gap, a lease that ends too early.
 //
 // The simulated members run production code: the node of coordd/internal/cluster/raftnode without its goroutines,
-// the log of coordd/internal/storage/wal and the received stores of coordd/internal/storage/snap on [disk.Memory], the state machine
+// the log of coordd/internal/storage/wal and the received snapshots of coordd/internal/storage/snap on [disk.Memory], the state machine
 // of kvcore, and the code that expires and renews leases. An in-memory backend replaces bbolt,
 // which needs a real file. It has the same contract: atomic, durable commits.
 //
@@ -67,7 +67,7 @@ func Run(o Options) *Report {
 	defer w.end()
 	w.chooseFleet()
 	catch[violated](w.play)
-	w.counts["entries"] = len(w.truth.entries)
+	w.counts["entries"] = len(w.oracle.entries)
 	return w.report(fmt.Sprintf("%+v, fleet: %v", w.config, w.fleet))
 }
 
@@ -99,28 +99,28 @@ type world struct {
 	observers []*machine
 	fleet     *fleet // nil: an operator changes the members
 	network   network
-	truth     *truth
+	oracle    *oracle
 	watchers  []*watcher
 
-	acknowledged int64                // newest revision that a client was told
-	leaders      map[uint64]reign     // by term
-	votes        map[[2]uint64]uint64 // the candidate, by voter and term
+	acknowledged int64                 // newest revision that a client was told
+	leaders      map[uint64]leaderTerm // by term
+	votes        map[[2]uint64]uint64  // the candidate, by voter and term
 	healed       bool
 }
 
 func newWorld(o Options) *world {
-	w := &world{simulation: newSimulation(o), leaders: map[uint64]reign{}, votes: map[[2]uint64]uint64{}}
+	w := &world{simulation: newSimulation(o), leaders: map[uint64]leaderTerm{}, votes: map[[2]uint64]uint64{}}
 	w.config = newConfig(w.stream("config"))
 	w.config.length = cmp.Or(o.Length, w.config.length)
 	w.network = network{world: w, random: w.stream("network"), last: map[[2]uint64]time.Duration{}}
-	w.truth = newTruth(w)
+	w.oracle = newOracle(w)
 	return w
 }
 
 // stream returns a random source for one purpose, independent of all other sources.
 func (w *simulation) stream(purpose string) *rand.Rand {
 	h := fnv.New64a()
-	io.WriteString(h, purpose)
+	h.Write([]byte(purpose))
 	return rand.New(rand.NewPCG(w.options.Seed, h.Sum64()))
 }
 
@@ -180,8 +180,8 @@ func (w *world) until(at time.Duration, enough func() bool) bool {
 
 // note adds an event to the trace.
 func (w *simulation) note(what string, values ...uint64) {
-	io.WriteString(w.trace, what)
-	binary.Write(w.trace, binary.LittleEndian, append(values, uint64(w.now)))
+	_, _ = io.WriteString(w.trace, what) // a hash never fails
+	_ = binary.Write(w.trace, binary.LittleEndian, append(values, uint64(w.now)))
 	if w.options.Trace != nil {
 		fmt.Fprintf(w.options.Trace, "%12.6f %s %d\n", w.now.Seconds(), what, values)
 	}

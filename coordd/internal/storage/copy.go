@@ -72,7 +72,7 @@ func (s *Storage) takeID(o datadir.Observer) error {
 			return err
 		}
 	}
-	if err := s.Dir.PutLogAside(s.FS, datadir.AsideLog{Member: o.Last, Epoch: o.Epoch}); err != nil { // a crash may have left one
+	if err := s.Dir.QuarantineLog(s.FS, datadir.QuarantinedLog{Member: o.Last, Epoch: o.Epoch}); err != nil { // a crash may have left one
 		return err
 	}
 	return s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: s.ClusterID, Last: s.MemberID})
@@ -87,7 +87,7 @@ func (s *Storage) DropCopy() error {
 	case !s.Joins() || applied == 0:
 		return s.Snaps.RemoveStore()
 	}
-	dir, err := s.Dir.PutStoreAside(s.FS, s.ClusterID, s.epoch())
+	dir, err := s.Dir.QuarantineStore(s.FS, s.ClusterID, s.epoch())
 	if err != nil {
 		return fmt.Errorf("coordd: put the copy aside: %w", err)
 	}

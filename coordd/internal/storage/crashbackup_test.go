@@ -23,7 +23,7 @@ type crashBackup struct {
 
 func backupIn(data string) backup.Dir { return backup.OSDir(filepath.Join(data, "backup")) }
 
-// backUp performs the operations of the backup that belong to an index: logs, a later base, and a thinning. Before the
+// backUp performs the operations of the backup that belong to an index: logs, a later base, and a pruning. Before the
 // first log, the member's log has a gap.
 func (w *workload) backUp(index uint64) (err error) {
 	b, dir := &w.saving, backupIn(w.layout.Data)
@@ -38,7 +38,7 @@ func (w *workload) backUp(index uint64) (err error) {
 		base := b.recorder.ForBase()
 		return w.feed(base).Start(base.Request())
 	case index == 141:
-		_, err := dir.Thin(time.Now(), time.Second)
+		_, err := dir.Prune(time.Now(), time.Second)
 		return err
 	case index == 4 || index%10 == 5:
 		return b.feed.EndFile(nil)
@@ -77,13 +77,13 @@ func (l *crashLog) entries(after, upTo uint64) (all []*raftpb.Entry, ok bool) {
 	return all, after >= 3
 }
 
-// judgeBackup restores the newest state, if the backup was at work.
-func (j *judge) judgeBackup(data string, m moment) error {
+// checkBackup restores the newest state, if the backup was at work.
+func (j *checker) checkBackup(data string, m moment) error {
 	dir, saved := backupIn(data), m.saved
 	if ranges, _ := dir.List(); !m.saving || saved == 0 && len(ranges) == 0 {
 		return nil
 	}
-	store, done, err := dir.Restore(backup.Moment{}, backup.BoltAt(filepath.Join(data, "restored")))
+	store, done, err := dir.Restore(backup.PointInTime{}, backup.BoltAt(filepath.Join(data, "restored")))
 	if err != nil {
 		return err
 	}

@@ -318,14 +318,14 @@ func (w *workload) catchUp(index uint64, asDelta bool) error {
 	return w.member.Install(&raftpb.SnapshotMetadata{Index: &p.Index, Term: &p.Term, ConfState: snapshot.ConfState})
 }
 
-// judge opens and checks the disk states that crashes leave.
-type judge struct {
+// checker opens and checks the disk states that crashes leave.
+type checker struct {
 	log     *crashLog
 	logical []string // of a twin, by index
 }
 
-func newJudge(t *testing.T) *judge {
-	j := &judge{log: newCrashLog(*crashSeed), logical: make([]string, 2)}
+func newChecker(t *testing.T) *checker {
+	j := &checker{log: newCrashLog(*crashSeed), logical: make([]string, 2)}
 	twin, err := bootstrapped(backend.NewMemory())
 	if err != nil {
 		t.Fatal(err)
@@ -345,7 +345,7 @@ func newJudge(t *testing.T) *judge {
 
 // judge opens a data directory as coordd does. Before the crash, the member had acknowledged all
 // entries up to done, and had begun to save those up to begun.
-func (j *judge) judge(dir string, begun, done uint64) (err error) {
+func (j *checker) judge(dir string, begun, done uint64) (err error) {
 	s := &Storage{Config: Config{Dir: datadir.Layout{Data: dir}, FS: disk.OS(), Logger: quiet}}
 	if s.Snaps, err = snap.Open(s.FS, s.Dir.Snap()); err != nil {
 		return err
@@ -385,7 +385,7 @@ func (j *judge) judge(dir string, begun, done uint64) (err error) {
 }
 
 // replay applies the log entries that the store lacks.
-func (j *judge) replay(s *Storage) error {
+func (j *checker) replay(s *Storage) error {
 	applied, _ := s.Store.Applied()
 	if applied < s.Recovered.Snapshot.Index {
 		return fmt.Errorf("the store ends at entry %d, but the log begins after %v", applied, s.Recovered.Snapshot)
@@ -405,7 +405,7 @@ func (j *judge) replay(s *Storage) error {
 	return nil
 }
 
-func (j *judge) compare(s *Storage, begun, done uint64) error {
+func (j *checker) compare(s *Storage, begun, done uint64) error {
 	index, term := s.Store.Applied()
 	switch {
 	case index < done:
@@ -538,7 +538,7 @@ func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (f
 	if err := moments(ops, root, wanted, func(moment) bool { total++; return true }); err != nil {
 		t.Fatal(err)
 	}
-	j := newJudge(t)
+	j := newChecker(t)
 	scratch := memoryDir(t)
 	var mu sync.Mutex
 	var violations atomic.Int64
@@ -548,7 +548,7 @@ func tryAll(t *testing.T, ops []sysop, root string, wanted int, enough int64) (f
 		workers.Go(func() {
 			dir := filepath.Join(scratch, fmt.Sprint(worker))
 			for m := range states {
-				err := errors.Join(m.left.writeTo(dir), j.judge(dir, m.begun, m.done), j.judgeBackup(dir, m), os.RemoveAll(dir))
+				err := errors.Join(m.left.writeTo(dir), j.judge(dir, m.begun, m.done), j.checkBackup(dir, m), os.RemoveAll(dir))
 				if err != nil {
 					violations.Add(1)
 					mu.Lock()

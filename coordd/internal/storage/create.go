@@ -29,7 +29,7 @@ const (
 // next start creates the store again.
 //
 // In a new cluster, the member derives its store and the beginning of its log. If the cluster runs already, the log begins
-// empty, and the leader sends the store: only the others know whether the cluster began with a backup.
+// empty, and the leader sends a snapshot: only the others know whether the cluster began with a backup.
 func (s *Storage) bootstrap() error {
 	if err := s.checkNoStore(); err != nil {
 		return err
@@ -177,7 +177,8 @@ func (s *Storage) askMembers(
 ) (answer *coordpb.MembersResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, membersTimeout)
 	defer cancel()
-	retry.Until(ctx, 100*time.Millisecond, func() bool {
+	const retryInterval = 100 * time.Millisecond
+	retry.Until(ctx, retryInterval, func() bool {
 		answer, err = peer.Members(ctx, s.TLS, others, accept)
 		return !errors.Is(err, peer.ErrNoAnswer)
 	})

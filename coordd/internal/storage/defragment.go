@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/kvcore/backend"
 )
 
-// errOvertaken ends a defragmentation because the store is being replaced or closed.
-var errOvertaken = errors.New("coordd: the defragmentation stopped because the store was replaced or closed")
+// errStoreReplaced ends a defragmentation because the store is being replaced or closed.
+var errStoreReplaced = errors.New("coordd: the defragmentation stopped because the store was replaced or closed")
 
 // defragmenter prevents a defragmentation while other code replaces or closes the store's file. Both hold the mutex.
 type defragmenter struct {
@@ -29,7 +29,7 @@ func (d *defragmenter) hold() (resume func()) {
 }
 
 // Defragment defragments the store. It pauses after each step for as long as the step took, so that its load on disk
-// and processor does not raise the latency of requests.
+// and CPU does not raise the latency of requests.
 func (s *Storage) Defragment(ctx context.Context, progress func(done, total int64)) error {
 	if !s.defragmenter.TryLock() {
 		return backend.ErrBusy
@@ -41,13 +41,13 @@ func (s *Storage) Defragment(ctx context.Context, progress func(done, total int6
 	err := s.Store.Defragment(ctx, func(done, total int64) {
 		progress(done, total)
 		if s.defragmenter.overtaking.Load() > 0 {
-			cancel(errOvertaken)
+			cancel(errStoreReplaced)
 		}
 		retry.Sleep(ctx, time.Since(last))
 		last = time.Now()
 	})
-	if err != nil && errors.Is(context.Cause(ctx), errOvertaken) {
-		return errOvertaken
+	if err != nil && errors.Is(context.Cause(ctx), errStoreReplaced) {
+		return errStoreReplaced
 	}
 	return err
 }

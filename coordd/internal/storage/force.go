@@ -68,7 +68,7 @@ func (s *Storage) forceCopy() error {
 // same identity.
 func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 	self := &coordpb.Machine{Process: s.process, ClusterId: s.ClusterID}
-	for _, a := range identity.Search(context.Background(), s.Network, self, others, s.OthersListed(), nil).Answers {
+	for _, a := range identity.Search(context.Background(), s.Network, self, others, s.OthersListed(), nil).Responses {
 		other := a.GetMachine()
 		if a.GetClusterId() != s.ClusterID || other.GetWaits() {
 			continue

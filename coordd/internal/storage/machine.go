@@ -40,7 +40,7 @@ func (s *Storage) Answer(r *coordpb.MembersRequest, hasLeader bool) *coordpb.Mem
 func (s *Storage) Callers() []string { return s.callers.Exchange(time.Now(), nil) }
 
 // ConfirmsRemoval reports whether a member may stop voting. It is not enough that an observer has the removal on its disk: after
-// a power cut, the voters may need the vote of that member to commit it again.
+// a power loss, the voters may need the vote of that member to commit it again.
 func (s *Storage) ConfirmsRemoval(id uint64, hasLeader bool) bool {
 	return s.Store.RemovedPermanently(id) && (hasLeader || s.votes())
 }

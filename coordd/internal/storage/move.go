@@ -33,12 +33,12 @@ func (s *Storage) checkAddress(own *coordpb.Member) (err error) {
 		}
 		return s.saveAddress(datadir.Address{Proven: s.PeerURLs, Alone: true})
 	}
-	if s.past() == identity.RanAlone && len(s.OthersListed()) > 0 {
+	if s.soleVoterCause() == identity.RanAlone && len(s.OthersListed()) > 0 {
 		if dropped, err := s.dropIfNeverUsed(); dropped || err != nil {
 			return err
 		}
 	}
-	s.Waits = s.past() != identity.Joined || !s.isWhereItVoted(own)
+	s.Waits = s.soleVoterCause() != identity.Joined || !s.isWhereItVoted(own)
 	return nil
 }
 
@@ -77,8 +77,8 @@ func (s *Storage) endpoints(urls []string) (all []string) {
 	return all
 }
 
-// past returns how this member came to be the only voter.
-func (s *Storage) past() identity.Past {
+// soleVoterCause returns how this member came to be the only voter.
+func (s *Storage) soleVoterCause() identity.SoleVoterCause {
 	switch {
 	case s.address.Alone:
 		return identity.RanAlone
@@ -108,7 +108,7 @@ func (s *Storage) dropIfNeverUsed() (dropped bool, err error) {
 		return false, s.recover()
 	}
 	s.Logger.Info("this machine has run alone, but nothing was written to it; it looks for the cluster of --join")
-	if err := s.Dir.PutLogAside(s.FS, datadir.AsideLog{Member: s.MemberID}); err != nil {
+	if err := s.Dir.QuarantineLog(s.FS, datadir.QuarantinedLog{Member: s.MemberID}); err != nil {
 		return false, err
 	}
 	s.Store, s.Log, s.Recovered, s.ClusterID, s.MemberID = nil, nil, nil, 0, 0
@@ -124,12 +124,12 @@ func (s *Storage) Reconsider(ctx context.Context) (why string, err error) {
 	}
 	self, members := s.Describe(false), s.Store.Members()
 	d := identity.Decide(identity.Member{
-		Self: self, Members: members, LastIndex: s.lastIndex(), Past: s.past(),
+		Self: self, Members: members, LastIndex: s.lastIndex(), SoleVoterCause: s.soleVoterCause(),
 		Proven: s.address.Proven, Displaced: s.address.Displaced,
 		Replacing: under != nil && under.Replaced && under.Lost == s.MemberID,
 		Confirmed: member.ShareURL(s.MovedTo, s.PeerURLs), Unopposed: s.unopposed,
 	}, identity.Search(ctx, s.Network, self, members, s.OthersListed(), s.Callers()))
-	if ctx.Err() != nil { // the survey is incomplete
+	if ctx.Err() != nil { // the probe is incomplete
 		return "", context.Cause(ctx)
 	}
 	switch d.Do {

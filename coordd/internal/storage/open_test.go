@@ -149,7 +149,7 @@ func TestTornEndBesideDamagedStore(t *testing.T) {
 	if under, err := cfg.Dir.InspectRebuild(); under != nil || err != nil {
 		t.Errorf("a failed start began the rebuild %+v, %v", under, err)
 	}
-	if r, err := damage.Examine(cfg.Dir); err != nil || r.Verdict() != damage.LogLost {
+	if r, err := damage.Examine(cfg.Dir); err != nil || r.Diagnosis() != damage.LogLost {
 		t.Errorf("Examine: %+v, %v; want the verdict LogLost", r, err)
 	}
 }
@@ -163,7 +163,7 @@ func TestRebuildWithoutOtherMembers(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if err := Rebuild(ctx, cfg); !errors.Is(err, ErrNobody) || !strings.Contains(err.Error(), "snapshot restore") {
+	if err := Rebuild(ctx, cfg); !errors.Is(err, ErrNoHealthyPeer) || !strings.Contains(err.Error(), "snapshot restore") {
 		t.Errorf("Rebuild when no member answers: %v, want ErrNobody", err)
 	}
 }

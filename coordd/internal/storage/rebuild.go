@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// ErrNobody reports that no other member can provide the data that a damaged member lacks.
-var ErrNobody = errors.New("coordd: no other member is available for the rebuild")
+// ErrNoHealthyPeer reports that no other member can provide the data that a damaged member lacks.
+var ErrNoHealthyPeer = errors.New("coordd: no other member is available for the rebuild")
 
 // otherwise tells the user what to do when no other member helps.
 const otherwise = "Start them; if they are permanently lost, restore a backup with 'coordctl snapshot restore', or let a member that is whole go on alone with --force-new-cluster"
@@ -49,7 +49,7 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 		return fmt.Errorf("coordd: %w", err)
 	}
 	r.ClusterID, r.MemberID = r.report.Identity.Cluster, r.report.Identity.Member
-	verdict := r.report.Verdict()
+	verdict := r.report.Diagnosis()
 	if verdict == damage.Sound || verdict == damage.NoData && r.Joins() {
 		r.Logger.Info("the data are not damaged, so there is nothing to rebuild; remove " + damage.RebuildFlag + " from the command line")
 		return nil
@@ -78,7 +78,7 @@ func (r *rebuild) askOthers(ctx context.Context) (*coordpb.MembersResponse, erro
 		return nil, err
 	}
 	if len(known) == 0 {
-		return nil, fmt.Errorf("%w: the store and --initial-cluster name no other member. %s", ErrNobody, r.report.Remedy())
+		return nil, fmt.Errorf("%w: the store and --initial-cluster name no other member. %s", ErrNoHealthyPeer, r.report.Remedy())
 	}
 	answer, err := r.askMembers(ctx, known, func(m *coordpb.MembersResponse) error {
 		if r.ClusterID != 0 && m.GetClusterId() != r.ClusterID {
@@ -87,7 +87,7 @@ func (r *rebuild) askOthers(ctx context.Context) (*coordpb.MembersResponse, erro
 		return nil
 	})
 	if errors.Is(err, peer.ErrNoAnswer) {
-		return nil, fmt.Errorf("%w: no answer from %s: %w. %s", ErrNobody, member.Describe(known), err, otherwise)
+		return nil, fmt.Errorf("%w: no answer from %s: %w. %s", ErrNoHealthyPeer, member.Describe(known), err, otherwise)
 	}
 	return answer, err
 }
@@ -123,7 +123,7 @@ func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse)
 	if err != nil {
 		return err
 	}
-	if err := r.putAside(r.Dir.Snap(), filepath.Base(r.Dir.Store()), r.Dir.Damaged(r.now)); err != nil {
+	if err := r.quarantine(r.Dir.Snap(), filepath.Base(r.Dir.Store()), r.Dir.Damaged(r.now)); err != nil {
 		return err
 	}
 	if err := r.restartLog(received); err != nil {
@@ -132,14 +132,14 @@ func (r *rebuild) getStore(ctx context.Context, others *coordpb.MembersResponse)
 	if err := r.Snaps.Install(received); err != nil {
 		return err
 	}
-	r.Logger.Info("installed the store of another member", "index", received.Index, "term", received.Term)
-	if r.report.Verdict() != damage.Differs {
+	r.Logger.Info("installed a snapshot of another member", "index", received.Index, "term", received.Term)
+	if r.report.Diagnosis() != damage.Differs {
 		return nil
 	}
 	return r.Dir.SaveRebuild(r.FS, &datadir.Rebuild{Lost: r.MemberID, Why: "an alarm CORRUPT stood"})
 }
 
-// fetchStore asks the other members in turn until one sends its store.
+// fetchStore asks the other members in turn until one sends a snapshot.
 func (r *rebuild) fetchStore(ctx context.Context, members []*coordpb.Member) (wal.Position, error) {
 	var failed error
 	for _, m := range members {
@@ -158,7 +158,7 @@ func (r *rebuild) fetchStore(ctx context.Context, members []*coordpb.Member) (wa
 		r.Logger.Warn("cannot get the store of a member", "name", m.Name, "error", err)
 		failed = errors.Join(failed, err)
 	}
-	return wal.Position{}, fmt.Errorf("%w: %w. %s", ErrNobody, failed, otherwise)
+	return wal.Position{}, fmt.Errorf("%w: %w. %s", ErrNoHealthyPeer, failed, otherwise)
 }
 
 // restartLog makes the log begin after the store's last entry, unless the log contains that entry:
@@ -182,8 +182,8 @@ func (r *rebuild) restartLog(p wal.Position) error {
 	return errors.Join(err, log.Close())
 }
 
-// putAside moves files from one directory to another, durably.
-func (r *rebuild) putAside(from, pattern, to string) error {
+// quarantine moves files from one directory to another, durably.
+func (r *rebuild) quarantine(from, pattern, to string) error {
 	names, err := disk.MoveIf(r.FS, from, to, func(name string) bool {
 		matches, _ := filepath.Match(pattern, name)
 		return matches

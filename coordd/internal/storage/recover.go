@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -11,7 +10,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/hugepages"
 )
 
-// recover opens the log and the store. It also finishes the installation of a received store if a
+// recover opens the log and the store. It also finishes the installation of a received snapshot if a
 // crash interrupted it.
 func (s *Storage) recover() (err error) {
 	if store, err := os.Stat(s.Snaps.Store()); err == nil { // the store's index takes less memory than its file
@@ -46,7 +45,10 @@ func (s *Storage) recover() (err error) {
 // closes the log and the store.
 func (s *Storage) explain(err error) error {
 	_ = s.release() // they were only read
-	return cmp.Or(s.examine(), err)
+	if damaged := s.examine(); damaged != nil {
+		return damaged
+	}
+	return err
 }
 
 // examine returns an error that describes the damage in the data, or nil if there is none.

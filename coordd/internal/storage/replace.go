@@ -58,10 +58,10 @@ func (r *rebuild) giveUp(plan *datadir.Rebuild) error {
 	if err := r.Dir.SaveRebuild(r.FS, plan); err != nil {
 		return err
 	}
-	if err := r.putAside(r.Dir.Log(), "*.wal", r.Dir.DamagedLog(r.now)); err != nil {
+	if err := r.quarantine(r.Dir.Log(), "*.wal", r.Dir.DamagedLog(r.now)); err != nil {
 		return err
 	}
-	return r.putAside(r.Dir.Snap(), "*", filepath.Join(r.Dir.Damaged(r.now), "snap"))
+	return r.quarantine(r.Dir.Snap(), "*", filepath.Join(r.Dir.Damaged(r.now), "snap"))
 }
 
 // plan returns the record of the rebuild and the member to replace: that of the log, else the one

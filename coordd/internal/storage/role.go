@@ -14,7 +14,7 @@ import (
 // see package bootstrap. Then it is an observer, and a member while the cluster wants its vote. Each change ends with
 // ErrNewRole, and the next Open takes the new role from the data directory.
 
-// Settle creates the data of a machine that joins a running cluster, or founds one if that is nil.
+// Settle creates the data of a machine that joins a running cluster, or bootstraps one if that is nil.
 func (s *Storage) Settle(running *coordpb.MembersResponse) error {
 	if running == nil {
 		first := datadir.Beginning
@@ -72,10 +72,10 @@ func (s *Storage) becomeMember(id uint64, last wal.Position) error {
 	return s.Dir.BecomeMember(s.FS, datadir.Identity{Cluster: s.ClusterID, Member: id}, last, s.logOptions())
 }
 
-// RemoveAsideLogs deletes the logs that the cluster has replaced: it has removed their member, and has its voters again. After a
+// RemoveQuarantinedLogs deletes the logs that the cluster has replaced: it has removed their member, and has its voters again. After a
 // forced start or a restore, a log may have writes that the cluster lacks. Then the epoch differs, and the log stays.
-func (s *Storage) RemoveAsideLogs() error {
-	logs, err := s.Dir.AsideLogs(s.FS)
+func (s *Storage) RemoveQuarantinedLogs() error {
+	logs, err := s.Dir.QuarantinedLogs(s.FS)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (s *Storage) RemoveAsideLogs() error {
 		if !replaced || !s.Store.RemovedPermanently(log.Member) || s.Store.EpochDue() || s.epoch() != log.Epoch {
 			continue
 		}
-		if err := s.Dir.RemoveAsideLog(s.FS, log); err != nil {
+		if err := s.Dir.RemoveQuarantinedLog(s.FS, log); err != nil {
 			return fmt.Errorf("coordd: delete the log of member %x: %w", log.Member, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/snap"
 )
 
-// CheckReceived fails if a received whole store contains damaged records.
+// CheckReceived fails if a received full snapshot contains damaged records.
 func (s *Storage) CheckReceived(meta *raftpb.SnapshotMetadata) error {
 	p := snap.PositionOf(meta)
 	if kind, err := s.Snaps.Pending(p); kind != snap.Whole {

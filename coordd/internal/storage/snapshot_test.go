@@ -85,7 +85,7 @@ func TestDefragmentationGivesWay(t *testing.T) {
 	<-started
 	resumed := make(chan func())
 	go func() { resumed <- s.defragmenter.hold() }()
-	if err := <-ended; !errors.Is(err, errOvertaken) {
+	if err := <-ended; !errors.Is(err, errStoreReplaced) {
 		t.Errorf("the defragmentation ended with %v, want errOvertaken", err)
 	}
 	resume := <-resumed

@@ -77,7 +77,7 @@ func (c *Config) Joins() bool { return len(c.Join) > 0 }
 func (c *Config) Observes() bool { return len(c.Observe) > 0 }
 
 // Listed returns what Join stands for right now. It asks DNS.
-func (c *Config) Listed() address.Listed {
+func (c *Config) Listed() address.Resolved {
 	ctx, cancel := context.WithTimeout(context.Background(), address.ResolveTimeout)
 	defer cancel()
 	return c.list().Resolve(ctx)
@@ -115,7 +115,7 @@ type Storage struct {
 func Open(cfg Config) (*Storage, error) {
 	s := newStorage(cfg)
 	if err := s.open(); err != nil {
-		s.Close() // err is the cause; an error from Close would hide it
+		_ = s.Close() // err is the cause; an error from Close would hide it
 		return nil, s.Dir.AdviseAccess(err)
 	}
 	return s, nil

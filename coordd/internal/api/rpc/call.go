@@ -32,7 +32,7 @@ type unaryCall struct {
 	server  *Server
 	method  *method
 	request proto.Message
-	times   raftnode.Times // for the log of slow requests
+	times   raftnode.Timings // for the log of slow requests
 }
 
 // scope is the only value that this package adds to contexts. It cannot be an argument: it must pass the generated
@@ -54,11 +54,11 @@ func scopeOf(ctx context.Context) scope {
 }
 
 // TimesOf returns where a handler adds the time that it waits for the cluster.
-func TimesOf(ctx context.Context) *raftnode.Times {
+func TimesOf(ctx context.Context) *raftnode.Timings {
 	if c := scopeOf(ctx).call; c != nil {
 		return &c.times
 	}
-	return new(raftnode.Times)
+	return new(raftnode.Timings)
 }
 
 // ReleasePermit ends the admission of a unary call that goes on to wait for other clients: that wait is no overload.

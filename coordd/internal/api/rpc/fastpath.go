@@ -126,7 +126,7 @@ func (c *quickCall) proceed() {
 
 // Answer and Flush make the call a [raftnode.Waiter]. A write that succeeded is answered here. Any other call
 // continues among the tasks of its connection, so that connections share the processors.
-func (c *quickCall) Answer(r kvcore.Result, times *raftnode.Times) {
+func (c *quickCall) Answer(r kvcore.Result, times *raftnode.Timings) {
 	c.outcome, c.times = r, *times
 	if r.Err == nil && r.Response != nil {
 		c.proceedAfter()

@@ -19,8 +19,8 @@ type host struct {
 	answering bool              // whether other machines answer
 }
 
-func (host) Hostname() string                       { return "m1" }
-func (h host) Answers(context.Context, string) bool { return h.answering }
+func (host) Hostname() string                         { return "m1" }
+func (h host) Reachable(context.Context, string) bool { return h.answering }
 
 func (h host) Lookup(_ context.Context, name string) (ips []netip.Addr, err error) {
 	for ip := range strings.FieldsSeq(h.names[name]) {
@@ -111,11 +111,11 @@ func TestFind(t *testing.T) {
 		"routed, as was told": {host: office, join: three, listen: "192.168.1.5", want: "192.168.1.5 [192.168.1.5]"},
 	} {
 		list := List{URLs: urls(c.join), Listen: urls(c.listen), Network: c.host}
-		own, err := list.Find(t.Context(), c.last)
-		if c.want == "" && !errors.Is(err, ErrNotYet) || c.want != "" && fmt.Sprint(own.Host, " ", own.IPs) != c.want {
-			t.Errorf("%s: %v, %v; want %s", name, own, err, cmp.Or(c.want, "ErrNotYet"))
-		} else if err == nil && list.Stale(t.Context(), own) != "" {
-			t.Errorf("%s: %v is stale at once", name, own)
+		local, err := list.Find(t.Context(), c.last)
+		if c.want == "" && !errors.Is(err, ErrNotYet) || c.want != "" && fmt.Sprint(local.Host, " ", local.IPs) != c.want {
+			t.Errorf("%s: %v, %v; want %s", name, local, err, cmp.Or(c.want, "ErrNotYet"))
+		} else if err == nil && list.Stale(t.Context(), local) != "" {
+			t.Errorf("%s: %v is stale at once", name, local)
 		}
 	}
 }
@@ -136,12 +136,12 @@ func TestStale(t *testing.T) {
 		"name moves away":      {host{links: both, names: named}, host{links: both, names: map[string]string{"m1": "10.0.0.7"}}, "m1 m2", true},
 		"name gets shared":     {host{links: both, names: named}, host{links: both, names: map[string]string{"m1": three}}, "m1 m2", true},
 	} {
-		own, err := List{URLs: urls(c.join), Network: c.before}.Find(t.Context(), "")
+		local, err := List{URLs: urls(c.join), Network: c.before}.Find(t.Context(), "")
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if why := (List{URLs: urls(c.join), Network: c.after}).Stale(t.Context(), own); (why != "") != c.want {
-			t.Errorf("%s: %v is stale because %q; want %t", name, own, why, c.want)
+		if why := (List{URLs: urls(c.join), Network: c.after}).Stale(t.Context(), local); (why != "") != c.want {
+			t.Errorf("%s: %v is stale because %q; want %t", name, local, why, c.want)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 // fixed: DNS changes, and networks come and go.
 //
 //	list.go     the listed peer URLs
-//	own.go      the address of this machine
+//	local.go      the address of this machine
 //	network.go  what both ask the operating system
 package address
 
@@ -29,8 +29,8 @@ type List struct {
 	Network            Network  // nil: that of the operating system
 }
 
-// Listed is what a List stands for at one time.
-type Listed struct {
+// Resolved is what a List stands for at one time.
+type Resolved struct {
 	// Others has a URL for each listed machine except this one. The name of one machine stays a name, also if it does not
 	// resolve. A name for several machines is replaced by their addresses.
 	Others []string
@@ -61,9 +61,9 @@ func (l List) network() Network {
 }
 
 // Resolve asks DNS. A name that has no answer when ctx ends counts as one other machine.
-func (l List) Resolve(ctx context.Context) Listed {
+func (l List) Resolve(ctx context.Context) Resolved {
 	entries := l.lookUp(ctx)
-	listed := Listed{MayGrow: l.mayGrow(entries)}
+	listed := Resolved{MayGrow: l.mayGrow(entries)}
 	for _, e := range entries {
 		ips := l.oneFamily(e.ips)
 		others := slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool { return l.serves(ip, e.Port()) })
@@ -171,8 +171,8 @@ func (l List) listensOnlyOnIPv6() bool {
 // serves reports whether an address and a port are those of this machine.
 func (l List) serves(ip netip.Addr, port string) bool {
 	return slices.ContainsFunc(l.Listen, func(listen string) bool {
-		own, ownPort := ipAndPort(listen)
-		return ownPort == port && (own == ip || own.IsUnspecified() && l.network().Has(ip))
+		local, localPort := ipAndPort(listen)
+		return localPort == port && (local == ip || local.IsUnspecified() && l.network().Has(ip))
 	})
 }
 
@@ -194,8 +194,8 @@ func (l List) mayGrow(entries []entry) bool {
 		return false
 	}
 	name, _, _ := strings.Cut(entries[0].Hostname(), ".")
-	own, _, _ := strings.Cut(l.network().Hostname(), ".")
-	return !strings.EqualFold(name, own)
+	local, _, _ := strings.Cut(l.network().Hostname(), ".")
+	return !strings.EqualFold(name, local)
 }
 
 // at returns the URL of the entry with another host.

@@ -24,8 +24,8 @@ type Network interface {
 	OnLink(ip netip.Addr) bool
 	// Source returns the address from which this machine would send to a target, and no temporary one if it has another.
 	Source(target netip.Addr) (netip.Addr, error)
-	// Answers reports whether a machine accepts or refuses a TCP connection to host:port.
-	Answers(ctx context.Context, address string) bool
+	// Reachable reports whether a machine accepts or refuses a TCP connection to host:port.
+	Reachable(ctx context.Context, address string) bool
 }
 
 // system asks the operating system. Has and Source connect a UDP socket, which sends nothing. Unlike a list of the
@@ -64,7 +64,7 @@ func (system) Source(target netip.Addr) (netip.Addr, error) {
 	return connect(net.Dialer{Control: preferStable}, target)
 }
 
-func (system) Answers(ctx context.Context, address string) bool {
+func (system) Reachable(ctx context.Context, address string) bool {
 	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "tcp", address)
 	if err == nil {
 		conn.Close() // only the result of the dial matters

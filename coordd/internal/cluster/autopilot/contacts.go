@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// forgiven is how long a machine must answer without a break until its silence is forgotten. So a machine that
+// stabilizationTime is how long a machine must answer without a break until its silence is forgotten. So a machine that
 // answers only now and then is replaced like one that never does.
-const forgiven = time.Minute
+const stabilizationTime = time.Minute
 
 // Contacts counts how long machines have been silent. Only leaders count, each with its own clock, and they pass on
 // durations. So a machine that is cut off, or has a wrong clock, cannot take another one's vote.
@@ -22,8 +22,8 @@ type Contacts struct {
 
 // Contact is the count for one machine.
 type Contact struct {
-	Silent, Steady time.Duration // see [Contacts.Silent] and [Contacts.Steady]
-	Unreachable    bool          // see [Contacts.Called]
+	Downtime, StableFor time.Duration // see [Contacts.Silent] and [Contacts.Steady]
+	Unreachable         bool          // see [Contacts.Called]
 }
 
 // All returns the counts by machine.
@@ -41,7 +41,7 @@ func (c *Contacts) Called(id uint64, reached bool) {
 		return
 	}
 	if m.Unreachable = !reached; m.Unreachable {
-		m.Steady = 0
+		m.StableFor = 0
 	}
 	c.machines[id] = m
 }
@@ -51,27 +51,27 @@ func (c *Contacts) Unreachable(id uint64) bool { return c.machines[id].Unreachab
 
 // Note records which machines answer at this moment. The leader itself always answers. Note forgets machines that are
 // not in answers.
-func (c *Contacts) Note(now time.Time, answers map[uint64]bool) {
+func (c *Contacts) Note(now time.Time, reachable map[uint64]bool) {
 	passed := min(max(now.Sub(c.noted), c.Interval), 2*c.Interval)
 	c.noted = now
-	machines := make(map[uint64]Contact, len(answers))
-	for id, answered := range answers {
+	machines := make(map[uint64]Contact, len(reachable))
+	for id, answered := range reachable {
 		m := c.machines[id]
 		if answered {
-			m.Steady += passed
+			m.StableFor += passed
 		} else {
-			m.Silent, m.Steady = m.Silent+passed, 0
+			m.Downtime, m.StableFor = m.Downtime+passed, 0
 		}
-		if m.Steady >= forgiven {
-			m.Silent = 0
+		if m.StableFor >= stabilizationTime {
+			m.Downtime = 0
 		}
 		machines[id] = m
 	}
 	c.machines = machines
 }
 
-// Silent returns how long a machine was silent in all, until it has answered for a minute without a break.
-func (c *Contacts) Silent(id uint64) time.Duration { return c.machines[id].Silent }
+// Downtime returns how long a machine was silent in all, until it has answered for a minute without a break.
+func (c *Contacts) Downtime(id uint64) time.Duration { return c.machines[id].Downtime }
 
-// Steady returns how long a machine has answered without a break; 0 if it does not answer.
-func (c *Contacts) Steady(id uint64) time.Duration { return c.machines[id].Steady }
+// StableFor returns how long a machine has answered without a break; 0 if it does not answer.
+func (c *Contacts) StableFor(id uint64) time.Duration { return c.machines[id].StableFor }

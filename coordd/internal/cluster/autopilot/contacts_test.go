@@ -15,7 +15,7 @@ func TestContacts(t *testing.T) {
 		what           string
 		times          int
 		passes         time.Duration
-		answers        bool
+		reachable      bool
 		silent, steady time.Duration
 	}{
 		{"it answers", 10, time.Second, true, 0, 11 * time.Second},
@@ -29,14 +29,14 @@ func TestContacts(t *testing.T) {
 	} {
 		for range c.times {
 			now = now.Add(c.passes)
-			contacts.Note(now, map[uint64]bool{1: c.answers})
+			contacts.Note(now, map[uint64]bool{1: c.reachable})
 		}
-		if silent, steady := contacts.Silent(1), contacts.Steady(1); silent != c.silent || steady != c.steady {
+		if silent, steady := contacts.Downtime(1), contacts.StableFor(1); silent != c.silent || steady != c.steady {
 			t.Errorf("%s: silent for %v, steady for %v, want %v and %v", c.what, silent, steady, c.silent, c.steady)
 		}
 	}
 	contacts.Note(now.Add(time.Second), nil)
-	if silent := contacts.Silent(1); silent != 0 {
+	if silent := contacts.Downtime(1); silent != 0 {
 		t.Errorf("a machine that no longer exists is silent for %v", silent)
 	}
 }

@@ -15,15 +15,15 @@ func random(r *rand.Rand) autopilot.State {
 	leader := r.IntN(9)
 	for i := range 1 + r.IntN(9) {
 		m := autopilot.Machine{
-			ID: uint64('a' + i), Role: autopilot.Role(r.IntN(3)), Zone: fmt.Sprint(r.IntN(3)), Steady: time.Hour, Current: r.IntN(4) > 0,
+			ID: uint64('a' + i), Role: autopilot.Role(r.IntN(3)), Zone: fmt.Sprint(r.IntN(3)), StableFor: time.Hour, Current: r.IntN(4) > 0,
 			Rebooting: r.IntN(8) == 0, Erased: r.IntN(16) == 0, Leaving: r.IntN(12) == 0, Barred: r.IntN(8) == 0,
 		}
 		if r.IntN(3) == 0 {
-			m.Silent = []time.Duration{time.Second, time.Minute, time.Hour}[r.IntN(3)]
-			m.Steady = []time.Duration{0, 0, 20 * time.Second}[r.IntN(3)]
+			m.Downtime = []time.Duration{time.Second, time.Minute, time.Hour}[r.IntN(3)]
+			m.StableFor = []time.Duration{0, 0, 20 * time.Second}[r.IntN(3)]
 		}
-		m.Leads = i == leader && m.Role == autopilot.Voter && m.Steady > 0
-		m.Erased = m.Erased && m.Steady == 0
+		m.Leads = i == leader && m.Role == autopilot.Voter && m.StableFor > 0
+		m.Erased = m.Erased && m.StableFor == 0
 		s.Machines = append(s.Machines, m)
 	}
 	return s
@@ -33,7 +33,7 @@ func random(r *rand.Rand) autopilot.State {
 func execute(all []autopilot.Machine, step autopilot.Step) {
 	for i := range all {
 		m := &all[i]
-		if step.Do == autopilot.HandOver {
+		if step.Do == autopilot.TransferLeadership {
 			m.Leads = m.ID == step.ID
 		}
 		if m.ID != step.ID {
@@ -56,7 +56,7 @@ func quorum(all []autopilot.Machine, fails uint64) bool {
 	for _, m := range all {
 		if m.Role == autopilot.Voter {
 			voters++
-			if m.Steady > 0 && m.ID != fails {
+			if m.StableFor > 0 && m.ID != fails {
 				up++
 			}
 		}
@@ -64,7 +64,7 @@ func quorum(all []autopilot.Machine, fails uint64) bool {
 	return up > voters/2
 }
 
-func silent(m autopilot.Machine) bool { return m.Role == autopilot.Voter && m.Steady == 0 }
+func silent(m autopilot.Machine) bool { return m.Role == autopilot.Voter && m.StableFor == 0 }
 
 // TestStepsFromAnyState: while a voter is silent, no step makes the failure of another machine fatal. With all voters,
 // the cluster tolerates as many failures after a step as before. The steps end.
@@ -102,7 +102,7 @@ func TestStepsFromAnyState(t *testing.T) {
 		}
 		checkEnd(t, s, start, steps)
 	}
-	for _, do := range []autopilot.Action{autopilot.Admit, autopilot.Promote, autopilot.Remove, autopilot.HandOver} {
+	for _, do := range []autopilot.Action{autopilot.Admit, autopilot.Promote, autopilot.Remove, autopilot.TransferLeadership} {
 		if took[do] < 500 {
 			t.Errorf("only %d steps of the kind %q: the test checks too little", took[do], do)
 		}
@@ -117,16 +117,16 @@ func checkEnd(t *testing.T, s autopilot.State, start []autopilot.Machine, steps 
 		switch {
 		case m.Role == autopilot.Voter:
 			voters++
-			if m.Steady == 0 {
+			if m.StableFor == 0 {
 				silent++
 			}
-			if m.Steady == 0 && (m.Erased || m.Leaving || m.Silent > wait && !m.Rebooting) {
+			if m.StableFor == 0 && (m.Erased || m.Leaving || m.Downtime > wait && !m.Rebooting) {
 				lost++
 			}
 		case m.Barred:
 		case m.Role == autopilot.Learner:
 			return // it catches up, or waits for the voters
-		case m.Silent == 0 && !m.Leaving && !m.Rebooting:
+		case m.Downtime == 0 && !m.Leaving && !m.Rebooting:
 			ready++
 		}
 	}

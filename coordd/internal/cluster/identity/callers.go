@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// maxCallers bounds the URLs that a machine remembers, and those that it follows in one survey.
+	// maxCallers bounds the URLs that a machine remembers, and those that it follows in one probe.
 	maxCallers = 32
 	// callerLifetime is how long a URL is remembered. A member that looks for the others calls much more often.
 	callerLifetime = 30 * time.Second

@@ -15,10 +15,10 @@ const ConfirmFlag = "--moved-to"
 
 // Member is what a member that waits knows from its disk and its flags.
 type Member struct {
-	Self      *coordpb.Machine
-	Members   []*coordpb.Member // in its store
-	LastIndex uint64            // of its log
-	Past      Past
+	Self           *coordpb.Machine
+	Members        []*coordpb.Member // in its store
+	LastIndex      uint64            // of its log
+	SoleVoterCause SoleVoterCause
 	// Proven has the last address at which it was allowed to vote, if that may not be recorded yet.
 	Proven []string
 	// Displaced says that the cluster has recorded it at another address while it was at the old one.
@@ -53,22 +53,22 @@ type Decision struct {
 }
 
 // Decide returns what a member does that is not where it last voted.
-func Decide(m Member, s Survey) Decision {
+func Decide(m Member, s ProbeResults) Decision {
 	if IsOnlyVoter(m.Members, m.Self.GetId()) {
 		return decideAlone(m, s)
 	}
-	own := s.of(m.Self.GetClusterId())
-	members := m.newest(own)
+	local := s.of(m.Self.GetClusterId())
+	members := m.newest(local)
 	voters := slices.DeleteFunc(slices.Clone(members), (*coordpb.Member).GetIsLearner)
-	running := where(own, func(a Answer) bool { return runsAsVoter(a, voters) })
+	running := where(local, func(a Response) bool { return runsAsVoter(a, voters) })
 
-	if slices.ContainsFunc(own, Answer.GetRemoved) {
+	if slices.ContainsFunc(local, Response.GetRemoved) {
 		if m.Replacing && len(running) > 0 {
 			return m.replace(members, running)
 		}
 		return Decision{Do: Leave, Why: "the cluster has removed this member"}
 	}
-	if twins := as(own, m.Self.GetId()); len(twins) > 0 {
+	if twins := as(local, m.Self.GetId()); len(twins) > 0 {
 		return m.besideTwin(twins[0])
 	}
 	if len(running) > len(voters)/2 {
@@ -80,7 +80,7 @@ func Decide(m Member, s Survey) Decision {
 	if at := m.movedElsewhere(members); at != "" {
 		return m.wait("the cluster has " + at + ", so these data may be an old copy")
 	}
-	missing := m.missing(voters, own)
+	missing := m.missing(voters, local)
 	if len(missing) > 0 && s.TLSErr != nil {
 		return Decision{Why: fmt.Sprintf("this machine has moved to %s, and TLS fails with %v. "+
 			"Give each machine that has moved a peer certificate for its new address", m.Self.GetPeerUrls()[0], s.TLSErr)}
@@ -97,9 +97,9 @@ func IsOnlyVoter(members []*coordpb.Member, id uint64) bool {
 }
 
 // newest returns the members in the newest store, of its own and those of the answers.
-func (m Member) newest(own []Answer) []*coordpb.Member {
+func (m Member) newest(local []Response) []*coordpb.Member {
 	members, applied := m.Members, m.Self.GetApplied()
-	for _, a := range own {
+	for _, a := range local {
 		if a.GetMachine().GetApplied() > applied {
 			members, applied = a.GetMembers(), a.GetMachine().GetApplied()
 		}
@@ -109,14 +109,14 @@ func (m Member) newest(own []Answer) []*coordpb.Member {
 
 // runsAsVoter is only a reason to ask for a replacement: the cluster must commit that. So it may go by the address of an
 // earlier release, which does not say who it is.
-func runsAsVoter(a Answer, voters []*coordpb.Member) bool {
+func runsAsVoter(a Response, voters []*coordpb.Member) bool {
 	if a.GetMachine() == nil {
 		return member.ShareURL(member.PeerURLs(voters), []string{a.URL})
 	}
 	return a.GetMachine().GetLogId() != 0 && !a.GetMachine().GetWaits() && member.ByID(voters, a.GetMachine().GetId()) != nil
 }
 
-func (m Member) replace(members []*coordpb.Member, running []Answer) Decision {
+func (m Member) replace(members []*coordpb.Member, running []Response) Decision {
 	d := Decision{Do: Replace, Why: "a majority runs without this member", PeerURLs: m.Self.GetPeerUrls()}
 	for _, a := range running {
 		d.Ask = append(d.Ask, a.URL)
@@ -134,7 +134,7 @@ func (m Member) replace(members []*coordpb.Member, running []Answer) Decision {
 // records may share a URL, so members that have swapped addresses could not update them otherwise.
 func Parked(id uint64) []string { return []string{fmt.Sprintf("http://moved-%x.invalid:2380", id)} }
 
-func (m Member) besideTwin(twin Answer) Decision {
+func (m Member) besideTwin(twin Response) Decision {
 	there := fmt.Sprintf("%s at %s has the data of the same member", twin.GetMachine().GetName(), twin.URL)
 	if twin.GetMachine().GetHasLeader() && twin.GetMachine().GetLogId() == m.Self.GetLogId() {
 		return Decision{Do: Split, Why: there + ", and votes"}
@@ -159,10 +159,10 @@ func (m Member) movedElsewhere(newest []*coordpb.Member) string {
 }
 
 // missing describes the other voters that are not found exactly once.
-func (m Member) missing(voters []*coordpb.Member, own []Answer) (missing []string) {
+func (m Member) missing(voters []*coordpb.Member, local []Response) (missing []string) {
 	for _, v := range voters {
 		name := cmp.Or(v.GetName(), fmt.Sprintf("%x", v.GetId()))
-		switch found := as(own, v.GetId()); {
+		switch found := as(local, v.GetId()); {
 		case v.GetId() == m.Self.GetId():
 		case len(found) == 0:
 			missing = append(missing, fmt.Sprintf("%s (last at %s)", name, strings.Join(v.GetPeerUrls(), ",")))

@@ -28,11 +28,11 @@ func voters(n uint64) (members []*coordpb.Member) {
 // network has the answers by URL.
 type network map[string]*coordpb.MembersResponse
 
-func (n network) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, _ error) {
+func (n network) Members(_ context.Context, urls []string, _ *coordpb.MembersRequest) (responses []*coordpb.MembersResponse, _ error) {
 	for _, url := range urls {
-		answers = append(answers, n[url])
+		responses = append(responses, n[url])
 	}
-	return answers, nil
+	return responses, nil
 }
 
 func (network) Replace(context.Context, []string, *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error) {
@@ -78,7 +78,7 @@ func (s *scene) stranger(host uint64) *coordpb.MembersResponse {
 	return r
 }
 
-func (s *scene) survey(t *testing.T) identity.Survey {
+func (s *scene) probed(t *testing.T) identity.ProbeResults {
 	return identity.Search(t.Context(), s.network, s.Self, s.Member.Members, []string{at(1), at(2), at(3), at(9)}, nil)
 }
 
@@ -119,20 +119,20 @@ func TestDecide(t *testing.T) {
 		"it has lost the answer":           {3, func(s *scene) { s.runs(2, 2).Removed = true; s.Replacing = true }, identity.Replace, ""},
 		"the only voter has moved":         {1, func(*scene) {}, identity.Vote, ""},
 		"it has asked only once":           {1, func(s *scene) { s.Unopposed = 0 }, identity.AskAgain, ""},
-		"another one was restored too":     {1, func(s *scene) { s.Past = identity.Restored; s.runs(1, 2).Machine.Applied = 101 }, identity.Wait, "same backup"},
+		"another one was restored too":     {1, func(s *scene) { s.SoleVoterCause = identity.Restored; s.runs(1, 2).Machine.Applied = 101 }, identity.Wait, "same backup"},
 		"the only voter is a copy":         {1, func(s *scene) { s.runs(1, 1).Machine.HasLeader = true }, identity.Wait, "a copy of the same data"},
 		"the only voter is behind":         {1, func(s *scene) { s.observes(2).Machine.Applied = 101 }, identity.Wait, "old copy"},
-		"it ran alone, and one is silent":  {1, func(s *scene) { s.Past = identity.RanAlone; s.observes(2) }, identity.Wait, at(3) + " of --join"},
-		"it ran alone, as another one did": {1, func(s *scene) { s.Past = identity.RanAlone; s.observes(2); s.stranger(3) }, identity.Wait, "another cluster"},
+		"it ran alone, and one is silent":  {1, func(s *scene) { s.SoleVoterCause = identity.RanAlone; s.observes(2) }, identity.Wait, at(3) + " of --join"},
+		"it ran alone, as another one did": {1, func(s *scene) { s.SoleVoterCause = identity.RanAlone; s.observes(2); s.stranger(3) }, identity.Wait, "another cluster"},
 		"it ran alone, and the others are empty": {1, func(s *scene) {
-			s.Past, s.network[at(2)], s.network[at(3)] = identity.RanAlone, &coordpb.MembersResponse{}, &coordpb.MembersResponse{}
+			s.SoleVoterCause, s.network[at(2)], s.network[at(3)] = identity.RanAlone, &coordpb.MembersResponse{}, &coordpb.MembersResponse{}
 		}, identity.Vote, ""},
-		"it is restored beside the rest":    {1, func(s *scene) { s.Past = identity.Restored; s.observes(2).Machine.Applied = 101 }, identity.Vote, ""},
-		"it is restored beside the old one": {1, func(s *scene) { s.Past = identity.Restored; s.stranger(2) }, identity.Wait, "still serves"},
+		"it is restored beside the rest":    {1, func(s *scene) { s.SoleVoterCause = identity.Restored; s.observes(2).Machine.Applied = 101 }, identity.Vote, ""},
+		"it is restored beside the old one": {1, func(s *scene) { s.SoleVoterCause = identity.Restored; s.stranger(2) }, identity.Wait, "still serves"},
 	} {
 		s := newScene(tc.voters)
 		tc.set(s)
-		if got := identity.Decide(s.Member, s.survey(t)); got.Do != tc.want || !strings.Contains(got.Why, tc.says) {
+		if got := identity.Decide(s.Member, s.probed(t)); got.Do != tc.want || !strings.Contains(got.Why, tc.says) {
 			t.Errorf("%s: action %d, because %s; want %d and «%s»", name, got.Do, got.Why, tc.want, tc.says)
 		}
 	}
@@ -141,9 +141,9 @@ func TestDecide(t *testing.T) {
 // TestRefusedCertificateIsNamed has a moved machine whose certificate is for the old address. Confirming the move would not help.
 func TestRefusedCertificateIsNamed(t *testing.T) {
 	s := newScene(3)
-	survey := s.survey(t)
-	survey.TLSErr = errors.New("tls: bad certificate")
-	got := identity.Decide(s.Member, survey)
+	probed := s.probed(t)
+	probed.TLSErr = errors.New("tls: bad certificate")
+	got := identity.Decide(s.Member, probed)
 	if got.Do != identity.Wait || !strings.Contains(got.Why, "tls: bad certificate") || strings.Contains(got.Why, identity.ConfirmFlag) {
 		t.Errorf("action %d, because %s", got.Do, got.Why)
 	}
@@ -155,7 +155,7 @@ func TestAddressOfALostVoterIsNotRecordedTwice(t *testing.T) {
 	for id := uint64(2); id <= 4; id++ {
 		s.runs(id, id)
 	}
-	if got := identity.Decide(s.Member, s.survey(t)); got.Do != identity.Replace || !slices.Equal(got.PeerURLs, identity.Parked(1)) {
+	if got := identity.Decide(s.Member, s.probed(t)); got.Do != identity.Replace || !slices.Equal(got.PeerURLs, identity.Parked(1)) {
 		t.Errorf("action %d at %v, want a replacement at %v", got.Do, got.PeerURLs, identity.Parked(1))
 	}
 }
@@ -186,8 +186,8 @@ func TestOtherClustersAndSuccessor(t *testing.T) {
 	} {
 		s := newScene(3)
 		tc.set(s)
-		survey := s.survey(t)
-		if reports, next := survey.OtherClusters(s.Self), survey.Successor(s.Self); len(reports) != tc.reports || next != tc.successor {
+		probed := s.probed(t)
+		if reports, next := probed.OtherClusters(s.Self), probed.Successor(s.Self); len(reports) != tc.reports || next != tc.successor {
 			t.Errorf("%s: reports %q and follows %d; want %d reports and %d", name, reports, next, tc.reports, tc.successor)
 		}
 	}

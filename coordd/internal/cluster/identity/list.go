@@ -10,8 +10,8 @@ import (
 
 // OtherClusters returns a sentence for each listed machine that serves another cluster than self does. A forced cluster and a
 // copy keep the ID of the one that they came from.
-func (s Survey) OtherClusters(self *coordpb.Machine) (sentences []string) {
-	for _, a := range s.Answers {
+func (s ProbeResults) OtherClusters(self *coordpb.Machine) (sentences []string) {
+	for _, a := range s.Responses {
 		other := a.GetMachine()
 		switch {
 		case !a.Listed || a.GetClusterId() == 0:
@@ -27,11 +27,11 @@ func (s Survey) OtherClusters(self *coordpb.Machine) (sentences []string) {
 }
 
 // hasForked reports whether a machine with the same cluster ID belongs to a separate cluster.
-func (s Survey) hasForked(self *coordpb.Machine, a Answer) bool {
+func (s ProbeResults) hasForked(self *coordpb.Machine, a Response) bool {
 	other := a.GetMachine()
 	removedHere := other.GetLogId() != 0 && member.ByID(s.members, other.GetId()) == nil && other.GetEpoch() < self.GetEpoch()
-	ours, theirs := logsOf(s.members), logsOf(a.GetMembers())
-	unrelated := len(ours) > 0 && len(theirs) > 0 && !slices.ContainsFunc(ours, func(log uint64) bool { return slices.Contains(theirs, log) })
+	local, remote := logsOf(s.members), logsOf(a.GetMembers())
+	unrelated := len(local) > 0 && len(remote) > 0 && !slices.ContainsFunc(local, func(log uint64) bool { return slices.Contains(remote, log) })
 	if !self.GetHasLeader() { // it may only be far behind, and then it is removed
 		return unrelated && !a.GetRemoved() && self.GetLogId() != 0
 	}
@@ -50,12 +50,12 @@ func logsOf(members []*coordpb.Member) (logs []uint64) {
 // Successor returns the cluster that an observer without a source should follow instead of its own, or 0. That is a listed one
 // that was restored after the observer's copy began: the epoch is the time of the restore. An observer without a copy has nothing
 // to keep, and follows any.
-func (s Survey) Successor(self *coordpb.Machine) (cluster uint64) {
-	serves := func(a Answer) bool { return a.GetMachine() == nil || a.GetMachine().GetHasLeader() }
+func (s ProbeResults) Successor(self *coordpb.Machine) (cluster uint64) {
+	serves := func(a Response) bool { return a.GetMachine() == nil || a.GetMachine().GetHasLeader() }
 	if slices.ContainsFunc(s.of(self.GetClusterId()), serves) {
 		return 0
 	}
-	for _, a := range s.Answers {
+	for _, a := range s.Responses {
 		other := a.GetMachine()
 		if a.Listed && other.GetHasLeader() && (other.GetEpoch() > self.GetEpoch() || self.GetApplied() == 0) {
 			return a.GetClusterId()

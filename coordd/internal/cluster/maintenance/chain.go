@@ -13,10 +13,10 @@ import (
 const (
 	// linkTimeout limits how long one member may take to apply an entry and to respond.
 	linkTimeout = 2 * time.Second
-	// patience is how many comparisons in a row may have no verdict, because members do not
+	// maxMisses is how many comparisons in a row may have no result, because members do not
 	// respond, before the alarm is raised for all members. A restarting member responds again in
 	// time.
-	patience = 3
+	maxMisses = 3
 )
 
 // Agreed returns the log entry at which this member, as the leader, last found all
@@ -30,21 +30,21 @@ func (c *Comparer) checkChain(ctx context.Context) error {
 	if index == c.agreed.Load() {
 		return nil
 	}
-	own, err := c.Store.LinkAt(index)
+	local, err := c.Store.LinkAt(index)
 	if err != nil {
 		return nil // the store has no chain
 	}
 	oldest := map[uint64]uint64{} // first entry that both members know, for each member whose chain differs
-	found := c.collect(own.Chain, func(member uint64) (uint64, bool) {
-		theirs, err := c.ask(ctx, member, index)
+	found := c.collect(local.Chain, func(member uint64) (uint64, bool) {
+		remote, err := c.ask(ctx, member, index)
 		if err != nil {
 			c.Logger.Debug("cannot compare the hash chain of a member", "member", fmt.Sprintf("%x", member), "index", index, "error", err)
 			return 0, false
 		}
-		if theirs.Chain != own.Chain {
-			oldest[member] = max(own.First, theirs.First)
+		if remote.Chain != local.Chain {
+			oldest[member] = max(local.First, remote.First)
 		}
-		return theirs.Chain, true
+		return remote.Chain, true
 	})
 	if len(oldest) == 0 {
 		c.undecided = 0
@@ -53,7 +53,7 @@ func (c *Comparer) checkChain(ctx context.Context) error {
 		}
 		return nil
 	}
-	wrong := c.unaccused(found.wrong())
+	wrong := c.withoutAlarm(found.wrong())
 	if len(wrong) == 0 || c.wait(found, wrong) {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (c *Comparer) checkChain(ctx context.Context) error {
 	for _, member := range slices.Sorted(maps.Keys(oldest)) {
 		what = append(what, c.firstDifference(ctx, member, oldest[member], index)...)
 	}
-	c.accuse(ctx, wrong, what...)
+	c.raiseCorrupt(ctx, wrong, what...)
 	return nil
 }
 
@@ -79,7 +79,7 @@ func (c *Comparer) wait(found comparison, wrong []uint64) bool {
 	}
 	c.undecided++
 	c.Logger.Warn("the members' hash chains differ, but too few members answer to find the majority", "members_by_chain", found.byMember())
-	return c.undecided < patience
+	return c.undecided < maxMisses
 }
 
 // firstDifference returns, for the log, the entry at which a member's chain began to differ from
@@ -88,12 +88,12 @@ func (c *Comparer) wait(found comparison, wrong []uint64) bool {
 // known entry, the first difference may be earlier.
 func (c *Comparer) firstDifference(ctx context.Context, member, first, index uint64) (what []any) {
 	differs := func(at uint64) (bool, error) {
-		own, err := c.Store.LinkAt(at)
+		local, err := c.Store.LinkAt(at)
 		if err != nil {
 			return false, err
 		}
-		theirs, err := c.ask(ctx, member, at)
-		return theirs.Chain != own.Chain, err
+		remote, err := c.ask(ctx, member, at)
+		return remote.Chain != local.Chain, err
 	}
 	key := fmt.Sprintf("first_difference_of_%x", member)
 	low, high := first, index // the chains are equal at low, unless the next check fails, and differ at high

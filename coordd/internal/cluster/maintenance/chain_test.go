@@ -110,7 +110,7 @@ func TestWhoseChainIsWrong(t *testing.T) {
 		"two of five, the leader's too": {5, []uint64{1, 4}, nil, 1, []uint64{1, 4}},
 		"one of two: undecidable":       {2, []uint64{2}, nil, 1, []uint64{0}},
 		"all of three":                  {3, []uint64{1, 2, 3}, nil, 1, []uint64{0}},
-		"one of three, one silent":      {3, []uint64{2}, []uint64{3}, patience, []uint64{0}},
+		"one of three, one silent":      {3, []uint64{2}, []uint64{3}, maxMisses, []uint64{0}},
 		"one of five, one silent":       {5, []uint64{2}, []uint64{3}, 1, []uint64{2}},
 		"a silent member's":             {3, []uint64{2}, []uint64{2}, 5, nil},
 	} {
@@ -165,13 +165,13 @@ func TestMemberIsComparedWhenItIsBack(t *testing.T) {
 	}
 }
 
-// TestVerdictWaitsForAnswers checks that the verdict waits for a third member, whose response
+// TestVerdictWaitsForAnswers checks that the result waits for a third member, whose response
 // decides which member is right.
 func TestVerdictWaitsForAnswers(t *testing.T) {
 	r, d, _ := newReplicas(t, 3)
 	r.misapply(2)
 	r.silent[3] = true
-	for range patience - 1 {
+	for range maxMisses - 1 {
 		d.mustCheck(t)
 	}
 	r.silent[3] = false

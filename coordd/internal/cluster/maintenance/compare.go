@@ -35,7 +35,7 @@ type Comparer struct {
 
 	compared  int64         // the compact revision at which all members last agreed; owned by checkCompacted
 	agreed    atomic.Uint64 // the entry at which all chains were last equal; written by checkChain
-	undecided int           // consecutive chain comparisons without a verdict; owned by checkChain
+	undecided int           // consecutive chain comparisons without a result; owned by checkChain
 	different atomic.Uint64 // comparisons that found a difference
 }
 
@@ -85,25 +85,26 @@ func (c *Comparer) checkCompacted(ctx context.Context) error {
 // compare compares the members at a revision and raises alarms. It returns
 // whether all of them could be compared.
 func (c *Comparer) compare(ctx context.Context, revision int64) (all bool, err error) {
-	own, err := c.Store.HashKV(revision)
+	local, err := c.Store.HashKV(revision)
 	if errors.Is(err, kvcore.ErrCompacted) {
 		return false, nil // compacted just now; the next check compares again
 	}
 	if err != nil {
 		return false, err
 	}
-	found := c.collect(uint64(own.Hash), func(member uint64) (uint64, bool) {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // the member reads its whole store
+	found := c.collect(uint64(local.Hash), func(member uint64) (uint64, bool) {
+		const hashTimeout = 5 * time.Minute // the member reads all its records
+		ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 		defer cancel()
 		h, err := c.HashKV(ctx, member, revision)
 		if err != nil {
 			c.Logger.Info("cannot compare the store of a member", "member", fmt.Sprintf("%x", member), "error", err)
 		}
-		return uint64(h.Hash), err == nil && h.CompactRevision == own.CompactRevision
+		return uint64(h.Hash), err == nil && h.CompactRevision == local.CompactRevision
 	})
 	c.Logger.Debug("compared the members' stores", "revision", revision, "members_by_hash", found.byMember())
-	if wrong := c.unaccused(found.wrong()); len(wrong) > 0 {
-		c.accuse(ctx, wrong, "revision", revision, "members_by_hash", found.byMember())
+	if wrong := c.withoutAlarm(found.wrong()); len(wrong) > 0 {
+		c.raiseCorrupt(ctx, wrong, "revision", revision, "members_by_hash", found.byMember())
 	}
 	return found.all(), nil
 }
@@ -115,9 +116,9 @@ type comparison struct {
 }
 
 // collect asks every other member for its sum. ask returns false if the member cannot be compared.
-func (c *Comparer) collect(own uint64, ask func(member uint64) (sum uint64, ok bool)) comparison {
+func (c *Comparer) collect(local uint64, ask func(member uint64) (sum uint64, ok bool)) comparison {
 	self, members := c.Node.Status().ID, c.Store.Members()
-	sums := map[uint64]uint64{self: own}
+	sums := map[uint64]uint64{self: local}
 	for _, m := range members {
 		if m.Id == self {
 			continue
@@ -152,16 +153,16 @@ func (c comparison) byMember() map[string]string {
 	return sums
 }
 
-// unaccused removes the members whose CORRUPT alarm is already raised.
-func (c *Comparer) unaccused(wrong []uint64) []uint64 {
+// withoutAlarm removes the members whose CORRUPT alarm is already raised.
+func (c *Comparer) withoutAlarm(wrong []uint64) []uint64 {
 	if len(wrong) > 0 {
 		c.different.Add(1)
 	}
 	return slices.DeleteFunc(wrong, func(id uint64) bool { return c.Store.HasAlarm(pb.AlarmType_CORRUPT, id) })
 }
 
-// accuse raises the alarm for the members in wrong. what describes the difference for the log.
-func (c *Comparer) accuse(ctx context.Context, wrong []uint64, what ...any) {
+// raiseCorrupt raises the alarm for the members in wrong. what describes the difference for the log.
+func (c *Comparer) raiseCorrupt(ctx context.Context, wrong []uint64, what ...any) {
 	c.Logger.Error("the members' stores differ", append(what, "in_the_wrong", fmt.Sprintf("%x", wrong))...)
 	for _, id := range wrong {
 		c.raise(ctx, pb.AlarmType_CORRUPT, id)

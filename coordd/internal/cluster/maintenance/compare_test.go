@@ -20,7 +20,7 @@ import (
 type cluster struct {
 	*fakeNode
 	sync.Mutex
-	answers map[uint64]func(own kvcore.Hash) (kvcore.Hash, error)
+	answers map[uint64]func(local kvcore.Hash) (kvcore.Hash, error)
 	asked   int
 }
 
@@ -28,11 +28,11 @@ func (c *cluster) HashOf(_ context.Context, member uint64, revision int64) (kvco
 	c.Lock()
 	defer c.Unlock()
 	c.asked++
-	own, err := c.store.HashKV(revision)
+	local, err := c.store.HashKV(revision)
 	if err != nil {
-		return own, err
+		return local, err
 	}
-	return c.answers[member](own)
+	return c.answers[member](local)
 }
 
 // set changes how a member answers.
@@ -77,18 +77,18 @@ func newCluster(t *testing.T, answers ...func(kvcore.Hash) (kvcore.Hash, error))
 }
 
 // These are answers of followers.
-func same(own kvcore.Hash) (kvcore.Hash, error) { return own, nil }
-func other(own kvcore.Hash) (kvcore.Hash, error) {
-	own.Hash++
-	return own, nil
+func same(local kvcore.Hash) (kvcore.Hash, error) { return local, nil }
+func other(local kvcore.Hash) (kvcore.Hash, error) {
+	local.Hash++
+	return local, nil
 }
-func third(own kvcore.Hash) (kvcore.Hash, error) {
-	own.Hash += 2
-	return own, nil
+func third(local kvcore.Hash) (kvcore.Hash, error) {
+	local.Hash += 2
+	return local, nil
 }
-func compactedElsewhere(own kvcore.Hash) (kvcore.Hash, error) {
-	own.Hash, own.CompactRevision = own.Hash+1, own.CompactRevision+1
-	return own, nil
+func compactedElsewhere(local kvcore.Hash) (kvcore.Hash, error) {
+	local.Hash, local.CompactRevision = local.Hash+1, local.CompactRevision+1
+	return local, nil
 }
 func silent(kvcore.Hash) (kvcore.Hash, error) { return kvcore.Hash{}, errors.New("unreachable") }
 

@@ -15,11 +15,11 @@ const (
 	maxExpire = 500
 	// maxCheckpoint limits the leases that one log entry checkpoints.
 	maxCheckpoint = 1000
-	// The expirer sleeps until the next deadline, but at least minPause, so that leases that expire
-	// together share an entry, and at most maxPause, because the TTL of a new lease begins only
+	// The expirer sleeps until the next deadline, but at least minInterval, so that leases that expire
+	// together share an entry, and at most maxInterval, because the TTL of a new lease begins only
 	// with the next check.
-	minPause = 50 * time.Millisecond
-	maxPause = 500 * time.Millisecond
+	minInterval = 50 * time.Millisecond
+	maxInterval = 500 * time.Millisecond
 )
 
 // Expirer expires leases and checkpoints their remaining time. Only the leader does this, because
@@ -32,10 +32,10 @@ type Expirer struct{ Member }
 func (e *Expirer) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, status := e.Node.Changed(), e.Node.Status()
-		reign, cancel := context.WithCancel(ctx) // ends when the leader or the term changes
+		leaderCtx, cancel := context.WithCancel(ctx) // ends when the leader or the term changes
 		var leading sync.WaitGroup
 		if status.IsLeader() {
-			leading.Go(func() { e.Lead(reign, status.Term) })
+			leading.Go(func() { e.Lead(leaderCtx, status.Term) })
 		}
 		select {
 		case <-changed:
@@ -51,7 +51,7 @@ func (e *Expirer) Run(ctx context.Context) {
 func (e *Expirer) Lead(ctx context.Context, term uint64) {
 	defer e.Store.Leases().Demote()
 	for !e.caughtUp(ctx, term) {
-		if !e.Sleep(ctx, minPause) {
+		if !e.Sleep(ctx, minInterval) {
 			return
 		}
 	}
@@ -60,22 +60,22 @@ func (e *Expirer) Lead(ctx context.Context, term uint64) {
 	// due are leases that the table has returned as expired and that still exist. A failed proposal
 	// may still be applied, so due leases are proposed again and cannot be renewed in the meantime.
 	var due []lease.Lease
-	check := func() (pause time.Duration) {
+	check := func() (interval time.Duration) {
 		if !e.keepsUp(&lost) {
-			return minPause
+			return minInterval
 		}
 		due = append(due, e.Store.Leases().Due(e.Now(), maxExpire-len(due))...)
-		pause, more := e.pause(), false
+		interval, more := e.interval(), false
 		if len(due) > 0 && e.expire(ctx, term, due) {
 			due, more = nil, len(due) == maxExpire
 		}
 		if e.checkpoint(ctx, term) || more {
 			return 0
 		}
-		return pause
+		return interval
 	}
-	for pause := check(); e.Sleep(ctx, pause); {
-		pause = check()
+	for interval := check(); e.Sleep(ctx, interval); {
+		interval = check()
 	}
 }
 
@@ -126,11 +126,11 @@ func (e *Expirer) checkpoint(ctx context.Context, term uint64) (more bool) {
 	return e.propose(ctx, request, "cannot save the remaining time of leases", "leases", len(leases)) && len(leases) == maxCheckpoint
 }
 
-// pause returns how long to sleep before the next check of the deadlines.
-func (e *Expirer) pause() time.Duration {
+// interval returns how long to sleep before the next check of the deadlines.
+func (e *Expirer) interval() time.Duration {
 	next, ok := e.Store.Leases().NextDeadline()
 	if !ok {
-		return maxPause
+		return maxInterval
 	}
-	return min(max(next.Sub(e.Now()), minPause), maxPause)
+	return min(max(next.Sub(e.Now()), minInterval), maxInterval)
 }

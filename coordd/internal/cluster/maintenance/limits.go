@@ -18,7 +18,7 @@ import (
 const admitters = 8
 
 // ErrWritesUnderWay says that CheckHistory cannot decide yet. Call AwaitWrites, and check again.
-var ErrWritesUnderWay = errors.New("upkeep: earlier writes below the limit may not be applied yet")
+var ErrWritesUnderWay = errors.New("maintenance: earlier writes below the limit may not be applied yet")
 
 // recentWrites has, for each limit, the bytes of admitted writes that the store may not show yet. Without it, a burst of
 // writes would pass CheckHistory before the first of them is applied.
@@ -51,10 +51,10 @@ func (q *Quota) CheckHistory(req proto.Message) error {
 
 func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 	recent := q.recent.of(limit)
-	switch history, most := q.history(limit); {
-	case history > most:
-		return &kvcore.LimitError{Prefix: limit.Prefix, Unit: "bytes of history until the next compaction", Limit: most, Has: history}
-	case history+admitters*recent > most:
+	switch history, maxHistory := q.history(limit); {
+	case history > maxHistory:
+		return &kvcore.LimitError{Prefix: limit.Prefix, Unit: "bytes of history until the next compaction", Limit: maxHistory, Has: history}
+	case history+admitters*recent > maxHistory:
 		return ErrWritesUnderWay
 	}
 	return nil
@@ -63,7 +63,7 @@ func (q *Quota) checkHistoryOf(limit *coordpb.Limit) error {
 // history returns the bytes of history below a limit of bytes, and the most that it may have: as much as the limit, and an
 // equal share of a sixth of the quota. A record can take twice its size in the file, because pages are not shared. So limits
 // of an eighth, as much history, and these shares together fill at most five sixths of it.
-func (q *Quota) history(limit *coordpb.Limit) (bytes, most int64) {
+func (q *Quota) history(limit *coordpb.Limit) (bytes, maxHistory int64) {
 	bytes, prefixes := q.Store.ChargedHistory(limit.Prefix)
 	return bytes, min(limit.Bytes, q.ofMembers()) + q.ofMembers()/6/int64(max(prefixes, 1))
 }
@@ -119,8 +119,8 @@ func (q *Quota) fullestLimit() (fullest float64) {
 			fullest = max(fullest, float64(f.Bytes)/float64(f.Limit.Bytes))
 		}
 		if f.Limit.Bytes > 0 && q.ofMembers() > 0 {
-			history, most := q.history(f.Limit)
-			fullest = max(fullest, float64(history)/float64(most))
+			history, maxHistory := q.history(f.Limit)
+			fullest = max(fullest, float64(history)/float64(maxHistory))
 		}
 	}
 	return fullest

@@ -17,7 +17,7 @@ const (
 	// store is flushed about as often.
 	quotaInterval = 500 * time.Millisecond
 	// The reserve for history is this part of the quota, and at least minReserveBytes.
-	reserveShare    = 16
+	reserveDivisor  = 16
 	minReserveBytes = 4 << 20
 )
 
@@ -39,7 +39,7 @@ func (q *Quota) Observe() { q.observed, q.Bytes = q.Bytes, -1 }
 // ofMembers returns the quota that the history of prefixes and the reserve are parts of; negative: none.
 func (q *Quota) ofMembers() int64 { return cmp.Or(q.observed, q.Bytes) }
 
-// Allows reports whether the store has room for a request. Requests that take no space
+// Allows reports whether the store has space for a request. Requests that take no space
 // always pass. If it returns false, call Raise.
 func (q *Quota) Allows(req proto.Message) bool {
 	cost := kvcore.Cost(req)
@@ -49,9 +49,9 @@ func (q *Quota) Allows(req proto.Message) bool {
 // ReserveBytes returns how much history all users together may write from the reserve.
 func (q *Quota) ReserveBytes() int64 {
 	if q.ofMembers() < 0 { // other members may have a quota
-		return DefaultQuotaBytes / reserveShare
+		return DefaultQuotaBytes / reserveDivisor
 	}
-	return max(q.ofMembers()/reserveShare, minReserveBytes)
+	return max(q.ofMembers()/reserveDivisor, minReserveBytes)
 }
 
 // allows reports whether this many more bytes fit. Data that are not flushed yet first fill free
@@ -66,7 +66,7 @@ func (q *Quota) allows(bytes int64) bool {
 }
 
 // Raise raises the alarm for this member and reports whether it is raised. After a
-// failure, the next request without room tries again.
+// failure, the next request without space tries again.
 func (q *Quota) Raise(ctx context.Context) bool {
 	self := q.Node.Status().ID
 	if q.Store.HasAlarm(pb.AlarmType_NOSPACE, self) {

@@ -1,7 +1,6 @@
 package maintenance
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -231,7 +230,10 @@ func TestBurstsAreNoWayAroundALimit(t *testing.T) {
 		if err := q.CheckHistory(&pb.PutRequest{Key: []byte("teams/b")}); err != nil {
 			t.Errorf("%s: another team: %v", name, err)
 		}
-		if err := cmp.Or(q.AwaitWrites(t.Context()), q.CheckHistory(put)); err != nil {
+		if err := q.AwaitWrites(t.Context()); err != nil {
+			t.Errorf("%s: the wait: %v", name, err)
+		}
+		if err := q.CheckHistory(put); err != nil {
 			t.Errorf("%s: after the wait: %v", name, err)
 		}
 	}

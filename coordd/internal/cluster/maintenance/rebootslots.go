@@ -33,7 +33,7 @@ func (r RebootSlots) read(ctx context.Context, store *kvcore.Store) (all []Reboo
 	}
 	slots, err := store.Range(ctx, &pb.RangeRequest{Key: []byte(r.Keys), RangeEnd: []byte(r.KeysEnd)})
 	if err != nil {
-		return nil, fmt.Errorf("upkeep: read the reboot slots: %w", err)
+		return nil, fmt.Errorf("maintenance: read the reboot slots: %w", err)
 	}
 	for _, slot := range slots.GetKvs() {
 		all = append(all, r.Holder(slot))

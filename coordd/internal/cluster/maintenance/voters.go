@@ -16,7 +16,7 @@ import (
 )
 
 // Voters gives the cluster the voters that its policy wants: if one is lost, an observer takes its place. Package autopilot
-// decides. This task runs on the leader, tells seats what the leader sees, and executes the steps.
+// decides. This task runs on the leader, tells it what the leader sees, and executes the steps.
 type Voters struct {
 	Member
 	// Observe returns what all members and observers report.
@@ -39,7 +39,7 @@ type Voters struct {
 	contacts  autopilot.Contacts
 	zones     map[uint64]string // also of members that are silent
 	committed uint64            // at the last check
-	journal   journal
+	events    eventLog
 }
 
 // votersInterval is the time between two checks.
@@ -65,7 +65,7 @@ func (v *Voters) answering() (n int) {
 }
 
 func (v *Voters) forget() {
-	v.zones, v.committed, v.journal = map[uint64]string{}, 0, journal{Logger: v.Logger}
+	v.zones, v.committed, v.events = map[uint64]string{}, 0, eventLog{Logger: v.Logger}
 	v.plan.Store(nil)
 	v.candidates.Store(0)
 }
@@ -82,16 +82,16 @@ func (v *Voters) check(ctx context.Context) {
 		v.recall(v.Observe())
 		return
 	}
-	seen, err := v.look(ctx, policy)
+	seen, err := v.observe(ctx, policy)
 	if err != nil {
-		v.journal.failed(ctx, err)
+		v.events.failed(ctx, err)
 		return
 	}
 	step := autopilot.Next(seen.State)
 	plan := seen.plan(step)
-	v.journal.write(policy, plan, seen.roster)
+	v.events.write(policy, plan, seen.roster)
 	if err := v.execute(ctx, seen, step); err != nil {
-		v.journal.failed(ctx, err)
+		v.events.failed(ctx, err)
 		plan.Reason += "; the last attempt failed: " + err.Error()
 	}
 	v.publishContacts(seen.term)
@@ -108,13 +108,13 @@ func (v *Voters) adoptPolicy(ctx context.Context) {
 	const fewest, most = 3, 7
 	wanted := uint32(min(max(len(v.Store.ConfState().GetVoters())|1, fewest), most)) // odd
 	if _, err := v.Node.Propose(ctx, &coordv1.KeepRequest{Voters: &wanted}); err != nil {
-		v.journal.failed(ctx, err)
+		v.events.failed(ctx, err)
 		return
 	}
 	v.Logger.Info("all members run with --join, so the cluster keeps its voters from now on; see coordctl member keep", "voters", wanted)
 }
 
-func (v *Voters) execute(ctx context.Context, seen *sight, step autopilot.Step) error {
+func (v *Voters) execute(ctx context.Context, seen *clusterView, step autopilot.Step) error {
 	if step.Do == autopilot.None {
 		return nil
 	}
@@ -130,7 +130,7 @@ func (v *Voters) execute(ctx context.Context, seen *sight, step autopilot.Step) 
 	}
 	if !v.Node.Status().IsLeader() || !proto.Equal(v.Store.ConfState(), seen.confState) {
 		// Another leader has changed them, or an earlier step that got no answer.
-		return errors.New("upkeep: the leader or the members have changed during the check")
+		return errors.New("maintenance: the leader or the members have changed during the check")
 	}
 	switch step.Do {
 	case autopilot.Admit:

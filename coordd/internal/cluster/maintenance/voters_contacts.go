@@ -19,9 +19,9 @@ func (v *Voters) Contacts() *coordv1.Contacts { return v.counted.Load() }
 // recall keeps the newest count of any member.
 func (v *Voters) recall(view *coordv1.ObserveMembersResponse) {
 	for _, m := range view.GetMembers() {
-		theirs, own := m.GetState().GetContacts(), v.Contacts()
-		if cmp.Or(cmp.Compare(theirs.GetTerm(), own.GetTerm()), cmp.Compare(theirs.GetChecks(), own.GetChecks())) > 0 {
-			v.counted.Store(theirs)
+		remote, local := m.GetState().GetContacts(), v.Contacts()
+		if cmp.Or(cmp.Compare(remote.GetTerm(), local.GetTerm()), cmp.Compare(remote.GetChecks(), local.GetChecks())) > 0 {
+			v.counted.Store(remote)
 		}
 	}
 }
@@ -29,15 +29,15 @@ func (v *Voters) recall(view *coordv1.ObserveMembersResponse) {
 // takeOver continues the count of the earlier leaders, at the first check of a term. The leader itself begins at zero:
 // package autopilot waits until it has led for some time.
 func (v *Voters) takeOver(view *coordv1.ObserveMembersResponse, term uint64) {
-	if own := v.Contacts(); own != nil && own.GetTerm() == term {
+	if local := v.Contacts(); local != nil && local.GetTerm() == term {
 		return
 	}
 	v.recall(view)
 	counts := map[uint64]autopilot.Contact{}
 	for _, c := range v.Contacts().GetMachines() {
 		counts[c.GetId()] = autopilot.Contact{
-			Silent:      time.Duration(c.GetSilentMillis()) * time.Millisecond,
-			Steady:      time.Duration(c.GetSteadyMillis()) * time.Millisecond,
+			Downtime:    time.Duration(c.GetSilentMillis()) * time.Millisecond,
+			StableFor:   time.Duration(c.GetSteadyMillis()) * time.Millisecond,
 			Unreachable: c.GetUnreachable(),
 		}
 	}
@@ -53,7 +53,7 @@ func (v *Voters) publishContacts(term uint64) {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		c := all[id]
 		counted.Machines = append(counted.Machines, &coordv1.Contact{
-			Id: id, SilentMillis: c.Silent.Milliseconds(), SteadyMillis: c.Steady.Milliseconds(), Unreachable: c.Unreachable,
+			Id: id, SilentMillis: c.Downtime.Milliseconds(), SteadyMillis: c.StableFor.Milliseconds(), Unreachable: c.Unreachable,
 		})
 	}
 	v.counted.Store(counted)

@@ -21,7 +21,7 @@ func KnownLogs(members []*coordpb.Member, self, log uint64) Logs {
 // Differ returns a member for which l and other have different logs, or 0.
 func (l Logs) Differ(other Logs) (member uint64) {
 	for id, log := range l {
-		if theirs, ok := other[id]; ok && theirs != log {
+		if remote, ok := other[id]; ok && remote != log {
 			return id
 		}
 	}

@@ -9,7 +9,7 @@ package member
 import (
 	"cmp"
 	"crypto/rand"
-	"crypto/sha1"
+	"crypto/sha1" //nolint:gosec // etcd derives IDs with it; they are no secrets
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -23,9 +23,9 @@ import (
 )
 
 var (
-	// ErrInitialCluster: the value of --initial-cluster is invalid.
+	// ErrInitialCluster means that the value of --initial-cluster is invalid.
 	ErrInitialCluster = errors.New("member: invalid --initial-cluster")
-	// ErrMismatch: the flags of this member do not match --initial-cluster.
+	// ErrMismatch means that the flags of this member do not match --initial-cluster.
 	ErrMismatch = errors.New("member: this member and --initial-cluster disagree")
 )
 
@@ -148,7 +148,7 @@ func findSelf(c Config, members []*coordpb.Member) (uint64, error) {
 // ID derives a member's id from its peer URLs, in any order, and the cluster's token. It is never
 // 0 or an id that raft reserves for local threads.
 func ID(peerURLs []string, token string) uint64 {
-	sum := sha1.Sum([]byte(strings.Join(slices.Sorted(slices.Values(peerURLs)), "") + token))
+	sum := sha1.Sum([]byte(strings.Join(slices.Sorted(slices.Values(peerURLs)), "") + token)) //nolint:gosec // as etcd
 	return usable(binary.BigEndian.Uint64(sum[:8]))
 }
 
@@ -158,7 +158,7 @@ func ClusterID(memberIDs []uint64) uint64 {
 	for _, id := range slices.Sorted(slices.Values(memberIDs)) {
 		b = binary.BigEndian.AppendUint64(b, id)
 	}
-	sum := sha1.Sum(b)
+	sum := sha1.Sum(b) //nolint:gosec // as etcd
 	return usable(binary.BigEndian.Uint64(sum[:8]))
 }
 

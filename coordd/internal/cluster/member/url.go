@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// ErrURL: a string is not a URL on which members or clients can listen or be reached.
+// ErrURL means that a string is not a URL on which members or clients can listen or be reached.
 var ErrURL = errors.New("member: invalid URL")
 
 // ParseURL parses a listen or advertise URL: http://host:port, https://host:port, or for a socket unix://path and, with

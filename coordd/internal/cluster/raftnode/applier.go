@@ -64,7 +64,7 @@ func (n *Node) applyMessage(m *raftpb.Message) (done bool, err error) {
 			continue
 		}
 		if n.cfg.StateMachine.Unflushed() > maxUnflushedBytes {
-			poke(n.flushNow) // the flush wakes the applier
+			notify(n.flushNow) // the flush wakes the applier
 			return false, nil
 		}
 		if err := n.applyEntry(e); err != nil {
@@ -76,7 +76,7 @@ func (n *Node) applyMessage(m *raftpb.Message) (done bool, err error) {
 	n.wakeFeeds()
 	n.reportApplied(m)
 	if n.cfg.StateMachine.Unflushed() > flushBytes {
-		poke(n.flushNow)
+		notify(n.flushNow)
 	}
 	return true, nil
 }
@@ -94,7 +94,7 @@ func (n *Node) reportApplied(m *raftpb.Message) {
 	}
 	if urgent || n.applier.unreported > maxUnreportedBytes {
 		n.applier.unreported = 0
-		poke(n.wake)
+		notify(n.wake)
 	}
 }
 
@@ -107,7 +107,7 @@ func (n *Node) applySnapshot(meta *raftpb.SnapshotMetadata) error {
 	n.applied.Store(meta.GetIndex())
 	n.reads.release(meta.GetIndex())
 	n.wakeFeeds()
-	poke(n.appends.wake)
+	notify(n.appends.wake)
 	return nil
 }
 
@@ -125,7 +125,7 @@ func (n *Node) applyEntry(e *raftpb.Entry) error {
 	end := n.cfg.Now()
 	if b != nil {
 		b.applying, b.applied = begin, end
-		n.answers.answer(b.requests, func(i int) kvcore.Result { return results[i] })
+		n.responder.answer(b.requests, func(i int) kvcore.Result { return results[i] })
 	}
 	if took := end.Sub(begin); len(results) > 0 {
 		n.metrics.apply.Observe(took.Seconds())
@@ -169,6 +169,6 @@ func (n *Node) compact() {
 	case removed > 0:
 		n.applier.removal = n.requestFlush(n.removals)
 	case more:
-		poke(n.applies.wake)
+		notify(n.applies.wake)
 	}
 }

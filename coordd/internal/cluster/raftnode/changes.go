@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,8 +139,8 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 		cs := n.cfg.StateMachine.ConfState()
 		n.cfg.Logger.Info("members changed", "change", change.GetType().String(), "member", hex(change.GetNodeId()),
 			"voters", fmt.Sprintf("%x", cs.GetVoters()), "learners", fmt.Sprintf("%x", cs.GetLearners()))
-		poke(n.flushNow) // a new member needs a snapshot whose configuration includes it
-		n.do(func() {    // before raft learns that the entry is applied, and accepts the next change
+		notify(n.flushNow) // a new member needs a snapshot whose configuration includes it
+		n.do(func() {      // before raft learns that the entry is applied, and accepts the next change
 			// Raft adopts a snapshot's configuration at once. Do not apply an older change after it: that could turn a
 			// voter into a learner, on this member only.
 			if e.GetIndex() > n.installing.Load() {
@@ -150,7 +149,7 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 		})
 	}
 	if b := n.proposals.remove(header); b != nil {
-		n.answers.answer(b.requests, func(int) kvcore.Result { return result })
+		n.responder.answer(b.requests, func(int) kvcore.Result { return result })
 	}
 	return nil
 }
@@ -186,8 +185,11 @@ func decodeChange(e *raftpb.Entry) (req proto.Message, header coordpb.Header, er
 		return nil, header, err
 	}
 	reqs, err := coordpb.DecodeBatch(change.GetContext())
-	if err != nil || len(reqs) != 1 {
-		return nil, header, cmp.Or(err, fmt.Errorf("%w: %d requests", errNoChange, len(reqs)))
+	if err != nil {
+		return nil, header, err
+	}
+	if len(reqs) != 1 {
+		return nil, header, fmt.Errorf("%w: %d requests", errNoChange, len(reqs))
 	}
 	header, err = coordpb.BatchHeader(change.GetContext())
 	return reqs[0], header, err

@@ -15,19 +15,19 @@ import (
 type clocks struct {
 	mu     sync.Mutex
 	others map[uint64]time.Duration // how far the clocks of other members are ahead of this one
-	agreed atomic.Pointer[agreedTime]
+	agreed atomic.Pointer[clusterTime]
 }
 
-// agreedTime is a moment by the member's own clock, and by the median of all clocks. It has Go's monotonic reading, so a
+// clusterTime is a moment by the member's own clock, and by the median of all clocks. It has Go's monotonic reading, so a
 // later step of the own clock does not matter.
-type agreedTime struct{ own, median time.Time }
+type clusterTime struct{ local, median time.Time }
 
 // Time returns the cluster's time, as far as this member knows it. Until it has compared its clock, that is not before the
 // last entry: the store would believe a clock that stays behind, and date the whole history back.
 func (n *Node) Time() time.Time {
 	now := n.cfg.Now()
 	if at := n.clocks.agreed.Load(); at != nil {
-		return at.median.Add(now.Sub(at.own))
+		return at.median.Add(now.Sub(at.local))
 	}
 	store := n.cfg.StateMachine
 	if last := time.UnixMilli(store.LastTime()); now.Before(last) && len(store.ConfState().GetVoters()) > 1 {
@@ -36,8 +36,8 @@ func (n *Node) Time() time.Time {
 	return now
 }
 
-// HeardClock notes what time it is for another member.
-func (n *Node) HeardClock(member uint64, theirs time.Time) {
+// ObserveClock notes what time it is for another member.
+func (n *Node) ObserveClock(member uint64, remote time.Time) {
 	c := &n.clocks
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -45,7 +45,7 @@ func (n *Node) HeardClock(member uint64, theirs time.Time) {
 	if c.others == nil {
 		c.others = map[uint64]time.Duration{}
 	}
-	c.others[member] = theirs.Sub(now)
+	c.others[member] = remote.Sub(now)
 	ahead := []time.Duration{0}
 	for id, offset := range c.others {
 		if n.cfg.StateMachine.Removed(id) {
@@ -54,7 +54,7 @@ func (n *Node) HeardClock(member uint64, theirs time.Time) {
 		}
 		ahead = append(ahead, offset)
 	}
-	c.agreed.Store(&agreedTime{now, now.Add(median(ahead))})
+	c.agreed.Store(&clusterTime{now, now.Add(median(ahead))})
 }
 
 // median returns the middle one of the offsets. Of two in the middle, it returns the one closer to this member's clock.

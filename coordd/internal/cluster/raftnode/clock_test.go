@@ -14,7 +14,7 @@ func TestTimeOfMostMembers(t *testing.T) {
 	hear := func(ahead, want time.Duration, members ...*member) {
 		t.Helper()
 		for _, m := range members {
-			leader.node.HeardClock(m.id, time.Now().Add(ahead))
+			leader.node.ObserveClock(m.id, time.Now().Add(ahead))
 		}
 		if off := time.Until(leader.node.Time()) - want; off.Abs() > time.Hour {
 			t.Errorf("the time is %v from that of most members", off)

@@ -13,11 +13,11 @@ import (
 
 // admit applies the rules to a message from another member. It returns false if raft must not get the message.
 func (n *Node) admit(m *raftpb.Message) (ok bool, err error) {
-	n.succession.heard(m)
+	n.leaderTracker.recordContact(m)
 	n.responses.heard(m)
 	n.informCandidate(m)
 	n.backLastVoter(m)
-	return m.GetType() != raftpb.MsgReadIndex || n.canRead() && !n.answerReader(m), n.checkRemembered(m)
+	return m.GetType() != raftpb.MsgReadIndex || n.canRead() && !n.respondToReader(m), n.checkRemembered(m)
 }
 
 // # A candidate requests votes only when its own term is on disk
@@ -176,8 +176,8 @@ func (n *Node) committedInTerm(status raft.BasicStatus) bool {
 //
 // Test: TestFollowerThatReadsConfirmsTheLeader.
 
-// answerReader answers a request for a read index if its sender and this leader are a majority.
-func (n *Node) answerReader(m *raftpb.Message) bool {
+// respondToReader answers a request for a read index if its sender and this leader are a majority.
+func (n *Node) respondToReader(m *raftpb.Message) bool {
 	status := n.raw.BasicStatus()
 	if status.Lead != n.cfg.ID || !isMajority(n.voters.Load(), n.cfg.ID, m.GetFrom()) || !n.committedInTerm(status) {
 		return false
@@ -204,19 +204,19 @@ func (n *Node) answerReader(m *raftpb.Message) bool {
 // TestSecondTurnSucceeds, TestFalseReportDoesNotDeposeTheLeader, TestNoEarlyElectionWithoutPreVotes,
 // TestLearnerForgetsSilentLeader.
 
-// succession is what a follower knows of the leader.
-type succession struct {
-	term   uint64
-	leader uint64 // leader of the term, 0 until it is heard
-	silent int    // ticks since the leader was last heard
+// leaderTracker is what a follower knows of the leader.
+type leaderTracker struct {
+	term              uint64
+	leader            uint64 // leader of the term, 0 until it is heard
+	ticksSinceContact int    // ticks since the leader was last heard
 }
 
-// heard records that the leader sent a message.
-func (s *succession) heard(m *raftpb.Message) {
+// recordContact records that the leader sent a message.
+func (s *leaderTracker) recordContact(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		if m.GetTerm() >= s.term {
-			s.term, s.leader, s.silent = m.GetTerm(), m.GetFrom(), 0
+			s.term, s.leader, s.ticksSinceContact = m.GetTerm(), m.GetFrom(), 0
 		}
 	}
 }
@@ -224,7 +224,7 @@ func (s *succession) heard(m *raftpb.Message) {
 // turn returns the voter that may campaign, this many ticks after the leader was given up, or 0. The
 // order is that of the voter list, starting after the leader. Members do not tick at the same moment,
 // so a free tick lies between two turns: the next voter can hear a campaign before its own turn.
-func (s *succession) turn(ticks int, voters []uint64) uint64 {
+func (s *leaderTracker) turn(ticks int, voters []uint64) uint64 {
 	if ticks%2 == 0 || len(voters) == 0 {
 		return 0
 	}
@@ -234,15 +234,15 @@ func (s *succession) turn(ticks int, voters []uint64) uint64 {
 // succeed runs once per tick. It gives up a silent leader and campaigns when it is this member's
 // turn.
 func (n *Node) succeed() {
-	s := &n.succession
+	s := &n.leaderTracker
 	if term := n.raw.BasicStatus().HardState.GetTerm(); term != s.term {
-		*s = succession{term: term}
+		*s = leaderTracker{term: term}
 	}
 	if s.leader == raft.None {
 		return
 	}
-	s.silent++
-	switch since := s.silent - n.cfg.ElectionTicks; {
+	s.ticksSinceContact++
+	switch since := s.ticksSinceContact - n.cfg.ElectionTicks; {
 	case since == 0:
 		n.forgetLeader()
 	case since > 0 && since <= n.cfg.ElectionTicks && s.turn(since, n.cfg.StateMachine.ConfState().GetVoters()) == n.cfg.ID:
@@ -255,7 +255,7 @@ func (n *Node) succeed() {
 func (n *Node) ReportGone(id uint64) {
 	n.do(func() {
 		if n.cfg.PreVote && n.raw.BasicStatus().Lead == id {
-			n.succession.silent = n.cfg.ElectionTicks
+			n.leaderTracker.ticksSinceContact = n.cfg.ElectionTicks
 			n.forgetLeader()
 		}
 	})

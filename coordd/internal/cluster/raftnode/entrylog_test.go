@@ -15,7 +15,7 @@ func (standing) Applied() (index, term uint64) { return 1, 1 }
 
 func (standing) ConfState() *raftpb.ConfState { return &raftpb.ConfState{Voters: []uint64{1}} }
 
-// A received store replaces the log during a flush. The flush must neither fail on the removed
+// A received snapshot replaces the log during a flush. The flush must neither fail on the removed
 // entries nor restore them.
 func TestFlushDuringRestart(t *testing.T) {
 	var ents []*raftpb.Entry

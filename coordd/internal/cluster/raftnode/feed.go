@@ -30,7 +30,7 @@ type Feed struct {
 
 func (n *Node) wakeFeeds() {
 	for feed := range n.feeds.Range {
-		poke(feed.(*Feed).wake)
+		notify(feed.(*Feed).wake)
 	}
 }
 
@@ -117,7 +117,7 @@ func (f *Feed) Step(m *raftpb.Message) (answer *raftpb.Message) {
 			answer.Index, answer.Entries = &index, m.GetEntries()
 		}
 	case raftpb.MsgProp:
-		// Raft passes proposals on to the leader, as if they were this node's.
+		// Raft passes proposals on to the leader, as if they were this node's. Like any raft message, one may be lost.
 		_ = f.node.Step(context.Background(), &raftpb.Message{Type: m.Type, From: &f.node.cfg.ID, To: &f.node.cfg.ID, Entries: m.GetEntries()})
 	case raftpb.MsgTransferLeader: // its From is the next leader
 		_ = f.node.Step(context.Background(), &raftpb.Message{Type: m.Type, From: m.From, To: &f.node.cfg.ID})
@@ -129,7 +129,7 @@ func (f *Feed) Step(m *raftpb.Message) (answer *raftpb.Message) {
 		// While storing, a lower index was sent before the observer had the store.
 		if f.storing && next >= f.next || !f.storing && m.GetReject() {
 			f.next, f.storing = next, false
-			poke(f.wake)
+			notify(f.wake)
 		}
 	}
 	return answer

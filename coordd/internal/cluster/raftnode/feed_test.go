@@ -76,7 +76,7 @@ func (n *fedNode) work() {
 }
 
 // write proposes a key at a node, which may be an observer.
-func (n *fedNode) write(t *testing.T, key string) raftnode.Begun {
+func (n *fedNode) write(t *testing.T, key string) raftnode.Pending {
 	t.Helper()
 	begun, err := n.BeginPropose(t.Context(), &pb.PutRequest{Key: []byte(key)})
 	if err != nil {
@@ -93,12 +93,12 @@ type fed struct {
 	source, observer *fedNode
 	lose             func(m *raftpb.Message) bool // nil: no message gets lost
 	stores           int                          // number of stores that the observer got
-	reads            map[*raftpb.Message]raftnode.Begun
+	reads            map[*raftpb.Message]raftnode.Pending
 }
 
 func connect(t *testing.T, source, observer *fedNode) *fed {
 	applied, _ := observer.machine.Applied()
-	f := &fed{Feed: source.Feed(observer.Status().ID, applied), t: t, source: source, observer: observer, reads: map[*raftpb.Message]raftnode.Begun{}}
+	f := &fed{Feed: source.Feed(observer.Status().ID, applied), t: t, source: source, observer: observer, reads: map[*raftpb.Message]raftnode.Pending{}}
 	t.Cleanup(f.Close)
 	return f
 }
@@ -242,7 +242,7 @@ func TestFeedSendsStoreOnce(t *testing.T) {
 		source.write(t, "a")
 	}
 	f := connect(t, source, observer)
-	f.exchange() // the source flushes when it sends its store, and shortens its log
+	f.exchange() // the source flushes when it sends a snapshot, and shortens its log
 	observer.same(t, source)
 	if f.stores != 1 {
 		t.Errorf("the observer got %d stores, want 1", f.stores)

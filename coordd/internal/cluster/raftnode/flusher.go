@@ -29,8 +29,9 @@ func (n *Node) runFlushes() {
 			n.fail(err)
 			return
 		}
+		const restFactor = 3 // removals keep the flusher busy for at most a quarter of the time
 		// Never 0: in a bubble of synctest, that can crash the race detector of Go 1.26.
-		removals, rested = nil, time.After(3*time.Since(begin)+1)
+		removals, rested = nil, time.After(restFactor*time.Since(begin)+1)
 	}
 }
 
@@ -46,7 +47,7 @@ func (n *Node) flush() error {
 	close(flushed)
 	if !idle {
 		n.metrics.flush.Observe(n.cfg.Now().Sub(begin).Seconds())
-		poke(n.applies.wake) // the applier may wait for this flush
+		notify(n.applies.wake) // the applier may wait for this flush
 	}
 	n.entries.flushedTo(index, n.cfg.StateMachine.ConfState())
 	// When raft campaigns, it searches the entries beyond its known applied index for configuration changes.
@@ -70,6 +71,6 @@ func (n *Node) AwaitFlush(ctx context.Context) error {
 // is durable.
 func (n *Node) requestFlush(wake chan struct{}) (flushed <-chan struct{}) {
 	flushed = *n.nextFlush.Load()
-	poke(wake)
+	notify(wake)
 	return flushed
 }

@@ -16,7 +16,7 @@ const maxGathering = 2
 // do queues f to run on the loop.
 func (n *Node) do(f func()) {
 	n.inbox.putCall(f)
-	poke(n.wake)
+	notify(n.wake)
 }
 
 func (n *Node) loop() {
@@ -188,6 +188,6 @@ func (n *Node) deliver(responses []*raftpb.Message) {
 	}
 	n.send(remote)
 	if len(remote) < len(responses) {
-		poke(n.wake)
+		notify(n.wake)
 	}
 }

@@ -38,21 +38,21 @@ func newMetrics() metrics {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(0.001, 2, 14)})
 	}
 	return metrics{
-		proposalsFailed: counter("etcd_server_proposals_failed_total", "Proposals of this member that ended without being applied, as far as it knows."),
-		readsFailed:     counter("etcd_server_read_indexes_failed_total", "Reads that ended before their read index was known."),
-		readsSlow:       counter("etcd_server_slow_read_indexes_total", "Read index rounds asked again because no answer came."),
-		appliesSlow:     counter("etcd_server_slow_apply_total", "Log entries that took longer than 100 ms to apply."),
-		heartbeatsLate:  counter("etcd_server_heartbeat_send_failures_total", "Times this leader sent its heartbeats an interval or more too late."),
-		apply:           histogram("coordd_apply_duration_seconds", "Time to apply one log entry, which may hold many requests."),
-		flush:           histogram("etcd_disk_backend_commit_duration_seconds", "Time to write applied state to the backend. No reply waits for it."),
+		proposalsFailed: counter("etcd_server_proposals_failed_total", "Total number of proposals of this member that ended without being applied, as far as it knows."),
+		readsFailed:     counter("etcd_server_read_indexes_failed_total", "Total number of reads that ended before their read index was known."),
+		readsSlow:       counter("etcd_server_slow_read_indexes_total", "Total number of read index requests repeated for lack of a response."),
+		appliesSlow:     counter("etcd_server_slow_apply_total", "Total number of log entries that took longer than 100 ms to apply."),
+		heartbeatsLate:  counter("etcd_server_heartbeat_send_failures_total", "Total number of heartbeats that this leader sent an interval or more too late."),
+		apply:           histogram("coordd_apply_duration_seconds", "Duration of applying one log entry, which may hold many requests."),
+		flush:           histogram("etcd_disk_backend_commit_duration_seconds", "Duration of writing applied state to the backend. No reply waits for it."),
 		installing: prometheus.NewGauge(prometheus.GaugeOpts{Name: "etcd_server_snapshot_apply_in_progress_total",
 			Help: "Whether a received snapshot is being installed: 1 or 0."}),
 		roundTrip: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "etcd_network_peer_round_trip_time_seconds",
-			Help: "Time from a leader's heartbeat to its answer. Other members measure nothing.", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16)}, []string{"To"}),
+			Help: "Round-trip time of a leader's heartbeats. Other members measure nothing.", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16)}, []string{"To"}),
 		sentBytes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_network_peer_sent_bytes_total",
-			Help: "Bytes of raft messages for a member, without snapshots."}, []string{"To"}),
+			Help: "Total bytes of raft messages for a member, without snapshots."}, []string{"To"}),
 		receivedBytes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "etcd_network_peer_received_bytes_total",
-			Help: "Bytes of raft messages from a member, without snapshots."}, []string{"From"}),
+			Help: "Total bytes of raft messages from a member, without snapshots."}, []string{"From"}),
 		heartbeats: map[uint64]time.Time{},
 	}
 }
@@ -61,7 +61,7 @@ func newMetrics() metrics {
 func (n *Node) Collectors() []prometheus.Collector {
 	m := &n.metrics
 	pending := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "etcd_server_proposals_pending",
-		Help: "Proposals of this member that are not applied yet."}, func() float64 { return float64(n.proposals.pending()) })
+		Help: "Number of proposals of this member that are not applied yet."}, func() float64 { return float64(n.proposals.pending()) })
 	return append(n.cfg.Log.Collectors(), pending, m.proposalsFailed, m.readsFailed, m.readsSlow, m.appliesSlow,
 		m.heartbeatsLate, m.apply, m.flush, m.installing, m.roundTrip, m.sentBytes, m.receivedBytes)
 }

@@ -116,7 +116,7 @@ type Node struct {
 	inbox     inbox
 	proposals proposals
 	reads     reads
-	answers   *answers
+	responder *responder
 	feeds     sync.Map // has the open Feeds as keys
 	clocks    clocks
 	appends   *queue // to logWriter
@@ -134,8 +134,8 @@ type Node struct {
 	nextFlush atomic.Pointer[chan struct{}] // closed when the next flush to begin is durable; replaced by flusher
 	release   atomic.Uint64                 // the log up to this index may be deleted; set by flusher, read by logWriter
 
-	succession succession // owned by loop
-	responses  responses  // owned by loop
+	leaderTracker leaderTracker // owned by loop
+	responses     responses     // owned by loop
 
 	probes []chan struct{} // waiting Alive calls, in order; owned by loop
 
@@ -240,8 +240,8 @@ func newNode(cfg Config) (*Node, error) {
 		stop:      cancel,
 		ctx:       ctx,
 	}
-	n.answers = &answers{now: cfg.Now, metrics: &n.metrics}
-	n.proposals.answers, n.reads.answers = n.answers, n.answers
+	n.responder = &responder{now: cfg.Now, metrics: &n.metrics}
+	n.proposals.answers, n.reads.answers = n.responder, n.responder
 	n.nextFlush.Store(new(make(chan struct{})))
 	n.leadership.Store(newLeadership())
 	n.applied.Store(applied)
@@ -252,7 +252,7 @@ func newNode(cfg Config) (*Node, error) {
 	if n.isSoleVoter() {
 		// No other member can lead: do not wait for an election timeout.
 		err = raw.Campaign()
-		poke(n.wake)
+		notify(n.wake)
 	}
 	return n, err
 }
@@ -280,7 +280,7 @@ func (n *Node) Step(_ context.Context, m *raftpb.Message) error {
 		return fmt.Errorf("raftnode: a peer sent a local message of type %s", m.GetType())
 	}
 	if n.inbox.putPeer(m) {
-		poke(n.wake)
+		notify(n.wake)
 	}
 	return nil
 }
@@ -354,8 +354,8 @@ func await[T any](ctx context.Context, n *Node, c <-chan T) (v T, err error) {
 	return v, err
 }
 
-// poke puts a token into a channel of capacity 1 if it is empty.
-func poke(c chan struct{}) {
+// notify puts a token into a channel of capacity 1 if it is empty.
+func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

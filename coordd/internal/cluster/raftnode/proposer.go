@@ -37,7 +37,7 @@ type batch struct {
 // see gather.
 type proposals struct {
 	origin  uint64 // random number that identifies this process in its entries
-	answers *answers
+	answers *responder
 
 	mu           sync.Mutex
 	waiting      []*request // bound: maxWaiting
@@ -63,18 +63,18 @@ func randomNumber() uint64 {
 // context's error, or the state machine's error. After ErrTimeout, ErrLeaderChanged, ErrStopped and
 // the context's error, the request may still be applied.
 func (n *Node) Propose(ctx context.Context, req proto.Message) (proto.Message, error) {
-	return n.ProposeTimed(ctx, req, new(Times))
+	return n.ProposeTimed(ctx, req, new(Timings))
 }
 
 // ProposeTimed is Propose, and adds the times of the request to times.
-func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Times) (proto.Message, error) {
+func (n *Node) ProposeTimed(ctx context.Context, req proto.Message, times *Timings) (proto.Message, error) {
 	c := n.newRequest(ctx, req)
 	if err := n.enqueue(c); err != nil {
 		return nil, err
 	}
 	select {
 	case r := <-c.result:
-		n.answers.note(c, r.Err, times)
+		n.responder.note(c, r.Err, times)
 		return r.Response, r.Err
 	case <-ctx.Done():
 		times.Unsettled += n.cfg.Now().Sub(c.since)
@@ -96,7 +96,7 @@ func (n *Node) enqueue(c *request) (err error) {
 	if err := n.proposals.add(c); err != nil {
 		return err
 	}
-	poke(n.wake)
+	notify(n.wake)
 	return nil
 }
 
@@ -183,7 +183,7 @@ func (p *proposals) drop(deadline time.Time, reason error) {
 		}
 		if err != nil {
 			p.waitingBytes -= len(c.command)
-			p.answers.answerAll([]*request{c}, err)
+			p.answers.respondAll([]*request{c}, err)
 		}
 		return err != nil
 	})
@@ -245,7 +245,7 @@ func (p *proposals) end(reason func(*batch) error) {
 	for sequence, b := range p.proposed {
 		if err := reason(b); err != nil {
 			delete(p.proposed, sequence)
-			p.answers.answerAll(b.requests, err)
+			p.answers.respondAll(b.requests, err)
 		}
 	}
 }
@@ -270,7 +270,7 @@ func (p *proposals) fail(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = err
-	p.answers.answerAll(p.waiting, err)
+	p.answers.respondAll(p.waiting, err)
 	p.waiting = nil
 	p.end(func(*batch) error { return err })
 }

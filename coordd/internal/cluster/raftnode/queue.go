@@ -65,7 +65,7 @@ func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
 
 func (q *queue) enqueue(m *raftpb.Message) {
 	q.add(m)
-	poke(q.wake)
+	notify(q.wake)
 }
 
 // add enqueues without waking the worker.

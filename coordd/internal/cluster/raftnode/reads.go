@@ -24,7 +24,7 @@ type readRound struct {
 // reads are this member's read rounds, oldest first: some may wait until their read index is applied, one for raft's
 // answer, and the last one may collect readers.
 type reads struct {
-	answers *answers
+	answers *responder
 
 	mu     sync.Mutex
 	rounds []*readRound
@@ -76,7 +76,7 @@ func (n *Node) ReadIndexThen(ctx context.Context, w Waiter) error {
 func (n *Node) enqueueRead(c *request) error {
 	first, err := n.reads.join(c)
 	if first {
-		poke(n.wake)
+		notify(n.wake)
 	}
 	return err
 }
@@ -140,7 +140,7 @@ func (r *reads) next() (id uint64, repeated bool) {
 func (n *Node) finishRead(rs raft.ReadState) {
 	n.reads.answer(rs)
 	n.reads.release(n.applied.Load()) // the applier releases what it applies from now on
-	poke(n.wake)
+	notify(n.wake)
 }
 
 // answer records the read index of the pending round. It ignores a late or repeated answer to an earlier round.
@@ -166,7 +166,7 @@ func (r *reads) end(err error, ended func(*readRound) bool) {
 	r.rounds = slices.DeleteFunc(r.rounds, func(round *readRound) bool {
 		done := ended(round)
 		if done {
-			r.answers.answerAll(round.readers, err)
+			r.answers.respondAll(round.readers, err)
 		}
 		return done
 	})

@@ -21,7 +21,7 @@ type request struct {
 	result   chan kvcore.Result // capacity 1
 	waiter   Waiter             // if set, it gets the outcome instead of result
 	outcome  kvcore.Result      // for the waiter
-	times    Times              // for the waiter
+	times    Timings            // for the waiter
 	answered bool               // guarded by proposals.mu or reads.mu while the request is there
 }
 
@@ -33,14 +33,14 @@ func (n *Node) newRequest(ctx context.Context, req proto.Message) *request {
 // Waiter receives the outcome of a request without a waiting goroutine.
 type Waiter interface {
 	// Answer receives the result, as Propose returns it, and the times of the request. It is called once.
-	Answer(kvcore.Result, *Times)
+	Answer(kvcore.Result, *Timings)
 	// Flush is called for each waiter after a group of waiters got their answers.
 	Flush()
 }
 
-// Times tells where a request spent its time inside the node. Several proposals and reads of one
+// Timings tells where a request spent its time inside the node. Several proposals and reads of one
 // request add up.
-type Times struct {
+type Timings struct {
 	Queue     time.Duration // waiting for a leader and for earlier entries
 	Replicate time.Duration // from the proposal until its entry is committed and the applier reaches it
 	Apply     time.Duration // for the whole log entry, which other requests may share
@@ -48,9 +48,9 @@ type Times struct {
 	Unsettled time.Duration // waiting for a proposal until the caller gave up
 }
 
-// answers gives requests their outcomes. It calls waiters on a separate goroutine, so that they do not block the applier
+// responder gives requests their outcomes. It calls waiters on a separate goroutine, so that they do not block the applier
 // and the loop. The goroutine ends when no outcome is left.
-type answers struct {
+type responder struct {
 	now     func() time.Time
 	metrics *metrics
 
@@ -60,7 +60,7 @@ type answers struct {
 }
 
 // answer gives each request its result, unless it has one.
-func (a *answers) answer(requests []*request, result func(i int) kvcore.Result) {
+func (a *responder) answer(requests []*request, result func(i int) kvcore.Result) {
 	var unsent []*request
 	for i, r := range requests {
 		switch {
@@ -88,7 +88,7 @@ func (a *answers) answer(requests []*request, result func(i int) kvcore.Result) 
 }
 
 // note adds the times of a request that has ended to t, and counts a failure.
-func (a *answers) note(r *request, err error, t *Times) {
+func (a *responder) note(r *request, err error, t *Timings) {
 	switch b := r.batch; {
 	case r.req == nil:
 		t.ReadIndex += a.now().Sub(r.since)
@@ -109,7 +109,7 @@ func (a *answers) note(r *request, err error, t *Times) {
 	}
 }
 
-func (a *answers) send() {
+func (a *responder) send() {
 	for {
 		a.mu.Lock()
 		all := a.unsent
@@ -127,17 +127,17 @@ func (a *answers) send() {
 	}
 }
 
-// answerAll answers requests without a response: with an error, or with a read index.
-func (a *answers) answerAll(requests []*request, err error) {
+// respondAll answers requests without a response: with an error, or with a read index.
+func (a *responder) respondAll(requests []*request, err error) {
 	a.answer(requests, func(int) kvcore.Result { return kvcore.Result{Err: err} })
 }
 
 // rejectCanceled answers waiters whose context has ended; their requests may still be applied. Other callers watch
 // their context themselves.
-func (a *answers) rejectCanceled(requests []*request) {
+func (a *responder) rejectCanceled(requests []*request) {
 	for i, r := range requests {
 		if r.waiter != nil && r.ctx.Err() != nil {
-			a.answerAll(requests[i:i+1], r.ctx.Err())
+			a.respondAll(requests[i:i+1], r.ctx.Err())
 		}
 	}
 }

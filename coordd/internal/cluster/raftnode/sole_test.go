@@ -53,7 +53,7 @@ func TestSoleVoterReadsWhatWasAcknowledged(t *testing.T) {
 func TestManyBytesAreAppliedWithoutATick(t *testing.T) {
 	c, n := soleLeader(t)
 	c.settle()
-	var last raftnode.Begun
+	var last raftnode.Pending
 	for range 40 {
 		var err error
 		if last, err = n.BeginPropose(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}); err != nil {

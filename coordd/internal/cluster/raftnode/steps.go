@@ -79,23 +79,23 @@ func (s *Stepped) step(wake <-chan struct{}, worker func() error) {
 	}
 }
 
-// Begun is a request in progress. It receives the outcome.
-type Begun <-chan kvcore.Result
+// Pending is a request in progress. It receives the outcome.
+type Pending <-chan kvcore.Result
 
 // BeginPropose is Propose without waiting.
-func (s *Stepped) BeginPropose(ctx context.Context, req proto.Message) (Begun, error) {
+func (s *Stepped) BeginPropose(ctx context.Context, req proto.Message) (Pending, error) {
 	c := s.newRequest(ctx, req)
 	return c.result, s.enqueue(c)
 }
 
 // BeginConfChange is ProposeConfChange without waiting. Its result must not be used before a flush.
-func (s *Stepped) BeginConfChange(req proto.Message) (Begun, error) {
+func (s *Stepped) BeginConfChange(req proto.Message) (Pending, error) {
 	c := s.newRequest(context.Background(), req)
 	return c.result, s.enqueueChange(c)
 }
 
 // BeginRead is ReadIndex without waiting.
-func (s *Stepped) BeginRead() (Begun, error) {
+func (s *Stepped) BeginRead() (Pending, error) {
 	c := s.newRequest(context.Background(), nil)
 	if s.KnowsAll() {
 		c.result <- kvcore.Result{}

@@ -32,7 +32,10 @@ func (n *Node) TransferLeader(ctx context.Context, to uint64) error {
 	n.do(func() { n.raw.TransferLeader(to) })
 	for {
 		if _, err := await(ctx, n, changed); err != nil {
-			return cmp.Or(context.Cause(ctx), err)
+			if cause := context.Cause(ctx); cause != nil {
+				return cause
+			}
+			return err
 		}
 		changed = n.Changed()
 		switch n.Status().Leader {
@@ -74,8 +77,8 @@ func (n *Node) Progress(ctx context.Context) (map[uint64]Progress, error) {
 // Successor returns the voter that is to take over from a leader: of those that mayLead, the one with the longest log. It
 // asks mayLead in that order, and returns 0 if there is none.
 func Successor(all map[uint64]Progress, leader uint64, mayLead func(id uint64) bool) uint64 {
-	longest := func(a, b uint64) int { return cmp.Or(cmp.Compare(all[b].Match, all[a].Match), cmp.Compare(a, b)) }
-	for _, id := range slices.SortedFunc(maps.Keys(all), longest) {
+	byProgress := func(a, b uint64) int { return cmp.Or(cmp.Compare(all[b].Match, all[a].Match), cmp.Compare(a, b)) }
+	for _, id := range slices.SortedFunc(maps.Keys(all), byProgress) {
 		if id != leader && !all[id].Learner && mayLead(id) {
 			return id
 		}

@@ -13,7 +13,7 @@ import (
 // waiter passes on the outcome that it gets.
 type waiter chan error
 
-func (w waiter) Answer(r kvcore.Result, times *raftnode.Times) {
+func (w waiter) Answer(r kvcore.Result, times *raftnode.Timings) {
 	if r.Err == nil && times.ReadIndex <= 0 {
 		r.Err = errors.New("the times of a read lack the read index")
 	}

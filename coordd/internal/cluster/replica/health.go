@@ -19,7 +19,7 @@ import (
 
 const (
 	spareInterval = 500 * time.Millisecond // between two checks of a new machine
-	surveyTimeout = time.Second
+	probeTimeout  = time.Second
 )
 
 // Unfit returns why this machine is not healthy although it answers.
@@ -93,7 +93,7 @@ func (r *Replica) Machines(ctx context.Context) (found []*coordpb.Machine) {
 	if !r.Joins() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	for _, a := range peer.Meet(ctx, r.TLS, member.At(r.presence.KnownURLs()), &coordpb.MembersRequest{Waits: true}) {
 		if m := a.Response.GetMachine(); m.GetClusterId() == r.ClusterID {

@@ -16,16 +16,16 @@ func (r *Replica) logs() member.Logs {
 	return member.KnownLogs(r.Store.Members(), r.MemberID, r.Recovered.ID)
 }
 
-// meet refuses a calling member that knows other logs than this one. Then one of them has data of an erased cluster or
+// checkLogs refuses a calling member that knows other logs than this one. Then one of them has data of an erased cluster or
 // none, and neither may vote with the other. If most voters are like that, this member is the one to leave.
-func (r *Replica) meet(from uint64, theirs member.Logs) error {
+func (r *Replica) checkLogs(from uint64, remote member.Logs) error {
 	if r.Observes() {
 		return nil
 	}
-	id := r.logs().Differ(theirs)
+	id := r.logs().Differ(remote)
 	if id == 0 {
 		r.differ.Delete(from)
-		if theirs[r.MemberID] == 0 {
+		if remote[r.MemberID] == 0 {
 			r.logLacks()
 		}
 		return nil
@@ -56,7 +56,8 @@ func (r *Replica) publishLog(ctx context.Context) {
 		if _, err := r.Node.Propose(ctx, r.record()); err != nil {
 			r.logLacks()
 		}
-		retry.Sleep(ctx, 10*time.Second) // a member that is catching up calls often
+		const minInterval = 10 * time.Second // a member that is catching up calls often
+		retry.Sleep(ctx, minInterval)
 	}
 }
 

@@ -126,9 +126,9 @@ func (r *Replica) hungUp(id uint64) {
 	}
 }
 
-// HandOver transfers leadership to another voter before this member stops, so that the others need
+// TransferLeadership transfers leadership to another voter before this member stops, so that the others need
 // no election. It takes at most one election timeout.
-func (r *Replica) HandOver() {
+func (r *Replica) TransferLeadership() {
 	if !r.Node.Status().IsLeader() || len(r.Store.ConfState().GetVoters()) < 2 {
 		return
 	}
@@ -151,11 +151,11 @@ func (r *Replica) damaged(member uint64) bool {
 	return r.Store.HasAlarm(pb.AlarmType_CORRUPT, member)
 }
 
-// yieldDamaged transfers leadership while this member's store is damaged: a leader sends its store to lagging
+// transferIfDamaged transfers leadership while this member's store is damaged: a leader sends a snapshot to lagging
 // followers.
-func (r *Replica) yieldDamaged(context.Context) {
+func (r *Replica) transferIfDamaged(context.Context) {
 	if r.damaged(r.MemberID) {
-		r.HandOver()
+		r.TransferLeadership()
 	}
 }
 

@@ -20,12 +20,12 @@ import (
 )
 
 func (r *Replica) newSource() *peer.Source {
-	patience := 2 * r.ElectionTimeout
+	timeout := 2 * r.ElectionTimeout
 	if r.Joins() { // its clients should not wait longer than those of a member
-		patience = r.ElectionTimeout
+		timeout = r.ElectionTimeout
 	}
 	return peer.NewSource(peer.SourceConfig{
-		Self: r.self, URLs: r.sourceURLs, Others: r.presence.KnownURLs, Patience: patience, Observers: r.describe,
+		Self: r.self, URLs: r.sourceURLs, Others: r.presence.KnownURLs, Patience: timeout, Observers: r.describe,
 	})
 }
 
@@ -92,7 +92,7 @@ func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.Sto
 		}
 		return false
 	}) {
-		text := "coordd: no member sends its store to this observer: " + strings.Join(reasons, "; ")
+		text := "coordd: no member sends a snapshot to this observer: " + strings.Join(reasons, "; ")
 		return file, status.Error(codes.Unavailable, text)
 	}
 	return file, nil

@@ -82,7 +82,7 @@ func (p *Presence) OtherClusters() []string {
 }
 
 // Announce asks the listed addresses once. That connects machines that have lost sight of each other, keeps those without data from
-// founding a cluster, and finds other clusters.
+// bootstrapping a cluster, and finds other clusters.
 func (p *Presence) Announce(ctx context.Context) {
 	p.round, p.lonely = p.round+1, p.lonely+1
 	if p.links.HasLeader() {
@@ -94,18 +94,18 @@ func (p *Presence) Announce(ctx context.Context) {
 		p.search(ctx, p.lonely >= roundsBeforeFollowing)
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
-		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.listedStrangers(), nil).OtherClusters(self))
+		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.listedNonMembers(), nil).OtherClusters(self))
 	}
 	if p.left {
 		return
 	}
-	if err := p.RemoveAsideLogs(); err != nil {
+	if err := p.RemoveQuarantinedLogs(); err != nil {
 		p.Logger.Warn("cannot delete a log that is not needed anymore", "error", err)
 	}
 }
 
-// listedStrangers returns the listed URLs at which no member is connected.
-func (p *Presence) listedStrangers() []string {
+// listedNonMembers returns the listed URLs at which no member is connected.
+func (p *Presence) listedNonMembers() []string {
 	listed := p.OthersListed()
 	for _, m := range p.Store.Members() {
 		if !p.Observes() && !p.links.ActiveSince(m.GetId()).IsZero() {
@@ -119,8 +119,8 @@ func (p *Presence) listedStrangers() []string {
 // cluster instead of its own.
 func (p *Presence) search(ctx context.Context, mayFollow bool) {
 	self, members := p.Describe(false), p.Store.Members()
-	survey := identity.Search(ctx, p.Network, self, members, p.OthersListed(), p.KnownURLs())
-	if cluster := survey.Successor(self); cluster != 0 && mayFollow && p.Observes() && !p.links.HasLeader() {
+	probed := identity.Search(ctx, p.Network, self, members, p.OthersListed(), p.KnownURLs())
+	if cluster := probed.Successor(self); cluster != 0 && mayFollow && p.Observes() && !p.links.HasLeader() {
 		p.Logger.Warn("the cluster of this observer is gone; it follows the one that serves at the addresses of --join", "cluster", fmt.Sprintf("%x", cluster))
 		p.left = true
 		p.fail(p.Follow(cluster))
@@ -129,8 +129,8 @@ func (p *Presence) search(ctx context.Context, mayFollow bool) {
 	if self.GetApplied() == 0 && p.lonely == roundsBeforeFollowing {
 		p.Logger.Warn(noCopy)
 	}
-	p.report(survey.OtherClusters(self))
-	for _, m := range survey.Running(self, members) {
+	p.report(probed.OtherClusters(self))
+	for _, m := range probed.Running(self, members) {
 		if !p.Observes() && p.links.ActiveSince(m.GetId()).IsZero() && !member.ShareURL(member.ByID(members, m.GetId()).GetPeerUrls(), m.GetPeerUrls()) {
 			p.links.Called(m.GetId(), peer.Origin{URLs: m.GetPeerUrls(), Exact: true})
 		}

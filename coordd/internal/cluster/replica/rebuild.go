@@ -38,7 +38,8 @@ func (r *Replica) completeRebuild(ctx context.Context) {
 		return
 	}
 	said := ""
-	retry.Until(ctx, 200*time.Millisecond, func() bool { // a lagging learner must catch up first
+	const retryInterval = 200 * time.Millisecond
+	retry.Until(ctx, retryInterval, func() bool { // a lagging learner must catch up first
 		err := r.complete(ctx, under)
 		if err != nil && !errors.Is(err, errStillDiffers) {
 			if err.Error() != said {
@@ -93,13 +94,13 @@ func (r *Replica) compareWithLeader(ctx context.Context, leader uint64) error {
 	if err != nil {
 		return err
 	}
-	theirs, err := r.hashOf(ctx, leader, revision)
+	remote, err := r.hashOf(ctx, leader, revision)
 	switch {
 	case err != nil:
 		return err
-	case own.CompactRevision != theirs.CompactRevision:
+	case own.CompactRevision != remote.CompactRevision:
 		return errors.New("coordd: a compaction is running")
-	case own.Hash != theirs.Hash:
+	case own.Hash != remote.Hash:
 		return errStillDiffers
 	}
 	return nil

@@ -8,7 +8,7 @@
 //	join.go        a machine with --join; presence.go how it stays in touch, address.go after a move
 //	health.go      when a new machine is healthy
 //	rebuild.go     the last steps of --rebuild-from-peers
-//	upkeep.go      the tasks of package maintenance
+//	maintenance.go      the tasks of package maintenance
 package replica
 
 import (
@@ -54,15 +54,15 @@ type Replica struct {
 	Transport *peer.Transport
 	Observers peer.Observers // that this replica feeds
 
-	self     peer.Self
-	presence *Presence
-	source   *peer.Source // nil unless this is an observer
-	services *api.Server  // set by Run
-	yielder  *maintenance.Yielder
-	differ   sync.Map               // has the members that know other logs than this one as keys
-	lacking  chan struct{}          // capacity 1: a member does not know this one's log
-	awaits   atomic.Pointer[string] // see AwaitsVote
-	ready    chan struct{}
+	self          peer.Self
+	presence      *Presence
+	source        *peer.Source // nil unless this is an observer
+	services      *api.Server  // set by Run
+	stallTransfer *maintenance.StallTransfer
+	differ        sync.Map               // has the members that know other logs than this one as keys
+	lacking       chan struct{}          // capacity 1: a member does not know this one's log
+	awaits        atomic.Pointer[string] // see AwaitsVote
+	ready         chan struct{}
 
 	startedEmpty bool        // the store had no data at Start
 	inSharedName atomic.Bool // a name of Join stands for this machine and others; set by keepInTouch
@@ -110,7 +110,7 @@ func Start(ctx context.Context, cfg Config) (r *Replica, err error) {
 // turnAway must make the machine stop serving clients.
 func (r *Replica) Run(services *api.Server, turnAway func()) *peer.Server {
 	r.services = services
-	work := append(r.upkeep(), services.LearnFormats, func(ctx context.Context) { r.followMembers(ctx, turnAway) })
+	work := append(r.maintenanceTasks(), services.LearnFormats, func(ctx context.Context) { r.followMembers(ctx, turnAway) })
 	if r.Joins() {
 		work = append(work, r.keepInTouch, r.awaitSpare)
 	}

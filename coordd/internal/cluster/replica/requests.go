@@ -17,13 +17,13 @@ import (
 func (r *Replica) newPeerServer() *peer.Server {
 	return &peer.Server{
 		Self: r.self, PeerServer: requests{r.services.Etcd.Peer(), r}, Step: r.Node.Step, StepSnapshot: r.stepSnapshot,
-		Meet: r.meet, Called: r.calledBy, HungUp: r.hungUp,
+		Meet: r.checkLogs, Called: r.calledBy, HungUp: r.hungUp,
 		Removed: func(id uint64) bool { return r.ConfirmsRemoval(id, r.hasLeader()) },
 		Node:    r.Node, Heartbeat: r.Raft.Tick, Observers: &r.Observers, Source: r.source,
 	}
 }
 
-// stepSnapshot lets raft decide whether to install a received store. It refuses a store that was
+// stepSnapshot lets raft decide whether to install a received snapshot. It refuses a store that was
 // damaged on the leader's disk, because that would replace a sound one.
 func (r *Replica) stepSnapshot(m *raftpb.Message) (wanted bool, err error) {
 	if err := r.CheckReceived(m.GetSnapshot().GetMetadata()); err != nil {

@@ -41,7 +41,7 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 	var missing []string
 	for _, m := range voters {
 		if !m.GetAnswered() {
-			missing = append(missing, all.Label(m.GetId())+whereabouts(member.ByID(members, m.GetId()), found))
+			missing = append(missing, all.Label(m.GetId())+lastAddress(member.ByID(members, m.GetId()), found))
 		}
 	}
 	slices.Sort(missing)
@@ -76,8 +76,8 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 			"Writes that it has not received are lost. If they have new addresses, or you have forced or restored another machine, do not force: list those in --join.", all.Label(id)))
 }
 
-// whereabouts says where a silent member is, or was.
-func whereabouts(m *coordpb.Member, found []*coordpb.Machine) string {
+// lastAddress says where a silent member is, or was.
+func lastAddress(m *coordpb.Member, found []*coordpb.Machine) string {
 	for _, other := range found {
 		if other.GetId() == m.GetId() && other.GetWaits() {
 			return " (runs at " + strings.Join(other.GetPeerUrls(), ",") + " but waits; its log says why)"

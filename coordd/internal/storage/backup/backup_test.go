@@ -15,8 +15,8 @@ import (
 
 func wantRefusal(t *testing.T, err error, texts ...string) {
 	t.Helper()
-	if !errors.Is(err, ErrNoMoment) {
-		t.Fatalf("got %v, want ErrNoMoment", err)
+	if !errors.Is(err, ErrNoPointInTime) {
+		t.Fatalf("got %v, want ErrNoPointInTime", err)
 	}
 	for _, text := range texts {
 		if !strings.Contains(err.Error(), text) {
@@ -40,10 +40,10 @@ func TestEveryMoment(t *testing.T) {
 		}
 		m.work(3)
 		m.record(d).files(3)
-		if ranges := must(d.List()); m.checkRanges(d) != 1 || ranges[0].FirstRevision != 2 || ranges[0].LastRevision != m.store.Revision() {
+		if ranges := orPanic(d.List()); m.checkRanges(d) != 1 || ranges[0].FirstRevision != 2 || ranges[0].LastRevision != m.store.Revision() {
 			t.Errorf("the ranges are %v, want one from revision 2 to %d", ranges, m.store.Revision())
 		}
-		check(m.restored(d, Moment{}))
+		check(m.restored(d, PointInTime{}))
 		checkSound(t, d)
 	}
 }
@@ -56,7 +56,7 @@ func TestRevisionWithinARequest(t *testing.T) {
 	m.apply(&pb.LeaseGrantRequest{ID: 2, TTL: 9}, &pb.PutRequest{Key: []byte("b"), Lease: 2})
 	m.apply(&coordpb.LeaseExpireRequest{Term: 1, Ids: []int64{1, 2}})
 	check(r.end())
-	store, _, err := d.Restore(Moment{Revision: 5}, openMemory)
+	store, _, err := d.Restore(PointInTime{Revision: 5}, openMemory)
 	check(err)
 	if leases := store.Leases().List(); store.Revision() != 5 || len(leases) != 1 || leases[0] != 2 {
 		t.Errorf("the store has revision %d and the leases %v, want 5 and lease 2", store.Revision(), leases)
@@ -68,8 +68,8 @@ func TestMomentsOutsideAreRefused(t *testing.T) {
 	begin := m.now
 	r := m.record(d)
 	r.files(2)
-	all := must(d.List())[0].String()
-	for _, at := range []Moment{
+	all := orPanic(d.List())[0].String()
+	for _, at := range []PointInTime{
 		{Revision: 1}, {Revision: m.store.Revision() + 1}, {Time: begin.Add(-time.Millisecond)}, {Time: m.now.Add(time.Millisecond)},
 	} {
 		wantRefusal(t, m.restored(d, at), all)
@@ -90,8 +90,8 @@ func TestIdleTime(t *testing.T) {
 		t.Errorf("an idle cluster caused %d files", got-before)
 	}
 	check(r.Close())
-	check(m.restored(d, Moment{Time: m.now}))
-	wantRefusal(t, m.restored(d, Moment{Time: m.now.Add(time.Second)}))
+	check(m.restored(d, PointInTime{Time: m.now}))
+	wantRefusal(t, m.restored(d, PointInTime{Time: m.now.Add(time.Second)}))
 }
 
 // TestGapHeals checks that a backup gets a delta if the member lacks the entries, whether or not it knows their chain.
@@ -103,7 +103,7 @@ func TestGapHeals(t *testing.T) {
 			r.files(2)
 			m.put("sent, but not in a finished file")
 			check(r.feed.Continue())
-			inGap := []Moment{{Revision: m.store.Revision()}, {Time: m.now}}
+			inGap := []PointInTime{{Revision: m.store.Revision()}, {Time: m.now}}
 			m.put("a")
 			m.dropLog()
 			if how == "restarted member" {
@@ -114,11 +114,11 @@ func TestGapHeals(t *testing.T) {
 			}
 			check(r.end())
 			r.files(2)
-			if bases, ranges := len(must(d.scan())[0].bases), m.checkRanges(d); len(must(d.scan())) != 1 || bases != 1 || ranges != 2 {
+			if bases, ranges := len(orPanic(d.scan())[0].bases), m.checkRanges(d); len(orPanic(d.scan())) != 1 || bases != 1 || ranges != 2 {
 				t.Errorf("the backup has the files %v and %d ranges, want one base and two ranges", filesOf(d), ranges)
 			}
 			for _, at := range inGap {
-				wantRefusal(t, m.restored(d, at), must(d.List())[0].String(), must(d.List())[1].String())
+				wantRefusal(t, m.restored(d, at), orPanic(d.List())[0].String(), orPanic(d.List())[1].String())
 			}
 			checkSound(t, d)
 		})
@@ -154,19 +154,19 @@ func TestOtherClusterBeginsASeries(t *testing.T) {
 				t.Errorf("a later base: %v, want ErrCannotContinue", err)
 			}
 			m.record(d).files(1)
-			all := must(d.scan())
+			all := orPanic(d.scan())
 			if len(all) != 2 || len(all[0].bases)+len(all[0].steps) != len(before) {
 				t.Fatalf("the files are %v, want a second series after %v", filesOf(d), before)
 			}
 			if name == "other epoch" { // it looks like a restore of the end
-				check(m.restored(d, Moment{}))
+				check(m.restored(d, PointInTime{}))
 			} else {
-				wantRefusal(t, m.restored(d, Moment{}), all[0].dir+": cluster 7, keys: 3", all[1].dir)
+				wantRefusal(t, m.restored(d, PointInTime{}), all[0].dir+": cluster 7, keys: 3", all[1].dir)
 			}
-			check(m.restored(Dir{FS: d.FS, Path: all[1].dir}, Moment{}))
-			check(old.restored(Dir{FS: d.FS, Path: all[0].dir}, Moment{Revision: 4}))
+			check(m.restored(Dir{FS: d.FS, Path: all[1].dir}, PointInTime{}))
+			check(old.restored(Dir{FS: d.FS, Path: all[0].dir}, PointInTime{Revision: 4}))
 			if name == "shorter log" {
-				wantRefusal(t, m.restored(d, Moment{Revision: 3}), "several series", filepath.Base(all[0].dir), filepath.Base(all[1].dir))
+				wantRefusal(t, m.restored(d, PointInTime{Revision: 3}), "several series", filepath.Base(all[0].dir), filepath.Base(all[1].dir))
 			}
 		})
 	}
@@ -185,7 +185,7 @@ func TestClockWasAhead(t *testing.T) {
 	}
 	at := m.now
 	r.files(1)
-	check(m.restored(d, Moment{Time: at}))
+	check(m.restored(d, PointInTime{Time: at}))
 }
 
 // TestUnknownTimeIsNotGuessed checks entries of an earlier release, which have no time.
@@ -196,7 +196,7 @@ func TestUnknownTimeIsNotGuessed(t *testing.T) {
 	m.applyAt(0, &pb.PutRequest{Key: []byte("old")})
 	m.put("new")
 	check(r.end())
-	wantRefusal(t, m.restored(d, Moment{Time: between}), "revision 3")
-	check(m.restored(d, Moment{Revision: 3}))
-	check(m.restored(d, Moment{Time: m.now}))
+	wantRefusal(t, m.restored(d, PointInTime{Time: between}), "revision 3")
+	check(m.restored(d, PointInTime{Revision: 3}))
+	check(m.restored(d, PointInTime{Time: m.now}))
 }

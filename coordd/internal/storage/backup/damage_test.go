@@ -39,7 +39,7 @@ func TestEveryByteIsChecked(t *testing.T) {
 			flipped[i] ^= 1 << (i % 8)
 			for _, data := range [][]byte{flipped, sound[:i]} {
 				writeFileOf(d, f, data)
-				if err := m.restored(d, Moment{}); !isEmpty(f) {
+				if err := m.restored(d, PointInTime{}); !isEmpty(f) {
 					wantRefusal(t, err, f.path()+" is damaged", "can be restored")
 				}
 				if _, problems, _ := d.Verify(openMemory); len(problems) != 1 || !strings.Contains(problems[0].Error(), f.path()) {
@@ -58,7 +58,7 @@ func TestMissingFile(t *testing.T) {
 	for _, f := range slices.DeleteFunc(files[:len(files)-1], isEmpty) {
 		m, d := small(t)
 		check(d.FS.Remove(f.path()))
-		wantRefusal(t, m.restored(d, Moment{}), "missing", "can be restored")
+		wantRefusal(t, m.restored(d, PointInTime{}), "missing", "can be restored")
 		if _, problems, _ := d.Verify(openMemory); len(problems) != 1 {
 			t.Errorf("without %s, Verify finds %v", f.path(), problems)
 		}
@@ -67,7 +67,7 @@ func TestMissingFile(t *testing.T) {
 		if r.files(1); r.baseDue() {
 			r.base()
 		}
-		check(m.restored(d, Moment{}))
+		check(m.restored(d, PointInTime{}))
 	}
 }
 
@@ -75,9 +75,9 @@ func TestMissingFile(t *testing.T) {
 // other base. Nobody will write that part, so it is not missing.
 func TestTwoFirstBases(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
-	for _, recorder := range []*Recorder{must(d.Record(quiet)), must(d.Record(quiet))} {
+	for _, recorder := range []*Recorder{orPanic(d.Record(quiet)), orPanic(d.Record(quiet))} {
 		m.put("k")
-		must(m.start(recorder, nil))
+		orPanic(m.start(recorder, nil))
 	}
 	m.record(d).files(1)
 	checkSound(t, d)
@@ -91,7 +91,7 @@ func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
 	m, d := newMember(t, 1), newDir()
 	r := m.record(d)
 	r.files(1)
-	lost := must(d.scan())[0].newest
+	lost := orPanic(d.scan())[0].newest
 	r.base()
 	check(r.writeEmptyLog(lost.millis + 1))
 	check(d.FS.Remove(lost.path()))
@@ -109,12 +109,12 @@ func TestDamageIsAvoided(t *testing.T) {
 	r.files(2)
 	m.put("k") // a random write could change the epoch, which begins a new series
 	check(r.end())
-	s := must(d.scan())[0]
+	s := orPanic(d.scan())[0]
 	writeFileOf(d, s.bases[1], []byte("damaged"))
 	writeFileOf(d, s.newest, []byte("damaged"))
 	m.record(d).files(1)
-	check(m.restored(d, Moment{}))
-	if _, done, _ := d.Restore(Moment{}, openMemory); len(done.Avoided) != 1 || !errors.Is(done.Avoided[0], ErrDamaged) {
+	check(m.restored(d, PointInTime{}))
+	if _, done, _ := d.Restore(PointInTime{}, openMemory); len(done.Avoided) != 1 || !errors.Is(done.Avoided[0], ErrDamaged) {
 		t.Errorf("Restore avoided %v, want the base", done.Avoided)
 	}
 }
@@ -131,10 +131,10 @@ func TestForeignFileIsRefused(t *testing.T) {
 			check(r.end())
 		}
 	}
-	d, logs := dirs[1], must(dirs[1].scan())[0].steps
+	d, logs := dirs[1], orPanic(dirs[1].scan())[0].steps
 	for _, data := range [][]byte{readFileOf(dirs[0], logs[2]), readFileOf(d, logs[1])} {
 		writeFileOf(d, logs[2], data)
-		if err := m.restored(d, Moment{Revision: 4}); !errors.Is(err, ErrDamaged) {
+		if err := m.restored(d, PointInTime{Revision: 4}); !errors.Is(err, ErrDamaged) {
 			t.Errorf("Restore: %v, want ErrDamaged", err)
 		}
 		if ranges, problems, _ := d.Verify(openMemory); len(problems) != 1 || ranges[0].LastRevision != 3 {
@@ -154,10 +154,10 @@ func TestOtherEffectIsRefused(t *testing.T) {
 	r := m.record(d)
 	m.put("right")
 	check(r.end())
-	f := must(d.scan())[0].newest
+	f := orPanic(d.scan())[0].newest
 	data := readFileOf(d, f)
 	writeFileOf(d, f, sealed(bytes.Replace(data[:len(data)-sha256.Size], []byte("right"), []byte("wrong"), 1)))
-	if err := m.restored(d, Moment{}); !errors.Is(err, ErrDamaged) {
+	if err := m.restored(d, PointInTime{}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("Restore: %v, want ErrDamaged", err)
 	}
 }

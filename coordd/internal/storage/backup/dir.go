@@ -23,7 +23,7 @@ type Dir struct {
 	Unique func() uint64 // returns a number for a file name that no other recorder uses
 }
 
-// OSDir returns a directory of this machine. It may be read-only, except for recording and thinning.
+// OSDir returns a directory of this machine. It may be read-only, except for recording and pruning.
 func OSDir(path string) Dir { return Dir{disk.OSReading(), path, rand.Uint64} }
 
 type kind = coordv1.FileKind
@@ -115,7 +115,7 @@ func (d Dir) scanNames() (all []*series, err error) {
 		}
 		dir := filepath.Join(d.Path, name)
 		files, err := d.FS.List(dir)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // Thin may have deleted it
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // Prune may have deleted it
 			return nil, fmt.Errorf("backup: %w", err)
 		}
 		s := seriesOf(dir, files)
@@ -184,15 +184,15 @@ func ends(all []*series) []*series {
 	return slices.DeleteFunc(slices.Clone(all), func(s *series) bool { return furthest[s.history] != s })
 }
 
-// mostAttempts bounds how often a reader begins again because files were deleted.
-const mostAttempts = 100
+// maxAttempts bounds how often a reader begins again because files were deleted.
+const maxAttempts = 100
 
-// whileThinned calls read with the series of the directory. If that was not content, and files have been deleted or joined
+// whilePruned calls read with the series of the directory. If that was not content, and files have been deleted or joined
 // meanwhile, it calls it again. No file is checked twice.
-func (d Dir) whileThinned(read func(all []*series) (content bool)) error {
+func (d Dir) whilePruned(read func(all []*series) (content bool)) error {
 	intact := map[file]bool{}
 	var seen []file
-	for range mostAttempts {
+	for range maxAttempts {
 		all, err := d.scanBegun()
 		if err != nil {
 			return err

@@ -18,8 +18,8 @@ import (
 const (
 	// messageBytes bounds the data of one response.
 	messageBytes = 32 << 10
-	// mostLogIDs keeps a point below mostEndBytes.
-	mostLogIDs = 16
+	// maxLogIDs keeps a point below maxEndBytes.
+	maxLogIDs = 16
 )
 
 // ErrCannotContinue says that a member has another history than a backup, or has compacted what the backup lacks.
@@ -90,7 +90,7 @@ func (f *Feed) sharesLog(p *coordv1.Point) bool {
 // logIDs returns the logs that the members have published.
 func (f *Feed) logIDs() (ids []uint64) {
 	for _, m := range f.Store.Members() {
-		if m.GetLogId() != 0 && len(ids) < mostLogIDs {
+		if m.GetLogId() != 0 && len(ids) < maxLogIDs {
 			ids = append(ids, m.GetLogId())
 		}
 	}

@@ -3,7 +3,6 @@ package backup
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -23,9 +22,9 @@ import (
 
 // The package comment has the format.
 const (
-	magic        = "coorddb1"
-	headerBytes  = int64(len(magic)) + 16
-	mostEndBytes = 1 << 10
+	magic       = "coorddb1"
+	headerBytes = int64(len(magic)) + 16
+	maxEndBytes = 1 << 10
 )
 
 // ErrDamaged says that a file differs from what was saved, or does not fit the others.
@@ -40,7 +39,7 @@ func (f file) damaged(format string, args ...any) error {
 
 // part is an unfinished file.
 type part struct {
-	*disk.Draft
+	*disk.PendingFile
 	dir  string
 	kind kind
 	from uint64
@@ -50,16 +49,16 @@ type part struct {
 
 // begin creates a file that continues after an entry with a chain.
 func (d Dir) begin(dir string, of kind, from, chain uint64) (*part, error) {
-	draft, err := disk.NewDraft(d.FS, filepath.Join(dir, fmt.Sprintf("%016x.part", d.Unique())))
+	pending, err := disk.NewPendingFile(d.FS, filepath.Join(dir, fmt.Sprintf("%016x.part", d.Unique())))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, errVanished
 	}
 	if err != nil {
 		return nil, err
 	}
-	p := &part{Draft: draft, dir: dir, kind: of, from: from, sum: sha256.New()}
+	p := &part{PendingFile: pending, dir: dir, kind: of, from: from, sum: sha256.New()}
 	if of != kindBase {
-		p.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), from), chain))
+		_, _ = p.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), from), chain)) // finish returns the error
 	}
 	return p, nil
 }
@@ -70,7 +69,7 @@ func (p *part) Write(data []byte) (n int, _ error) {
 		p.sum.Write(data)
 	}
 	if p.err == nil {
-		n, p.err = p.Draft.Write(data)
+		n, p.err = p.PendingFile.Write(data)
 	}
 	return n, p.err
 }
@@ -82,11 +81,12 @@ func (p *part) finish(end *coordv1.Point) (f file, err error) {
 		f.from = f.to
 		err = f.checkSum(io.NewSectionReader(p, 0, p.Written()))
 	} else {
-		data, _ := proto.Marshal(end) // numbers cannot fail
-		p.Write(binary.BigEndian.AppendUint32(data, uint32(len(data))))
-		p.Write(p.sum.Sum(nil))
+		err = p.writeEnd(end)
 	}
-	if err = cmp.Or(p.err, err); err == nil {
+	if p.err != nil { // the cause of a wrong checksum
+		err = p.err
+	}
+	if err == nil {
 		err = p.Commit(f.path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -95,12 +95,30 @@ func (p *part) finish(end *coordv1.Point) (f file, err error) {
 	return f, err
 }
 
+// writeEnd writes the last point of a log or a delta, and the checksum.
+func (p *part) writeEnd(end *coordv1.Point) error {
+	data, err := proto.Marshal(end)
+	if err != nil {
+		return err
+	}
+	if _, err := p.Write(binary.BigEndian.AppendUint32(data, uint32(len(data)))); err != nil {
+		return err
+	}
+	_, err = p.Write(p.sum.Sum(nil))
+	return err
+}
+
 // EndsWithSum reports whether a file ends with the SHA-256 of all before, as each file of a backup does.
 func EndsWithSum(r *io.SectionReader) (bool, error) {
 	sum, bodyBytes := sha256.New(), max(r.Size()-sha256.Size, 0)
-	_, errBody := io.Copy(sum, io.NewSectionReader(r, 0, bodyBytes))
-	end, errEnd := io.ReadAll(io.NewSectionReader(r, bodyBytes, sha256.Size))
-	return bytes.Equal(sum.Sum(nil), end), cmp.Or(errBody, errEnd)
+	if _, err := io.Copy(sum, io.NewSectionReader(r, 0, bodyBytes)); err != nil {
+		return false, err
+	}
+	end, err := io.ReadAll(io.NewSectionReader(r, bodyBytes, sha256.Size))
+	if err != nil {
+		return false, err
+	}
+	return bytes.Equal(sum.Sum(nil), end), nil
 }
 
 // checkSum compares the content of a file with the checksum at its end.
@@ -160,7 +178,7 @@ func (c *content) unwrap() error {
 	}
 	endBytes := int64(binary.BigEndian.Uint32(length))
 	bodyBytes := c.body.Size() - headerBytes - endBytes - 4
-	if endBytes > mostEndBytes || bodyBytes < 0 {
+	if endBytes > maxEndBytes || bodyBytes < 0 {
 		return c.damaged("its end has %d bytes", endBytes)
 	}
 	end := make([]byte, endBytes)

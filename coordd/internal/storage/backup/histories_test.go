@@ -46,10 +46,10 @@ func TestCompactedClusterContinuesItsSeries(t *testing.T) {
 	m.dropLog()
 	m.restart()
 	m.record(d).files(1)
-	if all := must(d.scan()); len(all) != 1 || m.checkRanges(d) != 2 {
+	if all := orPanic(d.scan()); len(all) != 1 || m.checkRanges(d) != 2 {
 		t.Errorf("the files are %v, want one series with a gap", filesOf(d))
 	}
-	check(m.restored(d, Moment{}))
+	check(m.restored(d, PointInTime{}))
 	checkSound(t, d)
 }
 
@@ -60,21 +60,21 @@ func TestCopiesOfOneHistory(t *testing.T) {
 	earlier.put("other")
 	earlier.record(first)
 	m.record(first)
-	check(disk.RemoveIf(first.FS, must(first.scan())[0].dir, func(string) bool { return true }))
+	check(disk.RemoveIf(first.FS, orPanic(first.scan())[0].dir, func(string) bool { return true }))
 	m.now = m.now.Add(time.Hour)
 	m.put("later")
 	m.record(second)
 	copyTo(second, first)
-	check(m.restored(first, Moment{}))
+	check(m.restored(first, PointInTime{}))
 
-	done, left := must(first.Thin(m.now.Add(time.Hour), time.Minute)), must(first.List())
+	done, left := orPanic(first.Prune(m.now.Add(time.Hour), time.Minute)), orPanic(first.List())
 	if len(left) != 2 || !left[1].LastTime.Equal(m.now) {
-		t.Fatalf("Thin leaves %v, want both series, the later one last", left)
+		t.Fatalf("Prune leaves %v, want both series, the later one last", left)
 	}
 	if !slices.Equal(done.Kept, []string{left[0].series.dir}) {
-		t.Errorf("Thin calls %v old, want the earlier series", done.Kept)
+		t.Errorf("Prune calls %v old, want the earlier series", done.Kept)
 	}
-	check(m.restored(first, Moment{}))
+	check(m.restored(first, PointInTime{}))
 }
 
 // TestDiskImage takes a cluster back to a disk image, with or without its backup. A copy gets the files of both histories.
@@ -111,38 +111,38 @@ func TestDiskImage(t *testing.T) {
 			}
 			check(r.end())
 			if !tc.withBackup {
-				check(disk.RemoveIf(second.FS, must(second.scan())[0].dir, func(string) bool { return true }))
+				check(disk.RemoveIf(second.FS, orPanic(second.scan())[0].dir, func(string) bool { return true }))
 			}
 			copyTo(second, copies)
 
-			wantRefusal(t, image.restored(copies, Moment{}), tc.want)
-			wantRefusal(t, image.restored(copies, Moment{Revision: 3}), tc.want)
+			wantRefusal(t, image.restored(copies, PointInTime{}), tc.want)
+			wantRefusal(t, image.restored(copies, PointInTime{Revision: 3}), tc.want)
 			if !tc.withBackup {
 				return
 			}
-			check(old.restored(copies, Moment{Time: common}))
-			wantRefusal(t, old.restored(copies, Moment{Time: old.now}), tc.want)
+			check(old.restored(copies, PointInTime{Time: common}))
+			wantRefusal(t, old.restored(copies, PointInTime{Time: old.now}), tc.want)
 			if _, problems, err := copies.Verify(openMemory); err != nil || !errors.Is(errors.Join(problems...), errForked) {
 				t.Errorf("Verify finds %v, %v", problems, err)
 			}
-			forked := must(copies.scan())[0].dir
-			before := must(copies.FS.List(forked))
-			if _, err := copies.Thin(image.now.Add(1000*time.Hour), time.Second); !errors.Is(err, errForked) {
-				t.Errorf("Thin returns %v", err)
+			forked := orPanic(copies.scan())[0].dir
+			before := orPanic(copies.FS.List(forked))
+			if _, err := copies.Prune(image.now.Add(1000*time.Hour), time.Second); !errors.Is(err, errForked) {
+				t.Errorf("Prune returns %v", err)
 			}
-			if after := must(copies.FS.List(forked)); !slices.Equal(before, after) {
-				t.Errorf("of %v, Thin leaves %v", before, after)
+			if after := orPanic(copies.FS.List(forked)); !slices.Equal(before, after) {
+				t.Errorf("of %v, Prune leaves %v", before, after)
 			}
 			if r = image.record(copies); r.series == forked {
 				t.Error("a recorder continues the series")
 			}
-			check(image.restored(Dir{FS: copies.FS, Path: r.series}, Moment{}))
+			check(image.restored(Dir{FS: copies.FS, Path: r.series}, PointInTime{}))
 		})
 	}
 }
 
 // restoredFrom returns a new cluster with the state of a backup, as it is after its first write.
-func restoredFrom(t *testing.T, d Dir, at Moment, now time.Time) *member {
+func restoredFrom(t *testing.T, d Dir, at PointInTime, now time.Time) *member {
 	m := newMember(t, 9)
 	store, _, err := d.Restore(at, openMemory)
 	check(err)
@@ -155,12 +155,12 @@ func restoredFrom(t *testing.T, d Dir, at Moment, now time.Time) *member {
 
 func TestChildOfTheEndIsTheNewest(t *testing.T) {
 	for name, tc := range map[string]struct {
-		from          Moment
+		from          PointInTime
 		goesOn, taken bool
 	}{
-		"restored from the end":            {Moment{}, false, true},
-		"restored from an earlier moment":  {Moment{Revision: 2}, false, false},
-		"a clone of a cluster that serves": {Moment{}, true, false},
+		"restored from the end":            {PointInTime{}, false, true},
+		"restored from an earlier moment":  {PointInTime{Revision: 2}, false, false},
+		"a clone of a cluster that serves": {PointInTime{}, true, false},
 	} {
 		parent, d, other := newMember(t, 1), newDir(), newDir()
 		r := parent.record(d)
@@ -173,7 +173,7 @@ func TestChildOfTheEndIsTheNewest(t *testing.T) {
 			check(errors.Join(r.end(), r.Close()))
 		}
 		copyTo(other, d)
-		if err := child.restored(d, Moment{}); (err == nil) != tc.taken {
+		if err := child.restored(d, PointInTime{}); (err == nil) != tc.taken {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -189,7 +189,7 @@ func TestOtherClusterIsNotTakenForAGap(t *testing.T) {
 		}
 	}
 	copyTo(second, d)
-	wantRefusal(t, other.restored(d, Moment{Time: other.now}), "may be meant")
+	wantRefusal(t, other.restored(d, PointInTime{Time: other.now}), "may be meant")
 }
 
 // TestClockWasBehind has a base and logs from a time at which the clock of the cluster was a month behind.
@@ -205,8 +205,8 @@ func TestClockWasBehind(t *testing.T) {
 		check(r.end())
 		r.base()
 	}
-	must(d.Thin(m.now, 7*24*time.Hour))
-	check(m.restored(d, Moment{Time: yesterday}))
+	orPanic(d.Prune(m.now, 7*24*time.Hour))
+	check(m.restored(d, PointInTime{Time: yesterday}))
 }
 
 func TestRevisionLastsUntilTheNextOne(t *testing.T) {
@@ -221,7 +221,7 @@ func TestRevisionLastsUntilTheNextOne(t *testing.T) {
 	grant(3)
 	check(r.end())
 	for revision, want := range map[int64]int{2: 0, 3: 2, 4: 3} {
-		store, done, err := d.Restore(Moment{Revision: revision}, openMemory)
+		store, done, err := d.Restore(PointInTime{Revision: revision}, openMemory)
 		check(err)
 		if got := len(store.Leases().List()); got != want || store.Revision() != revision || done.Open != (revision == 4) {
 			t.Errorf("revision %d is restored as %d with %d leases, want %d; open: %t", revision, store.Revision(), got, want, done.Open)
@@ -286,10 +286,10 @@ func (f *fleet) step() {
 		h.now = h.now.Add(time.Duration(f.random.IntN(60)) * time.Hour)
 	case 5:
 		copyTo(host.Dir, f.copies)
-		_, _ = f.copies.Thin(f.now, fleetKeep) // it may be empty
+		_, _ = f.copies.Prune(f.now, fleetKeep) // it may be empty
 	case 6:
 		if _, err := host.FS.List(host.Path); err == nil {
-			cutPower(host.Dir, f.random.IntN(30), func() { _, _ = host.Thin(f.now, fleetKeep) })
+			cutPower(host.Dir, f.random.IntN(30), func() { _, _ = host.Prune(f.now, fleetKeep) })
 		}
 	case 7:
 		f.record(host.Dir, h)
@@ -325,7 +325,7 @@ func (f *fleet) record(d Dir, h *history) {
 func (f *fleet) harm(d Dir, h *history) {
 	r := h.record(d)
 	copyTo(d, f.copies)
-	s := seriesOf(r.series, must(d.FS.List(r.series)))
+	s := seriesOf(r.series, orPanic(d.FS.List(r.series)))
 	files := slices.Concat(s.bases, s.steps)
 	if victim := files[f.random.IntN(len(files))]; f.random.IntN(2) == 0 {
 		check(d.FS.Remove(victim.path()))
@@ -335,7 +335,7 @@ func (f *fleet) harm(d Dir, h *history) {
 	if r.repairs = d.checkSeries(r.series, r.at.GetIndex(), true) != nil; r.repairs {
 		r.base()
 	}
-	check(h.restored(Dir{FS: d.FS, Path: r.series}, Moment{}))
+	check(h.restored(Dir{FS: d.FS, Path: r.series}, PointInTime{}))
 }
 
 // check restores the last saved state of each history, and all that are within the time to keep.
@@ -350,21 +350,21 @@ func (f *fleet) check() {
 				continue
 			}
 			gives := func(d Dir) bool {
-				store, _, err := d.Restore(Moment{Time: at}, openMemory)
+				store, _, err := d.Restore(PointInTime{Time: at}, openMemory)
 				return err == nil && stateOf(store) == h.states[at.UnixMilli()]
 			}
 			found := gives(everything)
-			_, _, err := everything.Restore(Moment{Time: at}, openMemory)
-			if errors.Is(err, ErrNoMoment) && strings.Contains(err.Error(), "ive the directory of") {
-				found = slices.ContainsFunc(must(everything.scan()), func(s *series) bool { return gives(Dir{FS: everything.FS, Path: s.dir}) })
+			_, _, err := everything.Restore(PointInTime{Time: at}, openMemory)
+			if errors.Is(err, ErrNoPointInTime) && strings.Contains(err.Error(), "ive the directory of") {
+				found = slices.ContainsFunc(orPanic(everything.scan()), func(s *series) bool { return gives(Dir{FS: everything.FS, Path: s.dir}) })
 			}
 			if !found {
-				f.t.Fatalf("the state at %v is lost: %v. %s", at, err, describe(must(everything.List())))
+				f.t.Fatalf("the state at %v is lost: %v. %s", at, err, describe(orPanic(everything.List())))
 			}
 		}
 	}
 	saved := slices.DeleteFunc(slices.Clone(f.all), func(h *history) bool { return len(h.saved) == 0 })
-	if _, _, err := everything.Restore(Moment{}, openMemory); len(saved) > 1 && !errors.Is(err, ErrNoMoment) {
+	if _, _, err := everything.Restore(PointInTime{}, openMemory); len(saved) > 1 && !errors.Is(err, ErrNoPointInTime) {
 		f.t.Fatalf("of %d histories, a restore takes one without asking: %v", len(saved), err)
 	}
 }

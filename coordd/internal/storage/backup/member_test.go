@@ -39,7 +39,8 @@ type member struct {
 	keys   map[int64]string // by revision
 }
 
-func must[T any](v T, err error) T {
+// orPanic returns the value of a call that must succeed.
+func orPanic[T any](v T, err error) T {
 	check(err)
 	return v
 }
@@ -53,7 +54,7 @@ func check(err error) {
 // newMember returns a member whose log has the seed as its ID, plus one.
 func newMember(t testing.TB, seed uint64) *member {
 	m := &member{
-		t: t, cluster: 7, store: must(kvcore.Open(backend.NewMemory(), kvcore.Options{})), log: make([]*raftpb.Entry, 2),
+		t: t, cluster: 7, store: orPanic(kvcore.Open(backend.NewMemory(), kvcore.Options{})), log: make([]*raftpb.Entry, 2),
 		generator: &kvtest.Generator{Rand: rand.New(rand.NewPCG(seed, 1)), Model: kvtest.NewModel(), Term: 1, FewCompactions: true},
 		now:       time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), states: map[int64]string{}, keys: map[int64]string{},
 	}
@@ -71,7 +72,7 @@ func (m *member) apply(reqs ...proto.Message) {
 func (m *member) applyAt(millis int64, reqs ...proto.Message) {
 	data := coordpb.AppendHeader(nil, 1, 1, millis)
 	for _, req := range reqs {
-		data = append(data, must(coordpb.EncodeCommand(req))...)
+		data = append(data, orPanic(coordpb.EncodeCommand(req))...)
 		m.generator.Model.Apply(1, req)
 		found, _ := m.generator.Model.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		m.keys[m.generator.Model.Revision] = fmt.Sprint(found.GetKvs())
@@ -100,8 +101,8 @@ func (m *member) dropLog() { m.dropped = uint64(len(m.log) - 1) }
 
 // restart makes the member forget the chains of earlier entries.
 func (m *member) restart() {
-	must(m.store.Flush())
-	m.store = must(kvcore.Open(must(kvtest.CrashMemory(m.store)), kvcore.Options{}))
+	orPanic(m.store.Flush())
+	m.store = orPanic(kvcore.Open(orPanic(kvtest.CrashMemory(m.store)), kvcore.Options{}))
 }
 
 func (m *member) feed(send func(*coordv1.FollowResponse) error) *Feed {
@@ -109,7 +110,7 @@ func (m *member) feed(send func(*coordv1.FollowResponse) error) *Feed {
 		Cluster: m.cluster, Store: m.store, Send: send,
 		Entries: func(after, upTo uint64) ([]*raftpb.Entry, bool) { return m.log[after+1 : upTo+1], after >= m.dropped },
 		Snapshot: func() (kvcore.Snapshot, error) {
-			must(m.store.Flush())
+			orPanic(m.store.Flush())
 			return m.store.Snapshot()
 		},
 	}
@@ -132,7 +133,7 @@ func (m *member) start(r *Recorder, err error) (recording, error) {
 	return recording{r, m, feed}, feed.Start(r.Request())
 }
 
-func (m *member) record(d Dir) recording { return must(m.start(d.Record(quiet))) }
+func (m *member) record(d Dir) recording { return orPanic(m.start(d.Record(quiet))) }
 
 func (r recording) end() error { return r.feed.EndFile(r.member.confirm) }
 
@@ -146,7 +147,7 @@ func (r recording) files(n int) {
 	}
 }
 
-func (r recording) base() { must(r.member.start(r.ForBase(), nil)) }
+func (r recording) base() { orPanic(r.member.start(r.ForBase(), nil)) }
 
 func newDir() Dir { return Dir{disk.NewMemory(), "backup", rand.New(rand.NewPCG(1, 2)).Uint64} }
 
@@ -154,14 +155,14 @@ func newDir() Dir { return Dir{disk.NewMemory(), "backup", rand.New(rand.NewPCG(
 var openMemory Opener = backend.RestoreMemory
 
 func keysOf(s *kvcore.Store) string {
-	return fmt.Sprint(must(s.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})).GetKvs())
+	return fmt.Sprint(orPanic(s.Range(context.Background(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})).GetKvs())
 }
 
 // stateOf describes a store. The chain covers all effects of the entries.
 func stateOf(s *kvcore.Store) string {
 	var out strings.Builder
 	written, _ := s.TimeOf(s.Revision())
-	fmt.Fprintln(&out, s.LastLink().Index, s.LastLink().Chain, must(s.HashKV(0)), written, s.Auth().Users(), s.Auth().Revision(), keysOf(s))
+	fmt.Fprintln(&out, s.LastLink().Index, s.LastLink().Chain, orPanic(s.HashKV(0)), written, s.Auth().Users(), s.Auth().Revision(), keysOf(s))
 	for _, id := range slices.Sorted(slices.Values(s.Leases().List())) {
 		fmt.Fprintln(&out, id, slices.Sorted(slices.Values(s.Leases().Keys(id))))
 	}
@@ -169,7 +170,7 @@ func stateOf(s *kvcore.Store) string {
 }
 
 // restored restores a moment, and compares it with the state that the member had.
-func (m *member) restored(d Dir, at Moment) error {
+func (m *member) restored(d Dir, at PointInTime) error {
 	m.t.Helper()
 	store, _, err := d.Restore(at, openMemory)
 	if err != nil {
@@ -197,13 +198,13 @@ func (m *member) restored(d Dir, at Moment) error {
 // checkRanges restores every revision and every second of the ranges, and returns their number.
 func (m *member) checkRanges(d Dir) int {
 	m.t.Helper()
-	ranges := must(d.List())
+	ranges := orPanic(d.List())
 	for _, r := range ranges {
 		for revision := r.FirstRevision; revision <= r.LastRevision; revision++ {
-			check(m.restored(d, Moment{Revision: revision}))
+			check(m.restored(d, PointInTime{Revision: revision}))
 		}
 		for at := r.FirstTime; !at.After(r.LastTime); at = at.Add(max(r.LastTime.Sub(r.FirstTime)/100, 500*time.Millisecond)) {
-			check(m.restored(d, Moment{Time: at}))
+			check(m.restored(d, PointInTime{Time: at}))
 		}
 	}
 	return len(ranges)
@@ -217,23 +218,23 @@ func checkSound(t testing.TB, d Dir) {
 }
 
 func filesOf(d Dir) (files []file) {
-	for _, s := range must(d.scan()) {
+	for _, s := range orPanic(d.scan()) {
 		files = slices.Concat(files, s.bases, s.steps)
 	}
 	return files
 }
 
 func readFileOf(d Dir, f file) []byte {
-	r := must(d.FS.Open(f.path()))
+	r := orPanic(d.FS.Open(f.path()))
 	defer r.Close()
-	data := make([]byte, must(r.Size()))
-	must(r.ReadAt(data, 0))
+	data := make([]byte, orPanic(r.Size()))
+	orPanic(r.ReadAt(data, 0))
 	return data
 }
 
 func writeFileOf(d Dir, f file, data []byte) {
 	_ = d.FS.Remove(f.path())
-	w := must(d.FS.Create(f.path()))
-	must(w.WriteAt(data, 0))
+	w := orPanic(d.FS.Create(f.path()))
+	orPanic(w.WriteAt(data, 0))
 	check(w.Close())
 }

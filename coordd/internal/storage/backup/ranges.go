@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// ErrNoMoment says that a backup does not have a moment, or has it twice.
-var ErrNoMoment = errors.New("backup: cannot restore")
+// ErrNoPointInTime says that a backup does not have a moment, or has it twice.
+var ErrNoPointInTime = errors.New("backup: cannot restore")
 
-// ChoiceError is the ErrNoMoment of a directory in which several histories have a moment.
+// ChoiceError is the ErrNoPointInTime of a directory in which several histories have a moment.
 type ChoiceError struct {
-	Moment     Moment
+	Moment     PointInTime
 	Candidates []Candidate
 }
 
@@ -29,10 +29,10 @@ type Candidate struct {
 	plan plan
 }
 
-func (e *ChoiceError) Unwrap() error { return ErrNoMoment }
+func (e *ChoiceError) Unwrap() error { return ErrNoPointInTime }
 
 func (e *ChoiceError) Error() string {
-	lines := []string{fmt.Sprintf("%v %s: several series have it, and they do not continue each other. Give the directory of one:", ErrNoMoment, e.Moment)}
+	lines := []string{fmt.Sprintf("%v %s: several series have it, and they do not continue each other. Give the directory of one:", ErrNoPointInTime, e.Moment)}
 	for _, c := range e.Candidates {
 		keys := fmt.Sprintf("keys: %d", c.Keys)
 		if c.Keys < 0 {
@@ -47,13 +47,13 @@ func (e *ChoiceError) Error() string {
 // TimeFormat shows a time as exactly as a backup knows it.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// Moment is what to restore: the state at a time, or the last one with a revision. The zero value is the end of the backup.
-type Moment struct {
+// PointInTime is what to restore: the state at a time, or the last one with a revision. The zero value is the end of the backup.
+type PointInTime struct {
 	Time     time.Time
 	Revision int64
 }
 
-func (m Moment) String() string {
+func (m PointInTime) String() string {
 	switch {
 	case m.Revision != 0:
 		return fmt.Sprintf("revision %d", m.Revision)
@@ -167,7 +167,7 @@ type plan struct {
 }
 
 // plan returns false if the range does not have the moment.
-func (r Range) plan(m Moment) (plan, bool) {
+func (r Range) plan(m PointInTime) (plan, bool) {
 	i := len(r.path) - 1
 	switch {
 	case m.Revision != 0:
@@ -209,7 +209,7 @@ func (r Range) lastBefore(t time.Time) int {
 }
 
 // mayBeMeant reports whether a person may mean the history of other, which lacks a moment, and not that of r.
-func (r Range) mayBeMeant(other Range, m Moment) bool {
+func (r Range) mayBeMeant(other Range, m PointInTime) bool {
 	if other.series.history == r.series.history {
 		return false
 	}
@@ -220,12 +220,12 @@ func (r Range) mayBeMeant(other Range, m Moment) bool {
 }
 
 // planOf returns the plan for a moment. Its error names what can be restored instead.
-func planOf(all []*series, m Moment) (plan, error) {
+func planOf(all []*series, m PointInTime) (plan, error) {
 	var found []plan // one for each history
 	ranges, last := rangesOf(all), ends(all)
 	for _, r := range ranges {
 		p, ok := r.plan(m)
-		if !ok || m == (Moment{}) && !slices.Contains(last, r.series) {
+		if !ok || m == (PointInTime{}) && !slices.Contains(last, r.series) {
 			continue
 		}
 		switch at := slices.IndexFunc(found, func(q plan) bool { return q.within.series.history == r.series.history }); {
@@ -237,12 +237,12 @@ func planOf(all []*series, m Moment) (plan, error) {
 	}
 	why := "the backup does not have it"
 	for _, s := range all {
-		if s.forked != nil && (len(found) == 0 || m == Moment{}) {
-			return plan{}, fmt.Errorf("%w %s: %w. For another series, give its directory. %s", ErrNoMoment, m, s.forked, describe(ranges))
+		if s.forked != nil && (len(found) == 0 || m == PointInTime{}) {
+			return plan{}, fmt.Errorf("%w %s: %w. For another series, give its directory. %s", ErrNoPointInTime, m, s.forked, describe(ranges))
 		}
 	}
 	for _, s := range last {
-		if m == (Moment{}) && !slices.ContainsFunc(found, func(p plan) bool { return p.within.series == s }) {
+		if m == (PointInTime{}) && !slices.ContainsFunc(found, func(p plan) bool { return p.within.series == s }) {
 			why, found = "files before "+s.newest.path()+" are missing or damaged", nil
 			break
 		}
@@ -260,11 +260,11 @@ func planOf(all []*series, m Moment) (plan, error) {
 	case len(all) > 1:
 		why += "; the directory of one series can be given too"
 	}
-	return plan{}, fmt.Errorf("%w %s: %s. %s", ErrNoMoment, m, why, describe(ranges))
+	return plan{}, fmt.Errorf("%w %s: %s. %s", ErrNoPointInTime, m, why, describe(ranges))
 }
 
 // choiceOf lists the candidates, the one that ends last at the end.
-func choiceOf(m Moment, found []plan) *ChoiceError {
+func choiceOf(m PointInTime, found []plan) *ChoiceError {
 	e := &ChoiceError{Moment: m}
 	for _, p := range found {
 		_, ids, _ := strings.Cut(p.within.Series, "-")

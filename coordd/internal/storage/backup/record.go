@@ -253,7 +253,7 @@ func (r *Recorder) noteIdle() error {
 // Close deletes an unfinished file, and notes until when the backup is complete.
 func (r *Recorder) Close() error {
 	if r.part != nil {
-		r.part.Abort() // an error does not matter: the file only takes space, until the next Run
+		_ = r.part.Abort() // an error does not matter: the file only takes space, until the next Run
 		r.part = nil
 	}
 	return r.noteIdle()

@@ -56,10 +56,10 @@ type Restored struct {
 }
 
 // Restore returns the store at a moment. The store is flushed, and the caller closes it. Restore avoids files that cannot
-// be read if others lead to the same moment. Otherwise it fails with [ErrNoMoment], which may be a [*ChoiceError]. The
-// directory may be thinned meanwhile. open may be called several times.
-func (d Dir) Restore(m Moment, open Opener) (store *kvcore.Store, done Restored, err error) {
-	errScan := d.whileThinned(func(all []*series) bool {
+// be read if others lead to the same moment. Otherwise it fails with [ErrNoPointInTime], which may be a [*ChoiceError]. The
+// directory may be pruned meanwhile. open may be called several times.
+func (d Dir) Restore(m PointInTime, open Opener) (store *kvcore.Store, done Restored, err error) {
+	errScan := d.whilePruned(func(all []*series) bool {
 		store, done, err = d.restore(all, m, open)
 		return err == nil
 	})
@@ -69,10 +69,10 @@ func (d Dir) Restore(m Moment, open Opener) (store *kvcore.Store, done Restored,
 	return store, done, errors.Join(errScan, err)
 }
 
-func (d Dir) restore(all []*series, m Moment, open Opener) (_ *kvcore.Store, done Restored, _ error) {
+func (d Dir) restore(all []*series, m PointInTime, open Opener) (_ *kvcore.Store, done Restored, _ error) {
 	for {
 		p, err := planOf(all, m)
-		if choice, ok := errors.AsType[*ChoiceError](err); ok && m == (Moment{}) {
+		if choice, ok := errors.AsType[*ChoiceError](err); ok && m == (PointInTime{}) {
 			if last := d.withoutParents(choice.Candidates); len(last) == 1 {
 				p, err = last[0].plan, nil
 			}
@@ -118,12 +118,12 @@ func (d Dir) withoutParents(all []Candidate) (left []Candidate) {
 	return left
 }
 
-// mostCounted bounds the trial restores for a ChoiceError.
-const mostCounted = 10
+// maxCounted bounds the trial restores for a ChoiceError.
+const maxCounted = 10
 
 // countKeys counts the keys of the last candidates. One that cannot be restored says why when it is chosen.
 func (d Dir) countKeys(choice *ChoiceError, open Opener) {
-	for i := max(len(choice.Candidates)-mostCounted, 0); i < len(choice.Candidates); i++ {
+	for i := max(len(choice.Candidates)-maxCounted, 0); i < len(choice.Candidates); i++ {
 		c := &choice.Candidates[i]
 		store, err := d.reach(c.plan, choice.Moment, open)
 		if err != nil {
@@ -138,7 +138,7 @@ func (d Dir) countKeys(choice *ChoiceError, open Opener) {
 
 // reach carries out a plan. A revision lasts until the next one, and only applying an entry shows whether it writes that. So a
 // first pass goes too far.
-func (d Dir) reach(p plan, m Moment, open Opener) (*kvcore.Store, error) {
+func (d Dir) reach(p plan, m PointInTime, open Opener) (*kvcore.Store, error) {
 	first := &replayer{untilTime: m.Time, beyondRevision: m.Revision}
 	if err := d.replay(first, p, open); err != nil || m.Revision == 0 || first.store.Revision() == m.Revision {
 		return first.store, err
@@ -259,7 +259,7 @@ func (r *replayer) applyEntry(e *raftpb.Entry) error {
 func (r *replayer) finish() error {
 	revision := r.store.Revision()
 	if _, err := r.store.TimeOf(revision); errors.Is(err, kvcore.ErrNoTime) && revision > 1 && !r.untilTime.IsZero() {
-		return fmt.Errorf("%w %s: an earlier release or etcd wrote revision %d, so its time is not known; give a revision", ErrNoMoment, Moment{Time: r.untilTime}, revision)
+		return fmt.Errorf("%w %s: an earlier release or etcd wrote revision %d, so its time is not known; give a revision", ErrNoPointInTime, PointInTime{Time: r.untilTime}, revision)
 	}
 	_, err := r.store.Flush()
 	return err

@@ -23,9 +23,9 @@ import (
 const (
 	// lastFileTime is how long Run continues after it was asked to end, so that it saves what was written before.
 	lastFileTime = time.Second
-	// retryStep is added to the pause after each failure in a row, up to longestRetry.
-	retryStep    = 50 * time.Millisecond
-	longestRetry = time.Second
+	// retryStep is added to the pause after each failure in a row, up to maxRetryDelay.
+	retryStep     = 50 * time.Millisecond
+	maxRetryDelay = time.Second
 	// baseRetry is the pause after a later base has failed.
 	baseRetry = time.Minute
 	// idleInterval is how often a file says that nothing has changed. So a copy of a quiet cluster shows its age.
@@ -46,11 +46,11 @@ type Config struct {
 	Dir       Dir
 	Endpoints []string
 	// Connect returns a client for one endpoint. It ends with ctx.
-	Connect  func(ctx context.Context, endpoint string) (*Client, error)
-	Patience time.Duration // with a silent member
-	Keep     time.Duration // for Thin, every hour
-	GiveUp   time.Duration // after so long without a state that can be restored; 0: never
-	Logger   *slog.Logger
+	Connect func(ctx context.Context, endpoint string) (*Client, error)
+	Timeout time.Duration // with a silent member
+	Keep    time.Duration // for Prune, every hour
+	GiveUp  time.Duration // after so long without a state that can be restored; 0: never
+	Logger  *slog.Logger
 }
 
 // Run keeps a backup until ctx ends, and then returns nil. If it loses its member, it tries the endpoints in turn. It fails
@@ -72,8 +72,8 @@ func Run(ctx context.Context, cfg Config) error {
 		case isLost:
 			err = lost.error
 		case errors.Is(err, syscall.ENOSPC):
-			if !r.makeRoom() {
-				return fmt.Errorf("%w; thinning frees nothing more. Give it more space, or delete an old series that `coordctl backup list` shows. A shorter --keep helps if there are several bases", err)
+			if !r.freeSpace() {
+				return fmt.Errorf("%w; pruning frees nothing more. Give it more space, or delete an old series that `coordctl backup list` shows. A shorter --keep helps if there are several bases", err)
 			}
 		case !errors.Is(err, errVanished) && !errors.Is(err, errForked):
 			return err
@@ -89,13 +89,13 @@ func Run(ctx context.Context, cfg Config) error {
 type runner struct {
 	Config
 	failures, refusals int               // since the last response
-	strangers          int               // answers with another history, since then
+	foreignLogs        int               // answers with another history, since then
 	logged             map[string]string // the last error of each endpoint, since the last response
 	complete           time.Time         // when the backup last had everything, and could be restored
 	saved              atomic.Pointer[savedState]
 	clusterMillis      atomic.Int64 // the last time that a member has named
 	history            string       // to continue
-	upkeep             upkeep
+	maintenance        maintenance
 	background         sync.WaitGroup
 }
 
@@ -107,7 +107,7 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	if err := r.checkPatience(status.Convert(err).Message()); err != nil {
+	if err := r.checkGiveUp(status.Convert(err).Message()); err != nil {
 		return err
 	}
 	if r.failures++; isRefusal(err) {
@@ -119,12 +119,12 @@ func (r *runner) retry(ctx context.Context, endpoint string, err error) error {
 		r.logged[endpoint] = text
 		r.Logger.Warn("cannot follow this member; trying again", "endpoint", endpoint, "error", text)
 	}
-	retry.Sleep(ctx, min(time.Duration(r.failures)*retryStep, longestRetry))
+	retry.Sleep(ctx, min(time.Duration(r.failures)*retryStep, maxRetryDelay))
 	return nil
 }
 
-// checkPatience fails if it is time to give up.
-func (r *runner) checkPatience(why string) error {
+// checkGiveUp fails if it is time to give up.
+func (r *runner) checkGiveUp(why string) error {
 	if r.GiveUp > 0 && time.Since(r.complete) > r.GiveUp {
 		return fmt.Errorf("%w for %v: %s", ErrNotSaved, r.GiveUp, why)
 	}
@@ -147,30 +147,30 @@ func (r *runner) follow(ctx context.Context, endpoint string) error {
 	if err != nil {
 		return err
 	}
-	recorder.repairs = recorder.repairs || recorder.at != nil && recorder.base == r.upkeep.broken
+	recorder.repairs = recorder.repairs || recorder.at != nil && recorder.base == r.maintenance.broken
 	bases := laterBases{recorder: recorder}
 	following, noted := false, time.Time{}
 	return r.record(ctx, endpoint, recorder, func() error {
 		if !following {
-			following, r.failures, r.refusals, r.strangers, r.history = true, 0, 0, 0, recorder.history
+			following, r.failures, r.refusals, r.foreignLogs, r.history = true, 0, 0, 0, recorder.history
 			clear(r.logged)
 			r.Logger.Info("following", "endpoint", endpoint, "series", recorder.series, "revision", recorder.at.GetRevision())
 		}
-		if err := r.keepUp(recorder, bases.saved == nil); errors.Is(err, errForked) {
+		if err := r.maintain(recorder, bases.saved == nil); errors.Is(err, errForked) {
 			return err // the next recorder begins a new series
 		} else if err != nil {
 			r.Logger.Warn("the backup cannot be restored up to its end; saving a new base", "error", err)
-			recorder.repairs, recorder.wroteBase, r.upkeep.broken = true, false, recorder.base
+			recorder.repairs, recorder.wroteBase, r.maintenance.broken = true, false, recorder.base
 		}
 		r.saveBase(ctx, endpoint, &bases)
 		if recorder.repairs {
-			return r.checkPatience("a new base is needed")
+			return r.checkGiveUp("a new base is needed")
 		}
 		r.complete = time.Now()
 		if recorder.wroteBase {
-			r.upkeep.broken, r.upkeep.verified = file{}, true
+			r.maintenance.broken, r.maintenance.verified = file{}, true
 		}
-		if r.upkeep.verified {
+		if r.maintenance.verified {
 			r.saved.Store(&savedState{recorder.at, r.complete})
 		}
 		if recorder.idle == 0 || time.Since(noted) < idleInterval {
@@ -191,8 +191,8 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 	}()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(r.Patience, func() { cancel(fmt.Errorf("no answer within %v", r.Patience)) })
-	defer silence.Stop()
+	timer := time.AfterFunc(r.Timeout, func() { cancel(fmt.Errorf("no answer within %v", r.Timeout)) })
+	defer timer.Stop()
 	var stream coordv1.History_FollowClient
 	client, err := r.Connect(ctx, endpoint)
 	if err == nil {
@@ -203,7 +203,7 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 		if m, err = stream.Recv(); err != nil {
 			break
 		}
-		silence.Stop()
+		timer.Stop()
 		m.IdleMillis = min(m.GetIdleMillis(), time.Now().UnixMilli()) // one of the clocks may be wrong
 		if millis := max(m.GetIdleMillis(), m.GetEnd().GetTimeMillis()); millis > 0 {
 			r.clusterMillis.Store(millis)
@@ -219,7 +219,7 @@ func (r *runner) record(ctx context.Context, endpoint string, recorder *Recorder
 				return err
 			}
 		}
-		silence.Reset(r.Patience)
+		timer.Reset(r.Timeout)
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -233,7 +233,7 @@ func (r *runner) checkHistory(recorder *Recorder, m *coordv1.FollowResponse) err
 	if recorder.at == nil || recorder.onlyBase || m.GetKind() != kindBase || m.GetContinues() {
 		return nil
 	}
-	if r.strangers++; r.strangers < len(r.Endpoints) {
+	if r.foreignLogs++; r.foreignLogs < len(r.Endpoints) {
 		return errors.New("it does not have the history of this backup")
 	}
 	if better := recorder.betterHistory(m); better != "" {
@@ -267,8 +267,8 @@ func (r *runner) saveBase(ctx context.Context, endpoint string, b *laterBases) {
 	recorder, saved := b.recorder.ForBase(), make(chan *Recorder, 1)
 	b.saved = saved
 	r.background.Go(func() {
-		r.makeRoom()
-		if err := r.record(ctx, endpoint, recorder, func() error { return nil }); err != (memberError{io.EOF}) {
+		r.freeSpace()
+		if err := r.record(ctx, endpoint, recorder, func() error { return nil }); !errors.Is(err, memberError{io.EOF}) {
 			r.Logger.Warn("cannot save a new base; the logs continue", "endpoint", endpoint, "error", err)
 			recorder = nil
 		}

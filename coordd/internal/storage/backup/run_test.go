@@ -49,7 +49,7 @@ func (s *server) connect(ctx context.Context, endpoint string) *Client {
 
 func (s *server) config(d Dir, endpoints ...string) Config {
 	return Config{
-		Dir: d, Endpoints: endpoints, Patience: 5 * time.Second, Logger: quiet,
+		Dir: d, Endpoints: endpoints, Timeout: 5 * time.Second, Logger: quiet,
 		Connect: func(ctx context.Context, endpoint string) (*Client, error) {
 			return s.connect(ctx, endpoint), nil
 		},
@@ -109,7 +109,7 @@ func runFor(t *testing.T, d time.Duration, cfg Config) error {
 	return Run(ctx, cfg)
 }
 
-// TestRun checks that Run passes members that do not work, saves a base each day, deletes what a crash has left, and thins
+// TestRun checks that Run passes members that do not work, saves a base each day, deletes what a crash has left, and prunes
 // out if it is asked to.
 func TestRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -120,16 +120,16 @@ func TestRun(t *testing.T) {
 		time.Sleep(time.Until(s.member.now.Add(1000 * time.Hour)))
 		cfg := s.config(d, "down", "denies", "silent", "works")
 		check(runFor(t, 15*time.Second, cfg))
-		days := int(s.member.now.Sub(must(d.List())[0].FirstTime) / (25 * time.Hour))
-		if got := must(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(partsOf(d)) > 0 {
+		days := int(s.member.now.Sub(orPanic(d.List())[0].FirstTime) / (25 * time.Hour))
+		if got := orPanic(d.scan())[0]; days < 3 || len(got.bases) != 1+days || len(partsOf(d)) > 0 {
 			t.Errorf("after %d days, the bases are %v and the unfinished files %v", days, got.bases, partsOf(d))
 		}
 		cfg.Keep, s.step = time.Hour, 0
 		check(runFor(t, 15*time.Second, cfg))
-		if bases := must(d.scan())[0].bases; len(bases) != 1 {
-			t.Errorf("after thinning, the bases are %v", bases)
+		if bases := orPanic(d.scan())[0].bases; len(bases) != 1 {
+			t.Errorf("after pruning, the bases are %v", bases)
 		}
-		check(s.member.restored(d, Moment{}))
+		check(s.member.restored(d, PointInTime{}))
 		checkSound(t, d)
 	})
 }
@@ -183,10 +183,10 @@ func TestRunRepairs(t *testing.T) {
 					s.mu.Lock()
 					defer s.mu.Unlock()
 					s.quiet = true
-					tc.harm(d, must(d.scan())[0])
+					tc.harm(d, orPanic(d.scan())[0])
 				})
 				check(runFor(t, tc.within, s.config(d, "works")))
-				check(s.member.restored(d, Moment{}))
+				check(s.member.restored(d, PointInTime{}))
 				if want := s.member.store.Revision(); s.report.GetRevision() != want {
 					t.Errorf("the backup reports %v, want revision %d", s.report, want)
 				}
@@ -204,7 +204,7 @@ func TestRunFindsItsSeries(t *testing.T) {
 		other.put("other")
 		other.record(d)
 		check(runFor(t, 5*time.Second, s.config(d, "works")))
-		if all := must(d.scan()); len(all) != 2 || all[0].newest.revision != s.member.store.Revision() {
+		if all := orPanic(d.scan()); len(all) != 2 || all[0].newest.revision != s.member.store.Revision() {
 			t.Errorf("the files are %v, want the first series continued", filesOf(d))
 		}
 	})
@@ -223,10 +223,10 @@ func TestRunPassesAStrayMember(t *testing.T) {
 			return s.connect(ctx, endpoint), nil
 		}
 		check(runFor(t, 5*time.Second, cfg))
-		check(s.member.restored(d, Moment{}))
+		check(s.member.restored(d, PointInTime{}))
 		cfg.Endpoints = cfg.Endpoints[:2]
 		check(runFor(t, 5*time.Second, cfg))
-		if all := must(d.scan()); len(all) != 2 {
+		if all := orPanic(d.scan()); len(all) != 2 {
 			t.Errorf("without its cluster, the backup has the files %v, want a second series", filesOf(d))
 		}
 	})
@@ -238,7 +238,7 @@ func TestQuietBackupShowsItsAge(t *testing.T) {
 		s, d := &server{member: newMember(t, 1), step: time.Second / 2, quiet: true}, newDir()
 		time.Sleep(time.Until(s.member.now))
 		time.AfterFunc(10*time.Minute, func() {
-			if age := time.Since(must(d.List())[0].LastTime); age > idleInterval+time.Second {
+			if age := time.Since(orPanic(d.List())[0].LastTime); age > idleInterval+time.Second {
 				t.Errorf("the backup looks %v old", age)
 			}
 		})
@@ -246,7 +246,7 @@ func TestQuietBackupShowsItsAge(t *testing.T) {
 	})
 }
 
-func TestRunThinsBeforeItNeedsRoom(t *testing.T) {
+func TestRunPrunesBeforeItNeedsSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, d := days(t)
 		time.Sleep(time.Until(m.now))
@@ -264,7 +264,7 @@ func TestRunThinsBeforeItNeedsRoom(t *testing.T) {
 		}
 		cfg.Keep = twoDays
 		check(runFor(t, 5*time.Second, cfg))
-		if full || must(d.List())[0].FirstRevision == 2 {
+		if full || orPanic(d.List())[0].FirstRevision == 2 {
 			t.Errorf("the backup has deleted nothing")
 		}
 	})
@@ -272,8 +272,8 @@ func TestRunThinsBeforeItNeedsRoom(t *testing.T) {
 
 // partsOf returns the names of the unfinished files.
 func partsOf(d Dir) (names []string) {
-	for _, s := range must(d.scan()) {
-		names = append(names, must(d.FS.List(s.dir))...)
+	for _, s := range orPanic(d.scan()) {
+		names = append(names, orPanic(d.FS.List(s.dir))...)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return !partName.MatchString(name) })
 }

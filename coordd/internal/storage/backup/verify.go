@@ -9,10 +9,10 @@ import (
 
 // Verify reads every file, and applies the logs to copies of the bases, one at a time. It returns what can be
 // restored, and the files that are damaged or missing. It cannot notice that the oldest or the newest files are missing. The
-// directory may be thinned meanwhile.
+// directory may be pruned meanwhile.
 func (d Dir) Verify(open Opener) (ranges []Range, problems []error, err error) {
 	tried := map[file]bool{}
-	errScan := d.whileThinned(func(all []*series) bool {
+	errScan := d.whilePruned(func(all []*series) bool {
 		problems, err = nil, nil
 		for _, s := range all {
 			found, errRead := d.verify(s, tried, open)
@@ -73,7 +73,7 @@ func (d Dir) checkEnd(s *series, index uint64, deep bool) error {
 	}
 }
 
-// missing returns an error for each place where no file continues.
+// missing returns an error for each gap where no file continues.
 func (s *series) missing() (problems []error) {
 	if len(s.bases) == 0 {
 		return []error{fmt.Errorf("%s has no base", s.dir)}

@@ -61,21 +61,21 @@ type Report struct {
 	Rebuild *datadir.Rebuild
 }
 
-// Verdict says what a member's data need.
-type Verdict int
+// Diagnosis says what a member's data need.
+type Diagnosis int
 
 // The verdicts. NoData may mean that nothing is wrong or that everything is lost: only the
 // other members know.
 const (
-	Sound     Verdict = iota
-	Differs           // an alarm CORRUPT is active: the member needs another store
-	StoreLost         // the member needs another store; its log and vote are intact
-	LogLost           // a new member must replace this one
+	Sound     Diagnosis = iota
+	Differs             // an alarm CORRUPT is active: the member needs another store
+	StoreLost           // the member needs another store; its log and vote are intact
+	LogLost             // a new member must replace this one
 	NoData
 )
 
-// Verdict returns the verdict on the data.
-func (r *Report) Verdict() Verdict {
+// Diagnosis returns the result on the data.
+func (r *Report) Diagnosis() Diagnosis {
 	switch {
 	case r.Log.State == Missing && r.Store.State == Missing && (r.Rebuild == nil || !r.Rebuild.LogVoid):
 		return NoData

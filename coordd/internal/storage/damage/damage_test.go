@@ -126,7 +126,7 @@ func TestExamine(t *testing.T) {
 	for name, c := range map[string]struct {
 		applied, owner uint64
 		damage         func(t *testing.T, l datadir.Layout)
-		want           damage.Verdict
+		want           damage.Diagnosis
 		says           string // in Err
 	}{
 		"whole":               {3, self, func(*testing.T, datadir.Layout) {}, damage.Sound, ""},
@@ -178,7 +178,7 @@ func TestExamine(t *testing.T) {
 				t.Fatal(err)
 			}
 			found := r.Err()
-			if got := r.Verdict(); got != c.want || (found == nil) != (c.says == "") {
+			if got := r.Diagnosis(); got != c.want || (found == nil) != (c.says == "") {
 				t.Fatalf("verdict %d, %v, want %d\n%+v", got, found, c.want, r)
 			}
 			if c.says == "" {
@@ -193,7 +193,7 @@ func TestExamine(t *testing.T) {
 	}
 }
 
-// TestExamineKnowsInstallations: if the log has restarted at a received store, Examine
+// TestExamineKnowsInstallations: if the log has restarted at a received snapshot, Examine
 // treats that store as installed. A damaged delta in the same directory does not matter.
 func TestExamineKnowsInstallations(t *testing.T) {
 	l := member(t, 3, self)
@@ -213,7 +213,7 @@ func TestExamineKnowsInstallations(t *testing.T) {
 			remove(t, l.Store())
 		}
 		makeStore(t, received, 3, self)
-		if r, err := damage.Examine(l); err != nil || r.Verdict() != damage.Sound {
+		if r, err := damage.Examine(l); err != nil || r.Diagnosis() != damage.Sound {
 			t.Errorf("with a received store, old store removed %t: %+v, %v; want Sound", lose, r, err)
 		}
 		remove(t, received)

@@ -14,7 +14,7 @@ const RebuildFlag = "--rebuild-from-peers"
 // Err returns an error that matches [ErrDamaged], or nil if nothing is damaged. Its text is
 // one line that says what is damaged, what that means and how to repair it.
 func (r *Report) Err() error {
-	switch r.Verdict() {
+	switch r.Diagnosis() {
 	case Sound, NoData, Differs:
 		return nil
 	}
@@ -38,7 +38,7 @@ func (p *Part) String() string {
 
 // Meaning says what the state of the data means for the member.
 func (r *Report) Meaning() string {
-	switch r.Verdict() {
+	switch r.Diagnosis() {
 	case Differs:
 		return "All can be read, but by an alarm CORRUPT this member's store is not what the others have"
 	case StoreLost:
@@ -53,7 +53,7 @@ func (r *Report) Meaning() string {
 
 // Remedy says what to do.
 func (r *Report) Remedy() string {
-	switch v := r.Verdict(); {
+	switch v := r.Diagnosis(); {
 	case v == Sound:
 		return ""
 	case v == NoData:

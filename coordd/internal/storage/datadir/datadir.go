@@ -83,7 +83,7 @@ func (l Layout) Host() string { return filepath.Join(l.Member(), "host") }
 // BackupReport returns the path of the file with the last report of a continuous backup.
 func (l Layout) BackupReport() string { return filepath.Join(l.Member(), "backup") }
 
-// Snap returns the directory of the store and of received stores.
+// Snap returns the directory of the store and of received snapshots.
 func (l Layout) Snap() string { return filepath.Join(l.Member(), "snap") }
 
 // Store returns the path of the store.
@@ -130,8 +130,9 @@ func (id Identity) Encode() []byte {
 
 // DecodeIdentity reads the metadata of a log.
 func DecodeIdentity(b []byte) (Identity, error) {
-	if len(b) != 16 {
-		return Identity{}, fmt.Errorf("datadir: the log's metadata are of %d bytes, not 16: it is no log of coordd", len(b))
+	const identityBytes = 16
+	if len(b) != identityBytes {
+		return Identity{}, fmt.Errorf("datadir: the log's metadata are of %d bytes, not %d: it is no log of coordd", len(b), identityBytes)
 	}
 	return Identity{Cluster: binary.BigEndian.Uint64(b), Member: binary.BigEndian.Uint64(b[8:])}, nil
 }

@@ -31,11 +31,12 @@ func (l Layout) observer() string { return filepath.Join(l.Member(), "observer")
 
 // Observer returns the zero Observer for the directory of a member, and for a new one.
 func (l Layout) Observer(files disk.FS) (o Observer, err error) {
-	err = files.SyncDir(l.Member()) // a process may have ended in a change of the role, which a power cut could undo
+	err = files.SyncDir(l.Member()) // a process may have ended in a change of the role, which a power loss could undo
 	if err == nil {
 		err = disk.ReadFile(files, l.observer(), func(r *io.SectionReader) error {
 			n, err := fmt.Fscanf(r, observerFormat, &o.Cluster, &o.Last, &o.Epoch, &o.Next)
-			if n == 1 && r.Size() == 16 { // of an earlier release
+			const clusterIDDigits = 16
+			if n == 1 && r.Size() == clusterIDDigits { // of an earlier release
 				return nil
 			}
 			return err
@@ -52,7 +53,7 @@ func (l Layout) BecomeObserver(files disk.FS, o Observer) error {
 	if err := save(files, l.observer(), fmt.Appendf(nil, observerFormat, o.Cluster, o.Last, o.Epoch, o.Next)); err != nil {
 		return err
 	}
-	return l.PutLogAside(files, AsideLog{o.Last, o.Epoch})
+	return l.QuarantineLog(files, QuarantinedLog{o.Last, o.Epoch})
 }
 
 // BecomeMember makes the copy of an observer the store of a member. Its log begins after last, the last entry of the copy.
@@ -62,7 +63,7 @@ func (l Layout) BecomeMember(files disk.FS, id Identity, last wal.Position, opti
 	if err != nil {
 		return err
 	}
-	if err := l.PutLogAside(files, AsideLog{o.Last, o.Epoch}); err != nil { // a crash may have left one
+	if err := l.QuarantineLog(files, QuarantinedLog{o.Last, o.Epoch}); err != nil { // a crash may have left one
 		return err
 	}
 	if err := CreateLog(files, l.Log(), id, last, options); err != nil {
@@ -74,14 +75,14 @@ func (l Layout) BecomeMember(files disk.FS, id Identity, last wal.Position, opti
 // save makes a file with this content, durably, in place of one that is there. The member's directory must exist.
 func save(files disk.FS, name string, data []byte) error {
 	partial := name + ".partial"
-	_ = files.Remove(partial) // a crash may have left one; if it stays, NewDraft fails
-	draft, err := disk.NewDraft(files, partial)
+	_ = files.Remove(partial) // a crash may have left one; if it stays, NewPendingFile fails
+	pending, err := disk.NewPendingFile(files, partial)
 	if err == nil {
-		defer draft.Abort()
-		_, err = draft.Write(data)
+		defer pending.Abort()
+		_, err = pending.Write(data)
 	}
 	if err == nil {
-		err = draft.Commit(name)
+		err = pending.Commit(name)
 	}
 	if err != nil {
 		return fmt.Errorf("datadir: write %s: %w", name, err)

@@ -50,15 +50,21 @@ func wantOutcomes(t *testing.T, got map[string]int, want ...string) {
 
 func names(t *testing.T, m *Memory) string {
 	list, err := m.List("/")
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return strings.Join(list, " ")
 }
 
 func durableFile(t *testing.T, m *Memory, name, data string) File {
 	f := create(t, m, name)
 	write(t, f, data, 0)
-	must(t, f.Sync())
-	must(t, m.SyncDir("/"))
+	if err := f.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.SyncDir("/"); err != nil {
+		t.Fatal(err)
+	}
 	return f
 }
 
@@ -110,13 +116,41 @@ func TestCrashAndNames(t *testing.T) {
 		want []string
 	}{
 		{"create", func(t *testing.T, m *Memory) { create(t, m, "/x") }, []string{"", "x"}},
-		{"create, synced", func(t *testing.T, m *Memory) { create(t, m, "/x"); must(t, m.SyncDir("/")) }, []string{"x"}},
-		{"file synced, name not", func(t *testing.T, m *Memory) { must(t, create(t, m, "/x").Sync()) }, []string{"", "x"}},
-		{"remove", func(t *testing.T, m *Memory) { durableFile(t, m, "/x", "1"); must(t, m.Remove("/x")) }, []string{"", "x"}},
-		{"rename", func(t *testing.T, m *Memory) { durableFile(t, m, "/x", "1"); must(t, m.Rename("/x", "/y")) }, []string{"x", "y"}},
+		{"create, synced", func(t *testing.T, m *Memory) {
+			create(t, m, "/x")
+			if err := m.SyncDir("/"); err != nil {
+				t.Fatal(err)
+			}
+		}, []string{"x"}},
+		{"file synced, name not", func(t *testing.T, m *Memory) {
+			if err := create(t, m, "/x").Sync(); err != nil {
+				t.Fatal(err)
+			}
+		}, []string{"", "x"}},
+		{"remove", func(t *testing.T, m *Memory) {
+			durableFile(t, m, "/x", "1")
+			if err := m.Remove("/x"); err != nil {
+				t.Fatal(err)
+			}
+		}, []string{"", "x"}},
+		{"rename", func(t *testing.T, m *Memory) {
+			durableFile(t, m, "/x", "1")
+			if err := m.Rename("/x", "/y"); err != nil {
+				t.Fatal(err)
+			}
+		}, []string{"x", "y"}},
 		{"two creates in either order", func(t *testing.T, m *Memory) { create(t, m, "/x"); create(t, m, "/y") }, []string{"", "x", "y", "x y"}},
-		{"create and rename in order", func(t *testing.T, m *Memory) { create(t, m, "/x"); must(t, m.Rename("/x", "/y")) }, []string{"", "x", "y"}},
-		{"directory", func(t *testing.T, m *Memory) { must(t, m.MkdirAll("/d")) }, []string{"d"}},
+		{"create and rename in order", func(t *testing.T, m *Memory) {
+			create(t, m, "/x")
+			if err := m.Rename("/x", "/y"); err != nil {
+				t.Fatal(err)
+			}
+		}, []string{"", "x", "y"}},
+		{"directory", func(t *testing.T, m *Memory) {
+			if err := m.MkdirAll("/d"); err != nil {
+				t.Fatal(err)
+			}
+		}, []string{"d"}},
 	} {
 		t.Run(c.what, func(t *testing.T) { wantOutcomes(t, outcomes(t, c.set, names), c.want...) })
 	}
@@ -126,7 +160,9 @@ func TestCrashKillsHandlesAndLocks(t *testing.T) {
 	m := NewMemory()
 	f := durableFile(t, m, "/f", "1")
 	_, err := m.Lock("/lock")
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	m.Crash(1)
 	_, writeErr := f.WriteAt([]byte("2"), 0)
 	_, readErr := f.ReadAt(make([]byte, 1), 0)
@@ -165,7 +201,9 @@ func TestSyncDoesNotRepeatFailedWrites(t *testing.T) {
 			if f.Sync() == nil {
 				t.Fatal("the sync did not fail")
 			}
-			must(t, f.Sync())
+			if err := f.Sync(); err != nil {
+				t.Fatal(err)
+			}
 			wantContent(t, f, "new")
 		},
 		func(t *testing.T, m *Memory) string {

@@ -60,14 +60,18 @@ func contractFiles(t *testing.T, f FS, dir string) {
 	write(t, file, "hello", 3)
 	wantSize(t, file, 8)
 	wantContent(t, file, "\x00\x00\x00hello")
-	if n, err := file.ReadAt(make([]byte, 4), 6); n != 2 || err != io.EOF {
+	if n, err := file.ReadAt(make([]byte, 4), 6); n != 2 || err != io.EOF { //nolint:errorlint // package io compares with ==
 		t.Errorf("read over the end: %d, %v; want 2, EOF", n, err)
 	}
-	if n, err := file.ReadAt(make([]byte, 1), 8); n != 0 || err != io.EOF {
+	if n, err := file.ReadAt(make([]byte, 1), 8); n != 0 || err != io.EOF { //nolint:errorlint // package io compares with ==
 		t.Errorf("read at the end: %d, %v; want 0, EOF", n, err)
 	}
-	must(t, file.Sync())
-	must(t, file.Close())
+	if err := file.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if err := file.Close(); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := file.WriteAt([]byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
 		t.Errorf("write after close: %v", err)
 	}
@@ -75,47 +79,75 @@ func contractFiles(t *testing.T, f FS, dir string) {
 	wantContent(t, again, "\x00\x00\x00hello")
 	write(t, again, "w", 0)
 	wantContent(t, again, "w\x00\x00hello")
-	must(t, again.Close())
+	if err := again.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func contractNames(t *testing.T, f FS, dir string) {
 	one, two := path.Join(dir, "one"), path.Join(dir, "two")
 	file := create(t, f, one)
 	write(t, file, "1", 0)
-	must(t, create(t, f, two).Close())
+	if err := create(t, f, two).Close(); err != nil {
+		t.Fatal(err)
+	}
 	wantNames(t, f, dir, "one", "two")
-	must(t, f.Rename(one, two))
+	if err := f.Rename(one, two); err != nil {
+		t.Fatal(err)
+	}
 	wantNames(t, f, dir, "two")
 	write(t, file, "2", 1)
 	moved := open(t, f, two)
 	wantContent(t, moved, "12")
-	must(t, f.Remove(two))
+	if err := f.Remove(two); err != nil {
+		t.Fatal(err)
+	}
 	wantNames(t, f, dir)
 	wantContent(t, moved, "12")
-	must(t, file.Close())
-	must(t, moved.Close())
-	must(t, f.SyncDir(dir))
-	must(t, f.MkdirAll(dir))
-	must(t, f.Remove(dir))
+	if err := file.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := moved.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.SyncDir(dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.MkdirAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Remove(dir); err != nil {
+		t.Fatal(err)
+	}
 	wantNames(t, f, path.Dir(dir))
 }
 
 func contractLocks(t *testing.T, f FS, dir string) {
 	name := path.Join(dir, "lock")
 	held, err := f.Lock(name)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if _, err := f.Lock(name); !errors.Is(err, ErrLocked) {
 		t.Errorf("second lock: %v, want ErrLocked", err)
 	}
-	must(t, held.Close())
+	if err := held.Close(); err != nil {
+		t.Fatal(err)
+	}
 	held, err = f.Lock(name)
-	must(t, err)
-	must(t, held.Close())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := held.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func contractErrors(t *testing.T, f FS, dir string) {
 	name, missing := path.Join(dir, "x"), path.Join(dir, "missing")
-	must(t, create(t, f, name).Close())
+	if err := create(t, f, name).Close(); err != nil {
+		t.Fatal(err)
+	}
 	_, createExisting := f.Create(name)
 	_, createOrphan := f.Create(path.Join(missing, "x"))
 	_, openMissing := f.Open(missing)
@@ -144,24 +176,21 @@ func contractErrors(t *testing.T, f FS, dir string) {
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func create(t testing.TB, f FS, name string) File {
 	t.Helper()
 	file, err := f.Create(name)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return file
 }
 
 func open(t testing.TB, f FS, name string) File {
 	t.Helper()
 	file, err := f.Open(name)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return file
 }
 
@@ -175,9 +204,11 @@ func write(t testing.TB, file File, s string, off int64) {
 func content(t testing.TB, file File) []byte {
 	t.Helper()
 	size, err := file.Size()
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	b := make([]byte, size)
-	if n, err := file.ReadAt(b, 0); n != len(b) || err != nil && err != io.EOF {
+	if n, err := file.ReadAt(b, 0); n != len(b) || err != nil && !errors.Is(err, io.EOF) {
 		t.Fatalf("read: %d, %v", n, err)
 	}
 	return b
@@ -200,7 +231,9 @@ func wantSize(t testing.TB, file File, want int64) {
 func wantNames(t testing.TB, f FS, dir string, want ...string) {
 	t.Helper()
 	got, err := f.List(dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("names %q, want %q", got, want)
 	}

@@ -63,9 +63,9 @@ func MoveIf(fsys FS, from, to string, match func(name string) bool) (moved []str
 	return names, fsys.SyncDir(from)
 }
 
-// Draft is a new file that is written in order under a temporary name. It gets its own name only when it is durable. End it
+// PendingFile is a new file that is written in order under a temporary name. It gets its own name only when it is durable. End it
 // with Commit or Abort; after an error of Write, only Abort is useful.
-type Draft struct {
+type PendingFile struct {
 	File
 	fs    FS
 	name  string
@@ -73,25 +73,25 @@ type Draft struct {
 	ended bool
 }
 
-// NewDraft creates a file with a temporary name.
-func NewDraft(fsys FS, name string) (*Draft, error) {
+// NewPendingFile creates a file with a temporary name.
+func NewPendingFile(fsys FS, name string) (*PendingFile, error) {
 	file, err := fsys.Create(name)
-	return &Draft{File: file, fs: fsys, name: name}, err
+	return &PendingFile{File: file, fs: fsys, name: name}, err
 }
 
 // Write appends to the file.
-func (d *Draft) Write(data []byte) (int, error) {
+func (d *PendingFile) Write(data []byte) (int, error) {
 	n, err := d.WriteAt(data, d.bytes)
 	d.bytes += int64(n)
 	return n, err
 }
 
 // Written returns the number of bytes written so far.
-func (d *Draft) Written() int64 { return d.bytes }
+func (d *PendingFile) Written() int64 { return d.bytes }
 
 // Commit makes the file durable under a name in the same directory, and replaces an older file of that name. After an
 // error the file is removed, or complete if only the sync of the directory failed.
-func (d *Draft) Commit(name string) error {
+func (d *PendingFile) Commit(name string) error {
 	err := d.Sync()
 	if err == nil {
 		err = d.Close()
@@ -107,11 +107,11 @@ func (d *Draft) Commit(name string) error {
 }
 
 // Abort removes the file. After Commit or Abort it does nothing, so that it can be deferred.
-func (d *Draft) Abort() error {
+func (d *PendingFile) Abort() error {
 	if d.ended {
 		return nil
 	}
 	d.ended = true
-	d.Close() // the file is removed next, so an error does not matter
+	_ = d.Close() // the file is removed next, so an error does not matter
 	return d.fs.Remove(d.name)
 }

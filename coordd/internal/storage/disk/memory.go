@@ -1,7 +1,7 @@
 package disk
 
 import (
-	"cmp"
+	"errors"
 	"io"
 	"io/fs"
 	"path"
@@ -75,7 +75,7 @@ func (m *Memory) run(kind Kind, name string, operation func(injected error) erro
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err = operation(err); err == nil || err == io.EOF {
+	if err = operation(err); err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
 	return &fs.PathError{Op: string(kind), Path: name, Err: err}
@@ -91,7 +91,7 @@ func (m *Memory) do(kind Kind, name string, operation func(memfs.Link, *memfs.No
 	})
 }
 
-// find returns the place of a name and its node. node and at.Dir are nil if they do not exist.
+// find returns the link of a name and its node. node and at.Dir are nil if they do not exist.
 func (m *Memory) find(name string) (at memfs.Link, node *memfs.Node) {
 	at.Dir, node = m.tree.Root, m.tree.Root
 	for base := range strings.FieldsFuncSeq(path.Clean("/"+name), func(r rune) bool { return r == '/' }) {
@@ -163,7 +163,10 @@ func (m *Memory) Remove(name string) error {
 func (m *Memory) Rename(oldName, newName string) error {
 	return m.do(Rename, oldName, func(from memfs.Link, node *memfs.Node) error {
 		to, target := m.find(newName)
-		if err := cmp.Or(expect(node, false), expect(to.Dir, true)); err != nil {
+		if err := expect(node, false); err != nil {
+			return err
+		}
+		if err := expect(to.Dir, true); err != nil {
 			return err
 		}
 		if target.IsDir() {

@@ -126,7 +126,7 @@ func openLocked(name string, flag int) (io.Closer, error) {
 	if err = tryLock(f, flag != os.O_RDONLY); err == nil {
 		return f, nil
 	}
-	f.Close() // nothing was written
+	_ = f.Close() // nothing was written
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, fmt.Errorf("%w: %s", ErrLocked, name)
 	}

@@ -34,7 +34,7 @@ import (
 // or lacks a part.
 var ErrNotWhole = errors.New("the log of etcd is not whole")
 
-// Position is a place in the log. Its zero value is before the first entry.
+// Position is the index and term of an entry. Its zero value is before the first entry.
 type Position struct{ Term, Index uint64 }
 
 // Log is the content of a log.
@@ -142,10 +142,12 @@ const frameHeader = 8
 // frameSize returns the bytes of a frame's record and of its padding.
 func frameSize(header []byte) (record, padding int64) {
 	n := binary.LittleEndian.Uint64(header)
-	if n>>63 == 1 {
-		padding = int64(n >> 56 & 7)
+	// The highest byte is a flag for padding, and its length.
+	const sizeBits, padded, paddingMask = 56, 0x80, 0x07
+	if flags := n >> sizeBits; flags&padded != 0 {
+		padding = int64(flags & paddingMask)
 	}
-	return int64(n &^ (0xff << 56)), padding
+	return int64(n & (1<<sizeBits - 1)), padding
 }
 
 func (r *reader) segment(dir fs.FS, name string) error {
@@ -210,7 +212,7 @@ func (r *reader) record(b []byte) error {
 		if err != nil {
 			return err
 		}
-		if index > r.Last.Index { // the leader has sent its store: the log restarts after it
+		if index > r.Last.Index { // the leader has sent a snapshot: the log restarts after it
 			r.Last, r.Entries = Position{Term: term, Index: index}, nil
 		}
 	case typeState:

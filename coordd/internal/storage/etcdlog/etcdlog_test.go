@@ -19,9 +19,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// real returns a log that etcd 3.7.3 wrote for a new member with five puts, without the
+// etcdSegment returns a log that etcd 3.7.3 wrote for a new member with five puts, without the
 // zeros at its end.
-func real(t testing.TB) []byte {
+func etcdSegment(t testing.TB) []byte {
 	t.Helper()
 	data, err := os.ReadFile("testdata/etcd-3.7.3.wal")
 	if err != nil {
@@ -31,7 +31,7 @@ func real(t testing.TB) []byte {
 }
 
 func TestReadsWhatEtcdWrites(t *testing.T) {
-	data := append(real(t), make([]byte, 1000)...)
+	data := append(etcdSegment(t), make([]byte, 1000)...)
 	dir := fstest.MapFS{name(0, 0): {Data: data}, "0.tmp": {Data: make([]byte, 100)}}
 	if is, err := etcdlog.Is(dir); !is || err != nil {
 		t.Errorf("Is does not recognize a log of etcd: %v", err)
@@ -151,7 +151,7 @@ func TestRead(t *testing.T) {
 // TestEveryByteOfALogCounts: a truncated or changed log is refused, or ends with a whole
 // record.
 func TestEveryByteOfALogCounts(t *testing.T) {
-	data := real(t)
+	data := etcdSegment(t)
 	for i := range data {
 		changed := bytes.Clone(data)
 		changed[i] ^= 1
@@ -171,7 +171,7 @@ func TestEveryByteOfALogCounts(t *testing.T) {
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add(real(f), uint64(0))
+	f.Add(etcdSegment(f), uint64(0))
 	f.Add(begin().entries(1, 1).snapshot(2, 9).entries(2, 10).Bytes(), uint64(9))
 	f.Fuzz(func(t *testing.T, data []byte, behind uint64) {
 		dir := fstest.MapFS{name(0, 0): {Data: data}}

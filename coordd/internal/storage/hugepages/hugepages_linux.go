@@ -19,14 +19,14 @@ import (
 // used memory, so one large allocation could use all of its memory at once.
 const pieceBytes = 4 << 20
 
-// leastBytes is the smallest size that is worth the garbage collection in Expect.
-const leastBytes = 64 << 20
+// minBytes is the smallest size that is worth the garbage collection in Expect.
+const minBytes = 64 << 20
 
 // Expect requests huge pages for the next size bytes of the heap, until end is called. It makes the
 // process use at most pieceBytes more than before. It does nothing for a small size, or if the system
 // does not let processes choose (mode madvise).
 func Expect(size int64) (end func()) {
-	if size < leastBytes {
+	if size < minBytes {
 		return func() {}
 	}
 	if mode, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled"); err != nil || !bytes.Contains(mode, []byte("[madvise]")) {
@@ -39,11 +39,11 @@ func Expect(size int64) (end func()) {
 	}
 	_ = unix.Munmap(trial) // cannot fail for a new mapping
 
-	room := make([][]byte, size/pieceBytes) // the system allocates a page only when it is used
-	starts := make([]uintptr, len(room))
-	for i := range room {
-		room[i] = make([]byte, pieceBytes)
-		starts[i] = uintptr(unsafe.Pointer(unsafe.SliceData(room[i])))
+	pieces := make([][]byte, size/pieceBytes) // the system allocates a page only when it is used
+	starts := make([]uintptr, len(pieces))
+	for i := range pieces {
+		pieces[i] = make([]byte, pieceBytes)
+		starts[i] = uintptr(unsafe.Pointer(unsafe.SliceData(pieces[i])))
 	}
 	advise := func(advice uintptr) { // only advice: a failure changes nothing
 		for _, start := range starts {
@@ -51,7 +51,7 @@ func Expect(size int64) (end func()) {
 		}
 	}
 	advise(unix.MADV_HUGEPAGE)
-	runtime.KeepAlive(room)
-	runtime.GC() // the freed room stays in the heap, with the advice
+	runtime.KeepAlive(pieces)
+	runtime.GC() // the freed space stays in the heap, with the advice
 	return func() { advise(unix.MADV_NOHUGEPAGE) }
 }

@@ -28,8 +28,8 @@ var (
 	// ErrOtherLogs says that members whose logs were not compared may have acknowledged later
 	// entries.
 	ErrOtherLogs = errors.New("restore: the logs of too few members were compared")
-	// ErrInDoubt says that an alarm CORRUPT is active for the data.
-	ErrInDoubt = errors.New("restore: an alarm CORRUPT says that these data may be wrong")
+	// ErrCorruptAlarm says that an alarm CORRUPT is active for the data.
+	ErrCorruptAlarm = errors.New("restore: an alarm CORRUPT says that these data may be wrong")
 )
 
 // EtcdMember is the directory of a stopped etcd member.
@@ -98,7 +98,7 @@ type Converted struct {
 //
 // found must have a majority of the voters, unless newest says that no other member has a
 // later log. maxLearners is etcd's flag --max-learners; 0 means 1, its default. Convert fails with
-// [ErrOtherLogs], [ErrInDoubt], [etcdlog.ErrNotWhole] or [backend.ErrDamaged].
+// [ErrOtherLogs], [ErrCorruptAlarm], [etcdlog.ErrNotWhole] or [backend.ErrDamaged].
 func Convert(found []EtcdMember, to string, newest bool, maxLearners uint32) (made []Converted, err error) {
 	to = filepath.Clean(to)
 	building := to + ".converting"
@@ -191,7 +191,7 @@ func convertStore(from EtcdMember, to string, maxLearners uint32) (members []*co
 // fails if the alarm is for the member itself.
 func liftCorrupt(store *kvcore.Store, from EtcdMember) error {
 	if store.Corrupt(from.ID) {
-		return fmt.Errorf("%w: %s. Convert the directory of a member without the alarm, or repair etcd first", ErrInDoubt, from.Data)
+		return fmt.Errorf("%w: %s. Convert the directory of a member without the alarm, or repair etcd first", ErrCorruptAlarm, from.Data)
 	}
 	var lift []proto.Message
 	for _, a := range store.Alarms() {

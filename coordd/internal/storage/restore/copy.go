@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -39,9 +38,10 @@ func compareSum(file *io.SectionReader) error {
 
 // isStore reports whether a file begins like one of bbolt: with the magic number of its first page.
 func isStore(file io.ReaderAt) bool {
-	start := make([]byte, 20)
-	_, err := file.ReadAt(start, 0)
-	return err == nil && binary.LittleEndian.Uint32(start[16:]) == 0xED0CDAED
+	const boltMagic, pageHeaderBytes = 0xED0CDAED, 16
+	var magic [4]byte
+	_, err := file.ReadAt(magic[:], pageHeaderBytes)
+	return err == nil && binary.LittleEndian.Uint32(magic[:]) == boltMagic
 }
 
 // copyStore copies the bbolt file of a backup, durably. It checks the copy, because the backup may come through a pipe.
@@ -70,8 +70,13 @@ func copyStore(from, to string, skipHashCheck bool) (err error) {
 		return fmt.Errorf("%w: %s is incomplete: use another one. If it is a copy of a member's store, add --skip-hash-check", err, from)
 	case errors.Is(err, ErrChecksum):
 		return fmt.Errorf("%w: %s: use another one, or restore what is readable with --skip-hash-check", err, from)
+	case err != nil:
+		return fmt.Errorf("restore: copy the backup: %w", err)
 	}
-	if err := cmp.Or(err, file.Sync(), disk.OS().SyncDir(filepath.Dir(to))); err != nil {
+	if err := file.Sync(); err != nil {
+		return fmt.Errorf("restore: copy the backup: %w", err)
+	}
+	if err := disk.OS().SyncDir(filepath.Dir(to)); err != nil {
 		return fmt.Errorf("restore: copy the backup: %w", err)
 	}
 	return nil

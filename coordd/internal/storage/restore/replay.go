@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -250,9 +249,12 @@ func (p *replayer) translateV2(path, value string) (proto.Message, error) {
 	if !ok || !isAttributes {
 		return nil, nil
 	}
-	var m loggedMember
 	member, err := strconv.ParseUint(id, 16, 64)
-	if err := cmp.Or(err, json.Unmarshal([]byte(value), &m)); err != nil {
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	var m loggedMember
+	if err := json.Unmarshal([]byte(value), &m); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return &coordpb.MemberPublishRequest{Id: member, Name: m.Name, ClientUrls: m.ClientURLs}, nil

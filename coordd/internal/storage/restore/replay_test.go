@@ -165,7 +165,7 @@ func TestCorruptAlarms(t *testing.T) {
 	if err := newReplayer(store, kvcore.Etcd37, 1).apply(&raftpb.Entry{Index: new(uint64(1)), Data: alarm}); err != nil {
 		t.Fatal(err)
 	}
-	if err := liftCorrupt(store, EtcdMember{ID: 2}); !errors.Is(err, ErrInDoubt) || len(store.Alarms()) != 1 {
+	if err := liftCorrupt(store, EtcdMember{ID: 2}); !errors.Is(err, ErrCorruptAlarm) || len(store.Alarms()) != 1 {
 		t.Errorf("data of the corrupt member: %v, alarms %v; want ErrInDoubt, one alarm", err, store.Alarms())
 	}
 	if err := liftCorrupt(store, EtcdMember{ID: 1}); err != nil || len(store.Alarms()) != 0 {

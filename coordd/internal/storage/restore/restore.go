@@ -54,10 +54,10 @@ func Restore(cfg Config) error {
 }
 
 // Moment is [Restore] for a moment of the continuous backup in the directory cfg.Snapshot. It needs about as much memory as
-// a member. It returns the revision of the moment. It also fails with [backup.ErrNoMoment], [backup.ErrDamaged] and [*OpenError].
+// a member. It returns the revision of the moment. It also fails with [backup.ErrNoPointInTime], [backup.ErrDamaged] and [*OpenError].
 //
 // The ID of a cluster with several members depends on the restored state. So members that got different ones refuse each other.
-func Moment(cfg Config, m backup.Moment) (revision int64, done backup.Restored, err error) {
+func Moment(cfg Config, m backup.PointInTime) (revision int64, done backup.Restored, err error) {
 	err = restoreFrom(cfg, func(path string, cluster *member.Cluster) error {
 		var store *kvcore.Store
 		var err error

@@ -36,7 +36,7 @@ func Rewrite(path string, release kvcore.Release) (err error) {
 		return err
 	}
 	sum := sha256.New()
-	if err = file.Truncate(storeBytes); err == nil { // the old checksum may follow the pages, or room that bbolt has reserved
+	if err = file.Truncate(storeBytes); err == nil { // the old checksum may follow the pages, or space that bbolt has reserved
 		_, err = io.Copy(sum, file)
 	}
 	if err == nil {

@@ -22,7 +22,7 @@ type Installer struct {
 	Options kvcore.Options
 	// Open opens the store at Snaps.Store, and creates it if it does not exist.
 	Open func(path string) (backend.Backend, error)
-	// Records says that a received whole store has the format of a delta, and not that of Open.
+	// Records says that a received full snapshot has the format of a delta, and not that of Open.
 	// Observers get their stores so.
 	Records bool
 }
@@ -36,7 +36,10 @@ func (i Installer) Install(store *kvcore.Store, p wal.Position) error {
 		return err
 	}
 	if kind == Delta {
-		return cmp.Or(i.Snaps.Merge(p, store.Merge), checkEnd(store.Applied, p))
+		if err := i.Snaps.Merge(p, store.Merge); err != nil {
+			return err
+		}
+		return checkEnd(store.Applied, p)
 	}
 	b, err := i.replace(p)
 	if err != nil {
@@ -52,7 +55,7 @@ func checkEnd(applied func() (index, term uint64), p wal.Position) error {
 	return nil
 }
 
-// replace makes the received whole store of p the store, and opens it.
+// replace makes the received full snapshot of p the store, and opens it.
 func (i Installer) replace(p wal.Position) (b backend.Backend, err error) {
 	if err := i.Snaps.Install(p); err != nil {
 		return nil, err

@@ -2,7 +2,7 @@
 // member receives from its leader. It creates and opens the store, and installs those snapshots.
 //
 //	<dir>/db                                     the store
-//	<dir>/<term>-<index>.snap.db                 a received store, whole and durable (16 hex digits each)
+//	<dir>/<term>-<index>.snap.db                 a received snapshot, whole and durable (16 hex digits each)
 //	<dir>/<term>-<index>.delta                   the same, but only what db lacks
 //	<dir>/receive-<number>.tmp                   either, while it is received; useless after a restart
 //
@@ -106,10 +106,10 @@ func Verify(name string) error {
 	})
 }
 
-// Receiver receives one store, in order. Only one goroutine may use it. The caller must end
+// Receiver receives one snapshot, in order. Only one goroutine may use it. The caller must end
 // it with Commit or Abort; after an error of Write, only Abort is useful.
 type Receiver struct {
-	*disk.Draft
+	*disk.PendingFile
 	dir    *Dir
 	synced int64 // bytes
 }
@@ -117,28 +117,28 @@ type Receiver struct {
 // Receive starts a new temporary file.
 func (d *Dir) Receive() (*Receiver, error) {
 	for {
-		draft, err := disk.NewDraft(d.FS, path.Join(d.Path, partialName(d.received.Add(1))))
+		pending, err := disk.NewPendingFile(d.FS, path.Join(d.Path, partialName(d.received.Add(1))))
 		if !errors.Is(err, fs.ErrExist) { // else an earlier run has left it, and Clean has not removed it yet
-			return &Receiver{Draft: draft, dir: d}, err
+			return &Receiver{PendingFile: pending, dir: d}, err
 		}
 	}
 }
 
 // Write appends to the store.
 func (r *Receiver) Write(data []byte) (int, error) {
-	n, err := r.Draft.Write(data)
+	n, err := r.PendingFile.Write(data)
 	if err == nil && r.Written()-r.synced >= syncEveryBytes {
 		r.synced, err = r.Written(), r.Sync()
 	}
 	return n, err
 }
 
-// Commit makes the file durable as the received snapshot of p: see [disk.Draft.Commit].
+// Commit makes the file durable as the received snapshot of p: see [disk.PendingFile.Commit].
 func (r *Receiver) Commit(p wal.Position, kind Kind) error {
-	return r.Draft.Commit(r.dir.Received(p, kind))
+	return r.PendingFile.Commit(r.dir.Received(p, kind))
 }
 
-// Install renames the received whole store of p to [Dir.Store], replacing the store there,
+// Install renames the received full snapshot of p to [Dir.Store], replacing the store there,
 // and removes received snapshots that are useless after p. The new store is durable on
 // return. Install fails with [ErrNotReceived] if there is no such store. A process that has
 // the old store open keeps the old file.

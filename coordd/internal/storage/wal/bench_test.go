@@ -11,7 +11,9 @@ import (
 // BenchmarkSave saves and syncs 4 KiB on the machine's disk.
 func BenchmarkSave(b *testing.B) {
 	l, err := Defaults().Create(disk.OS(), path.Join(b.TempDir(), "wal"), nil, Position{}, nil)
-	must(b, err)
+	if err != nil {
+		b.Fatal(err)
+	}
 	e := entry(0, 1)
 	e.Data = make([]byte, 4096)
 	list := []*raftpb.Entry{e}
@@ -21,7 +23,11 @@ func BenchmarkSave(b *testing.B) {
 	for b.Loop() {
 		*e.Index++
 		*hs.Commit = *e.Index - 1
-		must(b, l.Save(hs, list, true))
+		if err := l.Save(hs, list, true); err != nil {
+			b.Fatal(err)
+		}
 	}
-	must(b, l.Close())
+	if err := l.Close(); err != nil {
+		b.Fatal(err)
+	}
 }

@@ -278,7 +278,7 @@ func TestCrashCheckComplains(t *testing.T) {
 	}
 }
 
-// TestWhatOpenReturnsIsDurable restarts a member without a power cut, after a failed sync or
+// TestWhatOpenReturnsIsDurable restarts a member without a power loss, after a failed sync or
 // a kill. The member reads its last frame from the page cache. What Open returns must be
 // durable, because the member votes and acknowledges by it.
 func TestWhatOpenReturnsIsDurable(t *testing.T) {
@@ -286,20 +286,26 @@ func TestWhatOpenReturnsIsDurable(t *testing.T) {
 		m := disk.NewMemory()
 		o := Options{SegmentSize: 64 << 10}
 		l := newLog(t, m, o)
-		must(t, l.Save(hardOf(1, 1, 0), entries(1, 3, 1), true))
+		if err := l.Save(hardOf(1, 1, 0), entries(1, 3, 1), true); err != nil {
+			t.Fatal(err)
+		}
 		m.SetFault(disk.FailNth(1, errPower, func(op disk.Op) bool { return op.Kind == disk.Sync }))
 		if err := l.Save(nil, entries(4, 5, 1), true); !errors.Is(err, errPower) {
 			t.Fatalf("save on a failed disk: %v", err)
 		}
 		l.Close() // fails like everything after the first error
 		l, got, err := o.Open(m, dir)
-		must(t, err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		want := len(got.Entries)
 		if want != 5 {
 			t.Fatalf("Open returns %d entries from the page cache, want 5", want)
 		}
 		if seed%2 == 0 {
-			must(t, l.Save(nil, entries(6, 6, 1), true))
+			if err := l.Save(nil, entries(6, 6, 1), true); err != nil {
+				t.Fatal(err)
+			}
 			want++
 		}
 		m.Crash(seed)

@@ -28,13 +28,17 @@ func newSample(t testing.TB) *sample {
 	for len(l.segments) < 3 || l.end-headerSize < 300 {
 		i++
 		s.lastFrame = l.end
-		must(t, l.Save(hardOf(1, 1, i-1), entries(i, i, 1), true))
+		if err := l.Save(hardOf(1, 1, i-1), entries(i, i, 1), true); err != nil {
+			t.Fatal(err)
+		}
 	}
 	s.endsAt = l.end
 	for _, info := range l.segments {
 		s.names = append(s.names, info.Name)
 	}
-	must(t, l.Close())
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 	s.whole = recovered(hardOf(1, 1, i-1), Position{}, entries(1, i, 1))
 	s.lastGone = recovered(hardOf(1, 1, i-2), Position{}, entries(1, i-1, 1))
 	return s
@@ -43,27 +47,45 @@ func newSample(t testing.TB) *sample {
 func readFile(t testing.TB, m *disk.Memory, name string) []byte {
 	t.Helper()
 	f, err := m.Open(name)
-	must(t, err)
-	size, err := f.Size()
-	must(t, err)
-	b := make([]byte, size)
-	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
+	if err != nil {
 		t.Fatal(err)
 	}
-	must(t, f.Close())
+	size, err := f.Size()
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := make([]byte, size)
+	if _, err := f.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
 	return b
 }
 
 func writeFile(t testing.TB, m *disk.Memory, name string, b []byte) {
 	t.Helper()
-	must(t, m.Remove(name))
+	if err := m.Remove(name); err != nil {
+		t.Fatal(err)
+	}
 	f, err := m.Create(name)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	_, err = f.WriteAt(b, 0)
-	must(t, err)
-	must(t, f.Sync())
-	must(t, f.Close())
-	must(t, m.SyncDir(path.Dir(name)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.SyncDir(path.Dir(name)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestEveryByteDamaged flips a bit of each byte of every segment.
@@ -102,7 +124,9 @@ func TestEveryByteDamaged(t *testing.T) {
 				wantRecovered(t, got, s.whole)
 			}
 			if l != nil {
-				must(t, l.Close())
+				if err := l.Close(); err != nil {
+					t.Fatal(err)
+				}
 			}
 			writeFile(t, s.disk, name, good)
 		}
@@ -138,17 +162,29 @@ func TestDamageIsRefused(t *testing.T) {
 		{"segment empty", func(t *testing.T, s *sample) {
 			edit(t, s, 2, func([]byte) []byte { return nil })
 		}, "segment header"},
-		{"segment missing", func(t *testing.T, s *sample) { must(t, s.disk.Remove(s.names[1])) }, "sequence 3 follows 1"},
+		{"segment missing", func(t *testing.T, s *sample) {
+			if err := s.disk.Remove(s.names[1]); err != nil {
+				t.Fatal(err)
+			}
+		}, "sequence 3 follows 1"},
 		{"segment twice", func(t *testing.T, s *sample) {
 			f, err := s.disk.Create(path.Join(dir, segmentName(2, 999)))
-			must(t, err)
-			must(t, f.Close())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := f.Close(); err != nil {
+				t.Fatal(err)
+			}
 		}, "sequence 2 follows 2"},
 		{"segment under another name", func(t *testing.T, s *sample) {
-			must(t, s.disk.Rename(s.names[2], path.Join(dir, segmentName(3, 999))))
+			if err := s.disk.Rename(s.names[2], path.Join(dir, segmentName(3, 999))); err != nil {
+				t.Fatal(err)
+			}
 		}, "the header is of"},
 		{"invalid segment name", func(t *testing.T, s *sample) {
-			must(t, s.disk.Rename(s.names[2], path.Join(dir, "3-1.wal")))
+			if err := s.disk.Rename(s.names[2], path.Join(dir, "3-1.wal")); err != nil {
+				t.Fatal(err)
+			}
 		}, "not a segment's name"},
 		{"segment of another log", func(t *testing.T, s *sample) {
 			writeFile(t, s.disk, s.names[2], readFile(t, newSample(t).disk, s.names[2]))
@@ -196,7 +232,9 @@ func TestStaleFramesAreNotTaken(t *testing.T) {
 				t.Errorf("Open after a refused repair: %v, want the refusal", err)
 			}
 			l, got, err := small.Open(s.disk, dir)
-			must(t, err)
+			if err != nil {
+				t.Fatal(err)
+			}
 			if got.TornBytes == 0 {
 				t.Error("Open repairs nothing, or repaired the log before it was allowed to")
 			}
@@ -231,11 +269,17 @@ func FuzzOpen(f *testing.F) {
 			data = fuzzSegment(data)
 		}
 		m := disk.NewMemory()
-		must(t, m.MkdirAll(dir))
+		if err := m.MkdirAll(dir); err != nil {
+			t.Fatal(err)
+		}
 		name := path.Join(dir, segmentName(1, 1))
 		file, err := m.Create(name)
-		must(t, err)
-		must(t, file.Close())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := file.Close(); err != nil {
+			t.Fatal(err)
+		}
 		writeFile(t, m, name, data)
 		l, r, err := small.Open(m, dir)
 		if err != nil {
@@ -251,7 +295,9 @@ func FuzzOpen(f *testing.F) {
 			}
 		}
 		if next++; next != 0 {
-			must(t, l.Save(nil, entries(next, next, 1), true))
+			if err := l.Save(nil, entries(next, next, 1), true); err != nil {
+				t.Fatal(err)
+			}
 			r.Entries = append(r.Entries, entry(next, 1))
 		}
 		r.TornBytes = 0

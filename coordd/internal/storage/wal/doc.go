@@ -72,7 +72,7 @@
 // looks for such a header at every 8-byte boundary up to the end of the segment. A frame header has
 // its own CRC. So this takes one pass, whatever lengths the headers claim, and a header is proof
 // even if its own payload is torn. That CRC includes salt, sequence and offset. So bytes from
-// another place or another log do not pass as a frame here, and neither does a value from a user
+// another position or another log do not pass as a frame here, and neither does a value from a user
 // who knows this format.
 //
 // Some data that Open finds may be only in the page cache: the process before may have been killed

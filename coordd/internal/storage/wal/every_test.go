@@ -32,7 +32,9 @@ type ruined struct {
 func newRuined(t *testing.T) *ruined {
 	r := &ruined{sample: newSample(t), t: t}
 	l, got, err := small.Open(r.disk, dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	data := readFile(t, r.disk, r.names[len(r.names)-1])
 	for at := int64(headerSize); at < r.endsAt; at += alignment {
 		if l.framing.isHeader(data[at:], at) {
@@ -41,7 +43,9 @@ func newRuined(t *testing.T) *ruined {
 	}
 	r.frames = append(r.frames, r.endsAt)
 	r.first = got.Entries[len(got.Entries)-1].GetIndex() - uint64(len(r.frames)-2)
-	must(t, l.Close())
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 	return r
 }
 
@@ -69,7 +73,9 @@ func (r *ruined) judge(name string, from, to int64) error {
 		}
 		return nil
 	}
-	must(r.t, l.Close())
+	if err := l.Close(); err != nil {
+		r.t.Fatal(err)
+	}
 	got.TornBytes = 0
 	if same(got, r.whole) {
 		r.meaningless++

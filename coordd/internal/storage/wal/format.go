@@ -23,6 +23,14 @@ const (
 	maxFrame    = 1 << 30 // bytes
 
 	recordHeader = 24
+
+	headerCRCOffset = 12 // of fixedHeader.CRC
+
+	// Offsets in the header of a frame.
+	frameCRCOffset    = 4
+	frameNumberOffset = 8
+	frameLengthOffset = 16
+	frameChainOffset  = 20
 )
 
 type recordKind uint8
@@ -77,7 +85,7 @@ func (h *header) encode() []byte {
 	f.Version, f.CRC, f.MetadataBytes = version, 0, uint32(len(h.metadata))
 	_, _ = binary.Encode(b, binary.LittleEndian, &f) // cannot fail: f has a fixed size, and fits
 	copy(b[headerFixed:], h.metadata)
-	binary.LittleEndian.PutUint32(b[12:], crc32.Checksum(b, castagnoli))
+	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b, castagnoli))
 	return b
 }
 
@@ -89,7 +97,7 @@ func decodeHeader(b []byte) (*header, error) {
 	b = bytes.Clone(b[:headerSize])
 	h := &header{}
 	_, _ = binary.Decode(b, binary.LittleEndian, &h.fixedHeader) // cannot fail: b is long enough
-	clear(b[12:16])                                              // the place of the CRC
+	clear(b[headerCRCOffset:][:crc32.Size])
 	switch sum := crc32.Checksum(b, castagnoli); {
 	case string(h.Magic[:]) != segmentMagic:
 		return nil, fmt.Errorf("segment header: magic %q, want %q", h.Magic, segmentMagic)
@@ -104,7 +112,7 @@ func decodeHeader(b []byte) (*header, error) {
 	return h, nil
 }
 
-// framing is the place of the next frame in a segment, and what its checksums continue.
+// framing is the position of the next frame in a segment, and what its checksums continue.
 type framing struct {
 	seed   uint32 // the CRC of salt and sequence
 	end    int64  // bytes of the segment in use
@@ -112,13 +120,13 @@ type framing struct {
 	chain  uint32 // of the last frame
 }
 
-// framing returns the place of the segment's first frame.
+// framing returns the position of the segment's first frame.
 func (h *header) framing() framing {
 	seed := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, h.Salt), h.Sequence)
 	return framing{crc32.Checksum(seed, castagnoli), headerSize, h.Number, h.Chain}
 }
 
-// after returns the place behind the next frame, which includes its padding.
+// after returns the position behind the next frame, which includes its padding.
 func (f framing) after(frame []byte) framing {
 	return framing{f.seed, f.end + int64(len(frame)), f.number + 1, crc32.Update(f.chain, castagnoli, frame[frameHeader:])}
 }
@@ -129,15 +137,15 @@ func (f framing) sum(frame []byte, offset int64) uint32 {
 	return crc32.Update(f.seed^uint32(offset/alignment), castagnoli, frame[8:frameHeader])
 }
 
-// seal writes the header of the next frame, and returns the place behind it. The payload of length bytes and its
+// seal writes the header of the next frame, and returns the position behind it. The payload of length bytes and its
 // padding must already be in frame.
 func (f framing) seal(frame []byte, length int) framing {
 	le, next := binary.LittleEndian, f.after(frame)
 	le.PutUint32(frame, frameMagic)
-	le.PutUint64(frame[8:], f.number)
-	le.PutUint32(frame[16:], uint32(length))
-	le.PutUint32(frame[20:], next.chain)
-	le.PutUint32(frame[4:], f.sum(frame, f.end))
+	le.PutUint64(frame[frameNumberOffset:], f.number)
+	le.PutUint32(frame[frameLengthOffset:], uint32(length))
+	le.PutUint32(frame[frameChainOffset:], next.chain)
+	le.PutUint32(frame[frameCRCOffset:], f.sum(frame, f.end))
 	return next
 }
 
@@ -147,7 +155,7 @@ func (f framing) isHeader(b []byte, offset int64) bool {
 	return len(b) >= frameHeader && le.Uint32(b) == frameMagic && le.Uint32(b[4:]) == f.sum(b, offset)
 }
 
-// parse returns the payload of the next frame in a segment, and the place behind it. The error says why the frame is
+// parse returns the payload of the next frame in a segment, and the position behind it. The error says why the frame is
 // not whole.
 func (f framing) parse(segment []byte) (payload []byte, next framing, err error) {
 	le, b := binary.LittleEndian, segment[f.end:]
@@ -158,16 +166,16 @@ func (f framing) parse(segment []byte) (payload []byte, next framing, err error)
 		return nil, f, fmt.Errorf("frame header: magic %08x, want %08x", le.Uint32(b), frameMagic)
 	case !f.isHeader(b, f.end):
 		return nil, f, errors.New("frame header: checksum mismatch")
-	case le.Uint64(b[8:]) != f.number:
-		return nil, f, fmt.Errorf("frame header: number %d, want %d", le.Uint64(b[8:]), f.number)
+	case le.Uint64(b[frameNumberOffset:]) != f.number:
+		return nil, f, fmt.Errorf("frame header: number %d, want %d", le.Uint64(b[frameNumberOffset:]), f.number)
 	}
-	length := int64(le.Uint32(b[16:]))
+	length := int64(le.Uint32(b[frameLengthOffset:]))
 	size := frameHeader + pad(length)
 	if size > int64(len(b)) {
 		return nil, f, fmt.Errorf("frame: %d bytes, %d left in the segment", size, len(b))
 	}
 	next = f.after(b[:size])
-	if want := le.Uint32(b[20:]); next.chain != want {
+	if want := le.Uint32(b[frameChainOffset:]); next.chain != want {
 		return nil, f, fmt.Errorf("frame: checksum %08x, want %08x", next.chain, want)
 	}
 	return b[frameHeader : frameHeader+length], next, nil
@@ -175,7 +183,7 @@ func (f framing) parse(segment []byte) (payload []byte, next framing, err error)
 
 func pad[T int | int64](n T) T { return (n + alignment - 1) &^ (alignment - 1) }
 
-// appendRecord appends a record to a frame. An empty frame first gets room for its header.
+// appendRecord appends a record to a frame. An empty frame first gets space for its header.
 // a and b are term and index, or term and vote.
 func appendRecord(dst []byte, kind recordKind, entryType uint8, a, b uint64, data []byte) []byte {
 	if len(dst) == 0 {
@@ -200,7 +208,7 @@ func appendSnapshot(dst []byte, p Position) []byte {
 	return appendRecord(dst, snapshotRecord, 0, p.Term, p.Index, nil)
 }
 
-// nextRecord returns the first record of payload without its place, and the rest of payload. An entry's data are part of payload.
+// nextRecord returns the first record of payload without its position, and the rest of payload. An entry's data are part of payload.
 func nextRecord(payload []byte) (r Record, rest []byte, err error) {
 	if len(payload) < recordHeader {
 		return r, nil, fmt.Errorf("record: %d bytes left, want at least %d", len(payload), recordHeader)

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Record is one record of a log, with its place. Exactly one of Entry, HardState and
+// Record is one record of a log, with its position. Exactly one of Entry, HardState and
 // Snapshot is set.
 type Record struct {
 	Segment string // its file's name

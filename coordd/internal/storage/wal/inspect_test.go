@@ -33,7 +33,9 @@ func TestInspectSeesWhatOpenRecovers(t *testing.T) {
 			got.HardState = r.HardState
 		}
 	})
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	got.Metadata, got.Snapshot, got.TornBytes = report.Metadata, report.Snapshot, report.TornBytes
 	if diff := cmp.Diff(s.whole, &got, protocmp.Transform()); diff != "" {
 		t.Errorf("content (-opened +inspected):\n%s", diff)

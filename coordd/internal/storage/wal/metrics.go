@@ -12,11 +12,11 @@ func newMetrics() metrics {
 	buckets := prometheus.ExponentialBuckets(0.001, 2, 14) // etcd's: 1 ms to 8 s
 	return metrics{
 		write: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_write_duration_seconds",
-			Help: "Time that the log's writes took to reach the system's cache.", Buckets: buckets}),
+			Help: "Duration of writes of the log to the page cache.", Buckets: buckets}),
 		sync: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds",
-			Help: "Time that the log's fdatasync took.", Buckets: buckets}),
+			Help: "Duration of fdatasync of the log.", Buckets: buckets}),
 		bytes: prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_disk_wal_write_bytes_total",
-			Help: "Bytes written to the log."}),
+			Help: "Total bytes written to the log."}),
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Damage is an [ErrCorrupt] with the place of the damage.
+// Damage is an [ErrCorrupt] with the position of the damage.
 type Damage struct {
 	File   string // path of the file; from Inspect its name
 	Offset int64  // bytes

@@ -34,15 +34,15 @@ func parseSegmentName(name string) (sequence, first uint64, ok bool) {
 }
 
 // prepare creates a segment of durable zeros, under a temporary name.
-func (l *Log) prepare(sequence uint64) (*disk.Draft, error) {
-	draft, err := disk.NewDraft(l.fs, path.Join(l.dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt)))
+func (l *Log) prepare(sequence uint64) (*disk.PendingFile, error) {
+	pending, err := disk.NewPendingFile(l.fs, path.Join(l.dir, fmt.Sprintf("%016x%s", sequence, unfinishedExt)))
 	if err != nil {
 		return nil, err
 	}
-	if err := l.fillZeros(draft, 0, l.options.segmentSize(sequence)); err != nil {
-		return nil, errors.Join(err, draft.Abort())
+	if err := l.fillZeros(pending, 0, l.options.segmentSize(sequence)); err != nil {
+		return nil, errors.Join(err, pending.Abort())
 	}
-	return draft, nil
+	return pending, nil
 }
 
 // fillZeros writes zeros between two offsets and syncs the file. Close interrupts it.
@@ -65,23 +65,23 @@ func (l *Log) prepareNext() {
 	if l.next != nil || !l.options.Background {
 		return
 	}
-	next, sequence := make(chan *disk.Draft, 1), l.header.Sequence+1
+	next, sequence := make(chan *disk.PendingFile, 1), l.header.Sequence+1
 	l.next = next
 	go func() {
-		draft, _ := l.prepare(sequence) // after an error, roll tries again: a full disk may have room by then
-		next <- draft
+		pending, _ := l.prepare(sequence) // after an error, roll tries again: a full disk may have space by then
+		next <- pending
 	}()
 }
 
 // takeNext waits for prepareNext. It returns nil if that was not called, or has failed.
-func (l *Log) takeNext() (draft *disk.Draft) {
+func (l *Log) takeNext() (pending *disk.PendingFile) {
 	if l.next != nil {
-		draft, l.next = <-l.next, nil
+		pending, l.next = <-l.next, nil
 	}
-	return draft
+	return pending
 }
 
-// roll begins a new segment with room for a frame of frameSize bytes.
+// roll begins a new segment with space for a frame of frameSize bytes.
 func (l *Log) roll(frameSize int64) error {
 	sequence := l.header.Sequence + 1
 	h := &header{metadata: l.header.metadata, fixedHeader: fixedHeader{
@@ -110,22 +110,22 @@ func (l *Log) roll(frameSize int64) error {
 
 // createSegment gives a segment its zeros, then its header, and then its name, each durably.
 func (l *Log) createSegment(name string, h *header) (_ disk.File, err error) {
-	draft := l.takeNext()
-	if draft == nil {
-		if draft, err = l.prepare(h.Sequence); err != nil {
+	pending := l.takeNext()
+	if pending == nil {
+		if pending, err = l.prepare(h.Sequence); err != nil {
 			return nil, err
 		}
 	}
-	defer draft.Abort()
+	defer pending.Abort()
 	if filled := l.options.segmentSize(h.Sequence); h.Size > filled {
-		if err := l.fillZeros(draft, filled, h.Size); err != nil {
+		if err := l.fillZeros(pending, filled, h.Size); err != nil {
 			return nil, err
 		}
 	}
-	if _, err := draft.WriteAt(h.encode(), 0); err != nil {
+	if _, err := pending.WriteAt(h.encode(), 0); err != nil {
 		return nil, err
 	}
-	if err := draft.Commit(name); err != nil {
+	if err := pending.Commit(name); err != nil {
 		return nil, err
 	}
 	return l.fs.Open(name)

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -33,7 +32,7 @@ const (
 	maxIdleBuffer = 4 << 20
 )
 
-// Position is a place in the log: an entry's index and term. The zero Position is before the first entry.
+// Position is the index and term of an entry. The zero Position is before the first entry.
 type Position struct{ Index, Term uint64 }
 
 // Log is an open write-ahead log. Its methods are safe for concurrent use. Methods that write run one
@@ -56,12 +55,12 @@ type Log struct {
 	name   string  // path of file
 	header *header // of the active segment
 	framing
-	segments []Segment        // oldest first, the active one last
-	next     chan *disk.Draft // see prepareNext
+	segments []Segment              // oldest first, the active one last
+	next     chan *disk.PendingFile // see prepareNext
 	// written is the state recorded in the frames on disk. pending is the state after the
 	// next frame.
 	written, pending state
-	buf              []byte // the next frame: room for its header, then the records so far
+	buf              []byte // the next frame: space for its header, then the records so far
 }
 
 // state is the state of the log after some frame.
@@ -102,8 +101,12 @@ func (o Options) Create(fsys disk.FS, dir string, metadata []byte, snap Position
 	if err := fsys.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("wal: create: %w", err)
 	}
-	if exists, err := Exists(fsys, dir); err != nil || exists {
-		return nil, cmp.Or(err, fmt.Errorf("wal: create in %s: %w", dir, fs.ErrExist))
+	exists, err := Exists(fsys, dir)
+	if err != nil {
+		return nil, err
+	}
+	if exists {
+		return nil, fmt.Errorf("wal: create in %s: %w", dir, fs.ErrExist)
 	}
 	if err := disk.RemoveIf(fsys, dir, isUnfinished); err != nil {
 		return nil, fmt.Errorf("wal: create: %w", err)

@@ -21,13 +21,6 @@ const dir = "/data/wal"
 // small makes segments of a few frames, without a goroutine, so that a test's operations come in one order.
 var small = Options{SegmentSize: headerSize + 512}
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func entry(index, term uint64) *raftpb.Entry {
 	data := fmt.Sprintf("entry %d of term %d", index, term)
 	return &raftpb.Entry{Index: new(index), Term: new(term), Type: raftpb.EntryNormal.Enum(), Data: []byte(data)}
@@ -48,15 +41,21 @@ func hardOf(term, vote, commit uint64) *raftpb.HardState {
 func newLog(t testing.TB, fsys disk.FS, o Options) *Log {
 	t.Helper()
 	l, err := o.Create(fsys, dir, []byte("meta"), Position{}, nil)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return l
 }
 
 func reopen(t testing.TB, l *Log) (*Log, *Recovered) {
 	t.Helper()
-	must(t, l.Close())
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 	next, r, err := l.options.Open(l.fs, l.dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return next, r
 }
 
@@ -113,9 +112,13 @@ func TestReopenAfterEveryStep(t *testing.T) {
 	for _, o := range []Options{small, {SegmentSize: 1 << 20, Background: true}} {
 		t.Run(fmt.Sprint(o.SegmentSize), func(t *testing.T) {
 			l, err := o.Create(disk.NewMemory(), dir, []byte("meta"), start, hardOf(2, 1, 7))
-			must(t, err)
+			if err != nil {
+				t.Fatal(err)
+			}
 			for _, step := range steps {
-				must(t, step.do(l))
+				if err := step.do(l); err != nil {
+					t.Fatal(err)
+				}
 				var got *Recovered
 				l, got = reopen(t, l)
 				if d := diff(step.want, got); d != "" {
@@ -123,7 +126,9 @@ func TestReopenAfterEveryStep(t *testing.T) {
 				}
 				ids[got.ID] = true
 			}
-			must(t, l.Close())
+			if err := l.Close(); err != nil {
+				t.Fatal(err)
+			}
 		})
 	}
 	if len(ids) != 2 {
@@ -134,18 +139,26 @@ func TestReopenAfterEveryStep(t *testing.T) {
 func TestOnOS(t *testing.T) {
 	dir := path.Join(t.TempDir(), "wal")
 	l, err := (Options{SegmentSize: 64 << 10, Background: true}).Create(disk.OS(), dir, []byte("meta"), Position{}, nil)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for i := range uint64(200) {
 		e := entry(i+1, 1)
 		e.Data = []byte(strings.Repeat("x", 1000))
-		must(t, l.Save(hardOf(1, 1, i), []*raftpb.Entry{e}, true))
+		if err := l.Save(hardOf(1, 1, i), []*raftpb.Entry{e}, true); err != nil {
+			t.Fatal(err)
+		}
 	}
-	must(t, l.Release(100))
+	if err := l.Release(100); err != nil {
+		t.Fatal(err)
+	}
 	l, got := reopen(t, l)
 	if len(got.Entries) < 100 || len(got.Entries) == 200 || got.Entries[len(got.Entries)-1].GetIndex() != 200 {
 		t.Errorf("%d entries after %v", len(got.Entries), got.Snapshot)
 	}
-	must(t, l.Close())
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestSegmentsGrow(t *testing.T) {
@@ -154,7 +167,9 @@ func TestSegmentsGrow(t *testing.T) {
 	for i := range uint64(16) {
 		e := entry(i+1, 1)
 		e.Data = make([]byte, 1<<20)
-		must(t, l.Save(nil, []*raftpb.Entry{e}, true))
+		if err := l.Save(nil, []*raftpb.Entry{e}, true); err != nil {
+			t.Fatal(err)
+		}
 	}
 	l, _ = reopen(t, l)
 	var mebibytes []int
@@ -164,16 +179,22 @@ func TestSegmentsGrow(t *testing.T) {
 	if d := cmp.Diff([]int{2, 4, 8, 8}, mebibytes); d != "" {
 		t.Errorf("MiB of the segments (-want +got):\n%s", d)
 	}
-	must(t, l.Close())
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestSaveDoesNotAllocate(t *testing.T) {
 	l, err := (Options{SegmentSize: 1 << 20}).Create(disk.OS(), path.Join(t.TempDir(), "wal"), nil, Position{}, nil)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	list, hs := entries(1, 10, 1), hardOf(1, 1, 0)
 	allocs := testing.AllocsPerRun(20, func() {
 		*hs.Commit = list[0].GetIndex() - 1
-		must(t, l.Save(hs, list, true))
+		if err := l.Save(hs, list, true); err != nil {
+			t.Fatal(err)
+		}
 		for _, e := range list {
 			*e.Index += uint64(len(list))
 		}
@@ -181,7 +202,9 @@ func TestSaveDoesNotAllocate(t *testing.T) {
 	if allocs > 0 {
 		t.Errorf("%v allocations per Save, want none", allocs)
 	}
-	must(t, l.Close())
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestCreateAndExists(t *testing.T) {
@@ -192,7 +215,9 @@ func TestCreateAndExists(t *testing.T) {
 	if _, _, err := small.Open(m, dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("open: %v, want ErrNotExist", err)
 	}
-	must(t, newLog(t, m, small).Close())
+	if err := newLog(t, m, small).Close(); err != nil {
+		t.Fatal(err)
+	}
 	if ok, err := Exists(m, dir); !ok || err != nil {
 		t.Errorf("exists: %v, %v after Create", ok, err)
 	}
@@ -213,8 +238,12 @@ func TestSaveWithoutSyncWaitsForTheNext(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, l.Save(hardOf(1, 1, 0), entries(1, 2, 1), false))
-	must(t, l.Save(hardOf(1, 1, 1), nil, false))
+	if err := l.Save(hardOf(1, 1, 0), entries(1, 2, 1), false); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Save(hardOf(1, 1, 1), nil, false); err != nil {
+		t.Fatal(err)
+	}
 	var writes, syncs int
 	m.SetFault(func(op disk.Op) error {
 		switch op.Kind {
@@ -225,11 +254,15 @@ func TestSaveWithoutSyncWaitsForTheNext(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, l.Save(nil, entries(3, 3, 1), true))
+	if err := l.Save(nil, entries(3, 3, 1), true); err != nil {
+		t.Fatal(err)
+	}
 	if writes != 1 || syncs != 1 {
 		t.Errorf("%d writes and %d syncs, want one of each", writes, syncs)
 	}
-	must(t, l.Save(hardOf(1, 1, 3), nil, true))
+	if err := l.Save(hardOf(1, 1, 3), nil, true); err != nil {
+		t.Fatal(err)
+	}
 	if writes != 1 || syncs != 1 {
 		t.Error("a save of only a commit index used the disk")
 	}
@@ -240,9 +273,15 @@ func TestSaveWithoutSyncWaitsForTheNext(t *testing.T) {
 func TestSaveLargerThanASegment(t *testing.T) {
 	l := newLog(t, disk.NewMemory(), small)
 	big := &raftpb.Entry{Index: new(uint64(2)), Term: new(uint64(1)), Type: raftpb.EntryNormal.Enum(), Data: bytes.Repeat([]byte{7}, 5<<20)}
-	must(t, l.Save(nil, entries(1, 1, 1), true))
-	must(t, l.Save(nil, []*raftpb.Entry{big}, true))
-	must(t, l.Save(nil, entries(3, 3, 1), true))
+	if err := l.Save(nil, entries(1, 1, 1), true); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Save(nil, []*raftpb.Entry{big}, true); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Save(nil, entries(3, 3, 1), true); err != nil {
+		t.Fatal(err)
+	}
 	_, got := reopen(t, l)
 	if len(got.Entries) == 3 && bytes.Equal(got.Entries[1].GetData(), big.GetData()) {
 		got.Entries[1].Data, big.Data = nil, nil // too long for a readable difference
@@ -254,12 +293,18 @@ func TestRelease(t *testing.T) {
 	m := disk.NewMemory()
 	l := newLog(t, m, small)
 	for i := uint64(1); i <= 100; i++ {
-		must(t, l.Save(hardOf(1, 1, i-1), entries(i, i, 1), true))
+		if err := l.Save(hardOf(1, 1, i-1), entries(i, i, 1), true); err != nil {
+			t.Fatal(err)
+		}
 	}
 	before, err := m.List(dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, upTo := range []uint64{0, 1, 30, 31, 77, 100, 1000} {
-		must(t, l.Release(upTo))
+		if err := l.Release(upTo); err != nil {
+			t.Fatal(err)
+		}
 		var got *Recovered
 		l, got = reopen(t, l)
 		first := got.Snapshot.Index + 1
@@ -273,7 +318,9 @@ func TestRelease(t *testing.T) {
 		wantRecovered(t, got, recovered(hardOf(1, 1, 99), snap, entries(first, 100, 1)))
 	}
 	after, err := m.List(dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if len(before) < 10 || len(after) != 1 {
 		t.Errorf("%d segments before, %d after; want at least 10 and 1", len(before), len(after))
 	}
@@ -284,28 +331,46 @@ func TestRelease(t *testing.T) {
 // entries.
 func TestReleaseUpToReplacedEntries(t *testing.T) {
 	l := newLog(t, disk.NewMemory(), small)
-	must(t, l.Save(nil, entries(1, 7, 1), true))
-	must(t, l.Save(hardOf(2, 1, 4), entries(5, 9, 2), true))
-	must(t, l.Release(7))
+	if err := l.Save(nil, entries(1, 7, 1), true); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Save(hardOf(2, 1, 4), entries(5, 9, 2), true); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Release(7); err != nil {
+		t.Fatal(err)
+	}
 	l, got := reopen(t, l)
 	wantRecovered(t, got, recovered(hardOf(2, 1, 4), Position{Index: 5, Term: 2}, entries(6, 9, 2)))
-	must(t, l.Save(nil, entries(10, 10, 2), true))
-	must(t, l.Close())
+	if err := l.Save(nil, entries(10, 10, 2), true); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestSnapshotVoidsOlderSegments(t *testing.T) {
 	m := disk.NewMemory()
 	l := newLog(t, m, small)
 	for i := uint64(1); i <= 50; i++ {
-		must(t, l.Save(nil, entries(i, i, 1), true))
+		if err := l.Save(nil, entries(i, i, 1), true); err != nil {
+			t.Fatal(err)
+		}
 	}
 	p := Position{Index: 45, Term: 2}
-	must(t, l.SaveSnapshot(p))
+	if err := l.SaveSnapshot(p); err != nil {
+		t.Fatal(err)
+	}
 	l, got := reopen(t, l)
 	wantRecovered(t, got, recovered(hardOf(0, 0, 45), p))
-	must(t, l.Release(45))
+	if err := l.Release(45); err != nil {
+		t.Fatal(err)
+	}
 	names, err := m.List(dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if len(names) != 1 {
 		t.Errorf("%d segments are left, want 1", len(names))
 	}
@@ -337,7 +402,9 @@ func TestFailureIsFinal(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			m := disk.NewMemory()
 			l := newLog(t, m, small)
-			must(t, l.Save(nil, entries(1, 1, 1), true))
+			if err := l.Save(nil, entries(1, 1, 1), true); err != nil {
+				t.Fatal(err)
+			}
 			m.SetFault(disk.FailNth(1, boom, func(op disk.Op) bool { return op.Kind == kind }))
 			if err := l.Save(nil, entries(2, 2, 1), true); !errors.Is(err, boom) {
 				t.Fatalf("save: %v, want boom", err)
@@ -358,7 +425,9 @@ func TestFailureIsFinal(t *testing.T) {
 					t.Errorf("%s: %v, want boom", what, err)
 				}
 			}
-			must(t, l.Close())
+			if err := l.Close(); err != nil {
+				t.Fatal(err)
+			}
 			if err := l.Save(nil, nil, true); !errors.Is(err, ErrClosed) {
 				t.Errorf("save after close: %v", err)
 			}
@@ -372,7 +441,9 @@ func TestFullDiskMayRecoverBeforeTheRoll(t *testing.T) {
 	l := newLog(t, m, Options{SegmentSize: small.SegmentSize, Background: true})
 	m.SetFault(disk.FailNth(1, errors.New("no space"), func(op disk.Op) bool { return op.Kind == disk.Create }))
 	for i := uint64(1); i <= 50; i++ {
-		must(t, l.Save(nil, entries(i, i, 1), true))
+		if err := l.Save(nil, entries(i, i, 1), true); err != nil {
+			t.Fatal(err)
+		}
 	}
 	_, got := reopen(t, l)
 	wantRecovered(t, got, recovered(hardOf(0, 0, 0), Position{}, entries(1, 50, 1)))
@@ -381,10 +452,16 @@ func TestFullDiskMayRecoverBeforeTheRoll(t *testing.T) {
 func TestCloseLeavesNoUnfinishedSegment(t *testing.T) {
 	m := disk.NewMemory()
 	l := newLog(t, m, Options{SegmentSize: 8 << 20, Background: true})
-	must(t, l.Save(nil, []*raftpb.Entry{{Index: new(uint64(1)), Term: new(uint64(1)), Data: make([]byte, 3*firstSegmentSize/4)}}, true))
-	must(t, l.Close())
+	if err := l.Save(nil, []*raftpb.Entry{{Index: new(uint64(1)), Term: new(uint64(1)), Data: make([]byte, 3*firstSegmentSize/4)}}, true); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
 	names, err := m.List(dir)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if len(names) != 1 {
 		t.Errorf("Close left the files %q, want one segment", names)
 	}

@@ -18,7 +18,7 @@ import (
 type disk struct {
 	mu     sync.Mutex // guards all fields, and the nodes
 	tree   *memfs.Tree
-	cuts   uint64 // number of power cuts
+	cuts   uint64 // number of power losses
 	off    bool   // the power is cut
 	faults []Fault
 	stats  Stats

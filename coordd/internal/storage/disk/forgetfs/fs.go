@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"path"
 	"syscall"
@@ -24,7 +23,7 @@ type inode struct {
 	fs.Inode
 	disk *disk
 	node *memfs.Node
-	cuts uint64 // number of power cuts before it
+	cuts uint64 // number of power losses before it
 }
 
 // gone reports whether the power was cut. The caller holds the disk's mu.
@@ -91,18 +90,23 @@ func (i *inode) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (ch
 			child, found = i.inodeOf(ctx, n, out), fs.OK
 		}
 	})
-	return child, cmp.Or(errno, found)
+	if errno != fs.OK {
+		return nil, errno
+	}
+	return child, found
 }
 
 func (i *inode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	return i.with(func() { out.Attr = attributes(i.node) })
 }
 
-func (i *inode) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) (errno syscall.Errno) {
+func (i *inode) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
 	if size, ok := in.GetSize(); ok {
-		errno = i.do("truncate", "", func() { i.node.Truncate(int64(size)) })
+		if errno := i.do("truncate", "", func() { i.node.Truncate(int64(size)) }); errno != fs.OK {
+			return errno
+		}
 	}
-	return cmp.Or(errno, i.Getattr(ctx, f, out))
+	return i.Getattr(ctx, f, out)
 }
 
 func (i *inode) Mkdir(ctx context.Context, name string, _ uint32, out *fuse.EntryOut) (child *fs.Inode, errno syscall.Errno) {
@@ -139,15 +143,20 @@ func (i *inode) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	case f.Lie:
 		return i.with(func() {})
 	case f.Error != "":
-		return cmp.Or(i.with(i.node.FailSync), errnos[f.Error])
+		if errno := i.with(i.node.FailSync); errno != fs.OK {
+			return errno
+		}
+		return errnos[f.Error]
 	}
 	return i.with(func() { i.disk.tree.Sync(i.node) })
 }
 
 func (i *inode) Unlink(_ context.Context, name string) syscall.Errno {
 	var err error
-	errno := i.do("remove", name, func() { err = i.disk.tree.Remove(i.link(name)) })
-	return cmp.Or(errno, fs.ToErrno(err))
+	if errno := i.do("remove", name, func() { err = i.disk.tree.Remove(i.link(name)) }); errno != fs.OK {
+		return errno
+	}
+	return fs.ToErrno(err)
 }
 
 func (i *inode) Rmdir(ctx context.Context, name string) syscall.Errno { return i.Unlink(ctx, name) }
@@ -157,8 +166,10 @@ func (i *inode) Rename(_ context.Context, from string, to fs.InodeEmbedder, name
 		return syscall.EINVAL
 	}
 	var err error
-	errno := i.do("rename", from, func() { err = i.disk.tree.Rename(i.link(from), to.(*inode).link(name)) })
-	return cmp.Or(errno, fs.ToErrno(err))
+	if errno := i.do("rename", from, func() { err = i.disk.tree.Rename(i.link(from), to.(*inode).link(name)) }); errno != fs.OK {
+		return errno
+	}
+	return fs.ToErrno(err)
 }
 
 func (i *inode) Readdir(context.Context) (fs.DirStream, syscall.Errno) {

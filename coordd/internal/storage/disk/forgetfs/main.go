@@ -1,4 +1,4 @@
-// Command forgetfs is a file system that loses unsynced data in a power cut. Tests can also make its operations fail,
+// Command forgetfs is a file system that loses unsynced data in a power loss. Tests can also make its operations fail,
 // lie, hang or take long.
 //
 //	forgetfs MOUNTPOINT

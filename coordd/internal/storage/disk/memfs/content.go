@@ -5,14 +5,14 @@ import (
 	"math/rand/v2"
 )
 
-// SectorSize is the size, in bytes, of the units that survive a power cut separately if they are not synced.
+// SectorSize is the size, in bytes, of the units that survive a power loss separately if they are not synced.
 const SectorSize = 512
 
 // content is the content of a file. That of a directory is empty.
 type content struct {
-	volatile bool   // it keeps nothing for a power cut
+	volatile bool   // it keeps nothing for a power loss
 	data     []byte // what readers see
-	durable  []byte // what survives any power cut
+	durable  []byte // what survives any power loss
 	edits    []edit // the changes from durable to data, oldest first
 }
 
@@ -77,7 +77,7 @@ func (c *content) endSync(to editState) {
 	}
 }
 
-// cutPower selects one of the contents that a power cut may leave. Readers see it, and it is durable.
+// cutPower selects one of the contents that a power loss may leave. Readers see it, and it is durable.
 func (c *content) cutPower(keep Keep, rng *rand.Rand) {
 	if keep == KeepSome {
 		keep = []Keep{KeepAll, KeepNone, KeepSome, KeepSome}[rng.IntN(4)]

@@ -1,5 +1,5 @@
 // Package memfs is the model of a file system that can lose power: what programs see, what is durable, and the changes
-// between the two. A power cut may keep these parts of the unsynced changes:
+// between the two. A power loss may keep these parts of the unsynced changes:
 //
 //   - Of each write: all, nothing, or any sectors of [SectorSize] bytes and parts of sectors. So an earlier write may be
 //     lost and a later one survive.
@@ -19,7 +19,7 @@ import (
 // Tree is a file system.
 type Tree struct {
 	Root     *Node
-	Volatile bool // new files keep nothing for a power cut, so they need less memory
+	Volatile bool // new files keep nothing for a power loss, so they need less memory
 
 	nodes    uint64   // how many there ever were
 	unsynced []change // oldest first
@@ -145,7 +145,7 @@ func (t *Tree) Sync(n *Node) {
 	t.unsynced = rest
 }
 
-// Keep says which unsynced changes survive a power cut.
+// Keep says which unsynced changes survive a power loss.
 type Keep int
 
 // The choices.

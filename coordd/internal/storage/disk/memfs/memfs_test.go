@@ -36,7 +36,7 @@ func newTestFile() (*Tree, *Node) {
 
 func readAll(n *Node) []byte { return bytes.Clone(n.data) }
 
-// TestFileForgets compares a file with the model, with random writes, truncates, syncs and power cuts. After a cut,
+// TestFileForgets compares a file with the model, with random writes, truncates, syncs and power losses. After a cut,
 // the file must have the synced data, all data, or for each byte a value that it had since the last sync.
 func TestFileForgets(t *testing.T) {
 	for seed := range uint64(300) {

@@ -11,8 +11,8 @@ const (
 	trusted = 10 * time.Second
 	// blip is how long a voter must be silent until it leaves because there is one too many.
 	blip = 10 * time.Second
-	// patience is how long a learner may be silent until another machine gets its place.
-	patience = time.Minute
+	// learnerTimeout is how long a learner may be silent until another machine gets its place.
+	learnerTimeout = time.Minute
 )
 
 // Next returns the next step towards the wanted voters, or [None] with the reason to wait.
@@ -25,8 +25,8 @@ func Next(s State) Step {
 		return Step{Why: "an operator has paused the changes"}
 	case c.up <= len(c.voters)/2:
 		return Step{Why: "there is no quorum"}
-	case c.heir() != nil:
-		return Step{HandOver, c.heir().ID, "the machine of the leader reboots or leaves"}
+	case c.transferee() != nil:
+		return Step{TransferLeadership, c.transferee().ID, "the machine of the leader reboots or leaves"}
 	case len(c.voters) > s.Voters:
 		return c.shrink()
 	}
@@ -34,24 +34,24 @@ func Next(s State) Step {
 }
 
 // shrink removes one voter of too many.
-func (c *choice) shrink() Step {
+func (c *planner) shrink() Step {
 	out := c.out()
 	for _, m := range c.voters {
-		if m.Steady == 0 && m.Silent >= blip && !m.Rebooting {
+		if m.StableFor == 0 && m.Downtime >= blip && !m.Rebooting {
 			out = m
 		}
 	}
 	switch {
-	case c.up < len(c.voters) && out.Steady > 0:
+	case c.up < len(c.voters) && out.StableFor > 0:
 		return Step{Why: "there is one voter too many, but one of them does not answer: which one leaves is not clear yet"}
-	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.Steady < trusted }):
+	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.StableFor < trusted }):
 		return Step{Why: "there is one voter too many, but the leader is new: the one before may still be removing another voter"}
 	}
 	return Step{Remove, out.ID, "there is one voter too many"}
 }
 
 // fill replaces a voter, or adds one that is missing.
-func (c *choice) fill() Step {
+func (c *planner) fill() Step {
 	out, in := c.out(), c.in()
 	missing, lost, odd := len(c.voters) < c.Voters, c.lost(out), len(c.voters)%2 == 1
 	why := ""
@@ -83,11 +83,11 @@ func (c *choice) fill() Step {
 		return Step{Remove, out.ID, "its machine has lost its data"}
 	case missing && odd && !lost && len(c.candidates) == 1:
 		return Step{Why: "an even number of voters is no safer: one more machine is needed"}
-	case !missing && !lost && !out.Leaving && !c.calm():
+	case !missing && !lost && !out.Leaving && !c.stable():
 		return Step{Why: "a vote moves only when all voters have answered for some time"}
 	case in.Role == Observer:
 		return Step{Admit, in.ID, why}
-	case !in.Current || in.Steady < trusted:
+	case !in.Current || in.StableFor < trusted:
 		return Step{Why: "the learner is catching up"}
 	case odd && lost:
 		return Step{Remove, out.ID, "it is lost, and its successor is ready"}
@@ -98,7 +98,7 @@ func (c *choice) fill() Step {
 }
 
 // whyNoCandidate describes a cluster that needs another voter, and has no candidate.
-func (c *choice) whyNoCandidate(out *Machine) string {
+func (c *planner) whyNoCandidate(out *Machine) string {
 	need := "there are fewer voters than wanted"
 	if out.Leaving {
 		need = "a voter should leave"
@@ -111,16 +111,16 @@ func (c *choice) whyNoCandidate(out *Machine) string {
 	return need + ", and no other machine can get a vote"
 }
 
-// choice is a state with the machines that may get or lose a vote.
-type choice struct {
+// planner is a state with the machines that may get or lose a vote.
+type planner struct {
 	State
 	voters, candidates []*Machine
 	up                 int            // number of voters that answer
 	votes              map[string]int // by zone, without voters that are gone
 }
 
-func count(s State) *choice {
-	c := &choice{State: s, votes: map[string]int{}}
+func count(s State) *planner {
+	c := &planner{State: s, votes: map[string]int{}}
 	for i := range s.Machines {
 		m := &s.Machines[i]
 		if m.Role != Voter {
@@ -130,7 +130,7 @@ func count(s State) *choice {
 			continue
 		}
 		c.voters = append(c.voters, m)
-		if m.Steady > 0 {
+		if m.StableFor > 0 {
 			c.up++
 		}
 		if !c.gone(m) {
@@ -142,11 +142,11 @@ func count(s State) *choice {
 
 // gone reports whether another machine should replace a voter.
 func (s *State) gone(m *Machine) bool {
-	return m.Leaving || m.Erased || m.Silent > s.Wait && !m.Rebooting
+	return m.Leaving || m.Erased || m.Downtime > s.Wait && !m.Rebooting
 }
 
 // lost reports whether a voter that is gone does not answer either.
-func (s *State) lost(m *Machine) bool { return s.gone(m) && m.Steady == 0 }
+func (s *State) lost(m *Machine) bool { return s.gone(m) && m.StableFor == 0 }
 
 // mayVote reports whether an observer or learner may become a voter.
 func (m *Machine) mayVote() bool {
@@ -154,39 +154,39 @@ func (m *Machine) mayVote() bool {
 	case m.Barred || m.Leaving || m.Erased:
 		return false
 	case m.Role == Learner:
-		return m.Silent < patience
+		return m.Downtime < learnerTimeout
 	}
-	return m.Silent == 0 && m.Steady >= trusted && !m.Rebooting
+	return m.Downtime == 0 && m.StableFor >= trusted && !m.Rebooting
 }
 
-// heir returns the next leader if the machine of the present one reboots or leaves.
-func (c *choice) heir() (heir *Machine) {
+// transferee returns the next leader if the machine of the present one reboots or leaves.
+func (c *planner) transferee() (transferee *Machine) {
 	moves := false
 	for _, m := range c.voters {
 		stays := !m.Rebooting && !m.Leaving
 		switch {
 		case m.Leads:
 			moves = !stays
-		case stays && m.Current && m.Silent == 0 && (heir == nil || m.Steady > heir.Steady):
-			heir = m
+		case stays && m.Current && m.Downtime == 0 && (transferee == nil || m.StableFor > transferee.StableFor):
+			transferee = m
 		}
 	}
 	if !moves {
 		return nil
 	}
-	return heir
+	return transferee
 }
 
 // out returns the voter that should leave next: one that is gone, or else one of the zone with the most votes.
-func (c *choice) out() *Machine {
+func (c *planner) out() *Machine {
 	return slices.MinFunc(c.voters, func(a, b *Machine) int {
 		return cmp.Or(cmp.Compare(c.claim(a), c.claim(b)), cmp.Compare(c.votes[b.Zone], c.votes[a.Zone]),
-			cmp.Compare(a.Steady, b.Steady), cmp.Compare(a.ID, b.ID))
+			cmp.Compare(a.StableFor, b.StableFor), cmp.Compare(a.ID, b.ID))
 	})
 }
 
 // claim orders voters: those with the lowest one leave first.
-func (c *choice) claim(m *Machine) int {
+func (c *planner) claim(m *Machine) int {
 	switch {
 	case m.Erased:
 		return 0
@@ -202,25 +202,25 @@ func (c *choice) claim(m *Machine) int {
 
 // in returns the machine that should get the next vote, or nil: the learner, or else one of the zone with the fewest votes.
 // Unreachable machines take turns after all others.
-func (c *choice) in() *Machine {
+func (c *planner) in() *Machine {
 	if len(c.candidates) == 0 {
 		return nil
 	}
 	return slices.MinFunc(c.candidates, func(a, b *Machine) int {
 		return cmp.Or(cmp.Compare(b.Role, a.Role), cmp.Compare(c.rank(a), c.rank(b)),
-			cmp.Compare(b.Steady, a.Steady), cmp.Compare(a.ID, b.ID))
+			cmp.Compare(b.StableFor, a.StableFor), cmp.Compare(a.ID, b.ID))
 	})
 }
 
 // rank orders candidates: those with the lowest one get a vote first.
-func (c *choice) rank(m *Machine) int {
+func (c *planner) rank(m *Machine) int {
 	if m.Unreachable {
 		return len(c.voters) + 1
 	}
 	return c.votes[m.Zone]
 }
 
-// calm reports whether all voters have answered for as long as a lost one must be silent.
-func (c *choice) calm() bool {
-	return !slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Rebooting || m.Steady < c.Wait })
+// stable reports whether all voters have answered for as long as a lost one must be silent.
+func (c *planner) stable() bool {
+	return !slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Rebooting || m.StableFor < c.Wait })
 }

@@ -18,7 +18,7 @@ func machines(t *testing.T, list string) (all []autopilot.Machine) {
 		name, rest, _ := strings.Cut(word, ":")
 		attributes := strings.Split(rest, ",")
 		role, zone, _ := strings.Cut(attributes[0], "@")
-		m := autopilot.Machine{ID: uint64(name[0]), Zone: zone, Leads: role == "leader", Steady: 24 * time.Hour, Current: true}
+		m := autopilot.Machine{ID: uint64(name[0]), Zone: zone, Leads: role == "leader", StableFor: 24 * time.Hour, Current: true}
 		switch role {
 		case "leader", "voter":
 			m.Role = autopilot.Voter
@@ -33,9 +33,9 @@ func machines(t *testing.T, list string) (all []autopilot.Machine) {
 			}
 			switch key {
 			case "silent":
-				m.Silent, m.Steady = d, 0
+				m.Downtime, m.StableFor = d, 0
 			case "steady":
-				m.Steady = d
+				m.StableFor = d
 			case "behind":
 				m.Current = false
 			case "rebooting":
@@ -59,7 +59,7 @@ func describe(s autopilot.Step) string {
 	if s.Do == autopilot.None {
 		return "wait"
 	}
-	return map[autopilot.Action]string{autopilot.Admit: "admit", autopilot.Promote: "promote", autopilot.Remove: "remove", autopilot.HandOver: "hand over"}[s.Do] + " " + string(rune(s.ID))
+	return map[autopilot.Action]string{autopilot.Admit: "admit", autopilot.Promote: "promote", autopilot.Remove: "remove", autopilot.TransferLeadership: "hand over"}[s.Do] + " " + string(rune(s.ID))
 }
 
 // TestHistories has a moment of a history in each row, and the step that keeps the cluster alive.

@@ -24,17 +24,17 @@ func (r *Replica) connectTasks() {
 	}
 	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
 	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }
-	r.yielder = &maintenance.Yielder{Member: own, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
+	r.stallTransfer = &maintenance.StallTransfer{Member: own, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
 }
 
-// upkeep returns the tasks that members and observers run alike.
-func (r *Replica) upkeep() []func(context.Context) {
+// maintenanceTasks returns the tasks that members and observers run alike.
+func (r *Replica) maintenanceTasks() []func(context.Context) {
 	own := r.Quota.Member
 	expireTokens := func(context.Context) { r.Store.Tokens().Expire(time.Now(), r.TokenTTL) }
 	all := []func(context.Context){
-		(&maintenance.Expirer{Member: own}).Run, r.Quota.Run, r.Comparer.Run, r.yielder.Run,
+		(&maintenance.Expirer{Member: own}).Run, r.Quota.Run, r.Comparer.Run, r.stallTransfer.Run,
 		func(ctx context.Context) { own.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
-		func(ctx context.Context) { own.Repeat(ctx, r.ElectionTimeout, r.yieldDamaged) },
+		func(ctx context.Context) { own.Repeat(ctx, r.ElectionTimeout, r.transferIfDamaged) },
 	}
 	if r.Compaction != nil {
 		all = append(all, func(ctx context.Context) { own.Compact(ctx, r.Compaction) })
@@ -44,11 +44,11 @@ func (r *Replica) upkeep() []func(context.Context) {
 
 // Collectors returns the metrics of the background work and of observers.
 func (r *Replica) Collectors() []prometheus.Collector {
-	all := append(maintenance.Collectors(r.Quota, r.Comparer, r.yielder, r.Voters),
+	all := append(maintenance.Collectors(r.Quota, r.Comparer, r.stallTransfer, r.Voters),
 		maintenance.Gauge("coordd_observers", func() int { return len(r.Observers.List()) },
-			"Observers that get their entries from this server, directly or from one another."),
+			"Number of observers that get their entries from this server, directly or from one another."),
 		maintenance.Gauge("coordd_other_clusters", func() int { return len(r.OtherClusters()) },
-			"Addresses of --join at which another cluster serves."))
+			"Number of addresses of --join at which another cluster serves."))
 	if r.source == nil {
 		return all
 	}
@@ -60,7 +60,7 @@ func (r *Replica) Collectors() []prometheus.Collector {
 			return 1
 		}, "Whether this observer is connected to a source: 1 or 0."),
 		maintenance.Gauge("coordd_observer_lag_entries", func() int64 { return max(0, int64(r.source.Newest()-r.Node.Status().Applied)) },
-			"Log entries that the source has applied and this observer has not."))
+			"Number of log entries that the source has applied and this observer has not."))
 }
 
 // keepVoters keeps the wanted voters until ctx ends.
@@ -95,7 +95,7 @@ func (r *Replica) hashOf(ctx context.Context, member uint64, revision int64) (kv
 func (r *Replica) linkOf(ctx context.Context, member, index uint64) (kvcore.Link, error) {
 	answer, err := r.Transport.Member(member).Link(ctx, &coordpb.LinkRequest{Index: index})
 	if answer.GetTimeMillis() > 0 {
-		r.Node.HeardClock(member, time.UnixMilli(answer.GetTimeMillis()))
+		r.Node.ObserveClock(member, time.UnixMilli(answer.GetTimeMillis()))
 	}
 	return kvcore.Link{Index: index, Chain: answer.GetChain(), First: answer.GetFirst()}, err
 }

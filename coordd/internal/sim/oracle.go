@@ -20,10 +20,10 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// truth is the log that the cluster has agreed on, and a simple model of the resulting
+// oracle is the log that the cluster has agreed on, and a simple model of the resulting
 // state. The first member that applies an entry defines it. If another member applies a
 // different entry at that index, or gets a different result, that is a violation.
-type truth struct {
+type oracle struct {
 	world   *world
 	model   *kvtest.Model
 	entries []applied        // from firstEntry on
@@ -57,8 +57,8 @@ const (
 	hashEvery  = 32 // number of entries between comparisons of the members' stores
 )
 
-func newTruth(w *world) *truth {
-	t := &truth{
+func newOracle(w *world) *oracle {
+	t := &oracle{
 		world: w, model: kvtest.NewModel(), tags: map[string]int64{}, refused: map[string]bool{},
 		ended: map[int64]ending{}, hashes: map[uint64]kvcore.Hash{}, promised: map[int64]time.Duration{},
 		written: map[int64]time.Duration{}, histories: map[string]string{},
@@ -70,10 +70,10 @@ func newTruth(w *world) *truth {
 }
 
 // last returns the index of the newest known entry.
-func (t *truth) last() uint64 { return firstEntry + uint64(len(t.entries)) - 1 }
+func (t *oracle) last() uint64 { return firstEntry + uint64(len(t.entries)) - 1 }
 
 // members returns the current members, as a joining member learns them.
-func (t *truth) members() (members []*coordpb.Member) {
+func (t *oracle) members() (members []*coordpb.Member) {
 	for _, id := range slices.Sorted(maps.Keys(t.model.Members)) {
 		members = append(members, proto.CloneOf(t.model.Members[id]))
 	}
@@ -81,7 +81,7 @@ func (t *truth) members() (members []*coordpb.Member) {
 }
 
 // applied checks an entry that a member has applied.
-func (t *truth) applied(m *machine, index, term uint64, reqs []proto.Message, results []kvcore.Result) {
+func (t *oracle) applied(m *machine, index, term uint64, reqs []proto.Message, results []kvcore.Result) {
 	w := t.world
 	w.note("apply", m.id, index, term, uint64(len(reqs)))
 	w.require(index <= t.last()+1, "member %d applies entry %d, but nobody has applied %d", m.id, index, t.last()+1)
@@ -100,7 +100,7 @@ func (t *truth) applied(m *machine, index, term uint64, reqs []proto.Message, re
 	}
 }
 
-func (t *truth) compare(m *machine, index uint64, got applied) {
+func (t *oracle) compare(m *machine, index uint64, got applied) {
 	w, want := t.world, t.entries[index-firstEntry]
 	w.require(got.term == want.term && got.digest == want.digest,
 		"member %d applies another entry %d than others: of term %d, and theirs is of term %d", m.id, index, got.term, want.term)
@@ -112,7 +112,7 @@ func (t *truth) compare(m *machine, index uint64, got applied) {
 }
 
 // extend applies a new entry to the model.
-func (t *truth) extend(term uint64, reqs []proto.Message, results []kvcore.Result) {
+func (t *oracle) extend(term uint64, reqs []proto.Message, results []kvcore.Result) {
 	for i, req := range reqs {
 		if _, ok := req.(*coordv1.KeepRequest); ok {
 			continue // the model has no policy for voters
@@ -135,7 +135,7 @@ func (t *truth) extend(term uint64, reqs []proto.Message, results []kvcore.Resul
 
 // tagged records a write. The same tag must not be written twice, or after its client was
 // told that nothing was written.
-func (t *truth) tagged(kv *mvccpb.KeyValue) {
+func (t *oracle) tagged(kv *mvccpb.KeyValue) {
 	tag := string(kv.Value)
 	if !strings.HasPrefix(tag, "c") {
 		return
@@ -146,7 +146,7 @@ func (t *truth) tagged(kv *mvccpb.KeyValue) {
 	t.tags[tag] = kv.ModRevision
 }
 
-func (t *truth) endLeases(req proto.Message, result kvcore.Result) {
+func (t *oracle) endLeases(req proto.Message, result kvcore.Result) {
 	if result.Err != nil {
 		return
 	}
@@ -161,7 +161,7 @@ func (t *truth) endLeases(req proto.Message, result kvcore.Result) {
 	}
 }
 
-func (t *truth) compareHash(m *machine, index uint64) {
+func (t *oracle) compareHash(m *machine, index uint64) {
 	got, err := m.store.HashKV(0)
 	t.world.require(err == nil, "member %d has no hash at entry %d: %v", m.id, index, err)
 	want, known := t.hashes[index]
@@ -171,17 +171,17 @@ func (t *truth) compareHash(m *machine, index uint64) {
 
 // compareStore compares the whole store of a member with the model. The member must have
 // applied everything.
-func (t *truth) compareStore(m *machine) {
+func (t *oracle) compareStore(m *machine) {
 	err := t.compareAt(m.store.Store, 0)
 	t.world.require(err == nil, "member %d at the end: %v", m.id, err)
 	t.compareTimes(m)
 }
 
 // compareAt compares a store with the keys that the model had at a revision, or with 0 with the whole model.
-func (t *truth) compareAt(store *kvcore.Store, rev int64) error {
+func (t *oracle) compareAt(store *kvcore.Store, rev int64) error {
 	then := kvtest.Model{Now: t.model.At(rev), Revision: cmp.Or(rev, t.model.Revision)}
 	got, err := store.Range(context.Background(), everything(false))
-	err = kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: must(then.Range(everything(false)))})
+	err = kvtest.Compare(kvcore.Result{Response: got, Err: err}, kvcore.Result{Response: orAbort(then.Range(everything(false)))})
 	if rev == 0 {
 		err = errors.Join(err, kvtest.CompareState(store, t.model))
 	}
@@ -192,14 +192,14 @@ func digest(reqs []proto.Message) uint64 {
 	h := fnv.New64a()
 	for _, r := range reqs {
 		h.Write([]byte(r.ProtoReflect().Descriptor().FullName()))
-		h.Write(must(proto.MarshalOptions{Deterministic: true}.Marshal(r)))
+		h.Write(orAbort(proto.MarshalOptions{Deterministic: true}.Marshal(r)))
 	}
 	return h.Sum64()
 }
 
 // promise records that a lease was granted or renewed by a request sent at the given time. The lease
 // must live for its whole TTL after that time.
-func (t *truth) promise(id int64, ttlSeconds int64, sent time.Duration) {
+func (t *oracle) promise(id int64, ttlSeconds int64, sent time.Duration) {
 	fastest := float64(time.Duration(ttlSeconds)*time.Second) / (1 + t.world.config.drift)
 	until := sent + time.Duration(fastest) - time.Millisecond
 	end := t.ended[id]

@@ -2,8 +2,8 @@ package sim
 
 import "slices"
 
-// heard records when a process last heard from each member, in its own ticks.
-type heard struct {
+// lastContact records when a process last heard from each member, in its own ticks.
+type lastContact struct {
 	ticks  int
 	from   map[uint64]int // tick of the last message, by member
 	since  int            // when it became leader of these voters, or when it last began a transfer
@@ -12,7 +12,7 @@ type heard struct {
 
 // transfers records that a leadership transfer begins, because raft's check then starts
 // again.
-func (h *heard) transfers() { h.since = h.ticks }
+func (h *lastContact) transfers() { h.since = h.ticks }
 
 // checkHeard reports a violation if a leader has heard from no quorum for three election
 // timeouts; raft's own check takes at most two. Clients depend on such a leader reporting

@@ -11,8 +11,8 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// journal logs what happens to the voters, each event once.
-type journal struct {
+// eventLog logs what happens to the voters, each event once.
+type eventLog struct {
 	*slog.Logger
 	silent        map[uint64]bool // members whose silence is logged
 	step, failure string          // the last ones
@@ -22,7 +22,7 @@ type journal struct {
 // quietSeconds is how long a member must be silent until the log says it.
 const quietSeconds = 10
 
-func (j *journal) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan, names roster.Roster) {
+func (j *eventLog) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan, names roster.Roster) {
 	keeping := fmt.Sprintf("keeping %d voters: ", policy.GetVoters())
 	silent, voters, complete := map[uint64]bool{}, []string(nil), true
 	for _, m := range plan.GetMembers() {
@@ -55,7 +55,7 @@ func (j *journal) write(policy *coordv1.VoterPolicy, plan *coordv1.VoterPlan, na
 	}
 }
 
-func (j *journal) failed(ctx context.Context, err error) {
+func (j *eventLog) failed(ctx context.Context, err error) {
 	if err.Error() != j.failure && ctx.Err() == nil {
 		j.failure = err.Error()
 		j.Warn("cannot keep the voters; trying again", "step", j.step, "error", err)

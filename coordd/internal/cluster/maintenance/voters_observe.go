@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// sight is the cluster as the leader sees it in one check.
-type sight struct {
+// clusterView is the cluster as the leader sees it in one check.
+type clusterView struct {
 	autopilot.State
 	term       uint64
 	confState  *raftpb.ConfState
@@ -34,7 +34,7 @@ type sight struct {
 	unreachable  []uint64
 }
 
-func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight, error) {
+func (v *Voters) observe(ctx context.Context, policy *coordv1.VoterPolicy) (*clusterView, error) {
 	holders, err := v.Slots.read(ctx, v.Store)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 	confState, view, members := v.Store.ConfState(), v.Observe(), v.Store.Members()
 	v.takeOver(view, term)
 	v.note(ctx, view)
-	seen := &sight{term: term, confState: confState, roster: roster.New(members, view.GetObservers()), observers: map[uint64]*coordv1.Observer{}}
+	seen := &clusterView{term: term, confState: confState, roster: roster.New(members, view.GetObservers()), observers: map[uint64]*coordv1.Observer{}}
 	seen.Settings = autopilot.Settings{
 		Voters: int(policy.GetVoters()), Wait: time.Duration(policy.GetWaitSeconds()) * time.Second, Paused: policy.GetPaused(),
 	}
@@ -60,7 +60,7 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 		}
 		seen.observers[id], running = o, append(running, o.GetPeerUrls()...)
 		one := autopilot.Machine{
-			ID: id, Zone: o.GetZone(), Steady: v.contacts.Steady(id), Rebooting: seen.rebooting[id],
+			ID: id, Zone: o.GetZone(), StableFor: v.contacts.StableFor(id), Rebooting: seen.rebooting[id],
 			Barred: roster.Barred(policy, id, o.GetName()), Unreachable: v.contacts.Unreachable(id),
 		}
 		seen.Machines = append(seen.Machines, one)
@@ -73,17 +73,17 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 	for _, m := range members {
 		one := autopilot.Machine{
 			ID: m.Id, Role: autopilot.Voter, Zone: v.zones[m.Id], Leads: m.Id == v.Node.Status().ID, Rebooting: seen.rebooting[m.Id],
-			Silent: v.contacts.Silent(m.Id), Steady: v.contacts.Steady(m.Id), Leaving: roster.Barred(policy, m.Id, m.Name),
+			Downtime: v.contacts.Downtime(m.Id), StableFor: v.contacts.StableFor(m.Id), Leaving: roster.Barred(policy, m.Id, m.Name),
 			Current: v.committed > 0 && progress[m.Id].Match >= v.committed && !v.Store.HasAlarm(pb.AlarmType_CORRUPT, m.Id),
 		}
 		if m.IsLearner {
 			one.Role, one.Barred = autopilot.Learner, !m.Kept
 		}
-		one.Erased = one.Steady == 0 && slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(running, url) })
+		one.Erased = one.StableFor == 0 && slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(running, url) })
 		seen.Machines = append(seen.Machines, one)
 		seen.members = append(seen.members, &coordv1.PlannedMember{
 			Id: m.Id, Name: m.Name, IsLearner: m.IsLearner, Leads: one.Leads, Zone: one.Zone,
-			SilentSeconds: uint32(one.Silent / time.Second), Answers: one.Steady > 0, Rebooting: one.Rebooting, Erased: one.Erased,
+			SilentSeconds: uint32(one.Downtime / time.Second), Answers: one.StableFor > 0, Rebooting: one.Rebooting, Erased: one.Erased,
 		})
 	}
 	slices.SortFunc(seen.members, func(a, b *coordv1.PlannedMember) int {
@@ -95,7 +95,7 @@ func (v *Voters) look(ctx context.Context, policy *coordv1.VoterPolicy) (*sight,
 
 // findRebooting finds the machine of each reboot slot. A slot that fits several machines counts for none: in a fleet with
 // one host name, no voter could be replaced while any machine reboots.
-func (s *sight) findRebooting(holders []RebootHolder) {
+func (s *clusterView) findRebooting(holders []RebootHolder) {
 	s.rebooting = map[uint64]bool{}
 	for _, h := range holders {
 		fit := s.roster.Where(func(m roster.Machine) bool {
@@ -113,13 +113,13 @@ func (s *sight) findRebooting(holders []RebootHolder) {
 }
 
 // learner returns the record that an observer gets as a member.
-func (s *sight) learner(id uint64) *coordpb.Member {
+func (s *clusterView) learner(id uint64) *coordpb.Member {
 	o := s.observers[id]
 	return &coordpb.Member{Id: id, Name: o.GetName(), PeerUrls: o.GetPeerUrls(), IsLearner: true, Kept: true}
 }
 
 // plan describes a step in the words of 'coordctl member', and the state that it is for.
-func (s *sight) plan(step autopilot.Step) *coordv1.VoterPlan {
+func (s *clusterView) plan(step autopilot.Step) *coordv1.VoterPlan {
 	plan := &coordv1.VoterPlan{Reason: step.Why, Members: s.members, UnknownSlots: s.unknownSlots, Unreachable: s.unreachable}
 	if step.Do != autopilot.None {
 		plan.Step = fmt.Sprintf(string(step.Do), s.roster.Label(step.ID))

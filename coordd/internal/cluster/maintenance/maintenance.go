@@ -73,33 +73,33 @@ func Gauge[N int | int64 | uint32 | uint64 | float64](name string, value func() 
 }
 
 // Collectors returns the metrics of the tasks.
-func Collectors(quota *Quota, comparer *Comparer, yielder *Yielder, voters *Voters) []prometheus.Collector {
+func Collectors(quota *Quota, comparer *Comparer, transfer *StallTransfer, voters *Voters) []prometheus.Collector {
 	counter := func(name string, count *atomic.Uint64, help string) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(count.Load()) })
 	}
 	return []prometheus.Collector{
 		Gauge("etcd_server_quota_backend_bytes", func() int64 { return quota.Bytes },
-			"Bytes that the backend may take; 0 where there is no bound."),
-		Gauge("coordd_nospace_alarms", quota.alarms, "Members with the alarm NOSPACE. Above 0, the cluster refuses writes until it is disarmed."),
+			"Storage quota of the backend in bytes; 0 if there is none."),
+		Gauge("coordd_nospace_alarms", quota.alarms, "Number of members with the NOSPACE alarm. Above 0, the cluster refuses writes until it is disarmed."),
 		Gauge("coordd_limit_use_ratio", quota.fullestLimit,
-			"Part of its limit, of keys, bytes or history, that the fullest prefix uses; 0 without limits."),
+			"Highest quota utilization of any prefix, in keys, bytes or history; 0 without limits."),
 		Gauge("coordd_reserve_use_ratio", func() float64 { return quota.Store.ReserveUse(quota.ReserveBytes()) },
-			"Part of the reserve, of keys, bytes or history, that is taken. One user gets at most a third for one prefix."),
+			"Utilization of the reserve, in keys, bytes or history. One user gets at most a third for one prefix."),
 		counter("coordd_reserve_writes_total", &quota.Store.Counts().ReserveWrites,
-			"Transactions and lease grants that a limit or a full store would have refused, and that were applied from the reserve."),
+			"Total number of transactions and lease grants that a limit or a full store would have refused, and that were applied from the reserve."),
 		Gauge("coordd_chain_agreed_index", comparer.Agreed,
 			"Log entry at which this member, as the leader, last found the hash chains of all members equal; 0 if it never did."),
 		counter("coordd_members_differ_total", &comparer.different,
-			"Comparisons in which this member, as the leader, found the members' stores to differ."),
-		counter("coordd_leadership_yielded_total", &yielder.yielded,
-			"Times this member handed leadership over since it was behind with applying and another member was not."),
+			"Total number of comparisons in which this member, as the leader, found the members' stores to differ."),
+		counter("coordd_leadership_yielded_total", &transfer.yielded,
+			"Total number of leadership transfers because this member had apply lag and another member had none."),
 		Gauge("coordd_voters_wanted", func() uint32 { return voters.Store.VoterPolicy().GetVoters() },
-			"Voters that the cluster keeps; 0 if it changes members only on request."),
+			"Number of voters that the cluster keeps; 0 if it changes members only on request."),
 		Gauge("coordd_voters", func() int { return len(voters.Store.ConfState().GetVoters()) },
-			"Voters in the cluster."),
+			"Number of voters in the cluster."),
 		Gauge("coordd_voters_answering", voters.answering,
-			"Voters that answer this member, the leader, if the cluster keeps its voters; 0 on the others."),
+			"Number of voters that respond to this member, the leader, if the cluster keeps its voters; 0 on the others."),
 		Gauge("coordd_voter_candidates", voters.candidates.Load,
-			"Observers that could replace a lost voter, as this member, the leader, sees it; 0 on the others and while replacing is paused."),
+			"Number of observers that could replace a lost voter, as this member, the leader, sees it; 0 on the others and while replacing is paused."),
 	}
 }

@@ -13,7 +13,7 @@ func TestTimesSayWhereARequestWas(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t, 3)
 	leader := n.leader()
-	times, put := new(raftnode.Times), &pb.PutRequest{Key: []byte("k")}
+	times, put := new(raftnode.Timings), &pb.PutRequest{Key: []byte("k")}
 	if _, err := leader.node.ProposeTimed(t.Context(), put, times); err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestTimesSayWhereARequestWas(t *testing.T) {
 	}
 
 	n.setCut(leader.id, true)
-	times = new(raftnode.Times)
+	times = new(raftnode.Timings)
 	if _, err := leader.node.ProposeTimed(t.Context(), put, times); err == nil {
 		t.Fatal("a put at a disconnected leader succeeded")
 	}

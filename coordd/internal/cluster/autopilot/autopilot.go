@@ -32,12 +32,12 @@ const (
 
 // Machine is a member or an observer, as the leader sees it.
 type Machine struct {
-	ID     uint64
-	Role   Role
-	Zone   string
-	Leads  bool
-	Silent time.Duration // see [Contacts.Silent]
-	Steady time.Duration // see [Contacts.Steady]; 0: the machine does not answer
+	ID        uint64
+	Role      Role
+	Zone      string
+	Leads     bool
+	Downtime  time.Duration // see [Contacts.Silent]
+	StableFor time.Duration // see [Contacts.Steady]; 0: the machine does not answer
 	// Current says that a member has nearly all entries, and that its data are not damaged.
 	Current bool
 	// Rebooting says that the machine holds a reboot slot: it will return.
@@ -58,19 +58,19 @@ type State struct {
 	Machines []Machine
 }
 
-// Action is a kind of step, and its description with a place for the name of the machine.
+// Action is a kind of step, and its description with a placeholder for the name of the machine.
 type Action string
 
 // The actions.
 const (
-	None     Action = ""                    // wait, or everything is as wanted
-	Admit    Action = "add %s as a learner" // for an observer
-	Promote  Action = "promote %s"          // a learner becomes a voter
-	Remove   Action = "remove %s"           // a voter or learner becomes an observer
-	HandOver Action = "make %s the leader"  // for another voter
+	None               Action = ""                    // wait, or everything is as wanted
+	Admit              Action = "add %s as a learner" // for an observer
+	Promote            Action = "promote %s"          // a learner becomes a voter
+	Remove             Action = "remove %s"           // a voter or learner becomes an observer
+	TransferLeadership Action = "make %s the leader"  // for another voter
 )
 
-// Step is the next change, with its reason for operators. ID is the machine that changes its role; for [HandOver], it is
+// Step is the next change, with its reason for operators. ID is the machine that changes its role; for [TransferLeadership], it is
 // the next leader.
 type Step struct {
 	Do  Action

@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Yielder transfers leadership from a leader that stopped applying entries. The other members still
+// StallTransfer transfers leadership from a leader that stopped applying entries. The other members still
 // commit writes, and its heartbeats keep it leader. But only the leader renews and expires leases, and
 // it does so by the entries that it has applied.
 //
@@ -19,7 +19,7 @@ import (
 // and another voter has applied everything committed in that time. So a quorum works without this
 // member, and the new leader is fitter. If most disks hang, or if all members apply the same huge
 // transaction, leadership stays. It also stays with a disk that is only slow.
-type Yielder struct {
+type StallTransfer struct {
 	Member
 	// MayLead reports whether a voter is connected and, as far as this member knows, fit to lead.
 	MayLead func(member uint64) bool
@@ -34,13 +34,15 @@ type Yielder struct {
 	told    uint64          // applied index at the last warning that no voter is fitter; owned by Run
 }
 
-// checksPerInterval is high, because the leader confirms no renewals until it has handed over.
+// checksPerInterval is high, because the leader confirms no renewals until it has transferred leadership.
 const checksPerInterval = 5
 
 // Run checks the member until ctx ends.
-func (y *Yielder) Run(ctx context.Context) { y.Repeat(ctx, y.Interval/checksPerInterval, y.check) }
+func (y *StallTransfer) Run(ctx context.Context) {
+	y.Repeat(ctx, y.Interval/checksPerInterval, y.check)
+}
 
-func (y *Yielder) check(ctx context.Context) {
+func (y *StallTransfer) check(ctx context.Context) {
 	last, before := y.last, y.Node.Status()
 	y.last = before
 	stopped := last.Committed > last.Applied && before.Applied == last.Applied
@@ -59,7 +61,7 @@ func (y *Yielder) check(ctx context.Context) {
 }
 
 // yield transfers leadership if the leader has applied nothing since before.
-func (y *Yielder) yield(ctx context.Context, before raftnode.Status) {
+func (y *StallTransfer) yield(ctx context.Context, before raftnode.Status) {
 	to, err := y.successor(ctx, before.Committed)
 	switch now := y.Node.Status(); {
 	case now.Applied > before.Applied || !now.IsLeader() || ctx.Err() != nil:
@@ -84,7 +86,7 @@ func (y *Yielder) yield(ctx context.Context, before raftnode.Status) {
 
 // successor returns a voter that has applied what was committed after the entry since, or 0. It asks the
 // voters with the longest logs first, because a member whose disk hangs would only cost time.
-func (y *Yielder) successor(ctx context.Context, since uint64) (uint64, error) {
+func (y *StallTransfer) successor(ctx context.Context, since uint64) (uint64, error) {
 	status := y.Node.Status()
 	if status.Committed == since {
 		return 0, nil
@@ -93,7 +95,7 @@ func (y *Yielder) successor(ctx context.Context, since uint64) (uint64, error) {
 	return raftnode.Successor(all, status.ID, func(id uint64) bool { return y.MayLead(id) && y.hasApplied(ctx, id, status.Committed) }), err
 }
 
-func (y *Yielder) hasApplied(ctx context.Context, member, index uint64) bool {
+func (y *StallTransfer) hasApplied(ctx context.Context, member, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, y.Interval)
 	defer cancel()
 	_, err := y.Link(ctx, member, index)

@@ -15,31 +15,31 @@ import (
 )
 
 const (
-	// checkInterval is how often Run looks whether its files are there. Every thinInterval it also thins, and reads them.
+	// checkInterval is how often Run looks whether its files are there. Every pruneInterval it also prunes, and reads them.
 	checkInterval = 15 * time.Second
-	thinInterval  = time.Hour
+	pruneInterval = time.Hour
 	// reportInterval is how often Run tells each member how far it is.
 	reportInterval = 10 * time.Second
 )
 
-// upkeep is the state of keepUp.
-type upkeep struct {
-	checked, thinned time.Time
-	result           chan finding // of the running check; nil: none runs
-	verified         bool         // the files were read, or are new
-	broken           file         // the base that does not lead to the end
+// maintenance is the state of maintain.
+type maintenance struct {
+	checked, pruned time.Time
+	result          chan checkResult // of the running check; nil: none runs
+	verified        bool             // the files were read, or are new
+	broken          file             // the base that does not lead to the end
 }
 
-// finding is the result of a check, with the base that was the newest at its start.
-type finding struct {
+// checkResult is the result of a check, with the base that was the newest at its start.
+type checkResult struct {
 	base file
 	err  error
 }
 
-// keepUp thins and checks the series of a recorder in the background. It returns why the last check found that it cannot be
+// maintain prunes and checks the series of a recorder in the background. It returns why the last check found that it cannot be
 // restored, or nil.
-func (r *runner) keepUp(recorder *Recorder, mayStart bool) error {
-	u := &r.upkeep
+func (r *runner) maintain(recorder *Recorder, mayStart bool) error {
+	u := &r.maintenance
 	select {
 	case found := <-u.result:
 		if u.result = nil; found.base == recorder.base {
@@ -51,17 +51,17 @@ func (r *runner) keepUp(recorder *Recorder, mayStart bool) error {
 	if u.result != nil || !mayStart || recorder.repairs || time.Since(u.checked) < checkInterval {
 		return nil
 	}
-	deep := time.Since(u.thinned) >= thinInterval
+	deep := time.Since(u.pruned) >= pruneInterval
 	if u.checked = time.Now(); deep {
-		u.thinned = u.checked
+		u.pruned = u.checked
 	}
-	result, base, series, index := make(chan finding, 1), recorder.base, recorder.series, recorder.at.GetIndex()
+	result, base, series, index := make(chan checkResult, 1), recorder.base, recorder.series, recorder.at.GetIndex()
 	u.result = result
 	r.background.Go(func() {
 		if deep {
-			r.logThinned(r.Dir.Thin(r.now(), r.Keep))
+			r.logPruned(r.Dir.Prune(r.now(), r.Keep))
 		}
-		result <- finding{base, r.Dir.checkSeries(series, index, deep)}
+		result <- checkResult{base, r.Dir.checkSeries(series, index, deep)}
 	})
 	return nil
 }
@@ -81,7 +81,7 @@ func (d Dir) checkSeries(dir string, index uint64, deep bool) error {
 	return d.checkEnd(s, index, deep)
 }
 
-// now returns the time for thinning. A clock that is ahead must not delete anything, so it takes the earlier of two.
+// now returns the time for pruning. A clock that is ahead must not delete anything, so it takes the earlier of two.
 func (r *runner) now() time.Time {
 	if cluster := r.clusterMillis.Load(); cluster > 0 && cluster < time.Now().UnixMilli() {
 		return time.UnixMilli(cluster)
@@ -89,19 +89,19 @@ func (r *runner) now() time.Time {
 	return time.Now()
 }
 
-// makeRoom deletes what is too old, and reports whether there was such a file.
-func (r *runner) makeRoom() bool {
+// freeSpace deletes what is too old, and reports whether there was such a file.
+func (r *runner) freeSpace() bool {
 	done, err := r.Dir.expire(r.now(), r.Keep)
-	r.logThinned(done, err)
+	r.logPruned(done, err)
 	return done.Deleted > 0
 }
 
-func (r *runner) logThinned(done Thinned, err error) {
+func (r *runner) logPruned(done Pruned, err error) {
 	if err != nil {
-		r.Logger.Warn("cannot thin out the backup", "error", err)
+		r.Logger.Warn("cannot prune the backup", "error", err)
 	}
 	if done.Deleted+done.Joined > 0 {
-		r.Logger.Info("thinned out the backup", "deleted", done.Deleted, "joined", done.Joined)
+		r.Logger.Info("pruned the backup", "deleted", done.Deleted, "joined", done.Joined)
 	}
 }
 
@@ -133,7 +133,7 @@ func (r *runner) reportUntilError(ctx context.Context, endpoint string) (err err
 			}
 		}
 		end := r.saved.Load().end
-		call, done := context.WithTimeout(ctx, r.Patience)
+		call, done := context.WithTimeout(ctx, r.Timeout)
 		_, err = client.ReportBackup(call, &coordv1.ReportBackupRequest{ClusterId: end.GetClusterId(), Revision: end.GetRevision()})
 		done()
 		if err != nil || !retry.Sleep(ctx, reportInterval) {

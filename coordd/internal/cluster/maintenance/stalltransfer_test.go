@@ -82,7 +82,7 @@ func (l *leader) askApplied(_ context.Context, member, index uint64) (kvcore.Lin
 func (l *leader) drive(looks int, each func(look int)) (yielded uint64, log string) {
 	var text bytes.Buffer
 	look := 0
-	y := &Yielder{
+	y := &StallTransfer{
 		Member:  NewMember(l, nil, slog.New(slog.NewTextHandler(&text, nil))),
 		MayLead: func(member uint64) bool { return !l.unfit[member] }, Link: l.askApplied, Interval: time.Millisecond,
 	}
@@ -98,9 +98,9 @@ func (l *leader) drive(looks int, each func(look int)) (yielded uint64, log stri
 	return y.yielded.Load(), text.String()
 }
 
-// TestStalledLeaderYields checks the transfer to a voter that is fit and has applied
+// TestStalledLeaderTransfers checks the transfer to a voter that is fit and has applied
 // everything committed in the meantime.
-func TestStalledLeaderYields(t *testing.T) {
+func TestStalledLeaderTransfers(t *testing.T) {
 	for name, test := range map[string]struct {
 		set   func(l *leader)
 		to    uint64
@@ -151,9 +151,9 @@ func TestLeadershipStays(t *testing.T) {
 	}
 }
 
-// TestYieldIsTriedAgain checks that the yielder tries again when a voter becomes fitter, and after a
+// TestTransferIsTriedAgain checks that the task tries again when a voter becomes fitter, and after a
 // failed transfer. It must log only once that no voter is fitter.
-func TestYieldIsTriedAgain(t *testing.T) {
+func TestTransferIsTriedAgain(t *testing.T) {
 	l := newLeader()
 	l.applied, l.failures = map[uint64]uint64{}, 1
 	yielded, log := l.drive(10, func(look int) {

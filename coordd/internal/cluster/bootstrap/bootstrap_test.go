@@ -85,7 +85,7 @@ func search(ctx context.Context, machines ...*machine) <-chan result {
 	return results
 }
 
-// TestOneFounds starts machines that spell and order their addresses differently. One of them founds the cluster, and the
+// TestOneFounds starts machines that spell and order their addresses differently. One of them bootstraps the cluster, and the
 // others join it.
 func TestOneFounds(t *testing.T) {
 	machines, urls := newMachines(t, 4)
@@ -154,7 +154,7 @@ func TestRunningClusterIsFound(t *testing.T) {
 	if r := <-search(t.Context(), machines[1]); r.running.GetClusterId() != 7 {
 		t.Errorf("a machine found %v, %v instead of the running cluster", r.running, r.err)
 	}
-	machines[2].begin(t, urls[2]) // alone, it would found a cluster
+	machines[2].begin(t, urls[2]) // alone, it would bootstrap a cluster
 	if _, err := machines[2].search.Members(t.Context(), &coordpb.MembersRequest{PeerUrls: urls[:1]}); err == nil {
 		t.Error("a machine that waits answers a member as if it had a cluster")
 	}
@@ -171,8 +171,10 @@ func TestNobodyFoundsWhileCalled(t *testing.T) {
 		m.begin(t, urls[:2]...)
 	}
 	machines[0].search.Quiet = time.Hour
-	machines[0].search.Members(t.Context(), &coordpb.MembersRequest{PeerUrls: urls[2:]})
-	machines[1].search.Quiet = 0 // it founds the cluster as soon as it may
+	if _, err := machines[0].search.Members(t.Context(), &coordpb.MembersRequest{PeerUrls: urls[2:]}); err == nil {
+		t.Error("a machine that waits answers a member as if it had a cluster")
+	}
+	machines[1].search.Quiet = 0 // it bootstraps the cluster as soon as it may
 	machines[1].search.Process = 1
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
@@ -233,7 +235,10 @@ func awaitReason(t *testing.T, m *machine, results <-chan result, want string) {
 
 func TestCallersArePassedOn(t *testing.T) {
 	var s bootstrap.Search
-	s.Members(t.Context(), &coordpb.MembersRequest{Waits: true, Caller: &coordpb.Machine{LogId: 1, PeerUrls: []string{"http://moved:2380"}}})
+	caller := &coordpb.Machine{LogId: 1, PeerUrls: []string{"http://moved:2380"}}
+	if _, err := s.Members(t.Context(), &coordpb.MembersRequest{Waits: true, Caller: caller}); err != nil {
+		t.Fatal(err)
+	}
 	response, err := s.Members(t.Context(), &coordpb.MembersRequest{Waits: true})
 	if !slices.Equal(response.GetCallers(), []string{"http://moved:2380"}) {
 		t.Errorf("the answer is %v, %v", response, err)

@@ -4,7 +4,7 @@
 //
 // There must never be two clusters. So the machines found one only if all of them answer, have no data, and see the same
 // machines at their addresses, however each of them spells these. The machines of a cluster call the addresses too: it
-// may run on other machines by now. While one of them calls, nobody founds a cluster. Nor does anybody found one beside
+// may run on other machines by now. While one of them calls, nobody bootstraps a cluster. Nor does anybody bootstrap one beside
 // machines that have data and wait.
 package bootstrap
 
@@ -39,17 +39,20 @@ var ErrTwoClusters = errors.New("the addresses of --join belong to different clu
 // caches.
 const dnsQuiets = 6
 
+// minRedundant is the smallest cluster that survives the loss of a machine. Fewer wait for DNS to list more.
+const minRedundant = 3
+
 // Search is the search of one machine. It answers the other machines that wait: register it with
 // [coordpb.RegisterPeerServer] on a server with [ServerOptions]. Every exported field is required, up to Quiet.
 type Search struct {
 	coordpb.UnimplementedPeerServer
-	Process uint64   // random; the machine with the lowest one founds the cluster
+	Process uint64   // random; the machine with the lowest one bootstraps the cluster
 	URLs    []string // peer URLs of the listed machines
 	TLS     peer.ClientTLS
 	Logger  *slog.Logger
 	// Interval is the time between two rounds of calls. Members of a running cluster call as often.
 	Interval time.Duration
-	// Quiet is how long all machines must agree before one of them founds the cluster. It is several times Interval, so
+	// Quiet is how long all machines must agree before one of them bootstraps the cluster. It is several times Interval, so
 	// that a running cluster can make itself known.
 	Quiet time.Duration
 
@@ -58,7 +61,7 @@ type Search struct {
 
 	// A simulation sets these. nil stands for [peer.Meet] and for [retry.Sleep].
 	Meet  func(ctx context.Context, urls []string, r *coordpb.MembersRequest) []peer.Meeting
-	Sleep func(ctx context.Context, pause time.Duration) bool
+	Sleep func(ctx context.Context, interval time.Duration) bool
 
 	seen    map[string]time.Time // when DNS last gave a URL; owned by Run
 	callers identity.Callers
@@ -92,7 +95,7 @@ func (s *Search) waitFor(reason string) {
 // ServerOptions returns the options of the gRPC server for a [Search].
 func ServerOptions() []grpc.ServerOption { return peer.OnlyMembers(errWaits) }
 
-var errWaits = status.Error(codes.Unavailable, "firststart: this machine has no data and waits for its cluster")
+var errWaits = status.Error(codes.Unavailable, "bootstrap: this machine has no data and waits for its cluster")
 
 // Members answers a machine that waits, or hears from a member where its cluster is.
 func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {
@@ -108,7 +111,7 @@ func (s *Search) Members(_ context.Context, r *coordpb.MembersRequest) (*coordpb
 	return &coordpb.MembersResponse{Waiting: &coordpb.Waiting{Process: s.Process, Meets: s.meets}, Callers: callers}, nil
 }
 
-// Run returns the running cluster that this machine must join, or nil if this machine must found one. The server of the
+// Run returns the running cluster that this machine must join, or nil if this machine must bootstrap one. The server of the
 // search must end before that: until the new cluster answers, this machine must not look like one that waits. Run fails
 // if ctx ends.
 func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
@@ -116,18 +119,18 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 	if sleep == nil {
 		sleep = retry.Sleep
 	}
-	var agreed time.Time // since when this machine may found the cluster
+	var agreed time.Time // since when this machine may bootstrap the cluster
 	var with []uint64    // and with which processes
 	for {
 		listed := s.resolve(ctx)
-		answers := s.ask(ctx, listed)
-		cluster, waitsFor := running(answers)
+		responses := s.ask(ctx, listed)
+		cluster, waitsFor := running(responses)
 		if cluster != nil {
 			return cluster, nil
 		}
-		meets, waitsFor := s.judge(listed.Self, answers[:len(listed.Others)], waitsFor)
+		meets, waitsFor := s.evaluate(listed.Self, responses[:len(listed.Others)], waitsFor)
 		quiet := s.Quiet
-		if listed.MayGrow && len(meets) < 3 {
+		if listed.MayGrow && len(meets) < minRedundant {
 			quiet *= dnsQuiets
 		}
 		switch {
@@ -149,7 +152,7 @@ func (s *Search) Run(ctx context.Context) (*coordpb.MembersResponse, error) {
 }
 
 // resolve returns the listed machines. One that a name has stood for lately stays listed: an answer may have only some.
-func (s *Search) resolve(ctx context.Context) address.Listed {
+func (s *Search) resolve(ctx context.Context) address.Resolved {
 	ctx, cancel := context.WithTimeout(ctx, address.ResolveTimeout)
 	defer cancel()
 	listed := address.List{URLs: s.URLs, Advertised: s.Advertised, Listen: s.Listen, Network: s.Network}.Resolve(ctx)
@@ -167,7 +170,7 @@ func (s *Search) resolve(ctx context.Context) address.Listed {
 }
 
 // ask calls the other listed machines, and those that members have told. The answers of the listed ones come first.
-func (s *Search) ask(ctx context.Context, listed address.Listed) []peer.Meeting {
+func (s *Search) ask(ctx context.Context, listed address.Resolved) []peer.Meeting {
 	s.mu.Lock()
 	told := s.told
 	s.mu.Unlock()
@@ -182,11 +185,11 @@ func (s *Search) ask(ctx context.Context, listed address.Listed) []peer.Meeting 
 }
 
 // running returns the cluster to join. If machines with data answer, but none can be joined, it returns why.
-func running(answers []peer.Meeting) (cluster *coordpb.MembersResponse, waitsFor string) {
+func running(responses []peer.Meeting) (cluster *coordpb.MembersResponse, waitsFor string) {
 	var runs *coordpb.MembersResponse
 	where := map[uint64]string{}                 // a machine of each cluster
 	led := map[uint64]*coordpb.MembersResponse{} // those that may have a leader: an earlier release does not say
-	for _, a := range answers {
+	for _, a := range responses {
 		id, machine := a.Response.GetClusterId(), a.Response.GetMachine()
 		if id == 0 {
 			continue
@@ -213,16 +216,16 @@ func running(answers []peer.Meeting) (cluster *coordpb.MembersResponse, waitsFor
 	return runs, ""
 }
 
-// judge returns the listed processes, and what this machine waits for, or "" if it may found the cluster. obstacle is what
+// evaluate returns the listed processes, and what this machine waits for, or "" if it may bootstrap the cluster. obstacle is what
 // running has found. From now on, the others learn which processes this machine has met.
-func (s *Search) judge(self bool, others []peer.Meeting, obstacle string) (meets []uint64, waitsFor string) {
+func (s *Search) evaluate(self bool, others []peer.Meeting, blockedBy string) (meets []uint64, waitsFor string) {
 	if self {
 		meets = append(meets, s.Process)
 	}
-	var silent []string
+	var unreachable []string
 	for _, a := range others {
 		if a.Err != nil {
-			silent = append(silent, fmt.Sprintf("%s (%s)", a.From.Name, explain(a.Err)))
+			unreachable = append(unreachable, fmt.Sprintf("%s (%s)", a.From.Name, explain(a.Err)))
 		}
 		meets = append(meets, a.Response.GetWaiting().GetProcess())
 	}
@@ -230,24 +233,24 @@ func (s *Search) judge(self bool, others []peer.Meeting, obstacle string) (meets
 	meets = slices.Compact(meets)
 	s.mu.Lock()
 	told, caller, called := s.told, s.caller, time.Since(s.called) < s.Quiet
-	if len(silent) > 0 || called || obstacle != "" {
+	if len(unreachable) > 0 || called || blockedBy != "" {
 		meets = nil
 	}
 	s.meets = meets
 	s.mu.Unlock()
 	switch {
-	case obstacle != "":
-		return nil, obstacle
+	case blockedBy != "":
+		return nil, blockedBy
 	case called:
 		return nil, "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
 			". If they are lost, run `coordctl member plan` on " + cmp.Or(caller, "that machine") + ": it says which one to start with --force-new-cluster"
-	case len(silent) > 0:
-		return nil, "no answer from " + strings.Join(silent, ", ") + ". If one of them will never come, remove it from --join on all machines"
+	case len(unreachable) > 0:
+		return nil, "no answer from " + strings.Join(unreachable, ", ") + ". If one of them will never come, remove it from --join on all machines"
 	case !slices.Contains(meets, s.Process):
 		return nil, "it is not in --join, and the listed machines have not started a cluster yet"
 	}
 	for _, a := range others {
-		if theirs := a.Response.GetWaiting().GetMeets(); !slices.Equal(theirs, meets) {
+		if remote := a.Response.GetWaiting().GetMeets(); !slices.Equal(remote, meets) {
 			return nil, a.From.Name + " has not reached the same machines yet. If that does not change, compare --join on both"
 		}
 	}

@@ -2,8 +2,8 @@
 // its address is only where it was seen last. But a directory can be copied, and a copy looks like an original that has moved.
 // So a member at another address needs proof before it votes. docs/CRASH-SAFETY.md has the rules and their reasons.
 //
-//	survey.go   asks who runs at which address; callers.go passes addresses on
-//	decide.go   what a member that waits does with the answers; alone.go for the only voter
+//	probe.go   asks who runs at which address; callers.go passes addresses on
+//	decide.go   what a member that waits does with the answers; solevoter.go for the only voter
 //	list.go     what the answers say about other clusters
 package identity
 
@@ -24,40 +24,40 @@ type Network interface {
 	Replace(ctx context.Context, urls []string, r *coordpb.MemberReplaceRequest) (*coordpb.MemberReplaceResponse, error)
 }
 
-// Answer is what the machine at URL has said about itself.
-type Answer struct {
+// Response is what the machine at URL has said about itself.
+type Response struct {
 	*coordpb.MembersResponse
 	URL    string
 	Listed bool // in --join
 }
 
-// Survey is the result of asking. It has each process once, and not the one that asked.
-type Survey struct {
-	Answers []Answer
-	Silent  []string // listed URLs without an answer
-	TLSErr  error    // see Network.Members
+// ProbeResults is the result of asking. It has each process once, and not the one that asked.
+type ProbeResults struct {
+	Responses   []Response
+	Unreachable []string // listed URLs without an answer
+	TLSErr      error    // see Network.Members
 
 	members []*coordpb.Member // as the machine that asked knows them
 }
 
 // Ask calls the listed URLs and the known ones. It also tells them where the members are, so that no machine without data
-// founds another cluster.
-func Ask(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) Survey {
-	s := Survey{members: members}
+// bootstraps another cluster.
+func Ask(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) ProbeResults {
+	s := ProbeResults{members: members}
 	s.ask(ctx, n, requestOf(self, members), listed, known)
 	return s
 }
 
 // Search is Ask for a machine that looks for the members. It also calls their recorded URLs, and then those of which the
 // answers tell.
-func Search(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) Survey {
+func Search(ctx context.Context, n Network, self *coordpb.Machine, members []*coordpb.Member, listed, known []string) ProbeResults {
 	request := requestOf(self, members)
 	known = slices.Concat(known, request.PeerUrls)
-	s := Survey{members: members}
+	s := ProbeResults{members: members}
 	s.ask(ctx, n, request, listed, known)
 
 	var hints []string
-	for _, a := range s.Answers {
+	for _, a := range s.Responses {
 		hints = append(hints, a.GetCallers()...)
 		if a.GetClusterId() == self.GetClusterId() {
 			hints = append(hints, member.PeerURLs(a.GetMembers())...)
@@ -72,7 +72,7 @@ func requestOf(self *coordpb.Machine, members []*coordpb.Member) *coordpb.Member
 	return &coordpb.MembersRequest{Waits: true, Caller: self, PeerUrls: member.PeerURLs(members)}
 }
 
-func (s *Survey) ask(ctx context.Context, n Network, request *coordpb.MembersRequest, listed, others []string) {
+func (s *ProbeResults) ask(ctx context.Context, n Network, request *coordpb.MembersRequest, listed, others []string) {
 	self := request.GetCaller()
 	urls := slices.Concat(listed, without(others, listed))
 	if len(urls) == 0 {
@@ -84,13 +84,13 @@ func (s *Survey) ask(ctx context.Context, n Network, request *coordpb.MembersReq
 	}
 	for i, response := range responses {
 		process := response.GetMachine().GetProcess()
-		known := slices.ContainsFunc(s.Answers, func(a Answer) bool { return a.GetMachine().GetProcess() == process })
+		known := slices.ContainsFunc(s.Responses, func(a Response) bool { return a.GetMachine().GetProcess() == process })
 		switch {
 		case response == nil && i < len(listed):
-			s.Silent = append(s.Silent, urls[i])
+			s.Unreachable = append(s.Unreachable, urls[i])
 		case response == nil, process == self.GetProcess(), process != 0 && known:
 		default:
-			s.Answers = append(s.Answers, Answer{MembersResponse: response, URL: urls[i], Listed: i < len(listed)})
+			s.Responses = append(s.Responses, Response{MembersResponse: response, URL: urls[i], Listed: i < len(listed)})
 		}
 	}
 }
@@ -102,26 +102,26 @@ func without(urls, others []string) []string {
 }
 
 // where returns the answers that fulfill a condition.
-func where(answers []Answer, holds func(Answer) bool) []Answer {
-	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return !holds(a) })
+func where(responses []Response, holds func(Response) bool) []Response {
+	return slices.DeleteFunc(slices.Clone(responses), func(a Response) bool { return !holds(a) })
 }
 
 // of returns the answers of the machines of a cluster.
-func (s Survey) of(cluster uint64) []Answer {
-	return where(s.Answers, func(a Answer) bool { return a.GetClusterId() == cluster })
+func (s ProbeResults) of(cluster uint64) []Response {
+	return where(s.Responses, func(a Response) bool { return a.GetClusterId() == cluster })
 }
 
 // as returns the answers of the processes that have the log of a member.
-func as(answers []Answer, id uint64) []Answer {
-	return where(answers, func(a Answer) bool { return a.GetMachine().GetId() == id && a.GetMachine().GetLogId() != 0 })
+func as(responses []Response, id uint64) []Response {
+	return where(responses, func(a Response) bool { return a.GetMachine().GetId() == id && a.GetMachine().GetLogId() != 0 })
 }
 
 // Running returns the other members of the cluster of self that run in exactly one process.
-func (s Survey) Running(self *coordpb.Machine, members []*coordpb.Member) (found []*coordpb.Machine) {
-	own := where(s.of(self.GetClusterId()), func(a Answer) bool { return !a.GetMachine().GetWaits() })
+func (s ProbeResults) Running(self *coordpb.Machine, members []*coordpb.Member) (found []*coordpb.Machine) {
+	local := where(s.of(self.GetClusterId()), func(a Response) bool { return !a.GetMachine().GetWaits() })
 	for _, m := range members {
-		if answers := as(own, m.GetId()); len(answers) == 1 && m.GetId() != self.GetId() {
-			found = append(found, answers[0].GetMachine())
+		if responses := as(local, m.GetId()); len(responses) == 1 && m.GetId() != self.GetId() {
+			found = append(found, responses[0].GetMachine())
 		}
 	}
 	return found

@@ -14,41 +14,41 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// Thinned says what Thin did.
-type Thinned struct {
+// Pruned says what Prune did.
+type Pruned struct {
 	Deleted int `json:"deleted"` // files that were too old
 	Joined  int `json:"joined"`  // logs that are now part of a larger one
 	// Kept has the directories of the series that are too old, except the one that ends last. Their last state stays.
 	Kept []string `json:"kept,omitempty"`
 }
 
-// Thin deletes what no moment of the last keep needs, but never the last state of any series: equal IDs do not prove that
+// Prune deletes what no moment of the last keep needs, but never the last state of any series: equal IDs do not prove that
 // another one continues it. With a keep of 0 it deletes no moment. It joins the logs of each hour that ended more than an hour ago.
 // It reads a file before it relies on it, and may be interrupted at any moment.
-func (d Dir) Thin(now time.Time, keep time.Duration) (Thinned, error) {
+func (d Dir) Prune(now time.Time, keep time.Duration) (Pruned, error) {
 	done, errDelete := d.expire(now, keep)
 	all, err := d.scanBegun()
 	if err != nil {
 		return done, err
 	}
-	t := &thinning{Dir: d, Thinned: done, joinBefore: now.Add(-time.Hour).Truncate(time.Hour)}
+	t := &pruner{Dir: d, Pruned: done, joinBefore: now.Add(-time.Hour).Truncate(time.Hour)}
 	for _, s := range all {
 		err = errors.Join(err, t.joinHours(s), t.joinIdle(s), s.forked)
 	}
 	if err != nil {
-		err = fmt.Errorf("backup: thin: %w", err)
+		err = fmt.Errorf("backup: prune: %w", err)
 	}
-	return t.Thinned, errors.Join(errDelete, err)
+	return t.Pruned, errors.Join(errDelete, err)
 }
 
-// expire is the part of Thin that deletes. It needs no room.
-func (d Dir) expire(now time.Time, keep time.Duration) (Thinned, error) {
+// expire is the part of Prune that deletes. It needs no space.
+func (d Dir) expire(now time.Time, keep time.Duration) (Pruned, error) {
 	all, err := d.scan()
 	if err != nil || keep == 0 {
-		return Thinned{}, err
+		return Pruned{}, err
 	}
 	all = byEnd(begun(all))
-	t := &thinning{Dir: d, oldest: now.Add(-keep)}
+	t := &pruner{Dir: d, oldest: now.Add(-keep)}
 	for _, s := range all {
 		if s != all[len(all)-1] && !slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs) {
 			t.Kept = append(t.Kept, s.dir)
@@ -56,27 +56,27 @@ func (d Dir) expire(now time.Time, keep time.Duration) (Thinned, error) {
 		err = errors.Join(err, t.deleteBeginning(s))
 	}
 	if err != nil {
-		err = fmt.Errorf("backup: thin: %w", err)
+		err = fmt.Errorf("backup: prune: %w", err)
 	}
-	return t.Thinned, err
+	return t.Pruned, err
 }
 
-type thinning struct {
+type pruner struct {
 	Dir
-	Thinned
+	Pruned
 	oldest     time.Time // moment that must remain
 	joinBefore time.Time
 }
 
-func (t *thinning) needs(f file) bool { return f.time().After(t.oldest) }
+func (t *pruner) needs(f file) bool { return f.time().After(t.oldest) }
 
 // remove deletes files of a series durably, and counts them.
-func (t *thinning) remove(s *series, files []file, count *int) error {
+func (t *pruner) remove(s *series, files []file, count *int) error {
 	if len(files) == 0 {
 		return nil
 	}
 	for _, f := range files {
-		if err := t.FS.Remove(f.path()); err != nil && !errors.Is(err, fs.ErrNotExist) { // another Thin may run
+		if err := t.FS.Remove(f.path()); err != nil && !errors.Is(err, fs.ErrNotExist) { // another Prune may run
 			return err
 		}
 	}
@@ -86,7 +86,7 @@ func (t *thinning) remove(s *series, files []file, count *int) error {
 }
 
 // deleteBefore deletes the files that end before an entry. Bases go first: without its logs, a base would look like a gap.
-func (t *thinning) deleteBefore(s *series, index uint64) error {
+func (t *pruner) deleteBefore(s *series, index uint64) error {
 	for _, files := range [][]file{s.bases, s.steps} {
 		old := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.to >= index })
 		if err := t.remove(s, old, &t.Deleted); err != nil {
@@ -97,7 +97,7 @@ func (t *thinning) deleteBefore(s *series, index uint64) error {
 }
 
 // deleteBeginning deletes everything before the last base that is old enough, and that the logs have reached.
-func (t *thinning) deleteBeginning(s *series) error {
+func (t *pruner) deleteBeginning(s *series) error {
 	for i, base := range slices.Backward(s.bases) {
 		if t.needs(base) || !slices.ContainsFunc(s.steps, func(f file) bool { return f.from <= base.to && f.to >= base.to }) {
 			continue
@@ -116,7 +116,7 @@ func (t *thinning) deleteBeginning(s *series) error {
 	return nil
 }
 
-func (t *thinning) joinHours(s *series) (err error) {
+func (t *pruner) joinHours(s *series) (err error) {
 	for _, p := range s.paths() {
 		for p = p[1:]; len(p) > 0; {
 			hour := p[0].time().Truncate(time.Hour)
@@ -134,7 +134,7 @@ func (t *thinning) joinHours(s *series) (err error) {
 }
 
 // joinIdle deletes an empty log if a later log begins at the same entry. The empty log of a first base stays.
-func (t *thinning) joinIdle(s *series) error {
+func (t *pruner) joinIdle(s *series) error {
 	var superseded []file
 	for i, f := range s.steps[:max(len(s.steps)-1, 0)] {
 		if f.from != f.to || s.marksFirstBase(f) || !f.time().Before(t.joinBefore) {
@@ -148,7 +148,7 @@ func (t *thinning) joinIdle(s *series) error {
 }
 
 // join replaces consecutive logs, and all others within them, with one.
-func (t *thinning) join(s *series, logs path) (err error) {
+func (t *pruner) join(s *series, logs path) (err error) {
 	joined := logs.last()
 	joined.from = logs[0].from
 	var within []file
@@ -163,7 +163,7 @@ func (t *thinning) join(s *series, logs path) (err error) {
 	switch {
 	case len(within) == 0:
 		return nil
-	case len(logs) == 1: // an earlier Thin was interrupted
+	case len(logs) == 1: // an earlier Prune was interrupted
 		err = t.read(joined, nil)
 	default:
 		err = t.read(logs[0], func(first content) error { return t.writeJoined(first, logs) })
@@ -175,7 +175,7 @@ func (t *thinning) join(s *series, logs path) (err error) {
 }
 
 // writeJoined writes the entries of consecutive logs into one, which begins like the first.
-func (t *thinning) writeJoined(first content, logs path) error {
+func (t *pruner) writeJoined(first content, logs path) error {
 	p, err := t.begin(first.dir, kindLog, first.from, first.chain)
 	if err != nil {
 		return err

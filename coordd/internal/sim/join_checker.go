@@ -9,19 +9,19 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// lineage identifies a cluster. Two restores with the same flags have the same ID, but not the same epoch.
-type lineage struct{ cluster, epoch uint64 }
+// clusterIdentity identifies a cluster. Two restores with the same flags have the same ID, but not the same epoch.
+type clusterIdentity struct{ cluster, epoch uint64 }
 
-func (d *daemon) lineage() lineage {
-	return lineage{d.data.ClusterID, d.data.Describe(false).GetEpoch()}
+func (d *daemon) lineage() clusterIdentity {
+	return clusterIdentity{d.data.ClusterID, d.data.Describe(false).GetEpoch()}
 }
 
-// ledger is what the checks of RunJoin remember.
-type ledger struct {
-	main      lineage          // the cluster that the operator expects; zero: the next new one
-	mayFork   bool             // the machines cannot know that a cluster exists
-	forked    bool             // another cluster has acknowledged a write since then
-	seen      map[lineage]bool // those that have acknowledged a write
+// checkerState is what the checks of RunJoin remember.
+type checkerState struct {
+	main      clusterIdentity          // the cluster that the operator expects; zero: the next new one
+	mayFork   bool                     // the machines cannot know that a cluster exists
+	forked    bool                     // another cluster has acknowledged a write since then
+	seen      map[clusterIdentity]bool // those that have acknowledged a write
 	writes    int
 	last      write                    // the newest acknowledged one of main. A log or store that has it, has all earlier ones
 	voterDirs map[[2]uint64]*directory // from which each member has voted, by its ID and that of its log
@@ -30,8 +30,8 @@ type ledger struct {
 	acknowledgedAt time.Duration // when last was
 }
 
-func newLedger() ledger {
-	return ledger{seen: map[lineage]bool{}, voterDirs: map[[2]uint64]*directory{}, removed: map[uint64]bool{}}
+func newCheckerState() checkerState {
+	return checkerState{seen: map[clusterIdentity]bool{}, voterDirs: map[[2]uint64]*directory{}, removed: map[uint64]bool{}}
 }
 
 // write is an acknowledged write.
@@ -65,8 +65,8 @@ func (d *daemon) write() {
 		return
 	}
 	if before != "" {
-		found := must(store.Range(d.ctx, &pb.RangeRequest{Key: []byte(before)}))
-		w.require(found.GetCount() == 1, "machine %d leads without the acknowledged %s:%s", d.number, before, lazy(w.state))
+		found := orAbort(store.Range(d.ctx, &pb.RangeRequest{Key: []byte(before)}))
+		w.require(found.GetCount() == 1, "machine %d leads without the acknowledged %s:%s", d.number, before, lazyString(w.state))
 	}
 	w.counts["acknowledged writes"]++
 	w.last, w.acknowledgedAt = write{key: key, majority: min(voters, len(store.ConfState().GetVoters()))/2 + 1}, w.now
@@ -75,25 +75,25 @@ func (d *daemon) write() {
 			w.last.holders = append(w.last.holders, holder{h.dir, h.dir.member})
 		}
 	}
-	w.require(len(w.last.holders) >= w.last.majority, "%s is acknowledged, but only in %d logs:%s", key, len(w.last.holders), lazy(w.state))
+	w.require(len(w.last.holders) >= w.last.majority, "%s is acknowledged, but only in %d logs:%s", key, len(w.last.holders), lazyString(w.state))
 }
 
-// lazy is a text that is made only when it is printed.
-type lazy func() string
+// lazyString is a text that is made only when it is printed.
+type lazyString func() string
 
-func (l lazy) String() string { return l() }
+func (l lazyString) String() string { return l() }
 
 // isMain reports whether a process that has acknowledged a write belongs to the expected cluster. Another one may serve only
 // under its own list, or where it cannot know better.
 func (w *joinWorld) isMain(d *daemon) bool {
 	l := d.lineage()
-	if w.main == (lineage{}) && !w.seen[l] {
+	if w.main == (clusterIdentity{}) && !w.seen[l] {
 		w.main = l
 	}
 	w.seen[l] = true
 	if l != w.main {
 		w.forked = true
-		w.require(w.mayFork || d.join != nil, "machine %d acknowledges writes of a second cluster:%s", d.number, lazy(w.state))
+		w.require(w.mayFork || d.join != nil, "machine %d acknowledges writes of a second cluster:%s", d.number, lazyString(w.state))
 	}
 	return l == w.main
 }
@@ -119,7 +119,7 @@ func (w *joinWorld) checkDisks() {
 		return has(h.dir) && !slices.ContainsFunc(w.last.holders, func(o holder) bool { return o.dir == h.dir })
 	})
 	w.require(kept+min(len(released), len(others)) >= w.last.majority,
-		"the acknowledged %s is left on %d of the disks that had it, and needs %d:%s", w.last.key, kept, w.last.majority, lazy(w.state))
+		"the acknowledged %s is left on %d of the disks that had it, and needs %d:%s", w.last.key, kept, w.last.majority, lazyString(w.state))
 }
 
 func (w *joinWorld) isRemoved(member uint64) bool {
@@ -143,5 +143,5 @@ func (w *joinWorld) checkMessage(from *daemon, m *raftpb.Message) {
 	if w.voterDirs[voter] == nil {
 		w.voterDirs[voter] = from.home
 	}
-	w.require(w.voterDirs[voter] == from.home, "machine %d votes as member %x with a copy of its directory:%s", from.number, m.GetFrom(), lazy(w.state))
+	w.require(w.voterDirs[voter] == from.home, "machine %d votes as member %x with a copy of its directory:%s", from.number, m.GetFrom(), lazyString(w.state))
 }
