@@ -40,12 +40,12 @@ type clients struct {
 	rpc       *api.Server
 	http      *http.Server
 	probes    *http.Server
-	splitters []*clientconn.Splitter
+	splitters []*clientconn.Mux
 }
 
 // serveClients starts to serve clients. Long requests of the v2 API end with ctx.
 func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports) (*clients, error) {
-	places, err := clientPlaces(cfg)
+	limiter, err := connLimiter(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -69,10 +69,10 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 		c.rpc.GRPC.HTTP = c.http.Handler
 	}
 	for _, l := range p.clients {
-		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, c.rpc.GRPC.Serve, c.http.Serve))
+		c.splitters = append(c.splitters, p.serve(l, p.security.client, limiter, c.rpc.GRPC.Serve, c.http.Serve))
 	}
 	for _, l := range p.metrics {
-		c.splitters = append(c.splitters, p.serve(l, p.security.client, places, nil, c.probes.Serve))
+		c.splitters = append(c.splitters, p.serve(l, p.security.client, limiter, nil, c.probes.Serve))
 	}
 	return c, nil
 }
@@ -88,12 +88,12 @@ func (c *clients) newRPC() (*api.Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: --auth-token: %w", ErrConfig, err)
 	}
-	var memberStore func(context.Context, uint64) (rpc.StoreFile, error)
+	var memberStore func(context.Context, uint64) (rpc.SnapshotFile, error)
 	if c.replica.InMemory {
 		memberStore = c.replica.MemberStore
 	}
 	return api.New(rpc.Config{
-		MemberStore:         memberStore,
+		MemberSnapshot:      memberStore,
 		Namespace:           c.cfg.Namespace,
 		ProxyURL:            c.cfg.ProxyURL,
 		Node:                c.replica.Node,
@@ -133,7 +133,7 @@ func (c *clients) newRPC() (*api.Server, error) {
 			s.Backup = c.backup.get()
 		},
 		Connections: grpcserver.Config{
-			MaxStreams: c.cfg.MaxConcurrentStreams, MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
+			MaxStreams: c.cfg.MaxConcurrentStreams, MaxPartialRequests: unfinishedBytes, MaxUnsent: unsentBytes,
 			PingInterval:    cmp.Or(c.cfg.GRPCKeepAliveInterval, grpcPingInterval),
 			PingTimeout:     cmp.Or(c.cfg.GRPCKeepAliveTimeout, grpcPingTimeout),
 			MinPingInterval: cmp.Or(c.cfg.GRPCKeepAliveMinTime, grpcMinPingInterval),
@@ -148,9 +148,9 @@ const (
 	grpcMinPingInterval = 5 * time.Minute
 )
 
-// clientPlaces returns one place for each client connection that the settings and the file
+// connLimiter returns one place for each client connection that the settings and the file
 // descriptor limit allow. It fails if the limit is too low for the member itself.
-func clientPlaces(cfg *Config) (*clientconn.Places, error) {
+func connLimiter(cfg *Config) (*clientconn.ConnLimiter, error) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return nil, fmt.Errorf("coordd: read the limit of open files: %w", err)
@@ -163,7 +163,7 @@ func clientPlaces(cfg *Config) (*clientconn.Places, error) {
 	if cfg.MaxConnections > 0 {
 		n = min(n, cfg.MaxConnections)
 	}
-	return clientconn.NewPlaces(n, cmp.Or(cfg.MaxConnectionsPerAddress, (n+1)/2)), nil
+	return clientconn.NewConnLimiter(n, cmp.Or(cfg.MaxConnectionsPerAddress, (n+1)/2)), nil
 }
 
 const minProgressInterval = 100 * time.Millisecond

@@ -48,11 +48,11 @@ func limits(cfg *Config) *admission.Limits {
 		leases = int(min(maxLeases, quota/leaseDivisor/leaseBytes))
 	}
 	return &admission.Limits{
-		Calls:        admission.Shares{Each: cfg.MaxCallsPerUser, All: usersPerMember * cfg.MaxCallsPerUser},
-		Acquisitions: admission.Shares{All: maxAcquisitions},
-		Backups:      admission.Shares{All: maxBackups},
-		Watches:      admission.Shares{Each: cfg.MaxWatchesPerUser, All: usersPerMember * cfg.MaxWatchesPerUser},
-		Leases:       admission.Shares{All: leases},
-		ConnWatches:  clientconn.Shares[*clientconn.Address]{Each: cfg.MaxWatchesPerConnection},
+		Calls:        admission.ClientLimiter{PerClient: cfg.MaxCallsPerUser, Total: usersPerMember * cfg.MaxCallsPerUser},
+		Acquisitions: admission.ClientLimiter{Total: maxAcquisitions},
+		Backups:      admission.ClientLimiter{Total: maxBackups},
+		Watches:      admission.ClientLimiter{PerClient: cfg.MaxWatchesPerUser, Total: usersPerMember * cfg.MaxWatchesPerUser},
+		Leases:       admission.ClientLimiter{Total: leases},
+		ConnWatches:  clientconn.ClientLimiter[*clientconn.Address]{PerClient: cfg.MaxWatchesPerConnection},
 	}
 }

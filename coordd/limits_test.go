@@ -19,11 +19,11 @@ func TestManualHasTheLimits(t *testing.T) {
 	cfg := Defaults()
 	l := limits(&cfg)
 	for what, numbers := range map[string][]int{
-		"streams and waiting calls":          {l.Calls.Each, l.Calls.All},
-		"watches":                            {l.Watches.Each, l.Watches.All},
-		"`coord.v1` calls that wait or hold": {l.Acquisitions.All, l.Acquisitions.All},
-		"continuous backups":                 {l.Backups.All},
-		"leases":                             {l.Leases.All},
+		"streams and waiting calls":          {l.Calls.PerClient, l.Calls.Total},
+		"watches":                            {l.Watches.PerClient, l.Watches.Total},
+		"`coord.v1` calls that wait or hold": {l.Acquisitions.Total, l.Acquisitions.Total},
+		"continuous backups":                 {l.Backups.Total},
+		"leases":                             {l.Leases.Total},
 		"JSON requests at a time":            {httpapi.JSONCallsOfUser, httpapi.JSONCalls},
 		"unread responses":                   {unsentBytes >> 20, httpapi.JSONBytes >> 20},
 		"login tokens":                       {auth.MaxTokens, auth.MaxTokens},

@@ -56,10 +56,10 @@ const localSocket = "opened by coordd"
 // listener is one open port or local socket with its protocols. URLs with the same address share it.
 type listener struct {
 	net.Listener
-	clientconn.Accepts // serve sets its TLS
-	secure             bool
-	network, address   string // as in the URLs
-	socket             string // its name in Config.Sockets of the next start
+	clientconn.Protocols // serve sets its TLS
+	secure               bool
+	network, address     string // as in the URLs
+	socket               string // its name in Config.Sockets of the next start
 }
 
 func listen(cfg *Config) (*ports, error) {
@@ -107,7 +107,7 @@ func (p *ports) open(among *[]*listener, socket, s string, grpc, http bool) (ser
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	l := &listener{Accepts: clientconn.Accepts{GRPC: grpc, HTTP: http}, network: "tcp", address: u.Host}
+	l := &listener{Protocols: clientconn.Protocols{GRPC: grpc, HTTP: http}, network: "tcp", address: u.Host}
 	if isSocket(u) {
 		l.network, l.address = "unix", u.Host+u.Path
 	}
@@ -211,12 +211,12 @@ func removeStaleSocket(path string) error {
 // serve accepts a listener's connections with the protocols of its URLs and the certificates of source. The functions
 // serve the connections of one protocol each; grpc is nil on a port for metrics.
 func (p *ports) serve(
-	l *listener, source *tlsconfig.Source, places *clientconn.Places, grpc, http func(net.Listener) error,
-) *clientconn.Splitter {
+	l *listener, source *tlsconfig.Source, places *clientconn.ConnLimiter, grpc, http func(net.Listener) error,
+) *clientconn.Mux {
 	if l.secure {
-		l.TLS = source.Server(l.Protocols()...)
+		l.TLS = source.Server(l.NextProtos()...)
 	}
-	splitter := clientconn.NewSplitter(l, l.Accepts, places, p.log)
+	splitter := clientconn.NewMux(l, l.Protocols, places, p.log)
 	p.run(splitter.Run)
 	p.run(func() error { return http(splitter.HTTP()) })
 	if l.GRPC {

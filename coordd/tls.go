@@ -24,7 +24,7 @@ type TLS tlsconfig.Config
 // SelfSign does now what Auto would do at the start, and clears Auto. It sets CertFile and KeyFile to a self-signed
 // certificate in dir, which it creates unless it is there. hosts have the form host:port.
 func (t *TLS) SelfSign(dir string, hosts []string, validYears uint, log *slog.Logger) error {
-	certFile, keyFile, err := tlsconfig.SelfMade(dir, hosts, validYears, log)
+	certFile, keyFile, err := tlsconfig.SelfSigned(dir, hosts, validYears, log)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (c *Config) openSide(t *TLS, side, prefix string, listen []string, log *slo
 	} else if t.Auto {
 		var err error
 		dir, hosts := filepath.Join(c.dataDir(), "fixtures", side), append(hosts, "localhost:0")
-		files.CertFile, files.KeyFile, err = tlsconfig.SelfMade(dir, hosts, c.SelfSignedCertValidity, options.Logger)
+		files.CertFile, files.KeyFile, err = tlsconfig.SelfSigned(dir, hosts, c.SelfSignedCertValidity, options.Logger)
 		if err != nil {
 			return nil, c.layout().AdviseAccess(err)
 		}

@@ -37,7 +37,7 @@ func (s *Server) Waits() string {
 // ErrRestart. While the reason is "", the client ports accept nobody: the clients of a machine that need not wait stay in
 // the backlog for the next start, and get no error.
 func (s *Server) tellClients(cfg *Config, reason func() string) error {
-	places, err := clientPlaces(cfg)
+	places, err := connLimiter(cfg)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (s *Server) tellClients(cfg *Config, reason func() string) error {
 }
 
 // serveWaiting serves the client and metrics ports until ctx ends.
-func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn.Places, reason func() string) {
+func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn.ConnLimiter, reason func() string) {
 	handler := waitingHandler(reason)
 	probes := httpapi.NewServer(httpapi.ProbesOnly(handler), p.log)
 	defer probes.Close()
@@ -69,7 +69,7 @@ func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn
 		},
 		HTTP: web.Handler, Logger: p.log,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxHeaderBytes: waitingHeaderBytes, MaxStreams: cfg.MaxConcurrentStreams,
-		MaxUnfinished: unfinishedBytes, MaxUnsent: unsentBytes,
+		MaxPartialRequests: unfinishedBytes, MaxUnsent: unsentBytes,
 	})
 	defer calls.Stop(ctx)
 	for _, l := range p.clients {

@@ -43,7 +43,7 @@ func behind(keys int, observer bool) measure {
 		before := carried(links)
 		launch(t, late)
 		size := all.agree(t)
-		if !strings.Contains(experiment.Must(late.Output()), "received a store") {
+		if !strings.Contains(experiment.Must(late.Output()), "received a snapshot") {
 			t.Fatalf("the server caught up from the log, without a store")
 		}
 		return result{received: 100 * float64(carried(links)-before) / float64(size)}

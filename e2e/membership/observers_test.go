@@ -113,7 +113,7 @@ func storesSent(t *testing.T, m *cluster.Member) (sizes []int) {
 		if err := json.Unmarshal(line, &entry); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		if entry.Msg == "sent the store" {
+		if entry.Msg == "sent the snapshot" {
 			sizes = append(sizes, entry.Bytes)
 		}
 	}

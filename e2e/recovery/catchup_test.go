@@ -78,7 +78,7 @@ func killWhileReceiving(t *testing.T, m *cluster.Member) (log string) {
 	t.Helper()
 	before := len(harness.ReadFile(t, m.LogFile))
 	received := func() bool {
-		return bytes.Contains(harness.ReadFile(t, m.LogFile)[before:], []byte("received a store"))
+		return bytes.Contains(harness.ReadFile(t, m.LogFile)[before:], []byte("received a snapshot"))
 	}
 	harness.Must(t, m.Start())
 	harness.AwaitEvery(t, time.Millisecond, m.Name+" receives no store", func() bool {

@@ -122,7 +122,7 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 		MaxRequestBytes: 1536 << 10, MaxTxnOps: 128, MinLeaseTTLSeconds: 2,
 		Limits: new(admission.Limits), Tokens: tokens, BcryptCost: bcrypt.MinCost,
 		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
-		Connections:         grpcserver.Config{MaxUnfinished: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
+		Connections:         grpcserver.Config{MaxPartialRequests: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
 		StrictReconfigCheck: true, ActiveSince: noTransport{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
 		Unfit: func() []string { return nil }, Survey: func(context.Context) []*coordpb.Machine { return nil },
 		Quota: &maintenance.Quota{Member: maintenance.NewMember(node, store, log), Bytes: maintenance.DefaultQuotaBytes},

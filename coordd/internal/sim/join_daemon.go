@@ -159,7 +159,7 @@ func (d *daemon) run() {
 	d.server = &peer.Server{
 		Self:    d.data.Self(),
 		Removed: func(id uint64) bool { return d.data.ConfirmsRemoval(id, d.HasLeader()) },
-		Meet: func(_ uint64, remote member.Logs) error {
+		OnHandshake: func(_ uint64, remote member.Logs) error {
 			if d.logs().Differ(remote) != 0 {
 				return errors.New("other logs")
 			}

@@ -136,12 +136,12 @@ func (d *daemon) call(other *daemon, handle func() error) error {
 	return err
 }
 
-// meet is [peer.Meet]. A silent machine makes the other answers old.
-func (d *daemon) meet(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []peer.Meeting) {
+// meet is [peer.OnHandshake]. A silent machine makes the other answers old.
+func (d *daemon) meet(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []peer.HandshakeResult) {
 	var wait time.Duration
 	for _, m := range member.At(urls) {
 		d.travel()
-		a := peer.Meeting{From: m}
+		a := peer.HandshakeResult{From: m}
 		if a.Response, a.Err = d.dial(m.Name).answer(ctx, r); a.Err != nil {
 			wait = storage.AskTimeout
 		}

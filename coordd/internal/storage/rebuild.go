@@ -146,7 +146,7 @@ func (r *rebuild) fetchStore(ctx context.Context, members []*coordpb.Member) (wa
 		if m.Id == r.MemberID {
 			continue
 		}
-		p, err := r.Self().FetchStore(ctx, m, max(r.report.Begin.Index, 1))
+		p, err := r.Self().FetchSnapshot(ctx, m, max(r.report.Begin.Index, 1))
 		switch {
 		case err == nil:
 			return p, nil

@@ -20,26 +20,26 @@ import (
 // of the KV service before it decodes them. It always admits requests about leases, members, users, alarms and the
 // state of a member: the cluster needs them to keep working.
 //
-// A refusal costs about an eighth of an answer. If the processor is the limit, ten times the load that a member can
+// A refusal costs about an eighth of an answer. If the CPU is the limit, ten times the load that a member can
 // serve keeps it busy with refusals alone. Only limits on clients help then: --max-concurrent-streams sets them for
 // each connection.
 type Controller struct {
-	reads, writes *gate
+	reads, writes *limiter
 	lag           func() raftnode.Lag
 	backlog       backlog
 	refusedBehind atomic.Uint64
-	shareOf       func(context.Context) string
+	clientID      func(context.Context) string
 }
 
-// NewController returns a controller. shareOf names the client of a call; clients get equal shares under overload.
-func NewController(lag func() raftnode.Lag, shareOf func(context.Context) string) *Controller {
-	return &Controller{reads: newGate(time.Now()), writes: newGate(time.Now()), lag: lag, shareOf: shareOf}
+// NewController returns a controller. clientID names the client of a call; clients get equal shares under overload.
+func NewController(lag func() raftnode.Lag, clientID func(context.Context) string) *Controller {
+	return &Controller{reads: newLimiter(time.Now()), writes: newLimiter(time.Now()), lag: lag, clientID: clientID}
 }
 
-// Acquire admits a call or refuses it, without waiting. The caller must call leave on the result.
+// Acquire admits a call or refuses it, without waiting. The caller must call Release on the result.
 func (a *Controller) Acquire(ctx context.Context, method string) (Permit, error) {
 	p := Permit{Start: time.Now()}
-	left := 2 * longestQueue
+	left := 2 * maxQueueDelay
 	if deadline, ok := ctx.Deadline(); ok {
 		if left = deadline.Sub(p.Start); left <= 0 {
 			return p, status.FromContextError(context.DeadlineExceeded).Err()
@@ -47,18 +47,18 @@ func (a *Controller) Acquire(ctx context.Context, method string) (Permit, error)
 	}
 	switch method {
 	case pb.KV_Range_FullMethodName:
-		p.gate = a.reads
+		p.limiter = a.reads
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName, coordv1.Turns_Enter_FullMethodName,
 		coordv1.Recovery_Restore_FullMethodName:
 		if lag := a.lag(); lag.Behind && !a.backlog.add(lag) {
 			a.refusedBehind.Add(1)
 			return p, rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		p.gate = a.writes
+		p.limiter = a.writes
 	default:
 		return p, nil
 	}
-	if p.whose = a.shareOf(ctx); !p.gate.enter(p.Start, left, p.whose) {
+	if p.clientID = a.clientID(ctx); !p.limiter.acquire(p.Start, left, p.clientID) {
 		return p, rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	return p, nil
@@ -71,7 +71,7 @@ func (a *Controller) SetLimits(reads, writes int64) {
 }
 
 // Busy reports whether requests for keys are in flight.
-func (a *Controller) Busy() bool { return a.reads.underWay.Load()+a.writes.underWay.Load() > 0 }
+func (a *Controller) Busy() bool { return a.reads.inFlight.Load()+a.writes.inFlight.Load() > 0 }
 
 // backlog counts the writes that a member has admitted since it fell behind. One slow sync is no overload, so a few writes
 // may wait for it. They count even after their callers have given up, because their entries stay in memory.
@@ -88,28 +88,28 @@ func (b *backlog) add(lag raftnode.Lag) (added bool) {
 	if lag.Lost > b.period {
 		b.period, b.writes = lag.Lost, 0
 	}
-	if b.writes == leastUnderWay {
+	if b.writes == minLimit {
 		return false
 	}
 	b.writes++
 	return true
 }
 
-// Permit is the place of an admitted call.
+// Permit is the permit of an admitted call.
 type Permit struct {
-	gate  *gate // nil: the call is not limited
-	whose string
-	Start time.Time // when the call arrived
+	limiter  *limiter // nil: the call is not limited
+	clientID string
+	Start    time.Time // when the call arrived
 }
 
-// Release frees the place. Further calls do nothing. The latency of a call that was not answered is not measured.
+// Release frees the permit. Further calls do nothing. The latency of a call that was not answered is not measured.
 func (p *Permit) Release(answered bool) {
-	if p.gate == nil {
+	if p.limiter == nil {
 		return
 	}
 	now := time.Now()
-	p.gate.leave(now, p.whose, now.Sub(p.Start), answered)
-	p.gate = nil
+	p.limiter.release(now, p.clientID, now.Sub(p.Start), answered)
+	p.limiter = nil
 }
 
 // Stats describes the limiter of reads, or that of writes.

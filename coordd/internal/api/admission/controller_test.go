@@ -21,14 +21,14 @@ func TestMemberThatIsBehindRefusesOnlyUnderLoad(t *testing.T) {
 	a := NewController(func() raftnode.Lag { return lag }, noClient)
 	for period := range 2 {
 		admitted := 0
-		for range 10 * leastUnderWay {
+		for range 10 * minLimit {
 			if in, err := a.Acquire(t.Context(), pb.KV_Put_FullMethodName); err == nil {
 				admitted++
 				in.Release(false)
 			}
 		}
-		if admitted != leastUnderWay {
-			t.Errorf("period %d behind: %d writes were admitted, want %d", period, admitted, leastUnderWay)
+		if admitted != minLimit {
+			t.Errorf("period %d behind: %d writes were admitted, want %d", period, admitted, minLimit)
 		}
 		lag.Lost += 3 * time.Second
 	}

@@ -10,8 +10,8 @@ import (
 // may write no key. The limit keeps users from filling the store with them, and one user from taking them all. It is one
 // for the whole cluster, since all members store all leases.
 type LeaseCounter struct {
-	shares *Shares
-	leases *lease.Table
+	limiter *ClientLimiter
+	leases  *lease.Table
 
 	mu  sync.Mutex // guards all
 	all []grant    // the next one to check is first
@@ -19,8 +19,8 @@ type LeaseCounter struct {
 
 // grant is a lease that may have ended since it was last checked.
 type grant struct {
-	id    lease.ID
-	whose string // as in Server.ShareOf
+	id       lease.ID
+	clientID string // as in rpc.Server.ClientID
 }
 
 // checkedPerGrant is how many earlier leases each grant checks. With more than one, leases that have ended are found
@@ -28,12 +28,12 @@ type grant struct {
 const checkedPerGrant = 4
 
 // NewLeaseCounter returns a counter for the leases of a table.
-func NewLeaseCounter(shares *Shares, leases *lease.Table) *LeaseCounter {
-	return &LeaseCounter{shares: shares, leases: leases}
+func NewLeaseCounter(limiter *ClientLimiter, leases *lease.Table) *LeaseCounter {
+	return &LeaseCounter{limiter: limiter, leases: leases}
 }
 
 // Reserve counts a lease before it is granted. It returns false if the client has too many.
-func (g *LeaseCounter) Reserve(whose string) bool {
+func (g *LeaseCounter) Reserve(clientID string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for range min(checkedPerGrant, len(g.all)) {
@@ -42,15 +42,15 @@ func (g *LeaseCounter) Reserve(whose string) bool {
 		if _, exists := g.leases.Lookup(old.id); exists {
 			g.all = append(g.all, old)
 		} else {
-			g.shares.GiveBack(old.whose, 1)
+			g.limiter.Release(old.clientID, 1)
 		}
 	}
-	return g.shares.TakeBeside(whose, 1, g.leases.Len())
+	return g.limiter.AcquireShared(clientID, 1, g.leases.Len())
 }
 
-// Granted names a lease after reserve. If the grant failed, a later reserve finds that out.
-func (g *LeaseCounter) Granted(id int64, whose string) {
+// Granted names a lease after Reserve. If the grant failed, a later Reserve finds that out.
+func (g *LeaseCounter) Granted(id int64, clientID string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.all = append(g.all, grant{lease.ID(id), whose})
+	g.all = append(g.all, grant{lease.ID(id), clientID})
 }

@@ -17,7 +17,7 @@ func TestLeasesOfOtherMembersCount(t *testing.T) {
 	for range 8 {
 		grant()
 	}
-	for here := (&LeaseCounter{shares: &Shares{All: 8}, leases: all}); here.Reserve("10.0.0.1"); got++ {
+	for here := (&LeaseCounter{limiter: &ClientLimiter{Total: 8}, leases: all}); here.Reserve("10.0.0.1"); got++ {
 		grant()
 	}
 	if got != 2 {

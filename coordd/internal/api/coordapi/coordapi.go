@@ -11,15 +11,15 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// coordService is what all services of coord.v1 have.
-type coordService struct {
+// service is what all services of coord.v1 have.
+type service struct {
 	*rpc.Server
 	etcd *etcdapi.Services
 }
 
-// coordServer implements most services of coord.v1. The others have a type each, because their methods have the same
+// server implements most services of coord.v1. The others have a type each, because their methods have the same
 // names.
-type coordServer struct {
+type server struct {
 	coordv1.UnimplementedMembersServer
 	coordv1.UnimplementedVotersServer
 	coordv1.UnimplementedSpaceServer
@@ -27,18 +27,18 @@ type coordServer struct {
 	coordv1.UnimplementedRecoveryServer
 	coordv1.UnimplementedHoldsServer
 	coordv1.UnimplementedTurnsServer
-	*coordService
+	*service
 }
 
 // Register adds the services of coord.v1 to a server that has not started.
 func Register(core *rpc.Server, etcd *etcdapi.Services) {
-	base := &coordService{Server: core, etcd: etcd}
-	most := &coordServer{coordService: base}
-	coordv1.RegisterLocksServer(core.GRPC, &coordLocks{coordService: base})
-	coordv1.RegisterSemaphoresServer(core.GRPC, &coordSemaphores{coordService: base})
-	coordv1.RegisterElectionsServer(core.GRPC, &coordElections{coordService: base})
-	coordv1.RegisterBarriersServer(core.GRPC, &coordBarriers{coordService: base})
-	coordv1.RegisterPlacesServer(core.GRPC, &coordPlaces{coordService: base})
+	base := &service{Server: core, etcd: etcd}
+	most := &server{service: base}
+	coordv1.RegisterLocksServer(core.GRPC, &locksServer{service: base})
+	coordv1.RegisterSemaphoresServer(core.GRPC, &semaphoresServer{service: base})
+	coordv1.RegisterElectionsServer(core.GRPC, &electionsServer{service: base})
+	coordv1.RegisterBarriersServer(core.GRPC, &barriersServer{service: base})
+	coordv1.RegisterPlacesServer(core.GRPC, &placesServer{service: base})
 	coordv1.RegisterHoldsServer(core.GRPC, most)
 	coordv1.RegisterTurnsServer(core.GRPC, most)
 	coordv1.RegisterMembersServer(core.GRPC, most)

@@ -33,22 +33,22 @@ var (
 )
 
 // Follow feeds a continuous backup.
-func (s *coordServer) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreamingServer[coordv1.FollowResponse]) error {
+func (s *server) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreamingServer[coordv1.FollowResponse]) error {
 	ctx := stream.Context()
 	if _, err := s.Prepare(ctx, &pb.SnapshotRequest{}, false); err != nil {
 		return err
 	}
 	switch {
-	case s.MemberStore != nil:
+	case s.MemberSnapshot != nil:
 		return errNoStoreFile
 	case s.Store.EpochDue():
 		return errEpochDue
 	}
-	whose := s.ShareOf(ctx)
-	if !s.Limits.Backups.Take(whose, 1) {
+	clientID := s.ClientID(ctx)
+	if !s.Limits.Backups.Acquire(clientID, 1) {
 		return errTooManyBackups
 	}
-	defer s.Limits.Backups.GiveBack(whose, 1)
+	defer s.Limits.Backups.Release(clientID, 1)
 	feed := s.newFeed(stream)
 	err := feed.Start(r)
 	if err == nil && !r.GetOnlyBase() {
@@ -60,7 +60,7 @@ func (s *coordServer) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreami
 	return err
 }
 
-func (s *coordServer) ReportBackup(ctx context.Context, r *coordv1.ReportBackupRequest) (*coordv1.ReportBackupResponse, error) {
+func (s *server) ReportBackup(ctx context.Context, r *coordv1.ReportBackupRequest) (*coordv1.ReportBackupResponse, error) {
 	if _, _, err := s.Authorize(ctx, &pb.SnapshotRequest{}); err != nil {
 		return nil, err
 	}
@@ -71,8 +71,8 @@ func (s *coordServer) ReportBackup(ctx context.Context, r *coordv1.ReportBackupR
 	return &coordv1.ReportBackupResponse{}, nil
 }
 
-func (s *coordServer) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowResponse]) *backup.Feed {
-	ctx, pace := stream.Context(), admission.NewThrottle(s.Admission.Busy)
+func (s *server) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowResponse]) *backup.Feed {
+	ctx, throttle := stream.Context(), admission.NewThrottle(s.Admission.Busy)
 	return &backup.Feed{
 		Cluster: s.ClusterID, Store: s.Store, Entries: s.Node.Entries,
 		Snapshot: func() (kvcore.Snapshot, error) {
@@ -86,7 +86,7 @@ func (s *coordServer) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowRe
 				return err
 			}
 			if m.GetKind() != coordv1.FileKind_FILE_KIND_LOG {
-				pace.Sent(ctx, len(m.GetData()))
+				throttle.Sent(ctx, len(m.GetData()))
 			}
 			return stream.Send(m)
 		},
@@ -94,7 +94,7 @@ func (s *coordServer) newFeed(stream grpc.ServerStreamingServer[coordv1.FollowRe
 }
 
 // follow sends files until the stream ends.
-func (s *coordServer) follow(ctx context.Context, feed *backup.Feed) error {
+func (s *server) follow(ctx context.Context, feed *backup.Feed) error {
 	for {
 		for begun := time.Now(); time.Since(begun) < fileInterval; {
 			if err := feed.Continue(); err != nil {
@@ -111,8 +111,8 @@ func (s *coordServer) follow(ctx context.Context, feed *backup.Feed) error {
 }
 
 // confirm returns a time before which the cluster has acknowledged nothing that this member has not applied. It fails on a
-// member that is cut off, so that the backup goes to another one.
-func (s *coordServer) confirm(ctx context.Context) (millis int64, err error) {
+// member that is partitioned, so that the backup goes to another one.
+func (s *server) confirm(ctx context.Context) (millis int64, err error) {
 	now := s.Node.Time()
 	bounded, cancel := context.WithTimeout(ctx, s.ElectionTimeout)
 	defer cancel()

@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 )
 
-// rig is one member, served on loopback.
-type rig struct {
+// harness is one member, served on loopback.
+type harness struct {
 	*apitest.Harness
 	server *rpc.Server
 	etcd   *etcdapi.Services
@@ -19,18 +19,18 @@ type rig struct {
 // StartMember is membertest.Start for this package, which cannot import it. member_test.go sets it.
 var StartMember func(t testing.TB, others []uint64, change func(*rpc.Config)) (*rpc.Server, *etcdapi.Services, func(net.Listener))
 
-// newRig starts a cluster whose voters are this member and others that do not exist. With others, the cluster has no
+// newHarness starts a cluster whose voters are this member and others that do not exist. With others, the cluster has no
 // leader.
-func newRig(t testing.TB, change func(*rpc.Config), others ...uint64) *rig {
+func newHarness(t testing.TB, change func(*rpc.Config), others ...uint64) *harness {
 	t.Helper()
 	s, etcd, serve := StartMember(t, others, change)
-	return &rig{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s, etcd: etcd}
+	return &harness{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s, etcd: etcd}
 }
 
-// newAuthRig returns a rig with authentication enabled and the user root with password r.
-func newAuthRig(t *testing.T, change func(*rpc.Config)) *rig {
+// newAuthHarness returns a harness with authentication enabled and the user root with password r.
+func newAuthHarness(t *testing.T, change func(*rpc.Config)) *harness {
 	t.Helper()
-	r := newRig(t, change)
+	r := newHarness(t, change)
 	r.EnableAuth(t)
 	return r
 }

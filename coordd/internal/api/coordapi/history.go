@@ -18,17 +18,17 @@ import (
 // Limits of one response with changes.
 const (
 	defaultChanges = 100
-	mostChanges    = 10_000
+	maxChanges     = 10_000
 	changesBytes   = 1 << 20 // of values, and one more value
 )
 
-func (s *coordServer) Changes(ctx context.Context, r *coordv1.ChangesRequest) (*coordv1.ChangesResponse, error) {
+func (s *server) Changes(ctx context.Context, r *coordv1.ChangesRequest) (*coordv1.ChangesResponse, error) {
 	if len(r.GetKey()) == 0 || r.GetLimit() < 0 {
 		return nil, invalid("give a key, and a limit that is not negative")
 	}
 	response := &coordv1.ChangesResponse{}
 	err := s.Read(ctx, &pb.RangeRequest{Key: r.GetKey()}, false, func() error {
-		limit := min(cmp.Or(int(r.GetLimit()), defaultChanges), mostChanges)
+		limit := min(cmp.Or(int(r.GetLimit()), defaultChanges), maxChanges)
 		all, more, err := s.Store.History(r.GetKey(), r.GetBeforeRevision(), limit, changesBytes)
 		response.More = more
 		for _, c := range all {
@@ -42,7 +42,7 @@ func (s *coordServer) Changes(ctx context.Context, r *coordv1.ChangesRequest) (*
 	return response, err
 }
 
-func (s *coordServer) Moment(ctx context.Context, r *coordv1.MomentRequest) (*coordv1.MomentResponse, error) {
+func (s *server) Moment(ctx context.Context, r *coordv1.MomentRequest) (*coordv1.MomentResponse, error) {
 	response := &coordv1.MomentResponse{Revision: r.GetRevision()}
 	err := s.Read(ctx, &pb.StatusRequest{}, false, func() (err error) {
 		switch {
@@ -61,8 +61,8 @@ func (s *coordServer) Moment(ctx context.Context, r *coordv1.MomentRequest) (*co
 	return response, err
 }
 
-// explainHistory says where the history begins, if a moment is not in it.
-func (s *coordService) explainHistory(err error) error {
+// explainHistory says where the history begins, if a point in time is not in it.
+func (s *service) explainHistory(err error) error {
 	switch {
 	case errors.Is(err, kvcore.ErrNoTime):
 		return status.Error(codes.FailedPrecondition, "coordd: the times around this moment are not known; give a revision")

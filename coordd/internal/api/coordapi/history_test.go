@@ -12,7 +12,7 @@ import (
 
 // TestHistoryOfAKey reads the changes of a key in parts, and finds the revision of a time.
 func TestHistoryOfAKey(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	first, last := r.Put(t, "k", "1"), r.Put(t, "k", "2")
 	history := coordv1.NewHistoryClient(r.Conn)
 	found, err := history.Changes(t.Context(), &coordv1.ChangesRequest{Key: []byte("k"), Limit: 1})

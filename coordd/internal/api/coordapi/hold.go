@@ -52,7 +52,7 @@ type holder struct {
 }
 
 // hold serves a stream. It validates the request before it stores anything. try says that take does not wait.
-func (s *coordService) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r acquisition, try bool, take acquire) error {
+func (s *service) hold(stream grpc.ServerStreamingServer[coordv1.HoldEvent], r acquisition, try bool, take acquire) error {
 	options, err := s.checkAcquisition(stream.Context(), r)
 	if err != nil {
 		return err
@@ -94,12 +94,18 @@ func (h *holder) mustMove(stuckFor time.Duration) bool {
 }
 
 // checkAcquisition refuses what recipes would refuse, before a session is created.
-func (s *coordService) checkAcquisition(ctx context.Context, r acquisition) (*recipes.SessionOptions, error) {
+func (s *service) checkAcquisition(ctx context.Context, r acquisition) (*recipes.SessionOptions, error) {
 	options := &recipes.SessionOptions{TTLSeconds: r.GetTtlSeconds(), Identity: cmp.Or(r.GetIdentity(), etcdapi.AddressOf(ctx))}
 	options.Defaults()
-	place := recipes.MutexOptions{Reason: r.GetReason(), Attempt: r.GetAttempt()}
-	place.Defaults()
-	if err := cmp.Or(checkName(r.GetName()), options.Validate(), place.Validate()); err != nil {
+	mutex := recipes.MutexOptions{Reason: r.GetReason(), Attempt: r.GetAttempt()}
+	mutex.Defaults()
+	if err := checkName(r.GetName()); err != nil {
+		return nil, invalid(err.Error())
+	}
+	if err := options.Validate(); err != nil {
+		return nil, invalid(err.Error())
+	}
+	if err := mutex.Validate(); err != nil {
 		return nil, invalid(err.Error())
 	}
 	if r.GetSession() != 0 && r.GetAttempt() == "" {
@@ -116,7 +122,7 @@ func checkName(name string) error {
 }
 
 // acquire calls take, and sends events while it waits. take gets a context that outlives the call: when the call ends, the
-// session is detached and the place in the queue remains.
+// session is detached and the position in the queue remains.
 func (h *holder) acquire(try bool, take acquire) (hold *recipes.Hold, err error) {
 	if try {
 		return take(context.Background(), h.session, h.attempt)

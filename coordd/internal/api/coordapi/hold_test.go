@@ -22,7 +22,7 @@ import (
 
 // TestCoordRefusesBadRequests checks that invalid requests get a clear error and store nothing.
 func TestCoordRefusesBadRequests(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	long := strings.Repeat("n", recipes.MaxNameBytes+1)
 	mangled := "f1:00000000000000cd:0:x:7::/coordd/locks/l:q/w/" + strings.Repeat("0", 31) + "g"
 	elsewhere := "f1:00000000000000cd:0:x:7::/elsewhere/l:q/w/" + strings.Repeat("0", 32)
@@ -116,7 +116,7 @@ func TestCoordRefusesBadRequests(t *testing.T) {
 
 // TestCoordStandings checks that Verify recognises tokens from before a restore and from another cluster.
 func TestCoordStandings(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	holds := coordv1.NewHoldsClient(r.Conn)
 	name := strings.Repeat("long/", 100) // too long for the token, which has a digest instead
 	held := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: name}).Granted()
@@ -165,7 +165,7 @@ func TestCoordStandings(t *testing.T) {
 
 // TestCoordAttemptOfAnotherSession checks that a session cannot continue another session's attempt.
 func TestCoordAttemptOfAnotherSession(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	held := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).Granted()
 	err := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l", Attempt: held.GetAttempt(), Try: true}).Ended()
 	if status.Code(err) != codes.AlreadyExists {
@@ -184,7 +184,7 @@ func TestCoordAttemptOfAnotherSession(t *testing.T) {
 // TestCoordHoldOutlivesItsStream checks that the key and the lease remain when the caller disconnects and when the
 // member stops.
 func TestCoordHoldOutlivesItsStream(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx, leave := context.WithCancel(t.Context())
 	a := r.Acquire(t, ctx, &coordv1.LockRequest{Name: "l", TtlSeconds: 60})
 	held := a.Granted()
@@ -212,7 +212,7 @@ func TestCoordHoldOutlivesItsStream(t *testing.T) {
 // the caller is told.
 func TestCoordRenewsTheSession(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	a := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l", TtlSeconds: 2})
 	held := a.Granted()
 	for range 6 { // one and a half TTLs
@@ -231,7 +231,7 @@ func TestCoordRenewsTheSession(t *testing.T) {
 
 // TestCoordReportsReleaseRequests checks that holders learn of a request to release, and may ignore it.
 func TestCoordReportsReleaseRequests(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	a := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"})
 	held := a.Granted()
 	if _, err := r.Client.Put(t.Context(), held.GetKey()+"/a", `{"host":"h","identity":"i","reason":"r"}`); err != nil {
@@ -255,7 +255,7 @@ func TestCoordReportsReleaseRequests(t *testing.T) {
 // TestCoordPermissions checks that a call always has exactly the permissions of its caller.
 func TestCoordPermissions(t *testing.T) {
 	t.Parallel()
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	grant := func(from, to string, kind clientv3.PermissionType) {
 		t.Helper()
@@ -297,7 +297,7 @@ func TestCoordPermissions(t *testing.T) {
 // TestCoordServesManyWaiters checks that many waiters get a lock in the order of their keys.
 func TestCoordServesManyWaiters(t *testing.T) {
 	const waiters = 100
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	first := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).Granted()
 	granted := make(chan *coordv1.Granted, waiters)
 	for range waiters {
@@ -332,7 +332,7 @@ func TestCoordServesManyWaiters(t *testing.T) {
 }
 
 // queue returns how many clients hold or wait for the lock l.
-func (r *rig) queue(t *testing.T) int64 {
+func (r *harness) queue(t *testing.T) int64 {
 	t.Helper()
 	got, err := r.Client.Get(t.Context(), "/coordd/locks/l/q/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil {
@@ -344,12 +344,12 @@ func (r *rig) queue(t *testing.T) int64 {
 // TestCoordBoundsItsStreams checks that a member refuses a stream of a client that has taken all, and that another
 // client still gets its lock.
 func TestCoordBoundsItsStreams(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.Limits.Acquisitions.All = 8 })
-	r.server.Limits.Acquisitions.Take("local", 8)
+	r := newHarness(t, func(c *rpc.Config) { c.Limits.Acquisitions.Total = 8 })
+	r.server.Limits.Acquisitions.Acquire("local", 8)
 	if err := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).Ended(); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a stream above the limit ended with %v, want ResourceExhausted", err)
 	}
-	r.server.Limits.Acquisitions.GiveBack("local", 8)
-	r.server.Limits.Acquisitions.Take("user alice", 8)
+	r.server.Limits.Acquisitions.Release("local", 8)
+	r.server.Limits.Acquisitions.Acquire("user alice", 8)
 	r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"}).Granted()
 }

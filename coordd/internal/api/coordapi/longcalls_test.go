@@ -21,7 +21,7 @@ import (
 )
 
 // watchAs opens a watch of mine/ with a caller's identity.
-func (r *rig) watchAs(t *testing.T, ctx context.Context) *apitest.WatchStream {
+func (r *harness) watchAs(t *testing.T, ctx context.Context) *apitest.WatchStream {
 	t.Helper()
 	client, err := pb.NewWatchClient(r.Conn).Watch(ctx)
 	if err != nil {
@@ -36,7 +36,7 @@ func (r *rig) watchAs(t *testing.T, ctx context.Context) *apitest.WatchStream {
 }
 
 func TestWatchEndsAfterRevocation(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	s, other := r.watchAs(t, alice), r.watchAs(t, root)
 	if _, err := r.Client.RoleAdd(root, "other"); err != nil {
@@ -60,7 +60,7 @@ func TestWatchEndsAfterRevocation(t *testing.T) {
 }
 
 func TestWatchesEndWhenAuthIsEnabled(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.watchAs(t, t.Context())
 	r.EnableAuth(t)
 	if _, err := r.Client.Put(r.Login(t, "root", "r"), "mine/a", "secret"); err != nil {
@@ -72,7 +72,7 @@ func TestWatchesEndWhenAuthIsEnabled(t *testing.T) {
 // TestNewPasswordEndsStreams checks that a new password ends the user's streams, and that a client with the new
 // password can continue.
 func TestNewPasswordEndsStreams(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	watch, other := r.watchAs(t, alice), r.watchAs(t, root)
 	renewals, err := pb.NewLeaseClient(r.Conn).LeaseKeepAlive(alice)
@@ -101,7 +101,7 @@ func TestNewPasswordEndsStreams(t *testing.T) {
 func TestDeletedUserHasNoAccess(t *testing.T) {
 	for _, setting := range []string{"simple", "jwt,sign-method=HS256,priv-key="} {
 		t.Run(setting[:3], func(t *testing.T) {
-			r := newAuthRig(t, func(c *rpc.Config) { useTokens(t, c, setting, time.Now) })
+			r := newAuthHarness(t, func(c *rpc.Config) { useTokens(t, c, setting, time.Now) })
 			root, alice := r.WithAlice(t)
 			s := r.watchAs(t, alice)
 			if _, err := r.Client.UserDelete(root, "alice"); err != nil {
@@ -149,7 +149,7 @@ func useTokens(t *testing.T, c *rpc.Config, setting string, now func() time.Time
 func TestStreamsOutliveTheirToken(t *testing.T) {
 	t.Parallel()
 	var later atomic.Int64 // nanoseconds by which the tokens' clock is ahead
-	r := newAuthRig(t, func(c *rpc.Config) {
+	r := newAuthHarness(t, func(c *rpc.Config) {
 		useTokens(t, c, "jwt,sign-method=HS256,priv-key=", func() time.Time { return time.Now().Add(time.Duration(later.Load())) })
 	})
 	root, alice := r.WithAlice(t)

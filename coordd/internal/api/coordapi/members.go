@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
+func (s *server) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.ServerStreamingServer[coordv1.ObserveMembersResponse]) error {
 	ctx := stream.Context()
 	var shown *coordv1.ObserveMembersResponse
 	var shownAt time.Time
@@ -25,7 +25,7 @@ func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.Serv
 		if _, _, err := s.Authorize(ctx, &pb.StatusRequest{}); err != nil {
 			return err
 		}
-		if now != shown || time.Since(shownAt) >= viewSilence {
+		if now != shown || time.Since(shownAt) >= keepaliveInterval {
 			if err := stream.Send(now); err != nil {
 				return err
 			}
@@ -36,7 +36,7 @@ func (s *coordServer) Observe(_ *coordv1.ObserveMembersRequest, stream grpc.Serv
 	return ctx.Err()
 }
 
-func (s *coordServer) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderRequest) (*coordv1.MoveLeaderResponse, error) {
+func (s *server) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderRequest) (*coordv1.MoveLeaderResponse, error) {
 	by, err := s.AuthorizeForward(ctx, &pb.MoveLeaderRequest{})
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (s *coordServer) MoveLeader(ctx context.Context, r *coordv1.MoveLeaderReque
 	return &coordv1.MoveLeaderResponse{}, passedOn(err)
 }
 
-func (s *coordServer) Defragment(ctx context.Context, r *coordv1.DefragmentRequest) (*coordv1.DefragmentResponse, error) {
+func (s *server) Defragment(ctx context.Context, r *coordv1.DefragmentRequest) (*coordv1.DefragmentResponse, error) {
 	by, err := s.AuthorizeForward(ctx, &pb.DefragmentRequest{})
 	if err != nil {
 		return nil, err
@@ -79,6 +79,6 @@ func passedOn(err error) error {
 	return err
 }
 
-// viewSilence is the longest time without a message on a stream that shows the cluster. Callers use it to detect a
+// keepaliveInterval is the longest time without a message on a stream that shows the cluster. Callers use it to detect a
 // lost connection.
-const viewSilence = 10 * time.Second
+const keepaliveInterval = 10 * time.Second

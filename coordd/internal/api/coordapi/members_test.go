@@ -19,7 +19,7 @@ import (
 )
 
 // observeMembers opens a stream of the members' states.
-func (r *rig) observeMembers(t *testing.T, ctx context.Context) grpc.ServerStreamingClient[coordv1.ObserveMembersResponse] {
+func (r *harness) observeMembers(t *testing.T, ctx context.Context) grpc.ServerStreamingClient[coordv1.ObserveMembersResponse] {
 	t.Helper()
 	stream, err := coordv1.NewMembersClient(r.Conn).Observe(ctx, &coordv1.ObserveMembersRequest{})
 	if err != nil {
@@ -49,7 +49,7 @@ func awaitMember(
 // TestObserveMembers checks that an observer gets each member's state and its changes.
 func TestObserveMembers(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	stream := r.observeMembers(t, t.Context())
 	first := awaitMember(t, stream, apitest.MemberID, func(*coordv1.MemberView) bool { return true })
 	s := first.GetState().GetStatus()
@@ -79,7 +79,7 @@ func (s silent) State(context.Context, *coordpb.StateRequest, ...grpc.CallOption
 func TestObserveMembersThatDoNotAnswer(t *testing.T) {
 	t.Parallel()
 	answers := make(chan error, 2)
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.MaxLearners = 1
 		c.Member = func(uint64) coordpb.PeerClient { return silent{answers: answers} }
 	})
@@ -104,7 +104,7 @@ func TestObserveMembersThatDoNotAnswer(t *testing.T) {
 // TestMembersPermissions checks that every user may see the members, as with etcd's Status, but only root may
 // change them.
 func TestMembersPermissions(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	members := coordv1.NewMembersClient(r.Conn)
 	move, defragment := &coordv1.MoveLeaderRequest{TargetId: apitest.MemberID}, &coordv1.DefragmentRequest{MemberId: apitest.MemberID}
@@ -131,7 +131,7 @@ func TestMembersPermissions(t *testing.T) {
 // TestForwardedCallerIsChecked checks that a member applies its own users to a forwarded request, whatever the other
 // member claims.
 func TestForwardedCallerIsChecked(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	r.WithAlice(t)
 	now := r.Store.Auth().Revision()
 	for _, c := range []struct {
@@ -153,7 +153,7 @@ func TestForwardedCallerIsChecked(t *testing.T) {
 
 // TestObserveCorruptMember checks that a member with a CORRUPT alarm is still shown.
 func TestObserveCorruptMember(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: apitest.MemberID, Alarm: pb.AlarmType_CORRUPT}
 	if _, err := pb.NewMaintenanceClient(r.Conn).Alarm(t.Context(), alarm); err != nil {
 		t.Fatal(err)
@@ -167,7 +167,7 @@ func TestObserveCorruptMember(t *testing.T) {
 // TestRequireFormat checks that a command waits until every member knows it: one of an earlier release would stop there.
 func TestRequireFormat(t *testing.T) {
 	answers := make(chan error, 2)
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.MaxLearners = 1
 		c.Member = func(uint64) coordpb.PeerClient { return silent{answers: answers} }
 	})

@@ -18,16 +18,16 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// placesBytes is the approximate size limit of a message with places. gRPC clients accept 4 MiB.
-const placesBytes = 1 << 20
+// maxListingsBytes is the approximate size limit of a message with contenders. gRPC clients accept 4 MiB.
+const maxListingsBytes = 1 << 20
 
-type coordPlaces struct {
+type placesServer struct {
 	coordv1.UnimplementedPlacesServer
-	*coordService
-	view rpc.Cache[placeView]
+	*service
+	view rpc.Cache[contenderView]
 }
 
-func (s *coordPlaces) Break(ctx context.Context, r *coordv1.BreakRequest) (*coordv1.BreakResponse, error) {
+func (s *placesServer) Break(ctx context.Context, r *coordv1.BreakRequest) (*coordv1.BreakResponse, error) {
 	by, err := s.asker(ctx, r.GetIdentity(), r.GetReason())
 	if len(r.GetKey()) == 0 || r.GetReason() == "" {
 		err = invalid("give the key of a place, and a reason for its holder to read")
@@ -40,10 +40,10 @@ func (s *coordPlaces) Break(ctx context.Context, r *coordv1.BreakRequest) (*coor
 	return &coordv1.BreakResponse{}, recipes.Break(ctx, client, string(r.GetKey()), r.GetCreateRevision(), by)
 }
 
-func (s *coordPlaces) Observe(_ *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {
-	o := placeObserver{coordService: s.coordService, stream: stream}
+func (s *placesServer) Observe(_ *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {
+	o := contenderObserver{service: s.service, stream: stream}
 	for stream.Context().Err() == nil {
-		now, next, err := s.view.Poll(s.readPlaces)
+		now, next, err := s.view.Poll(s.readContenders)
 		if err == nil {
 			err = o.show(now)
 		}
@@ -56,17 +56,17 @@ func (s *coordPlaces) Observe(_ *coordv1.ObservePlacesRequest, stream grpc.Serve
 	return stream.Context().Err()
 }
 
-type placeObserver struct {
-	*coordService
+type contenderObserver struct {
+	*service
 	stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]
-	shown  placeView   // last view sent; the caller may not be allowed to read all of it
-	users  *auth.Table // the users and roles that the view was filtered by
-	told   time.Time   // when the last message was sent
+	shown  contenderView // last view sent; the caller may not be allowed to read all of it
+	users  *auth.Table   // the users and roles that the view was filtered by
+	told   time.Time     // when the last message was sent
 }
 
-// show sends the changes that the caller may read. It checks permissions after the places were read: data must not be
+// show sends the changes that the caller may read. It checks permissions after the contenders were read: data must not be
 // newer than the permission to read them.
-func (o *placeObserver) show(now placeView) error {
+func (o *contenderObserver) show(now contenderView) error {
 	by, users, err := o.Authorize(o.stream.Context(), &pb.StatusRequest{})
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func (o *placeObserver) show(now placeView) error {
 	readable, everything := o.readable(users, by)
 	response := &coordv1.ObservePlacesResponse{Revision: now.revision}
 	if users != o.users {
-		o.users, o.shown, response.Reset_, response.Partial = users, placeView{}, true, !everything
+		o.users, o.shown, response.Reset_, response.Partial = users, contenderView{}, true, !everything
 	}
 	size := 0
 	for _, path := range now.changed(o.shown) {
@@ -85,7 +85,7 @@ func (o *placeObserver) show(now placeView) error {
 		if l == nil {
 			continue
 		}
-		if size += proto.Size(l); size > placesBytes && len(response.Listings) > 0 {
+		if size += proto.Size(l); size > maxListingsBytes && len(response.Listings) > 0 {
 			response.More = true
 			if err := o.stream.Send(response); err != nil {
 				return err
@@ -95,7 +95,7 @@ func (o *placeObserver) show(now placeView) error {
 		response.Listings = append(response.Listings, l)
 	}
 	o.shown = now
-	if !response.Reset_ && len(response.Listings) == 0 && time.Since(o.told) < viewSilence {
+	if !response.Reset_ && len(response.Listings) == 0 && time.Since(o.told) < keepaliveInterval {
 		return nil
 	}
 	o.told = time.Now()
@@ -104,7 +104,7 @@ func (o *placeObserver) show(now placeView) error {
 
 // readable returns a function that reduces a listing to what the identity may read, or to nil, and whether that is
 // everything.
-func (o *placeObserver) readable(users *auth.Table, by auth.Identity) (reduce func(*coordv1.Listing) *coordv1.Listing, everything bool) {
+func (o *contenderObserver) readable(users *auth.Table, by auth.Identity) (reduce func(*coordv1.Listing) *coordv1.Listing, everything bool) {
 	mayRead := func(from, to string) bool {
 		return o.Store.Permit(users, by, &pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(to)}) == nil
 	}
@@ -145,8 +145,8 @@ func partOf(l *coordv1.Listing, mayRead func(prefix string) bool) *coordv1.Listi
 
 // awaitChange returns when a key or the users have changed after a revision, or a keepalive message is due. It does not
 // watch only the keys of recipes: locks that etcd's programs made can have any name.
-func (o *placeObserver) awaitChange(since int64) {
-	ctx, cancel := context.WithDeadline(o.stream.Context(), o.told.Add(viewSilence))
+func (o *contenderObserver) awaitChange(since int64) {
+	ctx, cancel := context.WithDeadline(o.stream.Context(), o.told.Add(keepaliveInterval))
 	defer cancel()
 	defer o.OnChange(cancel)()
 	if o.Store.Auth() == o.users {

@@ -28,7 +28,7 @@ type placesSeen struct {
 	parts  int // messages
 }
 
-func (r *rig) observePlaces(t *testing.T, ctx context.Context) *placesSeen {
+func (r *harness) observePlaces(t *testing.T, ctx context.Context) *placesSeen {
 	t.Helper()
 	stream, err := coordv1.NewPlacesClient(r.Conn).Observe(ctx, &coordv1.ObservePlacesRequest{})
 	if err != nil {
@@ -74,18 +74,18 @@ func (p *placesSeen) outline() string {
 	return strings.Join(lines, "\n")
 }
 
-// await reads until the places are as expected: the server may combine quick changes.
+// await reads until the contenders are as expected: the server may combine quick changes.
 func (p *placesSeen) await(want ...string) {
 	p.t.Helper()
 	for p.outline() != strings.Join(want, "\n") {
 		if p.t.Context().Err() != nil {
-			p.t.Fatalf("the places are\n%s\nwant\n%s", p.outline(), strings.Join(want, "\n"))
+			p.t.Fatalf("the contenders are\n%s\nwant\n%s", p.outline(), strings.Join(want, "\n"))
 		}
 		p.next()
 	}
 }
 
-func (r *rig) session(t *testing.T) *recipes.Session {
+func (r *harness) session(t *testing.T) *recipes.Session {
 	t.Helper()
 	s, err := recipes.NewSession(t.Context(), r.Client, &recipes.SessionOptions{TTLSeconds: 60})
 	if err != nil {
@@ -95,9 +95,9 @@ func (r *rig) session(t *testing.T) *recipes.Session {
 	return s
 }
 
-// TestObservePlaces checks that the first message has places of all kinds, and later ones only changes.
+// TestObservePlaces checks that the first message has contenders of all kinds, and later ones only changes.
 func TestObservePlaces(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx, s := t.Context(), r.session(t)
 	lock, err := recipes.NewMutex(s, "l", &recipes.MutexOptions{Reason: "why"}).Lock(ctx)
 	if err != nil {
@@ -121,7 +121,7 @@ func TestObservePlaces(t *testing.T) {
 		"election e holding v", "lock theirs holding ",
 	}
 	if got := seen.outline(); got != strings.Join(all, "\n") {
-		t.Fatalf("the first message has the places\n%s", got)
+		t.Fatalf("the first message has the contenders\n%s", got)
 	}
 	place := seen.all["/coordd/locks/l"].Places[0]
 	if place.Token != lock.Token().String() || string(place.Key) != lock.Key() || place.Since == "" || place.Identity == "" {
@@ -143,7 +143,7 @@ func TestObservePlaces(t *testing.T) {
 // TestObservePlacesPermissions checks that observers see only what they may read, and learn when their
 // permissions change.
 func TestObservePlacesPermissions(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.session(t)
 	for _, name := range []string{"a", "b"} {
 		if _, err := recipes.NewMutex(s, name, nil).Lock(t.Context()); err != nil {
@@ -174,7 +174,7 @@ func TestObservePlacesPermissions(t *testing.T) {
 
 // TestPlacesBehindAPlainKey checks that a waiter gets no token, and that only those who may read the key learn its name.
 func TestPlacesBehindAPlainKey(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Put(t, "blocked/state", "v")
 	s, both := r.session(t), &recipes.MutexOptions{BothLayouts: true}
 	if _, err := recipes.NewMutex(s, "free", both).Lock(t.Context()); err != nil {
@@ -205,7 +205,7 @@ func TestPlacesBehindAPlainKey(t *testing.T) {
 
 // TestBreakPlace checks that a holder loses its place, and learns the reason if it uses recipes.
 func TestBreakPlace(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx, s := t.Context(), r.session(t)
 	hold, err := recipes.NewMutex(s, "l", nil).Lock(ctx)
 	if err != nil {
@@ -252,7 +252,7 @@ func TestBreakPlace(t *testing.T) {
 }
 
 // putLocks puts n keys with the same value, 100 in each transaction.
-func (r *rig) putLocks(t *testing.T, key func(i int) string, n int, value string) {
+func (r *harness) putLocks(t *testing.T, key func(i int) string, n int, value string) {
 	t.Helper()
 	for i := 0; i < n; {
 		var ops []clientv3.Op
@@ -268,22 +268,22 @@ func (r *rig) putLocks(t *testing.T, key func(i int) string, n int, value string
 // TestObserveManyPlaces checks that messages stay within the 4 MiB that clients accept, even for a name with many
 // waiters.
 func TestObserveManyPlaces(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	who := recipes.Holder{Host: "h", Reason: strings.Repeat("r", recipes.MaxReasonBytes)}.String()
 	r.putLocks(t, func(i int) string { return fmt.Sprintf("/coordd/locks/l%04d/q/w/%032x", i, i) }, 2000, who)
-	r.putLocks(t, func(i int) string { return fmt.Sprintf("/coordd/locks/one/q/w/%032x", i) }, maxShownPlaces+1, who)
+	r.putLocks(t, func(i int) string { return fmt.Sprintf("/coordd/locks/one/q/w/%032x", i) }, maxShownContenders+1, who)
 	seen := r.observePlaces(t, t.Context())
 	seen.next()
 	one := seen.all["/coordd/locks/one"]
-	if len(seen.all) != 2001 || seen.parts < 3 || len(one.GetPlaces()) != maxShownPlaces || one.GetPlaceCount() != maxShownPlaces+1 {
-		t.Errorf("got %d names in %d messages, and %d of %d places of one name", len(seen.all), seen.parts, len(one.GetPlaces()), one.GetPlaceCount())
+	if len(seen.all) != 2001 || seen.parts < 3 || len(one.GetPlaces()) != maxShownContenders || one.GetPlaceCount() != maxShownContenders+1 {
+		t.Errorf("got %d names in %d messages, and %d of %d contenders of one name", len(seen.all), seen.parts, len(one.GetPlaces()), one.GetPlaceCount())
 	}
 }
 
-// TestObserveTooManyPlaces checks that a stream fails if the places would take too much memory, and that the member
+// TestObserveTooManyPlaces checks that a stream fails if the contenders would take too much memory, and that the member
 // still works.
 func TestObserveTooManyPlaces(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	value := strings.Repeat("v", 1<<20)
 	for i := range maxViewBytes>>20 + 1 {
 		r.Put(t, fmt.Sprintf("/coordd/elections/e/q/%032x", i), value)
@@ -296,7 +296,7 @@ func TestObserveTooManyPlaces(t *testing.T) {
 // TestObservePlacesWithBinaryNames checks names, keys and values with any bytes: gRPC cannot send strings that are
 // not UTF-8.
 func TestObservePlacesWithBinaryNames(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	etcds, err := concurrency.NewSession(r.Client)
 	if err != nil {
 		t.Fatal(err)
@@ -309,14 +309,14 @@ func TestObservePlacesWithBinaryNames(t *testing.T) {
 	seen := r.observePlaces(t, t.Context())
 	seen.next()
 	if got, want := seen.outline(), "election %FF holding \uFFFD\nlock %FE%2Fq%2Ftheirs holding "; got != want {
-		t.Errorf("the places are\n%s\nwant\n%s", got, want)
+		t.Errorf("the contenders are\n%s\nwant\n%s", got, want)
 	}
 }
 
 // TestBreakEndsTheHoldersCall checks that a caller of Locks.Acquire learns who took its lock away and why, even
 // if another client asked for a release before.
 func TestBreakEndsTheHoldersCall(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	a := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l"})
 	held := a.Granted()
 	if _, err := r.Client.Put(t.Context(), held.GetKey()+"/a", `{"reason":"an upgrade"}`); err != nil {

@@ -29,33 +29,33 @@ import (
 const (
 	// settleTime is how long to wait after a change for related changes, such as a release and the next grant.
 	settleTime = 50 * time.Millisecond
-	// restFactor limits the load: after a read of all places, the next one waits restFactor times as long as the read
+	// restFactor limits the load: after a read of all contenders, the next one waits restFactor times as long as the read
 	// took.
 	restFactor = 50
-	// maxViewBytes limits how much of the store one read of all places may take.
+	// maxViewBytes limits how much of the store one read of all contenders may take.
 	maxViewBytes = 32 << 20
-	// maxShownPlaces limits the places that are sent per name. maxShownBytes limits each value.
-	maxShownPlaces = 1000
-	maxShownBytes  = 1024
+	// maxShownContenders limits the contenders that are sent per name. maxShownBytes limits each value.
+	maxShownContenders = 1000
+	maxShownBytes      = 1024
 )
 
-// placeView lists holders and waiters. It is immutable.
-type placeView struct {
+// contenderView lists holders and waiters. It is immutable.
+type contenderView struct {
 	revision int64                       // includes all changes up to this revision
 	listings map[string]*coordv1.Listing // by path
 }
 
 // changed returns the sorted paths whose listings are not the same messages as before.
-func (v placeView) changed(before placeView) []string {
+func (v contenderView) changed(before contenderView) []string {
 	paths := slices.AppendSeq(slices.Collect(maps.Keys(v.listings)), maps.Keys(before.listings))
 	paths = slices.DeleteFunc(paths, func(path string) bool { return v.listings[path] == before.listings[path] })
 	slices.Sort(paths)
 	return slices.Compact(paths)
 }
 
-// readPlaces reads the places again if the store has changed. Listings that have not changed are the same messages as
+// readContenders reads the contenders again if the store has changed. Listings that have not changed are the same messages as
 // before.
-func (s *coordPlaces) readPlaces(latest placeView) (now placeView, next time.Time, err error) {
+func (s *placesServer) readContenders(latest contenderView) (now contenderView, next time.Time, err error) {
 	begun := time.Now()
 	if latest.revision == s.Store.Revision() {
 		return latest, begun, nil
@@ -73,10 +73,10 @@ func (s *coordPlaces) readPlaces(latest placeView) (now placeView, next time.Tim
 	return now, next, nil
 }
 
-func (s *coordService) readAll(ctx context.Context) (placeView, error) {
-	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxViewBytes, errTooManyPlaces)})
+func (s *service) readAll(ctx context.Context) (contenderView, error) {
+	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxViewBytes, errTooManyContenders)})
 	defer client.Close()
-	view := placeView{revision: s.Store.Revision(), listings: map[string]*coordv1.Listing{}}
+	view := contenderView{revision: s.Store.Revision(), listings: map[string]*coordv1.Listing{}}
 	epoch, _, err := recipes.ReadEpoch(ctx, client)
 	if err != nil {
 		return view, err
@@ -100,19 +100,19 @@ func (s *coordService) readAll(ctx context.Context) (placeView, error) {
 	return view, nil
 }
 
-var kindsOfPlaces = map[string]coordv1.Kind{
+var kinds = map[string]coordv1.Kind{
 	"lock": coordv1.Kind_KIND_LOCK, "semaphore": coordv1.Kind_KIND_SEMAPHORE, "election": coordv1.Kind_KIND_ELECTION,
 	"queue": coordv1.Kind_KIND_QUEUE, "barrier": coordv1.Kind_KIND_BARRIER,
 }
 
-func (s *coordService) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
+func (s *service) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
 	shown := &coordv1.Listing{
-		Kind: kindsOfPlaces[kind.Name], Name: l.Name, Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
+		Kind: kinds[kind.Name], Name: l.Name, Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
 	}
 	if !utf8.ValidString(l.Name) {
 		shown.Name = url.PathEscape(l.Name)
 	}
-	for _, p := range l.Places[:min(len(l.Places), maxShownPlaces)] {
+	for _, p := range l.Places[:min(len(l.Places), maxShownContenders)] {
 		p.Value = p.Value[:min(len(p.Value), maxShownBytes)]
 		place := s.place(p, epoch)
 		if shown.Kind == coordv1.Kind_KIND_BARRIER {
@@ -124,7 +124,7 @@ func (s *coordService) listing(kind recipes.Kind, l recipes.Listing, epoch uint6
 }
 
 // storeClient returns a client that reads the store directly, without a read index and without permission checks.
-func (s *coordService) storeClient(ctx context.Context, options kvcore.ReadOptions) *clientv3.Client {
+func (s *service) storeClient(ctx context.Context, options kvcore.ReadOptions) *clientv3.Client {
 	var mu sync.Mutex // guards the budget in options
 	conn := s.GRPC.InProcess(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (response any, err error) {
 		mu.Lock()
@@ -146,11 +146,11 @@ func (s *coordService) storeClient(ctx context.Context, options kvcore.ReadOptio
 	return client
 }
 
-// list returns places, with tokens for the holders. The tokens have the current epoch. If the epoch is raised
+// list returns contenders, with tokens for the holders. The tokens have the current epoch. If the epoch is raised
 // meanwhile, they have the previous one and count as stale.
-func (s *coordService) list(ctx context.Context, name string, places func(context.Context, *recipes.Session) ([]recipes.Place, error)) (*coordv1.ListResponse, error) {
+func (s *service) list(ctx context.Context, name string, places func(context.Context, *recipes.Session) ([]recipes.Place, error)) (*coordv1.ListResponse, error) {
 	response := &coordv1.ListResponse{}
-	return response, s.look(ctx, name, func(ctx context.Context, session *recipes.Session) error {
+	return response, s.withSession(ctx, name, func(ctx context.Context, session *recipes.Session) error {
 		client, _ := s.etcd.ClientFor(ctx)
 		defer client.Close()
 		epoch, _, err := recipes.ReadEpoch(ctx, client)
@@ -170,9 +170,9 @@ func (s *coordService) list(ctx context.Context, name string, places func(contex
 	})
 }
 
-// resolveUnknown replaces the state Unknown in the places of a lock, for a caller who may not read the keys below its
-// name. It reveals none of those keys. The store is at least as new as the places, which were read from it.
-func (s *coordService) resolveUnknown(ctx context.Context, name string, places []recipes.Place) error {
+// resolveUnknown replaces the state Unknown in the contenders of a lock, for a caller who may not read the keys below its
+// name. It reveals none of those keys. The store is at least as new as the contenders, which were read from it.
+func (s *service) resolveUnknown(ctx context.Context, name string, places []recipes.Place) error {
 	if !slices.ContainsFunc(places, func(p recipes.Place) bool { return p.State == recipes.Unknown }) {
 		return nil
 	}
@@ -203,7 +203,7 @@ var placeStates = map[recipes.State]coordv1.PlaceState{
 	recipes.Unknown: coordv1.PlaceState_PLACE_STATE_UNKNOWN,
 }
 
-func (s *coordService) place(p recipes.Place, epoch uint64) *coordv1.Place {
+func (s *service) place(p recipes.Place, epoch uint64) *coordv1.Place {
 	place := &coordv1.Place{
 		Shared: p.Shared, Attempt: path.Base(p.Key), Session: int64(p.Lease), Value: strings.ToValidUTF8(p.Value, "\uFFFD"),
 		Identity: p.Holder.Identity, Host: p.Holder.Host, Reason: p.Holder.Reason,
@@ -222,4 +222,4 @@ func (s *coordService) place(p recipes.Place, epoch uint64) *coordv1.Place {
 	return place
 }
 
-var errTooManyPlaces = status.Error(codes.ResourceExhausted, "rpc: too many holders and waiters to show them all; list single names instead")
+var errTooManyContenders = status.Error(codes.ResourceExhausted, "rpc: too many holders and waiters to show them all; list single names instead")

@@ -20,12 +20,12 @@ import (
 // These services of coord.v1 run recipes in this member, with the caller's permissions. The .proto files document their
 // methods.
 
-type coordLocks struct {
+type locksServer struct {
 	coordv1.UnimplementedLocksServer
-	*coordService
+	*service
 }
 
-func (s *coordLocks) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
+func (s *locksServer) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
 	return s.hold(stream, r, r.GetTry(), func(ctx context.Context, session *recipes.Session, attempt string) (*recipes.Hold, error) {
 		options := recipes.MutexOptions{Reason: r.GetReason(), Attempt: attempt}
 		return etcdapi.InBothLayouts(options, func(o *recipes.MutexOptions) (*recipes.Hold, error) {
@@ -43,7 +43,7 @@ func (s *coordLocks) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreaming
 	})
 }
 
-func (s *coordLocks) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
+func (s *locksServer) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
 	return s.list(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) ([]recipes.Place, error) {
 		places, err := etcdapi.InBothLayouts(recipes.MutexOptions{}, func(o *recipes.MutexOptions) ([]recipes.Place, error) {
 			return recipes.NewMutex(session, r.GetName(), o).Places(ctx)
@@ -55,12 +55,12 @@ func (s *coordLocks) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1
 	})
 }
 
-type coordSemaphores struct {
+type semaphoresServer struct {
 	coordv1.UnimplementedSemaphoresServer
-	*coordService
+	*service
 }
 
-func (s *coordSemaphores) Acquire(r *coordv1.SemaphoreRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
+func (s *semaphoresServer) Acquire(r *coordv1.SemaphoreRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
 	weight := cmp.Or(r.GetWeight(), 1)
 	if weight < 0 || weight > recipes.MaxLimit || r.GetLimit() < 0 || r.GetLimit() > recipes.MaxLimit {
 		return invalid(fmt.Sprintf("rpc: weight %d and limit %d are not within 1 to %d", weight, r.GetLimit(), recipes.MaxLimit))
@@ -75,35 +75,35 @@ func (s *coordSemaphores) Acquire(r *coordv1.SemaphoreRequest, stream grpc.Serve
 	})
 }
 
-func (s *coordSemaphores) SetLimit(ctx context.Context, r *coordv1.SetLimitRequest) (*coordv1.SetLimitResponse, error) {
+func (s *semaphoresServer) SetLimit(ctx context.Context, r *coordv1.SetLimitRequest) (*coordv1.SetLimitResponse, error) {
 	if limit := r.GetLimit(); limit < 0 || limit > recipes.MaxLimit {
 		return nil, invalid(fmt.Sprintf("rpc: limit %d is not within 0 to %d", limit, recipes.MaxLimit))
 	}
-	return &coordv1.SetLimitResponse{}, s.look(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
+	return &coordv1.SetLimitResponse{}, s.withSession(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
 		return recipes.NewSemaphore(session, r.GetName(), nil).SetLimit(ctx, r.GetLimit())
 	})
 }
 
-func (s *coordSemaphores) GetLimit(ctx context.Context, r *coordv1.GetLimitRequest) (*coordv1.GetLimitResponse, error) {
+func (s *semaphoresServer) GetLimit(ctx context.Context, r *coordv1.GetLimitRequest) (*coordv1.GetLimitResponse, error) {
 	response := &coordv1.GetLimitResponse{}
-	return response, s.look(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) (err error) {
+	return response, s.withSession(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) (err error) {
 		response.Limit, err = recipes.NewSemaphore(session, r.GetName(), nil).Limit(ctx)
 		return err
 	})
 }
 
-func (s *coordSemaphores) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
+func (s *semaphoresServer) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
 	return s.list(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) ([]recipes.Place, error) {
 		return recipes.NewSemaphore(session, r.GetName(), nil).Places(ctx)
 	})
 }
 
-type coordElections struct {
+type electionsServer struct {
 	coordv1.UnimplementedElectionsServer
-	*coordService
+	*service
 }
 
-func (s *coordElections) Campaign(r *coordv1.CampaignRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
+func (s *electionsServer) Campaign(r *coordv1.CampaignRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
 	return s.hold(stream, r, false, func(ctx context.Context, session *recipes.Session, attempt string) (*recipes.Hold, error) {
 		options := &recipes.ElectionOptions{Reason: r.GetReason(), Attempt: attempt}
 		leadership, err := recipes.NewElection(session, r.GetName(), options).Campaign(ctx, r.GetValue())
@@ -114,21 +114,21 @@ func (s *coordElections) Campaign(r *coordv1.CampaignRequest, stream grpc.Server
 	})
 }
 
-func (s *coordElections) Proclaim(ctx context.Context, r *coordv1.ProclaimRequest) (*coordv1.ProclaimResponse, error) {
+func (s *electionsServer) Proclaim(ctx context.Context, r *coordv1.ProclaimRequest) (*coordv1.ProclaimResponse, error) {
 	return &coordv1.ProclaimResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
 		return c.Proclaim(ctx, r.GetValue())
 	})
 }
 
-func (s *coordElections) Transfer(ctx context.Context, r *coordv1.TransferRequest) (*coordv1.TransferResponse, error) {
+func (s *electionsServer) Transfer(ctx context.Context, r *coordv1.TransferRequest) (*coordv1.TransferResponse, error) {
 	return &coordv1.TransferResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
 		return c.Transfer(ctx, r.GetCandidate())
 	})
 }
 
-func (s *coordElections) GetLeader(ctx context.Context, r *coordv1.GetLeaderRequest) (*coordv1.GetLeaderResponse, error) {
+func (s *electionsServer) GetLeader(ctx context.Context, r *coordv1.GetLeaderRequest) (*coordv1.GetLeaderResponse, error) {
 	response := &coordv1.GetLeaderResponse{}
-	return response, s.look(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
+	return response, s.withSession(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
 		now, err := recipes.NewElection(session, r.GetName(), nil).Leader(ctx)
 		if err == nil {
 			response.Leader = leader(now.KV)
@@ -137,10 +137,10 @@ func (s *coordElections) GetLeader(ctx context.Context, r *coordv1.GetLeaderRequ
 	})
 }
 
-func (s *coordElections) Observe(r *coordv1.ObserveRequest, stream grpc.ServerStreamingServer[coordv1.ObserveResponse]) error {
+func (s *electionsServer) Observe(r *coordv1.ObserveRequest, stream grpc.ServerStreamingServer[coordv1.ObserveResponse]) error {
 	ctx, cancel := s.UntilStalled(stream.Context())
 	defer cancel()
-	return s.look(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
+	return s.withSession(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) error {
 		for now, err := range recipes.NewElection(session, r.GetName(), nil).Observe(ctx) {
 			if err != nil {
 				return err
@@ -163,18 +163,18 @@ func leader(kv *mvccpb.KeyValue) *coordv1.Leader {
 	return &coordv1.Leader{Value: string(kv.Value), Key: string(kv.Key), CreateRevision: kv.CreateRevision, Attempt: path.Base(string(kv.Key))}
 }
 
-func (s *coordElections) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
+func (s *electionsServer) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
 	return s.list(ctx, r.GetName(), func(ctx context.Context, session *recipes.Session) ([]recipes.Place, error) {
 		return recipes.NewElection(session, r.GetName(), nil).Places(ctx)
 	})
 }
 
-type coordBarriers struct {
+type barriersServer struct {
 	coordv1.UnimplementedBarriersServer
-	*coordService
+	*service
 }
 
-func (s *coordBarriers) Hold(ctx context.Context, r *coordv1.HoldBarrierRequest) (*coordv1.HoldBarrierResponse, error) {
+func (s *barriersServer) Hold(ctx context.Context, r *coordv1.HoldBarrierRequest) (*coordv1.HoldBarrierResponse, error) {
 	options := &recipes.BarrierOptions{Reason: r.GetReason()}
 	options.Defaults()
 	if err := options.Validate(); err != nil {
@@ -183,25 +183,25 @@ func (s *coordBarriers) Hold(ctx context.Context, r *coordv1.HoldBarrierRequest)
 	return &coordv1.HoldBarrierResponse{}, s.barrier(ctx, r.GetName(), options, (*recipes.Barrier).Hold)
 }
 
-func (s *coordBarriers) Release(ctx context.Context, r *coordv1.ReleaseBarrierRequest) (*coordv1.ReleaseBarrierResponse, error) {
+func (s *barriersServer) Release(ctx context.Context, r *coordv1.ReleaseBarrierRequest) (*coordv1.ReleaseBarrierResponse, error) {
 	return &coordv1.ReleaseBarrierResponse{}, s.barrier(ctx, r.GetName(), nil, (*recipes.Barrier).Release)
 }
 
-func (s *coordBarriers) Wait(ctx context.Context, r *coordv1.WaitBarrierRequest) (*coordv1.WaitBarrierResponse, error) {
+func (s *barriersServer) Wait(ctx context.Context, r *coordv1.WaitBarrierRequest) (*coordv1.WaitBarrierResponse, error) {
 	ctx, cancel := s.UntilStalled(ctx)
 	defer cancel()
 	return &coordv1.WaitBarrierResponse{}, s.barrier(ctx, r.GetName(), nil, (*recipes.Barrier).Wait)
 }
 
-func (s *coordBarriers) barrier(ctx context.Context, name string, o *recipes.BarrierOptions, do func(*recipes.Barrier, context.Context) error) error {
-	return s.look(ctx, name, func(ctx context.Context, session *recipes.Session) error {
+func (s *barriersServer) barrier(ctx context.Context, name string, o *recipes.BarrierOptions, do func(*recipes.Barrier, context.Context) error) error {
+	return s.withSession(ctx, name, func(ctx context.Context, session *recipes.Session) error {
 		return do(recipes.NewBarrier(session, name, o), ctx)
 	})
 }
 
 // The service Holds has the requests that need only a token or a session.
 
-func (s *coordServer) Release(ctx context.Context, r *coordv1.ReleaseRequest) (*coordv1.ReleaseResponse, error) {
+func (s *server) Release(ctx context.Context, r *coordv1.ReleaseRequest) (*coordv1.ReleaseResponse, error) {
 	response := &coordv1.ReleaseResponse{}
 	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) (err error) {
 		response.Released, err = c.Release(ctx)
@@ -216,7 +216,7 @@ var standings = map[recipes.Standing]coordv1.Standing{
 	recipes.OtherEpoch:   coordv1.Standing_STANDING_OTHER_EPOCH,
 }
 
-func (s *coordServer) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*coordv1.VerifyResponse, error) {
+func (s *server) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*coordv1.VerifyResponse, error) {
 	response := &coordv1.VerifyResponse{}
 	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
 		standing, _, err := c.Standing(ctx)
@@ -225,7 +225,7 @@ func (s *coordServer) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*co
 	})
 }
 
-func (s *coordServer) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseRequest) (*coordv1.AskToReleaseResponse, error) {
+func (s *server) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseRequest) (*coordv1.AskToReleaseResponse, error) {
 	by, err := s.asker(ctx, r.GetIdentity(), r.GetReason())
 	if err != nil {
 		return nil, err
@@ -235,7 +235,7 @@ func (s *coordServer) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseR
 	})
 }
 
-func (s *coordServer) Abandon(ctx context.Context, r *coordv1.AbandonRequest) (*coordv1.AbandonResponse, error) {
+func (s *server) Abandon(ctx context.Context, r *coordv1.AbandonRequest) (*coordv1.AbandonResponse, error) {
 	if r.GetSession() == 0 {
 		return nil, invalid("no session")
 	}
@@ -243,7 +243,7 @@ func (s *coordServer) Abandon(ctx context.Context, r *coordv1.AbandonRequest) (*
 	return &coordv1.AbandonResponse{}, err
 }
 
-func (s *coordService) asker(ctx context.Context, identity, reason string) (recipes.Holder, error) {
+func (s *service) asker(ctx context.Context, identity, reason string) (recipes.Holder, error) {
 	by := recipes.Holder{Host: etcdapi.AddressOf(ctx), Identity: cmp.Or(identity, etcdapi.AddressOf(ctx)), Reason: reason, Since: s.Now().UTC()}
 	if len(by.Identity) > recipes.MaxIdentityBytes || len(by.Reason) > recipes.MaxReasonBytes {
 		return by, invalid("identity or reason is too long")
@@ -252,7 +252,7 @@ func (s *coordService) asker(ctx context.Context, identity, reason string) (reci
 }
 
 // claim calls f with the claim that a token's text describes, on behalf of the caller.
-func (s *coordService) claim(ctx context.Context, text, name string, f func(*recipes.Claim) error) error {
+func (s *service) claim(ctx context.Context, text, name string, f func(*recipes.Claim) error) error {
 	token, err := fence.Parse(text)
 	if err != nil {
 		return err
@@ -266,8 +266,8 @@ func (s *coordService) claim(ctx context.Context, text, name string, f func(*rec
 	return f(c)
 }
 
-// look calls f with a session that has no lease, for calls that acquire nothing.
-func (s *coordService) look(ctx context.Context, name string, f func(context.Context, *recipes.Session) error) error {
+// withSession calls f with a session that has no lease, for calls that acquire nothing.
+func (s *service) withSession(ctx context.Context, name string, f func(context.Context, *recipes.Session) error) error {
 	if err := checkName(name); err != nil {
 		return err
 	}

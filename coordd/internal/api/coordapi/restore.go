@@ -35,7 +35,7 @@ var coordinationKey = regexp.MustCompile(`^/coordd/|^locksmith/` +
 	// The reboot lock in the v2 API.
 	`|/coreos\.com/updateengine/rebootlock`)
 
-func (s *coordServer) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*coordv1.RestoreResponse, error) {
+func (s *server) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*coordv1.RestoreResponse, error) {
 	if err := validateRestore(r); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (s *coordServer) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*
 		return nil, err
 	}
 	now := s.Store.Revision()
-	b := &restoreBatch{server: s.coordService, response: &coordv1.RestoreResponse{BaseRevision: cmp.Or(r.GetBaseRevision(), now), Revision: now}}
+	b := &restoreBatch{server: s.service, response: &coordv1.RestoreResponse{BaseRevision: cmp.Or(r.GetBaseRevision(), now), Revision: now}}
 	if err := b.fill(s.pairs(ctx, r, b.response.BaseRevision)); err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (p keyPair) plan() (coordv1.RestoreOutcome, *pb.TxnRequest) {
 
 // restoreBatch is the work of one call of Restore.
 type restoreBatch struct {
-	server   *coordService
+	server   *service
 	response *coordv1.RestoreResponse
 	writes   []restoreWrite
 }

@@ -24,7 +24,7 @@ const (
 type nextPair func() (_ keyPair, ok bool, err error)
 
 // pairs joins the wanted state of a request with the state at a revision. It reads with the caller's permissions.
-func (s *coordService) pairs(ctx context.Context, r *coordv1.RestoreRequest, baseRevision int64) nextPair {
+func (s *service) pairs(ctx context.Context, r *coordv1.RestoreRequest, baseRevision int64) nextPair {
 	scan := func(revision int64) *keyScanner {
 		return &keyScanner{server: s, rest: &pb.RangeRequest{Key: r.GetKey(), RangeEnd: r.GetRangeEnd(), Revision: revision, Limit: scanKeys}}
 	}
@@ -69,7 +69,7 @@ func nextOfBoth(ctx context.Context, wanted, base *keyScanner) (p keyPair, ok bo
 }
 
 // keyAt returns a key as it was at a revision that this member has, or nil.
-func (s *coordService) keyAt(ctx context.Context, key []byte, revision int64) (*mvccpb.KeyValue, error) {
+func (s *service) keyAt(ctx context.Context, key []byte, revision int64) (*mvccpb.KeyValue, error) {
 	one := keyScanner{server: s, rest: &pb.RangeRequest{Key: key, Revision: revision, Limit: 1}}
 	if err := one.load(ctx); err != nil || len(one.page) == 0 {
 		return nil, err
@@ -79,7 +79,7 @@ func (s *coordService) keyAt(ctx context.Context, key []byte, revision int64) (*
 
 // keyScanner reads a range page by page, at a revision that this member has.
 type keyScanner struct {
-	server *coordService
+	server *service
 	page   []*mvccpb.KeyValue
 	rest   *pb.RangeRequest // the keys after page; nil if there are none
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // restoreAll restores all keys to a revision. It returns the outcomes by key, and the number of calls.
-func (r *rig) restoreAll(t *testing.T, ask *coordv1.RestoreRequest) (outcomes map[string]string, calls int) {
+func (r *harness) restoreAll(t *testing.T, ask *coordv1.RestoreRequest) (outcomes map[string]string, calls int) {
 	t.Helper()
 	outcomes = map[string]string{}
 	for ask.Key, ask.RangeEnd = []byte{0}, []byte{0}; len(ask.Key) > 0; calls++ {
@@ -40,7 +40,7 @@ func (r *rig) restoreAll(t *testing.T, ask *coordv1.RestoreRequest) (outcomes ma
 	return outcomes, calls
 }
 
-func (r *rig) values(t *testing.T) map[string]string {
+func (r *harness) values(t *testing.T) map[string]string {
 	t.Helper()
 	all, err := r.Client.Get(t.Context(), "", clientv3.WithPrefix())
 	if err != nil {
@@ -53,7 +53,7 @@ func (r *rig) values(t *testing.T) map[string]string {
 	return values
 }
 
-func (r *rig) do(t *testing.T, ops ...clientv3.Op) (revision int64) {
+func (r *harness) do(t *testing.T, ops ...clientv3.Op) (revision int64) {
 	t.Helper()
 	answer, err := r.Client.Txn(t.Context()).Then(ops...).Commit()
 	if err != nil {
@@ -64,7 +64,7 @@ func (r *rig) do(t *testing.T, ops ...clientv3.Op) (revision int64) {
 
 // TestRestoreInBatches restores random states whose differences exceed each limit of a transaction and of a read.
 func TestRestoreInBatches(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.MaxTxnOps, c.MaxRequestBytes = 16, 300<<10 })
+	r := newHarness(t, func(c *rpc.Config) { c.MaxTxnOps, c.MaxRequestBytes = 16, 300<<10 })
 	random := rand.New(rand.NewPCG(1, 2))
 	shuffle := func() (revision int64) {
 		for first := 0; first < 640; first += 16 {
@@ -104,7 +104,7 @@ func TestRestoreInBatches(t *testing.T) {
 }
 
 func TestRestoreBoundsACallWithoutWrites(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.MaxTxnOps = maxComparedKeys + 1 })
+	r := newHarness(t, func(c *rpc.Config) { c.MaxTxnOps = maxComparedKeys + 1 })
 	var ops []clientv3.Op
 	for i := range maxComparedKeys + 1 {
 		ops = append(ops, clientv3.OpPut(fmt.Sprint(i), ""))
@@ -115,7 +115,7 @@ func TestRestoreBoundsACallWithoutWrites(t *testing.T) {
 }
 
 func TestRestoreSkipsWhatChangedMeanwhile(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	put, del := clientv3.OpPut, clientv3.OpDelete
 	then := r.do(t, put("changed", "old"), put("deleted", "old"), put("created", "old"), put("quiet", "old"), put("mended", "old"))
 	base := r.do(t, put("changed", "bad"), put("deleted", "bad"), del("created"), put("quiet", "bad"), put("mended", "bad"), put("extra", "bad"))
@@ -130,7 +130,7 @@ func TestRestoreSkipsWhatChangedMeanwhile(t *testing.T) {
 }
 
 func TestRestoreSkipsLeasesAndLargeValues(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.MaxRequestBytes = 1000 })
+	r := newHarness(t, func(c *rpc.Config) { c.MaxRequestBytes = 1000 })
 	lease, err := r.Client.Grant(t.Context(), 3600)
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +148,7 @@ func TestRestoreSkipsLeasesAndLargeValues(t *testing.T) {
 
 // TestRestoreSkipsCoordination uses the keys that locksmith and recipes write, with their prefixes and in a namespace.
 func TestRestoreSkipsCoordination(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for _, prefix := range []string{slots.DefaultPrefix, "team/" + slots.DefaultPrefix, "reboots"} {
 		group, err := slots.NewGroup(r.Client, prefix, "web/1")
 		if err != nil {
@@ -186,7 +186,7 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 }
 
 func TestRestoreRefusesWrongRequests(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	values := func(keys ...string) (all []*coordv1.RestoreValue) {
 		for _, key := range keys {
 			all = append(all, &coordv1.RestoreValue{Key: []byte(key)})

@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-func (s *coordServer) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) (*coordv1.GetUsageResponse, error) {
+func (s *server) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) (*coordv1.GetUsageResponse, error) {
 	response := &coordv1.GetUsageResponse{}
 	key, end := kvcore.PrefixRange(r.GetPrefix())
 	return response, s.Read(ctx, &pb.RangeRequest{Key: key, RangeEnd: end}, false, func() error {
@@ -30,7 +30,7 @@ func (s *coordServer) GetUsage(ctx context.Context, r *coordv1.GetUsageRequest) 
 	})
 }
 
-func (s *coordServer) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coordv1.LimitResponse, error) {
+func (s *server) Limit(ctx context.Context, r *coordv1.LimitRequest) (*coordv1.LimitResponse, error) {
 	if r.GetMaxKeys() < 0 || r.GetMaxBytes() < 0 {
 		return nil, invalid("a limit is negative")
 	}

@@ -14,7 +14,7 @@ import (
 
 // Enter commits a transaction and waits for the caller's turn. If the wait fails, Enter still succeeds: the client
 // must get the result of its transaction. The wait also ends when this member stalls.
-func (s *coordServer) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coordv1.EnterResponse, error) {
+func (s *server) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coordv1.EnterResponse, error) {
 	if r.GetTxn() == nil || len(r.GetQueue()) == 0 || len(r.GetKey()) == 0 {
 		return nil, invalid("the turn has no queue, key or transaction")
 	}
@@ -31,7 +31,7 @@ func (s *coordServer) Enter(ctx context.Context, r *coordv1.EnterRequest) (*coor
 
 // awaitTurn returns the header of a revision at which it was the caller's turn, or nil. The key ahead of the caller
 // cannot return to the queue. So awaitTurn looks again only when that key or the caller's own key was deleted.
-func (s *coordServer) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *pb.ResponseHeader {
+func (s *server) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *pb.ResponseHeader {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)
 	defer cancel()
 	defer context.AfterFunc(s.Stopping, cancel)()
@@ -40,7 +40,7 @@ func (s *coordServer) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *p
 		return nil
 	}
 	created := own.Kvs[0].CreateRevision
-	look := &pb.TxnRequest{
+	check := &pb.TxnRequest{
 		Compare: []*pb.Compare{{
 			Key: r.GetKey(), Target: pb.Compare_CREATE, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: created},
 		}},
@@ -50,7 +50,7 @@ func (s *coordServer) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *p
 		}}}},
 	}
 	for waits := false; ; waits = true {
-		seen, err := s.ServeTxn(ctx, look)
+		seen, err := s.ServeTxn(ctx, check)
 		if err != nil || !seen.Succeeded {
 			return nil
 		}
@@ -81,7 +81,7 @@ func (s *coordServer) awaitTurn(ctx context.Context, r *coordv1.EnterRequest) *p
 const peekBytes = 256 << 10
 
 // awaitEvent returns true when one of the watches may have an event, and false when ctx ends first or the store fails.
-func (s *coordService) awaitEvent(ctx context.Context, watches ...kvcore.WatchOptions) bool {
+func (s *service) awaitEvent(ctx context.Context, watches ...kvcore.WatchOptions) bool {
 	happened, ready := context.WithCancel(ctx)
 	defer ready()
 	for _, o := range watches {

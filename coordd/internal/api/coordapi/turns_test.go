@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-func (r *rig) delete(t *testing.T, key string) (revision int64) {
+func (r *harness) delete(t *testing.T, key string) (revision int64) {
 	t.Helper()
 	response, err := pb.NewKVClient(r.Conn).DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte(key)})
 	if err != nil {
@@ -19,7 +19,7 @@ func (r *rig) delete(t *testing.T, key string) (revision int64) {
 
 // TestTurnComesInOrder checks that a turn comes only when all earlier keys are deleted, in any order.
 func TestTurnComesInOrder(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	if first := <-r.Enter(t, "q/d", time.Hour); first.GetTurn() == nil {
 		t.Errorf("Enter into an empty queue returned %v, want a turn", first)
 	}
@@ -41,7 +41,7 @@ func TestTurnComesInOrder(t *testing.T) {
 }
 
 func TestTurnThatDoesNotComeInTime(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Put(t, "q/a", "")
 	if got := <-r.Enter(t, "q/b", time.Millisecond); got.GetTurn() != nil || !got.GetTxn().GetSucceeded() {
 		t.Errorf("Enter behind another key returned %v, want no turn", got)
@@ -51,7 +51,7 @@ func TestTurnThatDoesNotComeInTime(t *testing.T) {
 
 // TestTurnOfATransactionThatFails checks that a failed transaction does not wait for a turn.
 func TestTurnOfATransactionThatFails(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Put(t, "q/a", "")
 	never := &pb.Compare{Key: []byte("q/a"), Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{Version: 0}}
 	response, err := coordv1.NewTurnsClient(r.Conn).Enter(t.Context(), &coordv1.EnterRequest{

@@ -18,7 +18,7 @@ import (
 
 // Keep proposes the change as a command of its own, not within a UserRequest: members of an earlier release would refuse
 // that one and continue, with another policy than the others.
-func (s *coordServer) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
+func (s *server) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv1.KeepResponse, error) {
 	if _, err := s.Prepare(ctx, r, false); err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (s *coordServer) Keep(ctx context.Context, r *coordv1.KeepRequest) (*coordv
 }
 
 // resolveMachines returns a request that has its machines as the policy stores them.
-func (s *coordService) resolveMachines(r *coordv1.KeepRequest) (_ *coordv1.KeepRequest, err error) {
+func (s *service) resolveMachines(r *coordv1.KeepRequest) (_ *coordv1.KeepRequest, err error) {
 	if len(r.GetBar())+len(r.GetAllow()) == 0 {
 		return r, nil
 	}
@@ -69,7 +69,7 @@ func machineError(err error) error {
 	return status.Error(codes.InvalidArgument, "coordd: "+err.Error())
 }
 
-func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.PlanResponse, err error) {
+func (s *server) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.PlanResponse, err error) {
 	if r.GetUser() != "" {
 		if ctx, err = s.LogIn(ctx, r.GetUser(), r.GetPassword()); err != nil {
 			return nil, err
@@ -99,7 +99,7 @@ func (s *coordServer) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coor
 const planTimeout = 2*time.Second + rpc.ViewInterval
 
 // plannedView returns the state of all members. Just after a change, it waits for the leader's next plan.
-func (s *coordService) plannedView(ctx context.Context) *coordv1.ObserveMembersResponse {
+func (s *service) plannedView(ctx context.Context) *coordv1.ObserveMembersResponse {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
 	retry.Until(ctx, rpc.ViewInterval/4, func() bool { return !roster.PlanIsStale(s.Members(), s.Store.Members()) })
@@ -107,7 +107,7 @@ func (s *coordService) plannedView(ctx context.Context) *coordv1.ObserveMembersR
 }
 
 // listedIfFew returns how many machines --join lists, if that can matter. It may ask DNS.
-func (s *coordService) listedIfFew() int {
+func (s *service) listedIfFew() int {
 	if s.Listed == nil || len(s.Store.ConfState().GetVoters()) > 2 {
 		return 0
 	}

@@ -23,7 +23,7 @@ import (
 
 // TestKeepPermissions checks that every user may see the policy for voters, but only root may change it.
 func TestKeepPermissions(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	voters := coordv1.NewVotersClient(r.Conn)
 	for _, c := range []struct {
@@ -50,7 +50,7 @@ func TestKeepPermissions(t *testing.T) {
 // a member is down: then an operator needs them.
 func TestKeepWaitsForUpgrade(t *testing.T) {
 	answers := make(chan error, 1)
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.MaxLearners = 1
 		c.Member = func(uint64) coordpb.PeerClient { return silent{answers: answers} }
 	})
@@ -79,7 +79,7 @@ func TestKeepWaitsForUpgrade(t *testing.T) {
 func TestRemovedMachineIsBarred(t *testing.T) {
 	var connected atomic.Pointer[time.Time]
 	connected.Store(new(time.Time))
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.MaxLearners = 1
 		c.ActiveSince = func(uint64) time.Time { return *connected.Load() }
 		c.Member = func(uint64) coordpb.PeerClient { return relay{} }
@@ -128,7 +128,7 @@ func (r relay) State(_ context.Context, q *coordpb.StateRequest, _ ...grpc.CallO
 
 // TestHeard checks that the other voters are asked about a member that does not answer.
 func TestHeard(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.Member = func(uint64) coordpb.PeerClient { return relay{knows: map[uint64]bool{7: true}} }
 	}, 5, 6, 7, 8)
 	if heard := r.server.Heard(t.Context(), []uint64{7, 8}); !heard[7] || heard[8] {
@@ -150,7 +150,7 @@ func (r relay) Reach(_ context.Context, q *coordpb.ReachRequest, _ ...grpc.CallO
 // TestReach checks that the leader and most voters must reach an observer. A voter of an earlier release does not count.
 func TestReach(t *testing.T) {
 	voters := map[uint64]relay{5: {knows: map[uint64]bool{1: true, 2: true, 4: true}}, 6: {knows: map[uint64]bool{1: true, 4: true}}, 7: {}}
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.ActiveSince = func(uint64) time.Time { return time.Now() }
 		c.Member = func(id uint64) coordpb.PeerClient { return voters[id] }
 	}, 5, 6, 7)

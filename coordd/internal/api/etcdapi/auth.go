@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -48,7 +47,7 @@ func (s *Services) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) 
 }
 
 // changeUsers replicates a change and waits until the other members have applied it, so that an acknowledged change of
-// users holds on every member. It waits for one election timeout at most: a member that is cut off for longer has no
+// users holds on every member. It waits for one election timeout at most: a member that is partitioned for longer has no
 // leader.
 func changeUsers[R rpc.HeaderResponse](ctx context.Context, s *Services, r proto.Message) (R, error) {
 	response, err := rpc.Propose[R](ctx, s.Server, r)
@@ -79,27 +78,27 @@ func (s *Services) AuthDisable(ctx context.Context, r *pb.AuthDisableRequest) (*
 func (s *Services) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (_ *pb.AuthUserAddResponse, err error) {
 	r = proto.CloneOf(r)
 	if !r.GetOptions().GetNoPassword() {
-		r.HashedPassword, err = s.hashPassword(ctx, r, r.Password)
+		if r.HashedPassword, err = s.hashPassword(ctx, r, r.Password); err != nil {
+			return nil, err
+		}
 	}
-	if r.Password = ""; err != nil {
-		return nil, err
-	}
+	r.Password = ""
 	return changeUsers[*pb.AuthUserAddResponse](ctx, s, r)
 }
 
 func (s *Services) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (_ *pb.AuthUserChangePasswordResponse, err error) {
 	r = proto.CloneOf(r)
 	if r.Password != "" {
-		r.HashedPassword, err = s.hashPassword(ctx, r, r.Password)
+		if r.HashedPassword, err = s.hashPassword(ctx, r, r.Password); err != nil {
+			return nil, err
+		}
 	}
-	if r.Password = ""; err != nil {
-		return nil, err
-	}
+	r.Password = ""
 	return changeUsers[*pb.AuthUserChangePasswordResponse](ctx, s, r)
 }
 
 // hashPassword hashes a password before it is proposed: the salt is random, and the log must not contain passwords.
-// Hashing takes much processor time, so hashPassword first checks that the caller may make the request.
+// Hashing takes much CPU time, so hashPassword first checks that the caller may make the request.
 func (s *Services) hashPassword(ctx context.Context, r proto.Message, password string) (string, error) {
 	if _, err := s.Prepare(ctx, r, false); err != nil {
 		return "", err
@@ -146,8 +145,14 @@ func (s *Services) AuthStatus(ctx context.Context, r *pb.AuthStatusRequest) (*pb
 
 func (s *Services) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
 	table, err := s.Prepare(ctx, r, false)
-	roles, unknown := table.RolesOf(r.GetName())
-	return &pb.AuthUserGetResponse{Header: s.Header(s.Store.Revision()), Roles: roles}, cmp.Or(err, unknown)
+	if err != nil {
+		return nil, err
+	}
+	roles, err := table.RolesOf(r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	return &pb.AuthUserGetResponse{Header: s.Header(s.Store.Revision()), Roles: roles}, nil
 }
 
 func (s *Services) UserList(ctx context.Context, r *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
@@ -157,8 +162,14 @@ func (s *Services) UserList(ctx context.Context, r *pb.AuthUserListRequest) (*pb
 
 func (s *Services) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
 	table, err := s.Prepare(ctx, r, false)
-	permissions, unknown := table.Permissions(r.GetRole())
-	return &pb.AuthRoleGetResponse{Header: s.Header(s.Store.Revision()), Perm: permissions}, cmp.Or(err, unknown)
+	if err != nil {
+		return nil, err
+	}
+	permissions, err := table.Permissions(r.GetRole())
+	if err != nil {
+		return nil, err
+	}
+	return &pb.AuthRoleGetResponse{Header: s.Header(s.Store.Revision()), Perm: permissions}, nil
 }
 
 func (s *Services) RoleList(ctx context.Context, r *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {

@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -26,7 +25,7 @@ func (s *Services) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb
 	}
 	members := coordpb.EtcdMembers(s.Store.Members())
 	if s.ProxyURL != "" {
-		host, _ := os.Hostname() // the name is for people only
+		host, _ := os.Hostname() // the name is for operators only
 		members = []*pb.Member{{Name: host, ClientURLs: []string{s.ProxyURL}}}
 	}
 	return &pb.MemberListResponse{Header: s.Header(0), Members: members}, nil // as in etcd, without a revision
@@ -72,7 +71,7 @@ func (s *Services) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) 
 
 // removeMember asks another voter to remove this member. The removed member may be switched off once the removal is
 // acknowledged. So a remaining member must have the removal on disk: otherwise it would still need the vote of the
-// removed one. A leader hands over first. Raft would let it commit its own removal and step down. But the others
+// removed one. A leader transfers leadership first. Raft would let it commit its own removal and step down. But the others
 // might not know that the removal is committed, and in a cluster of two the remaining member could never lead.
 func (s *Services) removeMember(ctx context.Context, id uint64) ([]*coordpb.Member, error) {
 	if id != s.MemberID || slices.Equal(s.Store.ConfState().GetVoters(), []uint64{id}) {
@@ -122,15 +121,24 @@ func (s *Services) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest
 		}
 		return err
 	})
-	return &pb.MemberPromoteResponse{Header: s.Header(0), Members: coordpb.EtcdMembers(members)}, cmp.Or(err, refusal)
+	if err != nil {
+		return nil, err
+	}
+	if refusal != nil {
+		return nil, refusal
+	}
+	return &pb.MemberPromoteResponse{Header: s.Header(0), Members: coordpb.EtcdMembers(members)}, nil
 }
 
 // Successor returns the connected voter that is to take over from this member. It fails if this member does not lead or no
 // other voter is connected.
 func Successor(ctx context.Context, node *raftnode.Node, activeSince func(id uint64) time.Time) (uint64, error) {
 	all, err := node.Progress(ctx)
+	if err != nil {
+		return 0, err
+	}
 	if to := raftnode.Successor(all, node.Status().ID, func(id uint64) bool { return !activeSince(id).IsZero() }); to != 0 {
 		return to, nil
 	}
-	return 0, cmp.Or(err, rpc.ErrNoSuccessor)
+	return 0, rpc.ErrNoSuccessor
 }

@@ -28,7 +28,7 @@ func alone(c *rpc.Config) {
 }
 
 func TestMembersAreChanged(t *testing.T) {
-	r := newRig(t, alone)
+	r := newHarness(t, alone)
 	ctx, cluster := t.Context(), pb.NewClusterClient(r.Conn)
 	added, err := cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://B.example:1", "http://a.example:1"}, IsLearner: true})
 	if err != nil {
@@ -55,7 +55,7 @@ func TestMembersAreChanged(t *testing.T) {
 }
 
 func TestChangesOfMembersAreRefused(t *testing.T) {
-	r := newRig(t, alone)
+	r := newHarness(t, alone)
 	ctx, cluster := t.Context(), pb.NewClusterClient(r.Conn)
 	learner, err := cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://a.example:1"}, IsLearner: true})
 	if err != nil {
@@ -111,7 +111,7 @@ func TestChangesOfMembersAreRefused(t *testing.T) {
 // could be only on its own disk when it is switched off.
 func TestOwnRemovalIsForwarded(t *testing.T) {
 	const other = 2
-	r := newRig(t, func(c *rpc.Config) {
+	r := newHarness(t, func(c *rpc.Config) {
 		c.Member = func(member uint64) coordpb.PeerClient {
 			if member != other {
 				t.Errorf("the removal was sent to member %d, want %d", member, other)
@@ -146,7 +146,7 @@ func (remover) MemberRemove(context.Context, *coordpb.MemberRemoveRequest, ...gr
 // TestLastVoterIsNeverRemoved checks that the store refuses to remove the last voter even without
 // StrictReconfigCheck.
 func TestLastVoterIsNeverRemoved(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { alone(c); c.StrictReconfigCheck = false })
+	r := newHarness(t, func(c *rpc.Config) { alone(c); c.StrictReconfigCheck = false })
 	_, err := pb.NewClusterClient(r.Conn).MemberRemove(t.Context(), &pb.MemberRemoveRequest{ID: apitest.MemberID})
 	if status.Convert(err).Message() != rpctypes.ErrorDesc(rpctypes.ErrGRPCMemberNotEnoughStarted) {
 		t.Errorf("removing the last voter returned %v", err)
@@ -155,7 +155,7 @@ func TestLastVoterIsNeverRemoved(t *testing.T) {
 }
 
 func TestFollowerDoesNotMoveLeadership(t *testing.T) {
-	r := newRig(t, alone, 1, 2)
+	r := newHarness(t, alone, 1, 2)
 	_, err := pb.NewMaintenanceClient(r.Conn).MoveLeader(t.Context(), &pb.MoveLeaderRequest{TargetID: 1})
 	if status.Convert(err).String() != status.Convert(rpctypes.ErrGRPCNotLeader).String() {
 		t.Errorf("MoveLeader on a follower returned %v", err)

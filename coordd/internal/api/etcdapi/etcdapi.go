@@ -23,12 +23,12 @@ type Services struct {
 	v3electionpb.UnimplementedElectionServer
 	*rpc.Server
 
-	grants *admission.LeaseCounter
+	leaseCounter *admission.LeaseCounter
 }
 
 // Register adds etcd's services to a server that has not started.
 func Register(core *rpc.Server) *Services {
-	s := &Services{Server: core, grants: admission.NewLeaseCounter(&core.Limits.Leases, core.Store.Leases())}
+	s := &Services{Server: core, leaseCounter: admission.NewLeaseCounter(&core.Limits.Leases, core.Store.Leases())}
 	pb.RegisterKVServer(s.GRPC, s)
 	pb.RegisterWatchServer(s.GRPC, s)
 	pb.RegisterLeaseServer(s.GRPC, s)

@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -19,8 +18,8 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// keptTogether bounds the leases of one stream that are renewed in parallel.
-const keptTogether = 128
+// maxParallelRenewals bounds the leases of one stream that are renewed in parallel.
+const maxParallelRenewals = 128
 
 // LeaseKeepAlive renews leases, and answers in the order of the requests. If no earlier request waits and the renewal
 // needs no other member, the goroutine that reads the connection answers at once. Requests that wait are renewed in
@@ -33,7 +32,7 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	}
 	var waits atomic.Int64 // requests without an answer yet
 	var failed error       // of Recv; set before renewals is closed
-	renewals := make(chan func() (*pb.LeaseKeepAliveResponse, error), keptTogether)
+	renewals := make(chan func() (*pb.LeaseKeepAliveResponse, error), maxParallelRenewals)
 	go func() { // ends with the stream, which ends with this call
 		defer close(renewals)
 		for {
@@ -56,7 +55,7 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 		}
 	}()
 	count := s.ExchangeCounter(pb.Lease_LeaseKeepAlive_FullMethodName)
-	grpcserver.ReplyOf(ctx).ReceiveQuickly(func(message []byte) proto.Message {
+	grpcserver.ReplyOf(ctx).SetFastReceiver(func(message []byte) proto.Message {
 		if waits.Load() > 0 {
 			return nil
 		}
@@ -70,7 +69,10 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 		select {
 		case renew, ok := <-renewals:
 			if !ok {
-				return cmp.Or(failed, ctx.Err())
+				if failed != nil {
+					return failed
+				}
+				return ctx.Err()
 			}
 			response, err := renew()
 			if err == nil {

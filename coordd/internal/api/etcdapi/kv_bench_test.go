@@ -9,7 +9,7 @@ import (
 // The allocations of these benchmarks include those of the client.
 
 func BenchmarkPut(b *testing.B) {
-	kv := pb.NewKVClient(newRig(b, nil).Conn)
+	kv := pb.NewKVClient(newHarness(b, nil).Conn)
 	request := &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}
 	bench(b, func() error {
 		_, err := kv.Put(b.Context(), request)
@@ -18,7 +18,7 @@ func BenchmarkPut(b *testing.B) {
 }
 
 func BenchmarkRange(b *testing.B) {
-	kv := pb.NewKVClient(newRig(b, nil).Conn)
+	kv := pb.NewKVClient(newHarness(b, nil).Conn)
 	if _, err := kv.Put(b.Context(), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}); err != nil {
 		b.Fatal(err)
 	}

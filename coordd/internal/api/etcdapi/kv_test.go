@@ -27,7 +27,7 @@ import (
 )
 
 func TestRefusedRequests(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	kv, leases := pb.NewKVClient(r.Conn), pb.NewLeaseClient(r.Conn)
 	ctx := t.Context()
 	r.Put(t, "a", "1")
@@ -90,7 +90,7 @@ func putOps(n int) (ops []*pb.RequestOp) {
 }
 
 func TestHugeRequestIsRefusedByGRPC(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	_, err := pb.NewKVClient(r.Conn).Put(t.Context(), &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 2048<<10)})
 	if status.Code(err) != codes.ResourceExhausted {
 		t.Fatalf("put of 2 MiB: %v, want ResourceExhausted", err)
@@ -98,7 +98,7 @@ func TestHugeRequestIsRefusedByGRPC(t *testing.T) {
 }
 
 func TestHeadersAreComplete(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx := t.Context()
 	r.Put(t, "a", "1")
 	header := func(m interface{ GetHeader() *pb.ResponseHeader }, err error) {
@@ -138,7 +138,7 @@ func TestHeadersAreComplete(t *testing.T) {
 }
 
 func TestStatus(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Put(t, "a", "1")
 	s, err := pb.NewMaintenanceClient(r.Conn).Status(t.Context(), &pb.StatusRequest{})
 	if err != nil {
@@ -151,7 +151,7 @@ func TestStatus(t *testing.T) {
 }
 
 func TestWithoutLeader(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.RequestTimeout = 100 * time.Millisecond }, 2, 3)
+	r := newHarness(t, func(c *rpc.Config) { c.RequestTimeout = 100 * time.Millisecond }, 2, 3)
 	kv := pb.NewKVClient(r.Conn)
 	needsLeader := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 	serializable := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
@@ -189,7 +189,7 @@ func TestWithoutLeader(t *testing.T) {
 }
 
 func TestHealthService(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	got, err := grpc_health_v1.NewHealthClient(r.Conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil || got.Status != grpc_health_v1.HealthCheckResponse_SERVING {
 		t.Fatalf("the health check returned %v, %v; want SERVING", got, err)
@@ -197,7 +197,7 @@ func TestHealthService(t *testing.T) {
 }
 
 func TestRangeStreamMatchesRange(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.MaxRequestBytes = 16 << 10 })
+	r := newHarness(t, func(c *rpc.Config) { c.MaxRequestBytes = 16 << 10 })
 	const keys = 300
 	for i := range keys {
 		r.Put(t, fmt.Sprintf("k%03d", i), strings.Repeat("v", i*3))
@@ -252,7 +252,7 @@ func collect(t *testing.T, kv pb.KVClient, request *pb.RangeRequest) (chunks []*
 }
 
 func TestRangeStreamRefusals(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for _, c := range []struct {
 		request *pb.RangeRequest
 		want    codes.Code
@@ -274,7 +274,7 @@ func TestRangeStreamRefusals(t *testing.T) {
 }
 
 func TestPhysicalCompactionIsDoneWhenItReturns(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	var last int64
 	for i := range 100 {
 		last = r.Put(t, "a", fmt.Sprint(i))
@@ -308,7 +308,7 @@ func TestPhysicalCompactionIsDoneWhenItReturns(t *testing.T) {
 }
 
 func TestStopEndsStreamsAndCalls(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.Watch(t)
 	s.Create(&pb.WatchCreateRequest{Key: []byte("a")})
 	s.Next()
@@ -322,7 +322,7 @@ func TestStopEndsStreamsAndCalls(t *testing.T) {
 }
 
 func TestLargeValueRoundTrip(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	value := bytes.Repeat([]byte{0, 0xff}, 512<<10)
 	r.Put(t, "large", string(value))
 	response, err := r.Client.Get(t.Context(), "large")
@@ -347,7 +347,7 @@ func (s *sentChunks) Send(r *pb.RangeStreamResponse) error {
 
 // TestRangeStreamEndsAfterRevocation checks that a range stream checks the permission again after a change of users.
 func TestRangeStreamEndsAfterRevocation(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	if _, err := r.Client.UserRevokeRole(root, "alice", "role"); err != nil {
 		t.Fatal(err)

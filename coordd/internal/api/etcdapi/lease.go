@@ -28,11 +28,11 @@ func (s *Services) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb
 		r.ID = rand.Int64()
 	}
 	r.TTL = max(r.TTL, s.MinLeaseTTLSeconds)
-	whose := s.ShareOf(ctx)
-	if !s.grants.Reserve(whose) {
+	clientID := s.ClientID(ctx)
+	if !s.leaseCounter.Reserve(clientID) {
 		return nil, errTooManyLeases
 	}
-	defer s.grants.Granted(r.ID, whose)
+	defer s.leaseCounter.Granted(r.ID, clientID)
 	return rpc.Propose[*pb.LeaseGrantResponse](ctx, s.Server, r)
 }
 
@@ -92,9 +92,9 @@ func (s *Services) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReq
 		if leader == s.MemberID {
 			response.TTL, response.GrantedTTL, err = s.leaderLeases().TimeToLive(ctx, r.GetID())
 		} else {
-			var theirs *coordpb.LeaseTimeToLiveResponse
-			theirs, err = s.Member(leader).LeaseTimeToLive(ctx, &coordpb.LeaseTimeToLiveRequest{Id: r.GetID()})
-			response.TTL, response.GrantedTTL = theirs.GetRemainingTtlSeconds(), theirs.GetGrantedTtlSeconds()
+			var remote *coordpb.LeaseTimeToLiveResponse
+			remote, err = s.Member(leader).LeaseTimeToLive(ctx, &coordpb.LeaseTimeToLiveRequest{Id: r.GetID()})
+			response.TTL, response.GrantedTTL = remote.GetRemainingTtlSeconds(), remote.GetGrantedTtlSeconds()
 		}
 		return err
 	})

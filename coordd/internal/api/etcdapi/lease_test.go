@@ -21,7 +21,7 @@ import (
 )
 
 func TestLeaseGrantChoosesIDAndLeastTTL(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	leases := pb.NewLeaseClient(r.Conn)
 	for _, c := range []struct{ id, ttl, wantTTL int64 }{{0, 100, 100}, {0, 0, 2}, {7, 1, 2}, {-7, -1, 2}} {
 		got, err := leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: c.id, TTL: c.ttl})
@@ -35,7 +35,7 @@ func TestLeaseGrantChoosesIDAndLeastTTL(t *testing.T) {
 }
 
 func TestKeepAlive(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx := t.Context()
 	granted, err := r.Client.Grant(ctx, 60)
 	if err != nil {
@@ -64,7 +64,7 @@ func TestKeepAlive(t *testing.T) {
 }
 
 func TestLeaseTimeToLive(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx := t.Context()
 	granted, err := r.Client.Grant(ctx, 60)
 	if err != nil {
@@ -93,7 +93,7 @@ func TestLeaseTimeToLive(t *testing.T) {
 
 func TestLeaseExpires(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *rpc.Config) { c.MinLeaseTTLSeconds = 1 })
+	r := newHarness(t, func(c *rpc.Config) { c.MinLeaseTTLSeconds = 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	granted, err := r.Client.Grant(ctx, 1)
@@ -114,7 +114,7 @@ func TestLeaseExpires(t *testing.T) {
 }
 
 func TestOnlyTheLeaderAnswersForLeases(t *testing.T) {
-	r := newRig(t, nil, 2, 3)
+	r := newHarness(t, nil, 2, 3)
 	leases := LeaderLeases{Node: r.Node, Table: r.Store.Leases(), Now: time.Now, Await: rpc.Await}
 	if _, err := leases.Renew(t.Context(), 1); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("renewal on a member that does not lead: %v, want %v", err, raftnode.ErrNotLeader)
@@ -127,7 +127,7 @@ func TestOnlyTheLeaderAnswersForLeases(t *testing.T) {
 // TestRenewalNeedsTheCurrentTerm checks a leader that was deposed and elected again. At first, it still has the
 // deadlines of its earlier term. A renewal of such a deadline would be lost, so it must fail.
 func TestRenewalNeedsTheCurrentTerm(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	granted, err := r.Client.Grant(t.Context(), 1000)
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +148,7 @@ func TestRenewalClearsTheCheckpoint(t *testing.T) {
 	t.Parallel()
 	var passed atomic.Int64 // seconds
 	now := func() time.Time { return time.Now().Add(time.Duration(passed.Load()) * time.Second) }
-	r := newRig(t, func(c *rpc.Config) { c.Now = now })
+	r := newHarness(t, func(c *rpc.Config) { c.Now = now })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	granted, err := r.Client.Grant(ctx, 1000)
@@ -196,7 +196,7 @@ func (a asked) KnowsAll() bool {
 // TestRenewalSeesConcurrentCheckpoints checks a checkpoint that is applied during a renewal. A leader that was
 // deposed meanwhile may have missed it, and must not promise the full TTL.
 func TestRenewalSeesConcurrentCheckpoints(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	granted, err := r.Client.Grant(t.Context(), 1000)
 	if err != nil {
 		t.Fatal(err)
@@ -217,8 +217,8 @@ func TestRenewalSeesConcurrentCheckpoints(t *testing.T) {
 
 // TestParallelKeepAlives checks that renewals in parallel are answered in the order of their requests.
 func TestParallelKeepAlives(t *testing.T) {
-	r := newRig(t, nil)
-	const n = 3 * keptTogether
+	r := newHarness(t, nil)
+	const n = 3 * maxParallelRenewals
 	var want, got []int64
 	for i := range int64(n) {
 		if _, err := pb.NewLeaseClient(r.Conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: i + 1, TTL: 60}); err != nil {
@@ -255,7 +255,7 @@ func TestParallelKeepAlives(t *testing.T) {
 
 // TestDeposedLeaderGivesRenewalsBack checks a renewal that waits for the log. Members of earlier releases do not cancel it.
 func TestDeposedLeaderGivesRenewalsBack(t *testing.T) {
-	r, ctx := newRig(t, nil), apitest.Minute(t)
+	r, ctx := newHarness(t, nil), apitest.Minute(t)
 	granted, err := r.Client.Grant(ctx, 1000)
 	if err != nil {
 		t.Fatal(err)

@@ -57,14 +57,14 @@ func (l *localWatcher) serve(ctx context.Context, request *pb.WatchCreateRequest
 		return ctx.Err()
 	})
 	ready := make(chan struct{}, 1)
-	ws.poke = func() {
+	ws.notify = func() {
 		select {
 		case ready <- struct{}{}:
 		default:
 		}
 	}
 	defer ws.end()
-	defer ws.OnChange(ws.poke)()
+	defer ws.OnChange(ws.notify)()
 	for err := ws.create(request); err == nil && len(ws.watchers) > 0; err = ws.serveReady() {
 		select {
 		case <-ready:

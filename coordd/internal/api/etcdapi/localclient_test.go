@@ -10,7 +10,7 @@ import (
 
 // TestLocalWatchEndsWithItsContext checks that a watch ends with its context even if the client does not receive any more.
 func TestLocalWatchEndsWithItsContext(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	c, _ := r.etcd.ClientFor(t.Context())
 	defer c.Close()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -32,7 +32,7 @@ func TestLocalWatchEndsWithItsContext(t *testing.T) {
 
 // TestLocalClientClosesWhileItsWatchIsRefused closes a client while its watch is refused, which must not hang.
 func TestLocalClientClosesWhileItsWatchIsRefused(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for range 2000 {
 		c, _ := r.etcd.ClientFor(t.Context())
 		refused := c.Watch(t.Context(), "b", clientv3.WithRange("a"))

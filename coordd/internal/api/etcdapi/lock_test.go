@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/proto/v3lockpb"
 )
 
-func (r *rig) grant(t *testing.T) clientv3.LeaseID {
+func (r *harness) grant(t *testing.T) clientv3.LeaseID {
 	t.Helper()
 	granted, err := r.Client.Grant(t.Context(), 60)
 	if err != nil {
@@ -42,7 +42,7 @@ func lockLater(ctx context.Context, c v3lockpb.LockClient, name string, lease in
 }
 
 func TestLockServiceExcludesEtcdsLibrary(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	locks := v3lockpb.NewLockClient(r.Conn)
 	session, err := concurrency.NewSession(r.Client)
 	if err != nil {
@@ -81,7 +81,7 @@ func TestLockServiceExcludesEtcdsLibrary(t *testing.T) {
 }
 
 func TestLockTwiceWithOneLeaseIsOneAcquisition(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	locks, lease := v3lockpb.NewLockClient(r.Conn), int64(r.grant(t))
 	first, second := <-lockLater(t.Context(), locks, "l", lease), <-lockLater(t.Context(), locks, "l", lease)
 	if first.err != nil || second.err != nil || string(first.response.GetKey()) != string(second.response.GetKey()) {
@@ -90,7 +90,7 @@ func TestLockTwiceWithOneLeaseIsOneAcquisition(t *testing.T) {
 }
 
 func TestLockWithoutLeaseIsHeldForItsWholeTTL(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	held := <-lockLater(t.Context(), v3lockpb.NewLockClient(r.Conn), "l", 0)
 	if held.err != nil {
 		t.Fatal(held.err)
@@ -108,7 +108,7 @@ func TestLockWithoutLeaseIsHeldForItsWholeTTL(t *testing.T) {
 // TestCanceledLockLeavesNothing checks that a canceled call leaves no key in the queue, and no lease if it granted one
 // itself.
 func TestCanceledLockLeavesNothing(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	locks := v3lockpb.NewLockClient(r.Conn)
 	holder := int64(r.grant(t))
 	if got := <-lockLater(t.Context(), locks, "l", holder); got.err != nil {
@@ -132,7 +132,7 @@ func TestCanceledLockLeavesNothing(t *testing.T) {
 
 // TestWaiterWhoseLeaseEndsFails checks that a waiter fails at once when its lease is revoked.
 func TestWaiterWhoseLeaseEndsFails(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	locks, elections := v3lockpb.NewLockClient(r.Conn), v3electionpb.NewElectionClient(r.Conn)
 	holder, lost := int64(r.grant(t)), r.grant(t)
 	for _, name := range []string{"l", "e"} {
@@ -160,7 +160,7 @@ func TestWaiterWhoseLeaseEndsFails(t *testing.T) {
 }
 
 func TestLockEndsWithTheServer(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	locks := v3lockpb.NewLockClient(r.Conn)
 	if got := <-lockLater(t.Context(), locks, "l", int64(r.grant(t))); got.err != nil {
 		t.Fatal(got.err)
@@ -174,7 +174,7 @@ func TestLockEndsWithTheServer(t *testing.T) {
 }
 
 func TestElection(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	c := v3electionpb.NewElectionClient(r.Conn)
 	ctx := t.Context()
 	name := []byte("e")
@@ -250,7 +250,7 @@ func TestElection(t *testing.T) {
 
 // BenchmarkLockHandoff passes a lock between two callers. One operation is one acquisition.
 func BenchmarkLockHandoff(b *testing.B) {
-	r := newRig(b, nil)
+	r := newHarness(b, nil)
 	locks := v3lockpb.NewLockClient(r.Conn)
 	var wg sync.WaitGroup
 	for i := range 2 {
@@ -275,7 +275,7 @@ func BenchmarkLockHandoff(b *testing.B) {
 }
 
 func BenchmarkLockUncontended(b *testing.B) {
-	r := newRig(b, nil)
+	r := newHarness(b, nil)
 	locks := v3lockpb.NewLockClient(r.Conn)
 	granted, err := r.Client.Grant(b.Context(), 600)
 	if err != nil {

@@ -25,7 +25,7 @@ import (
 )
 
 func TestAlarms(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	const raise, lift, list = pb.AlarmRequest_ACTIVATE, pb.AlarmRequest_DEACTIVATE, pb.AlarmRequest_GET
 	r.Alarm(t, raise, 7, pb.AlarmType_NOSPACE)
 	r.Alarm(t, raise, 8, pb.AlarmType_CORRUPT)
@@ -66,7 +66,7 @@ func TestAlarms(t *testing.T) {
 func TestCorruptMemberServesNoData(t *testing.T) {
 	for name, member := range map[string]uint64{"this member": apitest.MemberID, "no member": 0} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, nil)
+			r := newHarness(t, nil)
 			r.Put(t, "a", "b")
 			stream := r.Watch(t)
 			stream.Create(&pb.WatchCreateRequest{Key: []byte("a")})
@@ -101,13 +101,13 @@ func TestCorruptMemberServesNoData(t *testing.T) {
 			r.Put(t, "a", "d")
 		})
 	}
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Alarm(t, pb.AlarmRequest_ACTIVATE, apitest.MemberID+1, pb.AlarmType_CORRUPT)
 	r.Put(t, "a", "another member is in doubt")
 }
 
 func TestQuotaIsChecked(t *testing.T) {
-	r := newRig(t, func(cfg *rpc.Config) {
+	r := newHarness(t, func(cfg *rpc.Config) {
 		cfg.Quota = &maintenance.Quota{Member: maintenance.NewMember(cfg.Node, cfg.Store, cfg.Logger), Bytes: 1 << 20}
 	})
 	var err error
@@ -139,7 +139,7 @@ func TestQuotaIsChecked(t *testing.T) {
 // when the caller disconnects or the server stops.
 func TestDefragmentationOutlastsDeadline(t *testing.T) {
 	started, release, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	r := newRig(t, func(cfg *rpc.Config) {
+	r := newHarness(t, func(cfg *rpc.Config) {
 		cfg.Defragment = func(ctx context.Context, _ func(done, total int64)) error {
 			started <- struct{}{}
 			select {
@@ -186,7 +186,7 @@ func TestDefragmentationOutlastsDeadline(t *testing.T) {
 }
 
 // snapshot reads a whole snapshot and its checksum.
-func (r *rig) snapshot(t *testing.T) (file, sum []byte, err error) {
+func (r *harness) snapshot(t *testing.T) (file, sum []byte, err error) {
 	t.Helper()
 	stream, err := pb.NewMaintenanceClient(r.Conn).Snapshot(t.Context(), &pb.SnapshotRequest{})
 	if err != nil {
@@ -217,7 +217,7 @@ func (r *rig) snapshot(t *testing.T) (file, sum []byte, err error) {
 // TestSnapshotHasAcknowledgedWrites checks that each snapshot is valid and contains the write immediately before
 // it.
 func TestSnapshotHasAcknowledgedWrites(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for i := range 10 {
 		want := r.Put(t, fmt.Sprint(i), string(make([]byte, 20<<10)))
 		file, sum, err := r.snapshot(t)
@@ -246,7 +246,7 @@ func TestSnapshotHasAcknowledgedWrites(t *testing.T) {
 
 // TestSlowSnapshotDoesNotBlockWrites checks that writes and flushes continue while a client does not read its snapshot.
 func TestSlowSnapshotDoesNotBlockWrites(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for i := range 20 {
 		r.Put(t, fmt.Sprint(i), string(make([]byte, 100<<10)))
 	}
@@ -266,14 +266,14 @@ func TestSlowSnapshotDoesNotBlockWrites(t *testing.T) {
 
 // TestSnapshotWithoutQuorum checks that a member without a quorum still sends a snapshot of its own state.
 func TestSnapshotWithoutQuorum(t *testing.T) {
-	r := newRig(t, nil, 0x1, 0x2)
+	r := newHarness(t, nil, 0x1, 0x2)
 	if file, _, err := r.snapshot(t); err != nil || len(file) == 0 {
 		t.Errorf("without a quorum, Snapshot sent %d bytes, %v", len(file), err)
 	}
 }
 
 func TestDowngrade(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	downgrade := func(action pb.DowngradeRequest_DowngradeAction, version string) error {
 		_, err := pb.NewMaintenanceClient(r.Conn).Downgrade(t.Context(), &pb.DowngradeRequest{Action: action, Version: version})
 		return err

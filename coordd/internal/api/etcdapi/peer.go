@@ -54,16 +54,16 @@ func (p Peer) MemberReplace(ctx context.Context, q *coordpb.MemberReplaceRequest
 
 func (p Peer) MoveLeader(ctx context.Context, q *coordpb.MoveLeaderRequest) (*coordpb.MoveLeaderResponse, error) {
 	move := &pb.MoveLeaderRequest{TargetID: q.GetTargetId()}
-	return &coordpb.MoveLeaderResponse{}, handleVouched(ctx, p.s.Server, q.GetCaller(), p.s.MoveLeader, move)
+	return &coordpb.MoveLeaderResponse{}, handleForwarded(ctx, p.s.Server, q.GetCaller(), p.s.MoveLeader, move)
 }
 
 func (p Peer) Defragment(ctx context.Context, q *coordpb.DefragmentRequest) (*coordpb.DefragmentResponse, error) {
-	return &coordpb.DefragmentResponse{}, handleVouched(ctx, p.s.Server, q.GetCaller(), p.s.Defragment, &pb.DefragmentRequest{})
+	return &coordpb.DefragmentResponse{}, handleForwarded(ctx, p.s.Server, q.GetCaller(), p.s.Defragment, &pb.DefragmentRequest{})
 }
 
-// handleVouched calls a handler for a caller whose identity another member has checked, if the caller may make the request.
+// handleForwarded calls a handler for a caller whose identity another member has checked, if the caller may make the request.
 // Its errors are in the form that clients get.
-func handleVouched[Q proto.Message, R any](ctx context.Context, s *rpc.Server, c *coordpb.Caller, handle func(context.Context, Q) (R, error), r Q) error {
+func handleForwarded[Q proto.Message, R any](ctx context.Context, s *rpc.Server, c *coordpb.Caller, handle func(context.Context, Q) (R, error), r Q) error {
 	table := s.Store.Auth()
 	if table.Enabled() && c.GetUser() != "" && c.GetAuthRevision() < table.Revision() {
 		return rpc.WireError(auth.ErrOldRevision)

@@ -148,16 +148,16 @@ func (s *Services) Remove(ctx context.Context, id uint64) error {
 // dropMember removes a member. If that member leads, another one first takes over the
 // leadership: otherwise the others would have no leader after the removal.
 func (s *Services) dropMember(ctx context.Context, id uint64) error {
-	if heir := s.heir(id); id != s.MemberID && s.Node.Status().Leader == id && heir != 0 {
-		_ = s.Node.TransferLeader(ctx, heir) // if the transfer fails, the others elect a leader
+	if transferee := s.transferee(id); id != s.MemberID && s.Node.Status().Leader == id && transferee != 0 {
+		_ = s.Node.TransferLeader(ctx, transferee) // if the transfer fails, the others elect a leader
 	}
 	_, err := s.Node.ProposeConfChange(ctx, &pb.MemberRemoveRequest{ID: id})
 	return err
 }
 
-// heir returns the voter that takes over from a leader: this member or, if it is no voter, one that is connected. It
+// transferee returns the voter that takes over from a leader: this member or, if it is no voter, one that is connected. It
 // returns 0 if there is none.
-func (s *Services) heir(leader uint64) uint64 {
+func (s *Services) transferee(leader uint64) uint64 {
 	voters := s.Store.ConfState().GetVoters()
 	if slices.Contains(voters, s.MemberID) {
 		return s.MemberID

@@ -18,7 +18,7 @@ import (
 // TestLockAndElectionPermissions checks that a call has exactly the permissions of its caller, with a token
 // and with a certificate.
 func TestLockAndElectionPermissions(t *testing.T) {
-	r := newAuthRig(t, func(c *rpc.Config) { c.ClientCertAuth = true })
+	r := newAuthHarness(t, func(c *rpc.Config) { c.ClientCertAuth = true })
 	_, alice := r.WithAlice(t)
 	locks, elections := v3lockpb.NewLockClient(r.Conn), v3electionpb.NewElectionClient(r.Conn)
 	lease, err := r.Client.Grant(alice, 60)
@@ -67,7 +67,7 @@ func TestLockAndElectionPermissions(t *testing.T) {
 
 // TestLockAfterRevocation checks that a waiter does not get the lock after it has lost the permission.
 func TestLockAfterRevocation(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	locks := v3lockpb.NewLockClient(r.Conn)
 	holder, err := locks.Lock(root, &v3lockpb.LockRequest{Name: []byte("mine/l")})

@@ -28,7 +28,7 @@ func (s *Services) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingSe
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	file, err := s.openStore(ctx)
+	file, err := s.openSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (s *Services) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingSe
 	if _, _, err := s.Authorize(ctx, r); err != nil { // the users must not be older than the sent data
 		return err
 	}
-	w := &snapshotWriter{stream: stream, left: file.Bytes, pace: admission.NewThrottle(s.Admission.Busy)}
+	w := &snapshotWriter{stream: stream, left: file.Bytes, throttle: admission.NewThrottle(s.Admission.Busy)}
 	s.Logger.Info("sending a snapshot", "index", file.Index, "bytes", w.left)
 	chunks := bufio.NewWriterSize(w, snapshotChunkBytes) // it joins small writes
 	sum := sha256.New()
@@ -53,16 +53,16 @@ func (s *Services) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingSe
 	return err
 }
 
-func (s *Services) openStore(ctx context.Context) (rpc.StoreFile, error) {
-	if s.MemberStore != nil {
+func (s *Services) openSnapshot(ctx context.Context) (rpc.SnapshotFile, error) {
+	if s.MemberSnapshot != nil {
 		applied, _ := s.Store.Applied()
-		return s.MemberStore(ctx, applied)
+		return s.MemberSnapshot(ctx, applied)
 	}
 	snapshot, err := s.Store.Snapshot()
 	if err != nil {
-		return rpc.StoreFile{}, err
+		return rpc.SnapshotFile{}, err
 	}
-	return rpc.StoreFile{Index: snapshot.Index, Bytes: snapshot.Size(), WriteTo: snapshot.WriteTo, Close: snapshot.Close}, nil
+	return rpc.SnapshotFile{Index: snapshot.Index, Bytes: snapshot.Size(), WriteTo: snapshot.WriteTo, Close: snapshot.Close}, nil
 }
 
 // catchUp writes everything that was acknowledged before the call to this member's backend.
@@ -80,9 +80,9 @@ func (s *Services) catchUp(ctx context.Context) error {
 
 // snapshotWriter sends the written data in chunks. Write blocks while the client is slower.
 type snapshotWriter struct {
-	stream grpc.ServerStreamingServer[pb.SnapshotResponse]
-	left   int64 // bytes not sent yet
-	pace   admission.Throttle
+	stream   grpc.ServerStreamingServer[pb.SnapshotResponse]
+	left     int64 // bytes not sent yet
+	throttle admission.Throttle
 }
 
 func (w *snapshotWriter) Write(b []byte) (written int, err error) {
@@ -98,7 +98,7 @@ func (w *snapshotWriter) Write(b []byte) (written int, err error) {
 			return written, err
 		}
 		written += len(chunk)
-		w.pace.Sent(w.stream.Context(), len(chunk))
+		w.throttle.Sent(w.stream.Context(), len(chunk))
 	}
 	return written, nil
 }

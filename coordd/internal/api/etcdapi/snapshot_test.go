@@ -26,9 +26,9 @@ func (s slowStream) Send(*pb.SnapshotResponse) error {
 	return nil
 }
 
-// TestSnapshotPausesForOtherRequests checks that a snapshot pauses for four times its sending time while there are
+// TestSnapshotIsThrottledForOtherRequests checks that a snapshot pauses for four times its sending time while there are
 // other requests, unless its client is slow.
-func TestSnapshotPausesForOtherRequests(t *testing.T) {
+func TestSnapshotIsThrottledForOtherRequests(t *testing.T) {
 	const stints, chunks = 4, admission.BurstBytes / snapshotChunkBytes
 	for name, c := range map[string]struct {
 		takes time.Duration // for each message
@@ -42,7 +42,7 @@ func TestSnapshotPausesForOtherRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				w := &snapshotWriter{stream: slowStream{ctx: t.Context(), takes: c.takes}, pace: admission.NewThrottle(func() bool { return c.busy })}
+				w := &snapshotWriter{stream: slowStream{ctx: t.Context(), takes: c.takes}, throttle: admission.NewThrottle(func() bool { return c.busy })}
 				if _, err := w.Write(make([]byte, stints*admission.BurstBytes)); err != nil {
 					t.Fatal(err)
 				}

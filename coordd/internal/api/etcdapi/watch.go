@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -20,10 +19,10 @@ import (
 )
 
 const (
-	// turnBytes is approximately how much one watcher of a stream may send before the others get their turn.
-	turnBytes = 256 << 10
-	// turnWatchers is how many watchers a stream serves before the connection's other streams get their turn.
-	turnWatchers = 16
+	// batchBytes is approximately how much one watcher of a stream may send before the others get their turn.
+	batchBytes = 256 << 10
+	// batchWatchers is how many watchers a stream serves before the connection's other streams get their turn.
+	batchWatchers = 16
 	// progressRetryInterval is the time between attempts to answer a progress request while a watcher starts at a
 	// future revision.
 	progressRetryInterval = 100 * time.Millisecond
@@ -36,23 +35,23 @@ func (s *Services) Watch(stream pb.Watch_WatchServer) error {
 	defer failed(nil)
 	ws := newWatchStream(ctx, s.Server, stream.Send)
 	reply := grpcserver.ReplyOf(ctx)
-	ws.user, ws.client, ws.mayWait = s.ShareOf(ctx), rpc.ConnOf(ctx), reply.MayWait
-	ws.poke = reply.NewTask(func() {
+	ws.user, ws.client, ws.mayWait = s.ClientID(ctx), rpc.ConnOf(ctx), reply.MayWait
+	ws.notify = reply.NewTask(func() {
 		if ctx.Err() != nil {
 			return
 		}
-		if err := ws.inTurn(ws.serveReady); err != nil {
+		if err := ws.locked(ws.serveReady); err != nil {
 			failed(err)
 		}
 	}).Wake
 	defer ws.end()
-	defer s.OnChange(ws.poke)()
+	defer s.OnChange(ws.notify)()
 	go ws.receive(stream.Recv) // ends with the stream, which ends with this call
 	// The random part spreads the ticks of streams that began together.
 	for ticks := time.Tick(s.ProgressInterval + rand.N(s.ProgressInterval/10+1)); ctx.Err() == nil; {
 		select {
 		case <-ticks:
-			ws.inTurn(ws.tick)
+			ws.locked(ws.tick)
 		case <-ctx.Done():
 		}
 	}
@@ -68,12 +67,12 @@ type watchStream struct {
 	*rpc.Server
 	ctx     context.Context // of the stream; has the caller's identity
 	send    func(*pb.WatchResponse) error
-	user    string              // as in ShareOf
+	user    string              // as in ClientID
 	client  *clientconn.Address // nil: unknown
 	mayWait func()              // lets the connection's other streams continue while this one waits; all watchers share it
-	poke    func()              // lets serveReady be called: something is ready, or the stream has failed; must not block
+	notify  func()              // lets serveReady be called: something is ready, or the stream has failed; must not block
 
-	turn      sync.Mutex // guards all below
+	serving   sync.Mutex // guards all below
 	failed    error      // error that ends the stream
 	watchers  map[int64]*watcher
 	permitted *auth.Table // the users that all watchers were checked with
@@ -99,17 +98,17 @@ func newWatchStream(ctx context.Context, s *rpc.Server, send func(*pb.WatchRespo
 	return &watchStream{Server: s, ctx: ctx, send: send, mayWait: func() {}, watchers: map[int64]*watcher{}}
 }
 
-// inTurn runs f with turn held. An error of f ends the stream. After the end, inTurn does not run f and returns that
+// locked runs f with turn held. An error of f ends the stream. After the end, locked does not run f and returns that
 // error.
-func (ws *watchStream) inTurn(f func() error) error {
-	if !ws.turn.TryLock() {
+func (ws *watchStream) locked(f func() error) error {
+	if !ws.serving.TryLock() {
 		ws.mayWait()
-		ws.turn.Lock()
+		ws.serving.Lock()
 	}
-	defer ws.turn.Unlock()
+	defer ws.serving.Unlock()
 	if ws.failed == nil {
 		if ws.failed = f(); ws.failed != nil {
-			ws.poke()
+			ws.notify()
 		}
 	}
 	return ws.failed
@@ -117,8 +116,8 @@ func (ws *watchStream) inTurn(f func() error) error {
 
 // end ends the stream and its watchers. No watcher can be created after that.
 func (ws *watchStream) end() {
-	ws.turn.Lock()
-	defer ws.turn.Unlock()
+	ws.serving.Lock()
+	defer ws.serving.Unlock()
 	ws.failed = rpctypes.ErrGRPCWatchCanceled
 	for _, w := range ws.watchers {
 		ws.remove(w)
@@ -130,7 +129,16 @@ func (ws *watchStream) end() {
 func (ws *watchStream) receive(recv func() (*pb.WatchRequest, error)) {
 	for {
 		r, err := recv()
-		if errors.Is(err, io.EOF) || ws.inTurn(func() error { return cmp.Or(err, ws.handle(r)) }) != nil {
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		err = ws.locked(func() error {
+			if err != nil {
+				return err
+			}
+			return ws.handle(r)
+		})
+		if err != nil {
 			return
 		}
 	}
@@ -159,7 +167,7 @@ func (ws *watchStream) markReady(w *watcher) {
 	}
 	ws.mu.Unlock()
 	if first {
-		ws.poke()
+		ws.notify()
 	}
 }
 
@@ -176,7 +184,7 @@ func (ws *watchStream) takeReady(list []*watcher) []*watcher {
 	more := len(ws.ready) > 0
 	ws.mu.Unlock()
 	if more {
-		ws.poke()
+		ws.notify()
 	}
 	return list
 }
@@ -186,7 +194,7 @@ func (ws *watchStream) serveReady() error {
 	if err := ws.cancelForbidden(); err != nil {
 		return err
 	}
-	for _, w := range ws.takeReady(make([]*watcher, 0, turnWatchers)) {
+	for _, w := range ws.takeReady(make([]*watcher, 0, batchWatchers)) {
 		if ws.watchers[w.id] != w {
 			continue
 		}
@@ -200,7 +208,7 @@ func (ws *watchStream) serveReady() error {
 // serve sends the next events of the watcher's cursor. The watcher stays ready until it has caught up. After that,
 // its cursor calls markReady.
 func (ws *watchStream) serve(w *watcher) error {
-	events, more, err := w.cursor.Next(turnBytes)
+	events, more, err := w.cursor.Next(batchBytes)
 	if errors.Is(err, kvcore.ErrCompacted) {
 		canceled := &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: w.cursor.CompactRevision()}
 		canceled.Header = ws.Header(0) // as in etcd, without a revision
@@ -256,6 +264,6 @@ func (ws *watchStream) cancelForbidden() error {
 func (ws *watchStream) remove(w *watcher) {
 	delete(ws.watchers, w.id)
 	w.cursor.Close()
-	ws.Limits.Watches.GiveBack(ws.user, 1)
-	ws.Limits.ConnWatches.GiveBack(ws.client, 1)
+	ws.Limits.Watches.Release(ws.user, 1)
+	ws.Limits.ConnWatches.Release(ws.client, 1)
 }

@@ -168,7 +168,7 @@ func (ws *watchStream) answerProgress() error {
 			// The cursor does not report that it has reached its start revision.
 			ws.progress.later = true
 			time.AfterFunc(progressRetryInterval, func() {
-				ws.inTurn(func() error {
+				ws.locked(func() error {
 					ws.progress.later = false
 					return ws.answerProgress()
 				})
@@ -193,11 +193,11 @@ func (ws *watchStream) answerProgress() error {
 // takeWatch counts one more watch of the stream's user and of its connection, until remove. It returns false if a limit
 // is reached. A stream that comes through the gateway has no client connection, and one in this process neither.
 func (ws *watchStream) takeWatch() bool {
-	if !ws.Limits.Watches.Take(ws.user, 1) {
+	if !ws.Limits.Watches.Acquire(ws.user, 1) {
 		return false
 	}
-	if !ws.Limits.ConnWatches.Take(ws.client, 1) {
-		ws.Limits.Watches.GiveBack(ws.user, 1)
+	if !ws.Limits.ConnWatches.Acquire(ws.client, 1) {
+		ws.Limits.Watches.Release(ws.user, 1)
 		return false
 	}
 	return true

@@ -20,7 +20,7 @@ import (
 )
 
 func TestWatchCreatedComesFirst(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	first := r.Put(t, "a", "1")
 	s := r.Watch(t)
 	s.Create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: first})
@@ -34,7 +34,7 @@ func TestWatchCreatedComesFirst(t *testing.T) {
 }
 
 func TestWatchReturnsMatchingEvents(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for _, key := range []string{"a", "b", "b1", "c"} {
 		r.Put(t, key, "old")
 	}
@@ -90,7 +90,7 @@ func describe(e *mvccpb.Event) string {
 }
 
 func TestWatchIDs(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.Watch(t)
 	created := func(request *pb.WatchCreateRequest) *pb.WatchResponse {
 		t.Helper()
@@ -116,7 +116,7 @@ func TestWatchIDs(t *testing.T) {
 }
 
 func TestWatchCancel(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.Watch(t)
 	for id := range int64(2) {
 		s.Create(&pb.WatchCreateRequest{Key: []byte("a"), WatchId: id + 5})
@@ -134,7 +134,7 @@ func TestWatchCancel(t *testing.T) {
 }
 
 func TestWatchOfCompactedRevision(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for range 4 {
 		r.Put(t, "a", "1")
 	}
@@ -157,7 +157,7 @@ func TestWatchOfCompactedRevision(t *testing.T) {
 }
 
 func TestWatchOfFutureRevision(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.Watch(t)
 	s.Create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 4})
 	s.Next()
@@ -172,7 +172,7 @@ func TestWatchOfFutureRevision(t *testing.T) {
 // TestWatchHeaderIsNotAheadOfEvents checks that a client misses no event if it resumes from the revision in a
 // response's header.
 func TestWatchHeaderIsNotAheadOfEvents(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	const writes = 500
 	written := make(chan error, 1)
 	go func() {
@@ -206,7 +206,7 @@ func TestWatchHeaderIsNotAheadOfEvents(t *testing.T) {
 }
 
 func TestManualProgress(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.Watch(t)
 	s.Create(&pb.WatchCreateRequest{Key: []byte("a")})
 	s.Next()
@@ -220,7 +220,7 @@ func TestManualProgress(t *testing.T) {
 }
 
 func TestManualProgressWaitsForFutureWatchers(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	s := r.Watch(t)
 	s.Create(&pb.WatchCreateRequest{Key: []byte("a")})
 	s.Next()
@@ -236,7 +236,7 @@ func TestManualProgressWaitsForFutureWatchers(t *testing.T) {
 }
 
 func TestProgressOfIdleWatchers(t *testing.T) {
-	r := newRig(t, func(c *rpc.Config) { c.ProgressInterval = 20 * time.Millisecond })
+	r := newHarness(t, func(c *rpc.Config) { c.ProgressInterval = 20 * time.Millisecond })
 	s := r.Watch(t)
 	s.Create(&pb.WatchCreateRequest{Key: []byte("silent")})
 	s.Next()
@@ -257,7 +257,7 @@ func TestProgressOfIdleWatchers(t *testing.T) {
 // TestProgressAtOnceWithoutEvents checks that a watcher that starts in the past gets a progress response at once,
 // without waiting for a tick.
 func TestProgressAtOnceWithoutEvents(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	first := r.Put(t, "a", "1")
 	last := r.Put(t, "other", "1")
 	s := r.Watch(t)
@@ -326,7 +326,7 @@ func TestFragments(t *testing.T) {
 // TestRevisionIsWholeOrInFragments deletes many keys in one revision. The events with their previous values
 // are larger than any request.
 func TestRevisionIsWholeOrInFragments(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	const keys = 100
 	for i := range keys {
 		r.Put(t, fmt.Sprintf("k%02d", i), strings.Repeat("v", 32<<10))
@@ -360,7 +360,7 @@ func TestRevisionIsWholeOrInFragments(t *testing.T) {
 // TestWatchersOfAStreamTakeTurns checks that a watcher with a long history does not block the other watchers of its
 // stream.
 func TestWatchersOfAStreamTakeTurns(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	for i := range 64 {
 		r.Put(t, "much", fmt.Sprint(i)+strings.Repeat("v", 64<<10))
 	}
@@ -382,7 +382,7 @@ func TestWatchersOfAStreamTakeTurns(t *testing.T) {
 }
 
 func TestOfficialClientWatches(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	watch := r.Client.Watch(clientv3.WithRequireLeader(ctx), "a", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithFragment(), clientv3.WithCreatedNotify())

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,7 +101,10 @@ func (t route) forward(in, out runtime.Marshaler, w http.ResponseWriter, r *http
 	name := fmt.Sprintf("/%s/%s", t.method.Parent().FullName(), t.method.Name())
 	request := newMessage(t.method.Input())
 	ctx, err := runtime.AnnotateContext(ctx, t.mux, r, name)
-	if err = cmp.Or(err, decode(in, r, request)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := decode(in, r, request); err != nil {
 		return err
 	}
 	ctx = runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{})

@@ -55,7 +55,7 @@ func NewHandler(cfg Config) http.Handler {
 	mux := new(routes.Mux)
 	cfg.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	metrics := promhttp.InstrumentMetricHandler(cfg.Metrics, promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{}))
-	mux.Handle("/metrics", boundScrapes(metrics, cfg.ShareOf))
+	mux.Handle("/metrics", boundScrapes(metrics, cfg.ClientID))
 	mux.Handle("/version", onlyGet(func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, "application/json", struct {
 			Server  string `json:"etcdserver"` // some clients parse the first three numbers
@@ -68,19 +68,19 @@ func NewHandler(cfg Config) http.Handler {
 		writeJSON(w, http.StatusOK, "application/json", append([]string{}, cfg.PeerURLs()...)) // not null
 	}))
 	serveHealth(mux, cfg)
-	gateway := boundJSON(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)), cfg.ShareOf)
+	gateway := boundJSON(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps)), cfg.ClientID)
 	mux.Handle("/v3/", gateway)
 	mux.Handle("/v3beta/", gateway)
 	mux.Handle("/coord.v1/", boundUnacked(gateway))
 	if cfg.KeysV2 != nil {
-		mux.Handle("/v2/", boundJSON(cfg.KeysV2, cfg.ShareOf))
+		mux.Handle("/v2/", boundJSON(cfg.KeysV2, cfg.ClientID))
 	}
 	if cfg.EnableConsole {
 		mux.Handle("GET "+console.Path, console.New())
 		mux.HandleFunc("/{$}", console.RedirectBrowsers)
 	}
 	if cfg.Reboots != nil {
-		mux.Handle("/locksmith/", boundJSON(boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ShareOf))
+		mux.Handle("/locksmith/", boundJSON(boundBody(withCaller(cfg.Reboots, cfg.LongCall), rebootsBody, rebootsBody), cfg.ClientID))
 	}
 	if cfg.EnablePprof {
 		mux.HandleFunc("/debug/pprof/", pprof.Index) // also serves the named profiles

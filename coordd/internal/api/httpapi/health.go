@@ -28,12 +28,12 @@ func serveHealth(mux *routes.Mux, cfg Config) {
 	in := promauto.With(cfg.Metrics)
 	h := &healthHandler{
 		Config:    cfg,
-		healthy:   in.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success", Help: "Answers of /health that said true."}),
-		unhealthy: in.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures", Help: "Answers of /health that said false."}),
+		healthy:   in.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_success", Help: "Total number of successful checks of /health."}),
+		unhealthy: in.NewCounter(prometheus.CounterOpts{Name: "etcd_server_health_failures", Help: "Total number of failed checks of /health."}),
 		last: in.NewGaugeVec(prometheus.GaugeOpts{Name: "etcd_server_healthcheck",
 			Help: "Whether a check of /livez or /readyz passed the last time: 1 or 0."}, []string{"type", "name"}),
 		checked: in.NewCounterVec(prometheus.CounterOpts{Name: "etcd_server_healthchecks_total",
-			Help: "Checks made for /livez and /readyz."}, []string{"type", "name", "status"}),
+			Help: "Total number of checks for /livez and /readyz."}, []string{"type", "name", "status"}),
 	}
 	mux.Handle("/health", onlyGet(h.serve))
 	h.serveChecks(mux, "livez", []check{{"serializable_read", h.readHere}})
@@ -109,7 +109,7 @@ func (h *healthHandler) sound(context.Context) error {
 // votes checks that this machine has its vote, if it is meant to have one.
 func (h *healthHandler) votes(context.Context) error {
 	if h.Node.Status().Learner {
-		return errors.New("not supported for learner") // etcd's text, which people search for
+		return errors.New("not supported for learner") // etcd's text, which operators search for
 	}
 	if why := h.AwaitsVote(); why != "" {
 		return errors.New(why)

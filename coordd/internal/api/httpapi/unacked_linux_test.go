@@ -37,7 +37,7 @@ func TestUnackedLimitOfHolds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := clientconn.NewSplitter(l, clientconn.Accepts{Clear: true, GRPC: true, HTTP: true}, clientconn.NewPlaces(10, 10), slog.New(slog.DiscardHandler))
+	s := clientconn.NewMux(l, clientconn.Protocols{Clear: true, GRPC: true, HTTP: true}, clientconn.NewConnLimiter(10, 10), slog.New(slog.DiscardHandler))
 	bounds := make(chan int, 1)
 	tell := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		bounds <- unackedOf(t, r.Context().Value(connKey{}).(net.Conn))

@@ -61,9 +61,9 @@ func (h *Handler) deleteUser(ctx context.Context, r *http.Request) (int, any, er
 	_, err := h.auth.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: name})
 	switch {
 	case isError(err, rpctypes.ErrGRPCUserNotFound):
-		err = problem{http.StatusNotFound, "auth: User " + name + " does not exist"}
+		err = httpError{http.StatusNotFound, "auth: User " + name + " does not exist"}
 	case isError(err, rpctypes.ErrGRPCInvalidAuthMgmt):
-		err = problem{http.StatusForbidden, "auth: Cannot delete root user while auth is enabled."}
+		err = httpError{http.StatusForbidden, "auth: Cannot delete root user while auth is enabled."}
 	}
 	return http.StatusOK, nil, err
 }
@@ -78,9 +78,9 @@ func (h *Handler) putUser(ctx context.Context, r *http.Request) (int, any, error
 	updates := len(in.Grant)+len(in.Revoke) > 0
 	switch {
 	case in.Name != r.PathValue("name"):
-		return 0, nil, problem{http.StatusBadRequest, "User JSON name does not match the name in the URL"}
+		return 0, nil, httpError{http.StatusBadRequest, "User JSON name does not match the name in the URL"}
 	case updates && len(in.Roles) > 0:
-		return 0, nil, problem{http.StatusBadRequest, "User JSON contains both roles and grant/revoke"}
+		return 0, nil, httpError{http.StatusBadRequest, "User JSON contains both roles and grant/revoke"}
 	}
 	got, err := h.auth.UserGet(ctx, &pb.AuthUserGetRequest{Name: in.Name})
 	isNew := isError(err, rpctypes.ErrGRPCUserNotFound)
@@ -105,7 +105,7 @@ func (h *Handler) putUser(ctx context.Context, r *http.Request) (int, any, error
 func (h *Handler) addUser(ctx context.Context, isNew bool, in *accountChange) error {
 	switch {
 	case in.Password == "":
-		return problem{http.StatusBadRequest, "auth: Cannot create user " + in.Name + " with an empty password"}
+		return httpError{http.StatusBadRequest, "auth: Cannot create user " + in.Name + " with an empty password"}
 	case !isNew:
 		return rpctypes.ErrGRPCUserAlreadyExist
 	}
@@ -135,7 +135,7 @@ const maxPasswordBytes = 72
 // checkAccount refuses what v3 would refuse: long passwords, and roles that do not exist.
 func (h *Handler) checkAccount(ctx context.Context, password string, roles []string) error {
 	if len(password) > maxPasswordBytes {
-		return problem{http.StatusBadRequest, fmt.Sprintf("auth: The password is longer than %d bytes", maxPasswordBytes)}
+		return httpError{http.StatusBadRequest, fmt.Sprintf("auth: The password is longer than %d bytes", maxPasswordBytes)}
 	}
 	list, err := h.auth.RoleList(ctx, &pb.AuthRoleListRequest{})
 	if err != nil {
@@ -149,8 +149,8 @@ func (h *Handler) checkAccount(ctx context.Context, password string, roles []str
 	return nil
 }
 
-func noRole(name string) problem {
-	return problem{http.StatusNotFound, "auth: Role " + name + " does not exist."}
+func noRole(name string) httpError {
+	return httpError{http.StatusNotFound, "auth: Role " + name + " does not exist."}
 }
 
 // grantRoles grants roles to a user. It creates the role root if necessary.
@@ -179,7 +179,7 @@ func (h *Handler) changeUser(ctx context.Context, had []string, in *accountChang
 		return nil, err
 	}
 	if in.Password != "" && h.cfg.Store.Auth().NoPassword(in.Name) {
-		return nil, problem{http.StatusConflict, "auth: User " + in.Name + " was created without a password, to log in by certificate"}
+		return nil, httpError{http.StatusConflict, "auth: User " + in.Name + " was created without a password, to log in by certificate"}
 	}
 	if err := h.checkAccount(ctx, in.Password, in.Grant); err != nil {
 		return nil, err
@@ -209,14 +209,14 @@ func (c *accountChange) merge(had []string) ([]string, error) {
 		i := slices.Index(roles, r)
 		switch {
 		case i < 0:
-			return nil, problem{http.StatusConflict, fmt.Sprintf("auth: Revoking ungranted role %s for user %s", r, c.Name)}
+			return nil, httpError{http.StatusConflict, fmt.Sprintf("auth: Revoking ungranted role %s for user %s", r, c.Name)}
 		case r == rootRole && c.Name == rootRole:
-			return nil, problem{http.StatusForbidden, "auth: Cannot revoke role root of user root."}
+			return nil, httpError{http.StatusForbidden, "auth: Cannot revoke role root of user root."}
 		}
 		roles = slices.Delete(roles, i, i+1)
 	}
 	if c.Password == "" && slices.Equal(roles, had) {
-		return nil, problem{http.StatusBadRequest, "auth: User not updated. Use grant/revoke/password to update the user."}
+		return nil, httpError{http.StatusBadRequest, "auth: User not updated. Use grant/revoke/password to update the user."}
 	}
 	return roles, nil
 }

@@ -39,7 +39,7 @@ func routeNamed[T any](h *Handler, base string, list answer, find func(context.C
 		name := strings.TrimPrefix(strings.TrimPrefix(path.Clean(r.URL.Path), base), "/")
 		switch {
 		case strings.Contains(name, "/"):
-			sendPlain(w, http.StatusBadRequest, problem{Text: "Invalid path"})
+			sendPlain(w, http.StatusBadRequest, httpError{Text: "Invalid path"})
 		case name == "":
 			if allow(w, r, http.MethodGet) {
 				h.plainAuth(list)(w, r)
@@ -61,11 +61,11 @@ func (h *Handler) enable(ctx context.Context, r *http.Request) (int, any, error)
 	case r.Method == http.MethodGet:
 		return http.StatusOK, map[string]bool{"enabled": got.Enabled}, nil
 	case r.Method == http.MethodPut && got.Enabled:
-		err = problem{http.StatusConflict, "auth: already enabled"}
+		err = httpError{http.StatusConflict, "auth: already enabled"}
 	case r.Method == http.MethodPut:
 		_, err = h.auth.AuthEnable(ctx, &pb.AuthEnableRequest{})
 	case !got.Enabled:
-		err = problem{http.StatusConflict, "auth: already disabled"}
+		err = httpError{http.StatusConflict, "auth: already disabled"}
 	default:
 		_, err = h.auth.AuthDisable(ctx, &pb.AuthDisableRequest{})
 	}

@@ -89,7 +89,7 @@ func (c *call) reply(done *result) error {
 	}
 	c.count(true)
 	c.setIndex(done.header)
-	_ = c.cfg.Reserve(c.w, 0) // one node needs no room
+	_ = c.cfg.Reserve(c.w, 0) // one node needs no reserved memory
 	return c.send(status, done.Event)
 }
 

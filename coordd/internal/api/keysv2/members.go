@@ -84,32 +84,32 @@ func (h *Handler) getMembers(ctx context.Context, id string) (int, any, error) {
 	case id == "":
 		return http.StatusOK, map[string]any{"members": list}, nil
 	case id == "leader" && leader == 0:
-		return 0, nil, problem{http.StatusServiceUnavailable, "During election"}
+		return 0, nil, httpError{http.StatusServiceUnavailable, "During election"}
 	}
 	for _, m := range list {
 		if id == "leader" && m.ID == hex(leader) {
 			return http.StatusOK, m, nil
 		}
 	}
-	return 0, nil, problem{http.StatusNotFound, "Not found"}
+	return 0, nil, httpError{http.StatusNotFound, "Not found"}
 }
 
 func peerURLs(r *http.Request) ([]string, error) {
 	if t := r.Header.Get("Content-Type"); t != "application/json" {
-		return nil, problem{http.StatusUnsupportedMediaType, "Bad Content-Type " + t + ", accept application/json"}
+		return nil, httpError{http.StatusUnsupportedMediaType, "Bad Content-Type " + t + ", accept application/json"}
 	}
 	var in struct {
 		PeerURLs []string `json:"peerURLs"`
 	}
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
-		return nil, problem{http.StatusBadRequest, err.Error()}
+		return nil, httpError{http.StatusBadRequest, err.Error()}
 	}
 	if len(in.PeerURLs) == 0 {
-		return nil, problem{http.StatusBadRequest, "no valid URLs given"}
+		return nil, httpError{http.StatusBadRequest, "no valid URLs given"}
 	}
 	for _, text := range in.PeerURLs {
 		if u, err := url.Parse(text); err != nil || !slices.Contains([]string{"http", "https", "unix", "unixs"}, u.Scheme) {
-			return nil, problem{http.StatusBadRequest, "URL scheme must be http, https, unix, or unixs: " + text}
+			return nil, httpError{http.StatusBadRequest, "URL scheme must be http, https, unix, or unixs: " + text}
 		}
 	}
 	return in.PeerURLs, nil

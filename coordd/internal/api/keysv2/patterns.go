@@ -47,33 +47,33 @@ func patternOf(r keyRange) (pattern string, ok bool) {
 	return "", false
 }
 
-// may is the access that a v3 permission allows.
-type may struct{ read, write bool }
+// access is the access that a v3 permission allows.
+type access struct{ read, write bool }
 
-var permissionTypes = map[may]authpb.Permission_Type{
+var permissionTypes = map[access]authpb.Permission_Type{
 	{read: true}:              authpb.READ,
 	{write: true}:             authpb.WRITE,
 	{read: true, write: true}: authpb.READWRITE,
 }
 
 // grants are a role's permissions under Root.
-type grants map[keyRange]may
+type grants map[keyRange]access
 
 func grantsOf(perms []*authpb.Permission) grants {
 	g := grants{}
 	for _, p := range perms {
 		if strings.HasPrefix(string(p.Key), Root) {
-			g[keyRange{string(p.Key), string(p.RangeEnd)}] = may{read: p.PermType != authpb.WRITE, write: p.PermType != authpb.READ}
+			g[keyRange{string(p.Key), string(p.RangeEnd)}] = access{read: p.PermType != authpb.WRITE, write: p.PermType != authpb.READ}
 		}
 	}
 	return g
 }
 
 // of returns the access that all ranges of a pattern have.
-func (g grants) of(pattern string) may {
-	all := may{true, true}
+func (g grants) of(pattern string) access {
+	all := access{true, true}
 	for _, r := range rangesOf(pattern) {
-		all = may{all.read && g[r].read, all.write && g[r].write}
+		all = access{all.read && g[r].read, all.write && g[r].write}
 	}
 	return all
 }

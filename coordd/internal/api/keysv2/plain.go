@@ -12,15 +12,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// problem is an error answer outside of /v2/keys.
-type problem struct {
+// httpError is an error answer outside of /v2/keys.
+type httpError struct {
 	status int
 	Text   string `json:"message"`
 }
 
-func (p problem) Error() string { return p.Text }
+func (p httpError) Error() string { return p.Text }
 
-var errInvalidJSON = problem{http.StatusBadRequest, "Invalid JSON in request body."}
+var errInvalidJSON = httpError{http.StatusBadRequest, "Invalid JSON in request body."}
 
 // answer answers a request outside of /v2/keys. The body is text, or a value to encode in JSON; nil means no body.
 type answer = func(ctx context.Context, r *http.Request) (status int, body any, err error)
@@ -43,7 +43,7 @@ func (h *Handler) plain(admin proto.Message, answer answer) http.HandlerFunc {
 			status, body, err = answer(ctx, r)
 		}
 		if err != nil {
-			p := h.problemOf(r, err)
+			p := h.httpErrorOf(r, err)
 			status, body = p.status, p
 		}
 		sendPlain(w, status, body)
@@ -63,21 +63,21 @@ func sendPlain(w http.ResponseWriter, status int, body any) {
 	w.Write(encoded)
 }
 
-// problemOf translates errors of the v3 services to those of etcd's v2 API.
-func (h *Handler) problemOf(r *http.Request, err error) problem {
-	if p, ok := errors.AsType[problem](err); ok {
+// httpErrorOf translates errors of the v3 services to those of etcd's v2 API.
+func (h *Handler) httpErrorOf(r *http.Request, err error) httpError {
+	if p, ok := errors.AsType[httpError](err); ok {
 		return p
 	}
 	if isUnauthorized(err) {
-		return problem{http.StatusUnauthorized, "Insufficient credentials"}
+		return httpError{http.StatusUnauthorized, "Insufficient credentials"}
 	}
 	name, id := r.PathValue("name"), memberOf(r)
-	noMember := problem{http.StatusNotFound, "No such member: " + id}
+	noMember := httpError{http.StatusNotFound, "No such member: " + id}
 	if number, _ := strconv.ParseUint(id, 16, 64); h.cfg.Store.Removed(number) { // 0 is never a member's id
-		noMember = problem{http.StatusGone, "Member permanently removed: " + id}
+		noMember = httpError{http.StatusGone, "Member permanently removed: " + id}
 	}
-	noRoot := problem{http.StatusConflict, "auth: No root user available, please create one"}
-	for known, p := range map[error]problem{
+	noRoot := httpError{http.StatusConflict, "auth: No root user available, please create one"}
+	for known, p := range map[error]httpError{
 		rpctypes.ErrGRPCUserNotFound:     {http.StatusNotFound, "auth: User " + name + " does not exist."},
 		rpctypes.ErrGRPCUserAlreadyExist: {http.StatusConflict, "auth: User " + name + " already exists."},
 		rpctypes.ErrGRPCRoleNotFound:     noRole(name),
@@ -93,5 +93,5 @@ func (h *Handler) problemOf(r *http.Request, err error) problem {
 			return p
 		}
 	}
-	return problem{http.StatusInternalServerError, status.Convert(err).Message()}
+	return httpError{http.StatusInternalServerError, status.Convert(err).Message()}
 }

@@ -33,7 +33,7 @@ func parse(r *http.Request, maxBytes int) (*request, error) {
 		return nil, fail(codeInvalidForm, err.Error(), 0)
 	}
 	q := &request{method: r.Method, value: r.FormValue("value"), prevValue: r.FormValue("prevValue")}
-	f := form{values: r.Form}
+	f := params{values: r.Form}
 	q.prevIndex, q.waitIndex = f.index("prevIndex"), f.index("waitIndex")
 	q.recursive, _, q.wait = f.bool("recursive"), f.bool("sorted"), f.bool("wait") // listings are always sorted
 	q.dir, q.quorum, q.stream = f.bool("dir"), f.bool("quorum"), f.bool("stream")
@@ -63,13 +63,13 @@ func parse(r *http.Request, maxBytes int) (*request, error) {
 	return q, f.err
 }
 
-// form reads parameters and keeps the first error.
-type form struct {
+// params reads parameters and keeps the first error.
+type params struct {
 	values url.Values
 	err    error
 }
 
-func (f *form) fail(code errorCode, cause string) {
+func (f *params) fail(code errorCode, cause string) {
 	if f.err == nil {
 		f.err = fail(code, cause, 0)
 	}
@@ -77,7 +77,7 @@ func (f *form) fail(code errorCode, cause string) {
 
 // path returns the path of a node. ServeMux redirects clients to the clean path before, unless they
 // have escaped the part that is not clean.
-func (f *form) path(given string) string {
+func (f *params) path(given string) string {
 	p := path.Clean("/" + given)
 	switch {
 	case strings.TrimSuffix(given, "/") != strings.TrimSuffix(p, "/"):
@@ -90,7 +90,7 @@ func (f *form) path(given string) string {
 	return p
 }
 
-func (f *form) index(name string) uint64 {
+func (f *params) index(name string) uint64 {
 	n, err := strconv.ParseUint(f.values.Get(name), 10, 64)
 	if err != nil && f.values.Has(name) {
 		f.fail(codeIndexNaN, `invalid value for "`+name+`"`)
@@ -98,7 +98,7 @@ func (f *form) index(name string) uint64 {
 	return n
 }
 
-func (f *form) bool(name string) bool {
+func (f *params) bool(name string) bool {
 	b, err := strconv.ParseBool(f.values.Get(name))
 	if err != nil && f.values.Has(name) {
 		shown := strconv.Quote(name)
@@ -111,7 +111,7 @@ func (f *form) bool(name string) bool {
 }
 
 // ttl returns nil if there is no TTL or if it is empty.
-func (f *form) ttl() *time.Duration {
+func (f *params) ttl() *time.Duration {
 	text := f.values.Get("ttl")
 	if text == "" {
 		return nil

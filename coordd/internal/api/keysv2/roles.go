@@ -1,7 +1,6 @@
 package keysv2
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -34,7 +33,7 @@ type roleChange struct {
 
 const rootRole = "root"
 
-var errRootRole = problem{http.StatusForbidden, "auth: Cannot modify role root: is root role."}
+var errRootRole = httpError{http.StatusForbidden, "auth: Cannot modify role root: is root role."}
 
 func (h *Handler) findRole(ctx context.Context, name string) (*role, error) {
 	if name == rootRole {
@@ -67,9 +66,9 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 	updates := len(in.Grant.KV.all())+len(in.Revoke.KV.all()) > 0
 	switch {
 	case in.Name != r.PathValue("name"):
-		return 0, nil, problem{http.StatusBadRequest, "Role JSON name does not match the name in the URL"}
+		return 0, nil, httpError{http.StatusBadRequest, "Role JSON name does not match the name in the URL"}
 	case updates && len(in.Permissions.KV.all()) > 0:
-		return 0, nil, problem{http.StatusBadRequest, "Role JSON contains both permissions and grant/revoke"}
+		return 0, nil, httpError{http.StatusBadRequest, "Role JSON contains both permissions and grant/revoke"}
 	case in.Name == rootRole:
 		return 0, nil, errRootRole
 	}
@@ -81,7 +80,7 @@ func (h *Handler) putRole(ctx context.Context, r *http.Request) (int, any, error
 	case !isNew && !updates:
 		return 0, nil, rpctypes.ErrGRPCRoleAlreadyExist
 	case slices.ContainsFunc(in.named(), isInvalid):
-		return 0, nil, problem{http.StatusBadRequest, "a permission is not of a path"}
+		return 0, nil, httpError{http.StatusBadRequest, "a permission is not of a path"}
 	case isNew:
 		return http.StatusCreated, in.role, h.addRole(ctx, &in)
 	}
@@ -117,13 +116,18 @@ func isInvalid(pattern string) bool {
 
 // merge returns the patterns that a role has after a request.
 func (c *roleChange) merge(had patterns) (patterns, error) {
-	read, errRead := merge(had.Read, c.Grant.KV.Read, c.Revoke.KV.Read, func(p string) string { return "read permission " + p })
-	write, errWrite := merge(had.Write, c.Grant.KV.Write, c.Revoke.KV.Write, func(p string) string { return "write permission " + p })
-	err := cmp.Or(errRead, errWrite)
-	if err == nil && slices.Equal(had.Read, read) && slices.Equal(had.Write, write) {
-		err = problem{http.StatusBadRequest, "auth: Role not updated. Use grant/revoke to update the role."}
+	read, err := merge(had.Read, c.Grant.KV.Read, c.Revoke.KV.Read, func(p string) string { return "read permission " + p })
+	if err != nil {
+		return patterns{}, err
 	}
-	return patterns{read, write}, err
+	write, err := merge(had.Write, c.Grant.KV.Write, c.Revoke.KV.Write, func(p string) string { return "write permission " + p })
+	if err != nil {
+		return patterns{}, err
+	}
+	if slices.Equal(had.Read, read) && slices.Equal(had.Write, write) {
+		return patterns{}, httpError{http.StatusBadRequest, "auth: Role not updated. Use grant/revoke to update the role."}
+	}
+	return patterns{read, write}, nil
 }
 
 // merge returns the sorted roles of a user, or patterns of a role, after a request. describe names one of them in an error.
@@ -131,7 +135,7 @@ func merge(had, grant, revoke []string, describe func(string) string) ([]string,
 	now := append([]string{}, had...) // not nil, which would be null in JSON
 	for _, one := range grant {
 		if slices.Contains(now, one) {
-			return nil, problem{http.StatusConflict, "auth: Granting duplicate " + describe(one)}
+			return nil, httpError{http.StatusConflict, "auth: Granting duplicate " + describe(one)}
 		}
 		now = append(now, one)
 	}
@@ -145,14 +149,14 @@ func (h *Handler) regrant(ctx context.Context, name string, present grants, want
 	ranges, want := present.outdated(), grants{}
 	for _, pattern := range named {
 		for _, r := range rangesOf(pattern) {
-			ranges, want[r] = append(ranges, r), may{slices.Contains(wanted.Read, pattern), slices.Contains(wanted.Write, pattern)}
+			ranges, want[r] = append(ranges, r), access{slices.Contains(wanted.Read, pattern), slices.Contains(wanted.Write, pattern)}
 		}
 	}
 	for _, r := range ranges {
 		var err error
 		switch key, end := []byte(r.from), []byte(r.to); want[r] {
 		case present[r]:
-		case may{}:
+		case access{}:
 			_, err = h.auth.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{Role: name, Key: key, RangeEnd: end})
 		default:
 			perm := &authpb.Permission{PermType: permissionTypes[want[r]], Key: key, RangeEnd: end}
@@ -173,7 +177,7 @@ func (h *Handler) deleteRole(ctx context.Context, r *http.Request) (int, any, er
 	}
 	_, err := h.auth.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: name})
 	if isError(err, rpctypes.ErrGRPCRoleNotFound) {
-		err = problem{http.StatusNotFound, "auth: Role " + name + " doesn't exist."}
+		err = httpError{http.StatusNotFound, "auth: Role " + name + " doesn't exist."}
 	}
 	return http.StatusOK, nil, err
 }

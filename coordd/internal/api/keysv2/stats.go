@@ -63,7 +63,7 @@ func (h *Handler) answerStats(ctx context.Context, r *http.Request) (int, any, e
 		return http.StatusOK, s, nil
 	case "leader":
 		if !now.IsLeader() {
-			return 0, nil, problem{http.StatusForbidden, "not current leader"}
+			return 0, nil, httpError{http.StatusForbidden, "not current leader"}
 		}
 		return http.StatusOK, map[string]any{"leader": id, "followers": struct{}{}}, nil
 	}

@@ -27,7 +27,7 @@ const unlimited = 8192
 
 // fallBehind makes a server count as behind, with a full backlog of writes.
 func fallBehind(s *Server) {
-	s.Admission = admission.NewController(func() raftnode.Lag { return raftnode.Lag{Behind: true} }, originOf)
+	s.Admission = admission.NewController(func() raftnode.Lag { return raftnode.Lag{Behind: true} }, hostOf)
 	for {
 		permit, err := s.Admission.Acquire(context.Background(), pb.KV_Put_FullMethodName)
 		if err != nil {
@@ -37,9 +37,9 @@ func fallBehind(s *Server) {
 	}
 }
 
-// TestClosedGateRefusesKeyRequests checks that a closed gate refuses requests for keys and still admits those that
+// TestClosedLimiterRefusesKeyRequests checks that a closed limiter refuses requests for keys and still admits those that
 // the cluster needs.
-func TestClosedGateRefusesKeyRequests(t *testing.T) {
+func TestClosedLimiterRefusesKeyRequests(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		close         func(*Server)
@@ -50,7 +50,7 @@ func TestClosedGateRefusesKeyRequests(t *testing.T) {
 		{"behind", fallBehind, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t, nil)
+			r := newHarness(t, nil)
 			c.close(r.server)
 			r.changed()
 			check := func(what string, refused bool, err error) {
@@ -89,9 +89,9 @@ func (unreadable) Marshal(any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer([]byte{0xff})}, nil
 }
 
-// TestEveryCallLeavesTheGate checks that a call leaves the gate no matter how it ends.
-func TestEveryCallLeavesTheGate(t *testing.T) {
-	r := newRig(t, nil)
+// TestEveryCallReleasesItsPermit checks that a call leaves the limiter no matter how it ends.
+func TestEveryCallReleasesItsPermit(t *testing.T) {
+	r := newHarness(t, nil)
 	kv := pb.NewKVClient(r.Conn)
 	put := &pb.PutRequest{Key: []byte("k")}
 	if _, err := kv.Put(t.Context(), put); err != nil {
@@ -116,7 +116,7 @@ func TestEveryCallLeavesTheGate(t *testing.T) {
 // TestFloodIsBounded sends far more requests than the limit. Refused requests must fail with
 // ResourceExhausted, and every acknowledged write must exist.
 func TestFloodIsBounded(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.server.Admission.SetLimits(unlimited, 50)
 	kv := pb.NewKVClient(r.Conn)
 	const calls = 2000
@@ -152,7 +152,7 @@ func TestFloodIsBounded(t *testing.T) {
 // TestWaitingLargeReadsDoNotBlockOthers checks that large reads that wait for a slow client do not block small reads,
 // and are answered when the client reads.
 func TestWaitingLargeReadsDoNotBlockOthers(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Connections.MaxUnsent = 1 << 20 })
+	r := newHarness(t, func(c *Config) { c.Connections.MaxUnsent = 1 << 20 })
 	r.fillRange(t, 2000, 1000)
 	idle := r.readLater(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

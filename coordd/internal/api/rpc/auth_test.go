@@ -43,7 +43,7 @@ func serviceMethods() (methods []protoreflect.MethodDescriptor) {
 // TestEveryCallNeedsAUser checks that every call of etcd's API requires a user, including calls that later versions
 // add.
 func TestEveryCallNeedsAUser(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	open := map[string]bool{"Auth/AuthStatus": true, "Auth/Authenticate": true}
 	requests := map[string]proto.Message{
 		"KV/Range":               &pb.RangeRequest{Key: []byte("a"), Serializable: true},
@@ -90,7 +90,7 @@ func newMessage(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 }
 
 // call makes a call of any kind. For a stream, it sends and receives one message.
-func (r *rig) call(ctx context.Context, m protoreflect.MethodDescriptor, request, response proto.Message) error {
+func (r *harness) call(ctx context.Context, m protoreflect.MethodDescriptor, request, response proto.Message) error {
 	path := "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
 	if !m.IsStreamingServer() {
 		return r.Conn.Invoke(ctx, path, request, response)
@@ -109,7 +109,7 @@ func (r *rig) call(ctx context.Context, m protoreflect.MethodDescriptor, request
 }
 
 func TestPasswordsAreStoredHashed(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	hash, err := r.Store.Auth().PasswordHash("root")
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +132,7 @@ func TestPasswordsAreStoredHashed(t *testing.T) {
 }
 
 func TestIdentify(t *testing.T) {
-	r := newAuthRig(t, func(c *Config) { c.ClientCertAuth = true })
+	r := newAuthHarness(t, func(c *Config) { c.ClientCertAuth = true })
 	r.WithAlice(t)
 	answer, err := r.Client.Authenticate(t.Context(), "root", "r")
 	if err != nil {
@@ -171,7 +171,7 @@ func TestIdentify(t *testing.T) {
 // TestReadFailsAfterRevocation checks that a read fails if its caller loses the permission during the
 // read: the data may be newer than the permission.
 func TestReadFailsAfterRevocation(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	md, _ := metadata.FromOutgoingContext(alice)
 	inside := metadata.NewIncomingContext(t.Context(), md)
@@ -191,7 +191,7 @@ func TestReadFailsAfterRevocation(t *testing.T) {
 
 // TestLogIn checks that a caller with a password keeps the identity until the password changes.
 func TestLogIn(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, _ := r.WithAlice(t)
 	if _, err := r.server.LogIn(t.Context(), "alice", "wrong"); !errors.Is(err, rpctypes.ErrGRPCAuthFailed) {
 		t.Errorf("LogIn with a wrong password returned %v", err)
@@ -222,13 +222,13 @@ func TestLogIn(t *testing.T) {
 func TestPasswordsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPasswords(bcrypt.MinCost, time.Minute)
-		p.turns = make(chan struct{}, 1)
-		p.turns <- struct{}{}
+		p.permits = make(chan struct{}, 1)
+		p.permits <- struct{}{}
 		var order []string // owned by the goroutine that has the turn
 		var done sync.WaitGroup
 		login := func(host, user string) {
 			done.Go(func() {
-				err := p.inTurn(from(host), user, func() error {
+				err := p.withPermit(from(host), user, func() error {
 					order = append(order, host+" "+user)
 					return nil
 				})
@@ -248,7 +248,7 @@ func TestPasswordsTakeTurns(t *testing.T) {
 		}
 		login("203.0.113.1", "bob")
 		synctest.Wait()
-		<-p.turns
+		<-p.permits
 		done.Wait()
 		if at := slices.Index(order, "203.0.113.1 bob"); at != 1 {
 			t.Errorf("the other host's turn came after %d guesses, want 1", at)
@@ -256,8 +256,8 @@ func TestPasswordsTakeTurns(t *testing.T) {
 		if at := slices.Index(order, "198.51.100.1 alice"); at > 6 {
 			t.Errorf("the turn of a user without guesses came after %d others", at)
 		}
-		if p.waiting != 0 || len(p.lines) != 0 {
-			t.Errorf("%d requests in %d lines still wait", p.waiting, len(p.lines))
+		if p.waiting != 0 || len(p.queues) != 0 {
+			t.Errorf("%d requests in %d lines still wait", p.waiting, len(p.queues))
 		}
 	})
 }
@@ -265,14 +265,14 @@ func TestPasswordsTakeTurns(t *testing.T) {
 func TestPasswordsWaitForALimitedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPasswords(bcrypt.MinCost, time.Minute)
-		for range cap(p.turns) {
-			p.turns <- struct{}{}
+		for range cap(p.permits) {
+			p.permits <- struct{}{}
 		}
 		if _, err := p.Hash(from("198.51.100.1"), "x"); !errors.Is(err, raftnode.ErrTimeout) {
 			t.Errorf("hash without a free turn returned %v, want a timeout", err)
 		}
-		if p.waiting != 0 || len(p.lines) != 0 {
-			t.Errorf("%d requests in %d lines still wait", p.waiting, len(p.lines))
+		if p.waiting != 0 || len(p.queues) != 0 {
+			t.Errorf("%d requests in %d lines still wait", p.waiting, len(p.queues))
 		}
 	})
 }
@@ -285,7 +285,7 @@ func from(host string) context.Context {
 
 // TestCorrectPasswordIsRemembered checks that a correct password is hashed once, until the user gets a new password.
 func TestCorrectPasswordIsRemembered(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root := r.Login(t, "root", "r")
 	p := r.server.Passwords
 	before := r.Store.Auth()
@@ -293,8 +293,8 @@ func TestCorrectPasswordIsRemembered(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.timeout = 0
-	for range cap(p.turns) {
-		p.turns <- struct{}{}
+	for range cap(p.permits) {
+		p.permits <- struct{}{}
 	}
 	if err := p.Check(t.Context(), before, "root", "r"); err != nil {
 		t.Errorf("a correct password was not remembered: %v", err)
@@ -312,18 +312,18 @@ func TestCorrectPasswordIsRemembered(t *testing.T) {
 // TestUnknownUserCostsAHash checks that the comparison for an unknown user does real work.
 func TestUnknownUserCostsAHash(t *testing.T) {
 	p := newPasswords(bcrypt.MinCost+1, time.Minute)
-	if cost, err := bcrypt.Cost(p.nobody); err != nil || cost != bcrypt.MinCost+1 {
-		t.Errorf("the hash for unknown users, %q, has cost %d, %v", p.nobody, cost, err)
+	if cost, err := bcrypt.Cost(p.dummyHash); err != nil || cost != bcrypt.MinCost+1 {
+		t.Errorf("the hash for unknown users, %q, has cost %d, %v", p.dummyHash, cost, err)
 	}
-	if err := bcrypt.CompareHashAndPassword(p.nobody, nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
-		t.Errorf("a comparison with the hash %q returned %v, want a mismatch", p.nobody, err)
+	if err := bcrypt.CompareHashAndPassword(p.dummyHash, nil); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+		t.Errorf("a comparison with the hash %q returned %v, want a mismatch", p.dummyHash, err)
 	}
 }
 
 // TestWrongNameLooksLikeWrongPassword checks that a wrong name and a wrong password are handled alike: both wait for a
 // turn, cost the same comparison, and get the same answer.
 func TestWrongNameLooksLikeWrongPassword(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	table := r.Store.Auth()
 	p := newPasswords(bcrypt.MinCost, 0)
 	hash, err := table.PasswordHash("root")
@@ -331,20 +331,20 @@ func TestWrongNameLooksLikeWrongPassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	theirs, err := bcrypt.Cost(hash)
-	if ours, errOurs := bcrypt.Cost(p.nobody); err != nil || errOurs != nil || ours != theirs {
+	if ours, errOurs := bcrypt.Cost(p.dummyHash); err != nil || errOurs != nil || ours != theirs {
 		t.Errorf("the hash of a user has cost %d (%v), that for unknown users %d (%v)", theirs, err, ours, errOurs)
 	}
 	guesses := map[string][2]string{"wrong password": {"root", "x"}, "wrong name": {"nobody", "r"}, "no name": {"", ""}}
-	for range cap(p.turns) {
-		p.turns <- struct{}{}
+	for range cap(p.permits) {
+		p.permits <- struct{}{}
 	}
 	for name, guess := range guesses {
 		if err := p.Check(t.Context(), table, guess[0], guess[1]); !errors.Is(err, raftnode.ErrTimeout) {
 			t.Errorf("%s, without a free turn: %v, want a timeout", name, err)
 		}
 	}
-	for range cap(p.turns) {
-		<-p.turns
+	for range cap(p.permits) {
+		<-p.permits
 	}
 	p.timeout = time.Minute
 	for name, guess := range guesses {

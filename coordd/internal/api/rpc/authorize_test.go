@@ -18,7 +18,7 @@ import (
 // TestProposalsFromBeforeAuthAreRefused checks requests that a lagging member accepts before it knows that users
 // are enabled. They must fail when they are applied.
 func TestProposalsFromBeforeAuthAreRefused(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Put(t, "a", "1")
 	r.Put(t, "a", "2")
 	var commands []proto.Message
@@ -48,7 +48,7 @@ func TestProposalsFromBeforeAuthAreRefused(t *testing.T) {
 
 // TestLargeMetadataIsRefused checks that the size of metadata is limited.
 func TestLargeMetadataIsRefused(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, strings.Repeat("x", 2*headerBytes))
 	if _, err := pb.NewKVClient(r.Conn).Range(ctx, &pb.RangeRequest{Key: []byte("a")}); err == nil || status.Code(err) == codes.OK {
 		t.Error("a call with too much metadata succeeded")

@@ -19,12 +19,12 @@ import (
 
 // All unary calls take the same steps:
 //
-//  1. The gate admits the call or refuses it: gate.go.
+//  1. The limiter admits the call or refuses it: package admission.
 //  2. This member may answer now, and the caller may ask: accept, identity.go.
 //  3. The service takes the request through the checks, and proposes or reads: checks.go.
 //  4. The client gets the answer, and the call is counted: end.
 //
-// Most calls concern a single key, and wait only for the cluster. They take the steps without a goroutine: quick.go.
+// Most calls concern a single key, and wait only for the cluster. They take the steps without a goroutine: fastpath.go.
 
 // unaryCall is a unary call from its admission to its answer.
 type unaryCall struct {
@@ -38,8 +38,8 @@ type unaryCall struct {
 // scope is the only value that this package adds to contexts. It cannot be an argument: it must pass the generated
 // handlers of gRPC, etcd's client and the handlers of net/http.
 type scope struct {
-	login *login     // nil: the metadata and the connection identify the caller
-	call  *unaryCall // nil within streams and long calls, whose requests may run in parallel
+	identity *streamIdentity // nil: the metadata and the connection identify the caller
+	call     *unaryCall      // nil within streams and long calls, whose requests may run in parallel
 }
 
 type scopeKey struct{}
@@ -80,17 +80,18 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	m := s.methods[info.FullMethod]
 	c := &unaryCall{Permit: in, server: s, method: m, request: m.prefix.add(req.(proto.Message))}
 	c.begin(ctx)
-	response, err := c.answer(ctx, handler)
-	if c.end(ctx, err); err != nil {
+	response, err := c.respond(ctx, handler)
+	c.end(ctx, err)
+	if err != nil {
 		return nil, err
 	}
 	return m.prefix.remove(response.(proto.Message)), nil
 }
 
-// answer calls the handler if the call is accepted. Its errors are in wire form. Handlers may return a response with an
+// respond calls the handler if the call is accepted. Its errors are in wire form. Handlers may return a response with an
 // error: the client gets only the error.
-func (c *unaryCall) answer(ctx context.Context, handler grpc.UnaryHandler) (response any, err error) {
-	ctx = scope{scopeOf(ctx).login, c}.in(ctx)
+func (c *unaryCall) respond(ctx context.Context, handler grpc.UnaryHandler) (response any, err error) {
+	ctx = scope{scopeOf(ctx).identity, c}.in(ctx)
 	err = c.server.accept(ctx, c.method, c.request, func() (err error) {
 		response, err = handler(ctx, c.request)
 		return err
@@ -122,7 +123,7 @@ func (c *unaryCall) end(ctx context.Context, err error) {
 // call that may last long, such as a stream or a wait for a lock. For a stream, the request is nil: it is not read yet.
 func (s *Server) accept(ctx context.Context, m *method, request proto.Message, serve func() error) error {
 	if !m.health {
-		if err := s.awaitOpening(ctx); err != nil {
+		if err := s.awaitReady(ctx); err != nil {
 			return err
 		}
 	}
@@ -134,11 +135,11 @@ func (s *Server) accept(ctx context.Context, m *method, request proto.Message, s
 	case *pb.RangeRequest, *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest: // admission limits them
 		return serve()
 	}
-	whose := s.ShareOf(ctx)
-	if !s.Limits.Calls.Take(whose, 1) {
+	clientID := s.ClientID(ctx)
+	if !s.Limits.Calls.Acquire(clientID, 1) {
 		return raftnode.ErrTooManyRequests
 	}
-	defer s.Limits.Calls.GiveBack(whose, 1)
+	defer s.Limits.Calls.Release(clientID, 1)
 	switch {
 	case m.admin:
 		if _, err := s.Prepare(ctx, request, !needsNewestUsers(request)); err != nil {
@@ -169,19 +170,19 @@ func needsNewestUsers(request proto.Message) bool {
 // errNotCaughtUp has a code after which clients try another member.
 var errNotCaughtUp = status.Error(codes.Unavailable, "coordd: this member has not caught up with the cluster yet")
 
-// awaitOpening waits until this member may answer. Before it has caught up, it may not know a change of users that
+// awaitReady waits until this member may answer. Before it has caught up, it may not know a change of users that
 // excludes the caller. A joining member refuses calls until then, because other members can answer. All others let
 // calls wait. If there is no leader for some election timeouts, a member that has served before answers from its own
 // state, with the users that it knows.
-func (s *Server) awaitOpening(ctx context.Context) error {
-	if s.isOpen() {
+func (s *Server) awaitReady(ctx context.Context) error {
+	if s.isReady() {
 		return nil
 	}
 	if s.Joins {
 		return errNotCaughtUp
 	}
 	timeout := time.After(s.RequestTimeout)
-	for !s.isOpen() {
+	for !s.isReady() {
 		select {
 		case <-s.CaughtUp:
 		case <-time.After(s.ElectionTimeout): // look again whether there is a leader
@@ -196,8 +197,8 @@ func (s *Server) awaitOpening(ctx context.Context) error {
 	return nil
 }
 
-// isOpen reports whether this member may answer: see awaitOpening.
-func (s *Server) isOpen() bool {
+// isReady reports whether this member may answer: see awaitReady.
+func (s *Server) isReady() bool {
 	select {
 	case <-s.CaughtUp: // takes no lock
 		return true
@@ -206,7 +207,7 @@ func (s *Server) isOpen() bool {
 	}
 }
 
-// serves refuses what this member must not answer now: unless learners may answer it, or if it depends on data in doubt. A
+// serves refuses what this member must not answer now: unless learners may answer it, or if it depends on data that may be corrupt. A
 // learner that the cluster itself has added continues to serve the clients that it had as an observer.
 func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 	switch status := s.Node.Status(); {

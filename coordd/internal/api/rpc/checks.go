@@ -38,7 +38,7 @@ type check func(*Server, *operation) (wait func() error, err error)
 // allChecks are the checks of every operation, in this order, whether it comes over gRPC or from this process. Whatever
 // all writes must pass belongs here.
 func allChecks() []check {
-	return []check{(*Server).isServed, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).hasRoom, (*Server).hasEpoch}
+	return []check{(*Server).isServed, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).hasSpace, (*Server).hasEpoch}
 }
 
 // errNotCurrent says that an operation must wait until this member has applied everything that was acknowledged before.
@@ -100,8 +100,8 @@ func (s *Server) Read(ctx context.Context, r proto.Message, serializable bool, r
 }
 
 func (s *Server) isServed(o *operation) (wait func() error, err error) {
-	if !s.isOpen() {
-		return func() error { return s.awaitOpening(o.ctx) }, nil
+	if !s.isReady() {
+		return func() error { return s.awaitReady(o.ctx) }, nil
 	}
 	_, ofKey := o.request.(*pb.RangeRequest)
 	return nil, s.serves(o.ctx, o.serializable, ofKey || kvcore.IsChange(o.request)) // see accept for other reads
@@ -131,9 +131,9 @@ func (s *Server) isPermitted(o *operation) (wait func() error, err error) {
 	return nil, err
 }
 
-// hasRoom refuses a write that the store has no room for. The refusal raises an alarm that stops all writes. So this
+// hasSpace refuses a write that the store has no space for. The refusal raises an alarm that stops all writes. So this
 // member must first know the newest users, and they must permit the write.
-func (s *Server) hasRoom(o *operation) (wait func() error, err error) {
+func (s *Server) hasSpace(o *operation) (wait func() error, err error) {
 	switch {
 	case o.reads:
 		return nil, nil

@@ -104,7 +104,7 @@ func notEOF(err error) error {
 // TestEveryDoorHasAllChecks adds a check that refuses each write, and sends writes by every way into the member. A way
 // beside the checks would make the write succeed.
 func TestEveryDoorHasAllChecks(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	if _, err := coordv1.NewBarriersClient(r.Conn).Hold(t.Context(), &coordv1.HoldBarrierRequest{Name: "b"}); err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestEveryDoorHasAllChecks(t *testing.T) {
 // TestUsersChangeDuringACall changes users after a call has passed the checks. Then the newest users must decide: the call
 // fails if its caller lost the permission, and succeeds otherwise.
 func TestUsersChangeDuringACall(t *testing.T) {
-	r := newAuthRig(t, nil)
+	r := newAuthHarness(t, nil)
 	root, alice := r.WithAlice(t)
 	var change atomic.Pointer[func() error] // to be made once, after the checks
 	r.server.checks = append(r.server.checks, func(*Server, *operation) (func() error, error) {

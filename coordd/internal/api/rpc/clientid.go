@@ -10,31 +10,31 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 )
 
-// ShareOf returns the name under which the limits count a call: its user, over all connections, or its host if it has
+// ClientID returns the name under which the limits count a call: its user, over all connections, or its host if it has
 // no user or this member does not know its token. It is "" if the host is unknown too. It is not used for permissions.
-func (s *Server) ShareOf(ctx context.Context) string {
+func (s *Server) ClientID(ctx context.Context) string {
 	if table := s.Store.Auth(); table.Enabled() {
 		if id, _ := s.identifyCaller(ctx, table); id != (auth.Identity{}) {
 			return "user " + id.User
 		}
 	}
-	return originOf(ctx)
+	return hostOf(ctx)
 }
 
-// gateShareOf is ShareOf for reads and writes. Each host of a user has a share: one busy program does not delay the
+// admissionID is ClientID for reads and writes. Each host of a user has a share: one busy program does not delay the
 // others that log in with the same name.
-func (s *Server) gateShareOf(ctx context.Context) string {
-	whose, host := s.ShareOf(ctx), originOf(ctx)
-	if whose == host {
+func (s *Server) admissionID(ctx context.Context) string {
+	clientID, host := s.ClientID(ctx), hostOf(ctx)
+	if clientID == host {
 		return host
 	}
-	return whose + " " + host
+	return clientID + " " + host
 }
 
 // CountAcquisition counts a coord.v1 call that waits or holds, until leave. It returns false if the caller has too many.
 func (s *Server) CountAcquisition(ctx context.Context) (leave func(), ok bool) {
-	whose := cmp.Or(s.ShareOf(ctx), "local") // sockets and this process count as one host
-	return func() { s.Limits.Acquisitions.GiveBack(whose, 1) }, s.Limits.Acquisitions.Take(whose, 1)
+	clientID := cmp.Or(s.ClientID(ctx), "local") // sockets and this process count as one host
+	return func() { s.Limits.Acquisitions.Release(clientID, 1) }, s.Limits.Acquisitions.Acquire(clientID, 1)
 }
 
 var errTooManyStreams = status.Error(codes.ResourceExhausted, "rpc: this client has too many open acquisitions on this member")

@@ -20,15 +20,15 @@ import (
 
 // fromHost returns the context of a call on a new connection from a host.
 func fromHost(ctx context.Context, ip string) context.Context {
-	return peer.NewContext(ctx, &peer.Peer{Addr: &clientconn.Address{Origin: clientconn.Origin(ip)}})
+	return peer.NewContext(ctx, &peer.Peer{Addr: &clientconn.Address{HostID: clientconn.HostID(ip)}})
 }
 
-func TestShareOfACall(t *testing.T) {
-	open := newRig(t, nil)
-	if got := open.server.ShareOf(fromHost(apitest.Incoming("", "token", "x"), "10.0.0.1")); got != "10.0.0.1/32" {
+func TestClientID(t *testing.T) {
+	open := newHarness(t, nil)
+	if got := open.server.ClientID(fromHost(apitest.Incoming("", "token", "x"), "10.0.0.1")); got != "10.0.0.1/32" {
 		t.Errorf("without users, a call counts for %q, want its host", got)
 	}
-	r := newAuthRig(t, func(c *Config) { c.ClientCertAuth = true })
+	r := newAuthHarness(t, func(c *Config) { c.ClientCertAuth = true })
 	r.WithAlice(t)
 	in, err := r.Client.Authenticate(t.Context(), "alice", "a")
 	if err != nil {
@@ -48,7 +48,7 @@ func TestShareOfACall(t *testing.T) {
 		"no user, through the gateway": {forwarded, "2001:db8::/64"},
 		"a local socket":               {t.Context(), ""},
 	} {
-		if got := r.server.ShareOf(c.ctx); got != c.want {
+		if got := r.server.ClientID(c.ctx); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -56,10 +56,10 @@ func TestShareOfACall(t *testing.T) {
 
 // TestCallsOfOneUser checks that the limit applies to each user separately. Without users, each host counts as one.
 func TestCallsOfOneUser(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Limits.Calls.Each = 2 })
+	r := newHarness(t, func(c *Config) { c.Limits.Calls.PerClient = 2 })
 	call := func(ip string, req proto.Message, during func()) error {
 		c := &unaryCall{server: r.server, method: &method{name: "/etcdserverpb.Some/Method"}, request: req}
-		_, err := c.answer(fromHost(t.Context(), ip), func(context.Context, any) (any, error) {
+		_, err := c.respond(fromHost(t.Context(), ip), func(context.Context, any) (any, error) {
 			during()
 			return &pb.RangeResponse{}, nil
 		})
@@ -87,8 +87,8 @@ func TestCallsOfOneUser(t *testing.T) {
 		t.Errorf("the first call failed: %v", err)
 	}
 	for i, want := range []bool{true, true, false} {
-		if r.server.Limits.Calls.Take("10.0.0.1/32", 1) != want {
-			t.Errorf("with %d calls under way, Take returned %t", i, !want)
+		if r.server.Limits.Calls.Acquire("10.0.0.1/32", 1) != want {
+			t.Errorf("with %d calls in flight, Take returned %t", i, !want)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestCallsOfOneUser(t *testing.T) {
 // TestLeasesCountForTheirUser checks that leases count for the user, whether a client grants them or a lock needs them,
 // and that those that have ended do not count.
 func TestLeasesCountForTheirUser(t *testing.T) {
-	r := newAuthRig(t, func(c *Config) { c.Limits.Leases.Each = 2 })
+	r := newAuthHarness(t, func(c *Config) { c.Limits.Leases.PerClient = 2 })
 	r.WithAlice(t)
 	in, err := r.Client.Authenticate(t.Context(), "alice", "a")
 	if err != nil {

@@ -34,7 +34,7 @@ func TestEpochIsRaisedBeforeClientWrites(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, func(cfg *Config) {
+			r := newHarness(t, func(cfg *Config) {
 				last, _ := cfg.Store.Applied()
 				self := &coordpb.Member{Id: apitest.MemberID, Name: "m", PeerUrls: []string{"http://127.0.0.1:1"}}
 				if err := cfg.Store.Force(self, last); err != nil {

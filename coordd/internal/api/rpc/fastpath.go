@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// beginQuickly lets the goroutines that read connections start the calls of the KV service.
-func (s *Server) beginQuickly() {
+// registerFastPath lets the goroutines that read connections start the calls of the KV service.
+func (s *Server) registerFastPath() {
 	for name, request := range map[string]func() proto.Message{
 		pb.KV_Range_FullMethodName:       func() proto.Message { return new(pb.RangeRequest) },
 		pb.KV_Put_FullMethodName:         func() proto.Message { return new(pb.PutRequest) },
@@ -23,40 +23,40 @@ func (s *Server) beginQuickly() {
 		pb.KV_Txn_FullMethodName:         func() proto.Message { return new(pb.TxnRequest) },
 	} {
 		m := s.methods[name]
-		s.GRPC.Begin(name, func(client *grpcserver.Call, encoded []byte) {
+		s.GRPC.SetFastHandler(name, func(client *grpcserver.Call, encoded []byte) {
 			in, err := s.Admission.Acquire(client, name)
 			if err != nil {
-				client.Answer(nil, err)
+				client.Respond(nil, err)
 				return
 			}
 			r := request()
 			if err := s.GRPC.Decode(encoded, r); err != nil {
 				in.Release(false)
-				client.Answer(nil, err)
+				client.Respond(nil, err)
 				return
 			}
-			c := &quickCall{unaryCall: unaryCall{Permit: in, server: s, method: m, request: r}, client: client}
+			c := &fastCall{unaryCall: unaryCall{Permit: in, server: s, method: m, request: r}, client: client}
 			c.begin(client)
 			c.start()
 		})
 	}
 }
 
-// quickCall is a call that no goroutine waits for. Only one goroutine at a time takes it further.
-type quickCall struct {
+// fastCall is a call that no goroutine waits for. Only one goroutine at a time takes it further.
+type fastCall struct {
 	unaryCall
 	client  *grpcserver.Call
-	asked   operation
+	op      operation
 	outcome kvcore.Result // of the last wait for the cluster
 }
 
 // start answers a read of one key, or proposes a write. Other reads may take long.
-func (c *quickCall) start() {
-	c.asked = operation{ctx: c.client, request: c.request}
+func (c *fastCall) start() {
+	c.op = operation{ctx: c.client, request: c.request}
 	long := false
 	switch r := c.request.(type) {
 	case *pb.RangeRequest:
-		c.asked.reads, c.asked.serializable = true, r.Serializable
+		c.op.reads, c.op.serializable = true, r.Serializable
 		long = len(r.RangeEnd) > 0 || c.server.cold.isCold(c.Start)
 	case *pb.TxnRequest:
 		long = kvcore.IsReadOnly(r)
@@ -69,17 +69,17 @@ func (c *quickCall) start() {
 }
 
 // wait answers the call in a goroutine.
-func (c *quickCall) wait() {
+func (c *fastCall) wait() {
 	c.client.Run(func(ctx context.Context) (any, error) {
-		response, err := c.answer(ctx, c.handle)
+		response, err := c.respond(ctx, c.handle)
 		c.end(ctx, err)
 		return response, err
 	})
 }
 
 // handle is the handler of the four methods.
-func (c *quickCall) handle(ctx context.Context, _ any) (any, error) {
-	if refusal := c.asked.refusal; refusal != nil {
+func (c *fastCall) handle(ctx context.Context, _ any) (any, error) {
+	if refusal := c.op.refusal; refusal != nil {
 		response, err := c.server.commitFromReserve(&operation{ctx: ctx, request: c.request}, refusal)
 		if err == nil {
 			c.server.fill(response.(HeaderResponse).GetHeader())
@@ -95,13 +95,13 @@ func (c *quickCall) handle(ctx context.Context, _ any) (any, error) {
 	return Propose[HeaderResponse](ctx, c.server, c.request)
 }
 
-// proceed takes the call as far as possible without waiting. If it needs the cluster, it continues after Answer.
-func (c *quickCall) proceed() {
+// proceed takes the call as far as possible without waiting. If it needs the cluster, it continues in Answer.
+func (c *fastCall) proceed() {
 	s := c.server
-	wait, err := s.examine(&c.asked)
+	wait, err := s.examine(&c.op)
 	switch {
 	case errors.Is(err, errNotCurrent) && s.Node.KnowsAll():
-		c.asked.current = true
+		c.op.current = true
 		c.proceed()
 		return
 	case errors.Is(err, errNotCurrent):
@@ -110,9 +110,9 @@ func (c *quickCall) proceed() {
 		c.wait()
 		return
 	case err != nil:
-	case !c.asked.reads:
+	case !c.op.reads:
 		var command proto.Message
-		if command, err = s.command(&c.asked); err == nil {
+		if command, err = s.command(&c.op); err == nil {
 			err = s.Node.ProposeThen(c.client, command, c)
 		}
 	default:
@@ -125,8 +125,8 @@ func (c *quickCall) proceed() {
 }
 
 // Answer and Flush make the call a [raftnode.Waiter]. A write that succeeded is answered here. Any other call
-// continues among the tasks of its connection, so that connections share the processors.
-func (c *quickCall) Answer(r kvcore.Result, times *raftnode.Timings) {
+// continues among the tasks of its connection, so that connections share the CPUs.
+func (c *fastCall) Answer(r kvcore.Result, times *raftnode.Timings) {
 	c.outcome, c.times = r, *times
 	if r.Err == nil && r.Response != nil {
 		c.proceedAfter()
@@ -135,14 +135,14 @@ func (c *quickCall) Answer(r kvcore.Result, times *raftnode.Timings) {
 	c.client.NewTask(c.proceedAfter).Queue()
 }
 
-func (c *quickCall) Flush() { c.client.Flush() }
+func (c *fastCall) Flush() { c.client.Flush() }
 
-func (c *quickCall) proceedAfter() {
+func (c *fastCall) proceedAfter() {
 	switch r := c.outcome; {
 	case r.Err == nil && r.Response == nil: // a read index
-		c.asked.current = true
+		c.op.current = true
 		c.proceed()
-	case c.server.isOutdated(&c.asked, r.Err):
+	case c.server.isOutdated(&c.op, r.Err):
 		c.proceed()
 	case r.Err != nil:
 		c.finish(nil, r.Err)
@@ -153,7 +153,7 @@ func (c *quickCall) proceedAfter() {
 }
 
 // read reads one key.
-func (c *quickCall) read() {
+func (c *fastCall) read() {
 	s := c.server
 	began := time.Now()
 	if s.cold.isCold(began) {
@@ -166,9 +166,9 @@ func (c *quickCall) read() {
 	}
 	s.cold.note(began, time.Now())
 	switch {
-	case errors.Is(err, grpcserver.ErrNoRoom):
+	case errors.Is(err, grpcserver.ErrNoMemory):
 		c.wait()
-	case s.Store.Auth() != c.asked.users: // data must not be newer than the permission to read them
+	case s.Store.Auth() != c.op.users: // data must not be newer than the permission to read them
 		c.proceed()
 	default:
 		c.finish(response, err)
@@ -176,20 +176,20 @@ func (c *quickCall) read() {
 }
 
 // finish answers the call, unless it gets a second try from the reserve.
-func (c *quickCall) finish(response proto.Message, err error) {
-	if c.asked.mayUseReserve(err) {
-		c.asked.refusal = err
+func (c *fastCall) finish(response proto.Message, err error) {
+	if c.op.mayUseReserve(err) {
+		c.op.refusal = err
 		c.wait()
 		return
 	}
 	err = WireError(err)
 	c.end(c.client, err)
-	c.client.Answer(response, err)
+	c.client.Respond(response, err)
 }
 
 const (
 	// slowRead is the shortest time of a read that may have waited for the disk. Other reads of one key take this
-	// long only if the processor is busy.
+	// long only if the CPU is busy.
 	slowRead = time.Millisecond
 	// coldTime is how long reads use their own goroutines after a read from the disk.
 	coldTime = 100 * time.Millisecond

@@ -43,8 +43,8 @@ func (s *Server) RequireFormat(format uint32, what string) error {
 const (
 	// formatsTTL is how long the answers about formats count. A member that does not answer delays one write so often.
 	formatsTTL = 5 * time.Second
-	// maxFormatsPause is the longest pause of LearnFormats.
-	maxFormatsPause = time.Minute
+	// maxFormatsInterval is the longest interval of LearnFormats.
+	maxFormatsInterval = time.Minute
 	// anyObserver is the ID under which Server.formats has the lowest format of the observers.
 	anyObserver = 0
 )
@@ -74,11 +74,11 @@ func (s *Server) askFormats(before map[uint64]uint32) (formats map[uint64]uint32
 			formats[m.GetId()] = m.GetState().GetFormat()
 		} else if format, known := before[m.GetId()]; known {
 			formats[m.GetId()] = format
-		} else if format, known := lowestHeard(now.GetMembers(), m.GetId()); known {
+		} else if format, known := lowestKnown(now.GetMembers(), m.GetId()); known {
 			formats[m.GetId()] = format
 		}
 	}
-	s.heard.Store(new(maps.Clone(formats)))
+	s.knownFormats.Store(new(maps.Clone(formats)))
 	formats[anyObserver] = kvcore.Format
 	for _, observer := range now.GetObservers() {
 		formats[anyObserver] = min(formats[anyObserver], observer.GetFormat())
@@ -86,8 +86,8 @@ func (s *Server) askFormats(before map[uint64]uint32) (formats map[uint64]uint32
 	return formats, time.Now().Add(formatsTTL), nil
 }
 
-// lowestHeard returns the lowest format that the members have heard of one of them.
-func lowestHeard(members []*coordv1.MemberView, id uint64) (lowest uint32, known bool) {
+// lowestKnown returns the lowest format that the members have heard of one of them.
+func lowestKnown(members []*coordv1.MemberView, id uint64) (lowest uint32, known bool) {
 	for _, m := range members {
 		if format, heard := m.GetState().GetHeardFormats()[id]; heard && (!known || format < lowest) {
 			lowest, known = format, true
@@ -102,21 +102,21 @@ func (s *Server) LearnFormats(ctx context.Context) {
 	if Await(ctx, s.CaughtUp) != nil {
 		return
 	}
-	for pause := time.Second; ctx.Err() == nil; {
+	for backoff := time.Second; ctx.Err() == nil; {
 		formats := s.formats.refresh(s.askFormats)
 		if s.knowReserve(formats) {
-			pause = time.Second
+			backoff = time.Second
 			s.awaitNewMember(ctx, formats)
 		} else {
-			retry.Sleep(ctx, pause)
-			pause = min(2*pause, maxFormatsPause)
+			retry.Sleep(ctx, backoff)
+			backoff = min(2*backoff, maxFormatsInterval)
 		}
 	}
 }
 
-// awaitNewMember waits until there is a member whose format is unknown, for at most maxFormatsPause.
+// awaitNewMember waits until there is a member whose format is unknown, for at most maxFormatsInterval.
 func (s *Server) awaitNewMember(ctx context.Context, formats map[uint64]uint32) {
-	ctx, cancel := context.WithTimeout(ctx, maxFormatsPause)
+	ctx, cancel := context.WithTimeout(ctx, maxFormatsInterval)
 	defer cancel()
 	for {
 		changed := s.Store.Changed()

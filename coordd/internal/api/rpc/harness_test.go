@@ -8,8 +8,8 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/apitest"
 )
 
-// rig is one member, served on loopback.
-type rig struct {
+// harness is one member, served on loopback.
+type harness struct {
 	*apitest.Harness
 	server *Server
 }
@@ -17,18 +17,18 @@ type rig struct {
 // StartMember is membertest.Start for this package, which cannot import it. member_test.go sets it.
 var StartMember func(t testing.TB, others []uint64, change func(*Config)) (*Server, func(net.Listener))
 
-// newRig starts a cluster whose voters are this member and others that do not exist. With others, the cluster has no
+// newHarness starts a cluster whose voters are this member and others that do not exist. With others, the cluster has no
 // leader.
-func newRig(t testing.TB, change func(*Config), others ...uint64) *rig {
+func newHarness(t testing.TB, change func(*Config), others ...uint64) *harness {
 	t.Helper()
 	s, serve := StartMember(t, others, change)
-	return &rig{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s}
+	return &harness{Harness: apitest.Connect(t, s.Node, s.Store, serve), server: s}
 }
 
-// newAuthRig returns a rig with authentication enabled and the user root with password r.
-func newAuthRig(t *testing.T, change func(*Config)) *rig {
+// newAuthHarness returns a harness with authentication enabled and the user root with password r.
+func newAuthHarness(t *testing.T, change func(*Config)) *harness {
 	t.Helper()
-	r := newRig(t, change)
+	r := newHarness(t, change)
 	r.EnableAuth(t)
 	return r
 }
@@ -38,7 +38,7 @@ var NewGateway func(*Server) http.Handler
 
 // changed must follow each change that a test makes in the running server. The race detector does not see that the server
 // receives later requests after it.
-func (r *rig) changed() {
+func (r *harness) changed() {
 	for _, m := range r.server.methods {
 		m.started.Add(0)
 	}

@@ -38,7 +38,7 @@ func (s *Server) identify(ctx context.Context) (auth.Identity, *auth.Table, erro
 	if !table.Enabled() {
 		return auth.Identity{}, table, nil
 	}
-	l := scopeOf(ctx).login
+	l := scopeOf(ctx).identity
 	switch {
 	case l == nil:
 		id, err := s.identifyCaller(ctx, table)
@@ -98,9 +98,9 @@ func commonName(ctx context.Context) (string, bool) {
 	return "", false
 }
 
-// login is the identity of a long call. The caller authenticates once and stays authenticated until the user gets a
+// streamIdentity is the identity of a long call. The caller authenticates once and stays authenticated until the user gets a
 // new password: a lock must not be lost because a token expires.
-type login struct {
+type streamIdentity struct {
 	enabled  bool // users were enabled when the call began
 	named    bool // a token or a certificate names the user
 	user     string
@@ -113,8 +113,8 @@ type login struct {
 
 // LongCall returns a context that keeps the caller's identity for a long call.
 func (s *Server) LongCall(ctx context.Context) context.Context {
-	if l := scopeOf(ctx).login; l != nil {
-		return scope{login: l}.in(ctx)
+	if l := scopeOf(ctx).identity; l != nil {
+		return scope{identity: l}.in(ctx)
 	}
 	id, table, err := s.identify(ctx)
 	if errors.Is(err, token.ErrUnknown) {
@@ -122,15 +122,15 @@ func (s *Server) LongCall(ctx context.Context) context.Context {
 			id, table, err = s.identify(ctx)
 		}
 	}
-	l := &login{enabled: table.Enabled(), named: id != auth.Identity{}, user: id.User, err: err}
+	l := &streamIdentity{enabled: table.Enabled(), named: id != auth.Identity{}, user: id.User, err: err}
 	l.password, _ = table.Login(l.user)
-	return scope{login: l}.in(ctx)
+	return scope{identity: l}.in(ctx)
 }
 
 // LogIn is LongCall for a caller who proves a user name with its password. An empty password proves nothing: earlier
 // releases created users with an empty one if a request lacked it. The error is in wire form.
 func (s *Server) LogIn(ctx context.Context, user, password string) (context.Context, error) {
-	if err := s.awaitOpening(ctx); err != nil {
+	if err := s.awaitReady(ctx); err != nil {
 		return nil, WireError(err)
 	}
 	table := s.Store.Auth()
@@ -152,14 +152,14 @@ func (s *Server) LogIn(ctx context.Context, user, password string) (context.Cont
 	if err != nil && !errors.Is(err, auth.ErrNotEnabled) {
 		return nil, WireError(err)
 	}
-	l := &login{enabled: table.Enabled(), named: true, user: user}
+	l := &streamIdentity{enabled: table.Enabled(), named: true, user: user}
 	l.password, _ = table.Login(user)
-	return scope{login: l}.in(ctx), nil
+	return scope{identity: l}.in(ctx), nil
 }
 
 // ended reports whether the caller must log in again. It is false for a deleted user: the user's next request is
 // refused.
-func (l *login) ended(table *auth.Table) bool {
+func (l *streamIdentity) ended(table *auth.Table) bool {
 	password, exists := table.Login(l.user)
 	return table.Enabled() && !l.member && (!l.enabled || exists && password != l.password)
 }
@@ -173,16 +173,16 @@ func ConnOf(ctx context.Context) *clientconn.Address {
 	return nil
 }
 
-// originOf returns the host that a call comes from, or "" if it is unknown, for example on a local socket. For calls
+// hostOf returns the host that a call comes from, or "" if it is unknown, for example on a local socket. For calls
 // through this member's own gateway, it uses the last entry of x-forwarded-for: the gateway adds it after the
 // client's own entries.
-func originOf(ctx context.Context) string {
+func hostOf(ctx context.Context) string {
 	if a := ConnOf(ctx); a != nil {
-		return a.Origin
+		return a.HostID
 	}
 	if values := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(values) > 0 {
 		list := values[len(values)-1]
-		return clientconn.Origin(strings.TrimSpace(list[strings.LastIndexByte(list, ',')+1:]))
+		return clientconn.HostID(strings.TrimSpace(list[strings.LastIndexByte(list, ',')+1:]))
 	}
 	return ""
 }

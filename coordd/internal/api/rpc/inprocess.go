@@ -32,10 +32,10 @@ func (s *Server) InProcess(user string, onlyProven bool) *clientv3.Client {
 	conn := s.GRPC.InProcess(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		_, outside := peer.FromContext(ctx)
 		if _, proven := commonName(ctx); user != "" && (proven || !outside || !onlyProven) {
-			ctx = scope{login: &login{named: true, user: user, member: true}}.in(ctx)
+			ctx = scope{identity: &streamIdentity{named: true, user: user, member: true}}.in(ctx)
 		}
 		c := &unaryCall{server: s, method: s.methods[info.FullMethod], request: req.(proto.Message)}
-		return c.answer(ctx, handler)
+		return c.respond(ctx, handler)
 	}, nil)
 	return KVClient(s.Stopping, conn)
 }
@@ -65,7 +65,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 				return WireError(err)
 			}
 		}
-		err := do(scope{login: &login{named: true, user: auth.Root, member: true, revision: table.Revision()}}.in(ctx))
+		err := do(scope{identity: &streamIdentity{named: true, user: auth.Root, member: true, revision: table.Revision()}}.in(ctx))
 		refused := errors.Is(rpctypes.Error(err), rpctypes.ErrAuthOldRevision) || errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty)
 		if !refused || s.Store.Auth() == table {
 			return err
@@ -78,7 +78,7 @@ func (s *Server) Permitted(ctx context.Context, needs []proto.Message, do func(c
 func AsCaller(ctx context.Context) func(context.Context) context.Context {
 	md, _ := metadata.FromIncomingContext(ctx)
 	from, outside := peer.FromContext(ctx)
-	long := scope{login: scopeOf(ctx).login}
+	long := scope{identity: scopeOf(ctx).identity}
 	return func(other context.Context) context.Context {
 		if outside {
 			other = peer.NewContext(other, from)

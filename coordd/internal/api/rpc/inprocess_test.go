@@ -16,7 +16,7 @@ import (
 )
 
 func TestInProcess(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	c := r.server.InProcess("", false)
 	if _, err := c.Put(t.Context(), "a", "1"); err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestInProcess(t *testing.T) {
 
 // TestLargeAnswersInProcess checks that large responses arrive complete, and that their memory is released.
 func TestLargeAnswersInProcess(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.fillRange(t, 2000, 1000)
 	c := r.server.InProcess("", false)
 	if got, err := c.Get(t.Context(), "large/", all...); err != nil || len(got.Kvs) != 2000 {
@@ -54,7 +54,7 @@ func TestLargeAnswersInProcess(t *testing.T) {
 	if gone, err := c.Delete(t.Context(), "large/", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(gone.PrevKvs) != 2000 {
 		t.Errorf("Delete with previous values failed or missed keys: %v", err)
 	}
-	if !r.allRoom() {
+	if !r.allMemoryFree() {
 		t.Error("memory is still reserved after all responses arrived")
 	}
 }
@@ -62,7 +62,7 @@ func TestLargeAnswersInProcess(t *testing.T) {
 // TestInProcessPermissions checks that a call in this process has exactly the permissions of its user or
 // certificate.
 func TestInProcessPermissions(t *testing.T) {
-	r := newAuthRig(t, func(c *Config) { c.ClientCertAuth = true })
+	r := newAuthHarness(t, func(c *Config) { c.ClientCertAuth = true })
 	r.WithAlice(t)
 	for name, c := range map[string]struct {
 		ctx       context.Context
@@ -96,7 +96,7 @@ func TestInProcessPermissions(t *testing.T) {
 // TestInProcessNeedsAProof checks that a client that needs a proof acts as its user only for this member and for callers
 // with a certificate.
 func TestInProcessNeedsAProof(t *testing.T) {
-	r := newAuthRig(t, func(c *Config) { c.ClientCertAuth = true })
+	r := newAuthHarness(t, func(c *Config) { c.ClientCertAuth = true })
 	r.WithAlice(t)
 	client := r.server.InProcess("alice", true)
 	for name, c := range map[string]struct {
@@ -115,7 +115,7 @@ func TestInProcessNeedsAProof(t *testing.T) {
 
 // TestInProcessEndsAtTheDeadline checks that reads and writes without a quorum end at the caller's deadline.
 func TestInProcessEndsAtTheDeadline(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.RequestTimeout = time.Hour }, 1, 2)
+	r := newHarness(t, func(c *Config) { c.RequestTimeout = time.Hour }, 1, 2)
 	c := r.server.InProcess("", false)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
@@ -130,7 +130,7 @@ func TestInProcessEndsAtTheDeadline(t *testing.T) {
 // TestCallsInProcessAreCountedAndBounded checks that calls from other protocols are counted and limited like gRPC
 // calls.
 func TestCallsInProcessAreCountedAndBounded(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	put := func() error {
 		_, err := pb.NewKVClient(r.server.Conn()).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 		return err
@@ -142,10 +142,10 @@ func TestCallsInProcessAreCountedAndBounded(t *testing.T) {
 		t.Errorf("%d puts were counted, want 1", got)
 	}
 	if r.server.Admission.Busy() {
-		t.Error("the gate still counts a call that has ended")
+		t.Error("the limiter still counts a call that has ended")
 	}
 	r.server.Admission.SetLimits(unlimited, 0)
 	if err := put(); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
-		t.Errorf("a put through a closed gate returned %v", err)
+		t.Errorf("a put through a closed limiter returned %v", err)
 	}
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // fillRange puts n keys with values of the given size.
-func (r *rig) fillRange(t *testing.T, n, size int) {
+func (r *harness) fillRange(t *testing.T, n, size int) {
 	t.Helper()
 	value := string(make([]byte, size))
 	var ops []clientv3.Op
@@ -38,13 +38,13 @@ func (r *rig) fillRange(t *testing.T, n, size int) {
 
 var all = []clientv3.OpOption{clientv3.WithPrefix()}
 
-// allRoom reports whether no memory is reserved for large responses.
-func (r *rig) allRoom() bool {
+// allMemoryFree reports whether no memory is reserved for large responses.
+func (r *harness) allMemoryFree() bool {
 	return r.server.GRPC.Unsent() == 0
 }
 
 func TestLargeAnswers(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.fillRange(t, 2000, 1000)
 	var readers sync.WaitGroup
 	for range 20 {
@@ -68,12 +68,12 @@ func TestLargeAnswers(t *testing.T) {
 	readers.Wait()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	apitest.Eventually(ctx, t, r.allRoom)
+	apitest.Eventually(ctx, t, r.allMemoryFree)
 }
 
 // readLater requests all keys below large/ on a connection with small windows. The client receives only when the
 // caller does.
-func (r *rig) readLater(t *testing.T) grpc.ClientStream {
+func (r *harness) readLater(t *testing.T) grpc.ClientStream {
 	t.Helper()
 	conn, err := grpc.NewClient(r.Conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
@@ -97,12 +97,12 @@ func (r *rig) readLater(t *testing.T) grpc.ClientStream {
 // TestLargeAnswerToAClientThatDoesNotRead checks that a client that does not read does not block small responses, and
 // that the memory of its response is released in the end.
 func TestLargeAnswerToAClientThatDoesNotRead(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.fillRange(t, 2000, 1000)
 	stream := r.readLater(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	apitest.Eventually(ctx, t, func() bool { return !r.allRoom() })
+	apitest.Eventually(ctx, t, func() bool { return !r.allMemoryFree() })
 	if _, err := r.Client.Get(ctx, "large/", clientv3.WithPrefix(), clientv3.WithLimit(10)); err != nil {
 		t.Error(err)
 	}
@@ -110,12 +110,12 @@ func TestLargeAnswerToAClientThatDoesNotRead(t *testing.T) {
 	if err := stream.RecvMsg(got); err != nil || proto.Size(got) < 2_000_000 {
 		t.Errorf("the slow client received %d bytes, %v; want the whole response", proto.Size(got), err)
 	}
-	apitest.Eventually(ctx, t, r.allRoom)
+	apitest.Eventually(ctx, t, r.allMemoryFree)
 }
 
 // TestRangeStreamOfUnevenValues checks that chunks stay small even if values suddenly become much larger.
 func TestRangeStreamOfUnevenValues(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.MaxRequestBytes = 64 << 10 })
+	r := newHarness(t, func(c *Config) { c.MaxRequestBytes = 64 << 10 })
 	r.fillRange(t, 1000, 10)
 	value := string(make([]byte, 60<<10))
 	for i := range 100 {
@@ -147,12 +147,12 @@ func TestRangeStreamOfUnevenValues(t *testing.T) {
 // TestWaitingReadsCountForTheirUser checks that a read that waits for memory does not block small reads, and counts
 // toward its user's share.
 func TestWaitingReadsCountForTheirUser(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Limits.Calls.Each = 1 })
+	r := newHarness(t, func(c *Config) { c.Limits.Calls.PerClient = 1 })
 	read := func(during func()) error {
-		why := grpcserver.ErrNoRoom
+		why := grpcserver.ErrNoMemory
 		handler := func(ctx context.Context, req any) (any, error) {
 			return Query(ctx, r.server, req.(proto.Message), true, func(kvcore.ReadOptions) (*pb.RangeResponse, error) {
-				if !errors.Is(why, grpcserver.ErrNoRoom) {
+				if !errors.Is(why, grpcserver.ErrNoMemory) {
 					during()
 				}
 				defer func() { why = errors.New("enough") }()
@@ -167,13 +167,13 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 	}
 	read(func() {
 		if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
-			t.Errorf("the gate counts %d reads after one has waited for memory, want 0", reads.InFlight)
+			t.Errorf("the limiter counts %d reads after one has waited for memory, want 0", reads.InFlight)
 		}
 		if err := read(func() {}); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Errorf("a read above the user's limit returned %v", err)
 		}
 	})
 	if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
-		t.Errorf("the gate counts %d reads after all have ended", reads.InFlight)
+		t.Errorf("the limiter counts %d reads after all have ended", reads.InFlight)
 	}
 }

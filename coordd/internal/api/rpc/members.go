@@ -92,13 +92,13 @@ func (s *Server) MemberState() *coordv1.MemberState {
 	state := &coordv1.MemberState{
 		Status: s.MemberStatus(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
 	}
-	if heard := s.heard.Load(); heard != nil {
+	if heard := s.knownFormats.Load(); heard != nil {
 		state.HeardFormats = *heard
 	}
 	s.AddState(state)
 	var took time.Duration
 	for _, m := range s.methods {
-		if m.kind == "unary" && !m.waits && !m.upkeep {
+		if m.kind == "unary" && !m.waits && !m.maintenance {
 			state.Requests += m.ended()
 			took += time.Duration(m.nanoseconds.Load())
 		}

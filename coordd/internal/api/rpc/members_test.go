@@ -9,24 +9,24 @@ import (
 
 // TestObserversShareRequests checks that all observers share one request to the members.
 func TestObserversShareRequests(t *testing.T) {
-	r := newRig(t, nil)
-	look := func() *coordv1.ObserveMembersResponse {
+	r := newHarness(t, nil)
+	check := func() *coordv1.ObserveMembersResponse {
 		now, _, _ := r.server.members.Poll(r.server.askMembers)
 		return now
 	}
-	first := look()
+	first := check()
 	r.server.members.next = time.Now().Add(time.Hour)
 	r.Put(t, "a", "b")
-	if again := look(); again != first {
+	if again := check(); again != first {
 		t.Error("a second observer caused another request within the interval")
 	}
 	r.server.members.next = time.Time{}
-	changed := look()
+	changed := check()
 	if changed == first {
 		t.Error("the observer did not see a change")
 	}
 	r.server.members.next = time.Time{}
-	if again := look(); again != changed {
+	if again := check(); again != changed {
 		t.Error("the observer got a new message without a change")
 	}
 }

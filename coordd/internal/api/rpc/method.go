@@ -22,12 +22,12 @@ type method struct {
 	name          string // with its service
 	service, kind string // for labels of metrics
 
-	health    bool // it is answered in every state of the member, to everybody
-	admin     bool // accept checks the permission; all other services do that themselves
-	upkeep    bool // it maintains members
-	byLearner bool // a learner may answer, as in etcd
-	waits     bool // it may wait for other clients
-	acquires  bool // its calls count as Limits.Acquisitions
+	health      bool // it is answered in every state of the member, to everybody
+	admin       bool // accept checks the permission; all other services do that themselves
+	maintenance bool // it maintains members
+	byLearner   bool // a learner may answer, as in etcd
+	waits       bool // it may wait for other clients
+	acquires    bool // its calls count as Limits.Acquisitions
 	// data says that its answers depend on keys and leases. A member serves no data while a CORRUPT alarm names it or names
 	// no member. It still serves what an operator needs to examine and repair it.
 	data   bool
@@ -50,8 +50,8 @@ func newMethod(info grpc.StreamServerInfo, prefix namespace) *method {
 	isOneOf := func(names ...string) bool { return slices.Contains(names, m.service) || slices.Contains(names, m.name) }
 	m.health = isOneOf("grpc.health.v1.Health")
 	m.admin = isOneOf("etcdserverpb.Cluster", "etcdserverpb.Maintenance")
-	m.upkeep = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters")
-	m.data = !m.health && !m.admin && !m.upkeep && !isOneOf("etcdserverpb.Auth")
+	m.maintenance = isOneOf("etcdserverpb.Maintenance", "coord.v1.Members", "coord.v1.Voters")
+	m.data = !m.health && !m.admin && !m.maintenance && !isOneOf("etcdserverpb.Auth")
 	if m.data {
 		m.prefix = prefix
 	}

@@ -26,13 +26,13 @@ func (s *Server) registerMetrics() {
 	s.Metrics = prometheus.NewRegistry()
 	s.Metrics.MustRegister(append(s.Node.Collectors(), collector{s})...)
 	ranges := promauto.With(s.Metrics).NewHistogramVec(prometheus.HistogramOpts{ // without the wait for the cluster
-		Name: "etcd_server_range_duration_seconds", Help: "Time that the store takes to read a range.",
+		Name: "etcd_server_range_duration_seconds", Help: "Duration of range reads in the store.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 20),
 	}, []string{"success"})
 	s.rangeTimes = map[bool]prometheus.Observer{true: ranges.WithLabelValues("true"), false: ranges.WithLabelValues("false")}
 	if s.Extensive {
 		seconds := promauto.With(s.Metrics).NewHistogramVec(prometheus.HistogramOpts{
-			Name: "grpc_server_handling_seconds", Help: "Time that calls took on the server.",
+			Name: "grpc_server_handling_seconds", Help: "Duration of gRPC calls on the server.",
 		}, []string{"grpc_type", "grpc_service", "grpc_method"})
 		for _, m := range s.methods {
 			m.seconds = seconds.WithLabelValues(m.kind, m.service, path.Base(m.name))
@@ -75,47 +75,47 @@ func (out samples) send(kind prometheus.ValueType, name, help string, value floa
 func (s collector) collectCalls(out samples) {
 	for _, m := range s.methods {
 		labels := []string{"grpc_type", m.kind, "grpc_service", m.service, "grpc_method", path.Base(m.name)}
-		out.counter("grpc_server_started_total", "Calls that began.", m.started.Load(), labels...)
-		out.counter("grpc_server_msg_received_total", "Messages received from clients.", m.received.Load(), labels...)
-		out.counter("grpc_server_msg_sent_total", "Messages sent to clients.", m.sent.Load(), labels...)
+		out.counter("grpc_server_started_total", "Total number of gRPC calls started.", m.started.Load(), labels...)
+		out.counter("grpc_server_msg_received_total", "Total number of messages received from clients.", m.received.Load(), labels...)
+		out.counter("grpc_server_msg_sent_total", "Total number of messages sent to clients.", m.sent.Load(), labels...)
 		for code := range m.handled {
-			out.counter("grpc_server_handled_total", "Calls that ended, by how.",
+			out.counter("grpc_server_handled_total", "Total number of gRPC calls completed, by status code.",
 				m.handled[code].Load(), append(labels, "grpc_code", codes.Code(code).String())...)
 		}
 	}
 	for key, n := range s.clients.calls.Range {
 		c := key.(clientCalls)
-		out.counter("etcd_server_client_requests_total", "Calls by the API version of the client.",
+		out.counter("etcd_server_client_requests_total", "Total number of calls, by the API version of the client.",
 			n.(*atomic.Uint64).Load(), "type", c.kind, "client_api_version", c.version)
 	}
 	watches := s.methods[pb.Watch_Watch_FullMethodName]
 	ended := watches.ended() // read it first: it must not be greater than started
-	out.gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams that are open.", float64(watches.started.Load()-ended))
-	out.counter("coordd_slow_requests_total", "Unary calls slower than --warning-unary-request-duration.", s.slowCalls.Load())
+	out.gauge("etcd_debugging_mvcc_watch_stream_total", "Number of open watch streams.", float64(watches.started.Load()-ended))
+	out.counter("coordd_slow_requests_total", "Total number of unary calls slower than --warning-unary-request-duration.", s.slowCalls.Load())
 }
 
 func (s collector) collectLoad(out samples) {
 	reads, writes, refusedBehind := s.Admission.Stats()
-	const refused = `Requests for keys that were refused with "too many requests".`
+	const refused = `Total number of key-value requests refused with "too many requests".`
 	out.counter("coordd_requests_refused_total", refused, refusedBehind, "reason", "apply behind")
 	for kind, g := range map[string]admission.Stats{"reads": reads, "writes": writes} {
 		out.counter("coordd_requests_refused_total", refused, g.Refused, "reason", kind)
-		out.gauge("coordd_requests_under_way", "Requests for keys that are being answered.", float64(g.InFlight), "kind", kind)
-		out.gauge("coordd_requests_limit", "How many of them there may be now.", float64(g.Limit), "kind", kind)
-		out.gauge("coordd_requests_delay_seconds", "What the quickest of them took, in the last half second with any.",
+		out.gauge("coordd_requests_under_way", "Number of key-value requests in flight.", float64(g.InFlight), "kind", kind)
+		out.gauge("coordd_requests_limit", "Current limit of key-value requests in flight.", float64(g.Limit), "kind", kind)
+		out.gauge("coordd_requests_delay_seconds", "Lowest latency of a key-value request in the last half second that had any.",
 			g.MinLatency.Seconds(), "kind", kind)
 	}
-	out.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of the messages received from clients.", s.GRPC.Received.Load())
-	out.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of the messages sent to clients.", s.GRPC.Sent.Load())
-	out.gauge("coordd_responses_unsent_bytes", "Memory of large responses that clients have not read yet.", float64(s.GRPC.Unsent()))
-	out.gauge("coordd_requests_unfinished_bytes", "Memory of requests that clients have sent only in part.", float64(s.GRPC.Unfinished()))
+	out.counter("etcd_network_client_grpc_received_bytes_total", "Total bytes of messages received from clients.", s.GRPC.Received.Load())
+	out.counter("etcd_network_client_grpc_sent_bytes_total", "Total bytes of messages sent to clients.", s.GRPC.Sent.Load())
+	out.gauge("coordd_responses_unsent_bytes", "Bytes of large responses that clients have not read yet.", float64(s.GRPC.Unsent()))
+	out.gauge("coordd_requests_unfinished_bytes", "Bytes of requests that clients have sent only in part.", float64(s.GRPC.PartialRequestBytes()))
 }
 
 func (s collector) collectMember(out samples) {
 	status, id := s.Node.Status(), fmt.Sprintf("%x", s.MemberID)
 	for _, m := range s.Store.Members() {
 		ids := []string{"Local", id, "Remote", fmt.Sprintf("%x", m.Id)}
-		out.gauge("etcd_network_known_peers", "Members this one knows, itself among them.", 1, ids...)
+		out.gauge("etcd_network_known_peers", "Members that this member knows, including itself.", 1, ids...)
 		if m.Id != status.ID {
 			active := number(!s.ActiveSince(m.Id).IsZero())
 			out.gauge("etcd_network_active_peers", "Whether another member is connected: 1 or 0.", active, ids...)
@@ -123,30 +123,30 @@ func (s collector) collectMember(out samples) {
 	}
 
 	counts := s.Store.Counts() // they begin when the store is opened
-	out.counter("etcd_mvcc_put_total", "Puts applied, those of transactions too.", counts.Puts.Load())
-	out.counter("etcd_mvcc_delete_total", "Deletions applied, those of transactions too.", counts.Deletes.Load())
-	out.counter("etcd_mvcc_range_total", "Ranges read, those of transactions too.", counts.Ranges.Load())
-	out.counter("etcd_mvcc_txn_total", "Transactions applied or read.", counts.Txns.Load())
-	out.counter("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes of keys and values put.", counts.PutBytes.Load())
-	out.counter("etcd_debugging_lease_granted_total", "Leases granted.", counts.LeasesGranted.Load())
-	out.counter("etcd_debugging_lease_revoked_total", "Leases revoked or expired.", counts.LeasesEnded.Load())
+	out.counter("etcd_mvcc_put_total", "Total number of puts, including those in transactions.", counts.Puts.Load())
+	out.counter("etcd_mvcc_delete_total", "Total number of deletes, including those in transactions.", counts.Deletes.Load())
+	out.counter("etcd_mvcc_range_total", "Total number of range reads, including those in transactions.", counts.Ranges.Load())
+	out.counter("etcd_mvcc_txn_total", "Total number of transactions, including read-only ones.", counts.Txns.Load())
+	out.counter("etcd_debugging_mvcc_total_put_size_in_bytes", "Total bytes of keys and values put.", counts.PutBytes.Load())
+	out.counter("etcd_debugging_lease_granted_total", "Total number of leases granted.", counts.LeasesGranted.Load())
+	out.counter("etcd_debugging_lease_revoked_total", "Total number of leases revoked or expired.", counts.LeasesEnded.Load())
 
 	total, inUse := s.Store.Size()
-	out.gauge("etcd_debugging_mvcc_keys_total", "Keys there are.", float64(s.Store.Keys()))
-	out.gauge("etcd_debugging_mvcc_watcher_total", "Watchers that are open.", float64(s.Store.Watchers()))
+	out.gauge("etcd_debugging_mvcc_keys_total", "Number of keys.", float64(s.Store.Keys()))
+	out.gauge("etcd_debugging_mvcc_watcher_total", "Number of open watchers.", float64(s.Store.Watchers()))
 	out.gauge("etcd_server_has_leader", "Whether this member knows a leader: 1 or 0.", number(status.Leader != 0))
-	out.counter("etcd_server_leader_changes_seen_total", "Times this member saw another leader, the first one too.", status.LeaderChanges)
-	out.gauge("coordd_apply_behind", "Whether something has been committed for longer than a second and is not applied: 1 or 0.",
+	out.counter("etcd_server_leader_changes_seen_total", "Total number of leader changes seen, including the first leader.", status.LeaderChanges)
+	out.gauge("coordd_apply_behind", "Whether an entry was committed over a second ago and is not applied yet: 1 or 0.",
 		number(s.Node.Lag().Behind))
-	out.gauge("etcd_server_is_leader", "Whether this member leads: 1 or 0.", number(status.IsLeader()))
+	out.gauge("etcd_server_is_leader", "Whether this member is the leader: 1 or 0.", number(status.IsLeader()))
 	out.gauge("etcd_server_is_learner", "Whether this member is a learner: 1 or 0.", number(status.Learner))
 	out.gauge("etcd_server_proposals_committed_total", "Index of the last log entry this member knows to be committed.", float64(status.Committed))
 	out.gauge("etcd_server_proposals_applied_total", "Index of the last log entry this member has applied.", float64(status.Applied))
 	out.gauge("etcd_debugging_mvcc_current_revision", "Revision of the store.", float64(s.Store.Revision()))
-	out.gauge("etcd_debugging_mvcc_compact_revision", "Revision below which history is gone.", float64(s.Store.CompactRevision()))
-	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes allocated for the backend.", float64(total))
-	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the backend that hold something.", float64(inUse))
-	out.gauge("coordd_leases", "Leases that exist.", float64(s.Store.Leases().Len()))
+	out.gauge("etcd_debugging_mvcc_compact_revision", "Revision of the last compaction.", float64(s.Store.CompactRevision()))
+	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the database file in bytes.", float64(total))
+	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the database file that are in use.", float64(inUse))
+	out.gauge("coordd_leases", "Number of leases.", float64(s.Store.Leases().Len()))
 	out.gauge("coordd_raft_term", "Raft term of this member.", float64(status.Term))
 
 	out.gauge("etcd_server_id", "This member's id, as a label.", 1, "server_id", id)

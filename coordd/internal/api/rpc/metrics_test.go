@@ -21,20 +21,20 @@ import (
 	"github.com/coordd/coordd/coordd/internal/transport/clientconn"
 )
 
-// slowRig logs every unary call as slow.
-func slowRig(t *testing.T) (*rig, *bytes.Buffer) {
+// slowHarness logs every unary call as slow.
+func slowHarness(t *testing.T) (*harness, *bytes.Buffer) {
 	t.Helper()
 	var log bytes.Buffer
-	return newRig(t, func(c *Config) {
+	return newHarness(t, func(c *Config) {
 		c.SlowRequest = 1
 		c.Logger = slog.New(slog.NewJSONHandler(&log, nil))
 	}), &log
 }
 
 // lastSlow returns the last line of the log, and allows the next line at once.
-func (r *rig) lastSlow(t *testing.T, log *bytes.Buffer) map[string]any {
+func (r *harness) lastSlow(t *testing.T, log *bytes.Buffer) map[string]any {
 	t.Helper()
-	r.server.slowLines = clientconn.Sparse{}
+	r.server.slowLines = clientconn.LogLimiter{}
 	defer r.changed()
 	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
 	line := map[string]any{}
@@ -48,7 +48,7 @@ func (r *rig) lastSlow(t *testing.T, log *bytes.Buffer) map[string]any {
 }
 
 func TestSlowRequestsLogTheirPhases(t *testing.T) {
-	r, log := slowRig(t)
+	r, log := slowHarness(t)
 	kv, ctx := pb.NewKVClient(r.Conn), t.Context()
 	for _, c := range []struct {
 		call    func() error
@@ -114,7 +114,7 @@ func TestPasswordsAreNotLogged(t *testing.T) {
 
 // TestVersionsOfClientsAreBounded checks that clients cannot create an unlimited number of version labels.
 func TestVersionsOfClientsAreBounded(t *testing.T) {
-	s := newRig(t, nil).server
+	s := newHarness(t, nil).server
 	v := &s.clients
 	v.count(t.Context(), "unary")
 	v.count(apitest.Incoming("", "client-api-version", "\xff"), "unary")
@@ -140,7 +140,7 @@ func TestVersionsOfClientsAreBounded(t *testing.T) {
 }
 
 func TestMethodsAreCounted(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Extensive = true })
+	r := newHarness(t, func(c *Config) { c.Extensive = true })
 	r.Put(t, "k", "v")
 	if _, err := r.Client.Put(t.Context(), "", "v"); err == nil {
 		t.Fatal("a put without a key succeeded")

@@ -18,7 +18,7 @@ func putOf(key, value string) *pb.RequestOp {
 // TestPartsAreCountedBeforeTheyAreDecoded checks that a request is refused before decoding if it would take many
 // times its size in memory.
 func TestPartsAreCountedBeforeTheyAreDecoded(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	const compareField, successField, failureField, opTxnField = 1, 2, 3, 4
 	emptyOps := bytes.Repeat([]byte{successField<<3 | 2, 0}, 1<<20)
 	nested := protowire.AppendBytes(protowire.AppendTag(nil, opTxnField, protowire.BytesType), emptyOps)
@@ -42,7 +42,7 @@ func TestPartsAreCountedBeforeTheyAreDecoded(t *testing.T) {
 }
 
 func TestLargeTransactionsAreDecoded(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	want := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("a")}}}
 	for range 128 {
 		want.Success = append(want.Success, putOf("a", strings.Repeat("v", 8<<10)))

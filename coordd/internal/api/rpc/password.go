@@ -28,54 +28,54 @@ const (
 	maxCorrectPasswords = 32 << 10
 )
 
-// passwords hashes and checks passwords. That takes much processor time on purpose. So it uses only half of the
-// processors, and one host gets at most half of these turns, but at least one. Of those, one user gets one at a time.
+// Passwords hashes and checks passwords. That takes much CPU time on purpose. So it uses only half of the
+// CPUs, and one host gets at most half of these turns, but at least one. Of those, one user gets one at a time.
 // Password guesses from one host then do not stop other hosts from logging in, and those for one user no other users.
 //
 // It remembers checked passwords, so that programs that log in often cost little. It stores no password, only an HMAC
 // with a key of this process. The HMAC includes the bcrypt hash, so it is different after a password change.
-type passwords struct {
+type Passwords struct {
 	cost    int
 	timeout time.Duration
-	turns   chan struct{} // capacity: hashes in parallel
+	permits chan struct{} // capacity: hashes in parallel
 	key     [sha256.Size]byte
-	// nobody is a hash to compare with if the user does not exist, so that the answer takes the same time as for an
+	// dummyHash is a hash to compare with if the user does not exist, so that the answer takes the same time as for an
 	// existing user.
-	nobody []byte
+	dummyHash []byte
 
 	mu      sync.Mutex // guards all below
 	correct map[[sha256.Size]byte]struct{}
-	waiting int // in all lines, including those that have a turn
-	lines   map[passwordCaller]*passwordLine
+	waiting int // in all queues, including those that have a turn
+	queues  map[passwordCaller]*passwordQueue
 }
 
 // passwordCaller is a host, or a user who logs in from there.
 type passwordCaller struct{ host, user string }
 
-type passwordLine struct {
+type passwordQueue struct {
 	waiting int
-	turns   chan struct{} // capacity: hashes in parallel
+	permits chan struct{} // capacity: hashes in parallel
 }
 
-// nobodyKnown stands for all names that no user has.
-const nobodyKnown = "?"
+// unknownUser stands for all names that no user has.
+const unknownUser = "?"
 
-func newPasswords(cost int, timeout time.Duration) *passwords {
+func newPasswords(cost int, timeout time.Duration) *Passwords {
 	const saltAndHash = 53 // characters after the cost
-	p := &passwords{
-		cost:    cost,
-		timeout: timeout,
-		turns:   make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		nobody:  fmt.Appendf(nil, "$2a$%02d$%s", cost, strings.Repeat(".", saltAndHash)),
-		correct: map[[sha256.Size]byte]struct{}{},
-		lines:   map[passwordCaller]*passwordLine{},
+	p := &Passwords{
+		cost:      cost,
+		timeout:   timeout,
+		permits:   make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		dummyHash: fmt.Appendf(nil, "$2a$%02d$%s", cost, strings.Repeat(".", saltAndHash)),
+		correct:   map[[sha256.Size]byte]struct{}{},
+		queues:    map[passwordCaller]*passwordQueue{},
 	}
 	rand.Read(p.key[:]) // never fails
 	return p
 }
 
-func (p *passwords) Hash(ctx context.Context, password string) (hash []byte, err error) {
-	err = p.inTurn(ctx, "", func() error {
+func (p *Passwords) Hash(ctx context.Context, password string) (hash []byte, err error) {
+	err = p.withPermit(ctx, "", func() error {
 		hash, err = bcrypt.GenerateFromPassword([]byte(password), p.cost)
 		return err
 	})
@@ -84,10 +84,10 @@ func (p *passwords) Hash(ctx context.Context, password string) (hash []byte, err
 
 // Check returns nil if the password is correct for the user. It fails with auth.ErrWrongPassword, or as
 // auth.Table.PasswordHash does.
-func (p *passwords) Check(ctx context.Context, table *auth.Table, user, password string) error {
+func (p *Passwords) Check(ctx context.Context, table *auth.Table, user, password string) error {
 	hash, unknown := table.PasswordHash(user)
 	if errors.Is(unknown, auth.ErrWrongPassword) {
-		hash, user = p.nobody, nobodyKnown
+		hash, user = p.dummyHash, unknownUser
 	} else if unknown != nil {
 		return unknown
 	}
@@ -98,7 +98,7 @@ func (p *passwords) Check(ctx context.Context, table *auth.Table, user, password
 	if p.remembers(sum) {
 		return nil
 	}
-	return p.inTurn(ctx, user, func() error {
+	return p.withPermit(ctx, user, func() error {
 		if p.remembers(sum) { // another request may have checked the same password meanwhile
 			return nil
 		}
@@ -115,25 +115,25 @@ func (p *passwords) Check(ctx context.Context, table *auth.Table, user, password
 	})
 }
 
-func (p *passwords) remembers(sum [sha256.Size]byte) bool {
+func (p *Passwords) remembers(sum [sha256.Size]byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, ok := p.correct[sum]
 	return ok
 }
 
-// inTurn waits until the user's line, the host's and this member's have a free turn, and then calls f. user is who tries
+// withPermit waits until the user's queue, the host's and this member's have a free turn, and then calls f. user is who tries
 // to log in, or "".
-func (p *passwords) inTurn(ctx context.Context, user string, f func() error) error {
+func (p *Passwords) withPermit(ctx context.Context, user string, f func() error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, raftnode.ErrTimeout)
 	defer cancel()
-	host := originOf(ctx)
-	ofHost, leave, err := p.enter(passwordCaller{host, ""}, maxPasswordsOfHost, max(1, cap(p.turns)/2))
+	host := hostOf(ctx)
+	ofHost, leave, err := p.enter(passwordCaller{host, ""}, maxPasswordsOfHost, max(1, cap(p.permits)/2))
 	if err != nil {
 		return err
 	}
 	defer leave()
-	lines := []chan struct{}{ofHost, p.turns}
+	lines := []chan struct{}{ofHost, p.permits}
 	if user != "" {
 		ofUser, leave, err := p.enter(passwordCaller{host, user}, maxPasswordsOfUser, 1)
 		if err != nil {
@@ -142,10 +142,10 @@ func (p *passwords) inTurn(ctx context.Context, user string, f func() error) err
 		defer leave()
 		lines = append([]chan struct{}{ofUser}, lines...)
 	}
-	for _, turns := range lines {
+	for _, permits := range lines {
 		select {
-		case turns <- struct{}{}:
-			defer func() { <-turns }()
+		case permits <- struct{}{}:
+			defer func() { <-permits }()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -153,23 +153,23 @@ func (p *passwords) inTurn(ctx context.Context, user string, f func() error) err
 	return f()
 }
 
-// enter joins a line until leave. most is the length of the line, and parallel how many of it may have a turn.
-func (p *passwords) enter(who passwordCaller, most, parallel int) (turns chan struct{}, leave func(), err error) {
+// enter joins a queue until leave. most is the length of the queue, and parallel how many of it may have a turn.
+func (p *Passwords) enter(who passwordCaller, most, parallel int) (permits chan struct{}, leave func(), err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	line := cmp.Or(p.lines[who], &passwordLine{turns: make(chan struct{}, parallel)})
+	line := cmp.Or(p.queues[who], &passwordQueue{permits: make(chan struct{}, parallel)})
 	if p.waiting >= maxPasswordsWaiting || line.waiting >= most {
 		return nil, nil, raftnode.ErrTooManyRequests
 	}
-	p.lines[who] = line
+	p.queues[who] = line
 	p.waiting++
 	line.waiting++
-	return line.turns, func() {
+	return line.permits, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.waiting--
 		if line.waiting--; line.waiting == 0 {
-			delete(p.lines, who)
+			delete(p.queues, who)
 		}
 	}, nil
 }

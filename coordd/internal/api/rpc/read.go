@@ -49,7 +49,7 @@ func (s *Server) ReadRange(ctx context.Context, r *pb.RangeRequest, options kvco
 
 // Query is Server.read for a response that may be large. That reserves memory until the client has received it. If no
 // memory is free, because clients have not read earlier responses, the call waits for memory and then reads again. A
-// waiting call holds no place in the gate, but counts toward its user's share. Reads in a transaction that writes are not
+// waiting call holds no permit of the limiter, but counts toward its user's share. Reads in a transaction that writes are not
 // bounded: they run when the log is applied.
 func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, serializable bool, read func(kvcore.ReadOptions) (R, error)) (response R, err error) {
 	attempt := func(options kvcore.ReadOptions) (proto.Message, error) {
@@ -65,22 +65,22 @@ func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 		return response, err
 	}
 	reply := grpcserver.ReplyOf(ctx)
-	if err = c.inRoom(reply, attempt); !errors.Is(err, grpcserver.ErrNoRoom) {
+	if err = c.readWithinBudget(reply, attempt); !errors.Is(err, grpcserver.ErrNoMemory) {
 		return response, err
 	}
-	whose := s.ShareOf(ctx)
-	if !s.Limits.Calls.Take(whose, 1) {
+	clientID := s.ClientID(ctx)
+	if !s.Limits.Calls.Acquire(clientID, 1) {
 		return response, raftnode.ErrTooManyRequests
 	}
-	defer s.Limits.Calls.GiveBack(whose, 1)
+	defer s.Limits.Calls.Release(clientID, 1)
 	c.Release(false)
-	err = reply.InTurn(ctx, func() error { return c.inRoom(reply, attempt) })
+	err = reply.InTurn(ctx, func() error { return c.readWithinBudget(reply, attempt) })
 	return response, err
 }
 
-// inRoom reads, and reserves memory for the response. A read of many keys reserves memory while it reads, and produces
+// readWithinBudget reads, and reserves memory for the response. A read of many keys reserves memory while it reads, and produces
 // an encoded response for a gRPC client.
-func (c *unaryCall) inRoom(reply *grpcserver.Reply, read func(kvcore.ReadOptions) (proto.Message, error)) error {
+func (c *unaryCall) readWithinBudget(reply *grpcserver.Reply, read func(kvcore.ReadOptions) (proto.Message, error)) error {
 	var options kvcore.ReadOptions
 	reserved := 0
 	if r, ok := c.request.(*pb.RangeRequest); !ok || len(r.RangeEnd) > 0 && !r.CountOnly {

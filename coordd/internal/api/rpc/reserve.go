@@ -15,7 +15,7 @@ import (
 )
 
 // A write with coordv1.ReserveHeader is first tried like any other. If it is refused for lack of space, it is proposed again
-// as a coordpb.ReserveRequest. kvcore decides whether the reserve has room for it.
+// as a coordpb.ReserveRequest. kvcore decides whether the reserve has space for it.
 
 func wantsReserve(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, coordv1.ReserveHeader)) > 0
@@ -41,7 +41,7 @@ func (o *operation) mayUseReserve(err error) bool {
 // commitFromReserve commits a write that was refused. If the reserve does not help, it returns the refusal.
 func (s *Server) commitFromReserve(o *operation, refusal error) (proto.Message, error) {
 	if !s.allKnowReserve() {
-		if _, ok := s.reserveLines.Turn(time.Now(), time.Minute); ok {
+		if _, ok := s.reserveLines.Allow(time.Now(), time.Minute); ok {
 			s.Logger.Warn("a write cannot use the reserve: a member has answered no running member, or a member or observer " +
 				"runs an earlier release; start, upgrade or remove it, or free space")
 		}

@@ -29,7 +29,7 @@ func withSmallQuota(c *Config) {
 	c.Quota = &maintenance.Quota{Member: maintenance.NewMember(c.Node, c.Store, c.Logger), Bytes: smallQuota}
 }
 
-func (r *rig) limit(t *testing.T, prefix string, keys, bytes int64) {
+func (r *harness) limit(t *testing.T, prefix string, keys, bytes int64) {
 	t.Helper()
 	if _, err := coordv1.NewSpaceClient(r.Conn).Limit(t.Context(), &coordv1.LimitRequest{Prefix: []byte(prefix), MaxKeys: &keys, MaxBytes: &bytes}); err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestReserve(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, ctx, keys := newRig(t, withSmallQuota), t.Context(), 0
+			r, ctx, keys := newHarness(t, withSmallQuota), t.Context(), 0
 			r.limit(t, "a/", test.keys, test.bytes)
 			r.limit(t, "b/", 0, 1)
 			write := func(ctx context.Context, kv clientv3.KV) error {
@@ -113,7 +113,7 @@ func TestReserve(t *testing.T) {
 
 // TestReserveIsOnlyForRefusedWrites checks that the log has no command of format 3 while there is room.
 func TestReserveIsOnlyForRefusedWrites(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.limit(t, "a/", 1, 0)
 	if _, err := r.Client.Grant(coordv1.WithReserve(t.Context()), 60); err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func (r release) State(context.Context, *coordpb.StateRequest, ...grpc.CallOptio
 // TestReserveWaitsForAllMembers takes another member and its observer through an upgrade, a failure and a downgrade.
 func TestReserveWaitsForAllMembers(t *testing.T) {
 	other := release{format: new(atomic.Uint32), observer: new(atomic.Uint32)}
-	r := newRig(t, func(c *Config) { c.MaxLearners, c.Member = 1, func(uint64) coordpb.PeerClient { return other } })
+	r := newHarness(t, func(c *Config) { c.MaxLearners, c.Member = 1, func(uint64) coordpb.PeerClient { return other } })
 	if _, err := r.Client.MemberAddAsLearner(t.Context(), []string{"http://127.0.0.1:3"}); err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func (w witness) State(context.Context, *coordpb.StateRequest, ...grpc.CallOptio
 func TestReserveAfterARestart(t *testing.T) {
 	for format, want := range map[uint32]error{kvcore.Format: nil, 2: rpctypes.ErrNoSpace} {
 		var down atomic.Uint64
-		r := newRig(t, func(c *Config) {
+		r := newHarness(t, func(c *Config) {
 			c.MaxLearners, c.Member = 2, func(id uint64) coordpb.PeerClient {
 				if id == down.Load() {
 					return release{format: new(atomic.Uint32)}

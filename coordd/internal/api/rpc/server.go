@@ -77,9 +77,9 @@ type Config struct {
 	MaxLearners         int                           // limit when a learner is added
 	ActiveSince         func(member uint64) time.Time // start of the current connection; zero if not connected
 
-	// MemberStore gets the store of another member, up to an entry at least. It is set if this server's own store is
+	// MemberSnapshot gets the store of another member, up to an entry at least. It is set if this server's own store is
 	// no file: then it is an observer that keeps its copy in memory.
-	MemberStore func(ctx context.Context, atLeast uint64) (StoreFile, error)
+	MemberSnapshot func(ctx context.Context, atLeast uint64) (SnapshotFile, error)
 
 	SlowRequest time.Duration // slower unary calls are logged; 0: none
 	Extensive   bool          // measure the time of every call
@@ -117,26 +117,26 @@ type Server struct {
 	GRPC      *grpcserver.Server   // serves the connections
 	Metrics   *prometheus.Registry // of the server, the node and the store; other parts may add theirs
 	Admission *admission.Controller
-	Passwords *passwords
+	Passwords *Passwords
 	Stopping  context.Context // ends when Stop begins
 	// CheckEncoded may refuse a request before it is decoded into a message. A service sets it before Start.
 	CheckEncoded func(request []byte, into any) error
 
-	methods    map[string]*method // by full name; immutable
-	clients    clientVersions
-	rangeTimes map[bool]prometheus.Observer // by success
-	slowCalls  atomic.Uint64
-	slowLines  clientconn.Sparse // of the log
-	health     *health.Server
-	stall      stall
-	checks     []check // of reads and writes
-	cold       coldPages
-	long       sync.Map // of *func(): see onChange
-	members    Cache[*coordv1.ObserveMembersResponse]
-	formats    Cache[map[uint64]uint32]          // by member: see allKnowReserve
-	heard      atomic.Pointer[map[uint64]uint32] // the latest formats, for readers that cannot wait while members are asked
+	methods      map[string]*method // by full name; immutable
+	clients      clientVersions
+	rangeTimes   map[bool]prometheus.Observer // by success
+	slowCalls    atomic.Uint64
+	slowLines    clientconn.LogLimiter // of the log
+	health       *health.Server
+	stall        stall
+	checks       []check // of reads and writes
+	cold         coldPages
+	long         sync.Map // of *func(): see onChange
+	members      Cache[*coordv1.ObserveMembersResponse]
+	formats      Cache[map[uint64]uint32]          // by member: see allKnowReserve
+	knownFormats atomic.Pointer[map[uint64]uint32] // the latest formats, for readers that cannot wait while members are asked
 
-	reserveLines clientconn.Sparse // of the log
+	reserveLines clientconn.LogLimiter // of the log
 
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -146,10 +146,10 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{Config: cfg, health: health.NewServer(), checks: allChecks(), Passwords: newPasswords(cfg.BcryptCost, cfg.RequestTimeout)}
 	s.stall.node = cfg.Node
-	s.Admission = admission.NewController(cfg.Node.Lag, s.gateShareOf)
+	s.Admission = admission.NewController(cfg.Node.Lag, s.admissionID)
 	s.Stopping, s.stop = context.WithCancel(context.Background())
 	c := cfg.Connections
-	c.Unary, c.Stream, c.Check, c.ShareOf = s.unary, s.stream, s.checkParts, s.ShareOf
+	c.Unary, c.Stream, c.Check, c.ClientID = s.unary, s.stream, s.checkParts, s.ClientID
 	c.MaxRequestBytes, c.MaxHeaderBytes, c.Logger = cfg.MaxRequestBytes+overheadBytes, headerBytes, cfg.Logger
 	s.GRPC = grpcserver.New(c)
 	grpc_health_v1.RegisterHealthServer(s.GRPC, s.health)
@@ -164,9 +164,9 @@ func (s *Server) Start() {
 	}
 	s.registerMetrics()
 	if s.Namespace == "" {
-		s.beginQuickly()
+		s.registerFastPath()
 	}
-	s.done.Go(s.tellChanges)
+	s.done.Go(s.notifyChanges)
 }
 
 // Stop ends all streams with etcd's "server stopped". It waits for unary calls, at most for grace, and then closes
@@ -192,8 +192,8 @@ func (s *Server) fill(h *pb.ResponseHeader) *pb.ResponseHeader {
 	return h
 }
 
-// StoreFile is a store as a bbolt file.
-type StoreFile struct {
+// SnapshotFile is a store as a bbolt file.
+type SnapshotFile struct {
 	Index   uint64 // of its last entry
 	Bytes   int64
 	WriteTo func(io.Writer) (int64, error)

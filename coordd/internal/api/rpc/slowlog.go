@@ -18,7 +18,7 @@ const (
 
 func (c *unaryCall) logSlow(err error, took time.Duration) {
 	c.server.slowCalls.Add(1)
-	skipped, ok := c.server.slowLines.Turn(time.Now(), slowLogInterval)
+	skipped, ok := c.server.slowLines.Allow(time.Now(), slowLogInterval)
 	if !ok {
 		return
 	}

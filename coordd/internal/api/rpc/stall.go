@@ -26,8 +26,8 @@ type stall struct {
 	stuck      atomic.Bool  // it applies nothing although entries are committed, for example because its disk hangs
 	stuckFor   atomic.Int64 // for how long, as a time.Duration
 
-	// Owned by Server.tellChanges.
-	leaderlessSince, stuckSince onset
+	// Owned by Server.notifyChanges.
+	leaderlessSince, stuckSince conditionTimer
 	applied                     uint64 // at the last check
 }
 
@@ -62,11 +62,11 @@ func (s *stall) reason() error {
 	return nil
 }
 
-// onset is the time at which a condition began, or zero.
-type onset struct{ at time.Time }
+// conditionTimer is the time at which a condition began, or zero.
+type conditionTimer struct{ at time.Time }
 
 // lasted notes whether the condition holds, and returns for how long it has.
-func (o *onset) lasted(holds bool, now time.Time) time.Duration {
+func (o *conditionTimer) lasted(holds bool, now time.Time) time.Duration {
 	if !holds {
 		o.at = time.Time{}
 		return 0
@@ -88,13 +88,13 @@ func (s *Server) UntilStalled(ctx context.Context) (context.Context, context.Can
 // UntilStalledAnd is untilStalled for a call that continues during a stall until urgent reports true. urgent must not block.
 func (s *Server) UntilStalledAnd(ctx context.Context, urgent func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	look := func() {
+	check := func() {
 		if why := s.stall.reason(); why != nil && urgent() {
 			cancel(why)
 		}
 	}
-	stop := s.OnChange(look)
-	look()
+	stop := s.OnChange(check)
+	check()
 	return ctx, func() {
 		stop()
 		cancel(nil)

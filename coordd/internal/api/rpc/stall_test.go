@@ -43,7 +43,7 @@ func (l leasesOf) LeaseRenew(ctx context.Context, _ *coordpb.LeaseRenewRequest, 
 
 func TestRenewalLeavesTheOldLeader(t *testing.T) {
 	var waiting atomic.Int64
-	r := newRig(t, func(c *Config) {
+	r := newHarness(t, func(c *Config) {
 		c.RequestTimeout = time.Hour
 		c.Member = func(id uint64) coordpb.PeerClient { return leasesOf{hangs: id == 2, waiting: &waiting} }
 	}, 2, 3)
@@ -64,7 +64,7 @@ func TestRenewalLeavesTheOldLeader(t *testing.T) {
 }
 
 func TestTurnIsNotAwaitedWithoutLeader(t *testing.T) {
-	r := newRig(t, nil)
+	r := newHarness(t, nil)
 	r.Put(t, "q/a", "")
 	entered := r.Enter(t, "q/b", time.Hour)
 	r.AwaitWatchers(t, 2)
@@ -81,14 +81,9 @@ func TestTurnIsNotAwaitedWithoutLeader(t *testing.T) {
 
 // TestWaitsEndWithoutLeader checks the calls that wait for other clients.
 func TestWaitsEndWithoutLeader(t *testing.T) {
-	must := func(t *testing.T, err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	// Each function prepares a call that waits with a watch.
-	for name, prepare := range map[string]func(*testing.T, context.Context, *rig) (call func() error){
-		"coord.v1 lock": func(t *testing.T, ctx context.Context, r *rig) func() error {
+	for name, prepare := range map[string]func(*testing.T, context.Context, *harness) (call func() error){
+		"coord.v1 lock": func(t *testing.T, ctx context.Context, r *harness) func() error {
 			request := &coordv1.LockRequest{Name: "l", TtlSeconds: 3600}
 			r.Acquire(t, ctx, request).Granted()
 			waiter := r.Acquire(t, ctx, request)
@@ -101,45 +96,55 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 				return err
 			}
 		},
-		"barrier": func(t *testing.T, ctx context.Context, r *rig) func() error {
+		"barrier": func(t *testing.T, ctx context.Context, r *harness) func() error {
 			barriers := coordv1.NewBarriersClient(r.Conn)
 			_, err := barriers.Hold(ctx, &coordv1.HoldBarrierRequest{Name: "b"})
-			must(t, err)
+			if err != nil {
+				t.Fatal(err)
+			}
 			return func() error {
 				_, err := barriers.Wait(ctx, &coordv1.WaitBarrierRequest{Name: "b"})
 				return err
 			}
 		},
-		"coord.v1 observer": func(t *testing.T, ctx context.Context, r *rig) func() error {
+		"coord.v1 observer": func(t *testing.T, ctx context.Context, r *harness) func() error {
 			stream, err := coordv1.NewElectionsClient(r.Conn).Observe(ctx, &coordv1.ObserveRequest{Name: "e"})
-			must(t, err)
+			if err != nil {
+				t.Fatal(err)
+			}
 			_, err = stream.Recv()
-			must(t, err)
+			if err != nil {
+				t.Fatal(err)
+			}
 			return func() error {
 				_, err := stream.Recv()
 				return err
 			}
 		},
-		"etcd's lock with require-leader": func(t *testing.T, ctx context.Context, r *rig) func() error {
+		"etcd's lock with require-leader": func(t *testing.T, ctx context.Context, r *harness) func() error {
 			lock := func() error {
 				_, err := v3lockpb.NewLockClient(r.Conn).Lock(clientv3.WithRequireLeader(ctx), &v3lockpb.LockRequest{Name: []byte("l")})
 				return err
 			}
-			must(t, lock())
+			if err := lock(); err != nil {
+				t.Fatal(err)
+			}
 			return lock
 		},
-		"etcd's election with require-leader": func(t *testing.T, ctx context.Context, r *rig) func() error {
+		"etcd's election with require-leader": func(t *testing.T, ctx context.Context, r *harness) func() error {
 			campaign := func() error {
 				_, err := v3electionpb.NewElectionClient(r.Conn).Campaign(clientv3.WithRequireLeader(ctx), &v3electionpb.CampaignRequest{Name: []byte("e")})
 				return err
 			}
-			must(t, campaign())
+			if err := campaign(); err != nil {
+				t.Fatal(err)
+			}
 			return campaign
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, ctx := newRig(t, nil), apitest.Minute(t)
+			r, ctx := newHarness(t, nil), apitest.Minute(t)
 			call, ended := prepare(t, ctx, r), make(chan error)
 			go func() { ended <- call() }()
 			apitest.Eventually(ctx, t, func() bool { return r.Store.Watchers() > 0 })
@@ -153,7 +158,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 // outage.
 func TestHolderLeavesOnlyWhenItsTimeRunsOut(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) {
+	r := newHarness(t, func(c *Config) {
 		c.Member = func(uint64) coordpb.PeerClient { return leasesOf{hangs: true, waiting: new(atomic.Int64)} }
 	})
 	ctx := apitest.Minute(t)
@@ -204,11 +209,11 @@ func TestWhenAMemberHasStalled(t *testing.T) {
 }
 
 func TestStreamsLearnThatTheLeaderIsLost(t *testing.T) {
-	led := newRig(t, nil)
+	led := newHarness(t, nil)
 	if led.server.stall.isLeaderless() {
 		t.Error("the server reports a lost leader, but the cluster has one")
 	}
-	alone := newRig(t, nil, 2, 3)
+	alone := newHarness(t, nil, 2, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	apitest.Eventually(ctx, t, alone.server.stall.isLeaderless)

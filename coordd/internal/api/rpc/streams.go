@@ -19,13 +19,13 @@ func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServ
 	err := s.accept(stream.Context(), m, nil, func() error {
 		ctx, cancel := context.WithCancelCause(s.LongCall(stream.Context()))
 		defer cancel(nil)
-		look := func() {
+		check := func() {
 			if why := s.endReason(ctx, m); why != nil {
 				cancel(why)
 			}
 		}
-		defer s.OnChange(look)()
-		look() // something may have changed since the check
+		defer s.OnChange(check)()
+		check() // something may have changed since the check
 		return WithCause(ctx, handler(srv, &servedStream{stream, ctx, m}))
 	})
 	err = wireErrorOf(m.name, err)
@@ -43,7 +43,7 @@ func WithCause(ctx context.Context, err error) error {
 
 // endReason returns why a stream must end now, or nil. Handlers that are not method.admin check each message themselves.
 func (s *Server) endReason(ctx context.Context, m *method) error {
-	l := scopeOf(ctx).login
+	l := scopeOf(ctx).identity
 	switch {
 	case s.Stopping.Err() != nil:
 		return raftnode.ErrStopped
@@ -101,8 +101,8 @@ func (s *Server) OnChange(changed func()) (stop func()) {
 	return func() { s.long.Delete(&changed) }
 }
 
-// tellChanges calls the functions of onChange until the server stops, and then once more.
-func (s *Server) tellChanges() {
+// notifyChanges calls the functions of onChange until the server stops, and then once more.
+func (s *Server) notifyChanges() {
 	ticker := time.NewTicker(s.ElectionTimeout / stallChecks)
 	defer ticker.Stop()
 	for last, changed := false, true; !last; {

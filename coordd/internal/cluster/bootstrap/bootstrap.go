@@ -59,8 +59,8 @@ type Search struct {
 	Advertised, Listen []string        // the peer URLs of this machine; without them, it finds itself by calling
 	Network            address.Network // nil: that of the operating system
 
-	// A simulation sets these. nil stands for [peer.Meet] and for [retry.Sleep].
-	Meet  func(ctx context.Context, urls []string, r *coordpb.MembersRequest) []peer.Meeting
+	// A simulation sets these. nil stands for [peer.Handshake] and for [retry.Sleep].
+	Meet  func(ctx context.Context, urls []string, r *coordpb.MembersRequest) []peer.HandshakeResult
 	Sleep func(ctx context.Context, interval time.Duration) bool
 
 	seen    map[string]time.Time // when DNS last gave a URL; owned by Run
@@ -170,7 +170,7 @@ func (s *Search) resolve(ctx context.Context) address.Resolved {
 }
 
 // ask calls the other listed machines, and those that members have told. The answers of the listed ones come first.
-func (s *Search) ask(ctx context.Context, listed address.Resolved) []peer.Meeting {
+func (s *Search) ask(ctx context.Context, listed address.Resolved) []peer.HandshakeResult {
 	s.mu.Lock()
 	told := s.told
 	s.mu.Unlock()
@@ -181,11 +181,11 @@ func (s *Search) ask(ctx context.Context, listed address.Resolved) []peer.Meetin
 	if s.Meet != nil {
 		return s.Meet(ctx, urls, request)
 	}
-	return peer.Meet(ctx, s.TLS, member.At(urls), request)
+	return peer.Handshake(ctx, s.TLS, member.At(urls), request)
 }
 
 // running returns the cluster to join. If machines with data answer, but none can be joined, it returns why.
-func running(responses []peer.Meeting) (cluster *coordpb.MembersResponse, waitsFor string) {
+func running(responses []peer.HandshakeResult) (cluster *coordpb.MembersResponse, waitsFor string) {
 	var runs *coordpb.MembersResponse
 	where := map[uint64]string{}                 // a machine of each cluster
 	led := map[uint64]*coordpb.MembersResponse{} // those that may have a leader: an earlier release does not say
@@ -218,7 +218,7 @@ func running(responses []peer.Meeting) (cluster *coordpb.MembersResponse, waitsF
 
 // evaluate returns the listed processes, and what this machine waits for, or "" if it may bootstrap the cluster. obstacle is what
 // running has found. From now on, the others learn which processes this machine has met.
-func (s *Search) evaluate(self bool, others []peer.Meeting, blockedBy string) (meets []uint64, waitsFor string) {
+func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy string) (meets []uint64, waitsFor string) {
 	if self {
 		meets = append(meets, s.Process)
 	}
@@ -255,7 +255,7 @@ func (s *Search) evaluate(self bool, others []peer.Meeting, blockedBy string) (m
 		}
 	}
 	if meets[0] != s.Process {
-		first := slices.IndexFunc(others, func(a peer.Meeting) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
+		first := slices.IndexFunc(others, func(a peer.HandshakeResult) bool { return a.Response.GetWaiting().GetProcess() == meets[0] })
 		return nil, others[first].From.Name + " starts the cluster"
 	}
 	return meets, ""

@@ -95,7 +95,7 @@ func (r *Replica) Machines(ctx context.Context) (found []*coordpb.Machine) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	for _, a := range peer.Meet(ctx, r.TLS, member.At(r.presence.KnownURLs()), &coordpb.MembersRequest{Waits: true}) {
+	for _, a := range peer.Handshake(ctx, r.TLS, member.At(r.presence.KnownURLs()), &coordpb.MembersRequest{Waits: true}) {
 		if m := a.Response.GetMachine(); m.GetClusterId() == r.ClusterID {
 			found = append(found, m)
 		}

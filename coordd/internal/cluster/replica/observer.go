@@ -25,7 +25,7 @@ func (r *Replica) newSource() *peer.Source {
 		timeout = r.ElectionTimeout
 	}
 	return peer.NewSource(peer.SourceConfig{
-		Self: r.self, URLs: r.sourceURLs, Others: r.presence.KnownURLs, Patience: timeout, Observers: r.describe,
+		Self: r.self, URLs: r.sourceURLs, Others: r.presence.KnownURLs, LeaderTimeout: timeout, Observers: r.describe,
 	})
 }
 
@@ -74,7 +74,7 @@ func (r *Replica) awaitCopy(ctx context.Context) {
 }
 
 // MemberStore gets the store of the first member that has written the entry atLeast to its disk.
-func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.StoreFile, err error) {
+func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.SnapshotFile, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Raft.RequestTimeout)
 	defer cancel()
 	var reasons []string
@@ -82,9 +82,9 @@ func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.Sto
 		reasons = nil
 		for _, m := range r.Store.Members() {
 			transfer, end := context.WithCancel(r.ctx)
-			first, data, err := peer.AskStore(transfer, r.Transport.Member(m.Id), &coordpb.StoreRequest{AtLeast: atLeast})
+			first, data, err := peer.RequestSnapshot(transfer, r.Transport.Member(m.Id), &coordpb.StoreRequest{AtLeast: atLeast})
 			if err == nil {
-				file = rpc.StoreFile{Index: first.GetIndex(), Bytes: first.GetTotal(), WriteTo: data.WriteTo, Close: end}
+				file = rpc.SnapshotFile{Index: first.GetIndex(), Bytes: first.GetTotal(), WriteTo: data.WriteTo, Close: end}
 				return true
 			}
 			end()

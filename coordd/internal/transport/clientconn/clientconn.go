@@ -15,15 +15,15 @@ import (
 // own, so the pointer identifies the connection.
 type Address struct {
 	net.Addr
-	Origin string // see the function; "" for local sockets
+	HostID string // see the function; "" for local sockets
 }
 
 // ipv6Bits is the length of the network prefix: a host can choose the rest of its IPv6 address.
 const ipv6Bits = 64
 
-// Origin identifies the host with an IP address: by that address, or for IPv6 by its network. It returns "" for
+// HostID identifies the host with an IP address: by that address, or for IPv6 by its network. It returns "" for
 // anything else.
-func Origin(ip string) string {
+func HostID(ip string) string {
 	parsed, err := netip.ParseAddr(ip)
 	if err != nil {
 		return ""
@@ -93,15 +93,15 @@ func TCP(conn net.Conn) (*net.TCPConn, bool) {
 	return tcp, ok
 }
 
-// Sparse limits log lines that clients can cause to one in an interval. Its methods may be called concurrently.
-type Sparse struct {
+// LogLimiter limits log lines that clients can cause to one in an interval. Its methods may be called concurrently.
+type LogLimiter struct {
 	mu      sync.Mutex
 	next    time.Time // earliest time of the next line
 	skipped int       // since the last line
 }
 
-// Turn reports whether a line may be logged now, and how many were skipped since the last one.
-func (s *Sparse) Turn(now time.Time, interval time.Duration) (skipped int, ok bool) {
+// Allow reports whether a line may be logged now, and how many were skipped since the last one.
+func (s *LogLimiter) Allow(now time.Time, interval time.Duration) (skipped int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.Before(s.next) {

@@ -17,17 +17,17 @@ type at struct {
 func (a at) RemoteAddr() net.Addr { return a.address }
 func (a at) Close() error         { return nil }
 
-// seating returns a function that gives a connection from an address one of the places, or returns nil.
-func seating(p *Places) func(net.Addr) net.Conn {
-	s := NewSplitter(unreached{}, both, p, slog.New(slog.DiscardHandler))
+// seating returns a function that gives a connection from an address one of the slots, or returns nil.
+func seating(p *ConnLimiter) func(net.Addr) net.Conn {
+	s := NewMux(unreached{}, both, p, slog.New(slog.DiscardHandler))
 	return func(from net.Addr) net.Conn {
-		s.awaitPlace()
-		return s.seat(at{address: from})
+		s.awaitSlot()
+		return s.assignSlot(at{address: from})
 	}
 }
 
-func TestPlacesOfAnAddress(t *testing.T) {
-	p := NewPlaces(10, 2)
+func TestConnectionLimitOfAnAddress(t *testing.T) {
+	p := NewConnLimiter(10, 2)
 	seat := seating(p)
 	for _, c := range []struct {
 		ip string
@@ -37,14 +37,14 @@ func TestPlacesOfAnAddress(t *testing.T) {
 		{"2001:db8::1", true}, {"2001:db8::2", true}, {"2001:db8::3", false}, {"2001:db8:0:1::1", true},
 	} {
 		if ok := seat(&net.TCPAddr{IP: net.ParseIP(c.ip), Port: 1}) != nil; ok != c.ok {
-			t.Errorf("a connection from %s got a place: %t, want %t", c.ip, ok, c.ok)
+			t.Errorf("a connection from %s got a slot: %t, want %t", c.ip, ok, c.ok)
 		}
 	}
 	if len(p.taken) != 6 {
-		t.Errorf("%d places are taken, want 6", len(p.taken))
+		t.Errorf("%d slots are taken, want 6", len(p.taken))
 	}
-	if origin := seat(&net.UnixAddr{Name: "10.0.0.1:1", Net: "unix"}).RemoteAddr().(*Address).Origin; origin != "" {
-		t.Errorf("a local socket has the origin %q, want none", origin)
+	if origin := seat(&net.UnixAddr{Name: "10.0.0.1:1", Net: "unix"}).RemoteAddr().(*Address).HostID; origin != "" {
+		t.Errorf("a local socket has the host %q, want none", origin)
 	}
 }
 
@@ -52,14 +52,14 @@ func TestOrigin(t *testing.T) {
 	for ip, want := range map[string]string{
 		"10.0.0.1": "10.0.0.1/32", "::ffff:10.0.0.1": "10.0.0.1/32", "2001:db8::1": "2001:db8::/64", "fe80::1%eth0": "fe80::/64", "host": "",
 	} {
-		if got := Origin(ip); got != want {
+		if got := HostID(ip); got != want {
 			t.Errorf("Origin(%q) = %q, want %q", ip, got, want)
 		}
 	}
 }
 
 func TestClosingFreesTheAddressOnce(t *testing.T) {
-	p := NewPlaces(2, 1)
+	p := NewConnLimiter(2, 1)
 	seat, from := seating(p), &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}
 	first := seat(from)
 	first.Close()
@@ -69,9 +69,9 @@ func TestClosingFreesTheAddressOnce(t *testing.T) {
 	}
 }
 
-func TestRejectionsAreLoggedSparsely(t *testing.T) {
+func TestRejectionsAreRateLimitedInTheLog(t *testing.T) {
 	var out strings.Builder
-	s := NewSplitter(unreached{}, both, nil, slog.New(slog.NewTextHandler(&out, nil)))
+	s := NewMux(unreached{}, both, nil, slog.New(slog.NewTextHandler(&out, nil)))
 	for range 100 {
 		s.reject(at{address: &net.TCPAddr{}}, errHTTP)
 	}
@@ -79,10 +79,10 @@ func TestRejectionsAreLoggedSparsely(t *testing.T) {
 		t.Errorf("100 rejections at once made %d log lines, want 1", n)
 	}
 	later := time.Now().Add(rejectionInterval)
-	if n, ok := s.rejections.Turn(later, rejectionInterval); !ok || n != 99 {
+	if n, ok := s.rejections.Allow(later, rejectionInterval); !ok || n != 99 {
 		t.Errorf("after the interval: %d skipped, %t; want 99, true", n, ok)
 	}
-	if _, ok := s.rejections.Turn(later.Add(time.Millisecond), rejectionInterval); ok {
+	if _, ok := s.rejections.Allow(later.Add(time.Millisecond), rejectionInterval); ok {
 		t.Error("a second rejection was logged within the interval")
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Call is a call under way. It is a context for code that does not wait: Err reports that the client has canceled the
+// Call is a call in flight. It is a context for code that does not wait: Err reports that the client has canceled the
 // call or its deadline has passed, but Done does not. For code that waits, see [Call.Run].
 type Call struct {
 	context.Context // of the connection, with the request's metadata
@@ -32,21 +32,21 @@ type Call struct {
 	body   []byte // first part of an incomplete request
 	begun  bool   // the call is in conn.begun
 	length int64  // bytes of the request still expected; negative: unknown
-	large  int    // size of the headers if they count toward MaxUnfinished, else 0
+	large  int    // size of the headers if they count toward MaxPartialRequests, else 0
 
 	// conn.mu guards all below.
 	ended           bool // the answer is queued, or the call gets none
 	received        bool // the client has ended its request
-	headed          bool // the response's headers are queued
+	headersQueued   bool // the response's headers are queued
 	sending         bool // a message is being sent in several parts
 	sendable        int64
 	receivable      int                // bytes that the client may still send
 	owed            int                // received bytes for which the client has no new window yet
 	cancel          context.CancelFunc // cancels the handler's context; nil: no goroutine serves the call
 	header, trailer metadata.MD
-	building        int   // memory of body
-	waiting         int   // bytes of complete messages that the handler has not received
-	request         *held // counts their memory; nil: not counted
+	building        int          // memory of body
+	waiting         int          // bytes of complete messages that the handler has not received
+	request         *reservation // counts their memory; nil: not counted
 
 	canceled atomic.Bool // by the client or the end of the connection; set with conn.mu held
 	stream   *stream     // nil if the client sends exactly one message
@@ -71,10 +71,10 @@ func (call *Call) Err() error {
 func (call *Call) Run(handler func(ctx context.Context) (response any, err error)) {
 	call.run(grpc.NewContextWithServerTransportStream(call, &call.Reply), func(ctx context.Context) {
 		response, err := handler(ctx)
-		if message, _ := response.(proto.Message); call.answerNow(message, err) {
+		if message, _ := response.(proto.Message); call.respondNow(message, err) {
 			call.conn.flushSoon()
 		} else {
-			call.answerSlowly(message)
+			call.respondSlowly(message)
 		}
 	})
 }
@@ -189,7 +189,7 @@ func (call *Call) receive(data []byte, ended bool) {
 // collect stores an incomplete message and lets the client send more.
 func (call *Call) collect(body []byte, more int) {
 	call.giveBack(more)
-	call.unfinished()
+	call.markPartial()
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()
 	call.body, call.building = body, cap(body)
@@ -232,8 +232,8 @@ func (call *Call) serve(message []byte) {
 	if call.method.unary != nil { // a stream counts each message when its handler receives it
 		s.Received.Add(uint64(len(message)))
 	}
-	if call.method.quick != nil {
-		call.method.quick(call, message)
+	if call.method.fast != nil {
+		call.method.fast(call, message)
 		return
 	}
 	if !owned { // message is in the reader's buffer, which is reused

@@ -1,7 +1,6 @@
 package grpcserver
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -31,9 +30,9 @@ const (
 	firstWindowBytes = 65535
 	// beginTimeout is the time limit for the client's first frame.
 	beginTimeout = 10 * time.Second
-	// farewell is how long the server still reads a connection after its last frame. If it closed the connection at
+	// lingerTimeout is how long the server still reads a connection after its last frame. If it closed the connection at
 	// once, the client's kernel could drop that frame, which contains the reason.
-	farewell = time.Second
+	lingerTimeout = time.Second
 )
 
 // conn is a client's connection. One goroutine reads it. Any goroutine may queue frames and flush them.
@@ -43,18 +42,18 @@ type conn struct {
 	ctx    context.Context // contains the peer; ends with the connection
 	cancel context.CancelFunc
 	secure *tls.ConnectionState // nil without TLS
-	turn   *semaphore.Weighted  // held by the connection's one call that competes for room: see Reply.InTurn
+	turn   *semaphore.Weighted  // held by the connection's one call that competes for memory: see Reply.InTurn
 
 	written atomic.Int64 // bytes that the socket has accepted
 
 	// Owned by the reader.
-	input    *input
-	frames   *http2.Framer
-	heads    *heads
-	last     uint32 // highest stream id that the client has opened
-	received int    // received bytes for which the client has no new connection window yet
-	begun    []*Call
-	pings    pings
+	input         *input
+	frames        *http2.Framer
+	headerDecoder *headerDecoder
+	last          uint32 // highest stream id that the client has opened
+	received      int    // received bytes for which the client has no new connection window yet
+	begun         []*Call
+	pings         pings
 
 	mu      sync.Mutex // guards all below
 	calls   map[uint32]*Call
@@ -80,7 +79,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.changed, c.space = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
 	c.output = output{sendable: firstWindowBytes, initial: firstWindowBytes, framer: http2.NewFramer(queueWriter{c}, nil)}
 	c.tasks = tasks{mu: &c.mu}
-	c.heads = newHeads(s, c.ctx)
+	c.headerDecoder = newHeaderDecoder(s, c.ctx)
 	c.input = &input{conn: c}
 	c.frames = http2.NewFramer(nil, c.input)
 	c.frames.SetReuseFrames()
@@ -101,15 +100,15 @@ func (c *conn) writeSettings(f *http2.Framer) error {
 // run serves the connection until it ends. It returns the reason.
 func (c *conn) run() error {
 	defer c.close()
-	for err := c.greet(); ; err = c.next() {
-		if err = c.judge(err); err != nil {
+	for err := c.readPreface(); ; err = c.next() {
+		if err = c.handleError(err); err != nil {
 			return err
 		}
 	}
 }
 
-// greet reads the client's preface and its settings.
-func (c *conn) greet() error {
+// readPreface reads the client's preface and its settings.
+func (c *conn) readPreface() error {
 	preface := make([]byte, len(http2.ClientPreface))
 	if _, err := io.ReadFull(c.nc, preface); err != nil {
 		return err
@@ -135,7 +134,7 @@ func (c *conn) greet() error {
 	if err := c.settings(first); err != nil {
 		return err
 	}
-	c.watchSilence(c.server.PingInterval)
+	c.scheduleKeepalive(c.server.PingInterval)
 	return c.nc.SetDeadline(time.Time{})
 }
 
@@ -144,15 +143,18 @@ func (c *conn) next() (err error) {
 	if c.raw == nil || len(c.input.rest) > 0 {
 		return c.one()
 	}
-	c.pause()
+	c.beforeWait()
 	c.awaitSpace()
 	failed := c.input.each(func() (more bool) {
 		for err == nil && c.input.whole() {
 			err = c.one()
 		}
-		return err == nil && len(c.input.rest) == 0 && c.pause()
+		return err == nil && len(c.input.rest) == 0 && c.beforeWait()
 	})
-	return cmp.Or(err, failed)
+	if err != nil {
+		return err
+	}
+	return failed
 }
 
 // one reads and handles one frame.
@@ -167,8 +169,8 @@ func (c *conn) one() error {
 // malformed returns the error for a request that violates RFC 9113, section 8.
 func malformed(id uint32) error { return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol} }
 
-// judge reports a protocol error to the client. It returns nil if the connection can continue.
-func (c *conn) judge(err error) error {
+// handleError reports a protocol error to the client. It returns nil if the connection can continue.
+func (c *conn) handleError(err error) error {
 	switch e := err.(type) { // neither the framer nor this package wraps errors
 	case http2.ConnectionError:
 		return c.leave(http2.ErrCode(e), "")
@@ -273,7 +275,7 @@ func (c *conn) widen(f *http2.WindowUpdateFrame) error {
 
 // headers starts a call, or ends its request with trailers.
 func (c *conn) headers(f *http2.HeadersFrame) error {
-	defer c.heads.release()
+	defer c.headerDecoder.release()
 	id, ended := f.StreamID, f.StreamEnded()
 	dependsOnItself := f.HasPriority() && f.Priority.StreamDep == id
 	block, err := c.block(f)
@@ -286,7 +288,7 @@ func (c *conn) headers(f *http2.HeadersFrame) error {
 		return c.trailers(id, block, ended)
 	}
 	c.last = id
-	head, err := c.heads.decode(id, block)
+	head, err := c.headerDecoder.decode(id, block)
 	switch {
 	case err != nil:
 		return err
@@ -297,19 +299,19 @@ func (c *conn) headers(f *http2.HeadersFrame) error {
 }
 
 func (c *conn) trailers(id uint32, block []byte, ended bool) error {
-	if err := c.heads.read(block); err != nil {
+	if err := c.headerDecoder.read(block); err != nil {
 		return err
 	}
 	call, err := c.receiving(id, 0, ended)
 	switch {
-	case err != nil && slices.ContainsFunc(c.heads.fields, hpack.HeaderField.IsPseudo): // a new request
+	case err != nil && slices.ContainsFunc(c.headerDecoder.fields, hpack.HeaderField.IsPseudo): // a new request
 		return http2.ConnectionError(http2.ErrCodeStreamClosed)
 	case !ended:
 		return malformed(id)
 	case err != nil: // these trailers may have been on their way when the call ended
 		return err
 	}
-	if slices.ContainsFunc(c.heads.fields, func(f hpack.HeaderField) bool { return f.IsPseudo() || !wellFormedField(f) }) || !call.expects(0, true) {
+	if slices.ContainsFunc(c.headerDecoder.fields, func(f hpack.HeaderField) bool { return f.IsPseudo() || !wellFormedField(f) }) || !call.expects(0, true) {
 		return malformed(id)
 	}
 	call.receive(nil, true)
@@ -335,7 +337,7 @@ func (c *conn) receiving(id uint32, bytes int, ended bool) (*Call, error) {
 }
 
 // begin starts a call. It answers a refused call without waiting for the request.
-func (c *conn) begin(id uint32, h *head, ended bool) error {
+func (c *conn) begin(id uint32, h *requestHeaders, ended bool) error {
 	call := &Call{
 		Context: h.ctx, conn: c, id: id, compressor: h.compressor, length: h.length, large: h.large, receivable: windowBytes, received: ended,
 	}
@@ -365,7 +367,7 @@ func (c *conn) begin(id uint32, h *head, ended bool) error {
 		call.receive(nil, true)
 	}
 	if !ended || h.large > 0 {
-		call.unfinished()
+		call.markPartial()
 	}
 	return nil
 }
@@ -409,7 +411,7 @@ func (c *conn) forget(id uint32) {
 func (c *conn) leave(code http2.ErrCode, reason string) error {
 	c.control(func(f *http2.Framer) error { return f.WriteGoAway(c.last, code, []byte(reason)) })
 	c.flush()
-	if err := c.nc.SetReadDeadline(time.Now().Add(farewell)); err == nil {
+	if err := c.nc.SetReadDeadline(time.Now().Add(lingerTimeout)); err == nil {
 		_, _ = io.Copy(io.Discard, io.LimitReader(c.nc, windowBytes)) // until the client closes the connection too
 	}
 	return fmt.Errorf("grpcserver: %v %s", code, reason)
@@ -434,8 +436,8 @@ func (c *conn) close() {
 	}
 }
 
-// cut closes the connection at once. The kernel drops unsent data. It takes no lock and does not wait.
-func (c *conn) cut() {
+// disconnect closes the connection at once. The kernel drops unsent data. It takes no lock and does not wait.
+func (c *conn) disconnect() {
 	if tcp, ok := clientconn.TCP(c.nc); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection has ended
 	}

@@ -127,7 +127,7 @@ func (w *wire) exchange(r *rand.Rand, first uint32, calls []request) []string {
 	for i, c := range calls {
 		id := first + 2*uint32(i)
 		streams[i] = &answer{window: w.initial}
-		w.answers[id] = streams[i]
+		w.responseFrames[id] = streams[i]
 		w.begin(r, id, c)
 		if rest[i] = c.body; len(c.body) == 0 && c.ended {
 			delete(rest, i)

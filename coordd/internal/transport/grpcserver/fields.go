@@ -18,8 +18,8 @@ import (
 // 6.3). So blocks do not depend on each other or on the table size that the client allows.
 const noTable = 0x20
 
-// appendHead appends the first fields of a response. code is the HTTP status.
-func appendHead(block []byte, code int) []byte {
+// appendResponseHeaders appends the first fields of a response. code is the HTTP status.
+func appendResponseHeaders(block []byte, code int) []byte {
 	if code == http.StatusOK {
 		block = append(block, 0x88) // index of ":status: 200"
 	} else {

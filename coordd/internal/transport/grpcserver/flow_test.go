@@ -157,7 +157,7 @@ func TestHandlersAreCanceled(t *testing.T) {
 		if err := <-over; err != context.DeadlineExceeded {
 			t.Errorf("%s: at the deadline, the context ended with %v", method, err)
 		}
-		if got := w.finish(w.answers[3]).status(); got != "4" {
+		if got := w.finish(w.responseFrames[3]).status(); got != "4" {
 			t.Errorf("%s: at the deadline, the call ended with status %s, want 4", method, got)
 		}
 		w.open(5, false, fieldsOfCall(method)...)
@@ -187,7 +187,7 @@ func TestWrongMessageEndsHandler(t *testing.T) {
 	w := dial(t, address)
 	w.open(1, false, fieldsOfCall("FullDuplexCall")...)
 	w.WriteData(1, false, prefixed(0, []byte{0xff}))
-	if got := w.finish(w.answers[1]).status(); got != "13" {
+	if got := w.finish(w.responseFrames[1]).status(); got != "13" {
 		t.Errorf("the call ended with status %s, want 13", got)
 	}
 }

@@ -90,7 +90,7 @@ func FuzzConnection(f *testing.F) {
 
 func checkConnection(t *testing.T, data []byte) {
 	cfg := testConfig()
-	cfg.MaxStreams, cfg.MaxUnfinished, cfg.MaxUnsent, cfg.MaxRequestBytes = 100, 1<<20, 1<<20, 1<<16
+	cfg.MaxStreams, cfg.MaxPartialRequests, cfg.MaxUnsent, cfg.MaxRequestBytes = 100, 1<<20, 1<<20, 1<<16
 	cfg.HTTP = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
 	s := New(cfg)
 	grpc_testing.RegisterTestServiceServer(s, echo{})
@@ -98,8 +98,8 @@ func checkConnection(t *testing.T, data []byte) {
 	s.serve(c)
 	s.Stop(t.Context())
 	synctest.Wait()
-	if s.Unsent()+s.Unfinished() != 0 {
-		t.Errorf("after the disconnect, %d bytes of responses and %d of requests are still counted", s.Unsent(), s.Unfinished())
+	if s.Unsent()+s.PartialRequestBytes() != 0 {
+		t.Errorf("after the disconnect, %d bytes of responses and %d of requests are still counted", s.Unsent(), s.PartialRequestBytes())
 	}
 	frames := http2.NewFramer(nil, &c.written)
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
@@ -122,7 +122,7 @@ func FuzzHeaders(f *testing.F) {
 	s := New(testConfig())
 	grpc_testing.RegisterTestServiceServer(s, echo{})
 	f.Fuzz(func(t *testing.T, one, other []byte) {
-		remembers, forgets := newHeads(s, context.Background()), newHeads(s, context.Background())
+		remembers, forgets := newHeaderDecoder(s, context.Background()), newHeaderDecoder(s, context.Background())
 		for i, block := range [][]byte{one, other, other, one, other, other, one} {
 			clear(forgets.known)
 			got, err := remembers.decode(1, block)
@@ -140,7 +140,7 @@ func FuzzHeaders(f *testing.F) {
 	})
 }
 
-func describeHead(h *head, err error) string {
+func describeHead(h *requestHeaders, err error) string {
 	if err != nil {
 		return err.Error()
 	}
@@ -152,7 +152,7 @@ func describeHead(h *head, err error) string {
 func TestRememberedHeadersAreBounded(t *testing.T) {
 	cfg := testConfig()
 	cfg.MaxHeaderBytes = 1 << 20
-	h, w := newHeads(New(cfg), context.Background()), newWire(t, nil)
+	h, w := newHeaderDecoder(New(cfg), context.Background()), newWire(t, nil)
 	large := field("x", strings.Repeat("x", 3000))
 	if _, err := h.decode(1, w.encode(fieldsOfCall("UnaryCall", large)...)); err != nil {
 		t.Fatal(err)

@@ -127,7 +127,7 @@ func (w *response) FlushError() error {
 	if err := w.buffer.Flush(); err != nil {
 		return err
 	}
-	w.head(nil, false)
+	w.queueHeaders(nil, false)
 	w.call.conn.flushSoon()
 	return w.ctx.Err()
 }
@@ -167,7 +167,7 @@ func (w *response) abort() {
 type sender struct{ *response }
 
 func (s sender) Write(p []byte) (int, error) {
-	s.head(p, false)
+	s.queueHeaders(p, false)
 	if s.request.Method == http.MethodHead {
 		return len(p), nil
 	}
@@ -177,15 +177,15 @@ func (s sender) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// head queues the headers, once. first is the first part of the body. last says that there is no body.
-func (w *response) head(first []byte, last bool) {
+// queueHeaders queues the headers, once. first is the first part of the body. last says that there is no body.
+func (w *response) queueHeaders(first []byte, last bool) {
 	c := w.call.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w.call.headed || w.call.ended {
+	if w.call.headersQueued || w.call.ended {
 		return
 	}
-	w.call.headed = true
+	w.call.headersQueued = true
 	if w.final.Get("Content-Type") == "" && w.final.Get("Content-Encoding") == "" && len(first) > 0 {
 		w.final.Set("Content-Type", http.DetectContentType(first))
 	}
@@ -226,7 +226,7 @@ func (w *response) end() {
 	if w.buffer.Flush() != nil {
 		return // the request has ended
 	}
-	w.head(nil, true)
+	w.queueHeaders(nil, true)
 	c.mu.Lock()
 	if !w.call.ended {
 		c.frame(0, http2.FrameData, http2.FlagDataEndStream, w.call.id)

@@ -97,7 +97,7 @@ func TestHTTPDifferential(t *testing.T) {
 	}
 }
 
-// TestWriteDeadline checks that a response whose deadline has passed is cut off, and that the connection stays.
+// TestWriteDeadline checks that a response whose deadline has passed is partitioned, and that the connection stays.
 func TestWriteDeadline(t *testing.T) {
 	begun := make(chan struct{})
 	cfg := testConfig()

@@ -1,7 +1,6 @@
 package grpcserver
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -29,13 +28,13 @@ type inProcess struct {
 }
 
 // begin starts a call from ctx. The caller must call end when the handler has returned.
-func (p inProcess) begin(ctx context.Context, name string) (handlerEnd, error) {
+func (p inProcess) begin(ctx context.Context, name string) (baseStream, error) {
 	m, err := p.server.find(name)
 	if err != nil {
-		return handlerEnd{}, err
+		return baseStream{}, err
 	}
 	if !p.server.begin(nil) {
-		return handlerEnd{}, errStopped
+		return baseStream{}, errStopped
 	}
 	if md, _ := metadata.FromOutgoingContext(ctx); len(md) > 0 {
 		incoming, _ := metadata.FromIncomingContext(ctx)
@@ -47,10 +46,10 @@ func (p inProcess) begin(ctx context.Context, name string) (handlerEnd, error) {
 		ctx = metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
 	}
 	reply := &Reply{server: p.server, method: m, caller: ctx}
-	return handlerEnd{reply, grpc.NewContextWithServerTransportStream(ctx, reply)}, nil
+	return baseStream{reply, grpc.NewContextWithServerTransportStream(ctx, reply)}, nil
 }
 
-func (p inProcess) end(h handlerEnd) {
+func (p inProcess) end(h baseStream) {
 	h.release()
 	p.server.end(nil)
 }
@@ -102,13 +101,16 @@ func (p inProcess) NewStream(caller context.Context, desc *grpc.StreamDesc, name
 	if err != nil {
 		return nil, err
 	}
-	server := &serverEnd{handlerEnd: h, requests: make(chan any), responses: make(chan any), closed: make(chan struct{})}
+	server := &serverEnd{baseStream: h, requests: make(chan any), responses: make(chan any), closed: make(chan struct{})}
 	var end context.CancelCauseFunc
 	server.ctx, end = context.WithCancelCause(h.ctx)
 	go func() {
 		defer p.end(h)
-		err := h.method.serveStream(server, p.stream)
-		end(cmp.Or(statusError(err), io.EOF))
+		if err := h.method.serveStream(server, p.stream); err != nil {
+			end(statusError(err))
+			return
+		}
+		end(io.EOF)
 	}()
 	return &clientEnd{server: server, caller: caller, sendsOne: !desc.ClientStreams}, nil
 }
@@ -148,14 +150,17 @@ func (c *clientEnd) RecvMsg(into any) error {
 		share(into, m)
 		return nil
 	case <-c.server.ctx.Done():
-		return cmp.Or(statusError(c.caller.Err()), context.Cause(c.server.ctx))
+		if err := c.caller.Err(); err != nil {
+			return statusError(err)
+		}
+		return context.Cause(c.server.ctx)
 	}
 }
 
 // serverEnd is the handler's end. A sender waits until the other end receives. The context ends when the handler has
 // returned; its cause is io.EOF or the handler's error.
 type serverEnd struct {
-	handlerEnd
+	baseStream
 	requests, responses chan any
 	closed              chan struct{} // closed when the client has sent its last message
 }

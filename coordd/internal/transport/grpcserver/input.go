@@ -1,7 +1,6 @@
 package grpcserver
 
 import (
-	"cmp"
 	"io"
 	"sync"
 	"syscall"
@@ -30,7 +29,7 @@ type input struct {
 
 func (in *input) Read(p []byte) (int, error) {
 	if len(in.rest) == 0 {
-		in.conn.pause()
+		in.conn.beforeWait()
 		in.conn.awaitSpace()
 		if err := in.fill(); err != nil {
 			return 0, err
@@ -61,7 +60,7 @@ func (in *input) fill() error {
 	n, err := in.conn.nc.Read(in.secured)
 	in.rest = in.secured[:n]
 	if n > 0 {
-		in.conn.heard()
+		in.conn.recordContact()
 		return nil
 	}
 	return err
@@ -77,7 +76,7 @@ func (in *input) each(handle func() (more bool)) (err error) {
 			var n int
 			if n, empty, err = in.receive(fd); n > 0 {
 				in.rest = in.buffer[:n]
-				in.conn.heard()
+				in.conn.recordContact()
 				if !handle() {
 					return true
 				}
@@ -98,7 +97,10 @@ func (in *input) each(handle func() (more bool)) (err error) {
 		}
 		return false
 	})
-	return cmp.Or(failed, err)
+	if failed != nil {
+		return failed
+	}
+	return err
 }
 
 // whole reports whether rest begins with a frame that can be handled without more data.

@@ -20,7 +20,7 @@ import (
 // requests exceed the limit. It must still serve the others.
 func TestUnfinishedRequests(t *testing.T) {
 	cfg := testConfig()
-	cfg.MaxUnfinished = 1 << 20
+	cfg.MaxPartialRequests = 1 << 20
 	s, address := listen(t, cfg, echo{})
 	const part = 400_000
 	request := message(&grpc_testing.SimpleRequest{Payload: payload(part + 100)})
@@ -28,14 +28,14 @@ func TestUnfinishedRequests(t *testing.T) {
 		w := dial(t, address)
 		begun(w)
 		for sent := 0; sent < part; sent += 10_000 {
-			w.await("a larger window", func() bool { return min(w.window, w.answers[1].window) >= 10_000 })
+			w.await("a larger window", func() bool { return min(w.window, w.responseFrames[1].window) >= 10_000 })
 			w.WriteData(1, false, request[sent:sent+10_000])
-			w.window, w.answers[1].window = w.window-10_000, w.answers[1].window-10_000
+			w.window, w.responseFrames[1].window = w.window-10_000, w.responseFrames[1].window-10_000
 		}
 		return w
 	}
 	stalled := begin()
-	for s.Unfinished() < part { // ensures that this client is the first
+	for s.PartialRequestBytes() < part { // ensures that this client is the first
 		runtime.Gosched()
 	}
 	second, third := begin(), begin()
@@ -43,11 +43,11 @@ func TestUnfinishedRequests(t *testing.T) {
 	}
 	for _, w := range []*wire{second, third} {
 		w.WriteData(1, true, request[part:])
-		if got := w.finish(w.answers[1]).status(); got != "0" {
+		if got := w.finish(w.responseFrames[1]).status(); got != "0" {
 			t.Errorf("a call of another client ended with status %s, want 0", got)
 		}
 	}
-	for s.Unfinished() > 0 {
+	for s.PartialRequestBytes() > 0 {
 		runtime.Gosched()
 	}
 }
@@ -55,7 +55,7 @@ func TestUnfinishedRequests(t *testing.T) {
 // TestMessagesThatWait checks that messages count while they wait for their handler, even empty ones.
 func TestMessagesThatWait(t *testing.T) {
 	cfg := testConfig()
-	cfg.MaxUnfinished = 200_000
+	cfg.MaxPartialRequests = 200_000
 	_, address := listen(t, cfg, echo{})
 	w := dial(t, address)
 	w.await("the server's settings", func() bool { return w.initial > firstWindowBytes })
@@ -83,7 +83,7 @@ func TestIdleStreamsCountNoMemory(t *testing.T) {
 		if _, err := stream.Recv(); err != nil {
 			t.Fatal(err)
 		}
-		for s.Unfinished() != 0 { // the reader updates the count a moment later
+		for s.PartialRequestBytes() != 0 { // the reader updates the count a moment later
 			runtime.Gosched()
 		}
 	}
@@ -95,7 +95,7 @@ func large(ctx context.Context, r *grpc_testing.SimpleRequest) (*grpc_testing.Si
 	response := &grpc_testing.SimpleResponse{Payload: payload(size)}
 	reply := ReplyOf(ctx)
 	err := reply.Reserve(size)
-	if !errors.Is(err, ErrNoRoom) {
+	if !errors.Is(err, ErrNoMemory) {
 		return response, err
 	}
 	return response, reply.InTurn(ctx, func() error { return reply.Reserve(size) })
@@ -125,20 +125,20 @@ func TestUnreadResponses(t *testing.T) {
 		slowDone := make(chan string)
 		go func() {
 			slow.lazy = true
-			for !slow.answers[1].done() {
+			for !slow.responseFrames[1].done() {
 				if slow.read() != nil {
 					break
 				}
 				time.Sleep(20 * time.Millisecond) // per 16 KiB
 			}
-			slowDone <- slow.answers[1].status()
+			slowDone <- slow.responseFrames[1].status()
 		}()
 		began := time.Now()
 		c := l.client(t, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 		if _, err := c.UnaryCall(t.Context(), &grpc_testing.SimpleRequest{ResponseSize: 6 << 20}); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); took > 2*patience {
+		if took := time.Since(began); took > 2*readTimeout {
 			t.Errorf("a call of another client took %v", took)
 		}
 		if got := <-slowDone; got != "0" {
@@ -147,7 +147,7 @@ func TestUnreadResponses(t *testing.T) {
 		if _, err := io.Copy(io.Discard, stalled.conn); err != nil {
 			t.Error(err)
 		}
-		if stalled.answers[1].done() {
+		if stalled.responseFrames[1].done() {
 			t.Error("the client that does not read got its response")
 		}
 		synctest.Wait() // frames may still be in transit
@@ -191,7 +191,7 @@ func TestLongDownload(t *testing.T) {
 		cfg := testConfig()
 		cfg.MaxUnsent = 1 << 20
 		_, l := listenInMemory(t, cfg, scripted{unary: large, output: func(_ *grpc_testing.StreamingOutputCallRequest, s grpc.ServerStreamingServer[grpc_testing.StreamingOutputCallResponse]) error {
-			for began := time.Now(); time.Since(began) < 2*patience; {
+			for began := time.Now(); time.Since(began) < 2*readTimeout; {
 				if err := s.Send(&grpc_testing.StreamingOutputCallResponse{Payload: payload(4000)}); err != nil {
 					return err
 				}
@@ -207,10 +207,10 @@ func TestLongDownload(t *testing.T) {
 		done := make(chan string)
 		go func() {
 			w.lazy = true
-			for !w.answers[1].done() && w.read() == nil {
+			for !w.responseFrames[1].done() && w.read() == nil {
 				time.Sleep(10 * time.Millisecond) // per 4 KB
 			}
-			done <- w.answers[1].status()
+			done <- w.responseFrames[1].status()
 		}()
 		stalled := l.wire(t)
 		begun(stalled)
@@ -225,8 +225,8 @@ func TestLongDownload(t *testing.T) {
 	})
 }
 
-// TestStreamsShareRoom checks that only as many streams send large messages as the released memory allows.
-func TestStreamsShareRoom(t *testing.T) {
+// TestStreamsShareMemory checks that only as many streams send large messages as the released memory allows.
+func TestStreamsShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
 		cfg := testConfig()
@@ -245,7 +245,7 @@ func TestStreamsShareRoom(t *testing.T) {
 		w := clients[0]
 		w.WriteWindowUpdate(0, 1<<30)
 		w.WriteWindowUpdate(1, 1<<30)
-		if got := w.finish(w.answers[1]).status(); got != "0" {
+		if got := w.finish(w.responseFrames[1]).status(); got != "0" {
 			t.Errorf("the client that reads got status %q, want 0", got)
 		}
 		synctest.Wait()
@@ -255,7 +255,7 @@ func TestStreamsShareRoom(t *testing.T) {
 	})
 }
 
-// TestLargeHeaders checks that calls with large metadata are served, and that the metadata count toward MaxUnfinished
+// TestLargeHeaders checks that calls with large metadata are served, and that the metadata count toward MaxPartialRequests
 // until the calls end.
 func TestLargeHeaders(t *testing.T) {
 	cfg := testConfig()
@@ -266,27 +266,27 @@ func TestLargeHeaders(t *testing.T) {
 	for id := uint32(1); id < 6; id += 2 {
 		w.open(id, false, fieldsOfCall("FullDuplexCall", large)...)
 	}
-	for s.Unfinished() < 3*2<<20 {
+	for s.PartialRequestBytes() < 3*2<<20 {
 		runtime.Gosched()
 	}
 	for id := uint32(1); id < 6; id += 2 {
 		w.WriteData(id, true, nil)
-		if got := w.finish(w.answers[id]).status(); got != "0" {
+		if got := w.finish(w.responseFrames[id]).status(); got != "0" {
 			t.Errorf("a call with 2 MiB of metadata ended with status %q", got)
 		}
 	}
-	for s.Unfinished() > 0 {
+	for s.PartialRequestBytes() > 0 {
 		runtime.Gosched()
 	}
 }
 
-// TestClientsShareRoom checks that a client gets its responses at once while another leaves much more unread than the
-// server has room for, on many connections.
-func TestClientsShareRoom(t *testing.T) {
+// TestClientsShareMemory checks that a client gets its responses at once while another leaves much more unread than the
+// server has memory for, on many connections.
+func TestClientsShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := testConfig()
 		cfg.MaxUnsent = 8 << 20
-		cfg.ShareOf = func(ctx context.Context) string {
+		cfg.ClientID = func(ctx context.Context) string {
 			return strings.Join(metadata.ValueFromIncomingContext(ctx, "client"), "")
 		}
 		_, l := listenInMemory(t, cfg, scripted{unary: large})

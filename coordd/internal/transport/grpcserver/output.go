@@ -25,12 +25,12 @@ var queues = sync.Pool{New: func() any { return new([]byte) }}
 
 // output holds the frames that a connection sends. conn.mu guards it.
 type output struct {
-	raw     syscall.RawConn // socket for direct writes; nil with TLS; set after the preface is read
-	queue   []byte          // frames to write
-	buffer  *[]byte         // buffer of queue, from queues
-	writing bool            // a goroutine writes, and will also write frames that are queued meanwhile
-	soon    bool            // a goroutine will flush soon
-	answers int64           // response frames so far
+	raw            syscall.RawConn // socket for direct writes; nil with TLS; set after the preface is read
+	queue          []byte          // frames to write
+	buffer         *[]byte         // buffer of queue, from queues
+	writing        bool            // a goroutine writes, and will also write frames that are queued meanwhile
+	soon           bool            // a goroutine will flush soon
+	responseFrames int64           // response frames so far
 
 	sendable int64 // send window of the connection
 	initial  int64 // initial send window of a stream
@@ -58,7 +58,7 @@ func (o *output) getBuffer() {
 // frame appends the header of a response frame.
 func (o *output) frame(length int, kind http2.FrameType, flags http2.Flags, id uint32) {
 	o.getBuffer()
-	o.answers++
+	o.responseFrames++
 	o.queue = append(o.queue, byte(length>>16), byte(length>>8), byte(length), byte(kind), byte(flags), byte(id>>24), byte(id>>16), byte(id>>8), byte(id))
 }
 
@@ -167,7 +167,7 @@ func (c *conn) wrote() {
 	c.space.Broadcast()
 	if c.final && !c.leaving && len(c.calls) == 0 {
 		c.leaving = true
-		_ = c.nc.SetReadDeadline(time.Now().Add(farewell)) // fails only if the connection has ended
+		_ = c.nc.SetReadDeadline(time.Now().Add(lingerTimeout)) // fails only if the connection has ended
 	}
 }
 

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// maxStrikes is how many early pings a client may send before it is disconnected, as in grpc-go.
-	maxStrikes = 2
+	// maxPingStrikes is how many early pings a client may send before it is disconnected, as in grpc-go.
+	maxPingStrikes = 2
 	// idlePingInterval is the shortest allowed time between pings from a client without calls.
 	idlePingInterval = 2 * time.Hour
 )
 
 // pings records the client's pings. The reader owns it.
 type pings struct {
-	last    time.Time
-	strikes int
-	answers int64 // response frames sent before the last ping
+	last           time.Time
+	strikes        int
+	responseFrames int64 // response frames sent before the last ping
 }
 
 var errTooManyPings = errors.New("grpcserver: too many pings")
@@ -38,20 +38,20 @@ func (c *conn) ping(f *http2.PingFrame) error {
 	}
 	p, now := &c.pings, time.Now()
 	c.mu.Lock()
-	calls, answers := len(c.calls), c.answers
+	calls, responseFrames := len(c.calls), c.responseFrames
 	c.mu.Unlock()
 	interval := c.server.MinPingInterval
 	if calls == 0 {
 		interval = idlePingInterval
 	}
 	switch {
-	case answers != p.answers:
-		p.answers, p.strikes = answers, 0
+	case responseFrames != p.responseFrames:
+		p.responseFrames, p.strikes = responseFrames, 0
 	case now.Sub(p.last) < interval:
 		p.strikes++
 	}
 	p.last = now
-	if p.strikes > maxStrikes {
+	if p.strikes > maxPingStrikes {
 		return errTooManyPings
 	}
 	return nil
@@ -59,31 +59,31 @@ func (c *conn) ping(f *http2.PingFrame) error {
 
 // keepalive detects clients that do not respond.
 type keepalive struct {
-	timer  *time.Timer  // nil: not checked; guarded by conn.mu
-	heard  atomic.Int64 // time of the last data from the client, in nanoseconds since 1970
-	pinged int64        // time of the last ping, in the same unit; owned by checkSilence
+	timer       *time.Timer  // nil: not checked; guarded by conn.mu
+	lastContact atomic.Int64 // time of the last data from the client, in nanoseconds since 1970
+	pinged      int64        // time of the last ping, in the same unit; owned by checkKeepalive
 }
 
-// heard records that the client has sent data.
-func (c *conn) heard() { c.keepalive.heard.Store(time.Now().UnixNano()) }
+// recordContact records that the client has sent data.
+func (c *conn) recordContact() { c.keepalive.lastContact.Store(time.Now().UnixNano()) }
 
-// watchSilence makes checkSilence run after the given time, unless the connection has ended or needs no checks.
-func (c *conn) watchSilence(after time.Duration) {
+// scheduleKeepalive makes checkKeepalive run after the given time, unless the connection has ended or needs no checks.
+func (c *conn) scheduleKeepalive(after time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.server.PingInterval > 0 && !c.closed {
-		c.keepalive.timer = time.AfterFunc(after, c.checkSilence)
+		c.keepalive.timer = time.AfterFunc(after, c.checkKeepalive)
 	}
 }
 
-// checkSilence pings a client that has been silent for PingInterval, and disconnects it if it does not respond.
-func (c *conn) checkSilence() {
+// checkKeepalive pings a client that has been silent for PingInterval, and disconnects it if it does not respond.
+func (c *conn) checkKeepalive() {
 	s, k := c.server, &c.keepalive
-	now, heard := time.Now().UnixNano(), k.heard.Load()
+	now, heard := time.Now().UnixNano(), k.lastContact.Load()
 	next := s.PingInterval - time.Duration(now-heard)
 	if next <= 0 {
 		if k.pinged > heard {
-			c.cut()
+			c.disconnect()
 			return
 		}
 		k.pinged = now
@@ -91,5 +91,5 @@ func (c *conn) checkSilence() {
 		c.flush()
 		next = s.PingTimeout
 	}
-	c.watchSilence(next)
+	c.scheduleKeepalive(next)
 }

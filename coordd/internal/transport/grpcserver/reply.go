@@ -14,12 +14,12 @@ import (
 // Reply is a handler's way back to its client, over a connection or in this process: the headers of the response, its
 // memory, and the tasks that send it. The handler uses the memory first, and then the goroutine that answers.
 type Reply struct {
-	server *Server
-	method *method
-	call   *Call           // nil for a call in this process
-	caller context.Context // for Config.ShareOf
-	client string          // what that returned; "" until it is needed
-	held   *held
+	server   *Server
+	method   *method
+	call     *Call           // nil for a call in this process
+	caller   context.Context // for Config.ClientID
+	client   string          // what that returned; "" until it is needed
+	reserved *reservation
 }
 
 // ReplyOf returns the Reply for the context of a handler. It is the context's grpc.ServerTransportStream.
@@ -47,11 +47,11 @@ func (m *Reply) addHeader(md metadata.MD, send bool) error {
 	}
 	call.conn.mu.Lock()
 	defer call.conn.mu.Unlock()
-	if call.headed || call.ended {
+	if call.headersQueued || call.ended {
 		return errHeadersSent
 	}
 	if call.header = metadata.Join(call.header, md); send {
-		call.head()
+		call.queueHeaders()
 	}
 	return nil
 }
@@ -66,26 +66,26 @@ func (m *Reply) SetTrailer(md metadata.MD) error {
 	return nil
 }
 
-// handlerEnd is what every grpc.ServerStream has beside its messages.
-type handlerEnd struct {
+// baseStream is what every grpc.ServerStream has beside its messages.
+type baseStream struct {
 	*Reply
 	ctx context.Context
 }
 
-func (h handlerEnd) Context() context.Context  { return h.ctx }
-func (h handlerEnd) SetTrailer(md metadata.MD) { _ = h.Reply.SetTrailer(md) }
+func (h baseStream) Context() context.Context  { return h.ctx }
+func (h baseStream) SetTrailer(md metadata.MD) { _ = h.Reply.SetTrailer(md) }
 
 // Encodes reports whether the response will be encoded. If so, the handler may add encoded fields to it as unknown
 // fields, which saves decoding them: see [Buffer].
 func (m *Reply) Encodes() bool { return m.call != nil }
 
 // memory returns the memory of the response. It may not be counted yet.
-func (m *Reply) memory() *held {
-	if m.held != nil {
-		return m.held
+func (m *Reply) memory() *reservation {
+	if m.reserved != nil {
+		return m.reserved
 	}
-	if m.client == "" && m.server.ShareOf != nil {
-		m.client = m.server.ShareOf(m.caller)
+	if m.client == "" && m.server.ClientID != nil {
+		m.client = m.server.ClientID(m.caller)
 	}
 	m.client = cmp.Or(m.client, "local")
 	if m.call == nil {
@@ -94,36 +94,36 @@ func (m *Reply) memory() *held {
 	return m.server.responses.prepare(m.call.conn, m.client)
 }
 
-// take waits for room for a message of a stream. Small messages need none.
+// take waits for memory for a message of a stream. Small messages need none.
 func (m *Reply) take(ctx context.Context, bytes int) error {
-	if bytes < smallBytes || m.held != nil {
+	if bytes < smallBytes || m.reserved != nil {
 		return nil
 	}
 	r, h := m.server.responses, m.memory()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	err := r.await(ctx, func() bool { return r.taken < r.bound || r.admits(h.whose, bytes) })
+	err := r.await(ctx, func() bool { return r.taken < r.bound || r.admits(h.clientID, bytes) })
 	if err == nil {
-		m.held = h.grow(bytes)
+		m.reserved = h.grow(bytes)
 	}
 	return err
 }
 
 func (m *Reply) release() {
-	m.held.release()
-	m.held = nil
+	m.reserved.release()
+	m.reserved = nil
 }
 
 // Reserve counts memory for a part of the response to a unary call, until the client has the response. It does not
-// wait: if there is no room, it returns ErrNoRoom.
+// wait: if there is no memory, it returns ErrNoMemory.
 func (m *Reply) Reserve(bytes int) error {
 	r, h := m.server.responses, m.memory()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.exceeds != m && !r.admits(h.whose, bytes) {
-		return ErrNoRoom
+	if r.exceeds != m && !r.admits(h.clientID, bytes) {
+		return ErrNoMemory
 	}
-	m.held = h.grow(bytes)
+	m.reserved = h.grow(bytes)
 	return nil
 }
 
@@ -132,11 +132,11 @@ func (m *Reply) Reserve(bytes int) error {
 // other connections, and only one of a client with other clients, so that many calls do not delay the others.
 func (m *Reply) InTurn(ctx context.Context, respond func() error) error {
 	m.release()
-	r, whose := m.server.responses, m.memory().whose
+	r, clientID := m.server.responses, m.memory().clientID
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	own := r.count(whose, 0, 1)
-	defer r.count(whose, 0, -1)
+	own := r.count(clientID, 0, 1)
+	defer r.count(clientID, 0, -1)
 	turns := []*semaphore.Weighted{own.turn}
 	if m.call != nil {
 		turns = []*semaphore.Weighted{m.call.conn.turn, own.turn}
@@ -153,9 +153,15 @@ func (m *Reply) InTurn(ctx context.Context, respond func() error) error {
 	r.exceeds = m
 	failed := r.unlocked(respond)
 	// Other clients do not delay a client's only response.
-	only := func() bool { return own.taken == 0 || m.held != nil && own.taken == m.held.bytes }
+	only := func() bool { return own.taken == 0 || m.reserved != nil && own.taken == m.reserved.bytes }
 	err := r.await(ctx, func() bool { return r.taken <= r.bound*3/2 || only() && r.taken == own.taken })
 	r.exceeds = nil
 	r.wake()
-	return cmp.Or(failed, err, r.await(ctx, func() bool { return r.taken <= r.bound || only() }))
+	if err == nil { // also after a failure: the call still has what it has reserved
+		err = r.await(ctx, func() bool { return r.taken <= r.bound || only() })
+	}
+	if failed != nil {
+		return failed
+	}
+	return err
 }

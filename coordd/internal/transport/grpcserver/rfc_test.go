@@ -52,7 +52,7 @@ func only(fields ...hpack.HeaderField) func(*wire) {
 // block returns a function that makes a call with a raw header block.
 func block(b string) func(*wire) {
 	return func(w *wire) {
-		w.answers[1] = &answer{}
+		w.responseFrames[1] = &answer{}
 		w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(b), EndHeaders: true, EndStream: true})
 	}
 }
@@ -105,7 +105,7 @@ func TestRules(t *testing.T) {
 		{"5.1.1 even stream below others", []func(*wire){func(w *wire) { w.unary(5, &grpc_testing.SimpleRequest{}) }, func(w *wire) { w.open(2, true, fieldsOfCall("UnaryCall")...) }}, goAway(protocol)},
 		{"5.1.1 smaller stream", []func(*wire){func(w *wire) { w.unary(5, &grpc_testing.SimpleRequest{}) }, calls()}, goAway(closed)},
 		{"5.3.1 HEADERS depends on itself", []func(*wire){func(w *wire) {
-			w.answers[1] = &answer{}
+			w.responseFrames[1] = &answer{}
 			w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: w.encode(fieldsOfCall("UnaryCall")...), EndHeaders: true, EndStream: true, Priority: http2.PriorityParam{StreamDep: 1}})
 		}}, reset(protocol)},
 		{"5.3.1 PRIORITY depends on itself", []func(*wire){begun, frame(http2.FramePriority, 0, 1, "\x00\x00\x00\x01\x08")}, reset(protocol)},
@@ -139,7 +139,7 @@ func TestRules(t *testing.T) {
 					w.open(id, true, fieldsOfCall("FullDuplexCall", field("do", "send"), field("do", "trailer"))...)
 				}
 				for id := uint32(1 + 8*i); id < uint32(9+8*i); id += 2 {
-					if a := w.finish(w.answers[id]); a.status() != "0" || a.header.Get("content-type") != "application/grpc" || a.trailer.Get("t") != "1" {
+					if a := w.finish(w.responseFrames[id]); a.status() != "0" || a.header.Get("content-type") != "application/grpc" || a.trailer.Get("t") != "1" {
 						w.Errorf("with a header table of %d bytes, a call returned %v", size, a)
 					}
 				}
@@ -163,13 +163,13 @@ func TestRules(t *testing.T) {
 		{"6.9.1 stream's window too large", []func(*wire){begun, func(w *wire) { w.WriteWindowUpdate(1, math.MaxInt32) }}, reset(flow)},
 		{"6.9.2 stream's window too large by a setting", []func(*wire){begun, func(w *wire) { w.WriteWindowUpdate(1, 100) }, settings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: math.MaxInt32})}, goAway(flow)},
 		{"6.10 several CONTINUATIONs", []func(*wire){func(w *wire) {
-			w.answers[1] = &answer{}
+			w.responseFrames[1] = &answer{}
 			b := w.encode(fieldsOfCall("FullDuplexCall")...)
 			w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: b[:1], EndStream: true})
 			w.WriteContinuation(1, false, b[1:9])
 			w.WriteContinuation(1, false, nil)
 			w.WriteContinuation(1, true, b[9:])
-			if got := w.finish(w.answers[1]).status(); got != "0" {
+			if got := w.finish(w.responseFrames[1]).status(); got != "0" {
 				w.Errorf("the call ended with status %s, want 0", got)
 			}
 		}}, served{}},
@@ -240,8 +240,8 @@ func TestRules(t *testing.T) {
 				}
 				return
 			case reset:
-				w.await("RST_STREAM", func() bool { return w.answers[1].reset != nil })
-				if got := *w.answers[1].reset; got != http2.ErrCode(want) {
+				w.await("RST_STREAM", func() bool { return w.responseFrames[1].reset != nil })
+				if got := *w.responseFrames[1].reset; got != http2.ErrCode(want) {
 					t.Errorf("RST_STREAM with %v, want %v", got, http2.ErrCode(want))
 				}
 			}

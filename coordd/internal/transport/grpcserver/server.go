@@ -2,9 +2,9 @@
 // requests. It differs from grpc-go's server in four ways:
 //
 //   - A request that need not wait is answered by the goroutine that reads its connection, and
-//     responses that are ready together leave in one write: see [Quick].
+//     responses that are ready together leave in one write: see [FastHandler].
 //   - Streams of a connection that send the same event share a goroutine: see [Task].
-//   - It counts the memory of unfinished requests and unread responses, and bounds it.
+//   - It counts the memory of partial requests and unread responses, and bounds it.
 //   - Its services can be called in the same process: see [Server.InProcess].
 //
 // Services are registered with the code that protoc-gen-go-grpc generates. Requests may be compressed with gzip;
@@ -28,18 +28,18 @@ import (
 
 // Config configures a Server. Logger and the limits in bytes are required.
 type Config struct {
-	Unary   grpc.UnaryServerInterceptor          // nil: none
-	Stream  grpc.StreamServerInterceptor         // nil: none
-	Check   func(request []byte, into any) error // may refuse an encoded request before it is decoded; nil: none
-	ShareOf func(context.Context) string         // returns the name of the client that makes a call; nil: all have one
-	HTTP    http.Handler                         // serves requests that are not gRPC calls; nil: refuse them. Set it before Serve
-	Unknown func(method string) error            // returns the error for a method that is not registered; nil: Unimplemented
+	Unary    grpc.UnaryServerInterceptor          // nil: none
+	Stream   grpc.StreamServerInterceptor         // nil: none
+	Check    func(request []byte, into any) error // may refuse an encoded request before it is decoded; nil: none
+	ClientID func(context.Context) string         // returns the name of the client that makes a call; nil: all have one
+	HTTP     http.Handler                         // serves requests that are not gRPC calls; nil: refuse them. Set it before Serve
+	Unknown  func(method string) error            // returns the error for a method that is not registered; nil: Unimplemented
 
-	MaxRequestBytes int    // limit for one message
-	MaxHeaderBytes  uint32 // limit for the headers of one request
-	MaxStreams      uint32 // per connection; 0: no limit
-	MaxUnfinished   int    // limit in bytes for requests that are incomplete or not yet read by their handler, and for large headers
-	MaxUnsent       int    // limit in bytes for responses that clients have not read
+	MaxRequestBytes    int    // limit for one message
+	MaxHeaderBytes     uint32 // limit for the headers of one request
+	MaxStreams         uint32 // per connection; 0: no limit
+	MaxPartialRequests int    // limit in bytes for requests that are incomplete or not yet read by their handler, and for large headers
+	MaxUnsent          int    // limit in bytes for responses that clients have not read
 
 	PingInterval    time.Duration // a connection that is silent for this long is pinged; 0: never
 	PingTimeout     time.Duration // limit for the answer to a ping
@@ -55,7 +55,7 @@ type Server struct {
 
 	services            []string
 	methods             map[string]*method // by full name
-	responses, requests *room
+	responses, requests *memoryBudget
 
 	mu        sync.Mutex // guards all below
 	stopped   bool
@@ -69,8 +69,8 @@ func New(cfg Config) *Server {
 	return &Server{
 		Config:    cfg,
 		methods:   map[string]*method{},
-		responses: &room{bound: cfg.MaxUnsent, clients: map[string]*sharer{}},
-		requests:  &room{bound: cfg.MaxUnfinished},
+		responses: &memoryBudget{bound: cfg.MaxUnsent, clients: map[string]*clientUsage{}},
+		requests:  &memoryBudget{bound: cfg.MaxPartialRequests},
 		conns:     map[*conn]struct{}{},
 	}
 }
@@ -78,8 +78,8 @@ func New(cfg Config) *Server {
 // Unsent returns the memory of responses that clients have not read, in bytes. It excludes small responses.
 func (s *Server) Unsent() int { return s.responses.size() }
 
-// Unfinished returns the memory of incomplete and unread requests, in bytes.
-func (s *Server) Unfinished() int { return s.requests.size() }
+// PartialRequestBytes returns the memory of incomplete and unread requests, in bytes.
+func (s *Server) PartialRequestBytes() int { return s.requests.size() }
 
 // Serve accepts connections until the listener fails or the server stops. It returns nil after Stop. With TLS, the
 // listener must do the handshake.
@@ -154,7 +154,7 @@ func (s *Server) Stop(ctx context.Context) {
 	s.mu.Unlock()
 	for _, c := range conns {
 		c.drain()
-		defer context.AfterFunc(ctx, c.cut)()
+		defer context.AfterFunc(ctx, c.disconnect)()
 	}
 	s.running.Wait()
 }

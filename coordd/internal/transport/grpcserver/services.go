@@ -14,7 +14,7 @@ type method struct {
 	grpc.StreamServerInfo // both sides of a unary method do not stream
 	impl                  any
 	unary                 grpc.MethodHandler
-	quick                 Quick // replaces unary; nil: none
+	fast                  FastHandler // replaces unary; nil: none
 	stream                grpc.StreamHandler
 }
 
@@ -49,13 +49,13 @@ func (s *Server) Methods() (all []grpc.StreamServerInfo) {
 	return all
 }
 
-// A Quick starts a unary call. It runs on the goroutine that reads the connection, so it must not wait. It calls
-// [Call.Answer], now or later from a [Task] of the call, or [Call.Run] if it must wait. The request is encoded and valid
-// only until Quick returns.
-type Quick func(c *Call, request []byte)
+// A FastHandler starts a unary call. It runs on the goroutine that reads the connection, so it must not wait. It calls
+// [Call.Respond], now or later from a [Task] of the call, or [Call.Run] if it must wait. The request is encoded and valid
+// only until the handler returns.
+type FastHandler func(c *Call, request []byte)
 
-// Begin makes quick handle the unary method with the given full name.
-func (s *Server) Begin(name string, quick Quick) { s.methods[name].quick = quick }
+// SetFastHandler makes fast handle the unary method with the given full name.
+func (s *Server) SetFastHandler(name string, fast FastHandler) { s.methods[name].fast = fast }
 
 // find returns the method with a full name, or an error that names the unknown part.
 func (s *Server) find(name string) (*method, error) {

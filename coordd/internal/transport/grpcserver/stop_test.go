@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestGracefulStop checks that a stopping server completes the calls under way, and those that a client starts before
+// TestGracefulStop checks that a stopping server completes the calls in flight, and those that a client starts before
 // it receives the GOAWAY.
 func TestGracefulStop(t *testing.T) {
 	began, release := make(chan struct{}), make(chan struct{})
@@ -188,7 +188,7 @@ func TestTLS(t *testing.T) {
 		}
 		return &grpc_testing.SimpleResponse{Payload: r.Payload}, nil
 	}})
-	address := serveSplit(t, s, clientconn.Accepts{GRPC: true, TLS: &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"h2"}}})
+	address := serveSplit(t, s, clientconn.Protocols{GRPC: true, TLS: &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"h2"}}})
 	c := client(t, address, grpc.WithTransportCredentials(credentials.NewClientTLSFromCert(pool, "test")))
 	for _, size := range []int{0, 100, 100_000, 1_000_000} {
 		m, err := c.UnaryCall(within(t), &grpc_testing.SimpleRequest{Payload: payload(size)})
@@ -198,14 +198,14 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// serveSplit serves behind a splitter, as a member does, and returns the address.
-func serveSplit(t *testing.T, s *Server, accepts clientconn.Accepts) string {
+// serveSplit serves behind a mux, as a member does, and returns the address.
+func serveSplit(t *testing.T, s *Server, accepts clientconn.Protocols) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	splitter := clientconn.NewSplitter(l, accepts, nil, s.Logger)
+	splitter := clientconn.NewMux(l, accepts, nil, s.Logger)
 	go splitter.Run()
 	go s.Serve(splitter.GRPC())
 	t.Cleanup(func() { s.Stop(canceled()) })
@@ -216,7 +216,7 @@ func serveSplit(t *testing.T, s *Server, accepts clientconn.Accepts) string {
 func TestPeekedPreface(t *testing.T) {
 	s := New(testConfig())
 	grpc_testing.RegisterTestServiceServer(s, echo{})
-	if _, err := client(t, serveSplit(t, s, clientconn.Accepts{GRPC: true, Clear: true})).EmptyCall(within(t), &grpc_testing.Empty{}); err != nil {
+	if _, err := client(t, serveSplit(t, s, clientconn.Protocols{GRPC: true, Clear: true})).EmptyCall(within(t), &grpc_testing.Empty{}); err != nil {
 		t.Fatal(err)
 	}
 	s.mu.Lock()

@@ -2,7 +2,6 @@ package grpcserver
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -19,7 +18,7 @@ const smallBytes = 4 << 10
 
 // stream is the server's end of a call whose handler sends or receives several messages.
 type stream struct {
-	handlerEnd
+	baseStream
 	broken bool // the client has sent invalid data; owned by the reader
 
 	// call.conn.mu guards all below.
@@ -27,7 +26,7 @@ type stream struct {
 	failed   error     // returned after messages
 	idle     bool      // the handler waits for a message
 	ready    sync.Cond // signals a message or an error
-	quick    QuickReceive
+	fast     FastReceiver
 }
 
 // inbound is a message from the client.
@@ -43,7 +42,7 @@ func (m inbound) bytes() int { return len(m.data) + messageBytes }
 
 // newStream returns a stream that still needs its context.
 func newStream(call *Call) *stream {
-	return &stream{handlerEnd: handlerEnd{Reply: &call.Reply}, ready: sync.Cond{L: &call.conn.mu}}
+	return &stream{baseStream: baseStream{Reply: &call.Reply}, ready: sync.Cond{L: &call.conn.mu}}
 }
 
 // setContext sets the handler's context. Its end interrupts the wait for a message.
@@ -134,7 +133,7 @@ func (st *stream) receive(data []byte, ended bool) {
 
 // add queues a message for the handler. Only the reader calls it.
 func (st *stream) add(m inbound) {
-	st.call.unfinished()
+	st.call.markPartial()
 	st.call.conn.mu.Lock()
 	defer st.call.conn.mu.Unlock()
 	st.messages = append(st.messages, m)
@@ -146,7 +145,9 @@ func (st *stream) add(m inbound) {
 func (st *stream) interrupt(err error) {
 	st.call.conn.mu.Lock()
 	defer st.call.conn.mu.Unlock()
-	st.failed = cmp.Or(st.failed, err)
+	if st.failed == nil {
+		st.failed = err
+	}
 	st.ready.Signal()
 }
 
@@ -217,17 +218,17 @@ func (st *stream) SendMsg(m any) error {
 	return nil
 }
 
-// A QuickReceive answers a message of a stream on the goroutine that reads the connection, so it must not wait. It
+// A FastReceiver answers a message of a stream on the goroutine that reads the connection, so it must not wait. It
 // returns nil to leave the message to the stream's handler. Otherwise, its response must be smaller than 4 KiB.
-type QuickReceive func(message []byte) (response proto.Message)
+type FastReceiver func(message []byte) (response proto.Message)
 
-// ReceiveQuickly passes messages of a stream to quick if they arrive while its handler waits for one. It does nothing for a
+// SetFastReceiver passes messages of a stream to fast if they arrive while its handler waits for one. It does nothing for a
 // call in this process.
-func (m *Reply) ReceiveQuickly(quick QuickReceive) {
+func (m *Reply) SetFastReceiver(fast FastReceiver) {
 	if call := m.call; call != nil && call.stream != nil {
 		call.conn.mu.Lock()
 		defer call.conn.mu.Unlock()
-		call.stream.quick = quick
+		call.stream.fast = fast
 	}
 }
 
@@ -236,14 +237,14 @@ func (st *stream) receiveNow(message []byte) bool {
 	call, c := st.call, st.call.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if st.quick == nil || !st.idle || len(st.messages) > 0 || !call.fits(smallBytes) {
+	if st.fast == nil || !st.idle || len(st.messages) > 0 || !call.fits(smallBytes) {
 		return false
 	}
 	// Reserve the send windows for the response.
 	call.sending = true
 	c.sendable -= smallBytes + prefixBytes
 	c.mu.Unlock()
-	response := st.quick(message)
+	response := st.fast(message)
 	size := proto.Size(response)
 	c.mu.Lock()
 	if c.sendable == 0 { // other calls may wait for the reserved window
@@ -265,5 +266,5 @@ func (st *stream) receiveNow(message []byte) bool {
 	return true
 }
 
-// errLargeResponse says that the response of a [QuickReceive] is too large.
+// errLargeResponse says that the response of a [FastReceiver] is too large.
 var errLargeResponse = status.Error(codes.Internal, "the response is too large to be sent at once")

@@ -87,14 +87,14 @@ func TestTasksGoOn(t *testing.T) {
 	for n := 1; n <= 50; n++ {
 		calls[5].Wake()
 		w.await("a message of the third stream", func() bool {
-			all, err := messages(w.answers[5].data)
+			all, err := messages(w.responseFrames[5].data)
 			return err == nil && len(all) == n
 		})
 	}
-	if len(w.answers[1].data)+len(w.answers[3].data) > 0 {
+	if len(w.responseFrames[1].data)+len(w.responseFrames[3].data) > 0 {
 		t.Error("a stream that must wait sent a message")
 	}
 	close(release)
 	w.WriteWindowUpdate(1, 1<<20)
-	w.await("the messages of the others", func() bool { return len(w.answers[1].data) > 1000 && len(w.answers[3].data) > 1000 })
+	w.await("the messages of the others", func() bool { return len(w.responseFrames[1].data) > 1000 && len(w.responseFrames[3].data) > 1000 })
 }

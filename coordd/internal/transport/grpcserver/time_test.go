@@ -128,7 +128,7 @@ func TestSilentClientIsDisconnected(t *testing.T) {
 func TestTooManyPings(t *testing.T) {
 	_, address := listen(t, testConfig(), echo{})
 	w := dial(t, address)
-	for range maxStrikes + 2 {
+	for range maxPingStrikes + 2 {
 		w.WritePing(false, [8]byte{1})
 	}
 	if got := w.untilClosed(); got != http2.ErrCodeEnhanceYourCalm || w.reason != "too_many_pings" {

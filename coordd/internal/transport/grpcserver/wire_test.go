@@ -29,7 +29,7 @@ const testLimit = time.Minute
 func testConfig() Config {
 	return Config{
 		Logger:          slog.New(slog.DiscardHandler),
-		MaxRequestBytes: 1 << 20, MaxHeaderBytes: 16 << 10, MaxUnfinished: 16 << 20, MaxUnsent: 16 << 20,
+		MaxRequestBytes: 1 << 20, MaxHeaderBytes: 16 << 10, MaxPartialRequests: 16 << 20, MaxUnsent: 16 << 20,
 	}
 }
 
@@ -68,18 +68,18 @@ func serve(t testing.TB, s interface{ Serve(net.Listener) error }) string {
 type wire struct {
 	testing.TB
 	*http2.Framer
-	conn    net.Conn
-	encoder *hpack.Encoder
-	block   bytes.Buffer
-	decoder *hpack.Decoder
-	window  int64 // send window of the connection
-	initial int64 // initial send window of a stream
-	answers map[uint32]*answer
-	acks    int // acknowledged settings
-	pongs   [][8]byte
-	away    *http2.GoAwayFrame // the last one; nil: none
-	reason  string             // text in away
-	lazy    bool               // does not widen the server's windows
+	conn           net.Conn
+	encoder        *hpack.Encoder
+	block          bytes.Buffer
+	decoder        *hpack.Decoder
+	window         int64 // send window of the connection
+	initial        int64 // initial send window of a stream
+	responseFrames map[uint32]*answer
+	acks           int // acknowledged settings
+	pongs          [][8]byte
+	away           *http2.GoAwayFrame // the last one; nil: none
+	reason         string             // text in away
+	lazy           bool               // does not widen the server's windows
 }
 
 // answer is what the client has received on a stream.
@@ -121,7 +121,7 @@ func connect(t testing.TB, address string) *wire {
 }
 
 func newWire(t testing.TB, conn net.Conn) *wire {
-	w := &wire{TB: t, conn: conn, Framer: http2.NewFramer(conn, conn), window: 65535, initial: 65535, answers: map[uint32]*answer{}}
+	w := &wire{TB: t, conn: conn, Framer: http2.NewFramer(conn, conn), window: 65535, initial: 65535, responseFrames: map[uint32]*answer{}}
 	w.AllowIllegalWrites = true
 	w.encoder = hpack.NewEncoder(&w.block)
 	w.decoder = hpack.NewDecoder(4096, nil)
@@ -154,7 +154,7 @@ func (w *wire) encode(fields ...hpack.HeaderField) []byte {
 // open begins a stream.
 func (w *wire) open(id uint32, ended bool, fields ...hpack.HeaderField) *answer {
 	a := &answer{window: w.initial}
-	w.answers[id] = a
+	w.responseFrames[id] = a
 	block := w.encode(fields...)
 	n := min(len(block), frameBytes)
 	w.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block[:n], EndHeaders: n == len(block), EndStream: ended})
@@ -183,7 +183,7 @@ func (w *wire) read() error {
 		return io.EOF
 	}
 	id := frame.Header().StreamID
-	a := w.answers[id]
+	a := w.responseFrames[id]
 	if a == nil {
 		a = &answer{}
 	}
@@ -194,7 +194,7 @@ func (w *wire) read() error {
 			return nil
 		}
 		if n, ok := f.Value(http2.SettingInitialWindowSize); ok {
-			for _, a := range w.answers {
+			for _, a := range w.responseFrames {
 				a.window += int64(n) - w.initial
 			}
 			w.initial = int64(n)

@@ -25,33 +25,33 @@ var (
 type method[Q, R any] func(coordpb.PeerClient, context.Context, Q, ...grpc.CallOption) (R, error)
 
 // ask makes one request on a connection of its own. It tells no logs, so no member refuses it because of them.
-func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call method[Q, R], request Q) Answer[R] {
+func ask[Q, R any](ctx context.Context, self Self, m *coordpb.Member, call method[Q, R], request Q) Result[R] {
 	self.Logs = nil
 	conn, err := self.dial(m.Id, m.PeerUrls)
 	if err != nil {
-		return Answer[R]{From: m, Err: err}
+		return Result[R]{From: m, Err: err}
 	}
 	defer conn.Close()
 	response, err := call(coordpb.NewPeerClient(conn), ctx, request)
-	return Answer[R]{m, response, err}
+	return Result[R]{m, response, err}
 }
 
-// Answer is what a member has answered. Response is nil after an error.
-type Answer[R any] struct {
+// Result is what a member has answered. Response is nil after an error.
+type Result[R any] struct {
 	From     *coordpb.Member
 	Response R
 	Err      error
 }
 
-// Meeting is the answer to Meet.
-type Meeting = Answer[*coordpb.MembersResponse]
+// HandshakeResult is the result of Handshake.
+type HandshakeResult = Result[*coordpb.MembersResponse]
 
 // askAll sends a request to all members at once, and yields each answer when it comes.
-func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, call method[Q, R], request Q) iter.Seq[Answer[R]] {
-	return func(yield func(Answer[R]) bool) {
+func askAll[Q, R any](ctx context.Context, self Self, all []*coordpb.Member, call method[Q, R], request Q) iter.Seq[Result[R]] {
+	return func(yield func(Result[R]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		answers := make(chan Answer[R], len(all))
+		answers := make(chan Result[R], len(all))
 		for _, m := range all {
 			go func() { answers <- ask(ctx, self, m, call, request) }()
 		}
@@ -80,9 +80,9 @@ func Members(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, acc
 	return nil, fmt.Errorf("%w: %w", ErrNoAnswer, unreached)
 }
 
-// Meet calls members, or machines that wait for their cluster. It returns the answers in the order of asked.
-func Meet(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, r *coordpb.MembersRequest) []Meeting {
-	all := make([]Meeting, len(asked))
+// Handshake calls members, or machines that wait for their cluster. It returns the answers in the order of asked.
+func Handshake(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, r *coordpb.MembersRequest) []HandshakeResult {
+	all := make([]HandshakeResult, len(asked))
 	for a := range askAll(ctx, Self{TLS: secure}, asked, coordpb.PeerClient.Members, r) {
 		all[slices.Index(asked, a.From)] = a
 	}
@@ -91,7 +91,7 @@ func Meet(ctx context.Context, secure ClientTLS, asked []*coordpb.Member, r *coo
 
 // AskHasRun asks the other members of a cluster whether s has run in it before, and yields each answer when it comes. Its
 // error is [ErrRemoved] if the member knows that s was removed.
-func (s Self) AskHasRun(ctx context.Context, members []*coordpb.Member) iter.Seq[Answer[*coordpb.HasRunResponse]] {
+func (s Self) AskHasRun(ctx context.Context, members []*coordpb.Member) iter.Seq[Result[*coordpb.HasRunResponse]] {
 	others := slices.DeleteFunc(slices.Clone(members), func(m *coordpb.Member) bool { return m.Id == s.MemberID })
 	return askAll(ctx, s, others, coordpb.PeerClient.HasRun, &coordpb.HasRunRequest{})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// A store travels in chunks: first its description, then the data, at last their SHA-256. The leader pushes it to a
+// A snapshot travels in chunks: first its description, then the data, at last their SHA-256. The leader pushes it to a
 // follower (snapshot.go); observers and members that are being rebuilt pull it (store.go).
 
 const (
@@ -29,13 +29,13 @@ const (
 )
 
 var (
-	// ErrSuspect stops this member from sending its store while the store may be damaged. It would
+	// ErrSuspect stops this member from sending its snapshot while the store may be damaged. It would
 	// replace the sound store of a lagging follower, and the sound stores could then be the minority in
 	// the next comparison.
-	ErrSuspect = errors.New("coordd: this member does not send its store, because the alarm CORRUPT is raised for it")
+	ErrSuspect = errors.New("coordd: this member does not send a snapshot, because the alarm CORRUPT is raised for it")
 
-	errStuck      = errors.New("the other member stopped the transfer of the store")
-	errUnfinished = status.Error(codes.InvalidArgument, "peer: the store ended without a checksum")
+	errStuck      = errors.New("the other member stopped the transfer of the snapshot")
+	errUnfinished = status.Error(codes.InvalidArgument, "peer: the snapshot ended without a checksum")
 )
 
 // openSnapshot opens the newest durable state, to send it. That must end at the entry atLeast or later.
@@ -73,7 +73,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(data []byte) (int, error) { return f(data) }
 
-// sendChunks sends a store and its checksum.
+// sendChunks sends a snapshot and its checksum.
 func sendChunks(store io.WriterTo, send func(data, sum []byte) error) (sent int64, err error) {
 	sum := sha256.New()
 	w := bufio.NewWriterSize(writerFunc(func(data []byte) (int, error) {
@@ -98,7 +98,7 @@ type chunk interface {
 	GetSha256() []byte
 }
 
-// incoming is a store that arrives: each call returns the next chunk of its data.
+// incoming is a snapshot that arrives: each call returns the next chunk of its data.
 type incoming func() (chunk, error)
 
 // WriteTo writes the data to w. It fails if there are none, or if they do not match their checksum.
@@ -116,9 +116,9 @@ func (next incoming) WriteTo(w io.Writer) (received int64, err error) {
 			return received, err
 		case len(c.GetSha256()) == 0:
 		case received == 0:
-			return 0, status.Error(codes.InvalidArgument, "peer: the store is empty")
+			return 0, status.Error(codes.InvalidArgument, "peer: the snapshot is empty")
 		case !bytes.Equal(sum.Sum(nil), c.GetSha256()):
-			return received, status.Errorf(codes.DataLoss, "peer: checksum mismatch in a store of %d bytes: got %x, sent %x",
+			return received, status.Errorf(codes.DataLoss, "peer: checksum mismatch in a snapshot of %d bytes: got %x, sent %x",
 				received, sum.Sum(nil), c.GetSha256())
 		default:
 			return received, nil
@@ -126,7 +126,7 @@ func (next incoming) WriteTo(w io.Writer) (received int64, err error) {
 	}
 }
 
-// receive writes a store to a temporary file, and calls commit if it is complete. It calls progress after each chunk. It
+// receive writes a snapshot to a temporary file, and calls commit if it is complete. It calls progress after each chunk. It
 // logs after each tenth of total, but at most every 64 MiB. A total of 0 means that the size is unknown.
 func (s *Self) receive(store io.WriterTo, total int64, progress func(), commit func(*snap.Receiver) error) error {
 	file, err := s.Snaps.Receive()
@@ -139,7 +139,7 @@ func (s *Self) receive(store io.WriterTo, total int64, progress func(), commit f
 		defer progress()
 		if file.Written()-logged >= max(total/10, progressBytes) {
 			logged = file.Written()
-			s.Logger.Info("receiving a store", "bytes", logged, "of_about", total)
+			s.Logger.Info("receiving a snapshot", "bytes", logged, "of_about", total)
 		}
 		return file.Write(data)
 	}))

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// maxMessageBytes bounds one gRPC message: a chunk of a store, or a MsgApp with the largest entry, which has
+	// maxMessageBytes bounds one gRPC message: a chunk of a snapshot, or a MsgApp with the largest entry, which has
 	// a request of at most 64 MiB and its headers.
 	maxMessageBytes = 65 << 20
 	// redialDelay and maxRedialDelay are short, because a member that returns must be reachable within 200 ms. A
@@ -145,7 +145,7 @@ func dialPlain(ctx context.Context, u *url.URL) (net.Conn, error) {
 	return conn, err
 }
 
-// goneAttempts is how often Gone tests whether a member still listens, with a pause of
+// goneAttempts is how often Gone tests whether a member still listens, with a delay of
 // redialDelay before each test. One test is not enough: a process that ends closes its
 // connections before its listeners.
 const goneAttempts = 10

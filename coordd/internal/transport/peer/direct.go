@@ -46,23 +46,23 @@ const (
 	keptBytes = 4 * batchBytes
 )
 
-// offer is a stream that expects a connection.
-type offer struct {
+// pendingDial is a stream that expects a connection.
+type pendingDial struct {
 	ctx   context.Context // of the stream
 	taken chan *directReader
 }
 
-// offer returns the ticket for a stream's connection, which is valid once until the stream ends.
-func (s *Server) offer(ctx context.Context) (string, *offer) {
-	ticket, o := rand.Text(), &offer{ctx, make(chan *directReader, 1)}
-	s.offers.Store(ticket, o)
-	context.AfterFunc(ctx, func() { s.offers.Delete(ticket) })
+// issueTicket returns the ticket for a stream's connection, which is valid once until the stream ends.
+func (s *Server) issueTicket(ctx context.Context) (string, *pendingDial) {
+	ticket, o := rand.Text(), &pendingDial{ctx, make(chan *directReader, 1)}
+	s.pendingDials.Store(ticket, o)
+	context.AfterFunc(ctx, func() { s.pendingDials.Delete(ticket) })
 	return ticket, o
 }
 
 // ServeHTTP makes an HTTP connection the one of the stream whose ticket it has.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	offered, ok := s.offers.LoadAndDelete(r.Header.Get(ticketKey))
+	offered, ok := s.pendingDials.LoadAndDelete(r.Header.Get(ticketKey))
 	if !ok {
 		http.Error(w, "this port is for the other members of the cluster", http.StatusNotFound)
 		return
@@ -72,7 +72,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	o := offered.(*offer)
+	o := offered.(*pendingDial)
 	context.AfterFunc(o.ctx, func() { conn.Close() })
 	o.taken <- &directReader{r: bufio.NewReaderSize(buffered, 32<<10)}
 	_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", directProtocol) // a failure ends the caller's stream

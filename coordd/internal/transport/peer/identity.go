@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -40,8 +39,8 @@ type Self struct {
 	Logger              *slog.Logger
 	TLS                 ClientTLS     // for calls to https:// and unixs:// URLs
 	Store               *kvcore.Store // nil in a rebuild
-	Snaps               *snap.Dir     // gets received stores
-	// StuckAfter is how long the transfer of a store may make no progress before it is aborted.
+	Snaps               *snap.Dir     // gets snapshots
+	// StuckAfter is how long the transfer of a snapshot may make no progress before it is aborted.
 	StuckAfter time.Duration
 }
 
@@ -101,10 +100,16 @@ func incomingID(ctx context.Context, key string) (uint64, error) {
 // authenticate returns the calling member. It rejects a call for another cluster or another member, or with an invalid
 // caller. Its errors are gRPC statuses.
 func (s *Server) authenticate(ctx context.Context) (from uint64, err error) {
-	cluster, badCluster := incomingID(ctx, clusterKey)
-	from, badFrom := incomingID(ctx, fromKey)
-	to, badTo := incomingID(ctx, toKey)
-	if err := cmp.Or(badCluster, badFrom, badTo); err != nil {
+	cluster, err := incomingID(ctx, clusterKey)
+	if err != nil {
+		return 0, refusal(err)
+	}
+	from, err = incomingID(ctx, fromKey)
+	if err != nil {
+		return 0, refusal(err)
+	}
+	to, err := incomingID(ctx, toKey)
+	if err != nil {
 		return 0, refusal(err)
 	}
 	if err := s.Check(cluster, from, to, incomingLogs(ctx)); err != nil {
@@ -127,7 +132,7 @@ func (s *Server) Check(cluster, from, to uint64, logs member.Logs) (err error) {
 	case s.Removed(from):
 		return ErrRemoved
 	case len(logs) > 0:
-		err = s.Meet(from, logs)
+		err = s.OnHandshake(from, logs)
 	}
 	if err != nil {
 		return refusal(err)

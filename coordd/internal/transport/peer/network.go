@@ -24,7 +24,7 @@ type Network struct {
 func (n Network) Members(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []*coordpb.MembersResponse, tlsErr error) {
 	ctx, cancel := context.WithTimeout(ctx, n.MembersTimeout)
 	defer cancel()
-	for _, a := range Meet(ctx, n.TLS, member.At(urls), r) {
+	for _, a := range Handshake(ctx, n.TLS, member.At(urls), r) {
 		answers = append(answers, a.Response)
 		if why := TLSFailure(a.Err); why != "" && tlsErr == nil {
 			tlsErr = fmt.Errorf("%s: %s", a.From.GetName(), why)

@@ -55,7 +55,7 @@ type receiver struct {
 	dir     *snap.Dir
 	stepped chan *raftpb.Message
 	step    func(context.Context, *raftpb.Message) error
-	refuses bool // raft refuses received stores
+	refuses bool // raft refuses snapshots
 	store   *kvcore.Store
 	called  chan call
 	hungUp  chan uint64
@@ -111,8 +111,8 @@ func (r *receiver) start() {
 		Removed:      func(id uint64) bool { return id == eve || id == alice && r.aliceRemoved.Load() },
 	}
 	coordpb.RegisterPeerServer(r.server, server)
-	accepts := clientconn.Accepts{Clear: true, GRPC: true, HTTP: true}
-	splitter := clientconn.NewSplitter(listener, accepts, nil, slog.New(slog.DiscardHandler))
+	accepts := clientconn.Protocols{Clear: true, GRPC: true, HTTP: true}
+	splitter := clientconn.NewMux(listener, accepts, nil, slog.New(slog.DiscardHandler))
 	var hijacked sync.Map // connections by their remote address
 	r.http = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if r.onlyGRPC.Load() {

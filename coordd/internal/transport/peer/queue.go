@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// Bounds of one member's queue. An empty lane accepts one message of any size. Queued MsgApp
+// Bounds of one member's queue. An empty fifo accepts one message of any size. Queued MsgApp
 // messages share their entries with raft's log, so a full queue needs little extra memory.
 const (
 	// bulkMessages and bulkBytes bound MsgApp and MsgProp. Messages beyond the bound are dropped.
@@ -38,8 +38,8 @@ type messageStream interface {
 type queue struct {
 	mu      sync.Mutex
 	changed sync.Cond
-	control lane
-	bulk    lane
+	control fifo
+	bulk    fifo
 	stream  messageStream // nil while not connected
 	since   time.Time     // when stream was attached
 	closed  bool
@@ -101,7 +101,7 @@ func (q *queue) next() (messageStream, []*raftpb.Message) {
 	}
 	var batch []*raftpb.Message
 	bytes := 0
-	for _, l := range []*lane{&q.control, &q.bulk} {
+	for _, l := range []*fifo{&q.control, &q.bulk} {
 		for len(l.waiting) > 0 && (bytes == 0 || bytes+l.waiting[0].size <= batchBytes) {
 			e := l.pop()
 			batch = append(batch, e.message)
@@ -141,7 +141,7 @@ func (q *queue) detach(stream messageStream) {
 		return
 	}
 	q.stream, q.since = nil, time.Time{}
-	q.bulk = lane{}
+	q.bulk = fifo{}
 	for len(q.control.waiting) > offlineMessages {
 		q.control.pop()
 	}
@@ -161,7 +161,7 @@ func (q *queue) activeSince() time.Time {
 }
 
 // isBulk reports whether a message may have log entries and so be large. Empty MsgApp messages use
-// the same lane, because their order matters.
+// the same fifo, because their order matters.
 func isBulk(m *raftpb.Message) bool {
 	t := m.GetType()
 	return t == raftpb.MsgApp || t == raftpb.MsgProp
@@ -173,22 +173,22 @@ type queued struct {
 	size    int
 }
 
-// lane is a first-in, first-out list with its total size.
-type lane struct {
+// fifo is a first-in, first-out list with its total size.
+type fifo struct {
 	waiting []queued
 	bytes   int
 }
 
-func (l *lane) fits(e queued, messages, bytes int) bool {
+func (l *fifo) fits(e queued, messages, bytes int) bool {
 	return len(l.waiting) == 0 || len(l.waiting) < messages && l.bytes+e.size <= bytes
 }
 
-func (l *lane) push(e queued) {
+func (l *fifo) push(e queued) {
 	l.waiting = append(l.waiting, e)
 	l.bytes += e.size
 }
 
-func (l *lane) pop() queued {
+func (l *fifo) pop() queued {
 	e := l.waiting[0]
 	l.waiting[0] = queued{} // release the entries' memory
 	l.waiting = l.waiting[1:]

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -22,7 +21,7 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// reopenDelay is the pause before a broken or rejected stream is opened again.
+// reopenDelay is the delay before a broken or rejected stream is opened again.
 const reopenDelay = 50 * time.Millisecond
 
 // sender manages the connection, queue and goroutines for one other member.
@@ -43,7 +42,7 @@ type sender struct {
 	running sync.WaitGroup
 }
 
-// newSender starts two goroutines: connect keeps a stream open, and write sends messages on it. Each store
+// newSender starts two goroutines: connect keeps a stream open, and write sends messages on it. Each snapshot
 // has another one, and a stream of its own.
 func newSender(ctx context.Context, c *Config, id uint64, urls []string) (*sender, error) {
 	conn, err := c.dial(id, urls)
@@ -76,16 +75,16 @@ func (s *sender) stop() {
 	s.conn.Close()
 }
 
-// startSnapshot sends the store in the background, unless one is being sent.
+// startSnapshot sends the snapshot in the background, unless one is being sent.
 func (s *sender) startSnapshot(m *raftpb.Message) (started bool) {
 	if !s.sendingSnapshot.CompareAndSwap(false, true) {
 		return false
 	}
 	s.running.Go(func() {
-		err := s.sendStore(m)
+		err := s.sendSnapshot(m)
 		if err != nil {
-			s.log.Warn("cannot send the store to the member", "error", err)
-			retry.Sleep(s.ctx, snapshotPause)
+			s.log.Warn("cannot send the snapshot to the member", "error", err)
+			retry.Sleep(s.ctx, snapshotBackoff)
 		}
 		s.sendingSnapshot.Store(false)
 		s.config.ReportSnapshot(s.id, err == nil)
@@ -164,5 +163,11 @@ func (s *sender) stream() (opened bool, err error) {
 	s.queue.attach(to, time.Now())
 	defer s.queue.detach(to)
 	err = stream.RecvMsg(new(coordpb.MessagesEnd))
-	return true, cmp.Or(context.Cause(ctx), err, io.EOF)
+	if ctx.Err() != nil {
+		return true, context.Cause(ctx)
+	}
+	if err != nil {
+		return true, err
+	}
+	return true, io.EOF
 }

@@ -25,17 +25,17 @@ import (
 // members with PermissionDenied, and invalid messages with InvalidArgument.
 type Server struct {
 	Self
-	// PeerServer answers the requests that are not about stores or streams. [Caller] returns the member that sent a
+	// PeerServer answers the requests that are not about snapshots or streams. [Caller] returns the member that sent a
 	// request, except for Members and MemberReplace. Errors that are no gRPC status are sent as Unavailable.
 	coordpb.PeerServer
 	// Step passes a message to raft. It may block to slow down the sender. An error ends the stream, and
 	// the sender opens another one, so return nil for a message that raft merely ignores.
 	Step func(ctx context.Context, m *raftpb.Message) error
-	// StepSnapshot passes the MsgSnap of a store to raft, after the store is durable in Snaps. It reports whether raft wants
-	// the store. An unwanted store is removed.
+	// StepSnapshot passes the MsgSnap of a snapshot to raft, after it is durable in Snaps. It reports whether raft wants
+	// it. An unwanted snapshot is removed.
 	StepSnapshot func(m *raftpb.Message) (wanted bool, err error)
-	// Meet is called with the logs that a calling member knows. An error refuses the call.
-	Meet func(from uint64, logs member.Logs) error
+	// OnHandshake is called with the logs that a calling member knows. An error refuses the call.
+	OnHandshake func(from uint64, logs member.Logs) error
 	// Called is called when a member opens a message stream, with what it says about its address.
 	Called func(from uint64, o Origin)
 	// HungUp is called when a member has broken its stream; Step gets no more messages from that stream.
@@ -49,15 +49,15 @@ type Server struct {
 	Observers *Observers     // gets what the fed observers tell
 	Source    *Source        // of this server if it is an observer, else nil
 
-	offers sync.Map // by ticket: streams that expect a connection for their messages
+	pendingDials sync.Map // by ticket: streams that expect a connection for their messages
 
-	// One store at a time travels from and to each member. This bounds the disk space and the history that transfers
+	// One snapshot at a time travels from and to each member. This bounds the disk space and the history that transfers
 	// use.
-	installing sync.Map // members that are sending a store to this one
+	installing sync.Map // members that are sending a snapshot to this one
 	sending    sync.Map // rebuilding members and observers that are receiving this member's store
 
-	// deciding is held from the commit of a received store until raft has decided whether it wants it.
-	// Otherwise, the decision on one caller's message could remove another caller's store of the same
+	// deciding is held from the commit of a received snapshot until raft has decided whether it wants it.
+	// Otherwise, the decision on one caller's message could remove another caller's snapshot of the same
 	// position.
 	deciding sync.Mutex
 }
@@ -88,7 +88,7 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 	if s.Displaced(from, origin) {
 		return ErrDisplaced
 	}
-	ticket, offer := s.offer(ctx)
+	ticket, offer := s.issueTicket(ctx)
 	if err := stream.SendHeader(metadata.Pairs(ticketKey, ticket)); err != nil { // tells the caller that it is accepted
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *Server) Messages(stream grpc.ClientStreamingServer[coordpb.MessageBatch
 		for _, data := range batch.GetMessages() {
 			m, err := decodeMessage(data, from, s.MemberID)
 			if err == nil && m.GetType() == raftpb.MsgSnap {
-				err = errors.New("MsgSnap without a store")
+				err = errors.New("MsgSnap without a snapshot")
 			}
 			if err != nil {
 				return status.Errorf(codes.InvalidArgument, "peer: message from member %x: %v", from, err)

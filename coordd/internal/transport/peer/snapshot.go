@@ -17,15 +17,15 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// snapshotPause is the pause after a failed transfer of a store. Raft requests the next attempt
-// at once; without the pause, a member with a full disk would get the beginning of the store
+// snapshotBackoff is the delay after a failed transfer of a snapshot. Raft requests the next attempt
+// at once; without the delay, a member with a full disk would get the beginning of the snapshot
 // again and again.
-const snapshotPause = time.Second
+const snapshotBackoff = time.Second
 
-// sendStore sends the newest store, or only the part that the member lacks. The store may be
+// sendSnapshot sends the newest snapshot, or only the part that the member lacks. It may be
 // newer than m requests. It returns nil after the member has the store durably and has passed
 // the message to its raft.
-func (s *sender) sendStore(m *raftpb.Message) error {
+func (s *sender) sendSnapshot(m *raftpb.Message) error {
 	snapshot, err := s.config.openSnapshot(m.GetSnapshot().GetMetadata().GetIndex())
 	if err != nil {
 		return fmt.Errorf("open: %w", err)
@@ -36,9 +36,9 @@ func (s *sender) sendStore(m *raftpb.Message) error {
 		Index: &snapshot.Index, Term: &snapshot.Term, ConfState: snapshot.ConfState,
 	}}
 	first := &coordpb.SnapshotChunk{Message: encode(m)[0], Total: snapshot.Size()}
-	content, what := io.WriterTo(snapshot), "whole store"
+	content, what := io.WriterTo(snapshot), "snapshot"
 	if delta, ok := missing(snapshot, s.askHeld()); ok {
-		first.Total, first.Delta, content, what = 0, true, delta, "missing part of the store"
+		first.Total, first.Delta, content, what = 0, true, delta, "delta"
 	}
 	sent, err := s.transfer(first, content)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s *sender) askHeld() *coordpb.StorePositionResponse {
 	defer cancel()
 	held, err := s.client.StorePosition(ctx, &coordpb.StorePositionRequest{})
 	if err != nil {
-		s.log.Warn("the member does not report its revision; sending the whole store", "error", err)
+		s.log.Warn("the member does not report its revision; sending a full snapshot", "error", err)
 	}
 	return held
 }
@@ -84,7 +84,7 @@ func (s *sender) transfer(first *coordpb.SnapshotChunk, content io.WriterTo) (se
 	return sent, err
 }
 
-// InstallSnapshot receives a store, or the part that this member lacks. If this member's own disk causes an
+// InstallSnapshot receives a snapshot, or the part that this member lacks. If this member's own disk causes an
 // error, this member logs it too, because its operator must fix it.
 func (s *Server) InstallSnapshot(stream grpc.ClientStreamingServer[coordpb.SnapshotChunk, coordpb.SnapshotInstalled]) error {
 	from, err := s.authenticate(stream.Context())
@@ -92,7 +92,7 @@ func (s *Server) InstallSnapshot(stream grpc.ClientStreamingServer[coordpb.Snaps
 		return err
 	}
 	if _, busy := s.installing.LoadOrStore(from, true); busy {
-		return status.Errorf(codes.ResourceExhausted, "peer: already receiving a store from member %x", from)
+		return status.Errorf(codes.ResourceExhausted, "peer: already receiving a snapshot from member %x", from)
 	}
 	defer s.installing.Delete(from)
 	first, err := stream.Recv()
@@ -107,18 +107,18 @@ func (s *Server) InstallSnapshot(stream grpc.ClientStreamingServer[coordpb.Snaps
 		err = fmt.Errorf("the first chunk has %s, not MsgSnap", m.GetType())
 	}
 	if err != nil {
-		return status.Errorf(codes.InvalidArgument, "peer: store from member %x: %v", from, err)
+		return status.Errorf(codes.InvalidArgument, "peer: snapshot from member %x: %v", from, err)
 	}
 	store := incoming(func() (chunk, error) {
 		c, err := stream.Recv()
 		if len(c.GetMessage()) > 0 {
-			err = status.Error(codes.InvalidArgument, "peer: unexpected second raft message in a store")
+			err = status.Error(codes.InvalidArgument, "peer: unexpected second raft message in a snapshot")
 		}
 		return c, err
 	})
 	err = s.receive(store, first.GetTotal(), func() {}, func(file *snap.Receiver) error { return s.decide(m, file, first.GetDelta()) })
 	if _, known := status.FromError(err); !known { // only errors of the disk are no status
-		s.Logger.Warn("cannot receive a store from another member", "error", err)
+		s.Logger.Warn("cannot receive a snapshot from another member", "error", err)
 		err = status.Error(codes.Internal, err.Error())
 	}
 	if err != nil {
@@ -127,7 +127,7 @@ func (s *Server) InstallSnapshot(stream grpc.ClientStreamingServer[coordpb.Snaps
 	return stream.SendAndClose(&coordpb.SnapshotInstalled{})
 }
 
-// decide makes a received store durable and lets raft decide whether it wants the store.
+// decide makes a received snapshot durable and lets raft decide whether it wants the snapshot.
 func (s *Server) decide(m *raftpb.Message, file *snap.Receiver, delta bool) error {
 	at := snap.PositionOf(m.GetSnapshot().GetMetadata())
 	s.deciding.Lock()
@@ -135,7 +135,7 @@ func (s *Server) decide(m *raftpb.Message, file *snap.Receiver, delta bool) erro
 	if err := file.Commit(at, kindOf(delta)); err != nil {
 		return err
 	}
-	s.Logger.Info("received a store", "peer", hex(m.GetFrom()), "index", at.Index, "term", at.Term, "bytes", file.Written(), "delta", delta)
+	s.Logger.Info("received a snapshot", "peer", hex(m.GetFrom()), "index", at.Index, "term", at.Term, "bytes", file.Written(), "delta", delta)
 	wanted, err := s.StepSnapshot(m)
 	if !wanted {
 		err = errors.Join(err, s.Snaps.Discard(at))

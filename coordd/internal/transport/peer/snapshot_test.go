@@ -55,7 +55,7 @@ func TestSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(r.read("db"), contentOf(t, store, 0)) {
-		t.Error("the received store differs from the sent one")
+		t.Error("the received snapshot differs from the sent one")
 	}
 }
 
@@ -142,7 +142,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 	}
 }
 
-// A store that raft does not want is deleted. If it is unknown whether raft wants it, the store
+// A snapshot that raft does not want is deleted. If it is unknown whether raft wants it, the store
 // stays, because the log may begin after it.
 func TestSnapshotThatRaftRefuses(t *testing.T) {
 	t.Parallel()
@@ -170,13 +170,13 @@ func TestSnapshotThatRaftRefuses(t *testing.T) {
 				t.Errorf("wrong snapshot report %+v", got)
 			}
 			if r.empty() != tc.refuses {
-				t.Errorf("the received store was deleted: %t", r.empty())
+				t.Errorf("the received snapshot was deleted: %t", r.empty())
 			}
 		})
 	}
 }
 
-// A member that has the beginning of the store gets only the missing part.
+// A member that has the beginning of the snapshot gets only the missing part.
 func TestDelta(t *testing.T) {
 	sent, closed := storeOf(t, "a", "b", "c"), storeOf(t, "a")
 	closed.Close()
@@ -209,7 +209,7 @@ func TestDelta(t *testing.T) {
 	}
 }
 
-// A member that stops receiving a store does not block the sender for ever.
+// A member that stops receiving a snapshot does not block the sender for ever.
 func TestSnapshotToStuckMember(t *testing.T) {
 	t.Parallel()
 	r := newReceiver(t)

@@ -39,8 +39,8 @@ type SourceConfig struct {
 	// URLs returns the peer URLs of the preferred sources: members or other observers. Others returns those to try when none
 	// of them answers.
 	URLs, Others func() []string
-	// Patience is how long a source may have no leader before the observer tries another one.
-	Patience time.Duration
+	// LeaderTimeout is how long a source may have no leader before the observer tries another one.
+	LeaderTimeout time.Duration
 	// Observers describes this observer, which gets its entries from a URL, and those that it feeds.
 	Observers func(source string) []*coordv1.Observer
 }
@@ -114,8 +114,8 @@ func (s *Source) Run(ctx context.Context, node *raftnode.Node) error {
 	}
 }
 
-// following is the connection to one source.
-type following struct {
+// upstream is the connection to one source.
+type upstream struct {
 	*Source
 	node    *raftnode.Node
 	url     string
@@ -131,7 +131,7 @@ type following struct {
 const tellEvery = time.Second
 
 // Send implements messageStream. One goroutine calls it, at least for each heartbeat of the source.
-func (f *following) Send(b *coordpb.MessageBatch) error {
+func (f *upstream) Send(b *coordpb.MessageBatch) error {
 	request := &coordpb.ObserveRequest{Messages: b.GetMessages()}
 	if now := time.Now(); now.Sub(f.told) >= tellEvery {
 		f.told, request.Observers = now, f.config.Observers(f.url)
@@ -148,8 +148,8 @@ func (s *Source) follow(ctx context.Context, node *raftnode.Node, url string, sp
 	defer conn.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	f := &following{Source: s, node: node, url: url, sparing: sparing, client: coordpb.NewPeerClient(conn)}
-	f.silent = time.AfterFunc(s.config.Patience, func() { cancel(errSilent) })
+	f := &upstream{Source: s, node: node, url: url, sparing: sparing, client: coordpb.NewPeerClient(conn)}
+	f.silent = time.AfterFunc(s.config.LeaderTimeout, func() { cancel(errSilent) })
 	defer f.silent.Stop()
 	err = f.run(ctx)
 	switch {
@@ -163,7 +163,7 @@ func (s *Source) follow(ctx context.Context, node *raftnode.Node, url string, sp
 	return err
 }
 
-func (f *following) run(ctx context.Context) (err error) {
+func (f *upstream) run(ctx context.Context) (err error) {
 	if f.stream, err = f.client.Observe(ctx); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (f *following) run(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		f.silent.Reset(f.config.Patience)
+		f.silent.Reset(f.config.LeaderTimeout)
 		if err := f.compare(response); err != nil {
 			return err
 		}
@@ -192,7 +192,7 @@ func (f *following) run(ctx context.Context) (err error) {
 			defer f.queue.detach(f)
 		}
 		if response.GetStoreNeeded() {
-			if err := f.getStore(ctx); err != nil {
+			if err := f.getSnapshot(ctx); err != nil {
 				return err
 			}
 		}
@@ -210,7 +210,7 @@ func (f *following) run(ctx context.Context) (err error) {
 
 // compare fails with ErrOtherHistory if the observer came to another state than its source, and with errCircle if the
 // source gets its entries from this observer.
-func (f *following) compare(r *coordpb.ObserveResponse) error {
+func (f *upstream) compare(r *coordpb.ObserveResponse) error {
 	if f.theirs.Index != 0 {
 		switch own, err := f.config.Store.LinkAt(f.theirs.Index); {
 		case err == nil && own.Chain != f.theirs.Chain:
@@ -231,15 +231,15 @@ func (f *following) compare(r *coordpb.ObserveResponse) error {
 	return nil
 }
 
-// getStore gets the source's store, or what the observer lacks of it, and lets raft install it.
-func (f *following) getStore(ctx context.Context) error {
+// getSnapshot gets the source's store, or what the observer lacks of it, and lets raft install it.
+func (f *upstream) getSnapshot(ctx context.Context) error {
 	f.silent.Stop()
-	defer f.silent.Reset(f.config.Patience)
+	defer f.silent.Reset(f.config.LeaderTimeout)
 	held, err := f.config.held()
 	if err != nil {
 		return err
 	}
-	got, err := f.config.saveStore(ctx, f.client, &coordpb.StoreRequest{Held: held})
+	got, err := f.config.saveSnapshot(ctx, f.client, &coordpb.StoreRequest{Held: held})
 	if err != nil {
 		return fmt.Errorf("get its store: %w", err)
 	}

@@ -28,7 +28,7 @@ func TestCompareWithSource(t *testing.T) {
 	for index := range uint64(8) {
 		stores[0].Apply(index+2, 1, nil)
 	}
-	f := &following{Source: NewSource(SourceConfig{Self: Self{Store: stores[1]}})}
+	f := &upstream{Source: NewSource(SourceConfig{Self: Self{Store: stores[1]}})}
 	for i, step := range []struct {
 		heartbeat, applied, change uint64
 		want                       error

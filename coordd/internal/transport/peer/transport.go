@@ -1,9 +1,9 @@
 // Package peer connects the members of a cluster over gRPC (service coordpb.Peer). It carries raft
-// messages, whole stores, and requests to other members, such as lease questions to the leader.
+// messages, snapshots, and requests to other members, such as lease questions to the leader.
 //
 // [Transport] is the client side, [Server] the server side. For each other member, a Transport has one
 // connection with one message stream. A bounded queue feeds the stream; it drops messages rather than
-// block, because raft repeats what it needs. Heartbeats and votes have their own lane in the queue, ahead
+// block, because raft repeats what it needs. Heartbeats and votes have their own fifo in the queue, ahead
 // of log entries. Stores use other streams of the same connection. A member that already has the beginning
 // of a store gets only the missing part.
 //

@@ -1,5 +1,5 @@
 // Package tlsconfig makes TLS configurations from certificate files. Every handshake uses the
-// current content of the files, so certificates and authorities can be replaced without a restart.
+// current content of the files, so certificates and CAs can be replaced without a restart.
 package tlsconfig
 
 import (
@@ -24,7 +24,7 @@ import (
 type Config struct {
 	CertFile, KeyFile             string   // for a server
 	ClientCertFile, ClientKeyFile string   // for connections to servers; empty: CertFile and KeyFile
-	TrustedCAFile                 string   // empty: the system's authorities
+	TrustedCAFile                 string   // empty: the system's CAs
 	CRLFile                       string   // PEM or DER; empty: no revoked certificates
 	ClientCertAuth                bool     // clients must send a certificate; TrustedCAFile implies this
 	AllowedCN, AllowedHostname    []string // the accepted certificates of clients and servers; empty: all
@@ -49,7 +49,7 @@ type Source struct {
 	options Options
 
 	mu       sync.Mutex
-	current  *material
+	current  *credentials
 	reported string // last reported error, to log it only once
 }
 
@@ -65,7 +65,7 @@ func Open(c Config, o Options) (*Source, error) {
 // load returns the current content of the files. If the files cannot be read or used, it returns
 // the previous content. That happens, for example, while only one file of a pair has been
 // replaced.
-func (s *Source) load() *material {
+func (s *Source) load() *credentials {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.refresh(); err == nil {
@@ -120,16 +120,16 @@ func (s *Source) read() (contents, error) {
 	return c, nil
 }
 
-// material is the parsed content of the files. It is immutable.
-type material struct {
+// credentials is the parsed content of the files. It is immutable.
+type credentials struct {
 	read         contents
 	cert, client *tls.Certificate // nil where there is none
-	authorities  *x509.CertPool   // nil: the system's
+	cas          *x509.CertPool   // nil: the system's
 	revoked      map[string]bool  // serial numbers
 }
 
-func (c contents) parse(config *Config) (m *material, err error) {
-	m = &material{read: c}
+func (c contents) parse(config *Config) (m *credentials, err error) {
+	m = &credentials{read: c}
 	if m.cert, err = c.pair(config.CertFile, config.KeyFile); err != nil {
 		return nil, err
 	}
@@ -137,9 +137,9 @@ func (c contents) parse(config *Config) (m *material, err error) {
 		return nil, err
 	}
 	if name := config.TrustedCAFile; name != "" {
-		m.authorities = x509.NewCertPool()
-		if !m.authorities.AppendCertsFromPEM(c[name]) {
-			return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("it contains no certificate; give a PEM file with one or more authorities")}
+		m.cas = x509.NewCertPool()
+		if !m.cas.AppendCertsFromPEM(c[name]) {
+			return nil, &fs.PathError{Op: "read", Path: name, Err: errors.New("it contains no certificate; give a PEM file with one or more CAs")}
 		}
 	}
 	if name := config.CRLFile; name != "" {
@@ -213,13 +213,13 @@ func (s *Source) server(hello *tls.ClientHelloInfo, protocols []string) *tls.Con
 	m, config := s.load(), s.base()
 	config.NextProtos = protocols
 	config.Certificates = []tls.Certificate{*m.cert}
-	// A resumed session would still accept a certificate whose authority is no longer trusted.
+	// A resumed session would still accept a certificate whose CA is no longer trusted.
 	config.SessionTicketsDisabled = true
 	if !s.config.ClientCertAuth && s.config.TrustedCAFile == "" {
 		return config
 	}
 	config.ClientAuth = tls.RequireAndVerifyClientCert
-	config.ClientCAs = m.authorities
+	config.ClientCAs = m.cas
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		if err := m.accept(&s.config, state); err != nil || !s.options.CheckClientAddress {
 			return err
@@ -234,7 +234,7 @@ func (s *Source) server(hello *tls.ClientHelloInfo, protocols []string) *tls.Con
 func (s *Source) Client(serverName string) *tls.Config {
 	m, config := s.load(), s.base()
 	config.ServerName = serverName
-	config.RootCAs = m.authorities
+	config.RootCAs = m.cas
 	if cert := cmp.Or(m.client, m.cert); cert != nil {
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
@@ -255,7 +255,7 @@ func (s *Source) base() *tls.Config {
 }
 
 // accept rejects a verified certificate that is revoked or not allowed.
-func (m *material) accept(c *Config, state tls.ConnectionState) error {
+func (m *credentials) accept(c *Config, state tls.ConnectionState) error {
 	for _, cert := range state.PeerCertificates {
 		if m.revoked[cert.SerialNumber.String()] {
 			return fmt.Errorf("certificate of %s with serial number %x is revoked", cert.Subject, cert.SerialNumber)

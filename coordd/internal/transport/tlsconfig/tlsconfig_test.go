@@ -117,7 +117,7 @@ func TestCertificatesAreReplacedWhileServing(t *testing.T) {
 	next := certtest.NewAuthority(t, dir, "ca") // in the same file
 	next.Issue(t, dir, "server", "third", nil)
 	next.Issue(t, dir, "client", "someone", nil)
-	expect("after the authority was replaced", "third")
+	expect("after the CA was replaced", "third")
 	if _, err := shake(address, kept); err == nil {
 		t.Error("a client with only the old authority can still connect")
 	}
@@ -166,7 +166,7 @@ func TestClientCertificatesAreChecked(t *testing.T) {
 		lets, refuses []certtest.Pair
 	}{
 		"no authority":           {func(*tlsconfig.Config, *tlsconfig.Options) {}, []certtest.Pair{nobody, foreign, good}, nil},
-		"an authority":           {func(c *tlsconfig.Config, _ *tlsconfig.Options) { c.TrustedCAFile = ca.File }, []certtest.Pair{good, elsewhere}, []certtest.Pair{nobody, foreign}},
+		"a CA":                   {func(c *tlsconfig.Config, _ *tlsconfig.Options) { c.TrustedCAFile = ca.File }, []certtest.Pair{good, elsewhere}, []certtest.Pair{nobody, foreign}},
 		"the system's authority": {func(c *tlsconfig.Config, _ *tlsconfig.Options) { c.ClientCertAuth = true }, nil, []certtest.Pair{nobody, good}},
 		"a common name": {func(c *tlsconfig.Config, _ *tlsconfig.Options) {
 			c.TrustedCAFile, c.AllowedCN = ca.File, []string{"x", "good"}
@@ -276,9 +276,9 @@ func TestExpiryIsLogged(t *testing.T) {
 	}
 }
 
-func TestSelfMadeCertificateLasts(t *testing.T) {
+func TestSelfSignedCertificateLasts(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "fixtures")
-	certFile, keyFile, err := tlsconfig.SelfMade(dir, []string{"127.0.0.1:1", "localhost:1"}, 1, discard)
+	certFile, keyFile, err := tlsconfig.SelfSigned(dir, []string{"127.0.0.1:1", "localhost:1"}, 1, discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +290,7 @@ func TestSelfMadeCertificateLasts(t *testing.T) {
 	if _, err := shake(address, open(t, tlsconfig.Config{TrustedCAFile: certFile}).Client("127.0.0.1")); err != nil {
 		t.Errorf("a client that trusts the certificate refuses it: %v", err)
 	}
-	if _, _, err := tlsconfig.SelfMade(dir, nil, 1, discard); err != nil {
+	if _, _, err := tlsconfig.SelfSigned(dir, nil, 1, discard); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := os.ReadFile(certFile); err != nil || !bytes.Equal(again, first) {
@@ -300,7 +300,7 @@ func TestSelfMadeCertificateLasts(t *testing.T) {
 	if err := os.Rename(expired.CertFile, certFile); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := tlsconfig.SelfMade(dir, nil, 1, discard); err != nil {
+	if _, _, err := tlsconfig.SelfSigned(dir, nil, 1, discard); err != nil {
 		t.Fatal(err)
 	}
 	open(t, tlsconfig.Config{CertFile: certFile, KeyFile: keyFile}) // the key matches

@@ -24,7 +24,7 @@ func fetch(t *testing.T, r *receiver, id, atLeast uint64) (*disk.Memory, *snap.D
 		t.Fatal(err)
 	}
 	self := peer.Self{Snaps: dir, ClusterID: cluster, MemberID: id, StuckAfter: time.Minute, Logger: slog.New(slog.DiscardHandler)}
-	p, err := self.FetchStore(t.Context(), &coordpb.Member{Id: bob, Name: "bob", PeerUrls: []string{"http://" + r.address}}, atLeast)
+	p, err := self.FetchSnapshot(t.Context(), &coordpb.Member{Id: bob, Name: "bob", PeerUrls: []string{"http://" + r.address}}, atLeast)
 	return fs, dir, p, err
 }
 

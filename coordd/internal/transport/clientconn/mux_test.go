@@ -21,22 +21,22 @@ import (
 )
 
 // both accepts what a client port without TLS accepts.
-var both = Accepts{Clear: true, GRPC: true, HTTP: true}
+var both = Protocols{Clear: true, GRPC: true, HTTP: true}
 
 // startSplitter serves gRPC health and an HTTP handler on one port and returns
 // its address.
-func startSplitter(t *testing.T, accepts Accepts, timeout time.Duration, bound int) (address string) {
+func startSplitter(t *testing.T, protocols Protocols, timeout time.Duration, bound int) (address string) {
 	t.Helper()
-	return startSplitterIn(t, nil, accepts, func(s *Splitter) { s.timeout, s.bound = timeout, bound })
+	return startSplitterIn(t, nil, protocols, func(s *Mux) { s.timeout, s.bound = timeout, bound })
 }
 
-func startSplitterIn(t *testing.T, places *Places, accepts Accepts, set func(*Splitter)) (address string) {
+func startSplitterIn(t *testing.T, limiter *ConnLimiter, protocols Protocols, set func(*Mux)) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := NewSplitter(l, accepts, places, slog.New(slog.DiscardHandler))
+	s := NewMux(l, protocols, limiter, slog.New(slog.DiscardHandler))
 	set(s)
 	rpc := grpc.NewServer()
 	grpc_health_v1.RegisterHealthServer(rpc, health.NewServer())
@@ -53,7 +53,7 @@ func startSplitterIn(t *testing.T, places *Places, accepts Accepts, set func(*Sp
 	serving.Go(func() { web.Serve(s.HTTP()) })
 	serving.Go(func() {
 		if err := s.Run(); err != nil {
-			t.Errorf("splitter: %v", err)
+			t.Errorf("mux: %v", err)
 		}
 	})
 	t.Cleanup(func() {
@@ -79,7 +79,7 @@ func checkGRPC(t *testing.T, address string, with credentials.TransportCredentia
 }
 
 func TestOnePortServesBoth(t *testing.T) {
-	address := startSplitter(t, both, handshakeTimeout, maxUndecided)
+	address := startSplitter(t, both, handshakeTimeout, maxPending)
 	checkGRPC(t, address, insecure.NewCredentials())
 	response, err := http.Post("http://"+address+"/somewhere", "text/plain", strings.NewReader("something"))
 	if err != nil {
@@ -114,7 +114,7 @@ func TestPrefaceInPiecesIsHTTP2(t *testing.T) {
 }
 
 func TestGarbageIsRefused(t *testing.T) {
-	address := startSplitter(t, both, handshakeTimeout, maxUndecided)
+	address := startSplitter(t, both, handshakeTimeout, maxPending)
 	for _, garbage := range []string{"\x16\x03\x01\x02\x00\x01\x00\x01", "PRI * HTTP/3.0\r\n\r\n", "hello\r\n\r\n", "PRI\r\n\r\n"} {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -151,9 +151,9 @@ func TestSilentClientsDoNotBlockOthers(t *testing.T) {
 }
 
 // Connections beyond the limit wait until another one is closed for any reason.
-func TestConnectionsTakePlaces(t *testing.T) {
-	places := NewPlaces(2, 2)
-	address := startSplitterIn(t, places, both, func(s *Splitter) { s.timeout = time.Hour })
+func TestConnectionsTakeSlots(t *testing.T) {
+	limiter := NewConnLimiter(2, 2)
+	address := startSplitterIn(t, limiter, both, func(s *Mux) { s.timeout = time.Hour })
 	silent, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -168,8 +168,8 @@ func TestConnectionsTakePlaces(t *testing.T) {
 	if _, err := io.WriteString(waiting, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if len(places.taken) != 2 {
-		t.Errorf("%d places are taken, want 2", len(places.taken))
+	if len(limiter.taken) != 2 {
+		t.Errorf("%d slots are taken, want 2", len(limiter.taken))
 	}
 	served.Close()
 	if _, err := http.ReadResponse(bufio.NewReader(waiting), nil); err != nil {
@@ -196,14 +196,14 @@ func dialHTTP(t *testing.T, address string) net.Conn {
 	return conn
 }
 
-func TestClosingEndsTheWaitForAPlace(t *testing.T) {
+func TestClosingEndsTheWaitForASlot(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	places := NewPlaces(1, 1)
-	places.taken <- struct{}{}
-	s := NewSplitter(l, both, places, slog.New(slog.DiscardHandler))
+	limiter := NewConnLimiter(1, 1)
+	limiter.taken <- struct{}{}
+	s := NewMux(l, both, limiter, slog.New(slog.DiscardHandler))
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run() }()
 	s.Close()
@@ -217,7 +217,7 @@ func TestClosingReleasesSilentClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := NewSplitter(l, both, nil, slog.New(slog.DiscardHandler))
+	s := NewMux(l, both, nil, slog.New(slog.DiscardHandler))
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run() }()
 	conn, err := net.Dial("tcp", l.Addr().String())
@@ -227,7 +227,7 @@ func TestClosingReleasesSilentClients(t *testing.T) {
 	defer conn.Close()
 	for {
 		s.mu.Lock()
-		n := len(s.undecided)
+		n := len(s.pending)
 		s.mu.Unlock()
 		if n == 1 {
 			break

@@ -39,48 +39,48 @@ const (
 	scrapeTimeout = 30 * time.Second
 )
 
-// jsonAnswer is the answer to one call. It reserves room for a message until the message is
+// jsonResponse is the answer to one call. It reserves memory for a message until the message is
 // written.
-type jsonAnswer struct {
+type jsonResponse struct {
 	http.ResponseWriter
-	room  *clientconn.Shares[string]
-	whose string
-	taken int
+	budget   *clientconn.ClientLimiter[string]
+	clientID string
+	taken    int
 }
 
-func (a *jsonAnswer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *jsonResponse) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // FlushError is called after each message of a stream.
-func (a *jsonAnswer) FlushError() error {
+func (a *jsonResponse) FlushError() error {
 	control := http.NewResponseController(a.ResponseWriter)
 	err := control.Flush()
 	_ = control.SetWriteDeadline(time.Time{}) // until the next message
-	a.giveBack()
+	a.release()
 	return err
 }
 
-func (a *jsonAnswer) giveBack() {
-	a.room.GiveBack(a.whose, a.taken)
+func (a *jsonResponse) release() {
+	a.budget.Release(a.clientID, a.taken)
 	a.taken = 0
 }
 
 // boundCalls passes a request to next, with the name of its client, unless that has too many concurrent ones.
-func boundCalls(each, all int, shareOf func(context.Context) string, next func(http.ResponseWriter, *http.Request, string)) http.Handler {
-	calls := &clientconn.Shares[string]{Each: each, All: all}
+func boundCalls(each, all int, clientIDOf func(context.Context) string, next func(http.ResponseWriter, *http.Request, string)) http.Handler {
+	calls := &clientconn.ClientLimiter[string]{PerClient: each, Total: all}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		whose := shareOf(callerOf(r))
-		if !calls.Take(whose, 1) {
+		clientID := clientIDOf(callerOf(r))
+		if !calls.Acquire(clientID, 1) {
 			writeStatus(w, http.StatusTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests)
 			return
 		}
-		defer calls.GiveBack(whose, 1)
-		next(w, r, whose)
+		defer calls.Release(clientID, 1)
+		next(w, r, clientID)
 	})
 }
 
-// boundScrapes limits what requests for metrics take. shareOf is rpc.Server.ShareOf.
-func boundScrapes(next http.Handler, shareOf func(context.Context) string) http.Handler {
-	localToo := func(ctx context.Context) string { return cmp.Or(shareOf(ctx), "local") }
+// boundScrapes limits what requests for metrics take. clientIDOf is rpc.Server.ClientID.
+func boundScrapes(next http.Handler, clientIDOf func(context.Context) string) http.Handler {
+	localToo := func(ctx context.Context) string { return cmp.Or(clientIDOf(ctx), "local") }
 	return boundCalls(scrapesOfUser, scrapes, localToo, func(w http.ResponseWriter, r *http.Request, _ string) {
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(scrapeTimeout)) // fails only if there is no connection, as in tests
@@ -90,9 +90,9 @@ func boundScrapes(next http.Handler, shareOf func(context.Context) string) http.
 }
 
 // boundJSON limits the calls of an API, the time for their bodies, and the memory of their answers: see Reserve.
-func boundJSON(next http.Handler, shareOf func(context.Context) string) http.Handler {
-	room := &clientconn.Shares[string]{All: JSONBytes}
-	return boundCalls(JSONCallsOfUser, JSONCalls, shareOf, func(w http.ResponseWriter, r *http.Request, whose string) {
+func boundJSON(next http.Handler, clientIDOf func(context.Context) string) http.Handler {
+	budget := &clientconn.ClientLimiter[string]{Total: JSONBytes}
+	return boundCalls(JSONCallsOfUser, JSONCalls, clientIDOf, func(w http.ResponseWriter, r *http.Request, clientID string) {
 		if r.ContentLength != 0 {
 			// Change a copy. net/http needs its own body to let a client that still sends read a refusal.
 			r = r.WithContext(r.Context())
@@ -100,9 +100,9 @@ func boundJSON(next http.Handler, shareOf func(context.Context) string) http.Han
 			_ = control.SetReadDeadline(time.Now().Add(bodyTimeout)) // fails only if there is no connection, as in tests
 			r.Body = &timedBody{r.Body, control}
 		}
-		answer := &jsonAnswer{ResponseWriter: w, room: room, whose: cmp.Or(whose, "local")}
-		defer answer.giveBack()
-		next.ServeHTTP(answer, r)
+		response := &jsonResponse{ResponseWriter: w, budget: budget, clientID: cmp.Or(clientID, "local")}
+		defer response.release()
+		next.ServeHTTP(response, r)
 	})
 }
 
@@ -130,11 +130,11 @@ func Reserve(w http.ResponseWriter, size int) error {
 	}
 	// A message larger than JSONBytes is allowed if it is the only one.
 	take := min(size, JSONBytes)
-	answer := w.(*jsonAnswer)
-	if !answer.room.Take(answer.whose, take) {
+	response := w.(*jsonResponse)
+	if !response.budget.Acquire(response.clientID, take) {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	answer.taken += take
+	response.taken += take
 	return nil
 }
 

@@ -15,23 +15,23 @@ import (
 // sized encodes a message whose size was computed immediately before.
 var sized = proto.MarshalOptions{UseCachedSize: true}
 
-// Answer ends a unary call with a response or an error. It does not wait: if the client cannot receive the whole
-// response yet, a goroutine sends it. Other answers leave when the caller, a [Quick] or a [Task], has nothing else to do.
-func (call *Call) Answer(response proto.Message, err error) {
-	if !call.answerNow(response, err) {
-		go call.answerSlowly(response)
+// Respond ends a unary call with a response or an error. It does not wait: if the client cannot receive the whole
+// response yet, a goroutine sends it. Other answers leave when the caller, a [FastHandler] or a [Task], has nothing else to do.
+func (call *Call) Respond(response proto.Message, err error) {
+	if !call.respondNow(response, err) {
+		go call.respondSlowly(response)
 	}
 }
 
-// Flush runs the queued tasks of the call's connection, and sends what they and Answer have queued.
+// Flush runs the queued tasks of the call's connection, and sends what they and Respond have queued.
 func (call *Call) Flush() {
 	if !call.conn.tasks.run() {
 		call.conn.flush()
 	}
 }
 
-// answerNow queues the answer. It returns false, and queues nothing, if the client cannot receive the response yet.
-func (call *Call) answerNow(response proto.Message, err error) bool {
+// respondNow queues the answer. It returns false, and queues nothing, if the client cannot receive the response yet.
+func (call *Call) respondNow(response proto.Message, err error) bool {
 	c := call.conn
 	size := 0
 	if err == nil {
@@ -60,7 +60,7 @@ func (call *Call) fits(size int) bool {
 func (call *Call) queueMessage(m proto.Message, size int) error {
 	c := call.conn
 	whole := int64(prefixBytes + size)
-	call.head()
+	call.queueHeaders()
 	c.frame(int(whole), http2.FrameData, 0, call.id)
 	before := len(c.queue)
 	c.queue = appendPrefix(c.queue, size)
@@ -86,8 +86,8 @@ func encodingError(err error) error {
 	return status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 }
 
-// answerSlowly sends the response as fast as the client reads.
-func (call *Call) answerSlowly(response proto.Message) {
+// respondSlowly sends the response as fast as the client reads.
+func (call *Call) respondSlowly(response proto.Message) {
 	defer call.release()
 	call.endAndFlush(call.send(call, response))
 }
@@ -116,8 +116,8 @@ func (call *Call) send(ctx context.Context, m proto.Message) error {
 	if err != nil {
 		return encodingError(err)
 	}
-	if call.held == nil {
-		call.held = call.memory().force(size)
+	if call.reserved == nil {
+		call.reserved = call.memory().force(size)
 	}
 	call.server.Sent.Add(uint64(size))
 	return call.write(ctx, head, list)
@@ -134,7 +134,7 @@ func (call *Call) write(ctx context.Context, parts ...[]byte) error {
 	}
 	call.sending = true
 	defer call.sent()
-	call.head()
+	call.queueHeaders()
 	for _, part := range parts {
 		for len(part) > 0 {
 			n := min(int64(len(part)), frameBytes, c.sendable, call.sendable)
@@ -182,14 +182,14 @@ func (c *conn) wakeAll() {
 	c.space.Broadcast()
 }
 
-// head queues the headers of the response, once. The caller holds conn.mu.
-func (call *Call) head() {
-	if call.headed || call.ended {
+// queueHeaders queues the headers of the response, once. The caller holds conn.mu.
+func (call *Call) queueHeaders() {
+	if call.headersQueued || call.ended {
 		return
 	}
-	call.headed = true
+	call.headersQueued = true
 	var short [64]byte
-	block := appendHead(append(short[:0], noTable), http.StatusOK)
+	block := appendResponseHeaders(append(short[:0], noTable), http.StatusOK)
 	call.conn.headerBlock(call.id, appendMetadata(block, call.header), false)
 }
 
@@ -201,12 +201,12 @@ func (call *Call) end(code int, err error) {
 	}
 	c := call.conn
 	if len(call.header) > 0 {
-		call.head()
+		call.queueHeaders()
 	}
 	var short [64]byte
 	block := append(short[:0], noTable)
-	if !call.headed {
-		block = appendHead(block, code)
+	if !call.headersQueued {
+		block = appendResponseHeaders(block, code)
 	}
 	c.headerBlock(call.id, appendEnd(block, err, call.trailer), true)
 	call.finish()

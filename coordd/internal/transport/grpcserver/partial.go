@@ -5,26 +5,26 @@ const callBytes = 1 << 10
 
 // resize sets the memory of an incomplete request, or of messages that a handler has not received. Above the bound, it
 // disconnects the client whose request has waited longest. That is a client that has stalled, not one that sends much.
-func (h *held) resize(bytes int) {
-	r := h.room
+func (h *reservation) resize(bytes int) {
+	r := h.budget
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h.grow(bytes - h.bytes); r.taken > r.bound {
-		r.all.Front().Value.(*held).conn.cut()
+		r.all.Front().Value.(*reservation).conn.disconnect()
 	}
 }
 
-// unfinished makes pause count the memory of the call's request.
-func (call *Call) unfinished() {
+// markPartial makes beforeWait count the memory of the call's request.
+func (call *Call) markPartial() {
 	if !call.begun {
 		call.begun = true
 		call.conn.begun = append(call.conn.begun, call)
 	}
 }
 
-// pause runs when all data from the client are handled, before the reader waits for more. It returns false if the
+// beforeWait runs when all data from the client are handled, before the reader waits for more. It returns false if the
 // reader must first call awaitSpace.
-func (c *conn) pause() (space bool) {
+func (c *conn) beforeWait() (space bool) {
 	c.flush()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,7 +48,7 @@ func (c *conn) awaitSpace() {
 	}
 }
 
-// noteRequest updates the memory of the call's request, if pause has begun to count it. The caller holds conn.mu.
+// noteRequest updates the memory of the call's request, if beforeWait has begun to count it. The caller holds conn.mu.
 func (call *Call) noteRequest() {
 	if call.request == nil {
 		return
@@ -61,7 +61,7 @@ func (call *Call) noteRequest() {
 	call.request = nil
 }
 
-// requestBytes returns the memory that counts toward MaxUnfinished. The caller holds conn.mu.
+// requestBytes returns the memory that counts toward MaxPartialRequests. The caller holds conn.mu.
 func (call *Call) requestBytes() int {
 	bytes := call.building + call.waiting + call.large
 	switch {

@@ -21,45 +21,45 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// head is the content of a request's headers.
-type head struct {
+// requestHeaders is the content of a request's headers.
+type requestHeaders struct {
 	method     *method
 	ctx        context.Context     // of the connection, with the request's metadata
 	timeout    time.Duration       // 0: none
 	length     int64               // content-length; negative: unknown
 	compressor encoding.Compressor // of the request's messages; nil: none
-	large      int                 // size in bytes if it counts toward MaxUnfinished, else 0
+	large      int                 // size in bytes if it counts toward MaxPartialRequests, else 0
 	plain      []hpack.HeaderField // of a request that is not a gRPC call; nil for a call
 
 	refusal error // why the call is refused; nil if it is not
 	code    int   // HTTP status for the refusal
 }
 
-// heads decodes the headers of one connection. Only one goroutine may use it.
-type heads struct {
+// headerDecoder decodes the headers of one connection. Only one goroutine may use it.
+type headerDecoder struct {
 	server  *Server
 	ctx     context.Context // of the connection
 	decoder *hpack.Decoder
 	fields  []hpack.HeaderField // of the current block
 	size    int                 // size of fields as in RFC 9113
 
-	// known caches the heads of blocks that only refer to the decoder's table. Such a block does not change the
+	// known caches the headers of blocks that only refer to the decoder's table. Such a block does not change the
 	// table, so its meaning stays the same until another kind of block arrives.
-	known map[string]*head
+	known map[string]*requestHeaders
 	kept  int // total size of the fields in known
 }
 
-// keptHeadBytes bounds heads.kept.
-const keptHeadBytes = 32 << 10
+// keptHeaderBytes bounds headerDecoder.kept.
+const keptHeaderBytes = 32 << 10
 
-func newHeads(s *Server, ctx context.Context) *heads {
-	h := &heads{server: s, ctx: ctx, known: map[string]*head{}}
+func newHeaderDecoder(s *Server, ctx context.Context) *headerDecoder {
+	h := &headerDecoder{server: s, ctx: ctx, known: map[string]*requestHeaders{}}
 	h.decoder = hpack.NewDecoder(4096, h.add) // initial table size in HTTP/2
 	return h
 }
 
-// decode returns the head of a stream's request, or an error for judge.
-func (h *heads) decode(id uint32, block []byte) (*head, error) {
+// decode returns the headers of a stream's request, or an error for handleError.
+func (h *headerDecoder) decode(id uint32, block []byte) (*requestHeaders, error) {
 	if known := h.known[string(block)]; known != nil {
 		return known, nil
 	}
@@ -73,17 +73,17 @@ func (h *heads) decode(id uint32, block []byte) (*head, error) {
 	if !ok || !wellFormed(h.fields) {
 		return nil, malformed(id)
 	}
-	var result *head
+	var result *requestHeaders
 	if h.server.HTTP != nil && isPlainHTTP(h.fields) {
-		result = &head{ctx: h.ctx, plain: slices.Clone(h.fields)}
+		result = &requestHeaders{ctx: h.ctx, plain: slices.Clone(h.fields)}
 	} else {
 		result = h.interpret()
 	}
 	result.length = length
-	if h.size > keptHeadBytes {
+	if h.size > keptHeaderBytes {
 		result.large = h.size
 	}
-	if refersOnly(block) && h.kept+h.size <= keptHeadBytes {
+	if refersOnly(block) && h.kept+h.size <= keptHeaderBytes {
 		h.kept += h.size
 		h.known[string(block)] = result
 	}
@@ -91,7 +91,7 @@ func (h *heads) decode(id uint32, block []byte) (*head, error) {
 }
 
 // read decodes a block into h.fields. It must also read trailers, because each block may change the table.
-func (h *heads) read(block []byte) error {
+func (h *headerDecoder) read(block []byte) error {
 	if !refersOnly(block) {
 		clear(h.known)
 		h.kept = 0
@@ -104,8 +104,8 @@ func (h *heads) read(block []byte) error {
 }
 
 // release drops the fields of a large block, which would otherwise stay in memory until the next one arrives.
-func (h *heads) release() {
-	if h.size <= keptHeadBytes {
+func (h *headerDecoder) release() {
+	if h.size <= keptHeaderBytes {
 		return
 	}
 	const methodGET = 0x82
@@ -116,7 +116,7 @@ func (h *heads) release() {
 
 // add stores a field from the decoder, up to MaxHeaderBytes in all: a few bytes can refer to a large field many
 // times.
-func (h *heads) add(f hpack.HeaderField) {
+func (h *headerDecoder) add(f hpack.HeaderField) {
 	if h.size += int(f.Size()); h.size <= int(h.server.MaxHeaderBytes) {
 		h.fields = append(h.fields, f)
 	}
@@ -190,9 +190,9 @@ func isOfConnection(f hpack.HeaderField) bool {
 	return false
 }
 
-// interpret converts h.fields to a head. It checks for refusals in the same order as grpc-go.
-func (h *heads) interpret() *head {
-	r := &head{}
+// interpret converts h.fields to requestHeaders. It checks for refusals in the same order as grpc-go.
+func (h *headerDecoder) interpret() *requestHeaders {
+	r := &requestHeaders{}
 	md := make(metadata.MD, len(h.fields))
 	var verb, path, contentType, compression string
 	var isGRPC, timed bool
@@ -229,7 +229,7 @@ func (h *heads) interpret() *head {
 		}
 	}
 	r.ctx = metadata.NewIncomingContext(h.ctx, md)
-	refuse := func(http int, code codes.Code, format string, args ...any) *head {
+	refuse := func(http int, code codes.Code, format string, args ...any) *requestHeaders {
 		r.code, r.refusal = http, status.Errorf(code, format, args...)
 		return r
 	}

@@ -1,7 +1,6 @@
 package tlsconfig
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -15,10 +14,10 @@ import (
 	"github.com/coordd/coordd/coordd/certs"
 )
 
-// SelfMade returns the files of a self-signed certificate for hosts, which have the form host:port. It creates the
+// SelfSigned returns the files of a self-signed certificate for hosts, which have the form host:port. It creates the
 // files in dir if they are missing or unusable, or if the certificate has expired. Such a certificate protects against
 // eavesdropping, but does not prove the member's identity.
-func SelfMade(dir string, hosts []string, years uint, log *slog.Logger) (certFile, keyFile string, err error) {
+func SelfSigned(dir string, hosts []string, years uint, log *slog.Logger) (certFile, keyFile string, err error) {
 	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	if pair, err := tls.LoadX509KeyPair(certFile, keyFile); err != nil || time.Now().After(pair.Leaf.NotAfter) {
 		if err := makePair(certFile, keyFile, hosts, years); err != nil {
@@ -47,7 +46,10 @@ func makePair(certFile, keyFile string, addresses []string, years uint) (err err
 	}
 	certs.SetHosts(template, hosts...)
 	pair, err := certs.Sign(template, nil, nil)
-	if err := cmp.Or(err, os.MkdirAll(filepath.Dir(certFile), 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(certFile), 0o700); err != nil {
 		return err
 	}
 	return certs.WritePair(certFile, keyFile, pair)

@@ -27,7 +27,7 @@ import (
 )
 
 // secured returns the configuration of a port with certificates, and of its client.
-func secured(t *testing.T, accepts Accepts) (Accepts, *tls.Config) {
+func secured(t *testing.T, protocols Protocols) (Protocols, *tls.Config) {
 	t.Helper()
 	dir := t.TempDir()
 	ca := certtest.NewAuthority(t, dir, "ca")
@@ -41,13 +41,13 @@ func secured(t *testing.T, accepts Accepts) (Accepts, *tls.Config) {
 		}
 		return s
 	}
-	accepts.TLS = source(server).Server(accepts.Protocols()...)
-	return accepts, source(client).Client("127.0.0.1")
+	protocols.TLS = source(server).Server(protocols.NextProtos()...)
+	return protocols, source(client).Client("127.0.0.1")
 }
 
 func TestOneSecurePortServesBoth(t *testing.T) {
-	accepts, client := secured(t, Accepts{GRPC: true, HTTP: true})
-	address := startSplitter(t, accepts, handshakeTimeout, maxUndecided)
+	protocols, client := secured(t, Protocols{GRPC: true, HTTP: true})
+	address := startSplitter(t, protocols, handshakeTimeout, maxPending)
 	checkGRPC(t, address, credentials.NewTLS(client.Clone()))
 	both, err := tls.Dial("tcp", address, withProtocols(client, []string{"http/1.1", "h2"}))
 	if err != nil {
@@ -79,8 +79,8 @@ func withProtocols(c *tls.Config, protocols []string) *tls.Config {
 
 // TestOldGRPCClientsAreServed: before grpc-go 1.67, some clients did not use ALPN.
 func TestOldGRPCClientsAreServed(t *testing.T) {
-	accepts, client := secured(t, Accepts{GRPC: true, HTTP: true})
-	address := startSplitter(t, accepts, handshakeTimeout, maxUndecided)
+	protocols, client := secured(t, Protocols{GRPC: true, HTTP: true})
+	address := startSplitter(t, protocols, handshakeTimeout, maxPending)
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return (&tls.Dialer{Config: client}).DialContext(ctx, "tcp", address)
@@ -95,8 +95,8 @@ func TestOldGRPCClientsAreServed(t *testing.T) {
 }
 
 func TestOnePortWithAndWithoutTLS(t *testing.T) {
-	accepts, client := secured(t, both)
-	address := startSplitter(t, accepts, handshakeTimeout, maxUndecided)
+	protocols, client := secured(t, both)
+	address := startSplitter(t, protocols, handshakeTimeout, maxPending)
 	checkGRPC(t, address, credentials.NewTLS(client.Clone()))
 	checkGRPC(t, address, insecure.NewCredentials())
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: client}}
@@ -113,13 +113,13 @@ func TestOnePortWithAndWithoutTLS(t *testing.T) {
 // TestClientsCertificateIsReported: the gRPC server gets the certificate, because it identifies the
 // user.
 func TestClientsCertificateIsReported(t *testing.T) {
-	for _, accepts := range []Accepts{{GRPC: true, HTTP: true}, {GRPC: true}} {
-		accepts, client := secured(t, accepts)
+	for _, protocols := range []Protocols{{GRPC: true, HTTP: true}, {GRPC: true}} {
+		protocols, client := secured(t, protocols)
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := NewSplitter(l, accepts, nil, slog.New(slog.DiscardHandler))
+		s := NewMux(l, protocols, nil, slog.New(slog.DiscardHandler))
 		var serving sync.WaitGroup
 		serving.Go(func() { s.Run() })
 		client.NextProtos = []string{"h2"}
@@ -159,14 +159,14 @@ func TestPortsOfOneProtocolRefuseTheOther(t *testing.T) {
 		_, err = grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 		return err
 	}
-	rpc := startSplitter(t, Accepts{Clear: true, GRPC: true}, handshakeTimeout, maxUndecided)
+	rpc := startSplitter(t, Protocols{Clear: true, GRPC: true}, handshakeTimeout, maxPending)
 	if err := speakGRPC(rpc); err != nil {
 		t.Errorf("gRPC on its own port: %v", err)
 	}
 	if speakHTTP(rpc) == nil {
 		t.Error("the gRPC port answered an HTTP request")
 	}
-	web := startSplitter(t, Accepts{Clear: true, HTTP: true}, handshakeTimeout, maxUndecided)
+	web := startSplitter(t, Protocols{Clear: true, HTTP: true}, handshakeTimeout, maxPending)
 	if err := speakHTTP(web); err != nil {
 		t.Errorf("HTTP on its own port: %v", err)
 	}
@@ -177,8 +177,8 @@ func TestPortsOfOneProtocolRefuseTheOther(t *testing.T) {
 
 // TestHTTPOnATLSPortGetsAHint: a user who typed http:// by mistake gets a helpful answer.
 func TestHTTPOnATLSPortGetsAHint(t *testing.T) {
-	accepts, _ := secured(t, Accepts{GRPC: true, HTTP: true})
-	address := startSplitter(t, accepts, handshakeTimeout, maxUndecided)
+	protocols, _ := secured(t, Protocols{GRPC: true, HTTP: true})
+	address := startSplitter(t, protocols, handshakeTimeout, maxPending)
 	response, err := http.Get("http://" + address + "/health")
 	if err != nil {
 		t.Fatal(err)
@@ -191,9 +191,9 @@ func TestHTTPOnATLSPortGetsAHint(t *testing.T) {
 
 // TestManyClientsConnectAtOnce checks that clients beyond the bound wait, as after the restart of a member.
 func TestManyClientsConnectAtOnce(t *testing.T) {
-	accepts, client := secured(t, Accepts{GRPC: true, HTTP: true})
-	address := startSplitterIn(t, nil, accepts, func(s *Splitter) { s.crowded, s.bound = time.Minute, 4 })
-	client.NextProtos = accepts.Protocols()
+	protocols, client := secured(t, Protocols{GRPC: true, HTTP: true})
+	address := startSplitterIn(t, nil, protocols, func(s *Mux) { s.crowded, s.bound = time.Minute, 4 })
+	client.NextProtos = protocols.NextProtos()
 	var clients errgroup.Group
 	for range 100 {
 		clients.Go(func() error {
@@ -213,9 +213,9 @@ func TestManyClientsConnectAtOnce(t *testing.T) {
 // block others.
 func TestHalfHandshakesEnd(t *testing.T) {
 	t.Parallel()
-	accepts, client := secured(t, Accepts{GRPC: true, HTTP: true})
+	protocols, client := secured(t, Protocols{GRPC: true, HTTP: true})
 	const bound = 4
-	address := startSplitter(t, accepts, 100*time.Millisecond, bound)
+	address := startSplitter(t, protocols, 100*time.Millisecond, bound)
 	hello := clientHello(t)
 	for i := range 2 * bound {
 		conn, err := net.Dial("tcp", address)
@@ -277,8 +277,8 @@ func FuzzBytesOnThePort(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	accepts := both
-	accepts.TLS = source.Server(accepts.Protocols()...)
+	protocols := both
+	protocols.TLS = source.Server(protocols.NextProtos()...)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		near, far := net.Pipe()
 		ended := make(chan struct{})
@@ -290,8 +290,8 @@ func FuzzBytesOnThePort(f *testing.F) {
 			near.Write(data)
 			near.Close()
 		}()
-		s := NewSplitter(unreached{}, accepts, nil, slog.New(slog.DiscardHandler))
-		conn, isHTTP2, err := s.decide(far)
+		s := NewMux(unreached{}, protocols, nil, slog.New(slog.DiscardHandler))
+		conn, isHTTP2, err := s.detectProtocol(far)
 		if err == nil {
 			first := make([]byte, len(preface))
 			n, _ := io.ReadFull(conn, first)

@@ -27,7 +27,7 @@ func TestOpening(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			caughtUp := make(chan struct{})
-			r := newRig(t, func(cfg *Config) { cfg.CaughtUp, cfg.Joins, cfg.HasServed = caughtUp, c.joins, !c.joins }, c.others...)
+			r := newHarness(t, func(cfg *Config) { cfg.CaughtUp, cfg.Joins, cfg.HasServed = caughtUp, c.joins, !c.joins }, c.others...)
 			read := func() error {
 				_, err := pb.NewKVClient(r.Conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 				return err
@@ -62,7 +62,7 @@ func TestOpening(t *testing.T) {
 // TestFirstClientWaits checks that the first client of a new cluster waits for the first leader.
 func TestFirstClientWaits(t *testing.T) {
 	caughtUp := make(chan struct{})
-	r := newRig(t, func(cfg *Config) { cfg.CaughtUp = caughtUp })
+	r := newHarness(t, func(cfg *Config) { cfg.CaughtUp = caughtUp })
 	answered := make(chan error)
 	go func() {
 		_, err := pb.NewKVClient(r.Conn).Put(t.Context(), &pb.PutRequest{Key: []byte("early")})

@@ -16,15 +16,15 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// FetchStore gets the whole store of the member from, which must end at the entry atLeast or later. It saves the store
+// FetchSnapshot gets the whole store of the member from, which must end at the entry atLeast or later. It saves the store
 // durably in Snaps, like a received snapshot, and returns its position. After an error, Snaps has no part of the store. It
 // fails with [ErrRemoved] if the other member reports that this one was removed.
-func (s Self) FetchStore(ctx context.Context, from *coordpb.Member, atLeast uint64) (wal.Position, error) {
+func (s Self) FetchSnapshot(ctx context.Context, from *coordpb.Member, atLeast uint64) (wal.Position, error) {
 	conn, err := s.dial(from.Id, from.PeerUrls)
 	var got *raftpb.SnapshotMetadata
 	if err == nil {
 		defer conn.Close()
-		got, err = s.saveStore(ctx, coordpb.NewPeerClient(conn), &coordpb.StoreRequest{AtLeast: atLeast})
+		got, err = s.saveSnapshot(ctx, coordpb.NewPeerClient(conn), &coordpb.StoreRequest{AtLeast: atLeast})
 	}
 	if err != nil {
 		err = fmt.Errorf("peer: get the store of member %s: %w", from.Name, err)
@@ -32,9 +32,9 @@ func (s Self) FetchStore(ctx context.Context, from *coordpb.Member, atLeast uint
 	return snap.PositionOf(got), err
 }
 
-// AskStore asks a server for its store. It returns the description and the data, which can be written until ctx ends.
+// RequestSnapshot asks a server for its store. It returns the description and the data, which can be written until ctx ends.
 // That fails if they do not match their checksum.
-func AskStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (*coordpb.StoreChunk, io.WriterTo, error) {
+func RequestSnapshot(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRequest) (*coordpb.StoreChunk, io.WriterTo, error) {
 	stream, err := server.Store(ctx, r)
 	if err != nil {
 		return nil, nil, err
@@ -43,11 +43,11 @@ func AskStore(ctx context.Context, server coordpb.PeerClient, r *coordpb.StoreRe
 	return first, incoming(func() (chunk, error) { return stream.Recv() }), err
 }
 
-// saveStore asks a server for its store and saves the answer durably in Snaps.
-func (s *Self) saveStore(ctx context.Context, from coordpb.PeerClient, r *coordpb.StoreRequest) (got *raftpb.SnapshotMetadata, err error) {
+// saveSnapshot asks a server for its store and saves the answer durably in Snaps.
+func (s *Self) saveSnapshot(ctx context.Context, from coordpb.PeerClient, r *coordpb.StoreRequest) (got *raftpb.SnapshotMetadata, err error) {
 	ctx, progress, end := untilStuck(ctx, s.StuckAfter)
 	defer end(&err)
-	first, data, err := AskStore(ctx, from, r)
+	first, data, err := RequestSnapshot(ctx, from, r)
 	if err != nil {
 		return nil, err
 	}
@@ -59,12 +59,12 @@ func (s *Self) saveStore(ctx context.Context, from coordpb.PeerClient, r *coordp
 		return nil, fmt.Errorf("it ends at entry %d, but entry %d is needed", first.Index, r.GetAtLeast())
 	}
 	return got, s.receive(data, first.GetTotal(), progress, func(file *snap.Receiver) error {
-		s.Logger.Info("received a store", "index", first.Index, "bytes", file.Written(), "delta", first.Delta)
+		s.Logger.Info("received a snapshot", "index", first.Index, "bytes", file.Written(), "delta", first.Delta)
 		return file.Commit(snap.PositionOf(got), kindOf(first.Delta))
 	})
 }
 
-// Store sends this member's store to a member whose store is damaged, or to an observer. It sends one store at a time
+// Store sends this member's store to a member whose store is damaged, or to an observer. It sends one snapshot at a time
 // to each of them.
 func (s *Server) Store(r *coordpb.StoreRequest, stream grpc.ServerStreamingServer[coordpb.StoreChunk]) error {
 	to, err := s.authenticate(stream.Context())
@@ -72,7 +72,7 @@ func (s *Server) Store(r *coordpb.StoreRequest, stream grpc.ServerStreamingServe
 		return err
 	}
 	if _, busy := s.sending.LoadOrStore(to, true); busy {
-		return status.Errorf(codes.ResourceExhausted, "peer: already sending the store to member %x", to)
+		return status.Errorf(codes.ResourceExhausted, "peer: already sending the snapshot to member %x", to)
 	}
 	defer s.sending.Delete(to)
 	snapshot, err := s.openSnapshot(r.GetAtLeast())
@@ -94,7 +94,7 @@ func (s *Server) Store(r *coordpb.StoreRequest, stream grpc.ServerStreamingServe
 	}
 	sent, err := sendChunks(content, func(data, sum []byte) error { return stream.Send(&coordpb.StoreChunk{Data: data, Sha256: sum}) })
 	if err == nil {
-		s.Logger.Info("sent the store", "peer", hex(to), "index", snapshot.Index, "bytes", sent, "delta", first.Delta)
+		s.Logger.Info("sent the snapshot", "peer", hex(to), "index", snapshot.Index, "bytes", sent, "delta", first.Delta)
 	}
 	return asStatus(err)
 }

@@ -14,31 +14,31 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestQuick checks the three ways of a Quick: it answers at once, leaves the answer to a task, or runs a handler that
+// TestFastHandler checks the three ways of a FastHandler: it answers at once, leaves the answer to a task, or runs a handler that
 // waits. The client must see no difference.
-func TestQuick(t *testing.T) {
+func TestFastHandler(t *testing.T) {
 	s := New(testConfig())
 	grpc_testing.RegisterTestServiceServer(s, echo{})
 	later := make(chan func(), 100)
-	s.Begin(grpc_testing.TestService_UnaryCall_FullMethodName, func(c *Call, request []byte) {
+	s.SetFastHandler(grpc_testing.TestService_UnaryCall_FullMethodName, func(c *Call, request []byte) {
 		r := new(grpc_testing.SimpleRequest)
 		if err := s.Decode(request, r); err != nil {
-			c.Answer(nil, err)
+			c.Respond(nil, err)
 			return
 		}
 		response := &grpc_testing.SimpleResponse{Payload: payload(int(r.ResponseSize)), Username: string(r.Payload.GetBody())}
 		switch r.ResponseStatus.GetMessage() {
 		case "later":
-			later <- c.NewTask(func() { c.Answer(response, nil) }).Wake
+			later <- c.NewTask(func() { c.Respond(response, nil) }).Wake
 		case "wait":
 			c.Run(func(ctx context.Context) (any, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			})
 		case "fail":
-			c.Answer(nil, status.Error(codes.NotFound, "nothing"))
+			c.Respond(nil, status.Error(codes.NotFound, "nothing"))
 		default:
-			c.Answer(response, nil)
+			c.Respond(response, nil)
 		}
 	})
 	address := serve(t, s)
@@ -65,24 +65,24 @@ func TestQuick(t *testing.T) {
 	w := dial(t, address)
 	w.open(1, false, fieldsOfCall("UnaryCall", field("grpc-timeout", "1m"))...)
 	w.WriteData(1, true, message(&grpc_testing.SimpleRequest{ResponseStatus: &grpc_testing.EchoStatus{Message: "wait"}}))
-	if got := w.finish(w.answers[1]).status(); got != "4" {
+	if got := w.finish(w.responseFrames[1]).status(); got != "4" {
 		t.Errorf("at the deadline, the call ended with status %s, want 4", got)
 	}
 	w.open(3, false, fieldsOfCall("UnaryCall")...)
 	w.WriteData(3, true, prefixed(0, []byte{0xff}))
-	if got := w.finish(w.answers[3]).status(); got != "13" {
+	if got := w.finish(w.responseFrames[3]).status(); got != "13" {
 		t.Errorf("an invalid request ended with status %s, want 13", got)
 	}
 }
 
-// TestReceiveQuickly checks that each message of a stream is answered once and in order, by the QuickReceive or the
+// TestFastReceiver checks that each message of a stream is answered once and in order, by the FastReceiver or the
 // handler, even if the handler also sends large messages from another goroutine.
-func TestReceiveQuickly(t *testing.T) {
+func TestFastReceiver(t *testing.T) {
 	const count = 5000
 	var quicks atomic.Int64
 	_, address := listen(t, testConfig(), scripted{duplex: func(s duplex) error {
 		large := make(chan struct{}, 1)
-		ReplyOf(s.Context()).ReceiveQuickly(func(message []byte) proto.Message {
+		ReplyOf(s.Context()).SetFastReceiver(func(message []byte) proto.Message {
 			r := new(grpc_testing.StreamingOutputCallRequest)
 			if err := proto.Unmarshal(message, r); err != nil || r.ResponseStatus != nil {
 				return nil // the handler answers

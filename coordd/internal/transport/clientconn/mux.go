@@ -21,10 +21,10 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// crowdedTimeout is that time for the oldest connection while new ones wait.
 	crowdedTimeout = time.Second
-	// maxUndecided bounds the connections whose protocol is not known yet. Further clients wait in
+	// maxPending bounds the connections whose protocol is not known yet. Further clients wait in
 	// the kernel's backlog, for example while a whole fleet reconnects.
-	maxUndecided = 1024
-	// acceptRetryInterval is the pause after a temporary error, such as a lack of file descriptors.
+	maxPending = 1024
+	// acceptRetryInterval is the delay after a temporary error, such as a lack of file descriptors.
 	acceptRetryInterval = 50 * time.Millisecond
 	// rejectionInterval is the minimum time between log lines about rejected connections, because anyone
 	// who can reach the port can cause any number of them.
@@ -43,17 +43,17 @@ var (
 	errManyFromAddress = errors.New("too many connections from this address; see --max-connections-per-address")
 )
 
-// Accepts tells which connections a Splitter accepts.
-type Accepts struct {
+// Protocols tells which connections a Mux accepts.
+type Protocols struct {
 	Clear bool        // connections without TLS
-	TLS   *tls.Config // for connections with TLS; nil: reject them. Its NextProtos must be the result of Protocols
+	TLS   *tls.Config // for connections with TLS; nil: reject them. It must offer the result of the method NextProtos
 	GRPC  bool        // HTTP/2
 	HTTP  bool        // anything else
 }
 
-// Protocols returns the application protocols to offer in TLS handshakes. HTTP/2 is first: clients that speak both may
+// NextProtos returns the application protocols to offer in TLS handshakes. HTTP/2 is first: clients that speak both may
 // want gRPC. The gRPC server passes other requests on HTTP/2 to the HTTP handler.
-func (a Accepts) Protocols() (all []string) {
+func (a Protocols) NextProtos() (all []string) {
 	if a.GRPC {
 		all = append(all, "h2")
 	}
@@ -63,61 +63,61 @@ func (a Accepts) Protocols() (all []string) {
 	return all
 }
 
-// Splitter makes two listeners from one, so that net/http is not in the path of gRPC: HTTP/2 connections go to GRPC,
+// Mux makes two listeners from one, so that net/http is not in the path of gRPC: HTTP/2 connections go to GRPC,
 // all others to HTTP. For TLS connections it does the handshake and uses the negotiated protocol. If the client
 // negotiates none, its first bytes decide.
-type Splitter struct {
+type Mux struct {
 	listener   net.Listener
-	accepts    Accepts
-	places     *Places
+	protocols  Protocols
+	limiter    *ConnLimiter
 	grpc, http chan net.Conn
 	timeout    time.Duration // handshakeTimeout
 	crowded    time.Duration // crowdedTimeout
-	bound      int           // maxUndecided
+	bound      int           // maxPending
 	log        *slog.Logger
-	rejections Sparse
+	rejections LogLimiter
 
 	open   context.Context // ends with Close
 	cancel context.CancelFunc
 
-	mu        sync.Mutex
-	changed   sync.Cond   // a connection left undecided
-	undecided []undecided // oldest first
+	mu      sync.Mutex
+	changed sync.Cond     // a connection left pending
+	pending []pendingConn // oldest first
 }
 
-// undecided is a connection whose protocol is not known yet.
-type undecided struct {
+// pendingConn is a connection whose protocol is not known yet.
+type pendingConn struct {
 	net.Conn
 	since time.Time
 }
 
-// NewSplitter takes ownership of the listener. Run serves it, Close ends it. Each connection uses
-// one of places until it is closed; nil means no limit.
-func NewSplitter(l net.Listener, accepts Accepts, places *Places, log *slog.Logger) *Splitter {
-	s := &Splitter{
-		listener: l, accepts: accepts, places: cmp.Or(places, NewPlaces(math.MaxInt32, 0)),
+// NewMux takes ownership of the listener. Run serves it, Close ends it. Each connection uses
+// a slot of limiter until it is closed; nil means no limit.
+func NewMux(l net.Listener, protocols Protocols, limiter *ConnLimiter, log *slog.Logger) *Mux {
+	s := &Mux{
+		listener: l, protocols: protocols, limiter: cmp.Or(limiter, NewConnLimiter(math.MaxInt32, 0)),
 		grpc: make(chan net.Conn), http: make(chan net.Conn), log: log.With("listener", l.Addr().String()),
-		timeout: handshakeTimeout, crowded: crowdedTimeout, bound: maxUndecided,
+		timeout: handshakeTimeout, crowded: crowdedTimeout, bound: maxPending,
 	}
 	s.changed.L = &s.mu
 	s.open, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
-// GRPC returns the listener of HTTP/2 connections. Closing it closes the Splitter.
-func (s *Splitter) GRPC() net.Listener { return branch{s, s.grpc} }
+// GRPC returns the listener of HTTP/2 connections. Closing it closes the Mux.
+func (s *Mux) GRPC() net.Listener { return muxListener{s, s.grpc} }
 
-// HTTP returns the listener of all other connections. Closing it closes the Splitter.
-func (s *Splitter) HTTP() net.Listener { return branch{s, s.http} }
+// HTTP returns the listener of all other connections. Closing it closes the Mux.
+func (s *Mux) HTTP() net.Listener { return muxListener{s, s.http} }
 
-type branch struct {
-	*Splitter
+type muxListener struct {
+	*Mux
 	conns chan net.Conn
 }
 
-func (b branch) Addr() net.Addr { return b.listener.Addr() }
+func (b muxListener) Addr() net.Addr { return b.listener.Addr() }
 
-func (b branch) Accept() (net.Conn, error) {
+func (b muxListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-b.conns:
 		return conn, nil
@@ -127,7 +127,7 @@ func (b branch) Accept() (net.Conn, error) {
 }
 
 // Close ends Run and both listeners. Accepted connections stay open. It may be called again.
-func (s *Splitter) Close() error {
+func (s *Mux) Close() error {
 	s.cancel()
 	s.listener.Close() // fails if it is closed already
 	return nil
@@ -135,20 +135,20 @@ func (s *Splitter) Close() error {
 
 // Run accepts connections. It returns nil after Close, or the listener's error. At the end it
 // closes the connections whose protocol is not known yet.
-func (s *Splitter) Run() error {
+func (s *Mux) Run() error {
 	var routing sync.WaitGroup
 	defer routing.Wait()
 	defer s.Close()
-	for s.awaitPlace() {
+	for s.awaitSlot() {
 		conn, err := s.listener.Accept()
 		if err == nil {
-			if seated := s.seat(conn); seated != nil {
-				s.track(seated)
-				routing.Go(func() { s.route(seated) })
+			if assigned := s.assignSlot(conn); assigned != nil {
+				s.track(assigned)
+				routing.Go(func() { s.route(assigned) })
 			}
 			continue
 		}
-		<-s.places.taken
+		<-s.limiter.taken
 		if s.open.Err() != nil {
 			break
 		}
@@ -162,26 +162,29 @@ func (s *Splitter) Run() error {
 
 // reject closes a connection before it is served. Clients that disconnect or send nothing are logged only at debug
 // level, because port scanners and probes do that.
-func (s *Splitter) reject(conn net.Conn, why error) {
+func (s *Mux) reject(conn net.Conn, why error) {
 	defer conn.Close()
 	switch remote := conn.RemoteAddr().String(); {
 	case errors.Is(why, net.ErrClosed): // the listener was closed
 	case errors.Is(why, io.EOF) || errors.Is(why, os.ErrDeadlineExceeded) || errors.Is(why, syscall.ECONNRESET):
 		s.log.Debug("a client connected without sending anything", "remote", remote, "error", why)
 	default:
-		if skipped, ok := s.rejections.Turn(time.Now(), rejectionInterval); ok {
+		if skipped, ok := s.rejections.Allow(time.Now(), rejectionInterval); ok {
 			s.log.Warn("rejected connection", "remote", remote, "error", why, "not-logged", skipped)
 		}
 	}
 }
 
 // route detects the protocol of a connection and passes it to the right listener.
-func (s *Splitter) route(raw net.Conn) {
+func (s *Mux) route(raw net.Conn) {
 	keep := context.AfterFunc(s.open, func() { raw.Close() })
-	conn, isHTTP2, err := s.decide(raw)
+	conn, isHTTP2, err := s.detectProtocol(raw)
 	keep()
 	s.untrack(raw)
-	if err = cmp.Or(err, raw.SetDeadline(time.Time{})); err != nil {
+	if err == nil {
+		err = raw.SetDeadline(time.Time{})
+	}
+	if err != nil {
 		s.reject(raw, err)
 		return
 	}
@@ -197,48 +200,48 @@ func (s *Splitter) route(raw net.Conn) {
 	}
 }
 
-// track adds a connection to undecided. If there are too many, it shortens the time of the oldest one and waits.
-func (s *Splitter) track(conn net.Conn) {
+// track adds a connection to pending. If there are too many, it shortens the time of the oldest one and waits.
+func (s *Mux) track(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.undecided) >= s.bound {
-		oldest := s.undecided[0]
+	for len(s.pending) >= s.bound {
+		oldest := s.pending[0]
 		_ = oldest.SetDeadline(oldest.since.Add(s.crowded)) // fails only if the connection has ended
 		s.changed.Wait()
 	}
 	now := time.Now()
 	_ = conn.SetDeadline(now.Add(s.timeout)) // fails only if the connection has ended
-	s.undecided = append(s.undecided, undecided{conn, now})
+	s.pending = append(s.pending, pendingConn{conn, now})
 }
 
-func (s *Splitter) untrack(conn net.Conn) {
+func (s *Mux) untrack(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.undecided = slices.DeleteFunc(s.undecided, func(u undecided) bool { return u.Conn == conn })
+	s.pending = slices.DeleteFunc(s.pending, func(u pendingConn) bool { return u.Conn == conn })
 	s.changed.Signal()
 }
 
-// decide does the TLS handshake if necessary, and reports whether the connection uses HTTP/2.
-func (s *Splitter) decide(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
-	conn, secured := raw, s.accepts.TLS != nil
-	if secured && s.accepts.Clear {
+// detectProtocol does the TLS handshake if necessary, and reports whether the connection uses HTTP/2.
+func (s *Mux) detectProtocol(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
+	conn, secured := raw, s.protocols.TLS != nil
+	if secured && s.protocols.Clear {
 		if conn, secured, err = peek(raw, tlsRecord); err != nil {
 			return nil, false, err
 		}
 	}
 	if secured {
 		conn, isHTTP2, err = s.handshake(conn)
-	} else if s.accepts.GRPC { // an HTTP server accepts any first bytes
+	} else if s.protocols.GRPC { // an HTTP server accepts any first bytes
 		conn, isHTTP2, err = peek(conn, preface)
 	}
-	if err == nil && !isHTTP2 && !s.accepts.HTTP {
+	if err == nil && !isHTTP2 && !s.protocols.HTTP {
 		err = errHTTP
 	}
 	return conn, isHTTP2, err
 }
 
-func (s *Splitter) handshake(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
-	secured := tls.Server(raw, s.accepts.TLS)
+func (s *Mux) handshake(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
+	secured := tls.Server(raw, s.protocols.TLS)
 	if err := secured.Handshake(); err != nil {
 		header, ok := errors.AsType[tls.RecordHeaderError](err)
 		requests := []string{"GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "DELET", "PRI *"}
@@ -248,7 +251,7 @@ func (s *Splitter) handshake(raw net.Conn) (conn net.Conn, isHTTP2 bool, err err
 		return nil, false, err
 	}
 	protocol := secured.ConnectionState().NegotiatedProtocol
-	if protocol == "" && s.accepts.GRPC {
+	if protocol == "" && s.protocols.GRPC {
 		return peek(secured, preface) // an old client that does not negotiate a protocol
 	}
 	return secured, protocol == "h2", nil
