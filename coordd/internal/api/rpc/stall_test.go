@@ -144,7 +144,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, ctx := newHarness(t, nil), apitest.Minute(t)
+			r, ctx := newHarness(t, withSilentPeers), apitest.Minute(t)
 			call, ended := prepare(t, ctx, r), make(chan error)
 			go func() { ended <- call() }()
 			apitest.Eventually(ctx, t, func() bool { return r.Store.Watchers() > 0 })
@@ -158,9 +158,7 @@ func TestWaitsEndWithoutLeader(t *testing.T) {
 // outage.
 func TestHolderLeavesOnlyWhenItsTimeRunsOut(t *testing.T) {
 	t.Parallel()
-	r := newHarness(t, func(c *Config) {
-		c.Member = func(uint64) coordpb.PeerClient { return leasesOf{hangs: true, waiting: new(atomic.Int64)} }
-	})
+	r := newHarness(t, withSilentPeers)
 	ctx := apitest.Minute(t)
 	long := r.Acquire(t, ctx, &coordv1.LockRequest{Name: "long", TtlSeconds: 3600})
 	long.Granted()
@@ -217,4 +215,9 @@ func TestStreamsLearnThatTheLeaderIsLost(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	apitest.Eventually(ctx, t, alone.server.stall.isLeaderless)
+}
+
+// withSilentPeers lets requests to other members hang. A session may renew its lease just after the leader has changed.
+func withSilentPeers(c *Config) {
+	c.Member = func(uint64) coordpb.PeerClient { return leasesOf{hangs: true, waiting: new(atomic.Int64)} }
 }
