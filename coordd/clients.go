@@ -88,12 +88,12 @@ func (c *clients) newRPC() (*api.Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: --auth-token: %w", ErrConfig, err)
 	}
-	var memberStore func(context.Context, uint64) (rpc.SnapshotFile, error)
+	var memberSnapshot func(context.Context, uint64) (rpc.SnapshotFile, error)
 	if c.replica.InMemory {
-		memberStore = c.replica.MemberStore
+		memberSnapshot = c.replica.MemberSnapshot
 	}
 	return api.New(rpc.Config{
-		MemberSnapshot:      memberStore,
+		MemberSnapshot:      memberSnapshot,
 		Namespace:           c.cfg.Namespace,
 		ProxyURL:            c.cfg.ProxyURL,
 		Node:                c.replica.Node,

@@ -136,7 +136,7 @@ func (d *daemon) call(other *daemon, handle func() error) error {
 	return err
 }
 
-// meet is [peer.OnHandshake]. A silent machine makes the other answers old.
+// meet is [peer.Handshake]. A silent machine makes the other answers old.
 func (d *daemon) meet(ctx context.Context, urls []string, r *coordpb.MembersRequest) (answers []peer.HandshakeResult) {
 	var wait time.Duration
 	for _, m := range member.At(urls) {

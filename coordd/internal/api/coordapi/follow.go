@@ -28,7 +28,7 @@ const (
 
 var (
 	errTooManyBackups = status.Error(codes.ResourceExhausted, "coordd: too many continuous backups follow this member")
-	errNoStoreFile    = status.Error(codes.FailedPrecondition, "coordd: this observer has no data directory, so it feeds no backup; use a member")
+	errNoDataDir      = status.Error(codes.FailedPrecondition, "coordd: this observer has no data directory, so it feeds no backup; use a member")
 	errEpochDue       = status.Error(codes.Unavailable, "coordd: the restored cluster has not raised its epoch yet")
 )
 
@@ -40,7 +40,7 @@ func (s *server) Follow(r *coordv1.FollowRequest, stream grpc.ServerStreamingSer
 	}
 	switch {
 	case s.MemberSnapshot != nil:
-		return errNoStoreFile
+		return errNoDataDir
 	case s.Store.EpochDue():
 		return errEpochDue
 	}

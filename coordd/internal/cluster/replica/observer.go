@@ -73,8 +73,8 @@ func (r *Replica) awaitCopy(ctx context.Context) {
 	}
 }
 
-// MemberStore gets the store of the first member that has written the entry atLeast to its disk.
-func (r *Replica) MemberStore(ctx context.Context, atLeast uint64) (file rpc.SnapshotFile, err error) {
+// MemberSnapshot gets the store of the first member that has written the entry atLeast to its disk.
+func (r *Replica) MemberSnapshot(ctx context.Context, atLeast uint64) (file rpc.SnapshotFile, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Raft.RequestTimeout)
 	defer cancel()
 	var reasons []string

@@ -16,8 +16,8 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// TestMemberStoreNamesReasons checks that an observer's client learns why each member refuses.
-func TestMemberStoreNamesReasons(t *testing.T) {
+// TestMemberSnapshotNamesReasons checks that an observer's client learns why each member refuses.
+func TestMemberSnapshotNamesReasons(t *testing.T) {
 	store, err := kvcore.Open(backend.NewMemory(), kvcore.Defaults())
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestMemberStoreNamesReasons(t *testing.T) {
 	r := &Replica{Config: Config{Storage: &storage.Storage{Store: store}}, ctx: t.Context(), Transport: peer.New(peer.Config{})}
 	defer r.Transport.Stop()
 	r.Raft.RequestTimeout = time.Millisecond
-	_, err = r.MemberStore(t.Context(), 1)
+	_, err = r.MemberSnapshot(t.Context(), 1)
 	if text := fmt.Sprint(err); status.Code(err) != codes.Unavailable || !strings.Contains(text, "near: peer: unknown member 8; far: peer: unknown member 9") {
 		t.Error(err)
 	}

@@ -26,7 +26,7 @@ func serve(t *testing.T) *net.TCPAddr {
 	t.Helper()
 	server := grpcserver.New(grpcserver.Config{
 		Logger:          slog.New(slog.DiscardHandler),
-		MaxRequestBytes: 4 << 20, MaxHeaderBytes: 16 << 10, MaxUnfinished: 64 << 20, MaxUnsent: 64 << 20, MinPingInterval: time.Minute,
+		MaxRequestBytes: 4 << 20, MaxHeaderBytes: 16 << 10, MaxPartialRequests: 64 << 20, MaxUnsent: 64 << 20, MinPingInterval: time.Minute,
 	})
 	grpc_testing.RegisterTestServiceServer(server, interop.NewTestServer())
 	l, err := net.Listen("tcp", "127.0.0.1:0")
