@@ -149,6 +149,7 @@ var startsGoroutines = []string{
 }
 
 type goPackage struct {
+	Name       string
 	Dir        string
 	ImportPath string
 	GoFiles    []string
@@ -158,7 +159,7 @@ type goPackage struct {
 func listPackages(t *testing.T) []goPackage {
 	t.Helper()
 	// With a profile, go list would change the import paths of a program's packages.
-	out, err := exec.Command("go", "list", "-pgo=off", "-json=Dir,ImportPath,GoFiles,Imports", "./...").Output()
+	out, err := exec.Command("go", "list", "-pgo=off", "-json=Name,Dir,ImportPath,GoFiles,Imports", "./...").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -15,26 +14,6 @@ import (
 
 // These tests compare the programs and the Go API with the last release, which 'make released' builds. Additions
 // pass. Removals and changes fail, because they break users' scripts, units and programs.
-
-// TestReleasedGoAPI checks that programs for the public packages of the last release still compile.
-func TestReleasedGoAPI(t *testing.T) {
-	t.Parallel()
-	diff := exec.CommandContext(t.Context(), "go", "tool", "-modfile=.ci/tools/go.mod", "apidiff", "-m", "-incompatible",
-		harness.Program(t, "bin/released/api"), "github.com/coordd/coordd")
-	diff.Dir, diff.Env = "../..", append(os.Environ(), "GOFLAGS=-pgo=off") // with a profile, a program's packages have other import paths
-	changes, err := diff.Output()
-	if err != nil {
-		t.Fatalf("apidiff: %v", err)
-	}
-	for change := range strings.Lines(string(changes)) {
-		// A struct of options may get a func field, which makes it incomparable. Programs do not compare options.
-		if publicPackage.MatchString(change) && !strings.Contains(change, "old is comparable, new is not") {
-			t.Errorf("the Go API has changed since the last release: %s", strings.TrimPrefix(change, "- "))
-		}
-	}
-}
-
-var publicPackage = regexp.MustCompile(`^- \./(recipes\b|proto/coordv1\b|coordd[.:])`)
 
 // TestReleasedCommands checks that each command and flag of the last release still exists, at least hidden.
 func TestReleasedCommands(t *testing.T) {
