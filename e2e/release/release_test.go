@@ -131,7 +131,7 @@ func testFirstPut(t *testing.T, dir string) {
 	if err := member.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { member.Wait() }) // the end of the test has killed it
+	t.Cleanup(func() { _ = member.Wait() }) // the end of the test has killed it
 	await(t, "env", "-i", filepath.Join(dir, "coordctl"), "--endpoints", url, "put", "greeting", "hello")
 }
 
