@@ -30,7 +30,7 @@ func testDpkg(t *testing.T, debs []string) {
 // testDpkgUpgrade fails if a file of settings differs from that of the last release: dpkg then asks what to do with the
 // edited one, and an unattended upgrade stops.
 func testDpkgUpgrade(t *testing.T, debs []string) {
-	// The last release builds its packages with its own scripts. Its programs record no version, so the date gives one.
+	// The last release builds its packages with its own script. Its programs record no version, so the date gives one.
 	const buildReleased = `release=$(sed -n 's/^RELEASED *?= //p' Makefile)
 		git archive $release | tar -x -C "$1"
 		BIN=$PWD/bin/released SOURCE_DATE_EPOCH=$(git log -1 --format=%ct $release) "$1/deploy/debian/build.sh" "$0"`
@@ -53,11 +53,12 @@ func newDebianSystem(t *testing.T) system {
 	return s
 }
 
-// dpkg runs dpkg without a terminal, so it fails if it has a question.
+// dpkg runs dpkg without a terminal, so it fails if it has a question. The flags override answers and exclusions in
+// /etc/dpkg.
 func (s system) dpkg(t *testing.T, action string, packages ...string) {
 	t.Helper()
 	harness.RunInRoot(t, append([]string{
-		"dpkg", "--root=" + string(s), "--force-script-chrootless", "--force-depends", "--force-unsafe-io", "--refuse-downgrade",
-		"--path-include=*", "--log=/dev/null", action,
+		"dpkg", "--root=" + string(s), "--force-script-chrootless", "--force-depends", "--force-unsafe-io",
+		"--refuse-downgrade,confold,confnew,confdef", "--path-include=*", "--log=/dev/null", action,
 	}, packages...)...)
 }
