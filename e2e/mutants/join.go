@@ -5,10 +5,10 @@ var joinSimulation = test{simTest, "./coordd/internal/sim", "TestJoin"}
 // joins are defects of the rules by which a machine with --join knows what it is.
 var joins = []mutant{
 	mutate("join/log-deleted-on-address", "a voter at another address deletes its log when machines of its cluster answer", joinSimulation,
-		edit{"coordd/internal/cluster/identity/decide.go", `	if twins := as(own, m.Self.GetId()); len(twins) > 0 {`, `	if len(own) > len(voters)/2 {
+		edit{"coordd/internal/cluster/identity/decide.go", `	if twins := as(local, m.Self.GetId()); len(twins) > 0 {`, `	if len(own) > len(voters)/2 {
 		return Decision{Do: Leave}
 	}
-	if twins := as(own, m.Self.GetId()); len(twins) > 0 {`},
+	if twins := as(local, m.Self.GetId()); len(twins) > 0 {`},
 		edit{"coordd/internal/storage/datadir/quarantine.go", `	return wal.Move(files, l.Log(), l.quarantinedLog(a))`, `	return wal.Remove(files, l.Log())`}),
 	mutate("join/votes-anywhere", "a member votes at any address, so a copy votes beside its original", joinSimulation,
 		edit{"coordd/internal/storage/move.go", `s.address.Displaced || !s.isWhereItVoted(own)`, `false`}),

@@ -25,7 +25,7 @@ var rafts = []mutant{
 `, ``}),
 	mutate("wal/chain-unchecked", "the checksum of a frame is not checked",
 		test{crashTest, "./coordd/internal/storage/wal", "TestEveryByteDamaged"},
-		edit{"coordd/internal/storage/wal/format.go", `want := le.Uint32(b[20:]); next.chain != want {`, `want := le.Uint32(b[20:]); false {`}),
+		edit{"coordd/internal/storage/wal/format.go", `want := le.Uint32(b[frameChainOffset:]); next.chain != want {`, `want := le.Uint32(b[frameChainOffset:]); false {`}),
 	mutate("wal/torn-before-proof", "damage counts as a torn write although a later frame proves otherwise",
 		test{crashTest, "./coordd/internal/storage/wal", "TestEveryByteDamaged"},
 		edit{"coordd/internal/storage/wal/replay.go", `		if l.framing.isHeader(rest[at:], l.end+at) {`, `		if false {`}),
@@ -36,7 +36,7 @@ var rafts = []mutant{
 	mutate("expire/leads-too-early", "a new leader starts deadlines before it has applied all grants",
 		test{unitTest, "./coordd/internal/cluster/maintenance", "TestLeaderHoldsNoDeadlinesBeforeItHasCaughtUp"},
 		edit{"coordd/internal/cluster/maintenance/expire.go", `	for !e.caughtUp(ctx, term) {
-		if !e.Sleep(ctx, minPause) {
+		if !e.Sleep(ctx, minInterval) {
 			return
 		}
 	}
@@ -81,16 +81,16 @@ var rafts = []mutant{
 	mutate("sim/votes-twice", "a member forgets its vote in a restart", simulation,
 		edit{"coordd/internal/cluster/raftnode/entrylog.go", `			hs.Term, hs.Vote = stored.Term, stored.Vote`, `			hs.Term = stored.Term`}),
 	mutate("sim/lost-is-done", "a proposal that was lost with its leader is reported as successful", simulation,
-		edit{"coordd/internal/cluster/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
+		edit{"coordd/internal/cluster/raftnode/proposer.go", `			p.answers.respondAll(b.requests, err)`, `			if err == ErrLeaderChanged {
 				err = nil
 			}
-			p.answers.answerAll(b.requests, err)`}),
+			p.answers.respondAll(b.requests, err)`}),
 	mutate("sim/proposed-again", "a proposal is repeated after a change of leader, and may be applied twice", simulation,
-		edit{"coordd/internal/cluster/raftnode/proposer.go", `			p.answers.answerAll(b.requests, err)`, `			if err == ErrLeaderChanged {
+		edit{"coordd/internal/cluster/raftnode/proposer.go", `			p.answers.respondAll(b.requests, err)`, `			if err == ErrLeaderChanged {
 				p.waiting = append(p.waiting, b.requests...)
 				continue
 			}
-			p.answers.answerAll(b.requests, err)`}),
+			p.answers.respondAll(b.requests, err)`}),
 	mutate("sim/lease-read", "a leader answers reads by its clock, without a quorum (#20418)", simulation,
 		edit{"coordd/internal/cluster/raftnode/node.go", `		StepDownOnRemoval:         true,
 `, `		StepDownOnRemoval:         true,
