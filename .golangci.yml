@@ -14,9 +14,118 @@ formatters:
 
 linters:
   default: none
-  enable: [errcheck, errorlint, gosec, govet, nolintlint, revive, staticcheck, unused]
+  enable: [depguard, errcheck, errorlint, gosec, govet, nolintlint, revive, staticcheck, unused]
 
   settings:
+    depguard: # The layers. An import is refused if it begins with an entry of deny, and with no longer one of allow.
+      rules:
+        proto: # Messages depend on nothing of ours.
+          list-mode: lax
+          files: ["!$test", "${config-path}/proto/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/
+          allow:
+            - github.com/coordd/coordd/proto/
+        kvcore: # The state machine has no network and no log.
+          list-mode: lax
+          files: ["!$test", "${config-path}/kvcore/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/
+            - pkg: log
+            - pkg: net
+          allow:
+            - github.com/coordd/coordd/kvcore
+            - github.com/coordd/coordd/proto/
+        recipes: # The lock library works on etcd too, and does not need the kits that check tokens.
+          list-mode: lax
+          files: ["!$test", "${config-path}/recipes/*.go", "${config-path}/recipes/internal/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/
+          allow:
+            - github.com/coordd/coordd/proto/coordv1
+            - github.com/coordd/coordd/recipes/fence$
+            - github.com/coordd/coordd/recipes/internal/
+        fence: # A resource checks tokens without the lock library.
+          list-mode: lax
+          files: ["!$test", "${config-path}/recipes/fence/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/
+          allow:
+            - github.com/coordd/coordd/recipes/fence
+        locksmith: # locksmith is a client.
+          list-mode: lax
+          files: ["!$test", "${config-path}/locksmith/**", "${config-path}/cmd/locksmith*/**", "${config-path}/cmd/internal/locksmith/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/coordd
+            - pkg: github.com/coordd/coordd/kvcore
+            - pkg: github.com/coordd/coordd/proto/coordpb
+        coordctl: # coordctl does not contain the server.
+          list-mode: lax
+          files: ["!$test", "${config-path}/cmd/coordctl/**", "${config-path}/cmd/internal/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/coordd$
+        server: # Only its API runs recipes. cmd/coordd adds locksmith.
+          list-mode: lax
+          files: ["!$test", "${config-path}/coordd/**", "!${config-path}/coordd/internal/api/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/locksmith
+            - pkg: github.com/coordd/coordd/recipes
+        api: # Requests reach the disk and other members through the cluster.
+          list-mode: lax
+          files: ["!$test", "${config-path}/coordd/internal/api/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/coordd/internal/storage
+            - pkg: github.com/coordd/coordd/coordd/internal/transport/peer
+            - pkg: github.com/coordd/coordd/locksmith
+          allow:
+            - github.com/coordd/coordd/coordd/internal/storage/backup
+        cluster: # Only replica joins the parts of a member.
+          list-mode: lax
+          files: ["!$test", "${config-path}/coordd/internal/cluster/**", "!${config-path}/coordd/internal/cluster/replica/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/coordd/internal/api
+            - pkg: github.com/coordd/coordd/coordd/internal/storage
+          allow:
+            - github.com/coordd/coordd/coordd/internal/storage/wal
+        storage: # Only package storage itself fetches data from other members.
+          list-mode: lax
+          files: ["!$test", "${config-path}/coordd/internal/storage/*/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/coordd/internal/api
+            - pkg: github.com/coordd/coordd/coordd/internal/cluster
+            - pkg: github.com/coordd/coordd/coordd/internal/transport
+          allow:
+            - github.com/coordd/coordd/coordd/internal/cluster/member
+            - github.com/coordd/coordd/coordd/internal/cluster/raftnode
+        transport: # It carries messages and snapshots, and knows no service.
+          list-mode: lax
+          files: ["!$test", "${config-path}/coordd/internal/transport/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/coordd/internal/api
+            - pkg: github.com/coordd/coordd/coordd/internal/cluster
+            - pkg: github.com/coordd/coordd/coordd/internal/storage
+          allow:
+            - github.com/coordd/coordd/coordd/internal/cluster/member
+            - github.com/coordd/coordd/coordd/internal/cluster/raftnode
+            - github.com/coordd/coordd/coordd/internal/storage/snap
+            - github.com/coordd/coordd/coordd/internal/storage/wal
+        generic: # These know nothing of keys and members.
+          list-mode: lax
+          files: ["!$test", "${config-path}/coordd/internal/storage/{disk,wal}/**", "${config-path}/coordd/internal/transport/{clientconn,grpcserver,tlsconfig}/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/
+          allow:
+            - github.com/coordd/coordd/coordd/certs
+            - github.com/coordd/coordd/coordd/internal/storage/disk
+            - github.com/coordd/coordd/coordd/internal/transport/clientconn
+        shipped: # Programs contain no tools of tests.
+          list-mode: lax
+          files: ["!$test", "${config-path}/**", "!${config-path}/e2e/**", "!${config-path}/**test/**", "!${config-path}/coordd/internal/sim/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/e2e
+            - pkg: github.com/anishathalye/porcupine
+            - pkg: testing
+
     errcheck: # Elsewhere, an error is dropped with "_ =" and a comment that says why.
       exclude-functions:
         # Text for a terminal or a buffer, and responses to a client that has left.

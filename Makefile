@@ -73,7 +73,7 @@ ON_ETCD      := recipes cmd/internal/locksmith/agent
 SLOWEST      := $(addprefix e2e/,upgrade membership recovery) recipes cmd/coordctl cmd/internal/locksmith/agent coordd $(addprefix e2e/,operations locks api)
 # Many tests wait for elections and leases, so one more package runs than there are CPUs.
 JOBS         := $$(($$(getconf _NPROCESSORS_ONLN) + 1))
-# make lint runs go vet.
+# make lint has the checks of go vet.
 TEST         := $(GO) test -count=1 -timeout 30m -vet=off
 
 # Runs a command, and then lists the tests that e2e/testenv has skipped.
@@ -136,11 +136,12 @@ fuzz: ## every fuzz target for FUZZTIME each, 20 s unless it is set
 		$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s $$package || exit 1; \
 	done
 
-lint: ## gofmt, go vet, staticcheck, buf lint, and whether messages are still those of the last release
-	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
-	$(GO) vet ./...
-	for module in $(MODULES); do (cd $$module && $(GO) vet ./... && $(TOOL) staticcheck ./...) || exit 1; done
-	$(TOOL) staticcheck ./...
+# Compiling golangci-lint takes minutes. GOLANGCI_LINT=path uses a build of the same version instead.
+GOLANGCI_LINT ?= $(GO) tool -modfile=$(CURDIR)/.ci/golangci-lint/go.mod golangci-lint
+
+lint: ## golangci-lint, buf lint, and whether messages are still those of the last release
+	@$(GOLANGCI_LINT) fmt --diff $$(git ls-files '*.go')
+	for module in . $(MODULES); do (cd $$module && $(GOLANGCI_LINT) run) || exit 1; done
 	cd proto && $(TOOL) buf lint
 	git archive $(RELEASED):proto | (cd proto && $(TOOL) buf breaking --against '-#format=tar')
 

@@ -1,5 +1,5 @@
-// Package arch tests the structure of the code: which packages may import which,
-// that each package has a comment, and which files may start goroutines.
+// Package arch tests the rules of the code that no linter knows, such as which files may start goroutines.
+// The layers are in .golangci.yml.
 package arch
 
 import (
@@ -8,82 +8,18 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io"
+	"io/fs"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
 const module = "github.com/coordd/coordd/"
-
-// mayImport lists which other parts of the tree the packages of a part may
-// import. The longest matching prefix counts.
-var mayImport = map[string][]string{
-	"proto":                                {},
-	"kvcore":                               {"proto"},
-	"coordd/internal/storage/disk":         {},
-	"coordd/internal/storage/wal":          {"coordd/internal/storage/disk"},
-	"coordd/internal/storage/snap":         {"proto", "kvcore", "coordd/internal/storage/disk", "coordd/internal/storage/wal", "coordd/internal/cluster/member"},
-	"coordd/internal/storage/etcdlog":      {"proto"},
-	"coordd/internal/storage/datadir":      {"coordd/internal/storage/disk", "coordd/internal/storage/wal", "coordd/internal/storage/etcdlog"},
-	"coordd/internal/cluster/member":       {"proto"},
-	"coordd/internal/cluster/raftnode":     {"proto", "kvcore", "coordd/internal/storage/wal"},
-	"coordd/internal/api/routes":           {},
-	"coordd/internal/transport/tlsconfig":  {"coordd/certs"},
-	"coordd/internal/transport/clientconn": {},
-	"coordd/internal/transport/grpcserver": {"coordd/internal/transport/clientconn"},
-	"coordd/internal/transport/peer":       {"proto", "kvcore", "coordd/internal/cluster/raftnode", "coordd/internal/storage/snap", "coordd/internal/cluster/member", "coordd/internal/transport/clientconn", "coordd/internal/storage/wal", "coordd/internal/retry"},
-	"coordd/internal/cluster/bootstrap":    {"proto", "coordd/internal/cluster/address", "coordd/internal/cluster/identity", "coordd/internal/transport/peer", "coordd/internal/cluster/member", "coordd/internal/retry"},
-	"coordd/internal/api/token":            {"kvcore"},
-	"coordd/internal/api/admission":        {"coordd/internal/cluster/raftnode", "coordd/internal/retry", "coordd/internal/transport/clientconn", "kvcore", "proto"},
-	"coordd/internal/api/rpc":              {"coordd/internal/api/admission", "coordd/internal/api/token", "coordd/internal/cluster/maintenance", "coordd/internal/cluster/raftnode", "coordd/internal/cluster/roster", "coordd/internal/retry", "coordd/internal/transport/clientconn", "coordd/internal/transport/grpcserver", "kvcore", "proto", "recipes"},
-	"coordd/internal/api/etcdapi":          {"coordd/internal/api/admission", "coordd/internal/api/rpc", "coordd/internal/api/token", "coordd/internal/cluster/member", "coordd/internal/cluster/raftnode", "coordd/internal/retry", "coordd/internal/transport/clientconn", "coordd/internal/transport/grpcserver", "kvcore", "proto", "recipes"},
-	"coordd/internal/api/coordapi":         {"coordd/internal/api/admission", "coordd/internal/api/etcdapi", "coordd/internal/api/rpc", "coordd/internal/cluster/raftnode", "coordd/internal/cluster/roster", "coordd/internal/retry", "coordd/internal/storage/backup", "kvcore", "proto", "recipes"},
-	"coordd/internal/api":                  {"coordd/internal/api/coordapi", "coordd/internal/api/etcdapi", "coordd/internal/api/rpc"},
-	"coordd/internal/api/keysv2":           {"kvcore", "coordd/internal/cluster/raftnode", "coordd/internal/api/routes"},
-	"coordd/internal/api/console":          {},
-	"coordd/internal/api/httpapi":          {"proto", "kvcore", "coordd/internal/cluster/raftnode", "coordd/internal/api/routes", "coordd/internal/api/rpc", "coordd/internal/transport/clientconn", "coordd/internal/api/console"},
-	"coordd/internal/storage/damage":       {"proto", "kvcore", "coordd/internal/storage/disk", "coordd/internal/storage/wal", "coordd/internal/storage/snap", "coordd/internal/storage/datadir", "coordd/internal/cluster/member"},
-	"coordd/internal/storage/backup":       {"proto", "kvcore", "coordd/internal/storage/disk", "coordd/internal/cluster/raftnode", "coordd/internal/retry"},
-	"coordd/internal/storage/restore":      {"proto", "kvcore", "coordd/internal/storage/backup", "coordd/internal/storage/disk", "coordd/internal/storage/wal", "coordd/internal/cluster/member", "coordd/internal/storage/datadir", "coordd/internal/storage/etcdlog"},
-	"coordd/internal/cluster/autopilot":    {},
-	"coordd/internal/cluster/maintenance":  {"proto", "kvcore", "coordd/internal/cluster/roster", "coordd/internal/cluster/raftnode", "coordd/internal/cluster/autopilot", "coordd/internal/retry", "coordd/internal/cluster/member"},
-	"coordd/internal/retry":                {},
-	"coordd/internal/storage":              {"proto", "kvcore", "coordd/internal/storage/damage", "coordd/internal/storage/datadir", "coordd/internal/storage/disk", "coordd/internal/storage/hugepages", "coordd/internal/cluster/address", "coordd/internal/cluster/identity", "coordd/internal/cluster/member", "coordd/internal/transport/peer", "coordd/internal/retry", "coordd/internal/storage/snap", "coordd/internal/storage/wal"},
-	"coordd/internal/cluster/replica":      {"proto", "kvcore", "coordd/internal/storage/damage", "coordd/internal/storage/datadir", "coordd/internal/cluster/identity", "coordd/internal/cluster/roster", "coordd/internal/cluster/member", "coordd/internal/transport/peer", "coordd/internal/cluster/raftnode", "coordd/internal/retry", "coordd/internal/api", "coordd/internal/storage", "coordd/internal/cluster/maintenance"},
-	"coordd/local":                         {},
-	"coordd/certs":                         {},
-	"coordd":                               {"proto", "kvcore", "coordd"},
-	"recipes":                              {"proto/coordv1"},
-	"recipes/fence":                        {},
-	"locksmith":                            {"proto/coordv1", "recipes"},
-	"cmd/internal/locksmith":               {"proto/coordv1", "recipes", "locksmith"},
-	"cmd/internal/build":                   {},
-	"cmd/internal/environment":             {"locksmith/setting"},
-	"cmd/internal/tlssecrets":              {"coordd/certs"},
-	"cmd/internal/logging":                 {},
-	"cmd/internal/manpages":                {},
-	"cmd/internal/diagnose":                {},
-	"cmd/internal/play":                    {"recipes", "proto", "locksmith/slots", "coordd/local"},
-	"cmd/coordd":                           {"coordd", "cmd/internal/build", "cmd/internal/environment", "cmd/internal/logging", "cmd/internal/manpages", "cmd/internal/diagnose", "locksmith/fleetlock", "locksmith/setting", "locksmith/slots", "cmd/internal/locksmith/webapi"},
-	"cmd/coordctl":                         {"recipes", "locksmith/fetch", "locksmith/setting", "cmd/internal/build", "cmd/internal/environment", "cmd/internal/logging", "cmd/internal/manpages", "cmd/internal/play", "cmd/internal/diagnose", "cmd/internal/tlssecrets", "proto", "kvcore", "coordd/datatool"},
-	"cmd/locksmithd":                       {"cmd/internal/locksmith", "locksmith", "recipes", "cmd/internal/build", "cmd/internal/environment", "cmd/internal/logging", "cmd/internal/manpages", "cmd/internal/diagnose"},
-	"cmd/locksmithctl":                     {"cmd/internal/locksmith", "proto/coordv1", "locksmith", "recipes", "cmd/internal/build", "cmd/internal/environment", "cmd/internal/logging", "cmd/internal/manpages", "cmd/internal/diagnose"},
-	"e2e":                                  {"coordd/local", "coordd/certs"},
-	"e2e/bench":                            {"proto/coordv1", "recipes", "e2e/internal/cluster", "coordd/local", "e2e/internal/experiment", "e2e/internal/wire"},
-	"e2e/demo":                             {"coordd/local", "proto/coordv1", "locksmith/slots", "e2e/internal/cluster", "e2e/internal/history", "e2e/internal/machines", "e2e/internal/experiment"},
-	"e2e/internal/disks":                   {"e2e/internal/isolate", "e2e/internal/experiment"},
-	"e2e/faults":                           {"proto/coordv1", "recipes", "e2e/internal/cluster", "e2e/internal/disks", "e2e/internal/history", "e2e/internal/network", "e2e/internal/experiment"},
-	"e2e/internal/history":                 {"e2e/internal/experiment"},
-	"e2e/mutants":                          {"e2e/internal/experiment"},
-	"e2e/prove":                            {"recipes", "e2e/internal/cluster", "coordd/local", "e2e/internal/experiment"},
-
-	"coordd/internal/cluster/address":  {"coordd/internal/cluster/member"},
-	"coordd/internal/cluster/identity": {"proto", "coordd/internal/cluster/member"},
-	"coordd/internal/cluster/roster":   {"proto", "coordd/internal/cluster/member"},
-}
 
 // startsGoroutines lists the only files that may start goroutines. The goroutines of kvcore end
 // before the call returns that started them.
@@ -181,45 +117,7 @@ func listPackages(t *testing.T) []goPackage {
 	return pkgs
 }
 
-// partOf returns the longest prefix of pkg that mayImport contains.
-func partOf(pkg string) (part string, ok bool) {
-	for candidate := range mayImport {
-		if within(pkg, candidate) && len(candidate) > len(part) {
-			part, ok = candidate, true
-		}
-	}
-	return part, ok
-}
-
 func within(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg, part+"/") }
-
-// forbidden returns why pkg may not import the package imported, or "".
-func forbidden(pkg, imported string) string {
-	part, ok := partOf(pkg)
-	if !ok {
-		return pkg + " is missing in the import table"
-	}
-	if within(imported, part) || slices.ContainsFunc(mayImport[part], func(p string) bool { return within(imported, p) }) {
-		return ""
-	}
-	return pkg + " imports " + imported + "; " + part + " may import only " + strings.Join(mayImport[part], ", ")
-}
-
-func TestImports(t *testing.T) {
-	for _, p := range listPackages(t) {
-		pkg, ours := strings.CutPrefix(p.ImportPath, module)
-		if !ours || isTestSupport(pkg) {
-			continue
-		}
-		for _, path := range p.Imports {
-			if imported, ours := strings.CutPrefix(path, module); ours {
-				if why := forbidden(pkg, imported); why != "" {
-					t.Error(why)
-				}
-			}
-		}
-	}
-}
 
 // isTestSupport reports whether only tests may import a package.
 func isTestSupport(pkg string) bool {
@@ -237,70 +135,15 @@ func TestShippedCodeImportsNoTestSupport(t *testing.T) {
 	}
 }
 
-// TestShippedCodeImportsNothingFromE2E checks that only tests use e2e, whatever mayImport says.
-func TestShippedCodeImportsNothingFromE2E(t *testing.T) {
-	for _, p := range listPackages(t) {
-		if within(p.ImportPath, module+"e2e") || isTestSupport(p.ImportPath) {
-			continue
-		}
-		for _, path := range p.Imports {
-			if within(path, module+"e2e") {
-				t.Errorf("%s imports %s: move what a program needs out of e2e", p.ImportPath, path)
-			}
-		}
-	}
-}
-
-// TestOnlyE2EImportsPorcupine checks that programs do not contain the checker of linearizability.
-func TestOnlyE2EImportsPorcupine(t *testing.T) {
-	for _, p := range listPackages(t) {
-		if !within(p.ImportPath, module+"e2e") && slices.Contains(p.Imports, "github.com/anishathalye/porcupine") {
-			t.Errorf("%s imports Porcupine, which is only for tests", p.ImportPath)
-		}
-	}
-}
-
-func TestImportsAreChecked(t *testing.T) {
-	for _, c := range [][2]string{
-		{"kvcore/index", "coordd/internal/storage/wal"},
-		{"recipes/fence", "coordd"},
-		{"recipes/fence/fencehttp", "recipes"},
-		{"locksmith/slots", "coordd/internal/api/rpc"},
-		{"coordd/internal/storage/wal", "coordd/internal/cluster/raftnode"},
-		{"util", "proto/coordpb"},
-	} {
-		if forbidden(c[0], c[1]) == "" {
-			t.Errorf("mayImport allows that %s imports %s", c[0], c[1])
-		}
-	}
-}
-
-// TestOnlyResourcesImportFencingKits checks that package recipes does not import the packages that check tokens.
-func TestOnlyResourcesImportFencingKits(t *testing.T) {
-	for _, p := range listPackages(t) {
-		pkg := strings.TrimPrefix(p.ImportPath, module)
-		for _, path := range p.Imports {
-			if kit, ok := strings.CutPrefix(path, module+"recipes/fence/"); ok && within(pkg, "recipes") && !within(pkg, "recipes/examples") {
-				t.Errorf("%s imports recipes/fence/%s", pkg, kit)
-			}
-		}
-	}
-}
-
-// TestStateMachineIsPure checks that kvcore uses no clock, no network and no log.
-func TestStateMachineIsPure(t *testing.T) {
+// TestStateMachineReadsNoClock checks that time reaches kvcore only as data.
+func TestStateMachineReadsNoClock(t *testing.T) {
 	for _, p := range listPackages(t) {
 		pkg := strings.TrimPrefix(p.ImportPath, module)
 		if !within(pkg, "kvcore") || isTestSupport(pkg) {
 			continue
 		}
-		for _, path := range p.Imports {
-			if path == "net" || strings.HasPrefix(path, "net/") || path == "log" || strings.HasPrefix(path, "log/") {
-				t.Errorf("%s imports %s", pkg, path)
-			}
-		}
 		for _, name := range p.GoFiles {
-			if readsClock(parse(t, filepath.Join(p.Dir, name), 0)) {
+			if readsClock(parse(t, filepath.Join(p.Dir, name))) {
 				t.Errorf("%s/%s reads the clock", pkg, name)
 			}
 		}
@@ -331,18 +174,6 @@ func TestClockIsFound(t *testing.T) {
 	}
 }
 
-func TestEveryPackageHasAComment(t *testing.T) {
-	for _, p := range listPackages(t) {
-		documented := slices.ContainsFunc(p.GoFiles, func(name string) bool {
-			f := parse(t, filepath.Join(p.Dir, name), parser.PackageClauseOnly|parser.ParseComments)
-			return f.Doc != nil
-		})
-		if !documented {
-			t.Errorf("%s has no package comment", p.ImportPath)
-		}
-	}
-}
-
 func TestOnlyListedFilesStartGoroutines(t *testing.T) {
 	var born []string
 	for _, p := range listPackages(t) {
@@ -351,7 +182,7 @@ func TestOnlyListedFilesStartGoroutines(t *testing.T) {
 		}
 		for _, name := range p.GoFiles {
 			path := filepath.Join(p.Dir, name)
-			if !startsGoroutine(parse(t, path, 0)) {
+			if !startsGoroutine(parse(t, path)) {
 				continue
 			}
 			dir := strings.TrimPrefix(p.ImportPath, module)
@@ -371,9 +202,85 @@ func TestOnlyListedFilesStartGoroutines(t *testing.T) {
 	}
 }
 
-func parse(t *testing.T, path string, mode parser.Mode) *ast.File {
+// TestErrorsAreReturnedPlainly checks that cmp.Or gets no errors: it reads like ||, but runs all its arguments.
+func TestErrorsAreReturnedPlainly(t *testing.T) {
+	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if path == "bin" {
+			return fs.SkipDir
+		}
+		if err == nil && strings.HasSuffix(path, ".go") && orsErrors(parse(t, path)) {
+			t.Errorf("%s passes an error to cmp.Or: write if err != nil", path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+var errorName = regexp.MustCompile(`^[eE]rr([A-Z]|$)|^(Errorf|Cause)$|[a-z]Err$`)
+
+// orsErrors reports whether a file uses cmp.Or for errors, as far as names tell.
+func orsErrors(f *ast.File) bool {
+	found := false
+	ast.Inspect(f, func(node ast.Node) bool {
+		var operands []ast.Expr
+		switch node := node.(type) {
+		case *ast.CallExpr:
+			if isCmpOr(node) {
+				operands = node.Args
+			}
+		case *ast.AssignStmt:
+			if isCmpOr(node.Rhs[0]) {
+				operands = node.Lhs[:1]
+			}
+		}
+		found = found || slices.ContainsFunc(operands, namesError)
+		return !found
+	})
+	return found
+}
+
+func isCmpOr(e ast.Expr) bool {
+	call, ok := e.(*ast.CallExpr)
+	return ok && types.ExprString(call.Fun) == "cmp.Or"
+}
+
+// namesError reports whether the name of a variable, field or called function is that of an error.
+func namesError(e ast.Expr) bool {
+	switch e := e.(type) {
+	case *ast.Ident:
+		return errorName.MatchString(e.Name)
+	case *ast.SelectorExpr:
+		return namesError(e.Sel) || types.ExprString(e.X) == "errors"
+	case *ast.CallExpr:
+		return namesError(e.Fun)
+	}
+	return false
+}
+
+func TestOrOfErrorsIsFound(t *testing.T) {
+	for statement, want := range map[string]bool{
+		"return cmp.Or(p.err, g())":             true,
+		"return cmp.Or(g(), errors.New(text))":  true,
+		"if err := cmp.Or(g(), h()); ok {}":     true,
+		"return cmp.Or(context.Cause(c), g())":  true,
+		"return cmp.Or(name, explain(err))":     false,
+		"limit, err := cmp.Or(r.Limit, 1), g()": false,
+	} {
+		f, err := parser.ParseFile(token.NewFileSet(), "p.go", "package p; func f() {"+statement+"}", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := orsErrors(f); got != want {
+			t.Errorf("orsErrors(%q) = %t, want %t", statement, got, want)
+		}
+	}
+}
+
+func parse(t *testing.T, path string) *ast.File {
 	t.Helper()
-	f, err := parser.ParseFile(token.NewFileSet(), path, nil, mode)
+	f, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

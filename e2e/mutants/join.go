@@ -5,7 +5,7 @@ var joinSimulation = test{simTest, "./coordd/internal/sim", "TestJoin"}
 // joins are defects of the rules by which a machine with --join knows what it is.
 var joins = []mutant{
 	mutate("join/log-deleted-on-address", "a voter at another address deletes its log when machines of its cluster answer", joinSimulation,
-		edit{"coordd/internal/cluster/identity/decide.go", `	if twins := as(local, m.Self.GetId()); len(twins) > 0 {`, `	if len(own) > len(voters)/2 {
+		edit{"coordd/internal/cluster/identity/decide.go", `	if twins := as(local, m.Self.GetId()); len(twins) > 0 {`, `	if len(local) > len(voters)/2 {
 		return Decision{Do: Leave}
 	}
 	if twins := as(local, m.Self.GetId()); len(twins) > 0 {`},
