@@ -96,7 +96,7 @@ func TestNoSpaceForAReceivedSnapshot(t *testing.T) {
 	default:
 	}
 	log, err := os.ReadFile(r.Members[lagging].LogFile)
-	if err != nil || !strings.Contains(string(log), "cannot receive a store from another member") {
+	if err != nil || !strings.Contains(string(log), "cannot receive a snapshot from another member") {
 		t.Errorf("the lagging member does not log that it cannot receive the store: %v", err)
 	}
 	clearFaults(t, d)
