@@ -1044,9 +1044,11 @@ type Point struct {
 	// log_ids has the random IDs of the members' logs. A cluster that returns empty has other ones.
 	LogIds []uint64 `protobuf:"fixed64,8,rep,packed,name=log_ids,json=logIds,proto3" json:"log_ids,omitempty"`
 	// parent has revision and revision_hash of the state from which the cluster was restored, and the time of the restore.
-	Parent        *Point `protobuf:"bytes,9,opt,name=parent,proto3" json:"parent,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Parent *Point `protobuf:"bytes,9,opt,name=parent,proto3" json:"parent,omitempty"`
+	// chain_before_gap is set only in the files of a backup, at the first point after a gap: the chain at the last one before it.
+	ChainBeforeGap uint64 `protobuf:"fixed64,10,opt,name=chain_before_gap,json=chainBeforeGap,proto3" json:"chain_before_gap,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Point) Reset() {
@@ -1142,6 +1144,13 @@ func (x *Point) GetParent() *Point {
 	return nil
 }
 
+func (x *Point) GetChainBeforeGap() uint64 {
+	if x != nil {
+		return x.ChainBeforeGap
+	}
+	return 0
+}
+
 var File_coordv1_history_proto protoreflect.FileDescriptor
 
 const file_coordv1_history_proto_rawDesc = "" +
@@ -1210,7 +1219,7 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"\x16\n" +
-	"\x14ReportBackupResponse\"\x95\x02\n" +
+	"\x14ReportBackupResponse\"\xbf\x02\n" +
 	"\x05Point\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -1223,7 +1232,9 @@ const file_coordv1_history_proto_rawDesc = "" +
 	"\n" +
 	"epoch_hash\x18\a \x01(\x06R\tepochHash\x12\x17\n" +
 	"\alog_ids\x18\b \x03(\x06R\x06logIds\x12'\n" +
-	"\x06parent\x18\t \x01(\v2\x0f.coord.v1.PointR\x06parent*\x87\x02\n" +
+	"\x06parent\x18\t \x01(\v2\x0f.coord.v1.PointR\x06parent\x12(\n" +
+	"\x10chain_before_gap\x18\n" +
+	" \x01(\x06R\x0echainBeforeGap*\x87\x02\n" +
 	"\x0eRestoreOutcome\x12\x1f\n" +
 	"\x1bRESTORE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17RESTORE_OUTCOME_CREATED\x10\x01\x12\x1f\n" +

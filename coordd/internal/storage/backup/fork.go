@@ -3,20 +3,23 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 )
 
-// A cluster from a disk image has all IDs of the original. If its backup comes from the image too, it continues the same series,
-// and a copy of both has two histories under one name. Only the entries tell them apart.
+// A cluster from a disk image has all IDs of the original, and earlier releases named a series only by its cluster ID. So a copy
+// of two backups can have two histories under one name. Only the content of the files tells them apart.
 
 // errForked says that a series has two histories.
 var errForked = errors.New("has two histories")
 
-// fork is a pair of logs that have different entries with one index.
+// fork is a pair of files that contradict each other. They may differ from index on.
 type fork struct {
 	index uint64
 	a, b  file
@@ -45,6 +48,9 @@ func (d Dir) separateForks(all []*series) {
 // cutAtFork makes a series forget the files from a fork on. So they are neither restored nor deleted.
 func (d Dir) cutAtFork(s *series) {
 	f, found := d.findFork(s.steps)
+	if other, foreign := d.findForeignBase(s); foreign && (!found || other.b.to < f.index) {
+		f, found = other, true
+	}
 	if !found {
 		return
 	}
@@ -101,6 +107,74 @@ func (d Dir) findFork(steps []file) (first fork, found bool) {
 		}
 	}
 	return first, found
+}
+
+// findForeignBase returns the first base that does not fit a log with its entry. The histories may differ from the base before it on.
+func (d Dir) findForeignBase(s *series) (_ fork, found bool) {
+	var agreed uint64
+	for _, base := range s.bases {
+		at := slices.IndexFunc(s.steps, func(f file) bool { return f.kind == kindLog && f.from < base.to && base.to <= f.to })
+		if at >= 0 && !d.fits(base, s.steps[at], s) {
+			return fork{agreed + 1, s.steps[at], base}, true
+		}
+		agreed = base.to
+	}
+	return fork{}, false
+}
+
+// fits reports whether a base can have the history of a log with its entry. The time of a store is that of one of its entries, to the
+// millisecond, and not before that of the last one. A log that cannot be read proves nothing.
+func (d Dir) fits(base, log file, s *series) bool {
+	var times []int64
+	err := d.read(log, func(c content) error {
+		return c.entries(0, func(e *raftpb.Entry) error {
+			if millis := raftnode.TimeOf(e); millis != 0 && e.GetIndex() <= base.to {
+				times = append(times, millis)
+			}
+			return nil
+		})
+	})
+	switch {
+	case err != nil || len(times) == 0:
+		return true
+	case base.millis < times[len(times)-1]:
+		return false
+	case slices.Contains(times, base.millis):
+		return true
+	}
+	// A clock was behind, so the store has kept the time that it had before the log.
+	before := slices.DeleteFunc(slices.Clone(s.steps), func(f file) bool { return f.to != log.from })
+	return len(before) == 0 || slices.ContainsFunc(before, func(f file) bool { return f.millis == base.millis })
+}
+
+// connectedParts splits a series where nothing proves that the later files continue the earlier ones.
+func (d Dir) connectedParts(s *series) (parts []*series) {
+	var begin uint64
+	paths := s.paths()
+	for i, p := range paths {
+		end := uint64(math.MaxUint64)
+		if i+1 < len(paths) {
+			if d.bridges(s, p.last(), paths[i+1][0]) {
+				continue
+			}
+			end = p.last().to
+		}
+		outside := func(f file) bool { return f.to < begin || f.to > end }
+		parts = append(parts, &series{
+			dir: s.dir, bases: slices.DeleteFunc(slices.Clone(s.bases), outside), steps: slices.DeleteFunc(slices.Clone(s.steps), outside),
+		})
+		begin = end + 1
+	}
+	return parts
+}
+
+// bridges reports whether a recorder has noted that a base follows the end of a file, after a gap.
+func (d Dir) bridges(s *series, last, base file) bool {
+	marker := base
+	marker.kind = kindLog
+	noted := d.endOf(marker).GetChainBeforeGap()
+	at := slices.IndexFunc(s.steps, func(f file) bool { return f.to == last.to })
+	return noted != 0 && at >= 0 && d.endOf(s.steps[at]).GetChain() == noted
 }
 
 // entryHashes returns a hash for each entry of a log. A log that cannot be read has none: it proves nothing, and those who need

@@ -152,6 +152,12 @@ func (d Dir) read(f file, use func(content) error) error {
 	})
 }
 
+// endOf returns the end of a log or a delta, or nil if the file cannot be read.
+func (d Dir) endOf(f file) (end *coordv1.Point) {
+	_ = d.read(f, func(c content) error { end = c.end; return nil })
+	return end
+}
+
 // forgetDamaged checks files, makes their series forget those that cannot be read, and returns why.
 func (d Dir) forgetDamaged(s *series, files []file) (problems []error) {
 	for _, f := range files {

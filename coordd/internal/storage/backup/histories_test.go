@@ -49,6 +49,9 @@ func TestCompactedClusterContinuesItsSeries(t *testing.T) {
 	if all := orPanic(d.scan()); len(all) != 1 || m.checkRanges(d) != 2 {
 		t.Errorf("the files are %v, want one series with a gap", filesOf(d))
 	}
+	if orPanic(d.Prune(m.now.Add(time.Minute), time.Second)); m.checkRanges(d) != 1 {
+		t.Errorf("Prune leaves %v, want only what follows the gap", filesOf(d))
+	}
 	check(m.restored(d, PointInTime{}))
 	checkSound(t, d)
 }
@@ -138,6 +141,33 @@ func TestDiskImage(t *testing.T) {
 			}
 			check(image.restored(Dir{FS: copies.FS, Path: r.series}, PointInTime{}))
 		})
+	}
+}
+
+// TestBaseOfAnotherHistory copies the first base of a disk image into the series of the original, whose logs may have its entry.
+func TestBaseOfAnotherHistory(t *testing.T) {
+	for _, writes := range []int{2, 3, 4, 20} {
+		old, image, copies, second := newMember(t, 1), newMember(t, 1), newDir(), newDir()
+		r := old.record(copies)
+		for range 3 {
+			old.put("original")
+			old.put("original")
+			check(r.end())
+		}
+		image.now = old.now.Add(time.Minute)
+		for range writes {
+			image.put("image")
+		}
+		image.record(second)
+		base := filesOf(copies)[0]
+		copyTo(second, copies)
+		_, err := copies.Prune(image.now.Add(time.Hour), time.Second)
+		if overlaps := writes < 6; errors.Is(err, errForked) != overlaps {
+			t.Errorf("after %d writes, Prune returns %v", writes, err)
+		}
+		if err := copies.read(base, nil); err != nil {
+			t.Errorf("after %d writes, the base of the original is lost: %v", writes, err)
+		}
 	}
 }
 

@@ -22,8 +22,8 @@ type Pruned struct {
 	Kept []string `json:"kept,omitempty"`
 }
 
-// Prune deletes what no moment of the last keep needs, but never the last state of any series: equal IDs do not prove that
-// another one continues it. With a keep of 0 it deletes no moment. It joins the logs of each hour that ended more than an hour ago.
+// Prune deletes what no moment of the last keep needs, but never a state that no later file is known to continue: equal IDs do
+// not prove that. With a keep of 0 it deletes no moment. It joins the logs of each hour that ended more than an hour ago.
 // It reads a file before it relies on it, and may be interrupted at any moment.
 func (d Dir) Prune(now time.Time, keep time.Duration) (Pruned, error) {
 	done, errDelete := d.expire(now, keep)
@@ -53,7 +53,9 @@ func (d Dir) expire(now time.Time, keep time.Duration) (Pruned, error) {
 		if s != all[len(all)-1] && !slices.ContainsFunc(slices.Concat(s.bases, s.steps), t.needs) {
 			t.Kept = append(t.Kept, s.dir)
 		}
-		err = errors.Join(err, t.deleteBeginning(s))
+		for _, part := range d.connectedParts(s) {
+			err = errors.Join(err, t.deleteBeginning(part))
+		}
 	}
 	if err != nil {
 		err = fmt.Errorf("backup: prune: %w", err)

@@ -31,6 +31,7 @@ type Recorder struct {
 	history  string         // of series
 	taken    []string       // histories in the directory
 	gap      bool           // the next base continues the series after a gap
+	gapAfter uint64         // the chain before that gap
 	repairs  bool           // the series cannot be restored up to at
 	at       *coordv1.Point // where the series ends
 	idle     int64          // nothing has changed after at until this time; 0: a file says as much
@@ -177,7 +178,7 @@ func (r *Recorder) begin(m *coordv1.FollowResponse) (err error) {
 // chooseSeries sets the directory for the first base of a call.
 func (r *Recorder) chooseSeries(m *coordv1.FollowResponse) {
 	end := r.at
-	r.at, r.gap = nil, end != nil && m.GetContinues()
+	r.at, r.gap, r.gapAfter = nil, end != nil && m.GetContinues(), end.GetChain()
 	switch {
 	case r.gap:
 		r.log.Warn("the cluster has compacted what the backup lacks; the moments until the next base cannot be restored", "from-revision", end.GetRevision())
@@ -209,7 +210,7 @@ func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
 		r.at = end
 	}
 	if first && !r.gap {
-		if err := r.writeEmptyLog(end.GetTimeMillis()); err != nil {
+		if err := r.writeEmptyLog(end.GetTimeMillis(), 0); err != nil {
 			return err
 		}
 	}
@@ -220,7 +221,7 @@ func (r *Recorder) finishBase(p *part, end *coordv1.Point) error {
 	r.noteBase(base, p.Written())
 	r.log.Info("saved a base", "file", base.path(), "revision", base.revision, "bytes", p.Written())
 	if r.gap {
-		return r.writeEmptyLog(end.GetTimeMillis())
+		return r.writeEmptyLog(end.GetTimeMillis(), r.gapAfter)
 	}
 	return nil
 }
@@ -230,13 +231,13 @@ func (r *Recorder) noteBase(base file, bytes int64) {
 }
 
 // writeEmptyLog notes that nothing has changed until a time.
-func (r *Recorder) writeEmptyLog(millis int64) error {
+func (r *Recorder) writeEmptyLog(millis int64, chainBeforeGap uint64) error {
 	p, err := r.dir.begin(r.series, kindLog, r.at.GetIndex(), r.at.GetChain())
 	if err != nil {
 		return err
 	}
 	end := proto.CloneOf(r.at)
-	end.TimeMillis = millis
+	end.TimeMillis, end.ChainBeforeGap = millis, chainBeforeGap
 	_, err = p.finish(end)
 	return err
 }
@@ -247,7 +248,7 @@ func (r *Recorder) noteIdle() error {
 	if r.idle = 0; idle <= r.at.GetTimeMillis() {
 		return nil
 	}
-	return r.writeEmptyLog(idle)
+	return r.writeEmptyLog(idle, 0)
 }
 
 // Close deletes an unfinished file, and notes until when the backup is complete.

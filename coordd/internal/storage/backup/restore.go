@@ -102,7 +102,7 @@ func (d Dir) withoutParents(all []Candidate) (left []Candidate) {
 	for i, c := range all {
 		s := c.Range.series
 		if at := slices.IndexFunc(s.steps, func(f file) bool { return f.to == s.newest.to }); at >= 0 {
-			_ = d.read(s.steps[at], func(c content) error { points[i] = c.end; return nil }) // without it, a person chooses
+			points[i] = d.endOf(s.steps[at]) // without it, a person chooses
 		}
 	}
 	for i, c := range all {
