@@ -247,7 +247,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	}
 	p, claims, err := q.acquireItem(ctx, onlyIfThere)
 	if coordv1.LacksSpace(err) {
-		return nil, fmt.Errorf("%w; a claim needs space too: compact the history, and disarm NOSPACE if it is raised", err)
+		return nil, fmt.Errorf("%w; a claim needs space too: compact the history; after NOSPACE, also defragment and disarm it", err)
 	}
 	if err != nil {
 		return nil, err
