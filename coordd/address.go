@@ -62,7 +62,7 @@ func (s *Server) awaitAddress(cfg *Config, why error) (err error) {
 	s.log.Warn("this machine waits for its address", "reason", why)
 	s.running.Go(func() {
 		for retry.Sleep(s.ctx, cfg.ElectionTimeout) {
-			_, err := cfg.finder.find(s.ctx)
+			_, err := cfg.resolver.find(s.ctx)
 			if err == nil {
 				s.fail(fmt.Errorf("%w: this machine has found its address", ErrRestart))
 				return
@@ -84,7 +84,7 @@ func needsNetwork(listen string) bool {
 
 // followAddress records the address that was found. When that is wrong twice in a row, the server fails with ErrRestart.
 func (s *Server) followAddress(cfg *Config) {
-	f := cfg.finder
+	f := cfg.resolver
 	if f == nil {
 		return
 	}

@@ -103,7 +103,7 @@ type Config struct {
 
 	Sockets []Socket // already open; the member opens the listen URLs that have no socket here
 
-	finder *addressResolver // set by settle; nil unless the machine must find its address
+	resolver *addressResolver // set by settle; nil unless the machine must find its address
 }
 
 // Defaults returns the settings of a one-member cluster on loopback.

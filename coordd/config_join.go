@@ -81,12 +81,12 @@ func (c *Config) settleURLs() error {
 		return nil
 	}
 	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	c.finder = c.newAddressResolver()
-	local, err := c.finder.find(context.Background())
+	c.resolver = c.newAddressResolver()
+	local, err := c.resolver.find(context.Background())
 	if err != nil {
 		local = address.Local{Host: loopback.String(), IPs: []netip.Addr{loopback}}
 	}
-	c.finder.local = local
+	c.resolver.local = local
 
 	first, _ := url.Parse(c.Join[0]) // settleJoin has parsed it
 	if len(c.ListenPeerURLs) == 0 {

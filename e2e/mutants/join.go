@@ -11,7 +11,7 @@ var joins = []mutant{
 	if twins := as(local, m.Self.GetId()); len(twins) > 0 {`},
 		edit{"coordd/internal/storage/datadir/quarantine.go", `	return wal.Move(files, l.Log(), l.quarantinedLog(a))`, `	return wal.Remove(files, l.Log())`}),
 	mutate("join/votes-anywhere", "a member votes at any address, so a copy votes beside its original", joinSimulation,
-		edit{"coordd/internal/storage/move.go", `s.address.Displaced || !s.isWhereItVoted(own)`, `false`}),
+		edit{"coordd/internal/storage/move.go", `s.address.Displaced || !s.isWhereItVoted(stored)`, `false`}),
 	mutate("join/old-address-accepted", "members accept a copy at the address that its original has left", joinSimulation,
 		edit{"coordd/internal/transport/peer/origin.go", `	if o.Applied == 0 {`, `	if true {`}),
 	mutate("join/swap-not-parked", "voters that have swapped addresses cannot update their records", joinSimulation,
@@ -22,7 +22,7 @@ var joins = []mutant{
 		edit{"coordd/internal/cluster/replica/presence.go", `	p.others.Store(&others)
 `, ``}),
 	mutate("join/goes-on-alone", "a machine that ran alone goes on alone under a list that names others", joinSimulation,
-		edit{"coordd/internal/storage/move.go", `s.soleVoterCause() != identity.Joined || !s.isWhereItVoted(own)`, `!s.isWhereItVoted(own)`}),
+		edit{"coordd/internal/storage/move.go", `s.soleVoterCause() != identity.Joined || !s.isWhereItVoted(stored)`, `!s.isWhereItVoted(stored)`}),
 	mutate("join/restore-not-followed", "observers stay with a cluster that is gone", joinSimulation,
 		edit{"coordd/internal/cluster/replica/presence.go", `cluster != 0 && mayFollow &&`, `false && mayFollow &&`}),
 }

@@ -98,7 +98,7 @@ var stores = []mutant{
 `}),
 	mutate("disk/named-before-durable", "a received store gets its name before its data are durable",
 		test{crashTest, "./coordd/internal/storage/snap", "TestCrashAtEveryOperation"},
-		edit{"coordd/internal/storage/disk/files.go", `err := d.Sync()`, `var err error`}),
+		edit{"coordd/internal/storage/disk/files.go", `err := d.Sync(); err != nil`, `err := error(nil); err != nil`}),
 	mutate("v2/swaps-blindly", "a write does not notice that its node has changed since it was read",
 		test{unitTest, "./coordd/internal/api/keysv2", "TestOneSwapWins"},
 		edit{"coordd/internal/api/keysv2/write.go", `Compare: l.unchanged(), Success: c.ops(lease)`, `Success: c.ops(lease)`}),

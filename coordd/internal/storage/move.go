@@ -19,15 +19,15 @@ import (
 // the other machines until package identity knows what to do.
 
 // checkAddress is checkOwner for a member with Config.Join.
-func (s *Storage) checkAddress(own *coordpb.Member) (err error) {
+func (s *Storage) checkAddress(stored *coordpb.Member) (err error) {
 	if s.address, err = s.Dir.Address(s.FS, s.MemberID); err != nil {
 		return err
 	}
 	if !identity.IsOnlyVoter(s.Store.Members(), s.MemberID) {
-		s.Waits = s.address.Displaced || !s.isWhereItVoted(own)
+		s.Waits = s.address.Displaced || !s.isWhereItVoted(stored)
 		return nil
 	}
-	if len(s.OthersListed()) == 0 && s.isWhereItVoted(own) {
+	if len(s.OthersListed()) == 0 && s.isWhereItVoted(stored) {
 		if s.address.Alone || len(s.Store.Members()) > 1 {
 			return nil
 		}
@@ -38,7 +38,7 @@ func (s *Storage) checkAddress(own *coordpb.Member) (err error) {
 			return err
 		}
 	}
-	s.Waits = s.soleVoterCause() != identity.Joined || !s.isWhereItVoted(own)
+	s.Waits = s.soleVoterCause() != identity.Joined || !s.isWhereItVoted(stored)
 	return nil
 }
 
@@ -48,12 +48,12 @@ func (s *Storage) saveAddress(a datadir.Address) error {
 }
 
 // isWhereItVoted reports whether the others find this machine at the URLs of its record, or at those that it has proved.
-func (s *Storage) isWhereItVoted(own *coordpb.Member) bool {
-	if s.isAt(own) || member.ShareURL(s.address.Proven, s.PeerURLs) {
+func (s *Storage) isWhereItVoted(stored *coordpb.Member) bool {
+	if s.isAt(stored) || member.ShareURL(s.address.Proven, s.PeerURLs) {
 		return true
 	}
 	here := s.endpoints(s.PeerURLs)
-	return slices.ContainsFunc(s.endpoints(own.GetPeerUrls()), func(e string) bool { return slices.Contains(here, e) })
+	return slices.ContainsFunc(s.endpoints(stored.GetPeerUrls()), func(e string) bool { return slices.Contains(here, e) })
 }
 
 // endpoints returns the hosts and ports for which URLs stand, without their schemes. A name does not stand for a loopback address:

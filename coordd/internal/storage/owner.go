@@ -17,19 +17,19 @@ func (s *Storage) checkOwner() error {
 		return nil // the others may still need its vote: see package replica
 	}
 	members := s.Store.Members()
-	own := member.ByID(members, s.MemberID)
-	if own == nil {
+	stored := member.ByID(members, s.MemberID)
+	if stored == nil {
 		return s.explain(fmt.Errorf("coordd: the store in %s does not contain its own member %x", s.Dir.Snap(), s.MemberID))
 	}
 	if s.Joins() {
-		return s.checkAddress(own)
+		return s.checkAddress(stored)
 	}
-	if own.Name == "" || s.isAt(own) || own.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
+	if stored.Name == "" || s.isAt(stored) || stored.Name == s.Name && !slices.ContainsFunc(members, s.isExactly) {
 		return nil
 	}
 	urls := strings.Join(s.PeerURLs, ",")
 	return fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
-		s.Dir.Data, own.Name, strings.Join(own.PeerUrls, ","), s.Name, urls, own.Name, own.Id, urls)
+		s.Dir.Data, stored.Name, strings.Join(stored.PeerUrls, ","), s.Name, urls, stored.Name, stored.Id, urls)
 }
 
 // isAt reports whether the flags have a peer URL of m. No two members of a cluster share one.

@@ -49,8 +49,8 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 		return fmt.Errorf("coordd: %w", err)
 	}
 	r.ClusterID, r.MemberID = r.report.Identity.Cluster, r.report.Identity.Member
-	verdict := r.report.Diagnosis()
-	if verdict == damage.Sound || verdict == damage.NoData && r.Joins() {
+	diagnosis := r.report.Diagnosis()
+	if diagnosis == damage.Sound || diagnosis == damage.NoData && r.Joins() {
 		r.Logger.Info("the data are not damaged, so there is nothing to rebuild; remove " + damage.RebuildFlag + " from the command line")
 		return nil
 	}
@@ -63,7 +63,7 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 		return err
 	}
 	switch {
-	case verdict == damage.StoreLost || verdict == damage.Differs:
+	case diagnosis == damage.StoreLost || diagnosis == damage.Differs:
 		return r.getStore(ctx, others)
 	case r.Joins():
 		return r.rejoin(others.ClusterId)

@@ -76,16 +76,16 @@ func (r *rebuild) plan(members []*coordpb.Member) (plan *datadir.Rebuild, lost u
 			return nil, 0, fmt.Errorf("%w: --initial-advertise-peer-urls: %w", ErrConfig, err)
 		}
 	}
-	own, first := r.MemberID, plan.Lost == 0
+	localID, first := r.MemberID, plan.Lost == 0
 	at := member.IndexByURLs(members, plan.PeerURLs)
 	if at < 0 {
 		at = slices.IndexFunc(members, func(m *coordpb.Member) bool { return m.Name == r.Name })
 	}
-	found := member.ByID(members, own)
+	found := member.ByID(members, localID)
 	switch {
 	case found != nil:
-	case first && own != 0:
-		return nil, 0, r.RemovedError(own)
+	case first && localID != 0:
+		return nil, 0, r.RemovedError(localID)
 	case first && at < 0:
 		return nil, 0, fmt.Errorf("coordd: the cluster has no member at %s or with the name %s; its members are %s: check --name and --initial-advertise-peer-urls, or add this member with 'member add'",
 			strings.Join(plan.PeerURLs, ","), r.Name, member.Describe(members))
@@ -97,7 +97,7 @@ func (r *rebuild) plan(members []*coordpb.Member) (plan *datadir.Rebuild, lost u
 	default:
 		found = members[at]
 	}
-	plan.Lost, plan.Voter, plan.PeerURLs = cmp.Or(own, plan.Lost, found.Id), plan.Voter || !found.IsLearner, found.PeerUrls
+	plan.Lost, plan.Voter, plan.PeerURLs = cmp.Or(localID, plan.Lost, found.Id), plan.Voter || !found.IsLearner, found.PeerUrls
 	return plan, found.Id, nil
 }
 

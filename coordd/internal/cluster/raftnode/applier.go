@@ -137,8 +137,8 @@ func (n *Node) applyEntry(e *raftpb.Entry) error {
 	return err
 }
 
-// applyBatch applies a normal entry. If it is a batch of own, that is removed and returned: its requests need not be decoded.
-func applyBatch(sm StateMachine, e *raftpb.Entry, own *proposals) (b *batch, results []kvcore.Result, err error) {
+// applyBatch applies a normal entry. If it is a batch of local, that is removed and returned: its requests need not be decoded.
+func applyBatch(sm StateMachine, e *raftpb.Entry, local *proposals) (b *batch, results []kvcore.Result, err error) {
 	if len(e.GetData()) == 0 { // a new leader's first entry
 		return nil, sm.Apply(e.GetIndex(), e.GetTerm(), nil), nil
 	}
@@ -147,7 +147,7 @@ func applyBatch(sm StateMachine, e *raftpb.Entry, own *proposals) (b *batch, res
 		return nil, nil, err
 	}
 	var reqs []proto.Message
-	if b = own.remove(header); b != nil {
+	if b = local.remove(header); b != nil {
 		reqs = make([]proto.Message, len(b.requests))
 		for i, r := range b.requests {
 			reqs[i] = r.req

@@ -49,13 +49,14 @@ func (n *Node) ProposeConfChange(ctx context.Context, req proto.Message) (proto.
 
 func (n *Node) enqueueChange(c *request) error {
 	change, err := confChange(c.req)
-	if err == nil {
-		err = n.proposals.addChange(c, change)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		n.do(n.proposeChange)
+	if err := n.proposals.addChange(c, change); err != nil {
+		return err
 	}
-	return err
+	n.do(n.proposeChange)
+	return nil
 }
 
 func confChange(req proto.Message) (*raftpb.ConfChange, error) {
@@ -158,9 +159,10 @@ func (n *Node) applyChange(e *raftpb.Entry) error {
 // batch. The result has an error if the state machine rejects the change.
 func applyChangeTo(sm StateMachine, e *raftpb.Entry) (change *raftpb.ConfChange, header coordpb.Header, result kvcore.Result, err error) {
 	req, header, err := decodeChange(e)
-	if err == nil {
-		change, err = confChange(req)
+	if err != nil {
+		return nil, header, result, err
 	}
+	change, err = confChange(req)
 	if err != nil {
 		return nil, header, result, err
 	}
@@ -169,10 +171,11 @@ func applyChangeTo(sm StateMachine, e *raftpb.Entry) (change *raftpb.ConfChange,
 		return change, header, result, nil
 	}
 	cs, err := changed(sm.ConfState(), change)
-	if err == nil {
-		result.Response = sm.ApplyMembership(e.GetIndex(), e.GetTerm(), req, cs)
+	if err != nil {
+		return change, header, result, err
 	}
-	return change, header, result, err
+	result.Response = sm.ApplyMembership(e.GetIndex(), e.GetTerm(), req, cs)
+	return change, header, result, nil
 }
 
 // decodeChange returns the request in the entry of a configuration change, and the header of its batch.

@@ -150,9 +150,9 @@ func (cfg *Config) raftState(cs *raftpb.ConfState) *raftpb.ConfState {
 	if !cfg.Observer || len(cs.GetVoters()) == 0 || slices.Contains(cs.GetLearners(), cfg.ID) {
 		return cs
 	}
-	own := proto.CloneOf(cs)
-	own.Learners = append(own.Learners, cfg.ID)
-	return own
+	local := proto.CloneOf(cs)
+	local.Learners = append(local.Learners, cfg.ID)
+	return local
 }
 
 // renewTerm lets an observer accept its source's store if it has heard of a later leader since the store was written.

@@ -17,27 +17,27 @@ import (
 
 // connectTasks completes the tasks, so that their state can be read.
 func (r *Replica) connectTasks() {
-	own := maintenance.NewMember(r.Node, r.Store, r.Logger)
-	r.Quota.Member, r.Voters.Member, r.Comparer.Member = own, own, own
+	self := maintenance.NewMember(r.Node, r.Store, r.Logger)
+	r.Quota.Member, r.Voters.Member, r.Comparer.Member = self, self, self
 	if r.Observes() {
 		r.Quota.Observe()
 	}
 	r.Comparer.HashKV, r.Comparer.Link = r.hashOf, r.linkOf
 	mayLead := func(id uint64) bool { return !r.mayLeadSince(id).IsZero() }
-	r.stallTransfer = &maintenance.StallTransfer{Member: own, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
+	r.stallTransfer = &maintenance.StallTransfer{Member: self, MayLead: mayLead, Link: r.linkOf, Interval: r.ElectionTimeout}
 }
 
 // maintenanceTasks returns the tasks that members and observers run alike.
 func (r *Replica) maintenanceTasks() []func(context.Context) {
-	own := r.Quota.Member
+	self := r.Quota.Member
 	expireTokens := func(context.Context) { r.Store.Tokens().Expire(time.Now(), r.TokenTTL) }
 	all := []func(context.Context){
-		(&maintenance.Expirer{Member: own}).Run, r.Quota.Run, r.Comparer.Run, r.stallTransfer.Run,
-		func(ctx context.Context) { own.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
-		func(ctx context.Context) { own.Repeat(ctx, r.ElectionTimeout, r.transferIfDamaged) },
+		(&maintenance.Expirer{Member: self}).Run, r.Quota.Run, r.Comparer.Run, r.stallTransfer.Run,
+		func(ctx context.Context) { self.Repeat(ctx, time.Second, expireTokens) }, // a token may live that much longer than TokenTTL
+		func(ctx context.Context) { self.Repeat(ctx, r.ElectionTimeout, r.transferIfDamaged) },
 	}
 	if r.Compaction != nil {
-		all = append(all, func(ctx context.Context) { own.Compact(ctx, r.Compaction) })
+		all = append(all, func(ctx context.Context) { self.Compact(ctx, r.Compaction) })
 	}
 	return all
 }

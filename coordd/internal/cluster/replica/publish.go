@@ -43,8 +43,8 @@ func (r *Replica) publishOnce(ctx context.Context) error {
 		}
 	}
 	want := r.record()
-	own := member.ByID(r.Store.Members(), want.Id)
-	if own.GetName() == want.Name && slices.Equal(own.GetClientUrls(), want.ClientUrls) && own.GetLogId() == want.LogId {
+	self := member.ByID(r.Store.Members(), want.Id)
+	if self.GetName() == want.Name && slices.Equal(self.GetClientUrls(), want.ClientUrls) && self.GetLogId() == want.LogId {
 		return r.Node.ReadIndex(ctx)
 	}
 	_, err := r.Node.Propose(ctx, want)

@@ -90,7 +90,7 @@ func (r *Replica) compareWithLeader(ctx context.Context, leader uint64) error {
 		return err
 	}
 	revision := r.Store.Revision()
-	own, err := r.hashKV(ctx, revision)
+	local, err := r.hashKV(ctx, revision)
 	if err != nil {
 		return err
 	}
@@ -98,9 +98,9 @@ func (r *Replica) compareWithLeader(ctx context.Context, leader uint64) error {
 	switch {
 	case err != nil:
 		return err
-	case own.CompactRevision != remote.CompactRevision:
+	case local.CompactRevision != remote.CompactRevision:
 		return errors.New("coordd: a compaction is running")
-	case own.Hash != remote.Hash:
+	case local.Hash != remote.Hash:
 		return errStillDiffers
 	}
 	return nil

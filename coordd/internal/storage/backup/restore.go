@@ -163,21 +163,28 @@ func (d Dir) replay(r *replayer, p plan, open Opener) error {
 		r.store = nil
 		return err
 	}
+	if err := d.applySteps(r, p); err != nil {
+		err = errors.Join(err, r.store.Close())
+		r.store = nil
+		return err
+	}
+	return nil
+}
+
+// applySteps applies the files of a plan that follow its base.
+func (d Dir) applySteps(r *replayer, p plan) error {
 	for _, f := range p.whole[1:] {
-		if err == nil {
-			err = d.read(f, r.apply)
+		if err := d.read(f, r.apply); err != nil {
+			return err
 		}
 	}
-	if r.partly = true; err == nil && len(p.partly) > 0 {
-		err = d.read(p.partly[0], r.apply)
+	r.partly = true
+	if len(p.partly) > 0 {
+		if err := d.read(p.partly[0], r.apply); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		err = r.finish()
-	}
-	if err != nil {
-		err, r.store = errors.Join(err, r.store.Close()), nil
-	}
-	return err
+	return r.finish()
 }
 
 // replayer applies files to a store.

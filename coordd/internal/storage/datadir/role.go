@@ -77,14 +77,14 @@ func save(files disk.FS, name string, data []byte) error {
 	partial := name + ".partial"
 	_ = files.Remove(partial) // a crash may have left one; if it stays, NewPendingFile fails
 	pending, err := disk.NewPendingFile(files, partial)
-	if err == nil {
-		defer pending.Abort()
-		_, err = pending.Write(data)
-	}
-	if err == nil {
-		err = pending.Commit(name)
-	}
 	if err != nil {
+		return fmt.Errorf("datadir: write %s: %w", name, err)
+	}
+	defer pending.Abort()
+	if _, err := pending.Write(data); err != nil {
+		return fmt.Errorf("datadir: write %s: %w", name, err)
+	}
+	if err := pending.Commit(name); err != nil {
 		return fmt.Errorf("datadir: write %s: %w", name, err)
 	}
 	return nil

@@ -92,14 +92,13 @@ func (d *PendingFile) Written() int64 { return d.bytes }
 // Commit makes the file durable under a name in the same directory, and replaces an older file of that name. After an
 // error the file is removed, or complete if only the sync of the directory failed.
 func (d *PendingFile) Commit(name string) error {
-	err := d.Sync()
-	if err == nil {
-		err = d.Close()
+	if err := d.Sync(); err != nil {
+		return errors.Join(err, d.Abort())
 	}
-	if err == nil {
-		err = d.fs.Rename(d.name, name)
+	if err := d.Close(); err != nil {
+		return errors.Join(err, d.Abort())
 	}
-	if err != nil {
+	if err := d.fs.Rename(d.name, name); err != nil {
 		return errors.Join(err, d.Abort())
 	}
 	d.ended = true
