@@ -205,7 +205,9 @@ func TestMovedVoterShutsOutItsOldAddress(t *testing.T) {
 		return err == nil && len(logs) == 0
 	})
 	c.start()
-	c.until("the change to an observer", func(s *Server) bool { return s.storage.Observes() })
+	c.until("the change to an observer and another machine", func(s *Server) bool {
+		return s.storage.Observes() && member.MachineOf(s.storage.MemberID) != member.MachineOf(was)
+	})
 	b.stop()
 	a.put("vegetable")
 	moved.awaitKeys("fruit", "vegetable")

@@ -64,6 +64,15 @@ func (s *Storage) becomeObserver(next uint64) error {
 	return s.Dir.BecomeObserver(s.FS, datadir.Observer{Cluster: s.ClusterID, Last: s.MemberID, Epoch: s.epoch(), Next: next})
 }
 
+// BecomeNewMachine makes the next start of an observer take an ID that shares nothing with its present one. It returns the reason
+// for which the observer must end.
+func (s *Storage) BecomeNewMachine() error {
+	if err := s.becomeObserver(member.RandomID()); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: this observer gets another ID", ErrRestart)
+}
+
 func (s *Storage) becomeMember(id uint64, last wal.Position) error {
 	// A new member has run nowhere else, whatever its record says.
 	if err := s.Dir.SaveAddress(s.FS, datadir.Address{Member: id, Proven: s.PeerURLs}); err != nil {

@@ -44,7 +44,7 @@ type Presence struct {
 
 	// Announce owns these.
 	round, lonely int  // lonely counts the rounds since this machine had a leader
-	left          bool // the directory is that of another cluster now
+	left          bool // the directory is that of another cluster or machine now
 }
 
 // Links is what a Presence needs of Raft and of the connections.
@@ -92,6 +92,10 @@ func (p *Presence) Announce(ctx context.Context) {
 	case p.left:
 	case p.lonely > 0:
 		p.search(ctx, p.lonely >= roundsBeforeFollowing)
+	case p.Observes() && p.hasTwin(ctx):
+		p.Logger.Warn("a member runs on a copy of this machine's data, or this machine on a copy of its data; this one gets another ID")
+		p.left = true
+		p.fail(p.BecomeNewMachine())
 	case !p.Observes() || p.round%observerRounds == 1 || len(p.OtherClusters()) > 0:
 		self := p.Describe(true)
 		p.report(identity.Ask(ctx, p.Network, self, p.Store.Members(), p.listedNonMembers(), nil).OtherClusters(self))
@@ -102,6 +106,15 @@ func (p *Presence) Announce(ctx context.Context) {
 	if err := p.RemoveQuarantinedLogs(); err != nil {
 		p.Logger.Warn("cannot delete a log that is not needed anymore", "error", err)
 	}
+}
+
+// hasTwin reports whether a member runs elsewhere with an ID of this machine. A bar of either would hit both.
+func (p *Presence) hasTwin(ctx context.Context) bool {
+	self, members := p.Describe(true), p.Store.Members()
+	twins := slices.DeleteFunc(slices.Clone(members), func(m *coordpb.Member) bool {
+		return m.GetId() == self.GetId() || member.MachineOf(m.GetId()) != member.MachineOf(self.GetId())
+	})
+	return len(identity.Ask(ctx, p.Network, self, members, nil, member.PeerURLs(twins)).Running(self, twins)) > 0
 }
 
 // listedNonMembers returns the listed URLs at which no member is connected.

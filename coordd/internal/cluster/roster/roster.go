@@ -55,6 +55,9 @@ func (m Machine) runs(o *coordv1.Observer) bool {
 		return true
 	}
 	sameURL := func(url string) bool { return slices.Contains(m.peerURLs, url) }
+	if !m.IsMember && o.GetMayVote() && !slices.ContainsFunc(o.GetPeerUrls(), sameURL) { // a clone
+		return false
+	}
 	return m.Name == o.GetName() && (sameMachine(m.IDs[0], o.GetId()) || o.GetMayVote() && slices.ContainsFunc(o.GetPeerUrls(), sameURL))
 }
 
@@ -130,10 +133,20 @@ func (r Roster) Bar(policy *coordv1.VoterPolicy, word string) (entry string, err
 			return idEntry(id), nil
 		}
 		if slices.ContainsFunc(r, func(m Machine) bool { return slices.Contains(m.IDs, id) }) {
-			return r.Entry(id), nil
+			return r.Entry(id), r.checkDistinct(id)
 		}
 	}
 	return "", fmt.Errorf("%w %q; `coordctl member plan` shows them", ErrNoMachine, word)
+}
+
+// checkDistinct fails if the entry for a machine would bar another one too. Observers from one disk image have such IDs.
+func (r Roster) checkDistinct(id uint64) error {
+	entry := r.Entry(id)
+	if hit := r.Where(func(m Machine) bool { return bars(entry, m.IDs[0], m.Name) }); len(hit) > 1 {
+		return fmt.Errorf("%d machines with the name %q run on copies of one data directory, so a bar would hit all; rename them, or empty the directory of the copy",
+			len(hit), hit[0].Name)
+	}
+	return nil
 }
 
 // Allow returns the entries that bar the machine that an operator names. If there are none, it returns the word itself.

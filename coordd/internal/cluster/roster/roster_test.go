@@ -58,6 +58,17 @@ func TestEntryBarsOneMachine(t *testing.T) {
 	}
 }
 
+func TestBarOfACloneIsRefused(t *testing.T) {
+	clones := roster.New(nil, []*coordv1.Observer{
+		{Id: a, Name: "pi", PeerUrls: urls("a"), MayVote: true}, {Id: member.NextID(a), Name: "pi", PeerUrls: urls("b"), MayVote: true},
+	})
+	for word, want := range map[string]string{"pi": "2 machines have the name", "a000000000000000": "copies of one data directory"} {
+		if _, err := clones.Bar(nil, word); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("--bar %s: %v, want %q", word, err, want)
+		}
+	}
+}
+
 func TestAllow(t *testing.T) {
 	earlier := fmt.Sprintf("%016x", member.NextID(d))
 	for _, c := range []struct{ barred, word, want string }{
