@@ -91,7 +91,7 @@ const claimsSeparator = "."
 func (d *Delivery) interrupted() bool {
 	cause := context.Cause(d.claiming)
 	_, limited := d.claiming.Deadline()
-	return errors.Is(cause, context.Canceled) && !(limited && cause == context.Canceled)
+	return errors.Is(cause, context.Canceled) && !(limited && cause == context.Canceled) //nolint:errorlint // a wrapped one is a cause that the caller gave
 }
 
 // returnInterrupted gives back the items that interrupted consumers still have when the session closes.

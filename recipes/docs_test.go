@@ -91,13 +91,13 @@ func build(t *testing.T, files map[string]string, flags ...string) string {
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	packages := map[string]bool{}
 	for name, code := range files {
-		real, err := filepath.Abs(name)
+		resolved, err := filepath.Abs(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		overlay.Replace[real] = filepath.Join(dir, fmt.Sprint(len(packages), filepath.Base(name), len(overlay.Replace)))
+		overlay.Replace[resolved] = filepath.Join(dir, fmt.Sprint(len(packages), filepath.Base(name), len(overlay.Replace)))
 		packages["./"+filepath.Dir(name)] = true
-		if err := os.WriteFile(overlay.Replace[real], []byte(code), 0o600); err != nil {
+		if err := os.WriteFile(overlay.Replace[resolved], []byte(code), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -435,7 +435,7 @@ func TestMutexWithEtcdsLibrary(t *testing.T) {
 		theirs := concurrency.NewMutex(session, f.options.Prefix)
 		m := f.etcdMutex(f.session)
 		holder := f.lock(m)
-		if err := theirs.TryLock(f.Context()); err != concurrency.ErrLocked {
+		if err := theirs.TryLock(f.Context()); !errors.Is(err, concurrency.ErrLocked) {
 			f.Fatalf("TryLock of etcd's library while we hold the lock: %v", err)
 		}
 		if _, err := m.TryLock(f.Context()); !errors.Is(err, ErrLocked) {

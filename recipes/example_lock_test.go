@@ -239,7 +239,9 @@ func ExampleHold_Token() {
 		log.Fatal(err)
 	}
 
-	client.Delete(ctx, paused.Key()) // as when its lease runs out
+	if _, err := client.Delete(ctx, paused.Key()); err != nil { // as when its lease runs out
+		log.Fatal(err)
+	}
 	next, err := mutex.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)

@@ -77,7 +77,8 @@ func ExampleRun() {
 	terms := 0
 	err := recipes.Run(ctx, client, options, func(ctx context.Context, session *recipes.Session) error {
 		if terms++; terms == 1 {
-			client.Revoke(ctx, session.Lease()) // as if the machine was cut off for longer than the TTL
+			// As if the machine was cut off for longer than the TTL. The session may end before the response comes.
+			_, _ = client.Revoke(ctx, session.Lease())
 		}
 		return recipes.NewMutex(session, "worker", nil).Do(ctx, func(ctx context.Context, token fence.Token) error {
 			fmt.Println("working in session", terms)

@@ -181,7 +181,7 @@ func TestDeadWaitersStopNobody(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				return func() { hold.Unlock(t.Context()) }
+				return func() { _ = hold.Unlock(t.Context()) } // if it fails, the waiter times out
 			},
 		},
 		"election": {
@@ -194,7 +194,7 @@ func TestDeadWaitersStopNobody(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				return func() { leadership.Resign(t.Context()) }
+				return func() { _ = leadership.Resign(t.Context()) } // if it fails, the waiter times out
 			},
 		},
 	} {

@@ -245,8 +245,8 @@ func TestDo(t *testing.T) {
 		t.Errorf("Do after the loss of the lock: %v, want ErrLost", err)
 	}
 	func() {
-		defer func() { recover() }()
-		m.Do(t.Context(), func(context.Context, fence.Token) error { panic("inside") })
+		defer func() { _ = recover() }()                                                    // the panic below
+		_ = m.Do(t.Context(), func(context.Context, fence.Token) error { panic("inside") }) // panics
 	}()
 	if keys := f.queue(m); len(keys) != 0 {
 		t.Errorf("the queue still has keys: %v", keys)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -79,7 +80,7 @@ func startHangingDisks(t *testing.T, store string, hangs func(method, request st
 				err = in.SendMsg(answer)
 			}
 		}
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		return err

@@ -70,10 +70,8 @@ func report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 	}
 	if !errors.Is(err, errReported) {
 		text, advice := err.Error(), advise(err)
-		if answer, ok := err.(statusError); ok {
-			text = answer.GRPCStatus().Message()
-		} else if answer, ok := errors.AsType[statusError](err); ok { // keep what the wrapping errors say
-			text = strings.Replace(text, answer.Error(), answer.GRPCStatus().Message(), 1)
+		if failure, ok := errors.AsType[statusError](err); ok { // keep what the wrapping errors say
+			text = strings.Replace(text, failure.Error(), failure.GRPCStatus().Message(), 1)
 		}
 		fmt.Fprintln(stderr, "Error:", text)
 		for _, hint := range []string{advice, diagnose.Advise(err), environment.Origins(flags, text+" "+advice)} {

@@ -38,7 +38,7 @@ func (x *tool) start(t *testing.T, args ...string) *background {
 	}
 	t.Cleanup(func() {
 		cancel()
-		b.Wait()
+		_ = b.Wait() // it was killed
 	})
 	return b
 }

@@ -215,8 +215,8 @@ func (l listings) printAfter(r request, previous *listings, screen bool) error {
 	separator := ""
 	switch {
 	case screen:
-		const home, clear = "\x1b[H", "\x1b[2J"
-		separator = home + clear + l.now.Format(time.DateTime) + "\n\n"
+		const home, erase = "\x1b[H", "\x1b[2J"
+		separator = home + erase + l.now.Format(time.DateTime) + "\n\n"
 	case previous != nil && reflect.DeepEqual(l.Listings, previous.Listings):
 		return nil
 	case previous != nil && r.format != "json":

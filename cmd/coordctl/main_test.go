@@ -23,7 +23,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))) // the tests often wait; a flag on the command line still counts
+	_ = flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))) // the tests often wait; a flag on the command line still counts
 	testscript.Main(m, map[string]func(){"coordctl": main})
 }
 

@@ -32,7 +32,7 @@ func TestPasswordOnATerminal(t *testing.T) {
 		for settings().Lflag&unix.ECHO != 0 {
 			time.Sleep(time.Millisecond) // a terminal reports no change of its settings
 		}
-		keyboard.WriteString("secrex\x7ft\r")
+		_, _ = keyboard.WriteString("secrex\x7ft\r") // the prompt reports a failure
 	}()
 	cmd := new(cobra.Command)
 	cmd.SetIn(terminal)

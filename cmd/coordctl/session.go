@@ -160,7 +160,7 @@ func (s *session) readTLS() (_ *tls.Config, err error) {
 	if (spec.Cert == "") != (spec.Key == "") {
 		return nil, badArguments("give both --cert and --key, or neither")
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: spec.ServerName, InsecureSkipVerify: spec.InsecureSkipVerify}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: spec.ServerName, InsecureSkipVerify: spec.InsecureSkipVerify} //nolint:gosec // --insecure-skip-tls-verify
 	if spec.Cert != "" {
 		config.GetClientCertificate, err = fetch.ClientCertificate(spec.Cert, spec.Key)
 	}

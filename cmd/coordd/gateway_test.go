@@ -26,8 +26,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// greeter is a member that sends its name and returns what it receives, until close.
-func greeter(t *testing.T, name string) (address string, close func() error) {
+// greeter is a member that sends its name and returns what it receives, until stop.
+func greeter(t *testing.T, name string) (address string, stop func() error) {
 	t.Helper()
 	l := listen(t)
 	go func() {
@@ -92,7 +92,7 @@ func TestProxyUsesReachableEndpoints(t *testing.T) {
 		_, _, name := call(t, address)
 		seen[name] = true
 	}
-	closeA()
+	_ = closeA() // closing a listener loses nothing
 	for range 20 {
 		if _, _, name := call(t, address); name != "b" {
 			t.Fatalf("the proxy connected to %s, want b", name)

@@ -24,7 +24,7 @@ func inheritedSockets() ([]coordd.Socket, error) {
 	var sockets []coordd.Socket
 	for _, file := range activation.Files(true) {
 		l, err := net.FileListener(file) // FileListener duplicates the descriptor
-		file.Close()
+		_ = file.Close()                 // only the duplicate is used
 		if err != nil {
 			return nil, fmt.Errorf("socket %s from systemd: %w; use ListenStream= in the socket unit", file.Name(), err)
 		}

@@ -41,7 +41,7 @@ func startServe(t *testing.T, args ...string) (base string) {
 	if base == "" {
 		t.Fatalf("serve ended with exit code %d before it listened", <-code)
 	}
-	go io.Copy(io.Discard, read)
+	go func() { _, _ = io.Copy(io.Discard, read) }() // until the command ends
 	t.Cleanup(func() {
 		cancel()
 		if got := <-code; got != 0 {
@@ -204,7 +204,7 @@ func TestConnectionsOfOneAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+		_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n") // the read reports a failure
 		n, _ := conn.Read(make([]byte, 1))
 		return conn, n == 1
 	}

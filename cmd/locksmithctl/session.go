@@ -94,9 +94,9 @@ func (s *session) within(f func(context.Context) error) error {
 	return err
 }
 
-// show writes a value for programs or, without -o json, what print writes for operators.
+// show writes a value for programs or, without -o json, what render writes for operators.
 // Cells of tables end with tabs.
-func (s *session) show(value any, print func(w io.Writer)) error {
+func (s *session) show(value any, render func(w io.Writer)) error {
 	if s.json() {
 		e := json.NewEncoder(s.cmd.OutOrStdout())
 		e.SetIndent("", "  ")
@@ -105,7 +105,7 @@ func (s *session) show(value any, print func(w io.Writer)) error {
 	}
 	var b bytes.Buffer
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	print(t)
+	render(t)
 	if err := t.Flush(); err != nil {
 		return err
 	}

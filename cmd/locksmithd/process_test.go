@@ -82,14 +82,14 @@ func start(t *testing.T, env []string, args ...string) *process {
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { p.cmd.Process.Kill(); p.cmd.Wait() })
+	t.Cleanup(func() { p.cmd.Process.Kill(); _ = p.cmd.Wait() }) // it may have ended
 	return p
 }
 
 // exits checks the exit code of the program, and that its output has a text.
 func (p *process) exits(code int, says string) {
 	p.Helper()
-	p.cmd.Wait()
+	_ = p.cmd.Wait() // the exit code is checked below
 	if got := p.cmd.ProcessState.ExitCode(); got != code || !strings.Contains(p.stderr.String(), says) {
 		p.Errorf("exit code %d, want %d, and %q in:\n%s", got, code, says, p.stderr)
 	}

@@ -33,6 +33,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// Special values and defaults of the handler.
 const (
 	TakenBy  = "fleetlock" // marks the records of slots that pre-reboot took
 	AnyGroup = "*"         // allows every group in [Config].Groups

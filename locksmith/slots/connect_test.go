@@ -42,8 +42,8 @@ func secured(t *testing.T, own certtest.Pair, authority string) (endpoint string
 				return
 			}
 			go func() {
-				conn.Read(make([]byte, 1)) // does the TLS handshake first
-				<-t.Context().Done()       // closed earlier, the client might not read the last TLS alert
+				_, _ = conn.Read(make([]byte, 1)) // does the TLS handshake first
+				<-t.Context().Done()              // closed earlier, the client might not read the last TLS alert
 				conn.Close()
 			}()
 		}

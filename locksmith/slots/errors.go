@@ -5,6 +5,7 @@ import (
 	"fmt"
 )
 
+// Errors for errors.Is.
 var (
 	ErrRefused   = errors.New("no slot available")           // matches every [RefusedError]
 	ErrFull      = errors.New("every slot is taken")         // matches a [RefusedError] of the kind [RefusedFull]
@@ -31,6 +32,7 @@ func (e *DamagedError) Error() string { return fmt.Sprintf("slots: decode %q: %s
 // Refusal is a kind of reason against a grant.
 type Refusal string
 
+// The kinds of refusal.
 const (
 	RefusedFull    Refusal = "full"    // every slot of the group is taken
 	RefusedPaused  Refusal = "paused"  // the group or the cluster is paused

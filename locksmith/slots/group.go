@@ -113,6 +113,7 @@ func (s *Scope) changeStanding(ctx context.Context, what string, p writeClass, e
 	})
 }
 
+// Default names.
 const (
 	DefaultPrefix = "locksmith" // of the keys of all programs of this project
 	// DefaultHolders is the prefix of the keys of all slots below DefaultPrefix.

@@ -14,6 +14,7 @@ import (
 // Kind is the type of an [Event].
 type Kind string
 
+// The kinds of event.
 const (
 	Granted  Kind = "granted"   // a slot was granted
 	WentDown Kind = "rebooting" // the machine is about to reboot

@@ -9,6 +9,7 @@ import (
 	"time"
 )
 
+// Defaults and limits of a [Policy].
 const (
 	DefaultMax     = 1                  // Policy.Max of a group that has none
 	DefaultBreaker = 3                  // Policy.Breaker of a group that has none
@@ -35,6 +36,7 @@ type Policy struct {
 // DeadHolder is a policy for the slots of machines that do not come back.
 type DeadHolder string
 
+// The policies for dead holders.
 const (
 	Hold         DeadHolder = "hold"          // the default: the slot is kept, so that one bad image stops the rollout
 	ReleaseAfter DeadHolder = "release-after" // the slot is released after DeadAfterSeconds, whether the machine runs or not

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
+// Limits of a [Record].
 const (
 	MaxStage    = 99 // the last stage; the canaries are in the first, 0
 	MaxPriority = 99 // the highest priority; 0 is the lowest and the default
@@ -169,6 +170,7 @@ func checkName(what, name string) error {
 // Phase is how far a machine is in its reboot.
 type Phase string
 
+// The phases of a reboot.
 const (
 	Waiting   Phase = "waiting"   // waits for a slot; has no holder record
 	Held      Phase = "held"      // has a slot, runs as usual

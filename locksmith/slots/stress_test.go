@@ -22,7 +22,7 @@ type change struct {
 
 // overfull returns the first revision after which more than max machines hold a
 // slot, 0 if there is none, and how many grants there were.
-func overfull(history []change, max int) (revision int64, grants int) {
+func overfull(history []change, limit int) (revision int64, grants int) {
 	holders := map[string]bool{}
 	for _, c := range history {
 		if !c.held {
@@ -33,7 +33,7 @@ func overfull(history []change, max int) (revision int64, grants int) {
 			grants++
 		}
 		holders[c.id] = true
-		if len(holders) > max {
+		if len(holders) > limit {
 			return c.revision, grants
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 // crowded returns the first limit that the holders of a fleet exceed, or "": max machines,
 // perZone machines in a zone, one member of the store.
-func crowded(holders map[string]Record, max, perZone int) string {
+func crowded(holders map[string]Record, limit, perZone int) string {
 	zones, members := map[string]int{}, 0
 	for _, r := range holders {
 		zones[r.Zone]++
@@ -28,7 +28,7 @@ func crowded(holders map[string]Record, max, perZone int) string {
 		}
 	}
 	switch {
-	case len(holders) > max:
+	case len(holders) > limit:
 		return "fleet"
 	case members > 1:
 		return "members"
@@ -52,11 +52,11 @@ func TestCrowded(t *testing.T) {
 // TestStressRules lets machines of two groups queue for slots under cluster and zone
 // limits, and checks the store's whole history.
 func TestStressRules(t *testing.T) {
-	const machines, rounds, max, perZone = 12, 4, 3, 1
+	const machines, rounds, limit, perZone = 12, 4, 3, 1
 	endpoint := coorddtest.Start(t)
 	client := newClient(t, endpoint)
 	fleet := NewFleet(client, "stress")
-	if _, _, err := fleet.ChangePolicy(t.Context(), func(p *Policy) { p.Max, p.PerZone = at(max), perZone }); err != nil {
+	if _, _, err := fleet.ChangePolicy(t.Context(), func(p *Policy) { p.Max, p.PerZone = at(limit), perZone }); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"g0", "g1"} {
@@ -89,7 +89,7 @@ func TestStressRules(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	if grants := judgeFleet(t, client, max, perZone); grants != machines*rounds {
+	if grants := checkFleet(t, client, limit, perZone); grants != machines*rounds {
 		t.Errorf("the history has %d grants, want %d", grants, machines*rounds)
 	}
 }
@@ -121,8 +121,8 @@ func queueAndRelease(t *testing.T, g *Group, want Record) error {
 	}
 }
 
-// judgeFleet replays all changes of holders and returns how many grants there were.
-func judgeFleet(t *testing.T, client *clientv3.Client, max, perZone int) (grants int) {
+// checkFleet replays all changes of holders and returns how many grants there were.
+func checkFleet(t *testing.T, client *clientv3.Client, limit, perZone int) (grants int) {
 	t.Helper()
 	prefix := "stress/slots/holders/"
 	end, err := client.Put(t.Context(), prefix+"~", "the end")
@@ -150,7 +150,7 @@ func judgeFleet(t *testing.T, client *clientv3.Client, max, perZone int) (grants
 				t.Fatal(err)
 			}
 			holders[id] = r
-			if rule := crowded(holders, max, perZone); rule != "" {
+			if rule := crowded(holders, limit, perZone); rule != "" {
 				t.Fatalf("revision %d exceeds the limit of %s: %v", e.Kv.ModRevision, rule, holders)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 )
 
+// Limits of a configuration.
 const (
 	MaxLength    = 7 * 24 * time.Hour // of a window, so that it cannot overlap its next occurrence
 	MaxJitter    = 24 * time.Hour

@@ -48,7 +48,7 @@ func testLeadershipPassesOn(t *testing.T) {
 		client := server.NewClient(t)
 		var running sync.WaitGroup
 		running.Go(func() {
-			lead(t.Context(), client.Client, func(ctx context.Context) {
+			_ = lead(t.Context(), client.Client, func(ctx context.Context) { // returns when the test ends
 				leaders <- name
 				<-ctx.Done()
 				stopped <- name

@@ -21,7 +21,7 @@ type network struct {
 
 func newNetwork() *network {
 	n := &network{incoming: make(chan net.Conn)}
-	n.ctx, n.close = context.WithCancel(context.Background())
+	n.ctx, n.close = context.WithCancel(context.Background()) //nolint:gosec // the owner of the network calls close
 	n.changed = sync.NewCond(&n.mu)
 	return n
 }

@@ -188,19 +188,19 @@ func TestContextCarriesToken(t *testing.T) {
 
 // A token that is not kept leaves the guard as it was, even the guard that has no cluster yet.
 func TestAdvanceIfForgets(t *testing.T) {
-	real := tokenOf(t, Exclusive, 5)
+	genuine := tokenOf(t, Exclusive, 5)
 	for what, change := range map[string]func(*Fields){
 		"later epoch":   func(f *Fields) { f.Epoch++ },
 		"other cluster": func(f *Fields) { f.Cluster++ },
 	} {
 		g := NewGuard(resource)
-		err := g.AdvanceIf(changed(t, real, change), func() bool {
-			if g.Advance(real) == nil {
+		err := g.AdvanceIf(changed(t, genuine, change), func() bool {
+			if g.Advance(genuine) == nil {
 				t.Errorf("%s: another token passes meanwhile", what)
 			}
 			return false
 		})
-		if err := errors.Join(err, g.Advance(real)); err != nil {
+		if err := errors.Join(err, g.Advance(genuine)); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

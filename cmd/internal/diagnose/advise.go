@@ -82,7 +82,7 @@ func denied(path string) string {
 	if err != nil {
 		return "may not read " + path
 	}
-	file.Close() // nothing was read
+	_ = file.Close() // nothing was read
 	return "may not write to " + path
 }
 

@@ -34,9 +34,9 @@ func TestProxies(t *testing.T) {
 			return
 		}
 		defer in.Close()
-		io.WriteString(in, "HTTP/1.1 200 OK\r\n\r\n")
-		go io.Copy(out, buffered)
-		io.Copy(in, out)
+		_, _ = io.WriteString(in, "HTTP/1.1 200 OK\r\n\r\n") // the client reports a failure
+		go func() { _, _ = io.Copy(out, buffered) }()        // until either side closes
+		_, _ = io.Copy(in, out)                              // the client reports a failure
 	}))
 	defer works.Close()
 	for proxy, want := range map[string]string{

@@ -12,7 +12,7 @@ func TestLinkForwardsAfterTheTap(t *testing.T) {
 	caller, accepted := net.Pipe()
 	go func() {
 		defer caller.Close()
-		caller.Write([]byte("a\n"))
+		_, _ = caller.Write([]byte("a\n")) // the read reports a failure
 	}()
 	var member bytes.Buffer
 	p, direction := &Playground{sent: map[pair]int{}}, pair{"n1", "n2"}

@@ -135,7 +135,7 @@ func newDir() (*os.File, error) {
 		}
 		if dir, err := lockDir(name); err == nil {
 			_ = os.RemoveAll(name) // the next playground removes the rest
-			dir.Close()
+			_ = dir.Close()        // nothing was written
 		}
 	}
 	name, err := os.MkdirTemp("", dirPattern)
@@ -144,7 +144,7 @@ func newDir() (*os.File, error) {
 	}
 	dir, err := lockDir(name)
 	if err != nil {
-		return nil, fmt.Errorf("playground: lock its folder: %w", err)
+		return nil, fmt.Errorf("playground: lock its directory: %w", err)
 	}
 	return dir, nil
 }
@@ -155,7 +155,7 @@ func lockDir(name string) (*os.File, error) {
 		return nil, err
 	}
 	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		dir.Close()
+		_ = dir.Close() // nothing was written
 		return nil, err
 	}
 	return dir, nil

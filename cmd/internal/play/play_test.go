@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	flag.Set("test.parallel", "4") // the tests mostly wait; a flag on the command line still counts
+	_ = flag.Set("test.parallel", "4") // the tests mostly wait; a flag on the command line still counts
 	os.Exit(m.Run())
 }
 

@@ -31,7 +31,7 @@ func (s *server) run(t *testing.T) error {
 		if !ok {
 			w.WriteHeader(http.StatusNotFound)
 		}
-		json.NewEncoder(w).Encode(secret{Data: data})
+		_ = json.NewEncoder(w).Encode(secret{Data: data}) // the client reports a failure
 	})
 	mux.HandleFunc("POST /api/v1/namespaces/ns/secrets", func(w http.ResponseWriter, r *http.Request) {
 		var created secret
@@ -97,14 +97,14 @@ func TestInterruptedRuns(t *testing.T) {
 	}
 }
 
-func TestOwnCertificatesGetNoAuthority(t *testing.T) {
+func TestOwnCertificatesGetNoCA(t *testing.T) {
 	s := &server{secrets: map[string]pair{"c-peer": {}, "c-server": {}, "c-client": {}}, quota: 5}
 	if err := s.run(t); err != nil || len(s.secrets) != 3 {
 		t.Errorf("%v, and there are %d Secrets; want no new one", err, len(s.secrets))
 	}
 }
 
-func TestAuthorityWithoutKey(t *testing.T) {
+func TestCAWithoutKey(t *testing.T) {
 	s := &server{secrets: map[string]pair{"c-peer-ca": {Cert: []byte("none")}}, quota: 5}
 	if err := s.run(t); err == nil || !strings.Contains(err.Error(), "c-peer: read its authority") || len(s.secrets) != 1 {
 		t.Errorf("%v, and there are %d Secrets; want an error and no new one", err, len(s.secrets))

@@ -73,7 +73,7 @@ const lockPollInterval = 5 * time.Millisecond
 
 // acquire waits for the lock. The lock ends when the file is closed, also when the process dies.
 func acquire(ctx context.Context, name string) (*os.File, error) {
-	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666)
+	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666) //nolint:gosec // as os.Create: the umask decides who shares the file
 	if err != nil {
 		return nil, fmt.Errorf("fencefile: %w", err)
 	}

@@ -44,6 +44,7 @@ func (w *world) checkCalls() {
 }
 
 // do runs a call that waits for no other program. answers are the errors that it may return in a healthy cluster.
+// Like wait, call and release, it checks the error itself, so callers may drop it.
 func (wk *worker) do(what string, f func(context.Context) error, answers ...error) error {
 	return wk.call(wk.ctx, what, nil, f, answers)
 }

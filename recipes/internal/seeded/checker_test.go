@@ -34,7 +34,7 @@ func inHealthyWorld(t *testing.T, p product, f func(*worker, *hold)) (violation 
 
 // lock takes a free lock. To the checkers, locks of one name are the same lock whatever their prefix.
 func (wk *worker) lock(name, prefix string) (given *recipes.Hold) {
-	wk.do("Lock", func(ctx context.Context) (err error) {
+	_ = wk.do("Lock", func(ctx context.Context) (err error) {
 		given, err = recipes.NewMutex(wk.session.Session, name, &recipes.MutexOptions{Prefix: prefix}).Lock(ctx)
 		return err
 	})
@@ -61,13 +61,13 @@ func TestCheckersFindViolations(t *testing.T) {
 		},
 		"is valid, but its guard fails": func(wk *worker, h *hold) { wk.delete("test", h.Key()) },
 		"false loss: the guard":         func(wk *worker, h *hold) { wk.checkBelief(h, deleted) },
-		"false loss: nobody":            func(wk *worker, _ *hold) { wk.do("Lock", failing(deleted)) },
+		"false loss: nobody":            func(wk *worker, _ *hold) { _ = wk.do("Lock", failing(deleted)) },
 		"false loss: the lease":         func(wk *worker, _ *hold) { wk.checkSession(wk.session, recipes.ErrLeaseGone) },
 		"tokens out of order": func(wk *worker, h *hold) {
 			older, newer := wk.lock("it", "/older"), wk.lock("it", "/newer")
-			wk.do("Unlock", h.Unlock)
+			_ = wk.do("Unlock", h.Unlock)
 			wk.granted(newer)
-			wk.do("Unlock", newer.Unlock)
+			_ = wk.do("Unlock", newer.Unlock)
 			wk.granted(older)
 		},
 		"Verify confirmed": func(wk *worker, h *hold) {
@@ -76,15 +76,15 @@ func TestCheckersFindViolations(t *testing.T) {
 		},
 		"Verify denied":  func(wk *worker, h *hold) { wk.checkVerify(h, true, deleted) },
 		"the standing":   func(wk *worker, h *hold) { wk.checkStanding(h, true, recipes.Stale) },
-		"was released":   func(wk *worker, h *hold) { wk.release(h, "Unlock", failing(nil)) },
+		"was released":   func(wk *worker, h *hold) { _ = wk.release(h, "Unlock", failing(nil)) },
 		"Break returned": func(wk *worker, h *hold) { wk.checkBreak(h.key, nil) },
 		"has the slots":  func(wk *worker, h *hold) { wk.checkSlots(h, 2) },
 
 		"did not keep its lease":           func(wk *worker, _ *hold) { wk.checkSession(wk.session, recipes.ErrSessionExpired) },
 		"Close succeeded":                  func(wk *worker, _ *hold) { wk.checkClose(wk.session, nil) },
-		"although two members are healthy": func(wk *worker, _ *hold) { wk.do("Unlock", failing(errors.New("no answer"))) },
+		"although two members are healthy": func(wk *worker, _ *hold) { _ = wk.do("Unlock", failing(errors.New("no answer"))) },
 		"without a reason": func(wk *worker, _ *hold) {
-			wk.wait("Lock", func() bool { return false }, func(context.Context) error {
+			_ = wk.wait("Lock", func() bool { return false }, func(context.Context) error {
 				time.Sleep(callBound + time.Second)
 				return nil
 			})

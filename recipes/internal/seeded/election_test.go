@@ -72,13 +72,13 @@ func (e election) lead(wk *worker, named *recipes.Election) {
 	}
 	var places []recipes.Place
 	if !e.EtcdLayout && wk.oneIn(2) {
-		wk.do("Places", func(ctx context.Context) (err error) {
+		_ = wk.do("Places", func(ctx context.Context) (err error) {
 			places, err = named.Places(ctx)
 			return err
 		})
 	}
 	if len(places) < 2 {
-		wk.release(h, "Resign", l.Resign)
+		_ = wk.release(h, "Resign", l.Resign)
 		return
 	}
 	// A try that finds the work of an earlier one undone cannot tell that from a loss.
@@ -114,7 +114,7 @@ func (e election) observe(wk *worker, named *recipes.Election) {
 		told = false
 		return news || last != nil && e.leads(last.KV)(wk.store.now())
 	}
-	wk.call(ctx, "Observe", current, func(ctx context.Context) error {
+	_ = wk.call(ctx, "Observe", current, func(ctx context.Context) error {
 		for state, err := range named.Observe(ctx) {
 			if err != nil {
 				return err

@@ -124,7 +124,7 @@ func (wk *worker) use(h *hold) {
 // awaitLoss waits until the program hears that the operator has taken the hold away, if that has happened.
 func (wk *worker) awaitLoss(h *hold) {
 	if wk.store.removed[h.key] {
-		wk.do("hears of its loss", func(ctx context.Context) error {
+		_ = wk.do("hears of its loss", func(ctx context.Context) error {
 			select {
 			case <-h.Context().Done():
 			case <-ctx.Done():

@@ -42,7 +42,7 @@ func (layouts mutexes) round(wk *worker) {
 	m := recipes.NewMutex(wk.session.Session, "it", &options)
 	if h := wk.acquire(m.Lock, m.TryLock); h != nil {
 		wk.use(h)
-		wk.release(h, "Unlock", h.Unlock)
+		_ = wk.release(h, "Unlock", h.Unlock)
 	}
 }
 
@@ -65,7 +65,7 @@ func (r *relock) round(wk *worker) {
 			wk.step()
 		}
 		unlocked = time.Now()
-		wk.release(h, "Unlock", h.Unlock)
+		_ = wk.release(h, "Unlock", h.Unlock)
 		if quick || !wk.first {
 			return
 		}
@@ -84,7 +84,7 @@ func (rwMutex) round(wk *worker) {
 	for h := wk.acquire(wait, try); h != nil; h = wk.changeMode(m, h) {
 		wk.use(h)
 		if wk.oneIn(2) {
-			wk.release(h, "Unlock", h.Unlock)
+			_ = wk.release(h, "Unlock", h.Unlock)
 			return
 		}
 	}
@@ -105,7 +105,7 @@ func (wk *worker) changeMode(m *recipes.RWMutex, h *hold) *hold {
 	case errors.Is(err, recipes.ErrLocked):
 		return h
 	case err != nil:
-		wk.do("Unlock", h.Unlock)
+		_ = wk.do("Unlock", h.Unlock)
 		return nil
 	}
 	wk.holds = slices.DeleteFunc(wk.holds, func(other *hold) bool { return other == h }) // a writer keeps its key as a reader
@@ -147,7 +147,7 @@ func (semaphore) round(wk *worker) {
 	if h != nil {
 		wk.checkSlots(h, weight)
 		wk.use(h)
-		wk.release(h, "Unlock", h.Unlock)
+		_ = wk.release(h, "Unlock", h.Unlock)
 	}
 }
 

@@ -17,7 +17,7 @@ func withIllFollower(t *testing.T, p product, h health, f func(context.Context, 
 	violation := inHealthyWorld(t, p, func(wk *worker, _ *hold) {
 		m := wk.members[1]
 		client := wk.newClient("test", m)
-		wk.do("connects", func(ctx context.Context) error {
+		_ = wk.do("connects", func(ctx context.Context) error {
 			_, err := client.Get(ctx, "k")
 			return err
 		})

@@ -53,7 +53,7 @@ func (q *queue) consume(wk *worker, named *recipes.Queue) {
 	h, it := wk.granted(d.Hold), q.itemOf(d.Value)
 	wk.use(h)
 	if wk.oneIn(4) {
-		wk.release(h, "Unlock", d.Unlock)
+		_ = wk.release(h, "Unlock", d.Unlock)
 		return
 	}
 	it.acking = true

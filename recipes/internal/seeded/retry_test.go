@@ -26,7 +26,7 @@ func TestTriesLeaveAFrozenMember(t *testing.T) {
 		wk.members[1].become(frozen, healthyLag)
 		for i := range 30 {
 			wk.sleep(wk.ctx, wk.upTo(time.Second))
-			wk.do("Verify", h.Verify)
+			_ = wk.do("Verify", h.Verify)
 			wk.lock(strconv.Itoa(i), recipes.DefaultLockPrefix)
 		}
 	})
@@ -43,7 +43,7 @@ func TestWaiterLeavesAFrozenMember(t *testing.T) {
 			former := h
 			wk.spawn(&wk.tasks, func() {
 				wk.sleep(wk.ctx, wk.upTo(2*time.Second)+2*time.Second)
-				wk.do("Unlock", former.Unlock)
+				_ = wk.do("Unlock", former.Unlock)
 			})
 			h = nil
 			if given := wk.lock("it", recipes.DefaultLockPrefix); given != nil {

@@ -524,7 +524,7 @@ func lostLease(w *world) {
 	w.waiting(0)
 	w.now = w.now.Add(time.Second)
 	for range 4 { // the agent notices the loss, begins a session, and enters the queue again
-		w.agent.Step(w.Context(), w.now)
+		_, _ = w.agent.Step(w.Context(), w.now) // the first steps fail
 	}
 	w.waiting(1)
 	if w.agent.State() != Queued {

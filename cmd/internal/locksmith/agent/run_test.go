@@ -142,7 +142,7 @@ func TestStoreIsDown(t *testing.T) {
 				w.client.KV = dead{alive}
 				for range 3 {
 					ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-					w.agent.Step(ctx, w.now)
+					_, _ = w.agent.Step(ctx, w.now) // fails without the store
 					cancel()
 					if w.agent.State() != at || w.machine.reboots != reboots {
 						t.Fatalf("without the store, the agent is %s after %d reboots", w.agent.State(), w.machine.reboots)

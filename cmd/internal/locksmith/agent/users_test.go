@@ -21,31 +21,31 @@ func TestGrace(t *testing.T) {
 		blocked, warn bool
 		until         time.Duration // after noon; 0: none
 	}
-	const min = time.Minute
-	const ten = 10 * min
+	const minute = time.Minute
+	const ten = 10 * minute
 	for name, c := range map[string]struct {
 		period time.Duration
 		looks  []look
 	}{
 		"no users": {ten, []look{{0, people(), false, false, 0}}},
-		"one user": {ten, []look{{0, people("1"), true, true, 10 * min}, {4 * min, people("1"), true, false, 10 * min}, {10 * min, people("1"), false, false, 0}, {11 * min, people("1"), false, false, 0}}},
+		"one user": {ten, []look{{0, people("1"), true, true, 10 * minute}, {4 * minute, people("1"), true, false, 10 * minute}, {10 * minute, people("1"), false, false, 0}, {11 * minute, people("1"), false, false, 0}}},
 		"a user who logs in later gets the same time": {ten, []look{
-			{0, people("1"), true, true, 10 * min}, {5 * min, people("1", "2"), true, true, 10 * min}, {6 * min, people("2"), true, false, 10 * min},
-			{10 * min, people("2", "3"), false, false, 0},
+			{0, people("1"), true, true, 10 * minute}, {5 * minute, people("1", "2"), true, true, 10 * minute}, {6 * minute, people("2"), true, false, 10 * minute},
+			{10 * minute, people("2", "3"), false, false, 0},
 		}},
 		"a user who comes back is warned again": {ten, []look{
-			{0, people("1", "2"), true, true, 10 * min}, {1 * min, people("2"), true, false, 10 * min}, {2 * min, people("1", "2"), true, true, 10 * min},
+			{0, people("1", "2"), true, true, 10 * minute}, {1 * minute, people("2"), true, false, 10 * minute}, {2 * minute, people("1", "2"), true, true, 10 * minute},
 		}},
 		"all leave, and a user logs in": {ten, []look{
-			{0, people("1"), true, true, 10 * min}, {5 * min, people(), false, false, 0}, {6 * min, people("2"), true, true, 16 * min},
+			{0, people("1"), true, true, 10 * minute}, {5 * minute, people(), false, false, 0}, {6 * minute, people("2"), true, true, 16 * minute},
 		}},
-		"reminders": {30 * min, []look{
-			{0, people("1"), true, true, 30 * min}, {15 * min, people("1"), true, false, 30 * min}, {16 * min, people("1"), true, true, 30 * min},
-			{17 * min, people("1"), true, false, 30 * min}, {26 * min, people("1"), true, true, 30 * min}, {28 * min, people("1"), true, true, 30 * min},
-			{29 * min, people("1"), true, true, 30 * min}, {30*min - 1, people("1"), true, false, 30 * min},
+		"reminders": {30 * minute, []look{
+			{0, people("1"), true, true, 30 * minute}, {15 * minute, people("1"), true, false, 30 * minute}, {16 * minute, people("1"), true, true, 30 * minute},
+			{17 * minute, people("1"), true, false, 30 * minute}, {26 * minute, people("1"), true, true, 30 * minute}, {28 * minute, people("1"), true, true, 30 * minute},
+			{29 * minute, people("1"), true, true, 30 * minute}, {30*minute - 1, people("1"), true, false, 30 * minute},
 		}},
-		"no time limit":         {0, []look{{0, people("1"), true, false, 0}, {1e6 * min, people("1"), true, false, 0}, {1e6 * min, people(), false, false, 0}}},
-		"the clock is set back": {ten, []look{{0, people("1"), true, true, 10 * min}, {-60 * min, people("1"), true, false, 10 * min}, {10 * min, people("1"), false, false, 0}}},
+		"no time limit":         {0, []look{{0, people("1"), true, false, 0}, {1e6 * minute, people("1"), true, false, 0}, {1e6 * minute, people(), false, false, 0}}},
+		"the clock is set back": {ten, []look{{0, people("1"), true, true, 10 * minute}, {-60 * minute, people("1"), true, false, 10 * minute}, {10 * minute, people("1"), false, false, 0}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var g gracePeriod

@@ -50,6 +50,7 @@ type Window = window.Config
 // Strategy is what a machine does when a reboot is requested.
 type Strategy string
 
+// The strategies.
 const (
 	StrategySlot   Strategy = "etcd-lock" // takes a slot of its group first
 	StrategyReboot Strategy = "reboot"    // reboots without a slot; windows, blockers and hooks still apply
@@ -156,6 +157,7 @@ type Reboot struct {
 // Method is the kind of reboot that logind executes.
 type Method string
 
+// The reboot methods.
 const (
 	MethodReboot     Method = "reboot"
 	MethodSoftReboot Method = "soft-reboot" // restarts only user space; systemd 254 or later

@@ -17,6 +17,7 @@ import (
 // Progress is how far a machine is in its reboot.
 type Progress string
 
+// The values of [Progress].
 const (
 	Holds   Progress = "holds"   // has a slot
 	Next    Progress = "next"    // may get a slot now

@@ -72,7 +72,7 @@ func (b *Bus) Start() {
 	b.check(err)
 	b.check(b.daemon.Start())
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		b.daemon.Wait()
+		_ = b.daemon.Wait() // it was killed
 		b.daemon = nil
 		b.t.Fatalf("start dbus-daemon: %v\n%s", err, &complaints)
 	}
@@ -84,7 +84,7 @@ func (b *Bus) Stop() {
 	defer b.mu.Unlock()
 	if b.daemon != nil {
 		b.daemon.Process.Kill()
-		b.daemon.Wait()
+		_ = b.daemon.Wait() // it was killed
 		b.daemon = nil
 	}
 }
