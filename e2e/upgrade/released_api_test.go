@@ -25,7 +25,6 @@ var unpromised = []*regexp.Regexp{
 		`member|membertest|peer|raftnode|replica|restore|retry|routes|rpc|seats|sim|snap|storage|tlsconfig|token|upkeep|wal)(/\w+)?: removed$`),
 	regexp.MustCompile(`^locksmith/(agent|bus|command|config|host|plan|restart|webapi)(/\w+)?: removed$`),
 	regexp.MustCompile(`^coordd\.Config\.(OpenRebootLock|RebootSlots): changed from .*/coordd/(keysv2|upkeep)\.`), // coordd has aliases for these types
-	regexp.MustCompile(`^locksmith/(setting\.Faults|fetch\.Authorities): removed$`),
 	regexp.MustCompile(`^e2e/cluster\.`),
 }
 

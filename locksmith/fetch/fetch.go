@@ -102,6 +102,11 @@ func ReadCAs(file string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
+// Authorities is the former name of [ReadCAs].
+//
+// Deprecated: use [ReadCAs].
+func Authorities(file string) (*x509.CertPool, error) { return ReadCAs(file) }
+
 // File reads the beginning of a regular file, and its modification time. It never blocks:
 // any other kind of file is an error.
 func File(name string, limit int64) (content []byte, modified time.Time, err error) {

@@ -16,6 +16,11 @@ import (
 // Errors collects what is wrong with settings.
 type Errors []error
 
+// Faults is the former name of [Errors].
+//
+// Deprecated: use [Errors].
+type Faults = Errors
+
 // If adds an error about a setting, if it is wrong.
 func (f *Errors) If(isWrong bool, setting, format string, args ...any) {
 	if isWrong {

@@ -45,7 +45,7 @@ func TestRepeatedName(t *testing.T) {
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestQuorumReasons(t *testing.T) {
 	status := func(term, applied, committed uint64, errs ...string) *pb.StatusResponse {
 		return &pb.StatusResponse{Leader: 1, RaftTerm: term, RaftAppliedIndex: applied, RaftIndex: committed, Errors: errs}
 	}
