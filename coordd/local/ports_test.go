@@ -21,7 +21,9 @@ func TestTakePorts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		json.NewEncoder(os.Stdout).Encode(taken)
+		if err := json.NewEncoder(os.Stdout).Encode(taken); err != nil {
+			t.Fatal(err)
+		}
 		return
 	}
 	one, err := takePorts(10, at)

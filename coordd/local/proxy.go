@@ -13,6 +13,7 @@ import (
 // Direction is a set of the directions of a connection.
 type Direction int
 
+// The directions.
 const (
 	Requests Direction = 1 << iota // the bytes from the side that dialed
 	Replies                        // the bytes to it
@@ -40,7 +41,7 @@ type Proxy struct {
 // StartProxy listens on a free port of loopback and forwards to target, a host and port. The target may start
 // to listen later.
 func StartProxy(target string) (*Proxy, error) {
-	return StartProxyAt("127.0.0.1:0", target, func(_ context.Context, target io.Writer, caller net.Conn) { io.Copy(target, caller) })
+	return StartProxyAt("127.0.0.1:0", target, func(_ context.Context, target io.Writer, caller net.Conn) { _, _ = io.Copy(target, caller) }) // an error ends the connection like its end
 }
 
 // StartProxyAt is like StartProxy, but listens at the given address, and calls forward for each connection.
@@ -122,7 +123,7 @@ func (p *Proxy) serve(ctx context.Context, caller net.Conn) {
 	})
 	p.tasks.Go(func() {
 		defer end()
-		io.Copy(&gate{p, ctx, Replies, caller}, target)
+		_, _ = io.Copy(&gate{p, ctx, Replies, caller}, target) // an error ends the connection like its end
 	})
 	p.forward(ctx, &gate{p, ctx, Requests, target}, caller)
 }

@@ -31,7 +31,7 @@ func echo(t *testing.T) (address string, arrived <-chan string) {
 						return
 					}
 					lines <- line
-					io.WriteString(c, line)
+					_, _ = io.WriteString(c, line) // the caller checks it
 				}
 			}()
 		}

@@ -1,5 +1,5 @@
-// Package local runs servers as processes on this machine: coordd, or etcd, which has the same flags. The playground and
-// the clusters of the tests build on it.
+// Package local runs servers as processes on this machine: coordd, or etcd, which has the same flags. It also reserves ports
+// for them, and has a proxy that injects network faults. The playground and the clusters of the tests build on it.
 package local
 
 import (
@@ -121,7 +121,7 @@ func Start(cmd *exec.Cmd, launch func(start func() error) error) (context.Contex
 		runtime.LockOSThread() // otherwise another goroutine could end this thread, and with it the process
 		defer runtime.UnlockOSThread()
 		started <- launch(cmd.Start)
-		cmd.Wait()
+		_ = cmd.Wait() // ProcessState has the result
 	}()
 	return alive, <-started
 }
@@ -164,7 +164,7 @@ func (s *Server) Stop() { s.end(syscall.SIGTERM) }
 // Signal sends a signal to a running process.
 func (s *Server) Signal(sig syscall.Signal) {
 	if p := s.process.Load(); p != nil {
-		p.cmd.Process.Signal(sig) // fails only if the process has ended
+		_ = p.cmd.Process.Signal(sig) // fails only if the process has ended
 	}
 }
 

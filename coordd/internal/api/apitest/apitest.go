@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"io"
 	"net"
 	"testing"
@@ -117,7 +118,7 @@ func (s *WatchStream) Progress() {
 
 func (s *WatchStream) request(r *pb.WatchRequest) {
 	s.T.Helper()
-	if err := s.Send(r); err != nil && err != io.EOF {
+	if err := s.Send(r); err != nil && !errors.Is(err, io.EOF) {
 		s.T.Fatal(err)
 	}
 }

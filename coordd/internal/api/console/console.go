@@ -97,8 +97,8 @@ func load() map[string]*file {
 		plain, _ := embedded.ReadFile("page/" + name)
 		var zipped bytes.Buffer
 		w, _ := gzip.NewWriterLevel(&zipped, gzip.BestCompression) // the level is valid, and a buffer never fails
-		w.Write(plain)
-		w.Close()
+		_, _ = w.Write(plain)                                      // a buffer never fails
+		_ = w.Close()                                              // a buffer never fails
 		files[name] = &file{contentType, fmt.Sprintf("%.8x", sha256.Sum256(plain)), plain, zipped.Bytes()}
 	}
 	return files

@@ -189,7 +189,7 @@ func TestCoordHoldOutlivesItsStream(t *testing.T) {
 	a := r.Acquire(t, ctx, &coordv1.LockRequest{Name: "l", TtlSeconds: 60})
 	held := a.Granted()
 	leave()
-	a.Ended()
+	_ = a.Ended() // waits for the end, which the test has caused
 	again := r.Acquire(t, t.Context(), &coordv1.LockRequest{Name: "l", Session: held.GetSession(), Attempt: held.GetAttempt()})
 	if got := again.Granted(); got.GetToken() != held.GetToken() || got.GetSession() != held.GetSession() {
 		t.Fatalf("the resumed lock is %v, want %v", got, held)

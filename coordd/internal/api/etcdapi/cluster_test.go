@@ -195,7 +195,7 @@ func TestStrictReconfiguration(t *testing.T) {
 			if len(c.members) == 1 && what == "remove the second" {
 				continue
 			}
-			if pair[0] != pair[1] {
+			if !errors.Is(pair[0], pair[1]) {
 				t.Errorf("%s: %s: %v, want %v", c.members, what, pair[0], pair[1])
 			}
 		}

@@ -45,7 +45,7 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 			}
 			renew := sync.OnceValues(func() (*pb.LeaseKeepAliveResponse, error) { return s.keepAlive(ctx, r) })
 			if waits.Add(1) > 1 {
-				go renew()
+				go func() { _, _ = renew() }() // the loop below gets the result
 			}
 			select {
 			case renewals <- renew:

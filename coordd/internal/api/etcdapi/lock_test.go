@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -75,7 +76,7 @@ func TestLockServiceExcludesEtcdsLibrary(t *testing.T) {
 	if got := <-second; got.err != nil {
 		t.Fatal(got.err)
 	}
-	if err := mutex.TryLock(t.Context()); err != concurrency.ErrLocked {
+	if err := mutex.TryLock(t.Context()); !errors.Is(err, concurrency.ErrLocked) {
 		t.Fatalf("TryLock of a held lock returned %v", err)
 	}
 }

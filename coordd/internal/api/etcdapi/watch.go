@@ -51,7 +51,7 @@ func (s *Services) Watch(stream pb.Watch_WatchServer) error {
 	for ticks := time.Tick(s.ProgressInterval + rand.N(s.ProgressInterval/10+1)); ctx.Err() == nil; {
 		select {
 		case <-ticks:
-			ws.locked(ws.tick)
+			_ = ws.locked(ws.tick) // an error ends the stream
 		case <-ctx.Done():
 		}
 	}

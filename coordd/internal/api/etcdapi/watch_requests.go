@@ -168,7 +168,7 @@ func (ws *watchStream) answerProgress() error {
 			// The cursor does not report that it has reached its start revision.
 			ws.progress.later = true
 			time.AfterFunc(progressRetryInterval, func() {
-				ws.locked(func() error {
+				_ = ws.locked(func() error { // an error ends the stream
 					ws.progress.later = false
 					return ws.answerProgress()
 				})

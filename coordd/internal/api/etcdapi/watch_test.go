@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -150,7 +151,7 @@ func TestWatchOfCompactedRevision(t *testing.T) {
 		t.Fatalf("second response %v, want canceled with compact revision 4", got)
 	}
 	for response := range r.Client.Watch(t.Context(), "a", clientv3.WithRev(2)) {
-		if response.Err() != rpctypes.ErrCompacted || response.CompactRevision != 4 {
+		if !errors.Is(response.Err(), rpctypes.ErrCompacted) || response.CompactRevision != 4 {
 			t.Fatalf("the official client got %v, want %v", response.Err(), rpctypes.ErrCompacted)
 		}
 	}

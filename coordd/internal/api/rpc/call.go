@@ -221,6 +221,7 @@ func (s *Server) serves(ctx context.Context, byLearner, data bool) error {
 	return nil
 }
 
+// RequiresLeader reports whether the caller wants an error instead of waiting while there is no leader.
 func RequiresLeader(ctx context.Context) bool {
 	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader

@@ -95,7 +95,7 @@ var others = strings.Fields(`
 `)
 
 func notEOF(err error) error {
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err
@@ -213,7 +213,7 @@ func TestUsersChangeDuringACall(t *testing.T) {
 		{"a put, alice's role", put, revoke, rpctypes.ErrPermissionDenied},
 		{"a read, alice's role", get, revoke, rpctypes.ErrPermissionDenied},
 	} {
-		r.Client.UserGrantRole(root, "alice", "role") // fails unless an earlier case has revoked it
+		_, _ = r.Client.UserGrantRole(root, "alice", "role") // fails unless an earlier case has revoked it
 		revision := r.Store.Revision()
 		change.Store(&c.change)
 		if err := c.call(); !errors.Is(rpctypes.Error(err), c.want) || change.Load() != nil {

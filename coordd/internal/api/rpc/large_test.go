@@ -165,7 +165,7 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 		_, err := pb.NewKVClient(conn).Range(fromHost(t.Context(), "10.0.0.1"), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		return err
 	}
-	read(func() {
+	err := read(func() {
 		if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
 			t.Errorf("the limiter counts %d reads after one has waited for memory, want 0", reads.InFlight)
 		}
@@ -173,6 +173,9 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 			t.Errorf("a read above the user's limit returned %v", err)
 		}
 	})
+	if err != nil {
+		t.Error(err)
+	}
 	if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
 		t.Errorf("the limiter counts %d reads after all have ended", reads.InFlight)
 	}

@@ -246,7 +246,7 @@ func (s *Mux) handshake(raw net.Conn) (conn net.Conn, isHTTP2 bool, err error) {
 		header, ok := errors.AsType[tls.RecordHeaderError](err)
 		requests := []string{"GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "DELET", "PRI *"}
 		if ok && header.Conn != nil && slices.Contains(requests, string(header.RecordHeader[:])) {
-			io.WriteString(header.Conn, "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks TLS: use https://\n")
+			_, _ = io.WriteString(header.Conn, "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks TLS: use https://\n") // the connection is rejected anyway
 		}
 		return nil, false, err
 	}

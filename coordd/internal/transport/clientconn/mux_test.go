@@ -42,7 +42,7 @@ func startSplitterIn(t *testing.T, limiter *ConnLimiter, protocols Protocols, se
 	grpc_health_v1.RegisterHealthServer(rpc, health.NewServer())
 	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		io.WriteString(w, r.Method+" "+r.URL.Path+" "+string(body))
+		_, _ = io.WriteString(w, r.Method+" "+r.URL.Path+" "+string(body)) // the client checks the body
 	})}
 	var serving sync.WaitGroup
 	serving.Go(func() {

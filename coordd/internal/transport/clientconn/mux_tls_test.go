@@ -63,7 +63,7 @@ func TestOneSecurePortServesBoth(t *testing.T) {
 			t.Fatalf("a client %s: %v", name, err)
 		}
 		defer conn.Close()
-		io.WriteString(conn, "GET /path HTTP/1.1\r\nHost: x\r\n\r\n")
+		_, _ = io.WriteString(conn, "GET /path HTTP/1.1\r\nHost: x\r\n\r\n") // the test checks the other side
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil || response.ProtoMajor != 1 || response.StatusCode != http.StatusOK {
 			t.Errorf("a client %s got %v, %v; want an HTTP/1 response", name, response, err)
@@ -121,7 +121,7 @@ func TestClientsCertificateIsReported(t *testing.T) {
 		}
 		s := NewMux(l, protocols, nil, slog.New(slog.DiscardHandler))
 		var serving sync.WaitGroup
-		serving.Go(func() { s.Run() })
+		serving.Go(func() { _ = s.Run() }) // the test checks the other side
 		client.NextProtos = []string{"h2"}
 		dialed, err := tls.Dial("tcp", l.Addr().String(), client)
 		if err != nil {
@@ -251,7 +251,7 @@ func clientHello(t testing.TB) []byte {
 	defer far.Close()
 	go func() {
 		defer near.Close()
-		tls.Client(near, &tls.Config{ServerName: "localhost", RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}).Handshake()
+		_ = tls.Client(near, &tls.Config{ServerName: "localhost", RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}).Handshake() // the test checks the other side
 	}()
 	buffer := make([]byte, 16<<10)
 	n, err := far.Read(buffer) // a pipe delivers each write at once
@@ -283,11 +283,11 @@ func FuzzBytesOnThePort(f *testing.F) {
 		near, far := net.Pipe()
 		ended := make(chan struct{})
 		go func() { // read and ignore answers
-			io.Copy(io.Discard, near)
+			_, _ = io.Copy(io.Discard, near) // the test checks the other side
 			close(ended)
 		}()
 		go func() {
-			near.Write(data)
+			_, _ = near.Write(data) // the test checks the other side
 			near.Close()
 		}()
 		s := NewMux(unreached{}, protocols, nil, slog.New(slog.DiscardHandler))

@@ -79,7 +79,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.changed, c.space = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
 	c.output = output{sendable: firstWindowBytes, initial: firstWindowBytes, framer: http2.NewFramer(queueWriter{c}, nil)}
 	c.tasks = tasks{mu: &c.mu}
-	c.headerDecoder = newHeaderDecoder(s, c.ctx)
+	c.headerDecoder = newHeaderDecoder(c.ctx, s)
 	c.input = &input{conn: c}
 	c.frames = http2.NewFramer(nil, c.input)
 	c.frames.SetReuseFrames()
@@ -171,7 +171,7 @@ func malformed(id uint32) error { return http2.StreamError{StreamID: id, Code: h
 
 // handleError reports a protocol error to the client. It returns nil if the connection can continue.
 func (c *conn) handleError(err error) error {
-	switch e := err.(type) { // neither the framer nor this package wraps errors
+	switch e := err.(type) { //nolint:errorlint // neither the framer nor this package wraps errors
 	case http2.ConnectionError:
 		return c.leave(http2.ErrCode(e), "")
 	case http2.StreamError:
@@ -181,7 +181,7 @@ func (c *conn) handleError(err error) error {
 		c.reset(e.StreamID, e.Code)
 		return nil
 	}
-	switch err {
+	switch err { //nolint:errorlint // as above
 	case http2.ErrFrameTooLarge:
 		return c.leave(http2.ErrCodeFrameSize, "")
 	case errTooManyPings:

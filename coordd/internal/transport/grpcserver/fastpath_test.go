@@ -141,7 +141,7 @@ func TestFastReceiver(t *testing.T) {
 	got := 0
 	for {
 		m, err := s.Recv()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
@@ -162,7 +162,7 @@ func TestFastReceiver(t *testing.T) {
 }
 
 func notEOF(err error) error {
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
@@ -148,13 +149,13 @@ func TestHandlersAreCanceled(t *testing.T) {
 		w.WriteData(1, true, prefixed(0, nil))
 		<-began
 		w.WriteRSTStream(1, http2.ErrCodeCancel)
-		if err := <-over; err != context.Canceled {
+		if err := <-over; !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: after RST_STREAM, the context ended with %v", method, err)
 		}
 		w.open(3, false, fieldsOfCall(method, field("grpc-timeout", "10m"))...)
 		w.WriteData(3, true, prefixed(0, nil))
 		<-began
-		if err := <-over; err != context.DeadlineExceeded {
+		if err := <-over; !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: at the deadline, the context ended with %v", method, err)
 		}
 		if got := w.finish(w.responseFrames[3]).status(); got != "4" {
@@ -164,7 +165,7 @@ func TestHandlersAreCanceled(t *testing.T) {
 		w.WriteData(5, true, prefixed(0, nil))
 		<-began
 		w.conn.Close()
-		if err := <-over; err != context.Canceled {
+		if err := <-over; !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: after a disconnect, the context ended with %v", method, err)
 		}
 	}
@@ -179,7 +180,7 @@ func TestWrongMessageEndsHandler(t *testing.T) {
 			beside <- s.Context().Err()
 		}()
 		_, err := s.Recv()
-		if again := <-beside; again != context.Canceled {
+		if again := <-beside; !errors.Is(again, context.Canceled) {
 			t.Errorf("the context ended with %v", again)
 		}
 		return err
@@ -256,7 +257,7 @@ func TestRapidResets(t *testing.T) {
 		flood.WriteRSTStream(id, http2.ErrCodeCancel)
 	}
 	flood.WritePing(false, [8]byte{})
-	w.conn.Write(flood.conn.(*tape).written.Bytes())
+	_, _ = w.conn.Write(flood.conn.(*tape).written.Bytes()) // the server may close the connection first
 	w.await("the answer to a ping", func() bool { return len(w.pongs) > 0 })
 	for range 1000 {
 		runtime.Gosched() // let waiting handlers start

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -91,7 +92,7 @@ func FuzzConnection(f *testing.F) {
 func checkConnection(t *testing.T, data []byte) {
 	cfg := testConfig()
 	cfg.MaxStreams, cfg.MaxPartialRequests, cfg.MaxUnsent, cfg.MaxRequestBytes = 100, 1<<20, 1<<20, 1<<16
-	cfg.HTTP = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
+	cfg.HTTP = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }) // the client may have left
 	s := New(cfg)
 	grpc_testing.RegisterTestServiceServer(s, echo{})
 	c := &tape{Reader: io.MultiReader(strings.NewReader(http2.ClientPreface), bytes.NewReader(data))}
@@ -104,7 +105,7 @@ func checkConnection(t *testing.T, data []byte) {
 	frames := http2.NewFramer(nil, &c.written)
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	for {
-		if _, err := frames.ReadFrame(); err == io.EOF {
+		if _, err := frames.ReadFrame(); errors.Is(err, io.EOF) {
 			return
 		} else if err != nil {
 			t.Fatalf("the server wrote an invalid frame: %v, %v", err, frames.ErrorDetail())
@@ -122,7 +123,7 @@ func FuzzHeaders(f *testing.F) {
 	s := New(testConfig())
 	grpc_testing.RegisterTestServiceServer(s, echo{})
 	f.Fuzz(func(t *testing.T, one, other []byte) {
-		remembers, forgets := newHeaderDecoder(s, context.Background()), newHeaderDecoder(s, context.Background())
+		remembers, forgets := newHeaderDecoder(context.Background(), s), newHeaderDecoder(context.Background(), s)
 		for i, block := range [][]byte{one, other, other, one, other, other, one} {
 			clear(forgets.known)
 			got, err := remembers.decode(1, block)
@@ -130,7 +131,7 @@ func FuzzHeaders(f *testing.F) {
 			if describeHead(got, err) != describeHead(want, wantErr) {
 				t.Fatalf("block %d: %s, want %s", i, describeHead(got, err), describeHead(want, wantErr))
 			}
-			if _, ended := err.(http2.ConnectionError); ended {
+			if _, ended := errors.AsType[http2.ConnectionError](err); ended {
 				return
 			}
 			if err == nil && got.refusal == nil && (got.method == nil || got.timeout < 0) {
@@ -152,7 +153,7 @@ func describeHead(h *requestHeaders, err error) string {
 func TestRememberedHeadersAreBounded(t *testing.T) {
 	cfg := testConfig()
 	cfg.MaxHeaderBytes = 1 << 20
-	h, w := newHeaderDecoder(New(cfg), context.Background()), newWire(t, nil)
+	h, w := newHeaderDecoder(context.Background(), New(cfg)), newWire(t, nil)
 	large := field("x", strings.Repeat("x", 3000))
 	if _, err := h.decode(1, w.encode(fieldsOfCall("UnaryCall", large)...)); err != nil {
 		t.Fatal(err)

@@ -52,7 +52,7 @@ type headerDecoder struct {
 // keptHeaderBytes bounds headerDecoder.kept.
 const keptHeaderBytes = 32 << 10
 
-func newHeaderDecoder(s *Server, ctx context.Context) *headerDecoder {
+func newHeaderDecoder(ctx context.Context, s *Server) *headerDecoder {
 	h := &headerDecoder{server: s, ctx: ctx, known: map[string]*requestHeaders{}}
 	h.decoder = hpack.NewDecoder(4096, h.add) // initial table size in HTTP/2
 	return h

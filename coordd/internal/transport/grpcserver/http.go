@@ -213,7 +213,7 @@ func (w *response) end() {
 	defer replaceTimer(w.write, time.Time{}, nil)
 	c := w.call.conn
 	if failure := recover(); failure != nil {
-		if failure != http.ErrAbortHandler {
+		if failure != http.ErrAbortHandler { //nolint:errorlint // net/http compares the value of the panic in the same way
 			c.server.Logger.Error("an HTTP handler panicked", "path", w.request.URL.Path, "error", failure, "stack", string(debug.Stack()))
 		}
 		w.abort()

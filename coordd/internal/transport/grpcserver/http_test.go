@@ -30,7 +30,7 @@ var httpCases = []struct {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, "%q %q %q %q %v", r.Method, r.URL.Path, r.URL.Query().Get("b"), r.RequestURI, r.TLS != nil)
 	}},
-	{name: "sniffed type", method: "GET", path: "/", serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }},
+	{name: "sniffed type", method: "GET", path: "/", serve: func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html>") }}, // the client checks the response
 	{name: "error", method: "GET", path: "/", serve: http.NotFound},
 	{name: "redirect", method: "GET", path: "/", serve: func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/console/", http.StatusFound) }},
 	{name: "headers that are late, repeated or of the connection", method: "GET", path: "/", serve: func(w http.ResponseWriter, _ *http.Request) {
@@ -42,7 +42,7 @@ var httpCases = []struct {
 		w.Header().Set("Late", "1")
 		w.WriteHeader(http.StatusOK)
 	}},
-	{name: "HEAD", method: "HEAD", path: "/", serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }},
+	{name: "HEAD", method: "HEAD", path: "/", serve: func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hello") }}, // the client checks the response
 	{name: "no content", method: "DELETE", path: "/", serve: func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 		if _, err := io.WriteString(w, "hello"); !errors.Is(err, http.ErrBodyNotAllowed) {
@@ -52,7 +52,7 @@ var httpCases = []struct {
 	{name: "request's headers and body", method: "POST", path: "/", body: strings.Repeat("body", 100_000), header: http.Header{"Cookie": {"a=b; c=d"}, "Authorization": {strings.Repeat("t", 10_000)}},
 		serve: func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintln(w, r.Host != "", r.ContentLength, r.Header["Cookie"], len(r.Header.Get("Authorization")), r.Proto)
-			io.Copy(w, r.Body)
+			_, _ = io.Copy(w, r.Body) // the client checks the response
 		}},
 	{name: "unread body", method: "POST", path: "/", body: strings.Repeat("body", 100_000), serve: func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "too large", http.StatusRequestEntityTooLarge)
@@ -165,7 +165,7 @@ func TestHTTPBesideCalls(t *testing.T) {
 	cfg := testConfig()
 	cfg.HTTP = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for part := range next {
-			io.WriteString(w, part)
+			_, _ = io.WriteString(w, part) // the client checks the response
 			w.(http.Flusher).Flush()
 		}
 		<-r.Context().Done()

@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"testing"
@@ -83,7 +84,7 @@ func TestInProcessStreams(t *testing.T) {
 		}
 	}
 	s.CloseSend()
-	if _, err := s.Recv(); err != io.EOF {
+	if _, err := s.Recv(); !errors.Is(err, io.EOF) {
 		t.Errorf("Recv at the end of the stream returned %v, want EOF", err)
 	}
 	input, err := c.StreamingInputCall(within(t))

@@ -83,7 +83,7 @@ func (in *input) each(handle func() (more bool)) (err error) {
 				continue
 			}
 			in.drop()
-			switch err {
+			switch err { //nolint:errorlint // it comes straight from the system call
 			case syscall.EINTR:
 			case syscall.EAGAIN:
 				err = nil

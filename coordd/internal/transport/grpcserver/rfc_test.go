@@ -267,7 +267,7 @@ func TestPreface(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := connect(t, address)
-			io.WriteString(w.conn, c.send)
+			_, _ = io.WriteString(w.conn, c.send) // the server may close the connection first
 			if got := w.untilClosed(); got != c.want {
 				t.Errorf("GOAWAY with %v, want %v", got, c.want)
 			}

@@ -108,7 +108,7 @@ func (echo) StreamingInputCall(s grpc.ClientStreamingServer[grpc_testing.Streami
 	size := 0
 	for {
 		m, err := s.Recv()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return s.SendAndClose(&grpc_testing.StreamingInputCallResponse{AggregatedPayloadSize: int32(size)})
 		}
 		if err != nil {
@@ -124,7 +124,7 @@ func (echo) FullDuplexCall(s grpc.BidiStreamingServer[grpc_testing.StreamingOutp
 	}
 	for {
 		m, err := s.Recv()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {

@@ -205,9 +205,9 @@ func serveSplit(t *testing.T, s *Server, accepts clientconn.Protocols) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	splitter := clientconn.NewMux(l, accepts, nil, s.Logger)
-	go splitter.Run()
-	go s.Serve(splitter.GRPC())
+	mux := clientconn.NewMux(l, accepts, nil, s.Logger)
+	go func() { _ = mux.Run() }() // it ends with the test
+	go s.Serve(mux.GRPC())
 	t.Cleanup(func() { s.Stop(canceled()) })
 	return l.Addr().String()
 }

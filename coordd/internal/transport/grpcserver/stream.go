@@ -3,6 +3,7 @@ package grpcserver
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"sync"
@@ -183,7 +184,7 @@ func (st *stream) RecvMsg(into any) error {
 		st.server.Received.Add(uint64(len(message)))
 		err = st.server.Decode(message, into.(proto.Message))
 	}
-	if err != nil && err != io.EOF && st.ctx.Err() == nil {
+	if err != nil && !errors.Is(err, io.EOF) && st.ctx.Err() == nil {
 		st.fail(err)
 	}
 	return err

@@ -72,7 +72,7 @@ func (p *pipes) wire(t *testing.T) *wire {
 	}
 	t.Cleanup(func() { conn.Close() })
 	w := newWire(t, conn)
-	io.WriteString(conn, http2.ClientPreface)
+	_, _ = io.WriteString(conn, http2.ClientPreface) // the test checks what follows
 	w.WriteSettings()
 	return w
 }
@@ -110,7 +110,7 @@ func TestSilentClientIsDisconnected(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		io.Copy(io.Discard, silent.conn)
+		_, _ = io.Copy(io.Discard, silent.conn) // the test checks what follows
 		if took := time.Since(began); took != time.Hour+time.Minute {
 			t.Errorf("the server disconnected a silent client after %v", took)
 		}

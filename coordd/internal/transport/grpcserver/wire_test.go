@@ -101,7 +101,7 @@ func (a *answer) status() string { return a.trailer.Get("grpc-status") + a.heade
 func dial(t testing.TB, address string, settings ...http2.Setting) *wire {
 	t.Helper()
 	w := connect(t, address)
-	io.WriteString(w.conn, http2.ClientPreface)
+	_, _ = io.WriteString(w.conn, http2.ClientPreface) // the test checks what follows
 	w.WriteSettings(settings...)
 	return w
 }
@@ -307,7 +307,7 @@ func prefixed(flag byte, body []byte) []byte {
 func zipped(message []byte) []byte {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
-	w.Write(message[prefixBytes:])
+	_, _ = w.Write(message[prefixBytes:]) // the test checks what follows
 	w.Close()
 	return prefixed(1, b.Bytes())
 }

@@ -15,9 +15,9 @@ import (
 )
 
 var (
-	// ErrNoAnswer: no requested member has answered.
+	// ErrNoAnswer says that no requested member has answered.
 	ErrNoAnswer = errors.New("peer: no member answers")
-	// ErrNotNow: a membership change is not possible at the moment. A retry may help.
+	// ErrNotNow says that a membership change is not possible at the moment. A retry may help.
 	ErrNotNow = errors.New("peer: refused for now")
 )
 

@@ -17,7 +17,7 @@ import (
 // TestEveryByteReceivedWrong changes each byte of a sent store, or cuts the store off there.
 func TestEveryByteReceivedWrong(t *testing.T) {
 	sent := make([]byte, 3000)
-	rand.NewChaCha8([32]byte{}).Read(sent)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(sent) // never fails
 	sum := sha256.Sum256(sent)
 	for at := range sent {
 		got, want := bytes.Clone(sent), codes.DataLoss

@@ -40,7 +40,7 @@ var ways = map[string]func(t *testing.T, r *receiver, message []byte) error{
 		if err != nil {
 			t.Fatal(err)
 		}
-		stream.Send(&coordpb.MessageBatch{Messages: [][]byte{message}}) // CloseAndRecv returns the error
+		_ = stream.Send(&coordpb.MessageBatch{Messages: [][]byte{message}}) // CloseAndRecv returns the error
 		_, err = stream.CloseAndRecv()
 		return err
 	},
@@ -53,7 +53,7 @@ var ways = map[string]func(t *testing.T, r *receiver, message []byte) error{
 		if err := stream.Send(&coordpb.MessageBatch{}); err != nil {
 			t.Fatal(err)
 		}
-		conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)) // bob may stop reading
+		_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)) // bob may stop reading
 		_, err := stream.CloseAndRecv()
 		return err
 	},

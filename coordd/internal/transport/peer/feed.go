@@ -18,7 +18,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// ErrOtherHistory: an observer has applied entries that its cluster does not have. That is so after the cluster was
+// ErrOtherHistory says that an observer has applied entries that its cluster does not have. That is so after the cluster was
 // restored from a backup.
 var ErrOtherHistory = errors.New("peer: the cluster has another history than the observer's copy")
 

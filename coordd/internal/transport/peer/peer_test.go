@@ -112,7 +112,7 @@ func (r *receiver) start() {
 	}
 	coordpb.RegisterPeerServer(r.server, server)
 	accepts := clientconn.Protocols{Clear: true, GRPC: true, HTTP: true}
-	splitter := clientconn.NewMux(listener, accepts, nil, slog.New(slog.DiscardHandler))
+	mux := clientconn.NewMux(listener, accepts, nil, slog.New(slog.DiscardHandler))
 	var hijacked sync.Map // connections by their remote address
 	r.http = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if r.onlyGRPC.Load() {
@@ -128,9 +128,9 @@ func (r *receiver) start() {
 			hijacked.Store(conn.RemoteAddr().String(), conn)
 		}
 	}}
-	r.running.Go(func() { splitter.Run() })
-	r.running.Go(func() { r.server.Serve(splitter.GRPC()) })
-	r.running.Go(func() { r.http.Serve(splitter.HTTP()) })
+	r.running.Go(func() { _ = mux.Run() }) // it ends with the test
+	r.running.Go(func() { r.server.Serve(mux.GRPC()) })
+	r.running.Go(func() { r.http.Serve(mux.HTTP()) })
 }
 
 // breakable is a stream that can fail after the first data of a store.

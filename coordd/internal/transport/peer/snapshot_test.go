@@ -26,7 +26,7 @@ import (
 
 func TestSnapshot(t *testing.T) {
 	content := make([]byte, 3<<20+17)
-	rand.NewChaCha8([32]byte{}).Read(content)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content) // never fails
 	r, store := newReceiver(t), storeOf(t, string(content))
 	tr := newTransport(t, func(c *peer.Config) { c.Store = store })
 	tr.add(r)

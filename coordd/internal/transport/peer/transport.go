@@ -34,9 +34,9 @@ import (
 )
 
 var (
-	// ErrUnknownPeer: the call named a member that was not added.
+	// ErrUnknownPeer says that the call named a member that was not added.
 	ErrUnknownPeer = errors.New("peer: unknown member")
-	// ErrStopped: the transport was stopped.
+	// ErrStopped says that the transport was stopped.
 	ErrStopped = errors.New("peer: transport stopped")
 )
 

@@ -53,7 +53,7 @@ func serve(t *testing.T, config *tls.Config) string {
 			serving.Go(func() {
 				defer conn.Close()
 				if conn.(*tls.Conn).Handshake() == nil {
-					io.WriteString(conn, "welcome")
+					_, _ = io.WriteString(conn, "welcome") // the client checks it
 				}
 			})
 		}
