@@ -33,7 +33,7 @@ func piped(t *testing.T, file string) string {
 // TestPipesAreReadOnce opens two connections with a certificate, key and CAs from pipes.
 func TestPipesAreReadOnce(t *testing.T) {
 	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
+	ca := certtest.NewCA(t, dir, "ca")
 	pair := ca.Issue(t, dir, "client", "alice", nil)
 	s := &session{secure: clientv3.SecureConfig{
 		Cert: piped(t, pair.CertFile), Key: piped(t, pair.KeyFile), Cacert: piped(t, ca.File), InsecureTransport: true,

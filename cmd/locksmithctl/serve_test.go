@@ -135,7 +135,7 @@ func TestServeWithoutAStore(t *testing.T) {
 
 func TestServeSecured(t *testing.T) {
 	dir := t.TempDir()
-	authority, stranger := certtest.NewAuthority(t, dir, "ca"), certtest.NewAuthority(t, dir, "stranger")
+	authority, stranger := certtest.NewCA(t, dir, "ca"), certtest.NewCA(t, dir, "stranger")
 	server := authority.Issue(t, dir, "server", "server", nil)
 	tokens := filepath.Join(dir, "tokens")
 	const token = "0123456789abcdef"

@@ -16,30 +16,30 @@ import (
 )
 
 const (
-	// authorityYears is the lifetime of an authority. Its certificates expire with it.
-	authorityYears = 10
+	// caYears is the lifetime of a CA. Its certificates expire with it.
+	caYears = 10
 	// clockSkew is how far the clock of a machine that checks a new certificate may be behind.
 	clockSkew = time.Hour
 )
 
-// Authority signs certificates.
-type Authority struct {
+// CA signs certificates.
+type CA struct {
 	Cert *x509.Certificate // its own one
 	Pair tls.Certificate   // Cert with its key
 }
 
-// NewAuthority returns an authority with a name and a key. nil: a new key.
-func NewAuthority(name string, key *ecdsa.PrivateKey) (*Authority, error) {
+// NewCA returns a CA with a name and a key. nil: a new key.
+func NewCA(name string, key *ecdsa.PrivateKey) (*CA, error) {
 	pair, err := Sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-clockSkew), NotAfter: time.Now().AddDate(authorityYears, 0, 0),
+		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-clockSkew), NotAfter: time.Now().AddDate(caYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}, key, nil)
-	return &Authority{pair.Leaf, pair}, err
+	return &CA{pair.Leaf, pair}, err
 }
 
 // Issue creates a certificate for servers and clients with this common name. It is valid for loopback addresses; edit,
 // which may be nil, can change the certificate before it is signed.
-func (a *Authority) Issue(commonName string, edit func(*x509.Certificate)) (tls.Certificate, error) {
+func (a *CA) Issue(commonName string, edit func(*x509.Certificate)) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: commonName}, NotBefore: time.Now().Add(-clockSkew), NotAfter: a.Cert.NotAfter,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

@@ -19,10 +19,10 @@ import (
 )
 
 // besiegeTLS starts a member that requires client certificates of a CA on both ports.
-func besiegeTLS(t *testing.T) (s *siege, ca *certtest.Authority, dir string) {
+func besiegeTLS(t *testing.T) (s *siege, ca *certtest.CA, dir string) {
 	t.Helper()
 	dir = t.TempDir()
-	ca = certtest.NewAuthority(t, dir, "ca")
+	ca = certtest.NewCA(t, dir, "ca")
 	p := ca.Issue(t, dir, "member", "member", nil)
 	s = besiegeSpec(t, cluster.Spec{Size: 1, ClientScheme: "https", PeerScheme: "https", Flags: []string{
 		"--cert-file", p.CertFile, "--key-file", p.KeyFile, "--trusted-ca-file", ca.File, "--client-cert-auth",
@@ -33,7 +33,7 @@ func besiegeTLS(t *testing.T) (s *siege, ca *certtest.Authority, dir string) {
 }
 
 // showing returns a client configuration with a certificate.
-func showing(t *testing.T, ca *certtest.Authority, p certtest.Pair) *tls.Config {
+func showing(t *testing.T, ca *certtest.CA, p certtest.Pair) *tls.Config {
 	t.Helper()
 	config := trusting(t, ca)
 	pair, err := tls.LoadX509KeyPair(p.CertFile, p.KeyFile)
@@ -44,7 +44,7 @@ func showing(t *testing.T, ca *certtest.Authority, p certtest.Pair) *tls.Config 
 	return config
 }
 
-func trusting(t *testing.T, ca *certtest.Authority) *tls.Config {
+func trusting(t *testing.T, ca *certtest.CA) *tls.Config {
 	t.Helper()
 	pem, err := os.ReadFile(ca.File)
 	if err != nil {
@@ -121,7 +121,7 @@ func TestHandshakes(t *testing.T) {
 // TestForeignCertificates checks that both ports refuse clients without a valid certificate.
 func TestForeignCertificates(t *testing.T) {
 	s, ca, dir := besiegeTLS(t)
-	other := certtest.NewAuthority(t, dir, "other")
+	other := certtest.NewCA(t, dir, "other")
 	expired := ca.Issue(t, dir, "expired", "member", func(c *x509.Certificate) {
 		c.NotBefore, c.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
 	})

@@ -24,7 +24,7 @@ func newCertSide(t *testing.T, program string) *certSide {
 	t.Helper()
 	ca := harness.NewCA(t, "ca")
 	// etcd serves its gateway on the same port only if its own certificate has no common name.
-	server := ca.Authority.Issue(t, ca.Dir, "server", "", nil)
+	server := ca.CA.Issue(t, ca.Dir, "server", "", nil)
 	return &certSide{ca, harness.StartSpec(t, cluster.Spec{Program: program, ClientScheme: "https", Flags: ca.ClientFlags(server)}).Members[0].ClientURL}
 }
 

@@ -56,7 +56,7 @@ func TestMutualTLS(t *testing.T) {
 // replaceCA follows the manual: trust both authorities, replace the certificates, then trust only the new
 // CA. After each step, it restarts a member, which then connects to all others.
 func replaceCA(t *testing.T, c *cluster.Cluster, ca harness.CA, client certtest.Pair) {
-	next := harness.CA{Authority: certtest.NewAuthority(t, ca.Dir, "next"), Dir: ca.Dir} // its certificates replace those of ca
+	next := harness.CA{CA: certtest.NewCA(t, ca.Dir, "next"), Dir: ca.Dir} // its certificates replace those of ca
 	oldPEM, newPEM := harness.ReadFile(t, ca.File), harness.ReadFile(t, next.File)
 	before := ca.Config(t, client)
 	for i, step := range []func(){

@@ -169,7 +169,7 @@ type shell struct {
 	dir, bin string
 	member   *cluster.Member
 	observer *cluster.Member
-	ca       *certtest.Authority // nil: users have passwords
+	ca       *certtest.CA // nil: users have passwords
 	pairs    map[string]certtest.Pair
 	id       string
 }
@@ -183,7 +183,7 @@ func newShell(t *testing.T, certificates bool) *shell {
 	s := &shell{dir: t.TempDir(), bin: bin}
 	spec := cluster.Spec{Program: bin + "/coordd", Size: 1, Dir: s.dir, Plain: true, Flags: []string{"--bcrypt-cost=4"}}
 	if certificates {
-		s.ca, s.pairs = certtest.NewAuthority(t, s.dir, "ca"), map[string]certtest.Pair{}
+		s.ca, s.pairs = certtest.NewCA(t, s.dir, "ca"), map[string]certtest.Pair{}
 		for _, name := range []string{"", "root", "app"} {
 			s.pairs[name] = s.ca.Issue(t, s.dir, "of-"+name, name, nil)
 		}

@@ -47,7 +47,7 @@ type site struct {
 func newSite(t *testing.T) *site {
 	t.Helper()
 	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
+	ca := certtest.NewCA(t, dir, "ca")
 	cert := ca.Issue(t, dir, "server", "server", nil)
 	if err := os.Link(cert.KeyFile, cert.CertFile+".key"); err != nil { // where HAProxy looks for it
 		t.Fatal(err)

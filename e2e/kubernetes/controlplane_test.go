@@ -69,7 +69,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 }
 
 func (p *controlPlane) writeCredentials(t *testing.T) {
-	ca, err := certs.NewAuthority("kubernetes", nil)
+	ca, err := certs.NewCA("kubernetes", nil)
 	harness.Must(t, err)
 	pair, err := ca.Issue("api", func(c *x509.Certificate) { c.DNSNames = []string{apiName} })
 	harness.Must(t, err)

@@ -97,18 +97,18 @@ func prepare(env *testscript.Env, bin string) error {
 
 // certify writes NAME.pem and NAME-key.pem: a good certificate, and others that are wrong as their name says.
 func certify(dir string) error {
-	ca, err := certs.NewAuthority("ca", nil)
+	ca, err := certs.NewCA("ca", nil)
 	if err != nil {
 		return err
 	}
-	other, err := certs.NewAuthority("other", nil)
+	other, err := certs.NewCA("other", nil)
 	if err != nil {
 		return err
 	}
 	now := time.Now()
 	for _, c := range []struct {
 		name string
-		of   *certs.Authority
+		of   *certs.CA
 		edit func(*x509.Certificate)
 	}{
 		{"good", ca, nil},

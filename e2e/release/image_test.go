@@ -131,7 +131,7 @@ func testKubeadm(t *testing.T, p podman) {
 // kubeadmCertificates returns a directory like /etc/kubernetes/pki/etcd. Only root may read the keys.
 func kubeadmCertificates(t *testing.T) string {
 	dir := t.TempDir()
-	authority, err := certs.NewAuthority("etcd-ca", nil)
+	authority, err := certs.NewCA("etcd-ca", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

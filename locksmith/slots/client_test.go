@@ -11,7 +11,7 @@ import (
 // can run longer than its certificate is valid.
 func TestClientCertificateIsRenewed(t *testing.T) {
 	dir := t.TempDir()
-	authority := certtest.NewAuthority(t, dir, "ca")
+	authority := certtest.NewCA(t, dir, "ca")
 	first, second := authority.Issue(t, dir, "first", "first", nil), authority.Issue(t, dir, "second", "second", nil)
 	c := ClientConfig{Endpoints: []string{"https://a:1"}, CertFile: first.CertFile, KeyFile: first.KeyFile}
 	tlsConfig, err := c.TLS()

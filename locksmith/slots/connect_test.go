@@ -55,7 +55,7 @@ func secured(t *testing.T, own certtest.Pair, authority string) (endpoint string
 // cause.
 func TestWhyThereIsNoConnection(t *testing.T) {
 	dir := t.TempDir()
-	ours, foreign := certtest.NewAuthority(t, dir, "ours"), certtest.NewAuthority(t, dir, "foreign")
+	ours, foreign := certtest.NewCA(t, dir, "ours"), certtest.NewCA(t, dir, "foreign")
 	good, strange := ours.Issue(t, dir, "good", "good", nil), foreign.Issue(t, dir, "strange", "strange", nil)
 	expired := ours.Issue(t, dir, "expired", "expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
 	other := ours.Issue(t, dir, "other", "other", func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"store.example.com"} })

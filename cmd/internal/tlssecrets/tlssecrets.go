@@ -60,7 +60,7 @@ type pair struct {
 }
 
 func newCA(name string) (p pair, err error) {
-	ca, err := certs.NewAuthority(name, nil)
+	ca, err := certs.NewCA(name, nil)
 	if err == nil {
 		p.Cert, p.Key, err = certs.Encode(ca.Pair)
 	}
@@ -74,7 +74,7 @@ func (p pair) issue(commonName string, hosts []string, usages []x509.ExtKeyUsage
 	if err != nil {
 		return issued, fmt.Errorf("read its authority: %w", err)
 	}
-	ca := certs.Authority{Cert: issuer.Leaf, Pair: issuer}
+	ca := certs.CA{Cert: issuer.Leaf, Pair: issuer}
 	signed, err := ca.Issue(commonName, func(c *x509.Certificate) {
 		c.ExtKeyUsage = usages
 		certs.SetHosts(c, hosts...)

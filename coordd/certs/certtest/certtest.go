@@ -14,20 +14,20 @@ import (
 	"github.com/coordd/coordd/coordd/certs"
 )
 
-// Authority signs certificates.
-type Authority struct {
+// CA signs certificates.
+type CA struct {
 	File string // its own certificate
 
-	authority *certs.Authority
+	ca *certs.CA
 }
 
-// NewAuthority creates an authority and writes its certificate to name.pem in dir.
-func NewAuthority(t testing.TB, dir, name string) *Authority {
+// NewCA creates a CA and writes its certificate to name.pem in dir.
+func NewCA(t testing.TB, dir, name string) *CA {
 	t.Helper()
-	authority, err := certs.NewAuthority(name, nil)
+	ca, err := certs.NewCA(name, nil)
 	check(t, err)
-	a := &Authority{File: filepath.Join(dir, name+".pem"), authority: authority}
-	check(t, certs.WriteCert(a.File, authority.Cert))
+	a := &CA{File: filepath.Join(dir, name+".pem"), ca: ca}
+	check(t, certs.WriteCert(a.File, ca.Cert))
 	return a
 }
 
@@ -37,10 +37,10 @@ type Pair struct {
 	Cert              *x509.Certificate
 }
 
-// Issue is [certs.Authority.Issue]. It writes the files <file>.pem and <file>-key.pem in dir and replaces existing ones.
-func (a *Authority) Issue(t testing.TB, dir, file, commonName string, edit func(*x509.Certificate)) Pair {
+// Issue is [certs.CA.Issue]. It writes the files <file>.pem and <file>-key.pem in dir and replaces existing ones.
+func (a *CA) Issue(t testing.TB, dir, file, commonName string, edit func(*x509.Certificate)) Pair {
 	t.Helper()
-	pair, err := a.authority.Issue(commonName, edit)
+	pair, err := a.ca.Issue(commonName, edit)
 	check(t, err)
 	p := Pair{CertFile: filepath.Join(dir, file+".pem"), KeyFile: filepath.Join(dir, file+"-key.pem"), Cert: pair.Leaf}
 	check(t, certs.WritePair(p.CertFile, p.KeyFile, pair))
@@ -48,14 +48,14 @@ func (a *Authority) Issue(t testing.TB, dir, file, commonName string, edit func(
 }
 
 // Revoke writes a revocation list with these certificates to file, as DER.
-func (a *Authority) Revoke(t testing.TB, file string, revoked ...*x509.Certificate) {
+func (a *CA) Revoke(t testing.TB, file string, revoked ...*x509.Certificate) {
 	t.Helper()
 	template := &x509.RevocationList{Number: big.NewInt(time.Now().UnixNano()), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour)}
 	for _, cert := range revoked {
 		template.RevokedCertificateEntries = append(template.RevokedCertificateEntries,
 			x509.RevocationListEntry{SerialNumber: cert.SerialNumber, RevocationTime: time.Now()})
 	}
-	list, err := x509.CreateRevocationList(rand.Reader, template, a.authority.Cert, a.authority.Pair.PrivateKey.(*ecdsa.PrivateKey))
+	list, err := x509.CreateRevocationList(rand.Reader, template, a.ca.Cert, a.ca.Pair.PrivateKey.(*ecdsa.PrivateKey))
 	check(t, err)
 	check(t, os.WriteFile(file, list, 0o600))
 }

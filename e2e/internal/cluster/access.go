@@ -31,12 +31,12 @@ const userName, userPassword = "root", "correct horse"
 
 // newCA returns the CA of all certificates. Its key is public, so that every process of a test can make certificates that
 // the others accept. Like issue, it has fixed input, so an error is a bug.
-func newCA() *certs.Authority {
+func newCA() *certs.CA {
 	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{1}, 32))
 	if err != nil {
 		panic(err)
 	}
-	ca, err := certs.NewAuthority("e2e", key)
+	ca, err := certs.NewCA("e2e", key)
 	if err != nil {
 		panic(err)
 	}

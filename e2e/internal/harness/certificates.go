@@ -14,18 +14,18 @@ import (
 
 // CA issues certificates in files.
 type CA struct {
-	*certtest.Authority
+	*certtest.CA
 	Dir string
 }
 
 // NewCA creates a CA in a temporary directory.
 func NewCA(t *testing.T, name string) CA {
 	dir := t.TempDir()
-	return CA{certtest.NewAuthority(t, dir, name), dir}
+	return CA{certtest.NewCA(t, dir, name), dir}
 }
 
 func (a CA) Issue(t *testing.T, commonName string) certtest.Pair {
-	return a.Authority.Issue(t, a.Dir, "of-"+commonName, commonName, nil)
+	return a.CA.Issue(t, a.Dir, "of-"+commonName, commonName, nil)
 }
 
 // ClientFlags returns the flags of a member that requires certificates of this CA from clients.

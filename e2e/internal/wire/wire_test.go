@@ -55,7 +55,7 @@ const token = "secret"
 
 func dial(t *testing.T, scheme string) *Conn {
 	t.Helper()
-	ca, err := certs.NewAuthority("wire", nil)
+	ca, err := certs.NewCA("wire", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

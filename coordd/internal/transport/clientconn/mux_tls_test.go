@@ -30,7 +30,7 @@ import (
 func secured(t *testing.T, protocols Protocols) (Protocols, *tls.Config) {
 	t.Helper()
 	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
+	ca := certtest.NewCA(t, dir, "ca")
 	server, client := ca.Issue(t, dir, "server", "server", nil), ca.Issue(t, dir, "client", "someone", nil)
 	source := func(p certtest.Pair) *tlsconfig.Source {
 		s, err := tlsconfig.Open(tlsconfig.Config{
@@ -272,7 +272,7 @@ func FuzzBytesOnThePort(f *testing.F) {
 	}
 	f.Add(clientHello(f))
 	dir := f.TempDir()
-	pair := certtest.NewAuthority(f, dir, "ca").Issue(f, dir, "server", "server", nil)
+	pair := certtest.NewCA(f, dir, "ca").Issue(f, dir, "server", "server", nil)
 	source, err := tlsconfig.Open(tlsconfig.Config{CertFile: pair.CertFile, KeyFile: pair.KeyFile}, tlsconfig.Options{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		f.Fatal(err)

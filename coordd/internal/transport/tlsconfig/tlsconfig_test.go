@@ -78,7 +78,7 @@ func shake(address string, config *tls.Config) (commonName string, err error) {
 
 func TestCertificatesAreReplacedWhileServing(t *testing.T) {
 	dir := t.TempDir()
-	old := certtest.NewAuthority(t, dir, "ca")
+	old := certtest.NewCA(t, dir, "ca")
 	server := old.Issue(t, dir, "server", "first", nil)
 	client := old.Issue(t, dir, "client", "someone", nil)
 	source := open(t, tlsconfig.Config{CertFile: server.CertFile, KeyFile: server.KeyFile, TrustedCAFile: old.File})
@@ -114,7 +114,7 @@ func TestCertificatesAreReplacedWhileServing(t *testing.T) {
 	}
 
 	kept := calls.Client("127.0.0.1")
-	next := certtest.NewAuthority(t, dir, "ca") // in the same file
+	next := certtest.NewCA(t, dir, "ca") // in the same file
 	next.Issue(t, dir, "server", "third", nil)
 	next.Issue(t, dir, "client", "someone", nil)
 	expect("after the CA was replaced", "third")
@@ -130,7 +130,7 @@ func TestCertificatesAreReplacedWhileServing(t *testing.T) {
 // TestVersions checks that clients of each allowed version connect, whether or not the settings name cipher suites.
 func TestVersions(t *testing.T) {
 	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
+	ca := certtest.NewCA(t, dir, "ca")
 	server := ca.Issue(t, dir, "server", "server", nil)
 	files := tlsconfig.Config{CertFile: server.CertFile, KeyFile: server.KeyFile}
 	trusting := open(t, tlsconfig.Config{TrustedCAFile: ca.File})
@@ -149,7 +149,7 @@ func TestVersions(t *testing.T) {
 // TestClientCertificatesAreChecked: each rule accepts some certificates and rejects others.
 func TestClientCertificatesAreChecked(t *testing.T) {
 	dir := t.TempDir()
-	ca, other := certtest.NewAuthority(t, dir, "ca"), certtest.NewAuthority(t, dir, "other")
+	ca, other := certtest.NewCA(t, dir, "ca"), certtest.NewCA(t, dir, "other")
 	server := ca.Issue(t, dir, "server", "server", nil)
 	good := ca.Issue(t, dir, "good", "good", nil)
 	foreign := other.Issue(t, dir, "foreign", "good", nil)
@@ -199,7 +199,7 @@ func TestClientCertificatesAreChecked(t *testing.T) {
 
 func TestServerCertificatesAreChecked(t *testing.T) {
 	dir := t.TempDir()
-	ca, other := certtest.NewAuthority(t, dir, "ca"), certtest.NewAuthority(t, dir, "other")
+	ca, other := certtest.NewCA(t, dir, "ca"), certtest.NewCA(t, dir, "other")
 	server := ca.Issue(t, dir, "server", "server", nil)
 	revoked := filepath.Join(dir, "revoked.crl")
 	ca.Revoke(t, revoked, server.Cert)
@@ -228,7 +228,7 @@ func TestServerCertificatesAreChecked(t *testing.T) {
 
 func TestUnusableFilesAreNamedAtStart(t *testing.T) {
 	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
+	ca := certtest.NewCA(t, dir, "ca")
 	a, b := ca.Issue(t, dir, "a", "a", nil), ca.Issue(t, dir, "b", "b", nil)
 	empty := filepath.Join(dir, "empty")
 	if err := os.WriteFile(empty, nil, 0o600); err != nil {
@@ -249,7 +249,7 @@ func TestUnusableFilesAreNamedAtStart(t *testing.T) {
 // TestPipesAreRefusedAtStart checks that Open does not wait for a pipe, which could not be read again.
 func TestPipesAreRefusedAtStart(t *testing.T) {
 	dir := t.TempDir()
-	a := certtest.NewAuthority(t, dir, "ca").Issue(t, dir, "a", "a", nil)
+	a := certtest.NewCA(t, dir, "ca").Issue(t, dir, "a", "a", nil)
 	pipe := filepath.Join(dir, "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
@@ -262,7 +262,7 @@ func TestPipesAreRefusedAtStart(t *testing.T) {
 
 func TestExpiryIsLogged(t *testing.T) {
 	dir := t.TempDir()
-	ca := certtest.NewAuthority(t, dir, "ca")
+	ca := certtest.NewCA(t, dir, "ca")
 	for text, left := range map[string]time.Duration{"expires soon": time.Minute, "has expired": -time.Minute, "": time.Hour} {
 		pair := ca.Issue(t, dir, "a", "a", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(left) })
 		var out bytes.Buffer
@@ -296,7 +296,7 @@ func TestSelfSignedCertificateLasts(t *testing.T) {
 	if again, err := os.ReadFile(certFile); err != nil || !bytes.Equal(again, first) {
 		t.Errorf("the certificate was replaced: %v", err)
 	}
-	expired := certtest.NewAuthority(t, t.TempDir(), "ca").Issue(t, dir, "old", "old", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
+	expired := certtest.NewCA(t, t.TempDir(), "ca").Issue(t, dir, "old", "old", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
 	if err := os.Rename(expired.CertFile, certFile); err != nil {
 		t.Fatal(err)
 	}
