@@ -189,3 +189,47 @@ func testQuorum(t *testing.T, program string) {
 		t.Errorf("without a quorum the reasons are %q", got)
 	}
 }
+
+// TestWhyNotRestart checks that a voter may not restart while another one is down.
+func TestWhyNotRestart(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	c, err := cluster.Start(ctx, cluster.Spec{Program: "../../../../bin/coordd", Size: 3, Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Kill)
+	client, err := clientv3.New(cluster.Config(c.Members[0].ClientURL))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	await := func(check func() error) {
+		t.Helper()
+		for err := check(); err != nil; err = check() {
+			select {
+			case <-time.After(100 * time.Millisecond):
+			case <-ctx.Done():
+				t.Fatal(err)
+			}
+		}
+	}
+	awaitReasons := func(want ...string) {
+		t.Helper()
+		await(func() error {
+			got, err := WhyNotRestart(ctx, client, c.Members[0].Name)
+			if err == nil && !slices.EqualFunc(got, want, strings.HasPrefix) {
+				return fmt.Errorf("the reasons are %q, want %q", got, want)
+			}
+			return err
+		})
+	}
+	await(func() error { // all members must answer
+		_, err := coordv1.NewVotersClient(client.ActiveConnection()).Keep(ctx, &coordv1.KeepRequest{Voters: new(uint32(3))})
+		return err
+	})
+	awaitReasons()
+	c.Members[2].Kill()
+	awaitReasons("without this machine only 1 of 3", c.Members[2].Name+": ")
+}
