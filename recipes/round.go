@@ -48,7 +48,7 @@ func (r *Round) Generation() int64 { return r.generation }
 
 func (r *Round) isIn() bool { return r.revision != 0 }
 
-// gathering compares that the round has not ended.
+// gathering is the condition that the round has not ended.
 func (r *Round) gathering() clientv3.Cmp {
 	return createdAt(r.barrier.roundKey(), r.generation)
 }

@@ -75,7 +75,7 @@ func (s *Storage) lastIndex() uint64 {
 func (s *Storage) VoidLog(cause error) error {
 	under, err := s.Dir.Rebuild(s.FS)
 	if err == nil {
-		// A rebuild that had added this member as a new one still owes it the vote.
+		// If a rebuild has added this member as a learner, it must still be promoted.
 		voter := under != nil && under.Replaced && under.Voter
 		err = s.Dir.SaveRebuild(s.FS, &datadir.Rebuild{Lost: s.MemberID, Replaced: true, LogVoid: true, Voter: voter, Why: cause.Error()})
 	}

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// trusted is how long a machine must have answered before it gets a vote.
-	trusted = 10 * time.Second
-	// blip is how long a voter must be silent until it leaves because there is one too many.
-	blip = 10 * time.Second
+	// minStableTime is how long a machine must have answered before it gets a vote.
+	minStableTime = 10 * time.Second
+	// surplusTimeout is how long a voter must be silent until it leaves because there is one too many.
+	surplusTimeout = 10 * time.Second
 	// learnerTimeout is how long a learner may be silent until another machine gets its place.
 	learnerTimeout = time.Minute
 )
@@ -35,16 +35,16 @@ func Next(s State) Step {
 
 // shrink removes one voter of too many.
 func (c *planner) shrink() Step {
-	out := c.out()
+	out := c.nextToLeave()
 	for _, m := range c.voters {
-		if m.StableFor == 0 && m.Downtime >= blip && !m.Rebooting {
+		if m.StableFor == 0 && m.Downtime >= surplusTimeout && !m.Rebooting {
 			out = m
 		}
 	}
 	switch {
 	case c.up < len(c.voters) && out.StableFor > 0:
 		return Step{Why: "there is one voter too many, but one of them does not answer: which one leaves is not clear yet"}
-	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.StableFor < trusted }):
+	case slices.ContainsFunc(c.voters, func(m *Machine) bool { return m.Leads && m.StableFor < minStableTime }):
 		return Step{Why: "there is one voter too many, but the leader is new: the one before may still be removing another voter"}
 	}
 	return Step{Remove, out.ID, "there is one voter too many"}
@@ -52,7 +52,7 @@ func (c *planner) shrink() Step {
 
 // fill replaces a voter, or adds one that is missing.
 func (c *planner) fill() Step {
-	out, in := c.out(), c.in()
+	out, in := c.nextToLeave(), c.nextToJoin()
 	missing, lost, odd := len(c.voters) < c.Voters, c.lost(out), len(c.voters)%2 == 1
 	why := ""
 	switch {
@@ -87,7 +87,7 @@ func (c *planner) fill() Step {
 		return Step{Why: "a vote moves only when all voters have answered for some time"}
 	case in.Role == Observer:
 		return Step{Admit, in.ID, why}
-	case !in.Current || in.StableFor < trusted:
+	case !in.Current || in.StableFor < minStableTime:
 		return Step{Why: "the learner is catching up"}
 	case odd && lost:
 		return Step{Remove, out.ID, "it is lost, and its successor is ready"}
@@ -156,7 +156,7 @@ func (m *Machine) mayVote() bool {
 	case m.Role == Learner:
 		return m.Downtime < learnerTimeout
 	}
-	return m.Downtime == 0 && m.StableFor >= trusted && !m.Rebooting
+	return m.Downtime == 0 && m.StableFor >= minStableTime && !m.Rebooting
 }
 
 // transferee returns the next leader if the machine of the present one reboots or leaves.
@@ -177,16 +177,16 @@ func (c *planner) transferee() (transferee *Machine) {
 	return transferee
 }
 
-// out returns the voter that should leave next: one that is gone, or else one of the zone with the most votes.
-func (c *planner) out() *Machine {
+// nextToLeave returns the voter that should leave next: one that is gone, or else one of the zone with the most votes.
+func (c *planner) nextToLeave() *Machine {
 	return slices.MinFunc(c.voters, func(a, b *Machine) int {
-		return cmp.Or(cmp.Compare(c.claim(a), c.claim(b)), cmp.Compare(c.votes[b.Zone], c.votes[a.Zone]),
+		return cmp.Or(cmp.Compare(c.leaveOrder(a), c.leaveOrder(b)), cmp.Compare(c.votes[b.Zone], c.votes[a.Zone]),
 			cmp.Compare(a.StableFor, b.StableFor), cmp.Compare(a.ID, b.ID))
 	})
 }
 
-// claim orders voters: those with the lowest one leave first.
-func (c *planner) claim(m *Machine) int {
+// leaveOrder orders voters: those with the lowest one leave first.
+func (c *planner) leaveOrder(m *Machine) int {
 	switch {
 	case m.Erased:
 		return 0
@@ -200,9 +200,9 @@ func (c *planner) claim(m *Machine) int {
 	return 3
 }
 
-// in returns the machine that should get the next vote, or nil: the learner, or else one of the zone with the fewest votes.
+// nextToJoin returns the machine that should get the next vote, or nil: the learner, or else one of the zone with the fewest votes.
 // Unreachable machines take turns after all others.
-func (c *planner) in() *Machine {
+func (c *planner) nextToJoin() *Machine {
 	if len(c.candidates) == 0 {
 		return nil
 	}
