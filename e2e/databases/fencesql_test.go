@@ -289,7 +289,7 @@ func isolated(ctx context.Context, db *sql.DB, g *fencesql.Guard, level sql.Isol
 	if err != nil {
 		return err
 	}
-	defer tx.Rollback()
+	defer func() { _ = tx.Rollback() }() // fails if the transaction has ended
 	if err := g.Admit(ctx, tx, token); err != nil {
 		return err
 	}
@@ -316,7 +316,7 @@ func TestSerializationFailureIsReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer second.Rollback()
+	defer func() { _ = second.Rollback() }()                                           // fails if the transaction has ended
 	if _, err := second.ExecContext(t.Context(), `SELECT 1 FROM writes`); err != nil { // this takes the transaction's snapshot
 		t.Fatal(err)
 	}

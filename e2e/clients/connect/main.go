@@ -93,7 +93,7 @@ func call[Response, Request any](s *store, name string, request *Request) *Respo
 func open[Response, Request any](s *store, name string, request *Request) *connect.BidiStreamForClient[Request, Response] {
 	stream := method[Request, Response](s, name).CallBidiStream(s.ctx)
 	stream.RequestHeader().Set("token", s.token)
-	stream.Send(request) // if it fails, Receive returns the reason
+	_ = stream.Send(request) // if it fails, Receive returns the reason
 	return stream
 }
 

@@ -51,7 +51,7 @@ func main() {
 // must returns v. After an error, it ends the program and names the caller's line.
 func must[V any](v V, err error) V {
 	if err != nil {
-		log.Output(2, err.Error())
+		_ = log.Output(2, err.Error()) // the exit code reports the failure too
 		os.Exit(1)
 	}
 	return v
