@@ -95,7 +95,7 @@ func (b *backlog) add(lag raftnode.Lag) (added bool) {
 	return true
 }
 
-// Permit is the permit of an admitted call.
+// Permit counts an admitted call as in flight.
 type Permit struct {
 	limiter  *limiter // nil: the call is not limited
 	clientID string

@@ -21,7 +21,7 @@ type Throttle struct {
 	burst int         // bytes sent in the current burst
 }
 
-// NewThrottle returns a pacer for one snapshot. busy reports whether requests for keys are in flight.
+// NewThrottle returns a throttle for one snapshot. busy reports whether requests for keys are in flight.
 func NewThrottle(busy func() bool) Throttle { return Throttle{busy: busy, began: time.Now()} }
 
 // Sent counts bytes. After a burst, while requests for keys are in flight, it sleeps four times as long as the burst

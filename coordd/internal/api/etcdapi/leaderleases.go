@@ -30,7 +30,7 @@ type LeaderLeases struct {
 // Renew restarts the TTL of a lease and returns the TTL in seconds, or 0 if the lease does not exist. After an error,
 // this member may not be the leader: the cluster does not count the lease as renewed.
 func (l LeaderLeases) Renew(ctx context.Context, id int64) (ttlSeconds int64, err error) {
-	// A missing lease may be granted but not yet applied here. asLeader waits until it is applied, so the second look
+	// A missing lease may be granted but not yet applied here. asLeader waits until it is applied, so the second lookup
 	// decides.
 	for range 2 {
 		var found bool

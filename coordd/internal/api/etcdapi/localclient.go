@@ -24,7 +24,7 @@ func (s *Services) ClientFor(ctx context.Context) (*clientv3.Client, pb.LeaseCli
 type localWatcher struct {
 	clientv3.Watcher // nil: recipes request no progress
 	server           *rpc.Server
-	as               func(context.Context) context.Context // see asCaller
+	as               func(context.Context) context.Context // see rpc.AsCaller
 	client           context.Context                       // ends when the client closes
 	watches          sync.WaitGroup
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Cache caches a state that many streams show: the first stream that needs a newer one reads it for all.
+// Cache holds a state that many streams show: the first stream that needs a newer one reads it for all.
 type Cache[T any] struct {
 	mu     sync.Mutex
 	latest T
@@ -13,7 +13,7 @@ type Cache[T any] struct {
 	err    error     // of the last read
 }
 
-// Poll returns the state and when to look again. read gets the latest state, and returns it if nothing has changed.
+// Poll returns the state and when to poll again. read gets the latest state, and returns it if nothing has changed.
 func (v *Cache[T]) Poll(read func(latest T) (now T, next time.Time, err error)) (T, time.Time, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -23,7 +23,7 @@ func (v *Cache[T]) Poll(read func(latest T) (now T, next time.Time, err error)) 
 	return v.latest, v.next, v.err
 }
 
-// refresh reads the state now. It does not change when look reads next.
+// refresh reads the state now. It does not change when Poll reads next.
 func (v *Cache[T]) refresh(read func(latest T) (now T, next time.Time, err error)) T {
 	v.mu.Lock()
 	defer v.mu.Unlock()

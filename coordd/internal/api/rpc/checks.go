@@ -79,7 +79,7 @@ func (s *Server) CheckWrite(ctx context.Context, r proto.Message) error {
 }
 
 // Prepare takes a request that changes no data through the checks. Unless it is serializable, this member has then applied
-// every write that was acknowledged before. prepare returns the users and roles that decided about the permission.
+// every write that was acknowledged before. Prepare returns the users and roles that decided about the permission.
 func (s *Server) Prepare(ctx context.Context, r proto.Message, serializable bool) (*auth.Table, error) {
 	o := operation{ctx: ctx, request: r, reads: true, serializable: serializable, users: s.Store.Auth()}
 	err := s.pass(&o)

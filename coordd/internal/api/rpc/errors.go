@@ -131,7 +131,7 @@ func WireError(err error) error {
 	if decided, ok := errors.AsType[statusError](err); ok {
 		return decided
 	}
-	if answered, ok := errors.AsType[rpctypes.EtcdError](err); ok { // from a client in this process: see clientFor
+	if answered, ok := errors.AsType[rpctypes.EtcdError](err); ok { // from a client in this process: see ConnFor
 		return status.Error(answered.Code(), answered.Error())
 	}
 	if limit, ok := errors.AsType[*kvcore.LimitError](err); ok {

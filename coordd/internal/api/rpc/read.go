@@ -47,7 +47,7 @@ func (s *Server) ReadRange(ctx context.Context, r *pb.RangeRequest, options kvco
 	return response, nil
 }
 
-// Query is Server.read for a response that may be large. That reserves memory until the client has received it. If no
+// Query is Server.Read for a response that may be large. That reserves memory until the client has received it. If no
 // memory is free, because clients have not read earlier responses, the call waits for memory and then reads again. A
 // waiting call holds no permit of the limiter, but counts toward its user's share. Reads in a transaction that writes are not
 // bounded: they run when the log is applied.

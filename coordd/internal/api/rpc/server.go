@@ -42,7 +42,7 @@ const (
 	// overheadBytes is how much larger than MaxRequestBytes a request may be on the wire before gRPC refuses it, as
 	// in etcd. Up to that size, the client gets an error that names the cause.
 	overheadBytes = 512 << 10
-	// headerBytes bounds the metadata of a call, as in gRPC for Go. Large metadata count as unfinished requests.
+	// headerBytes bounds the metadata of a call, as in gRPC for Go. Large metadata count as partial requests.
 	headerBytes = 16 << 20
 )
 
@@ -131,7 +131,7 @@ type Server struct {
 	stall        stall
 	checks       []check // of reads and writes
 	cold         coldPages
-	long         sync.Map // of *func(): see onChange
+	long         sync.Map // of *func(): see OnChange
 	members      Cache[*coordv1.ObserveMembersResponse]
 	formats      Cache[map[uint64]uint32]          // by member: see allKnowReserve
 	knownFormats atomic.Pointer[map[uint64]uint32] // the latest formats, for readers that cannot wait while members are asked

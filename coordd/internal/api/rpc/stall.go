@@ -85,7 +85,7 @@ func (s *Server) UntilStalled(ctx context.Context) (context.Context, context.Can
 	return s.UntilStalledAnd(ctx, func() bool { return true })
 }
 
-// UntilStalledAnd is untilStalled for a call that continues during a stall until urgent reports true. urgent must not block.
+// UntilStalledAnd is UntilStalled for a call that continues during a stall until urgent reports true. urgent must not block.
 func (s *Server) UntilStalledAnd(ctx context.Context, urgent func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	check := func() {

@@ -101,7 +101,7 @@ func (s *Server) OnChange(changed func()) (stop func()) {
 	return func() { s.long.Delete(&changed) }
 }
 
-// notifyChanges calls the functions of onChange until the server stops, and then once more.
+// notifyChanges calls the functions of OnChange until the server stops, and then once more.
 func (s *Server) notifyChanges() {
 	ticker := time.NewTicker(s.ElectionTimeout / stallChecks)
 	defer ticker.Stop()
