@@ -153,7 +153,7 @@ func TestRebootNotAsked(t *testing.T) {
 		t.Errorf("the dry run wrote %q, %v", out, err)
 	}
 	r.logind.Set(func(s *bustest.State) {
-		s.Inhibitors = []bus.Inhibitor{bus.Inhibitor{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
+		s.Inhibitors = []bus.Inhibitor{{What: "shutdown", Who: "backup", Why: "is writing", Mode: "block"}}
 	})
 	_, err := r.run()
 	r.says(err, "Error rebooting: backup blocks it: is writing")

@@ -79,7 +79,7 @@ func TestRebootFails(t *testing.T) {
 		"a new inhibitor": {
 			script: func(l *bustest.Logind) {
 				l.Set(func(s *bustest.State) {
-					s.Inhibitors = []bus.Inhibitor{bus.Inhibitor{What: "shutdown", Who: "a desktop", Mode: "block", UID: 1000}}
+					s.Inhibitors = []bus.Inhibitor{{What: "shutdown", Who: "a desktop", Mode: "block", UID: 1000}}
 				})
 			},
 			timeout: long, text: "block inhibitor",

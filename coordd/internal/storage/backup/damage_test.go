@@ -93,7 +93,7 @@ func TestLogsBeforeALaterBaseAreMissed(t *testing.T) {
 	r.files(1)
 	lost := orPanic(d.scan())[0].newest
 	r.base()
-	check(r.writeEmptyLog(lost.millis + 1, 0))
+	check(r.writeEmptyLog(lost.millis+1, 0))
 	check(d.FS.Remove(lost.path()))
 	if _, problems, _ := d.Verify(openMemory); len(problems) != 1 {
 		t.Errorf("Verify finds %v, want the missing log", problems)
