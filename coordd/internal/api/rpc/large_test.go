@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -173,8 +174,8 @@ func TestWaitingReadsCountForTheirUser(t *testing.T) {
 			t.Errorf("a read above the user's limit returned %v", err)
 		}
 	})
-	if err != nil {
-		t.Error(err)
+	if err == nil || !strings.HasSuffix(err.Error(), "enough") {
+		t.Errorf("the first read returned %v, want the error of its handler", err)
 	}
 	if reads, _, _ := r.server.Admission.Stats(); reads.InFlight != 0 {
 		t.Errorf("the limiter counts %d reads after all have ended", reads.InFlight)
