@@ -1,6 +1,6 @@
 # Tests of docs/prometheus-rules.yaml: promtool test rules alerts.yaml
 # Each alert has a new machine or group, a healthy one, and the case that it names.
-rule_files: [../../../docs/prometheus-rules.yaml]
+rule_files: [../../../../../docs/prometheus-rules.yaml]
 evaluation_interval: 5m
 tests:
   - name: slots of groups
