@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -51,9 +52,10 @@ func (s *Server) Observe(stream observeStream) error {
 		return asStatus(err)
 	}
 	defer feed.Close()
-	defer s.Observers.all.Delete(observer)
+	latest, remove := s.Observers.add(observer)
+	defer remove()
 	received := make(chan *raftpb.Message)
-	go func() { cancel(s.listen(ctx, stream, observer, received)) }()
+	go func() { cancel(s.listen(ctx, stream, observer, latest, received)) }()
 	beat := time.NewTicker(s.Heartbeat)
 	defer beat.Stop()
 	for err == nil {
@@ -97,7 +99,7 @@ func (s *Server) openFeed(stream observeStream, observer uint64) (*raftnode.Feed
 
 // listen passes on the messages of an observer until its stream ends. It holds back a MsgReadIndex until this server can
 // answer it. After an error there is no answer: the observer asks again.
-func (s *Server) listen(ctx context.Context, stream observeStream, observer uint64, received chan<- *raftpb.Message) error {
+func (s *Server) listen(ctx context.Context, stream observeStream, observer uint64, latest *report, received chan<- *raftpb.Message) error {
 	pass := func(m *raftpb.Message) {
 		if m.GetType() == raftpb.MsgReadIndex && s.Node.ReadIndex(ctx) != nil {
 			return
@@ -113,7 +115,7 @@ func (s *Server) listen(ctx context.Context, stream observeStream, observer uint
 			return err
 		}
 		if known := request.GetObservers(); len(known) > 0 {
-			s.Observers.all.Store(observer, known)
+			latest.Store(&known)
 		}
 		for _, data := range request.GetMessages() {
 			switch m, err := decodeMessage(data, observer, raft.None); {
@@ -145,13 +147,25 @@ func (s *Server) responseWith(m *raftpb.Message) *coordpb.ObserveResponse {
 
 // Observers are what the observers that a server feeds tell about themselves. The zero value is ready.
 type Observers struct {
-	all sync.Map // []*coordv1.Observer by the observer that is fed; it tells about those that it feeds, too
+	all sync.Map // *report by the observer that is fed
+}
+
+// report is the last one on a stream. It has the observer, and those that it feeds.
+type report = atomic.Pointer[[]*coordv1.Observer]
+
+// add lists the reports of a stream until remove. One that arrives later has no effect: it would make a dead machine look alive.
+func (o *Observers) add(observer uint64) (latest *report, remove func()) {
+	latest = new(report)
+	o.all.Store(observer, latest)
+	return latest, func() { o.all.CompareAndDelete(observer, latest) } // the observer may have a newer stream
 }
 
 // List returns all observers that are connected, directly or through another one.
 func (o *Observers) List() (all []*coordv1.Observer) {
-	for _, some := range o.all.Range {
-		all = append(all, some.([]*coordv1.Observer)...)
+	for _, latest := range o.all.Range {
+		if some := latest.(*report).Load(); some != nil {
+			all = append(all, *some...)
+		}
 	}
 	return all
 }
