@@ -165,7 +165,10 @@ func (r Roster) Allow(policy *coordv1.VoterPolicy, word string) (entries []strin
 			return []string{word}, nil
 		}
 	}
-	name, _ := r.name(id)
+	var name string
+	if found := r.Where(func(m Machine) bool { return slices.Contains(m.IDs, id) || sameMachine(m.IDs[0], id) }); len(found) > 0 { // its ID changes with its role
+		name = found[0].Name
+	}
 	entries = slices.DeleteFunc(slices.Clone(policy.GetBarred()), func(entry string) bool { return !bars(entry, id, name) })
 	if len(entries) == 0 {
 		return []string{word}, nil

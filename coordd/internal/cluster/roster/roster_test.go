@@ -74,6 +74,7 @@ func TestAllow(t *testing.T) {
 	for _, c := range []struct{ barred, word, want string }{
 		{"db", "db", "[db] <nil>"},
 		{"db", "e000000000000000", "[db] <nil>"},
+		{"db", fmt.Sprintf("%x", member.NextID(c)), "[db] <nil>"},
 		{earlier, "pi", "[" + earlier + "] <nil>"},
 		{earlier, "d000000000000000", "[" + earlier + "] <nil>"},
 		{earlier, "db", "[db] <nil>"}, // the store refuses it
