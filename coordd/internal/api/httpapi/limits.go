@@ -31,8 +31,9 @@ const (
 	// bodyTimeout is the maximum time for a client to send a request's body.
 	bodyTimeout = 30 * time.Second
 	// JSONCalls and JSONCallsOfUser bound the concurrent calls.
-	JSONCalls       = 16_384
-	JSONCallsOfUser = 2048 // of one user
+	JSONCalls = 16_384
+	// JSONCallsOfUser is the same bound for one user.
+	JSONCallsOfUser = 2048
 	// scrapes and scrapesOfUser bound the concurrent requests for metrics. Each keeps all metrics in memory until the
 	// client has read them.
 	scrapes, scrapesOfUser = 64, 16

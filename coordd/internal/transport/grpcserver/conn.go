@@ -181,8 +181,8 @@ func (c *conn) handleError(err error) error {
 		c.reset(e.StreamID, e.Code)
 		return nil
 	}
-	switch err { //nolint:errorlint // as above
-	case http2.ErrFrameTooLarge:
+	switch err {
+	case http2.ErrFrameTooLarge: //nolint:errorlint // as above
 		return c.leave(http2.ErrCodeFrameSize, "")
 	case errTooManyPings:
 		return c.leave(http2.ErrCodeEnhanceYourCalm, "too_many_pings")
