@@ -12,6 +12,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
@@ -386,6 +388,35 @@ func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 		h.until("the report", func(s *Server) bool { return s.replica != nil && len(s.replica.OtherClusters()) > 0 })
 	}
 	a.awaitKeys("fruit", "vegetable")
+}
+
+// TestPlanFindsTheNewestObserver loses the majority. What is left is a voter that is behind, and an observer that is in no list and
+// has restarted. Both must name the observer.
+func TestPlanFindsTheNewestObserver(t *testing.T) {
+	a, b, c := threeVoters(t)
+	observer := newHost(t, "observer")
+	observer.Join = a.Join
+	startHosts(b, c, observer)
+	b.put("vegetable")
+	observer.awaitKeys("fruit", "vegetable")
+	for _, h := range []*host{b, c, observer} {
+		h.stop()
+	}
+	startHosts(a, observer)
+	for _, h := range []*host{a, observer} {
+		h.until("a plan that names the observer", func(s *Server) bool {
+			if s.replica == nil {
+				return false
+			}
+			conn, err := grpc.NewClient(strings.TrimPrefix(s.ClientURLs()[0], "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			plan, err := coordv1.NewVotersClient(conn).Plan(t.Context(), &coordv1.PlanRequest{})
+			return err == nil && strings.Contains(strings.Join(plan.GetRecovery(), "\n"), "Newest data: observer")
+		})
+	}
 }
 
 // TestObserverFollowsARestore restores one machine without any flag about its cluster, twice: both get the same IDs.

@@ -235,8 +235,9 @@ func (s *Storage) HasRun(id uint64) bool {
 // History reports whether this member has served clients before. If not, joins reports whether it
 // joins an existing cluster or is being rebuilt.
 func (s *Storage) History() (hasServed, joins bool, err error) {
-	if s.Observes() {
-		return false, true, nil
+	if s.Observes() { // with --join, its copy may be all that is left of the cluster, and an operator must be able to ask
+		applied, _ := s.Store.Applied()
+		return s.Joins() && applied > 0, true, nil
 	}
 	rebuild, err := s.Dir.Rebuild(s.FS)
 	hasServed = rebuild == nil && s.HasRun(s.MemberID)

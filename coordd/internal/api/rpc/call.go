@@ -172,7 +172,7 @@ var errNotCaughtUp = status.Error(codes.Unavailable, "coordd: this member has no
 
 // awaitReady waits until this member may answer. Before it has caught up, it may not know a change of users that
 // excludes the caller. A joining member refuses calls until then, because other members can answer. All others let
-// calls wait. If there is no leader for some election timeouts, a member that has served before answers from its own
+// calls wait. If there is no leader for some election timeouts, a machine that has served before answers from its own
 // state, with the users that it knows.
 func (s *Server) awaitReady(ctx context.Context) error {
 	if s.isReady() {
@@ -203,7 +203,7 @@ func (s *Server) isReady() bool {
 	case <-s.CaughtUp: // takes no lock
 		return true
 	default:
-		return s.HasServed && !s.Joins && s.stall.isLeaderless()
+		return s.HasServed && s.stall.isLeaderless()
 	}
 }
 

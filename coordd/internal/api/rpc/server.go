@@ -66,7 +66,7 @@ type Config struct {
 
 	// CaughtUp is closed when this member has applied everything that was committed when it started. HasServed says
 	// that the member had caught up before its last stop. Joins says that the member is new in an existing cluster,
-	// or is being rebuilt.
+	// is being rebuilt, or is an observer.
 	CaughtUp         <-chan struct{}
 	HasServed, Joins bool
 

@@ -243,7 +243,7 @@ func (s *Search) evaluate(self bool, others []peer.HandshakeResult, blockedBy st
 		return nil, blockedBy
 	case called:
 		return nil, "a machine with the data of a cluster calls, but no member answers at " + strings.Join(told, ", ") +
-			". If they are lost, run `coordctl member plan` on " + cmp.Or(caller, "that machine") + ": it says which one to start with --force-new-cluster"
+			". If they are lost, run `coordctl member plan` on the machine that calls (peer URL: " + cmp.Or(caller, "unknown") + "): it says which one to start with --force-new-cluster"
 	case len(unreachable) > 0:
 		return nil, "no answer from " + strings.Join(unreachable, ", ") + ". If one of them will never come, remove it from --join on all machines"
 	case !slices.Contains(meets, s.Process):

@@ -95,7 +95,8 @@ func (r *Replica) Machines(ctx context.Context) (found []*coordpb.Machine) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	for _, a := range peer.Handshake(ctx, r.TLS, member.At(r.presence.KnownURLs()), &coordpb.MembersRequest{Waits: true}) {
+	urls := slices.Concat(r.presence.KnownURLs(), r.presence.newest.urls())
+	for _, a := range peer.Handshake(ctx, r.TLS, member.At(urls), &coordpb.MembersRequest{Waits: true}) {
 		if m := a.Response.GetMachine(); m.GetClusterId() == r.ClusterID {
 			found = append(found, m)
 		}

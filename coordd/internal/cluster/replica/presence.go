@@ -39,6 +39,7 @@ type Presence struct {
 	told       atomic.Pointer[[]string] // see KnownURLs
 	others     atomic.Pointer[[]string] // see OtherClusters
 	recorded   atomic.Bool              // the record of this member with --join has had its present address
+	newest     newestObserver
 	displacing sync.Once
 	saidTaken  bool // owned by RecordAddress
 
@@ -69,6 +70,9 @@ func NewPresence(data *storage.Storage, links Links, fail func(error)) *Presence
 func (p *Presence) AnswerMembers(r *coordpb.MembersRequest) *coordpb.MembersResponse {
 	if urls := r.GetPeerUrls(); len(urls) > 0 {
 		p.told.Store(&urls)
+	}
+	if caller := r.GetCaller(); caller.GetClusterId() == p.ClusterID && caller.GetLogId() == 0 {
+		p.newest.note(time.Now(), caller)
 	}
 	return p.Answer(r, p.links.HasLeader())
 }

@@ -62,7 +62,8 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 	lines = []string{"Missing for a majority: " + strings.Join(missing, ", ")}
 	if len(view.GetOtherClusters()) > 0 {
 		return plan, append(lines, "What to do: if the other cluster was restored from this one, stop this machine, move its data directory away, "+
-			"and start it again. Otherwise correct --join.")
+			"and start it again. If the other one has begun empty, this machine may have the only data: stop the other one, and ask here again. "+
+			"Otherwise correct --join.")
 	}
 	start := fmt.Sprintf("What to do: start %d of the missing voters with their data, or repair the network. Then nothing is lost.", needed-answering)
 	id, index := newest(view, observers)
@@ -70,7 +71,7 @@ func Recovery(view *coordv1.ObserveMembersResponse, members []*coordpb.Member, f
 		return plan, append(lines, start)
 	}
 	return plan, append(lines,
-		fmt.Sprintf("Newest data: %s, up to log entry %d. Machines that do not answer here may have newer ones.", all.Label(id), index),
+		fmt.Sprintf("Newest data: %s, up to log entry %d. Voters and observers that do not answer here may have newer ones: ask those that run.", all.Label(id), index),
 		start,
 		fmt.Sprintf("If they are gone for good: stop all other members, make sure that none starts again, and start %s once with --force-new-cluster. "+
 			"Writes that it has not received are lost. If they have new addresses, or you have forced or restored another machine, do not force: list those in --join.", all.Label(id)))
