@@ -81,12 +81,12 @@ func startPlayground(t testing.TB, members int) *user {
 }
 
 // timeout limits the wait for one event. It is long, because machines can be slow.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 // await returns the first moment for which wanted returns true.
 func (u *user) await(what string, wanted func(Moment) bool) Moment {
 	u.Helper()
-	defer time.AfterFunc(patience, u.giveUp).Stop()
+	defer time.AfterFunc(testTimeout, u.giveUp).Stop()
 	for u.moments.Scan() {
 		data, ok := strings.CutPrefix(u.moments.Text(), "data: ")
 		if !ok {
@@ -130,7 +130,7 @@ func (u *user) do(a action) {
 // insist repeats an action while the playground refuses it with this text: on a busy machine, members answer late.
 func (u *user) insist(a action, refusal string) {
 	u.Helper()
-	for end := time.Now().Add(patience); ; u.await("the next moment", func(Moment) bool { return true }) {
+	for end := time.Now().Add(testTimeout); ; u.await("the next moment", func(Moment) bool { return true }) {
 		status, text := u.try(a)
 		if status == http.StatusNoContent {
 			return

@@ -99,7 +99,7 @@ function view(cluster, loads) {
   const points = (name) => loads.map((load) => ({at: load.at, value: load[name]}));
   return [
     summary(members),
-    policy && upkeep(policy, leaderOf(members)?.plan),
+    policy && voterPlan(policy, leaderOf(members)?.plan),
     alarms(members),
     cluster.others.map((why) => el("p", {class: "summary bad"}, el("strong", {}, "There is another cluster. "), why)),
     backup(members),
@@ -145,8 +145,8 @@ function summary(members) {
   return el("p", {class: `summary ${missing || spare === 0 && voters.length > 1 ? "warn" : "good"}`}, missing + future);
 }
 
-// upkeep says how many voters the cluster keeps, and what it does next.
-function upkeep({voters, wait_seconds: wait, paused, barred = []}, plan) {
+// voterPlan says how many voters the cluster keeps, and what it does next.
+function voterPlan({voters, wait_seconds: wait, paused, barred = []}, plan) {
   return el("p", {class: "summary"}, el("strong", {}, `The cluster keeps ${many(voters, "voter")}. `),
     paused ? "An operator has paused that. " : `One that is silent for ${duration(wait)} loses its vote to another machine. `,
     barred.length > 0 && `Must not vote: ${barred.join(", ")}. `,
