@@ -390,6 +390,27 @@ func TestMajorityDoesNotGiveWayToAForcedMachine(t *testing.T) {
 	a.awaitKeys("fruit", "vegetable")
 }
 
+// TestNewMachineExpectsTheListedOnes joins a forced machine before the third listed one does.
+func TestNewMachineExpectsTheListedOnes(t *testing.T) {
+	a, b, _ := threeVoters(t)
+	a.ForceNewCluster, b.DataDir = true, t.TempDir()
+	b.ElectionTimeout = 3 * time.Second // it expects the third one for longer than the test takes
+	a.start()
+	a.put("herb")
+	b.start()
+	var why string
+	b.until("the first check", func(s *Server) bool {
+		if s.replica == nil || !isReady(s) {
+			return false
+		}
+		why = s.replica.AwaitsVote()
+		return !strings.Contains(why, "has not checked yet")
+	})
+	if !strings.Contains(why, "cannot lose another one") {
+		t.Errorf("beside the only voter, the new machine waits for %q", why)
+	}
+}
+
 // TestPlanFindsTheNewestObserver loses the majority. What is left is a voter that is behind, and an observer that is in no list and
 // has restarted. Both must name the observer.
 func TestPlanFindsTheNewestObserver(t *testing.T) {

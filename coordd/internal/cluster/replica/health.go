@@ -20,6 +20,9 @@ import (
 const (
 	spareInterval = 500 * time.Millisecond // between two checks of a new machine
 	probeTimeout  = time.Second
+	// listedTimeouts is for how many election timeouts a new machine expects the other listed ones. After a restore or a forced
+	// start, they may call later than this one. But one that is off must not keep it from its clients for ever.
+	listedTimeouts = 30
 )
 
 // Unfit returns why this machine is not healthy although it answers.
@@ -57,9 +60,14 @@ func (r *Replica) awaitSpare(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	mayVote := r.mayVote() || r.Listed().InShared // keepInTouch may not have resolved the list yet
+	listed := r.Listed()
+	mayVote := r.mayVote() || listed.InShared // keepInTouch may not have resolved the list yet
+	expected, until := listed.Machines, time.Now().Add(listedTimeouts*r.ElectionTimeout)
 	retry.Until(ctx, spareInterval, func() bool {
-		if !mayVote || !r.mayHaveLostVote() || !r.atRisk() {
+		if time.Now().After(until) {
+			expected = 0
+		}
+		if !mayVote || !r.mayHaveLostVote() || !r.atRisk(expected) {
 			r.awaits.Store(nil)
 			return true
 		}
@@ -68,13 +76,13 @@ func (r *Replica) awaitSpare(ctx context.Context) {
 	})
 }
 
-// atRisk reports whether the cluster cannot lose a machine.
-func (r *Replica) atRisk() bool {
+// atRisk reports whether the cluster cannot lose a machine. It has at least the expected number of them.
+func (r *Replica) atRisk(expected int) bool {
 	view := r.services.Members()
 	return roster.AtRisk(&coordv1.ObserveMembersResponse{
 		Members: view.GetMembers(), Policy: view.GetPolicy(),
 		Observers: slices.Concat(view.GetObservers(), r.describe("")), // its source may not have reported it yet
-	}, 0) != "" // a listed machine that is off must not keep this one from its clients
+	}, expected) != ""
 }
 
 // mayHaveLostVote is false for a voter, and for an observer that has merely restarted beside three voters.
