@@ -175,11 +175,16 @@ func checkJoin(self *coordpb.Member, named, existing []*coordpb.Member) error {
 func (s *Storage) askMembers(
 	ctx context.Context, others []*coordpb.Member, accept func(*coordpb.MembersResponse) error,
 ) (answer *coordpb.MembersResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, membersTimeout)
+	deadline := time.Now().Add(membersTimeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	const retryInterval = 100 * time.Millisecond
 	retry.Until(ctx, retryInterval, func() bool {
+		earlier := err
 		answer, err = peer.Members(ctx, s.TLS, others, accept)
+		if earlier != nil && errors.Is(err, peer.ErrNoAnswer) && !time.Now().Before(deadline) {
+			err = earlier // the last attempt was cut short, and says less
+		}
 		return !errors.Is(err, peer.ErrNoAnswer)
 	})
 	return answer, err
