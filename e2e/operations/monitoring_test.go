@@ -18,7 +18,7 @@ import (
 // TestRulesAndDashboard checks that the sample rules and dashboard in docs are valid and use existing metrics.
 func TestRulesAndDashboard(t *testing.T) {
 	t.Parallel()
-	known := metricsOf(t, "../../locksmith")
+	known := append(metricsOf(t, "../../locksmith"), metricsOf(t, "../../cmd/internal/locksmith")...)
 	for _, r := range rulesOf(t, "../../docs/prometheus-rules.yaml") {
 		usesMetrics(t, known, r.Alert, r.Expr)
 	}
@@ -111,7 +111,7 @@ func metricsOf(t *testing.T, dir string) (names []string) {
 		}
 		return nil
 	})
-	if err != nil || len(names) < 10 {
+	if err != nil || len(names) == 0 {
 		t.Fatalf("the source files have only the metrics %q, %v", names, err)
 	}
 	return names
