@@ -12,8 +12,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
@@ -360,6 +358,32 @@ func TestOtherClusterIsReported(t *testing.T) {
 	a.until("the end of the report", reports(0))
 }
 
+// TestForgottenForceIsRefused starts a forced machine with the same flags after its cluster has grown, while the others are off.
+func TestForgottenForceIsRefused(t *testing.T) {
+	a, _, _ := threeVoters(t)
+	a.ForceNewCluster = true
+	a.start()
+	a.until("another member", func(s *Server) bool {
+		if s.replica == nil || !isReady(s) {
+			return false
+		}
+		_, err := pb.NewClusterClient(dialClient(t, s.ClientURLs()[0])).MemberAdd(t.Context(), &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:3"}, IsLearner: true})
+		return err == nil
+	})
+	a.stop()
+	if s, err := Start(a.Config, quiet); !errors.Is(err, ErrConfig) {
+		if s != nil {
+			s.Stop()
+		}
+		t.Fatalf("the second forced start returns %v", err)
+	}
+	for _, a.ForceNewCluster = range []bool{false, true} {
+		a.start()
+		a.awaitKeys("fruit")
+		a.stop()
+	}
+}
+
 // TestOldVotersFollowAForcedMachine starts a majority of the old cluster beside the forced one. It must not serve in between.
 func TestOldVotersFollowAForcedMachine(t *testing.T) {
 	a, b, c := threeVoters(t)
@@ -429,12 +453,7 @@ func TestPlanFindsTheNewestObserver(t *testing.T) {
 			if s.replica == nil {
 				return false
 			}
-			conn, err := grpc.NewClient(strings.TrimPrefix(s.ClientURLs()[0], "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-			plan, err := coordv1.NewVotersClient(conn).Plan(t.Context(), &coordv1.PlanRequest{})
+			plan, err := coordv1.NewVotersClient(dialClient(t, s.ClientURLs()[0])).Plan(t.Context(), &coordv1.PlanRequest{})
 			return err == nil && strings.Contains(strings.Join(plan.GetRecovery(), "\n"), "Newest data: observer")
 		})
 	}

@@ -41,6 +41,9 @@ func (s *Storage) force() error {
 		if err := s.saveAddress(datadir.Address{Proven: s.PeerURLs}); err != nil {
 			return err
 		}
+		if err := s.Dir.MarkForced(s.FS); err != nil {
+			return err
+		}
 	}
 	s.Logger.Warn("started a new cluster of only this member; remove --force-new-cluster from the command line, and add other members with 'member add' unless they run with --join")
 	return nil
@@ -78,5 +81,16 @@ func (s *Storage) checkAllGone(others []*coordpb.Member) error {
 				member.Describe(a.GetMembers()))
 		}
 	}
-	return nil
+	return s.checkNotLeftOver(others)
+}
+
+// checkNotLeftOver refuses a flag that is left from an earlier forced start. After a power loss, the machine would force itself
+// again, and the others would follow it and give up their newer data.
+func (s *Storage) checkNotLeftOver(others []*coordpb.Member) error {
+	forced, err := s.Dir.Forced(s.FS)
+	if forced && len(others) > 0 {
+		return fmt.Errorf("%w: --force-new-cluster is left from an earlier start, and other members have joined since: remove the flag. "+
+			"To force this machine again, first start it once without it", ErrConfig)
+	}
+	return err
 }

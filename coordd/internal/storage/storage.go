@@ -133,6 +133,11 @@ func (s *Storage) open() (err error) {
 	if s.Snaps, err = snap.Open(s.FS, s.Dir.Snap()); err != nil {
 		return err
 	}
+	if !s.Force {
+		if err := s.Dir.ClearForced(s.FS); err != nil {
+			return err
+		}
+	}
 	o, err := s.Dir.Observer(s.FS)
 	switch {
 	case err != nil:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
@@ -50,10 +51,21 @@ func (l Layout) RemoveQuarantinedLog(files disk.FS, a QuarantinedLog) error {
 	return files.Remove(l.quarantinedLog(a))
 }
 
-// QuarantineStore moves the store away, and returns its directory. It replaces an earlier one of the same cluster and epoch, so
-// that a machine whose copies keep differing does not fill its disk.
+// maxQuarantinedStores bounds the stores of one cluster and epoch, so that a machine whose copies keep differing does not fill its disk.
+const maxQuarantinedStores = 5
+
+// QuarantineStore moves the store away, and returns its directory. Beyond maxQuarantinedStores, it replaces the last one.
 func (l Layout) QuarantineStore(files disk.FS, cluster, epoch uint64) (dir string, err error) {
-	dir = filepath.Join(l.Data, fmt.Sprintf("aside-%x-%d", cluster, epoch))
+	taken, err := files.List(l.Data)
+	if err != nil {
+		return "", fmt.Errorf("datadir: %w", err)
+	}
+	first := fmt.Sprintf("aside-%x-%d", cluster, epoch)
+	name := first
+	for n := 2; n <= maxQuarantinedStores && slices.Contains(taken, name); n++ {
+		name = fmt.Sprintf("%s.%d", first, n)
+	}
+	dir = filepath.Join(l.Data, name)
 	_, err = disk.MoveIf(files, l.Snap(), dir, func(name string) bool { return name == filepath.Base(l.Store()) })
 	return dir, err
 }
