@@ -198,7 +198,7 @@ func TestD6CancelledLockLeavesNoOrphan(t *testing.T) {
 	if _, err := m.Lock(ctx); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	if keys := f.queue(m); len(keys) != 0 {
+	if keys := f.awaitQueue(m, 0); len(keys) != 0 { // a slow removal goes on after Lock has returned
 		t.Fatalf("the cancelled Lock left keys: %v", keys)
 	}
 	f.empty(m.path, abandonedDir) // the key existed, so its request cannot arrive later

@@ -168,7 +168,7 @@ func TestCancelLeavesNoKey(t *testing.T) {
 	if o := <-waiter; !errors.Is(o.err, context.Canceled) {
 		t.Fatalf("Lock returned %v, %v", o.hold, o.err)
 	}
-	if keys := f.queue(m); len(keys) != 1 || keys[0] != holder.Key() {
+	if keys := f.awaitQueue(m, 1); keys[0] != holder.Key() { // a slow removal goes on after Lock has returned
 		t.Fatalf("the queue is %v, and the holder's key is %s", keys, holder.Key())
 	}
 	f.empty(m.path, abandonedDir)

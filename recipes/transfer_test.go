@@ -43,6 +43,8 @@ func TestTransferToACancelledCandidate(t *testing.T) {
 	if o := <-candidacy; !errors.Is(o.err, context.Canceled) {
 		t.Fatalf("the campaign of a candidate that gave up: %v, want Canceled", o.err)
 	}
+	f.awaitKeys(options.Prefix+"/office"+queueDir, 0) // a slow removal goes on after Campaign has returned
+	f.awaitKeys(options.Prefix+"/office"+holdersDir, 0)
 	if now, err := NewElection(f.session, "office", options).Leader(t.Context()); !errors.Is(err, ErrNoLeader) {
 		t.Errorf("the leader is %v, %v, want none", now.KV, err)
 	}
