@@ -93,12 +93,12 @@ type watcher struct {
 	queued         bool // is in the ready list; guarded by watchStream.mu
 }
 
-// newWatchStream returns a stream that still needs poke, also after each change of users. The caller must call end.
+// newWatchStream returns a stream that still needs notify, also after each change of users. The caller must call end.
 func newWatchStream(ctx context.Context, s *rpc.Server, send func(*pb.WatchResponse) error) *watchStream {
 	return &watchStream{Server: s, ctx: ctx, send: send, mayWait: func() {}, watchers: map[int64]*watcher{}}
 }
 
-// locked runs f with turn held. An error of f ends the stream. After the end, locked does not run f and returns that
+// locked runs f with serving held. An error of f ends the stream. After the end, locked does not run f and returns that
 // error.
 func (ws *watchStream) locked(f func() error) error {
 	if !ws.serving.TryLock() {

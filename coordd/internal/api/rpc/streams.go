@@ -105,9 +105,12 @@ func (s *Server) OnChange(changed func()) (stop func()) {
 func (s *Server) notifyChanges() {
 	ticker := time.NewTicker(s.ElectionTimeout / stallChecks)
 	defer ticker.Stop()
+	var node, store <-chan struct{}
 	for last, changed := false, true; !last; {
 		last = s.Stopping.Err() != nil
-		node, store := s.Node.Changed(), s.Store.Changed()
+		if changed { // after a tick, the old channels may have been closed too
+			node, store = s.Node.Changed(), s.Store.Changed()
+		}
 		s.stall.check(time.Now(), stallTimeouts*s.ElectionTimeout)
 		if changed || last || s.stall.reason() != nil {
 			s.long.Range(func(tell, _ any) bool {
