@@ -144,6 +144,20 @@ func TestDiskImage(t *testing.T) {
 	}
 }
 
+// TestShorterSeriesEndsLater has two series with one history ID, and no logs that overlap. The disk image has saved only a base.
+func TestShorterSeriesEndsLater(t *testing.T) {
+	old, image, other, copies, second := newMember(t, 1), newMember(t, 1), newMember(t, 2), newDir(), newDir()
+	old.record(copies).files(2)
+	other.put("other")
+	other.record(second) // the next series gets another number
+	image.now = old.now.Add(time.Minute)
+	image.put("meant")
+	image.record(second)
+	check(disk.RemoveIf(second.FS, orPanic(second.scan())[0].dir, func(string) bool { return true }))
+	copyTo(second, copies)
+	wantRefusal(t, image.restored(copies, PointInTime{}), "Give the directory of one")
+}
+
 // TestBaseOfAnotherHistory copies the first base of a disk image into the series of the original, whose logs may have its entry.
 func TestBaseOfAnotherHistory(t *testing.T) {
 	for _, writes := range []int{2, 3, 4, 20} {
