@@ -82,7 +82,7 @@ func (s *server) Plan(ctx context.Context, r *coordv1.PlanRequest) (_ *coordv1.P
 	response := &coordv1.PlanResponse{
 		Policy: s.Store.VoterPolicy(), Plan: roster.Plan(now), AtRisk: roster.AtRisk(now, s.listedIfFew()), OtherClusters: now.GetOtherClusters(),
 	}
-	for _, o := range roster.Candidates(now, nil) {
+	for _, o := range roster.Candidates(now) {
 		if roster.Barred(response.Policy, o.GetId(), o.GetName()) {
 			response.BarredObservers = append(response.BarredObservers, o)
 		} else {

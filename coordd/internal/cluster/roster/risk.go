@@ -14,14 +14,14 @@ import (
 // enoughVoters is the smallest number of voters that can lose one.
 const enoughVoters = 3
 
-// Candidates returns the observers that may become voters.
-func Candidates(view *coordv1.ObserveMembersResponse, policy *coordv1.VoterPolicy) (all []*coordv1.Observer) {
+// Candidates returns the observers that may become voters, barred ones included.
+func Candidates(view *coordv1.ObserveMembersResponse) (all []*coordv1.Observer) {
 	seen := map[uint64]bool{}
 	for _, m := range view.GetMembers() {
 		seen[m.GetId()] = true
 	}
 	for _, o := range view.GetObservers() {
-		if o.GetMayVote() && !seen[o.GetId()] && !Barred(policy, o.GetId(), o.GetName()) {
+		if o.GetMayVote() && !seen[o.GetId()] {
 			all, seen[o.GetId()] = append(all, o), true
 		}
 	}
@@ -64,7 +64,7 @@ func AtRisk(view *coordv1.ObserveMembersResponse, listed int) string {
 		policy = &coordv1.VoterPolicy{Voters: enoughVoters}
 	}
 	voters := votersOf(view)
-	machines := max(listed, len(view.GetMembers())+len(Candidates(view, nil)))
+	machines := max(listed, len(view.GetMembers())+len(Candidates(view)))
 	if policy == nil || len(voters) < enoughVoters && min(machines, int(policy.GetVoters())) < enoughVoters {
 		return ""
 	}

@@ -93,7 +93,7 @@ type series struct {
 	forked  error         // see cutAtFork
 }
 
-// scan returns all series, by number. It reads the logs that overlap; of all other files, only the names.
+// scan returns all series, by number. To find forks, it reads the logs that overlap each other or a base.
 func (d Dir) scan() ([]*series, error) {
 	all, err := d.scanNames()
 	d.separateForks(begun(all))

@@ -173,8 +173,7 @@ func (d Dir) bridges(s *series, last, base file) bool {
 	marker := base
 	marker.kind = kindLog
 	noted := d.endOf(marker).GetChainBeforeGap()
-	at := slices.IndexFunc(s.steps, func(f file) bool { return f.to == last.to })
-	return noted != 0 && at >= 0 && d.endOf(s.steps[at]).GetChain() == noted
+	return noted != 0 && d.pointAt(s, last.to).GetChain() == noted
 }
 
 // entryHashes returns a hash for each entry of a log. A log that cannot be read has none: it proves nothing, and those who need

@@ -101,9 +101,7 @@ func (d Dir) withoutParents(all []Candidate) (left []Candidate) {
 	points := make([]*coordv1.Point, len(all))
 	for i, c := range all {
 		s := c.Range.series
-		if at := slices.IndexFunc(s.steps, func(f file) bool { return f.to == s.newest.to }); at >= 0 {
-			points[i] = d.endOf(s.steps[at]) // without it, a person chooses
-		}
+		points[i] = d.pointAt(s, s.newest.to) // without it, a person chooses
 	}
 	for i, c := range all {
 		isChild := func(other *coordv1.Point) bool {
