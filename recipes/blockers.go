@@ -11,9 +11,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// No key says who holds a lock: a place holds it if its queue has no older key, whoever wrote that key. This file asks
-// the queues that waiters use. It does so in two steps, because the range of etcd's queue may have any number of other
-// keys: markHolders uses the keys that were read anyway, and confirmHolders reads that range for the holders that remain.
+// No key names the holder of a lock. A contender holds it if its wait queue has no older key, whoever wrote that key.
+// The range of etcd's queue can contain any number of unrelated keys, so holders are found in two steps. markHolders checks
+// the keys that are already read. confirmHolders reads the range only for the holders that remain.
 
 // keyFilter is the part of a wait queue that says which keys are in it.
 type keyFilter interface{ waitsFor(key string) bool }

@@ -191,7 +191,7 @@ func backupThinCommand(f *pflag.FlagSet) command {
 	return command{
 		use:   "thin <directory> --keep TIME",
 		short: "Prune a backup: delete old files, and join small ones",
-		long: `Delete the files that no point in time of the last --keep needs, but never the last state of a series that no other one continues:
+		long: `Delete the files that no point in time of the last --keep needs, but never the last state of a series:
 remove its subdirectory when you no longer need it. Join the logs of past hours into one file for each hour.
 The backup may be running, and an interruption does no harm.`,
 		example: `  coordctl backup thin /backup/coordd --keep 7d`,

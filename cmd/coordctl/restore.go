@@ -31,8 +31,8 @@ func snapshotRestoreCommand(f *pflag.FlagSet) command {
 		short: "Create a data directory from a backup",
 		long: `Create the data directory of one member of a new cluster from a backup of coordd or of etcd 3.5 to 3.7. Start coordd with
 the same flags afterwards. For several members, run this command once for each, with the same file, --initial-cluster and
---initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other. Without both
-flags, the token is random.
+--initial-cluster-token. Use a new token, so that members of the old and the new cluster refuse each other. If you give neither
+--initial-cluster nor a token, the token is random.
 
 From the directory of coordctl backup run, it restores the newest state, the state at the time --at, or the last state
 with the revision --rev. If the directory has several histories with that moment, it lists them: give the subdirectory of one.

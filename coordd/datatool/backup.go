@@ -105,11 +105,11 @@ func VerifyBackup(dir, scratch string) (ranges []Range, problems []error, err er
 type Pruned struct {
 	Deleted int `json:"deleted"` // files that were too old
 	Joined  int `json:"joined"`  // logs that are now part of a larger one
-	// Kept has the directories of the series that are too old, but have the last state of their history.
+	// Kept has the directories of the series that are too old, except the one that ends last. Their last state stays.
 	Kept []string `json:"kept,omitempty"`
 }
 
-// PruneBackup deletes what no point in time of the last keep needs, but never the last state of a history. It joins the
+// PruneBackup deletes what no point in time of the last keep needs, but never the last state of a series. It joins the
 // logs of past hours. The backup may be running, and an interruption does no harm.
 func PruneBackup(dir string, keep time.Duration) (Pruned, error) {
 	done, err := backup.OSDir(dir).Prune(time.Now(), keep)

@@ -6,9 +6,9 @@
 //	publish.go     how a member becomes ready; observer.go for an observer
 //	membership.go  members that come and go; logs.go for those with the data of another cluster
 //	join.go        a machine with --join; presence.go how it stays in touch, address.go after a move
-//	health.go      when a new machine is healthy
+//	health.go      when a new machine is healthy; newest.go for the observer with the newest data
 //	rebuild.go     the last steps of --rebuild-from-peers
-//	maintenance.go      the tasks of package maintenance
+//	maintenance.go the tasks of package maintenance
 package replica
 
 import (

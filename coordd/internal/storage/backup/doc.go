@@ -14,7 +14,7 @@
 // A series has one history: a member has proved for each file that it continues the earlier ones. Where it cannot, as
 // after a restore, the next series begins. The history ID comes from the cluster's epoch and the random IDs of its logs. So
 // series of different histories do not share a directory, wherever they are copied, and those with equal IDs continue each
-// other. The exception is a disk image; see fork.go. The ends of the files name the parent: the state from which the cluster
+// other. fork.go has the two exceptions. The ends of the files name the parent: the state from which the cluster
 // was restored. The number only says which series a recorder tries to continue first.
 //
 // Revision and time in a name are those after entry <to>, so the names alone say what can be restored. A log without entries

@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -156,6 +157,15 @@ func (d Dir) read(f file, use func(content) error) error {
 func (d Dir) endOf(f file) (end *coordv1.Point) {
 	_ = d.read(f, func(c content) error { end = c.end; return nil })
 	return end
+}
+
+// pointAt returns the state of a series after an entry, or nil unless a file that can be read ends there.
+func (d Dir) pointAt(s *series, index uint64) *coordv1.Point {
+	at := slices.IndexFunc(s.steps, func(f file) bool { return f.to == index })
+	if at < 0 {
+		return nil
+	}
+	return d.endOf(s.steps[at])
 }
 
 // forgetDamaged checks files, makes their series forget those that cannot be read, and returns why.

@@ -22,8 +22,8 @@ type Pruned struct {
 	Kept []string `json:"kept,omitempty"`
 }
 
-// Prune deletes what no moment of the last keep needs, but never a state that no later file is known to continue: equal IDs do
-// not prove that. With a keep of 0 it deletes no moment. It joins the logs of each hour that ended more than an hour ago.
+// Prune deletes the files that are older than keep and that a later base replaces. Equal IDs do not prove that, so the last state
+// of each series stays. With a keep of 0 it deletes no moment. It joins the logs of each hour that ended more than an hour ago.
 // It reads a file before it relies on it, and may be interrupted at any moment.
 func (d Dir) Prune(now time.Time, keep time.Duration) (Pruned, error) {
 	done, errDelete := d.expire(now, keep)

@@ -2,8 +2,9 @@ package clientconn
 
 import "sync"
 
-// Fair reports whether a client that has some of the taken items may take n more. Up to all, any client may. Beyond that is
-// a reserve of half as many, of which one client can take at most half of what is free. So nobody can shut out the others.
+// Fair reports whether a client may take n more items. It holds has items, and all clients together hold taken.
+// Up to the limit all, any client may. Above it lies a reserve of all/2. One client gets at most half of the free reserve,
+// so it cannot starve the others.
 func Fair(all, n, has, taken int) bool { return taken+n <= all || has+n <= all*3/2-taken-n }
 
 // ClientLimiter counts the items of each client, up to its limits. A limit of 0 means none. The zero K means an unknown client

@@ -213,7 +213,7 @@ func (s *Source) server(hello *tls.ClientHelloInfo, protocols []string) *tls.Con
 	m, config := s.load(), s.base()
 	config.NextProtos = protocols
 	config.Certificates = []tls.Certificate{*m.cert}
-	// A resumed session would still accept a certificate whose CA is no longer trusted.
+	// Session resumption skips certificate verification, so it would admit clients of a removed CA.
 	config.SessionTicketsDisabled = true
 	if !s.config.ClientCertAuth && s.config.TrustedCAFile == "" {
 		return config
