@@ -138,6 +138,8 @@ fuzz: ## every fuzz target for FUZZTIME each, 20 s unless it is set
 
 # Compiling golangci-lint takes minutes. GOLANGCI_LINT=path uses a build of the same version instead.
 GOLANGCI_LINT ?= $(GO) tool -modfile=$(CURDIR)/.ci/golangci-lint/go.mod golangci-lint
+# Its cache has absolute paths. Findings from another checkout would match no exclusion of .golangci.yml.
+export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
 
 lint: ## golangci-lint, buf lint, and whether messages are still those of the last release
 	@$(GOLANGCI_LINT) fmt --diff $$(git ls-files '*.go')
