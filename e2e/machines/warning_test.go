@@ -1,8 +1,10 @@
 package machines_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/e2e/internal/machines"
 )
@@ -22,19 +24,23 @@ func await(t *testing.T, m *machines.Machine, command string) {
 	execute(t, m, "sh", "-c", "until "+command+"; do sleep 0.1; done")
 }
 
-// TestWarning checks that logged-in users read why and when the machine reboots. No scheduled shutdown may remain, because
-// a restarted logind would execute it.
+// TestWarning checks that logged-in users read why and when the machine reboots. That time must not remain scheduled, because
+// a restarted logind would reboot then. Before that, shutdown -c stops an attempt.
 func TestWarning(t *testing.T) {
-	r := newRollout(t, 2, 1, settings("m2", "blockers: {users: {grace: 4m}}\n"))
+	r := newRollout(t, 2, 1, settings("m2", "blockers: {users: {grace: 4m}}\nreboot: {back_off: 1s}\n"))
 	m := r.Machines[1]
 	terminal := logIn(t, m)
 	r.wantReboots(m)
 	r.awaitAgent(m, "holding", "logged in: root")
 	await(t, m, "grep 'This machine reboots: sentinel file "+rebootWanted+"' "+terminal+" && grep 'The system will reboot at' "+terminal)
+	execute(t, m, "shutdown", "-c")
+	await(t, m, "journalctl -u locksmithd | grep 'cancelled the reboot with shutdown -c'")
+	await(t, m, "[ $(grep -c 'The system will reboot at' "+terminal+") -ge 2 ] && shutdown --show") // the next attempt
 	execute(t, m, "systemctl", "kill", "--signal=KILL", "locksmithd.service")
 	execute(t, m, "systemctl", "restart", "systemd-logind.service")
-	scheduled := execute(t, m, "busctl", "get-property", logind, "/org/freedesktop/login1", logind+".Manager", "ScheduledShutdown")
-	if !strings.HasPrefix(scheduled, `(st) ""`) {
+	scheduled := strings.Fields(execute(t, m, "busctl", "get-property", logind, "/org/freedesktop/login1", logind+".Manager", "ScheduledShutdown"))
+	micros, _ := strconv.ParseInt(scheduled[2], 10, 64) // 0 or the maximum if there is none
+	if scheduled[1] != `""` && time.UnixMicro(micros).Before(time.Now().AddDate(0, 11, 0)) {
 		t.Errorf("logind still has the scheduled shutdown %s", scheduled)
 	}
 	execute(t, m, "systemctl", "stop", "terminal.service")

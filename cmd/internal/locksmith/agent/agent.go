@@ -29,6 +29,7 @@ type Machine interface {
 	BootID(ctx context.Context) (string, error)        // differs after every boot and every soft reboot
 	Uptime(ctx context.Context) (time.Duration, error) // since the current boot began
 	Member(ctx context.Context) (string, error)        // name in the store's cluster, "" if the machine is not a member
+	Running(ctx context.Context) host.Release          // kernel and operating system
 
 	Wanted(ctx context.Context) (requests []host.Request, err error) // for a reboot; they are valid even with an error
 	Blocks(ctx context.Context) []host.Reason                        // what forbids a reboot now
@@ -37,8 +38,14 @@ type Machine interface {
 	Warn(ctx context.Context, why string, at time.Time) error // tells logged-in users when the machine reboots
 	Unwarn(ctx context.Context, at time.Time) error           // cancels the warning of a reboot at that time
 
-	Hooks(ctx context.Context, side string, variables map[string]string) error // runs the programs before or after a reboot
-	Health(ctx context.Context) (instances string, failed error)               // runs the checks once
+	// The placeholder is a scheduled shutdown that never happens. shutdown -c removes it.
+	SetPlaceholder(ctx context.Context) error
+	HasPlaceholder(ctx context.Context) (bool, error)
+	RemovePlaceholder(ctx context.Context) error
+
+	// Hooks runs the programs before or after a reboot, each only if proceed is nil or returns nil.
+	Hooks(ctx context.Context, side string, variables map[string]string, proceed func() error) error
+	Health(ctx context.Context) (instances string, failed error) // runs the checks once
 
 	// Reboot requests the reboot. nil means that the machine goes down,
 	// [bus.ErrUncertain] that it may, and any other error that it does not.
@@ -72,12 +79,15 @@ type Config struct {
 // Agent is the state machine of one machine. Only one goroutine may use it.
 type Agent struct {
 	Config
-	state  State
-	since  time.Time // when the state was entered
-	bootID string    // of the current boot; set in Starting
+	state   State
+	since   time.Time    // when the state was entered
+	bootID  string       // of the current boot; set in Starting
+	running host.Release // in the current boot; set in Starting
 
 	wanted      string          // why a reboot is requested, for operators; "": it is not
 	requests    string          // the reasons of the triggers, joined by "; "
+	target      host.Release    // what the requests want to boot
+	undone      undoneDrains    // for the current requests
 	wantedSince time.Time       // since when a reboot is requested
 	handled     handledRequests // requests that the last reboot completed
 	opens       time.Time       // when the closed window opens
@@ -95,6 +105,7 @@ type Agent struct {
 	compared  time.Time      // when the agent last compared the machine with the store
 	foreign   string         // who else has a slot with the machine's id
 	scheduled string         // the shutdown that another program has scheduled
+	fellBack  string         // why the last reboot has missed its purpose; "": it has not
 
 	slot       *slots.Slot   // from Holding to GivingUp, in Verifying and Failed; nil without a group
 	attempt                  // to reboot, from Holding on
@@ -107,10 +118,11 @@ type Agent struct {
 }
 
 type attempt struct {
-	grace   gracePeriod
-	drained bool // programs before the reboot have run
-	checked bool // in Rebooting: the last check found nothing against the reboot
-	leaving bool // in Gone: logind has confirmed the shutdown
+	grace    gracePeriod
+	drained  bool // programs before the reboot have run
+	recorded bool // the state directory says that the machine reboots
+	checked  bool // in Rebooting: the last check found nothing against the reboot
+	leaving  bool // in Gone: logind has confirmed the shutdown
 }
 
 // sessionTTLSeconds is how long after the last contact with the store an agent counts as alive
@@ -165,17 +177,13 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 	case GivingUp:
 		return 0, a.giveUp(ctx, now)
 	}
-	if now.Before(a.until) { // BackingOff
-		return a.until.Sub(now), nil
-	}
-	a.transition(Idle, now)
-	return 0, nil
+	return a.backOff(ctx, now)
 }
 
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 2, 14 // per step, at most: see reconcile and wait
+	const checks, exchanges = 2, 18 // per step, at most: see reconcile and wait
 	d := checks*checkTimeout + exchanges*storeTimeout
 	switch a.state {
 	case Draining, Rebooting, Verifying, Failed, GivingUp:
@@ -187,7 +195,8 @@ func (a *Agent) stepTimeout() time.Duration {
 // callTimeout is the limit for all hooks of one side, and for logind, which uses its timeout twice.
 func (a *Agent) callTimeout() time.Duration {
 	hooks := &a.Settings.Hooks
-	programs := time.Duration(max(len(hooks.Before), len(hooks.After))) * hooks.Timeout
+	const brakes = 2 * storeTimeout // before each program
+	programs := time.Duration(max(len(hooks.Before), len(hooks.After))) * (hooks.Timeout + brakes)
 	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
 }
 
@@ -255,7 +264,7 @@ func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) erro
 }
 
 // runHooks runs the programs of one side, "before" or "after" the reboot.
-func (a *Agent) runHooks(ctx context.Context, side string) error {
+func (a *Agent) runHooks(ctx context.Context, side string, proceed func() error) error {
 	variables := map[string]string{
 		"MACHINE_ID": a.Self.ID, "HOSTNAME": a.Self.Hostname, "ZONE": a.Self.Zone, "REASON": a.wanted, "BOOT_ID": a.bootID,
 		"REBOOTED": strconv.FormatBool(a.persisted.Drained != a.bootID), // the machine has been down since the programs before ran
@@ -266,5 +275,5 @@ func (a *Agent) runHooks(ctx context.Context, side string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.callTimeout())
 	defer cancel()
-	return a.Machine.Hooks(ctx, side, variables)
+	return a.Machine.Hooks(ctx, side, variables, proceed)
 }

@@ -29,21 +29,25 @@ import (
 // simulated is a simulated machine. It calls did, if that is set, after each call that
 // has an effect.
 type simulated struct {
-	boot      int
-	member    string // of the store
-	wanted    []string
-	made      time.Time // when the reboot was requested; zero: unknown
-	uptime    time.Duration
-	uptimeErr error
-	wantErr   error
-	blocks    []host.Reason
-	sessions  []bus.Session
-	sick      string // why the health checks fail
-	before    error
-	after     error
-	refuse    error  // returned by Reboot
-	down      bool   // a shutdown is in progress
-	scheduled string // the note about a shutdown that another program has scheduled
+	boot        int
+	member      string // of the store
+	wanted      []string
+	made        time.Time // when the reboot was requested; zero: unknown
+	uptime      time.Duration
+	uptimeErr   error
+	wantErr     error
+	blocks      []host.Reason
+	sessions    []bus.Session
+	sick        string // why the health checks fail
+	before      error
+	after       error
+	refuse      error // returned by Reboot
+	down        bool  // a shutdown is in progress
+	running     host.Release
+	target      host.Release // of the requests
+	placeholder bool         // logind has one
+	logindErr   error        // of the calls about the placeholder
+	scheduled   string       // the note about a shutdown that another program has scheduled
 
 	onWanted  func() // called by Wanted
 	did       func(call string)
@@ -69,7 +73,7 @@ func (m *simulated) Wanted(context.Context) (requests []host.Request, err error)
 		m.onWanted()
 	}
 	for _, why := range m.wanted {
-		requests = append(requests, host.Request{Why: why, Made: m.made})
+		requests = append(requests, host.Request{Why: why, Made: m.made, For: m.target})
 	}
 	return requests, m.wantErr
 }
@@ -83,13 +87,26 @@ func (m *simulated) Warn(_ context.Context, why string, at time.Time) error {
 	return nil
 }
 func (m *simulated) Unwarn(context.Context, time.Time) error { m.do("unwarn"); return nil }
-func (m *simulated) Hooks(_ context.Context, side string, variables map[string]string) error {
+func (m *simulated) Hooks(_ context.Context, side string, variables map[string]string, proceed func() error) error {
 	if m.variables = variables; side == "before" {
+		if err := proceed(); err != nil {
+			return err
+		}
 		m.do(side)
 		return m.before
 	}
 	m.do(side + " rebooted=" + variables["REBOOTED"])
 	return m.after
+}
+func (m *simulated) Running(context.Context) host.Release { return m.running }
+func (m *simulated) SetPlaceholder(context.Context) error {
+	m.placeholder = m.logindErr == nil
+	return m.logindErr
+}
+func (m *simulated) HasPlaceholder(context.Context) (bool, error) { return m.placeholder, m.logindErr }
+func (m *simulated) RemovePlaceholder(context.Context) error {
+	m.placeholder = false
+	return m.logindErr
 }
 func (m *simulated) Health(context.Context) (string, error) {
 	if m.sick != "" {
@@ -150,7 +167,7 @@ func (w *world) kill() {
 func (w *world) boot() {
 	w.Helper()
 	w.machine.boot++
-	w.machine.wanted = nil
+	w.machine.wanted, w.machine.placeholder = nil, false
 	w.restart()
 }
 

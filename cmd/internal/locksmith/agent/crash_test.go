@@ -215,11 +215,7 @@ func (w *world) checkEnd(c *crashing, name string, crashed, boots bool) {
 		w.Errorf("%s: the run left a slot or a queue entry: %+v, %v", name, state, err)
 	}
 	// If the hooks before a reboot have run, the hooks after it must run too.
-	drained := false
-	for _, call := range w.machine.calls {
-		drained = call == "before" || drained && !strings.HasPrefix(call, "after")
-	}
-	if drained {
+	if w.machine.isDrained() {
 		w.Errorf("%s: the machine was left drained: %s", name, strings.Join(w.machine.calls, ", "))
 	}
 	if c.at > 0 && !crashed {

@@ -199,6 +199,9 @@ func TestKeepsTheSlotDuringAShutdown(t *testing.T) {
 			t.Errorf("the step returned %v, want an error about the shutdown in progress", err)
 		}
 		w.phases(slots.Rebooting)
+		if !w.machine.isDrained() {
+			t.Error("a machine that goes down was given work again")
+		}
 		w.machine.down = false
 		w.steps(BackingOff)
 		w.phases()

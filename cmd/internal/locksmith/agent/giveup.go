@@ -16,6 +16,19 @@ func (a *Agent) abort(now time.Time, next State, failure error) {
 	a.transition(GivingUp, now, failure.Error())
 }
 
+// abortBlocked ends the attempt because a blocker objects.
+func (a *Agent) abortBlocked(now time.Time, why string) {
+	if a.state == Rebooting {
+		a.undone.add(now, why, a.Settings)
+	}
+	if last := a.undone.refuses(); last != "" {
+		a.Metrics.reboots.WithLabelValues("failed").Inc()
+		a.abort(now, Idle, errors.New(last))
+		return
+	}
+	a.abort(now, BackingOff, errors.New(why))
+}
+
 // abortIfLost ends the attempt if err says that the grant has ended, or that the store has no space for
 // the next phase. It returns every other error.
 func (a *Agent) abortIfLost(now time.Time, err error) error {
@@ -65,7 +78,7 @@ func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error
 // runAfter runs the programs after a reboot if the machine is drained.
 func (a *Agent) runAfter(ctx context.Context) (err error) {
 	if a.isDrained() {
-		err = a.runHooks(ctx, "after")
+		err = a.runHooks(ctx, "after", nil)
 	}
 	if err == nil {
 		a.setDrained("")
@@ -74,21 +87,28 @@ func (a *Agent) runAfter(ctx context.Context) (err error) {
 }
 
 // giveUp is the step of GivingUp. If the programs after the reboot fail, the machine
-// cannot work, so it keeps its slot.
+// cannot work, so it keeps its slot. After the deadline of the health checks it has failed.
 func (a *Agent) giveUp(ctx context.Context, now time.Time) error {
 	if err := a.unwarn(ctx); err != nil {
 		return err
 	}
+	a.removePlaceholder(ctx)
+	if err := a.staysUp(ctx); err != nil {
+		return err
+	}
 	if err := a.runAfter(ctx); err != nil {
+		if deadline := a.Settings.Health.Deadline; deadline > 0 && now.Sub(a.since) >= deadline {
+			a.warn("cannot record the failure", a.recordFailure(ctx, now, "the drain cannot be undone: "+err.Error()))
+		}
 		return err
 	}
 	if a.slot != nil {
-		if err := slots.UnlessEnded(a.releaseUnused(ctx)); err != nil {
+		if err := slots.UnlessEnded(a.releaseUnused(ctx, now)); err != nil {
 			return err
 		}
 		a.slot = nil
 	}
-	a.removeLastReboot()
+	a.forgetReboot()
 	if a.afterAbort == BackingOff {
 		a.until = now.Add(a.Settings.Reboot.BackOff)
 	}
@@ -96,16 +116,42 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// releaseUnused releases the slot, unless a shutdown is in progress that somebody else has
-// requested. An error of logind does not prevent the release.
-func (a *Agent) releaseUnused(ctx context.Context) error {
-	checkCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+var errGoingDown = errors.New("a shutdown is in progress; keeping the slot")
+
+// staysUp returns errGoingDown during a shutdown that somebody else has requested. An error of logind does not
+// count: it may be why the attempt has failed.
+func (a *Agent) staysUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if down, err := a.Machine.GoingDown(checkCtx); err == nil && down {
-		return errors.New("a shutdown is in progress; keeping the slot")
+	if down, err := a.Machine.GoingDown(ctx); err == nil && down {
+		return errGoingDown
+	}
+	return nil
+}
+
+// releaseUnused releases the slot of a machine that stays up.
+func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
+	if err := a.staysUp(ctx); err != nil { // the programs after the reboot have taken time
+		return err
+	}
+	if why := a.undone.refuses(); why != "" {
+		if err := a.unlessFull(a.recordFailure(ctx, now, why)); err != nil {
+			return err
+		}
 	}
 	if err := a.unlessFull(a.record(ctx, slots.Held, a.failure.Error())); err != nil {
 		return err
 	}
 	return a.inStore(ctx, a.slot.Release)
+}
+
+// backOff is the step of BackingOff. It asks the triggers, because later stages wait for a machine that wants a reboot.
+func (a *Agent) backOff(ctx context.Context, now time.Time) (time.Duration, error) {
+	if !now.Before(a.until) {
+		a.transition(Idle, now)
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	return a.until.Sub(now), a.askTriggers(ctx, now)
 }

@@ -20,6 +20,7 @@ const (
 	lastRebootFile = "last-reboot" // a lastReboot
 	claimFile      = "slot"        // see slots.Record.Claim
 	machineFile    = "machine"     // a persistedState
+	rebootsFile    = "reboots"     // the number of reboots in a row
 )
 
 // readJSON reads a file of the state directory, and returns when it was written. That is zero for
@@ -41,6 +42,9 @@ type persistedState struct {
 	Boots   []string `json:"boots"`             // the last boot ids, in order
 	Claims  []string `json:"claims,omitempty"`  // of the last slots, in order
 	Drained string   `json:"drained,omitempty"` // the boot in which the programs before a reboot ran; "": those after it have run since
+
+	Placeholder string  `json:"placeholder,omitempty"` // the boot in which logind got one, until the agent removes it
+	Upgrade     upgrade `json:"upgrade,omitzero"`      // from the last check before a reboot until the slot is released
 }
 
 const (
@@ -118,13 +122,26 @@ type lastReboot struct {
 	Requests string `json:"requests,omitempty"` // the reasons of the triggers; earlier releases do not write them
 }
 
-// saveLastReboot saves why the machine reboots. The reboot continues after an error: then the
+// recordReboot saves why the machine reboots, and counts the reboot. The reboot continues after an error: then the
 // agent may reboot the machine twice for the same request.
-func (a *Agent) saveLastReboot() {
-	if a.StateDir != "" {
-		b, _ := json.Marshal(lastReboot{a.bootID, a.wanted, a.requests}) // strings can always be encoded
-		a.warn("cannot save the reason of the reboot", os.WriteFile(a.StateDir.Path(lastRebootFile), b, 0o600))
+func (a *Agent) recordReboot() {
+	b, _ := json.Marshal(lastReboot{a.bootID, a.wanted, a.requests}) // strings can always be encoded
+	a.warn("cannot save the reason of the reboot", a.StateDir.Write(lastRebootFile, string(b)))
+	a.setUpgrade(upgrade{BootID: a.bootID, From: a.running, To: a.target})
+	if !a.recorded {
+		a.addRebootsInARow(1)
 	}
+	a.recorded = true
+}
+
+// forgetReboot undoes recordReboot for a machine that stays up.
+func (a *Agent) forgetReboot() {
+	a.removeLastReboot()
+	a.setUpgrade(upgrade{})
+	if a.recorded {
+		a.addRebootsInARow(-1)
+	}
+	a.recorded = false
 }
 
 // loadLastReboot reads why the last agent rebooted the machine, if it did.

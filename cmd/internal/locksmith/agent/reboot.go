@@ -18,33 +18,20 @@ import (
 func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []string, err error) {
 	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	requests, err := a.Machine.Wanted(checkCtx)
-	if ctx.Err() != nil {
-		return 0, nil, ctx.Err() // the end of ctx may have caused the missing answers
-	}
-	a.review(checkCtx, requests, err, now)
-	if len(requests) == 0 && err != nil {
-		if a.wanted == "" {
-			return 0, nil, err
-		}
+	err = a.askTriggers(checkCtx, now)
+	switch {
+	case ctx.Err() != nil:
+		return 0, nil, ctx.Err()
+	case err != nil && a.wanted == "":
+		return 0, nil, err
+	case err != nil:
 		return Blocked, []string{"cannot find out whether the reboot is still requested: " + err.Error()}, nil
-	}
-	a.warn("cannot check all triggers", err)
-	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
-		a.wantedSince = now
-	}
-	a.requests = reasonsOf(requests)
-	a.wanted = a.requests
-	if a.wanted != "" {
-		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
-	}
-	a.Metrics.wants(a.wanted != "")
-	if a.wanted == "" {
+	case a.wanted == "":
 		return Idle, []string{"the reboot is no longer requested"}, nil
 	}
-	if !a.handled.isZero() {
-		a.Metrics.blocked.WithLabelValues("spent").Inc()
-		return Blocked, []string{"the machine has already rebooted for this request: " + a.requests}, nil
+	if r := a.refusesRepeat(); r.Why != "" {
+		a.Metrics.blocked.WithLabelValues(r.Blocker).Inc()
+		return Blocked, []string{r.Why}, nil
 	}
 	if !a.isOpen(now) {
 		return Closed, []string{windowClosed}, nil
@@ -57,6 +44,29 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why []str
 		return Blocked, why, ctx.Err()
 	}
 	return Queued, nil, ctx.Err()
+}
+
+// askTriggers finds out whether a reboot is wanted. It returns an error, and changes nothing, if no trigger
+// requests one but some have not answered.
+func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
+	requests, err := a.Machine.Wanted(ctx)
+	if len(requests) == 0 && err != nil {
+		return err
+	}
+	a.warn("cannot check all triggers", err)
+	a.review(ctx, requests, err, now)
+	a.undone.review(requests, now, a.Settings)
+	if a.wanted == "" || a.wantedSince.After(now) { // the clock may have been ahead
+		a.wantedSince = now
+	}
+	a.requests, a.target, a.wanted = reasonsOf(requests), targetOf(requests), ""
+	if a.requests == "" {
+		a.endRowIfQuiet(now)
+	} else {
+		a.wanted = cmp.Or(a.Settings.Reboot.Reason, a.requests)
+	}
+	a.Metrics.wants(a.wanted != "")
+	return nil
 }
 
 const windowClosed = "the window is closed"
@@ -142,10 +152,14 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 		a.abort(now, Idle, errors.New("the machine is in group "+a.Group.Name()+" now"))
 		return false, 0, nil
 	}
-	began := time.Now()
+	clock := clockFrom(now)
+	a.setPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
-	if err == nil && next == Queued { // the time that users get begins after the check above
-		next, why, idle, err = a.warnUsers(ctx, now.Add(time.Since(began).Truncate(time.Second)))
+	if err == nil && next == Queued {
+		if stopped, err := a.isStopped(ctx, clock()); stopped {
+			return false, 0, err
+		}
+		next, why, idle, err = a.warnUsers(ctx, clock()) // the time that users get begins after the checks above
 	}
 	switch {
 	case err != nil:
@@ -155,11 +169,17 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	case next == Queued:
 		a.waits(why...)
 	case next == Blocked:
-		a.abort(now, BackingOff, errors.New(strings.Join(why, "; ")))
+		a.abortBlocked(now, strings.Join(why, "; "))
 	default:
 		a.abort(now, Idle, errors.New(strings.Join(why, "; ")))
 	}
 	return false, idle, nil
+}
+
+// clockFrom returns the time during a step that began at now, in whole seconds.
+func clockFrom(now time.Time) func() time.Time {
+	began := time.Now()
+	return func() time.Time { return now.Add(time.Since(began).Truncate(time.Second)) }
 }
 
 // advance records a phase, and then enters its state. If the grant has ended, the machine
@@ -181,15 +201,28 @@ func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) 
 
 // drain is the step of Draining. It records the reboot before the machine goes down:
 // without the record, a reboot could look like a restart of the agent.
+//
+// A brake stops the drain between two programs. One that runs is not killed: what it has
+// started elsewhere could go on, and drain the machine again after the undrain.
 func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	if !a.drained {
+		a.setPlaceholder(ctx)
 		a.setDrained(a.bootID)
-		err := a.runHooks(ctx, "before")
+		clock, next := clockFrom(now), BackingOff
+		err := a.runHooks(ctx, "before", func() error {
+			s, err := a.brakes(ctx, clock())
+			a.warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
+			if s == nil {
+				return nil
+			}
+			next = s.next
+			return s.why
+		})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil {
-			a.abort(now, BackingOff, err)
+			a.abort(clock(), next, err)
 			return nil
 		}
 		a.drained = true
@@ -197,19 +230,18 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	return a.advance(ctx, now, Rebooting, slots.Rebooting)
 }
 
-// reboot is the step of Rebooting. Checking the machine takes time. So the window and the
-// slot, which are quick to check, are checked again afterwards, in the step that reboots.
+// reboot is the step of Rebooting. Checking the machine takes time. So the slot and the
+// brakes, which are quick to check, are checked again afterwards, in the step that reboots.
 func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error) {
 	if !a.checked {
 		ready, idle, err := a.ready(ctx, now)
-		a.checked = ready
+		if a.checked = ready; ready {
+			a.recordReboot()
+		}
 		return idle, err
 	}
 	a.checked = false
-	if !a.isOpen(now) {
-		a.abort(now, Idle, errors.New(windowClosed))
-		return 0, nil
-	}
+	clock := clockFrom(now)
 	err := a.onSlot(ctx, func(ctx context.Context) error {
 		_, err := a.slot.Verify(ctx)
 		return err
@@ -217,6 +249,10 @@ func (a *Agent) reboot(ctx context.Context, now time.Time) (time.Duration, error
 	if err != nil {
 		return 0, a.abortIfLost(now, err)
 	}
+	if stopped, err := a.isStopped(ctx, clock()); stopped {
+		return 0, err
+	}
+	a.removePlaceholder(ctx)
 	return 0, a.ask(ctx, now)
 }
 
@@ -227,7 +263,6 @@ const uncertainTimeout = 2 * time.Minute // how long after an uncertain answer t
 func (a *Agent) ask(ctx context.Context, now time.Time) error {
 	rebootCtx, cancel := context.WithTimeout(ctx, a.callTimeout())
 	defer cancel()
-	a.saveLastReboot()
 	err := a.Machine.Reboot(rebootCtx)
 	switch {
 	case err == nil:

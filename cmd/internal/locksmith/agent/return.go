@@ -16,6 +16,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	if a.bootID, err = a.Machine.BootID(checkCtx); err != nil {
 		return err
 	}
+	a.running = a.Machine.Running(checkCtx)
 	isNew := a.loadState()
 	a.loadLastReboot()
 	a.compared = now
@@ -89,6 +90,7 @@ func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, w
 	if a.returns {
 		a.Metrics.wants(false) // the reboot has completed the request
 	}
+	a.fellBack = a.persisted.Upgrade.missed(a.bootID, a.running)
 	a.health = healthTracker{booted: now.Add(-uptime)}
 	a.transition(next, now, why)
 }
@@ -108,6 +110,12 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.reviewMeanwhile(ctx, now)
+	switch {
+	case a.fellBack != "" && a.state == Verifying:
+		return 0, a.fail(ctx, now, a.fellBack+a.howToAccept())
+	case a.fellBack != "" && a.slot != nil: // until another boot, or until an operator releases the slot
+		return a.Settings.Poll, nil
+	}
 	result, why, err := a.checkHealth(ctx, now)
 	switch {
 	case err != nil:
@@ -145,8 +153,12 @@ func (a *Agent) checkHealth(ctx context.Context, now time.Time) (result State, w
 	return result, why, ctx.Err()
 }
 
+func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) error {
+	return slots.UnlessEnded(a.onSlot(ctx, func(ctx context.Context) error { return a.slot.Fail(ctx, why, now) }))
+}
+
 func (a *Agent) fail(ctx context.Context, now time.Time, why string) error {
-	if err := a.onSlot(ctx, func(ctx context.Context) error { return a.slot.Fail(ctx, why, now) }); slots.UnlessEnded(err) != nil {
+	if err := a.recordFailure(ctx, now, why); err != nil {
 		return err
 	}
 	if a.slot != nil || a.returns {
@@ -180,6 +192,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		why = "the machine is back and healthy"
 		a.Metrics.reboots.WithLabelValues("returned").Inc()
 	}
+	a.setUpgrade(upgrade{})
 	a.slot, a.wanted = nil, ""
 	a.transition(Idle, now, why)
 	return nil

@@ -18,7 +18,7 @@ const (
 // most 10 s. It logs a failure only if it differs from the last one.
 func (a *Agent) Run(ctx context.Context) {
 	defer a.end()
-	var changed <-chan error // of the group, while the machine is in the queue
+	var changed <-chan error // of the group, while the machine waits for a slot or for users
 	stop := func() {}
 	defer func() { stop() }()
 	retry := minBackoff
@@ -42,13 +42,15 @@ func (a *Agent) Run(ctx context.Context) {
 			continue
 		}
 		retry = minBackoff
-		switch isQueued := a.state == Queued; {
-		case isQueued && changed == nil: // before the agent asks for a slot, so that it misses no change
+		switch watches := a.state == Queued || a.state == Holding && a.slot != nil; {
+		case watches && changed == nil: // before the agent asks for a slot, so that it misses no change
 			watching, cancel := context.WithCancel(ctx)
 			changed, stop = a.Group.Watch(watching), cancel
-		case !isQueued:
+		case !watches:
 			stop()
 			changed = nil
+		}
+		if a.state != Queued {
 			a.Metrics.waiting.Set(0)
 		}
 		a.idleFor(ctx, idle, changed)
@@ -88,12 +90,15 @@ const shutdownTimeout = 3 * time.Second
 // end cleans up in the store. If the machine goes down, its status remains until the
 // lease ends. If only the agent ends, the machine leaves the queue at once.
 func (a *Agent) end() {
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	if cancelled, err := a.isCancelled(ctx); err == nil && !cancelled { // otherwise the next agent must notice it
+		a.removePlaceholder(ctx)
+	}
 	if a.waiter.Session == nil || a.state == Gone {
 		a.waiter.Detach()
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
-	defer cancel()
 	if a.state == Queued {
 		a.warn("cannot leave the queue; the entry ends with its lease", a.leaveQueue(ctx))
 	}

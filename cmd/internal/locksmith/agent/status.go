@@ -44,7 +44,7 @@ func (a *Agent) status() slots.Status {
 		ID: a.Self.ID, Hostname: a.Self.Hostname, Zone: a.Self.Zone, Stage: a.Self.Stage, Priority: a.Self.Priority,
 		Member: a.member, BootID: a.bootID,
 		State: a.state.String(), Since: a.since.UTC(), Wanted: a.wanted, Version: a.Version,
-		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled), func(note string) bool { return note == "" }),
+		Notes: slices.DeleteFunc(append(slices.Clone(a.Notes), a.foreign, a.scheduled, a.fellBack), func(note string) bool { return note == "" }),
 	}
 	if a.state != Idle {
 		s.Blocked = slices.Clone(a.why)

@@ -147,6 +147,38 @@ func TestWarningIsNotCancelled(t *testing.T) {
 	}
 }
 
+// TestPlaceholder: it outlasts warnings, users hear nothing of it, and a warning does not bring it back after shutdown -c.
+func TestPlaceholder(t *testing.T) {
+	l, ctx := bustest.StartLogind(t), t.Context()
+	var c bus.Logind
+	after := func(what string, err error, want bool) {
+		t.Helper()
+		if has, hasErr := c.HasPlaceholder(ctx); err != nil || hasErr != nil || has != want {
+			t.Fatalf("after %s, HasPlaceholder returned %t, want %t: %v, %v", what, has, want, err, hasErr)
+		}
+	}
+	after("SetPlaceholder", c.SetPlaceholder(ctx), true)
+	if kind, _, err := c.Scheduled(ctx); kind != "" || err != nil {
+		t.Errorf("Scheduled returned %q, %v, want no shutdown", kind, err)
+	}
+	after("Warn", c.Warn(ctx, "a new kernel", aWhileAgo), true)
+	if at := time.UnixMicro(int64(l.State().Scheduled.At)); at.Before(time.Now().AddDate(0, 11, 0)) {
+		t.Errorf("a restarted logind would reboot at %v", at)
+	}
+	after("RemovePlaceholder", c.RemovePlaceholder(ctx), false)
+	if s := l.State(); len(s.Broadcasts) != 1 || s.Wall != (bustest.Wall{Text: "a new kernel", Enabled: true}) {
+		t.Errorf("users read %q, and will read %+v, want only the warning", s.Broadcasts, s.Wall)
+	}
+	after("Warn without a placeholder", c.Warn(ctx, "a new kernel", aWhileAgo), false)
+
+	others := bustest.Scheduled{Kind: "poweroff", At: uint64(aWhileAgo.UnixMicro())}
+	l.Set(func(s *bustest.State) { s.Scheduled = others })
+	after("an operator's shutdown", errors.Join(c.SetPlaceholder(ctx), c.RemovePlaceholder(ctx)), true)
+	if got := l.State().Scheduled; got != others {
+		t.Errorf("the operator's shutdown has become %+v", got)
+	}
+}
+
 // TestScheduledAfterACancelledReboot: what logind of systemd 252 leaves in the
 // property is not a scheduled shutdown.
 func TestScheduledAfterACancelledReboot(t *testing.T) {

@@ -32,33 +32,57 @@ func (l Logind) Unwarn(ctx context.Context, at time.Time) error {
 }
 
 // announce schedules a dry run and cancels it. With isOn logind announces the schedule, otherwise the cancellation.
-func (l Logind) announce(ctx context.Context, text string, at time.Time, isOn bool) error {
-	kind, scheduled, err := l.Scheduled(ctx)
+// logind has only one scheduled shutdown, so a placeholder must be scheduled again.
+func (Logind) announce(ctx context.Context, text string, at time.Time, isOn bool) error {
+	kind, scheduled, err := scheduledShutdown(ctx)
 	if err != nil {
 		return err
 	}
-	if kind != "" && scheduled.UnixMicro() != at.UnixMicro() { // otherwise an earlier attempt could not cancel its dry run
+	isLeftOver := scheduled.UnixMicro() == at.UnixMicro() // an earlier attempt could not cancel its dry run
+	if kind != "" && !isLeftOver && !isPlaceholder(scheduled) {
 		return fmt.Errorf("logind: %w: %s at %s", ErrScheduled, kind, scheduled.UTC().Format(time.DateTime+"Z"))
 	}
-	// The wall message lasts until logind is restarted.
-	setWall := func(ctx context.Context, enable bool) error {
-		return logind.call(ctx, "SetWallMessage", []any{text, enable})
-	}
-	if err := setWall(ctx, isOn); err != nil {
+	if err := setWall(ctx, text, isOn); err != nil {
 		return err
 	}
-	err = logind.call(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
+	err = scheduleDryRun(ctx, at)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout) // even if the caller's ctx has ended
 	defer cancel()
-	return errors.Join(err,
-		setWall(ctx, !isOn),
+	err = errors.Join(err, cancelScheduled(ctx, text, !isOn))
+	if isPlaceholder(scheduled) {
+		err = errors.Join(err, schedulePlaceholder(ctx))
+	}
+	return err
+}
+
+// setWall sets the message to logged-in users. It lasts until logind is restarted.
+func setWall(ctx context.Context, text string, enable bool) error {
+	return logind.call(ctx, "SetWallMessage", []any{text, enable})
+}
+
+func scheduleDryRun(ctx context.Context, at time.Time) error {
+	return logind.call(ctx, "ScheduleShutdown", []any{"dry-reboot", uint64(at.UnixMicro())})
+}
+
+// cancelScheduled cancels the scheduled shutdown, and leaves text as the message of later ones.
+func cancelScheduled(ctx context.Context, text string, tellUsers bool) error {
+	return errors.Join(
+		setWall(ctx, text, tellUsers),
 		logind.call(ctx, "CancelScheduledShutdown", nil, new(bool)),
-		setWall(ctx, true)) // for later shutdowns
+		setWall(ctx, text, true))
 }
 
 // Scheduled returns the shutdown that shutdown(8) or Warn has scheduled: its kind (reboot, poweroff, halt, …) and its
 // time, or "" if there is none. A request for a reboot ends any scheduled shutdown.
 func (Logind) Scheduled(ctx context.Context) (kind string, at time.Time, err error) {
+	if kind, at, err = scheduledShutdown(ctx); isPlaceholder(at) {
+		return "", time.Time{}, nil
+	}
+	return kind, at, err
+}
+
+// scheduledShutdown is Scheduled that also returns a placeholder.
+func scheduledShutdown(ctx context.Context) (kind string, at time.Time, err error) {
 	var scheduled struct { // (st)
 		Kind string
 		At   uint64 // µs since 1970

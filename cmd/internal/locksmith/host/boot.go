@@ -51,11 +51,19 @@ func (h *Host) boot(ctx context.Context) (b boot, err error) {
 	return counted, nil
 }
 
-// BootID returns the boot id, with the number of soft reboots since the boot if there were any.
+// BootID returns the kernel's boot id, with the number of soft reboots, or of reboots of a container, if there were any.
 func (h *Host) BootID(ctx context.Context) (string, error) {
 	b, err := h.boot(ctx)
-	if err != nil || b.soft == 0 {
-		return b.id, err
+	if err != nil {
+		return "", err
+	}
+	if b.soft == 0 || b.byHost { // a soft reboot that systemd counts changes its start, too
+		if n := h.containerReboots(ctx, b.id); n > 0 {
+			b.id = fmt.Sprintf("%s~%d", b.id, n)
+		}
+	}
+	if b.soft == 0 {
+		return b.id, nil
 	}
 	if b.byHost {
 		down, err := h.IsShuttingDown(ctx)

@@ -47,11 +47,11 @@ func TestOrderAndEnvironment(t *testing.T) {
 		After:  [][]string{shell(tell)},
 	})
 	reboot := map[string]string{"REASON": "a kernel; $(id)\x00", "BOOT_ID": "b1"}
-	if err := r.Hooks(t.Context(), "before", reboot); err != nil {
+	if err := r.Hooks(t.Context(), "before", reboot, nil); err != nil {
 		t.Fatal(err)
 	}
 	reboot["BOOT_ID"] = "b2"
-	if err := r.Hooks(t.Context(), "after", reboot); err != nil {
+	if err := r.Hooks(t.Context(), "after", reboot, nil); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{"before a kernel; $(id)  b1", "2", "3", "after a kernel; $(id)  b2"}
@@ -80,7 +80,7 @@ func TestFirstFailureEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, trace, _ := runner(t, config.Hooks{Before: [][]string{shell("echo first >> $TRACE"), c.program, shell("echo third >> $TRACE")}})
-			err := r.Hooks(t.Context(), "before", nil)
+			err := r.Hooks(t.Context(), "before", nil, nil)
 			if err == nil || err.Error() != c.want {
 				t.Errorf("Before returned %v, want %s", err, c.want)
 			}
@@ -91,9 +91,22 @@ func TestFirstFailureEnds(t *testing.T) {
 	}
 }
 
+func TestStopsBetweenPrograms(t *testing.T) {
+	r, trace, _ := runner(t, config.Hooks{Before: [][]string{shell("echo first >> $TRACE"), shell("echo second >> $TRACE")}})
+	paused := errors.New("paused")
+	answers := []error{nil, paused}
+	err := r.Hooks(t.Context(), "before", nil, func() (answer error) {
+		answer, answers = answers[0], answers[1:]
+		return answer
+	})
+	if got := trace(); !errors.Is(err, paused) || !slices.Equal(got, []string{"first"}) {
+		t.Errorf("Hooks returned %v after %q, want the pause after the first", err, got)
+	}
+}
+
 func TestHangIsKilled(t *testing.T) {
 	r, _, _ := runner(t, config.Hooks{After: [][]string{shell(`trap "" TERM; while :; do sleep 60; done`)}, Timeout: 50 * time.Millisecond})
-	err := r.Hooks(t.Context(), "after", nil)
+	err := r.Hooks(t.Context(), "after", nil, nil)
 	if err == nil || err.Error() != "hooks: after: command: /bin/sh did not finish in time: context deadline exceeded after 50ms" {
 		t.Errorf("After returned %v, want a timeout", err)
 	}
@@ -105,7 +118,7 @@ func TestEndsWithTheContext(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	stopped := errors.New("the agent stops")
 	cancel(stopped)
-	if err := r.Hooks(ctx, "after", nil); err == nil || !errors.Is(err, context.Canceled) && !errors.Is(err, stopped) {
+	if err := r.Hooks(ctx, "after", nil, nil); err == nil || !errors.Is(err, context.Canceled) && !errors.Is(err, stopped) {
 		t.Errorf("After returned %v, want the cancellation", err)
 	}
 }

@@ -36,6 +36,7 @@ type Host struct {
 
 	engine      updateEngine
 	needrestart needrestart
+	leaving     bool // logind's last answer was that a shutdown is in progress
 }
 
 // New returns the host of a valid configuration. store may be nil. A missing program is
@@ -90,11 +91,14 @@ func (h *Host) runCommand(ctx context.Context) error {
 }
 
 // GoingDown asks logind. If a command reboots the machine, there may be no logind, so an
-// error means no.
+// error means no, unless logind has confirmed the shutdown: that ends logind too.
 func (h *Host) GoingDown(ctx context.Context) (bool, error) {
 	down, err := h.IsShuttingDown(ctx)
-	if len(h.Settings.Reboot.Command) > 0 {
-		return down && err == nil, nil
+	switch {
+	case err == nil:
+		h.leaving = down
+	case len(h.Settings.Reboot.Command) > 0 && !h.leaving:
+		return false, nil
 	}
 	return down, err
 }

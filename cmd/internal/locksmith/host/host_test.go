@@ -33,10 +33,14 @@ func TestBootIDFile(t *testing.T) {
 
 // properties is a fake systemd that counts soft reboots.
 type properties struct {
-	count atomic.Int64 // negative: this systemd does not count them
+	count   atomic.Int64  // negative: this systemd does not count them
+	started atomic.Uint64 // 0: it does not say
 }
 
 func (p *properties) Get(_, name string) (dbus.Variant, *dbus.Error) {
+	if started := p.started.Load(); started != 0 && name == "UserspaceTimestampMonotonic" {
+		return dbus.MakeVariant(started), nil
+	}
 	count := p.count.Load()
 	if count < 0 || name != "SoftRebootsCount" {
 		return dbus.Variant{}, dbus.NewError("org.freedesktop.DBus.Error.UnknownProperty", nil)
@@ -116,6 +120,46 @@ func TestSoftRebootsWithoutACount(t *testing.T) {
 	}
 	write(t, c.Machine.BootIDFile, "another\n")
 	want("another")
+}
+
+// TestContainerReboots: the boot id of a container changes with each boot, although it sees that of its host.
+func TestContainerReboots(t *testing.T) {
+	b, systemd := bustest.Start(t), &properties{}
+	b.Serve("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.DBus.Properties", systemd)
+	c := &config.Config{Machine: config.Machine{BootIDFile: filepath.Join(t.TempDir(), "boot-id")}, Reboot: config.Reboot{Command: []string{"true"}}}
+	state := StateDir(t.TempDir())
+	for _, step := range []struct {
+		kernel  string
+		started uint64
+		want    string
+	}{
+		{"b00t", 0, "b00t"}, {"b00t", 7, "b00t"}, {"b00t", 7, "b00t"},
+		{"b00t", 90, "b00t~1"}, {"b00t", 0, "b00t~1"}, {"b00t", 90, "b00t~1"},
+		{"b00t", 200, "b00t~2"}, {"other", 8, "other"},
+	} {
+		write(t, c.Machine.BootIDFile, step.kernel)
+		systemd.started.Store(step.started)
+		if id, err := (&Host{Settings: c, StateDir: state}).BootID(t.Context()); err != nil || id != step.want {
+			t.Errorf("%+v: BootID returned %q, %v", step, id, err)
+		}
+	}
+}
+
+// TestLogindEndsWithTheShutdown: its silence does not say that the shutdown was cancelled.
+func TestLogindEndsWithTheShutdown(t *testing.T) {
+	logind := bustest.StartLogind(t)
+	h := &Host{Settings: &config.Config{Reboot: config.Reboot{Command: []string{"true"}}}}
+	logind.Prepare(true)
+	if down, err := h.GoingDown(t.Context()); !down || err != nil {
+		t.Fatalf("GoingDown returned %t, %v during a shutdown", down, err)
+	}
+	logind.Bus.Stop()
+	if down, err := h.GoingDown(t.Context()); err == nil {
+		t.Errorf("GoingDown returned %t without an answer", down)
+	}
+	if down, err := (&Host{Settings: h.Settings}).GoingDown(t.Context()); down || err != nil {
+		t.Errorf("GoingDown returned %t, %v on a machine without logind", down, err)
+	}
 }
 
 func TestRebootCommand(t *testing.T) {

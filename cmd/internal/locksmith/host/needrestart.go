@@ -29,7 +29,7 @@ const cacheTTL = time.Minute
 // it reports nothing about the kernel, there is an error.
 func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
 	if time.Since(n.since) < cacheTTL {
-		return Request{Why: n.last.why}, nil
+		return n.last.request(), nil
 	}
 	asked := time.Now()
 	r, err := run(ctx, []string{"needrestart", "-b", "-k"}) // batch mode, which restarts nothing; only the kernel
@@ -47,7 +47,7 @@ func (n *needrestart) Wanted(ctx context.Context) (Request, error) {
 		n.log.Warn("needrestart does not know the expected kernel", "running", k.running)
 	}
 	n.last, n.since = k, asked
-	return Request{Why: k.why}, nil
+	return k.request(), nil
 }
 
 // The values of NEEDRESTART-KSTA.
@@ -62,8 +62,11 @@ const (
 type kernel struct {
 	status  string // NEEDRESTART-KSTA, as in needrestart's README.batch.md
 	running string
+	other   string // the kernel that is installed instead; "": none
 	why     string // it needs a reboot; "": it does not
 }
+
+func (k kernel) request() Request { return Request{Why: k.why, For: Release{Kernel: k.other}} }
 
 func parseKernel(out string) (kernel, error) {
 	values := map[string]string{}
@@ -81,6 +84,7 @@ func parseKernel(out string) (kernel, error) {
 	case kernelRebuilt:
 		k.why = line.Of("kernel "+k.running+" is running, a newer build is installed", maxWhy)
 	case kernelUpgraded:
+		k.other = line.Of(values["NEEDRESTART-KEXP"], maxRelease)
 		k.why = line.Of("kernel "+k.running+" is running, "+values["NEEDRESTART-KEXP"]+" is installed", maxWhy)
 	case "":
 		return kernel{}, errors.New("its output has no NEEDRESTART-KSTA")

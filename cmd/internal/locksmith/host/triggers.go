@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/command"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/line"
 )
@@ -24,6 +25,7 @@ const (
 type Request struct {
 	Why  string    // one line of at most 300 bytes
 	Made time.Time // when it was last made; zero: unknown
+	For  Release   // the kernel or system that the reboot must start instead of the running one, if the trigger knows
 }
 
 // Wanted asks all triggers, one after another. Each reason begins with the name of its trigger. If a
@@ -35,7 +37,11 @@ func (h *Host) Wanted(ctx context.Context) (requests []Request, err error) {
 		if r, failed := wanted(ctx); failed != nil {
 			err = errors.Join(err, fmt.Errorf("trigger: %s: %w", name, failed))
 		} else if r.Why != "" {
-			requests = append(requests, Request{name + ": " + r.Why, r.Made})
+			r.Why = name + ": " + r.Why
+			if h.Settings.Reboot.Method == config.MethodSoftReboot { // which keeps the kernel on purpose
+				r.For = Release{}
+			}
+			requests = append(requests, r)
 		}
 	}
 	if c.SentinelFile != "" {
@@ -61,7 +67,7 @@ func (h *Host) askSentinelCommand(ctx context.Context) (Request, error) {
 	case err != nil:
 		return Request{}, err
 	case r.ExitCode == 0:
-		return Request{Why: cmp.Or(r.FirstLine(), "it exited with 0")}, nil
+		return Request{Why: cmp.Or(r.FirstLine(), "it exited with 0"), For: Release{Kernel: namedKernel(r.Stdout, runningKernel())}}, nil
 	case r.ExitCode == exitNo:
 		return Request{}, nil
 	}
@@ -99,7 +105,8 @@ func (h *Host) askSentinelFile(context.Context) (Request, error) {
 	} else if added.After(made) {
 		made = added
 	}
-	return Request{Why: whyFile(string(text), string(packages)), Made: made}, nil
+	target := Release{Kernel: newerKernel(string(packages), runningKernel())}
+	return Request{Why: whyFile(string(text), string(packages)), Made: made, For: target}, nil
 }
 
 // whyFile returns the list of packages, as Debian's and Ubuntu's packages write it, or

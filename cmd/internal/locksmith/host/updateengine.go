@@ -52,14 +52,15 @@ type signal struct {
 }
 
 type status struct {
-	why string // it requests a reboot; "": it does not
-	err error  // it is invalid
+	why     string // it requests a reboot; "": it does not
+	version string // of the update; "": unknown
+	err     error  // it is invalid
 }
 
 // Wanted asks update_engine, or evaluates its last status if it does not run.
 func (u *updateEngine) Wanted(ctx context.Context) (Request, error) {
 	if requested := u.requested.Load(); requested != nil { // also without the bus: the sender cannot be asked again
-		return Request{"requested by send-need-reboot", *requested}, nil
+		return Request{Why: "requested by send-need-reboot", Made: *requested}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -79,7 +80,7 @@ func (u *updateEngine) Wanted(ctx context.Context) (Request, error) {
 		return Request{}, err
 	}
 	last := cmp.Or(u.last.Load(), &status{})
-	return Request{Why: last.why}, last.err
+	return Request{Why: last.why, For: Release{OS: otherOS(last.version, osRelease()["VERSION_ID"])}}, last.err
 }
 
 // parseStatus parses the body of StatusUpdate and of the reply to GetStatus: time of the
@@ -93,7 +94,7 @@ func parseStatus(body []any) status {
 	case body[3] == "":
 		return status{why: "an update is installed"}
 	}
-	return status{why: line.Of(fmt.Sprintf("an update to %s is installed", body[3]), maxWhy)}
+	return status{why: line.Of(fmt.Sprintf("an update to %s is installed", body[3]), maxWhy), version: fmt.Sprint(body[3])}
 }
 
 // Listen listens to update_engine, if it is a trigger, until ctx ends. It connects again when a

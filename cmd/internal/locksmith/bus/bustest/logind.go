@@ -140,11 +140,15 @@ func (v service) SetWallMessage(text string, enable bool) *dbus.Error {
 	return v.do("SetWallMessage", func(s *State) { s.Wall = Wall{text, enable} })
 }
 
+const warningLead = 15 * time.Minute // logind does not announce a shutdown earlier
+
 func (v service) ScheduleShutdown(kind string, at uint64) *dbus.Error {
 	return v.do("ScheduleShutdown", func(s *State) {
 		s.Scheduled = Scheduled{strings.TrimPrefix(kind, "dry-"), at} // the property of systemd 252 does not show the dry run
 		when := time.UnixMicro(int64(at)).UTC().Format(time.DateTime)
-		s.broadcast(fmt.Sprintf("%s The system will %s at %s!", s.Wall.Text, s.Scheduled.Kind, when))
+		if time.Until(time.UnixMicro(int64(at))) < warningLead {
+			s.broadcast(fmt.Sprintf("%s The system will %s at %s!", s.Wall.Text, s.Scheduled.Kind, when))
+		}
 	})
 }
 
@@ -192,7 +196,7 @@ func (v service) reboot(method string, flags uint64) *dbus.Error {
 // Get returns a property of the manager.
 func (v service) Get(iface, name string) (dbus.Variant, *dbus.Error) {
 	s := v.l.State()
-	value := map[string]any{"PreparingForShutdown": s.Preparing, "ScheduledShutdown": s.Scheduled}[name]
+	value := map[string]any{"PreparingForShutdown": s.Preparing, "ScheduledShutdown": s.Scheduled, "WallMessage": s.Wall.Text}[name]
 	if iface != manager || value == nil {
 		return dbus.Variant{}, dbus.NewError("org.freedesktop.DBus.Error.UnknownProperty", []any{name})
 	}

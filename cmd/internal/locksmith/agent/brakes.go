@@ -1,0 +1,93 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// stop is why an attempt to reboot must end, and the state that follows.
+type stop struct {
+	next State
+	why  error
+}
+
+var errCancelled = errors.New("somebody has cancelled the reboot with shutdown -c")
+
+// brakes checks what operators stop a reboot with: the window, shutdown -c and the pause. It returns nil if none
+// of them does. It is quick, so it also runs before each program of the drain, and last before the agent asks logind.
+func (a *Agent) brakes(ctx context.Context, now time.Time) (*stop, error) {
+	if !a.isOpen(now) {
+		return &stop{Idle, errors.New(windowClosed)}, nil
+	}
+	switch cancelled, err := a.isCancelled(ctx); {
+	case err != nil:
+		return nil, fmt.Errorf("cannot find out whether the reboot was cancelled: %w", err)
+	case cancelled:
+		return &stop{BackingOff, errCancelled}, nil
+	}
+	var pause *slots.Pause
+	err := a.onSlot(ctx, func(ctx context.Context) error {
+		state, err := a.Group.State(ctx)
+		if err == nil {
+			pause = state.Pause
+		}
+		return err
+	})
+	if pause != nil {
+		return &stop{Idle, fmt.Errorf("paused by %s: %s", pause.By, pause.Reason)}, nil
+	}
+	return nil, err
+}
+
+// isStopped gives up the attempt if a brake stops it. It is also true after an error: the machine must not go on.
+func (a *Agent) isStopped(ctx context.Context, now time.Time) (bool, error) {
+	s, err := a.brakes(ctx, now)
+	if s != nil {
+		a.abort(now, s.next, s.why)
+	}
+	return s != nil || err != nil, err
+}
+
+func (a *Agent) hasPlaceholder() bool { return a.persisted.Placeholder == a.bootID && a.bootID != "" }
+
+// setPlaceholder gives shutdown -c something to cancel. A machine without logind reboots without that. The
+// placeholder is persisted, so that a cancellation also counts while the agent restarts.
+func (a *Agent) setPlaceholder(ctx context.Context) {
+	if a.hasPlaceholder() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	err := a.Machine.SetPlaceholder(ctx)
+	a.warn("shutdown -c cannot cancel this reboot", err)
+	if err == nil {
+		a.persisted.Placeholder = a.bootID
+		a.persist()
+	}
+}
+
+func (a *Agent) isCancelled(ctx context.Context) (bool, error) {
+	if !a.hasPlaceholder() {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	has, err := a.Machine.HasPlaceholder(ctx)
+	return !has, err
+}
+
+// removePlaceholder continues after an error: a placeholder that remains does no harm.
+func (a *Agent) removePlaceholder(ctx context.Context) {
+	if !a.hasPlaceholder() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	a.warn("cannot remove the placeholder of the reboot from logind", a.Machine.RemovePlaceholder(ctx))
+	a.persisted.Placeholder = ""
+	a.persist()
+}

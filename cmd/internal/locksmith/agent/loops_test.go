@@ -1,0 +1,142 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// tripsBlocker leads to a machine that has stopped trying, because its drain makes a blocker object.
+func (w *world) tripsBlocker() {
+	w.Helper()
+	w.machine.did = func(call string) {
+		w.machine.blocks = nil
+		if call == "before" {
+			w.machine.blocks = []host.Reason{{Blocker: "command", Why: "noout flag set"}}
+		}
+	}
+	w.steps(Idle)
+	for range maxUndoneDrains - 1 {
+		w.steps(Queued, Holding, Draining, Rebooting, GivingUp, BackingOff)
+		w.now = w.now.Add(time.Minute)
+		w.steps(Idle)
+	}
+	w.steps(Queued, Holding, Draining, Rebooting, GivingUp, Idle, Blocked)
+}
+
+func TestDrainTripsABlocker(t *testing.T) {
+	for name, retry := range map[string]func(w *world){
+		"the file is touched": func(w *world) { w.machine.made = w.now },
+		"the settings change": func(w *world) { w.agent.Settings = new(*w.agent.Settings) },
+		"the agent restarts":  func(w *world) { w.restart(); w.steps(Idle) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.tripsBlocker()
+				w.now = w.now.AddDate(0, 1, 0)
+				w.steps(Blocked)
+				w.why("3 drains were undone")
+				w.history(slots.Failed, "noout flag set")
+				w.phases()
+				if w.machine.isDrained() {
+					t.Errorf("the machine is still drained: %q", w.machine.calls)
+				}
+				w.machine.did = nil
+				retry(w)
+				w.steps(Queued, Holding, Draining, Rebooting, Rebooting, Gone)
+			})
+		})
+	}
+}
+
+// TestBlockerBeforeTheDrain: attempts that have drained nothing are not limited.
+func TestBlockerBeforeTheDrain(t *testing.T) {
+	inWorld(t, func(w *world) {
+		for range maxUndoneDrains + 1 {
+			w.steps(Idle, Queued, Holding)
+			w.machine.blocks = inhibited
+			w.steps(GivingUp, BackingOff)
+			w.machine.blocks, w.now = nil, w.now.Add(time.Minute)
+		}
+	})
+}
+
+// rebootsForAnHour runs the agent for an hour. boot is what happens when the machine goes down.
+func (w *world) rebootsForAnHour(boot func()) {
+	w.Helper()
+	for end := w.now.Add(time.Hour); w.now.Before(end); w.now = w.now.Add(30 * time.Second) {
+		if _, err := w.agent.Step(w.Context(), w.now); err != nil {
+			w.Fatal(err)
+		}
+		if w.agent.State() == Gone {
+			boot()
+		}
+	}
+}
+
+// TestRebootLoops: none of these requests looks like the one that the last reboot has completed.
+func TestRebootLoops(t *testing.T) {
+	for name, boot := range map[string]func(w *world){
+		"the file is created at each boot": func(w *world) {
+			w.boot()
+			w.machine.wanted, w.machine.made, w.machine.uptime = []string{"a new kernel"}, w.now, time.Hour
+		},
+		"the reason changes": func(w *world) {
+			w.boot()
+			w.machine.wanted = []string{fmt.Sprint("needed at ", w.now)}
+		},
+		"the request comes after the return": func(w *world) {
+			w.boot()
+			w.steps(Verifying, Idle, Idle)
+			w.machine.wanted = []string{"a new kernel"}
+		},
+		"the agent is restarted at each boot": func(w *world) {
+			w.boot()
+			w.steps(Verifying, Idle)
+			w.restart()
+			w.machine.wanted = []string{"a new kernel"}
+		},
+		"the boot id does not change": (*world).restart,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withState(t, func(w *world) {
+				w.rebootsForAnHour(func() { boot(w) })
+				if w.machine.reboots != maxRebootsInARow || w.machine.isDrained() {
+					t.Fatalf("%d reboots, want %d and an undrain: %q", w.machine.reboots, maxRebootsInARow, w.machine.calls)
+				}
+				w.phases()
+				w.restart()
+				w.steps(Idle, Blocked)
+				file := filepath.Join(w.state, rebootsFile)
+				w.why("delete " + file)
+				if err := os.Remove(file); err != nil {
+					t.Fatal(err)
+				}
+				w.steps(Queued)
+			})
+		})
+	}
+}
+
+// TestNoRebootLoop: neither reboots with quiet times between them count as a loop, nor those that do not happen.
+func TestNoRebootLoop(t *testing.T) {
+	withState(t, func(w *world) {
+		w.machine.refuse = errRefused
+		w.rebootsForAnHour(nil)
+		w.machine.refuse = nil
+		w.rebootsForAnHour(w.boot)
+		for range maxRebootsInARow {
+			w.machine.wanted = []string{"a new kernel"}
+			w.steps(Queued, Holding, Draining, Rebooting, Rebooting, Gone)
+			w.boot()
+			w.steps(Verifying, Idle)
+			w.now = w.now.Add(quietPeriod)
+			w.steps(Idle)
+		}
+	})
+}

@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"fmt"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+)
+
+// upgrade is a reboot for another kernel or operating system. If the new one does not start, a boot loader
+// may fall back to the old one. Then the machine is healthy, but the update is bad.
+type upgrade struct {
+	BootID string       `json:"boot_id"` // in which the reboot was requested
+	From   host.Release `json:"from"`
+	To     host.Release `json:"to"` // has only what must change
+}
+
+// targetOf returns what the requests want to boot.
+func targetOf(requests []host.Request) (to host.Release) {
+	for _, r := range requests {
+		if r.For.Kernel != "" {
+			to.Kernel = r.For.Kernel
+		}
+		if r.For.OS != "" {
+			to.OS = r.For.OS
+		}
+	}
+	return to
+}
+
+func (a *Agent) setUpgrade(u upgrade) {
+	if a.persisted.Upgrade != u {
+		a.persisted.Upgrade = u
+		a.persist()
+	}
+}
+
+// missed returns why the reboot has missed its purpose, or "". Any other release than the old one is
+// a success: a still newer one may have been installed meanwhile.
+func (u upgrade) missed(bootID string, running host.Release) string {
+	switch {
+	case u.BootID == bootID:
+	case u.To.Kernel != "" && u.From.Kernel != "" && u.From.Kernel == running.Kernel:
+		return fmt.Sprintf("the machine rebooted for kernel %s, but runs %s again", u.To.Kernel, running.Kernel)
+	case u.To.OS != "" && u.From.OS != "" && u.From.OS == running.OS:
+		return fmt.Sprintf("the machine rebooted for version %s, but runs %s again", u.To.OS, running.OS)
+	}
+	return ""
+}
+
+// howToAccept tells an operator how a machine that fell back gets rid of its slot.
+func (a *Agent) howToAccept() string {
+	if a.slot == nil {
+		return ""
+	}
+	return fmt.Sprintf("; boot the new one, or accept the old one with: locksmithctl --group '%s' unlock '%s'", a.slot.Record.Group, a.slot.Record.ID)
+}
