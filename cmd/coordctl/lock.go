@@ -81,7 +81,7 @@ func (o *runOptions) runLocked(r request, hold *recipes.Hold) error {
 		c.Env = append(c.Env, fmt.Sprintf("%s_LOCK_KEY=%s", prefix, hold.Key()), fmt.Sprintf("%s_LOCK_REV=%d", prefix, hold.Header().GetRevision()))
 	}
 	if !o.etcdLayout {
-		c.Env = append(c.Env, "COORDD_TOKEN="+hold.Token().String())
+		c.Env = append(c.Env, tokenVariables(hold)...)
 	}
 	return c.run(hold, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 }

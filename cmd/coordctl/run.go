@@ -58,6 +58,7 @@ func runCommand(f *pflag.FlagSet) command {
 library use the same locks. The command gets these variables:
 
   COORDD_TOKEN          the fencing token, see docs/FENCING.md
+  COORDD_SORT_KEY       the token as a text that a database can compare
   COORDD_LOCK           the name
   COORDD_LOCK_KEY       the holder's key in the store
   COORDD_LOCK_REVISION  the revision of the grant
@@ -169,13 +170,18 @@ func (o *runOptions) run(r request, command []string) error {
 		if err != nil {
 			return err
 		}
-		c.Env = append(os.Environ(), "COORDD_TOKEN="+hold.Token().String(), "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(),
-			fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
+		c.Env = append(os.Environ(), tokenVariables(hold)...)
+		c.Env = append(c.Env, "COORDD_LOCK="+o.lock, "COORDD_LOCK_KEY="+hold.Key(), fmt.Sprintf("COORDD_LOCK_REVISION=%d", hold.Token().Revision()))
 		if o.oncePer > 0 {
 			return o.runOnce(r, c, hold, begun)
 		}
 		return runExitCode(c.run(hold, forwardedSignals...))
 	})
+}
+
+// tokenVariables returns the part of a command's environment that fences its writes.
+func tokenVariables(hold *recipes.Hold) []string {
+	return []string{"COORDD_TOKEN=" + hold.Token().String(), "COORDD_SORT_KEY=" + hold.Token().SortKey()}
 }
 
 // runOnce runs the child, unless it already ran for the scheduled time nearest to begun.

@@ -659,7 +659,10 @@ type Granted struct {
 	Session        int64  `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
 	Attempt        string `protobuf:"bytes,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// valid_for_ms is the same as in Renewed.
-	ValidForMs    uint32 `protobuf:"varint,7,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	ValidForMs uint32 `protobuf:"varint,7,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"`
+	// sort_key has 41 characters, and sorts as text like the grants of this name, also across
+	// restores. A database compares it in place of the token: see docs/FENCING.md.
+	SortKey       string `protobuf:"bytes,8,opt,name=sort_key,json=sortKey,proto3" json:"sort_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +744,13 @@ func (x *Granted) GetValidForMs() uint32 {
 		return x.ValidForMs
 	}
 	return 0
+}
+
+func (x *Granted) GetSortKey() string {
+	if x != nil {
+		return x.SortKey
+	}
+	return ""
 }
 
 // Renewed says that the session was renewed.
@@ -2617,7 +2627,7 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\x05event\"=\n" +
 	"\aWaiting\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x03R\asession\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\tR\aattempt\"\xd1\x01\n" +
+	"\aattempt\x18\x02 \x01(\tR\aattempt\"\xec\x01\n" +
 	"\aGranted\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x1f\n" +
 	"\vslot_tokens\x18\x02 \x03(\tR\n" +
@@ -2627,7 +2637,8 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\x03R\asession\x12\x18\n" +
 	"\aattempt\x18\x06 \x01(\tR\aattempt\x12 \n" +
 	"\fvalid_for_ms\x18\a \x01(\rR\n" +
-	"validForMs\"+\n" +
+	"validForMs\x12\x19\n" +
+	"\bsort_key\x18\b \x01(\tR\asortKey\"+\n" +
 	"\aRenewed\x12 \n" +
 	"\fvalid_for_ms\x18\x01 \x01(\rR\n" +
 	"validForMs\"V\n" +

@@ -116,6 +116,19 @@ func (t Token) Fields() Fields { return t.f }
 // Revision returns the store revision of the grant. It rises from holder to holder of one resource, cluster and epoch.
 func (t Token) Revision() int64 { return t.f.Revision }
 
+// SortKey returns a text of 41 characters that sorts like the grants of one lock, also across restores: "e" and the epoch
+// in 20 digits, "r" and the revision in 19. Only digits differ, so it sorts alike in every collation, and the letters keep
+// databases from taking it for a number. The zero Token has "", which sorts before all.
+//
+// A resource that stores the highest sort key, and refuses lower ones, needs no other check of exclusive holders. The
+// key does not say which cluster, lock or slot it is of, and shared holders would refuse each other.
+func (t Token) SortKey() string {
+	if t.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf("e%020dr%019d", t.f.Epoch, t.f.Revision)
+}
+
 // Attempt returns what follows the last slash of the key. It names the acquisition: if the mode of an acquisition
 // changes, as when a writer becomes a reader, only the part before that slash changes.
 func (t Token) Attempt() string { return t.f.Key[strings.LastIndexByte(t.f.Key, '/')+1:] }

@@ -206,7 +206,7 @@ func (h *holder) close() {
 
 func (h *holder) granted(hold *recipes.Hold) *coordv1.Granted {
 	g := &coordv1.Granted{
-		Token: hold.Token().String(), Key: hold.Key(), CreateRevision: hold.Token().Revision(),
+		Token: hold.Token().String(), SortKey: hold.Token().SortKey(), Key: hold.Key(), CreateRevision: hold.Token().Revision(),
 		Session: int64(h.session.Lease()), Attempt: h.attempt, ValidForMs: h.validForMs(),
 	}
 	if hold.Token().Fields().Slot == "" {
