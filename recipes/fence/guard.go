@@ -1,102 +1,115 @@
 package fence
 
 import (
-	"slices"
+	"context"
+	"errors"
 	"sync"
 )
 
+// ErrTryAgain is the error for a token that may be valid, but could not be admitted now.
+var ErrTryAgain = errors.New("fence: try again")
+
+// Confirm returns nil if the store says that the token is of a present holder. recipes.Confirm makes one.
+type Confirm func(context.Context, Token) error
+
 // Guard keeps the marks of one resource in memory. It is for a resource that lives as long as this process. A resource
 // that is stored elsewhere must store its mark too. A Guard is safe for concurrent use. It grows only by
-// a token for each AdvanceIf in progress.
+// a token for each Request in progress.
 type Guard struct {
-	scope Scope
-	slots map[string]*guarded // never changes after NewGuard
+	scope   Scope
+	slots   map[string]*guarded // never changes after NewGuard
+	confirm *Confirm            // nil: tokens are believed
 }
 
 type guarded struct {
-	running sync.Mutex // held while f of Do runs; guards mark and pending
-	mark    Mark
-	pending []Token // of the calls of AdvanceIf in progress
+	running sync.Mutex // held while f of Do runs; taken before mu
+
+	mu       sync.Mutex // guards the rest
+	mark     Mark
+	requests map[*Request]struct{} // those that began above the mark
 }
+
+// raises reports whether an admitted token changes the mark.
+func (s *guarded) raises(t Token) bool { return s.mark.with(t) != s.mark }
 
 // NewGuard makes a guard of a resource, named as in Fields.Resource, and of its slots. Without slots, it admits tokens
 // whose slot is "".
 func NewGuard(resource string, slots ...string) *Guard {
 	g := &Guard{scope: NewScope(resource, slots...), slots: map[string]*guarded{}}
 	for _, slot := range g.scope.Slots() {
-		g.slots[slot] = &guarded{}
+		g.slots[slot] = &guarded{requests: map[*Request]struct{}{}}
 	}
 	return g
 }
 
+// NewConfirmedGuard makes a guard that calls confirm before it raises a mark, and refuses the token with confirm's
+// error. So a made-up token locks nobody out. Each new holder costs one call, during which the guard serves the others.
+func NewConfirmedGuard(confirm Confirm, resource string, slots ...string) *Guard {
+	g := NewGuard(resource, slots...)
+	g.confirm = &confirm
+	return g
+}
+
 // Advance raises the mark to t. When it returns nil, tokens that t superseded are refused, and the functions that they
-// had passed to Do have returned. A holder calls it before it first reads what it will write. The errors are those of
-// Mark.Admit.
+// had passed to Do have returned. A holder calls it before it first reads what it will write. The errors are those of Do.
 func (g *Guard) Advance(t Token) error { return g.Do(t, func() error { return nil }) }
-
-// AdvanceIf is Advance for the token of a request whose sender may turn out to have no right to send it. It calls serve,
-// unless it returns the error of Mark.Admit. While serve runs, tokens that t superseded are refused, so serve may read
-// what the holder will write. The mark stays raised unless serve returns false. serve may use the guard.
-func (g *Guard) AdvanceIf(t Token, serve func() (keep bool)) error {
-	var raised *guarded // nil if the mark is at t already
-	err := g.admit(t, func(slot *guarded) error {
-		if slot.mark.with(t) != slot.mark {
-			raised, slot.pending = slot, append(slot.pending, t)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	keep := true // if serve panics, it may have answered
-	if raised != nil {
-		defer func() { raised.settle(t, keep) }()
-	}
-	keep = serve()
-	return nil
-}
-
-// settle ends an AdvanceIf.
-func (s *guarded) settle(t Token, keep bool) {
-	s.running.Lock()
-	defer s.running.Unlock()
-	at := slices.Index(s.pending, t)
-	s.pending = slices.Delete(s.pending, at, at+1)
-	if keep {
-		s.mark = s.mark.with(t)
-	}
-}
 
 // Check returns the error that Mark.Admit would return for t, and does not raise the mark. The result may be outdated
 // when Check returns: use it to refuse early, and Do to write.
 func (g *Guard) Check(t Token) error {
-	return g.admit(t, func(*guarded) error { return nil })
+	return g.admit(t, func(*guarded) error { return nil }, nil)
 }
 
-// Do raises the mark to t and runs f, or returns the error of Mark.Admit. Only one f runs at a time for a slot, and
-// every other call for that slot waits for it, so f must not use the guard for that slot. A holder of several slots
-// nests its calls, in ascending order. The mark stays raised if f fails.
+// Do raises the mark to t and runs f, or returns the error of Mark.Admit, of Confirm or of Request.Accept. Only one f
+// runs at a time for a slot, and every other call for that slot waits for it, so f must not use the guard for that slot.
+// A holder of several slots nests its calls, in ascending order. The mark stays raised if f fails.
 func (g *Guard) Do(t Token, f func() error) error {
+	if err := g.confirmIfHigher(context.Background(), t); err != nil {
+		return err
+	}
 	return g.admit(t, func(slot *guarded) error {
 		slot.mark = slot.mark.with(t)
-		return f()
-	})
+		return slot.beforeWrite(t)
+	}, f)
 }
 
-// admit calls f if t passes its slot's mark and pending tokens, and keeps other calls for the slot out meanwhile.
-func (g *Guard) admit(t Token, f func(*guarded) error) error {
+// confirmIfHigher has t confirmed if the guard wants that, and t would raise the mark. Marks never fall, so a token that
+// does not raise the mark now never will.
+func (g *Guard) confirmIfHigher(ctx context.Context, t Token) error {
+	if g.confirm == nil {
+		return nil
+	}
+	var higher bool
+	err := g.admit(t, func(slot *guarded) error {
+		higher = slot.raises(t)
+		return nil
+	}, nil)
+	if err != nil || !higher {
+		return err
+	}
+	return (*g.confirm)(ctx, t)
+}
+
+// admit calls update if t passes its slot's mark, and then write unless that is nil. It keeps other calls of admit for the
+// slot out meanwhile.
+func (g *Guard) admit(t Token, update func(*guarded) error, write func() error) error {
 	if err := g.scope.Covers(t); err != nil {
 		return err
 	}
 	slot := g.slots[t.f.Slot]
 	slot.running.Lock()
 	defer slot.running.Unlock()
-	mark := slot.mark
-	for _, pending := range slot.pending {
-		mark = mark.with(pending)
-	}
-	if _, err := mark.Admit(t); err != nil {
+	if err := slot.admit(t, update); err != nil || write == nil {
 		return err
 	}
-	return f(slot)
+	return write()
+}
+
+func (s *guarded) admit(t Token, update func(*guarded) error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, err := s.mark.Admit(t); err != nil {
+		return err
+	}
+	return update(s)
 }

@@ -186,43 +186,36 @@ func TestContextCarriesToken(t *testing.T) {
 	}
 }
 
-// A token that is not kept leaves the guard as it was, even the guard that has no cluster yet.
-func TestAdvanceIfForgets(t *testing.T) {
-	genuine := tokenOf(t, Exclusive, 5)
-	for what, change := range map[string]func(*Fields){
-		"later epoch":   func(f *Fields) { f.Epoch++ },
-		"other cluster": func(f *Fields) { f.Cluster++ },
-	} {
-		g := NewGuard(resource)
-		err := g.AdvanceIf(changed(t, genuine, change), func() bool {
-			if g.Advance(genuine) == nil {
-				t.Errorf("%s: another token passes meanwhile", what)
-			}
-			return false
-		})
-		if err := errors.Join(err, g.Advance(genuine)); err != nil {
-			t.Errorf("%s: %v", what, err)
+func TestConfirmedGuardAsksOnceForEachHigherToken(t *testing.T) {
+	madeUp := tokenOf(t, Exclusive, 99)
+	var asked []int64
+	g := NewConfirmedGuard(func(_ context.Context, token Token) error {
+		asked = append(asked, token.Revision())
+		if token == madeUp {
+			return ErrStale
 		}
-	}
-}
-
-// Requests overlap, and end in any order. Those that are kept count as if they had called Advance at their beginning.
-func TestAdvanceIfOverlaps(t *testing.T) {
-	g := NewGuard(resource)
-	err := g.AdvanceIf(tokenOf(t, Exclusive, 5), func() bool {
-		reader := g.AdvanceIf(tokenOf(t, Shared, 7), func() bool { return true })
-		forged := g.AdvanceIf(tokenOf(t, Exclusive, 99), func() bool { return false })
-		return errors.Join(reader, forged) == nil
-	})
+		return nil
+	}, resource)
+	_, request, err := g.Begin(t.Context(), tokenOf(t, Exclusive, 5))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for token, want := range map[Token]error{
-		tokenOf(t, Shared, 4): ErrStale, tokenOf(t, Shared, 6): nil, tokenOf(t, Exclusive, 6): ErrStale, tokenOf(t, Exclusive, 8): nil,
+	defer request.End()
+	if _, _, err := g.Begin(t.Context(), madeUp); !errors.Is(err, ErrStale) {
+		t.Errorf("Begin with a made-up token: %v", err)
+	}
+	for _, step := range []struct {
+		token Token
+		want  error
+	}{
+		{tokenOf(t, Exclusive, 4), ErrStale}, {tokenOf(t, Exclusive, 5), nil}, {madeUp, ErrStale},
+		{tokenOf(t, Exclusive, 5), nil}, {tokenOf(t, Exclusive, 6), nil}, {tokenOf(t, Exclusive, 6), nil},
 	} {
-		served := false
-		if err := g.AdvanceIf(token, func() bool { served = true; return false }); !errors.Is(err, want) || served != (want == nil) {
-			t.Errorf("%s: %v, served %t; want %v", token, err, served, want)
+		if err := g.Advance(step.token); !errors.Is(err, step.want) {
+			t.Errorf("%s: %v, want %v", step.token, err, step.want)
 		}
+	}
+	if want := "[5 99 99 6]"; fmt.Sprint(asked) != want {
+		t.Errorf("the guard asked about the revisions %v, want %s", asked, want)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// ErrStale is the error for a stale token. The error is a *StaleError.
+// ErrStale is the error for a stale token. If a mark has refused the token, the error is a *StaleError.
 var ErrStale = errors.New("fence: stale token")
 
 // StaleError says which token was refused, and by which mark. errors.Is matches it with ErrStale.

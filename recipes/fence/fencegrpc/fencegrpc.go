@@ -33,63 +33,77 @@ const (
 	ReasonIncomparable = "INCOMPARABLE_TOKEN" // of another cluster, resource or slot
 	ReasonMissing      = "MISSING_TOKEN"
 	ReasonMalformed    = "MALFORMED_TOKEN"
+	ReasonTryAgain     = "TRY_AGAIN"
 )
 
 // ErrMissing is the error for a call without a token.
 var ErrMissing = errors.New("fencegrpc: no " + MetadataKey + " in the metadata")
 
 // UnaryServerInterceptor refuses calls whose token is missing, malformed, superseded or of something else. The handler
-// gets the token from fence.FromContext. It raises the guard's mark to every token that it admits, on reads too, and
-// waits for a function that runs in the guard's Do. With a nil guard, it checks only that there is a well-formed token.
+// gets the token from fence.FromContext. It waits for a function that runs in the guard's Do. With a nil guard, it checks
+// only that there is a well-formed token.
 //
-// Anybody can make a token that supersedes all others, so authenticate calls in an earlier interceptor. If the handler
-// returns UNAUTHENTICATED or PERMISSION_DENIED, the guard forgets the token, but it has refused lower ones meanwhile.
+// It raises the guard's mark when the handler succeeds, on reads too. Any error may refuse the caller, and leaves the guard
+// as it was. So a handler whose NOT_FOUND is a read, or whose work outlasts its answer, first calls the guard's Advance.
+// Anybody can make a token that supersedes all others: the handler must not succeed for strangers, unless the guard
+// confirms tokens.
 func UnaryServerInterceptor(guard *fence.Guard) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (response any, err error) {
-		err = serve(ctx, guard, func(ctx context.Context) (err error) {
+		err = serve(ctx, guard, func(ctx context.Context, _ func() error) (err error) {
 			response, err = next(ctx, request)
 			return err
 		})
-		return response, err
+		if err != nil {
+			return nil, err
+		}
+		return response, nil
 	}
 }
 
-// StreamServerInterceptor does the same for streams as UnaryServerInterceptor for calls, once, when the stream begins.
+// StreamServerInterceptor does the same for streams as UnaryServerInterceptor for calls. It checks the token once, when the
+// stream begins. The first message that the handler sends raises the mark.
 func StreamServerInterceptor(guard *fence.Guard) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-		return serve(stream.Context(), guard, func(ctx context.Context) error {
-			return next(service, &fencedStream{ServerStream: stream, ctx: ctx})
+		return serve(stream.Context(), guard, func(ctx context.Context, accept func() error) error {
+			return next(service, &fencedStream{ServerStream: stream, ctx: ctx, accept: accept})
 		})
 	}
 }
 
 type fencedStream struct {
 	grpc.ServerStream
-	ctx context.Context
+	ctx    context.Context
+	accept func() error
 }
 
 func (s *fencedStream) Context() context.Context { return s.ctx }
 
-// serve calls the handler with the call's token in its context, or refuses the token.
-func serve(ctx context.Context, guard *fence.Guard, handle func(context.Context) error) error {
+func (s *fencedStream) SendMsg(message any) error {
+	if err := s.accept(); err != nil {
+		return Error(err)
+	}
+	return s.ServerStream.SendMsg(message)
+}
+
+// serve calls the handler with the call's token in its context, or refuses the token. accept is fence.Request.Accept.
+func serve(ctx context.Context, guard *fence.Guard, handle func(ctx context.Context, accept func() error) error) error {
 	token, err := parse(metadata.ValueFromIncomingContext(ctx, MetadataKey))
 	if err != nil {
 		return Error(err)
 	}
 	ctx = fence.NewContext(ctx, token)
 	if guard == nil {
-		return handle(ctx)
+		return handle(ctx, func() error { return nil })
 	}
-	var handled error
-	err = guard.AdvanceIf(token, func() bool {
-		handled = handle(ctx)
-		code := status.Code(handled)
-		return code != codes.Unauthenticated && code != codes.PermissionDenied
-	})
+	ctx, request, err := guard.Begin(ctx, token)
 	if err != nil {
 		return Error(err)
 	}
-	return handled
+	defer request.End()
+	if err := handle(ctx, request.Accept); err != nil {
+		return err
+	}
+	return Error(request.Accept())
 }
 
 func parse(values []string) (fence.Token, error) {
@@ -102,9 +116,9 @@ func parse(values []string) (fence.Token, error) {
 	return fence.Token{}, errors.Join(fence.ErrMalformed, errors.New("fencegrpc: several "+MetadataKey+" values"))
 }
 
-// Error returns the gRPC status for an error about a token: INVALID_ARGUMENT for a malformed token, FAILED_PRECONDITION
-// for all others, with a google.rpc.ErrorInfo that has the reason. It returns other errors, and nil, unchanged. A
-// handler answers with it when the check beside its write refuses the token.
+// Error returns the gRPC status for an error about a token: INVALID_ARGUMENT for a malformed token, UNAVAILABLE for
+// fence.ErrTryAgain, FAILED_PRECONDITION for all others, with a google.rpc.ErrorInfo that has the reason. It returns other
+// errors, and nil, unchanged. A handler answers with it when the check beside its write refuses the token.
 func Error(err error) error {
 	code, reason := codes.FailedPrecondition, ""
 	switch {
@@ -116,6 +130,8 @@ func Error(err error) error {
 		reason = ReasonMissing
 	case errors.Is(err, fence.ErrMalformed):
 		code, reason = codes.InvalidArgument, ReasonMalformed
+	case errors.Is(err, fence.ErrTryAgain):
+		code, reason = codes.Unavailable, ReasonTryAgain
 	default:
 		return err
 	}

@@ -43,7 +43,10 @@ func (s *service) Check(ctx context.Context, _ *grpc_health_v1.HealthCheckReques
 func (s *service) Watch(_ *grpc_health_v1.HealthCheckRequest, stream grpc_health_v1.Health_WatchServer) error {
 	token, _ := fence.FromContext(stream.Context())
 	stream.SetTrailer(metadata.Pairs("found", token.String()))
-	return errors.Join(s.err, stream.Send(&grpc_health_v1.HealthCheckResponse{}))
+	if s.err != nil {
+		return s.err
+	}
+	return stream.Send(&grpc_health_v1.HealthCheckResponse{})
 }
 
 // dial starts a server behind the interceptors and returns a client with them.
@@ -151,10 +154,12 @@ func TestErrorOfTheHandler(t *testing.T) {
 	}
 }
 
-// A call that the service refuses to its caller leaves no mark. Any other error may have been a read.
+// A call that the service refuses to its caller leaves no mark.
 func TestInterceptorsForgetTheTokenOfARefusedCaller(t *testing.T) {
 	for _, stream := range []bool{false, true} {
-		for code, kept := range map[codes.Code]bool{codes.Unauthenticated: false, codes.PermissionDenied: false, codes.NotFound: true} {
+		for code, kept := range map[codes.Code]bool{
+			codes.Unauthenticated: false, codes.PermissionDenied: false, codes.FailedPrecondition: false, codes.NotFound: false, codes.OK: true,
+		} {
 			guard := fence.NewGuard(lock)
 			client := dial(t, guard, &service{err: status.Error(code, "no")})
 			if _, err := call(fence.NewContext(t.Context(), granted(lock, 9)), client, stream); status.Code(err) != code {
@@ -166,3 +171,34 @@ func TestInterceptorsForgetTheTokenOfARefusedCaller(t *testing.T) {
 		}
 	}
 }
+
+// The former holder writes after the next one's handler has read. The next one must not get what was read.
+func TestOutdatedReadIsNotSent(t *testing.T) {
+	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(fencegrpc.MetadataKey, granted(lock, 9).String()))
+	guard := fence.NewGuard(lock)
+	answer, err := fencegrpc.UnaryServerInterceptor(guard)(ctx, nil, nil, func(context.Context, any) (any, error) {
+		return "draft", guard.Advance(granted(lock, 8))
+	})
+	if answer != nil || status.Code(err) != codes.Unavailable || fencegrpc.Reason(err) != fencegrpc.ReasonTryAgain {
+		t.Errorf("the call returns %v, %v", answer, err)
+	}
+	guard, stream := fence.NewGuard(lock), &countingStream{ctx: ctx}
+	err = fencegrpc.StreamServerInterceptor(guard)(nil, stream, nil, func(_ any, stream grpc.ServerStream) error {
+		if err := guard.Advance(granted(lock, 8)); err != nil {
+			return err
+		}
+		return stream.SendMsg("draft")
+	})
+	if stream.sent != 0 || fencegrpc.Reason(err) != fencegrpc.ReasonTryAgain {
+		t.Errorf("the stream sends %d messages, and returns %v", stream.sent, err)
+	}
+}
+
+type countingStream struct {
+	grpc.ServerStream
+	ctx  context.Context
+	sent int
+}
+
+func (s *countingStream) Context() context.Context { return s.ctx }
+func (s *countingStream) SendMsg(any) error        { s.sent++; return nil }

@@ -22,12 +22,14 @@ const Header = "Fencing-Token"
 var ErrMissing = errors.New("fencehttp: no " + Header + " header")
 
 // Handler returns next behind a check of the request's token. It answers 428 without a token, 400 if the token is
-// malformed or there are several, and 412 if the token was superseded or belongs to something else. It raises the
-// guard's mark to every token that it admits, on reads too, and waits for a function that runs in the guard's Do. next
-// gets the token from fence.FromContext. With a nil guard, Handler checks only that there is a well-formed token.
+// malformed or there are several, 412 if the token was superseded or belongs to something else, and 503 for
+// fence.ErrTryAgain. It waits for a function that runs in the guard's Do. next gets the token from fence.FromContext. With
+// a nil guard, Handler checks only that there is a well-formed token.
 //
-// Anybody can make a token that supersedes all others, so authenticate requests before they reach Handler. If next
-// answers 401 or 403, the guard forgets the token, but it has refused lower ones while next ran.
+// Handler raises the guard's mark when next answers with 2xx or 304, on reads too. Any other answer may refuse the sender,
+// and leaves the guard as it was. So a handler whose 404 or redirect is a read, or whose work outlasts its answer, first
+// calls the guard's Advance. Anybody can make a token that supersedes all others: next must not answer strangers with
+// success, unless the guard confirms tokens.
 func Handler(guard *fence.Guard, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token, err := parse(r.Header.Values(Header))
@@ -40,15 +42,15 @@ func Handler(guard *fence.Guard, next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		err = guard.AdvanceIf(token, func() bool {
-			response := &statusWriter{ResponseWriter: w}
-			next.ServeHTTP(response, r)
-			// Other errors count: 404, for example, is a read on which the holder's next write depends.
-			return response.status != http.StatusUnauthorized && response.status != http.StatusForbidden
-		})
+		ctx, request, err := guard.Begin(r.Context(), token)
 		if err != nil {
 			http.Error(w, err.Error(), Status(err))
+			return
 		}
+		defer request.End()
+		answer := &response{ResponseWriter: w, request: request}
+		next.ServeHTTP(answer, r.WithContext(ctx))
+		_ = answer.begin(http.StatusOK) // if next has written nothing; begin sends its own error
 	})
 }
 
@@ -62,8 +64,8 @@ func parse(values []string) (fence.Token, error) {
 	return fence.Token{}, errors.Join(fence.ErrMalformed, errors.New("fencehttp: several "+Header+" headers"))
 }
 
-// Status returns the HTTP status for err: 428, 400 or 412 for the errors of tokens, 500 for all others. A handler
-// answers with it when the check beside its write refuses the token.
+// Status returns the HTTP status for err: 428, 400, 412 or 503 for the errors of tokens, 500 for all others. A
+// handler answers with it when the check beside its write refuses the token.
 func Status(err error) int {
 	switch {
 	case errors.Is(err, ErrMissing):
@@ -72,6 +74,8 @@ func Status(err error) int {
 		return http.StatusBadRequest
 	case errors.Is(err, fence.ErrStale), errors.Is(err, fence.ErrIncomparable):
 		return http.StatusPreconditionFailed
+	case errors.Is(err, fence.ErrTryAgain):
+		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError
 }

@@ -113,7 +113,7 @@ func TestTransportSendsTheTokenOfTheContext(t *testing.T) {
 	}
 }
 
-// A request that the service refuses to its sender leaves no mark. Any other answer may have been a read.
+// A request that the service refuses to its sender leaves no mark, and locks nobody out while it lasts.
 func TestHandlerForgetsTheTokenOfARefusedSender(t *testing.T) {
 	for what, c := range map[string]struct {
 		answer func(http.ResponseWriter)
@@ -122,22 +122,49 @@ func TestHandlerForgetsTheTokenOfARefusedSender(t *testing.T) {
 		"401":            {func(w http.ResponseWriter) { http.Error(w, "who?", http.StatusUnauthorized) }, false},
 		"103, then 403":  {func(w http.ResponseWriter) { w.WriteHeader(103); w.WriteHeader(403) }, false},
 		"no answer":      {func(http.ResponseWriter) {}, true},
-		"404":            {func(w http.ResponseWriter) { w.WriteHeader(404) }, true},
-		"500":            {func(w http.ResponseWriter) { w.WriteHeader(500) }, true},
+		"404":            {func(w http.ResponseWriter) { w.WriteHeader(404) }, false},
+		"412":            {func(w http.ResponseWriter) { w.WriteHeader(412) }, false},
+		"304":            {func(w http.ResponseWriter) { w.WriteHeader(304) }, true},
+		"500":            {func(w http.ResponseWriter) { w.WriteHeader(500) }, false},
+		"400":            {func(w http.ResponseWriter) { w.WriteHeader(400) }, false},
+		"to a login":     {func(w http.ResponseWriter) { w.WriteHeader(302) }, false},
 		"body, then 401": {func(w http.ResponseWriter) { fmt.Fprint(w, "report"); w.WriteHeader(401) }, true},
 	} {
 		guard := fence.NewGuard(lock)
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
 		r.Header.Set(fencehttp.Header, granted(t, lock, 9).String())
 		fencehttp.Handler(guard, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			if err := guard.Advance(granted(t, lock, 8)); !errors.Is(err, fence.ErrStale) {
-				t.Errorf("%s: the former holder writes while the next one reads: %v", what, err)
+			if err := guard.Check(granted(t, lock, 8)); err != nil {
+				t.Errorf("%s: before the service has decided, the holder gets %v", what, err)
 			}
 			c.answer(w)
 		})).ServeHTTP(httptest.NewRecorder(), r)
 		if err := guard.Check(granted(t, lock, 8)); (err != nil) != c.kept {
 			t.Errorf("%s: afterwards a lower token gets %v", what, err)
 		}
+	}
+}
+
+// The former holder writes after the next one's handler has read. The next one must not get what was read.
+func TestOutdatedReadIsNotSent(t *testing.T) {
+	guard, report := fence.NewGuard(lock), "draft"
+	handler := fencehttp.Handler(guard, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		read := report
+		_ = guard.Do(granted(t, lock, 8), func() error { report += ", late"; return nil }) // refused the second time
+		w.Header().Set("ETag", read)
+		fmt.Fprint(w, read)
+	}))
+	get := func() *httptest.ResponseRecorder {
+		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+		r.Header.Set(fencehttp.Header, granted(t, lock, 9).String())
+		handler.ServeHTTP(w, r)
+		return w
+	}
+	if w := get(); w.Code != http.StatusServiceUnavailable || strings.Contains(fmt.Sprint(w.Header(), w.Body), "draft") {
+		t.Errorf("the first answer is %d %v %q", w.Code, w.Header(), w.Body)
+	}
+	if w := get(); w.Code != http.StatusOK || w.Body.String() != report || report != "draft, late" {
+		t.Errorf("the second answer is %d %q, and the report %q", w.Code, w.Body, report)
 	}
 }
 
