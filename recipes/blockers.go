@@ -152,13 +152,13 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 	return nil
 }
 
-// waitsInEtcdQueue reports whether a place that is first in the queue of recipes is known to wait in etcd's queue.
-func waitsInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (bool, error) {
+// stateInEtcdQueue returns the state of a place that is first in the queue of recipes, by the keys in etcd's queue.
+func stateInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (State, error) {
 	path, _, _, _ := splitKey(p.Key)
 	p.State, p.order = Holding, p.Revision
 	places := []Place{p}
 	err := confirmHolders(ctx, read, lockName(path), places, at)
-	return places[0].State == Waiting, err
+	return places[0].State, err
 }
 
 // block records that p has an older key ahead of it in etcd's queue. A Mutex with a reason and a candidate of an

@@ -91,10 +91,14 @@ func (p Place) Token(cluster, epoch uint64) (fence.Token, bool) {
 	return token, err == nil
 }
 
-// Standing asks the store, linearizably, for the token's standing. If that is Current, lease is the holder's.
+// Standing asks the store, linearizably, for the token's standing. If that is Current, lease is the holder's. A user who
+// may not read the keys in etcd's layout cannot tell a lock's holder from the first waiter behind such a key.
 func (c *Claim) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseID, err error) {
 	s, held, err := c.check(ctx)
-	return s, held.Lease, err
+	if s != Current {
+		return s, 0, err
+	}
+	return s, held.Lease, nil
 }
 
 // check returns the token's standing and, if that is Current, the holder's place. Its key may be older than the token:
@@ -104,7 +108,8 @@ func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
 	if c.queue != "" {
 		ops = append(ops, clientv3.OpGet(c.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
 	}
-	resp, err := c.client.Txn(ctx).Then(ops...).Commit()
+	read := newHedgedReads(c.client).read
+	resp, err := read(ctx, ops...)
 	if err != nil {
 		return Stale, held, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
 	}
@@ -114,16 +119,20 @@ func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
 		return OtherCluster, held, nil
 	case !c.isEpoch(keyOf(resp, 1)):
 		return OtherEpoch, held, nil
-	case key == nil || key.CreateRevision > c.token.Revision || !c.hasSlot(key), c.queue != "" && !c.isTurn(keyOf(resp, 2)):
+	case key == nil || !c.hasMode() || !c.hasRevision(key) || !c.hasSlot(key), c.queue != "" && !c.isTurn(keyOf(resp, 2)):
+		return Stale, held, nil
+	case key.CreateRevision < keyOf(resp, 1).GetModRevision(): // keys survive a restore, but were granted in the epoch before it
 		return Stale, held, nil
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
 	_ = json.Unmarshal(key.Value, &held.Holder) // an error is fine: an election's value can be anything
-	switch waits, err := waitsInEtcdQueue(ctx, newHedgedReads(c.client).read, held, resp.Header.Revision); {
+	switch held.State, err = stateInEtcdQueue(ctx, read, held, resp.Header.Revision); {
 	case err != nil:
 		return Stale, Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
-	case waits:
+	case held.State == Waiting:
 		return Stale, Place{}, nil
+	case held.State == Delayed: // its key in etcd's layout is gone
+		return Stale, held, nil
 	}
 	return Current, held, nil
 }
@@ -147,28 +156,52 @@ func (c *Claim) isTurn(oldest *mvccpb.KeyValue) bool {
 	return oldest == nil || !own && oldest.CreateRevision > c.token.Revision
 }
 
-// hasSlot reports whether a semaphore's holder has the token's slot.
-func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
-	if c.token.Slot == "" {
+func (c *Claim) isReader() bool { return strings.HasPrefix(c.key, c.path+readersDir) }
+
+// hasMode reports whether the token has the mode of its key.
+func (c *Claim) hasMode() bool { return c.isReader() == (c.token.Mode == fence.Shared) }
+
+// hasRevision reports whether the holder of a key was granted the token's revision. That is the key's create revision.
+// But an upgrade writes a reader's key again, and a downgrade keeps the upgrade's revision. Of several such writes the
+// store may have compacted all but the last, so any revision between them passes.
+func (c *Claim) hasRevision(kv *mvccpb.KeyValue) bool {
+	revision := c.token.Revision
+	switch {
+	case revision == kv.CreateRevision:
 		return true
+	case !c.isReader():
+		return false
+	case kv.Version <= 2:
+		return revision == kv.ModRevision
+	}
+	return kv.CreateRevision < revision && revision <= kv.ModRevision
+}
+
+// hasSlot reports whether the holder has the token's slot. Only those of a semaphore have slots.
+func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
+	if !strings.HasPrefix(c.path, DefaultSemaphorePrefix+"/") {
+		return c.token.Slot == ""
 	}
 	held, err := slotsOf(string(kv.Value))
 	slot, numberErr := strconv.ParseInt(c.token.Slot, 10, 64)
-	return err == nil && numberErr == nil && slices.ContainsFunc(held, func(r slotRange) bool { return r.first <= slot && slot <= r.last })
+	if err != nil || numberErr != nil || strconv.FormatInt(slot, 10) != c.token.Slot {
+		return false
+	}
+	return slices.ContainsFunc(held, func(r slotRange) bool { return r.first <= slot && slot <= r.last })
 }
 
 // Release releases the token's hold on behalf of its holder, and reports whether it lasted until now. The attempt
 // cannot be acquired again, and its holder sees by Hold.GivenUp that the hold was released.
 func (c *Claim) Release(ctx context.Context) (held bool, err error) {
 	standing, place, err := c.check(ctx)
-	if err != nil || standing != Current {
+	if err != nil || standing != Current && place.State != Delayed {
 		return false, err
 	}
 	held, err = removePlace(ctx, sendHedged(c.client), place, "")
 	if err != nil {
 		return false, fmt.Errorf("recipes: release by a token of %s: %w", c.path, err)
 	}
-	return held, nil
+	return held && standing == Current, nil
 }
 
 // AskToRelease asks the holder to release, as Session.AskToRelease does; by says who asks and why. The error is

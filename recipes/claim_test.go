@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"math"
 	"strings"
 	"testing"
 
@@ -25,6 +26,41 @@ func (f *fixture) checkStanding(c *Claim, want Standing) {
 	f.Helper()
 	if got, _, err := c.Standing(f.Context()); err != nil || got != want {
 		f.Errorf("Standing of %s = %d, want %d: %v", c.key, got, want, err)
+	}
+}
+
+// checkOnlyTheGrantedTokenPasses changes each part of a holder's token. A guard that asks the store must refuse the
+// result, and still admit the holder.
+func (f *fixture) checkOnlyTheGrantedTokenPasses(token fence.Token, name string) {
+	f.Helper()
+	confirm := Confirm(f.client, name)
+	for what, change := range map[string]func(*fence.Fields){
+		"next revision": func(t *fence.Fields) { t.Revision++ },
+		"last revision": func(t *fence.Fields) { t.Revision = math.MaxInt64 },
+		"epoch":         func(t *fence.Fields) { t.Epoch++ },
+		"cluster":       func(t *fence.Fields) { t.Cluster++ },
+		"mode":          func(t *fence.Fields) { t.Mode = fence.Shared + fence.Exclusive - t.Mode },
+		"slot":          func(t *fence.Fields) { t.Slot = "0" + t.Slot },
+		"no slot":       func(t *fence.Fields) { t.Slot = map[bool]string{true: "7"}[t.Slot == ""] },
+		"key":           func(t *fence.Fields) { t.Key += "0" },
+	} {
+		fields := token.Fields()
+		change(&fields)
+		madeUp, err := fence.New(fields)
+		if err != nil {
+			f.Fatal(err)
+		}
+		if err := confirm(f.Context(), madeUp); !errors.Is(err, fence.ErrStale) && !errors.Is(err, fence.ErrIncomparable) {
+			f.Errorf("%s: the store's answer about %s is %v", what, madeUp, err)
+		}
+	}
+	if err := fence.NewConfirmedGuard(confirm, token.Fields().Resource, token.Fields().Slot).Advance(token); err != nil {
+		f.Errorf("the holder's token: %v", err)
+	}
+	ended, cancel := context.WithCancel(f.Context())
+	cancel()
+	if err := confirm(ended, token); !errors.Is(err, fence.ErrTryAgain) {
+		f.Errorf("without an answer of the store: %v, want ErrTryAgain", err)
 	}
 }
 
@@ -53,6 +89,7 @@ func TestClaimReleases(t *testing.T) {
 				}
 				c := f.claimOf(h.Token(), f.options.Prefix)
 				f.checkStanding(c, Current)
+				f.checkOnlyTheGrantedTokenPasses(h.Token(), f.options.Prefix)
 				if held, err := c.Release(t.Context()); err != nil || !held {
 					t.Fatalf("Release = %t, %v, want true", held, err)
 				}
@@ -108,6 +145,7 @@ func TestStandingOfReadersAndWriters(t *testing.T) {
 					h = f.mustHold(take(m, h))
 					c = f.claimOf(h.Token(), name)
 					f.checkStanding(c, Current)
+					f.checkOnlyTheGrantedTokenPasses(h.Token(), name)
 					if before != nil {
 						f.checkStanding(before, Stale)
 					}
@@ -207,4 +245,21 @@ func TestWrongTokens(t *testing.T) {
 			t.Errorf("NewClaim with %s: %v, want ErrWrongToken", what, err)
 		}
 	}
+}
+
+// Once the key in etcd's layout is gone, etcdctl can take the lock.
+func TestTokenWithoutItsKeyInEtcdLayoutIsStale(t *testing.T) {
+	onEachStore(t, func(f *fixture) {
+		name := f.ownName()
+		h := f.mustHold(NewMutex(f.session, name, &MutexOptions{BothLayouts: true}).Lock(f.Context()))
+		c := f.claimOf(h.Token(), name)
+		f.checkStanding(c, Current)
+		if _, err := f.client.Delete(f.Context(), name+"/", clientv3.WithPrefix()); err != nil {
+			f.Fatal(err)
+		}
+		f.checkStanding(c, Stale)
+		if held, err := c.Release(f.Context()); err != nil || held {
+			f.Errorf("Release = %t, %v, want false", held, err)
+		}
+	})
 }

@@ -161,6 +161,12 @@ func TestCoordStandings(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, got, c.want)
 		}
 	}
+	if _, err := r.Client.Put(t.Context(), recipes.EpochKey, "7"); err != nil {
+		t.Fatal(err)
+	}
+	if got := standing(func(f *fence.Fields) { f.Epoch = 7 }); got != coordv1.Standing_STANDING_STALE {
+		t.Errorf("the holder's token with the epoch after a restore: %v", got)
+	}
 }
 
 // TestCoordAttemptOfAnotherSession checks that a session cannot continue another session's attempt.
