@@ -1,74 +1,89 @@
-// Package databases tests recipes/fence/fencesql on SQLite, and on a PostgreSQL server that the tests start.
+// Package databases tests recipes/fence/fencesql and the checks of docs/FENCING.md: on SQLite, and on servers of PostgreSQL,
+// MySQL, MariaDB and Redis that the tests start.
 package databases
 
 import (
+	"context"
 	"database/sql"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 
+	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "modernc.org/sqlite"
 
-	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence/fencesql"
 )
 
-var server *postgres // nil: not installed
-
-func TestMain(m *testing.M) { os.Exit(runWithPostgres(m)) }
-
-func runWithPostgres(m *testing.M) (code int) {
-	runtime.LockOSThread()
-	started, err := startPostgres()
-	if err != nil && !errors.Is(err, errNoPostgres) {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	server = started
-	if server == nil {
-		return m.Run()
-	}
-	defer func() {
-		if err := server.stop(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			code = 1
-		}
-	}()
-	return m.Run()
+// database is an empty database.
+type database struct {
+	*sql.DB
+	isMySQL bool // or MariaDB
 }
 
-var schemas atomic.Int64
+func (db database) guard(resource string, slots ...string) *fencesql.Guard {
+	if db.isMySQL {
+		return fencesql.NewMySQL(db.DB, resource, slots...)
+	}
+	return fencesql.New(db.DB, resource, slots...)
+}
 
-// onEach runs test on a fresh SQLite and on a fresh schema of PostgreSQL, with the tables of marks and of writes.
-func onEach(t *testing.T, test func(t *testing.T, db *sql.DB)) {
+func (db database) createSchema(ctx context.Context) error {
+	if db.isMySQL {
+		return fencesql.CreateMySQLSchema(ctx, db.DB)
+	}
+	return fencesql.CreateSchema(ctx, db.DB)
+}
+
+// numbered returns the statement with $1, $2 and so on in place of each ?, unless the database is MySQL.
+func (db database) numbered(statement string) string {
+	for n := 1; !db.isMySQL && strings.Contains(statement, "?"); n++ {
+		statement = strings.Replace(statement, "?", fmt.Sprint("$", n), 1)
+	}
+	return statement
+}
+
+func (db database) exec(t *testing.T, statement string) {
+	t.Helper()
+	if _, err := db.ExecContext(t.Context(), statement); err != nil {
+		t.Fatalf("%s: %v", statement, err)
+	}
+}
+
+// onEach runs test on a fresh database of each kind, with the tables of marks and of writes.
+func onEach(t *testing.T, test func(t *testing.T, db database)) {
 	t.Run("sqlite", func(t *testing.T) { test(t, prepared(t, openSQLite(t, 60_000))) })
 	t.Run("postgres", func(t *testing.T) { test(t, prepared(t, openPostgres(t))) })
+	t.Run("mariadb", func(t *testing.T) { test(t, prepared(t, openMySQL(t, mariaDB))) })
+	t.Run("mysql", func(t *testing.T) { test(t, prepared(t, openMySQL(t, mySQL))) })
 }
 
-func openSQLite(t *testing.T, busyTimeoutMillis int) *sql.DB {
+func openSQLite(t *testing.T, busyTimeoutMillis int) database {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "db")
 	return open(t, "sqlite", fmt.Sprintf("file:%s?_pragma=journal_mode(WAL)&_pragma=busy_timeout(%d)", name, busyTimeoutMillis))
 }
 
-func openPostgres(t *testing.T) *sql.DB {
+var schemas atomic.Int64
+
+func openPostgres(t *testing.T) database {
 	t.Helper()
-	if server == nil {
-		testenv.Need(t, errNoPostgres)
-	}
-	schema := fmt.Sprintf("test%d", schemas.Add(1))
-	if _, err := open(t, "pgx", server.dsn("")).ExecContext(t.Context(), "CREATE SCHEMA "+schema); err != nil {
-		t.Fatal(err)
-	}
-	return open(t, "pgx", server.dsn(schema))
+	dsn, schema := postgresDSN(postgres.need(t)), fmt.Sprint("test", schemas.Add(1))
+	open(t, "pgx", dsn).exec(t, "CREATE SCHEMA "+schema)
+	return open(t, "pgx", dsn+" search_path="+schema)
 }
 
-func open(t *testing.T, driver, dsn string) *sql.DB {
+func openMySQL(t *testing.T, s *server) database {
+	t.Helper()
+	dsn, schema := mysqlDSN(s.need(t)), fmt.Sprint("test", schemas.Add(1))
+	open(t, "mysql", dsn).exec(t, "CREATE SCHEMA "+schema+" CHARACTER SET utf8mb4")
+	return open(t, "mysql", dsn+schema+"?clientFoundRows=true")
+}
+
+func open(t *testing.T, driver, dsn string) database {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
 	if err != nil {
@@ -79,19 +94,17 @@ func open(t *testing.T, driver, dsn string) *sql.DB {
 			t.Error(err)
 		}
 	})
-	return db
+	return database{DB: db, isMySQL: driver == "mysql"}
 }
 
 // prepared creates the table of marks, and a table that records writes in their order.
-func prepared(t *testing.T, db *sql.DB) *sql.DB {
+func prepared(t *testing.T, db database) database {
 	t.Helper()
 	for range 2 { // the second call changes nothing
-		if err := fencesql.CreateSchema(t.Context(), db); err != nil {
+		if err := db.createSchema(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := db.ExecContext(t.Context(), `CREATE TABLE writes (seq BIGINT PRIMARY KEY, token TEXT NOT NULL)`); err != nil {
-		t.Fatal(err)
-	}
+	db.exec(t, `CREATE TABLE writes (seq BIGINT PRIMARY KEY, token TEXT NOT NULL)`)
 	return db
 }

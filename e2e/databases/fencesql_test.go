@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 
@@ -35,7 +36,7 @@ func exclusive(revision int64) fence.Token { return granted(fence.Exclusive, rev
 
 // write appends the token to the table of writes.
 func write(ctx context.Context, tx *sql.Tx, token fence.Token) error {
-	_, err := tx.ExecContext(ctx, `INSERT INTO writes SELECT COALESCE(MAX(seq), 0) + 1, $1 FROM writes`, token.String())
+	_, err := tx.ExecContext(ctx, "INSERT INTO writes SELECT COALESCE(MAX(seq), 0) + 1, '"+token.String()+"' FROM writes") //nolint:gosec // a token has no quotes
 	return err
 }
 
@@ -44,7 +45,7 @@ func fencedWrite(ctx context.Context, g *fencesql.Guard, token fence.Token) erro
 }
 
 // written returns the tokens of all writes in their order.
-func written(t *testing.T, db *sql.DB) []fence.Token {
+func written(t *testing.T, db database) []fence.Token {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), `SELECT token FROM writes ORDER BY seq`)
 	if err != nil {
@@ -71,7 +72,7 @@ func written(t *testing.T, db *sql.DB) []fence.Token {
 
 // Several programs start together, and each creates the table of marks.
 func TestSchemaIsCreatedConcurrently(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
+	onEach(t, func(t *testing.T, db database) {
 		for range 20 {
 			if _, err := db.ExecContext(t.Context(), `DROP TABLE fence_marks`); err != nil {
 				t.Fatal(err)
@@ -79,7 +80,7 @@ func TestSchemaIsCreatedConcurrently(t *testing.T) {
 			var programs sync.WaitGroup
 			for range 5 {
 				programs.Go(func() {
-					if err := fencesql.CreateSchema(t.Context(), db); err != nil {
+					if err := db.createSchema(t.Context()); err != nil {
 						t.Error(err)
 					}
 				})
@@ -91,8 +92,8 @@ func TestSchemaIsCreatedConcurrently(t *testing.T) {
 
 // TestPausedHolderIsRefused checks that a paused holder is refused after the next holder has advanced the mark.
 func TestPausedHolderIsRefused(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
-		g := fencesql.New(db, lock)
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock)
 		if err := fencedWrite(t.Context(), g, exclusive(41)); err != nil {
 			t.Fatal(err)
 		}
@@ -114,14 +115,13 @@ func TestPausedHolderIsRefused(t *testing.T) {
 	})
 }
 
-// TestRuleInSQLIsThatOfMark checks that the SQL statements admit the same tokens as fence.Mark, and store the same
-// mark.
-func TestRuleInSQLIsThatOfMark(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
+// A mark that is stored in a row admits the same tokens as one in memory.
+func TestRowKeepsTheMark(t *testing.T) {
+	onEach(t, func(t *testing.T, db database) {
 		for seed := range uint64(6) {
 			r := rand.New(rand.NewPCG(seed, 2))
 			resource := fmt.Sprint(lock, seed)
-			g := fencesql.New(db, resource)
+			g := db.guard(resource)
 			var mark fence.Mark
 			for range 120 {
 				token := randomToken(r, resource)
@@ -227,8 +227,8 @@ func checkHistory(tokens []fence.Token) error {
 }
 
 func TestWritersRace(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
-		g := fencesql.New(db, lock)
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock)
 		race(t, func(token fence.Token) error { return fencedWrite(t.Context(), g, token) })
 		if err := checkHistory(written(t, db)); err != nil {
 			t.Error(err)
@@ -239,8 +239,8 @@ func TestWritersRace(t *testing.T) {
 // TestCheckBeforeTheTransactionIsNotEnough checks the token outside the transaction of the write. A stale write then
 // succeeds, and checkHistory must find it.
 func TestCheckBeforeTheTransactionIsNotEnough(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
-		g := fencesql.New(db, lock)
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock)
 		unfenced := func(token fence.Token) {
 			tx, err := db.BeginTx(t.Context(), nil)
 			if err != nil {
@@ -269,7 +269,7 @@ func TestWritersRaceWithSerializationFailures(t *testing.T) {
 	for _, level := range []sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable} {
 		t.Run(level.String(), func(t *testing.T) {
 			db := prepared(t, openPostgres(t))
-			g := fencesql.New(db, lock)
+			g := db.guard(lock)
 			race(t, func(token fence.Token) error {
 				err := isolated(t.Context(), db, g, level, token)
 				for isSerializationFailure(err) {
@@ -284,7 +284,7 @@ func TestWritersRaceWithSerializationFailures(t *testing.T) {
 	}
 }
 
-func isolated(ctx context.Context, db *sql.DB, g *fencesql.Guard, level sql.IsolationLevel, token fence.Token) error {
+func isolated(ctx context.Context, db database, g *fencesql.Guard, level sql.IsolationLevel, token fence.Token) error {
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
 	if err != nil {
 		return err
@@ -308,7 +308,7 @@ func isSerializationFailure(err error) bool {
 // failure and write nothing.
 func TestSerializationFailureIsReported(t *testing.T) {
 	db := prepared(t, openPostgres(t))
-	g := fencesql.New(db, lock)
+	g := db.guard(lock)
 	if err := g.Advance(t.Context(), exclusive(5)); err != nil {
 		t.Fatal(err)
 	}
@@ -338,7 +338,7 @@ func TestSerializationFailureIsReported(t *testing.T) {
 // nothing, and a repetition succeeds.
 func TestBusySQLiteIsReported(t *testing.T) {
 	db := prepared(t, openSQLite(t, 0))
-	g := fencesql.New(db, lock)
+	g := db.guard(lock)
 	err := g.Do(t.Context(), exclusive(6), func(tx *sql.Tx) error {
 		if err := fencedWrite(t.Context(), g, exclusive(7)); err == nil || errors.Is(err, fence.ErrStale) {
 			t.Errorf("a write during another transaction: %v, want the driver's error", err)
@@ -356,8 +356,8 @@ func TestBusySQLiteIsReported(t *testing.T) {
 // TestAdvanceWaitsForARunningTransaction checks that Advance waits for the write with the older token. Afterwards,
 // that write is readable.
 func TestAdvanceWaitsForARunningTransaction(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
-		g := fencesql.New(db, lock)
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock)
 		var wait sync.WaitGroup
 		defer wait.Wait()
 		err := g.Do(t.Context(), exclusive(5), func(tx *sql.Tx) error {
@@ -378,8 +378,8 @@ func TestAdvanceWaitsForARunningTransaction(t *testing.T) {
 }
 
 func TestFailedWriteLeavesNothing(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
-		g := fencesql.New(db, lock)
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock)
 		broken := errors.New("broken")
 		fail := func(tx *sql.Tx) error { return errors.Join(write(t.Context(), tx, exclusive(9)), broken) }
 		if err := g.Do(t.Context(), exclusive(9), fail); !errors.Is(err, broken) {
@@ -404,8 +404,8 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 }
 
 func TestForeignTokensStoreNothing(t *testing.T) {
-	onEach(t, func(t *testing.T, db *sql.DB) {
-		g := fencesql.New(db, lock, "0", "1")
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock, "0", "1")
 		for what, change := range map[string]func(*fence.Fields){
 			"another resource": func(f *fence.Fields) { f.Resource = "/other" },
 			"an unknown slot":  func(f *fence.Fields) { f.Slot = "2" },
@@ -437,4 +437,40 @@ func TestForeignTokensStoreNothing(t *testing.T) {
 
 func slot(name string, revision int64) fence.Token {
 	return granted(fence.Exclusive, revision, func(f *fence.Fields) { f.Slot = name })
+}
+
+// Names that differ only in case are different locks.
+func TestCaseMatters(t *testing.T) {
+	onEach(t, func(t *testing.T, db database) {
+		other := strings.ToUpper(lock)
+		lower := granted(fence.Exclusive, 5, func(f *fence.Fields) { f.Resource = other })
+		if err := errors.Join(db.guard(lock).Advance(t.Context(), exclusive(9)), db.guard(other).Advance(t.Context(), lower)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// MySQL lets a transaction write to a row that its snapshot does not have. The check must not read the snapshot.
+func TestOldSnapshotAdmitsNoStaleToken(t *testing.T) {
+	onEach(t, func(t *testing.T, db database) {
+		g := db.guard(lock)
+		if err := g.Advance(t.Context(), exclusive(5)); err != nil {
+			t.Fatal(err)
+		}
+		tx, err := db.BeginTx(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = tx.Rollback() }() // fails if the transaction has ended
+		var marks int
+		if err := tx.QueryRowContext(t.Context(), `SELECT COUNT(*) FROM fence_marks`).Scan(&marks); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Advance(t.Context(), exclusive(6)); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Admit(t.Context(), tx, exclusive(5)); err == nil {
+			t.Error("the former holder is admitted")
+		}
+	})
 }

@@ -1,4 +1,4 @@
-// Tests recipes/fence/fencesql on real databases. A module of its own, so that
+// Tests the checks of fencing tokens on real databases. A module of its own, so that
 // no database driver is among coordd's dependencies.
 module github.com/coordd/coordd/e2e/databases
 
@@ -8,11 +8,13 @@ replace github.com/coordd/coordd => ../..
 
 require (
 	github.com/coordd/coordd v0.0.0
+	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.12.0
 	modernc.org/sqlite v1.60.1
 )
 
 require (
+	filippo.io/edwards25519 v1.2.0 // indirect
 	github.com/dustin/go-humanize v1.1.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
