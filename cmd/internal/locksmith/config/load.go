@@ -17,6 +17,25 @@ type Input struct {
 	Flags   []Override // from the command line, in order
 }
 
+// HasOverrides reports whether a flag or a variable gives a setting, or names the file.
+func (in Input) HasOverrides() bool {
+	isSet := func(assignment string) bool {
+		name, value, _ := strings.Cut(assignment, "=")
+		return value != "" && (name == variableConfig || settingsByVariable[name] != "")
+	}
+	return in.File != "" || len(in.Flags) > 0 || slices.ContainsFunc(in.Environ, isSet)
+}
+
+// ForReload returns the sources for later calls of Load. It leaves out the variables that systemd has copied from
+// the unit's file into the environment: they would override later changes of that file.
+func (in Input) ForReload() Input {
+	ofUnit := new(decoder).readVariables(in.Root, unitVariables)
+	in.Environ = slices.DeleteFunc(slices.Clone(in.Environ), func(assignment string) bool {
+		return slices.ContainsFunc(ofUnit, func(v variable) bool { return assignment == v.name+"="+v.value })
+	})
+	return in
+}
+
 // Override is one setting as text.
 type Override struct {
 	Setting string // such as store.endpoints
@@ -30,6 +49,8 @@ type Loaded struct {
 	Origins  map[string]string // where each setting that is not the default was set, such as /etc/…/locksmithd.yaml:3
 	Files    []string          // the files that were read, in order
 	Warnings []string          // for operators; they do not stop the agent
+
+	Forbidden string // a file of variables that this user may not read; "": there is none
 }
 
 // Load reads all sources. The error joins all errors in them.

@@ -35,6 +35,7 @@ func (d *decoder) readVariables(root, name string) []variable {
 	switch {
 	case err != nil && isMissing(path):
 	case errors.Is(err, fs.ErrPermission) && name == unitVariables: // it may hold a password
+		d.Forbidden = path
 		d.Warnings = append(d.Warnings, fmt.Sprintf("this user cannot read %s; only its settings in the environment apply", path))
 	case err != nil:
 		d.fail("config", "%w", err)

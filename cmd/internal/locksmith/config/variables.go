@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/coordd/coordd/cmd/internal/locksmith/command"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/window"
 )
@@ -192,7 +193,11 @@ func (d *decoder) override(o Override) {
 	case isList && v.Type().Elem().Kind() == reflect.String && !strings.HasPrefix(strings.TrimSpace(o.Value), "["):
 		texts := strings.Split(o.Value, ",")
 		if strings.HasSuffix(o.Setting, "command") {
-			texts = strings.Fields(o.Value)
+			var err error
+			if texts, err = command.Split(o.Value); err != nil {
+				d.fail(o.Origin, "%s: %w", o.Setting, err)
+				return
+			}
 		}
 		n = &yaml.Node{Kind: yaml.SequenceNode}
 		for _, text := range texts {
