@@ -34,7 +34,7 @@ var startsGoroutines = []string{
 	"cmd/coordd/main.go",
 	"coordd/local/proxy.go",
 	"coordd/local/server.go",
-	"cmd/locksmithd/run.go",
+	"cmd/locksmithd/services.go",
 	"cmd/coordd/gateway.go",
 	"cmd/internal/play/play.go",
 	"cmd/internal/diagnose/probe.go",

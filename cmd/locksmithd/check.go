@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"strings"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -24,29 +27,63 @@ func newCheckCommand(environ []string) *cobra.Command {
 		Use:   "check",
 		Short: "Show what the agent would do now, and change nothing",
 		Long: `check runs the triggers, windows, blockers and health checks once, asks the store for slots, and
-prints each result. The exit code is 0 whatever the results are, and 1 if a setting is invalid.`,
-	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
-		if loaded.Config.Strategy == config.StrategyOff {
-			fmt.Fprintln(cmd.OutOrStdout(), "strategy   off: nothing will reboot this machine")
-			return nil
+prints each result. The exit code is 0 whatever the results are, and 1 if a setting is invalid.
+
+The running agent does this, with its settings and in its sandbox. If there is none, if this user may not
+ask it, or if a flag or a variable gives a setting, check does it itself. The line "agent" says which.`,
+	}, environ, func(cmd *cobra.Command, in config.Input) error {
+		if in.HasOverrides() {
+			return checkHere(cmd, in, "a flag or a variable gives a setting")
 		}
-		p, err := newAgentSetup(&loaded.Config, slog.New(slog.DiscardHandler))
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout+reloadTimeout)
 		defer cancel()
-		p.check(ctx, cmd.OutOrStdout())
-		return nil
+		switch report, err := control.Check(ctx, environ); {
+		case err == nil:
+			return printReport(cmd, report)
+		case !errors.Is(err, control.ErrNoAgent):
+			return fmt.Errorf("locksmithd: %w; see: systemctl status locksmithd", err)
+		case errors.Is(err, fs.ErrPermission):
+			return checkHere(cmd, in, "only root may ask it")
+		}
+		return checkHere(cmd, in, "none listens in "+control.DefaultDir)
 	})
+}
+
+// checkHere runs the checks in this process. why says why the agent does not.
+func checkHere(cmd *cobra.Command, in config.Input, why string) error {
+	loaded, err := config.Load(in)
+	if err != nil {
+		return err
+	}
+	say := sayTo(cmd.OutOrStdout())
+	if loaded.Config.Strategy == config.StrategyOff {
+		say("strategy", "off: nothing will reboot this machine")
+		return nil
+	}
+	p, err := newAgentSetup(&loaded.Config, discardLog(), nil)
+	if err != nil {
+		return err
+	}
+	defer p.store.close()
+	say("agent", "not asked: %s. These checks run outside its sandbox, and its settings may differ", why)
+	p.check(cmd.Context(), cmd.OutOrStdout())
+	return nil
+}
+
+func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// sayTo returns a function that writes one result as a line.
+func sayTo(out io.Writer) func(what, format string, args ...any) {
+	return func(what, format string, args ...any) {
+		fmt.Fprintf(out, "%-10s %s\n", what, line.Of(fmt.Sprintf(format, args...), maxLine))
+	}
 }
 
 // check writes one line for each result.
 func (p *agentSetup) check(ctx context.Context, out io.Writer) {
-	c := p.Settings
-	say := func(what, format string, args ...any) {
-		fmt.Fprintf(out, "%-10s %s\n", what, line.Of(fmt.Sprintf(format, args...), maxLine))
-	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	c, say := p.Settings, sayTo(out)
 	bootID, err := p.host.BootID(ctx)
 	if err != nil {
 		bootID = "unknown: " + err.Error()
@@ -62,7 +99,7 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 		say("wanted", "no")
 	}
 	say("window", "%s", p.Schedule.At(time.Now(), time.Time{}).Why)
-	blocks := p.host.Blocks(ctx)
+	blocks := p.Machine.Blocks(ctx)
 	for _, b := range blocks {
 		say("blocked", "%s", b)
 	}

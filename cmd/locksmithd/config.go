@@ -9,17 +9,11 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 )
 
-// withSettings lets a command run with the settings. It adds --config, --set, and a flag for each common setting.
-func withSettings(cmd *cobra.Command, environ []string, run func(*cobra.Command, *config.Loaded) error) *cobra.Command {
+// withSettings lets a command run with the sources of the settings. It adds --config, --set, and a flag for each common setting.
+func withSettings(cmd *cobra.Command, environ []string, run func(*cobra.Command, config.Input) error) *cobra.Command {
 	in, f := config.Input{Environ: environ}, cmd.Flags()
 	cmd.Args = cobra.NoArgs
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		loaded, err := config.Load(in)
-		if err != nil {
-			return err
-		}
-		return run(cmd, loaded)
-	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return run(cmd, in) }
 	f.SortFlags = false
 	set := func(setting, value, origin string) error {
 		in.Flags = append(in.Flags, config.Override{Setting: setting, Value: value, Origin: origin})
@@ -54,7 +48,11 @@ flag. There, write a list as a,b or [a, b]; a command is split at spaces.`,
 		Example: `  locksmithd config
   locksmithd config --output json
   locksmithd config --config new.yaml    # check a file`,
-	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
+	}, environ, func(cmd *cobra.Command, in config.Input) error {
+		loaded, err := config.Load(in)
+		if err != nil {
+			return err
+		}
 		for _, warning := range loaded.Warnings {
 			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", warning)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -76,7 +75,7 @@ func TestQuorumWithoutASlot(t *testing.T) {
 	c.Strategy, c.Machine.ID, c.Store.Endpoints = config.StrategyReboot, "m1", []string{coorddtest.Start(t)}
 	for _, quorum := range []bool{true, false} {
 		c.Blockers = config.Blockers{Quorum: quorum, Timeout: time.Minute}
-		p, err := newAgentSetup(&c, slog.New(slog.DiscardHandler))
+		p, err := newAgentSetup(&c, discardLog(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,12 +26,14 @@ next machine reboots. A machine that does not return, or is not healthy, keeps i
 
 Settings come from /etc/locksmith/locksmithd.yaml and its drop-ins, CoreOS's and Flatcar's
 update.conf, the environment and the command line. Later ones override earlier ones. An invalid
-setting stops the agent at the start.
+setting stops the agent at the start. Later the agent follows changes of the files: by itself, and at
+once after SIGHUP. While they are invalid it keeps the last valid settings and begins no reboot.
 
 The names of coordctl's flags work too: --cacert, --cert and --key.
 
   locksmithd config   shows all settings and where each comes from
   locksmithd check    shows what the agent would do now
+  locksmithd reload   makes the agent read its settings now
 
 SIGTERM ends the agent. It keeps a slot that the machine holds, but leaves the queue.
 
@@ -44,7 +46,11 @@ Exit codes:
 		Version:       build.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
-	}, environ, func(cmd *cobra.Command, loaded *config.Loaded) error {
+	}, environ, func(cmd *cobra.Command, in config.Input) error {
+		loaded, err := config.Load(in)
+		if err != nil {
+			return err
+		}
 		log, err := newLog(cmd.ErrOrStderr(), logFormat)
 		if err != nil {
 			return err
@@ -52,13 +58,13 @@ Exit codes:
 		for _, warning := range loaded.Warnings {
 			log.Warn(warning)
 		}
-		return run(cmd.Context(), &loaded.Config, log)
+		return run(cmd.Context(), in, &loaded.Config, log)
 	})
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("locksmithd: %w; see %s --help", err, cmd.CommandPath())
 	})
 	cmd.Flags().StringVar(&logFormat, "log-format", "text", "text or json; has no effect if the output goes to the journal")
-	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ))
+	cmd.AddCommand(newConfigCommand(environ), newCheckCommand(environ), newReloadCommand(environ))
 	environment.AddAliases(cmd)
 	manpages.AddCommand(cmd)
 	return cmd

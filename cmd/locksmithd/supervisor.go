@@ -48,6 +48,13 @@ func (s *supervisor) report(status slots.Status, within time.Duration) {
 	notify(lines...)
 }
 
+// last returns the status that the agent reported last.
+func (s *supervisor) last() slots.Status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.status
+}
+
 func describe(s slots.Status) string {
 	text := s.State
 	if s.Wanted != "" {

@@ -71,6 +71,9 @@ type Config struct {
 
 	// Changed, if not nil, signals that Machine.Wanted may have a new answer.
 	Changed <-chan struct{}
+	// Latest, if not nil, returns the configuration for the next step, see reload.go. inUse is the group that the agent
+	// uses now: its client must stay open.
+	Latest func(inUse *slots.Group) *Config
 	// OnStatus, if not nil, gets the status before each step and each sleep. Unless the agent
 	// hangs, it calls Tell again within the given time.
 	OnStatus func(s slots.Status, within time.Duration)
@@ -132,8 +135,12 @@ const sessionTTLSeconds = 60
 // New returns an agent in state Starting.
 func New(c Config) *Agent {
 	a := &Agent{Config: c, warned: map[string]string{}}
-	a.waiter = slots.Waiter{Group: c.Group, Foreign: a.foreignInQueue, Options: &recipes.SessionOptions{TTLSeconds: sessionTTLSeconds, Identity: c.Self.ID}}
+	a.waiter = a.newWaiter()
 	return a
+}
+
+func (a *Agent) newWaiter() slots.Waiter {
+	return slots.Waiter{Group: a.Group, Foreign: a.foreignInQueue, Options: &recipes.SessionOptions{TTLSeconds: sessionTTLSeconds, Identity: a.Self.ID}}
 }
 
 // State returns the current state.

@@ -20,6 +20,7 @@ var errCancelled = errors.New("somebody has cancelled the reboot with shutdown -
 // brakes checks what operators stop a reboot with: the window, shutdown -c and the pause. It returns nil if none
 // of them does. It is quick, so it also runs before each program of the drain, and last before the agent asks logind.
 func (a *Agent) brakes(ctx context.Context, now time.Time) (*stop, error) {
+	a.refresh()
 	if !a.isOpen(now) {
 		return &stop{Idle, errors.New(windowClosed)}, nil
 	}

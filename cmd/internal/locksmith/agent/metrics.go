@@ -20,6 +20,8 @@ type Metrics struct {
 	failures    prometheus.Counter
 	lastContact prometheus.Gauge
 	taken       atomic.Int64 // when the slot was taken, in ns since 1970; 0: no slot
+
+	schedule atomic.Pointer[window.Schedule] // of the current settings
 }
 
 // NewMetrics registers the metrics of one agent.
@@ -44,10 +46,11 @@ func NewMetrics(r prometheus.Registerer, schedule *window.Schedule) *Metrics {
 			Name: "locksmithd_step_failures_total", Help: "Steps that failed and were retried.",
 		}),
 	}
+	m.schedule.Store(schedule)
 	in.NewGaugeFunc(gauge("locksmithd_slot_held_seconds",
 		"Time since this agent learned that its machine holds a slot; 0 without a slot."), m.heldSeconds)
 	in.NewGaugeFunc(gauge("locksmithd_window_open", "Whether windows and blackouts let this machine start a reboot: 1 or 0."), func() float64 {
-		return number(schedule.At(time.Now(), time.Time{}).Open)
+		return number(m.schedule.Load().At(time.Now(), time.Time{}).Open)
 	})
 	for s := range states {
 		m.state.WithLabelValues(State(s).String()).Set(0)

@@ -24,6 +24,11 @@ func (a *Agent) Run(ctx context.Context) {
 	retry := minBackoff
 	for !a.over && ctx.Err() == nil {
 		a.notifyStatus(a.stepTimeout())
+		if a.reload(ctx, time.Now()) {
+			stop()
+			changed = nil
+			continue
+		}
 		was, lastError := a.state, a.stepError
 		idle, err := a.Step(ctx, time.Now())
 		if ctx.Err() != nil {

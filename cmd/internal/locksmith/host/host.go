@@ -34,7 +34,7 @@ type Host struct {
 	// commands do not signal changes.
 	Changed chan struct{}
 
-	engine      updateEngine
+	engine      *updateEngine
 	needrestart needrestart
 	leaving     bool // logind's last answer was that a shutdown is in progress
 }
@@ -56,7 +56,7 @@ func New(c *config.Config, store *clientv3.Client, state StateDir, log *slog.Log
 	f.If(c.Blockers.Quorum && store == nil, "blockers.quorum", "there is no store to ask")
 	needs("reboot.command", c.Reboot.Command...)
 	h := &Host{Settings: c, Store: store, StateDir: state, Log: log, Changed: make(chan struct{}, 1)}
-	h.engine = updateEngine{changed: h.Changed, log: log, signals: make(chan signal, maxQueuedSignals)}
+	h.engine = &updateEngine{changed: h.Changed, log: log, signals: make(chan signal, maxQueuedSignals)}
 	h.needrestart.log = log
 	return h, errors.Join(f...)
 }

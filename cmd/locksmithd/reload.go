@@ -1,0 +1,202 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/cmd/internal/locksmith/host"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const (
+	// settleTime is how long changed files must stay the same before the agent uses them unasked. A file that is being
+	// written may be valid, and lack its windows.
+	settleTime = time.Second
+	// retryTime is how long the agent waits before it tries settings again that are valid but did not work.
+	retryTime = 15 * time.Second
+	// reloadTimeout is below the time that systemd gives a reload.
+	reloadTimeout = time.Minute
+)
+
+func newReloadCommand(environ []string) *cobra.Command {
+	return &cobra.Command{
+		Use:   "reload",
+		Short: "Make the running agent read its settings now",
+		Long: `reload makes the running agent read its settings now; 'systemctl reload locksmithd' runs it. If they are
+invalid it says why and exits with 1. The agent then keeps its last valid settings, and begins no
+reboot: it could not start after it.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, cancel := context.WithTimeout(cmd.Context(), reloadTimeout)
+			defer cancel()
+			report, err := control.Reload(ctx, environ)
+			if err != nil {
+				return fmt.Errorf("locksmithd: %w; run this as root, and see: systemctl status locksmithd", err)
+			}
+			return printReport(cmd, report)
+		},
+	}
+}
+
+// reloader keeps the setup of the agent up to date with its files. It may be used concurrently.
+type reloader struct {
+	input config.Input
+	log   *slog.Logger
+	// serve adapts what runs beside the agent to a setup. It is called with mu held.
+	serve func(*agentSetup) error
+
+	current atomic.Pointer[agentSetup] // of the last valid settings
+
+	mu      sync.Mutex
+	seen    reading   // what the files said last
+	triedAt time.Time // when seen was last tried
+	invalid error     // why current is not the setup of seen; nil: it is
+	retired []*store  // of earlier setups; the agent may still have a slot there
+}
+
+// reading is the result of reading all settings once.
+type reading struct {
+	config   config.Config
+	login    login
+	warnings []string
+	err      error
+}
+
+func read(in config.Input) reading {
+	loaded, err := config.Load(in)
+	if err != nil {
+		return reading{err: err}
+	}
+	r := reading{config: loaded.Config, warnings: loaded.Warnings}
+	r.login, r.err = loginOf(&r.config)
+	return r
+}
+
+func (r *reading) equal(other *reading) bool {
+	return fmt.Sprint(r.err) == fmt.Sprint(other.err) && reflect.DeepEqual(r.config, other.config) && reflect.DeepEqual(r.login, other.login)
+}
+
+// reload applies the files now. It returns why they are invalid.
+func (r *reloader) reload() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := read(r.input); r.invalid != nil || !now.equal(&r.seen) {
+		r.try(now)
+	}
+	return r.invalid
+}
+
+// refresh applies the files if they have changed and are at rest. It returns the setup to use, and why that is not
+// the one of the files.
+func (r *reloader) refresh() (*agentSetup, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := read(r.input)
+	if !now.equal(&r.seen) {
+		time.Sleep(settleTime)
+		if again := read(r.input); !again.equal(&now) {
+			return r.current.Load(), fmt.Errorf("the files have changed twice within %v", settleTime)
+		}
+		r.try(now)
+	} else if r.invalid != nil && time.Since(r.triedAt) >= retryTime {
+		r.try(now)
+	}
+	return r.current.Load(), r.invalid
+}
+
+func (r *reloader) try(now reading) {
+	err := now.err
+	if err == nil {
+		err = r.apply(&now.config)
+	}
+	switch {
+	case err == nil:
+		p := r.current.Load()
+		for _, warning := range slices.Concat(now.warnings, missingPrograms(p.Settings)) {
+			p.Log.Warn(warning)
+		}
+		p.Log.Info("reloaded the settings")
+	case fmt.Sprint(r.invalid) != err.Error():
+		r.current.Load().Log.Error("the new settings are invalid; keeping the last valid ones, and beginning no reboot", "error", err)
+	}
+	r.seen, r.triedAt, r.invalid = now, time.Now(), err
+	select {
+	case r.current.Load().host.Changed <- struct{}{}: // wakes the agent
+	default:
+	}
+}
+
+// apply makes c the current settings. After an error nothing has changed.
+func (r *reloader) apply(c *config.Config) error {
+	old := r.current.Load()
+	next, err := newAgentSetup(c, r.log, old)
+	if err != nil {
+		return err
+	}
+	unused := old.store
+	if err = r.serve(next); err == nil {
+		r.current.Store(next)
+	} else {
+		unused = next.store
+	}
+	if next.store != old.store {
+		r.retired = append(r.retired, unused)
+	}
+	return err
+}
+
+// latest is [agent.Config.Latest].
+func (r *reloader) latest(inUse *slots.Group) *agent.Config {
+	p, invalid := r.refresh()
+	r.closeRetired(inUse, p.store)
+	if invalid == nil {
+		return &p.Config
+	}
+	c, why := p.Config, whyInvalid(invalid)
+	c.Machine, c.Notes = blockedHost{p.host, why}, append(slices.Clone(c.Notes), why.String())
+	return &c
+}
+
+// closeRetired closes the clients of earlier settings, except those that the agent uses or is about to use.
+func (r *reloader) closeRetired(inUse *slots.Group, next *store) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.retired = slices.DeleteFunc(r.retired, func(s *store) bool {
+		if s == next || inUse != nil && s.group == inUse {
+			return false
+		}
+		s.close()
+		return true
+	})
+}
+
+// whyInvalid is the reason against a reboot with invalid settings. The agent would not start after it, so the machine
+// would keep its slot. And the invalid setting may be a blackout.
+func whyInvalid(err error) host.Reason {
+	text := line.Of(strings.ReplaceAll(err.Error(), "\n", "; "), maxLine/2)
+	return host.Reason{Blocker: "settings", Why: "the agent keeps its last valid settings and begins no reboot, because of: " + text}
+}
+
+// blockedHost is a host with one more reason against a reboot.
+type blockedHost struct {
+	*host.Host
+	why host.Reason
+}
+
+// Blocks returns that reason, and those of the blockers.
+func (h blockedHost) Blocks(ctx context.Context) []host.Reason {
+	return append([]host.Reason{h.why}, h.Host.Blocks(ctx)...)
+}

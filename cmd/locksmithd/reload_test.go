@@ -1,0 +1,276 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/coordd/local"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const freeze = "blackouts: [{from: 2000-01-01, to: 2200-01-01, reason: the freeze}]\n"
+
+// following is a running agent whose settings a test changes. DIR in them is a directory of its own.
+type following struct {
+	*process
+	dir, endpoint string
+	store         string // the agent's line of settings for the store
+}
+
+// follow starts an agent. prepare may be nil.
+func follow(t *testing.T, settings string, prepare func(*following)) *following {
+	t.Helper()
+	t.Parallel()
+	dir, err := os.MkdirTemp("", "agent") // the path of a socket must be short
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	f := &following{process: &process{T: t}, dir: dir, endpoint: coorddtest.Start(t)}
+	f.store = "store: {endpoints: ['" + f.endpoint + "']}\n"
+	if prepare != nil {
+		prepare(f)
+	}
+	f.set(settings)
+	f.process = start(t, []string{"RUNTIME_DIRECTORY=" + dir, "ONLY_IN=the agent"},
+		"--config="+dir+"/own.yaml", "--sentinel-file="+dir+"/wanted", "--reboot-command=touch "+dir+"/rebooted")
+	f.logs("msg=started")
+	return f
+}
+
+func (f *following) write(name, text string) {
+	f.Helper()
+	path := filepath.Join(f.dir, name)
+	if err := errors.Join(os.WriteFile(path+".new", []byte(text), 0o600), os.Rename(path+".new", path)); err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *following) set(settings string) {
+	f.write("own.yaml", f.store+strings.ReplaceAll(settings, "DIR", f.dir))
+}
+
+func (f *following) has(name string) bool {
+	_, err := os.Stat(filepath.Join(f.dir, name))
+	return err == nil
+}
+
+func (f *following) await(what string, is func() bool) {
+	f.Helper()
+	for end := time.Now().Add(45 * time.Second); !is(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			f.Fatalf("waited in vain for %s:\n%s", what, f.stderr)
+		}
+	}
+}
+
+func (f *following) logs(text string) {
+	f.Helper()
+	f.await(text, func() bool { return strings.Contains(f.stderr.String(), text) })
+}
+
+func (f *following) environ() []string { return []string{"RUNTIME_DIRECTORY=" + f.dir} }
+
+// command runs another locksmithd on the machine.
+func (f *following) command(args ...string) (string, error) {
+	var out strings.Builder
+	cmd := newCommand(f.environ())
+	cmd.SetArgs(args)
+	cmd.SetOut(&out)
+	err := cmd.ExecuteContext(f.Context())
+	return out.String(), err
+}
+
+func (f *following) reload(settings string) {
+	f.Helper()
+	f.set(settings)
+	if _, err := f.command("reload"); err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *following) group(name string) *slots.Group {
+	f.Helper()
+	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{f.endpoint}})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Cleanup(func() { client.Close() })
+	g, err := slots.NewGroup(client, slots.DefaultPrefix, name)
+	if err != nil {
+		f.Fatal(err)
+	}
+	return g
+}
+
+// awaitState waits until a group has so many holders and so many machines in its queue.
+func (f *following) awaitState(group string, holders, waiting int) {
+	f.Helper()
+	g := f.group(group)
+	f.await(fmt.Sprintf("%d holders and %d waiting in %s", holders, waiting, group), func() bool {
+		s, err := g.State(f.Context())
+		return err == nil && len(s.Holders) == holders && s.Waiting == waiting
+	})
+}
+
+// slowDrain has a hook that lasts until the file drained exists.
+const slowDrain = `hooks:
+  before: [[/bin/sh, -c, "touch DIR/draining; until [ -e DIR/drained ]; do sleep 0.05; done"]]
+  after: [[touch, DIR/undrained]]
+`
+
+func (f *following) beginDrain() {
+	f.write("wanted", "")
+	f.await("the drain", func() bool { return f.has("draining") })
+}
+
+func TestNewBlackoutStopsADrainedMachine(t *testing.T) {
+	f := follow(t, slowDrain, nil)
+	f.beginDrain()
+	f.set(slowDrain + freeze) // nobody tells the agent
+	f.write("drained", "")
+	f.logs("state=closed")
+	f.awaitState("default", 0, 0)
+	if f.has("rebooted") || !f.has("undrained") {
+		t.Errorf("rebooted: %t, undrained: %t; want only the second", f.has("rebooted"), f.has("undrained"))
+	}
+	f.set(slowDrain)
+	f.await("the reboot after the blackout", func() bool { return f.has("rebooted") })
+}
+
+func TestInvalidSettings(t *testing.T) {
+	f := follow(t, freeze, nil)
+	for settings, want := range map[string]string{
+		"blackouts: [{from: soon}]\n":                      "own.yaml:2: blackouts[0].from",
+		"triggers: {sentinel_command: [/no/such/check]}\n": "triggers.sentinel_command",
+	} {
+		f.set(settings)
+		if _, err := f.command("reload"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("reload: %v, want an error with %q", err, want)
+		}
+		if out, err := f.command("check"); err == nil || !strings.Contains(out, "the freeze") || !strings.Contains(out, want) {
+			t.Errorf("check: %v, want an error, the old blackout and %q in:\n%s", err, want, out)
+		}
+	}
+	f.reload("")
+	f.set("windows: never\n")
+	f.write("wanted", "")
+	f.logs("state=blocked")
+	if f.has("rebooted") {
+		t.Error("the machine has rebooted, and its agent could not start")
+	}
+	f.set("")
+	f.await("the reboot after the correction", func() bool { return f.has("rebooted") })
+}
+
+func TestChangedGroupLosesNoSlot(t *testing.T) {
+	f := follow(t, slowDrain, func(f *following) {
+		if _, err := f.group("db").Acquire(f.Context(), slots.Record{ID: "twin"}); err != nil {
+			f.Fatal(err)
+		}
+	})
+	f.beginDrain()
+	f.reload(slowDrain + "machine: {group: db}\n")
+	f.awaitState("default", 1, 0)
+	f.write("drained", "")
+	f.awaitState("db", 1, 1)
+	f.awaitState("default", 0, 0)
+	if f.has("rebooted") || !f.has("undrained") {
+		t.Errorf("rebooted: %t, undrained: %t; want only the second", f.has("rebooted"), f.has("undrained"))
+	}
+	f.reload("machine: {group: web}\n")
+	f.awaitState("web", 1, 0)
+	f.awaitState("db", 1, 0)
+}
+
+func TestSlotFollowsNewEndpoints(t *testing.T) {
+	var old *local.Proxy
+	f := follow(t, slowDrain, func(f *following) {
+		var err error
+		if old, err = local.StartProxy(strings.TrimPrefix(f.endpoint, "http://")); err != nil {
+			f.Fatal(err)
+		}
+		f.Cleanup(old.Close)
+		f.store = "store: {endpoints: ['http://" + old.Address() + "']}\n"
+	})
+	f.beginDrain()
+	f.store = "store: {endpoints: ['" + f.endpoint + "']}\n"
+	f.reload(slowDrain)
+	f.write("drained", "")
+	f.await("the reboot", func() bool { return f.has("rebooted") })
+	if f.has("undrained") {
+		t.Error("the machine gave up its slot, though the store is the same")
+	}
+}
+
+func TestHangupMovesMetricsAndEndsAgent(t *testing.T) {
+	f := follow(t, "", nil)
+	ports, err := local.TakePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.set(fmt.Sprintf("%smetrics: {listen: '127.0.0.1:%d'}\n", freeze, ports[0]))
+	if err := f.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	f.scrape(fmt.Sprintf("http://127.0.0.1:%d/metrics", ports[0]), `\nlocksmithd_window_open 0\n`)
+	f.set("strategy: 'off'\n")
+	f.exits(0, "msg=ended")
+}
+
+func TestCheckRunsInTheAgent(t *testing.T) {
+	f := follow(t, `blockers: {commands: [[/bin/sh, -c, "echo run by $ONLY_IN; exit 1"]]}`+"\n", nil)
+	if out, err := f.command("check"); err != nil || !strings.Contains(out, "run by the agent") || !strings.Contains(out, "one (m1)") {
+		t.Errorf("check: %v, want the agent's environment and flags in:\n%s", err, out)
+	}
+	out, err := f.command("check", "--config", f.dir+"/own.yaml", "--machine-id=m2", "--set=blockers.inhibitors=false", "--set=blockers.users.block=false", "--set=health.boot_complete=false")
+	if err != nil || !strings.Contains(out, "outside its sandbox") || strings.Contains(out, "run by the agent") {
+		t.Errorf("check with flags: %v, want results of its own, and a note, in:\n%s", err, out)
+	}
+}
+
+func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
+	f := follow(t, "", func(f *following) {
+		f.store = "store: {endpoints: ['" + f.endpoint + "'], username: machines, password: sesame}\n"
+	})
+	s, err := control.Find(t.Context(), config.Input{Environ: f.environ(), Root: t.TempDir()})
+	if err != nil || s.Password != "sesame" || s.Machine.ID != "m1" {
+		t.Errorf("Find returned %+v, %v; want the password and the id from the agent's flags", s, err)
+	}
+	if info, err := os.Stat(filepath.Join(f.dir, control.PrivateSocket)); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the private socket is %v, %v; want mode 0600", info, err)
+	}
+	public := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(f.dir, control.PublicSocket))
+	}}}
+	defer public.CloseIdleConnections()
+	for route, want := range map[string]string{"GET /settings": "machines", "POST /check": "not found", "POST /reload": "not found"} {
+		method, path, _ := strings.Cut(route, " ")
+		request, err := http.NewRequestWithContext(t.Context(), method, "http://locksmithd"+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response, err := public.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(response.Body)
+		response.Body.Close()
+		if err != nil || !strings.Contains(string(body), want) || strings.Contains(string(body), "sesame") {
+			t.Errorf("%s: %s, %v; want %q and no password", route, body, err, want)
+		}
+	}
+}
