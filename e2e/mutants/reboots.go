@@ -6,7 +6,7 @@ var agentModel = test{unitTest, "./cmd/internal/locksmith/agent", "TestExplore"}
 var reboots = []mutant{
 	mutate("slots/newcomers-unseen", "a grant ignores a slot that was granted meanwhile",
 		test{unitTest, "./locksmith/slots", "TestGrantNeedsCurrentState"},
-		edit{"locksmith/slots/acquire.go", `	t.require(g.noGrantSince(v))
+		edit{"locksmith/slots/acquire.go", `	t.requireCurrent(v)
 `, ``}),
 	mutate("slots/old-fence-writes", "the previous owner of a slot changes the new owner's record",
 		test{unitTest, "./locksmith/slots", "TestSlots"},
@@ -16,7 +16,7 @@ var reboots = []mutant{
 		edit{"locksmith/slots/store.go", `t.class == releaseWrite &&`, `false &&`}),
 	mutate("slots/two-members", "two members of the store may reboot at the same time",
 		test{unitTest, "./locksmith/slots", "TestTurn"},
-		edit{"locksmith/slots/rules.go", `		if h.Member != "" && !isSame {`, `		if h.Member == "" && !isSame {`}),
+		edit{"locksmith/slots/rules.go", `		case h.Member == want.Member && isHere:`, `		case h.Member != want.Member || isHere:`}),
 	mutate("agent/slot-not-looked-at", "the machine reboots although an operator has just released its slot", agentModel,
 		edit{"cmd/internal/locksmith/agent/reboot.go", `		_, err := a.slot.Verify(ctx)`, `		var err error`}),
 	mutate("agent/restart-is-return", "a restart of the agent counts as a reboot of the machine",

@@ -357,6 +357,8 @@ func testMetrics(t *testing.T, h *Handler) {
 		`locksmith_fleetlock_requests_total{operation="pre-reboot",result="ok"} 1`,
 		`locksmith_fleetlock_requests_total{operation="pre-reboot",result="unknown_group"} 1`,
 		`locksmith_fleetlock_requests_total{operation="unknown",result="not_found"} 1`,
+		`locksmith_machines_missing{group="default"} 0`,
+		`locksmith_machines_missing{group="workers"} 0`,
 		`locksmith_slots_failed{group="default"} 0`,
 		`locksmith_slots_failed{group="workers"} 1`,
 		`locksmith_slots_held{group="default"} 0`,

@@ -10,7 +10,7 @@ import (
 )
 
 // AcquireInTurn is [Group.Acquire] for a machine in the queue. It also checks
-// that it is the machine's turn, see [Rules.Turn], and removes the machine from
+// that it is the machine's turn, see [Snapshot.Turns], and removes the machine from
 // the queue in the transaction that grants the slot. It returns [ErrNotQueued]
 // if the machine is not in the queue. Before it refuses, it releases slots that
 // the group's dead-holder policy ends.
@@ -32,11 +32,11 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 		return nil, err
 	}
 	want.Group, want.Phase, want.PhaseSince, want.Fence = g.group, Held, now.UTC(), 0
-	t := g.begin(ctx, "acquire for "+want.ID)
+	t, d := g.begin(ctx, "acquire for "+want.ID), &decision{group: g, want: want, now: now, inTurn: inTurn}
 	for {
 		var held *Record
 		err := t.change(func() (ops []clientv3.Op, err error) {
-			held, ops, err = g.decide(t, want, now, inTurn)
+			held, ops, err = g.decide(t, d)
 			return ops, err
 		})
 		if err != nil {
@@ -51,57 +51,42 @@ func (g *Group) acquire(ctx context.Context, want Record, now time.Time, inTurn 
 
 // decide returns the record of the machine's slot, and the writes that grant it if it is new. If the machine
 // gets no slot, but a dead holder can be released, decide returns only the writes for that.
-func (g *Group) decide(t *operation, want Record, now time.Time, inTurn bool) (held *Record, ops []clientv3.Op, err error) {
+func (g *Group) decide(t *operation, d *decision) (held *Record, ops []clientv3.Op, err error) {
+	var position int64 // in the queue; 0: the machine is not there
 	var ahead []clientv3.Op
-	if inTurn {
-		if ahead, err = g.ahead(t, want); err != nil {
-			return nil, nil, err
-		}
-	}
-	v, err := t.view(g.allHolders(), ahead...)
-	if err != nil {
-		return nil, nil, err
-	}
-	if ahead != nil { // the machine is in the queue
-		ops = append(ops, clientv3.OpDelete(g.queueKey(want)))
-	}
-	if r, holds := HolderOf(v.group(g.group).Holders, want.ID); holds {
-		return &r, ops, nil
-	}
-	if inTurn && ahead == nil {
-		return nil, nil, t.wrap(ErrNotQueued)
-	}
-	if refused := g.refuses(v, want, now, inTurn); refused != nil {
-		ops, err = g.releaseDead(t, v, now)
+	if d.inTurn {
+		entry, err := t.get(g.queueKey(d.want))
 		if err != nil {
 			return nil, nil, err
 		}
-		if ops == nil || g.dryRun {
-			return nil, nil, refused
-		}
-		return nil, ops, nil
+		position = entry.GetCreateRevision()
 	}
-	t.require(g.noGrantSince(v))
-	return &want, append(g.grants(want), ops...), nil
-}
-
-// refuses returns why want gets no slot now. In turn, v has the machines ahead in the queue.
-func (g *Group) refuses(v *Snapshot, want Record, now time.Time, inTurn bool) error {
-	own, rules := v.group(g.group), v.Rules(g.group)
-	rules.Standing.Returned = g.skew.correct(own, now)
-	if !inTurn {
-		return rules.Refuses(v.Holders(), want)
+	if position != 0 {
+		ahead, ops = g.ahead(d.want, position, firstAhead), []clientv3.Op{clientv3.OpDelete(g.queueKey(d.want))}
 	}
-	if err := rules.Turn(v.Holders(), own.Queue, want, now); err != nil || !v.more {
-		return err
+	v, err := d.view(t, ahead...)
+	if err != nil {
+		return nil, nil, err
 	}
-	return refuse(RefusedQueue, "more than %d machines are ahead in the queue", len(own.Queue))
-}
-
-// noGrantSince is the condition that no group has granted a slot since v was read. Holders that
-// left since then only free slots.
-func (g *Group) noGrantSince(v *Snapshot) clientv3.Cmp {
-	return clientv3.Compare(clientv3.CreateRevision(g.allHolders()), "<", v.Revision+1).WithPrefix()
+	if r, holds := HolderOf(v.group(g.group).Holders, d.want.ID); holds {
+		return &r, ops, nil
+	}
+	if d.inTurn && position == 0 {
+		return nil, nil, t.wrap(ErrNotQueued)
+	}
+	refused, err := d.refuses(t, v, position)
+	if err != nil {
+		return nil, nil, err
+	}
+	if refused == nil {
+		t.requireCurrent(v)
+		return &d.want, append(g.grants(d.want), ops...), nil
+	}
+	ops, err = g.releaseDead(t, v, d.now)
+	if err == nil && (ops == nil || g.dryRun) {
+		return nil, nil, refused
+	}
+	return nil, ops, err
 }
 
 func (g *Group) grants(want Record) []clientv3.Op {

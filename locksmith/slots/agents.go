@@ -1,12 +1,16 @@
 package slots
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/url"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Status is what a machine's agent reports. Its key has the agent's lease: a machine
@@ -27,6 +31,17 @@ type Status struct {
 	Opens    time.Time `json:"opens,omitzero"`    // when its next window opens, zero when one is open or none is needed
 	Notes    []string  `json:"notes,omitempty"`   // what an operator should know, also while no reboot is requested
 	Version  string    `json:"version,omitempty"` // of the agent
+
+	Kernel string `json:"kernel,omitempty"` // its release, as 'uname -r' prints it
+	OS     string `json:"os,omitempty"`     // name and release of the operating system
+	// PreviousBoot is the boot id before this one, if the agent knows it. By it the list recognizes a machine that has
+	// rebooted with another name or group.
+	PreviousBoot string `json:"previous_boot,omitempty"`
+	// Listing is set by Report. An agent of an earlier release lacks it: that agent waits for neither missing machines, nor
+	// restarts, nor canaries outside the queue.
+	Listing bool `json:"listing,omitempty"`
+	// Undecided says that the agent does not know yet whether a reboot is requested. Report then keeps what the list says.
+	Undecided bool `json:"-"`
 }
 
 // Record returns the machine as the rules see it.
@@ -40,12 +55,14 @@ func DecodeStatus(kv *mvccpb.KeyValue) (s Status, err error) {
 	return s, err
 }
 
-func (g *Group) agentKey(id string) string {
-	return g.prefix + agents + url.QueryEscape(g.group) + "/" + url.QueryEscape(id)
+func (g *Group) agentKey(id string) string { return g.keysOf(agents) + url.QueryEscape(id) }
+
+func (g *Group) cloneKey(id, hostname string) string {
+	return g.agentKey(id) + "/" + url.QueryEscape(hostname)
 }
 
-// Report publishes the status of the machine until the lease ends. It returns
-// rpctypes.ErrLeaseNotFound if the lease has ended.
+// Report publishes the status of the machine until the lease ends, and brings its entry in the list of machines up to date.
+// It writes only what has changed. It returns rpctypes.ErrLeaseNotFound if the lease has ended.
 //
 // Cloned machines can share a machine id. Report tells them apart by host name: the
 // second machine gets a separate key below the key of the first.
@@ -53,19 +70,73 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 	if err := checkName("machine id", s.ID); err != nil {
 		return err
 	}
-	s.Group = g.group
-	first := g.agentKey(s.ID)
-	second := first + "/" + url.QueryEscape(s.Hostname)
+	s.Group, s.Listing = g.group, true
 	t := g.begin(ctx, "report status of "+s.ID)
-	return t.change(func() ([]clientv3.Op, error) {
-		there, err := t.get(first)
-		if there != nil && there.Lease != int64(lease) {
-			if r, err := DecodeStatus(there); err == nil && r.Hostname != s.Hostname {
-				return []clientv3.Op{putJSON(second, s, clientv3.WithLease(lease))}, nil
-			}
-		}
-		return []clientv3.Op{clientv3.OpDelete(second), putJSON(first, s, clientv3.WithLease(lease))}, err
+	var status []clientv3.Op
+	err := t.change(func() (ops []clientv3.Op, err error) {
+		status, ops, err = g.reports(t, lease, s)
+		return append(ops, status...), err
 	})
+	if coordv1.LacksSpace(err) && len(status) > 0 { // the status alone may fit; the monitor lists the machine when there is space
+		return t.change(func() (ops []clientv3.Op, err error) {
+			ops, _, err = g.reports(t, lease, s)
+			return ops, err
+		})
+	}
+	return err
+}
+
+// reports returns the writes of a status, and those that follow from it.
+func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status, lasting []clientv3.Op, err error) {
+	m := Machine{}.after(&s)
+	k, err := g.readMachine(t, &m)
+	if err != nil {
+		return nil, nil, err
+	}
+	hasRebooted, holds := k.entry.rebootedBy(&s), k.holds(&m)
+	if s.Undecided && s.Wanted == "" && !(hasRebooted && holds) { // with a slot, that holds back later stages
+		s.Wanted = k.entry.Wanted
+	}
+	lasting = g.listAlive(&k, &s, time.Now())
+	if hasRebooted && !holds && k.entry.Wanted != "" {
+		soak, err := g.beginSoak(t, &s)
+		if err != nil {
+			return nil, nil, err
+		}
+		lasting = append(lasting, soak...)
+	}
+	return g.putStatus(&k, lease, &s), lasting, nil
+}
+
+// beginSoak returns the writes for a machine that has had the reboot it wanted, but without a slot.
+func (g *Group) beginSoak(t *operation, s *Status) ([]clientv3.Op, error) {
+	terms, err := t.readTerms()
+	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged { // no machine gets a slot
+		return nil, nil
+	}
+	if err != nil || terms.Policy.SoakSeconds == 0 {
+		return nil, err
+	}
+	return []clientv3.Op{putJSON(g.standingKey(), terms.Standing.returnLate(s.Stage, cmp.Or(s.Since, time.Now().UTC())))}, nil
+}
+
+// putStatus returns the writes of a status: none if the store has it under this lease.
+func (g *Group) putStatus(k *machineKeys, lease clientv3.LeaseID, s *Status) (ops []clientv3.Op) {
+	key, stored := g.agentKey(s.ID), k.first
+	isTaken := false
+	if k.first != nil && k.first.Lease != int64(lease) {
+		other, err := DecodeStatus(k.first)
+		isTaken = err == nil && other.Hostname != s.Hostname
+	}
+	if isTaken {
+		key, stored = g.cloneKey(s.ID, s.Hostname), k.second
+	} else if k.second != nil {
+		ops = append(ops, clientv3.OpDelete(string(k.second.Key)))
+	}
+	if value := encodeJSON(s); stored.GetLease() != int64(lease) || string(stored.GetValue()) != value {
+		ops = append(ops, clientv3.OpPut(key, value, clientv3.WithLease(lease)))
+	}
+	return ops
 }
 
 // StatusOf reads the status of a machine, linearizably. alive is false without one.

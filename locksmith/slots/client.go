@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -54,13 +55,21 @@ func NewClient(c ClientConfig) (*clientv3.Client, error) {
 		DialTimeout:          c.Timeout,
 		DialKeepAliveTime:    5 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
-		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(addDialError), recipes.HedgeLogins(c.Endpoints)},
+		DialOptions:          []grpc.DialOption{grpc.WithChainUnaryInterceptor(addDialError), reconnectSoon(), recipes.HedgeLogins(c.Endpoints)},
 		Logger:               zap.NewNop(), // errors are returned; the default logger would print them as well
 	})
 	if err != nil {
 		return nil, fmt.Errorf("slots: open client of %s: %w", strings.Join(c.Endpoints, ","), err)
 	}
 	return client, nil
+}
+
+// reconnectSoon shortens gRPC's pause between attempts to connect. After an outage it would be two minutes, in which the
+// lease of a live agent expires.
+func reconnectSoon() grpc.DialOption {
+	pauses := backoff.DefaultConfig
+	pauses.MaxDelay = 10 * time.Second
+	return grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 20 * time.Second}) // gRPC's default
 }
 
 // TLS returns nil if no setting asks for TLS. CAFile alone verifies the server;

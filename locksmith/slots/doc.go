@@ -14,6 +14,10 @@
 //	<prefix>/queue/<group>/<rank>/<id>        {…,"phase":"waiting"}    with the lease of the machine's agent
 //	<prefix>/agents/<group>/<id>              {"state":"idle",…}       a [Status], with the same lease
 //	<prefix>/history/<group>/<time>-…         {"event":"granted",…}    an [Event]
+//	<prefix>/machines/<group>/<id>/<host>     {"kernel":…,"wanted":…}  a [Machine]; it has no lease
+//	<prefix>/missing/<group>/<id>/<host>      {…,"seen":…}             the machine is missing
+//	<prefix>/slots/missing/<group>            {"count_missing":true}   the rest of the group's policy
+//	<prefix>/monitor                          web-7                    who runs [Group.Monitor], with a lease
 //
 // Group and id are escaped as in a URL query, so that no name is a prefix of
 // another one's keys. The holder keys are the slots in use. There is no counter
@@ -25,7 +29,11 @@
 //
 // A grant is one transaction over all groups. It compares that the policies and
 // standings on which the decision is based are unchanged, and that no group has
-// granted a slot since. See [Rules] for the decision.
+// granted a slot since. [Snapshot.Turns] decides. The list of machines is read during
+// the call, and is not compared: a crash or a request after that is concurrent with the grant.
+//
+// Earlier releases do not read the last four kinds of key. They share the slots, but count
+// neither missing machines nor the restarts in other groups.
 //
 // Every change is a loop of three steps: read the state, decide, and commit on
 // the condition that every key that was read is unchanged. A commit without an answer is

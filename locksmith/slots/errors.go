@@ -3,6 +3,7 @@ package slots
 import (
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // Errors for errors.Is.
@@ -14,6 +15,8 @@ var (
 	ErrPhase     = errors.New("invalid phase change")        // the next phase must not follow the recorded one
 	ErrMax       = errors.New("limit is out of range")       // it must be from 0 to MaxSlots
 	ErrName      = errors.New("invalid name")                // of a group or a machine
+
+	ErrNotMissing = errors.New("machine is not missing") // so it cannot be forgotten
 )
 
 // DamagedError says that a value in the store cannot be read.
@@ -38,9 +41,10 @@ const (
 	RefusedPaused  Refusal = "paused"  // the group or the cluster is paused
 	RefusedCluster Refusal = "cluster" // all groups together have reached their limit
 	RefusedZone    Refusal = "zone"    // a zone limit is reached
-	RefusedMember  Refusal = "member"  // another member of the store holds a slot
+	RefusedMember  Refusal = "member"  // another member of the store is down
 	RefusedStage   Refusal = "stage"   // machines of an earlier stage go first, or the soak time is not over
 	RefusedQueue   Refusal = "queue"   // it is another machine's turn
+	RefusedBusy    Refusal = "busy"    // the machine would restart a unit and reboot at the same time
 )
 
 // RefusedError says why a machine cannot get a slot now.
@@ -50,7 +54,7 @@ type RefusedError struct {
 
 	// Only RefusedFull has the following fields.
 
-	Holders []*Record // of the group; they may be more than the limit
+	Holders []*Record // the machines of the group that are down, as in [Snapshot.Down]; they may be more than the limit
 	Max     int
 }
 
@@ -59,7 +63,8 @@ func refuse(kind Refusal, why string, args ...any) *RefusedError {
 }
 
 func (e *RefusedError) Error() string {
-	if e.Kind == RefusedFull {
+	isIndirect := func(r *Record) bool { return r.isAbsent() || r.Home != "" } // a number of slots would not explain it
+	if e.Kind == RefusedFull && !slices.ContainsFunc(e.Holders, isIndirect) {
 		return fmt.Sprintf("slots: %d held of at most %d: %v", len(e.Holders), e.Max, ErrFull)
 	}
 	return fmt.Sprintf("slots: %v: %s", ErrRefused, e.Why)

@@ -38,6 +38,9 @@ type GroupView struct {
 	Holders []Record // in ascending order of machine id
 	Queue   []Record // in queue order
 	Agents  []Status // of the machines that are alive, in key order
+
+	Machines []Machine              // the list, in key order
+	marks    map[string]missingMark // by the path of the machine
 }
 
 // Stops returns the damage that blocks all grants in a group, or nil. That is a damaged
@@ -55,7 +58,7 @@ func (s *Snapshot) Stops(group string) *DamagedError {
 // Rules returns the rules for grants in the group.
 func (s *Snapshot) Rules(group string) *Rules {
 	t := s.terms(group)
-	return &Rules{Cluster: s.Policy, ClusterStanding: s.Standing, Group: t.Policy, Standing: t.Standing}
+	return &Rules{Cluster: s.Policy, ClusterStanding: s.Standing, Group: t.Policy, Standing: t.Standing, homes: s.Groups}
 }
 
 // States returns the states of all groups, by name.
@@ -84,26 +87,35 @@ const (
 	queues         = "/queue/"
 	agents         = "/agents/"
 	histories      = "/history/"
+
+	missingPolicies = "/slots/missing/"
+	entries         = "/machines/"
+	missingMarks    = "/missing/"
 )
 
 const snapshotPage = 1000 // keys
 
 // Snapshot reads the whole fleet, whichever scope s is. It reads in pages, all at one revision.
 func (s *Scope) Snapshot(ctx context.Context) (*Snapshot, error) {
-	t := NewFleet(s.client, s.prefix).begin(ctx, "read fleet")
+	return s.begin(ctx, "read fleet").readParts(termsOfGroups, missingPolicies, holders, queues, agents, entries, missingMarks)
+}
+
+// readParts reads the terms of the cluster and some parts of the key space.
+func (t *operation) readParts(parts ...string) (*Snapshot, error) {
+	t = NewFleet(t.client, t.prefix).begin(t.ctx, t.what)
 	for {
-		if all, err := t.readPages(); !errors.Is(err, rpctypes.ErrCompacted) { // between two pages
+		if all, err := t.readPages(parts); !errors.Is(err, rpctypes.ErrCompacted) { // between two pages
 			return all, err
 		}
 	}
 }
 
-func (t *operation) readPages() (*Snapshot, error) {
+func (t *operation) readPages(parts []string) (*Snapshot, error) {
 	all, err := t.readSnapshot(t.gets()...)
 	if err != nil {
 		return nil, err
 	}
-	for _, part := range []string{termsOfGroups, holders, queues, agents} {
+	for _, part := range parts {
 		for from, end := t.prefix+part, clientv3.GetPrefixRangeEnd(t.prefix+part); ; {
 			page, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end),
 				clientv3.WithLimit(snapshotPage), clientv3.WithRev(all.Revision)))
@@ -128,7 +140,7 @@ func (t *operation) readSnapshot(ops ...clientv3.Op) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	seen := &Snapshot{Groups: map[string]*GroupView{}, Revision: revision, modified: 1}
+	seen := newSnapshot(revision)
 	for _, answer := range answers {
 		seen.add(t.prefix, answer)
 	}
@@ -137,6 +149,20 @@ func (t *operation) readSnapshot(ops ...clientv3.Op) (*Snapshot, error) {
 	}
 	seen.sort()
 	return seen, nil
+}
+
+func newSnapshot(revision int64) *Snapshot {
+	return &Snapshot{Groups: map[string]*GroupView{}, Revision: revision, modified: 1}
+}
+
+// readInto adds the answers of further reads to a snapshot, although they are of a later revision.
+func (t *operation) readInto(s *Snapshot, ops ...clientv3.Op) error {
+	answers, _, err := t.read(ops...)
+	for _, answer := range answers {
+		s.add(t.prefix, answer)
+	}
+	s.sort()
+	return err
 }
 
 // sort sorts holders by id, because old clients use a binary search. Their keys are
@@ -159,19 +185,19 @@ func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
 }
 
 func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
-	parts := []string{termsOfCluster, termsOfGroups, holders, queues, agents, histories}
+	parts := []string{termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, entries, missingMarks}
 	part := parts[slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(path, part) })]
 	escaped, _, _ := strings.Cut(path[len(part):], "/")
 	group, err := url.QueryUnescape(escaped)
 	if err != nil {
 		return damaged(kv, err)
 	}
-	isTerms := part == termsOfCluster || part == termsOfGroups
+	isTerms := part == termsOfCluster || part == termsOfGroups || part == missingPolicies
 	if part == termsOfCluster {
 		group = ""
 	}
 	switch {
-	case isTerms && strings.HasSuffix(path, "/policy"):
+	case part == missingPolicies, isTerms && strings.HasSuffix(path, "/policy"):
 		err = decodePolicy(kv, &s.terms(group).Policy, group != "")
 	case isTerms:
 		err = decodeJSON(kv, &s.terms(group).Standing)
@@ -180,9 +206,13 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	case part == queues:
 		err = collect(&s.group(group).Queue, kv, decodeQueued)
 	case part == agents:
-		err = collect(&s.group(group).Agents, kv, DecodeStatus)
+		err = s.group(group).addStatus(group, kv)
+	case part == entries:
+		err = s.group(group).addEntry(path[len(part):], kv)
+	case part == missingMarks:
+		err = s.group(group).addMark(path[len(part):], kv)
 	}
-	if isTerms || part == histories {
+	if isTerms && part != missingPolicies || part == histories { // the group's policy is written with that for missing machines
 		s.modified = max(s.modified, kv.ModRevision)
 	}
 	damage, _ := errors.AsType[*DamagedError](err)
@@ -190,6 +220,36 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 		damage.Group, damage.terms = group, isTerms
 	}
 	return damage
+}
+
+func (g *GroupView) addStatus(group string, kv *mvccpb.KeyValue) error {
+	s, err := DecodeStatus(kv)
+	if err == nil {
+		s.Group = group
+		g.Agents = append(g.Agents, s)
+	}
+	return err
+}
+
+func (g *GroupView) addEntry(path string, kv *mvccpb.KeyValue) error {
+	var m Machine
+	err := decodeListed(kv, path, &m, &m)
+	if m.modified != 0 {
+		g.Machines = append(g.Machines, m)
+	}
+	return err
+}
+
+func (g *GroupView) addMark(path string, kv *mvccpb.KeyValue) error {
+	var mark missingMark
+	err := decodeListed(kv, path, &mark, &mark.Machine)
+	if mark.modified != 0 {
+		if g.marks == nil {
+			g.marks = map[string]missingMark{}
+		}
+		g.marks[path] = mark
+	}
+	return err
 }
 
 func (s *Snapshot) group(name string) *GroupView {

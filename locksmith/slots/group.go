@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -24,6 +25,25 @@ type Scope struct {
 func (s *Scope) policyKey() string   { return s.base + "policy" }
 func (s *Scope) standingKey() string { return s.base + "standing" }
 
+// missingPolicyKey has the part of a group's policy that earlier releases do not know. They would refuse it in the policy's key.
+func (s *Scope) missingPolicyKey() string {
+	return s.prefix + missingPolicies + url.QueryEscape(s.group)
+}
+
+// putPolicy returns the writes of a policy.
+func (s *Scope) putPolicy(p Policy) []clientv3.Op {
+	missing := p.forMissing()
+	p.CountMissing, p.ForgetAfterSeconds = false, 0
+	ops := []clientv3.Op{putJSON(s.policyKey(), p)}
+	switch {
+	case s.group == "":
+		return ops
+	case missing == Policy{}:
+		return append(ops, clientv3.OpDelete(s.missingPolicyKey()))
+	}
+	return append(ops, putJSON(s.missingPolicyKey(), missing))
+}
+
 // Terms are the configuration and the status, that is the [Policy] and the [Standing], of a group, or of all groups together.
 type Terms struct {
 	Policy   Policy   `json:"policy"`
@@ -32,7 +52,11 @@ type Terms struct {
 
 // gets returns the reads of both.
 func (s *Scope) gets() []clientv3.Op {
-	return []clientv3.Op{clientv3.OpGet(s.policyKey()), clientv3.OpGet(s.standingKey())}
+	ops := []clientv3.Op{clientv3.OpGet(s.policyKey()), clientv3.OpGet(s.standingKey())}
+	if s.group != "" {
+		ops = append(ops, clientv3.OpGet(s.missingPolicyKey()))
+	}
+	return ops
 }
 
 func (t *operation) readTerms() (Terms, error) {
@@ -71,7 +95,7 @@ func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, ch
 		if err := changed.Check(s.group != ""); err != nil {
 			return nil, err
 		}
-		return []clientv3.Op{putJSON(s.policyKey(), changed)}, nil
+		return s.putPolicy(changed), nil
 	})
 	return old, changed, err
 }
@@ -126,6 +150,8 @@ type Group struct {
 	Scope
 	Fleet *Scope // all groups with the same prefix
 	skew  skewCorrector
+	// awaited is the id of the machine of an earlier stage that last held a machine back. It saves reading the list while that lasts.
+	awaited atomic.Pointer[string]
 }
 
 // NewGroup returns a group in the store behind c. The prefix separates users of the same
@@ -150,7 +176,7 @@ func (g *Group) DryRun() { g.dryRun, g.Fleet.dryRun = true, true }
 func (g *Group) Name() string { return g.group }
 
 // HoldersPrefix returns the prefix that only the keys of the group's holders have.
-func (g *Group) HoldersPrefix() string { return g.allHolders() + url.QueryEscape(g.group) + "/" }
+func (g *Group) HoldersPrefix() string { return g.keysOf(holders) }
 
 func (g *Group) allHolders() string         { return g.prefix + holders }
 func (g *Group) holderKey(id string) string { return g.HoldersPrefix() + url.QueryEscape(id) }

@@ -26,6 +26,8 @@ const (
 	Unlocked Kind = "unlocked"  // an operator released the slot
 	Paused   Kind = "paused"
 	Resumed  Kind = "resumed"
+
+	Forgotten Kind = "forgotten" // a missing machine was removed from the list
 )
 
 // Event is an entry in the history of a group, written by the transaction that it describes.

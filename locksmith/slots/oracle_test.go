@@ -75,13 +75,12 @@ func mayJoin(r *Rules, down []Record, want Record) bool {
 				zones[d.Zone]++
 			}
 		}
-		_, there := zones[want.Zone]
 		zones[want.Zone]++
 		limit := none
 		if p.Max != nil {
 			limit = *p.Max
 		}
-		return n <= limit && (p.PerZone == 0 || zones[want.Zone] <= p.PerZone) && (p.Zones == 0 || there || len(zones) <= p.Zones)
+		return n <= limit && (p.PerZone == 0 || zones[want.Zone] <= p.PerZone) && (p.Zones == 0 || len(zones) <= p.Zones)
 	}
 	members := 0
 	for _, d := range down {

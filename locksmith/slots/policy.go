@@ -19,9 +19,9 @@ const (
 
 // Policy is the operator's configuration of a group, or of all groups together.
 type Policy struct {
-	Max     *int `json:"max,omitempty"`      // machines that may hold a slot at once; nil: DefaultMax for a group, no limit for all groups together
-	PerZone int  `json:"per_zone,omitempty"` // machines of one zone that may hold a slot at once; 0: no limit
-	Zones   int  `json:"zones,omitempty"`    // zones in which machines may hold slots at once; 0: no limit
+	Max     *int `json:"max,omitempty"`      // machines that may be down at once; nil: DefaultMax for a group, no limit for all groups together
+	PerZone int  `json:"per_zone,omitempty"` // machines of one zone that may be down at once; 0: no limit
+	Zones   int  `json:"zones,omitempty"`    // zones in which machines may be down at once; 0: no limit
 
 	// Only groups have the following fields.
 
@@ -31,6 +31,14 @@ type Policy struct {
 	// SoakSeconds is how long a machine waits after the last return of a machine of an
 	// earlier stage, and after its own request for a reboot.
 	SoakSeconds int64 `json:"soak_seconds,omitempty"`
+
+	CountMissing       bool  `json:"count_missing,omitempty"`        // absent machines are down: see [Snapshot.Down]
+	ForgetAfterSeconds int64 `json:"forget_after_seconds,omitempty"` // when a missing machine leaves the list; 0: never
+}
+
+// forMissing returns the settings about missing machines.
+func (p *Policy) forMissing() Policy {
+	return Policy{CountMissing: p.CountMissing, ForgetAfterSeconds: p.ForgetAfterSeconds}
 }
 
 // DeadHolder is a policy for the slots of machines that do not come back.
@@ -77,6 +85,9 @@ func (p *Policy) Check(ofGroup bool) error {
 	if err := inRange("dead_after_seconds of", p.DeadAfterSeconds, maxSeconds, ErrPolicy); err != nil {
 		return err
 	}
+	if err := inRange("forget_after_seconds of", p.ForgetAfterSeconds, maxSeconds, ErrPolicy); err != nil {
+		return err
+	}
 	return inRange("soak_seconds of", p.SoakSeconds, maxSeconds, ErrPolicy)
 }
 
@@ -87,7 +98,7 @@ func (p *Policy) MaxOr(none int) int { return *cmp.Or(p.Max, &none) }
 func (p *Policy) BreakerOr(none int) int { return *cmp.Or(p.Breaker, &none) }
 
 // strictness has one number for each setting of a policy. A higher one allows fewer reboots.
-type strictness [7]int64
+type strictness [9]int64
 
 func (p *Policy) strictness(ofGroup bool) strictness {
 	const unlimited = math.MaxInt32 // above every setting
@@ -97,9 +108,10 @@ func (p *Policy) strictness(ofGroup bool) strictness {
 	}
 	limit := func(n int) int64 { return -int64(cmp.Or(n, unlimited)) }
 	keeps := map[DeadHolder]int64{ReleaseAfter: -2, ReleaseIfAbsent: -1}[p.DeadHolder]
+	counts := map[bool]int64{true: 1}[p.CountMissing]
 	return strictness{
 		-int64(slots), limit(p.PerZone), limit(p.Zones), limit(p.BreakerOr(DefaultBreaker)),
-		p.SoakSeconds, keeps, cmp.Or(p.DeadAfterSeconds, unlimited),
+		p.SoakSeconds, keeps, cmp.Or(p.DeadAfterSeconds, unlimited), counts, cmp.Or(p.ForgetAfterSeconds, unlimited),
 	}
 }
 
@@ -130,7 +142,7 @@ type Standing struct {
 	Returned map[int]time.Time `json:"returned,omitempty"` // last return of a healthy machine by stage
 }
 
-// Pause stops grants. Machines that already hold a slot continue.
+// Pause stops grants. An agent that has a slot gives it up, unless it has asked for the reboot: see [Slot.Paused].
 type Pause struct {
 	By     string    `json:"by"`
 	Reason string    `json:"reason"`

@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func (g *Group) queuePrefix() string { return g.prefix + queues + url.QueryEscape(g.group) + "/" }
+func (g *Group) queuePrefix() string { return g.keysOf(queues) }
 
 // rankPrefix returns the key prefix of the machines with the stage and priority
 // of want. The keys sort in queue order: by ascending stage, then by descending
@@ -46,20 +46,15 @@ func CompareInQueue(a, b Record) int {
 	return cmp.Or(cmp.Compare(a.Stage, b.Stage), cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Fence, b.Fence))
 }
 
-// maxAhead limits each read of the machines ahead in the queue. A machine with more of them
-// ahead gets no slot, even if none of them can get one.
-const maxAhead = 64
+// A machine reads the first of those ahead in the queue, and aheadGrowth times as many while none of them goes before it.
+const firstAhead, aheadGrowth = 64, 8
 
-// ahead returns the reads of the machines ahead in the queue: those of better ranks, and those of the
-// same rank that came earlier. It returns nil if the machine is not in the queue.
-func (g *Group) ahead(t *operation, want Record) ([]clientv3.Op, error) {
-	at, err := t.get(g.queueKey(want))
-	if at == nil {
-		return nil, err
-	}
+// ahead returns the reads of the machines ahead of a position in the queue: those of better ranks, and those of the same rank
+// that came earlier.
+func (g *Group) ahead(want Record, position, limit int64) []clientv3.Op {
 	return []clientv3.Op{
-		clientv3.OpGet(g.queuePrefix(), clientv3.WithRange(g.rankPrefix(want)), clientv3.WithLimit(maxAhead)),
-		clientv3.OpGet(g.rankPrefix(want), clientv3.WithPrefix(), clientv3.WithMaxCreateRev(at.CreateRevision-1),
-			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(maxAhead)),
-	}, nil
+		clientv3.OpGet(g.queuePrefix(), clientv3.WithRange(g.rankPrefix(want)), clientv3.WithLimit(limit)),
+		clientv3.OpGet(g.rankPrefix(want), clientv3.WithPrefix(), clientv3.WithMaxCreateRev(position-1),
+			clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(limit)),
+	}
 }

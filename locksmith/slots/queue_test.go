@@ -53,7 +53,7 @@ func testQueueOn(t *testing.T, endpoint string) {
 		"stage, priority and arrival give the order":  testOrder,
 		"a machine keeps its place under a new lease": testPlace,
 		"only machines in the queue get slots":        testNotQueued,
-		"too many machines are ahead":                 testManyAhead,
+		"many machines are ahead":                     testManyAhead,
 		"a dead machine loses its slot after a time":  testReleaseAfter,
 		"only an absent machine loses its slot":       testReleaseIfAbsent,
 		"failed machines and operators keep slots":    testKept,
@@ -146,7 +146,7 @@ func testNotQueued(t *testing.T, g *Group) {
 
 func testManyAhead(t *testing.T, g *Group) {
 	lease := newLease(t, g.client)
-	for i := range maxAhead + 2 {
+	for i := range firstAhead + 2 {
 		if err := g.Enqueue(t.Context(), lease, Record{ID: fmt.Sprintf("m%03d", i), Zone: "z1"}); err != nil {
 			t.Fatal(err)
 		}
@@ -156,12 +156,8 @@ func testManyAhead(t *testing.T, g *Group) {
 	}
 	acquire(t, g, "h") // of another zone, so no machine of z1 can get a slot
 	last := enqueue(t, g, Record{ID: "last"})
-	turn(t, g, last, noon, RefusedQueue)
-	for i := range 2 {
-		if err := g.Leave(t.Context(), Record{ID: fmt.Sprintf("m%03d", i)}); err != nil {
-			t.Fatal(err)
-		}
-	}
+	behind := enqueue(t, g, Record{ID: "behind"})
+	turn(t, g, behind, noon, RefusedQueue)
 	turn(t, g, last, noon, "")
 }
 

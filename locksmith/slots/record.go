@@ -26,6 +26,7 @@ const (
 const (
 	TakenByAgent    = "locksmithd"
 	TakenByOperator = "locksmithctl"
+	TakenByRestart  = "locksmithctl restart"
 )
 
 // Record describes a machine that holds a slot or waits for one.
@@ -37,6 +38,9 @@ type Record struct {
 	Stage    int    `json:"stage,omitempty"`    // 0 to MaxStage: earlier ones go first
 	Priority int    `json:"priority,omitempty"` // 0 to MaxPriority: within a stage, higher ones go first
 	Member   string `json:"member,omitempty"`   // name in the store's cluster, "" if the machine is not a member
+	// Home is for the restart of a unit, whose slot is in a group of its own: the group of the machine's agent. The machine
+	// is down in both, and the pauses and limits of both apply.
+	Home string `json:"home,omitempty"`
 
 	BootID     string    `json:"boot_id,omitempty" yaml:"boot_id"`   // boot under which the phase was entered
 	TakenBy    string    `json:"taken_by,omitempty" yaml:"taken_by"` // program that took the slot
@@ -47,6 +51,8 @@ type Record struct {
 	Phase      Phase     `json:"phase"`                              // set by Acquire, Enqueue and SetPhase
 	PhaseSince time.Time `json:"phase_since" yaml:"phase_since"`     // when the phase was entered, by the holder's clock
 	Since      time.Time `json:"since"`                              // when the slot was taken or, in the queue, when the reboot was requested
+	// Reconnected is when a [Waiter] asked again after it had lost its lease. Other machines may not have reported since.
+	Reconnected time.Time `json:"reconnected,omitzero"`
 
 	// Fence is the create revision of the record's key: for a holder the fence, in the queue
 	// the position. It is 0 in a record that was not read from the store.
@@ -86,6 +92,11 @@ func SameHost(a, b string) bool {
 func (r Record) Check() error {
 	if err := checkName("machine id", r.ID); err != nil {
 		return err
+	}
+	if r.Home != "" {
+		if err := checkName("group", r.Home); err != nil {
+			return err
+		}
 	}
 	if err := inRange("stage", r.Stage, MaxStage, ErrName); err != nil {
 		return err
@@ -178,6 +189,12 @@ const (
 	Rebooting Phase = "rebooting" // has asked for the reboot, or is down
 	Back      Phase = "back"      // runs under another boot id
 	Verifying Phase = "verifying" // checks its health before it releases the slot
+)
+
+// The phases of absent machines in [Snapshot.Down]. No stored record has them.
+const (
+	Silent  Phase = "silent"  // its agent has no status
+	Missing Phase = "missing" // and that is not due to the store
 )
 
 // phases lists the phases that may follow each phase. The slot may be released

@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -13,34 +14,34 @@ type Rules struct {
 	ClusterStanding Standing
 	Group           Policy
 	Standing        Standing
+
+	homes map[string]*GroupView // for restarts: the groups of their machines
 }
 
-// Refuses returns why want gets no slot while all holders have theirs, as a [*RefusedError],
-// or nil if it gets one. It checks in this order: pauses of the cluster and of the group;
-// other members of the store that hold a slot; the limits of the group and of the cluster;
-// their zone limits. Machines without a zone share one zone without a name.
+// Refuses returns why want gets no slot while these machines are down, as a [*RefusedError], or nil if it gets one: see
+// [Snapshot.Down]. It checks in this order: pauses; a restart and a reboot of the same machine; other members of the store
+// that are down; the limits of the group and of the cluster; their zone limits. Machines without a zone share one zone
+// without a name. A further machine that is down never ends a refusal.
 func (r *Rules) Refuses(holders []Record, want Record) error {
-	return r.refuses(newHolderCounts(holders), &want)
+	return r.refuses(newDownCounts(holders), &want)
 }
 
-func (r *Rules) refuses(down *holderCounts, want *Record) error {
-	what, pause := "the cluster", r.ClusterStanding.Pause
-	if pause == nil {
-		what, pause = "the group", r.Standing.Pause
+func (r *Rules) refuses(down *downCounts, want *Record) error {
+	if err := r.refusesPaused(want); err != nil {
+		return err
 	}
-	if pause != nil {
-		return refuse(RefusedPaused, "%s is paused by %s since %s: %s", what, pause.By, pause.Since.UTC().Format(time.RFC3339), pause.Reason)
+	if err := refusesBusy(down.slots[want.ID], want); err != nil {
+		return err
 	}
 	if err := refusesMember(down.members, want); err != nil {
 		return err
 	}
-	own, all := down.of(want.Group), down.of("")
-	if limit := r.Group.MaxOr(DefaultMax); len(own.names) >= limit {
-		why := "every slot is taken: by " + own.names.String()
-		if limit == 0 {
-			why = "the group's limit is 0"
-		}
-		return &RefusedError{Kind: RefusedFull, Why: why, Holders: own.records, Max: limit}
+	own, all := down.of(want.Group).without(want), down.of("").without(want)
+	if err := r.Group.refusesFull("", own); err != nil {
+		return err
+	}
+	if err := r.refusesHome(down, want); err != nil {
+		return err
 	}
 	if limit := r.Cluster.MaxOr(MaxSlots); len(all.names) >= limit {
 		return refuse(RefusedCluster, "%d machines of all groups hold a slot, at most %d may: %s", len(all.names), limit, all.names)
@@ -51,31 +52,102 @@ func (r *Rules) refuses(down *holderCounts, want *Record) error {
 	return r.Cluster.refusesZone("cluster", all, want.Zone)
 }
 
-// refusesMember prevents two members of the store from being down at once. The same member on
-// the same machine does not count: it may restart while its machine holds a slot to reboot.
-func refusesMember(holders []*Record, want *Record) error {
+// home returns the terms of the group in which a restart also counts.
+func (r *Rules) home(want *Record) *Terms {
+	if g := r.homes[want.Home]; g != nil {
+		return &g.Terms
+	}
+	return &Terms{}
+}
+
+func (r *Rules) refusesPaused(want *Record) error {
+	what, pause := "the cluster", r.ClusterStanding.Pause
+	if pause == nil {
+		what, pause = "the group", r.Standing.Pause
+	}
+	if pause == nil && want.Home != "" {
+		what, pause = "group "+want.Home, r.home(want).Standing.Pause
+	}
+	if pause == nil {
+		return nil
+	}
+	return refuse(RefusedPaused, "%s is paused by %s since %s: %s", what, pause.By, pause.Since.UTC().Format(time.RFC3339), pause.Reason)
+}
+
+// refusesHome applies the limits of its machine's group to a restart.
+func (r *Rules) refusesHome(down *downCounts, want *Record) error {
+	if want.Home == "" || want.Home == want.Group {
+		return nil
+	}
+	policy, others := &r.home(want).Policy, down.of(want.Home).without(want)
+	if err := policy.refusesFull("in group "+want.Home+", ", others); err != nil {
+		return err
+	}
+	return policy.refusesZone("group "+want.Home, others, want.Zone)
+}
+
+// refusesBusy keeps a restart and a reboot of one machine apart, given the slots with its id. A machine that is back from its
+// reboot may restart units, which may repair it. So may one whose slot an operator has taken.
+func refusesBusy(slots []*Record, want *Record) error {
+	for _, h := range slots {
+		isHere := h.isSameMachine(want) || h.Hostname != "" && SameHost(h.Hostname, want.Hostname)
+		switch {
+		case !isHere || h.isRestart() == want.isRestart():
+		case h.isRestart() && h.Failed != "":
+			return refuse(RefusedBusy, "the %s on this machine has failed: %s; restart it again or, %s",
+				cmp.Or(h.Reason, "restart"), h.Failed, h.HowToRelease())
+		case h.isRestart():
+			return refuse(RefusedBusy, "the %s on this machine is not over", cmp.Or(h.Reason, "restart"))
+		case h.Phase != Back && h.Phase != Verifying && h.TakenBy != TakenByOperator:
+			return refuse(RefusedBusy, "this machine is about to reboot: it holds a slot of group %s", h.Group)
+		}
+	}
+	return nil
+}
+
+// refusesMember prevents two members of the store from being down at once. The same member on the same machine does not count.
+func refusesMember(down []*Record, want *Record) error {
 	if want.Member == "" {
 		return nil
 	}
-	for _, h := range holders {
-		isSame := h.Member == want.Member && (h.ID == want.ID || h.Hostname != "" && SameHost(h.Hostname, want.Hostname))
-		if h.Member != "" && !isSame {
+	for _, h := range down {
+		switch isHere := h.ID == want.ID || h.Hostname != "" && SameHost(h.Hostname, want.Hostname); {
+		case h.Member == want.Member && isHere:
+		case h.isAbsent():
+			return refuse(RefusedMember, "%s also runs a member of the store and is %s", h.Name(), h.Phase)
+		default:
 			return refuse(RefusedMember, "%s also runs a member of the store and holds a slot", h.Name())
 		}
 	}
 	return nil
 }
 
+// refusesFull applies the limit of a group. where begins the reason.
+func (p *Policy) refusesFull(where string, down *usage) error {
+	limit := p.MaxOr(DefaultMax)
+	if len(down.names) < limit {
+		return nil
+	}
+	why := "every slot is taken: by " + down.names.String()
+	if limit == 0 {
+		why = "the group's limit is 0"
+	}
+	return &RefusedError{Kind: RefusedFull, Why: where + why, Holders: down.records, Max: limit}
+}
+
 // refusesZone applies the zone limits of a group or of the cluster.
 func (p *Policy) refusesZone(what string, down *usage, zone string) error {
-	in, zones := down.zones[zone], len(down.zones)
+	in, others := down.zones[zone], len(down.zones)
+	if len(in) > 0 {
+		others--
+	}
 	switch {
 	case p.PerZone > 0 && len(in) >= p.PerZone:
 		return refuse(RefusedZone, "%d machines of the %s hold a slot in zone %q, at most %d may: %s",
 			len(in), what, zone, p.PerZone, in)
-	case p.Zones > 0 && len(in) == 0 && zones >= p.Zones:
+	case p.Zones > 0 && others >= p.Zones:
 		return refuse(RefusedZone, "machines of the %s hold slots in %d other zones, at most %d may be down at once: %s",
-			what, zones, p.Zones, down.names)
+			what, others, p.Zones, down.names)
 	}
 	return nil
 }
@@ -87,13 +159,16 @@ func (p *Policy) refusesZone(what string, down *usage, zone string) error {
 // So a machine can wait although slots become free: see "Why does a machine not reboot?" in
 // docs/REBOOTS.md.
 func (r *Rules) Turn(holders, ahead []Record, want Record, now time.Time) error {
-	t := r.Turns(holders, now)
+	return r.Turns(holders, now).turnOf(ahead, &want)
+}
+
+func (t *Turns) turnOf(ahead []Record, want *Record) error {
 	for i := range ahead {
 		if ahead[i].machine() != want.machine() { // the machine's own old entry does not count
 			_, _ = t.Next(&ahead[i])
 		}
 	}
-	_, refused := t.Next(&want)
+	_, refused := t.Next(want)
 	return refused
 }
 
@@ -104,61 +179,24 @@ const maxNamesShown = 5
 
 func (c nameList) String() string { return line.Few(c, ", ", maxNamesShown) }
 
-// usage has the machines that hold slots, all and by zone.
-type usage struct {
-	records []*Record
-	names   nameList
-	zones   map[string]nameList
-}
-
-// holderCounts counts the machines that hold slots, as the limits need it.
-type holderCounts struct {
-	groups  map[string]*usage // "" for all groups together
-	members []*Record         // machines that are members of the store
-}
-
-func newHolderCounts(holders []Record) *holderCounts {
-	c := &holderCounts{groups: map[string]*usage{}}
-	for i := range holders {
-		c.add(&holders[i])
-	}
-	return c
-}
-
-func (c *holderCounts) of(group string) *usage {
-	if c.groups[group] == nil {
-		c.groups[group] = &usage{zones: map[string]nameList{}}
-	}
-	return c.groups[group]
-}
-
-func (c *holderCounts) add(h *Record) {
-	for _, u := range []*usage{c.of(""), c.of(h.Group)} {
-		u.records = append(u.records, h)
-		u.names, u.zones[h.Zone] = append(u.names, h.Name()), append(u.zones[h.Zone], h.Name())
-	}
-	if h.Member != "" {
-		c.members = append(c.members, h)
-	}
-}
-
 // Turns applies [Rules.Turn] to the machines of a group's queue, in queue order. The time
 // for each machine does not depend on the length of the queue.
 type Turns struct {
 	rules    *Rules
 	now      time.Time
-	holders  *holderCounts
-	then     *holderCounts      // the holders, and the machines ahead that could get a slot now
+	holders  *downCounts
+	then     *downCounts        // the holders, and the machines ahead that could get a slot now
 	first    nameList           // the machines ahead that could get a slot now
-	earliest map[string]*Record // by group: a machine of the earliest stage among holders and machines ahead
+	earliest map[string]*Record // by group: a machine of the earliest stage among those that are down, ahead or awaited
+	lost     map[int]*Record    // by stage: of the group's machines that do not respond, the one that has rebooted last, at PhaseSince
 	known    map[machine]bool   // the holders and the machines ahead
 }
 
-// Turns starts at the front of a queue, with the holders of all groups.
+// Turns starts at the front of a queue, with the machines of all groups that are down.
 func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
 	t := &Turns{
-		rules: r, now: now, holders: newHolderCounts(holders), then: newHolderCounts(holders),
-		earliest: map[string]*Record{}, known: map[machine]bool{},
+		rules: r, now: now, holders: newDownCounts(holders), then: newDownCounts(holders),
+		earliest: map[string]*Record{}, lost: map[int]*Record{}, known: map[machine]bool{},
 	}
 	for i := range holders {
 		t.pass(&holders[i])
@@ -193,22 +231,52 @@ func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
 func (t *Turns) Refuses(want *Record) error { return t.rules.refuses(t.then, want) }
 
 func (t *Turns) pass(r *Record) {
-	t.known[r.machine()] = true
-	if e := t.earliest[r.Group]; e == nil || r.Stage < e.Stage {
+	if !r.isAbsent() {
+		t.known[r.machine()] = true
+	}
+	t.Await(r)
+}
+
+// Await makes later stages wait for a machine that wants a reboot, whether it is in the queue or not. Its note says why it waits.
+func (t *Turns) Await(r *Record) {
+	e := t.earliest[r.Group]
+	if e == nil || r.Stage < e.Stage || r.Stage == e.Stage && r.machine() == e.machine() && r.Phase == Waiting {
 		t.earliest[r.Group] = r
 	}
 }
 
-// refusesStage lets the canaries go first. A machine waits while a machine of an earlier
-// stage is in the queue or holds a slot, and for the soak time after the last return in
-// an earlier stage. It also waits for the soak time after its own request, because a
+// refusesStage lets the canaries go first. A machine waits while a machine of an earlier stage wants a reboot or is down, and
+// for the soak time after the last return in an earlier stage. It also waits for the soak time after its own request, because a
 // canary may learn of the reboot later.
 func (t *Turns) refusesStage(want *Record) error {
 	if want.Stage == 0 {
 		return nil
 	}
 	if e := t.earliest[want.Group]; e != nil && e.Stage < want.Stage {
-		return refuse(RefusedStage, "%s of stage %d comes before stage %d", e.Name(), e.Stage, want.Stage)
+		why := ""
+		if e.isAbsent() {
+			why = ", and does not respond: repair it, or forget it"
+		} else if e.Phase == "" && e.Note != "" {
+			why = ", and waits: " + e.Note
+		}
+		return refuse(RefusedStage, "%s of stage %d comes before stage %d%s", e.Name(), e.Stage, want.Stage, why)
+	}
+	return t.refusesSoak(want)
+}
+
+// refusesSoak applies the soak time.
+func (t *Turns) refusesSoak(want *Record) error {
+	soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second
+	if soak == 0 {
+		return nil
+	}
+	for stage := range want.Stage {
+		if r := t.lost[stage]; r != nil && t.diedSoaking(r, want) {
+			return refuse(RefusedStage, "%s of stage %d has stopped responding after its reboot: repair it, or forget it", r.Name(), stage)
+		}
+	}
+	if wait := min(soak, statusTTL); t.now.Sub(want.Reconnected).Abs() < wait {
+		return refuse(RefusedStage, "stage %d waits %v after an outage, until earlier stages have reported", want.Stage, wait)
 	}
 	begin, why := want.Since, "after this machine's request"
 	for stage, at := range t.rules.Standing.Returned {
@@ -219,11 +287,18 @@ func (t *Turns) refusesStage(want *Record) error {
 	if begin.After(t.now) { // a clock was ahead
 		begin = t.now
 	}
-	if soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second; t.now.Before(begin.Add(soak)) {
+	if t.now.Before(begin.Add(soak)) {
 		return refuse(RefusedStage, "stage %d waits %v %s, until %s",
 			want.Stage, soak, why, begin.Add(soak).UTC().Format(time.RFC3339))
 	}
 	return nil
+}
+
+// diedSoaking reports whether a machine that does not respond has rebooted for the update that want waits for, as far as the
+// times tell. Then it has not soaked.
+func (t *Turns) diedSoaking(lost, want *Record) bool {
+	soak := time.Duration(t.rules.Group.SoakSeconds) * time.Second
+	return soak > 0 && lost.PhaseSince.Add(soak).After(want.Since)
 }
 
 // machine identifies the machine of a record in a fleet.

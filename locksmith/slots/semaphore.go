@@ -92,16 +92,22 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	if err := (&Policy{Max: &to.Max}).Check(true); err != nil {
 		return 0, err.Error(), nil
 	}
-	t := g.begin(ctx, "swap semaphore")
+	t, d := g.begin(ctx, "swap semaphore"), &decision{group: g, want: Record{Group: g.group}}
 	err = t.change(func() (ops []clientv3.Op, err error) {
 		if t.ambiguous != nil { // a second swap would undo later changes by others
 			return nil, t.ambiguous
 		}
-		v, err := t.view(g.allHolders(), g.lastEvent())
+		v, err := d.view(t, g.lastEvent())
 		if err != nil {
 			return nil, err
 		}
-		t.require(g.noGrantSince(v))
+		t.class = to.classAfter(v.group(g.group))
+		if t.class == startWrite {
+			if err := d.addList(g.begin(ctx, t.what), v); err != nil {
+				return nil, err
+			}
+		}
+		t.requireCurrent(v)
 		t.require(clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
 		changed = v.modified
 		if index != 0 && index != changed {
@@ -109,7 +115,6 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		} else if ops, err = g.swap(v, to, time.Now()); err != nil {
 			refusal = err.Error()
 		}
-		t.class = to.classAfter(v.group(g.group))
 		return ops, nil
 	})
 	if err != nil || refusal != "" {
@@ -158,8 +163,8 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 		rules.Group.Max = new(max(to.Max, len(to.Holders)))
 	}
 	var down []Record
-	for _, r := range v.Holders() {
-		if r.Group != g.group || slices.Contains(to.Holders, r.ID) {
+	for _, r := range v.Down() {
+		if r.Group != g.group || r.isAbsent() || slices.Contains(to.Holders, r.ID) {
 			down = append(down, r)
 			continue
 		}
@@ -183,7 +188,7 @@ func (g *Group) swap(v *Snapshot, to semaphore, now time.Time) (ops []clientv3.O
 	}
 	if policy := own.Policy; to.Max != policy.MaxOr(DefaultMax) {
 		policy.Max = &to.Max
-		ops = append(ops, putJSON(g.policyKey(), policy))
+		ops = append(ops, g.putPolicy(policy)...)
 	}
 	return ops, nil
 }

@@ -68,6 +68,25 @@ func (s *Slot) Verify(ctx context.Context) (Record, error) {
 	return s.read(s.group.begin(ctx, "verify "+s.Record.ID))
 }
 
+// Paused is Verify that also returns a [*RefusedError] if the cluster, the group or the group in Home is paused. It is for
+// the last moment before the machine goes down.
+func (s *Slot) Paused(ctx context.Context) error {
+	g := s.group
+	t := g.begin(ctx, "verify "+s.Record.ID)
+	if _, err := s.read(t); err != nil {
+		return err
+	}
+	reads := slices.Concat(g.Fleet.gets(), g.gets())
+	if s.Record.Home != "" {
+		reads = append(reads, groupOf(g.client, g.prefix, s.Record.Home).gets()...)
+	}
+	v, err := t.readSnapshot(reads...)
+	if err != nil {
+		return err
+	}
+	return v.Rules(g.group).refusesPaused(&s.Record)
+}
+
 // read is readHolder for this grant only.
 func (s *Slot) read(t *operation) (Record, error) {
 	r, err := s.group.readHolder(t, s.Record.ID)
@@ -131,6 +150,35 @@ func (s *Slot) Fail(ctx context.Context, why string, now time.Time) error {
 		r.Failed = why
 		return append(ops, putJSON(s.group.holderKey(r.ID), r)), nil
 	})
+}
+
+// FailWithoutSlot is Fail for a machine whose slot had been released before it failed. The machine is down, so it gets a slot
+// in phase Verifying whatever the limits say, and keeps it like any failed machine. If there is a slot with its id already,
+// FailWithoutSlot returns that one unchanged: it may be another program's.
+func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now time.Time) (*Slot, error) {
+	if err := r.Check(); err != nil {
+		return nil, err
+	}
+	r.Group, r.Phase, r.Failed, r.Since, r.PhaseSince, r.Fence = g.group, Verifying, why, now.UTC(), now.UTC(), 0
+	t := g.begin(ctx, "fail "+r.ID)
+	t.class = stopWrite
+	var held Record
+	err := t.change(func() (_ []clientv3.Op, err error) {
+		if held, err = g.readHolder(t, r.ID); !errors.Is(err, ErrNotHeld) {
+			return nil, err
+		}
+		held = r
+		terms, err := t.readTerms()
+		return []clientv3.Op{
+			putJSON(g.holderKey(r.ID), r), t.putRecordEvent(r, Failed, "", why, now),
+			putJSON(g.standingKey(), terms.Standing.fail(terms.Policy, r.Name()+": "+why, now)),
+		}, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	held.Fence = cmp.Or(held.Fence, t.wrote)
+	return &Slot{held, g}, nil
 }
 
 // ReleaseLate is Release for a machine that is healthy after its return had failed. The

@@ -189,11 +189,15 @@ func transient(err error) bool {
 }
 
 func putJSON(key string, value any, opts ...clientv3.OpOption) clientv3.Op {
+	return clientv3.OpPut(key, encodeJSON(value), opts...)
+}
+
+func encodeJSON(value any) string {
 	b, err := json.Marshal(value)
 	if err != nil {
-		panic(fmt.Sprintf("slots: encode %q: %v", key, err)) // every value of this package can be encoded
+		panic(fmt.Sprintf("slots: encode %T: %v", value, err)) // every value of this package can be encoded
 	}
-	return clientv3.OpPut(key, string(b), opts...)
+	return string(b)
 }
 
 // decodeJSON reads a value that putJSON wrote, or returns a [*DamagedError].

@@ -24,17 +24,22 @@ type Waiter struct {
 	InDoubt  bool             // an attempt got no answer: the machine may have a slot
 	Session  *recipes.Session // nil: there is none yet, or it has ended
 	reported *Status          // what the store has under that lease
+
+	wasCutOff   bool      // it has lost a session since it last asked for a slot
+	reconnected time.Time // when it first asked after that
 }
 
 // withLease runs writes under the lease of the session. It starts a new session if needed.
 func (w *Waiter) withLease(ctx context.Context, write func(clientv3.LeaseID) error) (err error) {
 	if w.Session == nil || w.Session.Valid() != nil {
+		w.wasCutOff = w.wasCutOff || w.Session != nil
 		w.Detach()
 		if w.Session, err = recipes.NewSession(ctx, w.Group.client, w.Options); err != nil {
 			return err
 		}
 	}
 	if err = write(w.Session.Lease()); errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		w.wasCutOff = true
 		w.Detach()
 	}
 	return err
@@ -66,6 +71,10 @@ func (w *Waiter) HasReported(s Status) bool {
 // there is a foreign slot, the machine gets no other, and is not in the queue.
 func (w *Waiter) Acquire(ctx context.Context, want Record, now time.Time) (slot *Slot, err error) {
 	err = w.withLease(ctx, func(lease clientv3.LeaseID) error {
+		if w.wasCutOff && want.Stage > 0 {
+			w.reconnected = now.UTC()
+		}
+		w.wasCutOff, want.Reconnected = false, w.reconnected
 		if slot, err = w.Group.AcquireInTurn(ctx, want, now); errors.Is(err, ErrNotQueued) {
 			if err := w.Group.Enqueue(ctx, lease, want); err != nil {
 				return err

@@ -102,7 +102,7 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	for _, r := range g.Holders {
 		p.Machines = append(p.Machines, holder(r, agentOf(r)))
 	}
-	turns, damaged := s.Rules(group).Turns(s.Holders(), now), s.Stops(group)
+	turns, damaged := s.Turns(group, now), s.Stops(group)
 	for i := range g.Queue {
 		leftOver, refused := turns.Next(&g.Queue[i])
 		if leftOver {

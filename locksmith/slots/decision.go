@@ -1,0 +1,166 @@
+package slots
+
+import (
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// decision finds out whether one machine gets a slot. Thousands may ask after each release, so it reads only as much as it
+// needs: a part of the fleet is enough to refuse, but never to grant.
+//
+// No refusal for a part of the queue lasts. The first machine that the limits allow is refused by no choice of those ahead of it.
+type decision struct {
+	group  *Group
+	want   Record
+	now    time.Time
+	inTurn bool
+	list   *Snapshot // the list of machines and the statuses; nil until they are needed. They are read once for all attempts
+}
+
+// view reads what a grant compares: the terms and the holders. It also executes further reads.
+func (d *decision) view(t *operation, also ...clientv3.Op) (*Snapshot, error) {
+	g := d.group
+	also = append(also, clientv3.OpGet(g.prefix+missingPolicies, clientv3.WithPrefix()))
+	if d.want.Home != "" {
+		also = append(also, groupOf(g.client, g.prefix, d.want.Home).gets()...)
+	}
+	v, err := t.view(g.allHolders(), also...)
+	if err != nil {
+		return nil, err
+	}
+	if damage := v.Stops(d.want.Home); damage != nil {
+		return nil, t.wrap(damage)
+	}
+	return v, nil
+}
+
+// refuses returns why the machine gets no slot now, or nil. In turn, v has the first machines ahead of the position.
+func (d *decision) refuses(t *operation, v *Snapshot, position int64) (refused, err error) {
+	t = d.group.begin(t.ctx, t.what) // a grant compares none of the further reads
+	returned := d.group.skew.correct(v.group(d.want.Group), d.now)
+	if refused := v.Rules(d.want.Group).Refuses(v.Holders(), d.want); refused != nil {
+		return refused, nil
+	}
+	for limit := int64(firstAhead); d.inTurn; {
+		isCut := v.more
+		if err := d.addHints(t, v); err != nil {
+			return nil, err
+		}
+		if refused := d.judge(v, returned); refused != nil {
+			return refused, nil
+		}
+		if !isCut {
+			break
+		}
+		limit *= aheadGrowth
+		v.group(d.want.Group).Queue, v.more = nil, false
+		if err := t.readInto(v, d.group.ahead(d.want, position, limit)...); err != nil {
+			return nil, err
+		}
+	}
+	if err := d.addList(t, v); err != nil {
+		return nil, err
+	}
+	return d.judge(v, returned), nil
+}
+
+// judge applies the rules to what v has.
+func (d *decision) judge(v *Snapshot, returned map[int]time.Time) error {
+	rules := v.Rules(d.want.Group)
+	if !d.inTurn {
+		return rules.Refuses(v.Down(), d.want)
+	}
+	rules.Standing.Returned = returned
+	turns := v.turns(rules, d.want.Group, d.now)
+	var awaited *string
+	if e := turns.earliest[d.want.Group]; e != nil && e.Stage < d.want.Stage {
+		awaited = &e.ID
+	}
+	for stage, r := range turns.lost {
+		if awaited == nil && stage < d.want.Stage && turns.diedSoaking(r, &d.want) {
+			awaited = &r.ID
+		}
+	}
+	d.group.awaited.Store(awaited)
+	return turns.turnOf(v.group(d.want.Group).Queue, &d.want)
+}
+
+// addHints adds to v what a few keys tell about the list: the machines that the monitor has marked, and the one of an earlier
+// stage that held this one back last time. It also adds the terms that apply to restarts in the queue.
+func (d *decision) addHints(t *operation, v *Snapshot) error {
+	g, queued := d.group, append([]Record{d.want}, v.group(d.want.Group).Queue...)
+	var reads []clientv3.Op
+	if slices.ContainsFunc(queued, func(r Record) bool { return r.Home != d.want.Home }) {
+		reads = append(reads, clientv3.OpGet(g.prefix+termsOfGroups, clientv3.WithPrefix()))
+	}
+	switch own := &v.terms(g.group).Policy; {
+	case v.countsOtherGroups(queued):
+		reads = append(reads, clientv3.OpGet(g.prefix+missingMarks, clientv3.WithPrefix(), clientv3.WithLimit(snapshotPage)))
+	case own.CountMissing: // one more than the limit shows that the group is full
+		reads = append(reads, clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithLimit(int64(own.MaxOr(DefaultMax))+1)))
+	}
+	if id := g.awaited.Load(); id != nil {
+		reads = append(reads, clientv3.OpGet(g.agentKey(*id)), clientv3.OpGet(g.cloneKey(*id, ""), clientv3.WithPrefix()),
+			clientv3.OpGet(g.entryKey(&Machine{Group: g.group, ID: *id}), clientv3.WithPrefix()))
+	}
+	v.replaceList(newSnapshot(0))
+	if len(reads) == 0 {
+		return nil
+	}
+	if err := t.readInto(v, reads...); err != nil {
+		return err
+	}
+	for _, view := range v.Groups {
+		for _, mark := range view.marks {
+			view.Machines = append(view.Machines, mark.Machine)
+		}
+	}
+	return nil
+}
+
+// addList adds the list of machines and the statuses to v, if they can change the decision.
+func (d *decision) addList(t *operation, v *Snapshot) (err error) {
+	asking := append([]Record{d.want}, v.group(d.want.Group).Queue...)
+	matters := d.inTurn && d.want.Stage > 0 || v.terms(d.want.Group).Policy.CountMissing || v.countsOtherGroups(asking) ||
+		slices.ContainsFunc(v.Holders(), func(r Record) bool { return r.lacksHome() })
+	if !matters {
+		return nil
+	}
+	if d.list == nil {
+		if d.list, err = t.readParts(entries, agents, missingMarks); err != nil {
+			return err
+		}
+	}
+	v.replaceList(d.list)
+	return nil
+}
+
+// countsOtherGroups reports whether missing machines of other groups may keep one of these machines from a slot.
+func (s *Snapshot) countsOtherGroups(asking []Record) bool {
+	for _, g := range s.Groups {
+		if g.Policy.CountMissing {
+			return s.Policy != Policy{} || slices.ContainsFunc(asking, func(r Record) bool { return r.Member != "" || r.Home != "" })
+		}
+	}
+	return false
+}
+
+// replaceList gives s the list of machines and the statuses of another snapshot.
+func (s *Snapshot) replaceList(from *Snapshot) {
+	for _, g := range s.Groups {
+		g.Machines, g.Agents, g.marks = nil, nil, nil
+	}
+	for name, g := range from.Groups {
+		to := s.group(name)
+		to.Machines, to.Agents, to.marks = g.Machines, g.Agents, g.marks
+	}
+}
+
+// requireCurrent makes the next commit fail if, since v was read, any group has granted a slot or changed whether its missing
+// machines count. Holders that have left since then only free slots.
+func (t *operation) requireCurrent(v *Snapshot) {
+	t.require(clientv3.Compare(clientv3.CreateRevision(t.prefix+holders), "<", v.Revision+1).WithPrefix())
+	t.require(clientv3.Compare(clientv3.ModRevision(t.prefix+missingPolicies), "<", v.Revision+1).WithPrefix())
+}

@@ -1,0 +1,122 @@
+package slots
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	scrapeTimeout = time.Second // for the store, which may have no quorum
+	maxMarksShown = 100         // missing machines of other groups that a scrape reads
+)
+
+// NewCollector returns the metrics of groups, which it reads at each scrape. They are left out if the store does not answer
+// within a second. A restart counts in its own group and in that of its machine.
+//
+// Missing machines are also reported for other groups, up to 100 of them: such a group may have no agent left to report them.
+func NewCollector(groups ...*Group) prometheus.Collector {
+	desc := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, []string{"group"}, nil)
+	}
+	return &collector{
+		groups: groups,
+		gauges: []*prometheus.Desc{
+			desc("locksmith_slots_held", "Reboot slots in use."),
+			desc("locksmith_slots_max", "Reboot slots in total."),
+			desc("locksmith_slots_waiting", "Machines waiting for a slot."),
+			desc("locksmith_slots_failed", "Machines that were not healthy in time after their reboot."),
+			desc("locksmith_slots_paused", "Whether the group or the cluster is paused: 1 or 0."),
+			desc("locksmith_slots_oldest_timestamp_seconds", "When the oldest slot in use was taken, in seconds since 1970; 0 without one."),
+		},
+		missing: desc("locksmith_machines_missing", "Listed machines without a slot whose agent does not respond."),
+	}
+}
+
+type collector struct {
+	groups  []*Group
+	gauges  []*prometheus.Desc // in the order of valuesOf
+	missing *prometheus.Desc
+}
+
+// Describe sends the descriptions of all gauges.
+func (c *collector) Describe(out chan<- *prometheus.Desc) {
+	for _, desc := range c.gauges {
+		out <- desc
+	}
+	out <- c.missing
+}
+
+// Collect reads the groups one after another, all within scrapeTimeout.
+func (c *collector) Collect(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
+	defer cancel()
+	missing := map[string]int64{}
+	for _, g := range c.groups {
+		values, err := g.measure(ctx, missing)
+		if err != nil {
+			break
+		}
+		for i, value := range values {
+			out <- prometheus.MustNewConstMetric(c.gauges[i], prometheus.GaugeValue, float64(value), g.group)
+		}
+	}
+	for group, n := range missing {
+		out <- prometheus.MustNewConstMetric(c.missing, prometheus.GaugeValue, float64(n), group)
+	}
+}
+
+// measure returns the values of the group's gauges, and adds the missing machines by group. It reads neither the list nor the
+// queue, because every agent calls it.
+func (g *Group) measure(ctx context.Context, missing map[string]int64) ([]int64, error) {
+	found, _, err := g.begin(ctx, "read metrics").read(slices.Concat([]clientv3.Op{
+		clientv3.OpGet(g.queuePrefix(), clientv3.WithPrefix(), clientv3.WithCountOnly()),
+		clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithCountOnly()),
+		clientv3.OpGet(g.prefix+missingMarks, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(maxMarksShown)),
+		clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()),
+	}, g.Fleet.gets(), g.gets())...)
+	if err != nil {
+		return nil, err
+	}
+	waiting, own, marks, s := found[0].Count, found[1].Count, found[2].Kvs, newSnapshot(0)
+	for _, answer := range found[3:] {
+		s.add(g.prefix, answer)
+	}
+	counted := map[string]int64{}
+	for _, kv := range marks {
+		escaped, _, _ := strings.Cut(strings.TrimPrefix(string(kv.Key), g.prefix+missingMarks), "/")
+		if group, err := url.QueryUnescape(escaped); err == nil && checkName("group", group) == nil {
+			counted[group]++
+			missing[group] = max(missing[group], counted[group])
+		}
+	}
+	missing[g.group] = own
+	return valuesOf(s, g.group, waiting), nil
+}
+
+func valuesOf(s *Snapshot, group string, waiting int64) []int64 {
+	var held, failed, paused, oldest int64
+	for _, r := range s.Holders() {
+		if r.Group != group && r.Home != group {
+			continue
+		}
+		if since := r.Since.Unix(); held == 0 || since < oldest {
+			oldest = since
+		}
+		held++
+		if r.Failed != "" {
+			failed++
+		}
+	}
+	terms := s.terms(group)
+	if cmp.Or(terms.Standing.Pause, s.Standing.Pause) != nil {
+		paused = 1
+	}
+	return []int64{held, int64(terms.Policy.MaxOr(DefaultMax)), waiting, failed, paused, oldest}
+}
