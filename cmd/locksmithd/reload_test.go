@@ -227,6 +227,8 @@ func TestHangupMovesMetricsAndEndsAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.scrape(fmt.Sprintf("http://127.0.0.1:%d/metrics", ports[0]), `\nlocksmithd_window_open 0\n`)
+	f.reload(fmt.Sprintf("machine: {group: db}\nmetrics: {listen: '127.0.0.1:%d'}\n", ports[0]))
+	f.scrape(fmt.Sprintf("http://127.0.0.1:%d/metrics", ports[0]), `\nlocksmith_slots_max{group="db"} 1\n`)
 	f.set("strategy: 'off'\n")
 	f.exits(0, "msg=ended")
 }

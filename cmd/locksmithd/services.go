@@ -19,7 +19,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// services are what runs beside the agent: servers, and the listener for update_engine. They may be used concurrently.
+// services are what runs beside the agent: servers, the monitor of the fleet, and the listener for update_engine. They may be used concurrently.
 type services struct {
 	supervisor *supervisor
 	registry   *prometheus.Registry
@@ -32,6 +32,8 @@ type services struct {
 	metricsAt   string
 	stopEngine  context.CancelFunc // nil: update_engine is no trigger
 	coordinator *os.File           // nil: it is not claimed
+	group       *slots.Group       // that is monitored; nil: none
+	stopMonitor func()
 }
 
 // adapt starts and stops services as the settings say. After an error the earlier ones run.
@@ -50,7 +52,29 @@ func (s *services) adapt(ctx context.Context, p *agentSetup) error {
 		return errors.Join(err, s.serveMetrics(was))
 	}
 	s.strategy = p.Settings.Strategy
+	s.monitor(ctx, p)
 	return nil
+}
+
+// monitor looks for missing machines, and exports the metrics of the machine's group.
+func (s *services) monitor(ctx context.Context, p *agentSetup) {
+	if p.Group == s.group {
+		return
+	}
+	if s.group != nil {
+		s.stopMonitor()
+	}
+	if s.group = p.Group; s.group == nil {
+		return
+	}
+	collector := slots.NewCollector(p.Group)
+	s.registry.MustRegister(collector)
+	ctx, cancel := context.WithCancel(ctx)
+	s.running.Go(func() { p.Group.Monitor(ctx, p.Self.Hostname, p.Log) })
+	s.stopMonitor = func() {
+		cancel()
+		s.registry.Unregister(collector)
+	}
 }
 
 func (s *services) serveMetrics(address string) error {
