@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,13 +24,13 @@ The machine keeps this slot until 'unlock', so others cannot use it.`,
   locksmithctl lock 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1`,
 		Args: cobra.MaximumNArgs(1),
 	}, "locking", func(ctx context.Context, args []string) error {
-		id, err := machineID(args)
+		id, err := s.machineID(args)
 		if err != nil {
 			return err
 		}
 		record := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + operator(), Since: time.Now().UTC()}
 		if len(args) == 0 {
-			record.Hostname, _ = os.Hostname() // only for display: it may be empty
+			record.Hostname = s.hostname()
 		}
 		if err := copyAgentStatus(ctx, s.group, &record); err != nil {
 			return err
@@ -68,7 +67,7 @@ and the --reason.
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: s.completeMachines(func(m *plan.Machine) bool { return m.Holder != nil }),
 	}, "unlocking", func(ctx context.Context, args []string) error {
-		id, err := machineID(args)
+		id, err := s.machineID(args)
 		if err != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
-	for _, name := range []string{"damage", "dryrun", "full", "member", "pausecluster"} {
+	for _, name := range []string{"agent", "damage", "dryrun", "full", "member", "pausecluster"} {
 		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
 	}
 }
@@ -75,6 +75,7 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 			env.Setenv("LOCKSMITHCTL_ENDPOINT", endpoint)
 			env.Setenv("LOCKSMITHCTL_GROUP", filepath.Base(env.WorkDir))
 			env.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+env.WorkDir+"/no-bus")
+			env.Setenv("RUNTIME_DIRECTORY", agentless(t))
 			env.Setenv("ENDPOINT", endpoint)
 			env.Setenv("NOBODY", nobody)
 			env.Setenv("ESCAPE", "over\x1b[2Jthe\nedge")
@@ -83,6 +84,15 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": cmdExits, "fill": fill, "put": put, "revision": revision},
 	})
+}
+
+// agentless returns a runtime directory without an agent. With it, commands do not ask the agent of this machine.
+func agentless(t *testing.T) string {
+	dir := filepath.Join(t.TempDir(), "locksmith")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Error(err)
+	}
+	return dir
 }
 
 // cmdExits runs a command that must end with an exit code: exits CODE COMMAND [ARGUMENT…].

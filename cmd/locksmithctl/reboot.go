@@ -24,8 +24,8 @@ func newRebootCommand(s *session) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reboot",
 		Short: "Take a slot for this machine and reboot it",
-		Long: `reboot takes a slot for this machine and reboots it at once. It respects the limits of the group
-and block inhibitors, but not windows and other blockers. The hooks before a reboot do not run: drain
+		Long: `reboot takes a slot for this machine and reboots it at once. It respects the limits of the machine's
+group and block inhibitors, but not windows and other blockers. The hooks before a reboot do not run: drain
 the machine first. If logind refuses, it releases the slot.
 
 After the reboot locksmithd releases the slot when the machine is healthy. Without locksmithd, run
@@ -43,6 +43,7 @@ After the reboot locksmithd releases the slot when the machine is healthy. Witho
 				if err := s.within(func(ctx context.Context) error { return r.prepare(ctx, reason) }); err != nil {
 					return err
 				}
+				s.warnIfEmpty()
 				return r.run(cmd.Context())
 			})
 		},
@@ -64,9 +65,10 @@ func (r *reboot) prepare(ctx context.Context, reason string) error {
 	if reason != "" {
 		r.want.Reason += ": " + reason
 	}
-	if err := thisMachine(&r.want); err != nil {
+	if err := r.thisMachine(&r.want); err != nil {
 		return err
 	}
+	r.want.Zone, r.want.Stage = r.agent.Machine.Zone, r.agent.Machine.Stage
 	if err := copyAgentStatus(ctx, r.group, &r.want); err != nil {
 		return err
 	}
@@ -82,7 +84,7 @@ func (r *reboot) prepare(ctx context.Context, reason string) error {
 	switch has := &slot.Record; {
 	case has.Hostname != "" && !has.IsOf(r.want.Hostname, append(agent.Boots(r.stateDir), r.want.BootID)...): // the machine was cloned with its id
 		return &failure{text: fmt.Sprintf("Error locking: %s has the same machine id and holds a slot.", line.Printable(has.Hostname)),
-			hint: "Each machine needs its own id: see machine-id(5). If it is this machine, run: locksmithctl unlock"}
+			hint: "Each machine needs its own id: see machine-id(5). If it is this machine, run: " + r.unlockCommand()}
 	case has.Phase == slots.Back, has.Phase == slots.Verifying: // the agent may release the slot at any moment
 		return &failure{text: "Error rebooting: this machine has rebooted and is not healthy yet.",
 			hint: "It still has its slot. To reboot it again, run 'systemctl reboot'; locksmithd releases the slot when the machine is healthy."}
@@ -134,7 +136,7 @@ func (r *reboot) run(ctx context.Context) error {
 	err = r.logind.Reboot(ctx, bus.RebootTimeout, false)
 	if errors.Is(err, bus.ErrUncertain) {
 		return &failure{text: "Error rebooting: " + err.Error(),
-			hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: locksmithctl unlock"}
+			hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: " + r.unlockCommand()}
 	}
 	if err != nil {
 		return r.explain("rebooting", r.releaseUnused(ctx, slot, err))
@@ -153,7 +155,7 @@ func (r *reboot) releaseUnused(ctx context.Context, slot *slots.Slot, why error)
 		err = slot.Release(ctx)
 	}
 	if err != nil && !errors.Is(err, slots.ErrNotHeld) && !errors.Is(err, slots.ErrPhase) {
-		return &failure{text: "Error rebooting: " + why.Error(), hint: "The slot was not released: " + err.Error() + "\nRun: locksmithctl unlock"}
+		return &failure{text: "Error rebooting: " + why.Error(), hint: "The slot was not released: " + err.Error() + "\nRun: " + r.unlockCommand()}
 	}
 	return why
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus/bustest"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -33,11 +34,13 @@ type rebooting struct {
 }
 
 func newRebooting(t *testing.T) *rebooting {
-	id, err := machineID(nil)
+	var usual config.Config
+	usual.Defaults()
+	id, err := usual.Machine.ReadID()
 	testenv.Need(t, err) // some containers have no machine ID
 	r := &rebooting{T: t, logind: bustest.StartLogind(t), id: id, session: &session{
 		client: slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}, Timeout: 10 * time.Second},
-		output: "text", euid: func() int { return 0 }, stateDir: host.StateDir(t.TempDir() + "/state"),
+		agent:  control.SettingsOf(&usual), output: "text", euid: func() int { return 0 }, stateDir: host.StateDir(t.TempDir() + "/state"),
 	}}
 	client, err := slots.NewClient(r.session.client)
 	if err != nil {
@@ -63,6 +66,7 @@ func (r *rebooting) run(args ...string) (out string, err error) {
 	cmd := newRebootCommand(r.session)
 	cmd.SetArgs(args)
 	cmd.SetOut(&b)
+	cmd.SetErr(r.Output())
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	err = cmd.ExecuteContext(r.Context())
 	return b.String(), err

@@ -6,15 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/agent"
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -32,8 +35,12 @@ been active for --stable-for, and releases the slot. Run it on all machines at o
 unit one after another.
 
 The machines share the slots of the group unit-<UNIT>, or of -group. A group has one slot unless
-set-max changes it. Restarts of coordd and etcd also wait while another member of the store is down
-for a restart or a reboot. If coordd keeps its voters, they wait until the others are a healthy quorum.
+set-max changes it. Instances of a template take turns too: the limit of unit-ceph-mon@.service is for
+all ceph-mon@HOST together.
+
+On a machine with an agent, a restart counts as down in the agent's group: it waits for the limits and
+the pause of that group, and the machine does not reboot meanwhile. Restarts of coordd and etcd also
+wait until the other members of the store are a healthy quorum, and none is down for a restart or reboot.
 
 If the restart fails, the unit does not stay active, or --check does not pass within --deadline, this
 machine keeps its slot and all others wait. Repair the unit and run restart on this machine again, or
@@ -62,17 +69,21 @@ Exit codes:
 			case c.Deadline <= c.StableFor:
 				return fmt.Errorf("--deadline %v must be above --stable-for %v", c.Deadline, c.StableFor)
 			}
-			c.Unit, c.Check = bus.UnitName(args[0]), strings.Fields(check)
+			var err error
+			if c.Check, err = config.ParseCommand(check); err != nil && !release {
+				return fmt.Errorf("--check: %w", err)
+			}
+			c.Unit, c.Zone = bus.UnitName(args[0]), cmp.Or(c.Zone, s.agent.Machine.Zone)
 			s.groupFlag = cmp.Or(s.groupFlag, restart.GroupOf(c.Unit))
-			return s.connected(cmd, "restarting "+c.Unit, func() error { return restartFailure(&c, s.restart(&c, release)) })
+			return s.connected(cmd, "restarting "+c.Unit, func() error { return s.restartFailure(&c, s.restart(&c, release)) })
 		},
 	}
 	f := cmd.Flags()
 	f.DurationVar(&c.Wait, "wait", time.Hour, "longest wait for a slot")
 	f.DurationVar(&c.StableFor, "stable-for", 10*time.Second, "how long the unit must stay active")
 	f.DurationVar(&c.Deadline, "deadline", 10*time.Minute, "time for the restart, --stable-for and --check together")
-	f.StringVar(&check, "check", "", "command that must exit with 0; split at spaces, run without a shell, repeated until --deadline")
-	f.StringVar(&c.Zone, "zone", "", "failure domain of this machine, if the policy limits zones")
+	f.StringVar(&check, "check", "", `command that must exit with 0, repeated until --deadline; split at spaces, or a list: [/bin/sh, -c, "a | b"]`)
+	f.StringVar(&c.Zone, "zone", "", "failure domain of this machine, if the policy limits zones (default the agent's)")
 	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default auto for coordd and etcd, else none)")
 	f.BoolVar(&release, "release", false, "restart nothing; clean up after a killed restart of the unit")
 	return cmd
@@ -84,36 +95,132 @@ func (s *session) restart(c *restart.Config, release bool) (err error) {
 		_, _ = daemon.SdNotify(false, "STATUS="+line) // without a service manager, nobody needs it
 		fmt.Fprintln(s.cmd.ErrOrStderr(), line)
 	}
-	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), "/run/locksmith") // systemd sets it
+	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // systemd sets it
 	c.Group, c.Boots = s.group, agent.Boots(s.stateDir)
-	if err := thisMachine(&c.Record); err != nil {
+	if err := s.thisMachine(&c.Record); err != nil {
 		return err
 	}
 	short, cancel := context.WithTimeout(s.cmd.Context(), s.client.Timeout)
 	defer cancel()
+	if err := s.findGroups(short, c); err != nil {
+		return err
+	}
 	if release && !s.dryRun { // with a short timeout, because it runs when a unit has ended
 		return restart.Release(short, *c)
 	}
-	usual := map[string]string{"coordd.service": config.MemberAuto, "etcd.service": config.MemberAuto}[c.Unit]
-	member := cmp.Or(c.Member, usual, config.MemberNone)
-	c.Blocked = func(ctx context.Context) ([]string, error) { return host.WhyNotRestart(ctx, s.store, member) }
+	member := cmp.Or(c.Member, s.usualMember(c.Unit))
 	if c.Member, err = host.Member(short, s.store, member); err != nil {
 		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 	}
+	c.Blocked = func(ctx context.Context) ([]string, error) {
+		if down, err := (bus.Logind{}).IsShuttingDown(ctx); err == nil && down { // not every machine has logind
+			return []string{"this machine shuts down"}, nil
+		}
+		return host.WhyNotRestart(ctx, s.store, member, s.agent.Quorum && s.agent.Source != control.FromDefaults)
+	}
+	c.Inhibit = func(ctx context.Context) (func(), error) { return s.inhibit(ctx, c.Unit) }
 	if s.dryRun {
-		return s.lock(short, slots.Record{ID: c.ID, Hostname: c.Hostname, Zone: c.Zone, Member: c.Member})
+		return s.dryRestart(short, c)
+	}
+	if c.Home != "" {
+		c.Report(fmt.Sprintf("takes its turn in group %s, and counts as down in group %s", s.groupName(), c.Home))
+	} else {
+		c.Report("takes its turn in group " + s.groupName())
 	}
 	extendTimeout(c.Wait + c.Deadline)
 	return restart.Run(s.cmd.Context(), *c, bus.Systemd{})
 }
 
-func restartFailure(c *restart.Config, err error) error {
+// findGroups sets the groups that limit a restart, beside its own.
+func (s *session) findGroups(ctx context.Context, c *restart.Config) (err error) {
+	if template := restart.TemplateOf(c.Unit); template != "" && s.groupName() == restart.GroupOf(c.Unit) {
+		if c.Template, err = slots.NewGroup(s.store, s.prefix(), restart.GroupOf(template)); err != nil {
+			return err
+		}
+	}
+	if c.Former, err = s.formerGroup(ctx); err != nil {
+		return err
+	}
+	isAtHome := s.agent.Source == control.FromAgent
+	if s.agent.Source == control.FromFiles { // the package may be there only for its restarts
+		home, err := slots.NewGroup(s.store, s.prefix(), s.agent.Machine.Group)
+		if err != nil {
+			return err
+		}
+		if isAtHome, err = home.HasMachines(ctx); err != nil {
+			return err
+		}
+	}
+	if isAtHome {
+		c.Home = s.agent.Machine.Group
+	}
+	return nil
+}
+
+// formerGroup returns the group below the default prefix, if the agent has another prefix and restarts have used that
+// group: earlier releases do so whatever the agent's prefix is. Otherwise it returns nil.
+func (s *session) formerGroup(ctx context.Context) (*slots.Group, error) {
+	if s.prefix() == slots.DefaultPrefix || s.cmd.Flags().Changed("prefix") {
+		return nil, nil
+	}
+	former, err := slots.NewGroup(s.store, slots.DefaultPrefix, s.groupName())
+	if err != nil {
+		return nil, err
+	}
+	switch events, err := former.History(ctx, 1); {
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		return nil, nil
+	case err != nil, len(events) == 0:
+		return nil, err
+	}
+	return former, nil
+}
+
+// usualMember returns which member of the store a restart of the unit stops, as for --member.
+func (s *session) usualMember(unit string) string {
+	name, _, _ := strings.Cut(strings.TrimSuffix(unit, ".service"), "@")
+	if !slices.Contains([]string{"coordd", "coordd.socket", "etcd", "etcd-member"}, name) {
+		return config.MemberNone
+	}
+	return cmp.Or(s.agent.Machine.StoreMember, config.MemberAuto)
+}
+
+// inhibit blocks shutdowns. That also stops agents that take no slot, and those of earlier releases.
+func (s *session) inhibit(ctx context.Context, unit string) (release func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.client.Timeout)
+	defer cancel()
+	lock, err := bus.Logind{}.Inhibit(ctx, "locksmithctl restart", unit+" is being restarted")
+	if err != nil {
+		return nil, err
+	}
+	return func() { lock.Close() }, nil
+}
+
+// dryRestart says whether the restart would begin now.
+func (s *session) dryRestart(ctx context.Context, c *restart.Config) error {
+	err := s.lock(ctx, c.Want())
+	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+		return errors.New(refused.Why)
+	}
+	if err != nil {
+		return err
+	}
+	if why := c.WhyBlocked(s.cmd.Context()); why != "" {
+		s.warn("the restart would wait: %s", why)
+	}
+	return nil
+}
+
+func (s *session) restartFailure(c *restart.Config, err error) error {
 	if err == nil {
 		return nil
 	}
-	f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error()}
+	f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error(), hint: s.withheld}
 	if errors.Is(err, restart.ErrKept) {
 		f.hint = fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
+		if c.Former != nil {
+			f.hint += "\nThen run that again with -prefix " + slots.DefaultPrefix + "."
+		}
 	}
 	if errors.Is(err, restart.ErrNoSlot) {
 		f.code = exitNotAcquired

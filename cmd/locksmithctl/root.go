@@ -31,6 +31,10 @@ A machine needs a slot of its group to reboot. A group has one slot by default, 
 is down at a time. A slot has no time limit: its machine keeps it until it is back and healthy, or
 until somebody unlocks it. 'plan' shows which machine is next, 'explain' why a machine waits.
 
+On a machine with locksmithd, its store, prefix, credentials and group apply unless a flag or a variable
+says otherwise. Its credentials go only to its own endpoints. lock, unlock, set-max and status use the
+group "default", and warn if the machine has another.
+
 Flags take one dash or two. Each has an environment variable: LOCKSMITHCTL_ETCD_CAFILE is
 --etcd-cafile. The flag overrides the variable. coordctl's names work too:
 --endpoints, --cacert, --cert, --key and -w.
@@ -67,7 +71,10 @@ Errors are text on standard error, also with -o json. Standard output is then em
 			case s.client.Timeout <= 0:
 				return fmt.Errorf("locksmithctl: timeout %v: it must be above 0", s.client.Timeout)
 			}
-			return s.clean(args)
+			if err := s.clean(args); err != nil {
+				return err
+			}
+			return s.follow(environ)
 		},
 	}
 	root.SetVersionTemplate("locksmithctl version {{.Version}}\n")
@@ -92,6 +99,12 @@ func (s *session) clean(args []string) (err error) {
 	}
 	if s.groupFlag, err = setting.Clean(s.groupFlag); err != nil {
 		return fmt.Errorf("locksmithctl: group: %w", err)
+	}
+	if s.prefixFlag, err = setting.Clean(s.prefixFlag); err != nil {
+		return fmt.Errorf("locksmithctl: prefix: %w", err)
+	}
+	if strings.HasPrefix(s.prefixFlag, "/") || strings.HasSuffix(s.prefixFlag, "/") {
+		return fmt.Errorf("locksmithctl: prefix %q must not begin or end with a slash", s.prefixFlag)
 	}
 	for i, arg := range args {
 		if args[i], err = setting.Clean(arg); err != nil {
@@ -122,7 +135,8 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 func (s *session) bind(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.StringSliceVar(&s.client.Endpoints, "endpoint", []string{"http://127.0.0.1:2379"}, "URLs of the store's members, separated by commas")
-	f.StringVar(&s.groupFlag, "group", "", "group of machines (default \""+slots.DefaultGroup+"\")")
+	f.StringVar(&s.groupFlag, "group", "", "group of machines (default the agent's; for lock, unlock, set-max, status and serve \""+slots.DefaultGroup+"\")")
+	f.StringVar(&s.prefixFlag, "prefix", "", "start of all keys (default the agent's, or \""+slots.DefaultPrefix+"\")")
 	f.StringVar(&s.client.CAFile, "etcd-cafile", "", "PEM file of the CAs that signed the store's certificates")
 	f.StringVar(&s.client.CertFile, "etcd-certfile", "", "PEM file of this client's certificate")
 	f.StringVar(&s.client.KeyFile, "etcd-keyfile", "", "PEM file of this client's key")

@@ -90,7 +90,7 @@ func (d *service) serve(ctx context.Context, log *slog.Logger) error {
 		d.groups = []string{d.groupName()}
 	}
 	handler, err := fleetlock.New(fleetlock.Config{
-		Client: d.store, Groups: d.groups, TokenFile: d.tokenFile, Timeout: d.client.Timeout, Logger: log,
+		Client: d.store, Prefix: d.prefix(), Groups: d.groups, TokenFile: d.tokenFile, Timeout: d.client.Timeout, Logger: log,
 	})
 	if err != nil {
 		return err

@@ -20,26 +20,35 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
 	"github.com/coordd/coordd/cmd/internal/locksmith/host"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // session is one run of a command.
 type session struct {
-	client    slots.ClientConfig
-	groupFlag string
-	output    string // text or json
-	dryRun    bool
-	debug     bool
-	euid      func() int    // effective user id of this process
-	stateDir  host.StateDir // of the agent on this machine
+	client     slots.ClientConfig
+	groupFlag  string
+	prefixFlag string
+	output     string // text or json
+	dryRun     bool
+	debug      bool
+	euid       func() int    // effective user id of this process
+	stateDir   host.StateDir // of the agent on this machine
+
+	agent      control.Settings // of the agent on this machine, or the defaults
+	agentErr   error            // why those are incomplete
+	usualGroup string           // of the command, without --group; "": the default one
+	withheld   string           // why the agent's credentials are not used; "": they are, or it has none
 
 	cmd   *cobra.Command   // that runs
 	store *clientv3.Client // in connected
 	group *slots.Group     // in connected
 }
 
-func (s *session) groupName() string { return cmp.Or(s.groupFlag, slots.DefaultGroup) }
+func (s *session) groupName() string { return cmp.Or(s.groupFlag, s.usualGroup, slots.DefaultGroup) }
+
+func (s *session) prefix() string { return cmp.Or(s.prefixFlag, slots.DefaultPrefix) }
 
 func (s *session) json() bool { return s.output == "json" }
 
@@ -52,7 +61,15 @@ func (s *session) command(cmd *cobra.Command, doing string, f func(ctx context.C
 }
 
 func (s *session) ask(cmd *cobra.Command, doing string, f func(context.Context) error) error {
-	return s.connected(cmd, doing, func() error { return s.within(f) })
+	return s.connected(cmd, doing, func() error {
+		err := s.within(f)
+		_, isDown := errors.AsType[*diagnose.RefusedError](err)
+		_, isExplained := errors.AsType[*failure](err)
+		if !isDown && !isExplained && !errors.Is(err, context.DeadlineExceeded) {
+			s.warnIfEmpty()
+		}
+		return err
+	})
 }
 
 // connected runs f with a client of the store, without a time limit.
@@ -63,10 +80,14 @@ func (s *session) connected(cmd *cobra.Command, doing string, f func() error) (e
 		out = cmd.ErrOrStderr()
 	}
 	log := slog.New(slog.NewTextHandler(out, nil))
-	log.Info(doing, "endpoints", s.client.Endpoints, "group", s.groupName(), "prefix", slots.DefaultPrefix)
+	log.Info(doing, "endpoints", s.client.Endpoints, "group", s.groupName(), "prefix", s.prefix())
+	if err := s.checkSettings(doing); err != nil {
+		return err
+	}
+	s.announceGroup()
 	if s.store, err = slots.NewClient(s.client); err == nil {
 		defer s.store.Close()
-		if s.group, err = slots.NewGroup(s.store, slots.DefaultPrefix, s.groupName()); err == nil {
+		if s.group, err = slots.NewGroup(s.store, s.prefix(), s.groupName()); err == nil {
 			if s.dryRun {
 				s.group.DryRun()
 			}
@@ -156,7 +177,7 @@ func (s *session) explain(doing string, err error) error {
 	case isRefused:
 		text = refused.Why
 		if refused.Kind == slots.RefusedPaused {
-			hint = "To end the pause of a group, run: locksmithctl resume\nTo end that of the cluster, run: locksmithctl resume --cluster"
+			hint = "To end the pause of a group, run: locksmithctl resume -group '" + s.groupName() + "'\nTo end that of the cluster, run: locksmithctl resume --cluster"
 		}
 	case errors.Is(err, slots.ErrNotHeld):
 		text = "holder does not exist"
@@ -168,7 +189,7 @@ func (s *session) explain(doing string, err error) error {
 	case errors.Is(err, rpctypes.ErrAuthFailed):
 		hint = "Check -etcd-username and -etcd-password."
 	case errors.Is(err, rpctypes.ErrPermissionDenied), errors.Is(err, rpctypes.ErrUserEmpty):
-		hint = "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + slots.DefaultPrefix + "/."
+		hint = "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + s.prefix() + "/."
 	case isDown:
 		hint = "Start the store, or correct -endpoint."
 	case errors.Is(err, context.DeadlineExceeded):
@@ -182,7 +203,16 @@ func (s *session) explain(doing string, err error) error {
 	default:
 		hint = diagnose.Advise(err)
 	}
+	if isLoginProblem(err) {
+		hint = strings.TrimSpace(hint + "\n" + s.withheld)
+	}
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
+}
+
+// isLoginProblem reports whether credentials may be missing. A store that wants a certificate does not answer without one.
+func isLoginProblem(err error) bool {
+	return errors.Is(err, rpctypes.ErrPermissionDenied) || errors.Is(err, rpctypes.ErrUserEmpty) || errors.Is(err, rpctypes.ErrAuthFailed) ||
+		errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "certificate")
 }
 
 // scope returns the group or, with --cluster, all groups. name is its name for operators.
@@ -193,22 +223,28 @@ func (s *session) scope(cluster bool) (what *slots.Scope, name string) {
 	return &s.group.Scope, "group " + s.group.Name()
 }
 
-// machineID returns the first argument or, without one, the id of this machine.
-func machineID(args []string) (string, error) {
+// machineID returns the first argument or, without one, the id of this machine, as its agent has it.
+func (s *session) machineID(args []string) (string, error) {
 	if len(args) > 0 {
 		return args[0], nil
 	}
 	if runtime.GOOS != "linux" {
 		return "", errors.New("only Linux machines have an id: name the machine")
 	}
-	return config.ReadID("/etc/machine-id")
+	return s.agent.Machine.ReadID()
 }
 
-// thisMachine sets the id, the boot id and the host name, which is only for display and may be empty.
-func thisMachine(r *slots.Record) (err error) {
-	r.Hostname, _ = os.Hostname()
-	if r.ID, err = machineID(nil); err == nil {
-		r.BootID, err = config.ReadID("/proc/sys/kernel/random/boot_id")
+// hostname returns the name of this machine, as its agent has it. It may be empty.
+func (s *session) hostname() string {
+	name, _ := os.Hostname()
+	return cmp.Or(s.agent.Machine.Hostname, name)
+}
+
+// thisMachine sets the id, the boot id and the host name.
+func (s *session) thisMachine(r *slots.Record) (err error) {
+	r.Hostname = s.hostname()
+	if r.ID, err = s.machineID(nil); err == nil {
+		r.BootID, err = config.ReadID(s.agent.Machine.BootIDFile)
 	}
 	return err
 }

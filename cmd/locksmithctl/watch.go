@@ -18,7 +18,7 @@ func newWatchCommand(s *session) *cobra.Command {
 		Use:   "watch",
 		Short: "Show the plan, and update it when it changes",
 		Long: `watch shows the plan and updates it until you press Ctrl-C. With -o json it prints one JSON value for each
-change.`,
+change. If the store stops answering, it warns and goes on.`,
 		Example: `  locksmithctl watch
   locksmithctl watch -o json | jq -c '.machines[] | [.hostname, .standing]'`,
 		Args: cobra.NoArgs,
@@ -36,33 +36,44 @@ change.`,
 func (s *session) watch(ctx context.Context, interval time.Duration) error {
 	inPlace := logging.IsTerminal(s.cmd.OutOrStdout()) && !s.json()
 	tick := time.Tick(interval)
-	for shown := ""; ; {
+	for shown, isSilent := "", false; ; {
 		readCtx, cancel := context.WithTimeout(ctx, s.client.Timeout)
 		p, err := plan.Read(readCtx, s.group)
+		timedOut := readCtx.Err() != nil
 		cancel()
-		if ctx.Err() != nil {
+		switch {
+		case ctx.Err() != nil:
 			return nil
-		}
-		if err != nil {
+		case err != nil && (shown == "" || !timedOut):
 			return err
-		}
-		if digest := p.Digest(); inPlace || digest != shown {
-			if err := s.show(p, func(w io.Writer) {
-				if inPlace {
-					fmt.Fprint(w, "\x1b[H\x1b[2J") // clears the screen
-				} else if shown != "" {
-					fmt.Fprintln(w)
-				}
-				printPlan(w, p, false)
-			}); err != nil {
+		case err != nil && !isSilent:
+			s.warn("the store does not answer, so the plan may be out of date; still trying")
+		case err == nil && (inPlace || isSilent || p.Digest() != shown):
+			if err := s.showUpdate(p, inPlace, shown == ""); err != nil {
 				return err
 			}
-			shown = digest
+			shown = p.Digest()
 		}
+		isSilent = err != nil
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick:
 		}
 	}
+}
+
+func (s *session) showUpdate(p *plan.Plan, inPlace, isFirst bool) error {
+	err := s.show(p, func(w io.Writer) {
+		if inPlace {
+			fmt.Fprint(w, "\x1b[H\x1b[2J") // clears the screen
+		} else if !isFirst {
+			fmt.Fprintln(w)
+		}
+		printPlan(w, p, false)
+	})
+	if isFirst || inPlace && len(p.Machines) == 0 {
+		s.warnIfEmpty()
+	}
+	return err
 }

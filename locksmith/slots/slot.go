@@ -59,6 +59,15 @@ func (g *Group) FindAll(ctx context.Context, id string) (found []*Slot, err erro
 	return found, err
 }
 
+// AllHolders returns the holders of all groups, linearizably. It returns a [*DamagedError] if one cannot be read.
+func (g *Group) AllHolders(ctx context.Context) ([]Record, error) {
+	seen, err := g.begin(ctx, "list holders").readSnapshot(clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()))
+	if err != nil {
+		return nil, err
+	}
+	return seen.Holders(), nil
+}
+
 // Fence returns the revision of this grant. Later grants have higher fences.
 func (s *Slot) Fence() int64 { return s.Record.Fence }
 

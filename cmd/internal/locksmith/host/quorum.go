@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
-	"github.com/coordd/coordd/cmd/internal/locksmith/config"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -35,11 +34,20 @@ func (h *Host) askQuorum(ctx context.Context) ([]string, error) {
 
 // WhyNotRestart returns why the member of the store on this machine must not restart now, or nil. setting is as for [Member].
 //
-// The rule is that of the quorum blocker. It applies only where waiting can help: to a cluster of coordd that keeps its voters,
-// and has enough machines to lose one.
-func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string) ([]string, error) {
-	if store == nil || setting == config.MemberNone {
-		return nil, nil
+// The rule is that of the quorum blocker. One or two voters lose their quorum whenever one stops, and waiting does not
+// help unless coordd is about to replace a voter. They may restart if blocker, the setting blockers.quorum, is false.
+func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string, blocker bool) ([]string, error) {
+	all, local, err := membersHere(ctx, store, setting)
+	if err != nil || len(local) == 0 {
+		return nil, err
+	}
+	why := viewOf(ctx, store, all, statusTimeout).WhyNotStop(slices.Collect(maps.Keys(local))...)
+	const fewestToLoseOne = 3
+	if voters := slices.DeleteFunc(all, (*pb.Member).GetIsLearner); why == nil || len(voters) >= fewestToLoseOne {
+		return why, nil
+	}
+	if blocker {
+		return append(why, "to restart it anyway, set blockers.quorum to false"), nil
 	}
 	plan, err := coordv1.NewVotersClient(store.ActiveConnection()).Plan(ctx, &coordv1.PlanRequest{})
 	if err != nil && grpcstatus.Code(err) != codes.Unimplemented {
@@ -48,11 +56,7 @@ func WhyNotRestart(ctx context.Context, store *clientv3.Client, setting string) 
 	if plan.GetAtRisk() == "" {
 		return nil, nil
 	}
-	all, local, err := membersHere(ctx, store, setting)
-	if err != nil || len(local) == 0 {
-		return nil, err
-	}
-	return viewOf(ctx, store, all, statusTimeout).WhyNotStop(slices.Collect(maps.Keys(local))...), nil
+	return why, nil
 }
 
 // viewOf asks all members at once for their status.

@@ -218,7 +218,7 @@ func TestWhyNotRestart(t *testing.T) {
 	awaitReasons := func(want ...string) {
 		t.Helper()
 		await(func() error {
-			got, err := WhyNotRestart(ctx, client, c.Members[0].Name)
+			got, err := WhyNotRestart(ctx, client, c.Members[0].Name, false)
 			if err == nil && !slices.EqualFunc(got, want, strings.HasPrefix) {
 				return fmt.Errorf("the reasons are %q, want %q", got, want)
 			}

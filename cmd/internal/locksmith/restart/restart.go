@@ -19,15 +19,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/coordd/coordd/cmd/internal/locksmith/bus"
 	"github.com/coordd/coordd/locksmith/slots"
 )
-
-// takenBy is the value of Record.TakenBy for the slots of this package.
-const takenBy = "locksmithctl restart"
 
 // storeTimeout limits how long a restart that is over tries to record its result or to
 // release its slot. It is less than a unit's usual stop timeout.
@@ -40,8 +38,8 @@ type Systemd interface {
 	Unit(ctx context.Context, unit string) (bus.Unit, error)
 }
 
-// Config describes one restart of one unit. Only Zone, Member, Check and Blocked are
-// optional.
+// Config describes one restart of one unit. Zone, Home, Member, Check and the fields after
+// Report are optional.
 type Config struct {
 	slots.Record                   // the machine: ID, Hostname, Zone, BootID, and Member if the restart takes that member down
 	Group        *slots.Group      // whose slots are used; GroupOf returns the default
@@ -56,10 +54,22 @@ type Config struct {
 
 	// Blocked returns why the unit must not stop now, or nil. The restart waits for nil, within Wait.
 	Blocked func(context.Context) ([]string, error)
+	// Inhibit keeps the machine from shutting down until release is called.
+	Inhibit func(context.Context) (release func(), err error)
+	// Template is the group of the unit's template, whose instances take turns.
+	Template *slots.Group
+	// Former is Group below the prefix where earlier releases take their turns, if that is another one. The restart
+	// holds a slot in both.
+	Former *slots.Group
 }
 
 // GroupOf returns the default group for restarts of a unit, which all machines share.
-func GroupOf(unit string) string { return "unit-" + unit }
+func GroupOf(unit string) string { return groupPrefix + unit }
+
+// IsGroup reports whether a group is that of a unit.
+func IsGroup(name string) bool { return strings.HasPrefix(name, groupPrefix) }
+
+const groupPrefix = "unit-"
 
 var (
 	// ErrNoSlot says that no slot became free in time. Nothing was restarted.
@@ -95,30 +105,32 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 		return err
 	}
 	defer lock.Close()
-	slot, err := c.awaitClearTurn(waiting)
+	t, err := c.awaitClearTurn(waiting)
 	if err != nil {
 		return err
 	}
-	return c.begin(ctx, slot, systemd)
+	defer t.allowShutdown()
+	return c.begin(ctx, t, systemd)
 }
 
-// begin restarts the unit, and releases the slot if the unit is healthy. It writes the
-// record first, so a machine that has lost the slot restarts nothing.
-func (c *Config) begin(ctx context.Context, slot *slots.Slot, systemd Systemd) error {
-	before := &slot.Record
-	err := slot.SetPhase(ctx, slots.Rebooting, c.BootID, c.progressNote())
-	switch {
+// begin restarts the unit, and releases the slots if the unit is healthy. It writes the
+// records first, so a machine that has lost a slot restarts nothing.
+func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
+	err := t.each(func(slot *slots.Slot) error { return slot.SetPhase(ctx, slots.Rebooting, c.BootID, c.progressNote()) })
+	switch before := &t.slots[0].Record; {
 	case err == nil:
-	case before.Phase != slots.Held: // an earlier restart kept the slot
+	case t.wasKept():
 		return c.kept(fmt.Errorf("%w; before that: %s", err, cmp.Or(before.Failed, before.Note)))
 	default:
-		return errors.Join(err, c.release(ctx, slot.Release))
+		return errors.Join(err, c.yield(ctx, t))
 	}
 	if err := c.restartUnit(ctx, systemd); err != nil {
-		return c.keep(ctx, slot, err)
+		return c.keep(ctx, t, err)
 	}
-	returned := func(ctx context.Context) error { return slot.ReleaseReturned(ctx, time.Now()) }
-	if err := c.release(ctx, returned); err != nil {
+	err = t.each(func(slot *slots.Slot) error {
+		return c.release(ctx, func(ctx context.Context) error { return slot.ReleaseReturned(ctx, time.Now()) })
+	})
+	if err != nil {
 		return c.kept(fmt.Errorf("%s is healthy, but its slot was not released: %w", c.Unit, err))
 	}
 	c.Report(c.Unit + " is healthy")
@@ -141,10 +153,10 @@ func (c *Config) restartUnit(ctx context.Context, systemd Systemd) error {
 	return err
 }
 
-func (c *Config) keep(ctx context.Context, slot *slots.Slot, why error) error {
+func (c *Config) keep(ctx context.Context, t *turn, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
-	err := slot.Fail(ctx, why.Error(), time.Now())
+	err := t.each(func(slot *slots.Slot) error { return slot.Fail(ctx, why.Error(), time.Now()) })
 	if errors.Is(err, slots.ErrNotHeld) {
 		return fmt.Errorf("%w; somebody had released the slot", why)
 	}
@@ -182,7 +194,17 @@ func Release(ctx context.Context, c Config) error {
 		return err
 	}
 	defer lock.Close()
-	if err := c.Group.Leave(ctx, c.want()); err != nil {
+	err = c.cleanUp(ctx)
+	if c.Former != nil {
+		if failed := c.former().cleanUp(ctx); err == nil {
+			return failed
+		}
+	}
+	return err
+}
+
+func (c *Config) cleanUp(ctx context.Context) error {
+	if err := c.Group.Leave(ctx, c.Want()); err != nil {
 		return err
 	}
 	slot, err := c.Group.Find(ctx, c.ID)

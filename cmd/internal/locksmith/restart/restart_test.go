@@ -375,7 +375,7 @@ func testInterruptedTakeOver(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 	cancel()
-	isKept(t, c.begin(ctx, slot, &fake{}), "before that: bad")
+	isKept(t, c.begin(ctx, &turn{slots: []*slots.Slot{slot}, allowShutdown: func() {}}, &fake{}), "before that: bad")
 	f.kept(c, "bad")
 }
 
@@ -447,7 +447,7 @@ func testReleaseWaiting(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Group.Enqueue(t.Context(), lease.ID, c.want()); err != nil {
+	if err := c.Group.Enqueue(t.Context(), lease.ID, c.Want()); err != nil {
 		t.Fatal(err)
 	}
 	if err := Release(t.Context(), c); err != nil {

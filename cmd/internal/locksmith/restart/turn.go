@@ -60,24 +60,82 @@ const pollInterval = 10 * time.Second
 // blockedInterval is how often a blocked restart asks again.
 const blockedInterval = 2 * time.Second
 
-// awaitClearTurn is awaitTurn for a moment at which nothing blocks the restart. While it is blocked, it holds no slot: the
+// turn is what a restart holds while it runs.
+type turn struct {
+	slots         []*slots.Slot // of Group, then of Former; their records are as they were granted
+	allowShutdown func()
+}
+
+// wasKept reports whether an earlier restart has kept the slot.
+func (t *turn) wasKept() bool { return t.slots[0].Record.Phase != slots.Held }
+
+func (t *turn) each(do func(*slots.Slot) error) (err error) {
+	for _, slot := range t.slots {
+		err = errors.Join(err, do(slot))
+	}
+	return err
+}
+
+// takeTurn waits for the slots, and then keeps the machine up.
+func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
+	slot, err := c.awaitTurn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := &turn{slots: []*slots.Slot{slot}, allowShutdown: func() {}}
+	if c.Former != nil {
+		if slot, err = c.former().awaitTurn(ctx); err != nil {
+			return nil, errors.Join(err, c.yield(ctx, t))
+		}
+		t.slots = append(t.slots, slot)
+	}
+	if c.Inhibit != nil {
+		if release, err := c.Inhibit(ctx); err == nil {
+			t.allowShutdown = release
+		} else { // not every machine has logind, and the store keeps the agent from rebooting
+			c.Report("cannot block shutdowns meanwhile: " + err.Error())
+		}
+	}
+	return t, nil
+}
+
+// former returns the configuration for the slot of Former.
+func (c *Config) former() *Config {
+	f := *c
+	f.Group, f.Home = c.Former, ""
+	f.Report = func(line string) { c.Report(line + " (prefix " + slots.DefaultPrefix + ")") }
+	return &f
+}
+
+// yield ends a turn without a restart. A slot that an earlier restart kept stays kept.
+func (c *Config) yield(ctx context.Context, t *turn) error {
+	t.allowShutdown()
+	return t.each(func(slot *slots.Slot) error {
+		if slot.Record.Phase != slots.Held {
+			return nil
+		}
+		return c.release(ctx, slot.Release)
+	})
+}
+
+// awaitClearTurn is takeTurn for a moment at which nothing blocks the restart. While it is blocked, it holds no slot: the
 // repair may be a restart on another machine.
-func (c *Config) awaitClearTurn(ctx context.Context) (*slots.Slot, error) {
+func (c *Config) awaitClearTurn(ctx context.Context) (*turn, error) {
 	for reported := ""; ; {
-		why := c.blocked(ctx)
+		why := c.WhyBlocked(ctx)
 		if why == "" {
-			slot, err := c.awaitTurn(ctx)
+			t, err := c.takeTurn(ctx)
 			if errors.Is(err, ErrNoSlot) && reported != "" {
 				return nil, fmt.Errorf("%w; before that: %s", err, reported)
 			}
-			if err != nil || slot.Record.Phase != slots.Held { // one that an earlier restart kept came at once, and stays kept
-				return slot, err
+			if err != nil || t.wasKept() { // a kept slot came at once
+				return t, err
 			}
-			why = c.blocked(ctx)
+			why = c.WhyBlocked(ctx)
 			if why == "" {
-				return slot, nil
+				return t, nil
 			}
-			if err := c.release(ctx, slot.Release); err != nil {
+			if err := c.yield(ctx, t); err != nil {
 				return nil, err
 			}
 		}
@@ -93,13 +151,17 @@ func (c *Config) awaitClearTurn(ctx context.Context) (*slots.Slot, error) {
 	}
 }
 
-// blocked returns why the unit must not stop now, or "". An error is such a reason.
-func (c *Config) blocked(ctx context.Context) string {
-	if c.Blocked == nil {
-		return ""
-	}
+// WhyBlocked returns why the unit must not stop now, or "". An error is such a reason.
+func (c *Config) WhyBlocked(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
+	others, err := c.otherInstances(ctx)
+	if err != nil {
+		return err.Error()
+	}
+	if others != "" || c.Blocked == nil {
+		return others
+	}
 	why, err := c.Blocked(ctx)
 	if err != nil {
 		return err.Error()
@@ -118,7 +180,7 @@ func (c *Config) awaitTurn(ctx context.Context) (slot *slots.Slot, err error) {
 		err = c.noSlot(ctx, cmp.Or(reported, "the store has not answered"))
 	}
 	if slot == nil && w.InDoubt { // a failed attempt may have taken a slot; one that an earlier restart kept stays kept
-		err = errors.Join(err, c.release(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.want()) }))
+		err = errors.Join(err, c.release(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.Want()) }))
 	}
 	if w.Session != nil {
 		_ = w.Session.Close() // if the store does not answer, the position in the queue ends with its lease
@@ -135,22 +197,23 @@ func (c *Config) poll(ctx context.Context, w *slots.Waiter, reported *string) (*
 		if err != nil {
 			return nil, err
 		}
-		slot, err := w.Acquire(ctx, c.want(), time.Now())
+		slot, err := w.Acquire(ctx, c.Want(), time.Now())
 		refused, isRefused := errors.AsType[*slots.RefusedError](err)
 		if !isRefused && !errors.Is(err, slots.ErrNotQueued) && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return slot, err
 		}
-		if isRefused && whyNot(refused) != *reported {
-			*reported = whyNot(refused)
+		if isRefused && c.whyNot(refused) != *reported {
+			*reported = c.whyNot(refused)
 			c.Report("waits: " + *reported)
 		}
 	}
 	return nil, nil
 }
 
-func (c *Config) want() slots.Record {
+// Want returns the record for the slot.
+func (c *Config) Want() slots.Record {
 	want := c.Record
-	want.TakenBy, want.Reason, want.Since = takenBy, c.reason(), time.Now().UTC()
+	want.TakenBy, want.Reason, want.Since = slots.TakenByRestart, c.reason(), time.Now().UTC()
 	return want
 }
 
@@ -159,7 +222,7 @@ func (c *Config) reason() string { return "restart of " + c.Unit }
 // isOurs reports whether a record belongs to a restart of this unit on this machine, and
 // not on a clone with the same id.
 func (c *Config) isOurs(r slots.Record) bool {
-	return r.ID == c.ID && r.TakenBy == takenBy && r.Reason == c.reason() && r.IsOf(c.Hostname, append(c.Boots, c.BootID)...)
+	return r.ID == c.ID && r.TakenBy == slots.TakenByRestart && r.Reason == c.reason() && r.IsOf(c.Hostname, append(c.Boots, c.BootID)...)
 }
 
 // foreign returns why a slot with this machine's id does not belong to a restart of this
@@ -172,9 +235,12 @@ func (c *Config) foreign(r slots.Record) string {
 }
 
 // whyNot tells operators why there is no slot.
-func whyNot(refused *slots.RefusedError) string {
+func (c *Config) whyNot(refused *slots.RefusedError) string {
 	var reported []string
 	for _, r := range refused.Holders {
+		if r.Group != c.Group.Name() || r.Fence == 0 { // it is down for another reason
+			return refused.Why
+		}
 		reported = append(reported, describe(*r))
 	}
 	slices.Sort(reported)

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/locksmith/config"
+	"github.com/coordd/coordd/cmd/internal/locksmith/control"
+	"github.com/coordd/coordd/cmd/internal/locksmith/restart"
+	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// groupUse is how a command treats the group of the machine's agent.
+type groupUse int
+
+const (
+	showsGroup   groupUse = iota // it acts on that group, and its output names it
+	namesGroup                   // likewise, but only a line on standard error names it
+	keepsDefault                 // scripts rely on it: it acts on the default group, and warns if the machine has another
+	ignoresGroup                 // it has groups of its own, or none
+)
+
+func groupUseOf(cmd *cobra.Command) groupUse {
+	if cluster, err := cmd.Flags().GetBool("cluster"); err == nil && cluster {
+		return ignoresGroup
+	}
+	switch cmd.Name() {
+	case "lock", "unlock", "set-max", "status":
+		return keepsDefault
+	case "policy", "history", "reboot", "simulate", "forget":
+		return namesGroup
+	case "restart", "serve", "acquire", "release":
+		return ignoresGroup
+	}
+	return showsGroup
+}
+
+// follow takes from the machine's agent what no flag or variable has set.
+func (s *session) follow(environ []string) error {
+	s.agent, s.agentErr = control.Find(s.cmd.Context(), config.Input{Environ: environ})
+	flags, store := s.cmd.Flags(), &s.agent.Store
+	if use := groupUseOf(s.cmd); use == showsGroup || use == namesGroup {
+		s.usualGroup = s.agent.Machine.Group
+	}
+	s.prefixFlag = cmp.Or(s.prefixFlag, store.Prefix)
+	if !flags.Changed("timeout") {
+		s.client.Timeout = store.Timeout
+	}
+	if !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, store.Endpoints) {
+		if err := environment.SetBy(flags, "endpoint", strings.Join(store.Endpoints, ","), "the settings of locksmithd"); err != nil {
+			return err
+		}
+	}
+	isOther := func(endpoint string) bool { return !slices.ContainsFunc(store.Endpoints, sameEndpoint(endpoint)) }
+	if !slices.ContainsFunc(s.client.Endpoints, isOther) {
+		s.useCredentials()
+	} else if store.Username != "" || store.CertFile != "" {
+		s.withheld = "The credentials of locksmithd are only for its endpoints: " + strings.Join(store.Endpoints, ", ") + "."
+	}
+	return nil
+}
+
+func sameEndpoint(a string) func(string) bool {
+	return func(b string) bool { return strings.TrimSuffix(a, "/") == strings.TrimSuffix(b, "/") }
+}
+
+// useCredentials adds those credentials of the agent that this user may read. Whoever gives a certificate or a user
+// acts as that, so the agent's user is not added then.
+func (s *session) useCredentials() {
+	c, store := &s.client, s.agent.Store
+	const forbidden = "This user cannot read the credentials of locksmithd: run this as root, or give your own."
+	c.CAFile = cmp.Or(c.CAFile, store.CAFile)
+	if c.CertFile != "" || c.KeyFile != "" {
+		return
+	}
+	if isReadable(store.CertFile) && isReadable(store.KeyFile) {
+		c.CertFile, c.KeyFile = store.CertFile, store.KeyFile
+	} else if store.CertFile != "" {
+		s.withheld = forbidden
+	}
+	if store.Username == "" || c.Username != "" && c.Username != store.Username {
+		return
+	}
+	store.Password = config.Secret(s.agent.Password)
+	ofAgent, _ := store.ClientConfig() // after an error it has no password
+	if c.Password = cmp.Or(c.Password, ofAgent.Password); c.Password != "" {
+		c.Username = store.Username
+	} else {
+		s.withheld = forbidden
+	}
+}
+
+func isReadable(path string) bool {
+	file, err := os.Open(path)
+	return err == nil && file.Close() == nil
+}
+
+// checkSettings reports settings of the agent that could not be read. A command that changes the machine's group, or
+// takes the machine down, does not guess the group.
+func (s *session) checkSettings(doing string) error {
+	if s.agentErr == nil {
+		return nil
+	}
+	why := "cannot use the settings of locksmithd: " + strings.ReplaceAll(s.agentErr.Error(), "\n", "; ")
+	needsGroup := s.cmd.Name() == "restart" && !s.cmd.Flags().Changed("release") || s.cmd.GroupID == "change" && s.usualGroup != ""
+	if needsGroup && !s.cmd.Flags().Changed("group") {
+		return &failure{text: "Error " + doing + ": " + why, hint: "Run 'locksmithd config' as root to check them, or give -group and -endpoint."}
+	}
+	s.warn("%s", why)
+	return nil
+}
+
+func (s *session) warn(format string, args ...any) {
+	fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: "+format+"\n", args...)
+}
+
+// announceGroup says on standard error which group a command acts on, if its output does not.
+func (s *session) announceGroup() {
+	use, own := groupUseOf(s.cmd), s.agent.Machine.Group
+	switch {
+	case use == keepsDefault && s.groupFlag == "" && own != "" && own != s.groupName():
+		s.warn("%s acts on group %s, but this machine is in group %s. For that one, add: -group '%s'", s.cmd.Name(), s.groupName(), own, own)
+	case use == namesGroup, use == keepsDefault && logging.IsTerminal(s.cmd.ErrOrStderr()):
+		fmt.Fprintf(s.cmd.ErrOrStderr(), "Group %s\n", s.groupName())
+	}
+}
+
+// emptyTimeout limits the look for machines, which only leads to a warning.
+const emptyTimeout = 2 * time.Second
+
+const maxGroupsShown = 10
+
+// warnIfEmpty warns of a group without machines: its name may be wrong. Without an answer it says nothing.
+//
+// Scripts that take slots by hand need no agents, and may treat every output as an error. So their commands warn only
+// if other groups have agents, and only on a terminal or on a machine with an agent.
+func (s *session) warnIfEmpty() {
+	use := groupUseOf(s.cmd)
+	isScript := use == keepsDefault && s.agent.Source == control.FromDefaults && !logging.IsTerminal(s.cmd.ErrOrStderr())
+	if use == ignoresGroup || isScript || restart.IsGroup(s.groupName()) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.cmd.Context(), emptyTimeout)
+	defer cancel()
+	if has, err := s.group.HasMachines(ctx); has || err != nil {
+		return
+	}
+	all, err := s.group.Snapshot(ctx)
+	if err != nil {
+		return
+	}
+	if others := groupsWithAgents(all); len(others) > 0 {
+		s.warn("group %s has no machines. These groups have: %s. Choose one with -group.", s.groupName(), line.Few(others, ", ", maxGroupsShown))
+	} else if use != keepsDefault {
+		s.warn("group %s has no machines: no agent uses the prefix %s of this store.", s.groupName(), s.prefix())
+	}
+}
+
+func groupsWithAgents(all *slots.Snapshot) (names []string) {
+	for name, g := range all.Groups {
+		if len(g.Agents)+len(g.Machines) > 0 {
+			names = append(names, line.Printable(name))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// unlockCommand returns the command that releases this machine's slot of the group.
+func (s *session) unlockCommand() string {
+	if s.groupName() == slots.DefaultGroup {
+		return "locksmithctl unlock"
+	}
+	return fmt.Sprintf("locksmithctl -group '%s' unlock", s.groupName())
+}
