@@ -56,6 +56,7 @@ func newRestarts(t *testing.T, size int) *restarts {
 		s.Files["/usr/lib/systemd/system/lock-restart@.service"] = deployed(t, "lock-restart@.service")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/container.conf"] = deployed(t, "locksmithd-container.conf")
 		s.Files["/etc/systemd/system/lock-restart@.service.d/short.conf"] = shortTimeout
+		s.Files["/etc/locksmith/locksmith.env"], _, _ = strings.Cut(s.Files["/etc/locksmith/locksmith.env"], "LOCKSMITHCTL_") // the agent's store is enough
 		s.Files["/etc/locksmith/restart.env"] = "LOCKSMITHCTL_STABLE_FOR=1s\n"
 		s.Files["/etc/systemd/system/x.service"] = serviceX
 		s.Files["/usr/local/bin/x"] = programX
@@ -124,7 +125,7 @@ func (r *restarts) outages() (all []machines.Outage, times map[string]int) {
 }
 
 // TestRestartLocks restarts x on three machines at the same time: with a good release, with one that does not start,
-// and with interrupted waits.
+// with interrupted waits, and beside reboots.
 func TestRestartLocks(t *testing.T) {
 	r := newRestarts(t, 3)
 	r.begin(r.Machines...)
@@ -133,6 +134,8 @@ func TestRestartLocks(t *testing.T) {
 
 	stopped := r.testBadRelease()
 	r.testEndsOfWaiting()
+	r.testBesideReboots()
+	r.testSettings(r.Machines[1])
 
 	outages, times := r.outages()
 	rules := machines.Rules{Names: r.names(), Group: "unit-x.service", MaxDown: 1}
@@ -140,7 +143,7 @@ func TestRestartLocks(t *testing.T) {
 		t.Error(wrong)
 	}
 	for i, m := range r.Machines {
-		if want := []int{2, 2, 3}[i]; times[m.Name] != want {
+		if want := []int{2, 2, 4}[i]; times[m.Name] != want {
 			t.Errorf("x was down %d times on %s, want %d", times[m.Name], m.Name, want)
 		}
 	}
@@ -210,6 +213,26 @@ func (r *restarts) testEndsOfWaiting() {
 		return ok && len(phases) == 1
 	})
 	r.locksmithctl("-group", "unit-x.service", "unlock", "operator")
+	r.awaitDone(1)
+	r.awaitFree()
+}
+
+// testBesideReboots lets m3 wait while a twin is down. Then its own machine wants to reboot, while its check, which has
+// a pipe, does not pass yet.
+func (r *restarts) testBesideReboots() {
+	r.Helper()
+	m := r.Machines[2]
+	m.WriteFile("/run/x-says", "LOADING")
+	m.WriteFile("/etc/locksmith/restart-x.env", `LOCKSMITHCTL_CHECK=[/bin/sh, -c, "cat /run/x-says | grep -q READY"]`+"\n")
+	r.locksmithctl("lock", "twin")
+	r.begin(m)
+	r.awaitWaiting(m, "in group default, every slot is taken: by twin")
+	r.locksmithctl("unlock", "twin")
+	r.awaitHolders("the restart to begin", func(phases map[string]string) bool { return phases[m.Name] == "rebooting" })
+	m.WriteFile(rebootWanted, "")
+	m.WaitJournal(harness.WithTimeout(r.T, rolloutTime), "locksmithd.service", "blocks shutdown: x.service is being restarted")
+	execute(r.T, m, "rm", rebootWanted)
+	m.WriteFile("/run/x-says", "READY")
 	r.awaitDone(1)
 	r.awaitFree()
 }
